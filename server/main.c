@@ -24,17 +24,17 @@
 #include "server/core/crash.h"
 #include "server/core/node.h"
 #include "server/core/resources.h"
+#include "server/core/state_open.h"
 #include "server/gateway/host.h"
 #include "server/gateway/tls.h"
 #include "server/http/http.h"
 #include "server/net/distance.h"
 #include "server/worker/keepalive_thread.h"
-#include "server/worker/lanes.h"
 #include "server/worker/worker.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
 
-/* kvd, the node: configuration, keys, its first worker on libuv; the others are lanes. */
+/* kvd, the node: configuration, keys, and its worker on libuv. */
 extern char **environ;
 
 /* Somewhat more than a put has to wait for at once: a sync of a good disk, a neighbour's answer. */
@@ -54,8 +54,7 @@ struct process {
     _Atomic uint64_t log_drops_told;
     struct worker *worker;
     struct keepalive_thread keepalive;
-    struct lanes *lanes; /* NULL: of one worker */
-    bool has_others;     /* the directory knows of other nodes */
+    bool has_others; /* the directory knows of other nodes */
     bool made_key, is_marked_member;
     struct join *join;
     enum kv_err join_err;
@@ -70,7 +69,7 @@ static uint64_t wall_ns(void *context)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-/* The first line that fits after some were dropped is followed by their number. Any worker may call this. */
+/* The first line that fits after some were dropped is followed by their number. Any thread may call this. */
 static void write_line(void *context, struct kv_slice line)
 {
     struct process *p = context;
@@ -241,7 +240,6 @@ static void on_wake(struct env *e)
     struct process *p = e->owner;
     disk_uv_poll(p->disk);
     if (p->worker == NULL) return;
-    worker_mail(p->worker);
     if (p->is_marked_member || nodes_are_one(p->worker)) return;
     first_start_mark_member(&p->config);
     p->is_marked_member = true;
@@ -424,8 +422,8 @@ static enum kv_err probe_ports(struct process *p, char *why, size_t why_size)
     return err == KV_OK ? host_probe(env, c->resp_host, c->resp_cluster_port, why, why_size) : err;
 }
 
-/* Half-started workers have sockets and tasks on loops that never ran, so they cannot be taken down in order. They
- * have acknowledged nothing, and the store recovers from an exit at any point. */
+/* A half-started worker has sockets and tasks on a loop that never ran, so it cannot be taken down in order. It
+ * has acknowledged nothing, and the store recovers from an exit at any point. */
 static _Noreturn void abandon_start(const char *why)
 {
     _exit(fail(why));
@@ -436,13 +434,13 @@ static void report_bug(void *journal, const char *file, int line, const char *ru
     JOURNAL((struct journal *)journal, client, ERROR, "reply-bug", "at=%s:%d expected=\"%s\"", file, line, rule);
 }
 
-/* The first worker needs as much stack as the others. That of the main thread depends on `ulimit -s`. */
-static void run_first_worker(struct process *p)
+/* The worker needs ENV_UV_STACK_BYTES of stack. That of the main thread depends on `ulimit -s`. */
+static void run_worker(struct process *p)
 {
     struct rlimit stack;
     if (getrlimit(RLIMIT_STACK, &stack) == 0 && stack.rlim_cur >= ENV_UV_STACK_BYTES) env_uv_run(p->uv);
     else if (env_uv_spawn(p->uv) == KV_OK) env_uv_join(p->uv);
-    else abandon_start("cannot start a worker's thread; next: raise ulimit -v or ulimit -u");
+    else abandon_start("cannot start the worker's thread; next: raise ulimit -v or ulimit -u");
 }
 
 static int run(struct process *p)
@@ -488,7 +486,7 @@ static int run(struct process *p)
         if (p->was_refused) code = 5;
         goto close_disk;
     }
-    err = lane_state_open(c, c->node_data, p->has_others, &p->journal, &p->checkpoint, why, sizeof why);
+    err = state_open(c, c->node_data, p->has_others, &p->journal, &p->checkpoint, why, sizeof why);
     if (err != KV_OK) goto close_disk;
     crash_watch(checkpoint_lmdb_suspect_fd(p->checkpoint));
     if (!keepalive_thread_start(&p->keepalive, c, &p->identity))
@@ -507,18 +505,8 @@ static int run(struct process *p)
                                .local_address = env_uv_local_address,
                                .stop_wanted = stop_wanted,
                                .context = p};
-    struct lanes_options lanes = {.config = c,
-                                  .identity = &p->identity,
-                                  .clients = &p->clients,
-                                  .journal = &p->journal,
-                                  .env = env,
-                                  .linger_ns = linger_ns,
-                                  .has_others = p->has_others};
-    err = lanes_create(&lanes, &p->lanes);
-    lanes_connect(p->lanes, &o);
-    if (err == KV_OK) err = worker_create(&o, &p->worker, why, sizeof why);
+    err = worker_create(&o, &p->worker, why, sizeof why);
     if (err == KV_OK && p->made_key) first_start_mark_own_key(c);
-    if (err == KV_OK) err = lanes_open(p->lanes, p->worker, why, sizeof why);
     if (err != KV_OK) abandon_start(why[0] != '\0' ? why : "out of memory");
     env_uv_signal(p->uv, SIGTERM, on_signal, p);
     env_uv_signal(p->uv, SIGINT, on_signal, p);
@@ -527,8 +515,6 @@ static int run(struct process *p)
     if (err == KV_OK) monitor_watch_directory(p->worker);
     if (err == KV_OK) err = http_start(p->worker, why, sizeof why);
     if (err != KV_OK) abandon_start(why);
-    if (lanes_run(p->lanes) != KV_OK)
-        abandon_start("cannot start a worker's thread; next: raise ulimit -v or ulimit -u");
     JOURNAL(&p->journal, main, INFO, "serving",
             "version=%s node=%llu native=%s:%llu resp=%s:%llu cluster=%llu data=\"%s\" advertise=%s", KVD_VERSION,
             (unsigned long long)c->node_id, c->native_host, (unsigned long long)c->native_port, c->resp_host,
@@ -541,8 +527,7 @@ static int run(struct process *p)
                 "other machines cannot reach loopback; set native.host to :: or to this machine's address");
     certificate_warn(p);
     if (p->failed) stop(p);
-    run_first_worker(p);
-    lanes_join(p->lanes);
+    run_worker(p);
     p->failed |= crash_was_contained();
     JOURNAL(&p->journal, main, INFO, "stopped", "clean=%d", !p->failed);
     code = p->failed ? 1 : 0;
@@ -550,7 +535,6 @@ static int run(struct process *p)
     env_uv_abandon(p->uv);
     worker_destroy(p->worker);
     http_destroy(http);
-    lanes_destroy(p->lanes);
     keepalive_thread_stop(&p->keepalive);
     crash_watch(-1);
     disk_uv_destroy(p->disk); /* its threads may still use the checkpoint */

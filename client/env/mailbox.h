@@ -2,10 +2,9 @@
 #define KV_MAILBOX_H
 #include "client/base/buf.h"
 
-/* A bounded way from one thread to one other, in order, without locks: the only thing that two workers of a process
- * share. A message is a buffer whose memory goes over with it. The receiver is woken once for all that was sent since it
- * last began to look; `wake` runs on the sender's thread, so it does no more than env_ops.wake, or, in the simulator, note
- * an event. */
+/* A bounded way from one thread to one other, in order, without locks. A message is a buffer whose memory goes over
+ * with it. The receiver is woken once for all that was sent since it last began to look; `wake` runs on the sender's
+ * thread, so it does no more than env_ops.wake, or, in the simulator, note an event. */
 struct mailbox;
 struct mailbox_options {
     uint32_t messages_max; /* a power of two: so many that nobody has taken yet */

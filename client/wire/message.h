@@ -88,7 +88,6 @@ struct kv_request {
 
     bool wants_receipt : 1; /* CP keyspaces fill kv_reply.quorum only on request */
     bool pinned : 1;        /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
-    bool wants_parts : 1;   /* not on the wire: a node asks itself, for data instead of JSON */
     bool is_poll : 1;       /* a pop, sent for the first time, and alone on its connection until it ends */
     bool expects_empty : 1; /* not on the wire: such a pop, and the one before it found nothing */
     bool is_pipelined : 1;  /* not on the wire: an MSET or DEL that joins a batch even in one partition */

@@ -8,7 +8,7 @@
 
 /* Who may do what, and how often. A client's command is admitted when it runs, on the node that it arrives at: a
  * request by access_start(), and what a gateway runs itself by access_admit(). What nodes forward or ask themselves is
- * trusted. All functions are for worker 0, which has the clients.
+ * trusted.
  *
  *   caller.c   who a key or a name is, and its rights       replica.c  this node's copy of the table
  *   needs.c    the right that each operation needs          publish.c  the node's own files, for the others

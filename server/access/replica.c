@@ -7,7 +7,6 @@
 #include "server/access/access_impl.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "storage/format/value.h"
 
@@ -180,7 +179,7 @@ enum kv_err access_create(struct worker *w, char *why, size_t why_size)
     if (a == NULL) return KV_NO_SPACE;
     a->w = w;
     a->serial = 1;
-    enum kv_err err = siblings_is_face(w) ? file_read(a) : KV_OK;
+    enum kv_err err = file_read(a);
     if (err != KV_OK)
         (void)snprintf(why, why_size,
                        "%s/%s, this node's copy of the users, cannot be read: %s; next: delete it, and the node takes "
@@ -202,7 +201,6 @@ void access_destroy(struct access_state *a)
 void access_tick(struct worker *w, uint64_t now_ns)
 {
     struct access_state *a = w->access;
-    if (!siblings_is_face(w)) return;
     if (a->has_untold) tell_all(a);
     save(a, now_ns);
     admit_tick(a, now_ns);

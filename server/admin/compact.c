@@ -3,9 +3,8 @@
 #include <inttypes.h>
 
 #include "client/base/json.h"
-#include "server/admin/to_worker.h"
+#include "server/admin/node_command.h"
 #include "server/core/members.h"
-#include "server/net/siblings.h"
 
 /* Replicas lose their rows at the same time, and would all compact at once. So time is cut into slots by the wall
  * clock, and each node may begin only in the first half of its own, and only while no heartbeat tells of another
@@ -43,16 +42,14 @@ void compact_fill_beat(const struct worker *w, struct peer_beat *beat)
     struct store_compaction c;
     store_compaction(w->store, &c);
     beat->compacting = c.is_running;
-    for (uint32_t k = 1; k < siblings_count(w); k++)
-        beat->compacting = beat->compacting || siblings_state(w, k)->stats.compactions_running > 0;
 }
 
 void compact_start(struct request *r)
 {
     struct worker *w = r->w;
-    if (!request_is_for_this_worker(r)) return;
+    if (!request_check_reserved(r)) return;
     if (r->body.arg_count > 1 && !kv_slice_eq(r->body.args[1], kv_str("START"))) {
-        request_fail(r, KV_BAD_ARGUMENT, "KVCOMPACT worker [START]");
+        request_fail(r, KV_BAD_ARGUMENT, "KVCOMPACT 0 [START]");
         return;
     }
     if (r->body.arg_count > 1) begin(w, "asked");
@@ -63,7 +60,6 @@ void compact_start(struct request *r)
     store_compaction(w->store, &c);
     struct kv_json j = kv_json_writer(&json);
     kv_json_object(&j, NULL);
-    kv_json_u64(&j, "workers", siblings_count(w));
     kv_json_bool(&j, "running", c.is_running);
     kv_json_str(&j, "error", c.err == KV_OK ? "" : disk_error_text(c.err));
     kv_json_u64(&j, "compactions", stats.compactions);

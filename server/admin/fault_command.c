@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "client/base/text.h"
-#include "server/admin/to_worker.h"
+#include "server/admin/node_command.h"
 #include "server/net/fault.h"
 #include "server/request/request.h"
 

@@ -3,30 +3,13 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/seats.h"
 #include "server/cluster/upgrade.h"
 #include "server/group/state.h"
-#include "server/net/siblings.h"
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
 
 enum { LOOK_MS = 1000, LOOK_AGAIN_MS = 100, EXCUSED_ELECTIONS = 3 };
-
-enum stall health_disk_stall(const struct worker *w)
-{
-    enum stall stall = w->replicas->stall.state;
-    for (uint32_t k = 1; k < siblings_count(w) && stall == STALL_NONE; k++)
-        stall = (enum stall)siblings_state(w, k)->stall;
-    return stall;
-}
-
-uint32_t health_replicas_rolled_back(const struct worker *w)
-{
-    uint32_t count = w->replicas->rolled_back;
-    for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->rolled_back;
-    return count;
-}
 
 struct health_leaders health_leaders(const struct worker *w)
 {
@@ -50,7 +33,7 @@ struct health_leaders health_leaders(const struct worker *w)
 void health_tick(struct worker *w, uint64_t now_ns)
 {
     struct group_state *s = w->replicas;
-    if (now_ns < s->leaders_look_ns || !siblings_is_face(w) || w->poisoned) return;
+    if (now_ns < s->leaders_look_ns || w->poisoned) return;
     struct health_leaders l = health_leaders(w);
     bool has_all = l.is_map_whole && l.leaderless == 0;
     s->leaders_look_ns = now_ns + KV_MS(has_all ? LOOK_MS : LOOK_AGAIN_MS);
@@ -62,14 +45,13 @@ static bool is_unborn(const struct worker *w, const struct partition *p)
 {
     const struct descriptor *d = map_descriptor(p);
     struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
-    if (!birth_is_unknown(w, p->id) || seats_is_told(w, p->id)) return false;
-    return store_overlap(w->store, range, 0, p->id) != UINT32_MAX || seats_forbid_birth(w, d, 1);
+    return birth_is_unknown(w, p->id) && store_overlap(w->store, range, 0, p->id) != UINT32_MAX;
 }
 
 static bool lacks_voter(const struct worker *w, const struct partition *p)
 {
     const struct descriptor *d = map_descriptor(p);
-    if (map_leader(p) == 0 || seats_server(w, p) != 0) return false;
+    if (map_leader(p) == 0) return false;
     if (p->id != KV_PARTITION_SYSTEM && keyspaces_find(w, d->keyspace) == NULL) return false; /* it is being dropped */
     struct roster r = owners_roster(w, d);
     raft_id held = p->replica == NULL ? 0 : p->replica->ops->id(p->replica);
@@ -86,7 +68,6 @@ uint32_t health_replicas_behind(const struct worker *w)
 {
     const struct partition *p;
     uint32_t count = w->replicas->behind;
-    for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->behind;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
         count += lacks_voter(w, p) || quorum_is_catching_up(w, map_descriptor(p));
     return count;
@@ -94,7 +75,7 @@ uint32_t health_replicas_behind(const struct worker *w)
 
 void health_fill_beat(const struct worker *w, struct peer_beat *beat)
 {
-    beat->stopping = beat->stopping || health_disk_stall(w) != STALL_NONE;
+    beat->stopping = beat->stopping || w->replicas->stall.state != STALL_NONE;
 }
 
 void health_finalize_start(struct request *r)

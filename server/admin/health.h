@@ -3,10 +3,6 @@
 #include "server/group/stall.h"
 #include "server/net/peer_codec.h"
 
-/* Worker 0 only. */
-enum stall health_disk_stall(const struct worker *w); /* of any worker of the node */
-/* Replicas that were found to have lost or contradicted committed entries since the node started. */
-uint32_t health_replicas_rolled_back(const struct worker *w);
 /* Voters that this node should have and that are catching up, missing or being rebuilt, in partitions with a leader;
  * and AP partitions whose rows it is catching up on. */
 uint32_t health_replicas_behind(const struct worker *w);
@@ -20,7 +16,7 @@ struct health_leaders {
     bool is_lacking;
 };
 struct health_leaders health_leaders(const struct worker *w);
-void health_tick(struct worker *w, uint64_t now_ns); /* any worker may call it */
+void health_tick(struct worker *w, uint64_t now_ns);
 
 void health_fill_beat(const struct worker *w, struct peer_beat *beat); /* a stalled node is to be handed nothing */
 void health_finalize_start(struct request *r); /* KVFINALIZE */

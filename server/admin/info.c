@@ -106,7 +106,6 @@ static void info_replication(const struct info *i)
 {
     text(i, "role", "master");
     number(i, "connected_slaves", i->s->peers);
-    number(i, "kvd_workers", i->s->workers);
     number(i, "kvd_groups", i->s->replicas.replicas);
     number(i, "kvd_groups_led", i->s->replicas.leads);
     number(i, "kvd_groups_with_leader", i->s->replicas.led_by);

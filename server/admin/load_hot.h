@@ -8,6 +8,5 @@ struct hot_query {
     uint32_t keyspace; /* UINT32_MAX: all */
 };
 
-void load_hot_part(const struct worker *w, struct hot_query q, struct kv_buf *out); /* gather.h */
-void load_hot_json(const struct worker *w, struct hot_query q, struct kv_slice parts, struct kv_buf *out);
+void load_hot_json(const struct worker *w, struct hot_query q, struct kv_buf *out);
 #endif

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/admin/to_worker.h"
+#include "server/admin/node_command.h"
 #include "server/group/quarantine.h"
 
 struct saving {
@@ -86,7 +86,7 @@ static void save(struct request *r, struct void_record record)
     }
     if (q->voids.count == VOIDS_MAX) forget_checkpointed(w, &q->voids);
     if (!voids_raise(&q->voids, (struct void_record){record.group, VOID_PROMISED, record.index})) {
-        request_fail(r, KV_TOO_BIG, "this worker keeps 1024 voided entries already");
+        request_fail(r, KV_TOO_BIG, "this node keeps 1024 voided entries already");
         free(s);
         return;
     }
@@ -146,13 +146,13 @@ void quarantine_command_start(struct request *r)
     bool promises = kv_slice_eq(step, kv_str("PROMISE")), voids = kv_slice_eq(step, kv_str("VOID"));
     bool parses = kv_parse_u64(r->body.args[2], &group) && group <= INT32_MAX && kv_parse_u64(r->body.args[3], &index);
     if (!parses || index == 0 || !(retries || checks || promises || voids)) {
-        request_fail(r, KV_BAD_ARGUMENT, "KVQUARANTINE worker RETRY|CHECK|PROMISE|VOID partition index");
+        request_fail(r, KV_BAD_ARGUMENT, "KVQUARANTINE 0 RETRY|CHECK|PROMISE|VOID partition index");
         return;
     }
-    if ((!retries && r->w->o.index == 0 && request_needs_feature(r, 3)) || !request_is_for_this_worker(r)) return;
+    if (!request_check_reserved(r)) return;
     if (retries) retry(r, worker_group(r->w, (uint32_t)group), index);
     else if (!voids) promise(r, (uint32_t)group, index, checks);
     else if (voids_state(&r->w->replicas->quarantine->voids, (uint32_t)group, index) == VOID_NONE)
-        request_fail(r, KV_CONFLICT, "this worker has made no promise");
+        request_fail(r, KV_CONFLICT, "this node has made no promise");
     else save(r, (struct void_record){(uint32_t)group, VOID_VOIDED, index});
 }

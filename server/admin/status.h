@@ -2,20 +2,13 @@
 #define SERVER_ADMIN_STATUS_H
 #include "server/admin/status_fields.h"
 #include "server/admin/usage.h"
-#include "server/cluster/seats.h"
 #include "server/cluster/verdict.h"
 #include "server/gateway/host.h"
 #include "server/group/quarantine.h"
 #include "server/group/stall.h"
 #include "server/quorum/quorum.h"
 
-/* A node's status as data. status_fields.h lists the fields.
- *
- *   each worker   status_groups_encode()   its replicas, as a part (gather.h)
- *   worker 0      status_groups_decode()   the parts of all workers
- *                 status_collect()         those, and all that concerns the whole node
- *
- * KVSTATUS, INFO and /metrics are each written from the result. */
+/* A node's status as data. status_fields.h lists the fields. KVSTATUS, INFO and /metrics are each written from it. */
 
 #define STATUS_UNKNOWN                           UINT64_MAX /* of a size or a time */
 #define STATUS_MEMBER(type, name, writer, value) type name;
@@ -55,6 +48,17 @@ struct status_raft { /* a summary of the groups */
     uint64_t follower_lag;     /* the most that a connected voter lacks, where this node leads */
 };
 
+struct replica_counts {
+    uint32_t replicas, leads, led_by; /* led_by: those that know a leader */
+};
+
+struct key_census {
+    struct key_count {
+        uint64_t keys, expiring;
+    } held[KV_DATABASE_MAX + 1], led; /* by database, on all replicas here; on those that lead a part of `default` */
+    uint64_t expired;
+};
+
 struct node_status { /* owns nothing, and is valid until the worker goes on */
     NODE_STATUS_FIELDS(STATUS_MEMBER)
 };
@@ -70,14 +74,12 @@ struct status_keyspaces {
 
 /* ---- status_collect.c ---- */
 
-void status_groups_encode(const struct worker *w, struct kv_buf *out);
-/* `parts` must come from status_groups_encode() of this process. The caller frees out->at. False: out of memory. */
-bool status_groups_decode(struct kv_slice parts, struct status_groups *out);
-/* Worker 0 only. `groups` is borrowed. If it is empty, so are `groups` and `raft` of the result. */
+/* The caller frees out->at. False: out of memory. */
+bool status_groups_collect(const struct worker *w, struct status_groups *out);
+/* `groups` is borrowed. If it is empty, so are `groups` and `raft` of the result. */
 void status_collect(const struct worker *w, struct status_groups groups, struct node_status *s);
 void status_keyspaces(const struct worker *w, struct status_groups groups, struct status_keyspaces *out);
 struct roster status_roster(const struct group_status *g);
-void worker_census(const struct worker *w, struct key_census *sum); /* adds this worker's keys */
 
 /* ---- the outputs ---- */
 
@@ -88,8 +90,7 @@ void status_info_reset(void *node, struct traffic *t);
 struct request;
 void status_map(struct worker *w, const struct request *asker, struct kv_buf *out); /* kv_map_encode bytes */
 
-/* For a gather_question that is answered from the status of all workers. */
+/* Finishes the request with what `write` makes of the whole status (request_here.c). */
 typedef void admin_status_writer(const struct request *r, const struct node_status *status, struct kv_buf *out);
-void admin_status_part(const struct request *r, struct kv_buf *out);
-void admin_status_merge(const struct request *r, struct kv_slice parts, admin_status_writer *write, struct kv_buf *out);
+void admin_status_answer(struct request *r, admin_status_writer *write);
 #endif

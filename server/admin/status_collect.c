@@ -4,9 +4,9 @@
 #include "server/admin/monitor/monitor.h"
 #include "server/admin/status.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/lineage.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/upgrade.h"
 #include "server/core/feature.h"
 #include "server/expiry/clock_reset.h"
 #include "server/expiry/expiry.h"
@@ -18,18 +18,11 @@
 #include "server/request/state.h"
 #include "server/reshape/standings.h"
 
-/* Evaluates the rows of status_fields.h. The writers of KVSTATUS, INFO and /metrics read no struct group.
- *
- * (1) Collecting changes nothing.
- * (2) A part is a sequence of struct group_status, each cut off behind its last replica. It never leaves the process.
- * (3) Decoded groups are in the order of their ids, whichever worker answered first. */
+/* Evaluates the rows of status_fields.h, and changes nothing. The writers of KVSTATUS, INFO and /metrics read no
+ * struct group. */
 #define FIELD_FILL(type, name, writer, value) s->name = (value);
-#define GROUP_HEAD_BYTES                      offsetof(struct group_status, replicas.at)
 
-static_assert(GROUP_HEAD_BYTES + DESCRIPTOR_REPLICAS_MAX * sizeof(struct status_replica) == sizeof(struct group_status),
-              "the replicas come last");
-
-/* ---- this worker's groups ---- */
+/* ---- the groups ---- */
 
 static const struct group *group_next(const struct worker *w, uint32_t *cursor)
 {
@@ -64,54 +57,7 @@ static struct status_replicas replicas_of(const struct group *g, const struct ra
 
 static void group_fill(const struct group *g, const struct raft_status *raft, struct group_status *s)
 {
-    memset(s, 0, sizeof *s); /* its padding is copied too */
     GROUP_STATUS_FIELDS(FIELD_FILL)
-}
-
-void status_groups_encode(const struct worker *w, struct kv_buf *out)
-{
-    uint64_t now_ns = env_now_ns(w->env);
-    uint32_t cursor = 0;
-    for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
-        struct raft_status raft;
-        struct group_status s;
-        assert(g->w == w);
-        raft_status(g->raft, now_ns, &raft);
-        group_fill(g, &raft, &s);
-        kv_buf_append(out, &s, GROUP_HEAD_BYTES + s.replicas.count * sizeof s.replicas.at[0]);
-    }
-}
-
-static void count_add(struct key_count *sum, uint64_t keys, uint64_t expiring)
-{
-    sum->keys += keys;
-    sum->expiring += expiring;
-}
-
-void worker_census(const struct worker *w, struct key_census *sum)
-{
-    uint32_t cursor = 0;
-    sum->expired += w->expiry->expired_keys;
-    for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
-        const struct kv_keyspace *k = keyspaces_find(w, g->descriptor.keyspace);
-        uint32_t database = k == NULL ? 0 : kv_database_number(k->name);
-        if (database == 0 && g->descriptor.keyspace != KV_KEYSPACE_DEFAULT) continue;
-        struct store_tally t = store_tally(w->store, g->id);
-        count_add(&sum->held[database], t.keys, t.expiring);
-        if (database == 0 && group_leads(g)) count_add(&sum->led, t.keys, t.expiring);
-    }
-}
-
-/* ---- the groups of all workers ---- */
-
-static void group_take(struct kv_slice *parts, struct group_status *s)
-{
-    assert(parts->size >= GROUP_HEAD_BYTES);
-    memcpy(s, parts->data, GROUP_HEAD_BYTES);
-    size_t size = GROUP_HEAD_BYTES + s->replicas.count * sizeof s->replicas.at[0];
-    assert(size <= sizeof *s && size <= parts->size);
-    memcpy(s, parts->data, size);
-    *parts = kv_slice(parts->data + size, parts->size - size);
 }
 
 static int id_order(const void *a, const void *b)
@@ -120,16 +66,18 @@ static int id_order(const void *a, const void *b)
     return x->id < y->id ? -1 : x->id > y->id;
 }
 
-bool status_groups_decode(struct kv_slice parts, struct status_groups *out)
+bool status_groups_collect(const struct worker *w, struct status_groups *out)
 {
-    struct group_status skipped;
-    uint32_t count = 0;
-    for (struct kv_slice rest = parts; rest.size > 0; count++) group_take(&rest, &skipped);
-    *out = (struct status_groups){.at = calloc(count + 1, sizeof *out->at)};
+    uint64_t now_ns = env_now_ns(w->env);
+    uint32_t cursor = 0;
+    *out = (struct status_groups){.at = calloc(w->groups.count + 1, sizeof *out->at)};
     if (out->at == NULL) return false;
-    while (out->count < count) group_take(&parts, &out->at[out->count++]);
-    assert(parts.size == 0);
-    qsort(out->at, count, sizeof *out->at, id_order);
+    for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
+        struct raft_status raft;
+        raft_status(g->raft, now_ns, &raft);
+        group_fill(g, &raft, &out->at[out->count++]);
+    }
+    qsort(out->at, out->count, sizeof *out->at, id_order);
     return true;
 }
 
@@ -196,33 +144,34 @@ void status_keyspaces(const struct worker *w, struct status_groups groups, struc
 
 /* ---- the node ---- */
 
+static void count_add(struct key_count *sum, uint64_t keys, uint64_t expiring)
+{
+    sum->keys += keys;
+    sum->expiring += expiring;
+}
+
 static struct key_census node_census(const struct worker *w)
 {
-    struct key_census sum = {0};
-    worker_census(w, &sum);
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        const struct key_census *x = &siblings_state(w, k)->census;
-        sum.expired += x->expired;
-        count_add(&sum.led, x->led.keys, x->led.expiring);
-        for (int i = 0; i < KV_DATABASE_MAX + 1; i++) count_add(&sum.held[i], x->held[i].keys, x->held[i].expiring);
+    uint32_t cursor = 0;
+    struct key_census sum = {.expired = w->expiry->expired_keys};
+    for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
+        const struct kv_keyspace *k = keyspaces_find(w, g->descriptor.keyspace);
+        uint32_t database = k == NULL ? 0 : kv_database_number(k->name);
+        if (database == 0 && g->descriptor.keyspace != KV_KEYSPACE_DEFAULT) continue;
+        struct store_tally t = store_tally(w->store, g->id);
+        count_add(&sum.held[database], t.keys, t.expiring);
+        if (database == 0 && group_leads(g)) count_add(&sum.led, t.keys, t.expiring);
     }
     return sum;
 }
 
-/* From what the siblings last told, for INFO cannot wait for their parts. */
-static struct seat_counts replica_counts(const struct worker *w)
+static struct replica_counts replica_counts(const struct worker *w)
 {
-    struct seat_counts sum = {.replicas = w->groups.count};
+    struct replica_counts sum = {.replicas = w->groups.count};
     uint32_t cursor = 0;
     for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
         sum.leads += group_leads(g);
         sum.led_by += g->leader != 0;
-    }
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        const struct seat_counts *there = seats_counts(w, k);
-        sum.replicas += there->replicas;
-        sum.leads += there->leads;
-        sum.led_by += there->led_by;
     }
     return sum;
 }
@@ -255,6 +204,5 @@ static uint64_t directory_of(const struct worker *w)
 
 void status_collect(const struct worker *w, struct status_groups groups, struct node_status *s)
 {
-    assert(siblings_is_face(w));
     NODE_STATUS_FIELDS(FIELD_FILL)
 }

@@ -10,7 +10,7 @@
 
 /* clang-format off */
 
-/* struct node_status, from `w`, which is worker 0, and `groups`. */
+/* struct node_status, from `w` and `groups`. */
 #define NODE_STATUS_FIELDS(X) \
     X(struct store_stats, storage, HIDDEN, node_store_stats(w)) \
     X(uint32_t, node, kv_json_u64, w->node_id) \
@@ -18,20 +18,20 @@
     X(uint64_t, store, put_store_id, store_id(w->store)) \
     X(const char *, cluster, kv_json_str, w->config->cluster_name) \
     X(uint64_t, free_bytes, put_if_known, s->storage.free_bytes) \
-    X(uint32_t, feature_level, kv_json_u64, upgrade_level_settled(w)) \
+    X(uint32_t, feature_level, kv_json_u64, w->lineage->durable.feature_level) \
     X(uint32_t, feature_floor, kv_json_u64, w->feature_floor) \
     X(uint32_t, feature_supported, kv_json_u64, FEATURE_LEVEL_TOP) \
     X(bool, bootstrapping, kv_json_bool, w->awaits_bootstrap) \
     X(uint32_t, partition_clock_ahead_s, kv_json_u64, clock_reset_lead_s(w)) \
-    X(enum stall, disk_stall, put_stall, health_disk_stall(w)) \
-    X(uint32_t, replicas_rolled_back, kv_json_u64, health_replicas_rolled_back(w)) \
+    X(enum stall, disk_stall, put_stall, w->replicas->stall.state) \
+    X(uint32_t, replicas_rolled_back, kv_json_u64, w->replicas->rolled_back) \
     X(uint32_t, replicas_behind, kv_json_u64, health_replicas_behind(w)) \
     X(struct quorum_status, ap, put_ap, quorum_status(w)) \
     X(struct status_links, links, put_links, links_of(w)) \
     X(const struct traffic *, traffic, put_traffic, host_traffic(w->host)) \
     X(const char *, version, kv_json_str, KVD_VERSION) \
     X(uint64_t, uptime_ms, kv_json_u64, (env_now_ns(w->env) - w->started_ns) / KV_MS(1)) \
-    X(bool, full, kv_json_bool, siblings_node_is_full(w)) \
+    X(bool, full, kv_json_bool, store_is_full(w->store)) \
     X(bool, clock_alarm, kv_json_bool, w->clock.alarm) \
     X(int64_t, clock_ahead_ms, kv_json_i64, w->clock.ahead_ms) \
     X(uint64_t, log_bytes, kv_json_u64, s->storage.log_bytes) \
@@ -48,13 +48,13 @@
     X(uint64_t, transactions_crossed, kv_json_u64, w->replicas->loads.crossed) \
     X(uint32_t, peers, kv_json_u64, peer_connected_count(w->peers)) \
     X(uint64_t, messages_lost, HIDDEN, pubsub_lost_count(w)) \
-    X(uint32_t, workers, kv_json_u64, siblings_count(w)) \
+    X(uint32_t, workers, kv_json_u64, 1) /* 0.3.0's kvctl makes so many cuts of a node for a backup */ \
     X(uint64_t, directory, kv_json_u64, directory_of(w)) \
     X(struct node_served, served, put_served, node_served(w)) \
     X(struct node_reads, reads, put_reads, node_reads(w)) \
     X(struct status_groups, groups, put_groups, groups) \
     X(struct status_raft, raft, HIDDEN, raft_of(groups)) \
-    X(struct seat_counts, replicas, HIDDEN, replica_counts(w)) \
+    X(struct replica_counts, replicas, HIDDEN, replica_counts(w)) \
     X(struct key_census, census, HIDDEN, node_census(w)) \
     X(struct process_usage, process, HIDDEN, process_usage()) \
     X(double, cpu_seconds, put_seconds, s->process.user_seconds + s->process.system_seconds) \
@@ -66,11 +66,9 @@
     X(uint64_t, writes_delayed, HIDDEN, w->routing->backpressure.delayed) \
     X(const struct config *, config, HIDDEN, w->config)
 
-/* struct group_status, from the replica `g` and `raft`, its raft_status(). It is copied between workers, so a pointer
- * in it must be to a constant. `replicas` stays last. */
+/* struct group_status, from the replica `g` and `raft`, its raft_status(). */
 #define GROUP_STATUS_FIELDS(X) \
     X(uint32_t, id, kv_json_u64, g->id) \
-    X(uint32_t, worker, kv_json_u64, g->w->o.index) \
     X(uint32_t, keyspace, kv_json_u64, g->descriptor.keyspace) \
     X(enum raft_role, role, put_raft_role, raft->role) \
     X(uint32_t, leader, kv_json_u64, group_leader_node(g)) \

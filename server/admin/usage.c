@@ -29,22 +29,6 @@ struct store_stats node_store_stats(const struct worker *w)
 {
     struct store_stats st;
     store_stats(w->store, &st);
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        const struct store_stats *x = &siblings_state(w, k)->stats;
-        st.log_bytes += x->log_bytes;
-        st.checkpoint_bytes += x->checkpoint_bytes;
-        st.memtable_bytes += x->memtable_bytes;
-        st.frozen_bytes += x->frozen_bytes;
-        st.checkpoints += x->checkpoints;
-        st.syncs += x->syncs;
-        st.appends += x->appends;
-        st.cache_bytes += x->cache_bytes;
-        st.cache_bytes_max += x->cache_bytes_max;
-        st.cache_hits += x->cache_hits;
-        st.cache_misses += x->cache_misses;
-        st.cold_reads += x->cold_reads;
-        st.unowned_rows += x->unowned_rows;
-    }
     return st;
 }
 
@@ -52,19 +36,10 @@ struct node_reads node_reads(const struct worker *w)
 {
     struct node_reads r = {.rounds = w->replicas->read_rounds, .sent = w->reads_sent};
     memcpy(r.of, w->replicas->reads, sizeof r.of);
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        r.rounds += siblings_state(w, k)->read_rounds;
-        for (int level = 0; level <= KV_LEVEL_ANY; level++) r.of[level] += siblings_state(w, k)->reads[level];
-    }
     return r;
 }
 
 struct node_served node_served(const struct worker *w)
 {
-    struct node_served sum = {w->replicas->loads.served[LOAD_READ], w->replicas->loads.served[LOAD_WRITE]};
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        sum.reads += siblings_state(w, k)->served[LOAD_READ];
-        sum.writes += siblings_state(w, k)->served[LOAD_WRITE];
-    }
-    return sum;
+    return (struct node_served){w->replicas->loads.served[LOAD_READ], w->replicas->loads.served[LOAD_WRITE]};
 }

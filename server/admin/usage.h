@@ -1,8 +1,8 @@
 #ifndef SERVER_ADMIN_USAGE_H
 #define SERVER_ADMIN_USAGE_H
-#include "server/net/siblings.h"
+#include "server/core/node.h"
 
-/* What a node uses and does. The node_ functions add up all workers, and are for worker 0. */
+/* What a node uses and does. */
 
 struct process_usage { /* zero where the system does not tell */
     uint64_t resident_bytes;

@@ -5,15 +5,15 @@
 
 #include "client/base/json.h"
 #include "client/base/text.h"
-#include "server/admin/to_worker.h"
+#include "server/admin/node_command.h"
 #include "server/backup/page.h"
 #include "server/group/rest.h"
-#include "server/net/siblings.h"
+#include "server/net/peer.h"
 #include "server/quorum/ap.h"
 #include "server/snapshot/state.h"
 #include "server/txn/locks/locks.h"
 
-/* Why the views form one cut. Let T be the moment when the last worker reports its fence ready. No worker is pinned
+/* Why the views form one cut. Let T be the moment when the last node reports its fence ready. No node is pinned
  * before T, and none is unfenced before all are pinned. A listed partition had one leader from before T until
  * after all pins, as its lease or its quorum then confirms, and that leader proposed nothing that changes a row, except
  * to resolve transactions. No transaction commits under a fence, and every earlier one had lost its commit record, so
@@ -149,7 +149,7 @@ static void copies_list(const struct worker *w, struct kv_json *j)
 static void ap_ranges_list(const struct ap *ap, struct kv_json *j)
 {
     kv_json_array(j, "ap");
-    for (uint32_t i = 0; ap != NULL && ap->is_loaded && i + 1 < ap->layout.count; i++) {
+    for (uint32_t i = 0; ap->is_loaded && i + 1 < ap->layout.count; i++) {
         const struct ap_span *span = &ap->layout.spans[i];
         if (span->shard == NULL || !ap_sync_is_complete(ap, span->shard)) continue;
         kv_json_object(j, NULL);
@@ -205,7 +205,6 @@ static void answer(struct request *r, bool is_ready)
     kv_json_object(&j, NULL);
     kv_json_bool(&j, "ready", is_ready);
     kv_json_bool(&j, "leads", led_next(r->w, &(uint32_t){0}) != NULL);
-    kv_json_u64(&j, "workers", siblings_count(r->w));
     kv_json_object_end(&j);
     request_finish_bulk(r, &json);
     kv_buf_free(&json);
@@ -304,10 +303,10 @@ void backup_start(struct request *r)
 {
     struct worker *w = r->w;
     uint64_t id;
-    if (!request_is_for_this_worker(r)) return;
+    if (!request_check_reserved(r)) return;
     const struct step *step = step_of(r);
     if (step == NULL || !kv_parse_u64(r->body.args[2], &id)) {
-        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP worker PREPARE|FENCE|PIN|UNFENCE|READ|SALVAGE|END id ..");
+        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP 0 PREPARE|FENCE|PIN|UNFENCE|READ|SALVAGE|END id ..");
         return;
     }
     if (w->backup == NULL && step->run == step_prepare) {

@@ -4,7 +4,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
-#include "server/admin/to_worker.h"
+#include "server/admin/node_command.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/element_key.h"
 #include "storage/format/backup_record.h"

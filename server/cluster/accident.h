@@ -9,9 +9,7 @@
  * (2) The caller is not authenticated, so it never stops the node, and an established node only logs the call.
  * (3) A node that is called within a minute of its first start is suspect, which a file remembers. It is not ready and
  *     refuses requests for data for as long as the calls go on.
- * (4) A new node is not ready before its old peers have had the time to dial it.
- *
- * All functions are for worker 0, but any worker may ask accident_is_disputed(). */
+ * (4) A new node is not ready before its old peers have had the time to dial it. */
 #define ACCIDENT_TEXT "another cluster expects one of its nodes at this address"
 
 void accident_open(struct worker *w); /* after lineage_open(), before the first replicas are created */

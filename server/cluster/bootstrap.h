@@ -9,9 +9,7 @@
  * (1) Every node durably records the first store id under which each peer asked to found, and repeats it in heartbeats.
  * (2) A candidate founds once a majority, itself included, has recorded its store id and no reachable peer objects.
  * (3) After one objection it goes on as if started without the flag, and its replicas are rebuilt under new ids.
- * (4) A node refuses links to a peer that founded a second time while nobody could object.
- *
- * All functions are for worker 0. */
+ * (4) A node refuses links to a peer that founded a second time while nobody could object. */
 
 void bootstrap_open(struct worker *w);                  /* blocking, after lineage_open(); sets w->awaits_bootstrap */
 bool bootstrap_tick(struct worker *w, uint64_t now_ns); /* true, once: create the first replicas now */

@@ -4,7 +4,6 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
-#include "server/cluster/seats.h"
 
 static bool has_address(const struct worker *w, uint32_t node)
 {
@@ -34,8 +33,7 @@ struct gate_owner cluster_face_owner(void *node, uint16_t slot)
     const struct worker *w = node;
     const struct partition *p = map_slot(w, slot);
     if (p == NULL) return (struct gate_owner){0};
-    struct gate_owner owner = {.leader = map_leader(p),
-                               .is_held_here = map_serves(p) || seats_server(w, p) != 0};
+    struct gate_owner owner = {.leader = map_leader(p), .is_held_here = map_serves(p)};
     owner.is_led_here = face_of(w, p) == w->node_id;
     if (owner.leader != w->node_id && !peer_connected(w->peers, owner.leader)) owner.leader = 0;
     return owner;

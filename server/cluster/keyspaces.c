@@ -4,12 +4,10 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/commands/catalog/exec_directory.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/net/peer_codec.h"
-#include "server/cluster/seats.h"
-#include "server/net/siblings.h"
 
 /* Rows are few and change seldom, so every change reads them all: there is one way to know something, also
  * after a restart or a snapshot. */
@@ -215,7 +213,6 @@ void keyspaces_learn(struct worker *w, const struct peer_directory *d)
     }
     take_over(w, &fresh);
     k->known = true;
-    if (w->siblings != NULL) keyspaces_tell(w, w->node_id);
 }
 
 bool keyspaces_are_known(const struct worker *w)

@@ -13,7 +13,7 @@ enum kv_err keyspaces_read(struct worker *w, bool has_applied);
 /* A node without a replica of partition 0 is told by who leads it, on each change and now and then; and by any other that
  * knows them when a link comes up, since partition 0 may have no leader then. */
 struct peer_directory;
-void keyspaces_tell(struct worker *w, uint32_t node); /* node 0: all others; this node: its other workers */
+void keyspaces_tell(struct worker *w, uint32_t node); /* node 0: all others */
 void keyspaces_learn(struct worker *w, const struct peer_directory *d);
 /* The list as bytes, and from them after a restart. Whatever the node knows or hears otherwise replaces a recalled
  * list. */

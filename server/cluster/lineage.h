@@ -3,7 +3,7 @@
 #include "server/core/node.h"
 
 /* What a node must remember about its cluster without a quorum: who founded it (bootstrap.h) and its feature level
- * (upgrade.h). Worker 0 keeps it in the file `lineage`, little-endian, replaced whole:
+ * (upgrade.h). It is kept in the file `lineage`, little-endian, replaced whole:
  *
  *    0  8 B  magic "kvlinea\n"
  *    8  u32  format
@@ -30,7 +30,7 @@ struct lineage_record {
     } founders[KV_NODES_MAX]; /* append only */
 };
 
-struct lineage { /* worker.lineage; NULL on workers other than 0 */
+struct lineage { /* worker.lineage */
     struct lineage_record now, durable;
     uint64_t majority_ns; /* bootstrap.c: since when a majority agrees; 0: it does not */
     bool is_marking;      /* bootstrap.c: store_mark_original() was called */

@@ -5,8 +5,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
-#include "server/cluster/seats.h"
-#include "server/net/siblings.h"
 
 struct partition *map_get(const struct worker *w, uint32_t id)
 {
@@ -53,11 +51,6 @@ uint32_t map_leader(const struct partition *p)
 uint32_t map_way(const struct worker *w, const struct partition *p)
 {
     uint32_t leader = map_leader(p);
-    if (!siblings_is_face(w)) return sibling_way(0);                 /* which knows, and waits */
-    if (p->seats != NULL && (leader == w->node_id || leader == 0)) { /* 0: a replica here that goes may not know */
-        uint32_t beside = seats_leader(w, p);
-        if (beside != 0 || leader != 0) return beside;
-    }
     if (p->replica != NULL || p->told == NULL) return leader;
     if (leader != 0 && peer_connected(w->peers, leader)) return leader;
     for (uint32_t i = 0; i < p->told->replica_count; i++)
@@ -89,10 +82,7 @@ uint32_t map_nearest(const struct worker *w, const struct partition *p)
 
 bool map_is_out_of_touch(const struct worker *w, const struct partition *p, uint64_t now_ns)
 {
-    uint32_t beside, stranded = seats_stranded(w, p, &beside);
-    if (stranded < beside) return false;
-    if (p->replica != NULL) return p->replica->ops->is_out_of_touch(p->replica, now_ns);
-    return beside > 0 || (siblings_is_face(w) && map_way(w, p) == 0);
+    return p->replica != NULL ? p->replica->ops->is_out_of_touch(p->replica, now_ns) : map_way(w, p) == 0;
 }
 
 bool map_is_led(const struct worker *w, const struct partition *p)
@@ -106,7 +96,7 @@ bool map_is_led_lately(const struct worker *w, const struct partition *p)
 {
     enum { SILENCE_S = MAP_TELL_AGAIN_S * 5 / 2 }; /* one announcement may be lost */
     bool is_fresh = env_now_ns(w->env) - p->announced_ns < KV_SECONDS(SILENCE_S);
-    return map_is_led(w, p) && (p->replica != NULL || seats_know_leader(w, p) || is_fresh);
+    return map_is_led(w, p) && (p->replica != NULL || is_fresh);
 }
 
 /* ---- looking up ---- */
@@ -225,7 +215,7 @@ static void fence_former_owners(struct worker *w)
         struct partition *p = ranges[i];
         p->line.is_superseded = p->replica != NULL && p->replica->ops->leads(p->replica) && is_superseded(w, i);
         if (p->line.is_superseded) fence(w, p);
-        for (uint32_t j = 0; line_has_sent(&p->line) && !p->line.is_fenced && j < w->map->range_count; j++)
+        for (uint32_t j = 0; p->line.sent.count > 0 && !p->line.is_fenced && j < w->map->range_count; j++)
             if (ranges[j]->line.is_fenced && begins_before_end_of(p, ranges[j]) && begins_before_end_of(ranges[j], p))
                 fence(w, p);
     }
@@ -421,7 +411,7 @@ void map_remove_replica(struct worker *w, struct partition *p)
         }
     }
     p->replica = NULL;
-    seats_keep_leader(w, p);
+    if (p->leader == w->node_id) p->leader = 0;
     map_settle(w);
 }
 
@@ -487,7 +477,7 @@ void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns)
 void map_recall(struct worker *w, const struct descriptor *d)
 {
     struct partition *p = map_make(w, d->id);
-    if (p == NULL || p->replica != NULL || p->seats != NULL || p->has_ended || !is_newer(d, p->told)) return;
+    if (p == NULL || p->replica != NULL || p->has_ended || !is_newer(d, p->told)) return;
     if (p->told == NULL) p->told = malloc(sizeof *p->told);
     if (p->told == NULL) return;
     *p->told = *d;
@@ -495,14 +485,13 @@ void map_recall(struct worker *w, const struct descriptor *d)
     map_changed(w);
 }
 
-/* A hint has no term, and this node repeats it in its own refusals. So it never overrides what a replica on any worker
+/* A hint has no term, and this node repeats it in its own refusals. So it never overrides what a replica here
  * knows, or makes this node the leader: nodes would keep each other from finding the real one. */
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader)
 {
     struct partition *p = map_get(w, id);
-    if (p == NULL || p->replica != NULL || leader == 0 || seats_know_leader(w, p)) return;
-    p->leader = leader;
-    seats_keep_leader(w, p);
+    if (p == NULL || p->replica != NULL || leader == 0) return;
+    p->leader = leader == w->node_id ? 0 : leader;
 }
 
 void map_forget(struct worker *w)
@@ -537,12 +526,10 @@ void map_free(struct worker *w)
     void *v;
     while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         free(((struct partition *)v)->told);
-        seats_free(v);
         load_report_free(((struct partition *)v)->load);
     }
     kv_slab_free(&w->map->partitions_slab);
     kv_map_free(&w->map->partitions);
     free(w->map->ranges);
-    seats_destroy(w);
     free(w->map);
 }

@@ -8,26 +8,18 @@
  * pair wins; a key is looked up where the range epoch is highest. Nothing of it is durable, and no answer depends on
  * it: a request that it sends astray is refused there and routed again. */
 
-struct lane {           /* forwarded writes under way, all to the same place */
-    uint32_t count, to; /* `to` is a way, as of map_way() */
-    uint32_t round;     /* kv_request.round, less one */
-    bool is_refused;    /* one came back: nothing is sent until all have */
-};
-
 /* A partition's writes are taken in the order they came, also those that have to wait or be sent again (request_route.c). */
 struct line {
     bool is_held;           /* an earlier write is parked: later ones park behind it */
     bool is_fenced;         /* keys have come or gone: nothing is sent until request_lift_fences() */
     bool is_superseded;     /* its leader here has yet to apply a change that gave keys a later owner */
-    struct lane to_node;    /* of this node's clients */
-    struct lane to_worker;  /* of those, and of other nodes */
-    uint64_t blocked_walk;  /* the walk over open requests that met a parked write */
+    struct sent_writes {    /* forwarded writes under way, all to the same node */
+        uint32_t count, to;
+        uint32_t round;  /* kv_request.round, less one */
+        bool is_refused; /* one came back: nothing is sent until all have */
+    } sent;
+    uint64_t blocked_walk; /* the walk over open requests that met a parked write */
 };
-
-static inline bool line_has_sent(const struct line *l)
-{
-    return l->to_node.count > 0 || l->to_worker.count > 0;
-}
 
 struct load_asked { /* for a split or a merge */
     uint64_t ns;    /* when it last was; 0: never */
@@ -68,7 +60,6 @@ struct load_crossings {
     struct load_asked asked;
 };
 
-struct seats;
 struct partition { /* what each request looks at comes first, in one line of the processor's cache */
     _Alignas(64) uint32_t id;
     bool collects;
@@ -78,7 +69,6 @@ struct partition { /* what each request looks at comes first, in one line of the
     uint32_t keyspace, range_epoch; /* of its descriptor, as of the last map_settle(); range_epoch 0: it has none */
     struct line line;
 
-    struct seats *seats;      /* replicas on other workers of this node (seats.h); NULL: there never was one. Owned */
     struct descriptor *told;  /* without one, or newer than that: as its leader last told; NULL: never. Owned */
     uint32_t leader;          /* likewise: its node; 0: unknown */
     uint64_t term;            /* of that leader */
@@ -102,11 +92,10 @@ struct shard_map { /* worker.map */
     uint64_t present_ns; /* when partition 0 last had a leader that this node could reach */
     uint64_t doubted_ns; /* announcements read until then may be outdated; just after a pause, a future time */
     bool is_stale; /* the above is to be made anew */
-    bool has_fences;             /* line.is_fenced of any partition */
-    struct seat_plan *seat_plan; /* how replicas are spread among them (seats.c); NULL: not looked at yet */
+    bool has_fences; /* line.is_fenced of any partition */
 };
 
-struct replica *map_replica(const struct worker *w, uint32_t id); /* on this worker; NULL: none */
+struct replica *map_replica(const struct worker *w, uint32_t id); /* on this node; NULL: none */
 struct partition *map_get(const struct worker *w, uint32_t id); /* NULL: never heard of */
 struct partition *map_make(struct worker *w, uint32_t id);      /* heard of from now on; NULL: out of memory */
 bool map_has_ended(const struct worker *w, uint32_t id);        /* by a merge, as who has its keys said, or a replica here knew; it never comes back */
@@ -135,7 +124,7 @@ uint32_t map_leader(const struct partition *p);                     /* its node;
 /* A replica here may have changes yet to apply that its leader has announced, and a new one begins as old as its
  * snapshot. So whatever decides by a partition's members asks this. */
 const struct descriptor *map_newest_descriptor(const struct partition *p);
-/* A node to forward to, or a worker of this one (siblings.h): the leader, else one that is connected and holds a replica; 0: none. */
+/* A node to forward to: the leader, else one that is connected and holds a replica; 0: none. */
 uint32_t map_way(const struct worker *w, const struct partition *p);
 /* Its replica here can serve reads at levels below linearizable. */
 bool map_serves(const struct partition *p);

@@ -12,7 +12,6 @@
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/core/address.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 
 struct nodes {
     struct worker *w;
@@ -244,12 +243,6 @@ enum kv_err nodes_create(struct worker *w, char *why, size_t why_size)
     w->members = &n->m;
     w->members_serial = 1;
     w->nodes = n;
-    if (!siblings_is_face(w)) { /* worker 0 keeps the file, and tells of changes */
-        n->m = w->o.first->nodes->m;
-        n->roles = w->o.first->nodes->roles;
-        n->saved = UINT64_MAX;
-        return KV_OK;
-    }
     enum kv_err err = membership_read(w->o.disk, &n->m, why, why_size);
     if (err == KV_OK && n->m.node != w->node_id) {
         (void)snprintf(why, why_size, "%s: it is of node %u, this is node %u", file_name, n->m.node, w->node_id);
@@ -284,7 +277,6 @@ static void changed(struct worker *w)
     char roles[KV_NODE_ROLES_TEXT_BYTES] = "";
     if (self != NULL) kv_node_roles_text(self->roles, roles);
     w->members_serial++;
-    if (!siblings_is_face(w)) return; /* worker 0 says it, and tells others */
     JOURNAL(w->journal, peer, INFO, "nodes", "version=%llu count=%u roles=%s", (unsigned long long)w->nodes->m.version, w->nodes->m.count, roles);
     if (self != NULL && self->state == KV_NODE_REMOVED)
         JOURNAL(w->journal, peer, ERROR, "removed", "node=%u action=\"stop it; to come back it needs a fresh key and a new token\"",

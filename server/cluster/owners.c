@@ -21,11 +21,6 @@ static bool was_removed(const struct worker *w, uint32_t node)
     return n != NULL && n->state == KV_NODE_REMOVED;
 }
 
-bool owners_has_one_seat(const struct worker *w, const struct descriptor *d, uint32_t node)
-{
-    return peer_workers(w->peers, node) < 2 || d->id == KV_PARTITION_SYSTEM || keyspaces_is_ap(w, d->keyspace);
-}
-
 bool owners_has_other_directory(const struct worker *w, const struct descriptor_replica *r)
 {
     uint64_t birthmark = peer_birthmark(w->peers, r->node);
@@ -46,8 +41,7 @@ struct roster owners_roster(const struct worker *w, const struct descriptor *d)
     }
     for (uint32_t i = 0; i < r.count; i++) {
         struct roster_member *m = &r.at[i];
-        bool is_replaced = roster_has_successor_beside(&r, i) && owners_has_one_seat(w, d, m->node);
-        if (is_replaced && !MUTANT(replaced_counts_as_whole)) roster_lower(m, STANDING_REPLACED);
+        if (roster_has_successor_beside(&r, i) && !MUTANT(replaced_counts_as_whole)) roster_lower(m, STANDING_REPLACED);
         if (!owners_is_linked(w, m->node)) roster_lower(m, STANDING_AWAY);
         if (was_removed(w, m->node)) roster_lower(m, STANDING_LOST);
     }

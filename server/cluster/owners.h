@@ -13,8 +13,6 @@ struct verdict owners_verdict(const struct worker *w, const struct descriptor *d
 /* A node that came back empty still has its voters in the descriptor, until a leader gives them successors. Here they
  * are lost while there is no leader, and one owner is enough to serve. */
 struct verdict owners_verdict_without_emptied(const struct worker *w, const struct partition *p);
-/* That node cannot hold a replica beside its successor, for it has no other worker that may have the partition. */
-bool owners_has_one_seat(const struct worker *w, const struct descriptor *d, uint32_t node);
 /* Its node runs on another directory than it was given to. That alone proves no loss: damage changes a birthmark. */
 bool owners_has_other_directory(const struct worker *w, const struct descriptor_replica *r);
 /* The node is connected, and its disk takes rows. */

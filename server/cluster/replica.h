@@ -41,6 +41,5 @@ struct partition_observer {
     /* Rows outside Raft: whether the learner, or the voter being removed, on `node` has finished copying them. */
     bool (*is_copied)(struct worker *w, const struct descriptor *d, uint32_t node);
     uint64_t (*hints_on)(const struct worker *w, uint32_t node); /* rows that it holds for other nodes */
-    void (*leader_changed)(struct worker *w);                      /* on another worker of this node */
 };
 #endif

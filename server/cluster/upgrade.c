@@ -5,7 +5,6 @@
 #include "server/cluster/lineage.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/net/siblings.h"
 
 static_assert(STORE_FORMAT_LATEST - STORE_FORMAT_BASE == FEATURE_LEVEL_TOP - FEATURE_LEVEL_FIRST,
               "each feature level has its own store format");
@@ -37,10 +36,7 @@ static void raise_format(struct worker *w)
 void upgrade_open(struct worker *w)
 {
     w->feature_level = FEATURE_LEVEL_FIRST;
-    if (!siblings_is_face(w)) {
-        w->feature_level = w->o.first->feature_level;
-        w->feature_floor = w->o.first->feature_floor;
-    } else if (w->lineage->now.feature_level != 0) {
+    if (w->lineage->now.feature_level != 0) {
         feature_learn(w, w->lineage->now.feature_level);
     } else if (!store_is_unused(w->store)) {
         feature_learn(w, FEATURE_LEVEL_FIRST);
@@ -53,10 +49,7 @@ void upgrade_open(struct worker *w)
 
 static uint32_t prepared_here(const struct worker *w)
 {
-    uint32_t format = store_format(w->store);
-    for (uint32_t k = 1; k < siblings_count(w); k++)
-        if (siblings_state(w, k)->store_format < format) format = siblings_state(w, k)->store_format;
-    return level_of(format);
+    return level_of(store_format(w->store));
 }
 
 static bool is_other_member(const struct worker *w, const struct nodes_entry *n)
@@ -86,7 +79,6 @@ static void hear_peer(struct worker *w, struct peer *peer)
 static void negotiate(struct worker *w)
 {
     for (uint32_t i = 0; i < w->peers->count; i++) hear_peer(w, w->peers->list[i]);
-    for (uint32_t k = 1; k < siblings_count(w); k++) follow_prepared(w, level_of(siblings_state(w, k)->store_format));
     if (w->feature_level < w->feature_floor && all_are_prepared(w)) feature_learn(w, w->feature_floor);
     if (!feature_is_known(w) || w->lineage->now.feature_level == w->feature_level) return;
     w->lineage->now.feature_level = w->feature_level;
@@ -96,7 +88,7 @@ static void negotiate(struct worker *w)
 void upgrade_tick(struct worker *w)
 {
     if (w->poisoned) return;
-    if (siblings_is_face(w)) negotiate(w);
+    negotiate(w);
     raise_format(w);
 }
 
@@ -136,12 +128,4 @@ enum kv_err upgrade_finalize(struct worker *w, char *why, size_t why_size)
     JOURNAL(w->journal, main, INFO, "upgrade-finalizing", "feature_level=%d", FEATURE_LEVEL_TOP);
     w->feature_floor = FEATURE_LEVEL_TOP;
     return KV_OK;
-}
-
-uint32_t upgrade_level_settled(const struct worker *w)
-{
-    uint32_t level = w->lineage->durable.feature_level;
-    for (uint32_t k = 1; k < siblings_count(w); k++)
-        if (siblings_state(w, k)->feature_level < level) level = siblings_state(w, k)->feature_level;
-    return level;
 }

@@ -6,22 +6,19 @@
  *
  *   supported  the highest level its program knows; sent in the handshake
  *   floor      it refuses nodes that support less; `kvctl upgrade finalize` raises it on one node
- *   prepared   the floor, once all its stores durably have a format that older programs refuse; sent in heartbeats
+ *   prepared   the floor, once its store durably has a format that older programs refuse; sent in heartbeats
  *   level      what it may write; sent in heartbeats
  *
  * (1) A node raises its floor to what any peer has prepared.
  * (2) A node raises its level once every node that is not removed has prepared it, or a peer has reached it.
  * Both conditions stay true once they hold. So they need no consensus, and an interrupted upgrade finishes by itself. */
 
-void upgrade_open(struct worker *w); /* every worker, after lineage_open() */
-void upgrade_tick(struct worker *w); /* every worker */
+void upgrade_open(struct worker *w); /* after lineage_open() */
+void upgrade_tick(struct worker *w);
 
-/* The rest is for worker 0. */
 void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat);
 /* KV_VERSION, with `why`: a node, or one that asks to join, supports less than the floor. */
 enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES]);
 /* Begins to finalize; idempotent. KV_CONDITION, with `why` and no change: a node is unreachable or too old. */
 enum kv_err upgrade_finalize(struct worker *w, char *why, size_t why_size);
-/* The level that all workers of this node use and that survives a restart; 0: unknown. */
-uint32_t upgrade_level_settled(const struct worker *w);
 #endif

@@ -365,8 +365,8 @@ static uint64_t conf_epochs(const struct worker *w, const struct kv_job *j, cons
     return 1 + (uint64_t)left->conf_epoch + right->conf_epoch;
 }
 
-/* A merge brings its sides onto one worker of each node, which can outlast a try. So a requested merge takes a refusal
- * as final only if no replica moved meanwhile, or if it has tried for long. */
+/* A merge is refused while its replicas change. So a requested merge takes a refusal as final only if no replica moved
+ * meanwhile, or if it has tried for long. */
 static bool is_merge_refused(const struct run *run, const struct kv_job *j, uint64_t epochs, uint64_t now_ns)
 {
     if (run->err != KV_CONDITION || j->automatic) return run->err == KV_CONDITION;

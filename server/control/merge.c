@@ -8,19 +8,15 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/seats.h"
-#include "server/control/seats_plan.h"
 #include "server/control/state.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/state.h"
 
-/* KVMERGE, at the node that was asked: each node of several workers is asked until its replicas of both are on one of them (R20), then
- * come an id from partition 0's allocator, FREEZE, then all nodes are asked until each has
- * it in a checkpoint, ABSORB. Whatever goes wrong behind the FREEZE, VOID says how it stands, and UNFREEZE follows where
- * nothing can happen any more. A driver that dies leaves that to whoever leads the right side. */
+/* KVMERGE, at the node that was asked: an id from partition 0's allocator, FREEZE, then all nodes are asked until each
+ * has it in a checkpoint, ABSORB. Whatever goes wrong behind the FREEZE, VOID says how it stands, and UNFREEZE follows
+ * where nothing can happen any more. A driver that dies leaves that to whoever leads the right side. */
 enum {
     MERGE_MS = 10000,     /* for all of it */
     CLEANUP_MS = 5000,    /* for each step back */
@@ -61,25 +57,13 @@ struct merge {
     struct merge *next, **link;
     struct worker *w;
     struct request *asker; /* NULL: gave up waiting */
-    enum merge_phase { MERGE_BESIDE,
-                       MERGE_ID,
-                       MERGE_FREEZE,
-                       MERGE_ASK,
-                       MERGE_ABSORB,
-                       MERGE_VOID,
-                       MERGE_UNFREEZE } phase;
+    enum merge_phase { MERGE_ID, MERGE_FREEZE, MERGE_ASK, MERGE_ABSORB, MERGE_VOID, MERGE_UNFREEZE } phase;
     uint64_t until_ns, asked_ns;
     uint32_t conf_epoch;
     struct merge_words words;
     struct kv_key at, from; /* where the sides meet, and where the left one begins */
     struct descriptor right;
     bool frozen[DESCRIPTOR_REPLICAS_MAX]; /* of its replicas, durably */
-    uint32_t left_count;
-    struct {
-        uint32_t node;
-        raft_id replica; /* of the left side, as of conf_epoch */
-        bool is_beside;
-    } lefts[DESCRIPTOR_REPLICAS_MAX];
     struct kv_slice right_bytes; /* of `right`, owned */
     char conf_text[16];
     struct kv_slice args[5];
@@ -156,7 +140,6 @@ static enum kv_op op_of(enum merge_phase phase)
     case MERGE_ABSORB: return KV_OP_ABSORB;
     case MERGE_VOID: return KV_OP_VOID;
     case MERGE_UNFREEZE: return KV_OP_UNFREEZE;
-    case MERGE_BESIDE:
     case MERGE_ASK: break;
     }
     return KV_OP_NONE;
@@ -249,64 +232,19 @@ static void answered(struct request *r, const struct kv_reply *reply)
         return;
     case MERGE_VOID: voided(m, reply); return;
     case MERGE_UNFREEZE: end(m); return;
-    case MERGE_BESIDE:
     case MERGE_ASK: break;
     }
 }
 
 /* ---- is it frozen everywhere ---- */
 
-/* It stays so: a replica never changes its worker, the frozen side's are not replaced, and ABSORB takes effect only while the left
- * side's are those that were asked for. */
-static bool is_beside_left(const struct worker *w, const struct peer_merge *q)
-{
-    const struct group *left = worker_group(w, q->left);
-    return siblings_count(w) == 1 || (left != NULL && left->replica == q->left_replica && !left->dead);
-}
-
 static bool is_frozen(struct worker *w, const struct peer_merge *q)
 {
     const struct group *g = worker_group(w, q->group);
     struct store_group sg;
-    return g != NULL && g->replica == q->replica && !g->dead && !g->installing && !g->rowless && g->descriptor.frozen_merge == q->merge &&
-           is_beside_left(w, q) && store_group_get(w->store, q->group, &sg) && sg.state == CHECKPOINT_GROUP_LIVE && sg.checkpointed >= q->index;
-}
-
-static raft_id left_at(const struct merge *m, uint32_t node)
-{
-    for (uint32_t i = 0; i < m->left_count; i++)
-        if (m->lefts[i].node == node) return m->lefts[i].replica;
-    return 0;
-}
-
-/* Before anything stands still for it. */
-static void beside_all(struct merge *m, uint64_t now_ns)
-{
-    struct worker *w = m->w;
-    uint32_t missing = 0, node = 0;
-    bool asks = now_ns >= m->asked_ns + KV_MS(ASK_MS);
-    if (asks) m->asked_ns = now_ns;
-    for (uint32_t i = 0; i < m->left_count; i++) {
-        struct peer_merge q = {.kind = PEER_MERGE_BESIDE, .group = m->right.id, .left = m->words.name.left};
-        bool is_one = peer_workers(w->peers, m->lefts[i].node) == 1;
-        if (is_one || (m->lefts[i].node == w->node_id && seats_are_beside(w, q.left, q.group))) m->lefts[i].is_beside = true;
-        if (m->lefts[i].is_beside) continue;
-        missing++;
-        node = m->lefts[i].node;
-        if (asks && node != w->node_id) peer_send_merge(w->peers, node, &q);
-    }
-    if (missing == 0) {
-        step(m, MERGE_ID);
-    } else if (now_ns >= m->until_ns || m->asker == NULL) {
-        uint32_t awaited = merge_awaited_node(w, &m->right);
-        m->err = awaited != 0 ? KV_UNAVAILABLE : KV_CONDITION;
-        if (awaited != 0) snprintf(m->why, sizeof m->why, AWAITED_TEXT, awaited);
-        else
-            snprintf(m->why, sizeof m->why,
-                     "its replicas on node %u are on different workers, and move to one now; ask again in a moment",
-                     node);
-        end(m);
-    }
+    return g != NULL && g->replica == q->replica && !g->dead && !g->installing && !g->rowless &&
+           g->descriptor.frozen_merge == q->merge && store_group_get(w->store, q->group, &sg) &&
+           sg.state == CHECKPOINT_GROUP_LIVE && sg.checkpointed >= q->index;
 }
 
 /* Clients of the frozen side wait meanwhile, so it does not wait for a node to come back. */
@@ -322,10 +260,8 @@ static void ask_all(struct merge *m, uint64_t now_ns)
                                .group = m->right.id,
                                .replica = r->id,
                                .merge = m->words.name.id,
-                               .index = m->right.frozen_index,
-                               .left = m->words.name.left,
-                               .left_replica = left_at(m, r->node)};
-        bool is_here = r->node == w->node_id && w->siblings == NULL;
+                               .index = m->right.frozen_index};
+        bool is_here = r->node == w->node_id;
         if (is_here) m->frozen[i] = is_frozen(w, &q);
         if (m->frozen[i]) continue;
         missing++;
@@ -348,8 +284,7 @@ void merge_tick_all(struct worker *w, uint64_t now_ns)
     absorbed_search(w, now_ns);
     for (struct merge *m = w->control->merges, *next; m != NULL; m = next) {
         next = m->next;
-        if (m->phase == MERGE_BESIDE) beside_all(m, now_ns);
-        else if (m->phase == MERGE_ASK) ask_all(m, now_ns);
+        if (m->phase == MERGE_ASK) ask_all(m, now_ns);
     }
 }
 
@@ -362,24 +297,12 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
         if (is_frozen(w, q)) peer_send_merge(w->peers, node, &a);
         break;
     }
-    case PEER_MERGE_BESIDE: {
-        struct peer_merge a = *q;
-        a.kind = PEER_MERGE_IS_BESIDE;
-        if (seats_are_beside(w, q->left, q->group)) peer_send_merge(w->peers, node, &a);
-        break;
-    }
-    case PEER_MERGE_IS_BESIDE:
-        for (struct merge *m = w->control->merges; m != NULL; m = m->next)
-            for (uint32_t i = 0; i < m->left_count && m->words.name.left == q->left && m->right.id == q->group; i++)
-                if (m->lefts[i].node == node) m->lefts[i].is_beside = true;
-        break;
     case PEER_MERGE_FROZEN:
         for (struct merge *m = w->control->merges; m != NULL; m = m->next)
             for (uint32_t i = 0; i < m->right.replica_count && m->words.name.id == q->merge && m->right.id == q->group; i++)
                 if (m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node) m->frozen[i] = true;
         break;
-    case PEER_MERGE_GONE:
-    case PEER_MERGE_ORPHANED: absorbed_learn(w, node, q); break;
+    case PEER_MERGE_GONE: absorbed_learn(w, node, q); break;
     }
 }
 
@@ -492,11 +415,6 @@ void merge_start(struct request *r)
     m->words.name = (struct merge_name){
         .left = left->id, .epoch = left->range_epoch, .right_epoch = right->range_epoch};
     m->conf_epoch = left->conf_epoch;
-    for (uint32_t i = 0; i < left->replica_count; i++) {
-        m->lefts[i].node = left->replicas[i].node;
-        m->lefts[i].replica = left->replicas[i].id;
-    }
-    m->left_count = left->replica_count;
     m->at = left->to;
     m->from = left->from;
     m->right = *right; /* until FREEZE says it as of then */
@@ -510,6 +428,5 @@ void merge_start(struct request *r)
     if (m->next != NULL) m->next->link = &m->next;
     w->control->merges = m;
     request_suspend(r, m, abandon);
-    m->phase = MERGE_BESIDE;
-    beside_all(m, now);
+    step(m, MERGE_ID);
 }

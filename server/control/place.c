@@ -6,7 +6,6 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/seats.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/control/coordinator.h"
 #include "server/control/regrow.h"
@@ -211,7 +210,7 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
  * or was merged, the directory may be an older copy. A tombstone keeps it from beginning the partition again, empty. */
 static void forbid_past_birth(struct worker *w, const struct kv_keyspace *k, uint32_t at)
 {
-    if (!birth_is_unknown(w, k->first_partition + at) || seats_is_told(w, k->first_partition + at)) return;
+    if (!birth_is_unknown(w, k->first_partition + at)) return;
     struct kv_keyspace first = *k;
     struct descriptor d;
     if (k->first_replicas != 0) first.replicas = k->first_replicas;

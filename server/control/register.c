@@ -7,7 +7,6 @@
 #include "server/core/address.h"
 #include "server/core/feature.h"
 #include "server/group/group.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 
 /* Registers nodes in partition 0: the first members, and this node's own roles, zone, capacity and address. */
@@ -120,7 +119,6 @@ static void say_self(struct worker *w, uint64_t now_ns)
 
 void nodes_tick(struct worker *w)
 {
-    if (!siblings_is_face(w)) return;
     seed(w, env_now_ns(w->env));
     say_self(w, env_now_ns(w->env));
     nodes_save(w);

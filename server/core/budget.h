@@ -3,9 +3,9 @@
 #include "client/base/buf.h"
 #include "client/base/list.h"
 
-/* limit.client_memory: one budget for the memory of client connections and transaction coordinators. Worker 0 has all
- * of both, so its budget is the node's. Each has an account, and reports its size after it has changed. When the sum
- * exceeds the limit, the largest accounts are evicted, so the sum is over the limit only if all of it is pinned. */
+/* limit.client_memory: one budget for the memory of client connections and transaction coordinators. Each has an
+ * account, and reports its size after it has changed. When the sum exceeds the limit, the largest accounts are evicted,
+ * so the sum is over the limit only if all of it is pinned. */
 struct budget_account { /* embed it, zeroed */
     /* Its owner must give the memory up soon; the account is empty already. It runs inside any budget_charge(), also
      * one for another account, so it must not charge, reply or free the owner. */

@@ -1,5 +1,6 @@
 #include "server/core/crash.h"
 
+#include <assert.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -7,11 +8,10 @@
 #include "client/env/env_uv_stderr.h"
 
 static const int signals[] = {SIGSEGV, SIGBUS, SIGABRT, SIGFPE, SIGILL};
-enum { SIGNALS = sizeof signals / sizeof *signals,
-       WATCHED_MAX = 16 };
+enum { SIGNALS = sizeof signals / sizeof *signals };
 
 /* The program's only variables that hang from nothing: a signal handler is given nothing else. */
-static volatile sig_atomic_t watched[WATCHED_MAX], watched_count, was_contained;
+static volatile sig_atomic_t watched = -1, was_contained;
 static struct sigaction before[SIGNALS];
 static _Thread_local struct crash_hook *volatile thread_hook;
 
@@ -63,8 +63,7 @@ static void crashed(int signum)
     struct crash_hook *hook = thread_hook;
     thread_hook = NULL;
     if (hook != NULL) hook->run(hook);
-    for (int i = 0; i < watched_count; i++)
-        if (pwrite(watched[i], "!", 1, 0) == 1) fsync(watched[i]);
+    if (watched >= 0 && pwrite(watched, "!", 1, 0) == 1) fsync(watched);
     env_stderr_drain();
     for (int i = 0; i < SIGNALS; i++)
         if (signals[i] == signum) sigaction(signum, &before[i], NULL);
@@ -74,11 +73,7 @@ static void crashed(int signum)
 void crash_watch(int fd)
 {
     struct sigaction act = {.sa_handler = crashed, .sa_flags = SA_ONSTACK};
-    int was = watched_count;
-    if (fd < 0) watched_count = 0;
-    if (fd < 0 || was == WATCHED_MAX) return;
-    watched[was] = fd;
-    watched_count = was + 1;
-    if (was > 0) return;
-    for (int i = 0; i < SIGNALS; i++) sigaction(signals[i], &act, &before[i]);
+    assert(fd < 0 || watched < 0);
+    watched = fd;
+    for (int i = 0; fd >= 0 && i < SIGNALS; i++) sigaction(signals[i], &act, &before[i]);
 }

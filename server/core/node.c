@@ -35,17 +35,14 @@ void worker_open_failed(struct worker *w, uint32_t partition, enum kv_err err)
     if (w->o.stop_wanted != NULL) w->o.stop_wanted(w->o.context);
 }
 
-void worker_poison(struct worker *w)
+void worker_poison(struct worker *w, enum kv_err err)
 {
+    JOURNAL(w->journal, store, ERROR, "poisoned",
+            "err=%s action=\"stops acknowledging; restart after checking the %s\"", kv_err_name(err),
+            err == KV_NO_MEMORY || err == KV_NO_FILES ? "limits of the process" : "disk");
     if (w->poisoned) return;
-    JOURNAL(w->journal, store, ERROR, "poisoned-beside", "action=\"another worker's disk failed: all of the node stops acknowledging\"");
     w->poisoned = true;
     if (w->o.stop_wanted != NULL) w->o.stop_wanted(w->o.context);
-}
-
-bool transfer_sends(const struct worker *w)
-{
-    return w->snapshot_free_ns != 0 && env_now_ns(w->env) < w->snapshot_free_ns + KV_SECONDS(1);
 }
 
 void worker_turn(struct worker *w)

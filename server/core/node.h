@@ -1,6 +1,6 @@
 #ifndef SERVER_NODE_H
 #define SERVER_NODE_H
-/* What the files of server/ share about one worker. Private to server/. */
+/* What the files of server/ share about the worker. Private to server/. */
 #include "client/base/map.h"
 #include "client/base/mutant.h"
 #include "client/base/slab.h"
@@ -41,8 +41,7 @@ struct worker {
     struct clock clock; /* how far env's wall clock is to be believed (R14) */
 
     struct kv_map groups;                            /* partition id -> struct group */
-    bool bootstraps;                                 /* it has called founding_begin() */
-    bool awaits_bootstrap;                           /* whether it will is not decided yet (cluster/bootstrap.h) */
+    bool awaits_bootstrap; /* whether it will found the cluster is not decided yet (cluster/bootstrap.h) */
     struct group_line dirty;              /* with something to pump this turn */
     struct group_line settling;           /* pumped, and not settled yet */
     struct group_line active;             /* those that ticks look at, in no order (rest.c) */
@@ -64,7 +63,6 @@ struct worker {
 
     /* The state of each folder, from the bottom up. */
     struct peers *peers;         /* net/ */
-    struct siblings *siblings;   /* net/: the other workers of this node; NULL: it is alone */
     struct nodes *nodes;         /* cluster/ */
     struct lineage *lineage;     /* cluster/ */
     struct keyspaces *keyspaces; /* cluster/ */
@@ -81,12 +79,12 @@ struct worker {
     struct changes *changes;      /* pubsub/ */
     uint32_t changes_wanted;      /* pubsub/changes.h: asked for every entry and command */
     struct blocking *blocking;    /* gateway/ */
-    struct ap *ap;                /* quorum/: worker 0 only */
+    struct ap *ap;                /* quorum/ */
     struct txn_state *txn;        /* txn/ */
     struct control *control;     /* control/ */
     struct host *host;           /* gateway/ */
     struct auth *auth;           /* gateway/ */
-    struct monitor *monitor;     /* admin/: worker 0 only */
+    struct monitor *monitor;     /* admin/ */
     struct http_server *http;    /* http/; NULL: off */
     struct backup *backup;       /* backup/: the one under way; NULL: none */
     struct loop *loop;           /* worker/ */
@@ -127,8 +125,6 @@ uint64_t worker_random(struct worker *w);
 
 void worker_open_failed(struct worker *w, uint32_t partition, enum kv_err err);
 
-/* A sibling is poisoned, or worker 0 is: all of the node is given up (R15). */
-void worker_poison(struct worker *w);
-
-bool transfer_sends(const struct worker *w);                      /* or did within the last second */
+/* The store has failed: no vote, no ack and no lease from here on, and the node stops (R15). */
+void worker_poison(struct worker *w, enum kv_err err);
 #endif

@@ -11,13 +11,13 @@
 
 enum {
     FILES_PER_PROCESS = 48,   /* standard streams, listeners, key files, connections on probation */
-    FILES_PER_WORKER = 40,    /* event loop, LMDB, snapshots, spare log segments */
+    FILES_PER_STORE = 40,     /* event loop, LMDB, snapshots, spare log segments */
     FILES_PER_PEER = 5,       /* a link and a keepalive each way, and one that is being replaced */
     MEMORY_DEFAULT_SHARE = 4, /* a quarter; the page cache needs the rest */
 };
 #define MIB(n)             ((uint64_t)(n) << 20)
 #define MEMORY_MIN         MIB(32)
-#define WORKER_BYTES       MIB(40)   /* mostly pages that a transaction has changed before its last group */
+#define STORE_BYTES        MIB(40)   /* mostly pages that a transaction has changed before its last group */
 #define MEMORY_DEFAULT_MAX MIB(2048) /* more would lengthen the log that a restart replays */
 
 static uint64_t smaller(uint64_t a, uint64_t b)
@@ -84,7 +84,7 @@ struct resources resources_detect(void)
 
 enum kv_err resources_fit_files(struct config *c, uint64_t files, char *why, size_t why_size)
 {
-    uint64_t needed = FILES_PER_PROCESS + c->workers * FILES_PER_WORKER;
+    uint64_t needed = FILES_PER_PROCESS + FILES_PER_STORE;
     if (files < 2 * needed) {
         snprintf(why, why_size,
                  "the limit on open files is %" PRIu64 ", and kvd needs at least %" PRIu64
@@ -92,7 +92,7 @@ enum kv_err resources_fit_files(struct config *c, uint64_t files, char *why, siz
                  files, 2 * needed);
         return KV_NO_FILES;
     }
-    uint64_t log_bytes = c->raft_log_keep + c->storage_memtable + c->workers * MIB(256); /* all segments stay open */
+    uint64_t log_bytes = c->raft_log_keep + c->storage_memtable + MIB(256); /* all segments stay open */
     uint64_t wanted = needed + (uint64_t)CONFIG_NODES_MAX * FILES_PER_PEER + log_bytes / c->storage_segment_max;
     c->connections_max = smaller(c->connections_max, files - smaller(wanted, files / 4 * 3));
     return KV_OK;
@@ -116,7 +116,7 @@ uint64_t resources_transaction_bytes(const struct config *c)
 uint64_t resources_row_cache_bytes(const struct config *c)
 {
     uint64_t memtables = c->storage_memtable / 8 * 9; /* with the spare one */
-    uint64_t others = memtables + resources_transaction_bytes(c) + c->storage_log_cache + c->workers * WORKER_BYTES;
+    uint64_t others = memtables + resources_transaction_bytes(c) + c->storage_log_cache + STORE_BYTES;
     uint64_t left = (c->memory - smaller(others, c->memory)) / 9 * 8; /* two filters of heads take the rest */
     return left < c->memory / 16 ? c->memory / 16 : smaller(left, c->memory / 4);
 }

@@ -20,7 +20,7 @@ enum kv_err resources_fit_files(struct config *c, uint64_t files, char *why, siz
 /* Resolves `memory: 0`, and derives storage.memtable, storage.log_cache and limit.client_memory from it unless they
  * were given. */
 void resources_fit_memory(struct config *c, uint64_t memory_bytes);
-/* Shares of `memory`, for all workers together. The row cache gets what the others leave, within bounds. */
+/* Shares of `memory`. The row cache gets what the others leave, within bounds. */
 uint64_t resources_transaction_bytes(const struct config *c);
 uint64_t resources_row_cache_bytes(const struct config *c);
 #endif

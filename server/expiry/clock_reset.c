@@ -13,7 +13,6 @@
 #include "server/group/group_impl.h"
 #include "server/group/rest.h"
 #include "server/net/peer_clock.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"
 
@@ -238,19 +237,6 @@ static bool is_current(const struct group *g)
            log_term(store_log(g->w->store), g->id, g->applied) == raft_term_now(g->raft);
 }
 
-static void gather_floor(struct worker *w)
-{
-    uint64_t latest_ms = state_of(w)->latest_ms;
-    bool are_current = state_of(w)->are_current;
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        const struct sibling_state *other = siblings_state(w, k);
-        if (other->clock_latest_ms > latest_ms) latest_ms = other->clock_latest_ms;
-        are_current = are_current && other->clocks_are_current;
-    }
-    w->clock.floor_ms = latest_ms;
-    w->clock.is_floor_current = are_current && latest_ms != 0;
-}
-
 static void watch(struct worker *w)
 {
     struct clock_reset *s = state_of(w);
@@ -262,9 +248,8 @@ static void watch(struct worker *w)
         if (g->clock_ms > latest_ms) latest_ms = g->clock_ms;
         are_current = are_current && is_current(g);
     }
-    s->latest_ms = latest_ms;
-    s->are_current = are_current;
-    if (siblings_is_face(w)) gather_floor(w);
+    w->clock.floor_ms = latest_ms;
+    w->clock.is_floor_current = are_current && latest_ms != 0;
     bool is_ahead = w->clock.trust != CLOCK_UNKNOWN && latest_ms >= now_ms + ALARM_LEAD_MS;
     uint64_t lead_s = is_ahead ? (latest_ms - now_ms) / 1000 : 0;
     if (is_ahead && s->lead_s == 0)
@@ -275,10 +260,7 @@ static void watch(struct worker *w)
 
 uint32_t clock_reset_lead_s(const struct worker *w)
 {
-    uint32_t lead_s = state_of(w)->lead_s;
-    for (uint32_t k = 1; k < siblings_count(w); k++)
-        if (siblings_state(w, k)->clock_lead_s > lead_s) lead_s = siblings_state(w, k)->clock_lead_s;
-    return lead_s;
+    return state_of(w)->lead_s;
 }
 
 void clock_reset_tick(struct worker *w, uint64_t now_ns)
@@ -332,12 +314,10 @@ static void answer(struct group *g, struct request *r, bool resets)
 }
 
 /* A lone node has only the administrator to tell it that a jump of its wall clock was a correction. */
-static bool accepts_wall_clock(struct worker *w)
+static void accept_wall_clock(struct worker *w)
 {
-    if (!siblings_is_face(w) || !nodes_are_one(w)) return false;
-    if (peer_clock_now_ms(w) == worker_event_wall_ms(w)) return false;
-    clock_accept(&w->clock, worker_event_now_ns(w), worker_event_wall_ms(w));
-    return true;
+    if (nodes_are_one(w) && peer_clock_now_ms(w) != worker_event_wall_ms(w))
+        clock_accept(&w->clock, worker_event_now_ns(w), worker_event_wall_ms(w));
 }
 
 enum route_choice clock_reset_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
@@ -358,9 +338,9 @@ enum route_choice clock_reset_route(struct request *r, const struct kv_key_rule 
     }
     struct group *g = group_of(*out);
     r->partition = (uint32_t)id;
-    if (resets && accepts_wall_clock(w)) request_park(r, KV_MS(100)); /* until the other workers have heard of it */
-    else if (g == NULL || !group_leads(g)) return ROUTE_TO;
-    else if (!group_has_caught_up(g) || peer_clock_is_awaited(w)) request_park(r, KV_MS(10));
+    if (resets) accept_wall_clock(w);
+    if (g == NULL || !group_leads(g)) return ROUTE_TO;
+    if (!group_has_caught_up(g) || peer_clock_is_awaited(w)) request_park(r, KV_MS(10));
     else if (w->clock.trust != CLOCK_CONFIRMED && !nodes_are_one(w))
         request_fail(r, KV_CONDITION, "no majority of the nodes agrees on the time; next: set their clocks");
     else answer(g, r, resets);

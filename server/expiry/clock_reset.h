@@ -11,7 +11,7 @@
  * (1) No key that has expired returns: all are deleted first.
  * (2) Replicas drop old dedup records at different times, so those that would revive are deleted first.
  * (3) No entry behind the last step has a stamp of the old clock (group_propose.c).
- * A change of leader or range ends it. Each step is harmless by itself, so it can begin again. A worker resets one
+ * A change of leader or range ends it. Each step is harmless by itself, so it can begin again. A node resets one
  * partition at a time. */
 enum clock_reset_phase { RESET_NONE, RESET_DRAINING, RESET_KEYS, RESET_RECORDS, RESET_SETTING, RESET_COMMITTING };
 
@@ -28,8 +28,6 @@ struct clock_reset {
     const char *failure; /* why the last one failed, until its group is asked again */
 
     uint64_t watch_ns;
-    uint64_t latest_ms; /* of the group clocks here */
-    bool are_current;   /* the replicas here have caught up with their leaders */
     uint32_t lead_s; /* of the group clock here that is furthest ahead; 0: none is by much */
 };
 
@@ -40,7 +38,7 @@ struct exec;
 enum route_choice clock_reset_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void clock_reset_refuse_step(struct request *r); /* nobody may send a CLOCKSTEP */
 void clock_reset_tick(struct worker *w, uint64_t now_ns);
-uint32_t clock_reset_lead_s(const struct worker *w); /* over all workers of the node */
+uint32_t clock_reset_lead_s(const struct worker *w);
 enum kv_err clock_reset_apply(struct group *g, const struct command *c, struct exec *x); /* as exec_run() */
 /* op_handler.before_propose. A merge takes the later clock, so it is refused if only one side's is far ahead. */
 bool clock_reset_before_absorb(struct group *g, struct request *r, struct kv_buf *argument);

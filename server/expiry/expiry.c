@@ -23,7 +23,7 @@ static int key_cmp(const void *a, const void *b)
     return kv_slice_cmp(*(const struct kv_slice *)a, *(const struct kv_slice *)b);
 }
 
-/* The group that this worker may expire the key in; NULL: none. */
+/* The group that this node may expire the key in; NULL: none. */
 static struct group *leader_of(struct worker *w, struct kv_slice key)
 {
     const struct partition *p = request_partition(w, key);
@@ -65,7 +65,7 @@ void expiry_observe_restore(struct group *g, const struct command *c)
     if (is_renewal || !group_leads(g) || !feature_has(w, FEATURE_PENDING_HEADS)) return;
     if (age_ms(w, &w->expiry->restored_ms[keyspace % EXPIRY_RESTORES]) < RESTORE_NOTICE_MS) return;
     expiry_note_restore(w, keyspace);
-    peers_send_restoring(w->peers, w->node_id, keyspace);
+    peers_send_restoring(w->peers, keyspace);
 }
 
 static bool may_be_restoring(const struct group *g)

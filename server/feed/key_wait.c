@@ -10,7 +10,7 @@
  * (wakeups.h). With PASS, a node that was woken and has no such client left hands its turn on. With GROUP (level 4),
  * a stream counts as unchanged while that group has no entry to read, whatever its other groups do.
  *
- * The poll of another node waits only while half of limit.queue is free, here and in a worker that hands it on.
+ * The poll of another node waits only while half of limit.queue is free.
  * Else it is answered at once, and retry_after_ms tells its sender to wait in its place. */
 enum { WAIT_MS = 1000 };
 

@@ -4,7 +4,6 @@
 #include "server/gateway/auth.h"
 #include "server/gateway/host_impl.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 
 static bool config_next_visible(void *node, uint32_t *cursor, const char **name, char value[256])
 {
@@ -77,19 +76,12 @@ static void checkpoint(void *node)
 {
     struct worker *w = node;
     store_checkpoint(w->store, NULL);
-    siblings_order_checkpoint(w);
     worker_turn(w);
 }
 
 static uint64_t checkpoint_ms(void *node)
 {
-    const struct worker *w = node;
-    uint64_t oldest_ms = w->checkpoint_ms;
-    for (uint32_t k = 1; k < siblings_count(w); k++) {
-        uint64_t told_ms = siblings_state(w, k)->checkpoint_ms; /* 0: it has only just started */
-        if (told_ms != 0 && told_ms < oldest_ms) oldest_ms = told_ms;
-    }
-    return oldest_ms;
+    return ((const struct worker *)node)->checkpoint_ms;
 }
 
 static uint32_t keyspace_named(void *node, struct kv_slice name)

@@ -33,7 +33,5 @@ void keyspaces_load(struct worker *w)
         unreadable(w, err, "a row of a keyspace is not what was written");
         return;
     }
-    if (g == NULL) return;
-    if (w->siblings != NULL) keyspaces_tell(w, w->node_id);
-    map_tell(g);
+    if (g != NULL) map_tell(g);
 }

@@ -50,7 +50,6 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         map_tell(g);
     }
     if (g->leader != 0) request_wake(w);
-    group_touch_pumped(g); /* its siblings are told */
 }
 
 /* The core has changed, as it does many times between two ticks. Only a tick needs its deadline. */

@@ -23,12 +23,6 @@ struct group_staged {          /* entries on their way into the log */
     const uint8_t *base; /* where the bytes began when the entries were last told where theirs are */
 };
 
-struct seat_told { /* what a sibling has told worker 0 of its replica (seats.h) */
-    bool is_told, leads, is_stranded, serves, is_lasting;
-    uint32_t leader, range_epoch, conf_epoch;
-    uint64_t term;
-};
-
 struct group_report {            /* a member has told its leader that it is quarantined (quarantine.h) */
     uint8_t beats : 7;           /* until that is forgotten */
     uint8_t is_checkpointed : 1; /* a snapshot of the leader would cover the entry */
@@ -50,8 +44,6 @@ struct group {
     uint64_t leader_since_ns;       /* or since it last tried to give that back (member.c) */
     uint64_t led_ns;                /* since when it leads */
     uint64_t leaderless_ns;         /* since when no leader is known; 0: one is */
-
-    struct seat_told seat_told;
 
     struct group_report reports[DESCRIPTOR_REPLICAS_MAX];
 
@@ -244,10 +236,6 @@ void map_tell_again(struct worker *w); /* a link came up */
 void map_tick(struct worker *w, uint64_t now_ns);
 /* Of a leader: a quorum has answered it since its process was last paused, when it may have been deposed. */
 bool group_is_confirmed(const struct group *g);
-/* A sibling's: something of the group may have changed; it is gone; all that the store knows, at the start. */
-void seats_tell(struct group *g);
-void seats_tell_gone(struct worker *w, uint32_t group);
-void seats_tell_all(struct worker *w);
 
 /* catalog.c */
 /* From the rows: partition 0 was opened, restored from a snapshot, or one of its commands changed them. */

@@ -10,7 +10,6 @@
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/net/peer_clock.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 
 /* Writes: from a request to an entry that the core has taken. */
@@ -100,8 +99,8 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
      * that the nodes which are not heard can be replaced or removed. */
     if (w->clock.trust == CLOCK_UNKNOWN && g->id != KV_PARTITION_SYSTEM) return KV_THROTTLED;
     if (w->replicas->has_full && command_adds_data(op, c->args, c->arg_count)) {
-        if (!majority_has_room(g)) return KV_NO_SPACE;     /* one more could lose the quorum */
-        if (siblings_node_is_full(w)) return KV_THROTTLED; /* until one with room leads: member.c */
+        if (!majority_has_room(g)) return KV_NO_SPACE;    /* one more could lose the quorum */
+        if (store_is_full(w->store)) return KV_THROTTLED; /* until one with room leads: member.c */
     }
     return w->replicas->room;
 }

@@ -12,7 +12,6 @@ void worker_add_group(struct worker *w, struct group *g)
     map_add_replica(w, &g->base);
     if (g->id == KV_PARTITION_SYSTEM && !g->rowless) keyspaces_load(w);
     group_touch(g);
-    seats_tell(g);
 }
 
 void worker_remove_group(struct worker *w, struct group *g)
@@ -31,9 +30,7 @@ void worker_remove_group(struct worker *w, struct group *g)
     for (struct request *r = g->acks_head; r != NULL; r = r->queue_next) r->state = REQUEST_NEW;
     kv_map_remove(&w->groups, g->id);
     map_remove_replica(w, g->at);
-    uint32_t id = g->id;
     group_close(g);
-    seats_tell_gone(w, id);
 }
 
 /* ---- replicas that begin ---- */

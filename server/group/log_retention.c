@@ -2,7 +2,6 @@
 
 #include "server/cluster/nodes.h"
 #include "server/group/group.h"
-#include "server/net/siblings.h"
 
 static bool is_needed_by_transfer(struct worker *w, uint64_t segment)
 {
@@ -30,7 +29,7 @@ static void segment_release(struct worker *w, uint64_t segment)
 void log_retention_apply(struct worker *w)
 {
     const struct log *l = store_log(w->store);
-    uint64_t keep = nodes_are_one(w) ? 0 : w->config->raft_log_keep / siblings_count(w);
+    uint64_t keep = nodes_are_one(w) ? 0 : w->config->raft_log_keep;
     uint64_t transfer_keep = keep + LOG_TRANSFER_SEGMENTS * w->config->storage_segment_max;
     bool is_full = store_is_full(w->store);
     for (uint64_t segment = 0; log_live_next(l, &segment);) {

@@ -28,9 +28,8 @@ enum kv_err quarantine_open(struct worker *w, char *why, size_t why_size)
     struct quarantine *q = calloc(1, sizeof *q);
     enum kv_err err = q == NULL ? KV_NO_MEMORY : voids_read(&q->voids, w->o.disk);
     if (err != KV_OK) {
-        (void)snprintf(why, why_size,
-                       "cannot read the file `voided` of worker %u in %s: %s; next: see docs/guide/quarantine.md",
-                       w->o.index, w->config->node_data, disk_error_text(err));
+        (void)snprintf(why, why_size, "cannot read the file `voided` in %s: %s; next: see docs/guide/quarantine.md",
+                       w->config->node_data, disk_error_text(err));
         free(q);
         return err;
     }

@@ -130,7 +130,6 @@ void rest_tick(struct worker *w, uint64_t now_ns)
         if (i >= AHEAD) fetch(l->at[i - AHEAD]);
         group_tick(g, now_ns);
         if (g->is_dirty || !raft_is_quiet(g->raft) || !is_idle(g)) continue;
-        seats_tell(g); /* heartbeats report only active groups */
         rest_forget(g);
     }
     look(w, now_ns);
@@ -165,6 +164,6 @@ void rest_excuse(struct worker *w, uint32_t node, uint64_t silence_ns, uint64_t 
 void rest_lost(struct group *g)
 {
     uint32_t leader = group_leader_node(g);
-    if (raft_is_quiet(g->raft) && !g->is_gone && leader != 0 && (leader != g->w->node_id || g->w->siblings != NULL))
+    if (raft_is_quiet(g->raft) && !g->is_gone && leader != 0 && leader != g->w->node_id)
         peer_send_lost(g->w->peers, leader, &(struct peer_lost){.group = g->id, .replica = g->replica});
 }

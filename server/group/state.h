@@ -6,7 +6,7 @@
 #include "server/group/ranking.h"
 #include "server/group/stall.h"
 
-/* The state that the Raft groups of one worker share: worker.replicas. */
+/* The state that the Raft groups of a node share: worker.replicas. */
 
 struct group_state {
     struct worker *w;

@@ -4,9 +4,9 @@
 #include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
 #include "server/gateway/host.h"
+#include "server/group/state.h"
 #include "server/http/exchange.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 
 /* /livez: would a restart help? /readyz: should this node get requests? Both answer from memory and need no password,
  * so their reasons give counts, not names. */
@@ -37,8 +37,8 @@ static const char *check_cluster(const struct worker *w, char reason[REASON_BYTE
 static const char *check_disk(const struct worker *w, char reason[REASON_BYTES])
 {
     (void)reason;
-    if (health_disk_stall(w) != STALL_NONE) return "the disk does not answer";
-    return siblings_node_is_full(w) ? "the disk is full" : NULL;
+    if (w->replicas->stall.state != STALL_NONE) return "the disk does not answer";
+    return store_is_full(w->store) ? "the disk is full" : NULL;
 }
 
 static const char *check_partitions(const struct worker *w, char reason[REASON_BYTES])

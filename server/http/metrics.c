@@ -282,14 +282,12 @@ static void write_node(struct page *p, const struct worker *w, struct status_gro
     write_findings(p, w, &s);
 }
 
-static void parts_arrived(struct http_exchange *x, const struct kv_reply *reply)
+void http_metrics(struct http_exchange *x)
 {
     struct status_groups groups;
-    assert(x->options.wants_parts);
-    x->options.wants_parts = false;
-    if (http_failed(x, reply)) return;
+    if (!http_admit_read(x, ACCESS_CLUSTER, "METRICS")) return;
     struct page *p = x->state = calloc(1, sizeof *p);
-    if (p == NULL || !status_groups_decode(http_bulk(reply->value), &groups)) {
+    if (p == NULL || !status_groups_collect(x->connection->w, &groups)) {
         http_refuse(x, 503, KV_NO_MEMORY, "out of memory");
         return;
     }
@@ -299,11 +297,4 @@ static void parts_arrived(struct http_exchange *x, const struct kv_reply *reply)
     x->options.level = KV_LEVEL_ANY;
     x->options.deadline_ms = (uint32_t)(peers_allow_distance(x->connection->w, KV_MS(JOBS_WAIT_MS)) / KV_MS(1));
     http_submit(x, KV_OP_JOBLIST, NULL, 0, jobs_arrived);
-}
-
-void http_metrics(struct http_exchange *x)
-{
-    if (!http_admit_read(x, ACCESS_CLUSTER, "METRICS")) return;
-    x->options.wants_parts = true;
-    http_submit(x, KV_OP_KVSTATUS, NULL, 0, parts_arrived);
 }

@@ -10,7 +10,6 @@
 #include "peer.pb-c.h"
 #include "server/core/feature.h"
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 
 enum { GROUPS_BYTES_MAX = KV_NODES_MAX * sizeof "4294967295", FRAME_BYTES_MAX = GROUPS_BYTES_MAX + 64 };
 
@@ -160,7 +159,7 @@ static enum kv_err members_check(const struct peers *p, const struct fault *f, c
 enum kv_err fault_set(struct peers *p, const struct fault_spec *spec, char why[FAULT_WHY_BYTES])
 {
     struct worker *w = p->w;
-    assert(siblings_is_face(w) && spec->kind < FAULT_KINDS);
+    assert(spec->kind < FAULT_KINDS);
     if (!w->config->fault_enabled)
         return refuse(KV_DENIED, "fault injection is off; start every node with fault.enabled: true", why);
     if (feature_level(w) < kv_op_feature(KV_OP_KVFAULT)) return refuse(KV_VERSION, FEATURE_REFUSAL, why);

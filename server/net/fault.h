@@ -2,7 +2,7 @@
 #define SERVER_NET_FAULT_H
 #include "server/core/node.h"
 
-/* Injected faults on the links between nodes (docs/guide/fault-injection.md). Worker 0 only, since it owns the links.
+/* Injected faults on the links between nodes (docs/guide/fault-injection.md).
  *
  * The cluster has at most one fault of each kind. Each is a last-write-wins register that any node may set. A node
  * sends its registers to all peers when one changes, and first thing on every new connection. These frames also cross

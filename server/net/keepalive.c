@@ -9,7 +9,6 @@
 #include "client/env/mailbox.h"
 #include "client/wire/hello.h"
 #include "server/core/address.h"
-#include "server/net/siblings.h"
 
 enum { REDIAL_MS = 1000, LISTS_MAX = 4, BODY_BYTES = 4, ANSWER_BYTES_MAX = 1024 };
 enum { CULPRITS_MAX = 8, CULPRIT_WAIT_MS = 1000 };
@@ -40,7 +39,7 @@ struct peer_list { /* a message of the mailbox */
 
 struct keepalive {
     struct keepalive_options o;
-    _Atomic uint64_t tick_ns[WORKERS_MAX];
+    _Atomic uint64_t tick_ns; /* of the worker; 0: none yet */
     atomic_bool is_ending;
     struct mailbox *lists;
     struct {
@@ -203,15 +202,12 @@ bool keepalive_decode(struct kv_slice body, uint64_t *busy_ns)
 static void watch(struct env_timer *t)
 {
     struct keepalive *k = container_of(t, struct keepalive, timer);
-    uint64_t now_ns = env_now_ns(k->o.env), oldest_ns = now_ns, period_ns = k->o.config->raft_heartbeat;
-    for (uint32_t i = 0; i < WORKERS_MAX; i++) {
-        uint64_t tick_ns = keepalive_last_tick_ns(k, i);
-        if (tick_ns != 0 && tick_ns < oldest_ns) oldest_ns = tick_ns;
-    }
-    bool is_busy = now_ns - oldest_ns > period_ns + KV_MS(NODE_TICK_MS);
+    uint64_t now_ns = env_now_ns(k->o.env), period_ns = k->o.config->raft_heartbeat;
+    uint64_t tick_ns = atomic_load_explicit(&k->tick_ns, memory_order_relaxed);
+    bool is_busy = tick_ns != 0 && now_ns > tick_ns + period_ns + KV_MS(NODE_TICK_MS);
     for (struct connection *c = k->connections; c != NULL; c = c->next) {
         if (!c->has_socket && now_ns >= c->dial_ns) dial(c, now_ns);
-        else if (is_busy && c->is_wanted) report(c, oldest_ns, now_ns);
+        else if (is_busy && c->is_wanted) report(c, tick_ns, now_ns);
     }
     if (k->list.count > 0) k->o.env->ops->timer_start(k->o.env, t, period_ns);
 }
@@ -307,15 +303,9 @@ void keepalive_destroy(struct keepalive *k)
     free(k);
 }
 
-void keepalive_note_tick(struct keepalive *k, uint32_t worker, uint64_t now_ns)
+void keepalive_note_tick(struct keepalive *k, uint64_t now_ns)
 {
-    assert(worker < WORKERS_MAX);
-    atomic_store_explicit(&k->tick_ns[worker], now_ns, memory_order_relaxed);
-}
-
-uint64_t keepalive_last_tick_ns(const struct keepalive *k, uint32_t worker)
-{
-    return atomic_load_explicit(&k->tick_ns[worker], memory_order_relaxed);
+    atomic_store_explicit(&k->tick_ns, now_ns, memory_order_relaxed);
 }
 
 bool keepalive_set_peers(struct keepalive *k, struct kv_slice hello, const struct keepalive_peer *peers, uint32_t count)

@@ -3,12 +3,12 @@
 #include "server/core/options.h"
 
 /* Tells a busy node from a dead one. An event loop that runs a long command, or waits for a page of the disk, sends no
- * heartbeats. The keepalive runs on a thread and connections of its own, watches the loops tick, and reports to the
- * other nodes for how long one has not. They leave that time out of their timeouts, up to raft.busy_max.
+ * heartbeats. The keepalive runs on a thread and connections of its own, watches the loop tick, and reports to the
+ * other nodes for how long it has not. They leave that time out of their timeouts, up to raft.busy_max.
  *
- * Only liveness rests on it: leases run out by the clock as ever. It is silent while all loops tick.
+ * Only liveness rests on it: leases run out by the clock as ever. It is silent while the loop ticks.
  *
- * Its thread also outlives a worker's crash for a moment, and tells the other nodes which request was running. */
+ * Its thread also outlives the worker's crash for a moment, and tells the other nodes which request was running. */
 struct keepalive;
 
 struct keepalive_options { /* all outlive it */
@@ -22,9 +22,7 @@ struct keepalive *keepalive_create(const struct keepalive_options *o); /* NULL: 
 void keepalive_end(struct keepalive *k);                               /* from any thread */
 void keepalive_destroy(struct keepalive *k);                           /* once its env runs no callbacks any more */
 
-/* From the workers' threads. */
-void keepalive_note_tick(struct keepalive *k, uint32_t worker, uint64_t now_ns);
-uint64_t keepalive_last_tick_ns(const struct keepalive *k, uint32_t worker); /* 0: none yet */
+void keepalive_note_tick(struct keepalive *k, uint64_t now_ns); /* from the worker's thread */
 
 struct keepalive_peer {
     uint32_t node;
@@ -32,7 +30,7 @@ struct keepalive_peer {
     struct env_addr address;
     uint8_t key[CHANNEL_KEY_BYTES];
 };
-/* From worker 0: replaces the nodes to report to, and the handshake's payload. False: try again later. */
+/* From the worker: replaces the nodes to report to, and the handshake's payload. False: try again later. */
 bool keepalive_set_peers(struct keepalive *k, struct kv_slice hello, const struct keepalive_peer *peers,
                          uint32_t count);
 

@@ -5,7 +5,6 @@
 #include "server/net/fault.h"
 #include "server/net/peer_clock.h"
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 
 /* Which links there are: to all nodes of the list but this one. And what is known of the nodes behind them. */
 
@@ -14,12 +13,6 @@ struct peer *peer_find(const struct peers *p, uint32_t node)
     for (uint32_t i = 0; i < p->count; i++)
         if (p->list[i]->node.id == node) return p->list[i];
     return NULL;
-}
-
-void peers_closed(struct worker *w, uint32_t node)
-{
-    w->link_events->down(w, node);
-    siblings_peer_event(w, node, false);
 }
 
 bool peer_add(struct peers *p, const struct nodes_entry *node)
@@ -58,7 +51,7 @@ static void peer_leave(struct peers *p, uint32_t at)
     link_drop(peer, "the node was removed from the cluster");
     p->list[at] = p->list[--p->count];
     if (inbound != NULL) p->w->link_events->drop_inbound(inbound);
-    if (!p->stopping) peers_closed(p->w, peer->node.id);
+    if (!p->stopping) p->w->link_events->down(p->w, peer->node.id);
     peer_free(peer);
 }
 
@@ -72,7 +65,7 @@ static bool peers_sync(struct peers *p)
 {
     const struct nodes_entry *n;
     bool ok = true;
-    if (p->serial == nodes_serial(p->w) || !siblings_is_face(p->w)) return true;
+    if (p->serial == nodes_serial(p->w)) return true;
     for (uint32_t i = p->count; i-- > 0;) {
         n = nodes_find(p->w, p->list[i]->node.id);
         if (n == NULL || n->state == KV_NODE_REMOVED || !same_node(n, &p->list[i]->node)) peer_leave(p, i);
@@ -118,8 +111,6 @@ void peers_destroy(struct peers *p)
         peer_free(peer);
     }
     kv_arena_free(&p->arena);
-    kv_buf_free(&p->own);
-    kv_buf_free(&p->hearing);
     free(p->faults);
     free(p);
 }
@@ -160,28 +151,6 @@ void peers_flush(struct peers *p)
     }
 }
 
-static void facts_of(const struct peer *peer, struct peer_facts *out)
-{
-    *out = (struct peer_facts){.node = peer->node.id,
-                               .is_up = peer->state == LINK_UP,
-                               .is_heard = peer->state == LINK_UP && peer->inbound != NULL,
-                               .is_full = peer->is_full,
-                               .is_stopping = peer->is_stopping,
-                               .is_compacting = peer_is_compacting(peer->p, peer->node.id),
-                               .is_slow = peer->is_slow,
-                               .workers = peer->workers,
-                               .birthmark = peer->birthmark,
-                               .seen_ns = peer->seen_ns,
-                               .backlog = peer_backlog(peer->p, peer->node.id)};
-}
-
-bool peers_facts(const struct peers *p, uint32_t index, struct peer_facts *out)
-{
-    if (index >= p->count) return false;
-    facts_of(p->list[index], out);
-    return true;
-}
-
 uint64_t peer_gone_ns(const struct peers *p, uint32_t node, uint64_t now_ns)
 {
     const struct peer *peer = peer_find(p, node);
@@ -192,11 +161,9 @@ uint64_t peer_gone_ns(const struct peers *p, uint32_t node, uint64_t now_ns)
 uint64_t peer_birthmark(const struct peers *p, uint32_t node)
 {
     const struct worker *w = p->w;
+    if (node == w->node_id) return w->awaits_bootstrap ? 0 : store_birthmark(w->store);
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(w, node);
-    if (node == w->node_id) return siblings_node_birthmark(w);
-    return peer != NULL ? peer->birthmark : f != NULL ? f->birthmark
-                                                      : 0;
+    return peer != NULL ? peer->birthmark : 0;
 }
 
 const struct kv_choice *peer_choice(const struct peers *p, uint32_t node)
@@ -208,22 +175,18 @@ const struct kv_choice *peer_choice(const struct peers *p, uint32_t node)
 bool peer_connected(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    if (node == p->w->node_id) return p->w->siblings != NULL; /* to a replica on another worker */
-    return peer != NULL ? peer->state == LINK_UP : f != NULL && f->is_up;
+    return peer != NULL && peer->state == LINK_UP;
 }
 
 bool peer_is_heard(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    if (node == p->w->node_id) return p->w->siblings != NULL;
-    return peer != NULL ? peer->state == LINK_UP && peer->inbound != NULL : f != NULL && f->is_heard;
+    return peer != NULL && peer->state == LINK_UP && peer->inbound != NULL;
 }
 
 uint32_t peer_connected_count(const struct peers *p)
 {
-    uint32_t count = siblings_facts_connected(p->w);
+    uint32_t count = 0;
     for (uint32_t i = 0; i < p->count; i++) count += p->list[i]->state == LINK_UP;
     return count;
 }
@@ -245,8 +208,6 @@ bool peers_expel(const struct peers *p)
 uint64_t peer_backlog(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    if (f != NULL) return f->backlog;
     if (peer == NULL || peer->socket == NULL) return 0;
     const struct link *l = container_of(peer->socket, struct link, socket);
     return peer->batch.size + peer->flows.queued_bytes + peer->out.size + peer->delay.outbound.size +
@@ -256,8 +217,7 @@ uint64_t peer_backlog(const struct peers *p, uint32_t node)
 bool peer_is_slow(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    return peer != NULL ? peer->is_slow : f != NULL && f->is_slow;
+    return peer != NULL && peer->is_slow;
 }
 
 bool peers_any_slow(const struct peers *p)
@@ -317,14 +277,12 @@ void peer_inbound_slow(struct peers *p, uint32_t node, uint64_t now_ns)
 bool peer_is_full(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    if (peer != NULL || f != NULL) return peer != NULL ? peer->is_full : f->is_full;
-    return node == p->w->node_id && siblings_node_is_full(p->w);
+    return peer != NULL ? peer->is_full : node == p->w->node_id && store_is_full(p->w->store);
 }
 
 bool peers_any_full(const struct peers *p)
 {
-    bool full = siblings_any_full(p->w);
+    bool full = store_is_full(p->w->store);
     for (uint32_t i = 0; i < p->count; i++) full = full || p->list[i]->is_full;
     return full;
 }
@@ -332,26 +290,13 @@ bool peers_any_full(const struct peers *p)
 bool peer_is_stopping(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    if (peer != NULL || f != NULL) return peer != NULL ? peer->is_stopping : f->is_stopping;
-    return node == p->w->node_id && p->w->stopping;
+    return peer != NULL ? peer->is_stopping : node == p->w->node_id && p->w->stopping;
 }
 
 bool peer_is_compacting(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    return peer != NULL ? peer_is_heard(p, node) && peer->beat.compacting : f != NULL && f->is_compacting;
-}
-
-uint32_t peer_workers(const struct peers *p, uint32_t node)
-{
-    const struct peer *peer = peer_find(p, node);
-    const struct peer_facts *f = siblings_facts(p->w, node);
-    uint32_t said = peer != NULL ? peer->workers : f != NULL ? f->workers
-                                                             : 0;
-    if (node == p->w->node_id) return siblings_count(p->w);
-    return said > 1 ? said : 1;
+    return peer != NULL && peer_is_heard(p, node) && peer->beat.compacting;
 }
 
 void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate *g)
@@ -374,5 +319,5 @@ void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g)
     struct peer *peer = peer_find(p, node);
     if (peer == NULL || peer->inbound != g) return; /* it had gone over to another */
     peer->inbound = NULL;
-    if (!p->stopping) peers_closed(p->w, node);
+    if (!p->stopping) p->w->link_events->down(p->w, node);
 }

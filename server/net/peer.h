@@ -25,18 +25,12 @@ struct peer_merge {                           /* server/control/merge.h */
     enum peer_merge_kind {
         PEER_MERGE_ASK,    /* is that replica of yours frozen durably? */
         PEER_MERGE_FROZEN, /* it is */
-        PEER_MERGE_GONE,   /* mine was absorbed: the group does not exist any more */
-        /* Only of nodes of several workers, which know these: */
-        PEER_MERGE_BESIDE, /* is that replica of yours on one worker with that of the left side? else it moves there */
-        PEER_MERGE_IS_BESIDE, /* it is */
-        PEER_MERGE_ORPHANED   /* between workers: GONE, but some of its keys have no known owner */
+        PEER_MERGE_GONE    /* mine was absorbed: the group does not exist any more */
     } kind;
     uint32_t group;
     raft_id replica;
     uint64_t merge, index;
     uint32_t range_epoch;
-    uint32_t left;        /* ASK and BESIDE: the left side, */
-    raft_id left_replica; /* and which of it is on that node; 0: not said, by a node of before there were workers */
 };
 
 struct peer_scrub { /* see server/peer.proto */
@@ -58,21 +52,13 @@ struct link_events {
     void (*refused)(struct worker *w);             /* a node refused this one, or was refused */
     void (*busy)(struct worker *w, uint32_t node, uint64_t busy_ns); /* its keepalive says so */
     void (*reply)(struct peer *peer, struct kv_slice body); /* to a forwarded request */
-    /* A Batch of peer.proto. `reply` gets the answer frame, if any, and may be NULL. */
+    /* A Batch of peer.proto. `reply` gets the answer frame, if any. */
     enum kv_err (*message)(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
     void (*drop_inbound)(struct gate *g); /* closes a connection that the other node dialled */
     enum kv_err (*admit)(const struct worker *w, const struct hello *peer, char *why); /* as node_match() */
     void (*fill_beat)(const struct peer *to, struct peer_beat *beat);                  /* before it is sent */
 };
 
-struct peer_facts { /* of a node, as its link and its heartbeats say */
-    uint32_t node;
-    bool is_up, is_heard, is_full, is_stopping, is_compacting, is_slow;
-    uint32_t workers; /* 0: not said yet */
-    uint64_t birthmark, seen_ns, backlog;
-};
-
-/* A sibling (siblings.h) has no links: what it sends goes through worker 0, whose facts it knows. */
 enum kv_err peers_create(struct worker *w, struct peers **out);
 void peers_start(struct peers *p);
 void peers_stop(struct peers *p);
@@ -82,12 +68,6 @@ void peers_flush(struct peers *p); /* end of turn */
 void peers_beat_soon(struct peers *p); /* with the next tick: the heartbeat has news */
 /* So much of a node's silence does not count against its link, up to raft.busy_max; node 0: of all nodes. */
 void peers_excuse(struct peers *p, uint32_t node, uint64_t silence_ns, uint64_t now_ns);
-/* What replicas of this node said to each other since: they are on several workers. False: nothing. */
-bool peers_hear_own(struct peers *p);
-bool peers_say_own(const struct peers *p);                                       /* something of that waits */
-bool peers_facts(const struct peers *p, uint32_t index, struct peer_facts *out); /* false: no more */
-/* Parts that a sibling has for that node; 0: for all nodes. */
-void peers_pass(struct peers *p, uint32_t node, struct kv_slice parts);
 
 void peer_send_raft(struct peers *p, uint32_t node, uint32_t group, const struct raft_msg *m,
                     const struct log_entry *entries, uint32_t entry_count);
@@ -107,10 +87,7 @@ void peers_send_directory(struct peers *p, uint32_t node, const struct peer_dire
 /* Likewise: "I lead this partition". */
 struct peer_told;
 void peers_send_descriptor(struct peers *p, const struct peer_told *told);
-/* Passes a descriptor from that node on to the siblings with sibling_state.wants_map. */
-void peers_tell_siblings(struct worker *w, uint32_t node, const struct peer_told *told);
-/* To all workers of all nodes. Worker 0 calls it again for what it hears from node `origin`. */
-void peers_send_restoring(struct peers *p, uint32_t origin, uint32_t keyspace);
+void peers_send_restoring(struct peers *p, uint32_t keyspace); /* likewise */
 struct peer_scrub;
 void peer_send_scrub(struct peers *p, uint32_t node, const struct peer_scrub *s);
 void peer_send_snapshot(struct peers *p, uint32_t node, const struct peer_snapshot *s);
@@ -121,11 +98,11 @@ bool peer_send_quorum(struct peers *p, uint32_t node, const struct kv_slice *par
 const struct kv_choice *peer_choice(const struct peers *p, uint32_t node);
 struct peer_load;
 void peer_send_load(struct peers *p, uint32_t node, const struct peer_load *l);
-bool peer_connected(const struct peers *p, uint32_t node); /* to this node itself, if it has several workers */
+bool peer_connected(const struct peers *p, uint32_t node); /* never to this node itself */
 bool peer_is_heard(const struct peers *p, uint32_t node);  /* connected both ways */
 uint32_t peer_connected_count(const struct peers *p);
 /* Most of the other nodes refuse this one, or it them, since a link was up last: it was removed, or its directory is of another
- * cluster. Links are worker 0's: others know of none. */
+ * cluster. */
 bool peers_shun(const struct peers *p);
 bool peers_expel(const struct peers *p); /* likewise, but only refusals by nodes that this one accepts count */
 uint64_t peer_backlog(const struct peers *p, uint32_t node); /* bytes not yet taken by the socket */
@@ -136,12 +113,10 @@ bool peer_is_full(const struct peers *p, uint32_t node);     /* its disk (R15) *
 bool peers_any_full(const struct peers *p);                  /* that of any node, this one included */
 bool peer_is_stopping(const struct peers *p, uint32_t node); /* or has stopped: until it says otherwise */
 bool peer_is_compacting(const struct peers *p, uint32_t node); /* another node, which is heard */
-uint32_t peer_workers(const struct peers *p, uint32_t node); /* how many it has, as far as is known: at least one */
 
 /* A timeout that suits near nodes, lengthened by as much as raft.election is above its default. */
 uint64_t peers_allow_distance(const struct worker *w, uint64_t near_ns);
 
-/* The four below are for worker 0. */
 void peer_report_lost_messages(struct peers *p, uint32_t node, uint64_t channel_bits); /* with the next heartbeat */
 /* Messages that have no answer. They are reported if the link ends before it is known to have carried them. */
 void peer_doubt_messages(struct peers *p, uint32_t node, uint64_t channel_bits);

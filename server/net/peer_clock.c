@@ -1,7 +1,6 @@
 #include "server/net/peer_clock.h"
 
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 
 enum { READING_MS = 1000, PAUSE_MS_MAX = 50, DISTANCE_MS_MAX = 150 };
 
@@ -53,7 +52,7 @@ void peer_clock_compare(struct peers *p)
     struct clock_reading others[CLOCK_NODES_MAX];
     struct clock_survey survey = {.others = others, .members = p->count + 1};
     uint64_t now_ns, wall_ms;
-    if (!siblings_is_face(w) || !read_clocks(w, &now_ns, &wall_ms)) return;
+    if (!read_clocks(w, &now_ns, &wall_ms)) return;
     for (uint32_t i = 0; i < p->count; i++)
         if (is_fresh(p->list[i], now_ns))
             others[survey.count++] = later(p->list[i]->clock, now_ns - p->list[i]->clock_ns);

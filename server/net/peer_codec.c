@@ -50,8 +50,6 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.wall_ms = beat->wall_ms;
     p.has_birthmark = beat->birthmark != 0;
     p.birthmark = beat->birthmark;
-    p.has_workers = beat->workers > 1;
-    p.workers = beat->workers;
     p.has_level = beat->level != 0;
     p.level = beat->level;
     p.has_prepared = beat->prepared != 0;
@@ -245,10 +243,6 @@ void peer_put_merge(struct kv_buf *b, const struct peer_merge *m)
     p.index = m->index;
     p.has_range_epoch = m->range_epoch != 0;
     p.range_epoch = m->range_epoch;
-    p.has_left = m->left != 0;
-    p.left = m->left;
-    p.has_left_replica = m->left_replica != 0;
-    p.left_replica = m->left_replica;
     put_field(b, FIELD_MERGE, &p.base);
 }
 
@@ -311,12 +305,11 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
     for (size_t i = 0; i < batch->n_restoring && reader->restoring != NULL; i++)
         reader->restoring(reader->context, batch->restoring[i]);
     if (batch->beat != NULL) {
-        struct peer_beat beat = {
-            batch->beat->sequence,     batch->beat->answers,       batch->beat->wall_ms,    batch->beat->birthmark,
-            batch->beat->full,         batch->beat->stopping,      batch->beat->workers,    batch->beat->level,
-            batch->beat->prepared,     batch->beat->bootstrap,     batch->beat->founded_as, batch->beat->compacting,
-            batch->beat->confirmed_ms, batch->beat->version,       batch->beat->backup_ms,  batch->beat->slow,
-            batch->beat->reaches,      batch->beat->lost_channels, batch->beat->floor_ms};
+        const Kv__Peer__Beat *b = batch->beat;
+        struct peer_beat beat = {b->sequence,   b->answers,       b->wall_ms,  b->birthmark, b->full,
+                                 b->stopping,   b->level,         b->prepared, b->bootstrap, b->founded_as,
+                                 b->compacting, b->confirmed_ms,  b->version,  b->backup_ms, b->slow,
+                                 b->reaches,    b->lost_channels, b->floor_ms};
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)
@@ -333,8 +326,13 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
     }
     for (size_t i = 0; i < batch->n_merges; i++) {
         const Kv__Peer__Merge *m = batch->merges[i];
-        if (m->kind > PEER_MERGE_ORPHANED) return KV_MALFORMED;
-        struct peer_merge merge = {.kind = (enum peer_merge_kind)m->kind, .group = m->group, .replica = m->replica, .merge = m->merge, .index = m->index, .range_epoch = m->range_epoch, .left = m->left, .left_replica = m->left_replica};
+        if (m->kind > PEER_MERGE_GONE) return KV_MALFORMED;
+        struct peer_merge merge = {.kind = (enum peer_merge_kind)m->kind,
+                                   .group = m->group,
+                                   .replica = m->replica,
+                                   .merge = m->merge,
+                                   .index = m->index,
+                                   .range_epoch = m->range_epoch};
         if (reader->merge != NULL) reader->merge(reader->context, &merge);
     }
     return KV_OK;

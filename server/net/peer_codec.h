@@ -9,7 +9,6 @@
 struct peer_beat {
     uint64_t sequence, answers, wall_ms, birthmark;
     bool full, stopping;
-    uint32_t workers;
     uint32_t level, prepared, bootstrap;
     uint64_t founded_as;
     bool compacting;

@@ -10,8 +10,10 @@
 
 /* What the files of the links share. Reading order: peer.c (which links there are, and what is known of the nodes behind
  * them), peer_link.c (one connection), peer_send.c and peer_receive.c (parts of peer.proto), peer_forward.c (requests). */
-enum { PEER_BACKLOG_MAX = 64 << 20, /* bytes that wait for a socket, or for another worker of this node */
-       PEER_BEATS = 64 }; /* sent and not answered yet, at most */
+enum {
+    PEER_BACKLOG_MAX = 64 << 20, /* bytes that wait for a socket */
+    PEER_BEATS = 64
+}; /* sent and not answered yet, at most */
 
 struct peer {
     struct peers *p;
@@ -58,7 +60,6 @@ struct peer {
     struct gate *inbound;        /* the connection it dialled, on which it sends; NULL: none */
     char mismatch[HELLO_MISMATCH_BYTES];
     bool is_full, is_stopping;
-    uint32_t workers;
     uint32_t supported_level;        /* from the handshake of its latest inbound connection; 0: none yet */
     uint64_t store;                  /* likewise */
     struct peer_beat beat;           /* the latest on that connection; sequence 0: none */
@@ -89,14 +90,12 @@ struct peers {
     uint32_t keepalive_count; /* of peers that the keepalive was last told of */
     bool stopping;
     struct faults *faults; /* fault.c; NULL until one is set */
-    struct kv_buf own, hearing; /* parts of replicas here for others here: of this turn, and those being read */
     struct peer *list[KV_NODES_MAX];
 };
 
 /* peer.c */
 struct peer *peer_find(const struct peers *p, uint32_t node);   /* NULL: no link leads there, it may be this node */
 bool peer_add(struct peers *p, const struct nodes_entry *node); /* false: out of memory, or of places */
-void peers_closed(struct worker *w, uint32_t node);             /* a connection with it ended: groups wake (R13) */
 
 /* peer_link.c */
 /* Ends the refusal of a dialled node that has founded a cluster (cluster/accident.h). */

@@ -12,7 +12,6 @@
 #include "server/net/fault.h"
 #include "server/net/keepalive.h"
 #include "server/net/peer_clock.h"
-#include "server/net/siblings.h"
 
 /* One connection to another node: who both sides are, dialling, heartbeats, and what is left of it when it ends. */
 
@@ -95,7 +94,7 @@ void link_drop(struct peer *peer, const char *why)
     peer->stranger = false;
     w->env->ops->close(w->env, &l->socket);
     w->link_events->dropped(peer);
-    if (was_up && !peer->p->stopping) peers_closed(w, peer->node.id);
+    if (was_up && !peer->p->stopping) w->link_events->down(w, peer->node.id);
 }
 
 static void dial_failed(struct peer *peer, const char *cause)
@@ -406,9 +405,8 @@ static void link_beat(struct peer *peer, uint64_t now_ns)
     struct peer_beat beat = {.sequence = peer->beat_sent,
                              .wall_ms = env_wall_ms(w->env),
                              .birthmark = peer_birthmark(peer->p, w->node_id),
-                             .full = siblings_node_is_full(w),
+                             .full = store_is_full(w->store),
                              .stopping = w->stopping,
-                             .workers = siblings_count(w),
                              .slow = has_queued(peer->p, now_ns),
                              .reaches = tunnel_offers(peer->p),
                              .lost_channels = peer->lost_channels};

@@ -1,8 +1,6 @@
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
-#include "server/net/siblings_frame.h"
 
-/* Parts for other nodes, or for other workers of this one: each goes into the batch of the turn that leads there. */
+/* Parts for other nodes: each goes into the batch of the turn that leads there. */
 
 struct peer *peer_ready(struct peers *p, uint32_t node)
 {
@@ -26,44 +24,8 @@ struct peer *peer_ready_for_data(struct peers *p, uint32_t node)
 /* Where parts for that node go this turn; NULL: nowhere, they are lost. */
 static struct kv_buf *ready_batch(struct peers *p, uint32_t node)
 {
-    struct worker *w = p->w;
-    if (!siblings_is_face(w)) {
-        const struct peer_facts *f = siblings_facts(w, node);
-        return node == w->node_id || (f != NULL && f->is_up) ? siblings_batch(w, 0, node) : NULL;
-    }
-    if (node == w->node_id && w->siblings != NULL) {
-        worker_turn(w);
-        return p->own.size < PEER_BACKLOG_MAX ? &p->own : NULL;
-    }
     struct peer *peer = peer_ready(p, node);
     return peer == NULL ? NULL : &peer->batch;
-}
-
-bool peers_hear_own(struct peers *p)
-{
-    if (p->own.size == 0) return false;
-    struct kv_buf swap = p->hearing;
-    p->hearing = p->own;
-    p->own = swap;
-    kv_buf_clear(&p->own);
-    if (!p->hearing.failed) (void)p->w->link_events->message(p, p->w->node_id, kv_buf_slice(&p->hearing), NULL);
-    kv_buf_clear(&p->hearing);
-    kv_buf_shrink(&p->hearing, 256 << 10);
-    return true;
-}
-
-bool peers_say_own(const struct peers *p)
-{
-    return p->own.size > 0;
-}
-
-void peers_pass(struct peers *p, uint32_t node, struct kv_slice parts)
-{
-    for (uint32_t i = 0; i < p->count; i++) {
-        if (node != 0 && p->list[i]->node.id != node) continue;
-        struct peer *peer = peer_ready(p, p->list[i]->node.id);
-        if (peer != NULL) kv_buf_append_slice(&peer->batch, parts);
-    }
 }
 
 void peer_send_raft(struct peers *p, uint32_t node, uint32_t group, const struct raft_msg *m,
@@ -97,14 +59,7 @@ void peer_send_nodes(struct peer *peer)
 
 void peers_send_nodes(struct peers *p)
 {
-    struct worker *w = p->w;
     for (uint32_t i = 0; i < p->count; i++) peer_send_nodes(p->list[i]);
-    for (uint32_t k = 1; siblings_is_face(w) && k < siblings_count(w); k++) {
-        struct kv_buf bytes = {0}, *batch = siblings_batch(w, k, w->node_id);
-        nodes_put(w, &bytes);
-        if (batch != NULL && !bytes.failed) peer_put_nodes(batch, kv_buf_slice(&bytes));
-        kv_buf_free(&bytes);
-    }
 }
 
 void peers_send_directory(struct peers *p, uint32_t node, const struct peer_directory *d)
@@ -117,41 +72,19 @@ void peers_send_directory(struct peers *p, uint32_t node, const struct peer_dire
         peer_put_directory(&peer->batch, d);
         peer->has_directory = true;
     }
-    const struct worker *w = p->w;
-    for (uint32_t k = 1; (node == 0 || node == w->node_id) && siblings_is_face(w) && k < siblings_count(w); k++) {
-        struct kv_buf *batch = siblings_batch(p->w, k, w->node_id);
-        if (batch != NULL) peer_put_directory(batch, d);
-        siblings_batch_end(p->w, k); /* one a batch, likewise */
-    }
-}
-
-void peers_tell_siblings(struct worker *w, uint32_t node, const struct peer_told *told)
-{
-    for (uint32_t k = 1; siblings_is_face(w) && k < siblings_count(w); k++) {
-        struct kv_buf *batch = siblings_state(w, k)->wants_map ? siblings_batch(w, k, node) : NULL;
-        if (batch != NULL) peer_put_descriptor(batch, told);
-    }
 }
 
 void peers_send_descriptor(struct peers *p, const struct peer_told *told)
 {
-    peers_tell_siblings(p->w, p->w->node_id, told);
-    struct kv_buf *batch = siblings_is_face(p->w) ? NULL : siblings_batch(p->w, 0, 0);
-    if (batch != NULL) peer_put_descriptor(batch, told);
     for (uint32_t i = 0; i < p->count; i++) {
         struct peer *peer = peer_ready(p, p->list[i]->node.id);
         if (peer != NULL) peer_put_descriptor(&peer->batch, told);
     }
 }
 
-void peers_send_restoring(struct peers *p, uint32_t origin, uint32_t keyspace)
+void peers_send_restoring(struct peers *p, uint32_t keyspace)
 {
-    struct worker *w = p->w;
-    for (uint32_t k = 0; k < siblings_count(w); k++) {
-        struct kv_buf *batch = siblings_has_way(w, k) ? siblings_batch(w, k, origin) : NULL;
-        if (batch != NULL) peer_put_restoring(batch, keyspace);
-    }
-    for (uint32_t i = 0; origin == w->node_id && i < p->count; i++) {
+    for (uint32_t i = 0; i < p->count; i++) {
         struct peer *peer = peer_ready(p, p->list[i]->node.id);
         if (peer != NULL) peer_put_restoring(&peer->batch, keyspace);
     }

@@ -5,13 +5,11 @@
 #include "server/cluster/keyspaces.h"
 #include "server/core/feature.h"
 #include "server/core/members.h"
-#include "server/net/siblings.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/pubsub/pubsub.h"
 #include "server/request/request.h"
 
-/* Worker 0 keeps one poll open at each source. The records of a node go to this node's clients. Those of a sibling go
- * into this worker's own log, so that other nodes need not know of siblings. */
+/* A node keeps one poll open at each other node, and reads its own log directly. The records go to its clients. */
 enum {
     RETRY_MS = 100,
     PREPARED_MS = 2 * CHANGES_DEADLINE_MS,
@@ -20,7 +18,7 @@ enum {
 
 struct source {
     struct kv_list link;
-    uint32_t way;                /* a node, or sibling_way() */
+    uint32_t node;
     struct change_cursor cursor; /* its interests are those last asked for */
     uint32_t confirmed;          /* interests that it records for this reader */
     uint64_t poll;               /* the number of the last poll; replies to earlier ones are ignored */
@@ -28,26 +26,19 @@ struct source {
     uint64_t retry_ns;
 };
 
-static struct source *source_find(const struct changes *c, uint32_t way)
+static struct source *source_find(const struct changes *c, uint32_t node)
 {
     kv_list_each(at, &c->sources)
     {
-        if (container_of(at, struct source, link)->way == way) return container_of(at, struct source, link);
+        if (container_of(at, struct source, link)->node == node) return container_of(at, struct source, link);
     }
     return NULL;
 }
 
-static bool is_settled(const struct changes *c, uint32_t way, uint32_t interests)
+static bool is_settled(const struct changes *c, uint32_t node, uint32_t interests)
 {
-    const struct source *s = source_find(c, way);
+    const struct source *s = source_find(c, node);
     return s != NULL && (s->is_lost || (interests & ~s->confirmed) == 0);
-}
-
-bool change_follow_siblings_record(const struct worker *w, uint32_t interests)
-{
-    for (uint32_t i = 1; siblings_is_face(w) && i < siblings_count(w); i++)
-        if (!is_settled(w->changes, sibling_way(i), interests)) return false;
-    return true;
 }
 
 /* ---- records ---- */
@@ -70,20 +61,14 @@ static void deliver(struct worker *w, const struct change_record *record)
     }
 }
 
-static void pass_on(struct worker *w, const struct source *s, const struct change_record *record)
+static void flush_caches(struct worker *w)
 {
-    if (sibling_is_way(s->way)) changes_record(w, record);
-    else deliver(w, record);
-}
-
-static void flush_caches(struct worker *w, const struct source *s)
-{
-    pass_on(w, s, &(struct change_record){.kind = CHANGE_FLUSH});
+    deliver(w, &(struct change_record){.kind = CHANGE_FLUSH});
 }
 
 static void source_lost(struct worker *w, struct source *s)
 {
-    if (!s->is_lost) flush_caches(w, s);
+    if (!s->is_lost) flush_caches(w);
     s->is_lost = true;
     s->confirmed = 0;
     s->retry_ns = env_now_ns(w->env) + KV_MS(RETRY_MS);
@@ -97,12 +82,11 @@ static void page_came(struct worker *w, struct source *s, struct kv_slice page)
         return;
     }
     bool has_gap = next.stream != s->cursor.stream;
-    if (has_gap && s->cursor.stream != 0)
-        JOURNAL(w->journal, peer, WARN, "changes-missed", "node=%u", sibling_is_way(s->way) ? w->node_id : s->way);
+    if (has_gap && s->cursor.stream != 0) JOURNAL(w->journal, peer, WARN, "changes-missed", "node=%u", s->node);
     s->cursor.stream = next.stream;
     s->cursor.offset = next.offset;
-    for (struct change_record record; change_record_take(&page, &record);) pass_on(w, s, &record);
-    if (has_gap || (next.interests & ~s->confirmed & CHANGES_KEYS) != 0) flush_caches(w, s);
+    for (struct change_record record; change_record_take(&page, &record);) deliver(w, &record);
+    if (has_gap || (next.interests & ~s->confirmed & CHANGES_KEYS) != 0) flush_caches(w);
     s->confirmed = next.interests;
     s->is_lost = false;
 }
@@ -123,10 +107,10 @@ static void polled(struct request *r, const struct kv_reply *reply)
 /* A poll is never sent again, so it keeps no arguments. */
 static void poll_send(struct worker *w, struct source *s)
 {
-    char node[21];
+    char self[21];
     uint8_t cursor[CHANGE_CURSOR_BYTES];
     change_cursor_put(&s->cursor, cursor);
-    struct kv_slice args[] = {kv_str(PUBSUB_FORM_CHANGES), kv_slice(node, kv_format_i64(w->node_id, node)),
+    struct kv_slice args[] = {kv_str(PUBSUB_FORM_CHANGES), kv_slice(self, kv_format_i64(w->node_id, self)),
                               kv_slice(cursor, sizeof cursor)};
     struct request *r = request_make(w);
     s->poll++;
@@ -141,7 +125,7 @@ static void poll_send(struct worker *w, struct source *s)
     r->done = polled;
     r->owner = s;
     r->owner_id = s->poll;
-    if (peer_forward(w->peers, s->way, r) == KV_OK) r->body.arg_count = 0;
+    if (peer_forward(w->peers, s->node, r) == KV_OK) r->body.arg_count = 0;
     else request_fail(r, KV_UNAVAILABLE, NULL);
 }
 
@@ -156,23 +140,23 @@ static void read_own_log(struct worker *w, struct source *s)
 }
 
 /* Polls still refer to a source that is no longer followed, so it is only reset. */
-static void follow(struct worker *w, uint32_t way, uint32_t interests, uint64_t now_ns)
+static void follow(struct worker *w, uint32_t node, uint32_t interests, uint64_t now_ns)
 {
-    struct source *s = source_find(w->changes, way);
+    struct source *s = source_find(w->changes, node);
     if (interests == 0) {
-        if (s != NULL) *s = (struct source){.link = s->link, .way = way, .poll = s->poll + 1};
+        if (s != NULL) *s = (struct source){.link = s->link, .node = node, .poll = s->poll + 1};
         return;
     }
     if (s == NULL) {
         s = calloc(1, sizeof *s);
         if (s == NULL) return;
-        s->way = way;
+        s->node = node;
         kv_list_append(&w->changes->sources, &s->link);
     }
     bool has_changed = interests != s->cursor.interests;
     s->cursor.interests = interests;
     s->confirmed &= interests;
-    if (way == w->node_id) read_own_log(w, s);
+    if (node == w->node_id) read_own_log(w, s);
     else if (has_changed || (!s->is_polled && now_ns >= s->retry_ns)) poll_send(w, s);
 }
 
@@ -206,14 +190,9 @@ static void wake_waiters(struct changes *c)
 void changes_run(struct worker *w)
 {
     struct changes *c = w->changes;
-    if ((w->changes_wanted | c->interests | c->sibling_interests) == 0) return;
+    if ((w->changes_wanted | c->interests) == 0) return;
     uint64_t now_ns = env_now_ns(w->env);
     if (c->interests != 0) follow_nodes(w, now_ns);
-    c->sibling_interests = siblings_is_face(w) ? w->changes_wanted : 0;
-    if (siblings_count(w) > 1 && (c->sibling_interests & CHANGES_EVENTS) != 0 && !notify_is_on(w, 'n'))
-        c->sibling_interests |= CHANGES_NEW_IS_OFF;
-    for (uint32_t i = 1; siblings_is_face(w) && i < siblings_count(w); i++)
-        follow(w, sibling_way(i), c->sibling_interests, now_ns);
     change_log_run(w, now_ns);
 }
 
@@ -244,7 +223,7 @@ static void doubt_lost_sources(struct worker *w, uint64_t now_ns)
     w->changes->doubt_ns = now_ns + KV_MS(DOUBT_MS);
     kv_list_each(at, &w->changes->sources)
     {
-        if (container_of(at, struct source, link)->is_lost) flush_caches(w, container_of(at, struct source, link));
+        if (container_of(at, struct source, link)->is_lost) flush_caches(w);
     }
 }
 
@@ -265,7 +244,6 @@ static void recheck_clients(struct worker *w)
 void changes_tick(struct worker *w, uint64_t now_ns)
 {
     struct changes *c = w->changes;
-    if (!siblings_is_face(w)) return;
     if (now_ns >= c->prepared_until_ns) c->prepared = 0;
     bool was_following = c->interests != 0;
     c->interests = interests_of_clients(w);

@@ -2,11 +2,10 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
-#include "server/net/siblings.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/request/request.h"
 
-/* The records of one worker, from the oldest that a reader has not acknowledged on. A poll acknowledges all before its
+/* The records of this node, from the oldest that a reader has not acknowledged on. A poll acknowledges all before its
  * cursor, so a page that a link loses is sent again. A record is, little-endian:
  *
  *   u8 kind | u32 keyspace | u32 place | u64 index | u32 size | data */
@@ -37,7 +36,7 @@ void change_cursor_put(const struct change_cursor *cursor, uint8_t out[CHANGE_CU
 bool change_cursor_take(struct kv_slice *bytes, struct change_cursor *out)
 {
     if (bytes->size < CHANGE_CURSOR_BYTES) return false;
-    uint32_t interests = bytes->data[16] & ((uint32_t)CHANGES_ALL | CHANGES_NEW_IS_OFF);
+    uint32_t interests = bytes->data[16] & (uint32_t)CHANGES_ALL;
     *out = (struct change_cursor){le64_get(bytes->data), le64_get(bytes->data + 8), interests};
     *bytes = kv_slice(bytes->data + CHANGE_CURSOR_BYTES, bytes->size - CHANGE_CURSOR_BYTES);
     return true;
@@ -98,8 +97,7 @@ static bool is_dispensable(const struct worker *w, const struct change_record *r
     struct kv_slice bytes = record->data;
     struct event e;
     if (record->kind != CHANGE_EVENT || w->changes->log.size <= BACKLOG_BYTES || !events_next(&bytes, &e)) return false;
-    if (siblings_is_face(w)) return !notify_is_on(w, e.class);
-    return e.class == 'n' && (w->changes_wanted & CHANGES_NEW_IS_OFF) != 0;
+    return !notify_is_on(w, e.class);
 }
 
 void changes_record(struct worker *w, const struct change_record *record)
@@ -164,11 +162,9 @@ static struct reader *reader_polls(struct worker *w, uint32_t node, const struct
     return reader;
 }
 
-/* A page confirms the reader's interests, so it waits until the siblings record them too. */
 static bool has_page(const struct worker *w, const struct reader *reader)
 {
-    return (reader->has_news || reader->cursor.offset < head_of(w->changes)) &&
-           change_follow_siblings_record(w, reader->cursor.interests);
+    return reader->has_news || reader->cursor.offset < head_of(w->changes);
 }
 
 static void page_put(const struct changes *c, struct reader *reader, struct kv_buf *page)
@@ -198,7 +194,7 @@ bool change_log_read(struct worker *w, const struct change_cursor *cursor, struc
     return !page->failed;
 }
 
-/* ---- polls of other nodes, and of worker 0 ---- */
+/* ---- polls of other nodes ---- */
 
 static void poll_abandon(struct request *r, void *holder)
 {

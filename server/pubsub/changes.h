@@ -7,12 +7,12 @@
  * client tracking, and commands for MONITOR (docs/guide/notifications.md).
  *
  *   change_apply.c    a replica records the entries that it proposed, when it applies them
- *   change_log.c      a worker keeps records in memory for its readers, which long-poll it with KVRELAY
- *   change_follow.c   worker 0 reads every node for its clients, and its siblings for its own readers
+ *   change_log.c      a node keeps records in memory for its readers, which long-poll it with KVRELAY
+ *   change_follow.c   a node reads every node for its clients
  *   notify.c          the setting notify-keyspace-events, and the channels of an event
  *
  * (1) Nothing is recorded or polled while nobody listens.
- * (2) A reader gets each record of a worker once and in order, or learns that it has missed some.
+ * (2) A reader gets each record of a node once and in order, or learns that it has missed some.
  * (3) Whenever a changed key may have gone unreported, a CHANGE_FLUSH follows. */
 enum change_interest { CHANGES_EVENTS = 1, CHANGES_KEYS = 2, CHANGES_COMMANDS = 4, CHANGES_ALL = 7 };
 

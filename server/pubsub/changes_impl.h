@@ -11,9 +11,6 @@ enum {
     CHANGES_LEASE_MS = 4000     /* a reader that does not poll for so long is forgotten */
 };
 
-/* Siblings do not know the setting. Worker 0 adds this to its interests, since `new` doubles the events of a write. */
-enum { CHANGES_NEW_IS_OFF = CHANGES_ALL + 1 };
-
 struct change_cursor {
     uint64_t stream; /* drawn anew whenever the reader loses its place; 0: it has none */
     uint64_t offset;
@@ -37,7 +34,6 @@ struct changes { /* worker.changes */
     /* change_follow.c */
     struct kv_list sources, waiters;
     uint32_t interests;         /* of this node's clients */
-    uint32_t sibling_interests; /* what the siblings are asked for */
     uint32_t prepared;          /* by clients that are about to listen */
     uint64_t prepared_until_ns, doubt_ns;
     uint64_t access_serial, directory;
@@ -47,8 +43,6 @@ struct changes { /* worker.changes */
 bool change_log_read(struct worker *w, const struct change_cursor *cursor, struct kv_buf *page);
 void change_log_run(struct worker *w, uint64_t now_ns); /* answers polls, forgets readers, and trims */
 void change_log_free(struct worker *w);
-/* Every sibling within reach records these. */
-bool change_follow_siblings_record(const struct worker *w, uint32_t interests);
 
 bool notify_has_listener(const struct worker *w);
 bool notify_is_on(const struct worker *w, char class);

@@ -4,7 +4,7 @@
 #include "server/core/node.h"
 
 /* Publish and subscribe (docs/guide/pubsub.md). A subscription is known only to its node, and a message is relayed once
- * to every gateway that this node has a link to. Nothing is stored or sent again. All functions are for worker 0. */
+ * to every gateway that this node has a link to. Nothing is stored or sent again. */
 struct pubsub;
 struct host_shared;
 
@@ -73,7 +73,7 @@ bool subscriber_prefix_of(const struct subscriber *s, struct kv_slice key, bool 
 
 int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m);   /* returns the number of receivers */
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m); /* only counts them */
-/* Describes who would receive a keyspace's messages, so that another worker or node can count them. It appends nothing
+/* Describes who would receive a keyspace's messages, so that another node can count them. It appends nothing
  * without subscribers. False: that takes more than bytes_max, or memory is out. */
 bool pubsub_audience(struct worker *w, uint32_t keyspace, size_t bytes_max, struct kv_buf *out);
 int64_t pubsub_audience_count(struct kv_slice audience, const struct pubsub_message *m);

@@ -2,9 +2,9 @@
 #define SERVER_QUARANTINE_SUSPECTS_H
 #include "storage/disk/disk.h"
 
-/* The log entries that a worker was applying when its process died. They are kept in the file `applying`.
+/* The log entries that a node was applying when its process died. They are kept in the file `applying`.
  *
- * While a worker replays, it notes which entries it is about to apply, and withdraws the note afterwards. A note that
+ * While a node replays, it notes which entries it is about to apply, and withdraws the note afterwards. A note that
  * the next start finds makes its entries suspects. A note covers a batch, so that it costs little; inside a suspect
  * batch each entry gets its own. A fatal signal or a failure of apply is noted at any time, with the exact entry.
  *

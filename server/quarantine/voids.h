@@ -2,13 +2,13 @@
 #define SERVER_QUARANTINE_VOIDS_H
 #include "storage/disk/disk.h"
 
-/* The committed entries that an administrator voids, as one worker has them in the file `voided`. It takes two rounds:
+/* The committed entries that an administrator voids, as one node has them in the file `voided`. It takes two rounds:
  *
- *   promised   this worker has not applied the entry, and will never execute it
+ *   promised   this node has not applied the entry, and will never execute it
  *   voided     every member has promised, so the entry is applied as a refusal
  *
  * A promise is never taken back. If another member has executed the entry, the replica here ends by a snapshot instead.
- * A record binds every replica of the group that the worker has or gets, and is needed until a checkpoint covers it. */
+ * A record binds every replica of the group that the node has or gets, and is needed until a checkpoint covers it. */
 enum { VOIDS_MAX = 1024 };
 enum void_state { VOID_NONE, VOID_PROMISED, VOID_VOIDED };
 

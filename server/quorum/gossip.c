@@ -317,7 +317,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 
 uint64_t quorum_hints_on(const struct worker *w, uint32_t node)
 {
-    if (w->ap == NULL || w->ap->layout.count == 0) return 0;
+    if (w->ap->layout.count == 0) return 0;
     const struct ap_peer *p = gossip_peer(&w->ap->gossip, node);
     return node == w->node_id ? w->ap->stats.hints : p != NULL ? p->hints : 0;
 }

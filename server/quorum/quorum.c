@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 #include "server/quorum/operation.h"
 
 /* Life, ticks and message dispatch. */
@@ -144,7 +143,7 @@ void quorum_receive(struct worker *w, uint32_t node, struct kv_slice message)
 {
     struct ap *ap = w->ap;
     struct ap_message m;
-    if (ap == NULL || w->poisoned || node == w->node_id || !ap_message_read(message, &m)) return;
+    if (w->poisoned || !ap_message_read(message, &m)) return;
     if (!ap_cold_message_waits(ap, node, &m, message)) ap_receive(ap, node, &m);
 }
 
@@ -156,7 +155,6 @@ void ap_link_ended(struct ap *ap, uint32_t node)
 
 void quorum_link_down(struct worker *w, uint32_t node)
 {
-    if (w->ap == NULL) return;
     ap_link_ended(w->ap, node);
     ap_cold_link_ended(w->ap, node);
 }
@@ -165,7 +163,6 @@ void quorum_link_down(struct worker *w, uint32_t node)
 
 bool quorum_init(struct worker *w)
 {
-    if (!siblings_is_face(w)) return true;
     struct ap *ap = w->ap = calloc(1, sizeof *ap);
     if (ap == NULL) return false;
     ap->w = w;
@@ -188,7 +185,7 @@ static void load(struct ap *ap)
 void quorum_tick(struct worker *w, uint64_t now_ns)
 {
     struct ap *ap = w->ap;
-    if (ap == NULL || w->poisoned) return;
+    if (w->poisoned) return;
     if (now_ns - ap->followed_ns >= KV_MS(FOLLOW_MS)) {
         ap->followed_ns = now_ns;
         ap_layout_follow_map(ap);

@@ -2,8 +2,7 @@
 #define SERVER_QUORUM_QUORUM_H
 #include "server/request/handler.h"
 
-/* Leaderless (AP) keyspaces: docs/guide/ap-keyspaces.md. Worker 0 holds all their rows and serves all their requests.
- * On other workers worker.ap is NULL.
+/* Leaderless (AP) keyspaces: docs/guide/ap-keyspaces.md.
  *
  *   route.c, multi.c            which node coordinates a request; commands with several keys
  *   operation.c, targets.c      the coordinator: read R nodes, compute, write W nodes

@@ -1,6 +1,5 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/seats.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
@@ -64,7 +63,6 @@ static void start_group(struct worker *w, const struct descriptor *old, const st
     /* After a restart the map has forgotten the old term; the conf epoch tells of earlier recoveries. */
     uint64_t term = (p == NULL ? 0 : p->term) + (uint64_t)(d.conf_epoch / EPOCH_LEAP) * TERM_LEAP;
     if (!labels.failed && worker_restart_group(w, &d, replica, term)) {
-        seats_placed_here(w, d.id, replica);
         JOURNAL(w->journal, raft, WARN, "ap-partition-recovered", "group=%u replica=%u conf_epoch=%u", d.id, replica,
                 d.conf_epoch);
     }

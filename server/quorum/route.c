@@ -2,7 +2,6 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/net/peer_clock.h"
-#include "server/net/siblings.h"
 #include "server/quorum/operation.h"
 
 /* Any node coordinates reads and last-write-wins writes. A write that makes a dot needs the stored row of its actor, so
@@ -146,8 +145,6 @@ void quorum_route(struct request *r, const struct kv_key_rule *rule)
         refuse_in_cp(r);
     } else if (w->poisoned) {
         request_fail(r, KV_POISONED, "this node's disk failed; ask another node");
-    } else if (w->ap == NULL) {
-        request_forward(r, sibling_way(0));
     } else if (w->ap->gossip.is_outcast) {
         request_fail(r, KV_UNAVAILABLE,
                      "the other nodes refuse this one, as if it had been removed; next: ask another node");

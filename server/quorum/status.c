@@ -10,7 +10,7 @@
 
 const struct quorum_stats *quorum_stats(const struct worker *w)
 {
-    return w->ap == NULL || w->ap->layout.count == 0 ? NULL : &w->ap->stats;
+    return w->ap->layout.count == 0 ? NULL : &w->ap->stats;
 }
 
 struct progress {
@@ -99,7 +99,7 @@ void quorum_repair_start(struct request *r)
     struct ap *ap = r->w->ap;
     uint64_t keyspace;
     bool starts = r->body.arg_count > 1, is_full = starts && kv_slice_eq(r->body.args[1], kv_str("FULL"));
-    if (ap == NULL || !kv_parse_u64(r->body.args[0], &keyspace) || keyspace == 0 || keyspace > UINT32_MAX ||
+    if (!kv_parse_u64(r->body.args[0], &keyspace) || keyspace == 0 || keyspace > UINT32_MAX ||
         (starts && !is_full && !kv_slice_eq(r->body.args[1], kv_str("START")))) {
         request_fail(r, KV_BAD_ARGUMENT, "KVREPAIR keyspace-id [START | FULL]");
         return;

@@ -159,7 +159,7 @@ void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
 
 bool quorum_awaits_owner(const struct worker *w, const struct descriptor *d)
 {
-    if (w->ap == NULL || !keyspaces_is_ap(w, d->keyspace)) return false;
+    if (!keyspaces_is_ap(w, d->keyspace)) return false;
     const struct ap_shard *s = ap_layout_find(&w->ap->layout, kv_key_slice(&d->from), NULL);
     uint32_t owners = 0, reached = 0;
     for (uint32_t i = 0; s != NULL && i < s->member_count; i++) {
@@ -172,7 +172,7 @@ bool quorum_awaits_owner(const struct worker *w, const struct descriptor *d)
 bool quorum_is_copied(struct worker *w, const struct descriptor *d, uint32_t node)
 {
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
-    if (w->ap == NULL || d->keyspace <= KV_KEYSPACE_DEFAULT || (k != NULL && k->mode != KV_MODE_AP)) return true;
+    if (d->keyspace <= KV_KEYSPACE_DEFAULT || (k != NULL && k->mode != KV_MODE_AP)) return true;
     if (k == NULL) return keyspaces_is_gone(w, d->keyspace);
     ap_layout_learn(w->ap, d);
     const struct ap_shard *s = ap_layout_find(&w->ap->layout, kv_key_slice(&d->from), NULL);
@@ -222,7 +222,7 @@ void ap_sync_follow_return(struct ap *ap, uint64_t now_ns)
 
 static const struct ap_shard *shard_of(const struct worker *w, const struct descriptor *d) /* NULL: none */
 {
-    return w->ap == NULL ? NULL : ap_layout_find(&w->ap->layout, kv_key_slice(&d->from), NULL);
+    return ap_layout_find(&w->ap->layout, kv_key_slice(&d->from), NULL);
 }
 
 bool quorum_lacks_rows(const struct worker *w, const struct descriptor *d)

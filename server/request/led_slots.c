@@ -4,7 +4,6 @@
 
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/map.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 
 enum {
@@ -54,7 +53,7 @@ static void look(const struct worker *w, struct led_slots *s, uint64_t now_ns)
 
 void led_slots_tick(struct worker *w, uint64_t now_ns)
 {
-    if (w->config->resp_cluster_port == 0 || !siblings_is_face(w) || w->map->is_stale) return;
+    if (w->config->resp_cluster_port == 0 || w->map->is_stale) return;
     if (w->routing->led_slots == NULL) w->routing->led_slots = calloc(1, sizeof *w->routing->led_slots);
     struct led_slots *s = w->routing->led_slots;
     if (s == NULL || now_ns < s->look_ns) return;

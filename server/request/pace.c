@@ -1,5 +1,4 @@
 #include "server/request/pace.h"
-#include "server/net/siblings.h"
 
 #include <stdlib.h>
 
@@ -19,7 +18,7 @@ static uint64_t service_ns(const struct worker *w)
 static bool is_users(const struct request *r)
 {
     bool is_data = !kv_op_is_maintenance(r->body.op) && !kv_op_is_directory(r->body.op) && r->body.keyspace != KV_KEYSPACE_SYSTEM;
-    return siblings_is_face(r->w) && !r->internal && is_data && kv_op_route(r->body.op) != KV_CMD_ROUTE_AWAIT;
+    return !r->internal && is_data && kv_op_route(r->body.op) != KV_CMD_ROUTE_AWAIT;
 }
 
 bool pace_admit(struct request *r)

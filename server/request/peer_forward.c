@@ -3,7 +3,6 @@
 #include "server/cluster/map.h"
 #include "server/core/feature.h"
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 #include "server/request/lines.h"
 #include "server/request/request.h"
 
@@ -48,17 +47,16 @@ static void leader_doubted(const struct worker *w, uint32_t node, uint32_t parti
     if (replica != NULL && replica->ops->leader(replica) == node) replica->ops->wake(replica);
 }
 
-void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply)
+static void answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply)
 {
     bool refuses = peer_refuses(reply);
     r->wants_leader = r->wants_leader || (refuses && request_is_anywhere(r));
     request_returned(r, refuses);
     if (refuses) leader_doubted(w, node, r->partition);
-    if (refuses && (r->stands || sibling_is_way(node))) r->maybe = r->doubted; /* this sending was never taken */
+    if (refuses && r->stands) r->maybe = r->doubted;               /* this sending was never taken */
     bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* who named the partition asks again by itself */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
-        if (r->is_admitted) pace_excuse(r); /* the worker it was handed to has not served it */
         if (reply_says_to_wait(reply) && !request_prolong(r)) request_send_back_to_wait(r);
         else request_park(r, KV_MS(5));
         worker_turn(w);
@@ -84,7 +82,7 @@ static void take_reply(struct peer *peer, struct kv_slice body, struct kv_arena 
         if (peer_refuses(&reply) && took_ns < KV_CHOICE_REFUSAL_NS) took_ns = KV_CHOICE_REFUSAL_NS;
         kv_choice_answered(&peer->choice, took_ns, now_ns);
     }
-    peer_answered(w, peer->node.id, r, &reply);
+    answered(w, peer->node.id, r, &reply);
 }
 
 void peer_forward_reply(struct peer *peer, struct kv_slice body)
@@ -112,7 +110,6 @@ static uint64_t before_timeout_ns(uint64_t left_ns)
 
 enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
 {
-    if (sibling_is_way(node)) return siblings_forward(p->w, node, r);
     struct peer *peer = peer_ready_for_data(p, node);
     if (peer == NULL) return KV_UNAVAILABLE;
     uint64_t now = env_now_ns(p->w->env);
@@ -150,10 +147,6 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
 
 void peer_forget(struct peers *p, struct request *r)
 {
-    if (sibling_is_way(r->forward_node)) {
-        siblings_forget(p->w, r);
-        return;
-    }
     struct peer *peer = peer_find(p, r->forward_node);
     if (peer == NULL || kv_map_remove(&peer->forwards, r->context) == NULL) return;
     if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);

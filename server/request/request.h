@@ -141,7 +141,7 @@ struct partition *request_partition(const struct worker *w, struct kv_slice enco
 enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rule *rule, struct kv_slice key, struct partition **out);
 void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum kv_err err,
                         struct kv_slice key);           /* as above */
-void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node or worker */
+void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
 uint64_t request_patience_ns(const struct request *r);   /* from its start to its deadline */
 /* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False:
@@ -171,18 +171,13 @@ void request_drop_all(struct worker *w);
 bool fan_start(struct request *r, const struct kv_key_rule *rule);
 void fan_free_cursors(struct worker *w);
 
-/* peer_forward.c, sibling_forward.c: requests sent to another node or worker. */
+/* peer_forward.c: requests sent to another node. */
 struct peer;
 /* KV_UNAVAILABLE: no link. The request is kept and answered or parked again later. */
 enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r);
 /* It was not applied there, and another node may lead: the request is to be routed again. */
 bool peer_refuses(const struct kv_reply *reply);
 void peer_forget(struct peers *p, struct request *r); /* its deadline passed */
-/* What came back for a request that was forwarded to `node`, which may be a sibling's way. */
-void peer_answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply);
 void peer_forwards_park(struct peer *peer); /* the link is gone: all go again, elsewhere */
 void peer_forward_reply(struct peer *peer, struct kv_slice body);
-/* KV_BUSY: no room. Else the request is kept and answered, or parked again later. */
-enum kv_err siblings_forward(struct worker *w, uint32_t way, struct request *r);
-void siblings_forget(struct worker *w, struct request *r);
 #endif

@@ -48,7 +48,7 @@ bool request_collect(struct request *r, struct partition *p)
 {
     if (!r->stands) return false;
     const struct line *l = &p->line;
-    bool is_free = p->replica != NULL && !l->is_held && !line_has_sent(l) && !l->is_fenced;
+    bool is_free = p->replica != NULL && !l->is_held && l->sent.count == 0 && !l->is_fenced;
     if ((!is_free && p->collected == NULL) || !collects(r->w, p)) return false;
     if (!keep_arguments(r)) return true;
     r->state = REQUEST_COLLECTED;

@@ -1,6 +1,5 @@
 #ifndef SERVER_REQUEST_IMPL_H
 #define SERVER_REQUEST_IMPL_H
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 
 /* What the request*.c files share. A request passes through them in this order:
@@ -15,15 +14,10 @@
 bool request_open_add(struct worker *w, struct request *r); /* false: out of memory */
 void request_open_remove(struct request *r);
 bool request_is_of_system(const struct request *r); /* of partition 0 */
-/* Made by a worker that is not the node's face: it stands in line there. */
-static inline bool request_is_siblings_own(const struct request *r)
-{
-    return !siblings_is_face(r->w) && r->body.hops == 0;
-}
 void request_dispatch(struct request *r);
 enum route_choice request_locate(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void request_route(struct request *r, struct partition *p);
-void request_route_unknown(struct request *r);                /* this worker does not know its partition */
+void request_route_unknown(struct request *r);                /* this node does not know its partition */
 bool request_collect(struct request *r, struct partition *p); /* false: it must be routed at once */
 void request_uncollect(struct request *r);                    /* it is routed no more */
 size_t request_args_bytes(const struct request *r);

@@ -2,9 +2,7 @@
 
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/seats.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 #include "server/request/pace.h"
 
 /* The last step of routing. A request goes to its partition's leader: here, or over a link, or it waits for
@@ -27,15 +25,11 @@ static bool will_misroute(const struct worker *w, const struct partition *p)
     return false;
 }
 
-static struct lane *lane_to(struct partition *p, uint32_t way)
-{
-    return sibling_is_way(way) ? &p->line.to_worker : &p->line.to_node;
-}
-
 /* What was sent to one place must be back before anything goes to another, or runs here. */
-static bool must_drain(const struct lane *lane, const struct worker *w, const struct partition *p)
+static bool must_drain(const struct worker *w, const struct partition *p)
 {
-    return lane->count > 0 && (lane->is_refused || lane->to != map_way(w, p));
+    const struct sent_writes *sent = &p->line.sent;
+    return sent->count > 0 && (sent->is_refused || sent->to != map_way(w, p));
 }
 
 /* A key's earlier writes may stand in the line of its former owner, or in none if it had no owner for a moment. So the
@@ -49,7 +43,7 @@ void request_lift_fences(struct worker *w)
     void *v;
     for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
         struct partition *p = v;
-        if (p->line.is_fenced && (line_has_sent(&p->line) || has_misrouted(p) || will_misroute(w, p)))
+        if (p->line.is_fenced && (p->line.sent.count > 0 || has_misrouted(p) || will_misroute(w, p)))
             is_known &= kv_map_put(&draining, p->keyspace, p);
     }
     for (uint32_t cursor = 0; is_known && kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
@@ -64,28 +58,26 @@ void request_lift_fences(struct worker *w)
 }
 
 /* Must this write wait behind earlier ones? Those parked are walked in the order they came, so in a
- * walk only those met before count. Another node's write can only be behind one that was handed to a worker. */
+ * walk only those met before count. Another node's write stands in that node's line. */
 static bool stands_in_line(const struct request *r, struct partition *p)
 {
     struct worker *w = r->w;
     const struct line *l = &p->line;
     if (!r->stands) return false;
-    if (l->is_fenced || has_misrouted(p) || must_drain(&l->to_worker, w, p)) return true;
+    if (l->is_fenced || has_misrouted(p)) return true;
     if (r->body.hops > 0) return false;
     if (w->routing->open.is_walked ? l->is_held && l->blocked_walk == w->routing->walk : l->is_held) return true;
-    return must_drain(&l->to_node, w, p);
+    return must_drain(w, p);
 }
 
 static void send_to(struct request *r, struct partition *p, uint32_t node)
 {
     struct worker *w = r->w;
-    /* Not known is one of a sibling's own, which stands in line at worker 0. */
-    struct lane *lane = r->stands && p != NULL ? lane_to(p, node) : NULL;
+    struct sent_writes *sent = r->stands && p != NULL ? &p->line.sent : NULL;
     assert(node != 0);
     assert(!r->is_in_line); /* it is counted in a line once, until request_returned() */
-    if (sibling_is_way(node) && !pace_admit(r)) return;
-    w->reads_sent += request_is_anywhere(r) && !sibling_is_way(node);
-    if (r->is_write && r->body.sequence == 0 && !sibling_is_way(node)) { /* so that a repeat is harmless */
+    w->reads_sent += request_is_anywhere(r);
+    if (r->is_write && r->body.sequence == 0) { /* so that a repeat is harmless */
         memcpy(r->body.client, w->routing->client_id, sizeof r->body.client);
         r->body.sequence = ++w->routing->sequence;
         r->stamped = true;
@@ -93,22 +85,20 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
     if (!request_own(r)) return;
     r->phase = KV_PHASE_FORWARD;
     uint32_t senders_line = r->body.line, senders_round = r->body.round; /* a refusal must name that line */
-    if (lane != NULL) {
-        assert(lane->count == 0 || lane->to == node);
+    if (sent != NULL) {
+        assert(sent->count == 0 || sent->to == node);
         r->body.line = p->id;
-        r->body.round = lane->round + 1;
+        r->body.round = sent->round + 1;
     }
     enum kv_err err = peer_forward(w->peers, node, r);
     r->body.line = senders_line;
     r->body.round = senders_round;
-    if (err == KV_BUSY) {
-        request_fail(r, err, "too much waits for the worker of its partition");
-    } else if (err != KV_OK) {
+    if (err != KV_OK) {
         request_park(r, KV_MS(20));
-    } else if (lane != NULL) {
+    } else if (sent != NULL) {
         r->is_in_line = true;
-        lane->count++;
-        lane->to = node;
+        sent->count++;
+        sent->to = node;
     }
 }
 
@@ -118,13 +108,13 @@ void request_returned(struct request *r, bool refused)
     if (!r->is_in_line) return;
     r->is_in_line = false;
     struct partition *p = map_get(w, r->partition);
-    struct lane *lane = lane_to(p, r->forward_node);
-    assert(lane->count > 0 && lane->to == r->forward_node);
-    lane->count--;
-    lane->is_refused |= refused;
-    if (lane->count > 0 || (!lane->is_refused && !p->line.is_held && !p->line.is_fenced)) return;
-    lane->round += lane->is_refused;
-    lane->is_refused = false;
+    struct sent_writes *sent = &p->line.sent;
+    assert(sent->count > 0 && sent->to == r->forward_node);
+    sent->count--;
+    sent->is_refused |= refused;
+    if (sent->count > 0 || (!sent->is_refused && !p->line.is_held && !p->line.is_fenced)) return;
+    sent->round += sent->is_refused;
+    sent->is_refused = false;
     w->routing->woken = true; /* who stands in line goes on */
     worker_turn(w);
 }
@@ -141,8 +131,7 @@ void request_forward(struct request *r, uint32_t node)
 static bool offer_to_any_node(struct request *r)
 {
     struct worker *w = r->w;
-    if (r->body.level != KV_LEVEL_ANY || !request_is_anywhere(r) || r->body.hops > 0 || !siblings_is_face(w))
-        return false;
+    if (r->body.level != KV_LEVEL_ANY || !request_is_anywhere(r) || r->body.hops > 0) return false;
     uint32_t chosen = 0, connected = 0;
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
@@ -175,10 +164,6 @@ void request_route(struct request *r, struct partition *p)
         replica->ops->read(replica, r);
         return;
     }
-    if (is_anywhere && seats_server(w, p) != 0) {
-        send_to(r, p, seats_server(w, p));
-        return;
-    }
     if (stands_in_line(r, p)) {
         request_park(r, 1);
         return;
@@ -191,15 +176,13 @@ void request_route(struct request *r, struct partition *p)
     }
     if (replica != NULL && replica->ops->refuse_leaderless(replica, r)) return;
     uint32_t way = map_way(w, p);
-    if (replica == NULL && nodes_are_one(w) && !sibling_is_way(way)) {
+    if (replica == NULL && nodes_are_one(w)) {
         request_absent(r);
         return;
     }
-    if (is_anywhere && siblings_is_face(w) && map_nearest(w, p) != 0) way = map_nearest(w, p);
-    else if (r->body.level == KV_LEVEL_ANY && !sibling_is_way(way) && offer_to_any_node(r)) return;
-    /* Worker 0 hands over what it was sent; the others send back what was sent to them. */
-    bool is_far = r->body.hops >= NODE_FORWARD_HOPS_MAX && !(sibling_is_way(way) && siblings_is_face(w));
-    if (is_far || way == 0 || way == w->node_id) {
+    if (is_anywhere && map_nearest(w, p) != 0) way = map_nearest(w, p);
+    else if (r->body.level == KV_LEVEL_ANY && offer_to_any_node(r)) return;
+    if (r->body.hops >= NODE_FORWARD_HOPS_MAX || way == 0 || way == w->node_id) {
         request_park(r, replica != NULL ? 0 : KV_MS(50)); /* nobody says when one we have no replica of gets a leader */
         return;
     }
@@ -218,7 +201,7 @@ void request_to_leader(struct request *r)
 void request_absent(struct request *r)
 {
     struct worker *w = r->w;
-    if (nodes_are_one(w) && siblings_node_is_damaged(w)) {
+    if (nodes_are_one(w) && store_damage(w->store) != NULL) {
         request_fail(r, KV_CORRUPT, "the only replica of that partition is damaged: stop the node, then kvlog salvage");
         return;
     }
@@ -228,10 +211,6 @@ void request_absent(struct request *r)
 
 void request_route_unknown(struct request *r)
 {
-    if (request_is_siblings_own(r)) {
-        send_to(r, NULL, sibling_way(0)); /* which knows all partitions */
-        return;
-    }
     r->partition = UINT32_MAX;
     if (!offer_to_any_node(r)) request_absent(r);
 }

@@ -82,7 +82,7 @@ void request_start(struct request *r)
     r->deadline_ns = worker_event_now_ns(w) + request_patience_ns(r);
     r->is_write = info->kind == KV_OP_KIND_W;
     if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
-    r->stands = r->is_write && !kv_op_is_of_merges(op) && !request_is_siblings_own(r);
+    r->stands = r->is_write && !kv_op_is_of_merges(op);
     if (txn_is_step(op)) r->stands = false; /* the writes in line may be waiting for its locks */
     if (r->body.arg_count < (uint32_t)info->arity_min ||
         (info->arity_max >= 0 && r->body.arg_count > (uint32_t)info->arity_max)) {

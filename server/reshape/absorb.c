@@ -4,7 +4,6 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/cluster/seats.h"
 #include "server/group/group_impl.h"
 #include "server/request/request.h"
 #include "server/reshape/absorb.h"
@@ -122,9 +121,7 @@ static bool right_ends(struct group *g, const struct descriptor *right, uint32_t
     if (r == NULL || r->dead || !is_far_enough(r, right)) return false;
     requests_move(r);
     worker_remove_group(w, r);
-    enum kv_err err = store_group_absorb(w->store, right->id, range_epoch);
-    if (err != KV_OK) seats_tell_gone(w, right->id);
-    return err == KV_OK;
+    return store_group_absorb(w->store, right->id, range_epoch) == KV_OK;
 }
 
 void merge_apply_absorb(struct applying *a)
@@ -146,8 +143,6 @@ void merge_apply_absorb(struct applying *a)
         }
         assert(after.range_epoch > a->range_epoch_before && after.merge_index == index);
         describe(g, &after);
-        seats_tell(g); /* first, so that worker 0 always knows who holds the right side's keys */
-        seats_tell_gone(g->w, right.id);
         if (right.frozen_ms > g->clock_ms) g->clock_ms = right.frozen_ms; /* what was gone there stays gone (R14) */
         map_settle(g->w);
         map_tell(g);

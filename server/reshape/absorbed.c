@@ -1,7 +1,6 @@
 #include "server/reshape/absorbed.h"
 
 #include "client/base/mutant.h"
-#include "server/cluster/seats_impl.h"
 #include "server/net/peer_codec.h"
 #include "server/reshape/heirs.h"
 #include "server/reshape/leave.h"
@@ -17,38 +16,6 @@ static struct kv_range range_of(const struct descriptor *d)
 bool absorbed_is_proven(const struct descriptor *by, uint32_t group, struct kv_slice first_key, uint32_t range_epoch)
 {
     return by->id != group && by->range_epoch > range_epoch && kv_range_has(range_of(by), first_key);
-}
-
-static void check(struct worker *w, uint32_t worker, uint32_t group, struct kv_range range, uint32_t range_epoch)
-{
-    const struct descriptor *owner = map_newest_owner(w, range.from);
-    if (owner == NULL || !absorbed_is_proven(owner, group, range.from, range_epoch)) return;
-    enum peer_merge_kind kind = map_has_later_owners(w, range, range_epoch) ? PEER_MERGE_GONE : PEER_MERGE_ORPHANED;
-    struct peer_merge gone = {.kind = kind, .group = group, .range_epoch = owner->range_epoch};
-    struct kv_buf *batch = worker == 0 ? NULL : siblings_batch(w, worker, w->node_id);
-    if (worker == 0) absorbed_learn(w, w->node_id, &gone);
-    else if (batch != NULL) peer_put_merge(batch, &gone);
-}
-
-void absorbed_search(struct worker *w, uint64_t now_ns)
-{
-    if (!siblings_is_face(w) || now_ns < w->reshape->searched_ns + KV_MS(SEARCH_MS)) return;
-    w->reshape->searched_ns = now_ns;
-    uint64_t id;
-    void *v;
-    for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
-        const struct partition *p = v;
-        const struct descriptor *own = p->replica != NULL ? p->replica->descriptor : NULL;
-        if (own != NULL) check(w, 0, p->id, range_of(own), own->range_epoch);
-        for (uint32_t k = 1; p->seats != NULL && k < siblings_count(w); k++) {
-            const struct seat *s = &p->seats->of[k];
-            struct kv_range held = {kv_key_slice(&s->from), kv_key_slice(&s->to)};
-            if (held.from.size > 0) check(w, k, p->id, held, s->range_epoch);
-        }
-    }
-    struct descriptor own;
-    for (uint32_t cursor = 0, group; store_group_next(w->store, &cursor, &group);)
-        if (leave_find_damaged(w, group, &own) != 0) check(w, 0, group, range_of(&own), own.range_epoch);
 }
 
 bool absorbed_tell(struct worker *w, uint32_t node, uint32_t group)
@@ -90,11 +57,11 @@ bool absorbed_is_needed(const struct group *g, struct kv_range evicted)
 
 /* A merge takes place on all nodes of a partition. If this was the only one and was then restored from an older copy,
  * the later owner of some keys may have been lost with the directory. */
-static bool may_be_only_copy(const struct worker *w, const struct descriptor *own, const struct peer_merge *m)
+static bool may_be_only_copy(const struct worker *w, const struct descriptor *own, bool is_orphaned)
 {
     for (uint32_t i = 0; i < own->replica_count; i++)
         if (own->replicas[i].node != w->node_id && own->replicas[i].role != DESCRIPTOR_LEARNER) return false;
-    return m->kind == PEER_MERGE_ORPHANED;
+    return is_orphaned;
 }
 
 /* It keeps its rows, but must not serve them beside their later owners. Not while a log here may yet end it. */
@@ -104,21 +71,20 @@ static void close_only_copy(struct group *g)
     group_corrupt(g, "it is a copy from before its partition was merged", g->applied);
 }
 
-void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
+/* `range_epoch`: of the owner of its first key. `is_orphaned`: some of its keys have no known owner. */
+static void learn(struct worker *w, uint32_t node, uint32_t group, uint32_t range_epoch, bool is_orphaned)
 {
-    assert(m->kind == PEER_MERGE_GONE || m->kind == PEER_MERGE_ORPHANED);
-    uint32_t group = m->group, range_epoch = m->range_epoch;
     struct group *g = worker_group(w, group);
     if (g == NULL) { /* no left side can use the rows of a damaged replica */
         struct descriptor own;
         raft_id damaged = leave_find_damaged(w, group, &own);
-        if (damaged != 0 && range_epoch > own.range_epoch && !may_be_only_copy(w, &own, m) && !heirs_need(w, &own))
+        if (damaged != 0 && range_epoch > own.range_epoch && !may_be_only_copy(w, &own, is_orphaned) &&
+            !heirs_need(w, &own))
             evict(w, &own, damaged, range_epoch);
-        seats_tell_gone(w, group); /* also if a snapshot has evicted it */
         return;
     }
     if (g->reshape->gone_ns != 0 || range_epoch <= g->descriptor.range_epoch) return;
-    if (may_be_only_copy(w, &g->descriptor, m)) {
+    if (may_be_only_copy(w, &g->descriptor, is_orphaned)) {
         close_only_copy(g);
         return;
     }
@@ -128,6 +94,35 @@ void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
     g->reshape->gone_epoch = range_epoch;
     store_group_gone(w->store, group); /* the snapshot of any successor may evict it */
     group_touch(g);
+}
+
+void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
+{
+    assert(m->kind == PEER_MERGE_GONE);
+    learn(w, node, m->group, m->range_epoch, false);
+}
+
+static void check(struct worker *w, const struct descriptor *own)
+{
+    struct kv_range range = range_of(own);
+    const struct descriptor *owner = map_newest_owner(w, range.from);
+    if (owner == NULL || !absorbed_is_proven(owner, own->id, range.from, own->range_epoch)) return;
+    learn(w, w->node_id, own->id, owner->range_epoch, !map_has_later_owners(w, range, own->range_epoch));
+}
+
+void absorbed_search(struct worker *w, uint64_t now_ns)
+{
+    if (now_ns < w->reshape->searched_ns + KV_MS(SEARCH_MS)) return;
+    w->reshape->searched_ns = now_ns;
+    uint64_t id;
+    void *v;
+    for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
+        const struct partition *p = v;
+        if (p->replica != NULL) check(w, p->replica->descriptor);
+    }
+    struct descriptor own;
+    for (uint32_t cursor = 0, group; store_group_next(w->store, &cursor, &group);)
+        if (leave_find_damaged(w, group, &own) != 0) check(w, &own);
 }
 
 /* The left side takes its rows when it applies the merge. If there is none, nobody needs them. */

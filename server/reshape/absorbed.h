@@ -6,12 +6,12 @@
 /* A partition keeps its first key until it is absorbed. So another, later owner of that key proves a merge. */
 bool absorbed_is_proven(const struct descriptor *by, uint32_t group, struct kv_slice first_key, uint32_t range_epoch);
 /* Replicas of a partition that was absorbed on other nodes. A voter learns that from whoever it asks for a vote. But a
- * learner or a damaged replica never asks, and a voter's former peers may have left. So worker 0 also searches its map
+ * learner or a damaged replica never asks, and a voter's former peers may have left. So a node also searches its map
  * for such proof. */
 void absorbed_search(struct worker *w, uint64_t now_ns);
 /* True: the group was absorbed here, and `node` is told. */
 bool absorbed_tell(struct worker *w, uint32_t node, uint32_t group);
-void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m); /* GONE or ORPHANED */
+void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m); /* PEER_MERGE_GONE */
 /* A snapshot of that range would evict it, although its left side stays and has yet to take its rows. */
 bool absorbed_is_needed(const struct group *g, struct kv_range evicted);
 bool absorbed_tick(struct group *g, uint64_t now_ns); /* true: the replica has ended */

@@ -4,13 +4,10 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/cluster/seats.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
-#include "server/reshape/founding.h"
 #include "server/reshape/heirs.h"
 #include "server/reshape/state.h"
 
@@ -83,10 +80,8 @@ void birth_apply(struct group *parent, const struct descriptor *child)
     raft_id replica = replica_here(parent, child);
     if (replica == 0) return;
     bool is_side = child->keyspace == parent->descriptor.keyspace;
-    /* Its snapshot was quicker. Or a later owner of its keys was: then it is born late, or gets a successor. But one
-     * that has moved from here to another worker may have splits to replay before it leaves again. */
-    bool is_elsewhere = !birth_is_pending(w, child->id, replica) && seats_has_elsewhere(w, child->id, replica);
-    if (is_elsewhere || (!is_side && is_overlapped(w, child))) {
+    /* A later owner of its keys was quicker: then it is born late, or gets a successor. */
+    if (!is_side && is_overlapped(w, child)) {
         stays_away(parent, child->id, replica, KV_CONFLICT);
         return;
     }
@@ -118,7 +113,7 @@ void birth_apply(struct group *parent, const struct descriptor *child)
 bool birth_is_unknown(const struct worker *w, uint32_t group)
 {
     struct store_group sg;
-    return siblings_is_face(w) && peer_birthmark(w->peers, w->node_id) != 0 && !store_group_get(w->store, group, &sg);
+    return peer_birthmark(w->peers, w->node_id) != 0 && !store_group_get(w->store, group, &sg);
 }
 
 static const struct descriptor_replica *voter_of(const struct descriptor *d, raft_id replica)
@@ -154,15 +149,11 @@ void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica
         (d.keyspace != KV_KEYSPACE_SYSTEM && keyspaces_find(w, d.keyspace) == NULL)) /* dropped; or about to be applied here */
         return;
     const struct descriptor_replica *r = voter_of(&d, replica);
-    if (r == NULL || r->node != w->node_id || founding_is_beside(w, d.id) ||
-        r->store != peer_birthmark(w->peers, w->node_id))
-        return;
+    if (r == NULL || r->node != w->node_id || r->store != peer_birthmark(w->peers, w->node_id)) return;
     /* A parent that missed this split may be waiting to hear who owns these keys (heirs.h). */
     if (w->reshape->has_lasting_unborn) map_recall(w, &d);
-    peers_tell_siblings(w, w->node_id, &(struct peer_told){.descriptor = descriptor});
-    if (seats_forbid_birth(w, &d, replica) || is_overlapped(w, &d) || heirs_need(w, &d)) return;
+    if (is_overlapped(w, &d) || heirs_need(w, &d)) return;
     if (!worker_create_replica(w, &d, replica, founds ? 0 : STORE_BIRTH_INDEX, founds ? 0 : STORE_BIRTH_TERM)) return;
-    seats_placed_here(w, d.id, replica);
     JOURNAL(w->journal, raft, INFO, founds ? "born" : "born-late", "group=%u replica=%u range_epoch=%u", d.id, replica, d.range_epoch);
 }
 

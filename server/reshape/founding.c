@@ -1,13 +1,8 @@
 #include "server/reshape/founding.h"
 
-#include <assert.h>
-
 #include "server/cluster/nodes.h"
-#include "server/cluster/seats.h"
 #include "server/core/feature.h"
 #include "server/group/group.h"
-#include "server/net/siblings.h"
-#include "server/reshape/state.h"
 
 static void describe(const struct worker *w, uint32_t partition, struct descriptor *d)
 {
@@ -56,31 +51,12 @@ static void create(struct worker *w, const struct descriptor *d, raft_id replica
     if (!worker_create_replica(w, d, replica, 0, 0)) worker_open_failed(w, d->id, KV_NO_SPACE);
 }
 
-static_assert(KV_PARTITIONS_DEFAULT < 32, "worker.founded_beside has a bit for each");
-
-bool founding_is_beside(const struct worker *w, uint32_t partition)
-{
-    return partition <= KV_PARTITIONS_DEFAULT && (w->reshape->founded_beside >> partition & 1) != 0 &&
-           !seats_is_told(w, partition);
-}
-
-/* Each goes to the worker that has the fewest, of these to the one with the fewest of its kind: those that lead by preference have
- * most of the work. All workers come to the same without asking each other. */
 void founding_begin(struct worker *w)
 {
-    uint32_t count[WORKERS_MAX] = {0}, of_kind[2][WORKERS_MAX] = {{0}};
-    w->bootstraps = true;
     for (uint32_t p = 0; p <= KV_PARTITIONS_DEFAULT; p++) {
         struct descriptor d;
         describe(w, p, &d);
         const struct descriptor_replica *own = own_replica(w, &d);
-        if (own == NULL) continue;
-        uint32_t *kind = of_kind[own == d.replicas], at = 0;
-        for (uint32_t k = 1; p != KV_PARTITION_SYSTEM && k < siblings_count(w); k++)
-            if (count[k] < count[at] || (count[k] == count[at] && kind[k] < kind[at])) at = k;
-        count[at]++;
-        kind[at]++;
-        if (at == w->o.index) create(w, &d, own->id);
-        else w->reshape->founded_beside |= 1u << p;
+        if (own != NULL) create(w, &d, own->id);
     }
 }

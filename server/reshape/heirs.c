@@ -3,7 +3,6 @@
 #include "client/base/mutant.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/cluster/seats.h"
 #include "server/net/peer.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/state.h"
@@ -152,6 +151,5 @@ void heirs_tick(struct worker *w, uint64_t now_ns)
         if (transfer_is_inbound(w, id) || may_be_member(w, &child)) continue;
         if (store_group_discard(w->store, id) != KV_OK) return;
         JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", id);
-        seats_tell_gone(w, id);
     }
 }

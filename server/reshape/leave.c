@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
-#include "server/cluster/seats.h"
 #include "server/reshape/heirs.h"
 #include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
@@ -30,21 +29,15 @@ void leave_group(struct group *g)
     group_touch(g);
 }
 
-bool leave_waits(const struct worker *w, const struct descriptor *d)
-{
-    return w->siblings != NULL && d->replica_count == 1 && d->replicas[0].node == w->node_id;
-}
-
 void leave_described(struct group *g, const struct descriptor *d)
 {
-    if (leave_is_due(d, g->replica) && !leave_waits(g->w, d)) leave_group(g);
+    if (leave_is_due(d, g->replica)) leave_group(g);
 }
 
 static void destroyed(struct store_destroy *d, enum kv_err err)
 {
     struct leaving *l = container_of(d, struct leaving, destroy);
     if (err == KV_OK) JOURNAL(l->w->journal, store, INFO, "replica-left", "group=%u", d->group);
-    seats_tell_gone(l->w, d->group);
     struct leaving **link = &l->w->reshape->leaving;
     while (*link != l) link = &(*link)->next;
     *link = l->next;

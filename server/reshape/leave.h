@@ -9,11 +9,7 @@
  * go from this node, and a tombstone stays. */
 bool leave_is_due(const struct descriptor *d, raft_id replica);
 void leave_group(struct group *g); /* at the end of this turn */
-/* By a descriptor without it. A replica whose only successor is on another worker of this node stays, though no
- * member, until that has in a checkpoint that it is alone (group_descriptor_is_checkpointed()): losing power before,
- * it would have to ask this one for its vote. */
-void leave_described(struct group *g, const struct descriptor *d);
-bool leave_waits(const struct worker *w, const struct descriptor *d);
+void leave_described(struct group *g, const struct descriptor *d); /* if that descriptor is without it */
 void leave_begin(struct worker *w, const struct descriptor *d); /* its group has been closed */
 /* The damaged replica of a group, if it is closed and no snapshot is about to replace it; 0: none. */
 raft_id leave_find_damaged(struct worker *w, uint32_t group, struct descriptor *own);

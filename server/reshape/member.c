@@ -10,7 +10,6 @@
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/member.h"
@@ -23,7 +22,7 @@
  *
  *   voter lost, nobody to succeed it     -> add a learner on its node, under the next id
  *   voter is marked for a rebuild        -> likewise, whenever it has no successor
- *   a move is asked for (KVMOVE)         -> likewise on another node, to succeed one or none; or on its own node, on another worker
+ *   a move is asked for (KVMOVE)         -> likewise on another node, to succeed one or none
  *   learner says it holds nothing        -> stream it a snapshot
  *   any says that it has no rows         -> likewise: it never stopped to be a member
  *   learner's node refuses it            -> what stands there under its id is damaged: a new id
@@ -199,7 +198,7 @@ static int displaced(const struct group *g, uint32_t learner)
     const struct descriptor *d = &g->descriptor;
     const struct descriptor_replica *l = &d->replicas[learner];
     int at = l->role == DESCRIPTOR_LEARNER ? predecessor(d, l) : -1;
-    bool is_beside = at >= 0 && d->replicas[at].node == l->node && owners_has_one_seat(g->w, d, l->node);
+    bool is_beside = at >= 0 && d->replicas[at].node == l->node;
     return is_beside && !g->reshape->lost[at] ? at : -1;
 }
 
@@ -282,7 +281,7 @@ static bool raise_learner(struct group *g, const struct raft_status *s, uint32_t
         propose(g, &d, "renew-learner");
         return true;
     }
-    if (l->node == g->w->node_id && owners_has_one_seat(g->w, &d, l->node)) {
+    if (l->node == g->w->node_id) {
         int self = replica_at(g, g->replica);
         return self >= 0 && may_rebuild(g, s, (uint32_t)self) && lead_elsewhere(g);
     }
@@ -372,10 +371,8 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     struct descriptor d = g->descriptor;
     if (!is_as_of(&d, as_of, why)) return KV_CONFLICT;
     int learner = on_node(&d, from, true), voter = on_node(&d, from, false);
-    /* On a node of an earlier release, the snapshot of a dropped learner could still end the voter beside it. */
     *why = "its replica on that node is being rebuilt; ask again in a moment";
-    if (learner >= 0 && voter >= 0 && owners_has_one_seat(g->w, &d, from) && owners_takes_copy(g->w, from))
-        return KV_BUSY;
+    if (learner >= 0 && voter >= 0 && owners_takes_copy(g->w, from)) return KV_BUSY;
     if (learner >= 0) { /* a move that is taken back */
         if (voter >= 0) d.replicas[voter].succeeds = 0;
         drop_learner(g, &d, (uint32_t)learner);
@@ -408,14 +405,12 @@ static enum kv_err move(struct group *g, const struct raft_status *s, uint32_t f
     bool holds = on_node(d, from, false) >= 0 || on_node(d, from, true) >= 0; /* one that was removed may, and is to lose it */
     if ((!holds && !is_node(g->w, from)) || !is_node(g->w, to)) return KV_NOT_FOUND;
     if (to == 0) return end_replica(g, s, from, as_of, why);
+    *why = "a replica cannot move to its own node";
+    if (from == to) return KV_CONDITION;
     int there = on_node(d, to, false), coming = on_node(d, to, true), goes = from == 0 ? -1 : on_node(d, from, false);
     *why = "a voter of it is on that node already";
-    if (there >= 0 && from != to) return from != 0 && goes < 0 ? KV_OK : KV_CONDITION; /* done before */
+    if (there >= 0) return from != 0 && goes < 0 ? KV_OK : KV_CONDITION; /* done before */
     raft_id succeeds = goes < 0 ? 0 : d->replicas[goes].id;
-    *why = peer_workers(g->w->peers, to) < 2 ? "that node has one worker: there is nowhere else on it"
-           : g->id == KV_PARTITION_SYSTEM    ? "partition 0 stays on the first worker"
-                                             : "the partitions of an AP keyspace stay on the first worker";
-    if (from == to && owners_has_one_seat(g->w, d, to)) return KV_CONDITION;
     *why = "another replica is on its way to that node";
     if (coming >= 0) return d->replicas[coming].succeeds == succeeds ? KV_OK : KV_CONDITION; /* asked before */
     if (!is_as_of(d, as_of, why)) return KV_CONFLICT;
@@ -576,7 +571,7 @@ static bool has_led_long(const struct group *g, uint64_t now_ns)
 static bool give_away(struct group *g, const struct raft_status *s, uint64_t now_ns)
 {
     bool is_leaving = !nodes_may_hold(g->w, g->w->node_id, g->id) && has_led_long(g, now_ns);
-    if (!siblings_node_is_full(g->w) && !is_leaving) return false;
+    if (!store_is_full(g->w->store) && !is_leaving) return false;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         if (r->role != DESCRIPTOR_VOTER || !group_can_take_over(g, s, r->id)) continue;

@@ -31,8 +31,7 @@ struct catalog_sweep { /* destroys the replicas of dropped keyspaces, one at a t
     struct kv_key from, to; /* of destroy */
 };
 
-struct reshape_state {       /* of one worker: worker.reshape */
-    uint32_t founded_beside; /* partitions whose replica of this node another worker founds, a bit each (founding.c) */
+struct reshape_state {       /* worker.reshape */
     uint64_t heirs_ns;       /* heirs_tick() */
     bool has_lasting_unborn; /* as of then */
     uint64_t searched_ns;    /* absorbed_search() */

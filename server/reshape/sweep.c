@@ -8,9 +8,7 @@ static void destroyed(struct store_destroy *d, enum kv_err err)
 {
     struct catalog_sweep *k = container_of(d, struct catalog_sweep, destroy);
     k->destroying = false;
-    if (err == KV_OK)
-        JOURNAL(k->w->journal, store, INFO, "partition-dropped", "group=%u", d->group);
-    seats_tell_gone(k->w, d->group);
+    if (err == KV_OK) JOURNAL(k->w->journal, store, INFO, "partition-dropped", "group=%u", d->group);
 }
 
 static void destroy_begin(struct worker *w, uint32_t id, const struct descriptor *d)

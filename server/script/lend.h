@@ -2,7 +2,7 @@
 #define SERVER_SCRIPT_LEND_H
 #include "server/script/script.h"
 
-/* For a script that one worker has received and another runs. Its source and its messages travel as bytes. */
+/* For a script that one node has received and another runs. Its source and its messages travel as bytes. */
 
 /* Whether this worker has the source of a command's script. True also for a command that needs none. */
 bool script_is_at_hand(struct scripts *s, const struct kv_txn_command *command);

@@ -19,7 +19,7 @@ struct group_snapshots {        /* of one replica: group.snapshots */
     struct group_scrub scrub;
 };
 
-struct snapshot_state {       /* of one worker: worker.snapshots */
+struct snapshot_state {       /* worker.snapshots */
     struct inbound *inbound;  /* snapshots being received */
     struct scrub_job *scrubs; /* hashes under way */
     struct unowned *unowned;  /* the search for rows without an owner; NULL until the first tick */

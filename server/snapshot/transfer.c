@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "server/group/group.h"
-#include "server/net/siblings.h"
 #include "server/snapshot/state.h"
 
 enum { BUSY_MS = 250, CAUGHT_UP_ENTRIES = 64 };
@@ -147,7 +146,7 @@ static void chunk_read_done(struct store_chunk *c, enum kv_err err)
     t->waiting = true;
     t->asked_ns = env_now_ns(w->env);
     uint64_t start = w->snapshot_free_ns > t->asked_ns ? w->snapshot_free_ns : t->asked_ns;
-    w->snapshot_free_ns = start + c->got * 1000000000u * siblings_senders(w) / w->config->snapshot_rate;
+    w->snapshot_free_ns = start + c->got * 1000000000u / w->config->snapshot_rate;
     t->due_ns = w->snapshot_free_ns;
 }
 

@@ -206,12 +206,6 @@ static void destroy_done(struct store_destroy *d, enum kv_err err)
     else if (!is_refused(in)) create_start(in);
 }
 
-/* Of a node of several workers: its successor belongs on another one, and it leaves when it is told (seats.c). */
-static bool stays(const struct group *g, raft_id successor)
-{
-    return g->replica < successor && !owners_has_one_seat(g->w, &g->descriptor, g->w->node_id);
-}
-
 /* The replica was given to a directory that this node has lost. Made anew under its old id, it would have forgotten its
  * vote and what it acknowledged (R4). */
 static bool is_of_lost_directory(const struct inbound *in, const struct group *g)
@@ -246,7 +240,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     uint32_t other = store_overlap(in->w->store, range, in->descriptor.range_epoch, in->group);
     const struct group *g = worker_group(in->w, in->group);
     if (is_of_lost_directory(in, g)) return KV_CONFLICT;
-    if (g != NULL && (g->installing || stays(g, in->to))) other = in->group;
+    if (g != NULL && g->installing) other = in->group;
     if (other == UINT32_MAX && is_for_closed_replica(in, g)) {
         log_refusal(in, KV_CONFLICT, "create");
         return KV_CONFLICT;
@@ -255,7 +249,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     if (other == UINT32_MAX && in->w->hooks->heirs_need(in->w, &in->descriptor)) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
     JOURNAL(in->w->journal, raft, INFO, "snapshot-waits", "group=%u replica=%u for=%u", in->group, in->to, other);
-    return g != NULL && stays(g, in->to) ? KV_CONFLICT : KV_BUSY;
+    return KV_BUSY;
 }
 
 /* As long as something is in the way nothing has begun. */

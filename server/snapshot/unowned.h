@@ -3,7 +3,7 @@
 #include "server/core/node.h"
 
 /* The part of the scrub that finds rows without an owner, which earlier releases could leave. Every storage.scrub a
- * worker walks through all keys of its store, one step a tick:
+ * node walks through all keys of its store, one step a tick:
  *
  *   outside every replica's range   rows are counted and deleted, here alone. store_owner() decides, at the moment of
  *                                   the deletion. AP rows are not touched: only handoff and purge remove them

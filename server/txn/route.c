@@ -3,7 +3,6 @@
 
 #include "server/cluster/map.h"
 #include "server/core/feature.h"
-#include "server/net/siblings.h"
 #include "server/request/copy_db.h"
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
@@ -55,7 +54,7 @@ static enum kv_err resolve_databases(struct request *r, const struct kv_key_rule
 /* Nodes of feature level 3 send a contended transaction as it is, outside any partition's line, to be coordinated. */
 static bool is_sent_to_coordinate(const struct request *r)
 {
-    return r->is_write && r->body.round == 0 && siblings_is_face(r->w) && feature_has(r->w, FEATURE_BATCHES);
+    return r->is_write && r->body.round == 0 && feature_has(r->w, FEATURE_BATCHES);
 }
 
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)

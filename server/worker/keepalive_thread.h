@@ -10,5 +10,5 @@ struct keepalive_thread {
 
 /* False: out of memory, file descriptors or threads; the process is to end. */
 bool keepalive_thread_start(struct keepalive_thread *t, const struct config *c, const struct channel_identity *self);
-void keepalive_thread_stop(struct keepalive_thread *t); /* after all workers */
+void keepalive_thread_stop(struct keepalive_thread *t); /* after the worker */
 #endif

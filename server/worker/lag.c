@@ -1,7 +1,7 @@
 #include "server/cluster/map.h"
 #include "server/group/rest.h"
 #include "server/net/keepalive.h"
-#include "server/net/siblings.h"
+#include "server/net/peer.h"
 #include "server/txn/txn.h"
 #include "server/worker/loop.h"
 
@@ -15,7 +15,6 @@ void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns)
     peers_excuse(w->peers, node, lag_ns, now_ns);
     rest_excuse(w, node, lag_ns, now_ns);
     txn_excuse(w, node, lag_ns, now_ns);
-    if (node != 0) siblings_peer_busy(w, node, lag_ns);
 }
 
 void lag_tick(struct worker *w, uint64_t now_ns)
@@ -23,16 +22,14 @@ void lag_tick(struct worker *w, uint64_t now_ns)
     struct loop *l = w->loop;
     uint64_t listened_ns = l->tick_ns != 0 ? l->tick_ns : now_ns;
     if (now_ns - listened_ns >= KV_MS(LOGGED_MS))
-        JOURNAL(w->journal, main, WARN, "loop-stalled", "worker=%u ms=%llu", w->o.index,
+        JOURNAL(w->journal, main, WARN, "loop-stalled", "ms=%llu",
                 (unsigned long long)((now_ns - listened_ns) / KV_MS(1)));
     uint64_t stalled_ns = now_ns - listened_ns > KV_MS(STALL_MS) ? now_ns - listened_ns - KV_MS(STALL_MS) : 0;
     w->listened_ns += now_ns - listened_ns - stalled_ns;
     if (stalled_ns > 0) map_note_stall(w, stalled_ns, now_ns);
     l->tick_ns = now_ns;
     if (w->o.keepalive == NULL || w->config->raft_busy_max == 0) return; /* it reports only loops that have ticked */
-    keepalive_note_tick(w->o.keepalive, w->o.index, now_ns);
-    uint64_t links_ns = keepalive_last_tick_ns(w->o.keepalive, 0); /* all that is heard comes through worker 0 */
-    if (links_ns != 0 && links_ns < listened_ns) listened_ns = links_ns;
+    keepalive_note_tick(w->o.keepalive, now_ns);
     uint64_t from_ns = listened_ns + w->config->raft_heartbeat + KV_MS(NODE_TICK_MS);
     if (from_ns < l->excused_ns) from_ns = l->excused_ns;
     if (from_ns >= now_ns) return;

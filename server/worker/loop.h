@@ -16,7 +16,7 @@ struct loop { /* worker.loop */
     uint64_t stop_deadline_ns;
     void *stopped_context;
     void (*stopped)(void *context);
-    bool handed_over, host_stopped, closing, yielded;
+    bool host_stopped, closing, yielded;
 };
 
 void worker_wire(struct worker *w); /* sets the interfaces through which lower folders call upward */
@@ -28,13 +28,6 @@ void turn_free(struct worker *w);
 void lag_tick(struct worker *w, uint64_t now_ns);                  /* before any timeout is looked at */
 void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns); /* node 0: this worker's own lag */
 void worker_took(struct worker *w, size_t bytes); /* of a connection, which may be gone behind this: the turn may end in it */
-void siblings_receive(struct worker *w); /* what came in the mailboxes */
-void siblings_tick(struct worker *w, uint64_t now_ns);
-void siblings_end_turn(struct worker *w);
-void worker_end(struct worker *w); /* a sibling's: worker 0 has stopped */
-/* An inbound frame of kind KV_FRAME_PEER from `node`, or parts from another worker of this one; `reply` gets the answer
- * frame, if any; NULL: there is none to such. */
+/* An inbound frame of kind KV_FRAME_PEER from `node`; `reply` gets the answer frame, if any. */
 enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
-/* KV_CONFLICT, with `why`: it is of another number than w->o.count. */
-enum kv_err workers_check(struct worker *w, char *why, size_t why_size);
 #endif

@@ -2,9 +2,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/seats.h"
 #include "server/control/merge.h"
-#include "server/control/seats_plan.h"
 #include "server/core/feature.h"
 #include "server/expiry/expiry.h"
 #include "server/group/group.h"
@@ -12,12 +10,10 @@
 #include "server/group/quarantine.h"
 #include "server/net/peer_clock.h"
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
-#include "server/reshape/founding.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/member.h"
 #include "server/reshape/standings.h"
@@ -25,8 +21,7 @@
 #include "server/snapshot/transfer.h"
 #include "server/worker/loop.h"
 
-/* Parts that came from another node, or from another worker of this one, and whose they are: of a node of several workers
- * its face (worker 0) passes them on. */
+/* Hands each part of a batch from another node to the folder that it concerns. */
 
 struct receiver {
     struct peers *p;
@@ -34,30 +29,15 @@ struct receiver {
     struct kv_buf *reply;
 };
 
-/* Where a part goes on to that is for a replica of another worker of this node. NULL: it is for here, or, `*lost`, for
- * nobody now. */
-static struct kv_buf *passed_on(const struct receiver *v, uint32_t index, bool *lost)
-{
-    struct kv_buf *batch = index == 0 ? NULL : siblings_batch(v->p->w, index, v->node);
-    *lost = index != 0 && batch == NULL;
-    return batch;
-}
-
-static uint32_t worker_of(const struct receiver *v, uint32_t group, raft_id replica)
-{
-    return siblings_is_face(v->p->w) && v->p->w->siblings != NULL ? seats_of(v->p->w, group, replica) : 0;
-}
-
 static void got_beat(void *context, const struct peer_beat *beat)
 {
     struct receiver *v = context;
     struct peer *peer = peer_find(v->p, v->node);
-    if (peer == NULL || v->reply == NULL) return;
+    if (peer == NULL) return;
     peer->beat = *beat;
     if (beat->lost_channels != 0) pubsub_drop_subscribers(v->p->w, beat->lost_channels);
     peer->is_full = beat->full;
     peer->is_stopping = beat->stopping;
-    peer->workers = beat->workers;
     peer->birthmark = beat->birthmark;
     struct peer_beat answer = {.answers = beat->sequence};
     peer_clock_fill(v->p->w, &answer);
@@ -69,10 +49,6 @@ static void got_lost(void *context, const struct peer_lost *l)
 {
     struct receiver *v = context;
     struct group *g = worker_group(v->p->w, l->group);
-    struct kv_buf *batch;
-    bool lost;
-    for (uint32_t k = 1; siblings_is_face(v->p->w) && k < siblings_count(v->p->w); k++) /* whose leader it means is not said */
-        if (seats_is_live(v->p->w, k, l->group) && (batch = passed_on(v, k, &lost)) != NULL) peer_put_lost(batch, l);
     if (g != NULL && l->gone && g->replica == l->replica) leave_group(g);
     if (g == NULL || l->gone || group_node_of(g, l->replica) != v->node) return;
     if (l->quarantined != 0) quarantine_reported(g, l->replica, l->quarantined);
@@ -94,12 +70,10 @@ static bool awaits_birth(const struct worker *w, uint32_t group, raft_id replica
     return env_now_ns(w->env) - w->started_ns < KV_SECONDS(10) && birth_is_pending(w, group, replica);
 }
 
-/* By this worker, or at the node's first start by a sibling that has not told worker 0 of it yet: to answer for it that it is lost
- * would have it replaced. It will answer for itself. Siblings are only asked for what they told of, and answer for that always. */
+/* To answer that such a replica is lost would have it replaced. */
 static bool is_being_made(const struct worker *w, uint32_t group)
 {
-    if (w->awaits_bootstrap) return true;
-    return store_group_is_coming(w->store, group) || (siblings_is_face(w) && founding_is_beside(w, group));
+    return w->awaits_bootstrap || store_group_is_coming(w->store, group);
 }
 
 /* The group is known here, but that replica will never vote. One that has ended in good order is not meant: it may be
@@ -122,14 +96,9 @@ static void coming(void *context, uint32_t group)
 static void got_raft(void *context, uint32_t group, const struct raft_msg *m, const struct log_entry *entries)
 {
     struct receiver *v = context;
-    bool lost_on_the_way;
-    struct kv_buf *batch = passed_on(v, worker_of(v, group, m->to), &lost_on_the_way);
-    if (batch != NULL) peer_put_raft(batch, group, m, entries, m->entry_count);
-    if (batch != NULL || lost_on_the_way) return;
     struct group *g = worker_group(v->p->w, group);
     bool wants = m->type == RAFT_APPEND || m->type == RAFT_HEARTBEAT;
-    if (g != NULL && leave_is_due(&g->descriptor, m->from) && group_descriptor_is_durable(g) &&
-        (group_descriptor_is_checkpointed(g) || !leave_waits(g->w, &g->descriptor))) {
+    if (g != NULL && leave_is_due(&g->descriptor, m->from) && group_descriptor_is_durable(g)) {
         peer_send_lost(v->p, v->node, &(struct peer_lost){.group = group, .replica = m->from, .gone = true});
         return;
     }
@@ -154,7 +123,6 @@ static void got_told(void *context, const struct peer_told *told)
 {
     struct receiver *v = context;
     struct descriptor d;
-    peers_tell_siblings(v->p->w, v->node, told);
     if (descriptor_decode(told->descriptor, &d) != KV_OK) return;
     map_learn(v->p->w, &d, v->node, told->term);
     if (!told->is_unconfirmed) map_vouch(v->p->w, d.id);
@@ -193,58 +161,36 @@ static void got_restoring(void *context, uint32_t keyspace)
 {
     struct receiver *v = context;
     expiry_note_restore(v->p->w, keyspace);
-    if (siblings_is_face(v->p->w)) peers_send_restoring(v->p, v->node, keyspace);
 }
 
 static void got_scrub(void *context, const struct peer_scrub *s)
 {
     struct receiver *v = context;
-    bool lost;
-    struct kv_buf *batch = passed_on(v, worker_of(v, s->group, s->to), &lost);
-    if (batch != NULL) peer_put_scrub(batch, s);
-    else if (!lost) scrub_receive(v->p->w, v->node, s);
+    scrub_receive(v->p->w, v->node, s);
 }
 
 static void got_merge(void *context, const struct peer_merge *m)
 {
     struct receiver *v = context;
-    bool lost = false;
-    struct kv_buf *batch = m->kind != PEER_MERGE_ASK ? NULL : passed_on(v, worker_of(v, m->group, m->replica), &lost);
-    if (batch != NULL) peer_put_merge(batch, m);
-    if (batch != NULL || lost) return;
-    for (uint32_t k = 1; m->kind == PEER_MERGE_GONE && siblings_is_face(v->p->w) && k < siblings_count(v->p->w); k++)
-        if (seats_is_live(v->p->w, k, m->group) && (batch = passed_on(v, k, &lost)) != NULL) peer_put_merge(batch, m);
     merge_receive(v->p->w, v->node, m);
 }
 
 static void got_load(void *context, const struct peer_load *l)
 {
     struct receiver *v = context;
-    const struct partition *system = map_get(v->p->w, KV_PARTITION_SYSTEM);
-    uint32_t node = system == NULL ? 0 : map_leader(system);
-    bool goes_on = v->node == v->p->w->node_id && node != 0 && node != v->node; /* of another worker of this node, for who coordinates */
-    if (goes_on) peer_send_load(v->p, node, l);
-    else load_learn(v->p->w, l);
+    load_learn(v->p->w, l);
 }
 
 static void got_snapshot(void *context, const struct peer_snapshot *s)
 {
     struct receiver *v = context;
-    struct worker *w = v->p->w;
-    bool lost;
-    if (w->awaits_bootstrap) return;
-    uint32_t index = worker_of(v, s->group, s->to);
-    if (!s->answer && siblings_is_face(w) && w->siblings != NULL) index = seats_place(w, s->group, s->to, s->descriptor);
-    if (index == UINT32_MAX) return;
-    struct kv_buf *batch = passed_on(v, index, &lost);
-    if (batch != NULL) peer_put_snapshot(batch, s);
-    else if (!lost) transfer_receive(w, v->node, s);
+    if (!v->p->w->awaits_bootstrap) transfer_receive(v->p->w, v->node, s);
 }
 
 enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply)
 {
     struct receiver v = {p, node, reply};
-    if (reply != NULL && peer_find(p, node) == NULL) return KV_AUTH;
+    if (peer_find(p, node) == NULL) return KV_AUTH;
     struct peer_reader reader = {.context = &v, .beat = got_beat, .lost = got_lost, .birth = got_birth, .raft = got_raft, .ahead = coming, .snapshot = got_snapshot, .told = got_told, .directory = got_directory, .scrub = got_scrub, .nodes = got_nodes, .merge = got_merge, .load = got_load};
     reader.access = got_access;
     reader.restoring = got_restoring;

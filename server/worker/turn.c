@@ -1,13 +1,11 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/seats.h"
 #include "server/feed/feed.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
 #include "server/group/group.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 #include "server/pubsub/changes.h"
 #include "server/request/request.h"
 #include "server/reshape/leave.h"
@@ -104,9 +102,7 @@ static void pump(struct worker *w)
     while (w->routing->collecting.count > 0 || !line_is_empty(&w->dirty) || !line_is_empty(&w->settling)) {
         pump_dirty(w);
         struct group *g = take_settling(w);
-        if (g == NULL) continue;
-        group_settle(g);
-        if (!siblings_is_face(w)) seats_tell(g);
+        if (g != NULL) group_settle(g);
     }
     kv_arena_reset(&w->routing->turn_memory); /* nothing is collected any more */
 }
@@ -134,7 +130,6 @@ static void turn_run(struct worker *w, bool may_sync)
     w->loop->taken = 0;
     worker_clock_forget(w);
     backpressure_step(w);
-    peers_hear_own(w->peers);
     if (w->map->is_stale) map_settle(w);
     request_lift_fences(w);
     if (w->routing->woken) {
@@ -158,12 +153,13 @@ static void turn_run(struct worker *w, bool may_sync)
     changes_run(w);
     host_flush(w->host);
     peers_flush(w->peers);
-    siblings_end_turn(w);
     w->in_turn = false;
     worker_clock_forget(w);
     if (feed_has_work(w) || blocking_has_work(w)) worker_turn(w);
     if (txn_has_work(w)) worker_turn(w);
-    if (!line_is_empty(&w->dirty) || w->routing->collecting.count > 0 || w->routing->woken || log_has_queued(store_log(w->store)) || peers_say_own(w->peers)) worker_turn(w);
+    if (!line_is_empty(&w->dirty) || w->routing->collecting.count > 0 || w->routing->woken ||
+        log_has_queued(store_log(w->store)))
+        worker_turn(w);
 }
 
 void worker_took(struct worker *w, size_t bytes)

@@ -23,7 +23,6 @@
 #include "server/gateway/host.h"
 #include "server/group/rest.h"
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/request/request.h"
@@ -112,7 +111,6 @@ static void link_up(struct peer *peer)
     access_link_up(w, peer->node.id);
     request_wake(w);
     map_tell_again(w);
-    siblings_peer_event(w, peer->node.id, true);
     peer_send_nodes(peer);
     keyspaces_tell(w, peer->node.id);
 }
@@ -163,7 +161,6 @@ static const struct partition_observer observer = {
     .before_remap = route_collected,
     .is_copied = quorum_is_copied,
     .hints_on = quorum_hints_on,
-    .leader_changed = request_wake,
 };
 
 static const struct host_events host_events = {

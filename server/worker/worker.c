@@ -16,7 +16,6 @@
 #include "server/cluster/lineage.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/seats.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/coordinator.h"
 #include "server/control/jobs.h"
@@ -36,7 +35,6 @@
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 #include "server/pubsub/changes.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
@@ -55,29 +53,12 @@
 
 static void store_poisoned(void *context, enum kv_err err)
 {
-    struct worker *w = context;
-    JOURNAL(w->journal, store, ERROR, "poisoned",
-            "err=%s action=\"stops acknowledging; restart after checking the %s\"", kv_err_name(err),
-            err == KV_NO_MEMORY || err == KV_NO_FILES ? "limits of the process" : "disk");
-    if (w->poisoned) return;
-    w->poisoned = true; /* R15: no vote, no ack, no lease from here on */
-    if (w->o.stop_wanted != NULL) w->o.stop_wanted(w->o.context);
+    worker_poison(context, err);
 }
 
 static uint64_t store_now(void *context)
 {
     return env_now_ns(((struct worker *)context)->env);
-}
-
-/* Where a worker's store is, below the data directory of the node. */
-struct folder {
-    char text[24];
-};
-static struct folder folder_of(const struct worker *w)
-{
-    struct folder f = {""};
-    if (!siblings_is_face(w)) snprintf(f.text, sizeof f.text, "worker-%u/", w->o.index);
-    return f;
 }
 
 static enum kv_err open_groups(struct worker *w, char *why, size_t why_size)
@@ -92,8 +73,8 @@ static enum kv_err open_groups(struct worker *w, char *why, size_t why_size)
             /* Not proven intact: it stays away, says so, and gets a successor (R4). */
             JOURNAL(w->journal, store, WARN, "replica-not-intact", "group=%u replica=%u why=damaged", id, sg.replica);
             if (!nodes_are_one(w)) continue;
-            snprintf(why, why_size, "%s/%s%s; no other node has a copy. Next: kvlog salvage %s, or restore a backup",
-                     w->config->node_data, folder_of(w).text, store_damage(w->store), w->config->node_data);
+            snprintf(why, why_size, "%s/%s; no other node has a copy. Next: kvlog salvage %s, or restore a backup",
+                     w->config->node_data, store_damage(w->store), w->config->node_data);
             return KV_CORRUPT;
         }
         struct group *g = NULL;
@@ -156,7 +137,6 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->loop->tick.fire = tick;
     turn_init(w);
     kv_hex_decode(kv_str(o->config->cluster_id), w->cluster_id, sizeof w->cluster_id);
-    uint64_t share = siblings_count(w); /* what is said of a node's memory and disk is for all of its workers */
     enum kv_err err = nodes_create(w, why, why_size);
     if (err != KV_OK) goto fail;
     struct store_options so = {.disk = o->disk,
@@ -164,21 +144,20 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
                                .now_ns = store_now,
                                .poisoned = store_poisoned,
                                .context = w,
-                               .memtable_bytes_max = o->config->storage_memtable / share,
-                               .cache_bytes_max = resources_row_cache_bytes(o->config) / share,
-                               .transaction_bytes_max = resources_transaction_bytes(o->config) / share,
+                               .memtable_bytes_max = o->config->storage_memtable,
+                               .cache_bytes_max = resources_row_cache_bytes(o->config),
+                               .transaction_bytes_max = resources_transaction_bytes(o->config),
                                .dedup_retention_ms = KV_DEDUP_MS,
                                .shadow_steps = server_limits.store_shadow_steps,
                                .is_original = nodes_are_one(w),
-                               .reserve_bytes = o->config->storage_reserve / share,
+                               .reserve_bytes = o->config->storage_reserve,
                                .log = {.segment_bytes = o->config->storage_segment,
                                        .segment_bytes_max = o->config->storage_segment_max,
-                                       .cache_bytes_max = o->config->storage_log_cache / share}};
+                                       .cache_bytes_max = o->config->storage_log_cache}};
     err = store_open(&so, worker_random(w), w->node_id, &w->store);
     if (err != KV_OK) {
         const char *what = w->store == NULL ? NULL : store_damage(w->store);
-        snprintf(why, why_size, "cannot open the data in %s%s%s: %s%s%s%s", o->config->node_data,
-                 siblings_is_face(w) ? "" : "/", folder_of(w).text,
+        snprintf(why, why_size, "cannot open the data in %s: %s%s%s%s", o->config->node_data,
                  err == KV_CONFLICT ? "it belongs to another node" : disk_error_text(err), what != NULL ? " (" : "",
                  what != NULL ? what : "", what != NULL ? ")" : "");
         goto fail;
@@ -187,26 +166,23 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
         le64_put(w->cluster_id, store_id(w->store));
         le64_put(w->cluster_id + 8, ~store_id(w->store));
     }
-    if (!siblings_is_face(w)) memcpy(w->cluster_id, o->first->cluster_id, sizeof w->cluster_id);
-    err = siblings_is_face(w) ? workers_check(w, why, why_size) : KV_OK;
-    if (err == KV_OK && siblings_is_face(w)) err = lineage_open(w, why, why_size);
+    err = lineage_open(w, why, why_size);
     if (err != KV_OK) goto fail;
-    if (siblings_is_face(w)) bootstrap_open(w);
+    bootstrap_open(w);
     upgrade_open(w);
     if (store_damage(w->store) != NULL)
-        JOURNAL(w->journal, store, ERROR, "damage", "what=\"%s%s\"", folder_of(w).text, store_damage(w->store));
+        JOURNAL(w->journal, store, ERROR, "damage", "what=\"%s\"", store_damage(w->store));
     snprintf(why, why_size, "out of memory");
     err = KV_NO_SPACE;
     w->auth = auth_create(w);
     w->keyspaces = keyspaces_create();
     w->control->placements = jobs_create(w);
     if (w->auth == NULL || w->keyspaces == NULL || w->control->placements == NULL) goto fail;
-    err = siblings_create(w);
-    if (err == KV_OK) err = access_create(w, why, why_size);
+    err = access_create(w, why, why_size);
     if (err == KV_OK) err = peers_create(w, &w->peers);
     if (err == KV_OK) err = host_create(w, &w->host);
     if (err == KV_OK && !quorum_init(w)) err = KV_NO_SPACE;
-    if (err == KV_OK && siblings_is_face(w) && !monitor_init(w)) err = KV_NO_SPACE;
+    if (err == KV_OK && !monitor_init(w)) err = KV_NO_SPACE;
     if (err == KV_OK) err = quarantine_open(w, why, why_size);
     if (err == KV_OK) err = open_groups(w, why, why_size);
     if (err != KV_OK) goto fail;
@@ -220,14 +196,9 @@ fail:
 enum kv_err worker_start(struct worker *w, char *why, size_t why_size)
 {
     if (nodes_are_one(w)) founding_begin(w);
-    siblings_receive(w); /* what is where, before anybody asks */
-    enum kv_err err = siblings_is_face(w) ? host_listen(w->host, why, why_size) : KV_OK;
+    enum kv_err err = host_listen(w->host, why, why_size);
     if (err != KV_OK) return err;
     peers_start(w->peers);
-    seats_tell_all(w);
-    w->is_beat = true; /* how it is, at once */
-    siblings_tick(w, env_now_ns(w->env));
-    siblings_flush(w);
     w->env->ops->timer_start(w->env, &w->loop->tick, KV_MS(NODE_TICK_MS));
     worker_turn(w);
     return KV_OK;
@@ -248,7 +219,6 @@ static void release_log(struct worker *w)
         struct store_group sg;
         struct group *g = v;
         if (store_group_get(w->store, g->id, &sg)) g->checkpointed = sg.checkpointed;
-        if (!siblings_is_face(w)) seats_tell(g);
     }
     log_retention_apply(w);
 }
@@ -268,9 +238,7 @@ static void stop_step(struct worker *w, uint64_t now_ns)
     bool late = now_ns >= w->loop->stop_deadline_ns || w->poisoned; /* poisoned: no answer is coming */
     bool others = !nodes_are_one(w) && !w->poisoned;
     bool hands_over = others && !late && now_ns + KV_SECONDS(2) < w->loop->stop_deadline_ns;
-    w->loop->handed_over = !hands_over || !hand_over(w, now_ns);
-    if (hands_over && !(w->loop->handed_over && siblings_handed_over(w))) return;
-    if (!siblings_is_face(w)) return; /* until worker_end() */
+    if (hands_over && hand_over(w, now_ns)) return;
     if (!w->loop->host_stopped) {
         w->loop->host_stopped = true;
         host_stop(w->host);
@@ -279,7 +247,6 @@ static void stop_step(struct worker *w, uint64_t now_ns)
     if (w->loop->closing) {
         if (!host_is_empty(w->host) && !late) return;
         w->env->ops->timer_stop(w->env, &w->loop->tick);
-        siblings_end(w);
         void (*stopped)(void *) = w->loop->stopped;
         w->loop->stopped = NULL;
         if (stopped != NULL) stopped(w->loop->stopped_context);
@@ -316,8 +283,8 @@ static void tick(struct env_timer *t)
     if (!w->poisoned) rest_tick(w, now);
     bool yields = poison_step(w, now);
     upgrade_tick(w);
-    if (siblings_is_face(w) && bootstrap_tick(w, now)) founding_begin(w);
-    if (siblings_is_face(w)) lineage_save(w->lineage);
+    if (bootstrap_tick(w, now)) founding_begin(w);
+    lineage_save(w->lineage);
     map_tick(w, now);
     jobs_tick(w, now);
     store_upkeep(w->store);
@@ -347,7 +314,6 @@ static void tick(struct env_timer *t)
     leave_tick(w);
     heirs_tick(w, now);
     nodes_tick(w);
-    siblings_tick(w, now);
     health_tick(w, now);
     monitor_tick(w, now);
     release_log(w);
@@ -355,20 +321,6 @@ static void tick(struct env_timer *t)
     w->replicas->has_full = peers_any_full(w->peers);
     worker_turn(w);
     if (w->stopping && !yields) stop_step(w, now); /* what was yielded leaves first */
-}
-
-void worker_mail(struct worker *w)
-{
-    siblings_receive(w);
-}
-
-void worker_end(struct worker *w)
-{
-    if (w->loop->closing) return;
-    w->loop->closing = true;
-    request_drop_all(w);
-    w->env->ops->timer_stop(w->env, &w->loop->tick);
-    if (w->o.ended != NULL) w->o.ended(w->o.context);
 }
 
 void worker_recheck_clients(struct worker *w)
@@ -385,7 +337,7 @@ void worker_stop(struct worker *w, void (*stopped)(void *context), void *context
     w->stopping = true;
     pace_drain(w);
     w->loop->stop_deadline_ns = env_now_ns(w->env) + KV_MS(3500);
-    w->loop->beat_ns = 0; /* the others are told with the next tick, which hands over */
+    w->loop->beat_ns = 0; /* the other nodes are told with the next tick, which hands over */
 }
 
 void worker_destroy(struct worker *w)
@@ -423,7 +375,6 @@ void worker_destroy(struct worker *w)
     keyspaces_destroy(w->keyspaces);
     jobs_destroy(w->control->placements);
     nodes_destroy(w->nodes);
-    siblings_destroy(w);
     turn_free(w);
     free_state(w);
 }

@@ -9,11 +9,7 @@
 /* Recovers the store and its groups; blocking, before the loop runs. KV_CORRUPT, KV_VERSION, KV_CONFLICT
  * (another node's data), KV_IO, KV_BUSY (address in use): `why` says what and where. */
 enum kv_err worker_create(const struct worker_options *o, struct worker **out, char *why, size_t why_size);
-/* All workers of a node were created and none has started: the data directory is of so many, and each has its own store.
- * KV_CONFLICT, KV_IO: `why`. */
-enum kv_err worker_record(struct worker *const *workers, uint32_t count, char *why, size_t why_size);
-enum kv_err worker_start(struct worker *w, char *why, size_t why_size); /* listens, dials, ticks; worker 0 last */
-void worker_mail(struct worker *w);                                     /* on its loop: something came in a mailbox */
+enum kv_err worker_start(struct worker *w, char *why, size_t why_size); /* listens, dials, ticks */
 void worker_recheck_clients(struct worker *w);                          /* o.clients or o.users has changed */
 /* Hands leadership over, answers what is open, closes; `stopped` runs once, within 5 s. */
 void worker_stop(struct worker *w, void (*stopped)(void *context), void *context);

@@ -3,7 +3,7 @@
 #include "client/base/buf.h"
 #include "storage/disk/disk.h"
 
-/* The shared segmented append log of one worker: entries, hard states, truncations
+/* The shared segmented append log of a node: entries, hard states, truncations
  * and lives of all its groups, in one sequence of batches. One write and one
  * fdatasync per loop turn for all groups. Formats stand in docs/reference/storage-formats.md, rules R3, R4, R8, R15.
  *

@@ -132,13 +132,13 @@
     X(KVRANKSTEP, 157, W, 1, 1, 1, 1, 1, kvrankstep, NONE, 3, WRITE, KEYS, ADDS, MULTI, ELEMENTS) \
     /* in the log only: the prefix of a collection's elements; deletes them unless they have an owner */ \
     X(SWEEP, 199, W, 1, 2, 0, 0, 0, none, NONE, 4, NODE, ENCODED, NODES) \
-    /* worker, [START]: the state of its compaction, as JSON */ \
+    /* 0, [START]: the state of its compaction, as JSON */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED, POLLS) \
-    /* worker, step, id, ..: server/backup/backup.h */ \
+    /* 0, step, id, ..: server/backup/backup.h */ \
     X(KVBACKUP, 126, A, 3, 7, 0, 0, 0, none, NONE, 2, ADMIN, NODE, NONE) \
     /* key, the data of a backup record, .. */ \
     X(KVRESTORE, 127, W, 2, -1, 1, -1, 2, kvrestore, NONE, 2, ADMIN, KEYS, ADDS) \
-    /* worker, step, partition, index: server/admin/quarantine_command.h */ \
+    /* 0, step, partition, index: server/admin/quarantine_command.h */ \
     X(KVQUARANTINE, 143, A, 4, 4, 0, 0, 0, none, NONE, 3, ADMIN, NODE, ANY_LEVEL, AUDIT) \
     /* keyspace id, epoch, records: server/backup/ap_load.h */ \
     X(KVLOADROWS, 156, A, 3, 3, 0, 0, 0, none, NONE, 3, ADMIN, NODE, NONE)

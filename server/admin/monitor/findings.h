@@ -69,7 +69,7 @@ struct finding { /* longer texts are cut */
 };
 
 struct examination {
-    const struct worker *w;           /* worker 0 */
+    const struct worker *w;
     const struct node_status *status; /* without its groups, nothing is found that only a replica knows */
     /* Nodes that the asker has heard from. If this node cannot reach one of them, a link is at fault. */
     uint32_t alive[KV_NODES_MAX], alive_count;

@@ -3,11 +3,9 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/admin/gather.h"
 #include "server/admin/monitor/state.h"
-#include "server/admin/to_worker.h"
+#include "server/admin/node_command.h"
 #include "server/net/peer_impl.h"
-#include "server/net/siblings.h"
 #include "server/request/state.h"
 
 enum { LOOK_MS = 1000, LATELY_MS = 5000 };
@@ -25,7 +23,6 @@ static uint32_t version_number(const char *text)
 
 bool monitor_init(struct worker *w)
 {
-    assert(siblings_is_face(w));
     struct monitor *m = w->monitor = calloc(1, sizeof *m);
     if (m == NULL) return false;
     m->version = version_number(KVD_VERSION);
@@ -55,18 +52,9 @@ uint64_t monitor_ms_since(const struct worker *w, uint64_t since_ns)
     return since_ns == 0 ? 0 : (env_now_ns(w->env) - since_ns) / KV_MS(1);
 }
 
-static uint64_t refusals_of(const struct worker *w)
-{
-    uint64_t count = w->routing->refused;
-    for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->refused;
-    return count;
-}
-
 static uint64_t evictions_of(const struct worker *w)
 {
-    uint64_t count = w->budget.connections_closed + w->budget.transactions_refused;
-    for (uint32_t k = 1; k < siblings_count(w); k++) count += siblings_state(w, k)->evicted;
-    return count;
+    return w->budget.connections_closed + w->budget.transactions_refused;
 }
 
 static void counter_look(struct monitor_counter *c, uint64_t count, uint64_t now_ns)
@@ -81,7 +69,7 @@ static bool counter_has_risen(const struct worker *w, struct monitor_counter c, 
 
 bool monitor_has_refused(const struct worker *w)
 {
-    return counter_has_risen(w, w->monitor->refused, refusals_of(w));
+    return counter_has_risen(w, w->monitor->refused, w->routing->refused);
 }
 
 bool monitor_has_evicted(const struct worker *w)
@@ -116,11 +104,11 @@ static void since_update(uint64_t *since_ns, bool holds, uint64_t now_ns)
 void monitor_tick(struct worker *w, uint64_t now_ns)
 {
     struct monitor *m = w->monitor;
-    if (m == NULL || now_ns < m->look_ns || w->stopping || w->poisoned) return;
+    if (now_ns < m->look_ns || w->stopping || w->poisoned) return;
     m->look_ns = now_ns + KV_MS(LOOK_MS);
     last_backup_tick(&m->backup);
     set_aside_tick(&m->set_aside);
-    counter_look(&m->refused, refusals_of(w), now_ns);
+    counter_look(&m->refused, w->routing->refused, now_ns);
     counter_look(&m->evicted, evictions_of(w), now_ns);
 
     struct node_status s;
@@ -178,23 +166,15 @@ static void doctor_json(const struct request *r, const struct node_status *s, st
     kv_json_object_end(j);
 }
 
-static void doctor_merge(const struct request *r, struct kv_slice parts, struct kv_buf *out)
-{
-    admin_status_merge(r, parts, doctor_json, out);
-}
-
 void monitor_doctor_start(struct request *r)
 {
-    /* "Nothing is wrong" must cover every worker. */
-    static const struct gather_question question = {
-        .part = admin_status_part, .merge = doctor_merge, .needs_all = true};
     for (uint32_t i = 0; i < r->body.arg_count; i++) {
         uint64_t id;
         if (kv_parse_u64(r->body.args[i], &id) && id <= UINT32_MAX) continue;
         request_fail(r, KV_BAD_ARGUMENT, "KVDOCTOR [node id]..");
         return;
     }
-    gather_start(r, &question);
+    admin_status_answer(r, doctor_json);
 }
 
 /* ---- KVHISTORY and KVBACKEDUP ---- */

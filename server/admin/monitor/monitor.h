@@ -2,7 +2,7 @@
 #define SERVER_ADMIN_MONITOR_MONITOR_H
 #include "server/core/node.h"
 
-/* What a node remembers and concludes about its own health (docs/guide/monitoring.md). Worker 0 only.
+/* What a node remembers and concludes about its own health (docs/guide/monitoring.md).
  *
  *   findings.h      the checks behind kvctl doctor, kvd_findings and the head of the dashboard
  *   history.h       load and free space in the last hour
@@ -14,9 +14,9 @@
 struct peer_beat;
 
 bool monitor_init(struct worker *w);                  /* blocking. False: out of memory */
-void monitor_watch_directory(struct worker *w);       /* blocking; once all workers have opened real files */
+void monitor_watch_directory(struct worker *w);       /* blocking; once the worker has opened real files */
 void monitor_free(struct worker *w);                  /* after the disk is drained */
-void monitor_tick(struct worker *w, uint64_t now_ns); /* any worker may call it */
+void monitor_tick(struct worker *w, uint64_t now_ns);
 void monitor_fill_beat(const struct worker *w, struct peer_beat *beat);
 /* Another node, of which no heartbeat has shown that it knows the three operations below. */
 bool monitor_is_lacking(const struct worker *w, uint32_t node);

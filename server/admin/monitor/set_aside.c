@@ -1,31 +1,20 @@
 #include "server/admin/monitor/set_aside.h"
 
 #include <dirent.h>
-#include <limits.h>
 #include <stdio.h>
 
 #define PREFIX "state.damaged"
 
-static bool find_in(const char *data, const char *worker, char name[SET_ASIDE_NAME_BYTES])
-{
-    char path[PATH_MAX];
-    DIR *directory = snprintf(path, sizeof path, "%s/%s", data, worker) < PATH_MAX ? opendir(path) : NULL;
-    if (directory == NULL) return false;
-    const struct dirent *entry = readdir(directory);
-    while (entry != NULL && strncmp(entry->d_name, PREFIX, strlen(PREFIX)) != 0) entry = readdir(directory);
-    bool is_found = entry != NULL;
-    if (is_found) (void)snprintf(name, SET_ASIDE_NAME_BYTES, "%.24s%.32s", worker, entry->d_name);
-    (void)closedir(directory);
-    return is_found;
-}
-
 static void look_run(struct disk_request *q)
 {
     struct set_aside *s = container_of(q, struct set_aside, look);
-    char worker[24] = "";
+    DIR *directory = opendir(s->w->config->node_data);
     s->seen[0] = '\0';
-    for (uint32_t k = 1; !find_in(s->w->config->node_data, worker, s->seen) && k < s->w->o.count; k++)
-        (void)snprintf(worker, sizeof worker, "worker-%u/", k);
+    if (directory == NULL) return;
+    const struct dirent *entry = readdir(directory);
+    while (entry != NULL && strncmp(entry->d_name, PREFIX, strlen(PREFIX)) != 0) entry = readdir(directory);
+    if (entry != NULL) (void)snprintf(s->seen, sizeof s->seen, "%.63s", entry->d_name);
+    (void)closedir(directory);
 }
 
 static void look_done(struct disk_request *q, enum kv_err err)

@@ -2,8 +2,8 @@
 #define SERVER_ADMIN_MONITOR_SET_ASIDE_H
 #include "server/core/node.h"
 
-/* The directories `state.damaged*` that a start has left in the data directory, or in that of a worker. Only a start
- * makes one, so they are looked for then, and again only as long as one is there. */
+/* The directories `state.damaged*` that a start has left in the data directory. Only a start makes one, so they are
+ * looked for then, and again only as long as one is there. */
 enum { SET_ASIDE_NAME_BYTES = 64 };
 struct set_aside {
     const struct worker *w;

@@ -22,7 +22,7 @@ struct monitor {      /* worker.monitor */
 
 uint64_t monitor_time_ms(const struct worker *w); /* the time that the node believes (core/clock.h) */
 uint64_t monitor_ms_since(const struct worker *w, uint64_t since_ns); /* 0 if that is 0 */
-/* On any worker, in the last few seconds: */
+/* In the last few seconds: */
 bool monitor_has_refused(const struct worker *w); /* requests, at limit.queue or limit.service_rate */
 bool monitor_has_evicted(const struct worker *w); /* clients or transactions, at limit.client_memory */
 #endif

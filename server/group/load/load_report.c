@@ -7,7 +7,6 @@
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
-#include "server/net/siblings.h"
 
 /* What a partition serves is known some time after its leader or its range changed: coordinator.settle. All else is measured by that:
  * everything is told as often, what is in use twice as often, and what was told holds six times as long. */
@@ -51,18 +50,17 @@ static void report_of(const struct group *g, struct peer_load *out)
     if (out->has_bytes && out->bytes > c->coordinator_split_bytes && l->middle != NULL) out->middle = border_of(d, kv_key_slice(l->middle));
 }
 
-/* The node that leads partition 0; 0: not known. Worker 0 passes on what the others send. */
+/* The node that leads partition 0; 0: not known. */
 static uint32_t recipient(const struct worker *w)
 {
     const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
-    if (!siblings_is_face(w)) return w->node_id;
     return system == NULL ? 0 : map_leader(system);
 }
 
 void load_report_send(struct worker *w, const struct peer_load *l)
 {
     uint32_t node = recipient(w);
-    if (node == w->node_id && siblings_is_face(w)) load_learn(w, l);
+    if (node == w->node_id) load_learn(w, l);
     else if (node != 0) peer_send_load(w->peers, node, l);
 }
 

@@ -42,7 +42,7 @@ struct txn_member {
     struct txn_member *before, *after;
     uint32_t *open_count; /* of its connection, which its reply lowers; may be NULL */
 
-    struct { /* of a guest: another worker has received it, and has sent it here as TXRUN */
+    struct { /* of a guest: another node has received it, and has sent it here as TXRUN */
         bool is_guest;
         bool may_lock;            /* else it is returned if it needs two phases */
         bool is_followable;       /* it has committed, and if it is sent again it finds its record */

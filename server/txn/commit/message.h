@@ -20,7 +20,7 @@ struct txn_run_header {
     struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
     /* From feature level 4. */
     bool is_at_home; /* the receiver may commit it in two phases */
-    bool is_across;  /* it needs those, so its home is worker 0 of the node that leads the key */
+    bool is_across;  /* it needs those, so its home is the node that leads the key */
     bool is_patient; /* its client has chosen no deadline */
 };
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */

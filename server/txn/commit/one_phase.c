@@ -8,7 +8,6 @@
 #include "server/core/feature.h"
 #include "server/group/execute.h"
 #include "server/group/group_impl.h"
-#include "server/net/siblings.h"
 #include "server/pubsub/changes.h"
 #include "server/txn/commit/batch.h"
 #include "server/txn/locks/locks.h"
@@ -66,11 +65,10 @@ struct txn_batch *one_phase_make(struct group *g)
     return &o->batch;
 }
 
-/* Only worker 0 keeps accounts. */
 static void charge(struct worker *w, size_t bytes)
 {
     w->txn->reply_bytes = bytes;
-    if (siblings_is_face(w)) budget_charge(&w->budget, &w->txn->account, bytes);
+    budget_charge(&w->budget, &w->txn->account, bytes);
 }
 
 static bool may_charge_more(const struct worker *w, size_t bytes)

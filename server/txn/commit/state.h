@@ -23,7 +23,7 @@ struct txn_state { /* worker.txn */
     /* one_phase.c */
     struct kv_list logging, logged; /* batches whose entry is under way; has ended */
     size_t reply_bytes;             /* of their members */
-    struct budget_account account;  /* has those pinned, on worker 0 */
+    struct budget_account account;  /* has those pinned */
 
     /* What batches leave for the scheduler, which they never call. */
     bool has_news;            /* a member has left its batch, or one that waits may be able to go on */

@@ -86,7 +86,7 @@ static void table_load(struct group *g)
     store_iterator_open(&rows, g->w->store, STORE_LOCKS, range_of(g), STORE_ASCENDING);
     while ((err = store_iterator_next(&rows, &row)) == KV_OK) table_add(g, &row);
     store_iterator_close(&rows);
-    if (err != KV_NOT_FOUND) worker_poison(g->w);
+    if (err != KV_NOT_FOUND && !g->w->poisoned) worker_poison(g->w, err);
 }
 
 struct group_locks *locks_of(struct group *g)

@@ -105,7 +105,7 @@ void forward_tick(struct txn_scheduler *s, uint64_t now_ns)
 
 /* ---- sending ---- */
 
-/* This worker decides which scripts exist. False: it lacks a source too, or they are too large. */
+/* This node decides which scripts exist. False: it lacks a source too, or they are too large. */
 static bool gather_sources(struct transaction *t, struct kv_buf *out)
 {
     const struct txn_member *m = &t->member;

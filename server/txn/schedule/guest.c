@@ -1,8 +1,7 @@
 #include "server/cluster/map.h"
-#include "server/net/siblings.h"
 #include "server/txn/schedule/scheduler.h"
 
-/* A TXRUN at its home. It is queued like a transaction of this worker's own, behind the sending that it names. If that
+/* A TXRUN at its home. It is queued like a transaction of this node's own, behind the sending that it names. If that
  * is neither in the queue nor has committed here, it is returned, and its origin restores the order. */
 enum { FOLLOWABLE_MAX = 8192 }; /* tokens in each generation; one that is forgotten only costs a return */
 
@@ -58,7 +57,7 @@ static void take(struct request *r, const struct kv_key_rule *rule, struct group
     struct transaction *t = transaction_make(r, rule->kind, &plan, &header);
     if (t == NULL) return;
     struct txn_member *m = &t->member;
-    m->guest.may_lock = header.is_at_home && siblings_is_face(r->w); /* only worker 0 knows all partitions */
+    m->guest.may_lock = header.is_at_home;
     m->needs_two_phases = header.is_across;
     if (!is_planned) m->guest.verdict = TXN_GIVEN_UP;
     else if (header.after != 0 && !follow(s, m, header.after)) m->guest.verdict = TXN_OUT_OF_ORDER;

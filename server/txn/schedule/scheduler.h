@@ -5,8 +5,8 @@
 /* The scheduler decides where, when and with whom a transaction runs (docs/design/transactions.md).
  *
  *   origin   sequencer.c   keeps the order of its connection, and chooses its home
- *            forward.c     sends it there, if that is another worker
- *   home     guest.c       takes it from another worker
+ *            forward.c     sends it there, if that is another node
+ *   home     guest.c       takes it from another node
  *            batcher.c     keeps it in the queue until a batch has answered it
  *   both     errands.c     what it needs first: the sources of its scripts, listings of keys, cold rows
  *
@@ -29,7 +29,7 @@ struct transaction {
     struct kv_list in_stage;   /* txn_scheduler.away or .queue */
     struct sequence *sequence; /* NULL: it is a guest */
     struct kv_list in_sequence;
-    bool is_homebound; /* it is not sent to another worker */
+    bool is_homebound; /* it is not sent to another node */
 
     struct { /* errands.c */
         bool is_open;
@@ -48,7 +48,7 @@ struct transaction {
     } sending;
 
     /* batcher.c */
-    uint32_t group, range_epoch; /* one phase: the partition that this worker led when it came; 0: none */
+    uint32_t group, range_epoch; /* one phase: the partition that this node led when it came; 0: none */
     uint64_t commit_index;       /* of that partition, then. A follower may have shown that entry, so it must see it */
     uint64_t queued_ns, locked_ns;
     bool is_judged; /* whether its script is likely to write */

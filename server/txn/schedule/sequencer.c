@@ -3,7 +3,6 @@
 #include "server/cluster/map.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
-#include "server/net/siblings.h"
 #include "server/request/path.h"
 #include "server/txn/schedule/scheduler.h"
 
@@ -136,8 +135,7 @@ static bool may_go_across(const struct transaction *t)
     const struct txn_member *m = &t->member;
     const struct request *r = m->request;
     if (t->is_homebound || m->is_reader || m->hash_count == 0 || m->share_max == 1 || r->internal) return false;
-    return (is_sequenced(m->op) || !kv_op_is_redis(m->op)) && siblings_is_face(m->w) &&
-           feature_has(m->w, FEATURE_HOMES);
+    return (is_sequenced(m->op) || !kv_op_is_redis(m->op)) && feature_has(m->w, FEATURE_HOMES);
 }
 
 /* The batches of several nodes would take turns at its lock. At one node they are a single batch. */
