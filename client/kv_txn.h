@@ -3,7 +3,7 @@
 #include "client/kv.h"
 #include "client/wire/txn.h"
 
-/* Transactions and idempotency keys in libkv (docs/guide/transactions.md). Both need a CP keyspace and feature level 2.
+/* Transactions and idempotency keys in libkv (docs/guide/transactions.md). Both need a CP keyspace.
  *
  *     static enum kv_err move(struct kv_txn *t, void *context, struct kv_result *r)
  *     {

@@ -239,8 +239,7 @@ static void on_wake(struct env *e)
 {
     struct process *p = e->owner;
     disk_uv_poll(p->disk);
-    if (p->worker == NULL) return;
-    if (p->is_marked_member || nodes_are_one(p->worker)) return;
+    if (p->worker == NULL || p->is_marked_member || nodes_are_one(p->worker)) return;
     first_start_mark_member(&p->config);
     p->is_marked_member = true;
 }

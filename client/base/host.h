@@ -7,7 +7,7 @@ enum {
     KV_HOST_NAME_BYTES_MAX = 254, /* of a DNS name, with its final dot */
     KV_HOST_LONG_NAMES_MAX = 1024 /* different names over KV_HOST_BYTES_MAX that one process can meet */
 };
-/* What releases that know no long names are told in place of one. They refuse it as an address. */
+/* What stands in a node's field `host` if its name is too long for that, and is in `long_host` instead. */
 #define KV_HOST_TOO_LONG "(name over 63 bytes)"
 
 enum kv_host_kind {

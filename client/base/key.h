@@ -9,7 +9,7 @@
  * of every kind is one contiguous range of encoded keys.
  *
  * LMDB limits the size of a key, so a user key over KV_SHORT_KEY_BYTES_MAX is encoded as that many bytes and a digest
- * of all of it. Its row holds the whole key (value.h). Such long keys need feature level 2 and a CP keyspace. */
+ * of all of it. Its row holds the whole key (value.h). Such long keys need a CP keyspace. */
 enum {
     KV_USER_KEY_BYTES_MAX = 65535,
     KV_SHORT_KEY_BYTES_MAX = 480, /* also the limit of a partition boundary */

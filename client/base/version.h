@@ -3,6 +3,6 @@
 
 /* The release of every program, of the package and of libkv's pkg-config file. Protocols, storage formats and libkv's
  * SONAME have their own numbers, which do not follow it. */
-#define KVD_VERSION "0.3.0"
+#define KVD_VERSION "0.4.0"
 
 #endif

@@ -8,8 +8,8 @@
  *
  *   0  version    u8   HELLO_VERSION
  *   1  role       u8   1 client, 2 node, 3 one that wants to become a node: it may ask to join, and nothing else;
- *                      4 a node's keepalive, which dials only nodes that support level 2;
- *                      5 a node that asks for a tunnel to a third one, from level 4 on
+ *                      4 a node's keepalive;
+ *                      5 a node that asks for a tunnel to a third one
  *   2  level      u8   the highest feature level that a node supports; 0 means 1
  *   3  flags      u8   1: the node founded the cluster with this store; other bits are ignored
  *   4  cluster id 16 B all zero: "any cluster" (a client), or not yet known

@@ -25,7 +25,7 @@ enum {
 
 /* How a keyspace's R or W was given: KV_QUORUM_MAJORITY, KV_QUORUM_ALL, or one of these. */
 enum {
-    KV_QUORUM_RULE_UNKNOWN = 0, /* before feature level 3, or by a client that does not say */
+    KV_QUORUM_RULE_UNKNOWN = 0, /* stored below feature level 3, or by a client that does not say */
     KV_QUORUM_RULE_NUMBER = 1,
 };
 static inline bool kv_quorum_is_word(uint32_t quorum) /* it follows N */

@@ -82,7 +82,7 @@ static enum kv_err resp_bulk(struct kv_slice in, size_t bytes_max, struct resp_v
     if (bytes[size] != '\r' || bytes[size + 1] != '\n') return KV_MALFORMED;
     /* Three letters name the format: "txt:", "mkd:". */
     if (v->type == RESP_VERBATIM && (size < 4 || bytes[3] != ':')) return KV_MALFORMED;
-    if (v->type == RESP_BULK && in.data[1] == '+') v->type = RESP_STATUS;
+    if (v->type == RESP_BULK && in.data[1] == '+') v->type = RESP_STATUS; /* a type in a scan of 0.3.0 */
     v->text = kv_slice(bytes, (size_t)size);
     *end += (size_t)size + 2;
     return KV_OK;
@@ -314,11 +314,6 @@ void resp_put_bignum(struct kv_buf *b, struct kv_slice text)
     kv_buf_append_u8(b, RESP_BIGNUM);
     kv_buf_append_slice(b, text);
     kv_buf_append(b, "\r\n", 2);
-}
-
-void resp_put_status_as_bulk(struct kv_buf *b, const char *text)
-{
-    kv_buf_printf(b, "$+%zu\r\n%s\r\n", strlen(text), text);
 }
 
 void resp_put_null_array(struct kv_buf *b)

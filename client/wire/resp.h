@@ -35,8 +35,6 @@ void resp_put_bulk(struct kv_buf *b, struct kv_slice s);
 void resp_put_null(struct kv_buf *b);              /* "_" */
 void resp_put_array(struct kv_buf *b, size_t count); /* header; elements follow */
 void resp_put_map(struct kv_buf *b, size_t pairs);
-/* "$+N": resp_next() reads it as a status, and that of earlier releases as a bulk string. For the native port only. */
-void resp_put_status_as_bulk(struct kv_buf *b, const char *text);
 void resp_put_set(struct kv_buf *b, size_t count);
 void resp_put_double(struct kv_buf *b, double v);
 /* Text that is no integer, or is over 64 KiB, becomes a bulk string, as every big number does in RESP2. */

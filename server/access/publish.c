@@ -86,7 +86,7 @@ void publish_tick(struct access_state *a, uint64_t now_ns)
 {
     struct worker *w = a->w;
     if (!w->o.publishes_files || a->published_serial == a->serial || a->is_publishing || now_ns < a->publish_ns) return;
-    if (feature_level(w) < kv_op_feature(KV_OP_ACCESSFILES) || nodes_version(w) == 0 || w->stopping) return;
+    if (!feature_is_known(w) || nodes_version(w) == 0 || w->stopping) return;
     a->publish_ns = now_ns + KV_MS(RETRY_MS);
     char self[16], *hex = calloc(w->o.clients->count + 1, HEX_BYTES);
     struct access_table files = {0}, known = {0};

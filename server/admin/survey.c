@@ -26,9 +26,6 @@ struct survey {
     bool is_failed;           /* out of memory */
 };
 
-/* Releases before `standing` was a member of KVSTATUS tell only indexes. */
-enum { LEGACY_LAG_ENTRIES = 200 };
-
 static uint64_t number_of(const json_t *object, const char *name)
 {
     json_int_t value = json_integer_value(json_object_get(object, name));
@@ -55,16 +52,11 @@ static enum standing standing_said(const json_t *replica) /* STANDING_COUNT: non
     return s;
 }
 
-static enum standing standing_at_leader(const json_t *group, const json_t *replica, bool has_successor)
+static enum standing standing_at_leader(const json_t *replica)
 {
     enum standing said = standing_said(replica);
     bool is_active = json_is_true(json_object_get(replica, "active"));
-    if (!is_active && said != STANDING_LOST) return STANDING_AWAY;
-    if (said != STANDING_COUNT) return said;
-    if (has_successor) return STANDING_REPLACED;
-    uint64_t commit = number_of(group, "commit"), compacted = number_of(group, "compacted");
-    uint64_t due = commit > compacted + LEGACY_LAG_ENTRIES ? commit - LEGACY_LAG_ENTRIES : compacted;
-    return standing_by_progress((struct progress_marks){.due = due}, number_of(replica, "match"), true);
+    return said == STANDING_LOST || (is_active && said != STANDING_COUNT) ? said : STANDING_AWAY;
 }
 
 /* ---- collecting ---- */
@@ -81,7 +73,7 @@ static struct roster roster_of(const json_t *group, bool leads)
     }
     for (uint32_t i = 0; i < r.count; i++) {
         const json_t *replica = json_array_get(replicas, i);
-        if (leads) r.at[i].standing = standing_at_leader(group, replica, roster_has_successor_beside(&r, i));
+        if (leads) r.at[i].standing = standing_at_leader(replica);
         else if (standing_said(replica) == STANDING_LOST) r.at[i].standing = STANDING_LOST;
     }
     return r;
@@ -126,7 +118,6 @@ static bool is_joint(const json_t *group)
     return false;
 }
 
-/* A node has two replicas of a partition while one moves to another worker; the better one counts. */
 void survey_add(struct survey *s, const json_t *status)
 {
     static const enum standing values[] = {
@@ -143,8 +134,8 @@ void survey_add(struct survey *s, const json_t *status)
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *group = json_array_get(groups, i);
         uint64_t key = number_of(group, "id") << 32 | node;
-        const enum standing *known = kv_map_get(&s->replicas, key), *own = &values[standing_by_itself(group)];
-        if (known == NULL || *own < *known) s->is_failed |= !kv_map_put(&s->replicas, key, (void *)(uintptr_t)own);
+        const enum standing *own = &values[standing_by_itself(group)];
+        s->is_failed |= !kv_map_put(&s->replicas, key, (void *)(uintptr_t)own);
         if (is_joint(group))
             s->is_failed |= !kv_map_put(&s->joint, key, (void *)(uintptr_t)number_of(group, "conf_epoch"));
         partition_add(s, node, group);

@@ -5,7 +5,7 @@
 #include "client/wire/message.h"
 
 /* The verdicts on all partitions (cluster/verdict.h), from the nodes' answers to KVSTATUS. kvctl and the HTTP port both
- * ask this way, because every release answers it: the questions matter most in the middle of an upgrade.
+ * ask this way.
  *
  * A roster is that of the leader with the highest term, or else of the replica with the newest descriptor. What a
  * member's own node says can only lower its standing.

@@ -4,7 +4,6 @@
 
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
-#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 #include "storage/format/backup_record.h"
 
@@ -99,7 +98,7 @@ void ap_load_start(struct request *r)
         return;
     }
     const struct kv_keyspace *k = keyspaces_find(w, (uint32_t)id);
-    bool serves = w->ap->is_loaded && !w->poisoned && feature_has(w, FEATURE_AP_EXTENDED_ROWS);
+    bool serves = w->ap->is_loaded && !w->poisoned;
     enum kv_err err = serves && k != NULL && k->mode == KV_MODE_AP ? KV_OK : KV_CONDITION;
     for (uint32_t count = 0; err == KV_OK && rest.size > 0; count++)
         err = count < AP_LOAD_RECORDS_MAX && backup_record_next(&rest, &record) ? record_merge(w->ap, k, epoch, &record)

@@ -225,15 +225,3 @@ void ap_concurrent_parts(enum kv_conflict conflict, struct kv_slice key, struct 
         backup_record_end(out, start);
     }
 }
-
-bool ap_merged_is_extended(const struct backup_record *merged)
-{
-    struct kv_slice stored = backup_body(merged->data);
-    struct kv_arena arena = {0};
-    struct ap_row row;
-    assert(stored.size > AP_STORED_HEADER_BYTES);
-    struct kv_slice bytes = kv_slice(stored.data + AP_STORED_HEADER_BYTES, stored.size - AP_STORED_HEADER_BYTES);
-    bool is_extended = ap_row_decode(bytes, &arena, &row) != KV_OK || ap_row_is_extended(&row);
-    kv_arena_free(&arena);
-    return is_extended;
-}

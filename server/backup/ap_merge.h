@@ -33,5 +33,4 @@ bool ap_values_are_over_limit(enum kv_conflict conflict, const struct ap_entry *
 void ap_concurrent_parts(enum kv_conflict conflict, struct kv_slice key, struct ap_entry *entries, uint32_t count,
                          uint64_t now_ms, struct kv_buf *out);
 
-bool ap_merged_is_extended(const struct backup_record *merged); /* a cluster below feature level 3 refuses its row */
 #endif

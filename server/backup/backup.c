@@ -272,7 +272,7 @@ static void step_unfence(struct request *r, struct backup *b)
 
 static void step_read(struct request *r, struct backup *b)
 {
-    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin, kv_slice_eq(r->body.args[1], kv_str("SALVAGE")));
+    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin);
     else refuse_lapsed(r);
 }
 
@@ -287,9 +287,8 @@ static const struct step {
     const char *name;
     uint32_t arg_count;
     void (*run)(struct request *r, struct backup *b);
-} steps[] = {{"PREPARE", 3, step_prepare}, {"FENCE", 3, step_fence}, {"PIN", 3, step_pin},
-             {"UNFENCE", 3, step_unfence}, {"READ", 7, step_read},   {"SALVAGE", 7, step_read},
-             {"END", 3, step_end}};
+} steps[] = {{"PREPARE", 3, step_prepare}, {"FENCE", 3, step_fence},  {"PIN", 3, step_pin},
+             {"UNFENCE", 3, step_unfence}, {"SALVAGE", 7, step_read}, {"END", 3, step_end}};
 
 static const struct step *step_of(const struct request *r)
 {
@@ -306,7 +305,7 @@ void backup_start(struct request *r)
     if (!request_check_reserved(r)) return;
     const struct step *step = step_of(r);
     if (step == NULL || !kv_parse_u64(r->body.args[2], &id)) {
-        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP 0 PREPARE|FENCE|PIN|UNFENCE|READ|SALVAGE|END id ..");
+        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP 0 PREPARE|FENCE|PIN|UNFENCE|SALVAGE|END id ..");
         return;
     }
     if (w->backup == NULL && step->run == step_prepare) {

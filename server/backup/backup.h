@@ -11,8 +11,7 @@
  *   UNFENCE   lets writes go on. "ready": leaders without a lease have heard from their quorums. Then "ranges": the
  *             partitions that this node has led since it was drained. As of PIN, "copies": the applied index of each
  *             replica; "ap": the AP ranges that it owned with all their rows
- *   READ      keyspace id, from, to, element: a page of records (page.h)
- *   SALVAGE   the same, but a rotten AP row becomes a record without a body
+ *   SALVAGE   keyspace id, from, to, element: a page of records (page.h)
  *   END       releases the view
  *
  * A node whose reply says that it "leads" nothing may be left out, as if it were down.

@@ -21,7 +21,7 @@ struct page {
     enum kv_key_kind kind;
     enum store_class class;
     struct row_key from, to, element; /* `from` and `element` move on */
-    bool is_full, passes_rot;
+    bool is_full;
     struct kv_buf records;
 };
 
@@ -85,7 +85,7 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
     if (p->class == STORE_AP) {
         enum kv_err seal = row_unseal(row->key, row->value, &payload);
         backup_put_ap(&p->records, key, seal == KV_OK ? row->value : kv_slice(NULL, 0));
-        return p->passes_rot ? KV_OK : seal;
+        return KV_OK;
     }
     enum kv_err err = value_read(row->key, row->value, &v);
     if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
@@ -165,7 +165,7 @@ static bool is_of_keyspace(struct kv_slice from, struct kv_slice to, const struc
     return kv_slice_cmp(from, kv_key_slice(&start)) >= 0 && kv_slice_cmp(to, kv_key_slice(&end)) <= 0;
 }
 
-void page_start(struct request *r, struct store_pin *pin, bool passes_rot)
+void page_start(struct request *r, struct store_pin *pin)
 {
     const struct kv_slice *args = r->body.args + 3;
     uint64_t id = 0;
@@ -180,7 +180,6 @@ void page_start(struct request *r, struct store_pin *pin, bool passes_rot)
         *p = (struct page){.job.discard = discard,
                            .io = {.run = page_read, .done = page_done},
                            .request = r,
-                           .passes_rot = passes_rot,
                            .kind = k->kind,
                            .class = k->mode == KV_MODE_AP ? STORE_AP : STORE_DATA};
         row_key_set(&p->from, args[1]);

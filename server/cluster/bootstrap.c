@@ -5,7 +5,7 @@
 #include "server/cluster/accident.h"
 #include "server/cluster/lineage.h"
 #include "server/cluster/nodes.h"
-#include "server/core/feature.h"
+#include "server/cluster/upgrade.h"
 
 enum { SILENT_PEER_MS = 3000 }; /* how long a majority waits for a peer that is connected but sends no heartbeat */
 static const uint64_t store_unknown = UINT64_MAX; /* in a heartbeat: "you may have founded before I took notes" */
@@ -71,6 +71,7 @@ enum kv_err bootstrap_admit(const struct worker *w, const struct hello *peer, ch
 
 const char *bootstrap_advice(const struct worker *w)
 {
+    if (w->outdated_level != 0) return UPGRADE_OUTDATED_TEXT;
     if (peer_connected_count(w->peers) == 0)
         return w->awaits_bootstrap ? "no contact with any other node, so the cluster is not bootstrapped yet; next: "
                                      "start the other nodes of cluster.nodes with --bootstrap"
@@ -89,8 +90,6 @@ enum answer { ANSWER_AWAITED, ANSWER_NONE, ANSWER_AGREES, ANSWER_OBJECTS };
 static enum answer answer_of(const struct worker *w, const struct peer *peer)
 {
     if (peer->beat.sequence == 0) return peer->reported && peer->inbound == NULL ? ANSWER_NONE : ANSWER_AWAITED;
-    /* A level 1 program keeps no record. If its cluster runs, it sends the node list before its first heartbeat. */
-    if (peer->supported_level == FEATURE_LEVEL_FIRST) return nodes_version(w) == 0 ? ANSWER_AGREES : ANSWER_OBJECTS;
     if (peer->beat.founded_as == 0) return ANSWER_NONE;
     return peer->beat.founded_as == store_id(w->store) ? ANSWER_AGREES : ANSWER_OBJECTS;
 }
@@ -135,7 +134,7 @@ static void choose_level(struct worker *w)
     uint32_t level = (uint32_t)w->config->cluster_feature_level;
     for (uint32_t i = 0; i < w->peers->count; i++) {
         uint32_t wanted = w->peers->list[i]->beat.bootstrap;
-        if (wanted != 0 && wanted < level) level = wanted;
+        if (wanted >= FEATURE_LEVEL_OLDEST && wanted < level) level = wanted;
     }
     if (!feature_is_known(w)) feature_learn(w, level);
 }
@@ -156,7 +155,7 @@ bool bootstrap_tick(struct worker *w, uint64_t now_ns)
     record_founders(w);
     if (!w->awaits_bootstrap) return false;
     if (!l->is_marking) {
-        if (!may_found(w, now_ns)) return false;
+        if ((w->outdated_level != 0 && !feature_is_known(w)) || !may_found(w, now_ns)) return false;
         choose_level(w);
         l->is_marking = store_mark_original(w->store);
         return false;

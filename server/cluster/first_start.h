@@ -9,8 +9,8 @@
  * A key that has been used, beside a directory without data, means lost data. A key counts as used only with a mark:
  *
  *   mixed case   in node.key of the data directory, if kvd made it at a start. The mark is inside the file, since
- *                emptying the directory deletes any other. Digits of either case give the same key, so every release
- *                reads it and a torn write does no harm. A key that the operator brought is never rewritten.
+ *                emptying the directory deletes any other. Digits of either case give the same key, so a
+ *                torn write does no harm. A key that the operator brought is never rewritten.
  *   KEY.used     an empty file beside any key, once the node has had peers and if that place can be written
  *
  * All functions block. Those that return KV_CONFLICT set `why`, which names the directory. */

@@ -4,7 +4,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
-#include "server/core/feature.h"
 #include "server/net/peer.h"
 
 enum { ONE_OWNER = 1 };
@@ -82,7 +81,6 @@ uint32_t owners_stranded_on(const struct worker *w, uint32_t node)
 {
     const struct partition *p;
     uint32_t count = 0;
-    if (!feature_has(w, FEATURE_AP_DEAD_OWNERS)) return 0;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_newest_descriptor(p);
         for (uint32_t k = 0; k < d->replica_count; k++)

@@ -21,6 +21,6 @@ bool owners_takes_copy(const struct worker *w, uint32_t node);
  * owner is connected. If that one is only coming or going, it must have kept its directory. Beside an owner that has,
  * emptied ones give no majority. */
 bool owners_is_stranded(const struct worker *w, const struct partition *p, uint32_t node);
-/* Those of its replicas, if the feature level lets a forced removal give them up (server/quorum/recovery.c). */
+/* Those of its replicas. A forced removal gives them up (server/quorum/recovery.c). */
 uint32_t owners_stranded_on(const struct worker *w, uint32_t node);
 #endif

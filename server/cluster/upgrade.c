@@ -6,50 +6,42 @@
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
 
-static_assert(STORE_FORMAT_LATEST - STORE_FORMAT_BASE == FEATURE_LEVEL_TOP - FEATURE_LEVEL_FIRST,
-              "each feature level has its own store format");
+static_assert(STORE_FORMAT_LATEST == FEATURE_LEVEL_TOP + 1, "each feature level has its own store format");
 
 static uint32_t format_of(uint32_t level)
 {
-    return STORE_FORMAT_BASE + level - FEATURE_LEVEL_FIRST;
+    return level + 1;
 }
 
-static uint32_t level_of(uint32_t format)
+static uint32_t prepared_here(const struct worker *w)
 {
-    return format <= STORE_FORMAT_BASE ? FEATURE_LEVEL_FIRST : FEATURE_LEVEL_FIRST + format - STORE_FORMAT_BASE;
+    return store_format(w->store) - 1;
 }
 
-/* Raises the floor if a store, here or elsewhere, has left the first level. */
+/* A store, here or elsewhere, has been raised to that level. */
 static void follow_prepared(struct worker *w, uint32_t level)
 {
-    if (level > FEATURE_LEVEL_FIRST && level <= FEATURE_LEVEL_TOP && level > w->feature_floor) w->feature_floor = level;
+    if (level >= FEATURE_LEVEL_OLDEST && level <= FEATURE_LEVEL_TOP && level > w->feature_floor)
+        w->feature_floor = level;
 }
 
 static void raise_format(struct worker *w)
 {
-    if (w->feature_floor > level_of(store_format(w->store)) && w->feature_floor > w->feature_raising) {
+    if (w->feature_floor > prepared_here(w) && w->feature_floor > w->feature_raising) {
         w->feature_raising = w->feature_floor;
         store_format_raise(w->store, format_of(w->feature_floor), NULL);
     }
 }
 
+/* A store in use is at the oldest level or above: the start refuses all others (migrate/data_level.h). */
 void upgrade_open(struct worker *w)
 {
-    w->feature_level = FEATURE_LEVEL_FIRST;
-    if (w->lineage->now.feature_level != 0) {
-        feature_learn(w, w->lineage->now.feature_level);
-    } else if (!store_is_unused(w->store)) {
-        feature_learn(w, FEATURE_LEVEL_FIRST);
-    } else if (nodes_are_one(w)) {
-        feature_learn(w, (uint32_t)w->config->cluster_feature_level);
-    }
-    follow_prepared(w, level_of(store_format(w->store)));
+    w->feature_level = FEATURE_LEVEL_OLDEST;
+    feature_learn(w, w->lineage->now.feature_level);
+    if (!store_is_unused(w->store)) feature_learn(w, FEATURE_LEVEL_OLDEST);
+    if (!feature_is_known(w) && nodes_are_one(w)) feature_learn(w, (uint32_t)w->config->cluster_feature_level);
+    follow_prepared(w, prepared_here(w));
     raise_format(w);
-}
-
-static uint32_t prepared_here(const struct worker *w)
-{
-    return level_of(store_format(w->store));
 }
 
 static bool is_other_member(const struct worker *w, const struct nodes_entry *n)
@@ -67,12 +59,30 @@ static bool all_are_prepared(const struct worker *w)
     return prepared_here(w) >= w->feature_floor;
 }
 
+/* The level that a peer must support. In an outdated cluster only nodes that have been upgraded can tell news. */
+static uint32_t level_needed(const struct worker *w)
+{
+    if (feature_is_known(w)) return w->feature_floor;
+    return w->outdated_level != 0 ? FEATURE_LEVEL_TOP : FEATURE_LEVEL_OLDEST;
+}
+
+/* (3) */
+static void note_outdated(struct worker *w, const struct peer *peer)
+{
+    uint32_t level = peer->beat.level != 0 ? peer->beat.level : peer->beat.bootstrap;
+    if (feature_is_known(w) || w->outdated_level != 0 || level == 0 || level >= FEATURE_LEVEL_OLDEST) return;
+    w->outdated_level = level;
+    JOURNAL(w->journal, main, ERROR, "cluster-too-old", "node=%u feature_level=%u why=\"%s\"", peer->node.id, level,
+            UPGRADE_OUTDATED_TEXT);
+}
+
 static void hear_peer(struct worker *w, struct peer *peer)
 {
-    feature_learn(w, peer->supported_level == FEATURE_LEVEL_FIRST ? FEATURE_LEVEL_FIRST : peer->beat.level);
+    feature_learn(w, peer->beat.level);
     follow_prepared(w, peer->beat.prepared);
-    if (peer->inbound == NULL || peer->supported_level >= w->feature_floor) return;
-    link_drop(peer, "its program is too old for this cluster");
+    note_outdated(w, peer);
+    if (peer->inbound == NULL || peer->supported_level >= level_needed(w)) return;
+    link_drop(peer, feature_is_known(w) ? "its program is too old for this cluster" : UPGRADE_OUTDATED_TEXT);
     if (peer->inbound != NULL) w->link_events->drop_inbound(peer->inbound);
 }
 
@@ -100,10 +110,12 @@ void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat)
 
 enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES])
 {
-    if (peer->role == HELLO_CLIENT || hello_level(peer) >= w->feature_floor) return KV_OK;
-    (void)snprintf(why, HELLO_MISMATCH_BYTES,
-                   "the cluster needs feature level %u and this kvd supports %u; next: upgrade it", w->feature_floor,
-                   hello_level(peer));
+    if (peer->role == HELLO_CLIENT || hello_level(peer) >= level_needed(w)) return KV_OK;
+    if (feature_is_known(w))
+        (void)snprintf(why, HELLO_MISMATCH_BYTES,
+                       "the cluster needs feature level %u and this kvd supports %u; next: upgrade it",
+                       w->feature_floor, hello_level(peer));
+    else (void)snprintf(why, HELLO_MISMATCH_BYTES, "node %u stays out: %s", w->node_id, UPGRADE_OUTDATED_TEXT);
     return KV_VERSION;
 }
 

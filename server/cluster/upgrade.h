@@ -1,5 +1,6 @@
 #ifndef SERVER_CLUSTER_UPGRADE_H
 #define SERVER_CLUSTER_UPGRADE_H
+#include "server/core/feature.h"
 #include "server/net/peer_impl.h"
 
 /* Raises the cluster's feature level (docs/guide/upgrading.md). Each node has four numbers, none of which ever falls:
@@ -11,7 +12,13 @@
  *
  * (1) A node raises its floor to what any peer has prepared.
  * (2) A node raises its level once every node that is not removed has prepared it, or a peer has reached it.
- * Both conditions stay true once they hold. So they need no consensus, and an interrupted upgrade finishes by itself. */
+ * Both conditions stay true once they hold. So they need no consensus, and an interrupted upgrade finishes by itself.
+ *
+ * (3) An empty node assumes no level, since its peers would adopt it and lose their rollback. Until it has heard one it
+ *     stores no replica. It stays out of a cluster below FEATURE_LEVEL_OLDEST. */
+#define UPGRADE_OUTDATED_TEXT                                                                                          \
+    "the cluster is below feature level 4, which kvd " KVD_VERSION " needs; next: run kvd " FEATURE_OLDEST_RELEASE     \
+    " on all nodes, and kvctl upgrade finalize"
 
 void upgrade_open(struct worker *w); /* after lineage_open() */
 void upgrade_tick(struct worker *w);

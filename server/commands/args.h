@@ -32,7 +32,7 @@ int64_t args_time_reply(enum args_time form, uint64_t expire_ms, uint64_t now_ms
 struct args_set {
     struct kv_slice value;
     uint64_t expire_ms; /* 0: none */
-    const struct kv_slice *if_equal; /* NULL: no IFEQ. Feature level 3; also set if a later argument is refused */
+    const struct kv_slice *if_equal; /* NULL: no IFEQ. Also set if a later argument is refused */
     bool if_absent, if_present, returns_old, keeps_deadline;
 };
 bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,

@@ -70,7 +70,7 @@ static void begin(struct exec *x)
 static void check_reply(struct exec *x)
 {
     if (!x->reply->failed || x->failed != KV_OK) return;
-    if (x->reply->is_over_limit && exec_has(x, FEATURE_METERED_COMMANDS)) x->op_count = x->born_count = 0;
+    if (x->reply->is_over_limit && entry_has(x, ENTRY_METERED_COMMANDS)) x->op_count = x->born_count = 0;
     if (!x->reply->is_over_limit && x->is_write) x->failed = KV_IO;
 }
 
@@ -100,7 +100,7 @@ static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint
 {
     for (uint32_t i = 0; kv_op_is_collection(op) && x->is_write && i < arg_count; i++)
         if (args[i].size > x->value_bytes_max && !kv_op_is_payload(op, i) &&
-            (!exec_has(x, FEATURE_LARGE_VALUES) || !is_key(op, args, arg_count, i)))
+            (!entry_has(x, ENTRY_LARGE_VALUES) || !is_key(op, args, arg_count, i)))
             exec_refuse_size(x);
     if (x->refused == KV_OK) commands[op](x, args, arg_count);
 }
@@ -111,7 +111,7 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     begin(x);
     x->probing = false;
     x->is_write = kv_op_writes(op);
-    x->is_metered = kv_op_is_redis(op) && exec_has(x, FEATURE_METERED_COMMANDS);
+    x->is_metered = kv_op_is_redis(op) && entry_has(x, ENTRY_METERED_COMMANDS);
     run(x, op, args, arg_count);
     x->is_metered = false;
     x->work += x->glob_steps / EXEC_GLOB_STEPS_PER_WORK;
@@ -164,7 +164,7 @@ bool exec_charge(struct exec *x, uint64_t bytes)
 
 bool exec_matches(struct exec *x, struct kv_slice pattern, struct kv_slice text)
 {
-    if (!exec_has(x, FEATURE_METERED_PATTERNS) && !x->reaches_all_keys) return kv_glob_match(pattern, text, false);
+    if (!entry_has(x, ENTRY_METERED_PATTERNS) && !x->reaches_all_keys) return kv_glob_match(pattern, text, false);
     uint64_t steps = server_limits.glob_steps - x->glob_steps;
     enum kv_glob result = kv_glob_try(pattern, text, false, &steps);
     x->glob_steps = server_limits.glob_steps - (uint32_t)steps;
@@ -262,7 +262,7 @@ bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
     if (x->used_slots != NULL) slot_span_add(x->used_slots, kv_slot(user_key));
     bool is_long = user_key.size > KV_SHORT_KEY_BYTES_MAX;
     /* A partition learns the cluster's level from its next write, so a read must not go by it. */
-    int bytes_max = !exec_has(x, FEATURE_LONG_KEYS) && x->is_write ? KV_SHORT_KEY_BYTES_MAX : KV_USER_KEY_BYTES_MAX;
+    int bytes_max = !entry_has(x, ENTRY_LONG_KEYS) && x->is_write ? KV_SHORT_KEY_BYTES_MAX : KV_USER_KEY_BYTES_MAX;
     /* A check needs no encoded key: it stops before anybody reads it. */
     if (x->probing && user_key.size <= (size_t)bytes_max) return true;
     if (!is_long && x->known_key != NULL && user_key.data == x->known.data && user_key.size == x->known.size) {
@@ -377,7 +377,7 @@ void exec_delete_elements(struct exec *x, const struct kv_key *key)
 /* The key is about to be overwritten or deleted. */
 static void drop_collection(struct exec *x, const struct kv_key *key)
 {
-    if (x->plain_key == key || !exec_has(x, FEATURE_COLLECTIONS) || x->probing || x->refused != KV_OK ||
+    if (x->plain_key == key || !entry_has(x, ENTRY_COLLECTIONS) || x->probing || x->refused != KV_OK ||
         x->failed != KV_OK)
         return;
     if (x->state->may_have_elements != NULL && !x->state->may_have_elements(x->state, kv_key_slice(key))) return;
@@ -401,7 +401,7 @@ static uint8_t *row_begin(struct exec *x, const struct kv_key *key, size_t size)
 uint8_t *exec_put_begin(struct exec *x, const struct kv_key *key, size_t size)
 {
     enum { CATALOG_ROW_BYTES = 1 << 20 }; /* a small limit.value must not shrink the limits of labels, jobs and sagas */
-    bool fits_catalog = x->place != NULL && exec_has(x, FEATURE_LARGE_VALUES) && size <= CATALOG_ROW_BYTES;
+    bool fits_catalog = x->place != NULL && entry_has(x, ENTRY_LARGE_VALUES) && size <= CATALOG_ROW_BYTES;
     if (size > x->value_bytes_max && !fits_catalog) {
         exec_refuse_size(x);
         return NULL;

@@ -3,8 +3,8 @@
 #include "client/base/buf.h"
 #include "client/base/key.h"
 #include "client/base/op.h"
-#include "client/base/ops/feature_table.h"
 #include "client/wire/message.h"
+#include "server/commands/entry_rules.h"
 #include "server/core/limits.h"
 #include "storage/format/command.h"
 #include "storage/format/value.h"
@@ -112,9 +112,9 @@ struct exec {
     enum kv_err err;               /* KV_OK, also when the reply is a Redis error such as -WRONGTYPE; KVCAS, KVPUT NX, KVDEL: KV_CONDITION, KV_NOT_FOUND */
 };
 
-static inline bool exec_has(const struct exec *x, enum feature feature)
+static inline bool entry_has(const struct exec *x, enum entry_rule rule)
 {
-    return feature_is_in(x->feature, feature);
+    return x->feature >= (uint32_t)rule;
 }
 /* Frees the memory that survives between runs. */
 void exec_free(struct exec *x);
@@ -148,10 +148,8 @@ void exec_seal(struct exec *x);
  * refuse them. Appends the Redis error to `reply` and returns KV_BAD_ARGUMENT or KV_TOO_BIG;
  * KV_OK: worth running. Relative expiry (EX, PX, EXPIRE ..) stays relative: apply adds the
  * entry's stamp (R14). */
-enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_count,
-                       uint32_t value_bytes_max, struct kv_buf *reply);
-/* The feature level that a command needs: that of its row, or a later one for some options. */
-uint32_t exec_feature(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
+enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_count, uint32_t value_bytes_max,
+                       struct kv_buf *reply);
 /* Whether it replaces its keys whatever they hold, and so reads only those that may have elements. */
 bool exec_overwrites(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 /* Whether it may read keys that its arguments do not name: a script, or SORT with a pattern. */

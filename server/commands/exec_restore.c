@@ -148,15 +148,14 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
     struct exec_entry e;
     struct value v = {0};
     uint8_t kind = data.size == 0 ? 0 : data.data[0];
-    bool is_half = kind == BACKUP_HALF && exec_has(x, FEATURE_PENDING_HEADS);
+    bool is_half = kind == BACKUP_HALF && entry_has(x, ENTRY_PENDING_HEADS);
     if (kind != BACKUP_ELEMENTS && !is_half && (kind != BACKUP_VALUE || !backup_value_read(backup_body(data), &v)))
         return refuse_record(x);
     if (v.type == VALUE_STRING) return restore_string(r, user_key, &v);
     if (!exec_load(x, user_key, &e)) return false;
     if (e.stored && !e.is_placeholder)
         return exec_deny(x, KV_CONDITION, "a client has written a key that is being restored");
-    /* Older replicas take such a collection, so below level 3 only kvctl looks for this. */
-    if (exec_has(x, FEATURE_CUT_COLLECTIONS) && element_range_cuts(x->rule->kind, x->range, kv_key_slice(&e.key)))
+    if (entry_has(x, ENTRY_CUT_COLLECTIONS) && element_range_cuts(x->rule->kind, x->range, kv_key_slice(&e.key)))
         return exec_deny(x, KV_CONDITION, "a partition boundary would divide a collection; next: kvctl keyspace merge");
     struct pending *p = pending_of(r, user_key, &e);
     if (p == NULL) return false;
@@ -174,7 +173,7 @@ void exec_kvrestore(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     struct restoring r = {.x = x};
-    r.has_pending_heads = exec_has(x, FEATURE_PENDING_HEADS) && !MUTANT(restore_without_owner);
+    r.has_pending_heads = entry_has(x, ENTRY_PENDING_HEADS) && !MUTANT(restore_without_owner);
     bool is_stored = true;
     for (uint32_t i = 0; i < n && is_stored; i += 2)
         is_stored = restore(&r, a[i], a[i + 1], i + 2 < n && kv_slice_eq(a[i], a[i + 2]));

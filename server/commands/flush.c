@@ -30,7 +30,7 @@ bool flush_range(const struct descriptor *d, const struct command *c, struct kv_
 
 void flush_keep_placeholders(struct exec *x, const struct command *c, struct kv_range range)
 {
-    if (!exec_has(x, FEATURE_WATCH_PLACEHOLDERS) || c->arg_count != 3) return;
+    if (!entry_has(x, ENTRY_WATCH_PLACEHOLDERS) || c->arg_count != 3) return;
     struct kv_slice keys = c->args[2];
     struct resp_value key;
     while (x->failed == KV_OK && resp_next(&keys, KV_KEY_BYTES_MAX, &key) == KV_OK) {

@@ -7,8 +7,8 @@
 bool flush_range(const struct descriptor *d, const struct command *c, struct kv_range *out);
 /* Where the dedup record of a KVCLEAR lives. False: the entry names no such key. */
 bool flush_dedup_key(const struct command *c, struct kv_key *out);
-/* From feature level 3 on, the leader may add a third argument to KVCLEAR: encoded keys, as RESP bulk strings. Those of
- * the range that hold a placeholder of WATCH are put back, so that the watch of a missing key survives. */
+/* The leader may add a third argument to KVCLEAR: encoded keys, as RESP bulk strings. Those of the range that
+ * hold a placeholder of WATCH are put back, so that the watch of a missing key survives. */
 struct exec;
 void flush_keep_placeholders(struct exec *x, const struct command *c, struct kv_range range);
 #endif

@@ -435,10 +435,6 @@ bool jobs_refuse(struct request *r)
     struct kv_arena arena = {0};
     struct kv_job j;
     bool is_known = job_read(w, id, &arena, &j) == KV_OK;
-    if (is_known && exec_job_cancel_abandons(&j) && kv_slice_eq(r->body.args[1], kv_str("cancel"))) {
-        kv_arena_free(&arena);
-        return request_needs_feature(r, 3);
-    }
     bool is_move = is_known && j.kind == KV_JOB_MOVE && j.state == KV_JOB_RUNNING;
     const struct partition *p = is_move ? map_get(w, j.partition) : NULL;
     const struct descriptor *d = p == NULL ? NULL : map_newest_descriptor(p);

@@ -11,7 +11,6 @@
 #include "server/commands/collection/element_key.h"
 #include "server/control/coordinator.h"
 #include "server/control/jobs_impl.h"
-#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -93,7 +92,7 @@ static void send_move(struct jobs *jobs, struct run *run, const uint64_t numbers
 static void rest_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
 {
     (void)jobs;
-    run->is_at_rest = reply->err == KV_OK || reply->err == KV_BAD_ARGUMENT; /* an earlier release cannot tell */
+    run->is_at_rest = reply->err == KV_OK;
 }
 
 /* `d` shows nothing of the job. But a descriptor does not show an entry that has yet to commit, and the map may be
@@ -474,7 +473,7 @@ bool jobs_refuse_drain(struct request *r)
     if (stuck == 0) return false;
     (void)snprintf(text, sizeof text, "%u partition%s of node %u ha%s no other node to go to (%s%s); next: add a node, or kvctl node drain %u --force waits for one", stuck,
                    stuck == 1 ? "" : "s", (uint32_t)id, stuck == 1 ? "s" : "ve", names, stuck > NAMED ? " .." : "", (uint32_t)id);
-    if (!owners_is_linked(w, n->id) && feature_has(w, FEATURE_NODE_REPLACE))
+    if (!owners_is_linked(w, n->id))
         (void)snprintf(text + strlen(text), sizeof text - strlen(text),
                        "; if it is dead, kvctl node replace %u puts a new machine in its place", n->id);
     request_fail(r, KV_CONDITION, text);

@@ -168,7 +168,7 @@ static enum kv_err check_transaction(const struct worker *w, const struct kv_key
     enum kv_err err = txn_plan_make(&plan, &k->rule, &(struct kv_txn_command){KV_OP_TXN, args, 2});
     (void)snprintf(why, size, "%s", plan.error);
     if (err == KV_OK && plan.feature > feature_level(w)) {
-        (void)snprintf(why, size, "%s", feature_refusal(plan.feature));
+        (void)snprintf(why, size, "%s", FEATURE_REFUSAL);
         err = KV_VERSION;
     }
     txn_plan_free(&plan);
@@ -214,7 +214,6 @@ static bool refuse_steps(struct request *r, struct kv_arena *arena)
 bool jobs_refuse_saga(struct request *r)
 {
     if (!kv_slice_eq(r->body.args[0], kv_str(kv_job_kind_text(KV_JOB_SAGA)))) return false;
-    if (request_needs_feature(r, 2)) return true;
     struct kv_arena arena = {0};
     bool is_taken = refuse_steps(r, &arena);
     kv_arena_free(&arena);

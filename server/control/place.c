@@ -10,7 +10,6 @@
 #include "server/control/coordinator.h"
 #include "server/control/regrow.h"
 #include "server/control/state.h"
-#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/quorum/command.h"
 #include "server/request/request.h"
@@ -61,9 +60,9 @@ static uint32_t voters_of(const struct descriptor *d)
 }
 
 /* Gives a database that lacks nodes for its usual number of replicas that number as a target. True if it did. */
-static bool let_grow(const struct worker *w, struct kv_keyspace *k, uint32_t replicas, uint32_t usual)
+static bool let_grow(struct kv_keyspace *k, uint32_t replicas, uint32_t usual)
 {
-    if (replicas >= usual || !regrow_is_implied(k) || !feature_has(w, FEATURE_REGROWTH)) return false;
+    if (replicas >= usual || !regrow_is_implied(k)) return false;
     k->target = (struct kv_replication){.replicas = (uint8_t)usual};
     return true;
 }
@@ -72,23 +71,18 @@ static bool let_grow(const struct worker *w, struct kv_keyspace *k, uint32_t rep
 static bool is_at_home(const struct group *g, uint32_t replicas)
 {
     uint32_t voters = voters_of(&g->descriptor);
-    bool are_linked = true;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         const struct nodes_entry *n = nodes_find(g->w, r->node);
         if (n != NULL && !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
-        are_linked = are_linked && owners_is_linked(g->w, r->node);
     }
-    /* Below level 3 a coordinator of an older release may begin a partition by message twice. */
-    if (!feature_has(g->w, FEATURE_AP_QUORUM_RULES))
-        return replicas == 0 || replicas == voters || (replicas < voters && are_linked);
     return replicas == 0 ? voters <= KV_REPLICAS_DEFAULT : replicas == voters;
 }
 
 /* Siblings that were written concurrently are never refused, and their merged row must still fit into a frame. */
 static uint32_t default_value_max(const struct worker *w, const struct kv_keyspace *k)
 {
-    uint32_t bytes = config_value_max(w->config, feature_level(w));
+    uint32_t bytes = (uint32_t)w->config->value_max;
     bool has_siblings = k->mode == KV_MODE_AP && k->conflict == KV_CONFLICT_SIBLINGS;
     return has_siblings && bytes > AP_VALUES_BYTES_MAX ? AP_VALUES_BYTES_MAX : bytes;
 }
@@ -110,10 +104,10 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
             k.nodes[k.node_count++] = found[i].node;
         }
         can = !k.has_stores || k.node_count > 0;
-        bool gets_limit = k.value_bytes_max == 0 && feature_has(g->w, FEATURE_LARGE_VALUES);
+        bool gets_limit = k.value_bytes_max == 0;
         if (gets_limit) k.value_bytes_max = default_value_max(g->w, &k);
         uint32_t nodes = k.has_stores ? k.node_count : voters_of(&g->descriptor);
-        bool grows = k.replicas == 0 && let_grow(g->w, &k, nodes, KV_REPLICAS_DEFAULT);
+        bool grows = k.replicas == 0 && let_grow(&k, nodes, KV_REPLICAS_DEFAULT);
         if (can && (k.has_stores || was_chosen || gets_limit || grows)) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);
@@ -130,7 +124,7 @@ static bool is_undeclared(const struct worker *w, uint32_t keyspace)
  * from or to a higher number is undone only by declaring the present one. Returns 0 if there is no need. */
 static uint32_t former_replicas(const struct worker *w, const struct kv_keyspace *wanted)
 {
-    if (!is_undeclared(w, wanted->id) || !feature_has(w, FEATURE_FORMER_REPLICAS)) return 0;
+    if (!is_undeclared(w, wanted->id)) return 0;
     uint32_t usual = (uint32_t)w->config->cluster_replicas, fewest = 0;
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
@@ -151,7 +145,7 @@ bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         bool changes = k.replicas == 0 || k.former_replicas != former;
         if (k.replicas == 0) {
             k.replicas = former != 0 ? former : coordinator_replicas(g->w, k.id);
-            if (is_undeclared(g->w, k.id)) let_grow(g->w, &k, k.replicas, (uint32_t)g->w->config->cluster_replicas);
+            if (is_undeclared(g->w, k.id)) let_grow(&k, k.replicas, (uint32_t)g->w->config->cluster_replicas);
         }
         k.former_replicas = (uint8_t)former;
         if (changes) kv_keyspace_encode(&k, out);
@@ -260,36 +254,12 @@ void place_tick(struct worker *w, uint64_t now_ns)
     if (missing == 0) w->control->placed = directory;
 }
 
-/* True: it is refused. Older replicas would not refuse it alike, so it must stay out of the log. */
-static bool is_ap_too_early(struct request *r)
-{
-    struct kv_arena arena = {0};
-    struct kv_keyspace k;
-    bool is_early = !feature_has(r->w, FEATURE_AP_KEYSPACES) &&
-                    kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK && k.mode == KV_MODE_AP;
-    kv_arena_free(&arena);
-    if (is_early) request_fail(r, KV_VERSION, FEATURE_REFUSAL);
-    return is_early;
-}
-
-/* Likewise: older replicas would take it for an alteration of everything else. */
-static bool is_layout_too_early(struct request *r)
-{
-    struct kv_arena arena = {0};
-    struct kv_keyspace k;
-    bool is_early = !feature_has(r->w, FEATURE_LAYOUTS) && kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK &&
-                    k.alters_layout;
-    kv_arena_free(&arena);
-    if (is_early) request_fail(r, KV_VERSION, feature_refusal(FEATURE_LAYOUTS));
-    return is_early;
-}
-
-/* From level 3 on the leader's setting bounds the values of a new keyspace, also in a cluster founded with less. */
+/* The leader's setting bounds the values of a new keyspace, also in a cluster founded with less. */
 static bool is_over_value_limit(const struct group *g, struct request *r)
 {
     struct kv_arena arena = {0};
     struct kv_keyspace k;
-    uint32_t limit = config_value_max(g->w->config, feature_level(g->w));
+    uint32_t limit = (uint32_t)g->w->config->value_max;
     if (limit < g->descriptor.value_bytes_max) limit = g->descriptor.value_bytes_max;
     uint32_t wanted = kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK ? k.value_bytes_max : 0;
     kv_arena_free(&arena);
@@ -303,7 +273,7 @@ static bool is_over_value_limit(const struct group *g, struct request *r)
 
 bool place_before_create(struct group *g, struct request *r, struct kv_buf *argument)
 {
-    if (is_ap_too_early(r) || is_over_value_limit(g, r)) return false;
+    if (is_over_value_limit(g, r)) return false;
     if (place_choose(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_UNAVAILABLE,
                  "no node with the role storage is there to hold its partitions; next: kvctl node list");
@@ -312,7 +282,6 @@ bool place_before_create(struct group *g, struct request *r, struct kv_buf *argu
 
 bool place_before_alter(struct group *g, struct request *r, struct kv_buf *argument)
 {
-    if (is_ap_too_early(r) || is_layout_too_early(r)) return false;
     if (place_count(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_NO_SPACE, NULL);
     return false;

@@ -5,7 +5,6 @@
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/control/state.h"
 #include "server/core/address.h"
-#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/request/request.h"
 
@@ -53,7 +52,7 @@ static void said(struct request *r, const struct kv_reply *reply)
     n->is_saying = false;
     if (in.size > 0) (void)resp_next(&in, SIZE_MAX, &v);
     if (reply->err == KV_OK && v.type != RESP_ERROR) {
-        n->say_ns = env_now_ns(r->w->env) + KV_SECONDS(ROLES_RETRY_S); /* an older program says yes, and leaves out what it does not know */
+        n->say_ns = env_now_ns(r->w->env) + KV_SECONDS(ROLES_RETRY_S); /* until the new list of nodes has come */
         return;
     }
     struct kv_slice why = v.type == RESP_ERROR ? v.text : reply->detail;
@@ -78,7 +77,7 @@ static bool is_otherwise(const struct worker *w, const struct nodes_entry *self,
     if (c->places[CONFIG_ROW_node_zone] != CONFIG_PLACE_DEFAULT) memcpy(now->zone, c->node_zone, KV_NAME_BYTES_MAX);
     if (config_capacity(c) != 0) now->capacity = config_capacity(c);
     struct env_addr address;
-    bool has_moved = feature_has(w, FEATURE_NODE_ADDRESSES) && address_has_moved(w, &address);
+    bool has_moved = address_has_moved(w, &address);
     if (has_moved) {
         bool has_redis = address_reaches_redis(c) || nodes_are_one(w);
         memcpy(now->host, address.host, sizeof now->host);

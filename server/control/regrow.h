@@ -3,7 +3,7 @@
 #include "client/wire/message.h"
 
 /* A keyspace that was restored onto too few nodes has a target: the replicas and quorums that it had before. The
- * coordinator alters it towards that whenever more nodes can take replicas. Needs feature level 3. */
+ * coordinator alters it towards that whenever more nodes can take replicas. */
 struct worker;
 void regrow_tick(struct worker *w, uint64_t now_ns);
 /* Whether it is one of Redis's databases. Nobody need have chosen their replicas, so they get a target unasked, and a

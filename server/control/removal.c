@@ -8,7 +8,6 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/control/jobs_impl.h"
-#include "server/core/feature.h"
 #include "server/request/request.h"
 
 /* A node is removed only when nothing is lost with it.
@@ -27,7 +26,7 @@ static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count
                  "node %u holds %u replicas of AP partitions that have no majority to move them; next: start it again, "
                  "or kvctl node remove %u --force gives up the writes that only dead nodes have",
                  node, count, node);
-    else if (!owners_is_linked(r->w, node) && feature_has(r->w, FEATURE_NODE_REPLACE))
+    else if (!owners_is_linked(r->w, node))
         snprintf(text, sizeof text,
                  "node %u is down and still holds %u replica%s; next: kvctl node replace %u puts a new machine in its "
                  "place, or kvctl node drain %u moves them to the other nodes",

@@ -14,7 +14,7 @@
     X(KEY, "key", 1, 2)                 /* public key in hex, USER */                                                  \
     X(GRANT, "grant", 2, 3)             /* USER, KEYSPACE | *, right */                                                \
     X(LIMIT, "limit", 2, 5)             /* USER | *, KEYSPACE | *, requests, period in ms, burst */                    \
-    X(SETTING, "setting", 1, 2)         /* NAME, value: holds for the whole cluster; feature level 3 */                \
+    X(SETTING, "setting", 1, 2)         /* NAME, value: holds for the whole cluster */                                 \
     X(FILE_CLOSED, "file-closed", 1, 1) /* NODE: it has resp.password or resp.users */                                 \
     X(FILE_KEY, "file-key", 2, 2)       /* public key in hex, NODE: from its client.keys */                            \
     X(FILE_USER, "file-user", 2, 4)     /* NAME, NODE, KEYSPACE | *, an Argon2id line */

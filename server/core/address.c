@@ -7,7 +7,6 @@
 
 #include "client/base/host.h"
 #include "client/pool.h"
-#include "server/core/feature.h"
 
 static enum kv_host_kind kind_of(const char *host)
 {
@@ -105,8 +104,6 @@ bool address_has_moved(const struct worker *w, struct env_addr *now)
     if (self == NULL || now->port == 0) return false;
     bool has_host = c->native_advertise[0] != '\0' || c->node_count > 0 || is_given(c, CONFIG_ROW_native_host) ||
                     w->members->count == 1;
-    bool is_too_long = strlen(kv_host_name(now->host)) > KV_HOST_BYTES_MAX && !feature_has(w, FEATURE_LONG_HOSTS);
-    if (!has_host || is_too_long || kind_of(now->host) == KV_HOST_WILDCARD)
-        memcpy(now->host, self->host, sizeof now->host);
+    if (!has_host || kind_of(now->host) == KV_HOST_WILDCARD) memcpy(now->host, self->host, sizeof now->host);
     return now->port != self->native || strcmp(now->host, self->host) != 0;
 }

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "client/base/host.h"
-#include "client/base/ops/feature_table.h"
 #include "client/base/text.h"
 #include "client/pool.h"
 #include "client/wire/join_token.h"
@@ -330,18 +329,15 @@ void config_defaults(struct config *c)
     }
 }
 
-enum { EARLIER_VALUE_MAX = 1 << 20 };
-
-uint32_t config_value_max(const struct config *c, uint32_t level)
+/* The size of values for which the other limits must leave room. An unset limit.value yields to them, down to 1 MiB. */
+static uint64_t value_room_needed(const struct config *c)
 {
-    bool is_earlier =
-        !feature_is_in(level, FEATURE_LARGE_VALUES) && c->places[CONFIG_ROW_value_max] == CONFIG_PLACE_DEFAULT;
-    return is_earlier && c->value_max > EARLIER_VALUE_MAX ? EARLIER_VALUE_MAX : (uint32_t)c->value_max;
+    return c->places[CONFIG_ROW_value_max] == CONFIG_PLACE_DEFAULT && c->value_max > (1 << 20) ? 1 << 20 : c->value_max;
 }
 
 uint32_t config_value_accepted(const struct config *c)
 {
-    uint64_t bytes = c->value_max, least = config_value_max(c, 1);
+    uint64_t bytes = c->value_max, least = value_room_needed(c);
     if (bytes > c->output_max / 2) bytes = c->output_max / 2;
     if (c->client_memory != 0 && bytes > c->client_memory / 8) bytes = c->client_memory / 8;
     return (uint32_t)(bytes > least ? bytes : least);
@@ -531,10 +527,6 @@ static enum kv_err check_nodes(const struct config *c, char *why, size_t why_siz
     const enum config_row_index nodes = CONFIG_ROW_nodes;
     for (uint32_t i = 0; i < c->node_count; i++) {
         const struct config_node *a = &c->nodes[i];
-        if (kv_host_name(a->host) != a->host && c->cluster_feature_level < FEATURE_LONG_HOSTS)
-            return refuse_at(
-                c, nodes, nodes, why, why_size,
-                "cluster.nodes: the name of node %" PRIu32 " is over 63 bytes, which needs feature level 4", a->id);
         for (uint32_t k = 0; k < i; k++) {
             const struct config_node *b = &c->nodes[k];
             if (a->id == b->id)
@@ -580,8 +572,8 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->storage_segment_max < c->storage_segment)
         (void)refuse_at(c, CONFIG_ROW_storage_segment_max, CONFIG_ROW_storage_segment, why, why_size,
                          "storage.segment_max: at least storage.segment");
-    uint64_t value_max = config_value_max(c, 1); /* settings that suited the earlier default stay valid */
-    if (c->storage_segment < 2 * value_max && c->storage_segment < 2 * (uint64_t)EARLIER_VALUE_MAX)
+    uint64_t value_max = value_room_needed(c);
+    if (c->storage_segment < 2 * value_max && c->storage_segment < (2 << 20))
         (void)refuse_at(c, CONFIG_ROW_storage_segment, CONFIG_ROW_value_max, why, why_size,
                         "storage.segment: at least 2MiB, or twice limit.value");
     if (c->output_max < 2 * value_max)

@@ -17,9 +17,8 @@
       "32 hex digits shared by all nodes; if empty, a single node generates them on its first start")                  \
     X(cluster_replicas, "cluster.replicas", NUMBER, "3", 1, 16,                                                        \
       "replicas of each initial partition of a new cluster, if it has that many nodes")                                \
-    X(cluster_feature_level, "cluster.feature_level", NUMBER, "4", 1, 4,                                               \
-      "feature level of a new cluster; a lower level lets nodes of older releases join (see Upgrading in the "         \
-      "manual)")                                                                                                       \
+    X(cluster_feature_level, "cluster.feature_level", NUMBER, "5", 4, 5,                                               \
+      "feature level of a new cluster; 4 lets nodes of 0.3.0 join (see Upgrading in the manual)")                      \
     X(coordinator_enabled, "coordinator.enabled", BOOL, "true", 0, 1,                                                  \
       "rebalance replicas and leaders, and split and merge partitions, while this node is the coordinator")            \
     X(coordinator_dead, "coordinator.dead_after", DURATION, "10m", 1000000000, 31536000000000000,                      \
@@ -225,9 +224,6 @@ enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG
  * `why` begins with the place of the key at fault: "FILE:LINE: ", "KVD_RAFT_LEASE: ", "--raft-lease: ".
  * It has one line for each broken rule. */
 enum kv_err config_check(const struct config *c, char *why, size_t why_size);
-/* The largest value of a keyspace that this node creates at a feature level. Below level 3 the default is that of the
- * earlier releases, because all founders of a cluster must arrive at the same. */
-uint32_t config_value_max(const struct config *c, uint32_t level);
 /* The largest value that this node takes from a client. An unset limit.value yields to limit.output and
  * limit.client_memory, so that what it stores can be read. */
 uint32_t config_value_accepted(const struct config *c);

@@ -33,6 +33,7 @@ struct worker {
     uint32_t node_id;
     uint32_t feature_level; /* feature.h */
     uint32_t feature_floor, feature_raising; /* cluster/upgrade.h; the floor that the store was last raised for */
+    uint32_t outdated_level; /* cluster/upgrade.h: of a cluster that this empty node stays out of; 0: none was met */
     uint8_t cluster_id[16];
     uint64_t started_ns;
     uint64_t listened_ns;   /* a clock that ticks advance, and that stands still while the loop is stalled */

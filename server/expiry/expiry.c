@@ -62,7 +62,7 @@ void expiry_observe_restore(struct group *g, const struct command *c)
     struct worker *w = g->w;
     uint32_t keyspace = g->descriptor.keyspace;
     bool is_renewal = c->args[1].size == sizeof no_elements;
-    if (is_renewal || !group_leads(g) || !feature_has(w, FEATURE_PENDING_HEADS)) return;
+    if (is_renewal || !group_leads(g)) return;
     if (age_ms(w, &w->expiry->restored_ms[keyspace % EXPIRY_RESTORES]) < RESTORE_NOTICE_MS) return;
     expiry_note_restore(w, keyspace);
     peers_send_restoring(w->peers, keyspace);
@@ -155,7 +155,7 @@ void expiry_tick(struct worker *w, uint64_t now_ns)
     struct expiry_state *e = w->expiry;
     clock_reset_tick(w, now_ns);
     if (e->started_ms == 0) e->started_ms = env_wall_ms(w->env);
-    if (feature_level(w) < kv_op_feature(KV_OP_KVEXPIRE) || w->clock.trust == CLOCK_UNKNOWN) return;
+    if (!feature_is_known(w) || w->clock.trust == CLOCK_UNKNOWN) return;
     if (now_ns < e->wait_until_ns && !last_page_is_applied(w)) return;
     e->proposals = 0;
     store_find_expired(w->store, clock_believed_ms(&w->clock, now_ns, env_wall_ms(w->env)) - GRACE_MS, found, w);

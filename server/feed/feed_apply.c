@@ -40,7 +40,7 @@ static void take_version_of_lock(const struct applying *a, struct kv_slice key, 
 {
     struct store_row row = {.class = STORE_LOCKS, .key = key};
     struct txn_lock lock;
-    if (txn_is_step(a->command->op) && exec_has(a->x, FEATURE_BATCHES) && exec_get_row(a->x, &row) &&
+    if (txn_is_step(a->command->op) && entry_has(a->x, ENTRY_BATCHES) && exec_get_row(a->x, &row) &&
         txn_lock_parse(&row, &lock))
         e->version = lock.grant;
 }

@@ -6,9 +6,9 @@
 
 /* KEYWAIT key epoch index [turn [PASS | GROUP name]]: the leader replies once the key has another version, or after a
  * second. The reply carries the version and, as an integer, the type. It is only a hint to try a command again, so it
- * needs no lease. From feature level 3, nodes whose clients compete for the same elements name the same turn
- * (wakeups.h). With PASS, a node that was woken and has no such client left hands its turn on. With GROUP (level 4),
- * a stream counts as unchanged while that group has no entry to read, whatever its other groups do.
+ * needs no lease. Nodes whose clients compete for the same elements name the same turn (wakeups.h). With PASS, a node
+ * that was woken and has no such client left hands its turn on. With GROUP, a stream counts as
+ * unchanged while that group has no entry to read, whatever its other groups do.
  *
  * The poll of another node waits only while half of limit.queue is free.
  * Else it is answered at once, and retry_after_ms tells its sender to wait in its place. */

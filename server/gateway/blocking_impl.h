@@ -45,8 +45,6 @@ struct blocked_key {
     uint32_t ask_count;             /* that refer to it, answered or not */
     bool wants_read, is_reading;
     struct kv_version read_version;
-    int64_t lag;    /* of the group */
-    char after[48]; /* "(id": the last entry that the group got; "": not read yet */
 
     uint8_t bytes[];
 };

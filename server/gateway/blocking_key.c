@@ -4,7 +4,6 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/feed/wakeups.h"
 #include "server/gateway/blocking_impl.h"
 
@@ -150,9 +149,9 @@ static void key_poll(struct blocked_key *k, bool passes)
                               kv_slice(turn, kv_format_i64(turn_of(k->want), turn)),
                               kv_str(passes ? "PASS" : "GROUP"),
                               k->want.group};
-    bool has_turns = k->want.consumes && feature_has(k->w, FEATURE_UNLOGGED_POLLS);
+    bool has_turns = k->want.consumes;
     if (passes && !has_turns) return;
-    bool has_group = k->want.consumes && k->want.type == VALUE_STREAM && feature_has(k->w, FEATURE_GROUP_WAITS);
+    bool has_group = k->want.consumes && k->want.type == VALUE_STREAM;
     struct request *r = blocked_key_request(k, KV_OP_KEYWAIT, args, passes ? 5 : has_group ? 6 : has_turns ? 4 : 3);
     if (r == NULL) {
         key_rest(k, KV_MS(BLOCKING_REST_MS));

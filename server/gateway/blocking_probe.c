@@ -1,11 +1,9 @@
 #include "server/gateway/blocking_probe.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
-#include "server/core/feature.h"
 #include "server/gateway/blocking_command.h"
 #include "server/gateway/blocking_impl.h"
 #include "server/gateway/empty_poll.h"
@@ -64,25 +62,6 @@ static void answer_all(struct blocked_key *k, enum answer answer, enum kv_err er
         a->version = k->read_version;
         kv_list_append(&k->w->blocking->due_probes, &a->probe->in_due);
     }
-    k->after[0] = '\0';
-}
-
-/* Below feature level 4, XINFO GROUPS and XRANGE stand in for KVBACKLOG. The reply of the first is an array of flat
- * maps. False: the group is not in it. */
-static bool take_progress(struct blocked_key *k, struct kv_slice reply)
-{
-    struct resp_value label, value;
-    bool is_ours = false;
-    while (resp_next(&reply, SIZE_MAX, &label) == KV_OK) {
-        if (label.type != RESP_BULK || resp_next(&reply, SIZE_MAX, &value) != KV_OK) continue;
-        if (kv_slice_eq(label.text, kv_str("name"))) is_ours = kv_slice_eq(value.text, k->want.group);
-        if (is_ours && kv_slice_eq(label.text, kv_str("last-delivered-id")))
-            (void)snprintf(k->after, sizeof k->after, "(%.*s", (int)value.text.size, (const char *)value.text.data);
-        if (!is_ours || !kv_slice_eq(label.text, kv_str("lag"))) continue;
-        k->lag = value.type == RESP_INTEGER && value.number > 0 ? value.number : 1; /* it may be unknown, or wrong */
-        return true;
-    }
-    return false;
 }
 
 static void read_done(struct request *read, const struct kv_reply *reply)
@@ -95,14 +74,11 @@ static void read_done(struct request *read, const struct kv_reply *reply)
     blocked_key_touch(k);
     if (reply->err != KV_OK && (resp_is_outage(reply->err) || reply->err == KV_BUSY || reply->err == KV_CLOSED)) {
         answer_all(k, ANSWER_FAILED, reply->err);
-    } else if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &count) != KV_OK || count.type == RESP_ERROR) {
+    } else if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &count) != KV_OK || count.type != RESP_INTEGER) {
         answer_all(k, ANSWER_REFUSED, KV_OK);
-    } else if (count.type != RESP_INTEGER && k->after[0] == '\0') {
-        k->read_version = reply->version;
-        if (!take_progress(k, reply->value)) answer_all(k, ANSWER_REFUSED, KV_OK);
     } else {
-        int64_t elements = count.type != RESP_INTEGER && count.number > 0 ? k->lag : count.number;
-        if (count.type == RESP_INTEGER) k->read_version = reply->version;
+        int64_t elements = count.number;
+        k->read_version = reply->version;
         k->spare = elements == 0 ? 0 : (elements < UINT32_MAX ? elements : UINT32_MAX) - k->claimed;
         answer_all(k, elements > 0 ? ANSWER_FOUND : ANSWER_EMPTY, KV_OK);
     }
@@ -121,22 +97,14 @@ static void count_claims(struct blocked_key *k)
 
 void probes_read(struct blocked_key *k)
 {
-    bool goes_on = k->after[0] != '\0';
-    if (k->is_reading || !(goes_on || k->wants_read)) return;
-    if (!goes_on) {
-        if (k->w->blocking->reads >= k->w->config->queue_max / READS_SHARE) return;
-        k->wants_read = false;
-        kv_list_move(&k->asks, &k->asks_read);
-        if (kv_list_is_empty(&k->asks_read)) return;
-        count_claims(k);
-    }
-    struct kv_slice backlog[] = {k->name, k->want.group}, groups[] = {kv_str("GROUPS"), k->name};
-    struct kv_slice range[] = {k->name, kv_str(k->after), kv_str("+"), kv_str("COUNT"), kv_str("1")};
+    if (k->is_reading || !k->wants_read || k->w->blocking->reads >= k->w->config->queue_max / READS_SHARE) return;
+    k->wants_read = false;
+    kv_list_move(&k->asks, &k->asks_read);
+    if (kv_list_is_empty(&k->asks_read)) return;
+    count_claims(k);
+    struct kv_slice backlog[] = {k->name, k->want.group};
     struct request *read;
-    if (goes_on) read = blocked_key_request(k, KV_OP_XRANGE, range, 5);
-    else if (k->want.type == VALUE_STREAM && feature_has(k->w, FEATURE_GROUP_WAITS))
-        read = blocked_key_request(k, KV_OP_KVBACKLOG, backlog, 2);
-    else if (k->want.type == VALUE_STREAM) read = blocked_key_request(k, KV_OP_XINFO, groups, 2);
+    if (k->want.type == VALUE_STREAM) read = blocked_key_request(k, KV_OP_KVBACKLOG, backlog, 2);
     else read = blocked_key_request(k, k->want.type == VALUE_LIST ? KV_OP_LLEN : KV_OP_ZCARD, &k->name, 1);
     if (read == NULL) {
         answer_all(k, ANSWER_FAILED, KV_BUSY);

@@ -1,6 +1,5 @@
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
-#include "server/core/feature.h"
 #include "server/gateway/auth.h"
 #include "server/gateway/host_impl.h"
 #include "server/net/peer.h"
@@ -26,7 +25,7 @@ static enum kv_err config_change(void *node, struct kv_slice name, struct kv_sli
     if (value.size >= sizeof text) return KV_TOO_BIG;
     memcpy(text, value.data, value.size);
     text[value.size] = '\0';
-    return worker_log_levels(w, text, why);
+    return journal_set(((struct worker *)w)->journal, text, why);
 }
 
 static void connections(void *node, const char *name, bool (*each)(void *, struct gate *), void *context)
@@ -104,7 +103,7 @@ static const struct kv_keyspace *ap_keyspace(void *node, uint32_t id)
 static bool has_transactions(void *node, uint32_t keyspace)
 {
     const struct kv_keyspace *k = keyspaces_find(node, keyspace);
-    return feature_has(node, FEATURE_TRANSACTIONS) && (k == NULL || k->mode != KV_MODE_AP);
+    return k == NULL || k->mode != KV_MODE_AP;
 }
 
 static bool has_keyspace(void *node, uint32_t id)

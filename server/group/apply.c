@@ -43,7 +43,7 @@ void apply_refuse(struct applying *a, enum kv_err err, const char *why)
 const struct store_op *apply_earlier_change(const struct applying *a, struct kv_map *latest, const struct store_op *op)
 {
     bool may_repeat =
-        a->command->op == KV_OP_TXBATCH || (txn_is_step(a->command->op) && exec_has(a->x, FEATURE_BATCHES));
+        a->command->op == KV_OP_TXBATCH || (txn_is_step(a->command->op) && entry_has(a->x, ENTRY_BATCHES));
     if (!may_repeat || op->kind == STORE_DELETE_RANGE) return NULL;
     uint64_t place = kv_hash64(op->row.key, 0);
     const struct store_op *earlier;
@@ -142,7 +142,7 @@ static void refuse_voided(struct applying *a)
 static void remember(struct applying *a, struct dedup_id id)
 {
     struct exec *x = a->x;
-    bool keeps_long = exec_has(x, FEATURE_IDEMPOTENCY_KEYS) && !kv_op_is_directory(a->command->op);
+    bool keeps_long = entry_has(x, ENTRY_IDEMPOTENCY_KEYS) && !kv_op_is_directory(a->command->op);
     x->clock_ms = a->command->stamp_ms;
     dedup_record(x, id, &a->reply, keeps_long ? DEDUP_LONG_REPLY_BYTES : DEDUP_SHORT_REPLY_BYTES);
     exec_seal(x);

@@ -1,6 +1,5 @@
 #include "server/group/ranking.h"
 
-#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/request/request.h"
 
@@ -18,7 +17,7 @@ void ranking_tick(struct worker *w, uint64_t now_ns)
 {
     struct ranking *ranking = &w->replicas->ranking;
     if (!ranking->wanted.is_set || ranking->is_stepping || now_ns < ranking->rest_until_ns) return;
-    if (w->stopping || w->poisoned || feature_level(w) < kv_op_feature(KV_OP_KVRANKSTEP)) return;
+    if (w->stopping || w->poisoned) return;
     struct request *r = request_make(w);
     if (r == NULL) return;
     struct exec_unranked taken = ranking->wanted;

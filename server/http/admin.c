@@ -83,17 +83,9 @@ void http_status(struct http_exchange *x)
     ask_node(x, KV_OP_KVSTATUS, NULL, 0, access_may_monitor(x->connection->w, &x->connection->gate->caller));
 }
 
-/* A node of an older release is sent no operation that it does not know. */
 static void ask_monitor(struct http_exchange *x, enum kv_op op, const struct kv_slice *args, uint32_t count)
 {
-    const struct worker *w = x->connection->w;
-    uint64_t node = w->node_id;
-    if (!http_admit_read(x, ACCESS_CLUSTER, kv_op_info(op)->name) ||
-        !http_field_number(x, HTTP_NODE, UINT32_MAX, &node))
-        return;
-    if (monitor_is_lacking(w, (uint32_t)node))
-        http_refuse(x, 503, KV_UNAVAILABLE, "node %" PRIu64 " is unreachable, or runs an older release", node);
-    else ask_node(x, op, args, count, true);
+    if (http_admit_read(x, ACCESS_CLUSTER, kv_op_info(op)->name)) ask_node(x, op, args, count, true);
 }
 
 void http_doctor(struct http_exchange *x)

@@ -8,7 +8,6 @@
 #include "client/base/proto.h"
 #include "client/base/text.h"
 #include "peer.pb-c.h"
-#include "server/core/feature.h"
 #include "server/net/peer_impl.h"
 
 enum { GROUPS_BYTES_MAX = KV_NODES_MAX * sizeof "4294967295", FRAME_BYTES_MAX = GROUPS_BYTES_MAX + 64 };
@@ -162,7 +161,6 @@ enum kv_err fault_set(struct peers *p, const struct fault_spec *spec, char why[F
     assert(spec->kind < FAULT_KINDS);
     if (!w->config->fault_enabled)
         return refuse(KV_DENIED, "fault injection is off; start every node with fault.enabled: true", why);
-    if (feature_level(w) < kv_op_feature(KV_OP_KVFAULT)) return refuse(KV_VERSION, FEATURE_REFUSAL, why);
     struct fault f;
     const char *wrong = spec_parse(p, spec, &f);
     if (wrong != NULL) return refuse(KV_BAD_ARGUMENT, wrong, why);

@@ -77,7 +77,6 @@ static size_t step_bytes(uint64_t window)
 
 bool flows_has_room(const struct flows *f, size_t bytes, uint64_t now_ns)
 {
-    if (!f->is_on) return true;
     return f->queued_bytes == 0 && bytes < CHANNEL_FRAME_BYTES_MAX &&
            f->sent_bytes - f->confirmed_bytes + bytes <= window_bytes(f, now_ns);
 }
@@ -110,7 +109,7 @@ static void put(struct flows *f, struct kv_slice head, struct kv_slice body)
 void flows_send_urgent(struct flows *f, uint8_t kind, struct kv_slice body)
 {
     put(f, kv_slice(&kind, 1), body);
-    if (f->is_on) f->sent_bytes += 1 + body.size;
+    f->sent_bytes += 1 + body.size;
 }
 
 static void ping(struct flows *f, uint64_t now_ns)

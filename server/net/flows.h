@@ -19,7 +19,6 @@ struct flows {
         uint64_t horizon_ns;    /* two round trips are used if they are longer */
         size_t queue_bytes_max; /* what is queued beyond it leaves regardless of the window; 0: no limit */
     } o;
-    bool is_on;  /* set by the owner once the other end knows pieces; until then every frame leaves at once */
     bool failed; /* a frame is lost, for its size or for lack of memory: the owner must close the connection */
     size_t queued_bytes;
     /* private */
@@ -49,7 +48,7 @@ static inline uint64_t flow_id(enum flow_kind kind, uint32_t number)
 void flows_init(struct flows *f, const struct flows_options *o); /* `f` must not move afterwards */
 void flows_free(struct flows *f);                                /* also of a zeroed one */
 
-/* A frame is its kind and its body, which is copied. Only while is_on may it exceed CHANNEL_FRAME_BYTES_MAX. */
+/* A frame is its kind and its body, which is copied. It may exceed CHANNEL_FRAME_BYTES_MAX. */
 void flows_send(struct flows *f, uint64_t flow, uint8_t kind, struct kv_slice body, uint64_t now_ns);
 void flows_send_urgent(struct flows *f, uint8_t kind, struct kv_slice body); /* ahead of all that wait */
 /* Sends what the window allows. Call it before each flush of the channel, and flush after each flows_receive(). */

@@ -1,6 +1,5 @@
 #include <stdlib.h>
 
-#include "server/core/feature.h"
 #include "server/net/distance.h"
 #include "server/net/fault.h"
 #include "server/net/peer_clock.h"
@@ -36,7 +35,6 @@ static void peer_free(struct peer *peer)
     kv_buf_free(&peer->batch);
     kv_buf_free(&peer->out);
     kv_buf_free(&peer->encode);
-    kv_buf_free(&peer->pieces);
     kv_buf_free(&peer->delay.outbound);
     kv_buf_free(&peer->delay.inbound);
     kv_map_free(&peer->forwards);
@@ -143,7 +141,6 @@ void peers_flush(struct peers *p)
         struct peer *peer = p->list[i];
         link_seal(peer);
         if (peer->state != LINK_UP) continue;
-        peer->flows.is_on = feature_has(p->w, FEATURE_LINK_FLOWS);
         flows_pump(&peer->flows, worker_event_now_ns(p->w));
         if (channel_pending(peer->channel) > 0) channel_flush(peer->channel, &peer->out);
         if (peer->out.failed || peer->flows.failed) link_drop(peer, "out of memory");
@@ -236,7 +233,7 @@ uint64_t peers_allow_distance(const struct worker *w, uint64_t near_ns)
 void peer_report_lost_messages(struct peers *p, uint32_t node, uint64_t channel_bits)
 {
     struct peer *peer = peer_find(p, node);
-    if (peer != NULL && feature_has(p->w, FEATURE_LOST_MESSAGES)) peer->lost_channels |= channel_bits;
+    if (peer != NULL) peer->lost_channels |= channel_bits;
 }
 
 void peer_doubt_messages(struct peers *p, uint32_t node, uint64_t channel_bits)

@@ -34,7 +34,6 @@ struct peer {
     bool has_directory;  /* among them is one: of two, a reader would make one of all their keyspaces */
     struct kv_buf out;   /* sealed, for the socket */
     struct kv_buf encode;
-    struct kv_buf pieces; /* of a large reply that is arriving */
     uint64_t streamed_ns; /* when bytes last came, or a part of a backlog had gone */
     uint64_t round_trip_ns;
     uint64_t queued_ns;     /* when our frames to it were last seen waiting, on either connection; 0: never */

@@ -83,7 +83,6 @@ void link_drop(struct peer *peer, const char *why)
     flows_free(&peer->flows);
     tunnel_free(peer);
     kv_buf_clear(&peer->batch);
-    kv_buf_free(&peer->pieces);
     kv_buf_clear(&peer->out);
     link_delay_reset(peer);
     peer_report_lost_messages(peer->p, peer->node.id, peer->doubted_channels);
@@ -239,7 +238,7 @@ static void tell_address(struct peer *peer)
 {
     struct env_addr now;
     char text[KV_HOST_NAME_BYTES_MAX + 16];
-    if (!feature_has(peer->p->w, FEATURE_NODE_ADDRESSES) || !address_has_moved(peer->p->w, &now)) return;
+    if (!address_has_moved(peer->p->w, &now)) return;
     (void)snprintf(text, sizeof text, "[%s]:%u", kv_host_name(now.host), now.port);
     peer_put_address(&peer->batch, kv_str(text));
 }
@@ -265,15 +264,6 @@ static void link_up(struct peer *peer)
     if (peer->tunnel.via == 0) JOURNAL(w->journal, peer, INFO, "link-up", "node=%u", peer->node.id);
     else JOURNAL(w->journal, peer, WARN, "link-up", "node=%u via=%u", peer->node.id, peer->tunnel.via);
     w->link_events->up(peer);
-}
-
-
-static enum kv_err take_piece(struct peer *peer, struct kv_slice piece)
-{
-    enum { REPLY_BYTES_MAX = (1 << 30) + 4096 }; /* the highest limit.output, and the reply's other fields */
-    peer->pieces.size_max = REPLY_BYTES_MAX;
-    kv_buf_append_slice(&peer->pieces, piece);
-    return peer->pieces.failed ? KV_TOO_BIG : KV_OK;
 }
 
 static void on_bytes(struct env_conn *s, struct kv_slice bytes)
@@ -304,10 +294,7 @@ static enum kv_err take_frame(struct peer *peer, struct kv_slice frame)
     if (err != KV_OK || frame.size == 0) return err;
     struct kv_slice body = kv_slice(frame.data + 1, frame.size - 1);
     if (frame.data[0] == KV_FRAME_REPLY) {
-        peer->p->w->link_events->reply(peer, peer->pieces.size > 0 ? kv_buf_slice(&peer->pieces) : body);
-        if (peer->pieces.size > 0) kv_buf_free(&peer->pieces);
-    } else if (frame.data[0] == KV_FRAME_REPLY_PIECE) {
-        err = take_piece(peer, body);
+        peer->p->w->link_events->reply(peer, body);
     } else if (frame.data[0] == KV_FRAME_PEER) {
         struct peer_reader reader = {.context = peer,
                                      .beat = beat_answered,
@@ -354,7 +341,7 @@ struct env_addr link_address(const struct peer *peer)
     const struct config_node *listed = config_node(peer->p->w->config, peer->node.id);
     if (peer->moved.port != 0) return peer->moved;
     if (listed != NULL && memcmp(listed->key, peer->node.key, CHANNEL_KEY_BYTES) != 0) listed = NULL; /* replaced */
-    bool follows_list = peer->dials % 2 == 0 && listed != NULL && feature_has(peer->p->w, FEATURE_NODE_ADDRESSES);
+    bool follows_list = peer->dials % 2 == 0 && listed != NULL;
     struct env_addr to = {.port = follows_list ? listed->native : peer->node.native};
     memcpy(to.host, follows_list ? listed->host : peer->node.host, sizeof to.host);
     return to;
@@ -442,8 +429,7 @@ static bool is_unanswered(const struct peer *peer, uint64_t now_ns)
 
 static uint32_t keepalive_link(const struct peer *peer)
 {
-    if (peer->tunnel.via != 0) return 0;
-    return peer->state == LINK_UP && feature_is_in(peer->supported_level, FEATURE_KEEPALIVES) ? peer->link : 0;
+    return peer->state == LINK_UP && peer->tunnel.via == 0 ? peer->link : 0;
 }
 
 void links_tell_keepalive(struct peers *p)

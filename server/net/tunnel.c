@@ -6,7 +6,6 @@
 #include "client/base/mutant.h"
 #include "client/wire/message.h"
 #include "server/core/address.h"
-#include "server/core/feature.h"
 #include "server/net/peer_impl.h"
 
 enum { FAILURES_MIN = 2 }; /* one dial may fail by a lost packet, or by a busy moment */
@@ -25,7 +24,7 @@ static uint64_t offer_bit(uint32_t node)
 uint64_t tunnel_offers(const struct peers *p)
 {
     uint64_t bits = 0;
-    if (!feature_has(p->w, FEATURE_LINK_TUNNELS) || p->w->stopping) return 0;
+    if (p->w->stopping) return 0;
     for (uint32_t i = 0; i < p->count; i++)
         if (is_direct(p->list[i])) bits |= offer_bit(p->list[i]->node.id);
     return bits;

@@ -3,7 +3,6 @@
 #include "client/base/text.h"
 #include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
-#include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/pubsub/pubsub.h"
@@ -171,7 +170,6 @@ static void follow_nodes(struct worker *w, uint64_t now_ns)
 
 static uint32_t interests_of_clients(const struct worker *w)
 {
-    if (!feature_has(w, FEATURE_NOTIFICATIONS)) return 0;
     return w->changes->prepared | (notify_has_listener(w) ? CHANGES_EVENTS : 0U) |
            (pubsub_topics(w, PUBSUB_FLUSHES) > 0 ? CHANGES_KEYS : 0U) |
            (pubsub_topics(w, PUBSUB_COMMANDS) > 0 ? CHANGES_COMMANDS : 0U);
@@ -202,7 +200,6 @@ bool changes_prepare(struct worker *w, enum change_interest interest)
 {
     struct changes *c = w->changes;
     const struct nodes_entry *n;
-    if (!feature_has(w, FEATURE_NOTIFICATIONS)) return true;
     c->prepared |= interest;
     c->prepared_until_ns = env_now_ns(w->env) + KV_MS(PREPARED_MS);
     c->interests |= interest;

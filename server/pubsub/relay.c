@@ -3,7 +3,6 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/net/peer.h"
 #include "server/pubsub/changes.h"
@@ -258,7 +257,7 @@ int64_t pubsub_publish(struct worker *w, const struct pubsub_message *m)
     static_assert(PUBSUB_CHANNEL == 0 && PUBSUB_SHARD_CHANNEL == 2, "as digits");
     struct kv_slice args[] = {kv_str(PUBSUB_FORM_PUBLISH), kv_str(m->is_sharded ? "2" : "0"), m->channel, m->payload};
     struct question q = {.keyspace = m->keyspace, .args = args, .arg_count = HEAD_ARGS + 1};
-    struct survey *s = feature_level(w) >= kv_op_feature(KV_OP_KVRELAY) ? survey_make(w, NULL) : NULL;
+    struct survey *s = survey_make(w, NULL);
     if (s != NULL) {
         relay(s, &q, env_now_ns(w->env) + peers_allow_distance(w, KV_MS(RELAY_MS)));
         survey_step(s);

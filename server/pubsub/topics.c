@@ -3,7 +3,6 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/core/limits.h"
 #include "server/pubsub/pubsub.h"
 
@@ -457,8 +456,7 @@ void pubsub_names(const struct worker *w, uint32_t scope, enum pubsub_kind kind,
 {
     if (w->pubsub == NULL) return;
     bool takes_all = kv_slice_eq(pattern, kv_str("*")); /* even the empty name */
-    /* A node of an earlier release would take the error for a name. */
-    uint64_t steps = feature_has(w, FEATURE_METERED_PATTERNS) ? server_limits.glob_steps : UINT64_MAX;
+    uint64_t steps = server_limits.glob_steps;
     kv_list_each(at, &w->pubsub->topics[kind])
     {
         const struct topic *t = container_of(at, struct topic, in_kind);

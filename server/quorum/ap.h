@@ -27,9 +27,8 @@ struct ap_peer { /* another node, as of its last AP_STATUS */
 struct ap_gossip { /* gossip.c */
     struct ap_peer peers[KV_NODES_MAX];
     uint32_t peer_count;
-    uint64_t sent_ns, first_sent_ns;
+    uint64_t sent_ns;
     uint64_t passed_ms; /* a time that the clocks of all nodes have passed; 0: this node does not know the time */
-    uint32_t oldest_level; /* the lowest feature level that a node supports, as last known; 0: never known */
     uint64_t shunned_until_ns;
     bool is_outcast; /* this node was removed: no write that it takes would reach the cluster */
     uint64_t round, unsettled_round, saved_round;
@@ -144,7 +143,6 @@ void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns);
 /* ---- gossip.c ---- */
 bool ap_gossip_is_agreed(const struct ap *ap);           /* all nodes are in reach, and have this node's layout */
 void ap_gossip_hinted(struct ap *ap, uint32_t keyspace); /* this node holds a hint of it */
-bool ap_gossip_is_awaited(const struct ap *ap);          /* it will soon tell how an EXPIRE is to be stamped */
 void ap_gossip_tick(struct ap *ap, uint64_t now_ns);
 void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m);
 void ap_gossip_missed(struct ap *ap, uint32_t node); /* a write was not sent to it */

@@ -263,10 +263,7 @@ static enum kv_err parse_merge(struct ap_command *c)
     c->action = AP_MERGE;
     if (stored.size > AP_STORED_HEADER_BYTES) {
         struct kv_slice row = kv_slice(stored.data + AP_STORED_HEADER_BYTES, stored.size - AP_STORED_HEADER_BYTES);
-        if (ap_row_decode(row, c->arena, &c->given) == KV_OK && c->given.conflict == c->conflict) {
-            if (c->may_extend || !ap_row_is_extended(&c->given)) return KV_OK;
-            return ap_command_refuse(c, KV_VERSION, "this row needs feature level 3; next: kvctl upgrade finalize");
-        }
+        if (ap_row_decode(row, c->arena, &c->given) == KV_OK && c->given.conflict == c->conflict) return KV_OK;
     }
     return ap_command_refuse(c, KV_BAD_ARGUMENT, "not a row of a keyspace with --conflict %s",
                              kv_conflict_text(c->conflict));

@@ -17,14 +17,6 @@ enum {
     AP_OWN_TALLIES_MAX = 128                   /* of one process in one counter */
 };
 
-/* The dot under which an EXPIRE at feature level 2 writes a last-write-wins value again. The releases differ in this,
- * and each loses to the next, so all nodes do as the oldest does. */
-enum ap_rewrite {
-    AP_REWRITE_SAME_STAMP, /* the later EXPIRE wins, and none undoes a write */
-    AP_REWRITE_NEXT_STAMP, /* the longer series of EXPIREs wins */
-    AP_REWRITE_FRESH_STAMP /* as any write */
-};
-
 enum ap_action {
     AP_READ,
     AP_ASSIGN,  /* replaces what was read */
@@ -68,9 +60,7 @@ struct ap_command {
     uint32_t value_bytes_max;
     struct kv_slice key; /* encoded */
     uint64_t now_ms;
-    uint64_t settled_ms;  /* the row has every extension of a deadline up to this time (settle.c) */
-    enum ap_rewrite rewrite;
-    bool may_extend;      /* the cluster is at feature level 3, and reads extended rows */
+    uint64_t settled_ms; /* the row has every extension of a deadline up to this time (settle.c) */
     struct kv_arena *arena;
     struct kv_buf *reply; /* one RESP3 value is appended; after an error, the error */
     /* from ap_command_parse() */
@@ -86,7 +76,7 @@ struct ap_command {
     uint32_t dropped; /* entries that it destroyed beyond those limits */
 };
 
-/* The number of arguments fits the command's arity. KV_BAD_ARGUMENT, KV_WRONG_TYPE, KV_TOO_BIG, KV_VERSION. */
+/* The number of arguments fits the command's arity. KV_BAD_ARGUMENT, KV_WRONG_TYPE, KV_TOO_BIG. */
 enum kv_err ap_command_parse(struct ap_command *c);
 enum kv_err ap_command_refuse(struct ap_command *c, enum kv_err err, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

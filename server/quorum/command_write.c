@@ -121,23 +121,10 @@ static bool entry_settle(struct ap_command *c, const struct ap_row *row, struct 
     return e->value.data != NULL;
 }
 
-/* Below feature level 3 a key has one deadline for all its entries, so a new life of it has no room for the last. */
-static bool delete_expired(struct ap_command *c, struct ap_row *row)
-{
-    uint32_t kept = 0;
-    for (uint32_t i = 0; i < row->entry_count; i++) {
-        struct ap_entry *e = &row->entries[i];
-        if (row->conflict == KV_CONFLICT_COUNTER && !entry_settle(c, row, e)) return false;
-        if (row->conflict == KV_CONFLICT_COUNTER || ap_entry_is_live(row, e, c->now_ms)) row->entries[kept++] = *e;
-    }
-    row->entry_count = kept;
-    return true;
-}
-
 /* The command changes the deadline of a key that lives on. */
 static bool extends_life(const struct ap_command *c, const struct ap_row *row)
 {
-    return c->may_extend && row->expire_actor != 0 && (row->expire_ms == 0 || row->expire_ms > c->now_ms) &&
+    return row->expire_actor != 0 && (row->expire_ms == 0 || row->expire_ms > c->now_ms) &&
            ap_row_is_live(row, c->now_ms);
 }
 
@@ -145,9 +132,9 @@ static bool extends_life(const struct ap_command *c, const struct ap_row *row)
  * earlier part is hidden and not settled; the key's deadline applies to the rest of it. */
 static bool set_deadline(struct ap_command *c, struct ap_row *row, struct ap_dot dot)
 {
-    uint64_t set_ms = dot.stamp >> AP_STAMP_SHIFT, since_ms = c->may_extend ? c->now_ms : set_ms;
+    uint64_t set_ms = dot.stamp >> AP_STAMP_SHIFT, since_ms = c->now_ms;
     if (extends_life(c, row) && ap_row_since_ms(row) < since_ms) since_ms = ap_row_since_ms(row);
-    for (uint32_t i = 0; c->may_extend && i < row->entry_count; i++) {
+    for (uint32_t i = 0; i < row->entry_count; i++) {
         struct ap_entry *e = &row->entries[i];
         bool is_live = ap_entry_is_live(row, e, c->now_ms);
         struct ap_deadline ended = is_live ? ap_entry_hidden_by(row, e, c->now_ms) : ap_entry_deadline(row, e);
@@ -165,18 +152,18 @@ static bool set_deadline(struct ap_command *c, struct ap_row *row, struct ap_dot
     }
     row->expire_stamp = dot.stamp;
     row->expire_ms = c->expire_ms;
-    row->expire_actor = c->may_extend ? dot.actor : 0;
+    row->expire_actor = dot.actor;
     row->expire_age_ms = since_ms < set_ms ? set_ms - since_ms : 0;
     return true;
 }
 
 /* The deadline of a write that keeps the key's. It has the stamp of the latest one that the write has read, so that any
  * concurrent EXPIRE wins. It may take the stamp of `dot`, which then moves on. */
-static struct ap_deadline inherit_deadline(const struct ap_command *c, const struct ap_row *row,
-                                           const struct ap_view *before, struct ap_dot *dot, uint32_t dots)
+static struct ap_deadline inherit_deadline(const struct ap_row *row, const struct ap_view *before, struct ap_dot *dot,
+                                           uint32_t dots)
 {
     struct ap_deadline deadline = {row->expire_stamp, before->expire_ms};
-    if (!c->may_extend || ap_row_stamp(row) == 0) return (struct ap_deadline){0};
+    if (ap_row_stamp(row) == 0) return (struct ap_deadline){0};
     if (before->count == 0) return (struct ap_deadline){dot->stamp++, 0}; /* the key begins again */
     for (uint32_t i = 0; i < row->entry_count; i++)
         if (row->entries[i].expire_stamp > deadline.stamp) deadline.stamp = row->entries[i].expire_stamp;
@@ -208,17 +195,14 @@ static enum kv_err done(struct ap_command *c, enum kv_err err, const struct ap_v
 static enum kv_err write_lww(struct ap_command *c, struct ap_row *row, const struct ap_view *before, struct ap_dot dot)
 {
     bool is_expire = c->action == AP_EXPIRE;
-    bool rewrites = (!c->may_extend && c->rewrite == AP_REWRITE_FRESH_STAMP) || MUTANT(ap_expire_rewrites);
-    bool counts = !c->may_extend && (c->rewrite == AP_REWRITE_NEXT_STAMP || MUTANT(ap_older_deadline_wins));
-    if (is_expire && !rewrites) {
-        if (expires_at_once(c) || counts) dot.stamp = ap_row_stamp(row) + 1;
-        else if (c->may_extend) return done(c, set_deadline(c, row, dot) ? KV_OK : KV_NO_MEMORY, before);
-        else dot = ap_dot_of_rewrite(row->clock[0], dot, c->now_ms);
+    if (is_expire && !MUTANT(ap_expire_rewrites)) {
+        if (!expires_at_once(c)) return done(c, set_deadline(c, row, dot) ? KV_OK : KV_NO_MEMORY, before);
+        dot.stamp = ap_row_stamp(row) + 1;
     }
     struct ap_entry entry = {.dot = dot, .expire_stamp = dot.stamp, .expire_ms = c->expire_ms};
     if (c->action != AP_DELETE) entry.value = is_expire ? before->values[0].value : c->values[0];
-    if (c->keeps_expiry && c->may_extend && before->count > 0) {
-        entry_set_deadline(&entry, inherit_deadline(c, row, before, &dot, 0));
+    if (c->keeps_expiry && before->count > 0) {
+        entry_set_deadline(&entry, inherit_deadline(row, before, &dot, 0));
     } else {
         row->expire_stamp = dot.stamp;
         row->expire_actor = dot.actor;
@@ -261,7 +245,7 @@ static enum kv_err write_counter(struct ap_command *c, struct ap_row *row, const
     if (c->action == AP_INCREMENT && __builtin_add_overflow(before->number, c->number, &sum))
         return ap_command_refuse(c, KV_BAD_ARGUMENT, ARGS_OVERFLOW_TEXT);
     struct ap_tally tally = {0};
-    if (c->action == AP_ASSIGN && c->may_extend && !MUTANT(ap_counter_set_adds)) dot.actor = AP_ACTOR_SET;
+    if (c->action == AP_ASSIGN && !MUTANT(ap_counter_set_adds)) dot.actor = AP_ACTOR_SET;
     for (const struct ap_entry *e = row->entries; dot.actor != AP_ACTOR_SET && e < row->entries + row->entry_count;
          e++) {
         if (e->dot.actor != dot.actor) continue;
@@ -315,19 +299,12 @@ static enum kv_err write_parts(struct ap_command *c, struct ap_row *row, const s
 {
     if (c->action == AP_DELETE || expires_at_once(c))
         return done(c, ap_row_clear(row, c->arena) ? KV_OK : KV_NO_MEMORY, before);
-    if (!c->may_extend && (before->count == 0 || ap_row_has_expired(row, c->now_ms))) {
-        if (!delete_expired(c, row)) return KV_NO_MEMORY;
-        ap_row_clear_deadline(row);
-    }
     bool names_deadline = c->action == AP_EXPIRE || (!c->keeps_expiry && (c->action == AP_ASSIGN || c->expire_ms != 0));
     struct ap_deadline deadline = {0};
     if (!names_deadline) {
-        deadline = inherit_deadline(c, row, before, &dot, c->value_count);
+        deadline = inherit_deadline(row, before, &dot, c->value_count);
         c->expire_ms = before->expire_ms;
-        struct ap_deadline shared = {row->expire_stamp, row->expire_ms};
-        if (!c->may_extend && shared.ms != 0 && !ap_deadline_covers(shared, dot.stamp + c->value_count))
-            row->expire_stamp = dot.stamp + c->value_count; /* as in inherit_deadline() */
-    } else if (c->may_extend) {
+    } else {
         deadline = (struct ap_deadline){dot.stamp, c->expire_ms};
     }
     if (c->action == AP_ASSIGN && !ap_row_clear_values(row, c->arena)) return KV_NO_MEMORY;
@@ -348,7 +325,6 @@ enum kv_err ap_command_write(struct ap_command *c, struct ap_row *row, struct ap
         resp_put_integer(c->reply, 0);
         return KV_CONDITION;
     }
-    c->may_extend = c->may_extend || ap_row_is_extended(row); /* another node has heard of the level first */
     if (c->keeps_expiry) c->expire_ms = before.expire_ms;
     if (c->conflict == KV_CONFLICT_LWW) return write_lww(c, row, &before, dot);
     if (c->conflict == KV_CONFLICT_SIBLINGS) return write_siblings(c, row, &before, dot);

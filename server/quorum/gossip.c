@@ -1,5 +1,4 @@
 #include "client/base/endian.h"
-#include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/net/peer_impl.h"
 #include "server/quorum/ap.h"
@@ -18,11 +17,11 @@
  *   c + 5   every hint that they made has been reported
  *
  * A node that has just started, or knows other descriptors than a peer, marks the round as unsettled, which voids the
- * confirmation. One that holds a hint does so for that keyspace; below feature level 3, for all. Every node must also
- * have checkpointed past c, or the loss of its log would bring the old row back. A node that is down may hold any old
- * row, so it stops the rounds until it is removed from the cluster. */
+ * confirmation. One that holds a hint does so for that keyspace. Every node must also have checkpointed past c, or
+ * the loss of its log would bring the old row back. A node that is down may hold any old row, so it
+ * stops the rounds until it is removed from the cluster. */
 enum { STATUS_MS = 200, DESCRIBE_MS = 1000, ROUNDS_TO_PURGE = 5 };
-/* The body: a u64 each. Below feature level 3 it ends before HINTED_ROUNDS. */
+/* The body: a u64 each. */
 enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, HINTED_ROUNDS };
 enum { STATUS_FIELDS = HINTED_ROUNDS + AP_KEYSPACE_CLASSES };
 
@@ -80,7 +79,6 @@ void ap_gossip_hinted(struct ap *ap, uint32_t keyspace)
     struct ap_gossip *g = &ap->gossip;
     uint64_t *round = &g->hinted_rounds[keyspace % AP_KEYSPACE_CLASSES];
     if (*round <= g->round) *round = g->round + 1;
-    if (!feature_has(ap->w, FEATURE_AP_HINT_ROUNDS)) ap_gossip_unsettle(ap);
 }
 
 uint8_t ap_gossip_enter(struct ap *ap)
@@ -112,7 +110,7 @@ enum ap_verdict ap_gossip_saved(const struct ap *ap, uint32_t keyspace, uint64_t
     return verdict == AP_BARRIER_PASSED && !is_saved ? AP_BARRIER_NOT_YET : verdict;
 }
 
-/* A clock may step back by the tolerated skew. That margin must also do for nodes that do not tell their time. */
+/* A clock may step back by the tolerated skew. */
 static void follow_clocks(struct ap *ap)
 {
     struct ap_gossip *g = &ap->gossip;
@@ -120,27 +118,6 @@ static void follow_clocks(struct ap *ap)
     for (uint32_t i = 0; i < g->peer_count; i++)
         if (g->peers[i].clock_ms != 0 && g->peers[i].clock_ms < least_ms) least_ms = g->peers[i].clock_ms;
     g->passed_ms = least_ms > CLOCK_SKEW_MS_MAX ? least_ms - CLOCK_SKEW_MS_MAX : 0;
-}
-
-/* A node that has not been heard since the start may still be the oldest. */
-static void follow_releases(struct ap *ap)
-{
-    struct ap_gossip *g = &ap->gossip;
-    uint32_t oldest = FEATURE_LEVEL_TOP;
-    for (uint32_t i = 0; i < g->peer_count; i++) {
-        const struct peer *peer = peer_find(ap->w->peers, g->peers[i].node);
-        uint32_t level = peer != NULL && peer->supported_level != 0 ? peer->supported_level : g->oldest_level;
-        if (level < oldest) oldest = level;
-    }
-    g->oldest_level = oldest;
-}
-
-bool ap_gossip_is_awaited(const struct ap *ap)
-{
-    enum { WAIT_MS = 3 * STATUS_MS };
-    const struct ap_gossip *g = &ap->gossip;
-    if (g->oldest_level != 0 || feature_has(ap->w, FEATURE_AP_EXTENDED_ROWS)) return false;
-    return g->sent_ns == 0 || g->sent_ns - g->first_sent_ns < KV_MS(WAIT_MS);
 }
 
 static void advance(struct ap_gossip *g)
@@ -254,12 +231,11 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
     struct ap_gossip *g = &ap->gossip;
     follow_membership(ap, now_ns);
     if (ap->layout.count == 0 || now_ns - g->sent_ns < KV_MS(STATUS_MS)) return;
-    if (g->sent_ns == 0) g->saved_ns = g->first_sent_ns = now_ns;
+    if (g->sent_ns == 0) g->saved_ns = now_ns;
     g->sent_ns = now_ns;
     peers_follow(ap);
     advance(g);
     follow_clocks(ap);
-    follow_releases(ap);
     follow_checkpoints(ap, now_ns);
     note_hold(ap, now_ns);
     uint64_t fields[STATUS_FIELDS] = {[ROUND] = g->round,
@@ -268,16 +244,12 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
                                       [DIGEST] = ap->layout.digest,
                                       [HINTS] = ap->stats.hints + ap->stats.is_counting};
     memcpy(fields + HINTED_ROUNDS, g->hinted_rounds, sizeof g->hinted_rounds);
-    size_t size = (!feature_has(ap->w, FEATURE_AP_HINT_ROUNDS) ? HINTED_ROUNDS : STATUS_FIELDS) * sizeof fields[0];
     uint8_t body[sizeof fields];
     for (size_t i = 0; i < STATUS_FIELDS; i++) le64_put(body + i * sizeof fields[0], fields[i]);
     for (uint32_t i = 0; i < g->peer_count; i++) {
         struct ap_peer *p = &g->peers[i];
-        struct ap_message m = {.kind = AP_STATUS,
-                               .flag = p->has_missed,
-                               .id = g->oldest_level,
-                               .number = ap_now_ms(ap),
-                               .body = kv_slice(body, size)};
+        struct ap_message m = {
+            .kind = AP_STATUS, .flag = p->has_missed, .number = ap_now_ms(ap), .body = kv_slice(body, sizeof body)};
         if (!ap_reaches(ap, p->node) || !ap_send(ap, p->node, &m)) continue;
         if (p->has_missed) ap_repair_repeat(ap, p->node);
         p->has_missed = false;
@@ -289,11 +261,10 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
     struct ap_gossip *g = &ap->gossip;
     uint64_t fields[STATUS_FIELDS] = {0};
-    size_t count = m->body.size / sizeof fields[0];
     if (gossip_peer(g, node) == NULL) peers_follow(ap);
     struct ap_peer *p = gossip_peer(g, node);
-    if (p == NULL || count < HINTED_ROUNDS) return;
-    for (size_t i = 0; i < count && i < STATUS_FIELDS; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
+    if (p == NULL || m->body.size < sizeof fields) return;
+    for (size_t i = 0; i < STATUS_FIELDS; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
     for (size_t i = 0; i < AP_KEYSPACE_CLASSES; i++)
         if (fields[HINTED_ROUNDS + i] > g->hinted_rounds[i]) g->hinted_rounds[i] = fields[HINTED_ROUNDS + i];
     if (p->saved_round != fields[SAVED_ROUND]) p->saved_ns = env_now_ns(ap->w->env);
@@ -303,10 +274,6 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     p->digest = fields[DIGEST];
     p->hints = fields[HINTS];
     p->clock_ms = m->number;
-    if (g->oldest_level == 0 && m->id <= FEATURE_LEVEL_TOP) { /* what it has seen itself may be newer */
-        g->oldest_level = (uint32_t)m->id;
-        follow_releases(ap);
-    }
     if (fields[UNSETTLED_ROUND] > g->unsettled_round) g->unsettled_round = fields[UNSETTLED_ROUND];
     bool is_new = p->round > g->round + 1; /* this node has started, or joined, since the others began to count */
     if (is_new) g->round = p->round - 1;

@@ -81,7 +81,6 @@ struct ap_layout {
     struct ap_shard *retired; /* still to be deleted from the table */
     bool is_dirty;            /* the table is behind */
     uint64_t catalog_saved;   /* version of the list of keyspaces in the table */
-    uint32_t oldest_saved;    /* gossip.oldest_level in the table */
 };
 
 /* NULL: not known. `end`, if given, is where the shard's span ends. Both are valid until the layout learns. */

@@ -2,7 +2,6 @@
 
 #include "client/base/endian.h"
 #include "server/cluster/keyspaces.h"
-#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 
 /* Rows of the table under keyspace 0, where no user key lies:
@@ -10,13 +9,12 @@
  *   'd', partition, range epoch, conf epoch   an encoded descriptor
  *   'g'                                       u32: the last generation of the log whose losses were made up for
  *   'k'                                       the list of keyspaces
- *   'o'                                       u32: the lowest feature level that a node supports; kept at level 2 */
+ *   'o'                                       written at feature level 2, and never read */
 enum { TAG_KEY_BYTES = 5, DESCRIPTOR_KEY_BYTES = TAG_KEY_BYTES + 12 };
 static const uint8_t descriptors_from[TAG_KEY_BYTES] = {0, 0, 0, 0, 'd'};
 static const uint8_t descriptors_to[TAG_KEY_BYTES] = {0, 0, 0, 0, 'e'};
 static const uint8_t generation_key[TAG_KEY_BYTES] = {0, 0, 0, 0, 'g'};
 static const uint8_t catalog_key[TAG_KEY_BYTES] = {0, 0, 0, 0, 'k'};
-static const uint8_t oldest_key[TAG_KEY_BYTES] = {0, 0, 0, 0, 'o'};
 
 static struct kv_slice descriptor_key(const struct descriptor *d, uint8_t out[DESCRIPTOR_KEY_BYTES])
 {
@@ -59,7 +57,6 @@ void ap_layout_load(struct ap *ap)
 {
     struct ap_stored stored;
     ap->has_lost = number_get(ap, generation_key, 1) != ap->table.generation;
-    ap->gossip.oldest_level = ap->layout.oldest_saved = number_get(ap, oldest_key, 0);
     load_descriptors(ap);
     (void)ap_table_get(&ap->table, kv_slice(catalog_key, TAG_KEY_BYTES), &stored);
     if (stored.row.size > 0) keyspaces_recall(ap->w, stored.row);
@@ -112,9 +109,5 @@ void ap_layout_save(struct ap *ap)
     }
     if (l->is_dirty) l->is_dirty = !save_descriptors(ap, &bytes);
     if (ap->has_lost && is_refilled(l)) ap->has_lost = !number_put(ap, generation_key, ap->table.generation);
-    uint32_t oldest = ap->gossip.oldest_level;
-    if (oldest != l->oldest_saved && !feature_has(ap->w, FEATURE_AP_EXTENDED_ROWS) &&
-        number_put(ap, oldest_key, oldest))
-        l->oldest_saved = oldest;
     kv_buf_free(&bytes);
 }

@@ -24,10 +24,9 @@ enum ap_kind {
     AP_REPLY,
     AP_STALE,    /* my epoch of `key` is not yours; body: my descriptor, if any */
     AP_DESCRIBE, /* body: a descriptor */
-    /* gossip.c; flag: you may have missed writes; number: my time in ms; id: the lowest feature level that a node
-     * supports. Releases up to 0.2 send 0 for both. */
+    /* gossip.c; flag: you may have missed writes; number: my time in ms */
     AP_STATUS,
-    /* Feature level 3. [key, to), body: pairs of a range's end and its hash, if known; number: the bits of
+    /* [key, to), body: pairs of a range's end and its hash, if known; number: the bits of
      * those boundaries (summary.h). Reply: a byte for each range, 1 if it is equal here; number: this node's bits. */
     AP_SUMMARY,
     AP_KINDS

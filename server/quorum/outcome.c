@@ -1,4 +1,3 @@
-#include "server/core/feature.h"
 #include "server/quorum/operation.h"
 
 struct ap_command ap_command_of(struct ap *ap, const struct request *r, const struct kv_keyspace *k,
@@ -10,7 +9,6 @@ struct ap_command ap_command_of(struct ap *ap, const struct request *r, const st
                                .value_bytes_max = k->value_bytes_max,
                                .key = kv_key_slice(key),
                                .now_ms = ap_now_ms(ap),
-                               .may_extend = feature_has(ap->w, FEATURE_AP_EXTENDED_ROWS),
                                .arena = &ap->scratch,
                                .reply = reply};
 }
@@ -64,12 +62,6 @@ static uint64_t actor_for_increment(struct ap *ap, struct ap_command *c, const s
     return actor;
 }
 
-static enum ap_rewrite rewrite_of(uint32_t oldest_level)
-{
-    if (feature_is_in(oldest_level, FEATURE_AP_TIMED_EXPIRES)) return AP_REWRITE_SAME_STAMP;
-    return feature_is_in(oldest_level, FEATURE_AP_EXTENDED_ROWS) ? AP_REWRITE_NEXT_STAMP : AP_REWRITE_FRESH_STAMP;
-}
-
 enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const struct kv_keyspace *k)
 {
     struct ap *ap = op->ap;
@@ -85,8 +77,7 @@ enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const 
     if (err != KV_OK) return err;
     struct ap_dot dot = {actor_for(ap, &stored), ap_write_stamp(ap)};
     c.settled_ms = ap_settled_ms(ap, s);
-    c.rewrite = rewrite_of(ap->gossip.oldest_level);
-    if (c.action == AP_INCREMENT && c.may_extend) dot.actor = actor_for_increment(ap, &c, &row, dot.actor);
+    if (c.action == AP_INCREMENT) dot.actor = actor_for_increment(ap, &c, &row, dot.actor);
     if (dot.stamp <= ap_row_stamp(&row)) dot.stamp = ap_row_stamp(&row) + 1;
     err = ap_command_write(&c, &row, dot);
     if (err != KV_OK) return err;

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/quorum/operation.h"
 
@@ -191,7 +192,7 @@ void quorum_tick(struct worker *w, uint64_t now_ns)
         ap_layout_follow_map(ap);
         ap_sync_follow_return(ap, now_ns);
     }
-    ap_table_tick(&ap->table, ap->layout.count > 0);
+    ap_table_tick(&ap->table, ap->layout.count > 0 && feature_is_known(w));
     if (!ap->is_loaded && ap->table.state == AP_TABLE_READY) load(ap);
     if (!ap->is_loaded) return;
     ap_layout_save(ap);

@@ -1,6 +1,5 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/owners.h"
-#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
 #include "server/reshape/absorbed.h"
@@ -103,7 +102,7 @@ static uint32_t rank_of(const struct worker *w, const struct descriptor *d, cons
 {
     enum { INTACT, MAYBE_EMPTIED, DEMOTED };
     if (r->id == d->demoted) return DEMOTED;
-    return feature_has(w, FEATURE_INTACT_RECOVERERS) && owners_has_other_directory(w, r) ? MAYBE_EMPTIED : INTACT;
+    return owners_has_other_directory(w, r) ? MAYBE_EMPTIED : INTACT;
 }
 
 /* The group can never have a majority again, and this node has the first of the voters that are left.
@@ -127,7 +126,7 @@ void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
 {
     struct worker *w = ap->w;
     const struct descriptor *d = &s->descriptor;
-    if (s->self < 0 || !feature_has(w, FEATURE_AP_DEAD_OWNERS) || !is_to_recover(w, d)) return;
+    if (s->self < 0 || !is_to_recover(w, d)) return;
     if (s->recover_ns == 0 || !ap_gossip_is_agreed(ap)) s->recover_ns = now_ns + KV_MS(SETTLE_MS);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     if (now_ns < s->recover_ns || k == NULL || !s->is_saved || !ap_shard_is_whole(&ap->layout, s)) return;

@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
-#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 
 /* A pass sends this node's rows of one shard to some of its members, a page at a time:
@@ -266,8 +265,7 @@ static void next_difference(struct ap_pass *p)
 
 bool ap_repair_awaits_summary(const struct ap *ap, uint64_t now_ns)
 {
-    return !ap->table.summary.is_built && feature_has(ap->w, FEATURE_AP_HASHED_REPAIR) &&
-           now_ns - ap->w->started_ns < KV_SECONDS(SUMMARY_WAIT_S);
+    return !ap->table.summary.is_built && now_ns - ap->w->started_ns < KV_SECONDS(SUMMARY_WAIT_S);
 }
 
 /* ---- pages ---- */
@@ -456,7 +454,7 @@ void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
     bool is_urgent = (s->due & reachable) != 0 || (s->hints > 0 && reachable == others);
     if ((!is_urgent && !is_periodic) || !ap_shard_is_whole(&ap->layout, s)) return;
     bool is_full = is_periodic || s->full_due_stamp != 0;
-    bool is_quick = !is_full && s->self >= 0 && feature_has(ap->w, FEATURE_AP_HASHED_REPAIR);
+    bool is_quick = !is_full && s->self >= 0;
     if (is_quick && ap_repair_awaits_summary(ap, now_ns)) return;
     struct ap_pass **slot = free_slot(ap, !is_urgent), *p = slot == NULL ? NULL : calloc(1, sizeof *p);
     if (p == NULL) return;

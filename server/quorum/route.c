@@ -89,7 +89,7 @@ static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k,
     assert(!is_scan || !r->is_write);
     if (!(is_scan ? scan_key(r, k, work, &key) : command_key(ap, r, k, &key))) return;
     const struct ap_shard *s = ap_layout_find(&ap->layout, kv_key_slice(&key), NULL);
-    if (s == NULL || !ap->is_loaded || is_starting(ap, s) || ap_gossip_is_awaited(ap)) {
+    if (s == NULL || !ap->is_loaded || is_starting(ap, s)) {
         r->partition = UINT32_MAX;
         request_park(r, KV_MS(WAIT_MS));
         return;

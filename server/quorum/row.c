@@ -327,20 +327,12 @@ enum kv_err ap_row_merge(struct kv_slice a, struct kv_slice b, struct kv_arena *
     return err == KV_OK && out->failed ? KV_NO_MEMORY : err;
 }
 
-/* ---- an EXPIRE that writes the value again ---- */
+/* ---- rows stored at feature level 2, where an EXPIRE wrote the value again ---- */
 
 /* Its time goes into the actor, which breaks ties. The top bits lift that above every real actor, and the lowest tell
  * apart EXPIREs of one millisecond. */
 #define REWRITE_MARK (UINT64_C(3) << 62)
 enum { REWRITE_RANDOM_BITS = AP_STAMP_SHIFT };
-
-struct ap_dot ap_dot_of_rewrite(struct ap_dot value, struct ap_dot fresh, uint64_t now_ms)
-{
-    uint64_t random = fresh.actor % (1u << REWRITE_RANDOM_BITS);
-    uint64_t time = REWRITE_MARK >> REWRITE_RANDOM_BITS | now_ms, previous = value.actor >> REWRITE_RANDOM_BITS;
-    if (previous == UINT64_MAX >> REWRITE_RANDOM_BITS) return fresh; /* only a forged row has it */
-    return (struct ap_dot){(time > previous ? time : previous + 1) << REWRITE_RANDOM_BITS | random, value.stamp};
-}
 
 /* The entry's deadline looks like one that its write named, but is from an EXPIRE older than the row's deadline. */
 static bool is_earlier_rewrite(const struct ap_row *row, const struct ap_entry *e)

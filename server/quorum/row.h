@@ -70,10 +70,6 @@ uint64_t ap_row_stamp(const struct ap_row *row); /* the highest in it */
 /* Since when the key's deadline has been extended in time, however often. */
 uint64_t ap_row_since_ms(const struct ap_row *row);
 
-/* Without extended rows an EXPIRE must write an lww value again, under this dot. It keeps the value's stamp, so that
- * concurrent writes of values win, and holds its own time, so that the later of two EXPIREs wins. */
-struct ap_dot ap_dot_of_rewrite(struct ap_dot value, struct ap_dot fresh, uint64_t now_ms);
-
 struct ap_deadline {
     uint64_t stamp, ms; /* when it was set, and when it passes; 0 ms: never */
 };

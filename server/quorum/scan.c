@@ -125,7 +125,7 @@ static uint32_t put_rows(struct kv_buf *out, struct kv_slice key, const struct a
     (void)snprintf(version, sizeof version, "0:%" PRIu64, ap_row_stamp(row));
     for (uint32_t i = 0; i < count; i++) {
         resp_put_bulk(out, key);
-        if (keys_only && row->conflict == KV_CONFLICT_SET) resp_put_status_as_bulk(out, "set");
+        if (keys_only && row->conflict == KV_CONFLICT_SET) resp_put_status(out, "set");
         else resp_put_bulk(out, keys_only ? kv_slice(NULL, 0) : v->values[i].value);
         resp_put_bulk(out, kv_str(version));
         resp_put_integer(out, (int64_t)v->values[i].expire_ms);

@@ -2,7 +2,6 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
-#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 #include "server/request/request.h"
 
@@ -104,7 +103,7 @@ void quorum_repair_start(struct request *r)
         request_fail(r, KV_BAD_ARGUMENT, "KVREPAIR keyspace-id [START | FULL]");
         return;
     }
-    if (starts) repair_now(ap, (uint32_t)keyspace, is_full || !feature_has(r->w, FEATURE_AP_HASHED_REPAIR));
+    if (starts) repair_now(ap, (uint32_t)keyspace, is_full);
     struct progress p = progress_of(ap, (uint32_t)keyspace);
     struct kv_buf json = {0}, value = {0};
     struct kv_json j = kv_json_writer(&json);

@@ -5,7 +5,6 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/request/led_slots.h"
 
 /* Operations over several partitions, as one request a partition. Each key is linearizable,
@@ -174,9 +173,9 @@ static void part_send(struct fan_part *p)
     } else if (f->op == KV_OP_FLUSHALL || f->op == KV_OP_FLUSHDB) {
         p->args_page[0] = kv_key_slice(&p->from);
         p->args_page[1] = kv_key_slice(&p->to);
-        b->op = feature_level(f->w) >= kv_op_feature(KV_OP_KVCLEAR) ? KV_OP_KVCLEAR : KV_OP_KVFLUSH;
+        b->op = KV_OP_KVCLEAR;
         b->args = p->args_page;
-        b->arg_count = b->op == KV_OP_KVCLEAR ? 2 : 1;
+        b->arg_count = 2;
     } else {
         static const char *const zero = "0", *const one = "1", *const page = "1000";
         p->args_page[0] = kv_key_slice(&p->from);

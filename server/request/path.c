@@ -21,6 +21,6 @@ enum path path_choose(const struct path_facts *f)
     if (f->is_system || kv_op_is_maintenance(f->op)) return PATH_PARTITION; /* AP partitions have a group for these */
     if (f->is_ap || f->names_quorum || kv_op_route(f->op) == KV_CMD_ROUTE_QUORUM) return PATH_QUORUM;
     if (needs_plan(f) || f->is_pipelined) return PATH_TRANSACTION;
-    if (!f->spans_partitions || !feature_is_in(f->feature, FEATURE_TRANSACTIONS)) return PATH_PARTITION;
+    if (!f->spans_partitions) return PATH_PARTITION;
     return txn_allows(f->op) && !runs_key_by_key(f) ? PATH_TRANSACTION : PATH_PARTITION;
 }

@@ -17,7 +17,6 @@ struct path_facts {
     enum kv_op op;
     const struct kv_slice *args; /* as many as the operation's arity allows */
     uint32_t arg_count;
-    uint32_t feature;      /* the cluster's feature level */
     bool is_system;        /* it concerns partition 0 */
     bool is_ap;            /* its keyspace is an AP keyspace */
     bool names_quorum;     /* it gives R or W */

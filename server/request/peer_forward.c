@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/net/peer_impl.h"
 #include "server/request/lines.h"
 #include "server/request/request.h"
@@ -116,8 +115,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     struct kv_request body = r->body;
     body.id = ++peer->forward_next;
     body.hops = r->body.hops + 1;
-    body.is_poll =
-        body.is_poll && (!r->maybe || MUTANT(poll_resent_unlogged)) && feature_has(p->w, FEATURE_UNLOGGED_POLLS);
+    body.is_poll = body.is_poll && (!r->maybe || MUTANT(poll_resent_unlogged));
     uint64_t left_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
     if (left_ns > 2 * peer->round_trip_ns) left_ns -= peer->round_trip_ns; /* so that its last answer comes in time */
     body.deadline_ms = (uint32_t)(left_ns / KV_MS(1) + 1);

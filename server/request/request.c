@@ -105,7 +105,7 @@ void request_finish(struct request *r, struct kv_reply *reply)
     struct worker *w = r->w;
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
-    /* Its sender then asks another node. It cannot do so for KV_POISONED, which 0.2.0 may wrongly call unapplied. */
+    /* Its sender then asks another node. */
     if (reply->err == KV_POISONED && reply->applied == KV_APPLIED_NO && w->poisoned && r->body.hops > 0)
         reply->err = KV_NOT_LEADER;
     bool breaks_line = lines_is_failure(&r->body, reply);

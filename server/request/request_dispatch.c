@@ -4,7 +4,6 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/request/path.h"
 
 /* Runs each time a request is routed: finds its keyspace, chooses its path (path.h), and hands it to that path. */
@@ -35,18 +34,15 @@ static const struct kv_key_rule *rule_of(struct request *r)
     return NULL;
 }
 
-/* Older nodes and AP rows have no place for the part of a key that its encoding leaves out (key.h). */
+/* AP rows have no place for the part of a key that its encoding leaves out (key.h). */
 static bool refuse_long_keys(struct request *r, const struct kv_op_info *info)
 {
-    if (r->body.keyspace == KV_KEYSPACE_DEFAULT && feature_has(r->w, FEATURE_LONG_KEYS)) return false;
+    if (r->body.keyspace == KV_KEYSPACE_DEFAULT || !keyspaces_is_ap(r->w, r->body.keyspace)) return false;
     struct kv_keys keys = kv_op_key_args(info, r->body.args, r->body.arg_count);
     uint32_t i = 0;
     while (i < keys.count && kv_keys_at(&keys, i).size <= KV_SHORT_KEY_BYTES_MAX) i++;
     if (i == keys.count) return false;
-    const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
-    if (!feature_has(r->w, FEATURE_LONG_KEYS)) request_fail(r, KV_TOO_BIG, "key over 480 bytes; " FEATURE_REFUSAL);
-    else if (k != NULL && k->mode == KV_MODE_AP) request_fail(r, KV_TOO_BIG, "key over 480 bytes in an AP keyspace");
-    else return false;
+    request_fail(r, KV_TOO_BIG, "key over 480 bytes in an AP keyspace");
     return true;
 }
 
@@ -66,7 +62,6 @@ static enum path path_of(const struct request *r, const struct kv_key_rule *rule
     struct path_facts f = {.op = r->body.op,
                            .args = r->body.args,
                            .arg_count = r->body.arg_count,
-                           .feature = feature_level(r->w),
                            .is_system = request_is_of_system(r),
                            .is_ap = r->body.keyspace != KV_KEYSPACE_DEFAULT && keyspaces_is_ap(r->w, r->body.keyspace),
                            .names_quorum = (r->body.read_quorum | r->body.write_quorum) != 0,

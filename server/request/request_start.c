@@ -48,7 +48,7 @@ bool request_needs_feature(struct request *r, uint32_t level)
 {
     if (level <= feature_level(r->w)) return false;
     if (r->body.hops > 0) request_park(r, 0); /* the sender heard of the upgrade first, and asks again */
-    else if (feature_is_known(r->w)) request_fail(r, KV_VERSION, feature_refusal(level));
+    else if (feature_is_known(r->w)) request_fail(r, KV_VERSION, FEATURE_REFUSAL);
     else request_fail(r, KV_LOADING, "this node has not heard from its cluster yet");
     return true;
 }
@@ -93,8 +93,7 @@ void request_start(struct request *r)
         request_fail(r, KV_UNAVAILABLE, ACCIDENT_TEXT "; next: see this node's log");
         return;
     }
-    bool may_lack_level = feature_level(w) < FEATURE_LEVEL_TOP && !kv_op_has(op, KV_CMD_ANY_LEVEL);
-    if (may_lack_level && request_needs_feature(r, exec_feature(op, r->body.args, r->body.arg_count))) return;
+    if (request_needs_feature(r, kv_op_feature(op))) return;
     if (w->handlers[op].start != NULL) {
         w->handlers[op].start(r);
         return;

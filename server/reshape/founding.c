@@ -1,7 +1,6 @@
 #include "server/reshape/founding.h"
 
 #include "server/cluster/nodes.h"
-#include "server/core/feature.h"
 #include "server/group/group.h"
 
 static void describe(const struct worker *w, uint32_t partition, struct descriptor *d)
@@ -10,7 +9,7 @@ static void describe(const struct worker *w, uint32_t partition, struct descript
     *d = (struct descriptor){.id = partition,
                              .range_epoch = 1,
                              .conf_epoch = 1,
-                             .value_bytes_max = config_value_max(c, feature_level(w)),
+                             .value_bytes_max = (uint32_t)c->value_max,
                              .dedup_retention_ms = KV_DEDUP_MS};
     if (partition == KV_PARTITION_SYSTEM) {
         d->keyspace = KV_KEYSPACE_SYSTEM;

@@ -5,7 +5,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
-#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
@@ -126,7 +125,7 @@ static bool awaits_copy(struct group *g)
 static bool demote_outgoing(struct group *g)
 {
     struct descriptor d = g->descriptor;
-    if (descriptor_has_demoted(&d) || !feature_has(g->w, FEATURE_DEMOTIONS) || MUTANT(removal_told_early)) return false;
+    if (descriptor_has_demoted(&d) || MUTANT(removal_told_early)) return false;
     for (uint32_t i = 0; i < d.replica_count; i++) {
         if (d.replicas[i].role != DESCRIPTOR_VOTER_OUTGOING) continue;
         d.demoted = d.replicas[i].id;

@@ -6,7 +6,6 @@
 #include "client/wire/resp.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/transitions.h"
-#include "server/request/request.h"
 #include "server/reshape/birth.h"
 #include "storage/store/store_iterator.h"
 
@@ -31,16 +30,6 @@ static enum kv_err check_collections(struct group *g, struct kv_slice key, bool 
     return KV_CONDITION;
 }
 
-bool split_before_propose(struct group *g, struct request *r, struct kv_buf *argument)
-{
-    (void)argument;
-    const char *why = NULL;
-    if (descriptor_feature(&g->descriptor) >= 3 || check_collections(g, r->body.args[0], true, &why) == KV_OK)
-        return true;
-    request_fail(r, KV_CONDITION, why);
-    return false;
-}
-
 bool split_must_wait(const struct group *g, const struct command *c)
 {
     (void)c;
@@ -54,7 +43,7 @@ void split_apply(struct applying *a)
     struct descriptor left, right;
     const char *why = NULL;
     enum kv_err err = transition_split(&g->descriptor, c, &left, &right, &why);
-    if (err == KV_OK) err = check_collections(g, c->args[0], descriptor_feature(&g->descriptor) >= 3, &why);
+    if (err == KV_OK) err = check_collections(g, c->args[0], entry_has(a->x, ENTRY_CUT_COLLECTIONS), &why);
     if (err != KV_OK) {
         apply_refuse(a, err, why);
         return;

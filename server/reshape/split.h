@@ -4,8 +4,6 @@
 
 /* The parent's side of a split. birth.h makes the replica of the new partition. */
 
-/* op_handler.before_propose. Below level 3, apply overlooks the collections of keys that a boundary cuts already. */
-bool split_before_propose(struct group *g, struct request *r, struct kv_buf *argument);
 bool split_must_wait(const struct group *g, const struct command *c); /* group_op.must_wait */
 void split_apply(struct applying *a);                                 /* group_op.apply */
 #endif

@@ -69,12 +69,8 @@ static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t c
     const char *error = NULL;
     bool has_arity =
         c.arg_count >= (uint32_t)info->arity_min && (info->arity_max < 0 || c.arg_count <= (uint32_t)info->arity_max);
-    uint32_t level = has_arity ? exec_feature(c.op, c.args, c.arg_count) : FEATURE_LEVEL_FIRST;
-    if (level > feature_level(r->scripts->w)) {
-        resp_put_error(reply, "ERR %s", feature_refusal(level));
-        return true;
-    }
     if (!has_arity) error = WRONG_ARITY;
+    else if (kv_op_feature(c.op) > feature_level(r->scripts->w)) error = "ERR " FEATURE_REFUSAL;
     else if (r->is_read_only && info->kind == KV_OP_KIND_W) error = READ_ONLY;
     else if (kv_op_has(c.op, KV_CMD_NAMES_DB) &&
              !copy_db_resolve(r->scripts->w, r->session->keyspace, words + 1, &c.arg_count))

@@ -3,15 +3,13 @@
 #include "client/wire/resp.h"
 #include "server/commands/catalog/exec_scripts.h"
 #include "server/commands/exec_impl.h"
-#include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 #include "server/script/script_impl.h"
 
-/* SCRIPT. From feature level 3 on, LOAD, FLUSH and EXISTS go to the catalog (store.c), and a flush is relayed to the
- * caches of the other nodes as FLUSHED with the new generation. Below that level LOAD and FLUSH are relayed as they
- * are. A node that misses such a LOAD answers NOSCRIPT, upon which clients load the script again. */
+/* SCRIPT. LOAD, FLUSH and EXISTS go to the catalog (store.c), and a flush is relayed to the caches of the other nodes
+ * as FLUSHED with the new generation. */
 enum { RELAY_MS = 500 };
 
 struct call {
@@ -97,11 +95,6 @@ static void relay(struct call *c, const struct kv_slice *args, uint32_t count)
     }
 }
 
-static bool has_catalog(const struct call *c)
-{
-    return feature_has(c->errand.scripts->w, FEATURE_STORED_SCRIPTS);
-}
-
 static bool is_relayed(const struct call *c)
 {
     return kv_op_route(c->request->body.op) == KV_CMD_ROUTE_NODE;
@@ -121,11 +114,6 @@ static void run_load(struct call *c, const struct kv_slice *a)
 {
     if (!script_load(c->errand.scripts, a[1], &c->errand.sha, &c->value)) return;
     resp_put_bulk(&c->value, kv_str(c->errand.sha.text));
-    if (is_relayed(c)) return;
-    if (!has_catalog(c)) {
-        relay(c, a, 2);
-        return;
-    }
     struct kv_slice args[] = {kv_str(c->errand.sha.text), kv_str(EXEC_SCRIPTS_LOAD), a[1]};
     c->errand.answered = loaded;
     c->open++;
@@ -145,14 +133,9 @@ static void flushed(struct script_errand *e, const struct kv_reply *reply)
     release(c);
 }
 
-static void run_flush(struct call *c, const struct kv_slice *a, uint32_t n)
+static void run_flush(struct call *c)
 {
     resp_put_status(&c->value, "OK");
-    if (is_relayed(c) || !has_catalog(c)) {
-        script_sources_clear(&c->errand.scripts->sources);
-        if (!is_relayed(c)) relay(c, a, n);
-        return;
-    }
     struct kv_slice row = kv_str(EXEC_ROW_SCRIPTS);
     c->errand.answered = flushed;
     c->open++;
@@ -206,7 +189,7 @@ static void run_exists(struct call *c, const struct kv_slice *a, uint32_t n)
         return;
     }
     bool is_cached = put_existence(c, kv_str("")) == 0;
-    if (!has_catalog(c) || (is_cached && !script_store_is_due(c->errand.scripts))) return;
+    if (is_cached && !script_store_is_due(c->errand.scripts)) return;
     struct kv_slice *args = calloc(n, sizeof *args);
     struct script_sha *shas = calloc(n, sizeof *shas);
     if (args != NULL && shas != NULL) {
@@ -230,7 +213,7 @@ static void run(struct call *c, const struct kv_slice *a, uint32_t n)
     struct kv_buf *out = &c->value;
     bool has_mode = n == 2 && (exec_word(a[1], "SYNC") || exec_word(a[1], "ASYNC"));
     if (exec_word(a[0], "LOAD") && n == 2) run_load(c, a);
-    else if (exec_word(a[0], "FLUSH") && (n == 1 || has_mode)) run_flush(c, a, n);
+    else if (exec_word(a[0], "FLUSH") && (n == 1 || has_mode)) run_flush(c);
     else if (exec_word(a[0], "FLUSH")) resp_put_error(out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
     else if (exec_word(a[0], "FLUSHED") && n == 2 && is_relayed(c)) take_generation(c, a[1]);
     else if (exec_word(a[0], "EXISTS") && n > 1) run_exists(c, a, n);

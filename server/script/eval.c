@@ -4,7 +4,6 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/net/keepalive.h"
 #include "server/pubsub/pubsub.h"
 #include "server/script/script_impl.h"
@@ -209,7 +208,7 @@ static void warn_peers(struct sandbox *box)
     if (w->o.keepalive == NULL) return;
     uint64_t hash = call_hash(r);
     keepalive_note_culprit(w->o.keepalive, hash, env_now_ns(w->env));
-    if (feature_has(w, FEATURE_CULPRITS)) keepalive_report_culprit(w->o.keepalive, hash);
+    keepalive_report_culprit(w->o.keepalive, hash);
 }
 
 static bool has_crashed_before(const struct script_run *r)

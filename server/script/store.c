@@ -1,12 +1,11 @@
 #include "client/wire/resp.h"
 #include "server/commands/catalog/exec_scripts.h"
-#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 #include "server/script/script_impl.h"
 
-/* From feature level 3 on, a node's sources are a cache of the catalog's (commands/catalog/exec_scripts.h). Every reply
- * of the catalog carries its generation, and a new one empties the cache. A node that has missed the relay of a SCRIPT
+/* A node's sources are a cache of the catalog's (commands/catalog/exec_scripts.h). Every reply of the catalog
+ * carries its generation, and a new one empties the cache. A node that has missed the relay of a SCRIPT
  * FLUSH thus notices it at its next check. A script that is cached runs whether or not the catalog answers. */
 enum {
     CHECK_MS = 1000,
@@ -26,7 +25,7 @@ void script_store_learn(struct scripts *s, uint64_t generation)
 
 bool script_store_is_due(const struct scripts *s)
 {
-    return feature_has(s->w, FEATURE_STORED_SCRIPTS) && worker_event_now_ns(s->w) >= s->check_ns;
+    return worker_event_now_ns(s->w) >= s->check_ns;
 }
 
 /* ---- requests to the catalog ---- */
@@ -76,7 +75,7 @@ void script_store_ask(struct script_errand *e, const struct kv_txn_command *comm
 static enum errand_kind errand_for(struct scripts *s, const struct kv_txn_command *eval, struct script_sha *sha,
                                    struct kv_slice *source)
 {
-    if (!kv_op_is_script(eval->op) || !feature_has(s->w, FEATURE_STORED_SCRIPTS)) return ERRAND_NONE;
+    if (!kv_op_is_script(eval->op)) return ERRAND_NONE;
     bool is_by_sha = kv_op_has(eval->op, KV_CMD_BY_SHA);
     *source = eval->args[0];
     if (is_by_sha && !script_sha_parse(eval->args[0], sha)) return ERRAND_NONE;

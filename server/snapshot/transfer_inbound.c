@@ -232,8 +232,8 @@ static uint32_t find_needed_victim(const struct inbound *in, struct kv_range ran
 }
 
 /* KV_BUSY: another replica here still holds a part of that range: it has a split to apply, or to go. Until then its
- * rows are its own (R9). Those that it takes the place of go in the step that begins the install. KV_CONFLICT: it was
- * given this worker before the one that it is to succeed was born here; under another id it gets another one. */
+ * rows are its own (R9). Those that it takes the place of go in the step that begins the install. KV_CONFLICT: this
+ * directory can never hold a replica of that id. */
 static enum kv_err what_is_in_the_way(const struct inbound *in)
 {
     struct kv_range range = {kv_key_slice(&in->descriptor.from), kv_key_slice(&in->descriptor.to)};
@@ -348,8 +348,7 @@ static struct inbound *inbound_make(struct worker *w, uint32_t node, const struc
     in->from = s->from;
     in->to = s->to;
     in->id = s->id;
-    /* Earlier releases do not say, and the snapshot's descriptor may be older than the replica. */
-    in->store = s->store != 0 ? s->store : descriptor_store_of(&in->descriptor, s->to);
+    in->store = s->store;
     in->snapshot = (struct store_snapshot){.index = s->index,
                                            .term = s->index_term,
                                            .clock_ms = s->clock_ms,

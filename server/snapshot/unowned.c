@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
-#include "server/core/feature.h"
 #include "server/core/limits.h"
 #include "server/group/group_impl.h"
 #include "server/group/rest.h"
@@ -21,7 +20,6 @@ struct unowned {
     uint64_t due_ns;
 
     /* Of the pass under way, or else the last one: */
-    uint32_t level; /* the feature level at which it began */
     uint64_t left;  /* rows that it cannot remove */
     bool has_found, has_checkpoint;
     struct store_wait checkpoint;
@@ -110,7 +108,7 @@ static struct group *led_group(const struct worker *w, uint32_t id)
 
 static bool may_sweep(const struct group *g)
 {
-    return feature_level(g->w) >= kv_op_feature(KV_OP_SWEEP) && !group_holds_back(g, KV_OP_SWEEP);
+    return !group_holds_back(g, KV_OP_SWEEP);
 }
 
 static bool removal_propose(struct group *g, const struct orphan_search *s, bool is_proven)
@@ -235,10 +233,8 @@ static void walk_step(struct unowned *u)
 
 static void pass_begin_if_due(struct unowned *u, uint64_t now_ns)
 {
-    bool may_remove_more = u->left > 0 && feature_level(u->w) > u->level;
-    if (now_ns < u->due_ns && !may_remove_more) return;
+    if (now_ns < u->due_ns) return;
     u->phase = PASS_WALKS;
-    u->level = feature_level(u->w);
     u->from.size = 0;
     u->left = 0;
     u->has_found = u->has_checkpoint = false;

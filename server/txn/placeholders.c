@@ -5,7 +5,6 @@
 #include "client/base/hash.h"
 #include "client/base/list.h"
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/request/request.h"
 #include "server/txn/commit/state.h"
@@ -73,7 +72,7 @@ bool txn_before_clear(struct group *g, struct request *r, struct kv_buf *argumen
 {
     (void)r;
     struct placeholders *p = g->w->txn->placeholders;
-    if (p == NULL || !feature_has(g->w, FEATURE_WATCH_PLACEHOLDERS)) return true;
+    if (p == NULL) return true;
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     kv_list_each(at, &p->all)
     {

@@ -23,8 +23,7 @@ bool txn_refuse_retention(struct request *r)
     uint64_t retention_ms = kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK ? k.idempotency_retention_ms : 0;
     kv_arena_free(&arena);
     if (retention_ms == 0) return false;
-    if (retention_ms >= KV_TXN_RETENTION_MS_MIN && retention_ms <= KV_TXN_RETENTION_MS_MAX)
-        return request_needs_feature(r, 2);
+    if (retention_ms >= KV_TXN_RETENTION_MS_MIN && retention_ms <= KV_TXN_RETENTION_MS_MAX) return false;
     request_fail(r, KV_BAD_ARGUMENT, "the retention of idempotency keys is from 1s to 90d");
     return true;
 }

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/request/copy_db.h"
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
@@ -51,12 +50,6 @@ static enum kv_err resolve_databases(struct request *r, const struct kv_key_rule
     return make_plan(r, rule, plan);
 }
 
-/* Nodes of feature level 3 send a contended transaction as it is, outside any partition's line, to be coordinated. */
-static bool is_sent_to_coordinate(const struct request *r)
-{
-    return r->is_write && r->body.round == 0 && feature_has(r->w, FEATURE_BATCHES);
-}
-
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     assert(!keyspaces_is_ap(r->w, r->body.keyspace)); /* those take the quorum path */
@@ -82,8 +75,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
     } else if (!r->body.is_pipelined && is_one_entry(r->w, &plan, out)) {
         route = ROUTE_TO;
-    } else if (r->body.hops > 0 &&
-               !is_sent_to_coordinate(r)) { /* the sender coordinates, once it has heard of the split */
+    } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
         request_fail(r, KV_WRONG_SHARD, NULL);
     } else {
         sequencer_take(r, rule, &plan);

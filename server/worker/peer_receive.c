@@ -29,6 +29,12 @@ struct receiver {
     struct kv_buf *reply;
 };
 
+/* Not before it knows the feature level (cluster/upgrade.h), and whether it founds its replicas itself. */
+static bool takes_replicas(const struct worker *w)
+{
+    return feature_is_known(w) && !w->awaits_bootstrap;
+}
+
 static void got_beat(void *context, const struct peer_beat *beat)
 {
     struct receiver *v = context;
@@ -61,7 +67,7 @@ static void got_lost(void *context, const struct peer_lost *l)
 static void got_birth(void *context, struct kv_slice descriptor, raft_id replica, bool founds)
 {
     struct receiver *v = context;
-    birth_receive(v->p->w, descriptor, replica, founds);
+    if (takes_replicas(v->p->w)) birth_receive(v->p->w, descriptor, replica, founds);
 }
 
 /* Not for ever, as a damaged parent never applies it. */
@@ -73,7 +79,7 @@ static bool awaits_birth(const struct worker *w, uint32_t group, raft_id replica
 /* To answer that such a replica is lost would have it replaced. */
 static bool is_being_made(const struct worker *w, uint32_t group)
 {
-    return w->awaits_bootstrap || store_group_is_coming(w->store, group);
+    return !takes_replicas(w) || store_group_is_coming(w->store, group);
 }
 
 /* The group is known here, but that replica will never vote. One that has ended in good order is not meant: it may be
@@ -81,7 +87,7 @@ static bool is_being_made(const struct worker *w, uint32_t group)
 static bool has_lost_voter(const struct worker *w, uint32_t group, raft_id replica)
 {
     struct store_group sg;
-    if (!feature_has(w, FEATURE_LOST_VOTERS) || !store_group_get(w->store, group, &sg)) return false;
+    if (!store_group_get(w->store, group, &sg)) return false;
     return sg.replica < replica || (sg.replica == replica && sg.state != CHECKPOINT_GROUP_TOMBSTONE && sg.log.damaged);
 }
 
@@ -184,7 +190,7 @@ static void got_load(void *context, const struct peer_load *l)
 static void got_snapshot(void *context, const struct peer_snapshot *s)
 {
     struct receiver *v = context;
-    if (!v->p->w->awaits_bootstrap) transfer_receive(v->p->w, v->node, s);
+    if (takes_replicas(v->p->w)) transfer_receive(v->p->w, v->node, s);
 }
 
 enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply)

@@ -59,7 +59,6 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVCLOCK] = {.route = clock_reset_route},
     [KV_OP_CLOCKSTEP] = {.start = clock_reset_refuse_step},
     [KV_OP_KVSPLIT] = {.start = split_start},
-    [KV_OP_SPLIT] = {.before_propose = split_before_propose},
     [KV_OP_ABSORB] = {.before_propose = clock_reset_before_absorb},
     [KV_OP_KVMERGE] = {.start = merge_start},
     [KV_OP_KVWATCH] = {.start = feed_poll_start},

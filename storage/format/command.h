@@ -11,7 +11,7 @@
 /* Log commands and partition descriptors as plain structs, and their conversion to
  * and from the messages of command.proto. */
 enum {
-    COMMAND_FEATURE = 4, /* the highest feature level that this program applies */
+    COMMAND_FEATURE = 5, /* the highest feature level that this program applies */
     COMMAND_CLIENT_BYTES = 16,
     DESCRIPTOR_REPLICAS_MAX = 16
 };

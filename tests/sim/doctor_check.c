@@ -41,12 +41,10 @@ static void finding_note(void *context, const struct finding *f)
 
 static void node_examine(struct cluster *c, uint32_t node, struct opinion *o)
 {
-    struct kv_buf parts = {0};
     struct status_groups groups;
     struct node_status status;
-    status_groups_encode(cluster_worker(c, node), &parts);
-    bool is_decoded = !parts.failed && status_groups_decode(kv_buf_slice(&parts), &groups);
-    assert(is_decoded);
+    bool is_collected = status_groups_collect(cluster_worker(c, node), &groups);
+    assert(is_collected);
     status_collect(cluster_worker(c, node), groups, &status);
     const struct examination e = {.w = cluster_worker(c, node), .status = &status, .found = finding_note, .context = o};
     findings_each(&e);
@@ -55,7 +53,6 @@ static void node_examine(struct cluster *c, uint32_t node, struct opinion *o)
         (void)snprintf(o->why, o->why_size, "node %u cannot tell yet", node);
     }
     free(groups.at);
-    kv_buf_free(&parts);
 }
 
 bool doctor_is_content(struct cluster *c, char *why, size_t why_size)

@@ -28,7 +28,6 @@
     X(ap_hint_dropped, "a hint is deleted although some owner did not get it")                                         \
     X(ap_increment_resets_unsettled, "an INCR gives up a tally whose deadline another node may have extended")         \
     X(ap_missed_ignored, "an AP owner that was cut off does not ask for the writes it missed")                         \
-    X(ap_older_deadline_wins, "at feature level 2, EXPIREs are ordered by their number and not by time")               \
     X(ap_purge_buries_unsettled, "the purge empties a set whose deadline another owner has extended")                  \
     X(ap_purge_unconfirmed, "a tombstone is purged while older copies of its row may exist")                           \
     X(ap_purge_undone_alone, "a purged tombstone that a late repair brings back stays on one owner")                   \

@@ -17,7 +17,7 @@
  * function  exec_FUNCTION() runs it on a partition (commands/exec_impl.h), or `none`. With the route FAN_OUT it only
  *           checks the arguments.
  * group     Its group in Redis's COMMAND DOCS; NONE: not a Redis command.
- * level     The feature level that introduced it.
+ * level     The feature level that introduced it. Never change it: it also decides what a stored transaction costs.
  * right     What the caller must be allowed. access/needs.c knows the few cases where arguments change that.
  * route     Where it runs.
  * flag..    One to twelve flags, or NONE.
@@ -111,7 +111,6 @@ enum kv_cmd_route {
 #define KV_CMD_AP KV_CMD_BIT(19)           /* on the keys of an AP keyspace */
 #define KV_CMD_NODES KV_CMD_BIT(20)        /* the native gateway refuses it from a client */
 #define KV_CMD_PLACES KV_CMD_BIT(21)       /* moves a replica or the leadership: any node takes it from a client */
-#define KV_CMD_ANY_LEVEL KV_CMD_BIT(22)    /* at any feature level, despite its own */
 #define KV_CMD_FROZEN KV_CMD_BIT(23)       /* in a partition that is frozen for a merge */
 #define KV_CMD_LEADER KV_CMD_BIT(24)       /* a read that only the leader answers, at any read level */
 #define KV_CMD_UNQUEUED KV_CMD_BIT(25)     /* gateway command: runs at once inside MULTI */

@@ -21,7 +21,7 @@
     X(KVINCR, 68, W, 2, 2, 1, 1, 1, kvincr, NONE, 1, WRITE, KEYS, ADDS, MULTI, AP) \
     /* from, to (encoded keys), rows max, bytes max; one partition */ \
     X(KVSCAN, 69, R, 4, 4, 0, 0, 0, none, NONE, 1, READ_BY_KEY, ENCODED, AP, RANGE) \
-    /* [encoded key]: deletes every key of its partition, and says where that ends */ \
+    /* [encoded key]: deletes every key of its partition, and says where that ends. In entries of level 1 */ \
     X(KVFLUSH, 70, W, 0, 1, 0, 0, 0, none, NONE, 1, WRITE_BY_KEY, ENCODED, FLUSH, NO_RESEND, AUDIT) \
     /* from, to (encoded keys): live keys of one partition */ \
     X(KVCOUNT, 71, R, 2, 2, 0, 0, 0, none, NONE, 1, READ_BY_KEY, ENCODED, AP, RANGE) \
@@ -139,7 +139,7 @@
     /* key, the data of a backup record, .. */ \
     X(KVRESTORE, 127, W, 2, -1, 1, -1, 2, kvrestore, NONE, 2, ADMIN, KEYS, ADDS) \
     /* 0, step, partition, index: server/admin/quarantine_command.h */ \
-    X(KVQUARANTINE, 143, A, 4, 4, 0, 0, 0, none, NONE, 3, ADMIN, NODE, ANY_LEVEL, AUDIT) \
+    X(KVQUARANTINE, 143, A, 4, 4, 0, 0, 0, none, NONE, 3, ADMIN, NODE, AUDIT) \
     /* keyspace id, epoch, records: server/backup/ap_load.h */ \
     X(KVLOADROWS, 156, A, 3, 3, 0, 0, 0, none, NONE, 3, ADMIN, NODE, NONE)
 
@@ -226,7 +226,7 @@
 /* Parts of commands over a whole keyspace. */
 #define KV_TABLE_CLEAR(X) \
     /* from, to (encoded keys): deletes as much of that range as lies in the partition of `from`, and replies with the \
-     * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from`. From level 3 on, its entry may have a \
+     * key where it stopped. Unlike KVFLUSH it has a dedup record, at `from`. Its entry may have a \
      * third argument (server/commands/flush.h) */ \
     X(KVCLEAR, 54, W, 2, 2, 0, 0, 0, none, NONE, 2, WRITE_BY_KEY, ENCODED, FLUSH, AUDIT)
 
@@ -235,18 +235,18 @@
     /* key; its stored size in bytes, or null */ \
     X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI) \
     /* ids of nodes that the asker has heard from; what this node finds wrong, as JSON */ \
-    X(KVDOCTOR, 201, A, 0, 64, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP, ANY_LEVEL) \
+    X(KVDOCTOR, 201, A, 0, 64, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP) \
     /* this node's load in the last hour, as JSON */ \
-    X(KVHISTORY, 202, A, 0, 0, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP, ANY_LEVEL) \
+    X(KVHISTORY, 202, A, 0, 0, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP) \
     /* a backup of all keyspaces is complete; OK once this node has recorded the time */ \
-    X(KVBACKEDUP, 203, A, 0, 0, 0, 0, 0, none, NONE, 3, ADMIN, NODE, UPKEEP, ANY_LEVEL, AUDIT) \
+    X(KVBACKEDUP, 203, A, 0, 0, 0, 0, 0, none, NONE, 3, ADMIN, NODE, UPKEEP, AUDIT) \
     /* the words of a Redis command about the node, such as INFO; its reply. It needs that command's right */ \
-    X(KVREDIS, 204, A, 1, -1, 0, 0, 0, none, NONE, 3, USER, NODE, UPKEEP, ANY_LEVEL)
+    X(KVREDIS, 204, A, 1, -1, 0, 0, 0, none, NONE, 3, USER, NODE, UPKEEP)
 
 /* Upgrades. */
 #define KV_TABLE_UPGRADE(X) \
     /* begins to raise the cluster to the highest feature level */ \
-    X(KVFINALIZE, 128, A, 0, 0, 0, 0, 0, none, NONE, 2, ADMIN, NODE, ANY_LEVEL, AUDIT)
+    X(KVFINALIZE, 128, A, 0, 0, 0, 0, 0, none, NONE, 2, ADMIN, NODE, AUDIT)
 
 /* Fault injection. */
 #define KV_TABLE_FAULT(X) \

@@ -50,8 +50,7 @@ static struct finding_words size_words(uint64_t bytes)
 static struct finding_words version_words(uint32_t version)
 {
     const uint32_t base = FINDING_VERSION_BASE;
-    struct finding_words words = {"an older release"};
-    if (version == 0) return words;
+    struct finding_words words;
     (void)snprintf(words.text, sizeof words.text, "%u.%u.%u", version / base / base, version / base % base,
                    version % base);
     return words;
@@ -303,11 +302,8 @@ static void check_unowned_rows(const struct examination *e)
     finding_append(f.text, "the last scrub of node %u found %" PRIu64 " rows of collections that have no key", s->node,
                    s->storage.unowned_rows);
     finding_append(f.advice, "Unless a restore was running, an interrupted one left them. ");
-    if (s->feature_level < kv_op_feature(KV_OP_SWEEP))
-        finding_report(e, &f, "The scrub removes them once the upgrade is finished", "kvctl upgrade finalize");
-    else
-        finding_report(e, &f, "If they outlast the next scrub, back their keyspace up and restore it",
-                       "kvctl backup restore DIR --force");
+    finding_report(e, &f, "If they outlast the next scrub, back their keyspace up and restore it",
+                   "kvctl backup restore DIR --force");
 }
 
 static void check_versions(const struct examination *e)

@@ -23,16 +23,6 @@ bool findings_is_alive(const struct examination *e, uint32_t node)
 
 /* ---- advice ---- */
 
-/* Of a replica on that node that blocks its removal, and so the upgrade that could give it up; NULL: none. */
-static const struct kv_keyspace *blocking_keyspace(const struct worker *w, uint32_t node)
-{
-    const struct partition *p;
-    for (uint32_t i = 0; !feature_has(w, FEATURE_AP_DEAD_OWNERS) && (p = map_at(w, i)) != NULL; i++)
-        if (owners_is_stranded(w, p, node)) return keyspaces_find(w, map_descriptor(p)->keyspace);
-    return NULL;
-}
-
-/* Below FEATURE_NODE_REPLACE a dead node goes in three steps, and the advice names the next. */
 void findings_report_dead(const struct examination *e, struct finding *f, uint32_t node)
 {
     const struct nodes_entry *n = nodes_find(e->w, node);
@@ -50,21 +40,12 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
     }
     finding_append(f->advice, "Start or reconnect node %u. If its machine or its data is lost, ", node);
     uint32_t replicas = nodes_replicas(e->w, node);
-    const struct kv_keyspace *k = blocking_keyspace(e->w, node);
     if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
-    else if (k != NULL)
-        finding_report(e, f,
-                       "start it empty with its old key, and finalize the upgrade. Without that key, export this "
-                       "keyspace, drop it, and import it once the node is removed",
-                       "kvctl keyspace drop %.*s --yes %.*s --force", (int)k->name.size, (const char *)k->name.data,
-                       (int)k->name.size, (const char *)k->name.data);
     else if (is_draining && replicas == owners_stranded_on(e->w, node))
         finding_report(e, f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
     else if (is_draining && jobs_drain_can_end(e->w, node))
         finding_report(e, f, "wait for its drain", "kvctl job list");
-    else if (feature_has(e->w, FEATURE_NODE_REPLACE)) finding_report(e, f, "replace it", "kvctl node replace %u", node);
-    else if (jobs_drain_can_end(e->w, node)) finding_report(e, f, "drain it", "kvctl node drain %u", node);
-    else finding_report(e, f, "add a node at another address to take its replicas", "kvctl node add");
+    else finding_report(e, f, "replace it", "kvctl node replace %u", node);
 }
 
 void findings_report_wait(const struct examination *e, struct finding *f, uint32_t node)
@@ -102,7 +83,12 @@ static void check_link(const struct examination *e, const struct nodes_entry *n)
 static void check_membership(const struct examination *e)
 {
     struct finding f = finding_of(FINDING_NO_CLUSTER, "node", e->w->node_id);
-    if (peers_shun(e->w->peers)) {
+    if (e->w->outdated_level != 0 && !feature_is_known(e->w)) {
+        finding_append(f.text, "node %u stays out of its cluster, which is at feature level %u", e->w->node_id,
+                       e->w->outdated_level);
+        finding_report(e, &f, "Run kvd " FEATURE_OLDEST_RELEASE " on all nodes, and finish that upgrade first",
+                       "kvctl upgrade finalize");
+    } else if (peers_shun(e->w->peers)) {
         finding_append(f.text, "the other nodes refuse node %u", e->w->node_id);
         finding_report(e, &f, "It was removed, is too old, or has another cluster's data. Its log says which",
                        "journalctl -u kvd --grep link-refused");

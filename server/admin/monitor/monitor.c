@@ -89,12 +89,6 @@ void monitor_fill_beat(const struct worker *w, struct peer_beat *beat)
     beat->backup_ms = last_backup_ms(&w->monitor->backup);
 }
 
-bool monitor_is_lacking(const struct worker *w, uint32_t node)
-{
-    const struct peer *peer = peer_find(w->peers, node);
-    return peer != NULL && peer->beat.version == 0;
-}
-
 static void since_update(uint64_t *since_ns, bool holds, uint64_t now_ns)
 {
     if (!holds) *since_ns = 0;

@@ -18,8 +18,6 @@ void monitor_watch_directory(struct worker *w);       /* blocking; once the work
 void monitor_free(struct worker *w);                  /* after the disk is drained */
 void monitor_tick(struct worker *w, uint64_t now_ns);
 void monitor_fill_beat(const struct worker *w, struct peer_beat *beat);
-/* Another node, of which no heartbeat has shown that it knows the three operations below. */
-bool monitor_is_lacking(const struct worker *w, uint32_t node);
 uint64_t monitor_backup_ms(const struct worker *w); /* UINT64_MAX: no backup is recorded */
 
 void monitor_doctor_start(struct request *r);    /* KVDOCTOR */

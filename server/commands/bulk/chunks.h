@@ -82,7 +82,7 @@ void chunks_take(struct chunks *ch, uint32_t key, struct kv_slice changes);
 /* Says that the command could run in chunks from here on. True: it does. */
 static inline bool chunks_divide(struct exec *x)
 {
-    x->is_divisible = exec_has(x, FEATURE_LARGE_COMMANDS);
+    x->is_divisible = entry_has(x, ENTRY_LARGE_COMMANDS);
     if (x->chunks != NULL) x->chunks->chunk_start = x->rows->size;
     return x->chunks != NULL;
 }

@@ -330,7 +330,7 @@ void exec_accessedit(struct exec *x, const struct kv_slice *a, uint32_t n)
     const struct verb *verb = NULL;
     for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++)
         if (kv_slice_eq(a[0], kv_str(verbs[i].name))) verb = &verbs[i];
-    if (verb != NULL && verb->run == edit_setting && !exec_has(x, FEATURE_CLUSTER_SETTINGS)) verb = NULL;
+    if (verb != NULL && verb->run == edit_setting && !entry_has(x, ENTRY_CLUSTER_SETTINGS)) verb = NULL;
     bool has_triples = verb != NULL && verb->run == edit_add && n > 3 && n % 3 == 0 && n <= EDIT_WORDS_MAX;
     if (verb == NULL || (n != verb->words + 1 && !has_triples)) {
         exec_deny(x, KV_BAD_ARGUMENT, "not a change of users or limits, or the wrong number of arguments for it");
@@ -376,7 +376,7 @@ void exec_accessfiles(struct exec *x, const struct kv_slice *a, uint32_t n)
     access_table_free(&files);
 }
 
-/* Settings are left out, because the kvctl of feature level 2 refuses a table with a kind that it does not know. */
+/* Users, rights and limits, as kvctl lists them and a backup keeps them. Settings are left out. */
 void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)a, (void)n;

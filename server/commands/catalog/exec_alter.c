@@ -2,7 +2,6 @@
 #include "server/commands/catalog/exec_feed.h"
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/catalog/exec_nodes.h"
-#include "server/core/feature.h"
 
 /* KSALTER: what a keyspace is to be, replicas, zones and more labels, in one entry that opens a job. */
 
@@ -136,15 +135,15 @@ static void settle_rules(const struct kv_keyspace *old, struct kv_keyspace *k)
 bool directory_check_quorums(struct exec *x, const struct kv_keyspace *old, struct kv_keyspace *k)
 {
     if (k->mode != KV_MODE_AP) return true;
-    if (!exec_has(x, FEATURE_AP_KEYSPACES)) return exec_deny(x, KV_VERSION, FEATURE_REFUSAL);
-    if (exec_has(x, FEATURE_AP_QUORUM_RULES)) settle_rules(old, k);
+    if (!entry_has(x, ENTRY_AP_KEYSPACES)) return exec_deny(x, KV_VERSION, ENTRY_REFUSAL_LEVEL_1);
+    if (entry_has(x, ENTRY_AP_QUORUM_RULES)) settle_rules(old, k);
     else k->read_rule = k->write_rule = KV_QUORUM_RULE_UNKNOWN;
     return check_quorum(x, k, "read-quorum", &k->read_quorum) && check_quorum(x, k, "write-quorum", &k->write_quorum);
 }
 
 static bool is_conditional(const struct exec *x, const struct kv_keyspace *k)
 {
-    return k->based_on != 0 && exec_has(x, FEATURE_CONDITIONAL_ALTERS);
+    return k->based_on != 0 && entry_has(x, ENTRY_CONDITIONAL_ALTERS);
 }
 
 /* What of it cannot change is refused by name. */
@@ -230,7 +229,7 @@ static void alter_layout(struct exec *x, const struct kv_key *key, struct kv_key
 
 bool exec_keyspace_found(struct exec *x)
 {
-    if (!exec_has(x, FEATURE_LAYOUTS)) return true;
+    if (!entry_has(x, ENTRY_LAYOUTS)) return true;
     struct kv_arena arena = {0};
     struct kv_keyspace k = exec_keyspace_default;
     struct exec_entry e;
@@ -266,11 +265,11 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
         x->failed = KV_CORRUPT;
         return;
     }
-    if (k.alters_feed && k.id == old.id && exec_has(x, FEATURE_FEEDS)) {
+    if (k.alters_feed && k.id == old.id && entry_has(x, ENTRY_FEEDS)) {
         alter_feed(x, &e.key, &old, k.feed_ms);
         return;
     }
-    if (k.alters_layout && k.id == old.id && exec_has(x, FEATURE_LAYOUTS)) {
+    if (k.alters_layout && k.id == old.id && entry_has(x, ENTRY_LAYOUTS)) {
         alter_layout(x, &e.key, &old, k.layout);
         return;
     }
@@ -281,7 +280,7 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
         !check_groups(x, &old, &k, arena, &grows) || !exec_board_load(x, &b) || !supersede(x, &b, &k, arena))
         return;
     struct kv_keyspace next = old;
-    if (old.replicas == 0 && k.former_replicas != 0 && exec_has(x, FEATURE_FORMER_REPLICAS)) {
+    if (old.replicas == 0 && k.former_replicas != 0 && entry_has(x, ENTRY_FORMER_REPLICAS)) {
         old.replicas = k.former_replicas;
         kv_keyspace_encode(&old, &before);
         j.before = kv_buf_slice(&before);
@@ -291,9 +290,9 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     next.write_quorum = k.write_quorum;
     next.read_rule = k.read_rule;
     next.write_rule = k.write_rule;
-    if (exec_has(x, FEATURE_IDEMPOTENCY_KEYS) && k.idempotency_retention_ms != 0)
+    if (entry_has(x, ENTRY_IDEMPOTENCY_KEYS) && k.idempotency_retention_ms != 0)
         next.idempotency_retention_ms = k.idempotency_retention_ms;
-    if (exec_has(x, FEATURE_REGROWTH)) next.target = k.target;
+    if (entry_has(x, ENTRY_REGROWTH)) next.target = k.target;
     next.zone_count = k.zone_count;
     memcpy(next.zones, k.zones, sizeof next.zones);
     kv_keyspace_encode(&next, &now);

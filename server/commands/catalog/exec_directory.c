@@ -335,12 +335,12 @@ static bool check_place(struct exec *x, struct kv_keyspace *k)
                          k->replicas, nodes, nodes);
     if (k->value_bytes_max == 0) k->value_bytes_max = x->value_bytes_max;
     uint32_t value_bytes_max =
-        exec_has(x, FEATURE_LARGE_VALUES) ? VALUE_BYTES_MAX : x->value_bytes_max; /* control/place.c has checked */
+        entry_has(x, ENTRY_LARGE_VALUES) ? VALUE_BYTES_MAX : x->value_bytes_max; /* control/place.c has checked */
     if (k->value_bytes_max > value_bytes_max)
         return exec_deny(x, KV_CONDITION, "values of %u bytes are over this cluster's limit of %u (limit.value)",
                          k->value_bytes_max, value_bytes_max);
     if (k->dedup_retention_ms == 0) k->dedup_retention_ms = x->place->dedup_retention_ms;
-    if (!exec_has(x, FEATURE_IDEMPOTENCY_KEYS)) k->idempotency_retention_ms = 0; /* as older replicas do */
+    if (!entry_has(x, ENTRY_IDEMPOTENCY_KEYS)) k->idempotency_retention_ms = 0;
     if (!k->has_stores) memcpy(k->nodes, x->place->nodes, nodes * sizeof k->nodes[0]);
     k->node_count = nodes;
     return true;
@@ -357,8 +357,8 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     k.feed_ms = k.feed_version = 0;
     k.based_on = k.former_replicas = 0;
     k.alters_feed = k.alters_layout = false;
-    if (!exec_has(x, FEATURE_LAYOUTS) || !kv_keyspace_may_adapt(&k)) k.layout = KV_LAYOUT_UNSET;
-    if (!exec_has(x, FEATURE_REGROWTH)) k.target = (struct kv_replication){0}; /* as older replicas do */
+    if (!entry_has(x, ENTRY_LAYOUTS) || !kv_keyspace_may_adapt(&k)) k.layout = KV_LAYOUT_UNSET;
+    if (!entry_has(x, ENTRY_REGROWTH)) k.target = (struct kv_replication){0};
     if (!exec_feed_set(x, &k, feed_ms)) return;
     if (!is_place(x) || !check_place(x, &k) || !directory_check_quorums(x, NULL, &k)) return;
     if (e.live) {
@@ -376,7 +376,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
         exec_deny(x, KV_CONDITION, "there are %u keyspaces, the limit; next: kvctl keyspace drop one", count);
         return;
     }
-    k.first_replicas = exec_has(x, FEATURE_AP_QUORUM_RULES) && k.has_stores ? (uint8_t)k.replicas : 0;
+    k.first_replicas = entry_has(x, ENTRY_AP_QUORUM_RULES) && k.has_stores ? (uint8_t)k.replicas : 0;
     k.first_partition = given + KV_PARTITIONS_DEFAULT + 1;
     if (!number_buckets(x, &k, arena) || (!k.has_stores && !bear(x, &k))) return; /* place.c */
     struct kv_buf bytes = {0};

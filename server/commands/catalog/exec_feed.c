@@ -1,7 +1,6 @@
 #include "server/commands/catalog/exec_feed.h"
 
 #include "server/commands/exec_impl.h"
-#include "server/core/feature.h"
 
 #define RETENTION_MS_MIN UINT64_C(1000)
 #define RETENTION_MS_MAX (UINT64_C(365) * 24 * 3600 * 1000)
@@ -9,7 +8,7 @@
 bool exec_feed_set(struct exec *x, struct kv_keyspace *k, uint64_t feed_ms)
 {
     if (feed_ms == k->feed_ms) return true;
-    if (!exec_has(x, FEATURE_FEEDS)) return exec_deny(x, KV_VERSION, "%s", FEATURE_REFUSAL);
+    if (!entry_has(x, ENTRY_FEEDS)) return exec_deny(x, KV_VERSION, ENTRY_REFUSAL_LEVEL_1);
     if (k->mode == KV_MODE_AP)
         return exec_deny(x, KV_BAD_ARGUMENT, "an AP keyspace has no order of changes, and so no feed");
     if (feed_ms != 0 && (feed_ms < RETENTION_MS_MIN || feed_ms > RETENTION_MS_MAX))

@@ -203,7 +203,7 @@ bool exec_job_end(struct exec *x, struct exec_board *b, struct kv_job *j, enum k
 static bool wanted_saga(struct exec *x, struct kv_arena *arena, struct kv_job *j)
 {
     struct kv_saga saga;
-    if (!exec_has(x, FEATURE_SAGAS) || kv_saga_decode(j->saga, arena, &saga) != KV_OK)
+    if (!entry_has(x, ENTRY_SAGAS) || kv_saga_decode(j->saga, arena, &saga) != KV_OK)
         return exec_deny(x, KV_BAD_ARGUMENT, "a saga has 1 to %d steps, and up to %d KiB", KV_SAGA_STEPS_MAX,
                          KV_SAGA_BYTES_MAX >> 10);
     if (j->key.size > KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX)
@@ -223,7 +223,7 @@ static bool wanted(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (a[1].size > JOB_BYTES_MAX + (is_saga ? KV_SAGA_BYTES_MAX : 0) || kv_job_decode(a[1], arena, j) != KV_OK)
         return exec_deny(x, KV_BAD_ARGUMENT, "the job's description does not parse, or a text of it is over %d bytes", KV_JOB_TEXT_BYTES_MAX);
     if (!kv_job_kind_parse(a[0], &kind) || kind != j->kind) return exec_deny(x, KV_BAD_ARGUMENT, "it is no job of that kind");
-    if (!is_saga || !exec_has(x, FEATURE_SAGA_OWNERS) || !kv_name_is_valid(j->before))
+    if (!is_saga || !entry_has(x, ENTRY_SAGA_OWNERS) || !kv_name_is_valid(j->before))
         j->before = kv_slice(NULL, 0); /* a saga's user */
     j->unit = j->note = j->after = kv_slice(NULL, 0);
     j->total = j->result = 0;
@@ -293,7 +293,7 @@ static bool admit_saga(struct exec *x, const struct exec_board *b, const struct 
         if (!exec_job_load(x, i < b->open_count ? b->open[i] : b->ended[i - b->open_count], arena, there)) return false;
         if (there->kind != KV_JOB_SAGA || !kv_slice_eq(there->key, j->key)) continue;
         bool is_shared = true;
-        if (exec_has(x, FEATURE_SAGA_OWNERS) && !share_keyspace(x, j, there, arena, &is_shared)) return false;
+        if (entry_has(x, ENTRY_SAGA_OWNERS) && !share_keyspace(x, j, there, arena, &is_shared)) return false;
         if (!is_shared) continue;
         *is_there = true;
         return kv_slice_eq(there->saga, j->saga) ||
@@ -445,7 +445,8 @@ static bool resume_job(struct exec *x, struct kv_job *j)
     return put(x, j);
 }
 
-bool exec_job_cancel_abandons(const struct kv_job *j)
+/* A saga whose compensation is stuck. */
+static bool cancel_abandons(const struct kv_job *j)
 {
     return j->kind == KV_JOB_SAGA && j->result != 0 && kv_saga_is_stuck(j);
 }
@@ -453,7 +454,7 @@ bool exec_job_cancel_abandons(const struct kv_job *j)
 /* What nobody began, and what is a row alone, is over at once. */
 static bool cancel_job(struct exec *x, struct exec_board *b, struct kv_job *j)
 {
-    if (exec_has(x, FEATURE_SAGA_OWNERS) && exec_job_cancel_abandons(j)) /* its note keeps the cause */
+    if (entry_has(x, ENTRY_SAGA_OWNERS) && cancel_abandons(j)) /* its note keeps the cause */
         return exec_job_end(x, b, j, KV_JOB_CANCELLED) && exec_board_put(x, b);
     switch (j->kind) {
     case KV_JOB_DROP: return exec_deny(x, KV_CONDITION, "a drop has taken effect, its keys are gone; it cannot be cancelled");
@@ -501,7 +502,7 @@ void exec_jobset(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 /* ---- looking ---- */
 
-/* Sagas are listed apart from all other jobs, since older clients cannot decode them. */
+/* Sagas are listed apart from all other jobs. */
 void exec_joblist(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct exec_board b;

@@ -14,7 +14,7 @@
  * began is taken back first: cancelling -> cancelled. A runner claims a job and so raises its fence; steps under a lower one
  * are refused. Ids rise, and are never given again.
  *
- * From feature level 3 on, `before` of a saga names the user who started it; empty: it needs nobody's rights. */
+ * `before` of a saga names the user who started it; empty: it needs nobody's rights. */
 #define EXEC_ROW_JOBS "a/jobs"
 enum { EXEC_ROW_JOB_BYTES_MAX = 32,
        EXEC_BOARD_BYTES_MAX = 16 + 8 * (KV_JOBS_OPEN_MAX + KV_JOBS_ENDED_MAX) };
@@ -38,5 +38,4 @@ bool exec_job_on(struct exec *x, char what, uint32_t number, uint64_t *id);
 bool exec_job_open(struct exec *x, struct exec_board *b, struct kv_job *j); /* gives it its id */
 /* `j->note`, `error` and the rest of it as they are to be. */
 bool exec_job_end(struct exec *x, struct exec_board *b, struct kv_job *j, enum kv_job_state state);
-bool exec_job_cancel_abandons(const struct kv_job *j); /* a saga whose compensation is stuck; feature level 3 */
 #endif

@@ -46,11 +46,12 @@ bool exec_node_ids(struct kv_slice row, uint32_t *next, uint32_t ids[KV_NODES_MA
     return *next != 0;
 }
 
-const char *exec_host_fault(struct kv_slice host, uint32_t feature)
+/* NULL: this can be the address that other nodes dial; else what is wrong with it. */
+static const char *host_fault(const struct exec *x, struct kv_slice host)
 {
     enum kv_host_kind kind = kv_host_kind(host);
     if (kind == KV_HOST_INVALID) return "is neither a host name nor a literal IPv4 or IPv6 address";
-    if (!feature_is_in(feature, FEATURE_NODE_ADDRESSES) && !kv_host_is_literal(host))
+    if (!entry_has(x, ENTRY_NODE_ADDRESSES) && !kv_host_is_literal(host))
         return "is not a literal address, and names need feature level 2";
     return kind == KV_HOST_WILDCARD ? "stands for all addresses" : NULL;
 }
@@ -275,7 +276,7 @@ static bool check_zone(struct exec *x, struct kv_slice zone)
 static bool decode_said(const struct exec *x, struct kv_slice bytes, struct kv_arena *arena, struct kv_node_info *out)
 {
     if (kv_node_decode(bytes, arena, out) != KV_OK) return false;
-    if (out->host.size > KV_HOST_BYTES_MAX && !exec_has(x, FEATURE_LONG_HOSTS)) out->host = kv_str(KV_HOST_TOO_LONG);
+    if (out->host.size > KV_HOST_BYTES_MAX && !entry_has(x, ENTRY_LONG_HOSTS)) out->host = kv_str(KV_HOST_TOO_LONG);
     return true;
 }
 
@@ -284,7 +285,7 @@ static bool check_joiner(struct exec *x, struct kv_slice bytes, struct kv_arena 
 {
     if (!decode_said(x, bytes, arena, j) || j->key.size == 0 || j->state != KV_NODE_UP)
         return exec_deny(x, KV_BAD_ARGUMENT, "what the node says of itself does not parse");
-    const char *fault = exec_host_fault(j->host, x->feature);
+    const char *fault = host_fault(x, j->host);
     if (fault != NULL)
         return exec_deny(x, KV_BAD_ARGUMENT,
                          "address '%.*s' %s; next: set native.host or --advertise to one that all nodes can reach",
@@ -340,11 +341,11 @@ static bool check_place_of(struct exec *x, const struct roll *r, const struct kv
     for (uint32_t i = 0; i < r->count; i++) {
         const struct kv_node_info *o = &r->nodes[i];
         if (o->id == self) continue;
-        if (exec_has(x, FEATURE_NODE_REPLACE) && o->state != KV_NODE_REMOVED && !check_other(x, o, j)) return false;
+        if (entry_has(x, ENTRY_NODE_REPLACE) && o->state != KV_NODE_REMOVED && !check_other(x, o, j)) return false;
         if (kv_slice_eq(o->key, j->key))
             return exec_deny(x, KV_CONFLICT, "its key is that of node %u, which is %s; next: start with a fresh key (node.key)", o->id,
                              kv_node_state_text(o->state));
-        if (exec_has(x, FEATURE_NODE_ADDRESSES) && o->state != KV_NODE_REMOVED && is_local(o->host) &&
+        if (entry_has(x, ENTRY_NODE_ADDRESSES) && o->state != KV_NODE_REMOVED && is_local(o->host) &&
             !is_local(j->host))
             return exec_deny(x, KV_CONDITION,
                              "node %u advertises %.*s, which other machines cannot dial; next: restart that node with "
@@ -386,7 +387,7 @@ static void reply_rejoin(struct exec *x, const struct roll *r, uint64_t version,
     struct access_table table = {0};
     struct kv_buf keys = {0};
     char self[16];
-    if (exec_has(x, FEATURE_NODE_REPLACE) && !exec_load(x, kv_str(EXEC_ROW_ACCESS), &e)) return;
+    if (entry_has(x, ENTRY_NODE_REPLACE) && !exec_load(x, kv_str(EXEC_ROW_ACCESS), &e)) return;
     enum kv_err err = e.live ? access_table_parse(e.value.payload, &table) : KV_OK;
     (void)snprintf(self, sizeof self, "%u", id);
     for (uint32_t i = 0; i < table.count; i++)
@@ -568,7 +569,7 @@ static bool set_self(struct exec *x, const struct roll *r, struct kv_node_info *
     if (role != NULL)
         return exec_deny(x, KV_CONDITION, "no node but %u has the role %s, so it keeps that; next: give it to another first", node->id, role);
     if (!check_zone(x, said->zone)) return false;
-    if (exec_has(x, FEATURE_NODE_ADDRESSES) && said->port != 0 && kv_host_kind(said->host) != KV_HOST_INVALID) {
+    if (entry_has(x, ENTRY_NODE_ADDRESSES) && said->port != 0 && kv_host_kind(said->host) != KV_HOST_INVALID) {
         node->host = said->host; /* not checked against the others': two nodes may be swapping addresses */
         node->port = said->port;
     }

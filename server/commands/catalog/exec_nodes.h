@@ -20,8 +20,8 @@
  * Ids are given in order and never again. A replacement keeps the id and changes the key, so every node that has the
  * new list refuses the old machine. The new one starts empty, so its replicas get new ids as after a lost disk (R4).
  *
- * KSJOIN answers with an encoded Map. From feature level 3, if the node has published client keys, the answer is an
- * array of that Map and the text of a clients.keys file: the file was lost with the directory. */
+ * KSJOIN answers with an encoded Map. If the node has published client keys, the answer is an array of
+ * that Map and the text of a clients.keys file: the file was lost with the directory. */
 #define EXEC_ROW_NODES "a/nodes"
 /* KSNODE id self Node: what a node says of itself when that has changed: zone, capacity, roles, address, ports. */
 #define EXEC_NODE_SELF "self"
@@ -44,6 +44,4 @@ bool exec_node_ids(struct kv_slice row, uint32_t *next, uint32_t ids[KV_NODES_MA
 bool exec_node_undrain(struct exec *x, uint32_t id);
 /* Nodes that are not removed and have the role storage, in one of these zones; without zones all. False: stop. */
 bool exec_nodes_in(struct exec *x, const struct kv_slice *zones, uint32_t zone_count, uint32_t *count);
-/* NULL: this can be the address that other nodes dial; else what is wrong with it. */
-const char *exec_host_fault(struct kv_slice host, uint32_t feature);
 #endif

@@ -331,7 +331,7 @@ static uint8_t *append(uint8_t *to, struct kv_slice bytes)
 static bool fits_backup(struct collection *c, size_t row_bytes)
 {
     struct exec *x = c->x;
-    if (row_bytes + KV_USER_KEY_BYTES_MAX <= server_limits.element_bytes || !exec_has(x, FEATURE_ELEMENT_LIMIT) ||
+    if (row_bytes + KV_USER_KEY_BYTES_MAX <= server_limits.element_bytes || !entry_has(x, ENTRY_ELEMENT_LIMIT) ||
         MUTANT(element_unlimited))
         return true;
     return row_bytes + exec_user_key(x, kv_key_slice(&c->entry.key)).size <= server_limits.element_bytes ||
@@ -458,7 +458,7 @@ uint64_t collection_bytes(struct exec *x, const struct exec_entry *e)
     struct collection c;
     struct element_cursor cursor;
     open_all_rows(x, e, &c, &cursor);
-    if (exec_has(x, FEATURE_LARGE_COMMANDS)) { /* a read may meet the staged rows of the other generation */
+    if (entry_has(x, ENTRY_LARGE_COMMANDS)) { /* a read may meet the staged rows of the other generation */
         element_key_of(&c, 0, &cursor.from);
         element_key_of(&c, ELEMENT_TAG_ODD - 1, &cursor.to);
     }

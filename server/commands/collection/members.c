@@ -287,7 +287,7 @@ struct scan {
 static bool scan_options(struct exec *x, const struct kv_slice *a, uint32_t n, struct scan *s)
 {
     for (uint32_t i = 0; i < n; i++) {
-        if (s->c.type == VALUE_HASH && exec_has(x, FEATURE_LATER_OPTIONS) && exec_word(a[i], "NOVALUES")) {
+        if (s->c.type == VALUE_HASH && entry_has(x, ENTRY_LATER_OPTIONS) && exec_word(a[i], "NOVALUES")) {
             s->omits_values = true;
         } else if (i + 1 < n && exec_word(a[i], "MATCH")) {
             s->pattern = a[++i];

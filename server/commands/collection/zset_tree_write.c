@@ -131,7 +131,7 @@ static void save_step(struct collection *c)
 
 void zset_tree_note(struct collection *c, struct kv_slice position, size_t name_bytes, int delta)
 {
-    if (!exec_has(c->x, FEATURE_RANK_TREES) && c->tail.size == 0) return;
+    if (!entry_has(c->x, ENTRY_RANK_TREES) && c->tail.size == 0) return;
     struct zset_note *n = zset_tree_alloc(c->x, sizeof *n + position.size);
     if (n == NULL) return;
     *n = (struct zset_note){c->notes, c->notes == NULL ? 1 : c->notes->count + 1, (int8_t)delta,

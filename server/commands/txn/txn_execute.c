@@ -123,7 +123,7 @@ static bool conditions_hold(struct txn_execution *r)
  * goes on and finds no rows, and a transaction goes on after its reply was cut. Nothing is applied either way. */
 static bool stops_late(const struct exec *x)
 {
-    return !exec_has(x, FEATURE_METERED_COMMANDS) && !x->reaches_all_keys;
+    return !entry_has(x, ENTRY_METERED_COMMANDS) && !x->reaches_all_keys;
 }
 
 static void refuse_over_limit(struct txn_execution *r, const char *what, uint32_t limit_bytes)
@@ -200,13 +200,13 @@ static bool run_listing(struct txn_execution *r, const struct kv_txn_command *c)
     return fits;
 }
 
-/* A command may compute much and touch few rows. What the commands of level 2 cost is frozen. */
+/* A command may compute much and touch few rows. Stored entries fix the cost of those of level 2: rows alone. */
 static void run_counted(struct txn_execution *r, const struct kv_txn_command *c)
 {
     uint64_t *touched_bytes = &r->result->effects.touched_bytes, least = *touched_bytes;
     if (exec_run(&r->x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
     least += (uint64_t)r->x.work * BYTES_PER_WORK;
-    if (feature_is_in(kv_op_feature(c->op), FEATURE_METERED_COMMANDS) && *touched_bytes < least) *touched_bytes = least;
+    if (kv_op_feature(c->op) >= ENTRY_METERED_COMMANDS && *touched_bytes < least) *touched_bytes = least;
 }
 
 struct slot_span txn_plan_span(const struct txn_plan *p, struct slot_span found)
@@ -400,7 +400,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     overlay_init(&out->effects, context->state);
     out->effects.touched_bytes_max = server_limits.txn_work_bytes;
     out->effects.hides_rows = stops_late(context) || MUTANT(work_limit_hides_rows);
-    out->effects.remembers_gaps = exec_has(context, FEATURE_PARTIAL_READS);
+    out->effects.remembers_gaps = entry_has(context, ENTRY_PARTIAL_READS);
     out->effects.random = context->seed;
     out->value.size_max = 2 * (size_t)server_limits.txn_reply_bytes; /* a command may return a value many times */
     struct txn_execution r = {.plan = p, .result = out, .x = exec_nested(context)};

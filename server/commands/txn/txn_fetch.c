@@ -169,11 +169,11 @@ void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *he
         h.words[i] = le64_get(head->payload.data + i * sizeof *h.words);
     bool is_small = head->payload.size >= sizeof h.count && h.count <= server_limits.fetch_ahead_elements;
     bool is_unordered = head->type == VALUE_HASH || head->type == VALUE_SET;
-    if (!is_small && (!exec_has(x, FEATURE_PARTIAL_READS) || is_unordered))
+    if (!is_small && (!entry_has(x, ENTRY_PARTIAL_READS) || is_unordered))
         return; /* the size of its answer can refuse a TXLOCK */
     struct walk w;
     walk_open(&w, x, key);
-    if (!exec_has(x, FEATURE_PARTIAL_READS)) {
+    if (!entry_has(x, ENTRY_PARTIAL_READS)) {
         w.rows_needed = UINT32_MAX;
         w.bytes_max = server_limits.fetch_ahead_bytes;
         put_range(x, &w, changes);

@@ -7,7 +7,7 @@
 
 /* A want and the far bound of the range that was missed. Its `rows` are needed only up to that bound; all others are
  * read-ahead, and are sent as far as they fit into its `bytes`. The bound travels in front of the want, as a want for a
- * single row that has `bytes`. A node of feature level 2 answers it as such, which is harmless. */
+ * single row that has `bytes`. */
 struct txn_need {
     struct txn_want want;
     struct kv_slice end; /* empty: none */

@@ -87,8 +87,7 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         if ((count == 0 && needs_key) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;
-        uint32_t feature = exec_feature(c->op, c->args, c->arg_count);
-        if (feature > p->feature) p->feature = feature;
+        if (kv_op_feature(c->op) > p->feature) p->feature = kv_op_feature(c->op);
         if (kv_op_writes(c->op)) p->is_read_only = false;
         if (command_adds_data(c->op, c->args, c->arg_count)) {
             if (kv_op_is_script(c->op)) p->script_may_add_data = true;

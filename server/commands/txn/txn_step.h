@@ -48,14 +48,13 @@ enum txn_step_flag {
     TXN_STEP_NO_ROWS = 4,       /* TXREAD: tokens only */
     TXN_STEP_COMMITTED = 8,     /* in a row: it is the commit record */
     TXN_STEP_NO_WAIT = 16,      /* TXLOCK out of key order: KV_CONFLICT rather than wait for another transaction */
-    /* TXLOCK, TXREAD (level 3): pass over the keys that are locked, and in a TXLOCK those whose item has a grant.
+    /* TXLOCK, TXREAD: pass over the keys that are locked, and in a TXLOCK those whose item has a grant.
      * Their answers have a zero grant and no rows. */
     TXN_STEP_TRY = 64,
-    TXN_STEP_HAS_RIVAL =
-        128, /* TXLOCK, by the leader (level 3): it waited for another node. Its answer gets an extra item */
-    /* TXLOCK (level 4): KV_CONFLICT rather than wait with a reservation, or with locks for a large command. */
+    TXN_STEP_HAS_RIVAL = 128, /* TXLOCK, by the leader: it waited for another node. Its answer gets an extra item */
+    /* TXLOCK: KV_CONFLICT rather than wait with a reservation, or with locks for a large command. */
     TXN_STEP_YIELDS = 256,
-    TXN_STEP_MAY_BE_LARGE = 512, /* TXLOCK (level 4), and in a row: its command may turn out to be a large one */
+    TXN_STEP_MAY_BE_LARGE = 512, /* TXLOCK, and in a row: its command may turn out to be a large one */
     TXN_STEP_REHEARSAL = 32      /* TXFETCH, never sent: check neither locks nor versions */
 };
 /* From here on the flags of a TXSTAGE, and of a long lock, hold kv_request.stream. Later writes of it wait. */
@@ -80,7 +79,7 @@ struct txn_item {
     struct kv_slice key;
     union {
         bool needs_value;
-        bool is_cut; /* in the answer to TXLOCK: as in txn_key. Nodes of feature level 2 never set it */
+        bool is_cut; /* in the answer to TXLOCK: as in txn_key */
     };
     struct kv_version grant; /* TXREAD: the token */
     struct kv_slice data;

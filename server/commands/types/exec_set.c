@@ -277,7 +277,7 @@ void exec_sintercard(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!sets_open(x, a + 1, (uint32_t)count, &sets)) return;
     uint32_t base = smallest(sets);
     if (limit == 0 ||
-        !exec_has(x, FEATURE_PARTIAL_READS)) { /* in a transaction, what it reads decides whether a limit is broken */
+        !entry_has(x, ENTRY_PARTIAL_READS)) { /* in a transaction, what it reads decides whether a limit is broken */
         resp_put_integer(x->reply, (int64_t)filter(x, sets, base, true, limit == 0 ? SIZE_MAX : (size_t)limit).count);
         return;
     }

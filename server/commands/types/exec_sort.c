@@ -144,7 +144,7 @@ static struct members sorted(struct collection *c, const struct sort_options *o)
     size_t first = o->offset < 0 ? 0 : (size_t)o->offset;
     bool is_unordered = o->keeps_order && c->type == VALUE_SET;
     /* Earlier levels read all, which decides whether an entry breaks a limit. */
-    if (o->keeps_order && !is_unordered && exec_has(c->x, FEATURE_PARTIAL_READS)) {
+    if (o->keeps_order && !is_unordered && entry_has(c->x, ENTRY_PARTIAL_READS)) {
         if (first >= c->head.count || o->limit == 0) return (struct members){0};
         uint64_t rest = c->head.count - first;
         return read_by_rank(c, first, (uint64_t)o->limit < rest ? (uint64_t)o->limit : rest, o->is_descending);

@@ -68,7 +68,7 @@ static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, 
 static bool parse_position(struct exec *x, const struct read_options *o, struct kv_slice text, struct source *s)
 {
     s->wants_new = exec_word(text, ">");
-    s->wants_last = exec_word(text, "+") && !o->has_group && exec_has(x, FEATURE_LATER_OPTIONS);
+    s->wants_last = exec_word(text, "+") && !o->has_group && entry_has(x, ENTRY_LATER_OPTIONS);
     s->after = s->c->head.last_id;
     if (s->wants_last) return true;
     if (s->wants_new)

@@ -52,7 +52,7 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct args_set set;
     struct args_error error;
     bool is_parsed = args_parse_set(a, n, x->clock_ms, &set, &error), compares = set.if_equal != NULL;
-    if (compares && !exec_has(x, FEATURE_LATER_OPTIONS)) exec_refuse_syntax(x);
+    if (compares && !entry_has(x, ENTRY_LATER_OPTIONS)) exec_refuse_syntax(x);
     else if (!is_parsed) exec_refuse_args(x, &error);
     if (x->refused != KV_OK || !value_fits(x, set.value)) return;
     if (is_plain(&set)) {

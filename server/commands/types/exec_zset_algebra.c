@@ -230,7 +230,7 @@ static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (z.limit > 0 &&
-        exec_has(z.x, FEATURE_PARTIAL_READS)) { /* in a transaction, what it reads decides whether a limit is broken */
+        entry_has(z.x, ENTRY_PARTIAL_READS)) { /* in a transaction, what it reads decides whether a limit is broken */
         reply_count_to_limit(&z);
         return;
     }

@@ -11,7 +11,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_nodes.h"
-#include "server/core/feature.h"
 #include "server/gateway/gate.h"
 #include "server/gateway/host.h"
 #include "server/gateway/native/splice.h"
@@ -187,24 +186,15 @@ static enum kv_err join_take(struct gate *g, struct kv_slice body)
     return KV_OK;
 }
 
-/* n->frame holds a reply that is too large. Sends it in pieces if a node asked, and puts an error in its place. */
+/* n->frame holds a reply to a client that is too large. Puts an error in its place. */
 static void replace_large_reply(struct gate *g, const struct kv_reply *reply)
 {
-    enum { PIECE_BYTES = 1 << 20 };
-    static const uint8_t kind = KV_FRAME_REPLY_PIECE;
     struct native *n = g->state;
-    struct kv_slice all = kv_buf_slice(&n->frame);
-    for (size_t at = 1; n->node != 0 && at < all.size && !g->closing; at += PIECE_BYTES) {
-        size_t size = all.size - at < PIECE_BYTES ? all.size - at : PIECE_BYTES;
-        struct kv_slice parts[2] = {kv_slice(&kind, 1), kv_slice(all.data + at, size)};
-        if (channel_send(n->channel, parts, 2) != KV_OK) g->closing = true;
-        channel_flush(n->channel, g->out);
-    }
     struct kv_reply error = *reply;
     error.err = KV_TOO_BIG;
     error.value = kv_slice(NULL, 0);
     error.detail = kv_str("the reply is over the 16 MiB of a native frame; ask for less at a time");
-    if (n->node == 0 && reply->err == KV_OK && reply->phase == KV_PHASE_APPLY) {
+    if (reply->err == KV_OK && reply->phase == KV_PHASE_APPLY) {
         error.applied = KV_APPLIED_MAYBE; /* libkv takes an error with YES for a refusal that changed nothing */
         error.detail = kv_str("the request has run, but its reply is over the 16 MiB of a native frame");
     }
@@ -236,9 +226,9 @@ static void native_reply(struct gate *g, const struct kv_reply *reply)
     }
     kv_buf_clear(&n->frame);
     kv_reply_encode(reply, &n->frame);
-    if (n->frame.size > CHANNEL_FRAME_BYTES_MAX && !n->flows.is_on) replace_large_reply(g, reply);
+    if (n->frame.size > CHANNEL_FRAME_BYTES_MAX && n->role != HELLO_NODE) replace_large_reply(g, reply);
     if (n->frame.failed) g->closing = true;
-    else if (n->flows.is_on) send_reply_in_flow(g, kv_buf_slice(&n->frame));
+    else if (n->role == HELLO_NODE) send_reply_in_flow(g, kv_buf_slice(&n->frame));
     else send_frame(g, kv_buf_slice(&n->frame));
     if (channel_pending(n->channel) > 256 << 10) channel_flush(n->channel, g->out);
 }
@@ -437,7 +427,6 @@ static void native_seal(struct gate *g)
 {
     struct native *n = g->state;
     if (n->role == HELLO_NODE && channel_established(n->channel)) {
-        n->flows.is_on = feature_has(host_worker(g), FEATURE_LINK_FLOWS);
         flows_pump(&n->flows, worker_event_now_ns(host_worker(g)));
         if (n->flows.failed) host_drop(g);
     }

@@ -58,12 +58,11 @@ bool resp_listener_is_ready(struct resp_listener *l, enum change_interest intere
     return false;
 }
 
-bool resp_listener_has_feature(struct gate *g, struct kv_buf *out)
+bool resp_listener_has_cluster(struct gate *g, struct kv_buf *out)
 {
     const struct worker *w = resp_worker(g);
-    if (w != NULL && feature_has(w, FEATURE_NOTIFICATIONS)) return true;
-    if (w != NULL && !feature_is_known(w)) resp_put_error(out, "LOADING this node has not heard from its cluster yet");
-    else resp_put_error(out, "ERR %s", feature_refusal(FEATURE_NOTIFICATIONS));
+    if (w != NULL && feature_is_known(w)) return true;
+    resp_put_error(out, "LOADING this node has not heard from its cluster yet");
     return false;
 }
 

@@ -28,7 +28,7 @@ size_t resp_listener_bytes(const struct resp_listener *l);
 bool resp_listener_holds(struct gate *g); /* before each command of a listener. True: it must wait */
 /* False: the command returns RESP_WAITS, and is tried again. Inside EXEC nothing waits. */
 bool resp_listener_is_ready(struct resp_listener *l, enum change_interest interest);
-bool resp_listener_has_feature(struct gate *g, struct kv_buf *out); /* false: `out` has the error */
+bool resp_listener_has_cluster(struct gate *g, struct kv_buf *out); /* false: `out` has the error */
 /* Whether a message may be appended to the output. A connection that is too far behind is closed. */
 bool resp_listener_has_room(struct resp_listener *l);
 

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "server/commands/txn/txn_plan.h"
-#include "server/core/feature.h"
 #include "server/core/limits.h"
 #include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_database.h"
@@ -69,8 +68,7 @@ bool resp_is_pipelined(struct gate *g, const struct kv_request *request)
     if (!c->pipelines_barriers || !kv_op_has(request->op, KV_CMD_BLIND)) return false;
     size_t bytes = 0; /* a large one shares no entry, and might exceed a transaction's limits */
     for (uint32_t i = 0; i < request->arg_count; i++) bytes += request->args[i].size;
-    return bytes < server_limits.batch_bytes && request->arg_count <= PATH_ATOMIC_KEYS_MAX && resp_worker(g) != NULL &&
-           feature_has(resp_worker(g), FEATURE_HOMES);
+    return bytes < server_limits.batch_bytes && request->arg_count <= PATH_ATOMIC_KEYS_MAX && resp_worker(g) != NULL;
 }
 
 static bool has_output_room(const struct gate *g)
@@ -437,7 +435,7 @@ enum resp_ran resp_run_watch(struct gate *g, const struct kv_slice *a, uint32_t 
 {
     struct resp_conn *c = resp_conn(g);
     if (c->in_multi) return say(out, "-ERR WATCH inside MULTI is not allowed");
-    if (!resp_has_transactions(g)) return say(out, "-ERR WATCH needs a cp keyspace and feature level 2");
+    if (!resp_has_transactions(g)) return say(out, "-ERR WATCH needs a cp keyspace");
     if (c->head != c->tail) return RESP_WAITS;
     struct resp_multi *m = multi_of(g, out);
     if (m == NULL) return RESP_RAN;

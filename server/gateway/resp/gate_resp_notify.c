@@ -1,5 +1,4 @@
 #include "client/base/text.h"
-#include "server/core/feature.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 
@@ -17,7 +16,7 @@ bool resp_notify_check(struct gate *g, struct kv_slice value, char letters[NOTIF
     const char *why = notify_parse(value, letters);
     if (why == NULL && resp_conn(g)->in_exec) why = "it holds for the cluster, and cannot be set inside MULTI";
     if (why == NULL && letters[0] != '\0' && resp_ap_keyspace(g) != NULL) why = AP_REFUSAL;
-    if (why == NULL) return letters[0] == '\0' || resp_listener_has_feature(g, out);
+    if (why == NULL) return letters[0] == '\0' || resp_listener_has_cluster(g, out);
     resp_put_error(out, "ERR CONFIG SET failed (possibly related to argument '" NOTIFY_SETTING "') - %s", why);
     return false;
 }
@@ -25,8 +24,7 @@ bool resp_notify_check(struct gate *g, struct kv_slice value, char letters[NOTIF
 enum resp_ran resp_notify_set(struct gate *g, const char *letters, struct kv_buf *out)
 {
     struct resp_conn *c = resp_conn(g);
-    const struct worker *w = resp_worker(g);
-    if (w == NULL || (feature_is_known(w) && !feature_has(w, FEATURE_NOTIFICATIONS))) { /* it is off, and stays so */
+    if (resp_worker(g) == NULL) { /* it is off, and stays so */
         resp_put_status(out, "OK");
         return RESP_RAN;
     }

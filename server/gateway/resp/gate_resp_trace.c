@@ -75,7 +75,7 @@ enum resp_ran resp_run_monitor(struct gate *g, const struct kv_slice *a, uint32_
 {
     (void)a, (void)n;
     const struct resp_conn *c = resp_conn(g);
-    if (!resp_listener_has_feature(g, out)) return RESP_RAN;
+    if (!resp_listener_has_cluster(g, out)) return RESP_RAN;
     if (!is_administrator(g)) { /* a user of resp.users may run other commands about the node */
         resp_put_error(out, "NOPERM user '%s' lacks the right admin on all keyspaces ('*')", c->user);
         return RESP_RAN;

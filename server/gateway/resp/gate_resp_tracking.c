@@ -387,7 +387,7 @@ enum resp_ran resp_tracking_run(struct gate *g, const struct kv_slice *a, uint32
     }
     if (c->head != c->tail && !c->in_exec) return RESP_WAITS;
     if (turns_on) {
-        struct resp_listener *l = resp_listener_has_feature(g, out) ? resp_listener_of(g, out) : NULL;
+        struct resp_listener *l = resp_listener_has_cluster(g, out) ? resp_listener_of(g, out) : NULL;
         if (l == NULL) return RESP_RAN;
         if (!resp_listener_is_ready(l, CHANGES_KEYS)) return RESP_WAITS;
         if (options.is_broadcast && !broadcast_admit(g, out)) return RESP_RAN;

@@ -3,7 +3,6 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/group/group_impl.h"
 #include "server/request/request.h"
 
@@ -14,9 +13,7 @@
  * Expiry is judged by the group clock, as for any read (R14). A page with a key that has expired by the wall clock only
  * is read again behind a CLOCK entry. The wall clock is that of the first attempt: otherwise a steady stream of expiring
  * keys would keep the page from ever being answered. */
-enum { ROWS_MAX = 4096,
-       SHORT_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX,
-       PAGE_BYTES_MAX = 4 << 20 };
+enum { ROWS_MAX = 4096, PAGE_BYTES_MAX = 4 << 20 };
 
 struct scan {
     struct worker_job job;
@@ -26,7 +23,6 @@ struct scan {
     uint32_t group;
     uint64_t life, clock_ms, deadline_ns;
     uint32_t range_epoch, stale_ms;
-    uint32_t taken; /* of io.rows, for this page */
     bool is_cut; /* the partition ends before the asked range does */
     enum kv_key_kind kind;
     struct kv_key from, to;
@@ -38,11 +34,11 @@ static void key_set(struct kv_key *k, struct kv_slice s)
     if (k->size > 0) memcpy(k->bytes, s.data, k->size);
 }
 
-/* The least key behind it. No key is longer than `size_max`, so behind one of that length comes
+/* The least key behind it. Behind a key of the greatest length comes
  * whatever is larger in its last byte that can grow. */
-static void key_advance(struct kv_key *k, size_t size_max)
+static void key_advance(struct kv_key *k)
 {
-    if (k->size < size_max) {
+    if (k->size < sizeof k->bytes) {
         k->bytes[k->size++] = 0;
         return;
     }
@@ -56,7 +52,7 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
     int n = snprintf(version, sizeof version, "%u:%llu", v->version_epoch, (unsigned long long)v->version_index);
     resp_put_bulk(b, value_user_key(kind, row->key, v));
     if (v->type == VALUE_STRING) resp_put_bulk(b, v->payload);
-    else resp_put_status_as_bulk(b, value_type_name(v->type));
+    else resp_put_status(b, value_type_name(v->type));
     resp_put_bulk(b, kv_slice(version, (size_t)n));
     resp_put_integer(b, (int64_t)v->expire_ms);
 }
@@ -65,7 +61,7 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
 static enum kv_err take_rows(const struct scan *s, struct kv_buf *rows, size_t *live)
 {
     const struct store_scan *io = &s->io;
-    for (uint32_t i = 0; i < s->taken; i++) {
+    for (uint32_t i = 0; i < io->row_count; i++) {
         struct value v;
         if (io->keys_only) { /* no payload: the header alone cannot be checked against its sum */
             if (io->rows[i].value.size < VALUE_HEADER_BYTES) continue;
@@ -90,13 +86,11 @@ static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t l
     const struct store_scan *io = &s->io;
     struct kv_buf out = {0};
     struct kv_key next = {0};
-    if (s->taken < io->row_count) {
-        key_set(&next, io->rows[s->taken].key);
-    } else if (io->next.size > 0) {
+    if (io->next.size > 0) {
         key_set(&next, io->next);
     } else if (io->more && io->row_count > 0) {
         key_set(&next, io->rows[io->row_count - 1].key);
-        key_advance(&next, !feature_has(s->w, FEATURE_LONG_KEYS) ? SHORT_BYTES_MAX : sizeof next.bytes);
+        key_advance(&next);
     } else if (s->is_cut) {
         next = s->to;
     }
@@ -134,9 +128,6 @@ static void answer(const struct scan *s, enum kv_err err)
 static void scan_done(struct store_scan *io, enum kv_err err)
 {
     struct scan *s = container_of(io, struct scan, io);
-    /* Earlier clients take no cursor above SHORT_BYTES_MAX, so a page rather ends before a key of that size. */
-    s->taken = io->row_count;
-    if (err == KV_OK && io->more && s->taken > 1 && io->rows[s->taken - 1].key.size == SHORT_BYTES_MAX) s->taken--;
     worker_job_end(&s->job);
     if (s->request != NULL) answer(s, err);
     store_scan_free(io);

@@ -19,7 +19,7 @@ export function findingsOf({cluster, reports}) {
   for (const {id} of cluster.nodes) {
     if (reports.has(id) || all.has(`node_unreachable node ${id}`)) continue;
     all.set(`node ${id}`, {check: 'not_examined', severity: 'warning', subject: `node ${id}`, command: 'kvctl doctor',
-      text: `node ${id} was not examined`, advice: 'It did not answer, or its release has no checks. Ask it directly'});
+      text: `node ${id} was not examined`, advice: 'It did not answer. Ask it directly'});
   }
   return [...all.values()].sort((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'));
 }

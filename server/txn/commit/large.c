@@ -24,8 +24,8 @@
  *
  * The first STAGE has no rows: it makes the locks long ones, which reads pass, and ends a reservation. The last has
  * none either: it makes reads wait again (commands/bulk/staging.h).
- * A reservation stops the writes of its whole partition, and an ordinary lock the reads of its key. So from feature
- * level 4 it makes the locks that it has long ones before it waits with a reservation, or for another large command.
+ * A reservation stops the writes of its whole partition, and an ordinary lock the reads of its key. So it
+ * makes the locks that it has long ones before it waits with a reservation, or for another large command.
  * It does not start again after an abort, since writes that were pipelined behind it may have gone on by then. */
 enum {
     TTL_MS = 3000,
@@ -350,7 +350,7 @@ static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_ans
     enum kv_err err = KV_OK;
     if (d->phase == TXN_COMMIT) b->resolved_count = answer.count;
     if (d->phase == TXN_LOCK) b->locked_count = first + answer.count;
-    if (d->phase == TXN_LOCK && feature_has(d->w, FEATURE_BRIEF_RESERVATIONS)) d->header.flags |= TXN_STEP_YIELDS;
+    if (d->phase == TXN_LOCK) d->header.flags |= TXN_STEP_YIELDS;
     if (d->phase != TXN_FETCH && answer.clock_ms > b->latest_ms) b->latest_ms = answer.clock_ms;
     if (d->phase != TXN_LOCK && d->phase != TXN_FETCH) return KV_OK;
     b->value_bytes_max = answer.value_bytes_max;
@@ -400,7 +400,7 @@ bool large_take(struct request *r, const struct kv_reply *refusal)
     struct worker *w = r->w;
     const struct kv_key_rule *rule = txn_rule(w, r->body.keyspace);
     if (!kv_op_has(r->body.op, KV_CMD_LARGE) || r->body.hops > 0 || r->is_large || r->deadline_ns == 0 ||
-        rule == NULL || !feature_has(w, FEATURE_LARGE_COMMANDS) || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
+        rule == NULL || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
         return false;
     r->is_large = true;
     r->maybe = refusal->applied == KV_APPLIED_MAYBE;
@@ -427,7 +427,7 @@ bool large_take(struct request *r, const struct kv_reply *refusal)
     b->deadline_ns = b->started_ns + KV_MS(KV_REPEAT_MS_MAX);
     if (r->body.deadline_ms != 0 && r->deadline_ns < b->deadline_ns) b->deadline_ns = r->deadline_ns;
     request_suspend(r, b, abandon);
-    if (d->renews && feature_has(w, FEATURE_BRIEF_RESERVATIONS)) d->header.flags |= TXN_STEP_YIELDS;
+    if (d->renews) d->header.flags |= TXN_STEP_YIELDS;
     lock_rest(b);
     return true;
 }

@@ -4,7 +4,6 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/script/lend.h"
 
 enum { LAST_WAIT_MS = 100 }; /* a shorter wait could only replace an error by a vaguer one */
@@ -15,7 +14,7 @@ static bool hash_keys(struct txn_member *m)
     uint32_t count = m->plan.key_count < TXN_SHARING_KEYS_MAX ? m->plan.key_count : TXN_SHARING_KEYS_MAX;
     if (m->request_bytes > TXN_SHARING_BYTES_MAX || count < m->plan.key_count) m->share_max = 1;
     m->hash_count = 0;
-    if (!feature_has(m->w, FEATURE_BATCHES) || count == 0) return true;
+    if (count == 0) return true;
     m->hashes = kv_arena_alloc(&m->plan.memory, count * sizeof *m->hashes);
     if (m->hashes == NULL) return false;
     for (; m->hash_count < count; m->hash_count++)
@@ -244,7 +243,7 @@ void txn_member_fail(struct txn_member *m, struct kv_reply failure)
     assert(failure.err != KV_OK);
     failure.applied = m->request->maybe && m->request->is_write ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
     failure.node = m->w->node_id;
-    if (m->guest.may_lock)
+    if (m->guest.is_guest)
         answer_origin(m, failure, (struct txn_run_answer){.err = failure.err, .value = failure.value});
     else request_finish(txn_member_detach(m), &failure);
 }
@@ -279,7 +278,6 @@ void txn_member_return(struct txn_member *m)
 {
     struct txn_run_answer answer = {.verdict = m->guest.verdict};
     assert(m->guest.is_guest && m->guest.verdict != TXN_DONE && m->batch == NULL);
-    if (m->guest.verdict == TXN_FOREIGN && m->guest.header.is_at_home) answer.value = kv_buf_slice(&m->found);
     answer_origin(m, (struct kv_reply){.applied = KV_APPLIED_NO, .phase = KV_PHASE_PROPOSE}, answer);
 }
 

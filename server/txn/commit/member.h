@@ -44,7 +44,6 @@ struct txn_member {
 
     struct { /* of a guest: another node has received it, and has sent it here as TXRUN */
         bool is_guest;
-        bool may_lock;            /* else it is returned if it needs two phases */
         bool is_followable;       /* it has committed, and if it is sent again it finds its record */
         enum txn_verdict verdict; /* unless TXN_DONE, it is to be returned */
         struct txn_run_header header;

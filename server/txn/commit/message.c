@@ -3,13 +3,14 @@
 #include "client/base/endian.h"
 #include "server/commands/txn/txn_plan.h"
 
+/* FLAG_AT_HOME is always set: without it, 0.3.0 would commit no guest in two phases. */
 enum { FLAG_SOLE = 1, FLAG_AUDIENCE = 2, FLAG_AT_HOME = 4, FLAG_ACROSS = 8, FLAG_PATIENT = 16 };
 enum { ANSWER_HEADER_BYTES = 1 + 1 + 4 };
 
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES])
 {
     le16_put(out, (uint16_t)h->op);
-    out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | (h->is_at_home ? FLAG_AT_HOME : 0) |
+    out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | FLAG_AT_HOME |
              (h->is_across ? FLAG_ACROSS : 0) | (h->is_patient ? FLAG_PATIENT : 0);
     le64_put(out + 3, h->token);
     le64_put(out + 11, h->after);
@@ -25,10 +26,9 @@ bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
                                    .after = le64_get(bytes.data + 11),
                                    .has_audience = (flags & FLAG_AUDIENCE) != 0,
                                    .audience = {bytes.data + TXN_RUN_HEADER_BYTES, bytes.size - TXN_RUN_HEADER_BYTES},
-                                   .is_at_home = (flags & FLAG_AT_HOME) != 0,
                                    .is_across = (flags & FLAG_ACROSS) != 0,
                                    .is_patient = (flags & FLAG_PATIENT) != 0};
-    return kv_op_route(out->op) == KV_CMD_ROUTE_TXN || (out->is_at_home && txn_allows(out->op));
+    return kv_op_route(out->op) == KV_CMD_ROUTE_TXN || txn_allows(out->op);
 }
 
 void txn_run_answer_put(const struct txn_run_answer *a, struct kv_buf *out)

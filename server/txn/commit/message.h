@@ -18,9 +18,7 @@ struct txn_run_header {
     uint64_t after; /* it may run only behind the sending of this token; 0: at any time */
     bool has_audience;
     struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
-    /* From feature level 4. */
-    bool is_at_home; /* the receiver may commit it in two phases */
-    bool is_across;  /* it needs those, so its home is the node that leads the key */
+    bool is_across;           /* it needs two phases, so its home is the node that leads the key */
     bool is_patient; /* its client has chosen no deadline */
 };
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */
@@ -32,8 +30,7 @@ enum txn_verdict {
     TXN_OUT_OF_ORDER, /* the home has not committed `after` */
     TXN_NO_SOURCE,
     TXN_NO_AUDIENCE, /* it publishes */
-    TXN_FOREIGN,     /* it needs other partitions; with is_at_home, the value has the keys that it found, as items */
-    TXN_GIVEN_UP     /* it has waited or conflicted too often, or is too large */
+    TXN_GIVEN_UP = 5 /* it has waited or conflicted too often, or is too large */
 };
 
 struct txn_run_answer {

@@ -294,8 +294,7 @@ static void judge(struct execution *e, struct txn_member *m, enum kv_err err)
     if (e->reader.miss_count > 0 || e->reader.obstacle == TXN_FOREIGN_KEY) { /* the first: it lists keys */
         if (e->reader.obstacle == TXN_FOREIGN_KEY) txn_item_put(&m->found, &(struct txn_item){.key = key});
         m->needs_two_phases = true;
-        if (m->guest.is_guest && !m->guest.may_lock) m->guest.verdict = TXN_FOREIGN;
-        else txn_member_learn(m, kv_buf_slice(&m->found));
+        txn_member_learn(m, kv_buf_slice(&m->found));
     } else if (e->reader.obstacle == TXN_LOCKED_KEY) {
         m->locked_hash = kv_hash64(key, 0);
         turns_heat(e->g->locks->turns, m->locked_hash);

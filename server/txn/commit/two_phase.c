@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
-#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/txn/commit/receipt.h"
 
@@ -440,7 +439,7 @@ static enum kv_err begin_locking(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
     const struct txn_batch *b = &c->batch;
-    bool has_batches = feature_has(d->w, FEATURE_BATCHES), yields = feature_has(d->w, FEATURE_HOMES);
+    bool yields = true;
     d->header = (struct txn_step){.node = d->w->node_id};
     d->header.id.nonce[0] = worker_random(d->w);
     d->header.id.nonce[1] = worker_random(d->w);
@@ -449,19 +448,17 @@ static enum kv_err begin_locking(struct coordinator *c)
         struct txn_member *m = txn_member_at(at);
         if (TTL_MS * ++m->attempt_count > d->header.ttl_ms) d->header.ttl_ms = TTL_MS * m->attempt_count;
         if (may_add_data(m)) d->header.flags |= TXN_STEP_ADDS_DATA;
-        if (kv_op_has(m->op, KV_CMD_LARGE) && feature_has(d->w, FEATURE_BRIEF_RESERVATIONS))
-            d->header.flags |= TXN_STEP_MAY_BE_LARGE;
+        if (kv_op_has(m->op, KV_CMD_LARGE)) d->header.flags |= TXN_STEP_MAY_BE_LARGE;
         yields &= m->yield_count < YIELDS_MAX;
     }
     if (d->header.ttl_ms > TTL_MS_MAX) d->header.ttl_ms = TTL_MS_MAX;
     uint32_t first = first_key(c), partitions = count_partitions(c); /* with two, key order is just as fast */
     d->waits_first = !b->is_mixed;
     d->phase = TXN_LOCK;
-    if (b->is_mixed || first > 0 || (has_batches && !b->is_contended && partitions > 2))
-        d->header.flags |= TXN_STEP_TRY;
+    if (b->is_mixed || first > 0 || (!b->is_contended && partitions > 2)) d->header.flags |= TXN_STEP_TRY;
     else if (yields) d->header.flags |= TXN_STEP_YIELDS;
 
-    enum kv_err err = txn_workspace_make_slots(&c->space, first, has_batches && (is_shared(c) || partitions > 1));
+    enum kv_err err = txn_workspace_make_slots(&c->space, first, is_shared(c) || partitions > 1);
     kv_list_each(at, &b->members)
     {
         uint8_t sub[STORE_SUB_BYTES];

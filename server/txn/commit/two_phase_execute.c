@@ -1,5 +1,3 @@
-#include "server/cluster/map.h"
-#include "server/commands/collection/element_key.h"
 #include "server/commands/exec_setup.h"
 #include "server/core/feature.h"
 #include "server/group/state.h"
@@ -12,17 +10,6 @@ enum {
     MISS_ROUNDS_FREE = 6,      /* a member gets so many even if it has spent all its time in the queue */
     CONTENDED_MS = 2000        /* then a batch of this node finds out whether another still competes */
 };
-
-/* A participant of an earlier release does not say so itself. */
-static bool is_cut_in_map(const struct coordinator *c, struct kv_slice key)
-{
-    if (c->space.cache.kind == KV_KEY_HASH || feature_has(c->driver.w, FEATURE_CUT_COLLECTIONS)) return false;
-    const struct partition *p = request_partition(c->driver.w, key);
-    const struct descriptor *d = p == NULL ? NULL : map_descriptor(p);
-    if (d == NULL) return false;
-    struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
-    return element_range_cuts(c->space.cache.kind, range, key);
-}
 
 static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item item, uint64_t clock_ms)
 {
@@ -39,7 +26,7 @@ static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item 
     if (key != NULL) {
         key->grant = item.grant;
         key->clock_ms = clock_ms;
-        key->is_cut = item.is_cut || is_cut_in_map(c, key->key);
+        key->is_cut = item.is_cut;
     }
     if (d->phase == TXN_LOCK) {
         d->header.id.grant = d->slots[0].item.grant;

@@ -76,7 +76,7 @@ void regroup_passed_over(struct coordinator *c)
     }
 }
 
-/* Below feature level 4 a leader does not name the key, so all that need its partition count as waiting. */
+/* If the leader has not named the key, all that need its partition count as waiting. */
 static struct txn_wait lock_wait_of(const struct coordinator *c, const struct txn_member *m)
 {
     uint64_t hash = c->driver.awaited.hash;

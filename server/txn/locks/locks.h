@@ -31,7 +31,7 @@ static inline bool lock_stops_reads(const struct lock *lock)
     return !lock->is_committed && (lock->flags & (TXN_STEP_LONG | TXN_STEP_ENDS)) != TXN_STEP_LONG;
 }
 
-/* From feature level 4, a step that fails in the lock queue has the key that it waited for as its value. */
+/* A step that fails in the lock queue has the key that it waited for as its value. */
 struct txn_awaited {
     uint64_t hash; /* 0: not known */
     bool is_long;  /* a large command holds it */

@@ -3,7 +3,6 @@
 #include "client/base/endian.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
-#include "server/core/feature.h"
 #include "server/group/group_impl.h"
 #include "server/net/peer.h"
 #include "server/request/lines.h"
@@ -139,7 +138,7 @@ static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
         return NULL;
     }
     if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
-    w->awaits_records = kv_op_has(r->body.op, KV_CMD_LARGE) && feature_has(g->w, FEATURE_LARGE_COMMANDS); /* (7) */
+    w->awaits_records = kv_op_has(r->body.op, KV_CMD_LARGE); /* (7) */
     w->request = r;
     w->stream = r->is_write ? r->body.stream : 0;
     return w;
@@ -338,7 +337,7 @@ bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *arg
     const struct group_locks *l = locks_of(g);
     struct txn_step step;
     if (!txn_step_parse(r->body.args[1], &step)) return true;
-    if (l->admits_rival && feature_has(g->w, FEATURE_BATCHES)) {
+    if (l->admits_rival) {
         step.flags |= TXN_STEP_HAS_RIVAL;
         txn_step_put(argument, &step);
     } else if ((step.flags & TXN_STEP_TRY) != 0 && (l->claims.count > 0 || l->is_all_claimed)) {
@@ -384,7 +383,7 @@ static void fail_waiter(struct lock_waiter *w, enum kv_err err)
     static const char why[] = "a key stayed locked by a transaction; next: kvctl txn list";
     struct request *r = detach(w);
     w->g->locks->has_changed = true;
-    if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || r->maybe || !feature_has(r->w, FEATURE_HOMES)) {
+    if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || r->maybe) {
         request_fail(r, err, why);
         return;
     }

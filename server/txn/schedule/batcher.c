@@ -408,8 +408,7 @@ static bool dismiss(const struct pass *p, struct transaction *t)
     struct txn_member *m = &t->member;
     if (m->request != NULL && t->is_evicted) txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
     if (m->request != NULL && m->guest.is_guest) {
-        bool gives_up = (m->needs_two_phases && !m->guest.may_lock) || is_late_guest(p, t);
-        if (gives_up && m->guest.verdict == TXN_DONE) m->guest.verdict = TXN_GIVEN_UP;
+        if (is_late_guest(p, t) && m->guest.verdict == TXN_DONE) m->guest.verdict = TXN_GIVEN_UP;
         if (m->guest.verdict != TXN_DONE) txn_member_return(m);
     }
     bool follows_out = m->before != NULL && transaction_of(m->before)->stage != STAGE_QUEUED;
@@ -440,7 +439,7 @@ static bool place(struct pass *p, struct transaction *t)
         }
         m->needs_two_phases = x != NULL && !place_in_one_phase(p, t, x);
         if (m->needs_two_phases) txn_note_news(m->w);
-    } else if (!m->guest.is_guest || m->guest.may_lock) {
+    } else {
         place_in_two_phases(p, t, b);
     }
     return m->batch == NULL && m->request != NULL;

@@ -1,6 +1,5 @@
 #include <stdlib.h>
 
-#include "server/core/feature.h"
 #include "server/pubsub/pubsub.h"
 #include "server/script/lend.h"
 #include "server/txn/schedule/scheduler.h"
@@ -40,7 +39,7 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
         else finish(m, reply);
         return;
     }
-    bool stays = answer.verdict == TXN_FOREIGN || answer.verdict == TXN_GIVEN_UP;
+    bool stays = answer.verdict > TXN_NO_AUDIENCE;
     switch (answer.verdict) {
     case TXN_DONE:
         script_publish(m->w->txn->scripts, m->request->body.keyspace, answer.messages);
@@ -56,7 +55,6 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
         t->sending.publishes = true;
         *publisher_of(m) = m->habit;
         break;
-    case TXN_FOREIGN: txn_member_learn(m, answer.value); break;
     case TXN_OUT_OF_ORDER: break;
     case TXN_GIVEN_UP:
         if (m->deadline_ns == 0 && m->before == NULL && !txn_member_has_time(m)) txn_member_end_wait(m);
@@ -125,16 +123,14 @@ static bool make_header(struct transaction *t, const struct transaction *before,
     const struct txn_member *m = &t->member;
     const struct kv_request *body = &m->request->body;
     size_t audience_max = t->sending.publishes || *publisher_of(m) == m->habit ? AUDIENCE_BYTES_MAX : 0;
-    bool has_homes = feature_has(m->w, FEATURE_HOMES);
     t->sending.token = body->stream == 0 || body->roams ? 0 : worker_random(m->w) | 1;
     struct txn_run_header header = {.op = m->op,
                                     .is_sole = body->sequence == 0 && m->after == NULL,
                                     .token = t->sending.token,
                                     .after =
                                         before == NULL || MUTANT(batch_pipeline_unordered) ? 0 : before->sending.token,
-                                    .is_at_home = has_homes,
                                     .is_across = t->sending.home.is_across,
-                                    .is_patient = has_homes && m->deadline_ns == 0};
+                                    .is_patient = m->deadline_ns == 0};
     kv_buf_append(out, (uint8_t[TXN_RUN_HEADER_BYTES]){0}, TXN_RUN_HEADER_BYTES);
     header.has_audience = pubsub_audience(m->w, body->keyspace, audience_max, out);
     if (out->failed) return false;
@@ -145,7 +141,7 @@ static bool make_header(struct transaction *t, const struct transaction *before,
 static uint64_t deadline_of(const struct txn_member *m)
 {
     uint64_t own_ns = worker_event_now_ns(m->w), last_ns = m->expiry_ns - KV_MS(TXN_GRACE_MS);
-    if (feature_has(m->w, FEATURE_HOMES) && own_ns < m->wait_end_ns) own_ns = m->wait_end_ns;
+    if (own_ns < m->wait_end_ns) own_ns = m->wait_end_ns;
     own_ns += txn_attempt_ns(m->w); /* (3) */
     return m->deadline_ns == 0 && own_ns < last_ns ? own_ns : last_ns;
 }

@@ -57,7 +57,6 @@ static void take(struct request *r, const struct kv_key_rule *rule, struct group
     struct transaction *t = transaction_make(r, rule->kind, &plan, &header);
     if (t == NULL) return;
     struct txn_member *m = &t->member;
-    m->guest.may_lock = header.is_at_home;
     m->needs_two_phases = header.is_across;
     if (!is_planned) m->guest.verdict = TXN_GIVEN_UP;
     else if (header.after != 0 && !follow(s, m, header.after)) m->guest.verdict = TXN_OUT_OF_ORDER;

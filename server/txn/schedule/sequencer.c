@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/request/path.h"
 #include "server/txn/schedule/scheduler.h"
@@ -96,9 +95,9 @@ void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct tx
         transaction_free(t);
         return;
     }
-    t->is_homebound = r->body.hops > 0 || r->memory == NULL;
+    t->is_homebound = r->memory == NULL;
     bool may_be_in_one_partition = m->plan.finds_keys || r->body.is_pipelined;
-    m->needs_two_phases = !may_be_in_one_partition || r->body.hops > 0 || !feature_has(w, FEATURE_BATCHES);
+    m->needs_two_phases = !may_be_in_one_partition;
     m->before = last_open(q);
     if (m->before != NULL) m->before->after = m;
     m->open_count = &q->open_count;
@@ -135,7 +134,7 @@ static bool may_go_across(const struct transaction *t)
     const struct txn_member *m = &t->member;
     const struct request *r = m->request;
     if (t->is_homebound || m->is_reader || m->hash_count == 0 || m->share_max == 1 || r->internal) return false;
-    return (is_sequenced(m->op) || !kv_op_is_redis(m->op)) && feature_has(m->w, FEATURE_HOMES);
+    return is_sequenced(m->op) || !kv_op_is_redis(m->op);
 }
 
 /* The batches of several nodes would take turns at its lock. At one node they are a single batch. */

@@ -341,7 +341,7 @@ static void pages_send(struct rounds *r)
 
 static void page_add(struct rounds *r, uint32_t node, const struct kv_key range[2])
 {
-    struct errand *e = step_errand(r, node, "READ");
+    struct errand *e = step_errand(r, node, "SALVAGE");
     e->from = range[0];
     e->to = range[1];
     e->call.arg_count = ARGS_MAX;

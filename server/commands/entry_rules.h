@@ -1,0 +1,45 @@
+#ifndef SERVER_COMMANDS_ENTRY_RULES_H
+#define SERVER_COMMANDS_ENTRY_RULES_H
+
+/* What a stored log entry means. Every entry carries a feature level, and is applied by the rules of that level for as
+ * long as any log or kvlog may hold it: replicas checkpoint at different indexes, so each must replay an old entry
+ * exactly as the others once applied it.
+ *
+ * The value of a rule is the level that introduced it; entry_has() tests for it. Levels 1 to 4 are frozen. Neither
+ * their rules nor the code on either side of such a test may change. No node writes an entry below level 4. */
+/* clang-format off */
+enum entry_rule {
+    ENTRY_COLLECTIONS = 2,          /* a key may have elements */
+    ENTRY_LONG_KEYS = 2,            /* keys over 480 bytes */
+    ENTRY_AP_KEYSPACES = 2,         /* keyspaces replicated by quorums */
+    ENTRY_FEEDS = 2,                /* change feeds */
+    ENTRY_SAGAS = 2,                /* sagas as jobs */
+    ENTRY_IDEMPOTENCY_KEYS = 2,     /* long stored replies, and their retention by keyspace */
+    ENTRY_NODE_ADDRESSES = 2,       /* host names, and nodes that change their address */
+    ENTRY_LARGE_VALUES = 3,         /* 8 MiB by default; keys and catalog rows are exempt from limit.value */
+    ENTRY_LARGE_COMMANDS = 3,       /* commands that are applied in chunks */
+    ENTRY_METERED_COMMANDS = 3,     /* a command stops at its limit of work or reply size */
+    ENTRY_PARTIAL_READS = 3,        /* commands and read-ahead read only the elements that they need */
+    ENTRY_RANK_TREES = 3,           /* sorted sets count their members in a tree */
+    ENTRY_LATER_OPTIONS = 3,        /* options of Redis releases after 7.0 */
+    ENTRY_BATCHES = 3,              /* transactions share locks and log entries */
+    ENTRY_WATCH_PLACEHOLDERS = 3,   /* a flush spares the WATCH of a missing key */
+    ENTRY_CUT_COLLECTIONS = 3,      /* a replica refuses a collection that its boundary cuts */
+    ENTRY_SAGA_OWNERS = 3,          /* a saga has a user and a keyspace, and can be abandoned */
+    ENTRY_CLUSTER_SETTINGS = 3,     /* settings in the access table */
+    ENTRY_NODE_REPLACE = 3,         /* a joining node may take the place of another */
+    ENTRY_REGROWTH = 3,             /* a keyspace may have a target number of replicas */
+    ENTRY_AP_QUORUM_RULES = 3,      /* quorums follow N, and a keyspace records its first number of replicas */
+    ENTRY_METERED_PATTERNS = 4,     /* matching a glob counts towards the limits of commands and transactions */
+    ENTRY_PENDING_HEADS = 4,        /* the elements of a restore have an owner before their head arrives */
+    ENTRY_LONG_HOSTS = 4,           /* host names over 63 bytes */
+    ENTRY_ELEMENT_LIMIT = 4,        /* an element that a backup could not hold is refused */
+    ENTRY_LAYOUTS = 4,              /* a keyspace has a layout */
+    ENTRY_CONDITIONAL_ALTERS = 4,   /* an alteration is refused if the settings that it was based on have changed */
+    ENTRY_FORMER_REPLICAS = 4,      /* cancelling the first alteration of `default` restores its number of replicas */
+};
+/* clang-format on */
+
+/* How an entry of level 1 refuses what came with level 2. */
+#define ENTRY_REFUSAL_LEVEL_1 "this needs feature level 2; next: upgrade every node, then run kvctl upgrade finalize"
+#endif
