@@ -1,6 +1,7 @@
 #include "client/base/text.h"
 
 #include <assert.h>
+#include <sodium.h>
 
 bool kv_parse_u64(struct kv_slice text, uint64_t *out)
 {
@@ -185,6 +186,7 @@ void kv_json_string(struct kv_buf *out, struct kv_slice s)
     kv_buf_append_u8(out, '"');
 }
 
+/* libsodium's encoder runs in constant time, and would nearly double the cost of sending a large value as JSON. */
 void kv_base64_encode(struct kv_buf *out, struct kv_slice s)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -199,69 +201,31 @@ void kv_base64_encode(struct kv_buf *out, struct kv_slice s)
     }
 }
 
-static int base64_value(uint8_t c)
-{
-    if (c >= 'A' && c <= 'Z') return c - 'A';
-    if (c >= 'a' && c <= 'z') return c - 'a' + 26;
-    if (c >= '0' && c <= '9') return c - '0' + 52;
-    if (c == '+') return 62;
-    return c == '/' ? 63 : -1;
-}
-
 bool kv_base64_decode(struct kv_buf *out, struct kv_slice text)
 {
     if (text.size % 4 != 0) return false;
     if (text.size == 0) return true;
-    uint8_t *to = kv_buf_reserve(out, text.size / 4 * 3);
-    if (to == NULL) return false;
-    size_t size = 0;
-    for (size_t i = 0; i < text.size; i += 4) {
-        const uint8_t *p = text.data + i;
-        bool last = i + 4 == text.size;
-        int padding = !last ? 0 : (p[3] == '=') + (p[3] == '=' && p[2] == '=');
-        uint32_t v = 0;
-        for (int k = 0; k < 4 - padding; k++) {
-            int digit = base64_value(p[k]);
-            if (digit < 0) return false;
-            v |= (uint32_t)digit << (18 - 6 * k);
-        }
-        /* Bits beyond the last byte must be zero: one text for one value. */
-        if ((padding == 1 && (v & 0xFF) != 0) || (padding == 2 && (v & 0xFFFF) != 0)) return false;
-        to[size++] = (uint8_t)(v >> 16);
-        if (padding < 2) to[size++] = (uint8_t)(v >> 8);
-        if (padding < 1) to[size++] = (uint8_t)v;
-    }
+    for (size_t i = 0; i < text.size; i++)
+        if (text.data[i] >= 0x80) return false; /* libsodium 1.0.18 takes these for digits */
+    size_t size = text.size / 4 * 3;
+    uint8_t *to = kv_buf_reserve(out, size);
+    if (to == NULL || sodium_base642bin(to, size, (const char *)text.data, text.size, NULL, &size, NULL,
+                                        sodium_base64_VARIANT_ORIGINAL) != 0)
+        return false;
     kv_buf_commit(out, size);
     return true;
 }
 
 void kv_hex_encode(struct kv_buf *out, struct kv_slice s)
 {
-    static const char digits[] = "0123456789abcdef";
-    if (s.size == 0) return;
-    uint8_t *to = s.size > SIZE_MAX / 2 ? NULL : kv_buf_reserve(out, s.size * 2);
+    char *to = s.size == 0 || s.size >= SIZE_MAX / 2 ? NULL : (char *)kv_buf_reserve(out, 2 * s.size + 1);
     if (to == NULL) return;
-    for (size_t i = 0; i < s.size; i++) {
-        to[2 * i] = (uint8_t)digits[s.data[i] >> 4];
-        to[2 * i + 1] = (uint8_t)digits[s.data[i] & 15];
-    }
-    kv_buf_commit(out, s.size * 2);
-}
-
-static int hex_value(uint8_t c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
+    (void)sodium_bin2hex(to, 2 * s.size + 1, s.data, s.size);
+    kv_buf_commit(out, 2 * s.size);
 }
 
 bool kv_hex_decode(struct kv_slice text, uint8_t *out, size_t size)
 {
     if (text.size / 2 != size || text.size % 2 != 0) return false;
-    for (size_t i = 0; i < size; i++) {
-        int high = hex_value(text.data[2 * i]), low = hex_value(text.data[2 * i + 1]);
-        if (high < 0 || low < 0) return false;
-        out[i] = (uint8_t)(high << 4 | low);
-    }
-    return true;
+    return size == 0 || sodium_hex2bin(out, size, (const char *)text.data, text.size, NULL, NULL, NULL) == 0;
 }

@@ -1,6 +1,7 @@
 #include "client/wire/hello.h"
 
 #include <assert.h>
+#include <sodium.h>
 #include <stdio.h>
 
 #include "client/base/endian.h"
@@ -62,9 +63,9 @@ enum kv_err hello_match(const struct hello *self, const struct hello *peer, cons
 /* A name is what a cluster likes to be called; the id tells two of one name apart. */
 static void cluster_text(const struct hello *h, char out[HELLO_NAME_BYTES_MAX + 16])
 {
-    snprintf(out, HELLO_NAME_BYTES_MAX + 16, "'%.*s' (%02x%02x%02x%02x..)", (int)h->name.size,
-             h->name.size == 0 ? "" : (const char *)h->name.data, h->cluster[0], h->cluster[1], h->cluster[2],
-             h->cluster[3]);
+    char id[9];
+    snprintf(out, HELLO_NAME_BYTES_MAX + 16, "'%.*s' (%s..)", (int)h->name.size,
+             h->name.size == 0 ? "" : (const char *)h->name.data, sodium_bin2hex(id, sizeof id, h->cluster, 4));
 }
 
 void hello_mismatch(const struct hello *self, const struct hello *peer, char out[HELLO_MISMATCH_BYTES])

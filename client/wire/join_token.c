@@ -31,12 +31,11 @@ static uint32_t check_of(const struct join_token *t)
 
 void join_token_print(const struct join_token *t, char out[JOIN_TOKEN_TEXT_BYTES])
 {
-    size_t at = sizeof prefix - 1;
-    memcpy(out, prefix, at);
-    for (size_t i = 0; i < sizeof t->cluster; i++, at += 2) (void)snprintf(out + at, 3, "%02x", t->cluster[i]);
-    out[at++] = '-';
-    for (size_t i = 0; i < sizeof t->secret; i++, at += 2) (void)snprintf(out + at, 3, "%02x", t->secret[i]);
-    (void)snprintf(out + at, 10, "-%08x", check_of(t));
+    char cluster[2 * sizeof t->cluster + 1], secret[2 * sizeof t->secret + 1];
+    (void)snprintf(out, JOIN_TOKEN_TEXT_BYTES, "%s%s-%s-%08x", prefix,
+                   sodium_bin2hex(cluster, sizeof cluster, t->cluster, sizeof t->cluster),
+                   sodium_bin2hex(secret, sizeof secret, t->secret, sizeof t->secret), check_of(t));
+    sodium_memzero(secret, sizeof secret);
 }
 
 bool join_token_parse(const char *text, struct join_token *out)

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/base/text.h"
+
 static const struct args_option options[] = {
 #define X(name, letter, value, help) {name, letter, value, help},
     KVCTL_OPTIONS(X)
@@ -124,14 +126,6 @@ bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*i
     return true;
 }
 
-static int hex_digit(char c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return -1;
-}
-
 /* Reads the escape behind a backslash; returns the characters taken, 0 if it is none. */
 static size_t escape(const char *s, char *out)
 {
@@ -145,12 +139,7 @@ static size_t escape(const char *s, char *out)
     case ' ':
         *out = *s;
         return 1;
-    case 'x': {
-        int high = hex_digit(s[1]), low = high < 0 ? -1 : hex_digit(s[2]);
-        if (low < 0 || high + low == 0) return 0;
-        *out = (char)(high * 16 + low);
-        return 3;
-    }
+    case 'x': return kv_hex_decode(kv_slice(s + 1, strnlen(s + 1, 2)), (uint8_t *)out, 1) && *out != 0 ? 3 : 0;
     default: return 0;
     }
 }

@@ -1,7 +1,7 @@
-#include <ctype.h>
 #include <sodium.h>
 #include <unistd.h>
 
+#include "client/base/text.h"
 #include "server/core/keys.h"
 #include "server/core/users.h"
 #include "tools/kvctl/access/access.h"
@@ -16,10 +16,11 @@ enum { KEY_TEXT_BYTES = 2 * CHANNEL_KEY_BYTES + 1, GRANTS_MAX = 63 };
 
 static int key_parse(struct kvctl *k, const char *text, char hex[KEY_TEXT_BYTES])
 {
-    if (strlen(text) != KEY_TEXT_BYTES - 1 || text[strspn(text, "0123456789abcdefABCDEF")] != '\0')
+    uint8_t key[CHANNEL_KEY_BYTES];
+    if (!kv_hex_decode(kv_str(text), key, sizeof key))
         return kvctl_usage(k,
                            "a public key has 64 hex digits, as kvd --make-key prints them and kvctl user list shows");
-    for (size_t i = 0; i < KEY_TEXT_BYTES; i++) hex[i] = (char)tolower((unsigned char)text[i]);
+    keys_hex(key, hex);
     return EXIT_OK;
 }
 

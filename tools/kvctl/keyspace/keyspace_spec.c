@@ -4,13 +4,6 @@
 
 #include "client/base/text.h"
 
-static int hex(char c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
-
 /* The bytes up to the first of `ends` that is not escaped, or the end of the text; *text moves onto it. */
 static bool word_read(const char **text, const char *ends, struct kv_arena *arena, struct kv_slice *out, char why[SPEC_WHY_BYTES])
 {
@@ -27,8 +20,8 @@ static bool word_read(const char **text, const char *ends, struct kv_arena *aren
             continue;
         }
         s++;
-        if (*s == 'x' && hex(s[1]) >= 0 && hex(s[2]) >= 0) {
-            to[size++] = (uint8_t)(hex(s[1]) * 16 + hex(s[2]));
+        if (*s == 'x' && kv_hex_decode(kv_slice(s + 1, strnlen(s + 1, 2)), &to[size], 1)) {
+            size++;
             s += 2;
         } else if (*s != 0 && strchr(",|=\\", *s) != NULL) {
             to[size++] = (uint8_t)*s;

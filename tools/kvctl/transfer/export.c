@@ -1,5 +1,6 @@
 #include <errno.h>
 #include <fcntl.h>
+#include <sodium.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -170,9 +171,9 @@ static int large_key_export(struct export *e, const struct kv_result *refusal, u
     struct kv_slice key = kv_key_user(kind, kv_key_slice(&encoded));
     int code = is_selected(&e->options, key) ? values_export(e, key, wall_ms, out) : EXIT_OK;
     if (code != EXIT_OK) return code;
-    char cursor[2 * sizeof encoded.bytes + sizeof "00"] = "";
-    for (size_t i = 0; i <= encoded.size; i++) /* a zero byte makes it the least key above */
-        (void)snprintf(cursor + 2 * i, sizeof "00", "%02x", i < encoded.size ? encoded.bytes[i] : 0);
+    char cursor[2 * sizeof encoded.bytes + sizeof "00"];
+    (void)sodium_bin2hex(cursor, sizeof cursor, encoded.bytes, encoded.size);
+    memcpy(cursor + 2 * (size_t)encoded.size, "00", sizeof "00"); /* a zero byte makes it the least key above */
     struct kv_scan_options options = e->options;
     options.cursor = kv_str(cursor);
     return scan_open(e, &options);

@@ -11,14 +11,6 @@
 
 /* One row of TSV or JSON lines. A function that returns text returns NULL, or what is wrong. */
 
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return -1;
-}
-
 static bool unescape(struct kv_slice in, struct kv_buf *out)
 {
     size_t plain = 0;
@@ -32,10 +24,9 @@ static bool unescape(struct kv_slice in, struct kv_buf *out)
         case 'r': kv_buf_append_u8(out, '\r'); break;
         case '\\': kv_buf_append_u8(out, '\\'); break;
         case 'x': {
-            int high = i + 2 < in.size ? hex_digit(in.data[i + 1]) : -1;
-            int low = high < 0 ? -1 : hex_digit(in.data[i + 2]);
-            if (low < 0) return false;
-            kv_buf_append_u8(out, (uint8_t)(high * 16 + low));
+            uint8_t byte;
+            if (i + 2 >= in.size || !kv_hex_decode(kv_slice(in.data + i + 1, 2), &byte, 1)) return false;
+            kv_buf_append_u8(out, byte);
             i += 2;
             break;
         }

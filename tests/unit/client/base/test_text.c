@@ -119,8 +119,8 @@ START_TEST(base64_is_that_of_the_rfc)
         ck_assert(kv_base64_decode(&b, kv_str(text[k])));
         ck_assert(kv_slice_eq(kv_buf_slice(&b), kv_str(plain[k])));
     }
-    const char *bad[] = {"Zg", "Zg=", "Zg===", "Z===", "====", "Zh==", "Zm9=", "Zm=v",
-                         "Zg==Zg==", "Z g="};
+    const char *bad[] = {"Zg",       "Zg=",  "Zg===", "Z===", "====", "Zh==",    "Zm9=",   "Zm=v",
+                         "Zg==Zg==", "Z g=", "Zg=\n", "Zm9-", "Zm9_", "Zm9\xff", "\x80m9v"};
     kv_buf_clear(&b);
     for (size_t k = 0; k < sizeof bad / sizeof bad[0]; k++) {
         ck_assert_msg(!kv_base64_decode(&b, kv_str(bad[k])), "%s", bad[k]);
@@ -143,6 +143,9 @@ START_TEST(hex_there_and_back)
     ck_assert(!kv_hex_decode(kv_str("001fabff0"), back, 4));
     ck_assert(!kv_hex_decode(kv_str("001fabfg"), back, 4));
     ck_assert(!kv_hex_decode(kv_str("001fab"), back, 4));
+    ck_assert(!kv_hex_decode(kv_str("001fab  "), back, 4));
+    ck_assert(!kv_hex_decode(kv_str("001fab\xe6\xb1"), back, 4));
+    ck_assert(kv_hex_decode(kv_slice(NULL, 0), NULL, 0));
     kv_buf_free(&b);
 }
 END_TEST
