@@ -162,6 +162,36 @@ size_t kv_control_size(struct kv_slice s)
     return s.size >= 2 && s.data[0] == 0xC2 && s.data[1] >= 0x80 && s.data[1] < 0xA0 ? 2 : 0;
 }
 
+static void append_what_fits(struct kv_buf *out, const uint8_t *bytes, size_t size)
+{
+    size_t fits = out->size_max != 0 && size > out->size_max - out->size ? out->size_max - out->size : size;
+    kv_buf_append(out, bytes, fits);
+    kv_buf_append(out, bytes + fits, size - fits); /* fails the buffer */
+}
+
+void kv_escape(struct kv_buf *out, struct kv_slice s, enum kv_escape mode, const char *named)
+{
+    static const char bytes[] = "\\\"\n\r\t\a\b", letters[] = "\\\"nrtab";
+    assert(named[strspn(named, bytes)] == '\0');
+    bool keeps_high = mode == KV_ESCAPE_CONTROLS && kv_utf8_valid(s);
+    size_t plain = 0; /* start of the run not yet written */
+    for (size_t i = 0, control_end = 0; i < s.size; i++) {
+        uint8_t c = s.data[i];
+        if (i >= control_end) control_end = i + kv_control_size(kv_slice(s.data + i, s.size - i));
+        bool is_named = c != 0 && (c < ' ' || c == '\\' || c == '"') && strchr(named, c) != NULL;
+        bool is_hex = i < control_end || (c >= 0x80 && !keeps_high) || mode == KV_ESCAPE_ALL ||
+                      (mode == KV_ESCAPE_WORD && (c == ' ' || c == '\\'));
+        if (!is_named && !is_hex) continue;
+        append_what_fits(out, s.data + plain, i - plain);
+        plain = i + 1;
+        char text[5] = "\\x";
+        if (is_named) text[1] = letters[strchr(bytes, c) - bytes];
+        else (void)sodium_bin2hex(text + 2, 3, &c, 1);
+        kv_buf_append(out, text, is_named ? 2 : 4);
+    }
+    if (s.size > plain) append_what_fits(out, s.data + plain, s.size - plain);
+}
+
 void kv_json_string(struct kv_buf *out, struct kv_slice s)
 {
     kv_buf_append_u8(out, '"');

@@ -18,6 +18,16 @@ bool kv_utf8_valid(struct kv_slice s);
 /* The size of the control character that `s` begins with: 1 for C0 and DEL, 2 for C1 in UTF-8; 0 if there is none.
  * Terminals act on these, so text from users is shown with them escaped. */
 size_t kv_control_size(struct kv_slice s);
+/* Appends `s` with some bytes as \xNN. Each mode escapes what those before it do. */
+enum kv_escape {
+    KV_ESCAPE_CONTROLS,  /* control characters, and every byte above 127 unless all of `s` is UTF-8 */
+    KV_ESCAPE_NON_ASCII, /* every byte above 127 */
+    KV_ESCAPE_WORD,      /* blanks and backslashes */
+    KV_ESCAPE_ALL
+};
+/* Bytes in `named`, which are among \\ \" \n \r \t \a \b, are written that way instead, in any mode. A buffer that
+ * reaches its limit keeps all whole bytes and escapes that fit. */
+void kv_escape(struct kv_buf *out, struct kv_slice s, enum kv_escape mode, const char *named);
 void kv_json_string(struct kv_buf *out, struct kv_slice s); /* quoted; s must be valid UTF-8 */
 void kv_base64_encode(struct kv_buf *out, struct kv_slice s); /* RFC 4648, padded */
 bool kv_base64_decode(struct kv_buf *out, struct kv_slice text);

@@ -59,28 +59,9 @@ void output_json_row(struct kv_buf *b, const struct output_row *row, uint64_t wa
     output_record_end(&json);
 }
 
-static void escape(struct kv_buf *b, struct kv_slice bytes, bool escapes_backslash)
-{
-    bool utf8 = kv_utf8_valid(bytes);
-    size_t plain = 0; /* start of the bytes that go out as they are */
-    for (size_t i = 0, control_end = 0; i < bytes.size; i++) {
-        uint8_t c = bytes.data[i];
-        if (i >= control_end) control_end = i + kv_control_size(kv_slice(bytes.data + i, bytes.size - i));
-        if (i >= control_end && (c != '\\' || !escapes_backslash) && (c < 0x80 || utf8)) continue;
-        kv_buf_append(b, bytes.data + plain, i - plain);
-        plain = i + 1;
-        if (c == '\t') kv_buf_append_text(b, "\\t");
-        else if (c == '\n') kv_buf_append_text(b, "\\n");
-        else if (c == '\r') kv_buf_append_text(b, "\\r");
-        else if (c == '\\') kv_buf_append_text(b, "\\\\");
-        else kv_buf_printf(b, "\\x%02x", c);
-    }
-    if (bytes.size > plain) kv_buf_append(b, bytes.data + plain, bytes.size - plain);
-}
-
 void output_escaped(struct kv_buf *b, struct kv_slice bytes)
 {
-    escape(b, bytes, true);
+    kv_escape(b, bytes, KV_ESCAPE_CONTROLS, "\t\n\r\\");
 }
 
 void output_name(struct kv_buf *b, struct kv_slice name)
@@ -116,7 +97,7 @@ void output_table_cell(struct output_table *t, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    escape(&t->cells, kv_str(text), false); /* what is escaped already stays as it is */
+    kv_escape(&t->cells, kv_str(text), KV_ESCAPE_CONTROLS, "\t\n\r"); /* what is escaped already stays as it is */
     kv_buf_append_u8(&t->cells, 0);
     t->count++;
 }

@@ -22,12 +22,13 @@ static size_t sequence_size(uint8_t first)
 
 static void sequence_end(struct terminal *t)
 {
-    const uint8_t *s = t->sequence;
-    bool is_control = kv_control_size(kv_slice(s, t->size)) > 0 && s[0] != '\n' && s[0] != '\t';
-    if (t->is_json && is_control) fprintf(t->to, "\\u%04x", s[t->size - 1]);
-    else if (!is_control && kv_utf8_valid(kv_slice(s, t->size))) (void)fwrite(s, 1, t->size, t->to);
-    else
-        for (size_t i = 0; i < t->size; i++) fprintf(t->to, "\\x%02x", s[i]);
+    struct kv_slice s = kv_slice(t->sequence, t->size);
+    uint8_t bytes[4 * sizeof t->sequence];
+    struct kv_buf text = {.data = bytes, .capacity = sizeof bytes, .size_max = sizeof bytes}; /* never grows */
+    if (s.data[0] == '\n' || s.data[0] == '\t') kv_buf_append_slice(&text, s);
+    else if (t->is_json && kv_control_size(s) > 0) fprintf(t->to, "\\u%04x", s.data[s.size - 1]);
+    else kv_escape(&text, s, KV_ESCAPE_CONTROLS, "");
+    (void)fwrite(bytes, 1, text.size, t->to);
     t->size = 0;
 }
 

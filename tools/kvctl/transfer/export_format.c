@@ -3,6 +3,7 @@
 #include <csv.h>
 #include <inttypes.h>
 
+#include "client/base/text.h"
 #include "tools/kvctl/transfer/formula.h"
 
 static const char *const column_names[EXPORT_COLUMNS] = {"key", "value", "ttl_ms", "expires_at_ms", "version", "type"};
@@ -115,7 +116,7 @@ static void tsv_text(struct export_format *f, struct kv_slice text, struct kv_bu
     f->formulas += is_formula;
     if (f->for_spreadsheet && (is_formula || is_quoted)) {
         size_t size = text.data[0] < 0x80 ? 1 : strlen("\uFF1D"); /* of the first character */
-        for (size_t i = 0; i < size; i++) kv_buf_printf(out, "\\x%02x", text.data[i]);
+        kv_escape(out, kv_slice(text.data, size), KV_ESCAPE_ALL, "");
         text = kv_slice(text.data + size, text.size - size);
     }
     output_escaped(out, text);

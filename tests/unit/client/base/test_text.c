@@ -105,6 +105,28 @@ START_TEST(json_strings_are_escaped)
 }
 END_TEST
 
+static bool escapes_to(struct kv_slice text, enum kv_escape mode, const char *named, size_t room, const char *want)
+{
+    struct kv_buf b = {.size_max = room};
+    kv_escape(&b, text, mode, named);
+    bool is_equal = kv_slice_eq(kv_buf_slice(&b), kv_str(want));
+    kv_buf_free(&b);
+    return is_equal;
+}
+
+START_TEST(each_mode_escapes_more)
+{
+    struct kv_slice text = kv_str("z \\\"\n\x7f\xc2\x9b\xc3\xa9");
+    ck_assert(escapes_to(text, KV_ESCAPE_CONTROLS, "", 0, "z \\\"\\x0a\\x7f\\xc2\\x9b\xc3\xa9"));
+    ck_assert(escapes_to(text, KV_ESCAPE_NON_ASCII, "\\\"\n", 0, "z \\\\\\\"\\n\\x7f\\xc2\\x9b\\xc3\\xa9"));
+    ck_assert(escapes_to(text, KV_ESCAPE_WORD, "", 0, "z\\x20\\x5c\"\\x0a\\x7f\\xc2\\x9b\\xc3\\xa9"));
+    ck_assert(escapes_to(kv_str("=z"), KV_ESCAPE_ALL, "", 0, "\\x3d\\x7a"));
+    ck_assert(escapes_to(kv_slice("\xc3\xa9\xff", 4), KV_ESCAPE_CONTROLS, "\t", 0, "\\xc3\\xa9\\xff\\x00"));
+    ck_assert(escapes_to(kv_str("xyz\nz"), KV_ESCAPE_CONTROLS, "", 6, "xyz"));
+    ck_assert(escapes_to(kv_str("xyz\nz"), KV_ESCAPE_CONTROLS, "", 2, "xy"));
+}
+END_TEST
+
 START_TEST(base64_is_that_of_the_rfc)
 {
     /* RFC 4648, section 10 */
@@ -150,6 +172,6 @@ START_TEST(hex_there_and_back)
 }
 END_TEST
 
-UNIT_MAIN("text", integers_parse_strictly, integers_survive_the_round_trip,
-          sizes_and_durations_need_their_unit, utf8_is_judged_by_the_standard,
-          json_strings_are_escaped, base64_is_that_of_the_rfc, hex_there_and_back)
+UNIT_MAIN("text", integers_parse_strictly, integers_survive_the_round_trip, sizes_and_durations_need_their_unit,
+          utf8_is_judged_by_the_standard, json_strings_are_escaped, each_mode_escapes_more, base64_is_that_of_the_rfc,
+          hex_there_and_back)
