@@ -1,11 +1,16 @@
 #include "tools/kvctl/output.h"
 
 #include <assert.h>
+#include <locale.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <wchar.h>
 
 #include "client/base/host.h"
 #include "client/base/text.h"
+
+enum { CELL_BYTES = 512 };
 
 struct kv_json output_record(struct kv_buf *b)
 {
@@ -92,7 +97,7 @@ void output_table_init(struct output_table *t, uint32_t columns, const char *rig
 
 void output_table_cell(struct output_table *t, const char *format, ...)
 {
-    char text[512];
+    char text[CELL_BYTES];
     va_list args;
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
@@ -107,11 +112,19 @@ void output_table_address(struct output_table *t, const char *host, uint16_t por
     output_table_cell(t, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", kv_host_name(host), port);
 }
 
+/* Cells are UTF-8 in any locale. Without C.UTF-8, or with an unknown character, it counts characters. */
 static uint32_t width_of(const char *text)
 {
-    uint32_t width = 0;
-    for (; *text != 0; text++) width += ((uint8_t)*text & 0xC0) != 0x80; /* UTF-8 continuation */
-    return width;
+    static locale_t utf8;
+    if (utf8 == (locale_t)0) utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
+    wchar_t wide[CELL_BYTES];
+    locale_t before = uselocale(utf8);
+    size_t count = mbstowcs(wide, text, CELL_BYTES);
+    int width = count < CELL_BYTES ? wcswidth(wide, count) : -1;
+    (void)uselocale(before);
+    if (width >= 0) return (uint32_t)width;
+    for (width = 0; *text != 0; text++) width += ((uint8_t)*text & 0xC0) != 0x80; /* UTF-8 continuation */
+    return (uint32_t)width;
 }
 
 void output_table_print(struct output_table *t, struct kv_buf *out)

@@ -146,6 +146,20 @@ START_TEST(formats_by_name)
 }
 END_TEST
 
+START_TEST(wide_and_combining_characters_are_aligned_in_the_c_locale)
+{
+    struct output_table t;
+    const char *cells[] = {"\u6771\u4eac", "wide", "e\u0301", "combining", "\U0010FFFF", "unknown", "abc", "plain"};
+    output_table_init(&t, 2, "..");
+    for (int i = 0; i < 8; i++) output_table_cell(&t, "%s", cells[i]);
+    output_table_print(&t, &out);
+    kv_buf_append_u8(&out, 0);
+    ck_assert_str_eq((const char *)kv_buf_slice(&out).data,
+                     "\u6771\u4eac  wide\ne\u0301     combining\n\U0010FFFF     unknown\nabc   plain\n");
+    ck_assert_uint_eq(MB_CUR_MAX, 1);
+}
+END_TEST
+
 START_TEST(a_table_is_aligned)
 {
     struct output_table t;
@@ -312,6 +326,7 @@ int main(void)
     tcase_add_test(t, a_long_file_is_read_in_bounded_memory);
     tcase_add_test(t, formats_by_name);
     tcase_add_test(t, a_table_is_aligned);
+    tcase_add_test(t, wide_and_combining_characters_are_aligned_in_the_c_locale);
     tcase_add_test(t, a_journey_is_kept_and_found_again);
     tcase_add_test(t, rows_follow_the_schema_of_the_readme);
     suite_add_tcase(suite, t);
