@@ -32,28 +32,22 @@ void kvlog_key_text(struct kv_slice key, char *out, size_t size)
 static void put_descriptor(struct kv_buf *t, struct kv_slice bytes)
 {
     struct descriptor d;
-    char line[160];
     if (descriptor_decode(bytes, &d) != KV_OK) {
         kv_buf_append_text(t, " (no descriptor)");
         return;
     }
-    int size = snprintf(line, sizeof line, " partition %" PRIu32 " epoch %" PRIu32 ".%" PRIu32 " replicas", d.id,
-                        d.range_epoch, d.conf_epoch);
-    kv_buf_append(t, line, (size_t)size);
-    for (uint32_t i = 0; i < d.replica_count; i++) {
-        size = snprintf(line, sizeof line, " %" PRIu32 "@%" PRIu32 "%s", d.replicas[i].id, d.replicas[i].node,
-                        d.replicas[i].role == DESCRIPTOR_LEARNER ? "(learner)" : "");
-        kv_buf_append(t, line, (size_t)size);
-    }
+    kv_buf_printf(t, " partition %" PRIu32 " epoch %" PRIu32 ".%" PRIu32 " replicas", d.id, d.range_epoch,
+                  d.conf_epoch);
+    for (uint32_t i = 0; i < d.replica_count; i++)
+        kv_buf_printf(t, " %" PRIu32 "@%" PRIu32 "%s", d.replicas[i].id, d.replicas[i].node,
+                      d.replicas[i].role == DESCRIPTOR_LEARNER ? "(learner)" : "");
 }
 
 static void put_command(struct kv_buf *t, const struct command *c)
 {
     const struct kv_op_info *info = kv_op_info(c->op);
-    char rest[64];
     if (info == NULL) {
-        int size = snprintf(rest, sizeof rest, "operation %d, unknown here", (int)c->op);
-        kv_buf_append(t, rest, (size_t)size);
+        kv_buf_printf(t, "operation %d, unknown here", (int)c->op);
         return;
     }
     kv_buf_append_text(t, info->name);
@@ -67,8 +61,7 @@ static void put_command(struct kv_buf *t, const struct command *c)
         kv_buf_append_u8(t, ' ');
         put_key(t, kv_keys_at(&keys, i));
     }
-    int size = count > KEYS_SHOWN ? snprintf(rest, sizeof rest, " and %" PRIu32 " more keys", count - KEYS_SHOWN) : 0;
-    kv_buf_append(t, rest, (size_t)size);
+    if (count > KEYS_SHOWN) kv_buf_printf(t, " and %" PRIu32 " more keys", count - KEYS_SHOWN);
 }
 
 bool kvlog_ap_change(struct kv_slice entry, struct store_op *out)
