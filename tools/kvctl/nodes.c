@@ -195,33 +195,37 @@ const char *nodes_text(json_t *object, const char *name)
     return s == NULL ? "" : s;
 }
 
-json_t *nodes_json(const struct node *n)
+void nodes_json_members(struct kv_json *json, const struct node *n)
 {
     char roles[KV_NODE_ROLES_TEXT_BYTES];
     kv_node_roles_text(n->roles, roles);
-    json_t *o = json_pack("{s:i, s:s, s:i, s:i, s:b, s:s, s:s, s:i, s:s, s:i, s:i}", "id", (int)n->id, "host",
-                          kv_host_name(n->addr.host), "native", (int)n->addr.port, "resp", (int)n->resp, "up",
-                          n->json != NULL, "state", kv_node_state_text(n->state), "zone", n->zone, "capacity",
-                          (int)n->capacity, "roles", roles, "replicas", (int)n->replicas, "leaders", (int)n->leaders);
-    if (o == NULL) return NULL;
-    if (n->json == NULL) (void)json_object_set_new(o, "error", json_string(kv_err_name(n->result.err)));
+    kv_json_u64(json, "id", n->id);
+    kv_json_str(json, "host", kv_host_name(n->addr.host));
+    kv_json_u64(json, "native", n->addr.port);
+    kv_json_u64(json, "resp", n->resp);
+    kv_json_bool(json, "up", n->json != NULL);
+    kv_json_str(json, "state", kv_node_state_text(n->state));
+    kv_json_str(json, "zone", n->zone);
+    kv_json_u64(json, "capacity", n->capacity);
+    kv_json_str(json, "roles", roles);
+    kv_json_u64(json, "replicas", n->replicas);
+    kv_json_u64(json, "leaders", n->leaders);
+    if (n->json == NULL) kv_json_str(json, "error", kv_err_name(n->result.err));
     static const char *const fields[] = {"store",  "cluster",   "version",    "uptime_ms",      "full", "clock_alarm",
                                          "disk_stall", "replicas_rolled_back", "partition_clock_ahead_s",
                                          "served", "log_bytes", "disk_bytes", "memtable_bytes", "ap"};
     for (size_t i = 0; i < sizeof fields / sizeof fields[0]; i++) {
         json_t *v = json_object_get(n->json, fields[i]);
-        if (v != NULL) (void)json_object_set(o, fields[i], v);
+        if (v != NULL) nodes_json_put(json, fields[i], v);
     }
-    return o;
 }
 
-int nodes_json_print(struct kvctl *k, json_t *o, size_t flags)
+void nodes_json_put(struct kv_json *json, const char *name, const json_t *value)
 {
-    bool good = o != NULL && json_dumpf(o, stdout, flags | JSON_ENSURE_ASCII) == 0 && fputc('\n', stdout) != EOF;
-    json_decref(o);
-    if (good || ferror(stdout)) return kvctl_flush(k);
-    kvctl_say(k, "out of memory");
-    return EXIT_INTERNAL;
+    char *text = json_dumps(value, JSON_COMPACT | JSON_ENSURE_ASCII | JSON_ENCODE_ANY);
+    json->out->failed |= text == NULL;
+    kv_json_raw(json, name, kv_str(text != NULL ? text : "null"));
+    free(text);
 }
 
 int nodes_buf_print(const struct kvctl *k, struct kv_buf *b)

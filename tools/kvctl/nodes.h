@@ -57,9 +57,9 @@ int nodes_unknown(struct kvctl *k, uint32_t id);                /* says so, retu
 /* Members of a JSON object; 0 and "" if they are missing or of another type. */
 uint64_t nodes_number(json_t *object, const char *name);
 const char *nodes_text(json_t *object, const char *name);
-json_t *nodes_json(const struct node *n); /* what is told of one node, for -o json */
-/* Print to stdout and free; return an exit code. */
-int nodes_json_print(struct kvctl *k, json_t *o, size_t flags);
+void nodes_json_members(struct kv_json *json, const struct node *n); /* what is told of one node, for -o json */
+/* Writes a parsed value, such as part of a node's answer, in ASCII. NULL fails the buffer, as a lack of memory. */
+void nodes_json_put(struct kv_json *json, const char *name, const json_t *value);
 /* What a partition serves a second, on all nodes that answered; false: its leader knows no size, or did not answer. */
 bool nodes_load(const struct node *nodes, uint32_t count, uint32_t partition, double *ops, uint64_t *bytes);
 void nodes_size_text(uint64_t bytes, char out[24]); /* "1.5 GiB" */

@@ -63,13 +63,20 @@ static void rate_cell(struct output_table *table, const char *requests, long lon
 
 static int print_json(struct kvctl *k, const struct access_table *t, const struct access_row *row)
 {
-    json_t *list = json_array();
-    for (; row != NULL; row = access_table_next(t, row, NULL))
-        json_array_append_new(list,
-                              json_pack("{s:s, s:s, s:I, s:I, s:I}", "user", row->words[0], "keyspace", row->words[1],
-                                        "requests", strtoll(row->words[2], NULL, 10), "period_ms",
-                                        strtoll(row->words[3], NULL, 10), "burst", strtoll(row->words[4], NULL, 10)));
-    return nodes_json_print(k, json_pack("{s:o}", "limits", list), JSON_COMPACT);
+    struct kv_buf out = {0};
+    struct kv_json json = output_record(&out);
+    kv_json_array(&json, "limits");
+    for (; row != NULL; row = access_table_next(t, row, NULL)) {
+        kv_json_object(&json, NULL);
+        kv_json_str(&json, "user", row->words[0]);
+        kv_json_str(&json, "keyspace", row->words[1]);
+        kv_json_i64(&json, "requests", strtoll(row->words[2], NULL, 10));
+        kv_json_i64(&json, "period_ms", strtoll(row->words[3], NULL, 10));
+        kv_json_i64(&json, "burst", strtoll(row->words[4], NULL, 10));
+        kv_json_object_end(&json);
+    }
+    kv_json_array_end(&json);
+    return nodes_record_print(k, &json);
 }
 
 static int print_table(struct kvctl *k, const struct access_table *t, const struct access_row *row)

@@ -227,9 +227,14 @@ int user_list_run(struct kvctl *k, const struct args *a, const char *const *word
             json_array_append_new(list, file_entry(row));
     }
     access_table_free(&t);
-    if (k->format == FORMAT_JSON) return nodes_json_print(k, json_pack("{s:o}", "users", list), JSON_COMPACT);
-    struct output_table table;
     struct kv_buf out = {0};
+    if (k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&out);
+        nodes_json_put(&json, "users", list);
+        json_decref(list);
+        return nodes_record_print(k, &json);
+    }
+    struct output_table table;
     output_table_init(&table, 5, "");
     for (size_t i = 0; i < 5; i++) output_table_cell(&table, "%s", heads[i]);
     for (size_t i = 0; i < json_array_size(list); i++) table_row(&table, json_array_get(list, i));

@@ -31,8 +31,12 @@ int node_list_run(struct kvctl *k, const struct args *a, const char *const *word
     struct node *nodes = nodes_read_status(k, &node_count, &code);
     if (nodes == NULL) return code;
     if (k->format == FORMAT_JSON) {
-        for (uint32_t i = 0; i < node_count && code == EXIT_OK; i++)
-            code = nodes_json_print(k, nodes_json(&nodes[i]), JSON_COMPACT);
+        for (uint32_t i = 0; i < node_count && code == EXIT_OK; i++) {
+            struct kv_buf line = {0};
+            struct kv_json json = output_record(&line);
+            nodes_json_members(&json, &nodes[i]);
+            code = nodes_record_print(k, &json);
+        }
     } else {
         struct kv_buf out;
         struct output_table t;
@@ -79,7 +83,10 @@ int node_show_run(struct kvctl *k, const struct args *a, const char *const *word
         kvctl_say(k, "node %u sent a status that is no JSON: %s", id, at.text);
         return EXIT_INTERNAL;
     }
-    return nodes_json_print(k, o, k->format == FORMAT_TABLE ? JSON_INDENT(2) : JSON_COMPACT);
+    (void)json_dumpf(o, stdout, JSON_ENSURE_ASCII | (k->format == FORMAT_TABLE ? JSON_INDENT(2) : JSON_COMPACT));
+    (void)putchar('\n');
+    json_decref(o);
+    return kvctl_flush(k);
 }
 
 /* Each leader marks the replicas of its own groups, so every other node is asked. */

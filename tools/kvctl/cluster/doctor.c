@@ -215,9 +215,14 @@ static int diagnose(struct kvctl *k, const struct node *nodes, uint32_t count)
     if (d.is_failed) {
         kvctl_say(k, "out of memory");
     } else if (k->format == FORMAT_JSON) {
-        json_t *all = json_pack("{s:b, s:i, s:i, s:O?, s:O}", "ok", json_array_size(list) == 0, "nodes", (int)count,
-                                "examined", (int)d.answered, "backup_age_ms", d.backup_age_ms, "findings", list);
-        code = nodes_json_print(k, all, JSON_COMPACT);
+        struct kv_buf out = {0};
+        struct kv_json json = output_record(&out);
+        kv_json_bool(&json, "ok", json_array_size(list) == 0);
+        kv_json_u64(&json, "nodes", count);
+        kv_json_u64(&json, "examined", d.answered);
+        nodes_json_put(&json, "backup_age_ms", d.backup_age_ms != NULL ? d.backup_age_ms : json_null());
+        nodes_json_put(&json, "findings", list);
+        code = nodes_record_print(k, &json);
     } else {
         code = diagnosis_print(k, &d, list, count);
     }

@@ -22,8 +22,12 @@ static void groups_text(json_t *groups, struct kv_buf *out)
 static int faults_print(struct kvctl *k, json_t *state)
 {
     json_t *faults = json_object_get(state, "faults");
-    if (k->format == FORMAT_JSON) return nodes_json_print(k, json_pack("{s:O}", "faults", faults), JSON_COMPACT);
     struct kv_buf out = {0};
+    if (k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&out);
+        nodes_json_put(&json, "faults", faults);
+        return nodes_record_print(k, &json);
+    }
     if (json_array_size(faults) == 0) kv_buf_append_text(&out, "no faults\n");
     for (size_t i = 0; i < json_array_size(faults); i++) {
         json_t *fault = json_array_get(faults, i);

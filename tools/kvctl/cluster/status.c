@@ -237,23 +237,45 @@ static void groups_table(const struct group *groups, uint32_t count, struct kv_b
     output_table_print(&t, out);
 }
 
-static json_t *status_json(const struct node *nodes, uint32_t node_count, const struct group *groups,
-                           uint32_t group_count, bool quorum)
+static void group_json(struct kv_json *json, const struct group *g)
 {
-    json_t *node_list = json_array(), *group_list = json_array();
-    for (uint32_t i = 0; i < node_count; i++) (void)json_array_append_new(node_list, nodes_json(&nodes[i]));
-    for (uint32_t i = 0; i < group_count; i++) {
-        const struct group *g = &groups[i];
-        json_t *leader = g->led ? json_integer((json_int_t)g->leader) : json_null();
-        (void)json_array_append_new(
-            group_list, json_pack("{s:i, s:s, s:o, s:I, s:I, s:I, s:f, s:o, s:i, s:i, s:i, s:b}", "id", (int)g->id,
-                                  "keyspace", g->keyspace, "leader", leader, "term", (json_int_t)g->term, "commit",
-                                  (json_int_t)g->commit, "lag", (json_int_t)lag_of(g), "ops", g->ops, "bytes",
-                                  g->sized ? json_integer((json_int_t)g->bytes) : json_null(), "voters",
-                                  (int)g->replicas.voters, "active", (int)g->replicas.active, "whole",
-                                  (int)g->replicas.whole, "quorum", g->replicas.has_quorum));
+    json_t *ops = json_real(g->ops); /* with all its digits */
+    kv_json_object(json, NULL);
+    kv_json_u64(json, "id", g->id);
+    kv_json_str(json, "keyspace", g->keyspace);
+    if (g->led) kv_json_u64(json, "leader", g->leader);
+    else kv_json_null(json, "leader");
+    kv_json_u64(json, "term", g->term);
+    kv_json_u64(json, "commit", g->commit);
+    kv_json_u64(json, "lag", lag_of(g));
+    nodes_json_put(json, "ops", ops);
+    if (g->sized) kv_json_u64(json, "bytes", g->bytes);
+    else kv_json_null(json, "bytes");
+    kv_json_u64(json, "voters", g->replicas.voters);
+    kv_json_u64(json, "active", g->replicas.active);
+    kv_json_u64(json, "whole", g->replicas.whole);
+    kv_json_bool(json, "quorum", g->replicas.has_quorum);
+    kv_json_object_end(json);
+    json_decref(ops);
+}
+
+static int status_json(const struct kvctl *k, const struct node *nodes, uint32_t node_count, const struct group *groups,
+                       uint32_t group_count, bool quorum)
+{
+    struct kv_buf out = {0};
+    struct kv_json json = output_record(&out);
+    kv_json_array(&json, "nodes");
+    for (uint32_t i = 0; i < node_count; i++) {
+        kv_json_object(&json, NULL);
+        nodes_json_members(&json, &nodes[i]);
+        kv_json_object_end(&json);
     }
-    return json_pack("{s:o, s:o, s:b}", "nodes", node_list, "groups", group_list, "quorum", quorum);
+    kv_json_array_end(&json);
+    kv_json_array(&json, "groups");
+    for (uint32_t i = 0; i < group_count; i++) group_json(&json, &groups[i]);
+    kv_json_array_end(&json);
+    kv_json_bool(&json, "quorum", quorum);
+    return nodes_record_print(k, &json);
 }
 
 int status_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
@@ -277,7 +299,7 @@ int status_run(struct kvctl *k, const struct args *a, const char *const *words, 
     const struct kv_keyspace *incomplete = incomplete_keyspace(k, groups, group_count);
     bool quorum = group_count > 0 && without == 0 && incomplete == NULL;
     if (k->format == FORMAT_JSON) {
-        code = nodes_json_print(k, status_json(nodes, node_count, groups, group_count, quorum), JSON_COMPACT);
+        code = status_json(k, nodes, node_count, groups, group_count, quorum);
     } else {
         struct kv_buf out;
         kv_buf_init(&out, 0);

@@ -83,18 +83,23 @@ static const char *survey_state(const struct survey *s, char *advice, size_t siz
     return "ready";
 }
 
-static json_t *survey_json(const struct survey *s, const char *state)
+static int survey_json(const struct kvctl *k, const struct survey *s, const char *state)
 {
-    json_t *list = json_array();
+    struct kv_buf out = {0};
+    struct kv_json json = output_record(&out);
+    kv_json_u64(&json, "level", s->level_max);
+    kv_json_str(&json, "state", state);
+    kv_json_array(&json, "nodes");
     for (const struct node *n = s->nodes; n < s->nodes + s->count; n++) {
-        json_t *node = json_pack("{s:i, s:b}", "id", (int)n->id, "up", n->json != NULL);
-        if (n->json != NULL) {
-            (void)json_object_set_new(node, "supported", json_integer(level_field(n, "feature_supported")));
-            (void)json_object_set_new(node, "level", json_integer(level_field(n, "feature_level")));
-        }
-        (void)json_array_append_new(list, node);
+        kv_json_object(&json, NULL);
+        kv_json_u64(&json, "id", n->id);
+        kv_json_bool(&json, "up", n->json != NULL);
+        if (n->json != NULL) kv_json_u64(&json, "supported", level_field(n, "feature_supported"));
+        if (n->json != NULL) kv_json_u64(&json, "level", level_field(n, "feature_level"));
+        kv_json_object_end(&json);
     }
-    return json_pack("{s:i, s:s, s:o}", "level", (int)s->level_max, "state", state, "nodes", list);
+    kv_json_array_end(&json);
+    return nodes_record_print(k, &json);
 }
 
 static int survey_print(struct kvctl *k, const struct survey *s)
@@ -103,7 +108,7 @@ static int survey_print(struct kvctl *k, const struct survey *s)
     static const char *const fields[] = {"feature_supported", "feature_level"};
     char advice[128];
     const char *state = survey_state(s, advice, sizeof advice);
-    if (k->format == FORMAT_JSON) return nodes_json_print(k, survey_json(s, state), JSON_COMPACT);
+    if (k->format == FORMAT_JSON) return survey_json(k, s, state);
     struct kv_buf out = {0};
     struct output_table t;
     output_table_init(&t, 4, "r.rr");

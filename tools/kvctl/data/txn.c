@@ -100,13 +100,11 @@ static int print_results(struct kvctl *k, const struct kv_result *r)
     resp_to_resp2(r->value, &replies);
     struct kv_slice in = kv_buf_slice(&replies);
     if (k->format == FORMAT_JSON) {
-        char *text = json_dumps(receipt, JSON_COMPACT);
         struct kv_json json = output_record(&out);
         kv_json_str(&json, "applied", "yes");
         reply_json(&in, &json, "results");
-        if (text != NULL) kv_json_raw(&json, "receipt", kv_str(text));
+        if (receipt != NULL) nodes_json_put(&json, "receipt", receipt);
         output_record_end(&json);
-        free(text);
     } else {
         struct resp_value header = {0};
         (void)resp_next(&in, SIZE_MAX, &header);

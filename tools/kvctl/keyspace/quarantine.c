@@ -121,8 +121,14 @@ int partition_quarantine_run(struct kvctl *k, const struct args *a, const char *
     if (s.nodes == NULL) return code;
     json_t *rows = rows_of(k, &s);
     nodes_free(s.nodes, s.count);
-    if (k->format == FORMAT_JSON) return nodes_json_print(k, rows, JSON_COMPACT);
     struct kv_buf out = {0};
+    if (k->format == FORMAT_JSON) {
+        struct kv_json json = kv_json_writer(&out);
+        nodes_json_put(&json, NULL, rows);
+        kv_json_line_end(&json);
+        json_decref(rows);
+        return nodes_buf_print(k, &out);
+    }
     struct output_table t;
     output_table_init(&t, COLUMNS, "rrrr...");
     for (int c = 0; c < COLUMNS; c++) output_table_cell(&t, "%s", heads[c]);
