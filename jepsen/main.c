@@ -1,4 +1,5 @@
 #include "client/base/text.h"
+#include "client/env/option.h"
 #include "jepsen/convergence.h"
 #include "jepsen/ownership.h"
 #include "jepsen/report.h"
@@ -332,37 +333,34 @@ static int list(const char *what)
     return 0;
 }
 
-static bool option_set(struct run_options *o, const char *name, const char *value)
+static bool *sabotage_find(struct run_options *o, const char *name)
+{
+    if (strcmp(name, "cut") == 0) return &o->sabotage.cut;
+    if (strcmp(name, "node") == 0) return &o->sabotage.node;
+    if (strcmp(name, "read") == 0) return &o->sabotage.read;
+    if (strcmp(name, "lost") == 0) return &o->sabotage.lost;
+    return strcmp(name, "stale") == 0 ? &o->sabotage.stale : NULL;
+}
+
+/* clang-format off */
+#define OPTIONS(X) \
+    X("workload", VALUE, (o->workload = workload_find(value)) != NULL) \
+    X("nemesis", VALUE, (o->nemesis = nemesis_find(value)) != NULL) \
+    X("doors", VALUE, doors_find(value, &o->doors)) \
+    X("dir", VALUE, strlen(o->dir = value) < NODES_PATH_BYTES - 32 && value[0] == '/') \
+    X("build", VALUE, strlen(o->build = value) < NODES_PATH_BYTES && value[0] == '/') \
+    X("sabotage", VALUE, sabotage_find(o, value) != NULL && (*sabotage_find(o, value) = true)) \
+    X("seed", VALUE, kv_parse_u64(kv_str(value), &o->seed)) \
+    X("seconds", VALUE, (o->seconds = (uint32_t)number, is_number && number >= 2 && number <= 3600)) \
+    X("nodes", VALUE, (o->nodes = (uint32_t)number, is_number && number >= 3 && number <= NODES_MAX))
+/* clang-format on */
+static const struct option options[] = {OPTIONS(KV_OPTION_ROW){0}};
+
+static bool option_take(struct run_options *o, int index, const char *value)
 {
     uint64_t number = 0;
     bool is_number = kv_parse_u64(kv_str(value), &number);
-    if (strcmp(name, "--workload") == 0) return (o->workload = workload_find(value)) != NULL;
-    if (strcmp(name, "--nemesis") == 0) return (o->nemesis = nemesis_find(value)) != NULL;
-    if (strcmp(name, "--doors") == 0) return doors_find(value, &o->doors);
-    if (strcmp(name, "--dir") == 0) return strlen(o->dir = value) < NODES_PATH_BYTES - 32 && value[0] == '/';
-    if (strcmp(name, "--build") == 0) return strlen(o->build = value) < NODES_PATH_BYTES && value[0] == '/';
-    if (strcmp(name, "--sabotage") == 0) {
-        bool *which = strcmp(value, "cut") == 0     ? &o->sabotage.cut
-                      : strcmp(value, "node") == 0  ? &o->sabotage.node
-                      : strcmp(value, "read") == 0  ? &o->sabotage.read
-                      : strcmp(value, "lost") == 0  ? &o->sabotage.lost
-                      : strcmp(value, "stale") == 0 ? &o->sabotage.stale
-                                                    : NULL;
-        if (which != NULL) *which = true;
-        return which != NULL;
-    }
-    if (strcmp(name, "--seed") == 0) {
-        o->seed = number;
-        return is_number;
-    }
-    if (strcmp(name, "--seconds") == 0) {
-        o->seconds = (uint32_t)number;
-        return is_number && number >= 2 && number <= 3600;
-    }
-    if (strcmp(name, "--nodes") == 0) {
-        o->nodes = (uint32_t)number;
-        return is_number && number >= 3 && number <= NODES_MAX;
-    }
+    OPTIONS(KV_OPTION_TAKE)
     return false;
 }
 
@@ -375,10 +373,11 @@ int main(int argc, char **argv)
     if (r == NULL) return 1;
     r->options = (struct run_options){.seed = 1, .seconds = 20, .nodes = 5, .doors = DOORS_MIXED};
     int code = 2;
-    for (int i = 1; i < argc; i += 2) {
-        if (i + 1 < argc && option_set(&r->options, argv[i], argv[i + 1])) continue;
-        fprintf(stderr, "kvjepsen: %s %s: unknown or out of range\n", argv[i],
-                i + 1 < argc ? argv[i + 1] : "(nothing)");
+    for (int i = 1; i < argc; i++) {
+        const char *word = argv[i], *next = i + 1 < argc ? argv[i + 1] : "(nothing)";
+        struct kv_option got = kv_option_read(options, argc, (const char *const *)argv, &i);
+        if (got.value != NULL && !got.is_joined && option_take(&r->options, got.index, got.value)) continue;
+        fprintf(stderr, "kvjepsen: %s %s: unknown or out of range\n", word, next);
         goto out;
     }
     const struct run_options *o = &r->options;

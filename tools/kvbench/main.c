@@ -8,6 +8,7 @@
 #include "client/base/text.h"
 #include "client/base/version.h"
 #include "client/env/env_uv.h"
+#include "client/env/option.h"
 #include "client/env/streams.h"
 #include "client/pool.h"
 #include "tools/kvbench/kvbench.h"
@@ -162,53 +163,44 @@ static bool parse_protocol(struct options *o, const char *text)
     return false;
 }
 
-/* Whether `name` is an option with a value, and whether that value is good. */
-static bool parse_option(struct options *o, const char *name, const char *value, bool *known)
-{
-    *known = true;
-    if (strcmp(name, "--protocol") == 0) return parse_protocol(o, value);
-    if (strcmp(name, "--addr") == 0) return parse_addresses(o, value);
-    if (strcmp(name, "--key") == 0) return (o->key_file = value)[0] != '\0';
-    if (strcmp(name, "--clients") == 0) return parse_u32(value, 1, CLIENTS_MAX, &o->clients);
-    if (strcmp(name, "--depth") == 0) return parse_u32(value, 1, DEPTH_MAX, &o->depth);
-    if (strcmp(name, "--keys") == 0)
-        return kv_parse_u64(kv_str(value), &o->keys) && o->keys > 0 && o->keys <= 1000000000;
-    if (strcmp(name, "--keyspace") == 0) return kv_str(o->keyspace = value).size - 1 < KV_NAME_BYTES_MAX;
-    if (strcmp(name, "--prefix") == 0) return strlen(o->prefix = value) <= KEY_BYTES_MAX - 12;
-    if (strcmp(name, "--value") == 0) return parse_value(value, &o->value_min, &o->value_max);
-    if (strcmp(name, "--mix") == 0) return parse_mix(o, value);
-    if (strcmp(name, "--read-quorum") == 0) return kv_quorum_parse(kv_str(value), &o->read_quorum);
-    if (strcmp(name, "--write-quorum") == 0) return kv_quorum_parse(kv_str(value), &o->write_quorum);
-    if (strcmp(name, "--level") == 0) return kv_level_parse(kv_str(value), &o->level, &o->bounded_ms);
-    if (strcmp(name, "--ycsb") == 0) return parse_ycsb(o, value);
-    if (strcmp(name, "--writers") == 0)
-        return o->split = parse_u32(value, 0, CLIENTS_MAX, &o->writers);
-    if (strcmp(name, "--zipf") == 0) {
-        o->distribution = KEYS_ZIPF;
-        return parse_real(value, &o->theta) && o->theta < 1;
-    }
-    if (strcmp(name, "--rate") == 0) return parse_real(value, &o->rate) && o->rate <= 1e8;
-    if (strcmp(name, "--seconds") == 0) return parse_seconds(value, &o->run_ns) && o->run_ns > 0;
-    if (strcmp(name, "--warmup") == 0) return parse_seconds(value, &o->warmup_ns);
-    if (strcmp(name, "--ops") == 0) return kv_parse_u64(kv_str(value), &o->ops_max) && o->ops_max > 0;
-    if (strcmp(name, "--timeout") == 0)
-        return kv_parse_duration(value, &o->timeout_ns) && o->timeout_ns >= KV_MS(1) &&
-               o->timeout_ns <= KV_SECONDS(3600);
-    if (strcmp(name, "--seed") == 0) return kv_parse_u64(kv_str(value), &o->seed);
-    *known = false;
-    return false;
-}
+/* clang-format off */
+#define OPTIONS(X) \
+    X("protocol", VALUE, parse_protocol(o, value)) \
+    X("addr", VALUE, parse_addresses(o, value)) \
+    X("key", VALUE, (o->key_file = value)[0] != '\0') \
+    X("clients", VALUE, parse_u32(value, 1, CLIENTS_MAX, &o->clients)) \
+    X("depth", VALUE, parse_u32(value, 1, DEPTH_MAX, &o->depth)) \
+    X("keys", VALUE, kv_parse_u64(kv_str(value), &o->keys) && o->keys > 0 && o->keys <= 1000000000) \
+    X("keyspace", VALUE, kv_str(o->keyspace = value).size - 1 < KV_NAME_BYTES_MAX) \
+    X("prefix", VALUE, strlen(o->prefix = value) <= KEY_BYTES_MAX - 12) \
+    X("value", VALUE, parse_value(value, &o->value_min, &o->value_max)) \
+    X("mix", VALUE, parse_mix(o, value)) \
+    X("read-quorum", VALUE, kv_quorum_parse(kv_str(value), &o->read_quorum)) \
+    X("write-quorum", VALUE, kv_quorum_parse(kv_str(value), &o->write_quorum)) \
+    X("level", VALUE, kv_level_parse(kv_str(value), &o->level, &o->bounded_ms)) \
+    X("ycsb", VALUE, parse_ycsb(o, value)) \
+    X("writers", VALUE, o->split = parse_u32(value, 0, CLIENTS_MAX, &o->writers)) \
+    X("zipf", VALUE, (o->distribution = KEYS_ZIPF, parse_real(value, &o->theta) && o->theta < 1)) \
+    X("rate", VALUE, parse_real(value, &o->rate) && o->rate <= 1e8) \
+    X("seconds", VALUE, parse_seconds(value, &o->run_ns) && o->run_ns > 0) \
+    X("warmup", VALUE, parse_seconds(value, &o->warmup_ns)) \
+    X("ops", VALUE, kv_parse_u64(kv_str(value), &o->ops_max) && o->ops_max > 0) \
+    X("timeout", VALUE, \
+      kv_parse_duration(value, &o->timeout_ns) && o->timeout_ns >= KV_MS(1) && o->timeout_ns <= KV_SECONDS(3600)) \
+    X("seed", VALUE, kv_parse_u64(kv_str(value), &o->seed)) \
+    X("uniform", FLAG, (o->distribution = KEYS_UNIFORM, true)) \
+    X("latest", FLAG, (o->distribution = KEYS_LATEST, true)) \
+    X("fill", FLAG, o->fill = true) \
+    X("pairs", FLAG, o->pairs = true) \
+    X("poisson", FLAG, o->poisson = true) \
+    X("json", FLAG, o->json = true)
+/* clang-format on */
+static const struct option options[] = {OPTIONS(KV_OPTION_ROW){0}};
 
-static bool parse_flag(struct options *o, const char *name)
+static bool option_take(struct options *o, int index, const char *value)
 {
-    if (strcmp(name, "--uniform") == 0) o->distribution = KEYS_UNIFORM;
-    else if (strcmp(name, "--latest") == 0) o->distribution = KEYS_LATEST;
-    else if (strcmp(name, "--fill") == 0) o->fill = true;
-    else if (strcmp(name, "--pairs") == 0) o->pairs = true;
-    else if (strcmp(name, "--poisson") == 0) o->poisson = true;
-    else if (strcmp(name, "--json") == 0) o->json = true;
-    else return false;
-    return true;
+    OPTIONS(KV_OPTION_TAKE)
+    return false;
 }
 
 static int check(struct options *o)
@@ -280,14 +272,12 @@ int options_parse(struct options *o, int argc, char **argv)
             while (++i < argc) o->command[o->command_words++] = argv[i];
             break;
         }
-        if (parse_flag(o, argv[i])) continue;
-        bool known;
-        const char *value = i + 1 < argc ? argv[i + 1] : "";
-        bool good = parse_option(o, argv[i], value, &known);
-        if (!known) return usage("unknown option %s%s", argv[i], "");
-        if (i + 1 == argc) return usage("%s needs a value%s", argv[i], "");
-        if (!good) return usage("%s: bad value '%s'", argv[i], value);
-        i++;
+        const char *word = argv[i];
+        struct kv_option got = kv_option_read(options, argc, (const char *const *)argv, &i);
+        if (got.index < 0 || got.is_joined) return usage("unknown option %s%s", word, "");
+        if (got.value == NULL && options[got.index].has_arg == KV_OPTION_VALUE)
+            return usage("%s needs a value%s", word, "");
+        if (!option_take(o, got.index, got.value)) return usage("%s: bad value '%s'", word, got.value);
     }
     return check(o);
 }

@@ -5,12 +5,16 @@
 #include <string.h>
 
 #include "client/base/text.h"
+#include "client/env/option.h"
 
 static const struct args_option options[] = {
 #define X(name, letter, value, help) {name, letter, value, help},
     KVCTL_OPTIONS(X)
 #undef X
 };
+#define X(name, letter, value, help) {name, sizeof value > 1 ? KV_OPTION_VALUE : KV_OPTION_FLAG, NULL, letter},
+static const struct option long_options[] = {KVCTL_OPTIONS(X){0}};
+#undef X
 enum { OPTION_COUNT = sizeof options / sizeof options[0] };
 _Static_assert(sizeof options / sizeof options[0] <= ARGS_OPTIONS_MAX, "room for every option");
 
@@ -27,20 +31,6 @@ const char *args_get(const struct args *a, const char *name)
     return NULL;
 }
 
-static int option_find(const char *name, size_t size)
-{
-    for (uint32_t i = 0; i < OPTION_COUNT; i++)
-        if (strlen(options[i].name) == size && memcmp(options[i].name, name, size) == 0) return (int)i;
-    return -1;
-}
-
-static int option_letter(char letter)
-{
-    for (uint32_t i = 0; i < OPTION_COUNT; i++)
-        if (options[i].letter == letter) return (int)i;
-    return -1;
-}
-
 static bool is_word(const char *s)
 {
     return s[0] != '-' || s[1] == 0 || (s[1] >= '0' && s[1] <= '9');
@@ -52,7 +42,7 @@ static bool looks_like_option(const char *s)
         size_t size = strspn(s + 2, "abcdefghijklmnopqrstuvwxyz-");
         return s[2] == 0 || (s[2] != '-' && size > 0 && (s[2 + size] == 0 || s[2 + size] == '='));
     }
-    return s[2] == 0 ? option_letter(s[1]) >= 0 : args_list_has("-otable -ojson -oraw", s);
+    return args_list_has("-h -q -o -otable -ojson -oraw", s);
 }
 
 bool args_list_has(const char *list, const char *name)
@@ -88,16 +78,9 @@ bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*i
             only_words = true;
             continue;
         }
-        const char *value = NULL;
-        int found;
-        if (s[1] == '-') {
-            size_t size = strcspn(s + 2, "=");
-            found = option_find(s + 2, size);
-            if (s[2 + size] == '=') value = s + 3 + size;
-        } else {
-            found = option_letter(s[1]);
-            if (s[2] != 0) value = s + 2;
-        }
+        struct kv_option option = kv_option_read(long_options, argc, argv, &i);
+        const char *value = option.value;
+        int found = option.index;
         if (found < 0) {
             size_t size = strcspn(s, "=:"); /* its value may hold a password */
             snprintf(why, ARGS_WHY_BYTES, "unknown option %.*s (a word may begin with '-' behind --)",
@@ -110,12 +93,8 @@ bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*i
             return false;
         }
         if (!is_flag && value == NULL) {
-            if (i + 1 == argc) {
-                snprintf(why, ARGS_WHY_BYTES, "--%s needs a value: %s", options[found].name,
-                         options[found].value);
-                return false;
-            }
-            value = argv[++i];
+            snprintf(why, ARGS_WHY_BYTES, "--%s needs a value: %s", options[found].name, options[found].value);
+            return false;
         }
         if (a->values[found] != NULL) {
             snprintf(why, ARGS_WHY_BYTES, "--%s is given twice", options[found].name);

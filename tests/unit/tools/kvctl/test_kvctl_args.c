@@ -62,6 +62,27 @@ START_TEST(mistakes_are_named)
 }
 END_TEST
 
+/* Where getopt_long() alone would differ. */
+START_TEST(options_are_exact_and_each_line_begins_anew)
+{
+    ck_assert(!PARSE("get", "--keysp=x"));
+    ck_assert(!PARSE("get", "--=x"));
+    ck_assert(!PARSE("get", "-:"));
+    ck_assert(!PARSE("get", "-qh"));
+    ck_assert_str_eq(why, "--quiet takes no value");
+    ck_assert(!PARSE("get", "--quiet="));
+    ck_assert(!PARSE("get", "-o"));
+    ck_assert_str_eq(why, "--output needs a value: FORMAT");
+    ck_assert(PARSE("-q", "get", "--key", "--", "--to", "-q", "--from", "", "-o=json", "k"));
+    ck_assert_uint_eq(args.word_count, 2);
+    ck_assert_ptr_null(args_get(&args, "help"));
+    ck_assert_str_eq(args_get(&args, "key"), "--");
+    ck_assert_str_eq(args_get(&args, "to"), "-q");
+    ck_assert_str_eq(args_get(&args, "from"), "");
+    ck_assert_str_eq(args_get(&args, "output"), "=json");
+}
+END_TEST
+
 START_TEST(too_many_words_are_refused)
 {
     static const char *many[ARGS_WORDS_MAX + 1];
@@ -132,6 +153,7 @@ int main(void)
     tcase_add_test(t, values_may_be_glued_and_empty);
     tcase_add_test(t, dashes_that_are_words);
     tcase_add_test(t, mistakes_are_named);
+    tcase_add_test(t, options_are_exact_and_each_line_begins_anew);
     tcase_add_test(t, too_many_words_are_refused);
     tcase_add_test(t, a_line_is_cut_as_a_shell_would);
     tcase_add_test(t, escapes_make_any_byte_but_nul);
