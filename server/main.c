@@ -28,6 +28,7 @@
 #include "server/gateway/host.h"
 #include "server/gateway/tls.h"
 #include "server/http/http.h"
+#include "server/migrate/data_level.h"
 #include "server/net/distance.h"
 #include "server/worker/keepalive_thread.h"
 #include "server/worker/worker.h"
@@ -55,6 +56,7 @@ struct process {
     struct worker *worker;
     struct keepalive_thread keepalive;
     bool has_others; /* the directory knows of other nodes */
+    bool has_old_data; /* it is below FEATURE_LEVEL_OLDEST, and may be raised */
     bool made_key, is_marked_member;
     struct join *join;
     enum kv_err join_err;
@@ -472,8 +474,9 @@ static int run(struct process *p)
         goto close_env;
     }
     err = first_start_check(c, disk_uv_disk(p->disk), why, sizeof why);
-    if (err != KV_OK) code = 5;
-    else err = load_keys(p, why, sizeof why);
+    if (err == KV_OK) err = data_level_check(c, disk_uv_disk(p->disk), &p->has_old_data, why, sizeof why);
+    if (err == KV_CONFLICT) code = 5;
+    if (err == KV_OK) err = load_keys(p, why, sizeof why);
     if (err != KV_OK) goto close_disk;
     err = first_start_check_key(c, disk_uv_disk(p->disk), p->identity.public_key, why, sizeof why);
     if (err != KV_OK) code = 5;
@@ -488,6 +491,8 @@ static int run(struct process *p)
     err = state_open(c, c->node_data, p->has_others, &p->journal, &p->checkpoint, why, sizeof why);
     if (err != KV_OK) goto close_disk;
     crash_watch(checkpoint_lmdb_suspect_fd(p->checkpoint));
+    if (p->has_old_data && data_level_raise(c, p->checkpoint, &p->journal, why, sizeof why) != KV_OK)
+        abandon_start(why);
     if (!keepalive_thread_start(&p->keepalive, c, &p->identity))
         abandon_start("cannot start the keepalive's thread; next: raise ulimit -v or ulimit -u");
     struct worker_options o = {.config = c,

@@ -55,7 +55,7 @@ static enum kv_err record_decode(const uint8_t *p, size_t size, struct lineage_r
     return KV_OK;
 }
 
-static enum kv_err record_read(struct disk *d, struct lineage_record *out)
+enum kv_err lineage_read(struct disk *d, struct lineage_record *out)
 {
     uint8_t bytes[FILE_BYTES_MAX];
     struct disk_file file;
@@ -75,7 +75,7 @@ enum kv_err lineage_open(struct worker *w, char *why, size_t why_size)
         return KV_NO_SPACE;
     }
     l->w = w;
-    enum kv_err err = record_read(w->o.disk, &l->durable);
+    enum kv_err err = lineage_read(w->o.disk, &l->durable);
     if (err == KV_VERSION) {
         (void)snprintf(why, why_size, "%s/%s was written by a later version of kvd", w->config->node_data, file_name);
         return err;

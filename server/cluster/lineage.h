@@ -45,6 +45,8 @@ struct lineage { /* worker.lineage */
     bool is_saving;
 };
 
+/* Blocking. KV_NOT_FOUND; KV_CORRUPT; KV_VERSION: a later program wrote it; or the disk's error. */
+enum kv_err lineage_read(struct disk *d, struct lineage_record *out);
 /* Blocking. Sets w->lineage, which free() releases. KV_NO_SPACE; KV_VERSION: a later program wrote it. Both set `why`. */
 enum kv_err lineage_open(struct worker *w, char *why, size_t why_size);
 /* Starts writing `now` if it differs from `durable`. Call it every tick: it also retries. */

@@ -6,16 +6,9 @@
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
 
-static_assert(STORE_FORMAT_LATEST == FEATURE_LEVEL_TOP + 1, "each feature level has its own store format");
-
-static uint32_t format_of(uint32_t level)
-{
-    return level + 1;
-}
-
 static uint32_t prepared_here(const struct worker *w)
 {
-    return store_format(w->store) - 1;
+    return feature_level_of_format(store_format(w->store));
 }
 
 /* A store, here or elsewhere, has been raised to that level. */
@@ -29,7 +22,7 @@ static void raise_format(struct worker *w)
 {
     if (w->feature_floor > prepared_here(w) && w->feature_floor > w->feature_raising) {
         w->feature_raising = w->feature_floor;
-        store_format_raise(w->store, format_of(w->feature_floor), NULL);
+        store_format_raise(w->store, feature_format_of_level(w->feature_floor), NULL);
     }
 }
 

@@ -19,6 +19,9 @@
       "replicas of each initial partition of a new cluster, if it has that many nodes")                                \
     X(cluster_feature_level, "cluster.feature_level", NUMBER, "5", 4, 5,                                               \
       "feature level of a new cluster; 4 lets nodes of 0.3.0 join (see Upgrading in the manual)")                      \
+    X(cluster_upgrade_data, "cluster.upgrade_data", BOOL, "false", 0, 1,                                               \
+      "take a data directory below feature level 4 to that level; give it once to every node, after all have "         \
+      "stopped; it cannot be undone")                                                                                  \
     X(coordinator_enabled, "coordinator.enabled", BOOL, "true", 0, 1,                                                  \
       "rebalance replicas and leaders, and split and merge partitions, while this node is the coordinator")            \
     X(coordinator_dead, "coordinator.dead_after", DURATION, "10m", 1000000000, 31536000000000000,                      \

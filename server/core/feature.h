@@ -14,6 +14,18 @@ static_assert(FEATURE_LEVEL_TOP == FEATURE_LEVEL_OLDEST + 1, "a rolling upgrade 
 #define FEATURE_OLDEST_RELEASE "0.3.0"
 #define FEATURE_REFUSAL        "this needs feature level 5; next: upgrade every node, then run kvctl upgrade finalize"
 
+static_assert(STORE_FORMAT_LATEST == FEATURE_LEVEL_TOP + 1, "each feature level has its own store format");
+
+static inline uint32_t feature_format_of_level(uint32_t level)
+{
+    return level + 1;
+}
+
+static inline uint32_t feature_level_of_format(uint32_t format)
+{
+    return format - 1;
+}
+
 /* A lower bound of the cluster's level. */
 static inline uint32_t feature_level(const struct worker *w)
 {

@@ -324,7 +324,7 @@ static void names_leaf(struct state *s, struct tree *t, const struct node *n, ui
         return;
     }
     memcpy(name, n->key.data, n->key.size);
-    tree_walk(s, &of);
+    if (s->w->is_wanted == NULL || s->w->is_wanted(name)) tree_walk(s, &of);
 }
 
 /* The pages that the next commits will overwrite: u64 count, u64 page numbers. */

@@ -25,6 +25,7 @@ struct lmdb_walk {
     /* Every whole page of a tree; NULL: not told. Its least key may be empty in an inner one. */
     void (*page)(void *context, const char *database, uint64_t page, bool is_leaf, uint32_t entries, struct kv_slice first);
     void (*damage)(void *context, const struct lmdb_damage *d); /* the walk goes on behind it */
+    bool (*is_wanted)(const char *database); /* NULL: all are; the pages of the others are not read */
     uint64_t pages_max; /* a larger file: only its inner pages are read, no rows; 0 = all of it */
     /* out */
     bool inner_only; /* pages_max was too small */
