@@ -1,5 +1,6 @@
 #include <assert.h>
 #include <errno.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -600,12 +601,5 @@ enum kv_err kv_scan_next(struct kv_scan *s, struct kv_row *row, struct kv_result
 const char *kv_scan_cursor(struct kv_scan *s)
 {
     const struct kv_key *at = s->rows.size > 0 ? &s->after : &s->next;
-    static const char digits[] = "0123456789abcdef";
-    size_t size = 0;
-    for (size_t i = 0; i < at->size; i++) {
-        s->cursor[size++] = digits[at->bytes[i] >> 4];
-        s->cursor[size++] = digits[at->bytes[i] & 15];
-    }
-    s->cursor[size] = 0;
-    return s->cursor;
+    return sodium_bin2hex(s->cursor, sizeof s->cursor, at->bytes, at->size);
 }

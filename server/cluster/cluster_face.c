@@ -1,5 +1,7 @@
 #include "server/cluster/cluster_face.h"
 
+#include <sodium.h>
+
 #include "client/base/key.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -66,12 +68,7 @@ bool cluster_face_range_next(void *node, uint32_t *slot, struct gate_range *out)
 /* The first half of its public key: stable while the node is the same, and known to all others. */
 static void name_of(const uint8_t *key, char name[41])
 {
-    static const char digits[] = "0123456789abcdef";
-    for (int i = 0; i < 20; i++) {
-        name[2 * i] = digits[key[i] >> 4];
-        name[2 * i + 1] = digits[key[i] & 15];
-    }
-    name[40] = '\0';
+    (void)sodium_bin2hex(name, 41, key, 20);
 }
 
 bool cluster_face_node_next(void *node, uint32_t *cursor, struct gate_node *out)

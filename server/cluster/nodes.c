@@ -1,5 +1,6 @@
 #include "server/cluster/nodes.h"
 
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -192,7 +193,7 @@ enum kv_err membership_overlay(struct disk *d, struct config *c, char *why, size
         goto done;
     }
     c->node_id = m->node;
-    for (size_t i = 0; i < sizeof m->cluster; i++) (void)snprintf(c->cluster_id + 2 * i, 3, "%02x", m->cluster[i]);
+    (void)sodium_bin2hex(c->cluster_id, sizeof c->cluster_id, m->cluster, sizeof m->cluster);
     if (c->places[CONFIG_ROW_cluster_name] == CONFIG_PLACE_DEFAULT && m->name[0] != '\0')
         memcpy(c->cluster_name, m->name, sizeof m->name);
 done:

@@ -70,27 +70,6 @@ void journal_text(const struct journal *j, char text[JOURNAL_TEXT_BYTES])
     }
 }
 
-/* Bytes that could end or forge a line become \xNN, as do all above 127 unless the whole is
- * UTF-8. Returns the size written, less than `out_size`; what does not fit is left out. */
-static size_t escape(const char *text, size_t size, char *out, size_t out_size)
-{
-    bool utf8 = kv_utf8_valid(kv_slice(text, size));
-    size_t used = 0;
-    for (size_t i = 0, control_end = 0; i < size; i++) {
-        unsigned char c = (unsigned char)text[i];
-        if (i >= control_end) control_end = i + kv_control_size(kv_slice(text + i, size - i));
-        if (i >= control_end && (c < 0x80 || utf8)) {
-            if (used + 1 >= out_size) break;
-            out[used++] = (char)c;
-        } else {
-            if (used + 4 >= out_size) break;
-            (void)snprintf(out + used, 5, "\\x%02x", c);
-            used += 4;
-        }
-    }
-    return used;
-}
-
 /* `group=3 reason="no quorum"` as JSON members. A quoted value ends at a quote before a space
  * or the end; a whole number stays a number, everything else is a string. */
 static void put_json_fields(struct kv_json *json, const char *text, size_t size)
@@ -187,5 +166,7 @@ void journal_line(struct journal *j, struct journal_site *site, enum journal_mod
     va_end(args);
     if (size < 0) size = 0;
     size_t kept = (size_t)size < sizeof raw ? (size_t)size : sizeof raw - 1;
-    emit(j, wall_ns, module, level, event, fields, escape(raw, kept, fields, sizeof fields));
+    struct kv_buf escaped = {.data = (uint8_t *)fields, .capacity = sizeof fields, .size_max = sizeof fields - 1};
+    kv_escape(&escaped, kv_slice(raw, kept), KV_ESCAPE_CONTROLS, ""); /* never grows; what does not fit is left out */
+    emit(j, wall_ns, module, level, event, fields, escaped.size);
 }

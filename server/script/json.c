@@ -161,14 +161,9 @@ static void refuse_text(const struct parser *p, const char *found, const char *w
 /* The value of \uXXXX. -1: it is something else. */
 static int32_t code_unit(const char *at)
 {
-    if (at[0] != '\\' || at[1] != 'u') return -1;
-    int32_t unit = 0;
-    for (int i = 2; i < 6; i++) {
-        int c = tolower((unsigned char)at[i]);
-        if (!isxdigit(c)) return -1;
-        unit = unit * 16 + (c <= '9' ? c - '0' : c - 'a' + 10);
-    }
-    return unit;
+    uint8_t unit[2];
+    if (at[0] != '\\' || at[1] != 'u' || !kv_hex_decode(kv_slice(at + 2, strnlen(at + 2, 4)), unit, 2)) return -1;
+    return unit[0] << 8 | unit[1];
 }
 
 static void take_code_point(struct parser *p)

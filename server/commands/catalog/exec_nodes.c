@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <sodium.h>
 #include <stdio.h>
 
 #include "client/base/endian.h"
@@ -179,7 +180,7 @@ struct kv_slice exec_token_row(struct kv_slice hash, char out[EXEC_TOKEN_ROW_BYT
     assert(hash.size == EXEC_TOKEN_HASH_BYTES);
     out[0] = 't';
     out[1] = '/';
-    for (size_t i = 0; i < EXEC_TOKEN_HASH_BYTES; i++) (void)snprintf(out + 2 + 2 * i, 3, "%02x", hash.data[i]);
+    (void)sodium_bin2hex(out + 2, EXEC_TOKEN_ROW_BYTES - 1, hash.data, hash.size);
     return kv_slice(out, EXEC_TOKEN_ROW_BYTES);
 }
 

@@ -199,13 +199,6 @@ static enum resp_parsed header(struct resp_parser *p, const struct resp_limits *
 
 /* ---- "GET k\r\n", typed by hand ---- */
 
-static int hex_value(uint8_t c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    c = (uint8_t)tolower(c);
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 static uint8_t unescape(uint8_t c)
 {
     switch (c) {
@@ -225,7 +218,7 @@ static bool inline_word(struct resp_parser *p, struct kv_slice line, size_t *i)
     uint8_t quote = 0;
     for (; *i < line.size || quote != 0; (*i)++) {
         if (*i >= line.size) return false; /* the quote stays open */
-        uint8_t c = line.data[*i];
+        uint8_t c = line.data[*i], byte;
         size_t left = line.size - *i;
         if (quote == 0) {
             if (isspace(c) || c == '\0') break;
@@ -234,9 +227,8 @@ static bool inline_word(struct resp_parser *p, struct kv_slice line, size_t *i)
             else
                 kv_buf_append_u8(&p->words, c);
         } else if (quote == '"' && c == '\\' && left >= 4 && line.data[*i + 1] == 'x' &&
-                   hex_value(line.data[*i + 2]) >= 0 && hex_value(line.data[*i + 3]) >= 0) {
-            kv_buf_append_u8(&p->words, (uint8_t)(hex_value(line.data[*i + 2]) * 16 +
-                                                  hex_value(line.data[*i + 3])));
+                   kv_hex_decode(kv_slice(line.data + *i + 2, 2), &byte, 1)) {
+            kv_buf_append_u8(&p->words, byte);
             *i += 3;
         } else if (c == '\\' && left >= 2 && (quote == '"' || line.data[*i + 1] == '\'')) {
             (*i)++;

@@ -1,5 +1,6 @@
 #include <inttypes.h>
 
+#include "client/base/text.h"
 #include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
@@ -9,14 +10,9 @@ enum { WORD_BYTES_MAX = 1 << 10, LINE_BYTES_MAX = 16 << 10 };
 
 static void put_word(struct kv_buf *line, struct kv_slice word)
 {
-    static const char special[] = "\\\"\n\r\t\a\b", escaped[] = "\\\"nrtab";
+    struct kv_slice shown = kv_slice(word.data, word.size < WORD_BYTES_MAX ? word.size : WORD_BYTES_MAX);
     kv_buf_append_text(line, " \"");
-    for (size_t i = 0; i < word.size && i < WORD_BYTES_MAX; i++) {
-        const char *at = memchr(special, word.data[i], sizeof special - 1);
-        if (at != NULL) kv_buf_printf(line, "\\%c", escaped[at - special]);
-        else if (word.data[i] < ' ' || word.data[i] > '~') kv_buf_printf(line, "\\x%02x", word.data[i]);
-        else kv_buf_append_u8(line, word.data[i]);
-    }
+    kv_escape(line, shown, KV_ESCAPE_NON_ASCII, "\\\"\n\r\t\a\b");
     if (word.size > WORD_BYTES_MAX) kv_buf_printf(line, "... (%zu more bytes)", word.size - WORD_BYTES_MAX);
     kv_buf_append_u8(line, '"');
 }
