@@ -20,6 +20,7 @@
 #include "server/cluster/join.h"
 #include "server/cluster/nodes.h"
 #include "server/core/address.h"
+#include "server/core/command_line.h"
 #include "server/core/config_paths.h"
 #include "server/core/crash.h"
 #include "server/core/node.h"
@@ -91,76 +92,6 @@ static int fail(const char *what)
     (void)env_stderr_write(kv_str(line));
     env_stderr_drain();
     return 1;
-}
-
-static int usage(void)
-{
-    return fputs("usage: kvd [--config FILE] [--bootstrap] [--KEY VALUE ...]\n"
-                 "       kvd --check-config [--config FILE] ...\n"
-                 "       kvd --help | --help-config | --make-key FILE | --show-key FILE | --version\n"
-                 "\n"
-                 "Without a configuration kvd is a single durable node: Redis protocol on 127.0.0.1:7400,\n"
-                 "native on 127.0.0.1:7401, data and keys in ./kvd-data. Key log.level of the file is also\n"
-                 "--log-level and KVD_LOG_LEVEL. --bootstrap: the first start of a new cluster.\n"
-                 "--advertise HOST: serve other machines, which reach this one by that name or address.\n"
-                 "--join HOST:PORT --token TOKEN: become one more node of a cluster (`kvctl node add`);\n"
-                 "needed once. Exit code 5: it was refused, and asking again would not help.\n"
-                 "--role storage,coordinator,gateway: what the node is for, any of these (all): to hold data, to\n"
-                 "hold the cluster's own partition 0, to take clients. --zone NAME: where it stands; replicas\n"
-                 "of a partition are spread over zones.\n"
-                 "\n"
-                 "example: kvd --node-data /var/lib/kvd --resp-port 6379\n",
-                 stdout) < 0;
-}
-
-static int usage_error(const char *word, const char *what)
-{
-    fprintf(stderr, "kvd: %s: %s; next: kvd --help\n", word, what);
-    return 2;
-}
-
-/* The value of the option argv[*i]: behind its "=", or the next word, to which *i moves. NULL: none. */
-static const char *option_value(int argc, char **argv, int *i)
-{
-    const char *equals = strchr(argv[*i], '=');
-    if (equals != NULL) return equals + 1;
-    return *i + 1 < argc ? argv[++*i] : NULL;
-}
-
-static bool option_is(const char *option, const char *name)
-{
-    size_t size = strlen(name);
-    return strncmp(option, name, size) == 0 && (option[size] == '\0' || option[size] == '=');
-}
-
-static bool option_is_flag(const char *option)
-{
-    return strcmp(option, "--bootstrap") == 0 || strcmp(option, "--check-config") == 0;
-}
-
-/* "--log-level debug" or "--log-level=debug": one key of the configuration. */
-static enum kv_err option_set(struct config *c, const char *option, const char *text, char *why, size_t why_size)
-{
-    char name[64];
-    size_t size = strcspn(option, "=");
-    const char *key = option_is(option, "--join")    ? "cluster.join"
-                      : option_is(option, "--token") ? "cluster.token"
-                      : option_is(option, "--advertise") ? "native.advertise"
-                      : option_is(option, "--role")  ? "node.roles"
-                      : option_is(option, "--zone")  ? "node.zone"
-                                                     : NULL;
-    if (key == NULL && size < sizeof name) {
-        memcpy(name, option, size);
-        name[size] = '\0';
-        key = config_option(name + 2);
-    }
-    if (key != NULL) {
-        enum kv_err err = config_set(c, key, text, why, why_size);
-        if (err == KV_OK) config_place(c, key, CONFIG_PLACE_OPTION);
-        return err;
-    }
-    snprintf(why, why_size, "unknown option %.100s; next: kvd --help-config lists the keys", option);
-    return KV_BAD_ARGUMENT;
 }
 
 static int show_key(const char *path)
@@ -565,13 +496,7 @@ static void configure(struct config *c, const char *file, char **argv, bool is_c
     for (char **variable = environ; *variable != NULL; variable++)
         if (config_environment(c, (char *[]){*variable, NULL}, why, sizeof why) != KV_OK)
             config_problem(problems, size, "%s", why);
-    for (int i = 1; i < argc; i++) {
-        const char *option = argv[i];
-        if (option_is_flag(option)) continue;
-        const char *value = option_value(argc, argv, &i);
-        if (!option_is(option, "--config") && option_set(c, option, value, why, sizeof why) != KV_OK)
-            config_problem(problems, size, "%s", why);
-    }
+    command_line_apply(argc, argv, c, problems, size);
     (void)config_paths_expand(c, getenv("HOME"), problems, size);
     address_defaults(c);
     distance_defaults(c);
@@ -595,39 +520,38 @@ static int report_check(const struct config *c)
     return puts("configuration ok") < 0;
 }
 
+static int help_config(void)
+{
+    struct kv_buf text = {0};
+    config_help(&text);
+    fwrite(kv_buf_slice(&text).data, 1, text.size, stdout);
+    kv_buf_free(&text);
+    return 0;
+}
+
 static int run_arguments(int argc, char **argv)
 {
     static struct process p;
     struct config *c = &p.config;
     static char problems[16 << 10];
     const char *file = NULL;
-    bool check_only = false;
     signal(SIGPIPE, SIG_IGN);
     signal(SIGHUP, SIG_IGN);  /* until it is handled: a reload must not end a node that is starting */
     signal(SIGXFSZ, SIG_IGN); /* the write fails with EFBIG instead */
     if (sodium_init() < 0) return fail("libsodium does not start");
     config_defaults(c);
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--help-config") == 0) {
-            struct kv_buf text = {0};
-            config_help(&text);
-            fwrite(kv_buf_slice(&text).data, 1, text.size, stdout);
-            kv_buf_free(&text);
-            return 0;
-        }
-        if (strcmp(argv[i], "--version") == 0) return puts("kvd " KVD_VERSION) < 0;
-        if (strcmp(argv[i], "--help") == 0) return usage();
-        const char *option = argv[i];
-        if (strncmp(option, "--", 2) != 0) return usage_error(option, "not an option");
-        if (strcmp(option, "--bootstrap") == 0) c->bootstrap = true;
-        if (strcmp(option, "--check-config") == 0) check_only = true;
-        if (option_is_flag(option)) continue;
-        const char *value = option_value(argc, argv, &i);
-        if (value == NULL) return usage_error(option, "needs a value");
-        if (option_is(option, "--make-key")) return make_key(value);
-        if (option_is(option, "--show-key")) return show_key(value);
-        if (option_is(option, "--config")) file = value;
+    enum command_line_action action = command_line_action(argc, argv, &file);
+    switch (action) {
+    case COMMAND_LINE_HELP: return fputs(command_line_usage, stdout) < 0;
+    case COMMAND_LINE_HELP_CONFIG: return help_config();
+    case COMMAND_LINE_VERSION: return puts("kvd " KVD_VERSION) < 0;
+    case COMMAND_LINE_MAKE_KEY: return make_key(file);
+    case COMMAND_LINE_SHOW_KEY: return show_key(file);
+    case COMMAND_LINE_MISTAKE: return 2;
+    case COMMAND_LINE_RUN:
+    case COMMAND_LINE_CHECK: break;
     }
+    bool check_only = action == COMMAND_LINE_CHECK;
     configure(c, file, argv, check_only, problems, sizeof problems);
     if (problems[0] != '\0') {
         char *rest = problems;

@@ -343,14 +343,12 @@ uint32_t config_value_accepted(const struct config *c)
     return (uint32_t)(bytes > least ? bytes : least);
 }
 
-/* "log.level" as option (upper = false: "log-level") or variable ("LOG_LEVEL"). */
-static bool spelled(const char *key, const char *name, size_t size, bool upper)
+/* Whether `name` is the key as a variable: LOG_LEVEL for log.level. */
+static bool spelled(const char *key, const char *name, size_t size)
 {
     if (strlen(key) != size) return false;
     for (size_t i = 0; i < size; i++) {
-        char want = key[i];
-        if (want == '.' || want == '_') want = upper ? '_' : '-';
-        if (upper) want = (char)toupper((unsigned char)want);
+        int want = key[i] == '.' ? '_' : toupper((unsigned char)key[i]);
         if (name[i] != want) return false;
     }
     return true;
@@ -364,13 +362,6 @@ bool config_may_be_blank(const char *name)
         if (strncmp(rows[i].key, name, size) == 0 && (rows[i].key[size] == '\0' || rows[i].key[size] == '.'))
             return true;
     return strcmp(name, "cluster.nodes") == 0;
-}
-
-const char *config_option(const char *option)
-{
-    for (size_t i = 0; i < ROW_COUNT; i++)
-        if (spelled(rows[i].key, option, strlen(option), false)) return rows[i].key;
-    return NULL;
 }
 
 /* Whether a variable's name starts as the keys of a section do: KVD_RAFT_.. must be a key,
@@ -407,7 +398,7 @@ enum kv_err config_environment(struct config *c, char *const *variables, char *w
         if (name[size] == '\0') continue;
         const char *key = NULL;
         for (size_t i = 0; i < ROW_COUNT && key == NULL; i++)
-            if (spelled(rows[i].key, name, size, true)) key = rows[i].key;
+            if (spelled(rows[i].key, name, size)) key = rows[i].key;
         if (key == NULL && in_section(name, size))
             return refuse(why, why_size, "KVD_%.*s: unknown key, see kvd --help-config", (int)size,
                           name);

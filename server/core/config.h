@@ -220,8 +220,6 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
 /* Whether `name` is a key or a section that counts as left out if it has no value. */
 bool config_may_be_blank(const char *name);
 void config_describe_sizes(const struct config *c, struct kv_buf *out); /* a line for each size that was given */
-/* The key of a command line option without its dashes: "log-level" -> "log.level"; NULL: none. */
-const char *config_option(const char *option);
 enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG_TEXT_BYTES]);
 /* Rules between keys: lease <= election, RESP beyond loopback without a password, nodes unique ..
  * `why` begins with the place of the key at fault: "FILE:LINE: ", "KVD_RAFT_LEASE: ", "--raft-lease: ".

@@ -1,5 +1,6 @@
 #include "client/base/text.h"
 #include "client/base/version.h"
+#include "client/env/option.h"
 #include "tests/sim/runner.h"
 #include "tests/sim/workloads/workload.h"
 #include <sodium.h>
@@ -28,6 +29,7 @@ struct totals {
 struct args {
     struct run_options run;
     uint64_t first, last;
+    bool has_seeds;
     uint32_t jobs, trace;
     enum sim_mark until; /* SIM_MARK_COUNT: none */
     bool no_fork, minimize, verbose, keep_going;
@@ -93,75 +95,59 @@ static bool range(const char *text, uint64_t *first, uint64_t *last)
            *first <= *last;
 }
 
+static bool number_in(const char *text, uint64_t low, uint64_t high, uint32_t *out)
+{
+    uint64_t n;
+    if (!number(text, &n) || n < low || n > high) return false;
+    *out = (uint32_t)n;
+    return true;
+}
+
+/* clang-format off */
+#define OPTIONS(X) \
+    X("seed", VALUE, (a->has_seeds = number(value, &a->first), a->last = a->first, a->has_seeds)) \
+    X("seeds", VALUE, a->has_seeds = range(value, &a->first, &a->last)) \
+    X("jobs", VALUE, number_in(value, 1, JOBS_MAX, &a->jobs)) \
+    X("seconds", VALUE, number(value, &a->run.seconds) && a->run.seconds >= 1 && a->run.seconds <= 86400) \
+    X("nodes", VALUE, number_in(value, 1, CLUSTER_NODES_MAX, &a->run.swarm.nodes)) \
+    X("clients", VALUE, number_in(value, 1, WORKLOAD_CLIENTS_MAX, &a->run.swarm.clients_max)) \
+    X("faults", VALUE, faults_parse(a->run.only = value, &a->run.swarm.faults)) \
+    X("workloads", VALUE, workload_set_parse(a->run.swarm.workloads = value, &(uint32_t){0})) \
+    X("skip-faults", VALUE, skips_parse(value, a->run.skips.faults, SWARM_FAULTS_MAX)) \
+    X("skip-ops", VALUE, skips_parse(value, a->run.skips.ops, SWARM_OPS_MAX)) \
+    X("until", VALUE, (a->until = sim_mark_find(value)) != SIM_MARK_COUNT) \
+    X("trace", VALUE, number_in(value, 0, SIM_TRACE_EVENTS, &a->trace)) \
+    X("log", VALUE, journal_set(&(struct journal){0}, a->run.swarm.log_levels = value, &(const char *){0}) == KV_OK) \
+    X("history", VALUE, (a->run.swarm.history_path = value) != NULL) \
+    X("twice", FLAG, a->run.twice = true) \
+    X("roles", FLAG, a->run.swarm.roles = true) \
+    X("keep-limits", FLAG, a->run.swarm.keeps_limits = true) \
+    X("minimize", FLAG, a->minimize = true) \
+    X("keep-going", FLAG, a->keep_going = true) \
+    X("no-fork", FLAG, a->no_fork = true) \
+    X("verbose", FLAG, a->verbose = true)
+/* clang-format on */
+static const struct option options[] = {OPTIONS(KV_OPTION_ROW){0}};
+
+static bool option_take(struct args *a, int index, const char *value)
+{
+    OPTIONS(KV_OPTION_TAKE)
+    return false;
+}
+
 static bool args_parse(struct args *a, int argc, char **argv)
 {
     *a = (struct args){.jobs = 1, .trace = 60, .until = SIM_MARK_COUNT, .run = {.seconds = 20}};
     a->run.swarm = (struct swarm_options){.faults = UINT64_MAX, .clients_max = 8};
-    bool seeds = false;
     for (int i = 1; i < argc; i++) {
-        const char *name = argv[i], *value = i + 1 < argc ? argv[i + 1] : NULL;
-        uint64_t n = 0;
-        bool good = true, takes = true;
-        if (strcmp(name, "--seed") == 0) {
-            good = number(value, &a->first);
-            a->last = a->first;
-            seeds = true;
-        } else if (strcmp(name, "--seeds") == 0) {
-            good = range(value, &a->first, &a->last);
-            seeds = true;
-        } else if (strcmp(name, "--jobs") == 0) {
-            good = number(value, &n) && n >= 1 && n <= JOBS_MAX;
-            a->jobs = (uint32_t)n;
-        } else if (strcmp(name, "--seconds") == 0) {
-            good = number(value, &a->run.seconds) && a->run.seconds >= 1 && a->run.seconds <= 86400;
-        } else if (strcmp(name, "--nodes") == 0) {
-            good = number(value, &n) && n >= 1 && n <= CLUSTER_NODES_MAX;
-            a->run.swarm.nodes = (uint32_t)n;
-        } else if (strcmp(name, "--clients") == 0) {
-            good = number(value, &n) && n >= 1 && n <= WORKLOAD_CLIENTS_MAX;
-            a->run.swarm.clients_max = (uint32_t)n;
-        } else if (strcmp(name, "--faults") == 0) {
-            good = value != NULL && faults_parse(value, &a->run.swarm.faults);
-            a->run.only = value;
-        } else if (strcmp(name, "--workloads") == 0) {
-            uint32_t rows;
-            good = value != NULL && workload_set_parse(value, &rows);
-            a->run.swarm.workloads = value;
-        } else if (strcmp(name, "--skip-faults") == 0) {
-            good = value != NULL && skips_parse(value, a->run.skips.faults, SWARM_FAULTS_MAX);
-        } else if (strcmp(name, "--skip-ops") == 0) {
-            good = value != NULL && skips_parse(value, a->run.skips.ops, SWARM_OPS_MAX);
-        } else if (strcmp(name, "--until") == 0) {
-            good = value != NULL && (a->until = sim_mark_find(value)) != SIM_MARK_COUNT;
-        } else if (strcmp(name, "--trace") == 0) {
-            good = number(value, &n) && n <= SIM_TRACE_EVENTS;
-            a->trace = (uint32_t)n;
-        } else if (strcmp(name, "--log") == 0) {
-            struct journal probe = {0};
-            const char *why;
-            good = value != NULL && journal_set(&probe, value, &why) == KV_OK;
-            a->run.swarm.log_levels = value;
-        } else if (strcmp(name, "--history") == 0) {
-            good = value != NULL;
-            a->run.swarm.history_path = value;
-        } else {
-            takes = false;
-            if (strcmp(name, "--twice") == 0) a->run.twice = true;
-            else if (strcmp(name, "--roles") == 0) a->run.swarm.roles = true;
-            else if (strcmp(name, "--keep-limits") == 0) a->run.swarm.keeps_limits = true;
-            else if (strcmp(name, "--minimize") == 0) a->minimize = true;
-            else if (strcmp(name, "--keep-going") == 0) a->keep_going = true;
-            else if (strcmp(name, "--no-fork") == 0) a->no_fork = true;
-            else if (strcmp(name, "--verbose") == 0) a->verbose = true;
-            else good = false;
-        }
-        if (!good) {
-            fprintf(stderr, "kvsim: %s %s: not understood\n", name, value == NULL ? "" : value);
-            return false;
-        }
-        i += takes;
+        const char *word = argv[i], *next = i + 1 < argc ? argv[i + 1] : "";
+        struct kv_option got = kv_option_read(options, argc, (const char *const *)argv, &i);
+        bool is_whole = got.index >= 0 && (got.value != NULL || options[got.index].has_arg == KV_OPTION_FLAG);
+        if (is_whole && !got.is_joined && option_take(a, got.index, got.value)) continue;
+        fprintf(stderr, "kvsim: %s %s: not understood\n", word, next);
+        return false;
     }
-    return seeds && (a->first == a->last || (!a->no_fork && a->run.swarm.history_path == NULL));
+    return a->has_seeds && (a->first == a->last || (!a->no_fork && a->run.swarm.history_path == NULL));
 }
 
 static void commit_print(FILE *out)

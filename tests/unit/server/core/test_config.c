@@ -336,12 +336,6 @@ START_TEST(environment_and_options_have_their_spelling)
     char *bad[] = {"KVD_RESP_PORT=-1", NULL};
     ck_assert_int_eq(config_environment(&config, bad, why, sizeof why), KV_BAD_ARGUMENT);
     ck_assert_ptr_nonnull(strstr(why, "KVD_RESP_PORT: resp.port"));
-
-    ck_assert_str_eq(config_option("log-level"), "log.level");
-    ck_assert_str_eq(config_option("raft-drift-ppm"), "raft.drift_ppm");
-    ck_assert_ptr_null(config_option("log.level"));
-    ck_assert_ptr_null(config_option("log-leve"));
-    ck_assert_ptr_null(config_option(""));
 }
 END_TEST
 
