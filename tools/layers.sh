@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.." || exit 1
 # Subfolders from the top down: each may include itself and those after it.
 server="migrate worker http backup admin gateway control feed expiry txn script pubsub quorum reshape snapshot"
 server="$server group quarantine access request cluster net commands core rdb"
-storage="store checkpoint memtable log disk format"
+storage="offline store checkpoint memtable log disk format"
 below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder
     folder=${1#*/} && folder=${folder%%/*} order=" $2 "
     case $order in *" $folder "*) echo "$folder ${order#*" $folder "}" | tr ' ' '|' ;; esac

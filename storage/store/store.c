@@ -181,7 +181,7 @@ static enum kv_err log_open(struct store *s)
 {
     struct log_options o = s->o.log;
     o.disk = s->o.disk;
-    o.store_id = s->id;
+    o.store_id = s->identity.id;
     o.poisoned = log_poisoned;
     if (o.reserve_bytes == 0) o.reserve_bytes = s->o.reserve_bytes / 4; /* of what is given back, the rest is for checkpoints */
     o.context = s;
@@ -249,7 +249,7 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
     if (s->o.cache_bytes_max == 0) s->o.cache_bytes_max = s->o.memtable_bytes_max / 8;
     if (s->o.cache_bytes_max < ROW_CACHE_BYTES_MIN) s->o.cache_bytes_max = ROW_CACHE_BYTES_MIN;
     if (s->o.reserve_bytes == 0) s->o.reserve_bytes = RESERVE_DEFAULT;
-    s->node_id = node_id;
+    s->identity.node = node_id;
     s->waiting_end = &s->waiting;
     kv_map_init(&s->groups);
     kv_slab_init(&s->groups_slab, sizeof(struct group));
@@ -287,7 +287,7 @@ void store_close(struct store *s)
 
 uint64_t store_id(const struct store *s)
 {
-    return s->id;
+    return s->identity.id;
 }
 
 uint32_t store_format(const struct store *s)

@@ -3,6 +3,7 @@
 #include "client/base/key.h"
 #include "client/base/map.h"
 #include "client/base/slab.h"
+#include "storage/disk/identity.h"
 #include "storage/memtable/memtable.h"
 #include "storage/store/key_index.h"
 #include "storage/store/row_cache.h"
@@ -161,10 +162,7 @@ struct reclaim { /* store_reclaim.c */
 
 struct store {
     struct store_options o;
-    uint64_t id;
-    uint32_t node_id;
-    bool is_original; /* store_birthmark() */
-    uint32_t impairments;
+    struct store_identity identity;
     uint32_t format, format_wanted; /* durable; to be written by the next checkpoint */
     bool fresh, poisoned, space_low, reserve_claimed;
     enum kv_err fold_shortage; /* why the checkpoint under way has to be retried */
@@ -337,6 +335,7 @@ void seen_free(struct seen *n);
 
 /* store_range.c: ranges wiped in transactions of bounded size. Off the loop or before it runs. */
 enum kv_err range_wipe(struct checkpoint *c, struct checkpoint_view *v, struct kv_range range);
+struct kv_range range_span(struct kv_range a, struct kv_range b); /* the smallest range that contains both */
 /* The descriptor of an INSTALLING mark: u16 size and bytes of `from`, the same of `to`, then
  * the group's descriptor from before. */
 bool install_mark_write(struct kv_range range, struct kv_slice descriptor, struct kv_slice *out);

@@ -250,9 +250,7 @@ static struct kv_range held(const struct group *g)
     struct kv_range own = {g->from, g->to}, wipe;
     struct kv_slice descriptor;
     if (g->state != CHECKPOINT_GROUP_INSTALLING || !install_mark_read(g->wipe, &wipe, &descriptor)) return own;
-    if (kv_slice_cmp(wipe.from, own.from) < 0) own.from = wipe.from;
-    if (wipe.to.size == 0 || (own.to.size != 0 && kv_slice_cmp(wipe.to, own.to) > 0)) own.to = wipe.to;
-    return own;
+    return range_span(own, wipe);
 }
 
 static uint32_t owner_except(const struct store *s, const struct group *except, struct kv_slice key,

@@ -68,6 +68,13 @@ enum kv_err range_wipe(struct checkpoint *c, struct checkpoint_view *v, struct k
     return err;
 }
 
+struct kv_range range_span(struct kv_range a, struct kv_range b)
+{
+    if (kv_slice_cmp(b.from, a.from) < 0) a.from = b.from;
+    if (b.to.size == 0 || (a.to.size != 0 && kv_slice_cmp(b.to, a.to) > 0)) a.to = b.to;
+    return a;
+}
+
 static uint8_t *key_write(uint8_t *to, struct kv_slice key)
 {
     le16_put(to, (uint16_t)key.size);
