@@ -30,6 +30,7 @@
 #include "server/gateway/tls.h"
 #include "server/http/http.h"
 #include "server/migrate/data_level.h"
+#include "server/migrate/worker_folders.h"
 #include "server/net/distance.h"
 #include "server/worker/keepalive_thread.h"
 #include "server/worker/worker.h"
@@ -424,6 +425,9 @@ static int run(struct process *p)
     crash_watch(checkpoint_lmdb_suspect_fd(p->checkpoint));
     if (p->has_old_data && data_level_raise(c, p->checkpoint, &p->journal, why, sizeof why) != KV_OK)
         abandon_start(why);
+    bool has_peers = c->node_count > 1 || p->has_others;
+    if (worker_folders_merge(c, p->disk, p->checkpoint, has_peers, &p->journal, why, sizeof why) != KV_OK)
+        abandon_start(why[0] != '\0' ? why : "out of memory");
     if (!keepalive_thread_start(&p->keepalive, c, &p->identity))
         abandon_start("cannot start the keepalive's thread; next: raise ulimit -v or ulimit -u");
     struct worker_options o = {.config = c,

@@ -96,6 +96,17 @@ void suspects_open(struct suspects *s, struct disk *disk, bool replays)
     table_write(s);
 }
 
+void suspects_adopt(struct suspects *s, const struct suspects *other)
+{
+    for (const struct suspect *x = other->at; x < other->at + other->count; x++) {
+        struct suspect *own = suspects_find(s, x->group, x->first, x->last);
+        if (own == NULL && s->count < SUSPECTS_MAX) s->at[s->count++] = *x;
+        else if (own != NULL && own->deaths < x->deaths) *own = *x;
+    }
+    table_write(s);
+    if (s->file.handle >= 0) (void)s->disk->ops->sync(s->disk, s->file);
+}
+
 void suspects_end_replay(struct suspects *s)
 {
     s->is_replaying = s->was_interrupted = false;

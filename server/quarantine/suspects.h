@@ -34,6 +34,8 @@ struct suspects {
 /* Blocking. Counts the death that the last process noted, if any. `replays`: the store has a past. */
 void suspects_open(struct suspects *s, struct disk *disk, bool replays);
 void suspects_read(struct suspects *s, struct disk *disk); /* likewise, but changes no file and needs no close */
+/* Blocking. Adds the suspects of another store, and syncs the file. Repeating it changes nothing. */
+void suspects_adopt(struct suspects *s, const struct suspects *other);
 void suspects_close(struct suspects *s);
 void suspects_end_replay(struct suspects *s);
 
