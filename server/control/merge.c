@@ -302,7 +302,7 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
             for (uint32_t i = 0; i < m->right.replica_count && m->words.name.id == q->merge && m->right.id == q->group; i++)
                 if (m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node) m->frozen[i] = true;
         break;
-    case PEER_MERGE_GONE: absorbed_learn(w, node, q); break;
+    case PEER_MERGE_GONE: absorbed_learn(w, node, q->group, q->range_epoch, false); break;
     }
 }
 

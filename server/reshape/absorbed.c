@@ -71,8 +71,7 @@ static void close_only_copy(struct group *g)
     group_corrupt(g, "it is a copy from before its partition was merged", g->applied);
 }
 
-/* `range_epoch`: of the owner of its first key. `is_orphaned`: some of its keys have no known owner. */
-static void learn(struct worker *w, uint32_t node, uint32_t group, uint32_t range_epoch, bool is_orphaned)
+void absorbed_learn(struct worker *w, uint32_t node, uint32_t group, uint32_t range_epoch, bool is_orphaned)
 {
     struct group *g = worker_group(w, group);
     if (g == NULL) { /* no left side can use the rows of a damaged replica */
@@ -96,18 +95,12 @@ static void learn(struct worker *w, uint32_t node, uint32_t group, uint32_t rang
     group_touch(g);
 }
 
-void absorbed_learn(struct worker *w, uint32_t node, const struct peer_merge *m)
-{
-    assert(m->kind == PEER_MERGE_GONE);
-    learn(w, node, m->group, m->range_epoch, false);
-}
-
 static void check(struct worker *w, const struct descriptor *own)
 {
     struct kv_range range = range_of(own);
     const struct descriptor *owner = map_newest_owner(w, range.from);
     if (owner == NULL || !absorbed_is_proven(owner, own->id, range.from, own->range_epoch)) return;
-    learn(w, w->node_id, own->id, owner->range_epoch, !map_has_later_owners(w, range, own->range_epoch));
+    absorbed_learn(w, w->node_id, own->id, owner->range_epoch, !map_has_later_owners(w, range, own->range_epoch));
 }
 
 void absorbed_search(struct worker *w, uint64_t now_ns)

@@ -7,3 +7,4 @@ first=$((${TEST_SEED:-1} % 1000000))
 search() { "${BUILD:-build}/kvsim" --seconds 15 --seeds "$first..$((first + 99))" --until "$@"; } # MARK OPTION..
 search ap-purge --workloads crdt
 search replica-rolled-back --faults restore --workloads none
+search upgrade-finalizing --faults operator,kill,power --workloads none

@@ -1,5 +1,6 @@
 #include "tests/sim/swarm.h"
 #include "client/base/hash.h"
+#include "server/core/feature.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/doctor_check.h"
 #include "tests/sim/swarm_impl.h"
@@ -112,7 +113,7 @@ static void tune(void *context, struct config *c)
     c->coordinator_dead = p->dead_ns;
     c->ap_repair = p->ap_repair_ns;
     c->storage_scrub = p->scrub_ns;
-    if (p->is_unfinalized) c->cluster_feature_level = 4;
+    if (p->is_unfinalized) c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
     swarm_limits_tune(p, c);
     swarm_progress_tune(p, c);
 }

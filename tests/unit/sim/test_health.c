@@ -285,7 +285,7 @@ END_TEST
 static void hang_disk(uint32_t node)
 {
     disk_sim_hang(cluster_disk(cluster, node), true, true);
-    for (uint32_t i = 0; health_disk_stall(cluster_worker(cluster, node)) == STALL_NONE; i++) {
+    for (uint32_t i = 0; cluster_worker(cluster, node)->replicas->stall.state == STALL_NONE; i++) {
         ck_assert_uint_lt(i, 300);
         askf(1, "SET k%u v", i);
         run_ms(100);
@@ -401,11 +401,14 @@ START_TEST(a_node_that_dies_before_finalize_is_drained_and_removed)
     run_ms(2000);
     ck_assert(cluster_join(cluster, 1));
     RUN_UNTIL((cluster_reap(cluster), cluster_up(cluster, 4) && advice("no_cluster")[0] == '\0'))
+    ask(1, "KVFINALIZE");
+    ck_assert_int_eq(last.err, KV_CONDITION);
     ask(1, "KSNODE 3 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     RUN_UNTIL(held_by(3) == 0)
     ck_assert_str_eq(advice("node_unreachable"), "kvctl node remove 3");
     ask(1, "KSNODE 3 removed");
+    RUN_UNTIL(strcmp(advice("upgrade_unfinished"), "kvctl upgrade finalize") == 0)
     ask(1, "KVFINALIZE");
     await_health();
     finish();

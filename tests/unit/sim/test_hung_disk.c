@@ -33,7 +33,7 @@ START_TEST(a_leader_whose_log_hangs_hands_over_until_it_recovers)
     write_keys(32, 1);
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
     ck_assert_uint_eq(groups_led(struck), 0);
-    ck_assert_int_eq(health_disk_stall(struck), STALL_LOG);
+    ck_assert_int_eq(struck->replicas->stall.state, STALL_LOG);
     uint64_t term = raft_term_now(worker_group(cluster_worker(cluster, 1), 0)->raft);
     for (unsigned second = 0; second < 20; second++) { /* it is offered no leadership meanwhile */
         ck_assert_uint_eq(write_keys(32, 1), 0);
@@ -43,7 +43,7 @@ START_TEST(a_leader_whose_log_hangs_hands_over_until_it_recovers)
     ck_assert_uint_eq(raft_term_now(worker_group(cluster_worker(cluster, 1), 0)->raft), term);
     disk_sim_hang(cluster_disk(cluster, 2), false, false);
     RUN_UNTIL(groups_led(struck) > 0)
-    ck_assert_int_eq(health_disk_stall(struck), STALL_NONE);
+    ck_assert_int_eq(struck->replicas->stall.state, STALL_NONE);
     settle();
     finish();
 }
@@ -67,7 +67,7 @@ START_TEST(a_candidate_whose_log_hangs_still_forwards_writes)
     ck_assert_int_eq(raft_transfer(leader->raft, g->replica, env_now_ns(other->env)), RAFT_OK);
     group_touch(leader);
     RUN_UNTIL(g->role == RAFT_CANDIDATE)
-    RUN_UNTIL(health_disk_stall(w) == STALL_LOG)
+    RUN_UNTIL(w->replicas->stall.state == STALL_LOG)
     ask_args(2, KV_OP_SET, (struct kv_slice[]){kv_str(key), kv_str("1")}, 2);
     ck_assert_int_eq(last.err, KV_OK);
     disk_sim_hang(cluster_disk(cluster, 2), false, false);
@@ -85,7 +85,7 @@ START_TEST(nodes_whose_disks_hang_together_keep_their_leaderships)
     for (uint32_t node = 1; node <= 3; node++) disk_sim_hang(cluster_disk(cluster, node), true, true);
     ck_assert_uint_eq(write_keys(4, 1), 4);
     for (uint32_t node = 1; node <= 3; node++) {
-        ck_assert_int_eq(health_disk_stall(cluster_worker(cluster, node)), STALL_LOG);
+        ck_assert_int_eq(cluster_worker(cluster, node)->replicas->stall.state, STALL_LOG);
         disk_sim_hang(cluster_disk(cluster, node), false, false);
         sim_run_until(sim, sim_now_ns(sim) + KV_MS(500));
     }
@@ -110,7 +110,7 @@ START_TEST(a_leader_whose_checkpoint_hangs_hands_over)
     ck_assert_uint_le(write_keys(120, 4096), 3);
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(6));
     ck_assert_uint_eq(groups_led(cluster_worker(cluster, 2)), 0);
-    ck_assert_int_eq(health_disk_stall(cluster_worker(cluster, 2)), STALL_CHECKPOINT);
+    ck_assert_int_eq(cluster_worker(cluster, 2)->replicas->stall.state, STALL_CHECKPOINT);
     ck_assert_uint_eq(write_keys(32, 4096), 0);
     finish();
 }
@@ -125,12 +125,12 @@ START_TEST(a_checkpoint_that_hangs_is_noticed_without_writers)
     disk_sim_hang(cluster_disk(cluster, 2), false, true);
     store_checkpoint(w->store, NULL);
     run_ms(25000);
-    ck_assert_int_eq(health_disk_stall(w), STALL_NONE);
+    ck_assert_int_eq(w->replicas->stall.state, STALL_NONE);
     run_ms(10000);
-    ck_assert_int_eq(health_disk_stall(w), STALL_CHECKPOINT);
+    ck_assert_int_eq(w->replicas->stall.state, STALL_CHECKPOINT);
     ck_assert_uint_eq(groups_led(w), 0);
     disk_sim_hang(cluster_disk(cluster, 2), false, false);
-    RUN_UNTIL(health_disk_stall(w) == STALL_NONE)
+    RUN_UNTIL(w->replicas->stall.state == STALL_NONE)
     finish();
 }
 END_TEST
@@ -143,7 +143,7 @@ START_TEST(a_paused_process_does_not_blame_its_disk)
     sim_host_pause(cluster_host(cluster, 2), KV_SECONDS(5));
     for (unsigned step = 0; step < 700; step++) {
         sim_run_until(sim, sim_now_ns(sim) + KV_MS(10));
-        ck_assert_int_eq(health_disk_stall(cluster_worker(cluster, 2)), STALL_NONE);
+        ck_assert_int_eq(cluster_worker(cluster, 2)->replicas->stall.state, STALL_NONE);
     }
     finish();
 }

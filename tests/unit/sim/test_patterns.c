@@ -202,7 +202,7 @@ START_TEST(an_ordinary_subscription_outlasts_long_channels)
 }
 END_TEST
 
-/* Replicas of the release before must record the same reply. */
+/* A replica that replays an old entry must record the reply that the others once recorded. */
 START_TEST(an_entry_below_the_level_has_no_limit)
 {
     struct model m;
@@ -210,7 +210,7 @@ START_TEST(an_entry_below_the_level_has_no_limit)
     make_inputs();
     model_init(&m, KV_KEY_HASH);
     ck_assert(model_run(&m, KV_OP_SADD, (struct kv_slice[]){kv_str("a"), kv_str(name)}, 2, &reply));
-    for (uint32_t level = FEATURE_METERED_PATTERNS - 1; level <= FEATURE_METERED_PATTERNS; level++) {
+    for (uint32_t level = ENTRY_METERED_PATTERNS - 1; level <= ENTRY_METERED_PATTERNS; level++) {
         struct exec x = model_context(&m);
         x.feature = level;
         x.reaches_all_keys = false;
@@ -219,7 +219,7 @@ START_TEST(an_entry_below_the_level_has_no_limit)
         kv_buf_clear(&reply);
         struct kv_slice args[] = {kv_str("a"), kv_str("0"), kv_str("MATCH"), kv_str(pattern)};
         ck_assert_int_eq(exec_run(&x, KV_OP_SSCAN, args, 4), KV_OK);
-        ck_assert(reply_is_error_with(kv_buf_slice(&reply), TOO_COSTLY) == (level == FEATURE_METERED_PATTERNS));
+        ck_assert(reply_is_error_with(kv_buf_slice(&reply), TOO_COSTLY) == (level == ENTRY_METERED_PATTERNS));
         exec_free(&x);
     }
     kv_buf_free(&reply);

@@ -1,7 +1,7 @@
 /* A bug in building one reply fails that request only, and the client learns whether it was applied. */
 #include <sodium.h>
 
-#include "server/admin/to_worker.h"
+#include "server/admin/node_command.h"
 #include "server/gateway/host_impl.h"
 #include "server/http/exchange.h"
 #include "server/http/http.h"

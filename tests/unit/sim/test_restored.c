@@ -36,7 +36,7 @@ static void expect_all(uint32_t node, enum kv_level level, const char *reply)
 
 static bool reports_rollback(uint32_t node)
 {
-    return health_replicas_rolled_back(cluster_worker(cluster, node)) > 0;
+    return cluster_worker(cluster, node)->replicas->rolled_back > 0;
 }
 
 static void expect_same_rows(void)
@@ -442,8 +442,7 @@ END_TEST
 
 static void tell_orphaned(struct group *g)
 {
-    struct peer_merge m = {.kind = PEER_MERGE_ORPHANED, .group = g->id, .range_epoch = g->descriptor.range_epoch + 1};
-    absorbed_learn(g->w, g->w->node_id, &m);
+    absorbed_learn(g->w, g->w->node_id, g->id, g->descriptor.range_epoch + 1, true);
 }
 
 START_TEST(an_only_copy_stays_open_while_a_log_may_end_it)

@@ -103,7 +103,7 @@ static bool first_answered(struct story *s)
 
 static bool first_sent(struct story *s)
 {
-    return group_at(s, 1)->at->line.to_node.count == 1;
+    return group_at(s, 1)->at->line.sent.count == 1;
 }
 
 static void cut(struct story *s, bool open)

@@ -183,15 +183,23 @@ START_TEST(rows_are_consistent)
 }
 END_TEST
 
-/* A released node does not know a later operation, and would stop at its log entry. */
-START_TEST(released_levels_gain_no_operation)
+/* A released node does not know a later operation, and would stop at its log entry. An operation's level also
+ * decides what a stored transaction costs, so none may change. */
+START_TEST(released_levels_keep_their_operations)
 {
-    unsigned counts[4] = {0};
-    for (size_t i = 0; i < ROWS; i++)
-        if (kv_op_feature(rows[i].op) <= 3) counts[kv_op_feature(rows[i].op)]++;
-    ck_assert_uint_eq(counts[1], 98);
-    ck_assert_uint_eq(counts[2], 150);
-    ck_assert_uint_eq(counts[3], 33);
+    static const struct {
+        uint64_t count, squared_codes;
+    } released[] = {{98, 460617}, {150, 15935853}, {33, 4072855}, {2, 85826}};
+    for (uint32_t level = 1; level <= sizeof released / sizeof released[0]; level++) {
+        uint64_t count = 0, squared_codes = 0;
+        for (size_t i = 0; i < ROWS; i++) {
+            if (kv_op_feature(rows[i].op) != level) continue;
+            count++;
+            squared_codes += (uint64_t)rows[i].op * rows[i].op;
+        }
+        ck_assert_uint_eq(count, released[level - 1].count);
+        ck_assert_uint_eq(squared_codes, released[level - 1].squared_codes);
+    }
 }
 END_TEST
 
@@ -238,5 +246,5 @@ START_TEST(released_lists_keep_their_operations)
 END_TEST
 
 UNIT_MAIN("op", released_lists_keep_their_operations, unused_codes_have_no_properties, rows_are_consistent,
-          released_levels_gain_no_operation, every_name_is_found_in_any_case, other_names_are_unknown,
+          released_levels_keep_their_operations, every_name_is_found_in_any_case, other_names_are_unknown,
           info_follows_the_code, keys_are_found_among_the_arguments, arguments_decide_some_keys)

@@ -153,7 +153,6 @@ START_TEST(imported_values_fill_few_rows_and_keep_their_deadlines)
             struct ap_row part, before = whole;
             row = kv_slice(row.data + AP_STORED_HEADER_BYTES, row.size - AP_STORED_HEADER_BYTES);
             ck_assert_uint_le(row.size, AP_ROW_BYTES_MAX);
-            ck_assert(!ap_merged_is_extended(&record));
             ck_assert_int_eq(ap_row_decode(row, &arena, &part), KV_OK);
             ck_assert_int_eq(ap_row_join(&before, &part, &arena, &whole), KV_OK);
         }

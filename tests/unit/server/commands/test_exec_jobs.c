@@ -376,7 +376,7 @@ START_TEST(labels_come_with_stable_numbers)
     struct kv_keyspace second = keyspace_told();
     uint32_t level = m.exec.feature;
     second.based_on = kv_keyspace_digest(&second);
-    m.exec.feature = FEATURE_CONDITIONAL_ALTERS;
+    m.exec.feature = ENTRY_CONDITIONAL_ALTERS;
     refused(with_keyspace(KV_OP_KSALTER, &second), KV_CONDITION, "job 1 is still adding labels");
     m.exec.feature = level;
     ck_assert_int_eq(claim("1", "7", "0"), KV_OK);

@@ -275,11 +275,11 @@ static enum kv_err join_unnamed(uint32_t token, const char *host, uint32_t key)
 START_TEST(a_long_name_needs_its_level)
 {
     const char *name = "kvd-0.kvd-headless.a-namespace-with-a-rather-long-name.svc.cluster.local";
-    m.exec.feature = FEATURE_LONG_HOSTS - 1;
+    m.exec.feature = ENTRY_LONG_HOSTS - 1;
     ck_assert_int_eq(seed(3), KV_OK);
     ck_assert_int_eq(make_token(50, "60000"), KV_OK);
     refused(join(50, name, 9), KV_BAD_ARGUMENT, "address '(name over 63 bytes)' is neither");
-    m.exec.feature = FEATURE_LONG_HOSTS;
+    m.exec.feature = ENTRY_LONG_HOSTS;
     ck_assert_int_eq(join(50, name, 9), KV_OK);
 }
 END_TEST

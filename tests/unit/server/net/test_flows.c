@@ -34,7 +34,6 @@ static void end_open(struct end *e, enum channel_role role, size_t queue_bytes_m
     struct channel_options o = {.role = role, .self = &e->identity, .ephemeral_seed[2] = (uint8_t)role, .judge = admit};
     e->channel = channel_init(malloc(channel_memory()), &o);
     flows_init(&e->flows, &(struct flows_options){e->channel, KV_MS(HORIZON_MS), queue_bytes_max});
-    e->flows.is_on = true;
 }
 
 /* Returns how many bytes moved. */
@@ -139,16 +138,6 @@ START_TEST(a_silent_end_gets_one_window_and_what_the_queue_cannot_hold)
 }
 END_TEST
 
-START_TEST(a_released_node_gets_whole_frames_and_nothing_else)
-{
-    connect_ends(0);
-    sender.flows.is_on = false;
-    send_in(1, LARGE_BYTES);
-    flows_pump(&sender.flows, now_ns);
-    ck_assert_uint_eq(channel_pending(sender.channel), 4 + 1 + LARGE_BYTES);
-}
-END_TEST
-
 START_TEST(malformed_frames_are_refused)
 {
     static const struct {
@@ -170,7 +159,6 @@ int main(void)
     tcase_add_test(c, a_flow_keeps_its_order_and_others_pass_it);
     tcase_add_test(c, the_window_doubles_with_each_round_trip_and_any_size_crosses);
     tcase_add_test(c, a_silent_end_gets_one_window_and_what_the_queue_cannot_hold);
-    tcase_add_test(c, a_released_node_gets_whole_frames_and_nothing_else);
     tcase_add_loop_test(c, malformed_frames_are_refused, 0, 4);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);

@@ -153,7 +153,7 @@ START_TEST(parts_are_told_in_their_order)
     peer_put_raft(&b, 7, &m, NULL, 0);
     peer_put_load(&b, &(struct peer_load){.group = 7, .range_epoch = 1, .rate = 5});
     peer_put_raft(&b, 8, &m, NULL, 0);
-    peer_put_beat(&b, &(struct peer_beat){.sequence = 9, .workers = 1});
+    peer_put_beat(&b, &(struct peer_beat){.sequence = 9});
     struct got got;
     ck_assert_int_eq(read_batch(kv_buf_slice(&b), 1 << 20, &got), KV_OK);
     ck_assert_str_eq(got.order, "brrl");

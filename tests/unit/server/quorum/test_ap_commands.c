@@ -37,7 +37,6 @@ static const char *run_ap(struct pair *p, const struct kv_request *r)
                            .value_bytes_max = VALUE_BYTES_MAX,
                            .key = r->args[0],
                            .now_ms = p->cp.exec.clock_ms,
-                           .may_extend = true,
                            .arena = &p->arena,
                            .reply = &p->reply};
     struct ap_dot dot = {1, c.now_ms << AP_STAMP_SHIFT};

@@ -4,13 +4,12 @@
 
 static struct kv_slice args[PATH_ATOMIC_KEYS_MAX + 2];
 
-/* Two arguments, in a CP keyspace at the newest feature level, unless `f` says otherwise. */
+/* Two arguments, in a CP keyspace, unless `f` says otherwise. */
 static enum path choose(struct path_facts f)
 {
     for (size_t i = 0; i < sizeof args / sizeof args[0]; i++) args[i] = kv_str("1");
     if (f.args == NULL) f.args = args;
     if (f.arg_count == 0) f.arg_count = 2;
-    if (f.feature == 0) f.feature = 3;
     return path_choose(&f);
 }
 #define EXPECT(path, ...) ck_assert_int_eq(choose((struct path_facts){__VA_ARGS__}), path)
@@ -30,7 +29,6 @@ START_TEST(keys_of_several_partitions_need_a_transaction)
     EXPECT(PATH_TRANSACTION, .op = KV_OP_RENAME, .spans_partitions = true);
     EXPECT(PATH_TRANSACTION, .op = KV_OP_BLPOP, .arg_count = 3, .spans_partitions = true);
     EXPECT(PATH_TRANSACTION, .op = KV_OP_MSET, .arg_count = PATH_ATOMIC_KEYS_MAX + 2, .spans_partitions = true);
-    EXPECT(PATH_PARTITION, .op = KV_OP_RENAME, .spans_partitions = true, .feature = 1);
     EXPECT(PATH_PARTITION, .op = KV_OP_KVRESTORE, .arg_count = 4, .spans_partitions = true);
 }
 END_TEST
