@@ -1,5 +1,6 @@
 # Test, lint and benchmark targets other than `make test`.
-export RELEASES = 49b23b1 cbd3178 841358ff
+FIRST_RELEASE = 49b23b1
+LAST_RELEASE  = 85d379ed
 export RELEASE_BUILDS ?= $(BUILD)/release
 SEEDS ?= 1..20
 FUZZ_SECONDS ?= 60
@@ -16,8 +17,8 @@ unit: ## all unit tests
 soak: ## the long tests with fresh seeds; PARTS="seeds fuzz" selects
 	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
-compat: deps-test ## upgrade from each release, built from git history, and run its clients
-	@for r in $(RELEASES); do JOBS=$(JOBS) sh tests/release.sh $$r $(RELEASE_BUILDS)/$$r || exit; done
+compat: deps-test ## a rolling upgrade from the last release, built from git history, with its clients
+	@JOBS=$(JOBS) sh tests/release.sh $(LAST_RELEASE) $(RELEASE_BUILDS)/$(LAST_RELEASE)
 	+@$(call run_tests,compat,$(T))
 apps: deps-test ## redis-py, Celery, RQ, ioredis, node-redis and BullMQ on three nodes, also while leaders are killed
 	+@$(call run_tests,soak,apps)
@@ -37,7 +38,7 @@ sanitize: ## unit tests, end-to-end tests and 40 seeds under ASan and UBSan
 	+@$(asan_test) MODE=soak
 	@seed=$$(($${TEST_SEED:-1} % 1000000)) && $(BUILD)/asan/kvsim --seconds 30 --seeds $$seed..$$((seed + 39)) --jobs $(JOBS)
 CROSS_PATH_SECONDS ?= 1200
-cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS, with one and with two workers
+cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS
 	+@export CROSS_PATH_SECONDS=$(CROSS_PATH_SECONDS) TEST_SECONDS=$$(($(CROSS_PATH_SECONDS) + 600)) && \
 	    $(asan_test) MODE=soak T=cross_path
 MIXED_SECONDS ?= 3600
@@ -76,9 +77,9 @@ bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about 50 minut
 bench-bounds: deps-test ## the tests that bound a rate or a latency, one at a time; T=name runs one
 	+@$(call run_tests,bench,$(T))
 lint: $(gen) ## the linters; clang-tidy only on files changed since the last release
-	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --since $(lastword $(RELEASES))
+	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --since $(LAST_RELEASE)
 tidy: $(gen) ## the linters; clang-tidy on all files but the unit tests of the first release
-	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --all $(firstword $(RELEASES))
+	@BUILD=$(BUILD) JOBS=$(JOBS) bash tools/lint --all $(FIRST_RELEASE)
 
 fuzz_src = $(wildcard tests/fuzz/fuzz_*.c)
 fuzz_bin = $(patsubst tests/fuzz/%.c,$(BUILD)/fuzz/bin/%,$(fuzz_src))

@@ -1,92 +1,131 @@
 #!/bin/sh
-# A cluster of a release is filled, killed with -9 and upgraded node by node. At each step the release's kvctl
-# and this one read everything back, and the release's libkv programs keep working.
-# test: compat
+# A finalized cluster of the last release is upgraded node by node under load, rolled back, upgraded again and finalized.
+# While it is mixed, old and new replicas apply the same entries, so their scrubs must agree. The clients of each release
+# work with the nodes of both. In the end the release refuses the directories.
+# test: compat long seconds=500
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib_release.sh"
-keyspaces="default hashed ranged listed"
-addresses=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N
-redis() { redis-cli -h 127.0.0."$1" -p "$P"; } # NODE; commands on stdin
-
-write_batch() { # NAME: new rows in every keyspace, of which one is deleted again
-    for label in de fr us; do seq 1 500 | sed "s|.*|$label/$1-&\tvalue & of $1|"; done >"$T/batch"
-    for keyspace in $keyspaces; do
-        old_kvctl --timeout 20s --keyspace "$keyspace" import - -q <"$T/batch" || die "$1: import into $keyspace"
-        old_kvctl --keyspace "$keyspace" del "de/$1-1" >/dev/null || die "$1: del in $keyspace"
-    done
-    sed 1d "$T/batch" >>"$T/rows"
-    sort -o "$T/rows" "$T/rows"
+export KVD_STORAGE_SCRUB=1s
+addresses=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N runs=0
+client() { /usr/bin/python3 tests/e2e/compat_client.py "$1" "$P" "${2:-1}"; } # VERB [ARGUMENT]
+compared() { cat "$T"/c/node-?/log | grep -c 'scrub .*answers=3'; }
+compared_beyond() { [ "$(compared)" -gt "$1" ]; }
+level() { kvctl upgrade status -o json | jq .level; }
+events() { # PROGRAM
+    "$1" watch --keyspace ranged --cursor "$cursor" --prefix first/ --no-wait -o json 2>/dev/null |
+        jq -c '[.type, .key, .version]' | sort
 }
-read_back() { # WHEN
-    for keyspace in $keyspaces; do
-        for client in old_kvctl kvctl; do
-            $client --timeout 20s --keyspace "$keyspace" export - -q | grep -aE '^(de|fr|us)/' | sort |
-                cmp - "$T/rows" || die "$1: $client finds other rows in $keyspace"
+# Doctor has findings during an upgrade, but it must reach and examine every node.
+doctor_looks() { "$1" doctor -o json | jq -e '.findings | all(.check != "node_unreachable" and .check != "not_examined")'; }
+
+fill() { # NAME
+    client fill "$1" || die "fill $1"
+    client dump >"$T/want" || die "dump after fill $1"
+    if [ -e "$T/before" ]; then grep -vxFf "$T/want" "$T/before" && die "fill $1 changed other keys"; fi
+    cp "$T/want" "$T/before"
+}
+works() { # WHEN: all data is there, and the clients of both releases work
+    for node in 1 2 3; do client dump $node | cmp - "$T/want" || die "$1: other data through node $node"; done
+    for program in old_kvctl kvctl; do
+        events $program | cmp - "$T/events" || die "$1: $program reads other events"
+        { $program user list -o json && $program limit list -o json; } | cmp - "$T/access" || die "$1: other users"
+        until_ok 10 $program status || die "$1: $program status"
+        until_ok 20 doctor_looks $program || die "$1: $program doctor: $($program doctor 2>&1)"
+        for command in 'node list' 'keyspace list' 'keyspace show ranged' 'job list' 'upgrade status'; do
+            # shellcheck disable=SC2086 # words
+            $program $command >/dev/null || die "$1: $program $command"
         done
+        printf 'incr alice -1\nincr bob 1\n' | $program txn >/dev/null || die "$1: a transaction of $program"
+        $program get absent 2>/dev/null
+        [ $? = 3 ] || die "$1: $program has another exit code for a missing key"
+        $program backup create "$T/$program-$1" >/dev/null || die "$1: $program makes no backup"
     done
-    old_kvctl get blob - | cmp - "$T/blob" || die "$1: the binary value differs"
-    expect "$1: the version" "$version" "$(old_kvctl get lasting -o json | jq -c .version)"
-    for through in 1 2 3; do
-        expect "$1: expiry times through node $through" "$expires -2" \
-            "$(printf 'PEXPIRETIME lasting\nPEXPIRETIME brief\n' | redis $through | xargs)"
-    done
+    cp "$T/want" "$T/keys-$1"
     runs=$((runs + 1))
     expect "$1: the release's example" "run number $runs" "$("$old/example" "$addresses" "$T/c/client.key" | grep ^run)"
 }
-check_floats() { # WHO
-    "$B/float_cases" 500 >"$T/floats" || die "float_cases"
-    awk '{ print "SET float", $1; print "INCRBYFLOAT float", $2 }' "$T/floats" | redis 1 |
-        sed '/^OK$/d; /^$/d; s/.*not a valid float.*/invalid/; s/.*NaN or Infinity.*/infinite/' >"$T/sums"
-    cut -d ' ' -f 3 "$T/floats" | cmp - "$T/sums" || die "INCRBYFLOAT of $1 gives other bytes"
-}
-upgrade() { # NODE
-    cluster kill "$1" && cluster start "$1" || die "node $1 does not start on the release's data"
-    expect "node $1 runs" "$(realpath "$B/kvd")" "$(readlink "/proc/$(cat "$T/c/node-$1/pid")/exe")"
+stays_equal() { # SEED
+    client churn "$1" || die "commands on a mixed cluster"
+    "$B/float_cases" 200 >"$T/floats" || die "float_cases"
+    awk '{ print "SET float" NR, $1; print "INCRBYFLOAT float" NR, $2 }' "$T/floats" | redis-cli -p "$P" >/dev/null
+    until_ok 90 compared_beyond $(($(compared) + 30)) || die "replicas are not compared"
 }
 
-old_cluster up --nodes 3 --base-port "$P" || die "up"
-old_kvctl keyspace create hashed --partition hash:4 &&
-    old_kvctl keyspace create ranged --partition range:e,g &&
-    old_kvctl keyspace create listed --partition 'list:eu=de|fr,us=us' || die "keyspace create"
-write_batch checkpoint
-head -c 300000 "$old/kvd" >"$T/blob"
-old_kvctl put blob - <"$T/blob" >/dev/null || die "put"
-expires=$(($(date +%s%3N) + 86400000)) runs=0
-expect "TTLs" 'OK OK' "$(printf 'SET lasting x PXAT %s\nSET brief x PX 1\n' $expires | redis 1 | xargs)"
-version=$(old_kvctl get lasting -o json | jq -ce .version) || die "no version"
-check_floats "the release"
-for node in 1 2 3; do checkpoint $node; done
-write_batch log
-
-# Node 1 recovers from the release's crash together with two nodes of the release.
-old_cluster kill all && old_cluster start 2 3 || die "restart"
-upgrade 1
-read_back "one node upgraded"
+old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+{
+    old_kvctl keyspace create ranged --partition range:g --feed 1h &&
+        old_kvctl user add default --anonymous admin '*' &&
+        echo secret | old_kvctl user add reader read default &&
+        old_kvctl limit set 1000 --user reader
+} >/dev/null || die "set-up"
+for rule in lww siblings counter set; do
+    old_kvctl keyspace create $rule --mode ap --conflict $rule --partition hash:1 --strict >/dev/null ||
+        die "create $rule"
+done
+cursor=$(old_kvctl watch --keyspace ranged --no-wait 2>&1 | sed -n 's/^more: --cursor //p')
+fill first
+events old_kvctl >"$T/events"
+[ "$(wc -l <"$T/events")" -ge 10 ] || die "too few events: $(cat "$T/events")"
+{ old_kvctl user list -o json && old_kvctl limit list -o json; } >"$T/access"
 "$old/counts" "$addresses" "$T/c/client.key" 2 >"$T/counts" 2>"$T/counts.log" &
 counter=$!
 started="$started $counter"
-for node in 2 3; do
-    write_batch "before$node"
-    upgrade $node
-    read_back "$node nodes upgraded"
-done
-kill -TERM $counter
-wait $counter || die "a client of the release failed during the upgrade"
+works released
 
-write_batch upgraded
-check_floats "this build"
-cluster kill all && cluster start all || die "restart"
-read_back "after a crash of the upgraded cluster"
+replace_node cluster 1
+expect "node 1 runs" "$(realpath "$B/kvd")" "$(readlink "/proc/$(cat "$T/c/node-1/pid")/exe")"
+until_ok 20 doctor_finds kvctl mixed_versions systemctl || die "doctor says: $(kvctl doctor)"
+kvctl upgrade finalize 2>"$T/err" && die "a cluster with old nodes is finalized"
+grep -q 'node [23]' "$T/err" || die "the old node is not named: $(cat "$T/err")"
+fill one
+stays_equal 1
+works one-upgraded
+cluster kill 2 >/dev/null && cluster start 2 >/dev/null || die "node 2 does not start after the release's crash"
+stays_equal 2
+replace_node cluster 3
+fill three
+works upgraded
+kvctl upgrade status | grep -q 'rollback is still possible' || die "status: $(kvctl upgrade status)"
+
+replace_node old_cluster 1
+replace_node old_cluster 2
+fill back
+stays_equal 3
+replace_node old_cluster 3
+works rolled-back
+expect "the level after the rollback" 4 "$(level)"
+
+replace_node cluster 1
+replace_node cluster 2
+stop_node 3
+kvctl upgrade finalize 2>/dev/null && die "finalized although node 3 is down"
+cluster start 3 >/dev/null || die "start"
+until_ok 20 kvctl upgrade finalize || die "finalize: $(kvctl upgrade finalize 2>&1)"
+expect "the level" 5 "$(level)"
+fill finalized
+works finalized
+
+stop_node 3
+timeout 20 "$old/kvd" --config "$T/c/node-3/kvd.yaml" 2>"$T/old.log"
+expect "the release does not start on a finalized directory" 1 $?
+grep -q 'version' "$T/old.log" || die "the release fails for another reason: $(cat "$T/old.log")"
+cluster start 3 >/dev/null || die "the release has harmed the directory"
+
+kill -TERM $counter
+wait $counter || die "a client of the release failed meanwhile"
+[ "$(cat "$T/counts")" -gt 0 ] || die "the client did not count"
 expect "each increment took effect once" "$(cat "$T/counts")" \
     "$(old_kvctl scan --prefix count -o json | jq -s 'map(.value | tonumber) | add')"
-# The releases take a partition whose leader is handing over for one without a quorum.
-until_ok 10 old_kvctl status || die "the release's kvctl status"
-# shellcheck disable=SC2086 # words
-for command in 'node list' 'keyspace list' 'keyspace show listed' 'job list'; do
-    old_kvctl $command >/dev/null || die "the release's kvctl $command"
-done
-old_kvctl get absent 2>/dev/null
-expect "the exit code for a missing key" 3 $?
-expect "replicas rebuilt from peers, which would hide unreadable data" '' \
-    "$(grep -h replica-not-intact "$T"/c/node-*/log)"
-cluster down || die "down"
+expect "replicas that differed or were rebuilt" '' \
+    "$(grep -h 'scrub-differs\|replica-corrupt\|replica-not-intact\|replica-rolled-back' "$T"/c/node-?/log)"
+
+restores() { # cluster|old_cluster PROGRAM MAKER WHEN
+    cluster down >/dev/null && rm -rf "$T/c" && "$1" up --nodes 1 --base-port "$P" >/dev/null || die "a new cluster"
+    "$2" backup restore "$T/$3-$4" >/dev/null || die "$2 does not restore $3-$4"
+    client dump | cmp - "$T/keys-$4" || die "$2 restores other data from $3-$4"
+    echo "ok: $2 restores $3-$4 into $1"
+}
+restores cluster kvctl kvctl released
+restores cluster old_kvctl old_kvctl finalized
+restores old_cluster kvctl kvctl one-upgraded
+cluster down >/dev/null || die "down"

@@ -1,11 +1,10 @@
-"""The Redis side of compat_data.sh: compat_client.py fill|dump|churn|hold|audit PORT [ARGUMENT]."""
+"""The Redis side of tests with unlike nodes: compat_client.py fill|dump|churn PORT [ARGUMENT]."""
 import random
 import sys
-import threading
 
 import redis
 
-ACCOUNTS, BALANCE, FAR = 40, 100, 4000000000
+FAR = 4000000000
 AP_KEYSPACES = "lww", "siblings", "counter", "set"
 verb, port = sys.argv[1:3]
 
@@ -88,26 +87,4 @@ def churn():
     assert done > 50 and committed > 25, (done, committed)
 
 
-def hold():
-    """Transfers between accounts of different partitions, until the nodes are killed."""
-    connect().execute_command("MSETNX", *(word for i in range(ACCOUNTS) for word in (f"account{i}", BALANCE)))
-
-    def teller(seed):
-        client, draw = redis.Redis(f"127.0.0.{1 + seed % 3}", int(port), socket_timeout=30), random.Random(seed)
-        try:
-            for _ in range(20000):
-                source, target = draw.sample(range(ACCOUNTS), 2)
-                client.pipeline().decrby(f"account{source}", 3).incrby(f"account{target}", 3).execute()
-        except redis.RedisError:
-            pass
-
-    for seed in range(9):
-        threading.Thread(target=teller, args=(seed,)).start()
-
-
-def audit():
-    balances = [int(text) for text in connect().execute_command("MGET", *(f"account{i}" for i in range(ACCOUNTS)))]
-    assert sum(balances) == ACCOUNTS * BALANCE and set(balances) != {BALANCE}, balances
-
-
-{"fill": fill, "dump": dump, "churn": churn, "hold": hold, "audit": audit}[verb]()
+{"fill": fill, "dump": dump, "churn": churn}[verb]()

@@ -5,10 +5,7 @@
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_runbook.sh
-release=841358ff
-old=$(realpath -m "${RELEASE_BUILDS:-$B/release}/$release")
-[ -x "$old/kvd" ] || git cat-file -e $release 2>/dev/null || { echo "skipped: the git history is missing"; exit 0; }
-sh tests/release.sh $release "$old" || die "cannot build the release"
+. tests/e2e/lib_release.sh
 runbook_after() {
     case $2 in
     'kvctl ready --addr db1'*) runbook_doctor_finds mixed_versions 'systemctl restart kvd' ;;
@@ -38,7 +35,7 @@ restart_with "$old"
 restart_with "$T/new"
 runbook_doctor_finds upgrade_unfinished 'kvctl upgrade finalize'
 runbook_follow 'Finalize'
-expect "the level" 4 "$(admin upgrade status -o json | jq .level)"
+expect "the level" 5 "$(admin upgrade status -o json | jq .level)"
 runbook_has_rows "after finalizing"
 
 kill -TERM $counter
