@@ -21,7 +21,7 @@ bool convergence_keyspace_create(struct run *r)
                                  k->quorum,
                                  "--write-quorum",
                                  k->quorum,
-                                 k->is_strict ? "--strict" : NULL,
+                                 k->is_strict ? "--strict" : "--sloppy",
                                  NULL};
     if (run_kvctl(r, words, out, sizeof out)) return true;
     run_fail(r, "kvctl keyspace create: %.240s", out);

@@ -187,7 +187,8 @@ struct kv_keyspace {
     uint32_t group_count;
     struct kv_slice default_group; /* empty: labels that nobody listed are refused */
     uint8_t delimiter;
-    uint16_t rest; /* bucket of unlisted labels, if there is a default group */
+    bool is_target_implied; /* nobody chose `target`, so a cluster that is too small for it has no fault */
+    uint16_t rest;          /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
     uint32_t based_on; /* in KSALTER: kv_keyspace_digest() of the keyspace as it was read; 0: any */
     uint64_t dedup_retention_ms;
@@ -198,10 +199,12 @@ struct kv_keyspace {
     uint64_t stores[KV_REPLICAS_MAX]; /* has_stores: birthmarks of their directories; they were chosen among all nodes */
     bool has_stores;
     uint8_t former_replicas; /* in a logged KSALTER: the number that cancelling it declares; 0: as in the old row */
+    bool sloppy;             /* a new AP keyspace is strict unless this is set; decoded, the opposite of `strict` */
+    bool alters_strict;      /* in KSALTER: strict is taken, and nothing else */
     enum kv_mode mode;
     uint64_t feed_ms, feed_version;    /* retention of the change feed, 0: none; how often that has changed */
     bool alters_feed;                  /* in KSALTER: feed_ms is taken, and nothing else */
-    struct kv_replication target;      /* what it grows back to after a restore onto too few nodes */
+    struct kv_replication target;      /* what it grows to, if it was created or restored on too few nodes */
     enum kv_conflict conflict;         /* this and the next three: AP keyspaces only */
     uint8_t read_quorum, write_quorum; /* the cluster stores them as numbers */
     bool strict;                       /* fallback nodes never count towards a quorum */

@@ -48,7 +48,7 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
         m->conflict = (uint32_t)k->conflict;
         m->read_quorum = k->read_quorum;
         m->write_quorum = k->write_quorum;
-        m->strict = k->strict;
+        m->strict = k->strict || (k->id == 0 && !k->sloppy);
         m->has_read_rule = m->has_write_rule = (k->read_rule | k->write_rule) != 0;
         m->read_rule = k->read_rule;
         m->write_rule = k->write_rule;
@@ -61,6 +61,7 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->has_layout = k->layout != KV_LAYOUT_UNSET;
     m->layout = k->layout;
     m->has_alters_layout = m->alters_layout = k->alters_layout;
+    m->has_alters_strict = m->alters_strict = k->alters_strict;
     m->has_based_on = k->based_on != 0;
     m->based_on = k->based_on;
     m->has_former_replicas = k->former_replicas != 0;
@@ -79,6 +80,7 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->target_replicas = k->target.replicas;
     m->target_read_quorum = k->target.read_quorum;
     m->target_write_quorum = k->target.write_quorum;
+    m->has_is_target_implied = m->is_target_implied = k->is_target_implied && k->target.replicas != 0;
     m->has_first_replicas = k->first_replicas != 0;
     m->first_replicas = k->first_replicas;
     m->has_value_bytes_max = k->value_bytes_max != 0;
@@ -182,6 +184,9 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .read_quorum = (uint8_t)m->read_quorum,
                                 .write_quorum = (uint8_t)m->write_quorum,
                                 .strict = m->strict,
+                                .sloppy = m->mode == KV_MODE_AP && !m->strict,
+                                .alters_strict = m->alters_strict,
+                                .is_target_implied = m->is_target_implied,
                                 .first_replicas = (uint8_t)m->first_replicas,
                                 .read_rule = (uint8_t)m->read_rule,
                                 .write_rule = (uint8_t)m->write_rule,

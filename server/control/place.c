@@ -7,9 +7,10 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/commands/entry_rules.h"
 #include "server/control/coordinator.h"
-#include "server/control/regrow.h"
 #include "server/control/state.h"
+#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/quorum/command.h"
 #include "server/request/request.h"
@@ -59,16 +60,18 @@ static uint32_t voters_of(const struct descriptor *d)
     return voters;
 }
 
-/* Gives a database that lacks nodes for its usual number of replicas that number as a target. True if it did. */
+/* Gives a keyspace that lacks nodes for its usual number of replicas that number as a target. True if it did. */
 static bool let_grow(struct kv_keyspace *k, uint32_t replicas, uint32_t usual)
 {
-    if (replicas >= usual || !regrow_is_implied(k)) return false;
-    k->target = (struct kv_replication){.replicas = (uint8_t)usual};
+    if (replicas >= usual) return false;
+    k->target = (struct kv_replication){(uint8_t)usual, k->read_quorum, k->write_quorum};
+    k->is_target_implied = true;
     return true;
 }
 
-/* Partition 0's own nodes will do. With fewer replicas than it has, all of a partition's might miss the entry. */
-static bool is_at_home(const struct group *g, uint32_t replicas)
+/* Partition 0's own nodes will do. With fewer replicas than it has, all of a partition's might miss the entry. Just
+ * after a join it has fewer than the `present` nodes could hold. */
+static bool is_at_home(const struct group *g, uint32_t replicas, uint32_t present)
 {
     uint32_t voters = voters_of(&g->descriptor);
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
@@ -76,7 +79,8 @@ static bool is_at_home(const struct group *g, uint32_t replicas)
         const struct nodes_entry *n = nodes_find(g->w, r->node);
         if (n != NULL && !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
     }
-    return replicas == 0 ? voters <= KV_REPLICAS_DEFAULT : replicas == voters;
+    if (replicas != 0) return replicas == voters;
+    return voters == KV_REPLICAS_DEFAULT || (voters < KV_REPLICAS_DEFAULT && voters >= present);
 }
 
 /* Siblings that were written concurrently are never refused, and their merged row must still fit into a frame. */
@@ -95,10 +99,12 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
     bool can = true;
     if (kv_keyspace_decode(wanted, &arena, &k) == KV_OK) { /* else the entry says what is wrong with it */
         bool was_chosen = k.has_stores;                    /* by who asked, who has no say in it */
-        k.has_stores = !is_at_home(g, k.replicas);
+        uint32_t count = candidates_find(g->w, found), present = 0;
+        uint32_t needed = k.replicas == 0 ? KV_REPLICAS_DEFAULT : k.replicas;
+        while (present < count && !found[present].is_away) present++;
+        k.has_stores = !is_at_home(g, k.replicas, present);
         k.node_count = 0;
-        uint32_t count = k.has_stores ? candidates_find(g->w, found) : 0,
-                 needed = k.replicas == 0 ? KV_REPLICAS_DEFAULT : k.replicas;
+        if (!k.has_stores) count = 0;
         for (uint32_t i = 0; i < count && k.node_count < KV_REPLICAS_MAX && (!found[i].is_away || k.node_count < needed); i++) {
             k.stores[k.node_count] = found[i].store;
             k.nodes[k.node_count++] = found[i].node;
@@ -280,8 +286,21 @@ bool place_before_create(struct group *g, struct request *r, struct kv_buf *argu
     return false;
 }
 
+static bool alters_strict(struct kv_slice wanted)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace k;
+    bool alters = kv_keyspace_decode(wanted, &arena, &k) == KV_OK && k.alters_strict;
+    kv_arena_free(&arena);
+    return alters;
+}
+
 bool place_before_alter(struct group *g, struct request *r, struct kv_buf *argument)
 {
+    if (feature_level(g->w) < ENTRY_ALTERED_STRICTNESS && alters_strict(r->body.args[1])) {
+        request_fail(r, KV_VERSION, FEATURE_REFUSAL);
+        return false;
+    }
     if (place_count(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_NO_SPACE, NULL);
     return false;

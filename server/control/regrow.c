@@ -10,8 +10,10 @@
 
 enum { LOOK_MS = 500 };
 
-bool regrow_is_implied(const struct kv_keyspace *k)
+/* Redis's databases got a target unasked before keyspaces recorded that. */
+static bool is_implied(const struct kv_keyspace *k)
 {
+    if (k->is_target_implied) return true;
     return k->mode != KV_MODE_AP && (kv_slice_eq(k->name, kv_str("default")) || kv_database_number(k->name) != 0);
 }
 
@@ -26,6 +28,12 @@ static uint32_t nodes_for(const struct worker *w, const struct kv_keyspace *k)
                  (n->id == w->node_id || peer_connected(w->peers, n->id));
     }
     return count;
+}
+
+uint32_t regrow_due(const struct worker *w, const struct kv_keyspace *k)
+{
+    uint32_t nodes = k->target.replicas != 0 && is_implied(k) ? nodes_for(w, k) : KV_REPLICAS_MAX;
+    return k->target.replicas < nodes ? k->target.replicas : nodes;
 }
 
 static void altered(struct request *r, const struct kv_reply *reply)

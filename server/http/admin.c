@@ -147,6 +147,7 @@ static void keyspace_members(const struct kv_keyspace *k, struct kv_json *j)
     kv_json_str(j, "kind", kv_key_kind_text(k->kind));
     kv_json_str(j, "mode", kv_mode_text(k->mode));
     if (k->mode == KV_MODE_AP) kv_json_str(j, "conflict", kv_conflict_text(k->conflict));
+    if (k->mode == KV_MODE_AP) kv_json_bool(j, "strict", k->strict);
     kv_json_bytes_member(j, "name", k->name);
 }
 
@@ -315,7 +316,7 @@ void http_keyspace_create(struct http_exchange *x)
     struct kv_keyspace k = {.name = http_field(x, HTTP_NAME), .kind = KV_KEY_HASH, .delimiter = '/'};
     struct kv_slice mode = text_member(x, "mode", "cp");
     struct kv_buf encoded = {0};
-    if (!http_json_members(x, x->json, "mode, conflict, partitions, replicas") ||
+    if (!http_json_members(x, x->json, "mode, conflict, sloppy, partitions, replicas") ||
         !number_member(x, "partitions", KV_KEYSPACE_PARTITIONS_MAX, &k.partitions) ||
         !number_member(x, "replicas", KV_REPLICAS_MAX, &k.replicas))
         return;
@@ -326,6 +327,12 @@ void http_keyspace_create(struct http_exchange *x)
         http_refuse(x, 400, KV_BAD_ARGUMENT, "mode is cp or ap; with ap, conflict is lww, siblings, counter or set");
         return;
     }
+    const json_t *sloppy = json_object_get(x->json, "sloppy");
+    if (sloppy != NULL && (k.mode != KV_MODE_AP || !json_is_boolean(sloppy))) {
+        http_refuse(x, 400, KV_BAD_ARGUMENT, "sloppy is true or false, and needs the mode ap");
+        return;
+    }
+    k.sloppy = json_is_true(sloppy);
     kv_keyspace_encode(&k, &encoded);
     struct kv_slice args[2] = {k.name, kv_buf_slice(&encoded)};
     http_submit(x, KV_OP_KSCREATE, args, 2, keyspace_created);

@@ -23,12 +23,15 @@ refused() { # PATTERN COMMAND..
 ap() { kvctl node show "$1" | jq ".ap.$2"; }
 sees() { [ "$(kvctl node show "$1" | jq .peers)" = "$2" ]; } # NODE PEERS
 create() { kvctl --timeout 20s keyspace create "$@" --mode ap --replicas 3 >/dev/null || die "create $1"; }
-create lww --partition hash:2 --write-quorum 2
-create lone --partition hash:1 --read-quorum 1 --write-quorum one
-create firm --partition range:m --strict
-create carts --partition 'list:eu=de|fr' --conflict siblings
-create hits --partition hash:1 --conflict counter
+create lww --sloppy --partition hash:2 --write-quorum 2
+create lone --sloppy --partition hash:1 --read-quorum 1 --write-quorum one
+create firm --partition range:m
+create carts --sloppy --partition 'list:eu=de|fr' --conflict siblings
+create hits --sloppy --partition hash:1 --conflict counter
 create tags --partition hash:1 --conflict set
+is_strict() { kvctl keyspace show "$1" -o json | jq .strict; }
+kvctl keyspace alter tags --sloppy -q || die "alter --sloppy"
+expect "strict unless asked" "true false false" "$(is_strict firm) $(is_strict lww) $(is_strict tags)"
 
 expect "a write's receipt" '["ap",3,3,3,0]' "$(k lww put a 1 --write-quorum all --receipt -o json |
     jq -c '.receipt | [.mode, .replicas, .asked, .achieved, .hints]')"
@@ -54,6 +57,8 @@ refused 'outside 1..3' redis 1 lww 'KV.QUORUM 0 1'
 refused 'outside 1..3' kvctl keyspace create bad --mode ap --replicas 3 --write-quorum 4
 refused 'outside 1..1' kvctl keyspace alter lww --replicas 1
 refused 'cannot change' kvctl keyspace alter lww --mode cp
+refused 'not both' kvctl keyspace create bad --mode ap --strict --sloppy
+refused 'only an AP keyspace' kvctl keyspace alter default --strict
 refused 'for AP keyspaces' kvctl put a 1 --write-quorum 1
 refused 'needs consensus' redis 1 lww 'SET a 1 NX'
 refused 'needs consensus' redis 1 lww MULTI
@@ -108,6 +113,8 @@ for keyspace in lww lone carts hits tags; do
     until_ok 30 kvctl repair $keyspace || die "repair $keyspace"
 done
 expect "no hints are left" 0 "$(ap "$b" hints)"
+kvctl keyspace alter hits --strict -q | grep -q 'is repaired' || die "alter --strict does not repair"
+expect "a sloppy keyspace becomes strict" true "$(is_strict hits)"
 for node in 1 2 3 4 5; do
     expect "node $node has converged" "minority yes|OK 0|OK 18|OK 3 0" "$(redis $node lone 'MGET k restarted')|$(
         redis $node lww 'KV.QUORUM 1 1' 'EXISTS doomed')|$(redis $node hits 'KV.QUORUM 1 1' 'GET n')|$(

@@ -14,7 +14,7 @@ same_rows() { # WHEN: a single replica answers each page
     kvctl --timeout 20s --keyspace rows export - --read-quorum 1 -q | cmp - "$T/rows.tsv" || die "rows differ $1"
     echo "ok: all rows $1"
 }
-k keyspace create rows --mode ap --replicas 3 --partition range
+k keyspace create rows --mode ap --sloppy --replicas 3 --partition range
 k keyspace create hits --mode ap --replicas 3 --partition hash:2 --conflict counter --strict
 seq "$(sized 8000 20000)" | awk '{ printf "row%05d\tvalue %d\n", $1, $1 }' >"$T/rows.tsv"
 k --keyspace rows import "$T/rows.tsv" -q --write-quorum all

@@ -7,8 +7,8 @@ export KVD_COORDINATOR_SETTLE=500ms KVD_AP_REPAIR=1s
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 k() { kvctl --timeout 90s "$@" >/dev/null || die "$*"; }
 for _ in 4 5 6; do cluster add --zone far --role storage,gateway >/dev/null || die "add"; done
-k keyspace create hashed --mode ap --replicas 3 --partition hash:6
-k keyspace create listed --mode ap --replicas 3 --partition 'list:eu=de|fr,rest=' --default rest
+k keyspace create hashed --mode ap --sloppy --replicas 3 --partition hash:6
+k keyspace create listed --mode ap --sloppy --replicas 3 --partition 'list:eu=de|fr,rest=' --default rest
 seq 200 | awk '{ printf "de:%03d\tvalue %d\n", $1, $1 }' >"$T/rows.tsv"
 for keyspace in hashed listed; do
     k keyspace alter $keyspace --zones far

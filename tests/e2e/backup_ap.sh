@@ -19,9 +19,9 @@ rot() { # NODE TEXT: wherever the state has it
 export KVD_COORDINATOR_ENABLED=false
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "the cluster does not start"
 {
-    kvctl keyspace create carts --mode ap --partition hash:1 --replicas 3 --write-quorum all &&
+    kvctl keyspace create carts --mode ap --sloppy --partition hash:1 --replicas 3 --write-quorum all &&
         kvctl keyspace create orders --partition hash:1 --replicas 3 &&
-        kvctl keyspace create lone --mode ap --partition hash:1 --replicas 1
+        kvctl keyspace create lone --mode ap --sloppy --partition hash:1 --replicas 1
 } >/dev/null || die "keyspaces"
 nodes_of() { kvctl keyspace show "$1" -o json | jq '.ranges[0].nodes[]'; }
 place() { # KEYSPACE NODE: it gets a replica
@@ -60,7 +60,7 @@ place carts 4
 place copy 4
 
 for quorum in 1 2; do
-    kvctl keyspace create "w$quorum" --mode ap --partition hash:1 --write-quorum $quorum >/dev/null || die "keyspace"
+    kvctl keyspace create "w$quorum" --mode ap --sloppy --partition hash:1 --write-quorum $quorum >/dev/null || die "keyspace"
     place "w$quorum" 5
 done
 cluster kill 5 >/dev/null

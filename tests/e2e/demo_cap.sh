@@ -5,7 +5,7 @@
 TMPDIR=$T BUILD=$B tools/demo-cap/main.py --seconds 4 --port "$P" --svg "$T/timeline.svg" >"$T/demo.log" 2>&1 ||
     die "the demo fails"
 cat "$T/demo.log"
-# Rows: CP, R=W=1, default, strict and counter, each with the minority first.
+# Rows: CP, R=W=1, sloppy, default and counter, each with the minority first.
 sed -n 's/.*nodes [0-9]*,[0-9,]* *//p' "$T/demo.log" >"$T/rows"
 holds() { # WHAT ROW CONDITION
     awk -v row="$2" "NR == row { sent = \$1; served = \$2; refused = \$3; held = \$4; unknown = \$5; stale = \$6

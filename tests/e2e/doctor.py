@@ -270,7 +270,7 @@ def a_stuck_saga():
 
 
 def hints_and_purges_wait():
-    kvctl("keyspace", "create", "carts", "--mode", "ap", "--replicas", 2, "--partition", "hash:6")
+    kvctl("keyspace", "create", "carts", "--mode", "ap", "--sloppy", "--replicas", 2, "--partition", "hash:6")
     cluster("kill", 3)
     for i in range(40):
         until("a sloppy write", lambda: Client()("PUT", url(f"k{i}", "carts"), "v", want=None).status < 300)

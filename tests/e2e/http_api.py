@@ -183,7 +183,9 @@ def ap_keyspaces():
     two("GET", cart, want=404)
     one("PUT", cart, "v", want=400, Kv_Context="forged")
     one.error("PUT", cart, "v", says="CP keyspace", If_None_Match="*")
-    one("PUT", "/v1/keyspaces/tags", {"mode": "ap", "conflict": "set", "partitions": 1}, want=201)
+    assert one("PUT", "/v1/keyspaces/tags", {"mode": "ap", "conflict": "set", "partitions": 1}, want=201).json["strict"]
+    assert not one("PUT", "/v1/keyspaces/any", {"mode": "ap", "sloppy": True, "partitions": 1}, want=201).json["strict"]
+    one("PUT", "/v1/keyspaces/bad", {"sloppy": True}, want=400)
     members = url("post", "tags") + "?format=json"
     assert until("the keyspace", lambda: (r := one("GET", members, want=None)).status != 503 and r).status == 404
     redis.Redis("127.0.0.1", PORT, db="tags").sadd("post", "a", "b")

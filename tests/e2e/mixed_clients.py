@@ -104,7 +104,7 @@ class Carts:
     pause, OPEN = 0.02, 200
 
     def __init__(self):
-        kvctl("keyspace", "create", "carts", "--mode", "ap", "--conflict", "set")
+        kvctl("keyspace", "create", "carts", "--mode", "ap", "--sloppy", "--conflict", "set")
         self.ask, self.count, self.checked = Keyspace("carts"), 0, 0
         self.carts, self.deleted = collections.deque(), []
 

@@ -52,6 +52,13 @@ static void set_replicas(struct swarm *w, uint32_t contact, struct kv_keyspace k
     ask_keyspace(w, contact, KV_OP_KSALTER, &k);
 }
 
+static void toggle_strict(struct swarm *w, uint32_t contact, struct kv_keyspace k)
+{
+    k.strict = !k.strict;
+    k.alters_strict = true;
+    ask_keyspace(w, contact, KV_OP_KSALTER, &k);
+}
+
 /* A token that is never used, and KVREPLACE on every other node; a released kvctl leaves the node itself out. */
 static void replace(struct swarm *w, uint32_t contact, uint32_t id)
 {
@@ -138,12 +145,14 @@ static void slip_keyspace(struct swarm *w, uint32_t contact)
     struct kv_keyspace made = {.name = kv_str(own_keyspace), .kind = KV_KEY_HASH, .replicas = any_node(w)};
     made.partitions = 1 + (uint32_t)swarm_below(w, 2);
     made.mode = swarm_chance(w, 300000) ? KV_MODE_AP : KV_MODE_CP;
+    made.sloppy = made.partitions == 1;
     uint64_t what = swarm_below(w, 6);
     struct kv_keyspace altered = *keyspaces_find(face, KV_KEYSPACE_DEFAULT);
     altered.alters_layout = made.mode == KV_MODE_AP;
     altered.layout = made.partitions == 1 ? KV_LAYOUT_PINNED : KV_LAYOUT_ADAPTIVE;
     if (what == 0) set_replicas(w, contact, altered, made.replicas);
     else if (what == 1) askf(w, contact, KV_OP_KSDROP, "%s JOB", own_keyspace);
+    else if (k != NULL && k->mode == KV_MODE_AP && what == 3) toggle_strict(w, contact, *k);
     else if (k != NULL && what > 2) set_replicas(w, contact, *k, made.replicas);
     else if (w->reshapes++ < RESHAPES_MAX) ask_keyspace(w, contact, KV_OP_KSCREATE, &made);
 }
@@ -294,8 +303,12 @@ static void lose_one_of_two_owners(struct swarm *w)
     uint32_t victim = w->plan.nodes - w->plan.late;
     if (!are_all_up(w)) return;
     if (w->out->faults[SWARM_REPLACE] > 0 || !cluster_has_role(w->cluster, victim, KV_NODE_STORAGE)) return;
-    struct kv_keyspace k = {
-        .name = kv_str("pairs"), .kind = KV_KEY_HASH, .partitions = w->plan.nodes, .replicas = 2, .mode = KV_MODE_AP};
+    struct kv_keyspace k = {.name = kv_str("pairs"),
+                            .kind = KV_KEY_HASH,
+                            .partitions = w->plan.nodes,
+                            .replicas = 2,
+                            .mode = KV_MODE_AP,
+                            .sloppy = true};
     ask_keyspace(w, 1, KV_OP_KSCREATE, &k);
     pass(w, 5000);
     if (!await_content(w, "after the run")) return;

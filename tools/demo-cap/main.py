@@ -22,15 +22,15 @@ from traffic import DEADLINE, FIRST_VALUE, KEYS, NODES, RATE, SIDES, Pool, Traff
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / os.environ.get("BUILD", "build")
 PATIENCE = 30  # seconds to wait for a keyspace to serve, or to converge
-AP = "--mode ap --replicas 3"
+SLOPPY = "--mode ap --replicas 3 --sloppy"
 LEGEND = f"""\
 Sent: requests begun during the split, over {KEYS} keys. Each was served, refused, held until the healing and then
 served, or left unknown (no answer in {DEADLINE:g} s, or UNCERTAIN). Stale: reads that missed an acknowledged write.
 Conflicts: keys that both sides wrote. Lost: acknowledged writes that are gone although no later write saw them.
 Converged: from the healing until all nodes agree on all keys."""
 LESSON = """\
-R + W > N prevents stale reads only with --strict. The default is sloppy: any two nodes make a quorum, so each side has
-its own. Last-write-wins then drops one write of each conflict, while a counter adds up the writes of both sides."""
+R + W > N prevents stale reads only with strict quorums, the default. With --sloppy any two nodes make a quorum, so each
+side has its own. Last-write-wins then drops one write of each conflict, while a counter adds up those of both sides."""
 
 
 class Failure(Exception):
@@ -137,11 +137,10 @@ async def experiment(directory: str, port: int, keyspaces: list[Keyspace], secon
 def measure(port: int, seconds: float) -> Run:
     keyspaces = [
         Keyspace("cp", "CP, 5 replicas", "--replicas 5", is_ap=False, may_be_stale=False),
-        Keyspace("ap", "AP, N=3 R=W=1", f"{AP} --read-quorum 1 --write-quorum 1", is_ap=True, may_be_stale=True),
-        Keyspace("sloppy", "AP, N=3 R=W=2 (default)", "--mode ap", is_ap=True, may_be_stale=True),
-        Keyspace("strict", "AP, N=3 R=W=2 strict", f"{AP} --read-quorum 2 --write-quorum 2 --strict", is_ap=True,
-                 may_be_stale=False),
-        Keyspace("counter", "AP, N=3 R=W=2 counter", "--mode ap --conflict counter", is_ap=True, may_be_stale=True,
+        Keyspace("ap", "AP, N=3 R=W=1", f"{SLOPPY} --read-quorum 1 --write-quorum 1", is_ap=True, may_be_stale=True),
+        Keyspace("sloppy", "AP, N=3 R=W=2 sloppy", SLOPPY, is_ap=True, may_be_stale=True),
+        Keyspace("strict", "AP, N=3 R=W=2 (default)", "--mode ap", is_ap=True, may_be_stale=False),
+        Keyspace("counter", "AP, N=3 R=W=2 counter", f"{SLOPPY} --conflict counter", is_ap=True, may_be_stale=True,
                  is_counter=True),
     ]
     with tempfile.TemporaryDirectory(prefix="kvd-demo-cap.") as parent:

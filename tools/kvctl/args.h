@@ -28,7 +28,8 @@
     X("via", 0, "NODE", "ask only this node, as a client on its side of a split would")                                \
     X("mode", 0, "MODE", "cp: replicated by Raft (default); ap: leaderless, by quorums")                               \
     X("conflict", 0, "RULE", "AP: lww (default), siblings, counter or set")                                            \
-    X("strict", 0, "", "AP: only a key's owners count towards a quorum")                                               \
+    X("strict", 0, "", "AP: only a key's owners count towards a quorum (default)")                                     \
+    X("sloppy", 0, "", "AP: other nodes stand in for unreachable owners, so reads can miss writes")                    \
     X("read-quorum", 0, "R", "AP: nodes that must answer a read: a number, one, quorum or all")                        \
     X("write-quorum", 0, "W", "AP: nodes that must sync a write: a number, one, quorum or all")                        \
     X("prefix", 0, "P", "only keys that begin with P")                                                                 \
@@ -57,7 +58,7 @@
     X("keyspace", 0, "NAME", "whose keys (default: default)")                                                          \
     X("layout", 0, "HOW", "adaptive: merge partitions that transactions keep crossing; or pinned")                     \
     X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")                              \
-    X("replicas", 0, "N", "copies of each partition (default 3, or as many as there are nodes)")                       \
+    X("replicas", 0, "N", "copies of each partition (default 3, or fewer until nodes join)")                           \
     X("delimiter", 0, "C", "CSV: the character between cells")                                                         \
     X("default", 0, "GROUP", "list: where labels go that no group lists (default: refused)")                           \
     X("at", 0, "KEY", "where the new partition begins")                                                                \

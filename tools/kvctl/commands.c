@@ -67,7 +67,8 @@ const struct command commands[] = {
      "force as no-users", "kvctl backup rebuild /var/lib/kvd /backups/survivor", 2, 1 + KV_NODES_MAX,
      backup_rebuild_run, true},
     {"keyspace create", "NAME", "create a keyspace, and wait until every partition has a leader",
-     "partition replicas mode read-quorum write-quorum conflict strict idempotency-retention feed delimiter default",
+     "partition replicas mode read-quorum write-quorum conflict strict sloppy idempotency-retention feed delimiter "
+     "default",
      "kvctl keyspace create users --partition 'list:eu=de|fr,us=us' --replicas 3 --default us", 1, 1,
      keyspace_create_run, true},
     {"keyspace list", "", "list the keyspaces", "", "kvctl keyspace list", 0, 0, keyspace_list_run, true},
@@ -76,7 +77,7 @@ const struct command commands[] = {
     {"keyspace alter", "NAME",
      "change its replicas, zones, quorums, layout or feed, or add labels; waits until it is so",
      "replicas zones read-quorum write-quorum idempotency-retention group feed layout partition mode conflict strict "
-     "no-wait",
+     "sloppy no-wait",
      "kvctl keyspace alter users --replicas 5 --zones a,b,c", 1, 1, keyspace_alter_run, true},
     {"keyspace drop", "NAME", "delete a keyspace with all its keys", "yes force",
      "kvctl keyspace drop users --yes users", 1, 1, keyspace_drop_run, true},

@@ -103,8 +103,7 @@ static enum partition_health health_of(const struct examination *e, const struct
         return PARTITION_LEADERLESS;
     for (const struct roster_member *m = r->at; m < r->at + r->count; m++)
         if (m->role != DESCRIPTOR_LEARNER && m->standing >= STANDING_REPLACED) return PARTITION_SHORT;
-    bool awaits_nodes =
-        k != NULL && (v.voters < k->replicas || (v.voters < k->target.replicas && !regrow_is_implied(k)));
+    bool awaits_nodes = k != NULL && (v.voters < k->replicas || v.voters < regrow_due(e->w, k));
     if (awaits_nodes || v.voters < coordinator_replicas(e->w, d->keyspace)) return PARTITION_SHORT;
     return is_misplaced(e->w, d, r) ? PARTITION_MISPLACED : PARTITION_WHOLE;
 }

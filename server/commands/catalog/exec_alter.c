@@ -227,6 +227,14 @@ static void alter_layout(struct exec *x, const struct kv_key *key, struct kv_key
     else if (put_row(x, key, k)) directory_reply(x, k);
 }
 
+/* Nor does this: each request reads it, and hints are delivered in every keyspace. */
+static void alter_strict(struct exec *x, const struct kv_key *key, struct kv_keyspace *k, bool strict)
+{
+    k->strict = strict;
+    if (k->mode != KV_MODE_AP) exec_deny(x, KV_BAD_ARGUMENT, "only an AP keyspace has strict or sloppy quorums");
+    else if (put_row(x, key, k)) directory_reply(x, k);
+}
+
 bool exec_keyspace_found(struct exec *x)
 {
     if (!entry_has(x, ENTRY_LAYOUTS)) return true;
@@ -271,6 +279,10 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     }
     if (k.alters_layout && k.id == old.id && entry_has(x, ENTRY_LAYOUTS)) {
         alter_layout(x, &e.key, &old, k.layout);
+        return;
+    }
+    if (k.alters_strict && k.id == old.id && entry_has(x, ENTRY_ALTERED_STRICTNESS)) {
+        alter_strict(x, &e.key, &old, k.strict);
         return;
     }
     struct kv_job j = {.kind = KV_JOB_ALTER, .keyspace = old.id, .name = old.name, .before = row, .unit = kv_str("partitions"), .reason = kv_str("asked for")};

@@ -356,7 +356,8 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     uint64_t feed_ms = k.feed_ms;
     k.feed_ms = k.feed_version = 0;
     k.based_on = k.former_replicas = 0;
-    k.alters_feed = k.alters_layout = false;
+    k.alters_feed = k.alters_layout = k.alters_strict = false;
+    if (!entry_has(x, ENTRY_IMPLIED_TARGETS)) k.is_target_implied = false;
     if (!entry_has(x, ENTRY_LAYOUTS) || !kv_keyspace_may_adapt(&k)) k.layout = KV_LAYOUT_UNSET;
     if (!entry_has(x, ENTRY_REGROWTH)) k.target = (struct kv_replication){0};
     if (!exec_feed_set(x, &k, feed_ms)) return;

@@ -24,12 +24,13 @@ bool exec_feed_keep(struct exec *x, struct kv_slice current, struct kv_slice row
     struct kv_keyspace now, next;
     if (kv_keyspace_decode(current, &arena, &now) != KV_OK || kv_keyspace_decode(row, &arena, &next) != KV_OK) {
         x->failed = KV_CORRUPT;
-    } else if (now.feed_version == next.feed_version && now.layout == next.layout) {
+    } else if (now.feed_version == next.feed_version && now.layout == next.layout && now.strict == next.strict) {
         kv_buf_append_slice(out, row);
     } else {
         next.feed_ms = now.feed_ms;
         next.feed_version = now.feed_version;
         next.layout = now.layout;
+        next.strict = now.strict;
         kv_keyspace_encode(&next, out);
     }
     kv_arena_free(&arena);

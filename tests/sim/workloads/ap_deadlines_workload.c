@@ -166,6 +166,7 @@ static void *start(struct workload_context *x)
     k->kind = KV_KEY_HASH;
     k->conflict = conflicts[below(m, sizeof conflicts / sizeof conflicts[0])];
     k->strict = below(m, 3) == 0;
+    k->sloppy = !k->strict;
     k->read_quorum = k->write_quorum = (uint8_t)(below(m, 3) == 0 ? replicas / 2 + 1 : 1);
     sim_note(x->sim, x->host, "%s: %s R=W=%u", x->name, kv_conflict_text(k->conflict), k->read_quorum);
     ap_clients_start(&m->all);

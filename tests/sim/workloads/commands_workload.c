@@ -266,6 +266,7 @@ static void *clients_start(struct workload_context *x)
     all->wanted = key_pool_keyspace(x, "commands");
     if (workload_below(x, 6) == 0) {
         all->wanted.mode = KV_MODE_AP;
+        all->wanted.sloppy = true;
         all->wanted.conflict = workload_below(x, 2) == 0 ? KV_CONFLICT_SIBLINGS : KV_CONFLICT_LWW;
     }
     key_pool_draw(&all->pool, x, "");

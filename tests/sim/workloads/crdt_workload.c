@@ -201,6 +201,7 @@ static void *start(struct workload_context *x)
     k->conflict = (enum kv_conflict)workload_below(x, KV_CONFLICT_SET + 1);
     m->pace = k->conflict == KV_CONFLICT_LWW ? 3 : 12u << workload_below(x, 4);
     k->strict = workload_below(x, 4) == 0;
+    k->sloppy = !k->strict;
     m->all.alters = !k->strict && workload_below(x, 3) == 0;
     k->read_rule = k->write_rule = KV_QUORUM_RULE_NUMBER;
     k->read_quorum = (uint8_t)(1 + workload_below(x, replicas / 2 + 1));

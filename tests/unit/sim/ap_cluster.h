@@ -34,7 +34,8 @@ static inline struct ap_shard *shard_at(uint32_t node)
 
 static inline void create_ap(const char *name, enum kv_key_kind kind)
 {
-    struct kv_keyspace k = {.name = kv_str(name), .kind = kind, .partitions = 1, .replicas = 3, .mode = KV_MODE_AP};
+    struct kv_keyspace k = {
+        .name = kv_str(name), .kind = kind, .partitions = 1, .replicas = 3, .mode = KV_MODE_AP, .sloppy = true};
     define_keyspace(KV_OP_KSCREATE, &k);
 }
 

@@ -94,6 +94,7 @@ START_TEST(a_write_after_a_handoff_does_not_cover_the_one_before)
     begin(NODES_1_2_3, KV_KEY_HASH);
     struct kv_keyspace k = {.name = kv_str("counters"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3};
     k.mode = KV_MODE_AP;
+    k.sloppy = true;
     k.conflict = KV_CONFLICT_COUNTER;
     defaults.keyspace = KV_KEYSPACE_DEFAULT;
     define_keyspace(KV_OP_KSCREATE, &k);

@@ -186,8 +186,12 @@ END_TEST
 static uint32_t begin_with_replicas(uint32_t replicas) /* returns an owner */
 {
     start((struct cluster_options){.nodes = 3, .tune = tune});
-    struct kv_keyspace k = {
-        .name = kv_str("a"), .kind = KV_KEY_RANGE, .partitions = 1, .replicas = replicas, .mode = KV_MODE_AP};
+    struct kv_keyspace k = {.name = kv_str("a"),
+                            .kind = KV_KEY_RANGE,
+                            .partitions = 1,
+                            .replicas = replicas,
+                            .mode = KV_MODE_AP,
+                            .sloppy = true};
     define_keyspace(KV_OP_KSCREATE, &k);
     fill(1, 2 * KEYS);
     run_ms(1000);

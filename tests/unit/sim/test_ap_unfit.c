@@ -32,6 +32,7 @@ static void create(struct kv_keyspace k)
     k.partitions = 1;
     if (k.replicas == 0) k.replicas = 3;
     k.mode = KV_MODE_AP;
+    k.sloppy = !k.strict;
     define_keyspace(KV_OP_KSCREATE, &k);
 }
 

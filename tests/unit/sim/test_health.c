@@ -544,6 +544,7 @@ static uint32_t create_and_wipe_an_owner(enum kv_mode mode, uint32_t replicas)
 {
     struct kv_keyspace k = {
         .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = replicas, .mode = mode};
+    k.sloppy = true;
     start((struct cluster_options){.nodes = 3});
     define_keyspace(KV_OP_KSCREATE, &k);
     write_rows("k", 30);
@@ -576,7 +577,7 @@ END_TEST
 START_TEST(an_ap_partition_of_two_heals_after_damage)
 {
     struct kv_keyspace k = {
-        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = 2, .mode = KV_MODE_AP};
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = 2, .mode = KV_MODE_AP, .sloppy = true};
     start((struct cluster_options){.nodes = 3});
     define_keyspace(KV_OP_KSCREATE, &k);
     write_rows("k", 30);
@@ -598,7 +599,7 @@ END_TEST
 START_TEST(an_ap_partition_of_two_heals_when_the_lost_disk_is_back)
 {
     struct kv_keyspace k = {
-        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = 2, .mode = KV_MODE_AP};
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = 2, .mode = KV_MODE_AP, .sloppy = true};
     start((struct cluster_options){.nodes = 3});
     define_keyspace(KV_OP_KSCREATE, &k);
     write_rows("k", 30);
@@ -656,7 +657,7 @@ START_TEST(an_ap_owner_that_lacks_rows_passes_no_check)
 {
     enum { ROWS = 200 };
     struct kv_keyspace k = {
-        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2, .mode = KV_MODE_AP};
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2, .mode = KV_MODE_AP, .sloppy = true};
     start((struct cluster_options){.nodes = 3});
     define_keyspace(KV_OP_KSCREATE, &k);
     cluster_coordinate(cluster, false);
@@ -723,8 +724,12 @@ static bool follow_advice(void)
 START_TEST(doctor_leads_out_of_a_death_before_and_after_finalize)
 {
     bool is_early = _i < 2;
-    struct kv_keyspace k = {
-        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 3, .replicas = 2 + (_i == 1), .mode = KV_MODE_AP};
+    struct kv_keyspace k = {.name = kv_str("a"),
+                            .kind = KV_KEY_HASH,
+                            .partitions = 3,
+                            .replicas = 2 + (_i == 1),
+                            .mode = KV_MODE_AP,
+                            .sloppy = true};
     start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = is_early ? stay_unfinalized : NULL});
     define_keyspace(KV_OP_KSCREATE, &k);
     fill(1, 30);

@@ -163,10 +163,12 @@ END_TEST
 START_TEST(a_large_value_crosses_once_in_an_ap_keyspace)
 {
     start((struct cluster_options){.nodes = NODES, .tune = allow_large_values});
-    define_keyspace(
-        KV_OP_KSCREATE,
-        &(struct kv_keyspace){
-            .name = kv_str("ap"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = NODES, .mode = KV_MODE_AP});
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("ap"),
+                                                          .kind = KV_KEY_HASH,
+                                                          .partitions = 1,
+                                                          .replicas = NODES,
+                                                          .mode = KV_MODE_AP,
+                                                          .sloppy = true});
     uint64_t before = bytes_into(3);
     limit_links(TEN_MBIT);
     send_large(1, "a", VALUE_BYTES, &last);

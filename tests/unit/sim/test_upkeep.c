@@ -209,6 +209,7 @@ START_TEST(cold_rows_are_fetched_off_the_loop_in_an_ap_keyspace)
                                                           .partitions = 2,
                                                           .replicas = 3,
                                                           .mode = KV_MODE_AP,
+                                                          .sloppy = true,
                                                           .read_quorum = 3,
                                                           .write_quorum = 3});
     make_cold();

@@ -364,7 +364,8 @@ START_TEST(an_empty_node_gives_ap_keys_their_whole_lifetime)
 {
     for (uint32_t wrong = 1; wrong <= 2; wrong++) {
         begin(3);
-        struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP};
+        struct kv_keyspace k = {
+            .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP, .sloppy = true};
         define_keyspace(KV_OP_KSCREATE, &k);
         run_ms(2000);
         for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_KILL);
@@ -455,7 +456,8 @@ START_TEST(a_sibling_gets_no_deadline_from_an_unchecked_clock)
 {
     char why[256];
     begin(3);
-    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP};
+    struct kv_keyspace k = {
+        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP, .sloppy = true};
     k.conflict = KV_CONFLICT_SIBLINGS;
     define_keyspace(KV_OP_KSCREATE, &k);
     run_ms(2000);

@@ -97,15 +97,12 @@ static int wanted_of(struct kvctl *k, const struct args *a, const char *name, st
         return EXIT_USAGE;
     }
     if (!txn_retention_parse(k, a, s)) return EXIT_USAGE;
-    if (args_get(a, "mode") != NULL || args_get(a, "conflict") != NULL || args_get(a, "strict") != NULL) {
-        kvctl_say(
-            k,
-            "mode, conflict rule and strictness of %s cannot change; next: create another keyspace, export and import",
-            name);
+    if (args_get(a, "mode") != NULL || args_get(a, "conflict") != NULL) {
+        kvctl_say(k, "mode and conflict rule of %s cannot change; next: create another keyspace, export and import",
+                  name);
         return EXIT_USAGE;
     }
-    if (args_get(a, "replicas") != NULL || args_get(a, "read-quorum") != NULL || args_get(a, "write-quorum") != NULL)
-        s->target = (struct kv_replication){0};
+    if (args_get(a, "replicas") != NULL) s->target = (struct kv_replication){0};
     char why[SPEC_WHY_BYTES];
     struct spec_words quorums = {.read_quorum = args_get(a, "read-quorum"),
                                  .write_quorum = args_get(a, "write-quorum")};
@@ -125,6 +122,23 @@ static void report_quorums(struct kvctl *k, const struct args *a, struct kv_slic
         kvctl_say(k, "now R=%u and W=%u of N=%u", now.read_quorum, now.write_quorum, now.replicas);
 }
 
+/* Writes that a sloppy quorum acknowledged may lie on other nodes, so a strict read sees them only after a repair. */
+static int strict_alter(struct kvctl *k, const struct args *a, const char *name, struct kv_keyspace *s)
+{
+    struct kv_buf bytes = {0};
+    struct kv_result r;
+    s->strict = args_get(a, "strict") != NULL;
+    s->alters_strict = true;
+    kv_keyspace_encode(s, &bytes);
+    struct kv_slice args[] = {s->name, kv_buf_slice(&bytes)};
+    bool is_set = kv_command(k->kv, KV_OP_KSALTER, args, 2, &r) == KV_OK;
+    kv_buf_free(&bytes);
+    int code = is_set ? keyspace_await_catalog(k, r.version.index + 1) : kvctl_fail(k, &r);
+    if (code != EXIT_OK) return code;
+    if (!k->quiet) kvctl_say(k, "%s has %s quorums now", name, s->strict ? "strict" : "sloppy");
+    return s->strict ? repair_run(k, a, &name, 1) : EXIT_OK;
+}
+
 int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
@@ -135,18 +149,22 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
     struct kv_result r;
     bool is_job = args_get(a, "replicas") != NULL || args_get(a, "zones") != NULL || args_get(a, "partition") != NULL ||
                   args_get(a, "group") != NULL || args_get(a, "idempotency-retention") != NULL;
-    static const char *const ap_options[] = {"read-quorum", "write-quorum", "mode", "conflict", "strict"};
+    static const char *const ap_options[] = {"read-quorum", "write-quorum", "mode", "conflict"};
     for (size_t i = 0; i < sizeof ap_options / sizeof ap_options[0]; i++) is_job |= args_get(a, ap_options[i]) != NULL;
     enum kv_layout layout = KV_LAYOUT_UNSET;
     if (args_get(a, "layout") != NULL && !layout_parse(k, args_get(a, "layout"), &layout)) return EXIT_USAGE;
-    if (!is_job && args_get(a, "feed") == NULL && layout == KV_LAYOUT_UNSET)
+    int strictness = (args_get(a, "strict") != NULL) + (args_get(a, "sloppy") != NULL);
+    if (strictness > 0 && (strictness > 1 || is_job || args_get(a, "feed") != NULL || layout != KV_LAYOUT_UNSET))
+        return kvctl_usage(k, "--strict and --sloppy take no other change beside them; run two commands");
+    if (!is_job && args_get(a, "feed") == NULL && layout == KV_LAYOUT_UNSET && strictness == 0)
         return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --read-quorum R, --write-quorum W, "
-                              "--feed RETENTION, --layout HOW, --idempotency-retention TIME or "
+                              "--strict, --sloppy, --feed RETENTION, --layout HOW, --idempotency-retention TIME or "
                               "--group NAME=LABEL|LABEL");
     if (layout != KV_LAYOUT_UNSET && (is_job || args_get(a, "feed") != NULL)) /* one could fail after the other */
         return kvctl_usage(k, "--layout takes no other change beside it; run two commands");
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = wanted_of(k, a, words[0], &arena, &s);
+    if (code == EXIT_OK && strictness > 0) code = strict_alter(k, a, words[0], &s);
     if (code == EXIT_OK && layout != KV_LAYOUT_UNSET) code = layout_alter(k, &s, layout, true);
     if (code == EXIT_OK && args_get(a, "feed") != NULL) code = feed_alter(k, a, &s, !is_job);
     if (code != EXIT_OK || !is_job) goto done;

@@ -188,7 +188,8 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
                               .conflict = args_get(a, "conflict"),
                               .read_quorum = args_get(a, "read-quorum"),
                               .write_quorum = args_get(a, "write-quorum"),
-                              .strict = args_get(a, "strict") != NULL};
+                              .strict = args_get(a, "strict") != NULL,
+                              .sloppy = args_get(a, "sloppy") != NULL};
     struct kv_arena arena = {0};
     struct kv_buf bytes = {0};
     struct kv_keyspace wanted, made;

@@ -160,12 +160,17 @@ bool spec_quorums(const struct spec_words *w, struct kv_keyspace *k, char why[SP
     if (kv_quorum_is_word(k->write_rule)) k->write_quorum = k->write_rule;
     if (w->read_quorum != NULL) k->read_rule = KV_QUORUM_RULE_NUMBER; /* the cluster sees if it is a word */
     if (w->write_quorum != NULL) k->write_rule = KV_QUORUM_RULE_NUMBER;
-    if (k->mode == KV_MODE_AP)
-        return quorum_parse("--read-quorum", w->read_quorum, &k->read_quorum, why) &&
-               quorum_parse("--write-quorum", w->write_quorum, &k->write_quorum, why);
+    if (k->mode == KV_MODE_AP) {
+        if (!quorum_parse("--read-quorum", w->read_quorum, &k->read_quorum, why) ||
+            !quorum_parse("--write-quorum", w->write_quorum, &k->write_quorum, why))
+            return false;
+        if (k->target.replicas != 0 && w->read_quorum != NULL) k->target.read_quorum = k->read_quorum;
+        if (k->target.replicas != 0 && w->write_quorum != NULL) k->target.write_quorum = k->write_quorum;
+        return true;
+    }
     snprintf(why, SPEC_WHY_BYTES,
-             "quorums, --conflict and --strict are for AP keyspaces; next: create one with --mode ap");
-    return w->read_quorum == NULL && w->write_quorum == NULL && w->conflict == NULL && !w->strict;
+             "quorums, --conflict, --strict and --sloppy are for AP keyspaces; next: create one with --mode ap");
+    return w->read_quorum == NULL && w->write_quorum == NULL && w->conflict == NULL && !w->strict && !w->sloppy;
 }
 
 static bool mode_parse(const struct spec_words *w, struct kv_keyspace *out, char why[SPEC_WHY_BYTES])
@@ -180,7 +185,11 @@ static bool mode_parse(const struct spec_words *w, struct kv_keyspace *out, char
         snprintf(why, SPEC_WHY_BYTES, "--conflict %.60s: not lww, siblings, counter or set", w->conflict);
         return false;
     }
-    out->strict = w->strict;
+    if (w->strict && w->sloppy) {
+        snprintf(why, SPEC_WHY_BYTES, "takes --strict or --sloppy, not both");
+        return false;
+    }
+    out->sloppy = w->sloppy;
     return spec_quorums(w, out, why);
 }
 

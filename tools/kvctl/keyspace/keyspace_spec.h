@@ -9,7 +9,7 @@ struct spec_words {
     const char *partition;                            /* hash[:P] | range[:KEY,KEY,..] | list:GROUP=LABEL|LABEL,..  with \, \| \= \\ \xHH */
     const char *replicas, *delimiter, *default_group; /* NULL: not said */
     const char *mode, *conflict, *read_quorum, *write_quorum;
-    bool strict;
+    bool strict, sloppy;
 };
 /* The arena holds what comes out. False: `why` says what is wrong. */
 bool spec_parse(const struct spec_words *w, struct kv_arena *arena, struct kv_keyspace *out, char why[SPEC_WHY_BYTES]);

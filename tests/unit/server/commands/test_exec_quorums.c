@@ -137,5 +137,42 @@ START_TEST(an_alteration_of_stale_settings_is_refused)
 }
 END_TEST
 
-UNIT_MAIN("exec_quorums", words_follow_the_replicas, words_survive_a_concurrent_alteration, numbers_stay,
-          an_alteration_of_stale_settings_is_refused, majorities_of_level_2_follow_from_level_3_on)
+START_TEST(quorums_are_strict_unless_sloppy_ones_are_asked_for)
+{
+    begin(4);
+    ck_assert(create(MAJORITY, MAJORITY, NUMBER).strict);
+    struct kv_keyspace k = {.name = kv_str("loose"), .kind = KV_KEY_HASH, .mode = KV_MODE_AP, .sloppy = true};
+    k = define(KV_OP_KSCREATE, k, 3);
+    ck_assert(!k.strict);
+    struct kv_buf bytes = {0};
+    k.strict = k.alters_strict = true;
+    kv_keyspace_encode(&k, &bytes);
+    refused(system_run(KV_OP_KSALTER, (struct kv_slice[]){k.name, kv_buf_slice(&bytes)}, 2), KV_BAD_ARGUMENT,
+            "cannot change"); /* as a replica of 0.3.0 does */
+    kv_buf_free(&bytes);
+    m.exec.feature = 5;
+    k = define(KV_OP_KSALTER, k, 5);
+    ck_assert(k.strict && !k.alters_strict && k.replicas == 3);
+    system_teardown();
+}
+END_TEST
+
+START_TEST(an_implied_target_is_recorded_from_level_5_on)
+{
+    begin(4);
+    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .target = {3}, .is_target_implied = true};
+    ck_assert(!define(KV_OP_KSCREATE, k, 1).is_target_implied);
+    m.exec.feature = 5;
+    k.name = kv_str("b");
+    k = define(KV_OP_KSALTER, define(KV_OP_KSCREATE, k, 1), 2);
+    ck_assert(k.is_target_implied);
+    k.target.replicas = 0;
+    ck_assert(!define(KV_OP_KSALTER, k, 2).is_target_implied);
+    system_teardown();
+}
+END_TEST
+
+UNIT_MAIN("exec_quorums", quorums_are_strict_unless_sloppy_ones_are_asked_for,
+          an_implied_target_is_recorded_from_level_5_on, words_follow_the_replicas,
+          words_survive_a_concurrent_alteration, numbers_stay, an_alteration_of_stale_settings_is_refused,
+          majorities_of_level_2_follow_from_level_3_on)

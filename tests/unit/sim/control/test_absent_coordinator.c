@@ -49,6 +49,7 @@ static void place_as(enum kv_mode mode, uint32_t a, uint32_t b)
     cluster_coordinate(cluster, false);
     keyspace = (struct kv_keyspace){.name = kv_str("k"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2};
     keyspace.mode = mode;
+    keyspace.sloppy = true;
     define_keyspace(KV_OP_KSCREATE, &keyspace);
     keyspace.id = defaults.keyspace;
     partition = keyspaces_find(cluster_worker(cluster, 1), keyspace.id)->first_partition;

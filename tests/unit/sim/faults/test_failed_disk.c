@@ -115,6 +115,7 @@ START_TEST(an_increment_that_was_logged_is_neither_denied_nor_repeated)
     start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
     struct kv_keyspace k = {.name = kv_str("counters"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3};
     k.mode = KV_MODE_AP;
+    k.sloppy = true;
     k.conflict = KV_CONFLICT_COUNTER;
     define_keyspace(KV_OP_KSCREATE, &k);
     place_on(1 << 1 | 1 << 2 | 1 << 3);

@@ -68,7 +68,8 @@ static void start_for(enum setting setting)
     }
     if (setting == JOBS) start((struct cluster_options){.nodes = 3});
     else start_partitioned();
-    struct kv_keyspace k = {.name = kv_str("ap"), .partitions = 1, .replicas = 3, .mode = KV_MODE_AP, .read_quorum = 3};
+    struct kv_keyspace k = {
+        .name = kv_str("ap"), .partitions = 1, .replicas = 3, .mode = KV_MODE_AP, .sloppy = true, .read_quorum = 3};
     if (setting == FEED) enable_feed();
     if (setting == AP || setting == AP_COLD) define_keyspace(KV_OP_KSCREATE, &k);
     for (uint32_t i = 0; setting == LARGE && i < 6; i++) ask_text(NODE, "ZADD a 1 m#", i);
