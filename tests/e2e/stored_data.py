@@ -106,7 +106,8 @@ def check_backup(backup, facts, keys):
         cluster.serve([1])
         cluster.kvctl("backup", "restore", backup)
         same(f"the keys from {backup.name}", keys, fixture.read_keys(cluster, facts["keyspaces"], facts["level"]))
-        same("the restored user", facts["access"][:2], fixture.read_access(cluster)[:2])
+        if facts["writer"] != "cbd3178":  # its backups have no users
+            same("the restored user", facts["access"][:2], fixture.read_access(cluster)[:2])
         if "board" in facts["states"]:
             until("the restored set gains a rank tree", lambda: fixture.has_rank_tree(cluster))
     shutil.rmtree(root)
@@ -142,6 +143,7 @@ def check(cluster, facts):
 def passes(name):
     began = time.monotonic()
     cluster, facts = Cluster.unpack(name, Path(sys.argv[1]) / name)
+    facts["writer"] = name.split("-")[0]
     try:
         with cluster:
             check(cluster, facts)

@@ -15,7 +15,6 @@ struct replica {
 
 static struct kv_arena arena;
 static uint64_t now_ms = 1000;
-static bool may_extend = true;
 
 static struct kv_slice keep(struct kv_buf *b)
 {
@@ -50,7 +49,6 @@ static const char *run(struct replica *r, const char *line)
                            .value_bytes_max = 64,
                            .key = args[0],
                            .now_ms = now_ms,
-                           .may_extend = may_extend,
                            .arena = &arena,
                            .reply = &reply};
     struct ap_row row;
@@ -77,7 +75,20 @@ static bool is_extended(struct kv_slice bytes)
     return ap_row_is_extended(&row);
 }
 
-/* Each story begins at feature level 2 and passes to level 3, so plain and extended rows meet. Clocks disagree. */
+/* Rows as feature level 2 stored them, with actor 7 and stamp 1000 << 16. */
+static struct kv_slice plain_row(enum kv_conflict conflict)
+{
+#define DOT  "\7\0\0\0\0\0\0\0\0\0\xe8\3\0\0\0\0"
+#define ZERO "\0\0\0\0\0\0\0\0"
+    static const char lww[] = "\0\1\1" DOT DOT "\xd0\x0f\1v";
+    static const char set[] = "\3\1\1\x81\x80\xa0\x1f\xd0\x0f" DOT DOT "\0\1v";
+    static const char counter[] = "\2\0\1\x81\x80\xa0\x1f\xd0\x0f" DOT "\0\x18\5\0\0\0\0\0\0\0" ZERO ZERO;
+    if (conflict == KV_CONFLICT_LWW) return kv_slice(lww, sizeof lww - 1);
+    if (conflict == KV_CONFLICT_SET) return kv_slice(set, sizeof set - 1);
+    return conflict == KV_CONFLICT_COUNTER ? kv_slice(counter, sizeof counter - 1) : kv_slice(NULL, 0);
+}
+
+/* Some replicas begin with a plain row, so plain and extended rows meet. Clocks disagree. */
 static void check_merge_laws(enum kv_conflict conflict, uint64_t random)
 {
     enum { LINES = 8, STEPS = 60 };
@@ -91,11 +102,11 @@ static void check_merge_laws(enum kv_conflict conflict, uint64_t random)
         [KV_CONFLICT_SET] = {"SADD a b", "SADD c", "SREM a c", "DEL", "PEXPIRE 3", "PERSIST", "KVPUT d 1010",
                              "PEXPIRE 9"}};
     struct replica r[3] = {{conflict, 1, {0}}, {conflict, 2, {0}}, {conflict, 3, {0}}};
-    uint64_t upgrade = kv_random_next(&random) % STEPS;
+    for (int i = 0; i < 3; i++)
+        if (kv_random_next(&random) % 2 == 0) r[i].row = plain_row(conflict);
     for (uint64_t step = 0; step < STEPS; step++) {
         struct replica *one = &r[kv_random_next(&random) % 3];
         now_ms = 1000 + step / 2 + kv_random_next(&random) % 4;
-        may_extend = step >= upgrade && kv_random_next(&random) % 8 != 0;
         if (conflict == KV_CONFLICT_LWW) one->actor = kv_random_next(&random) | 1;
         (void)run(one, lines[conflict][kv_random_next(&random) % LINES]);
         if (kv_random_next(&random) % 3 == 0) one->row = merged(one->row, r[kv_random_next(&random) % 3].row);
@@ -104,7 +115,6 @@ static void check_merge_laws(enum kv_conflict conflict, uint64_t random)
         ck_assert(kv_slice_eq(all, merged(r[0].row, merged(r[1].row, r[2].row))));
         ck_assert(kv_slice_eq(all, merged(r[1].row, merged(r[2].row, r[0].row))));
         ck_assert(kv_slice_eq(all, merged(all, one->row)) && kv_slice_eq(all, merged(all, all)));
-        ck_assert(step >= upgrade || !is_extended(all));
     }
 }
 
@@ -114,7 +124,6 @@ START_TEST(merging_is_commutative_associative_and_idempotent)
         check_merge_laws((enum kv_conflict)(seed % 4), seed);
         kv_arena_reset(&arena);
     }
-    may_extend = true;
 }
 END_TEST
 
@@ -141,30 +150,24 @@ static const char *story(enum kv_conflict conflict, const char *steps, const cha
 
 START_TEST(an_expire_undoes_no_set_or_delete)
 {
-    for (int level = 2; level <= 3; level++) {
-        may_extend = level == 3;
-        STORY(LWW, "a SET old PX 50;=;+1;a SET new;+1;b PEXPIRE 5;+9;", "GET", "$3\r\nnew");
-        STORY(LWW, "a SET old PX 50;=;+1;a DEL;+1;b PEXPIRE 50;", "GET", "_");
-        STORY(LWW, "a SET old PX 50;=;+1;a DEL;+1;b PERSIST;", "GET", "_");
-        STORY(LWW, "a SET old;=;+1;a SET new;+1;b PEXPIRE 0;", "GET", "$3\r\nnew");
-        STORY(LWW, "a SET old;=;+1;b PEXPIRE 7;", "PTTL", ":7");
-        STORY(COUNTER, "a INCR;=;+1;a DEL;+1;b PEXPIRE 50;", "GET", "_");
-        STORY(SET, "a SADD x;=;+1;a DEL;+1;b PEXPIRE 50;", "SCARD", ":0");
-    }
+    STORY(LWW, "a SET old PX 50;=;+1;a SET new;+1;b PEXPIRE 5;+9;", "GET", "$3\r\nnew");
+    STORY(LWW, "a SET old PX 50;=;+1;a DEL;+1;b PEXPIRE 50;", "GET", "_");
+    STORY(LWW, "a SET old PX 50;=;+1;a DEL;+1;b PERSIST;", "GET", "_");
+    STORY(LWW, "a SET old;=;+1;a SET new;+1;b PEXPIRE 0;", "GET", "$3\r\nnew");
+    STORY(LWW, "a SET old;=;+1;b PEXPIRE 7;", "PTTL", ":7");
+    STORY(COUNTER, "a INCR;=;+1;a DEL;+1;b PEXPIRE 50;", "GET", "_");
+    STORY(SET, "a SADD x;=;+1;a DEL;+1;b PEXPIRE 50;", "SCARD", ":0");
 }
 END_TEST
 
 START_TEST(the_later_of_two_deadlines_wins)
 {
-    for (int level = 2; level <= 3; level++) {
-        may_extend = level == 3;
-        STORY(LWW, "a SET v PX 90;=;+1;a PEXPIRE 5;a PEXPIRE 5;+2;b PERSIST;+9;", "PTTL", ":-1");
-        STORY(LWW, "a SET v PX 90;=;+1;b PERSIST;b PEXPIRE 70;+2;a PEXPIRE 5;", "PTTL", ":5");
-        STORY(LWW, "a SET v PX 90;=;+1;a PEXPIRE 0;+1;b PEXPIRE 50;b PERSIST;", "GET", "_");
-        STORY(LWW, "a SET v PX 90;=;a SET new;+1;b PEXPIRE 50;b PEXPIRE 50;", "GET", "$3\r\nnew");
-        STORY(COUNTER, "a SET 1 PX 90;=;+1;a PEXPIRE 5;a PEXPIRE 5;+1;b PERSIST;+9;", "PTTL", ":-1");
-        STORY(SET, "a KVPUT x 1090;=;+1;a PEXPIRE 5;a PEXPIRE 5;+1;b PERSIST;+9;", "PTTL", ":-1");
-    }
+    STORY(LWW, "a SET v PX 90;=;+1;a PEXPIRE 5;a PEXPIRE 5;+2;b PERSIST;+9;", "PTTL", ":-1");
+    STORY(LWW, "a SET v PX 90;=;+1;b PERSIST;b PEXPIRE 70;+2;a PEXPIRE 5;", "PTTL", ":5");
+    STORY(LWW, "a SET v PX 90;=;+1;a PEXPIRE 0;+1;b PEXPIRE 50;b PERSIST;", "GET", "_");
+    STORY(LWW, "a SET v PX 90;=;a SET new;+1;b PEXPIRE 50;b PEXPIRE 50;", "GET", "$3\r\nnew");
+    STORY(COUNTER, "a SET 1 PX 90;=;+1;a PEXPIRE 5;a PEXPIRE 5;+1;b PERSIST;+9;", "PTTL", ":-1");
+    STORY(SET, "a KVPUT x 1090;=;+1;a PEXPIRE 5;a PEXPIRE 5;+1;b PERSIST;+9;", "PTTL", ":-1");
 }
 END_TEST
 
@@ -252,28 +255,19 @@ START_TEST(a_deadline_ends_writes_whose_stamps_a_fast_clock_has_raised)
     (void)run(&a, "SADD y z");
     now_ms += 5;
     ck_assert_str_eq(run(&a, "SCARD"), ":0\r\n");
-    for (int level = 2; level <= 3; level++) {
-        may_extend = level == 3;
-        STORY(COUNTER, "+8000;a INCR;=;-8000;a PEXPIRE 5;b INCR;b INCR;b INCR;+5;", "GET", "_");
-        STORY(COUNTER, "+8000;a INCR;-8000;a PEXPIRE 5;a INCR;+5;", "GET", "_");
-        STORY(COUNTER, "+8000;a INCR;-8000;a PEXPIRE 5;+5;a INCR;a INCR;", "GET", "$1\r\n2");
-        STORY(SET, "+8000;a SADD x;=;-8000;a PEXPIRE 5;b SADD y z w;+5;", "SCARD", ":0");
-        STORY(SET, "+8000;a SADD x;-8000;a PEXPIRE 5;=;b SADD y;+1;a PEXPIRE 50;+9;", "SCARD", ":2");
-    }
+    STORY(COUNTER, "+8000;a INCR;=;-8000;a PEXPIRE 5;b INCR;b INCR;b INCR;+5;", "GET", "_");
+    STORY(COUNTER, "+8000;a INCR;-8000;a PEXPIRE 5;a INCR;+5;", "GET", "_");
+    STORY(COUNTER, "+8000;a INCR;-8000;a PEXPIRE 5;+5;a INCR;a INCR;", "GET", "$1\r\n2");
+    STORY(SET, "+8000;a SADD x;=;-8000;a PEXPIRE 5;b SADD y z w;+5;", "SCARD", ":0");
+    STORY(SET, "+8000;a SADD x;-8000;a PEXPIRE 5;=;b SADD y;+1;a PEXPIRE 50;+9;", "SCARD", ":2");
 }
 END_TEST
 
-/* The bytes are those of feature level 2, with actor 7 and stamp 1000 << 16. */
 START_TEST(plain_rows_are_read_and_extended)
 {
-#define DOT  "\7\0\0\0\0\0\0\0\0\0\xe8\3\0\0\0\0"
-#define ZERO "\0\0\0\0\0\0\0\0"
-    static const char lww[] = "\0\1\1" DOT DOT "\xd0\x0f\1v";
-    static const char set[] = "\3\1\1\x81\x80\xa0\x1f\xd0\x0f" DOT DOT "\0\1v";
-    static const char counter[] = "\2\0\1\x81\x80\xa0\x1f\xd0\x0f" DOT "\0\x18\5\0\0\0\0\0\0\0" ZERO ZERO;
-    const struct replica old[] = {{KV_CONFLICT_LWW, 1, kv_slice(lww, sizeof lww - 1)},
-                                  {KV_CONFLICT_SET, 1, kv_slice(set, sizeof set - 1)},
-                                  {KV_CONFLICT_COUNTER, 1, kv_slice(counter, sizeof counter - 1)}};
+    const struct replica old[] = {{KV_CONFLICT_LWW, 1, plain_row(KV_CONFLICT_LWW)},
+                                  {KV_CONFLICT_SET, 1, plain_row(KV_CONFLICT_SET)},
+                                  {KV_CONFLICT_COUNTER, 1, plain_row(KV_CONFLICT_COUNTER)}};
     for (size_t i = 0; i < sizeof old / sizeof old[0]; i++) {
         struct replica r = old[i];
         now_ms = 1500;
