@@ -474,6 +474,11 @@ void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns)
     }
 }
 
+uint64_t map_resumed_ns(const struct worker *w, uint64_t now_ns)
+{
+    return w->tick_ns != 0 && now_ns > w->tick_ns + KV_SECONDS(ABSENT_S) ? now_ns : w->resumed_ns;
+}
+
 void map_recall(struct worker *w, const struct descriptor *d)
 {
     struct partition *p = map_make(w, d->id);

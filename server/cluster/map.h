@@ -146,6 +146,8 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
 void map_vouch(struct worker *w, uint32_t id);            /* its leader has announced it just now, and is confirmed */
 void map_note_absence(struct worker *w, uint64_t now_ns); /* every tick */
 void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns); /* the loop stood still until now */
+/* When the loop last went on after a long pause; 0: never. Sockets may be read before a tick has noted the pause. */
+uint64_t map_resumed_ns(const struct worker *w, uint64_t now_ns);
 /* A descriptor that no leader has announced: it only serves to look keys up, where nothing newer is known. */
 void map_recall(struct worker *w, const struct descriptor *d);
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader); /* from a refusal; 0: nothing */

@@ -23,7 +23,8 @@ void map_tell_again(struct worker *w)
 
 bool group_is_confirmed(const struct group *g)
 {
-    return g->w->resumed_ns == 0 || raft_led_beyond(g->raft, g->w->resumed_ns);
+    uint64_t resumed_ns = map_resumed_ns(g->w, env_now_ns(g->w->env));
+    return resumed_ns == 0 || raft_led_beyond(g->raft, resumed_ns);
 }
 
 /* An unconfirmed leader announces too: it may well lead, and nobody else would tell of its new members. */

@@ -20,14 +20,14 @@ void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns)
 void lag_tick(struct worker *w, uint64_t now_ns)
 {
     struct loop *l = w->loop;
-    uint64_t listened_ns = l->tick_ns != 0 ? l->tick_ns : now_ns;
+    uint64_t listened_ns = w->tick_ns != 0 ? w->tick_ns : now_ns;
     if (now_ns - listened_ns >= KV_MS(LOGGED_MS))
         JOURNAL(w->journal, main, WARN, "loop-stalled", "ms=%llu",
                 (unsigned long long)((now_ns - listened_ns) / KV_MS(1)));
     uint64_t stalled_ns = now_ns - listened_ns > KV_MS(STALL_MS) ? now_ns - listened_ns - KV_MS(STALL_MS) : 0;
     w->listened_ns += now_ns - listened_ns - stalled_ns;
     if (stalled_ns > 0) map_note_stall(w, stalled_ns, now_ns);
-    l->tick_ns = now_ns;
+    w->tick_ns = now_ns;
     if (w->o.keepalive == NULL || w->config->raft_busy_max == 0) return; /* it reports only loops that have ticked */
     keepalive_note_tick(w->o.keepalive, now_ns);
     uint64_t from_ns = listened_ns + w->config->raft_heartbeat + KV_MS(NODE_TICK_MS);

@@ -10,7 +10,7 @@ struct loop { /* worker.loop */
     size_t taken_before; /* when the sockets were last looked at again (turn.c) */
     bool looks;          /* and they are about to be */
     struct env_timer tick;
-    uint64_t tick_ns, excused_ns;         /* the last tick; up to when its own lag has been excused (lag.c) */
+    uint64_t excused_ns;                  /* up to when its own lag has been excused (lag.c) */
     uint64_t beat_ns;                     /* the last heartbeat of all groups led here */
     uint64_t checkpoints_seen;
     uint64_t stop_deadline_ns;
