@@ -129,6 +129,7 @@ $$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(notdir $
 endef
 $(foreach d,$(unit_dirs),$(eval $(call unit_rule,$(d))))
 $(BUILD)/unit/sim/faults/test_failed_disk: unit_ldflags += -Wl,--wrap=memtable_put
+$(BUILD)/unit/sim/test_ap_repair: unit_ldflags += -Wl,--wrap=quorum_receive
 
 -include $(shell find $(BUILD)/obj -name '*.d' 2>/dev/null)
 

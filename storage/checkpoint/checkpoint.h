@@ -5,7 +5,7 @@
 #include "client/base/slice.h"
 #include "storage/format/row_class.h"
 
-/* The durable base state of one worker: the rows of all classes and one mark
+/* The durable base state of a node: the rows of all classes and one mark
  * per group, as of one instant. Two implementations under one conformance test:
  * checkpoint_lmdb.c, and checkpoint_mem.c (sorted rows in memory, the model).
  *

@@ -4,7 +4,7 @@
 #include "storage/disk/disk.h"
 #include "storage/log/log.h"
 
-/* One store per worker: a log shared by all its groups, one memtable and one
+/* The store of a node: a log shared by all its groups, one memtable and one
  * checkpoint keyed by encoded key, so that splits and merges rewrite nothing.
  * Not thread-safe; belongs to its worker's loop. Path of a write:
  *

@@ -164,17 +164,26 @@ START_TEST(buckets_are_divided_after_a_bulk_load)
 }
 END_TEST
 
+static uint32_t deaf_node; /* drops the AP messages that it receives */
+
+/* The Makefile has the linker send the calls of quorum_receive() here. */
+void receive_or_drop(struct worker *w, uint32_t node, struct kv_slice message) __asm__("__wrap_quorum_receive");
+void receive(struct worker *w, uint32_t node, struct kv_slice message) __asm__("__real_quorum_receive");
+
+void receive_or_drop(struct worker *w, uint32_t node, struct kv_slice message)
+{
+    if (w->node_id != deaf_node) receive(w, node, message);
+}
+
 /* Links come up one way after the other, so a page or its answer is easily lost. */
 START_TEST(a_lost_page_is_sent_again_at_once)
 {
     begin(KV_KEY_HASH, 20);
     struct ap_shard *s = shard_at(1);
-    struct ap *silent = ap_at(3);
-    struct worker *w = cluster_worker(cluster, 3);
     s->due = 1u << ap_shard_member(s, 3);
-    w->ap = NULL; /* it drops what it receives */
+    deaf_node = 3;
     run_ms(300);
-    w->ap = silent;
+    deaf_node = 0;
     ck_assert_ptr_nonnull(s->pass);
     ap_link_ended(ap_at(_i == 0 ? 3 : 1), _i == 0 ? 1 : 3);
     run_ms(1500);

@@ -464,7 +464,7 @@ static void start_apart(void (*tune)(void *context, struct config *c))
 {
     ck_assert_int_ge(sodium_init(), 0);
     sim = sim_create(&(struct sim_options){
-        .seed = 1, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = KV_MS(149), .delay_max_ns = KV_MS(151)}});
+        .seed = 2, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = KV_MS(149), .delay_max_ns = KV_MS(151)}});
     cluster = cluster_create(&(struct cluster_options){.sim = sim,
                                                        .nodes = NODES,
                                                        .tune = tune,

@@ -14,6 +14,7 @@ START_TEST(a_wiped_node_refuses_a_snapshot_for_its_former_replica)
                                         .from = worker_group(cluster_worker(cluster, 1), 1)->replica,
                                         .to = g->replica,
                                         .id = 7,
+                                        .store = descriptor_store_of(&g->descriptor, g->replica),
                                         .descriptor = kv_buf_slice(&descriptor),
                                         .size = 1000,
                                         .data = kv_str("rows")};

@@ -109,8 +109,9 @@ START_TEST(a_write_in_doubt_is_sent_again_when_the_node_stops)
 }
 END_TEST
 
-/* Memory runs out at the third increment. It is in the log batch of the second, which follows that of the first. */
-START_TEST(an_increment_that_was_logged_is_neither_denied_nor_repeated)
+/* Memory runs out at the third increment. It is in the log batch of the second, which follows that of the first,
+ * unless the first two arrive together. Returns whether it was logged. */
+static bool fail_an_increment(uint64_t gap_us)
 {
     start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
     struct kv_keyspace k = {.name = kv_str("counters"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3};
@@ -121,7 +122,7 @@ START_TEST(an_increment_that_was_logged_is_neither_denied_nor_repeated)
     place_on(1 << 1 | 1 << 2 | 1 << 3);
     struct answer answers[3] = {0};
     puts_to_failure = 3;
-    for (uint32_t i = 0; i < 3; i++, sim_run_until(sim, sim_now_ns(sim) + 20000))
+    for (uint32_t i = 0; i < 3; i++, sim_run_until(sim, sim_now_ns(sim) + 1000 * gap_us))
         send_args(4, KV_OP_INCR, (struct kv_slice[]){kv_slice(&"abc"[i], 1)}, 1, &answers[i]);
     RUN_UNTIL(puts_to_failure == 0)
     run_ms(20);
@@ -130,10 +131,20 @@ START_TEST(an_increment_that_was_logged_is_neither_denied_nor_repeated)
     for (uint32_t node = 1; node <= 3; node++) ck_assert(cluster_up(cluster, node) || cluster_start(cluster, node));
     run_ms(5000);
     defaults.read_quorum = KV_QUORUM_ALL;
-    ck_assert_str_eq(ask(4, "GET c"), "$1\r\n1\r\n");
-    ck_assert_int_eq(answers[2].applied, KV_APPLIED_MAYBE);
+    bool was_logged = strcmp(ask(4, "GET c"), "_\r\n") != 0;
+    if (was_logged) {
+        ck_assert_str_eq((const char *)last.text.data, "$1\r\n1\r\n");
+        ck_assert_int_eq(answers[2].applied, KV_APPLIED_MAYBE);
+    }
+    ck_assert_int_ne(answers[2].err, KV_OK);
     for (uint32_t i = 0; i < 3; i++) kv_buf_free(&answers[i].text);
     finish();
+    return was_logged;
+}
+
+START_TEST(an_increment_that_was_logged_is_neither_denied_nor_repeated)
+{
+    for (uint64_t gap_us = 20; !fail_an_increment(gap_us); gap_us += 10) ck_assert_uint_lt(gap_us, 100);
 }
 END_TEST
 

@@ -47,7 +47,7 @@ static const struct scenario {
     {PLAIN, .command = "KVAWAIT 3 20"},
     {LARGE, .command = "ZUNIONSTORE z 2 a z", .witness = "ZSCORE z m0"},
     {LARGE, .command = "ZUNIONSTORE b 2 a b", .witness = "ZSCORE b m0"},
-    {PINNED, .command = "KVBACKUP 0 READ # $ @a @h -"},
+    {PINNED, .command = "KVBACKUP 0 SALVAGE # $ @a @h -"},
     {FEED, .command = "KVWATCH - - 0 0"},
     {PLAIN, .command = "KVQUARANTINE 0 PROMISE 1 10000#", .is_unstoppable = true},
     {COLD, .command = "GET a#"},
