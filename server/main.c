@@ -405,7 +405,8 @@ static int run(struct process *p)
         snprintf(why, sizeof why, "data directory %s: %s", c->node_data, disk_uv_failure(err));
         goto close_env;
     }
-    err = first_start_check(c, disk_uv_disk(p->disk), why, sizeof why);
+    err = checkpoint_lmdb_check_host(c->node_data, why, sizeof why);
+    if (err == KV_OK) err = first_start_check(c, disk_uv_disk(p->disk), why, sizeof why);
     if (err == KV_OK) err = data_level_check(c, disk_uv_disk(p->disk), &p->has_old_data, why, sizeof why);
     if (err == KV_CONFLICT) code = 5;
     if (err == KV_OK) err = load_keys(p, why, sizeof why);

@@ -573,6 +573,9 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->client_memory != 0 && c->client_memory < 8 * value_max)
         (void)refuse_at(c, CONFIG_ROW_client_memory, CONFIG_ROW_value_max, why, why_size,
                         "limit.client_memory: at least eight times limit.value, or 0 for the default");
+    if (c->storage_map != 0 && c->storage_map < 16 << 20)
+        (void)refuse_at(c, CONFIG_ROW_storage_map, CONFIG_ROW_storage_map, why, why_size,
+                        "storage.map: at least 16MiB, or 0 for the default");
     if (c->queue_max < c->requests_max)
         (void)refuse_at(c, CONFIG_ROW_queue_max, CONFIG_ROW_requests_max, why, why_size,
                          "limit.queue: at least limit.requests");

@@ -140,8 +140,8 @@
     X(storage_log_cache, "storage.log_cache", SIZE, "16MiB", 65536, 17179869184, "memory for recent log entries")      \
     X(storage_segment, "storage.segment", SIZE, "4MiB", 65536, 1073741824, "initial size of a log segment")            \
     X(storage_segment_max, "storage.segment_max", SIZE, "64MiB", 65536, 1073741824, "size that log segments grow to")  \
-    X(storage_map, "storage.map", SIZE, "1TiB", 16777216, 70368744177664,                                              \
-      "address space reserved for LMDB; this is not a disk quota")                                                     \
+    X(storage_map, "storage.map", SIZE, "0", 0, 70368744177664,                                                        \
+      "most address space to reserve for LMDB, at least 16MiB; 0 covers the disk. It is not a disk quota")             \
     X(storage_scrub, "storage.scrub", DURATION, "6h", 0, 31536000000000000,                                            \
       "how often replicas compare their rows to detect corruption, and remove rows without an owner; 0 turns it off")  \
     X(storage_reserve, "storage.reserve", SIZE, "64MiB", 1048576, 17179869184,                                         \

@@ -15,6 +15,8 @@
 enum { STORE_SUB_BYTES = 24,
        STORE_DEDUP_VALUE_BYTES_MAX = 8 + 400 };
 
+enum { CHECKPOINT_PAGE_BYTES = 4096 }; /* of the file, whatever the kernel's pages are */
+
 /* Beside the classes a checkpoint has one table of derived rows (store/key_index.h), addressed like a class. */
 #define STORE_INDEX STORE_CLASSES
 enum { STORE_TABLES = STORE_CLASSES + 1, STORE_INDEX_FORMAT = 3 };
@@ -122,7 +124,8 @@ struct checkpoint_ops {
 
     /* Views: opened on any thread; used for point reads on the loop
      * or handed to one work() at a time for cursors. Returned slices are valid until
-     * the view is renewed or closed. Renewing moves a view to the last commit. */
+     * the view is renewed or closed. Renewing moves a view to the last commit. Any number may be open, on
+     * some hundred different commits; beyond that view_open() returns KV_BUSY. */
     enum kv_err (*view_open)(struct checkpoint *c, struct checkpoint_view **out);
     enum kv_err (*view_renew)(struct checkpoint_view *v);
     void (*view_close)(struct checkpoint_view *v);

@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -23,13 +22,14 @@
  * (5) Nothing asks LMDB before the file was walked: it believes what it reads. Small files
  *     are walked whole at each start, large ones down to their leaves only, unless the file
  *     `suspect` has a byte: something was wrong, or the process crashed, and all is read (R21).
- * One write transaction, on one thread from begin to commit; views are
- * read transactions that are reset and renewed. */
+ * One write transaction, on one thread from begin to commit; views share
+ * read transactions (lmdb_readers.c). */
 enum { LARGE_BYTES = 32 << 20 }; /* of pages that a transaction changes */
 
 struct checkpoint_view {
     struct checkpoint_lmdb *owner;
-    MDB_txn *txn;
+    struct lmdb_reader *reader;
+    MDB_txn *txn;      /* the reader's */
     MDB_cursor *dedup; /* NULL until a record is asked for */
     struct lmdb_runs runs;
     bool knows_runs;
@@ -100,6 +100,11 @@ int lmdb_format_put(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t form
 
 /* Write transactions */
 
+static enum kv_err write_error(const struct checkpoint_lmdb *l, int rc)
+{
+    return lmdb_error_of(l, lmdb_write_result(rc));
+}
+
 static void lmdb_abort(struct checkpoint *c)
 {
     struct checkpoint_lmdb *l = lmdb(c);
@@ -161,7 +166,7 @@ static enum kv_err lmdb_format_raise(struct checkpoint *c, uint32_t format)
     if (format <= l->format) return KV_OK;
     int rc = lmdb_format_get(l, l->write, &l->format);
     if (rc == 0 && format > l->format) rc = lmdb_format_put(l, l->write, format);
-    return lmdb_error_of(l, rc);
+    return write_error(l, rc);
 }
 
 static enum kv_err lmdb_put(struct checkpoint *c, const struct store_row *row)
@@ -174,7 +179,7 @@ static enum kv_err lmdb_put(struct checkpoint *c, const struct store_row *row)
         l->records++;
         l->put++;
         l->run_records++;
-        return lmdb_error_of(l, lmdb_runs_put(cursor, l->runs.numbers[l->runs.count - 1], row));
+        return write_error(l, lmdb_runs_put(cursor, l->runs.numbers[l->runs.count - 1], row));
     }
     enum kv_err err =
         lmdb_format_raise(c, row->class == STORE_INDEX ? STORE_INDEX_FORMAT : row_classes[row->class].format);
@@ -182,7 +187,7 @@ static enum kv_err lmdb_put(struct checkpoint *c, const struct store_row *row)
     l->writes++;
     MDB_val key = to_val(row->key), value = to_val(row->value);
     lmdb_copy_mirror(l->copy, l->classes[row->class], key, &value);
-    return lmdb_error_of(l, mdb_cursor_put(cursor, &key, &value, 0));
+    return write_error(l, mdb_cursor_put(cursor, &key, &value, 0));
 }
 
 static enum kv_err lmdb_del(struct checkpoint *c, const struct store_row *row)
@@ -193,14 +198,14 @@ static enum kv_err lmdb_del(struct checkpoint *c, const struct store_row *row)
     if (row->class == STORE_DEDUP) {
         l->records++;
         l->deleted++;
-        return lmdb_error_of(l, lmdb_runs_del(cursor, &l->runs, row));
+        return write_error(l, lmdb_runs_del(cursor, &l->runs, row));
     }
     l->writes++;
     MDB_val key = to_val(row->key), value;
     int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET);
     if (rc == 0) lmdb_copy_mirror(l->copy, l->classes[row->class], key, NULL);
     if (rc == 0) rc = mdb_cursor_del(cursor, 0);
-    return rc == MDB_NOTFOUND ? KV_OK : lmdb_error_of(l, rc);
+    return rc == MDB_NOTFOUND ? KV_OK : write_error(l, rc);
 }
 
 static enum kv_err lmdb_delete_range(struct checkpoint *c, enum store_class class,
@@ -208,7 +213,7 @@ static enum kv_err lmdb_delete_range(struct checkpoint *c, enum store_class clas
 {
     struct checkpoint_lmdb *l = lmdb(c);
     assert(l->write != NULL);
-    if (class == STORE_DEDUP) return lmdb_error_of(l, lmdb_runs_delete_range(l->cursors[class], &l->runs, range));
+    if (class == STORE_DEDUP) return write_error(l, lmdb_runs_delete_range(l->cursors[class], &l->runs, range));
     for (;;) {
         /* Sought anew each time: it stays on its page, and depends on nothing that the
          * deletion may have done to the cursor. */
@@ -221,7 +226,7 @@ static enum kv_err lmdb_delete_range(struct checkpoint *c, enum store_class clas
         l->writes++;
         lmdb_copy_mirror(l->copy, l->classes[class], key, NULL);
         rc = mdb_cursor_del(l->cursors[class], 0);
-        if (rc != 0) return lmdb_error_of(l, rc);
+        if (rc != 0) return write_error(l, rc);
     }
 }
 
@@ -251,7 +256,7 @@ static enum kv_err lmdb_mark(struct checkpoint *c, const struct checkpoint_mark 
     enum kv_err err = mark_write(m, group, &bytes);
     if (err == KV_OK) {
         MDB_val key = {sizeof group, group}, value = to_val(kv_buf_slice(&bytes));
-        err = lmdb_error_of(l, mdb_put(l->write, l->marks, &key, &value, 0));
+        err = write_error(l, mdb_put(l->write, l->marks, &key, &value, 0));
     }
     kv_buf_free(&bytes);
     return err;
@@ -275,13 +280,10 @@ static bool lmdb_is_large(struct checkpoint *c)
     return (changed + (l->put < of_run ? l->put : of_run) + l->deleted / a_page) * of.ms_psize >= LARGE_BYTES;
 }
 
-/* LMDB says EIO, too, of a write that a full file system cut short, though no call failed with it. The pages it was
- * about to write belong to nobody yet. */
 int lmdb_transaction_commit(MDB_txn *txn)
 {
     errno = 0;
-    int rc = lmdb_sync_commit(txn);
-    return rc == EIO && errno != EIO ? ENOSPC : rc;
+    return lmdb_write_result(lmdb_sync_commit(txn));
 }
 
 static enum kv_err lmdb_commit(struct checkpoint *c)
@@ -300,63 +302,41 @@ static enum kv_err lmdb_commit(struct checkpoint *c)
 
 /* Views */
 
-/* Both with the mutex held. */
-static int view_begin(struct checkpoint_view *v)
-{
-    int rc = mdb_txn_begin(v->owner->env, NULL, MDB_RDONLY, &v->txn);
-    v->owner->views += rc == 0;
-    return rc;
-}
-
-static void view_end(struct checkpoint_view *v)
-{
-    if (mdb_txn_env(v->txn) == v->owner->env) v->owner->views--;
-    else v->owner->replaced_views--;
-    mdb_cursor_close(v->dedup);
-    mdb_txn_abort(v->txn);
-}
-
 static enum kv_err lmdb_view_open(struct checkpoint *c, struct checkpoint_view **out)
 {
     struct checkpoint_view *v = calloc(1, sizeof *v);
     if (v == NULL) return KV_BUSY;
     v->owner = lmdb(c);
-    pthread_mutex_lock(&v->owner->mutex);
-    int rc = view_begin(v);
-    pthread_mutex_unlock(&v->owner->mutex);
+    int rc = lmdb_reader_acquire(v->owner, false, &v->reader);
     if (rc != 0) {
         free(v);
         return lmdb_error_of(lmdb(c), rc);
     }
+    v->txn = v->reader->txn;
     *out = v;
     return KV_OK;
 }
 
+static void view_end(struct checkpoint_view *v)
+{
+    mdb_cursor_close(v->dedup);
+    lmdb_reader_release(v->owner, v->reader);
+}
+
 static enum kv_err lmdb_view_renew(struct checkpoint_view *v)
 {
-    int rc;
-    pthread_mutex_lock(&v->owner->mutex);
-    if (mdb_txn_env(v->txn) == v->owner->env) {
-        mdb_txn_reset(v->txn);
-        rc = mdb_txn_renew(v->txn);
-        if (rc == 0 && v->dedup != NULL) rc = mdb_cursor_renew(v->txn, v->dedup);
-    } else {
-        struct checkpoint_view moved = {.owner = v->owner};
-        rc = view_begin(&moved);
-        if (rc == 0) view_end(v);
-        if (rc == 0) *v = moved;
-    }
-    pthread_mutex_unlock(&v->owner->mutex);
-    v->knows_runs = false;
-    return lmdb_error_of(v->owner, rc);
+    struct lmdb_reader *reader;
+    int rc = lmdb_reader_acquire(v->owner, true, &reader);
+    if (rc != 0) return lmdb_error_of(v->owner, rc);
+    view_end(v);
+    *v = (struct checkpoint_view){.owner = v->owner, .reader = reader, .txn = reader->txn};
+    return KV_OK;
 }
 
 static void lmdb_view_close(struct checkpoint_view *v)
 {
     if (v == NULL) return;
-    pthread_mutex_lock(&v->owner->mutex);
     view_end(v);
-    pthread_mutex_unlock(&v->owner->mutex);
     free(v);
 }
 
@@ -487,12 +467,10 @@ static void lmdb_read_ahead(struct checkpoint_view *v, const struct checkpoint_a
     lmdb_ahead(v->txn, row_classes[rows->class].name, rows);
 }
 
-/* Read-ahead is off, so a long value would come a page at a time. */
 static void lmdb_touch(struct kv_slice value)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE), skew = (uintptr_t)value.data % page;
-    if (value.size > 2 * page)
-        madvise(to_val(kv_slice(value.data - skew, 0)).mv_data, skew + value.size, MADV_WILLNEED);
+    lmdb_ahead_value(value);
     const volatile uint8_t *bytes = value.data;
     for (size_t at = 0; at < value.size; at += page - (skew + at) % page) (void)bytes[at];
 }

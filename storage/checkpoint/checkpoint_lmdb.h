@@ -8,12 +8,16 @@ struct checkpoint_lmdb_findings {
 };
 struct checkpoint_lmdb_options {
     const char *directory;
-    uint64_t map_bytes;   /* address space claimed; 0 = 1 TiB, which costs nothing */
+    uint64_t map_bytes;   /* the most address space to claim; 0: enough for the disk */
     uint64_t run_records; /* of idempotency records, about (lmdb_runs.h); 0 = 128 Ki */
     /* Whether a row is what was written, from what stands in it; NULL: any is. */
     bool (*is_intact)(enum store_class class, struct kv_slice key, struct kv_slice value);
     struct checkpoint_lmdb_findings *findings; /* out, also after KV_CORRUPT. NULL: nothing is mended */
 };
+/* KV_VERSION if the LMDB in use has another file format than 0.9. `why` may be NULL. */
+enum kv_err checkpoint_lmdb_check_version(char *why, size_t why_size);
+/* The same, and KV_BAD_ARGUMENT if the directory is on a remote file system. It writes nothing. */
+enum kv_err checkpoint_lmdb_check_host(const char *directory, char *why, size_t why_size);
 /* The checkpoint in one LMDB environment: `DIRECTORY/state/` (data.mdb, lock.mdb), flags
  * MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMEMINIT, synced at commit. KV_CORRUPT,
  * KV_VERSION, KV_IO, KV_NO_SPACE.

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "client/base/endian.h"
@@ -95,6 +96,15 @@ static void leaves_request(struct search *s)
         (void)posix_fadvise(s->fd, (off_t)(first * s->page_bytes), (off_t)((last - first + 1) * s->page_bytes),
                             POSIX_FADV_WILLNEED);
     }
+}
+
+void lmdb_ahead_value(struct kv_slice value)
+{
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), skew = (uintptr_t)value.data % page;
+    if (value.size <= page / 2) return;
+    for (size_t at = 0, size = skew + value.size; at < size; at += RUN_BYTES_MAX)
+        (void)madvise((void *)((uintptr_t)value.data - skew + at),
+                      size - at < RUN_BYTES_MAX ? size - at : RUN_BYTES_MAX, MADV_WILLNEED);
 }
 
 void lmdb_ahead(MDB_txn *txn, const char *database, const struct checkpoint_ahead *rows)

@@ -6,4 +6,6 @@
 
 /* checkpoint_ops.read_ahead for a named database, as a read transaction sees it. Errors are ignored. */
 void lmdb_ahead(MDB_txn *txn, const char *database, const struct checkpoint_ahead *rows);
+/* The same for the overflow pages of a value in the map. */
+void lmdb_ahead_value(struct kv_slice value);
 #endif

@@ -8,15 +8,16 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "storage/checkpoint/lmdb_host.h"
 #include "storage/checkpoint/lmdb_impl.h"
 #include "storage/checkpoint/lmdb_size.h"
+#include "storage/checkpoint/lmdb_sync.h"
 #include "storage/disk/disk.h"
 
 /* The files of the LMDB checkpoint. A compaction writes `compact.mdb` and renames it to `data.mdb` once it is complete
  * and durable, so a crash leaves either file whole under that name. */
 enum {
     DATABASES_MAX = 16,
-    READERS_MAX = 512,
     TRIM_WRITES_MIN = 4096, /* each may have left a page behind */
     RUN_RECORDS = 128 << 10,
     RECOVER_STEP_BYTES = 64 << 20,
@@ -24,8 +25,7 @@ enum {
     RECORDS_A_PAGE = 16, /* at least, of a run */
     TABLE_COUNT = STORE_TABLES + 2
 };
-#define MAP_BYTES_DEFAULT (UINT64_C(1) << 40)
-#define CHECK_PAGES_MAX   (UINT64_C(1) << 16) /* 256 MiB, a fraction of a second */
+#define CHECK_PAGES_MAX (UINT64_C(1) << 16) /* 256 MiB, a fraction of a second */
 
 static bool file_name(const struct checkpoint_lmdb *l, const char *name, char out[PATH_BYTES_MAX])
 {
@@ -167,9 +167,23 @@ static int databases_open(struct checkpoint_lmdb *l, MDB_env *env)
         else l->marks = dbi;
         if (i == 0) rc = format_check(l, txn, is_new);
     }
-    if (rc == 0) return mdb_txn_commit(txn);
+    if (rc == 0) return lmdb_write_result(mdb_txn_commit(txn));
     mdb_txn_abort(txn);
     return rc;
+}
+
+/* Before LMDB opens them for the first time. */
+static int files_prepare(struct checkpoint_lmdb *l, const char *data_name, const char *lock_name)
+{
+    char data[PATH_BYTES_MAX], lock[PATH_BYTES_MAX];
+    uint32_t readers = 0;
+    if (!file_name(l, data_name, data) || !file_name(l, lock_name, lock)) return ENAMETOOLONG;
+    int rc = lmdb_lock_file_prepare(lock, &readers);
+    if (rc != 0) return rc;
+    pthread_mutex_lock(&l->mutex);
+    if (l->readers_max == 0 || readers < l->readers_max) l->readers_max = readers;
+    pthread_mutex_unlock(&l->mutex);
+    return lmdb_data_file_prepare(data);
 }
 
 /* *env is the caller's to close, also after an error. */
@@ -178,7 +192,7 @@ static int environment_open(struct checkpoint_lmdb *l, const char *path, unsigne
     int rc = mdb_env_create(env);
     if (rc == 0) rc = mdb_env_set_mapsize(*env, l->map_bytes);
     if (rc == 0) rc = mdb_env_set_maxdbs(*env, DATABASES_MAX);
-    if (rc == 0) rc = mdb_env_set_maxreaders(*env, READERS_MAX);
+    if (rc == 0) rc = mdb_env_set_maxreaders(*env, l->readers_max);
     if (rc == 0) rc = mdb_env_open(*env, path, flags | MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMEMINIT, 0600);
     return rc == 0 ? databases_open(l, *env) : rc;
 }
@@ -199,7 +213,9 @@ static enum kv_err file_check(struct checkpoint_lmdb *l, char *why, size_t why_s
     if (l->suspect < 0 || fstat(l->suspect, &st) != 0) return errno_explain(why, why_size);
     if (!file_name(l, "data.mdb", file)) return KV_BAD_ARGUMENT;
     uint64_t pages_max = st.st_size > 0 ? 0 : CHECK_PAGES_MAX;
-    if (stat(file, &st) == 0 && st.st_size == 0) return KV_OK; /* LMDB creates the file before it writes to it */
+    bool exists = stat(file, &st) == 0;
+    l->map_bytes = lmdb_map_bytes(l->path, l->map_bytes, exists ? (uint64_t)st.st_size : 0);
+    if (exists && st.st_size == 0) return KV_OK; /* the file is created before it is written */
     enum kv_err err = lmdb_check(file, pages_max, l->is_intact, &l->check);
     if (err == KV_CORRUPT && l->check.inner_only) err = lmdb_check(file, 0, l->is_intact, &l->check);
     if (err == KV_NOT_FOUND) return KV_OK;
@@ -209,13 +225,33 @@ static enum kv_err file_check(struct checkpoint_lmdb *l, char *why, size_t why_s
     return err;
 }
 
-/* Recovers the pages of a dropped free list. Without room for a copy they wait for a later compaction. */
-static enum kv_err free_pages_recover(struct checkpoint_lmdb *l)
+/* A whole compaction, if there is room for one. */
+static enum kv_err compact_now(struct checkpoint_lmdb *l)
 {
     struct checkpoint_compaction step = {.bytes_max = RECOVER_STEP_BYTES};
     enum kv_err err = KV_OK;
     while (err == KV_OK && !step.is_over) err = lmdb_compact(&l->base, &step);
     return disk_error_is_shortage(err) || (err == KV_IO && !l->is_broken) ? KV_OK : err; /* a short write is EIO */
+}
+
+static bool has_large_pages(const struct checkpoint_lmdb *l)
+{
+    MDB_stat of;
+    return mdb_env_stat(l->env, &of) == 0 && of.ms_psize > CHECKPOINT_PAGE_BYTES;
+}
+
+/* A copy recovers the pages of a dropped free list. It also converts a file that an earlier release made with the
+ * kernel's larger pages. Without room, both wait for a later compaction if they can. */
+static enum kv_err file_mend(struct checkpoint_lmdb *l, char *why, size_t why_size)
+{
+    if (!l->may_mend || (!l->check.free_list_only && !has_large_pages(l))) return KV_OK;
+    enum kv_err err = compact_now(l);
+    if (err != KV_OK || !has_large_pages(l) || lmdb_handles_large_pages()) return err;
+    if (why != NULL)
+        snprintf(why, why_size,
+                 "data.mdb has pages over 4 KiB, which LMDB before 0.9.30 mishandles, and there is no room to convert "
+                 "it; next: free as much space as the file takes, or upgrade LMDB");
+    return KV_NO_SPACE;
 }
 
 static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *directory, char *why, size_t why_size)
@@ -227,11 +263,12 @@ static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *direc
     enum kv_err err = file_check(l, why, why_size);
     if (err != KV_OK) return err;
     copy_remove(l);
-    err = lmdb_error_of(l, environment_open(l, l->path, 0, &l->env));
+    err = lmdb_error(files_prepare(l, "data.mdb", "lock.mdb"));
+    if (err == KV_OK) err = lmdb_error_of(l, environment_open(l, l->path, 0, &l->env));
     if (err == KV_NO_MEMORY && why != NULL)
-        snprintf(why, why_size, "cannot map %llu MiB of address space; next: lower storage.map, or raise ulimit -v",
+        snprintf(why, why_size, "cannot map %llu MiB of address space; next: raise ulimit -v",
                  (unsigned long long)(l->map_bytes >> 20));
-    if (err == KV_OK && l->check.free_list_only) err = free_pages_recover(l);
+    if (err == KV_OK) err = file_mend(l, why, why_size);
     char marker[PATH_BYTES_MAX]; /* of a copy of the log, which is outdated from now on (lmdb_aside.c) */
     if (err == KV_OK && l->may_mend && file_name(l, "identity", marker)) (void)unlink(marker);
     if (err == KV_OK) err = directory_sync(l->path);
@@ -256,6 +293,7 @@ enum kv_err lmdb_trim(struct checkpoint *c)
     mdb_env_close(l->env);
     l->env = NULL;
     l->writes = l->records = 0;
+    assert(l->readers == 0);
     return lmdb_error_of(l, environment_open(l, l->path, 0, &l->env));
 }
 
@@ -267,7 +305,8 @@ static int copy_begin(struct checkpoint_lmdb *l)
     struct lmdb_table tables[TABLE_COUNT];
     MDB_env *env = NULL;
     if (!file_name(l, "compact.mdb", file)) return ENAMETOOLONG;
-    int rc = environment_open(l, file, MDB_NOSUBDIR | MDB_NOSYNC, &env);
+    int rc = files_prepare(l, "compact.mdb", "compact.mdb-lock");
+    if (rc == 0) rc = environment_open(l, file, MDB_NOSUBDIR | MDB_NOSYNC, &env);
     tables_list(l, tables);
     if (rc == 0) l->copy = lmdb_copy_create(l->env, env, tables, TABLE_COUNT);
     if (l->copy != NULL) return 0;
@@ -285,9 +324,10 @@ static int copy_install(struct checkpoint_lmdb *l, MDB_env *copy)
     }
     pthread_mutex_lock(&l->mutex);
     l->replaced = l->env;
-    l->replaced_views = l->views;
+    l->replaced_readers = l->readers;
     l->env = copy;
-    l->views = 0;
+    l->readers = 0;
+    l->latest = NULL;
     pthread_mutex_unlock(&l->mutex);
     l->is_replaced = true;
     l->has_waited = false;
@@ -299,7 +339,7 @@ static int copy_install(struct checkpoint_lmdb *l, MDB_env *copy)
 static bool replaced_close(struct checkpoint_lmdb *l)
 {
     pthread_mutex_lock(&l->mutex);
-    MDB_env *unused = l->replaced_views == 0 ? l->replaced : NULL;
+    MDB_env *unused = l->replaced_readers == 0 ? l->replaced : NULL;
     if (unused != NULL) l->replaced = NULL;
     pthread_mutex_unlock(&l->mutex);
     if (unused == NULL) return false;
@@ -361,14 +401,15 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
     struct checkpoint_lmdb *l = calloc(1, sizeof *l);
     if (l == NULL) return KV_NO_MEMORY;
     l->base.ops = &lmdb_ops;
-    l->map_bytes = o->map_bytes == 0 ? MAP_BYTES_DEFAULT : o->map_bytes;
+    l->map_bytes = o->map_bytes;
     l->run_max = o->run_records == 0 ? RUN_RECORDS : o->run_records;
     l->run_records = UINT32_MAX; /* how many the newest has is not known: another begins */
     l->is_intact = o->is_intact;
     l->may_mend = o->findings != NULL;
     l->suspect = l->leftover = -1;
     pthread_mutex_init(&l->mutex, NULL);
-    enum kv_err err = directories_open(l, o->directory, why, why_size);
+    enum kv_err err = checkpoint_lmdb_check_version(why, why_size);
+    if (err == KV_OK) err = directories_open(l, o->directory, why, why_size);
     if (o->findings != NULL)
         *o->findings = (struct checkpoint_lmdb_findings){.was_mended = err == KV_OK && l->check.free_list_only,
                                                          .has_only_copy = l->check.has_only_copy};

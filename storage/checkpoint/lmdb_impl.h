@@ -11,11 +11,17 @@
 /* What checkpoint_lmdb.c (transactions and views) and lmdb_files.c (opening, checking, compacting) share. */
 enum { PATH_BYTES_MAX = 4096 };
 
+struct lmdb_reader { /* a read transaction, shared by the views of its commit */
+    MDB_txn *txn;
+    uint64_t views;
+};
+
 struct checkpoint_lmdb {
     struct checkpoint base;
-    pthread_mutex_t mutex;          /* guards the next two lines; only the writing thread changes `env` */
+    pthread_mutex_t mutex;          /* guards the next three lines; only the writing thread changes `env` */
     MDB_env *env, *replaced;        /* replaced: by a compaction, and open until its last view ends; or NULL */
-    uint32_t views, replaced_views; /* that are open in each */
+    uint32_t readers, replaced_readers, readers_max; /* that are open in each; slots that they may use */
+    struct lmdb_reader *latest;                      /* the newest one in `env`, or NULL */
     struct lmdb_copy *copy;         /* of a compaction; NULL: none */
     int leftover;                   /* the replaced file once it is closed, until its blocks are free; or -1 */
     bool is_replaced;               /* by a compaction whose last step is yet to come */
@@ -62,6 +68,10 @@ int lmdb_transaction_commit(MDB_txn *txn); /* it is gone either way; ENOSPC also
 uint64_t lmdb_pages_bytes(const struct checkpoint_lmdb *l, MDB_txn *txn); /* of the pages that hold rows */
 int lmdb_format_get(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t *format);
 int lmdb_format_put(const struct checkpoint_lmdb *l, MDB_txn *txn, uint32_t format);
+
+/* lmdb_readers.c. Only an urgent caller gets one of the last slots. */
+int lmdb_reader_acquire(struct checkpoint_lmdb *l, bool is_urgent, struct lmdb_reader **out);
+void lmdb_reader_release(struct checkpoint_lmdb *l, struct lmdb_reader *r);
 
 /* lmdb_files.c: see checkpoint_ops */
 enum kv_err lmdb_verify(struct checkpoint *c, char *why, size_t why_size);

@@ -9,6 +9,7 @@
 #include "client/base/buf.h"
 #include "client/base/endian.h"
 #include "storage/checkpoint/lmdb_impl.h"
+#include "storage/checkpoint/lmdb_sync.h"
 
 /* Gives disk space back in place, for a disk that has no room for a compaction.
  * (1) Holes are punched only into pages that the free list names and no reader can see. LMDB never reads those.
@@ -156,7 +157,7 @@ static int repack(struct checkpoint_lmdb *l, struct checkpoint_reclaim *step, ui
     rc = batch_read(&b, step, page_bytes);
     bool is_sparse = b.pages >= PAGES_MIN && b.filled_bytes * 100 < b.pages * page_bytes * SPARSE_PERCENT;
     if (rc == 0 && is_sparse) rc = mdb_stat(b.txn, b.dbi, &before);
-    if (rc == 0 && is_sparse) rc = batch_rewrite(&b);
+    if (rc == 0 && is_sparse) rc = lmdb_write_result(batch_rewrite(&b));
     if (rc == 0 && is_sparse) rc = mdb_stat(b.txn, b.dbi, &after);
     kv_buf_free(&b.rows);
     if (rc == 0 && is_sparse && after.ms_leaf_pages + b.pages / PAGES_MIN <= before.ms_leaf_pages) {

@@ -12,9 +12,8 @@ enum {
     TABLE_BYTES_MIN = 32 << 20,
     LOG_BYTES_MIN = 128 << 20,
     EXHAUSTED_BYTES = 64 << 20, /* beyond twice the budget */
-    PAGE_BYTES = 4096,
-    BURST_SHARE = 4,      /* a quarter of the room may be used at once */
-    IDLE_BYTES = 1 << 20, /* applying less than this in IDLE_NS is idle */
+    BURST_SHARE = 4,            /* a quarter of the room may be used at once */
+    IDLE_BYTES = 1 << 20,       /* applying less than this in IDLE_NS is idle */
 };
 #define NEW_PAGES_FACTOR 1.5 /* bytes of pages for each byte of a memtable */
 #define IDLE_NS        UINT64_C(2000000000)
@@ -57,7 +56,7 @@ struct dirty_estimate {
 static struct dirty_estimate dirty_estimate(const struct store *s, uint64_t group_rows)
 {
     double share = (double)group_rows / (double)s->budget.rows;
-    return (struct dirty_estimate){.row_pages_bytes = (double)group_rows * PAGE_BYTES,
+    return (struct dirty_estimate){.row_pages_bytes = (double)group_rows * CHECKPOINT_PAGE_BYTES,
                                    .state_bytes = share * (double)s->budget.state_bytes,
                                    .new_bytes = share * (double)memtable_bytes(s->active) * NEW_PAGES_FACTOR};
 }

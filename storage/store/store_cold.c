@@ -21,7 +21,6 @@ enum {
     DEBT_NS_MAX = 20 * 1000 * 1000,
     BATCHES_MAX = 16, /* under way, as many as DISK_LANE_READ has threads */
     BATCH_ROWS_MAX = 16,
-    PAGE_BYTES = 4096,
 };
 
 struct warm_row {
@@ -54,7 +53,7 @@ static void account(struct cold *c, uint64_t stalled_ns, uint64_t paid_ns)
 void cold_note_read(struct store *s, size_t bytes, uint32_t steps)
 {
     struct cold *c = &s->cold;
-    c->reads_unchecked += steps + bytes / PAGE_BYTES * COLD_SEARCH_STEPS;
+    c->reads_unchecked += steps + bytes / CHECKPOINT_PAGE_BYTES * COLD_SEARCH_STEPS;
     if (c->reads_unchecked < (uint64_t)CHECK_EVERY_READS * COLD_SEARCH_STEPS) return;
     uint64_t now_ns = store_now(s), faults = s->o.checkpoint->ops->faults(s->view) - c->loop_faults;
     if (faults > 0 && c->checked_ns != 0) c->fault_ns += (now_ns - c->checked_ns) / faults / 4 - c->fault_ns / 4;

@@ -13,7 +13,7 @@
  *
  * A checkpoint needs room before it frees any, also one that only deletes. So the memtables never hold more than
  * half of the free space could take, and checkpoints get smaller as the disk fills. */
-enum { PAGE_BYTES = 4096, ROOM_BYTES_MIN = 1 << 20, TIGHT_RESERVES = 4, PASSING_FAILURES_MAX = 5 };
+enum { ROOM_BYTES_MIN = 1 << 20, TIGHT_RESERVES = 4, PASSING_FAILURES_MAX = 5 };
 
 struct space_job {
     struct job job;
@@ -88,7 +88,7 @@ static uint64_t room_bytes(const struct store *s)
  * and one of the key index. */
 static uint64_t active_bytes(const struct store *s)
 {
-    uint64_t copied = 2 * s->budget.rows * PAGE_BYTES;
+    uint64_t copied = 2 * s->budget.rows * CHECKPOINT_PAGE_BYTES;
     return 2 * memtable_bytes(s->active) + (copied < s->budget.state_bytes ? copied : s->budget.state_bytes);
 }
 

@@ -32,7 +32,11 @@ fails "no such file or directory" $any --node-data "$T/missing/d"
 fails "not a directory" $any --node-data "$T/kvd.log"
 echo nonsense >"$T/bad.key" && chmod 600 "$T/bad.key"
 fails "not a key file" $any --node-key "$T/bad.key"
-[ -n "${SANITIZED:-}" ] || fails "address space.*storage.map" --as=4000000000 # no room for shadow memory
+if [ -z "${SANITIZED:-}" ]; then # no room for shadow memory
+    cp -r "$T/e" "$T/huge" && truncate -s 5G "$T/huge/state/data.mdb"
+    fails "address space.*ulimit" --as=4000000000 --node-data "$T/huge"
+    rm -r "$T/huge"
+fi
 fails "limit on open files is 20" --nofile=20
 LLVM_PROFILE_FILE=/dev/null fails "file size limit" --fsize=100000 --node-data "$T/small" # no room for counters
 for file in "$T/e" "$T/e/node.key" "$T/e/identity" "$T/e/state" "$T/e/state/data.mdb" "$T"/e/log-*; do

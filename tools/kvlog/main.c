@@ -101,13 +101,15 @@ static uint32_t unmerged_stores_count(struct kvlog *k)
 }
 
 /* A damaged state is not opened: what can be said of it comes from its pages. The address space claimed is
- * what a replay of the log can fill, not kvd's 1 TiB, for which a limit (ulimit -v) may leave no room. */
+ * what a replay of the log can fill, not the whole disk as in kvd. */
 static enum kv_err state_open(struct kvlog *k)
 {
     uint64_t bytes;
     if (!exists(k->directory, "state/data.mdb", &bytes)) return KV_OK;
     struct checkpoint_lmdb_options o = {.directory = k->directory, .map_bytes = MAP_BYTES_MIN + 4 * bytes};
-    enum kv_err err = checkpoint_lmdb_create(&o, &k->checkpoint, NULL, 0);
+    char why[256] = "";
+    enum kv_err err = checkpoint_lmdb_create(&o, &k->checkpoint, why, sizeof why);
+    if (err == KV_VERSION && why[0] != '\0') fprintf(stderr, "kvlog: %s\n", why);
     if (err != KV_OK) k->checkpoint = NULL;
     return err == KV_CORRUPT ? KV_OK : err;
 }

@@ -365,8 +365,8 @@ START_TEST(every_key_reads_back_as_it_was_written)
     ck_assert_int_eq(config_get(&config, "no.such", again), KV_NOT_FOUND);
     ck_assert_int_eq(config_get(&config, "raft.lease", again), KV_OK);
     ck_assert_str_eq(again, "200ms");
-    ck_assert_int_eq(config_get(&config, "storage.map", again), KV_OK);
-    ck_assert_str_eq(again, "1TiB");
+    ck_assert_int_eq(config_get(&config, "ap.hints", again), KV_OK);
+    ck_assert_str_eq(again, "1GiB");
     kv_buf_free(&help);
 }
 END_TEST
