@@ -112,11 +112,17 @@ enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char
     return KV_VERSION;
 }
 
+bool upgrade_is_awaited(const struct worker *w, uint32_t node)
+{
+    const struct peer *peer = peer_find(w->peers, node);
+    return peer != NULL && peer->supported_level != 0 && peer->supported_level < FEATURE_LEVEL_TOP;
+}
+
 /* Why that node prevents finalizing; NULL: it does not. */
 static const char *obstacle(const struct worker *w, uint32_t node)
 {
     if (!peer_is_heard(w->peers, node)) return "is unreachable; next: start it, or kvctl node remove";
-    if (peer_find(w->peers, node)->supported_level < FEATURE_LEVEL_TOP) return "runs an older kvd; next: upgrade it";
+    if (upgrade_is_awaited(w, node)) return "runs an older kvd; next: upgrade it";
     return NULL;
 }
 

@@ -26,6 +26,7 @@ void upgrade_tick(struct worker *w);
 void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat);
 /* KV_VERSION, with `why`: a node, or one that asks to join, supports less than the floor. */
 enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES]);
+bool upgrade_is_awaited(const struct worker *w, uint32_t node); /* it ran an older kvd when it last connected */
 /* Begins to finalize; idempotent. KV_CONDITION, with `why` and no change: a node is unreachable or too old. */
 enum kv_err upgrade_finalize(struct worker *w, char *why, size_t why_size);
 #endif

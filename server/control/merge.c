@@ -8,6 +8,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
+#include "server/cluster/upgrade.h"
 #include "server/control/state.h"
 #include "server/request/request.h"
 #include "server/reshape/absorbed.h"
@@ -25,7 +26,7 @@ enum {
     RESOLVE_MS = 3000
 }; /* for the answer, and before it asks again */
 
-#define AWAITED_TEXT "a merge needs every replica, and node %u is down or cannot write"
+#define AWAITED_TEXT "a merge needs every replica, and node %u is down, cannot write or runs an older kvd"
 
 /* What a merge is called, as arguments. */
 struct merge_words {
@@ -361,10 +362,12 @@ void merge_tick(struct group *g, uint64_t now_ns)
 
 /* ---- KVMERGE ---- */
 
+/* A node of the previous release may have several workers, and would never report its replica frozen. */
 uint32_t merge_awaited_node(const struct worker *w, const struct descriptor *d)
 {
     for (uint32_t i = 0; i < d->replica_count; i++)
-        if (!owners_takes_copy(w, d->replicas[i].node)) return d->replicas[i].node;
+        if (!owners_takes_copy(w, d->replicas[i].node) || upgrade_is_awaited(w, d->replicas[i].node))
+            return d->replicas[i].node;
     return 0;
 }
 
@@ -400,7 +403,7 @@ void merge_start(struct request *r)
     }
     uint32_t awaited = merge_awaited_node(w, right);
     if (awaited != 0) {
-        char why[96];
+        char why[120];
         (void)snprintf(why, sizeof why, AWAITED_TEXT, awaited);
         request_fail(r, KV_UNAVAILABLE, why);
         return;
