@@ -424,11 +424,12 @@ static int run(struct process *p)
     err = state_open(c, c->node_data, p->has_others, &p->journal, &p->checkpoint, why, sizeof why);
     if (err != KV_OK) goto close_disk;
     crash_watch(checkpoint_lmdb_suspect_fd(p->checkpoint));
-    if (p->has_old_data && data_level_raise(c, p->checkpoint, &p->journal, why, sizeof why) != KV_OK)
-        abandon_start(why);
     bool has_peers = c->node_count > 1 || p->has_others;
     if (worker_folders_merge(c, p->disk, p->checkpoint, has_peers, &p->journal, why, sizeof why) != KV_OK)
         abandon_start(why[0] != '\0' ? why : "out of memory");
+    /* Only now, so that a merge that refuses to begin leaves a directory that its release can open. */
+    if (p->has_old_data && data_level_raise(c, p->checkpoint, &p->journal, why, sizeof why) != KV_OK)
+        abandon_start(why);
     if (!keepalive_thread_start(&p->keepalive, c, &p->identity))
         abandon_start("cannot start the keepalive's thread; next: raise ulimit -v or ulimit -u");
     struct worker_options o = {.config = c,

@@ -28,7 +28,8 @@ def overwrite(path, size):
 
 
 def check_keys(cluster, facts):
-    same("the keys", facts["keys"], until("all keys", lambda: fixture.read_keys(cluster, facts["keyspaces"], facts["level"])))
+    keys = until("all keys", lambda: fixture.read_keys(cluster, facts["keyspaces"], facts["level"]))
+    same("the keys", facts["keys"], keys)
 
 
 def failure(cluster, *options):
@@ -73,6 +74,16 @@ def a_start_that_fails_later_has_raised_it_too(cluster, facts, data):
     with socket.create_server(("127.0.0.1", cluster.port)):
         assert "in use" in failure(cluster, *UPGRADE_DATA)
     same("the state format", 5, state_format(data))
+    cluster.serve([1], *UPGRADE_DATA)
+    check_keys(cluster, facts)
+
+
+@on("49b23b1-single-workers")
+def a_merge_that_refuses_to_begin_raises_nothing(cluster, facts, data):
+    (data / "worker-1").rename(cluster.root / "away")
+    assert "is not the store that belongs there" in failure(cluster, *UPGRADE_DATA)
+    same("the state format", 2, state_format(data))
+    (cluster.root / "away").rename(data / "worker-1")
     cluster.serve([1], *UPGRADE_DATA)
     check_keys(cluster, facts)
 
