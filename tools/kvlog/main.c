@@ -4,6 +4,7 @@
 #include "client/base/version.h"
 #include "client/env/streams.h"
 #include "client/wire/message.h"
+#include "server/migrate/worker_record.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
 #include "tools/kvlog/kvlog.h"
@@ -30,8 +31,6 @@ static const char usage[] =
     "0.4.0 left worker-K/ in it, those are read too, and DIR may be one of them. Nothing in it is changed.\n"
     "exit codes: 0 ok, 1 cannot look, 2 usage, 4 damaged\n";
 
-enum { IDENTITY_BYTES = 40,
-       WORKERS_HEAD_BYTES = 16 };
 enum what { DUMP,
             VERIFY,
             PAGES,
@@ -65,14 +64,13 @@ size_t kvlog_file_read(const struct kvlog *k, const char *name, uint8_t *bytes, 
     return err == KV_OK ? got : 0;
 }
 
-/* As the store writes it: magic, format, node, store id, checksum. */
-static void identity_read(struct kvlog *k)
+static void identity_take(struct kvlog *k)
 {
-    uint8_t b[IDENTITY_BYTES];
-    if (kvlog_file_read(k, "identity", b, sizeof b) != sizeof b || memcmp(b, "kvstore\n", 8) != 0) return;
-    if (le64_get(b + 32) != kv_hash64(kv_slice(b, 32), 0)) return;
-    k->node_id = le32_get(b + 12);
-    k->store_id = le64_get(b + 16);
+    struct store_identity identity;
+    enum kv_err err = identity_read(k->disk, 0, &identity, NULL, 0);
+    if (err != KV_OK && err != KV_CONFLICT) return; /* it may be any node's */
+    k->node_id = identity.node;
+    k->store_id = identity.id;
 }
 
 /* The layout is in server/cluster/nodes.h. */
@@ -88,16 +86,14 @@ static void cluster_read(struct kvlog *k)
 
 /* Releases before 0.4.0 kept a store for each worker, and their number in the file `workers`, until kvd merges them.
  * Returns that number; 0: the file is damaged. */
-static uint32_t unmerged_stores_count(struct kvlog *k)
+static uint32_t unmerged_stores_count(struct kvlog *k, bool *is_half_merged)
 {
-    uint8_t b[WORKERS_HEAD_BYTES + 8 * KVLOG_STORES_MAX + 8];
-    uint64_t there;
-    if (!exists(k->directory, "workers", &there)) return 1;
-    size_t size = kvlog_file_read(k, "workers", b, sizeof b);
-    if (size < WORKERS_HEAD_BYTES + 8 || memcmp(b, "kvworks\n", 8) != 0) return 0;
-    uint32_t count = le32_get(b + 12);
-    if (count == 0 || size != WORKERS_HEAD_BYTES + 8 * (size_t)count + 8) return 0;
-    return le64_get(b + size - 8) == kv_hash64(kv_slice(b, size - 8), 0) ? count : 0;
+    struct worker_record record;
+    enum kv_err err = worker_record_read(k->disk, &record);
+    free(record.steps);
+    *is_half_merged = err == KV_OK && record.phase == RECORD_COPYING;
+    if (err == KV_NOT_FOUND || (err == KV_OK && record.phase == RECORD_REMOVING)) return 1;
+    return err == KV_OK ? record.store_count : 0;
 }
 
 /* A damaged state is not opened: what can be said of it comes from its pages. The address space claimed is
@@ -114,7 +110,7 @@ static enum kv_err state_open(struct kvlog *k)
     return err == KV_CORRUPT ? KV_OK : err;
 }
 
-static enum kv_err store_open(struct kvlog *k)
+static enum kv_err directory_open(struct kvlog *k)
 {
     enum kv_err err = disk_uv_create(k->directory, on_wake, NULL, &k->uv);
     if (err != KV_OK) {
@@ -123,7 +119,7 @@ static enum kv_err store_open(struct kvlog *k)
         return err;
     }
     k->disk = disk_uv_disk(k->uv);
-    identity_read(k);
+    identity_take(k);
     cluster_read(k);
     uint64_t bytes;
     k->is_set_aside = exists(k->directory, "data.mdb", &bytes) && !exists(k->directory, "state", &bytes);
@@ -147,9 +143,11 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
         return KVLOG_FAILED;
     }
     closedir(listing);
-    if (store_open(&stores[0]) != KV_OK) return KVLOG_FAILED;
+    if (directory_open(&stores[0]) != KV_OK) return KVLOG_FAILED;
     *count = 1;
-    uint32_t workers = unmerged_stores_count(&stores[0]);
+    bool is_half_merged;
+    uint32_t workers = unmerged_stores_count(&stores[0], &is_half_merged);
+    if (is_half_merged) fprintf(stderr, "workers: their merge was interrupted; the next start of kvd resumes it\n");
     if (workers == 0) {
         fprintf(stderr, "workers: damaged: whether the directories of all workers are here is not known\n");
         code = KVLOG_DAMAGED;
@@ -159,7 +157,7 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
         int size = snprintf(k->directory, sizeof k->directory, "%s/worker-%" PRIu32, directory, i);
         snprintf(k->place, sizeof k->place, "worker-%" PRIu32 "/", i);
         if (size > 0 && (size_t)size < sizeof k->directory && exists(k->directory, "", &bytes)) {
-            if (store_open(k) != KV_OK) return KVLOG_FAILED;
+            if (directory_open(k) != KV_OK) return KVLOG_FAILED;
             k->is_unmerged = true;
             ++*count;
         } else if (workers != 0) {
