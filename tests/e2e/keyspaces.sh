@@ -82,7 +82,7 @@ begin_at() { kvctl keyspace show strict -o json | jq -c '[.ranges[].first_bucket
 for at in x:m y: ; do kvctl keyspace split strict --at $at >/dev/null || die "split at $at"; done
 expect "where partitions of a list begin" '[0,"0:x:m",1,2]' "$(begin_at)"
 refused 4 "a partition begins at that key already" keyspace split strict --at y
-for at in x:m y; do until_ok 30 kvctl keyspace merge strict --at $at --timeout 60s || die "merge at $at"; done # again if a replica is on its way to another worker
+for at in x:m y; do until_ok 30 kvctl keyspace merge strict --at $at --timeout 60s || die "merge at $at"; done
 expect "merged again" '[0,2]' "$(begin_at)"
 
 # Ranges: in key order over all partitions, and no further than asked.

@@ -143,7 +143,7 @@ static bool args_parse(struct args *a, int argc, char **argv)
         const char *word = argv[i], *next = i + 1 < argc ? argv[i + 1] : "";
         struct kv_option got = kv_option_read(options, argc, (const char *const *)argv, &i);
         bool is_whole = got.index >= 0 && (got.value != NULL || options[got.index].has_arg == KV_OPTION_FLAG);
-        if (is_whole && !got.is_joined && option_take(a, got.index, got.value)) continue;
+        if (is_whole && !got.is_joined && option_take(a, got.index, got.value != NULL ? got.value : "")) continue;
         fprintf(stderr, "kvsim: %s %s: not understood\n", word, next);
         return false;
     }

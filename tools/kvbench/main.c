@@ -277,7 +277,8 @@ int options_parse(struct options *o, int argc, char **argv)
         if (got.index < 0 || got.is_joined) return usage("unknown option %s%s", word, "");
         if (got.value == NULL && options[got.index].has_arg == KV_OPTION_VALUE)
             return usage("%s needs a value%s", word, "");
-        if (!option_take(o, got.index, got.value)) return usage("%s: bad value '%s'", word, got.value);
+        const char *value = got.value != NULL ? got.value : "";
+        if (!option_take(o, got.index, value)) return usage("%s: bad value '%s'", word, value);
     }
     return check(o);
 }

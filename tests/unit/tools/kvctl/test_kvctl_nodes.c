@@ -1,7 +1,7 @@
 /* Which nodes of 0.3.0 kvctl refuses to back up, restore into or repair. */
 #include "tests/unit/unit.h"
-#include "tools/kvctl/nodes.c"
-#include "tools/kvctl/output.c"
+#include "tools/kvctl/nodes.c"  // NOLINT(bugprone-suspicious-include)
+#include "tools/kvctl/output.c" // NOLINT(bugprone-suspicious-include)
 
 static char said[256];
 
