@@ -178,6 +178,7 @@ enum kv_layout {
 };
 struct kv_keyspace {
     uint32_t id;
+    uint32_t database; /* as recorded; 0: nothing is. database.h says which number SELECT takes */
     struct kv_slice name;
     enum kv_key_kind kind;
     uint32_t partitions, first_partition; /* as they were at creation */
@@ -185,6 +186,8 @@ struct kv_keyspace {
     uint32_t split_count;
     struct kv_label_group *groups; /* kind LIST */
     uint32_t group_count;
+    bool is_protected;             /* against flushes and drops */
+    bool allows_flushall;          /* of `default`: FLUSHALL empties it and db1 to db15 together */
     struct kv_slice default_group; /* empty: labels that nobody listed are refused */
     uint8_t delimiter;
     bool is_target_implied; /* nobody chose `target`, so a cluster that is too small for it has no fault */

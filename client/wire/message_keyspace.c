@@ -62,6 +62,10 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->layout = k->layout;
     m->has_alters_layout = m->alters_layout = k->alters_layout;
     m->has_alters_strict = m->alters_strict = k->alters_strict;
+    m->has_database = k->database != 0;
+    m->database = k->database;
+    m->has_is_protected = m->is_protected = k->is_protected;
+    m->has_allows_flushall = m->allows_flushall = k->allows_flushall;
     m->has_based_on = k->based_on != 0;
     m->based_on = k->based_on;
     m->has_former_replicas = k->former_replicas != 0;
@@ -195,6 +199,9 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .alters_feed = m->alters_feed,
                                 .layout = (uint8_t)m->layout,
                                 .alters_layout = m->alters_layout,
+                                .database = m->database,
+                                .is_protected = m->is_protected,
+                                .allows_flushall = m->allows_flushall,
                                 .based_on = m->based_on,
                                 .former_replicas = (uint8_t)m->former_replicas,
                                 .partitions = m->partitions,

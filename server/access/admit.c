@@ -98,6 +98,18 @@ bool admission_require(struct admission *a, const struct need *need, const struc
     return true;
 }
 
+/* Which databases exist is known only later, so the request takes its client's rights on all sixteen along. */
+static void note_database_rights(struct request *r, const struct access_caller *caller)
+{
+    for (uint32_t number = 0; number <= KV_DATABASE_MAX; number++) {
+        char name[16] = "default";
+        if (number != 0) (void)snprintf(name, sizeof name, "db%u", number);
+        enum access_right right = caller_right_named(r->w, caller, name);
+        r->denied.read |= (uint16_t)((right < RIGHT_READ) << number);
+        r->denied.write |= (uint16_t)((right < RIGHT_WRITE) << number);
+    }
+}
+
 static void admit(struct request *r, struct audit_actor actor, bool counts)
 {
     struct need need = need_of(&r->body);
@@ -119,6 +131,7 @@ static void admit(struct request *r, struct audit_actor actor, bool counts)
         return;
     }
     if (need.scope == NEED_JOB && !job_view_begin(r, actor.caller)) return;
+    if (r->body.op == KV_OP_FLUSHALL || r->body.op == KV_OP_KVDATABASE) note_database_rights(r, actor.caller);
     if (need.audit != AUDIT_NEVER) audit_request(r, actor, need.audit == AUDIT_SAMPLED);
     request_start(r);
 }

@@ -2,6 +2,7 @@
 #include <strings.h>
 
 #include "client/base/text.h"
+#include "client/wire/database.h"
 #include "client/wire/saga.h"
 #include "server/access/access_impl.h"
 
@@ -59,12 +60,27 @@ static struct need need_named(const struct kv_request *q)
     return (struct need){.scope = NEED_NAMED, .right = RIGHT_ADMIN, .name = q->args[0], .audit = audit_of(q)};
 }
 
+/* Whoever takes a database number receives the writes of all clients that select it. */
+static bool concerns_cluster(const struct kv_request *q)
+{
+    if (q->op == KV_OP_KSSET) return q->arg_count < 2 || !kv_slice_eq(q->args[1], kv_str("PROTECT"));
+    if (q->op != KV_OP_KSCREATE || q->arg_count != 2) return false;
+    struct kv_arena arena = {0};
+    struct kv_keyspace k;
+    bool takes_number = kv_keyspace_decode(q->args[1], &arena, &k) == KV_OK && k.database != 0 &&
+                        k.database != KV_DATABASE_NONE && k.database != kv_database_number(q->args[0]);
+    kv_arena_free(&arena);
+    return takes_number;
+}
+
 struct need need_of(const struct kv_request *q)
 {
     if (q->op == KV_OP_JOBOPEN && q->arg_count == 2 && begins_with(q, kv_job_kind_text(KV_JOB_SAGA)))
         return (struct need){.scope = NEED_SAGA};
     if (q->op == KV_OP_JOBLIST && q->arg_count > 0) return need_on(q, RIGHT_READ, ACCESS_CLUSTER);
     if (q->op == KV_OP_SCRIPT && begins_with(q, "flush")) return need_data(q, RIGHT_WRITE);
+    if (q->op == KV_OP_KVDATABASE && q->arg_count == 2) return (struct need){.scope = NEED_NOTHING}; /* r->denied */
+    if (kv_op_is_of_keyspaces(q->op) && concerns_cluster(q)) return need_on(q, RIGHT_ADMIN, ACCESS_CLUSTER);
     enum kv_cmd_right right = kv_op_right(q->op);
     assert(right != KV_CMD_RIGHT_NONE); /* only gateway commands have it */
     switch (right) {

@@ -155,9 +155,8 @@ static struct key_census node_census(const struct worker *w)
     uint32_t cursor = 0;
     struct key_census sum = {.expired = w->expiry->expired_keys};
     for (const struct group *g; (g = group_next(w, &cursor)) != NULL;) {
-        const struct kv_keyspace *k = keyspaces_find(w, g->descriptor.keyspace);
-        uint32_t database = k == NULL ? 0 : kv_database_number(k->name);
-        if (database == 0 && g->descriptor.keyspace != KV_KEYSPACE_DEFAULT) continue;
+        uint32_t database = keyspaces_database(w, g->descriptor.keyspace);
+        if (database > KV_DATABASE_MAX) continue;
         struct store_tally t = store_tally(w->store, g->id);
         count_add(&sum.held[database], t.keys, t.expiring);
         if (database == 0 && group_leads(g)) count_add(&sum.led, t.keys, t.expiring);

@@ -1,6 +1,5 @@
 #include "server/cluster/keyspaces.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/text.h"
@@ -17,6 +16,7 @@ struct keyspaces {
     uint32_t count, next_id;
     uint64_t directory; /* index of the entry that changed it last */
     bool known;         /* from a replica of partition 0, or told */
+    const struct kv_keyspace *databases[KV_DATABASE_MAX + 1]; /* by number: each command on one asks */
 };
 
 struct keyspaces *keyspaces_create(void)
@@ -31,6 +31,7 @@ struct keyspaces *keyspaces_create(void)
     }
     k->list[0] = exec_keyspace_default;
     k->count = 1;
+    k->databases[0] = &k->list[0];
     return k;
 }
 
@@ -109,6 +110,7 @@ static void take_over(struct worker *w, const struct keyspaces *fresh)
     k->count = fresh->count;
     k->next_id = fresh->next_id;
     k->directory = fresh->directory;
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) k->databases[i] = kv_database_holder(i, k->list, k->count);
     w->observer->catalog_changed(w);
     map_forget(w);
 }
@@ -254,13 +256,14 @@ bool keyspaces_is_adaptive(const struct worker *w, uint32_t id)
 
 uint32_t keyspaces_database(const struct worker *w, uint32_t id)
 {
-    if (id == KV_KEYSPACE_DEFAULT) return 0;
     const struct kv_keyspace *k = keyspaces_find(w, id);
-    uint32_t number = k == NULL ? 0 : kv_database_number(k->name);
-    if (number != 0) return number;
-    char name[16];
-    (void)snprintf(name, sizeof name, "db%u", id);
-    return id <= KV_DATABASE_MAX && keyspaces_named(w, kv_str(name)) != NULL ? KEYSPACES_NO_DATABASE : id;
+    return k == NULL ? KV_DATABASE_NONE : kv_database_of(k, w->keyspaces->list, w->keyspaces->count);
+}
+
+const struct kv_keyspace *keyspaces_of_database(const struct worker *w, uint32_t number)
+{
+    const struct keyspaces *k = w->keyspaces;
+    return number <= KV_DATABASE_MAX ? k->databases[number] : kv_database_holder(number, k->list, k->count);
 }
 
 bool keyspaces_is_gone(const struct worker *w, uint32_t id)

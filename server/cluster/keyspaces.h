@@ -1,5 +1,6 @@
 #ifndef SERVER_KEYSPACES_H
 #define SERVER_KEYSPACES_H
+#include "client/wire/database.h"
 #include "server/core/node.h"
 
 /* What this node knows of keyspaces: a copy of the rows that its replica of partition 0 has applied, read
@@ -28,9 +29,9 @@ const struct kv_keyspace *keyspaces_named(const struct worker *w, struct kv_slic
 bool keyspaces_is_ap(const struct worker *w, uint32_t id);   /* false also if it is not known */
 bool keyspaces_is_adaptive(const struct worker *w, uint32_t id); /* likewise */
 bool keyspaces_is_gone(const struct worker *w, uint32_t id); /* it was there, and was dropped */
-/* The number that SELECT takes for a keyspace: N for dbN, and else its id, unless a database has that number. */
-#define KEYSPACES_NO_DATABASE UINT32_MAX
-uint32_t keyspaces_database(const struct worker *w, uint32_t id);
+/* The numbers of SELECT (client/wire/database.h). */
+uint32_t keyspaces_database(const struct worker *w, uint32_t id); /* KV_DATABASE_NONE also if it is not known */
+const struct kv_keyspace *keyspaces_of_database(const struct worker *w, uint32_t number);
 /* All of them, `default` first; and the number of the state of partition 0 they are as of, 0: not known. */
 const struct kv_keyspace *keyspaces_all(const struct worker *w, uint32_t *count, uint64_t *directory);
 #endif

@@ -6,6 +6,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
+#include "server/commands/entry_rules.h"
 #include "server/request/request.h"
 
 enum { POLL_MS = 10, POLLS_PER_ATTEMPT = 100 };
@@ -93,19 +94,64 @@ static void finish(struct request *r, uint32_t keyspace)
     request_finish(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .value = kv_str(text), .node = r->w->node_id});
 }
 
+static void create_or_poll(struct request *r, const char *name)
+{
+    if (r->tries % POLLS_PER_ATTEMPT == 0) create(r, name);
+    else poll_later(r);
+}
+
+static void ensure(struct request *r, uint64_t number, const char *name)
+{
+    const struct kv_keyspace *k = keyspaces_named(r->w, kv_str(name));
+    if (number < 1 || number > KV_DATABASE_MAX) request_fail(r, KV_BAD_ARGUMENT, "DB index is out of range");
+    else if (k != NULL) finish(r, k->id);
+    else create_or_poll(r, name);
+}
+
+static bool is_use(const struct request *r, const char *use)
+{
+    return kv_slice_eq(r->body.args[1], kv_str(use));
+}
+
+static void refuse_right(struct request *r, const char *name)
+{
+    char why[96];
+    (void)snprintf(why, sizeof why, "the user lacks the right %s on keyspace '%s'",
+                   is_use(r, DATABASE_USE_WRITE) ? "write" : "read", name);
+    request_fail(r, KV_DENIED, why);
+}
+
+/* `number` is 0 for a name. */
+static void look_up(struct request *r, uint32_t number, const char *name)
+{
+    if (!catalog_await(r)) return;
+    const struct kv_keyspace *k =
+        number != 0 ? keyspaces_of_database(r->w, number) : keyspaces_named(r->w, r->body.args[0]);
+    bool writes = is_use(r, DATABASE_USE_WRITE);
+    if (k != NULL) finish(r, k->id);
+    else if (number == 0 || number > KV_DATABASE_MAX || is_use(r, DATABASE_USE_FIND)) finish(r, 0);
+    else if (!request_may_use_database(r, number, writes)) refuse_right(r, name);
+    else if (writes || is_use(r, DATABASE_USE_READ)) create_or_poll(r, name);
+    else finish(r, 0);
+}
+
 enum route_choice databases_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     (void)rule, (void)out;
     uint64_t number;
     char name[16];
-    if (!kv_parse_u64(r->body.args[0], &number) || number < 1 || number > KV_DATABASE_MAX) {
-        request_fail(r, KV_BAD_ARGUMENT, "DB index is out of range");
-        return ROUTE_TAKEN;
-    }
+    if (!kv_parse_u64(r->body.args[0], &number) || number > KV_DATABASE_NUMBER_MAX) number = 0;
     (void)snprintf(name, sizeof name, "db%u", (unsigned)number);
-    const struct kv_keyspace *k = keyspaces_named(r->w, kv_str(name));
-    if (k != NULL) finish(r, k->id);
-    else if (r->tries % POLLS_PER_ATTEMPT == 0) create(r, name);
-    else poll_later(r);
+    if (r->body.arg_count == 1) ensure(r, number, name);
+    else look_up(r, (uint32_t)number, name);
     return ROUTE_TAKEN;
+}
+
+bool databases_refuse_create(struct request *r)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace k;
+    bool has_settings = kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK && (k.database != 0 || k.is_protected);
+    kv_arena_free(&arena);
+    return has_settings && request_needs_feature(r, ENTRY_KEYSPACE_SETTINGS);
 }

@@ -114,7 +114,8 @@ struct gate_services {
     uint32_t (*user_home)(void *node, const char *user); /* the keyspace that it begins in, or 0; may be NULL */
     uint32_t (*replicas_connected)(void *node);
     uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
-    bool (*has_keyspace)(void *node, uint32_t id);
+    uint32_t (*database)(void *node, uint32_t number);      /* likewise by the number of SELECT, or it is unsure */
+    uint32_t (*database_of)(void *node, uint32_t keyspace); /* that number, or KV_DATABASE_NONE */
     bool (*has_transactions)(void *node, uint32_t keyspace); /* may be NULL: never */
     const struct kv_keyspace *(*ap_keyspace)(void *node, uint32_t id); /* NULL: it is no AP keyspace. May be NULL */
     void (*checkpoint)(void *node); /* begins one, or one more behind that under way */

@@ -3,6 +3,7 @@
 #include "server/gateway/auth.h"
 #include "server/gateway/host_impl.h"
 #include "server/net/peer.h"
+#include "server/request/state.h"
 
 static bool config_next_visible(void *node, uint32_t *cursor, const char **name, char value[256])
 {
@@ -106,9 +107,17 @@ static bool has_transactions(void *node, uint32_t keyspace)
     return k == NULL || k->mode != KV_MODE_AP;
 }
 
-static bool has_keyspace(void *node, uint32_t id)
+/* A node that has just started may hold an old list, in which a named keyspace has a number that it has since lost. */
+static uint32_t database(void *node, uint32_t number)
 {
-    return keyspaces_find(node, id) != NULL;
+    const struct worker *w = node;
+    const struct kv_keyspace *k = keyspaces_of_database(w, number);
+    return k != NULL && (w->routing->catalog.has_passed || kv_is_plain_database(k)) ? k->id : 0;
+}
+
+static uint32_t database_of(void *node, uint32_t keyspace)
+{
+    return keyspaces_database(node, keyspace);
 }
 
 void host_services_init(struct host *h)
@@ -131,7 +140,8 @@ void host_services_init(struct host *h)
                                          .user_is_current = user_is_current,
                                          .replicas_connected = replicas_connected,
                                          .keyspace = keyspace_named,
-                                         .has_keyspace = has_keyspace,
+                                         .database = database,
+                                         .database_of = database_of,
                                          .has_transactions = has_transactions,
                                          .ap_keyspace = ap_keyspace,
                                          .checkpoint = checkpoint,

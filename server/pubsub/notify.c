@@ -48,7 +48,7 @@ static void publish(struct worker *w, const struct change_record *record, const 
 {
     struct kv_buf *channel = &w->changes->channel;
     kv_buf_clear(channel);
-    if (record->place == KEYSPACES_NO_DATABASE) {
+    if (record->place == KV_DATABASE_NONE) {
         const struct kv_keyspace *k = keyspaces_find(w, record->keyspace);
         if (k == NULL) return;
         kv_buf_printf(channel, "__%s@%.*s__:", family, (int)k->name.size, (const char *)k->name.data);

@@ -1,5 +1,6 @@
 #include "server/request/catalog_check.h"
 
+#include "client/wire/database.h"
 #include "server/cluster/keyspaces.h"
 #include "server/request/request.h"
 
@@ -9,8 +10,10 @@ static bool knows_all(const struct worker *w, struct kv_slice listing)
     struct kv_keyspace *list = NULL;
     uint32_t count = 0;
     bool knows = kv_keyspace_list_decode(listing, &arena, &list, &count) == KV_OK;
-    for (uint32_t i = 0; knows && i < count; i++)
-        knows = keyspaces_find(w, list[i].id) != NULL || keyspaces_is_gone(w, list[i].id);
+    for (const struct kv_keyspace *k = list; knows && k < list + count; k++) {
+        const struct kv_keyspace *own = keyspaces_find(w, k->id);
+        knows = own != NULL ? kv_keyspace_has_settings_of(own, k) : keyspaces_is_gone(w, k->id);
+    }
     kv_arena_free(&arena);
     return knows;
 }
@@ -23,6 +26,8 @@ static void listed(struct request *r, const struct kv_reply *reply)
     if (reply->err != KV_OK || !knows_all(r->w, reply->value)) return;
     c->has_passed = true;
     c->passed_ns = c->opened_ns;
+    if (c->is_awaited) request_wake(r->w);
+    c->is_awaited = false;
 }
 
 static bool covers(const struct catalog_check *c, uint64_t since_ns)
@@ -45,4 +50,21 @@ enum catalog_verdict catalog_check(struct worker *w, uint64_t since_ns)
     r->body = (struct kv_request){.op = KV_OP_KSLIST, .deadline_ms = CATALOG_WAIT_MS};
     request_start(r);
     return covers(c, since_ns) ? CATALOG_CURRENT : CATALOG_PENDING;
+}
+
+bool catalog_await(struct request *r)
+{
+    struct worker *w = r->w;
+    if (!r->lacks_keyspace || !keyspaces_are_known(w)) r->asked_ns = env_now_ns(w->env);
+    r->lacks_keyspace = true;
+    switch (catalog_check(w, r->asked_ns)) {
+    case CATALOG_CURRENT: return true;
+    case CATALOG_IN_DOUBT: request_fail(r, KV_LOADING, CATALOG_DOUBT); break;
+    case CATALOG_PENDING:
+        w->routing->catalog.is_awaited = true;
+        r->partition = UINT32_MAX;
+        request_park(r, KV_MS(CATALOG_POLL_MS));
+        break;
+    }
+    return false;
 }

@@ -6,6 +6,7 @@
  * one does not, it compares its list with a linearizable read of partition 0. A worker has one such read open at most. */
 struct catalog_check {
     bool is_open, has_passed;
+    bool is_awaited;    /* by a parked request */
     uint64_t opened_ns; /* of the open read, or the last */
     uint64_t passed_ns; /* the list holds every keyspace that existed then and was not dropped since */
 };
@@ -20,4 +21,6 @@ enum catalog_verdict {
 
 /* For a request that first missed its keyspace at `since_ns`. */
 enum catalog_verdict catalog_check(struct worker *w, uint64_t since_ns);
+/* The same for the request that is being routed. True: CATALOG_CURRENT. False: it is parked, or has been refused. */
+bool catalog_await(struct request *r);
 #endif

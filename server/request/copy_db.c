@@ -19,7 +19,7 @@ bool copy_db_names_other(uint32_t database, const struct kv_slice *args, uint32_
     int64_t number;
     if (database == 0) return false; /* the command refuses other numbers, in the words of Redis */
     for (uint32_t at = 2; (at = find_option(args, count, at, &number)) < count; at += 2)
-        if (database == KEYSPACES_NO_DATABASE || number != (int64_t)database) return true;
+        if (database == KV_DATABASE_NONE || number != (int64_t)database) return true;
     return false;
 }
 

@@ -57,6 +57,7 @@ struct request {
     bool is_large : 1;        /* txn/commit/large.h has taken it */
     bool lacks_keyspace : 1;  /* this node did not know its keyspace, since asked_ns */
     bool has_lost_link : 1;   /* slow links no longer extend its deadline (lines.h) */
+    bool is_trial : 1;        /* of a flush: flush_guard.h */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;
@@ -74,6 +75,9 @@ struct request {
     uint32_t forward_node;
     uint32_t partition;   /* where it was last sent */
     uint32_t range_epoch; /* READING: of the partition when it was routed there */
+    struct {              /* FLUSHALL, KVDATABASE: bit N says that its client lacks the right on dbN; 0: on `default` */
+        uint16_t read, write;
+    } denied;
     union {
         uint64_t scan_wall_ms; /* KVSCAN, KVCOUNT: the time of the first attempt here; 0: none yet */
         uint64_t connected_ns; /* with body.led_only: when its connection was opened */
@@ -131,6 +135,11 @@ static inline bool request_is_anywhere(const struct request *r)
 static inline bool request_is_orphan(const struct request *r)
 {
     return r->needs_client && r->w->routing->owner_is_gone(r);
+}
+static inline bool request_may_use_database(const struct request *r, uint32_t number, bool writes)
+{
+    assert(number <= KV_DATABASE_MAX);
+    return ((writes ? r->denied.write : r->denied.read) >> number & 1) == 0;
 }
 /* True: the cluster has not reached that feature level, and the request has been refused. */
 bool request_needs_feature(struct request *r, uint32_t level);

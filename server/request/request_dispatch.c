@@ -17,20 +17,10 @@ static const struct kv_key_rule *rule_of(struct request *r)
     if (r->body.keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default;
     const struct kv_keyspace *k = keyspaces_find(w, r->body.keyspace);
     if (k != NULL) return &k->rule;
-    if (!r->lacks_keyspace || !keyspaces_are_known(w)) r->asked_ns = env_now_ns(w->env);
-    r->lacks_keyspace = true;
     bool is_gone = keyspaces_is_gone(w, r->body.keyspace);
-    switch (is_gone ? CATALOG_CURRENT : catalog_check(w, r->asked_ns)) {
-    case CATALOG_PENDING:
-        r->partition = UINT32_MAX;
-        request_park(r, KV_MS(CATALOG_POLL_MS));
-        break;
-    case CATALOG_IN_DOUBT: request_fail(r, KV_LOADING, CATALOG_DOUBT); break;
-    case CATALOG_CURRENT:
-        snprintf(text, sizeof text, "%u %s", r->body.keyspace, is_gone ? "was dropped" : "was never created");
-        request_fail(r, KV_NO_KEYSPACE, text);
-        break;
-    }
+    if (!is_gone && !catalog_await(r)) return NULL;
+    snprintf(text, sizeof text, "%u %s", r->body.keyspace, is_gone ? "was dropped" : "was never created");
+    request_fail(r, KV_NO_KEYSPACE, text);
     return NULL;
 }
 

@@ -25,6 +25,7 @@
 #include "server/net/peer_impl.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
+#include "server/request/flush_guard.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/split.h"
@@ -36,6 +37,11 @@
 #include "server/worker/loop.h"
 
 /* A folder of server/ calls only the folders below it. Calls upward go through these tables. */
+
+static bool refuse_create(struct request *r)
+{
+    return txn_refuse_retention(r) || databases_refuse_create(r);
+}
 
 static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVMAP] = {.start = admin_map_start},
@@ -72,7 +78,10 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVREPAIR] = {.start = quorum_repair_start},
     [KV_OP_TXWATCH] = {.start = txn_watch_start},
     [KV_OP_TXMARK] = {.before_propose = txn_before_mark},
-    [KV_OP_KVCLEAR] = {.before_propose = txn_before_clear},
+    [KV_OP_FLUSHALL] = {.refuse = flush_guard_all},
+    [KV_OP_FLUSHDB] = {.refuse = flush_guard},
+    [KV_OP_KVFLUSH] = {.refuse = flush_guard},
+    [KV_OP_KVCLEAR] = {.refuse = flush_guard, .before_propose = txn_before_clear},
     [KV_OP_TXLIST] = {.route = txn_route_list},
     [KV_OP_TXLOCK] = {.route = txn_route_step, .before_propose = locks_before_propose},
     [KV_OP_TXCOMMIT] = {.route = txn_route_step},
@@ -93,7 +102,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KSJOIN] = {.refuse = removal_refuse_join},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
-    [KV_OP_KSCREATE] = {.refuse = txn_refuse_retention, .before_propose = place_before_create},
+    [KV_OP_KSCREATE] = {.refuse = refuse_create, .before_propose = place_before_create},
     [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
 };
 

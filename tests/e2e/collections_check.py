@@ -94,7 +94,7 @@ def databases_are_made_once():
     assert sorted([c.read_response() for _ in range(4)][3][0] for c in connections) == [1, 2, 3, 4, 5]
     assert redis.Redis(port=port, db='db15').get('n') == b'5' and r.get('n') is None
     assert redis.Redis(port=port, db=15).client_info()['db'] == 15
-    assert redis.Redis(port=port, db=2).get('n') is None  # 2 is the id of db15
+    assert redis.Redis(port=port, db=2).get('n') is None  # an id is no number
 
 
 def fill():

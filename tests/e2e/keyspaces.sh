@@ -58,10 +58,11 @@ for n in 1 2 3; do
     expect "a key of its own there" "$n" "$(said $n 'SELECT log' "SET only-$n $n" "GET only-$n")"
 done
 expect "which default does not have" 0 "$(said 1 'EXISTS only-1')"
-id=$(kvctl keyspace show log -o json | jq .id)
-expect "SELECT by id" 3 "$(said 2 "SELECT $id" DBSIZE)"
+id=30
+kvctl keyspace alter log --database $id >/dev/null || die "a number"
+expect "SELECT by number" 3 "$(said 2 "SELECT $id" DBSIZE)"
 expect "SELECT 0 is default" 0 "$(said 2 'SELECT log' 'SELECT 0' DBSIZE)"
-heard 1 'SELECT 1000' | grep -q 'out of range' || die "SELECT 1000 is neither a database nor an id"
+heard 1 'SELECT 1000' | grep -q 'out of range' || die "SELECT 1000 is no database"
 heard 1 'SELECT nope' | grep -q "no such keyspace: 'nope'" || die "SELECT of nothing"
 heard 1 'SELECT log' 'CLIENT LIST' | grep -q " db=$id " || die "CLIENT LIST tells no keyspace"
 

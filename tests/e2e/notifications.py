@@ -233,11 +233,9 @@ def events():
         assert listener("PING") == b"PONG" and not listener.pushes
 
     ap = Client(1, "SELECT carts")
-    plain = Redis(1)
-    plain("SELECT", "carts")
-    number = re.search(rb" db=(\d+)", plain("CLIENT", "INFO"))[1].decode()
+    kvctl("keyspace", "alter", "carts", "--database", "20")
     assert b"AP keyspace" in ap("CONFIG", "SET", SETTING, "KA")
-    assert b"AP keyspace" in ap("SUBSCRIBE", f"__keyevent@{number}__:set")
+    assert b"AP keyspace" in ap("SUBSCRIBE", "__keyevent@20__:set")
     assert b"AP keyspace" in ap("CLIENT", "TRACKING", "ON")
     assert b"AP keyspace" in Client(1, "CLIENT TRACKING ON", "SELECT carts")("GET", "a")
 
@@ -326,14 +324,10 @@ def waits():
 
 def numbers():
     kvctl("keyspace", "create", "orders", "--partition", "hash:1")
-    plain = Redis(1)
-    while plain("SELECT", "orders") != b"OK":
-        time.sleep(0.1)
-    number = re.search(rb" db=(\d+)", plain("CLIENT", "INFO"))[1].decode()
-    kvctl("keyspace", "create", f"db{number}", "--partition", "hash:1")
+    kvctl("keyspace", "create", "stock", "--partition", "hash:1", "--database", "9")
     writer = Client(1, f"CONFIG SET {SETTING} E$")
     listener = Client(1).listen("PSUBSCRIBE", "__keyevent@*")
-    for keyspace, shown in (f"db{number}", number), ("orders", "orders"):
+    for keyspace, shown in ("stock", 9), ("orders", "orders"):
         assert writer("SELECT", keyspace) == writer("SET", "a", 1) == b"OK"
         assert listener.push()[2] == f"__keyevent@{shown}__:set".encode()
 

@@ -51,7 +51,7 @@ refused 2 "the cursor is of another keyspace; next: scan without --cursor" scan 
 refused 2 "next: --yes rng" keyspace drop rng
 refused 2 "--yes rn is not the name" keyspace drop rng --yes rn
 refused 3 "'nope'" keyspace drop nope --yes nope
-refused 4 "cannot be dropped; next: FLUSHALL" keyspace drop default --yes default
+refused 4 "cannot be dropped; next: FLUSHDB" keyspace drop default --yes default
 
 # Borders and neighbours.
 refused 4 "a partition begins at that key already" keyspace split rng --at g

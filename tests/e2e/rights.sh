@@ -130,7 +130,8 @@ expect "a script that reads" 100 \
 told "a script that may write" NOPERM "$(redis 2 clerk 'SELECT wages' "EVAL \"return 1\" 0")"
 told "SCRIPT FLUSH" NOPERM "$(redis 2 clerk 'SELECT wages' 'SCRIPT FLUSH')"
 orders "EVAL \"redis.pcall('SELECT', 'wages'); return redis.call('SET', 'boss', 0)\" 0" >/dev/null
-orders 'SET boss 0' "COPY boss boss DB $(kvctl keyspace show wages -o json | jq .id) REPLACE" FLUSHALL >/dev/null
+kvctl keyspace alter wages --database 30 >/dev/null || die "a number for wages"
+orders 'SET boss 0' 'COPY boss boss DB 30 REPLACE' FLUSHALL >/dev/null
 expect "neither a script, COPY nor FLUSHALL leaves its keyspace" 100 "$(kvctl --keyspace wages get boss)"
 expect "PUBLISH" 0 "$(orders 'PUBLISH news hello')"
 told "PUBLISH by a reader" NOPERM "$(redis 2 clerk 'SELECT wages' 'PUBLISH news hello')"

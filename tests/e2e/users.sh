@@ -37,8 +37,7 @@ until_ok 10 logged 1 'event=serving\|serving' || die "no journal"
 # Before its keyspace is there, and after.
 told "a user whose keyspace is not there" "no such keyspace: 'orders', which user 'app' is bound to" "$(as 1 app app-secret)"
 told "who is not let in" NOAUTH "$(as 1 app app-secret 'GET k')"
-kvctl keyspace create orders --partition hash:3 --replicas 3 >/dev/null && kvctl keyspace create other --partition range:m --replicas 3 >/dev/null || die "create"
-id=$(kvctl keyspace show orders -o json | jq .id)
+kvctl keyspace create orders --partition hash:3 --replicas 3 --database 9 >/dev/null && kvctl keyspace create other --partition range:m --replicas 3 >/dev/null || die "create"
 for n in 1 2 3; do
     expect "a write of the bound user at node $n" OK "$(as $n app app-secret "SET k$n v$n")"
     expect "in its keyspace" "v$n" "$(kvctl --keyspace orders get "k$n")"
@@ -48,11 +47,11 @@ expect "HELLO" "v2" "$(printf '%s\n' 'HELLO 3 AUTH app app-secret SETNAME me' 'G
 for to in 0 1 other default nope; do
     told "SELECT $to of a bound user" "^NOPERM user 'app' is bound to keyspace 'orders'" "$(as 1 app app-secret "SELECT $to")"
 done
-expect "SELECT of its own" v1 "$(as 1 app app-secret 'SELECT orders' "SELECT $id" 'GET k1')"
+expect "SELECT of its own" v1 "$(as 1 app app-secret 'SELECT orders' 'SELECT 9' 'GET k1')"
 told "keys of slots are those of default" NOPERM "$(as 1 app app-secret 'CLUSTER GETKEYSINSLOT 0 9')"
 expect "DBSIZE" 3 "$(as 2 app app-secret DBSIZE)"
 expect "ACL WHOAMI" app "$(as 1 app app-secret 'ACL WHOAMI')"
-told "CLIENT INFO" " db=$id .* user=app " "$(printf '%s\n' 'AUTH app app-secret' 'CLIENT INFO' | redis-cli -h 127.0.0.1 -p "$P" | grep db=)"
+told "CLIENT INFO" " db=9 .* user=app " "$(printf '%s\n' 'AUTH app app-secret' 'CLIENT INFO' | redis-cli -h 127.0.0.1 -p "$P" | grep db=)"
 told "RESET" NOAUTH "$(as 1 app app-secret RESET 'GET k1')"
 expect "RESET unbinds" OK "$(as 1 app app-secret RESET 'AUTH free free-secret' 'SELECT other')"
 expect "and leaves the user's keyspace" 0 "$(as 1 app app-secret RESET 'AUTH free free-secret' 'EXISTS k1')"

@@ -11,6 +11,8 @@
  * X(name, what its author forgot) */
 #define MUTANTS(X)                                                                                                     \
     X(job_takes_late_reply, "a job takes a reply of an earlier term for that of its current step")                     \
+    X(flush_overtaken, "writes that are pipelined behind a flush do not wait for it")                                  \
+    X(select_unknown_is_absent, "a node that has not heard from its cluster calls a database out of range")            \
     X(link_never_tunnels, "a broken link is not carried by a third node")                                              \
     X(birth_forgets_commit, "the log does not say that the entry of a birth is committed")                             \
     X(damaged_parent_ends, "a damaged replica ends although some of its keys have no known owner")                     \

@@ -137,6 +137,12 @@ static void slip_add(struct swarm *w, uint32_t contact)
     if (!cluster_join(w->cluster, contact)) askf(w, contact, KV_OP_KSTOKEN, "%032u 1000", any_node(w));
 }
 
+static void change_setting(struct swarm *w, uint32_t contact)
+{
+    static const char *const changes[] = {"PROTECT ON", "PROTECT OFF", "PROTECT OFF", "DATABASE 2", "DATABASE none"};
+    askf(w, contact, KV_OP_KSSET, "%s %s", own_keyspace, changes[swarm_below(w, sizeof changes / sizeof *changes)]);
+}
+
 /* Its own keyspace is created, altered and dropped; that of the clients is altered. */
 static void slip_keyspace(struct swarm *w, uint32_t contact)
 {
@@ -152,6 +158,7 @@ static void slip_keyspace(struct swarm *w, uint32_t contact)
     altered.layout = made.partitions == 1 ? KV_LAYOUT_PINNED : KV_LAYOUT_ADAPTIVE;
     if (what == 0) set_replicas(w, contact, altered, made.replicas);
     else if (what == 1) askf(w, contact, KV_OP_KSDROP, "%s JOB", own_keyspace);
+    else if (k != NULL && what == 4) change_setting(w, contact);
     else if (k != NULL && k->mode == KV_MODE_AP && what == 3) toggle_strict(w, contact, *k);
     else if (k != NULL && what > 2) set_replicas(w, contact, *k, made.replicas);
     else if (w->reshapes++ < RESHAPES_MAX) ask_keyspace(w, contact, KV_OP_KSCREATE, &made);

@@ -57,6 +57,10 @@
     X("model", 0, "MODEL", "register, counter, set or list (default: by the operations)")                              \
     X("keyspace", 0, "NAME", "whose keys (default: default)")                                                          \
     X("layout", 0, "HOW", "adaptive: merge partitions that transactions keep crossing; or pinned")                     \
+    X("database", 0, "N", "the number by which SELECT finds it, or none (default)")                                    \
+    X("protect", 0, "", "refuse flushes and drops of the keyspace")                                                    \
+    X("unprotect", 0, "", "allow them again")                                                                          \
+    X("flushall", 0, "HOW", "of default: allow or refuse a FLUSHALL that would empty other databases")                 \
     X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")                              \
     X("replicas", 0, "N", "copies of each partition (default 3, or fewer until nodes join)")                           \
     X("delimiter", 0, "C", "CSV: the character between cells")                                                         \

@@ -170,6 +170,14 @@ static bool is_element_wanted(const struct salvage *s, struct kv_slice key)
     return false;
 }
 
+/* A command that assigns a database number reads them all. */
+static bool is_keyspace_row(struct kv_slice key)
+{
+    if (key.size < sizeof(uint32_t) || kv_key_keyspace(key) != KV_KEYSPACE_SYSTEM) return false;
+    struct kv_slice name = kv_key_user(KV_KEY_RANGE, key);
+    return name.size > 2 && memcmp(name.data, "k/", 2) == 0;
+}
+
 /* Elements go into `newer` at once, so that the replay can list them in one table. */
 static enum kv_err row_stash(void *context, const char *database, struct kv_slice key, struct kv_slice value, uint64_t page)
 {
@@ -193,7 +201,9 @@ static enum kv_err row_stash(void *context, const char *database, struct kv_slic
     } else if (strcmp(database, "data") != 0) {
         return KV_OK;
     }
-    if (memtable_get(s->wanted, STORE_DATA, key, kv_slice(NULL, 0), &nothing) != MEMTABLE_VALUE) return KV_OK;
+    if (!is_keyspace_row(key) &&
+        memtable_get(s->wanted, STORE_DATA, key, kv_slice(NULL, 0), &nothing) != MEMTABLE_VALUE)
+        return KV_OK;
     return memtable_put(s->base, &row) ? KV_OK : KV_BUSY;
 }
 

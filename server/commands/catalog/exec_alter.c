@@ -5,8 +5,7 @@
 
 /* KSALTER: what a keyspace is to be, replicas, zones and more labels, in one entry that opens a job. */
 
-/* The list is the same, and as of this entry: all nodes read its rows again. */
-static bool touch_names(struct exec *x)
+bool directory_touch_names(struct exec *x)
 {
     struct exec_entry names;
     return exec_load(x, kv_str(EXEC_ROW_NAMES), &names) &&
@@ -20,7 +19,7 @@ bool exec_keyspace_restore(struct exec *x, struct kv_slice name, struct kv_slice
     if (!exec_load(x, exec_keyspace_row(name, key), &e)) return false;
     struct kv_buf next = {0};
     bool ok = !e.live || (exec_feed_keep(x, e.value.payload, row, &next) &&
-                          exec_put(x, &e.key, kv_buf_slice(&next), 0, 0) && touch_names(x));
+                          exec_put(x, &e.key, kv_buf_slice(&next), 0, 0) && directory_touch_names(x));
     kv_buf_free(&next);
     return ok;
 }
@@ -207,7 +206,7 @@ static bool put_row(struct exec *x, const struct kv_key *key, const struct kv_ke
     struct kv_buf row = {0};
     kv_keyspace_encode(k, &row);
     if (row.failed) x->failed = KV_IO;
-    bool ok = !row.failed && exec_put(x, key, kv_buf_slice(&row), 0, 0) && touch_names(x);
+    bool ok = !row.failed && exec_put(x, key, kv_buf_slice(&row), 0, 0) && directory_touch_names(x);
     kv_buf_free(&row);
     return ok;
 }
@@ -247,8 +246,10 @@ bool exec_keyspace_found(struct exec *x)
         x->failed = KV_CORRUPT;
         ok = false;
     }
-    if (ok && k.layout == KV_LAYOUT_UNSET) {
-        k.layout = KV_LAYOUT_ADAPTIVE;
+    bool allows_flushall = entry_has(x, ENTRY_KEYSPACE_SETTINGS);
+    if (ok && (k.layout == KV_LAYOUT_UNSET || allows_flushall)) {
+        if (k.layout == KV_LAYOUT_UNSET) k.layout = KV_LAYOUT_ADAPTIVE;
+        k.allows_flushall = allows_flushall;
         ok = put_row(x, &e.key, &k);
     }
     kv_arena_free(&arena);
@@ -313,7 +314,9 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     kv_keyspace_encode(&next, &then);
     if (grows) j.after = kv_buf_slice(&then); /* whoever knew the labels before their partition does would be refused there */
     if (before.failed || now.failed || then.failed) x->failed = KV_IO;
-    else if (exec_job_open(x, &b, &j) && exec_board_put(x, &b) && exec_put(x, &e.key, kv_buf_slice(&now), 0, 0) && touch_names(x)) directory_reply(x, &next);
+    else if (exec_job_open(x, &b, &j) && exec_board_put(x, &b) && exec_put(x, &e.key, kv_buf_slice(&now), 0, 0) &&
+             directory_touch_names(x))
+        directory_reply(x, &next);
     kv_buf_free(&before);
     kv_buf_free(&now);
     kv_buf_free(&then);

@@ -367,6 +367,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
                   SHOWN(k.name));
         return;
     }
+    if (!settings_before_create(x, &k, arena)) return;
     if (!load_number(x, EXEC_ROW_KEYSPACE, EXEC_KEYSPACE_FIRST, &k.id) ||
         !load_number(x, EXEC_ROW_PARTITION, 0, &given) ||
         !exec_load(x, kv_str(EXEC_ROW_NAMES), &names))
@@ -462,7 +463,8 @@ static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv
     struct exec_board b;
     struct kv_keyspace k;
     if (kv_slice_eq(a[0], exec_keyspace_default.name) || kv_slice_eq(a[0], kv_str("system"))) {
-        exec_deny(x, KV_CONDITION, "keyspace '%.*s' cannot be dropped; next: FLUSHALL deletes all keys of `default`", SHOWN(a[0]));
+        exec_deny(x, KV_CONDITION, "keyspace '%.*s' cannot be dropped; next: FLUSHDB deletes all keys of `default`",
+                  SHOWN(a[0]));
         return;
     }
     bool force = n == 2 && exec_word(a[1], "FORCE");
@@ -477,7 +479,7 @@ static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv
     }
     struct kv_job j = {.kind = KV_JOB_DROP, .keyspace = k.id, .name = k.name, .unit = kv_str("replicas"), .reason = kv_str("asked for")};
     uint32_t open_before;
-    if (!exec_board_load(x, &b)) return;
+    if (!settings_before_drop(x, &k, arena) || !exec_board_load(x, &b)) return;
     open_before = b.open_count;
     if (!end_jobs(x, &b, k.id, force, arena) || (n == 2 && !exec_job_open(x, &b, &j))) return;
     if ((n == 2 || b.open_count != open_before) && !exec_board_put(x, &b)) return;

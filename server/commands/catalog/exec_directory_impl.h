@@ -19,5 +19,10 @@ bool directory_refuse_twice(struct exec *x, const struct kv_keyspace *k);       
 bool directory_load(struct exec *x, struct kv_slice name, struct exec_entry *e); /* the live row of a keyspace */
 /* The names, as they are to be: without `leave`, and with `add`; size 0 for none. */
 bool directory_put_names(struct exec *x, struct kv_slice names, struct kv_slice leave, struct kv_slice add);
+bool directory_touch_names(struct exec *x); /* the same list as of this entry, so all nodes read the rows again */
 void directory_reply(struct exec *x, const struct kv_keyspace *k);
+
+/* exec_settings.c */
+bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_arena *arena); /* settles its number */
+bool settings_before_drop(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena);
 #endif

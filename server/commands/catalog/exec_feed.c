@@ -1,5 +1,6 @@
 #include "server/commands/catalog/exec_feed.h"
 
+#include "client/wire/database.h"
 #include "server/commands/exec_impl.h"
 
 #define RETENTION_MS_MIN UINT64_C(1000)
@@ -24,13 +25,17 @@ bool exec_feed_keep(struct exec *x, struct kv_slice current, struct kv_slice row
     struct kv_keyspace now, next;
     if (kv_keyspace_decode(current, &arena, &now) != KV_OK || kv_keyspace_decode(row, &arena, &next) != KV_OK) {
         x->failed = KV_CORRUPT;
-    } else if (now.feed_version == next.feed_version && now.layout == next.layout && now.strict == next.strict) {
+    } else if (now.feed_version == next.feed_version && now.layout == next.layout && now.strict == next.strict &&
+               kv_keyspace_has_settings_of(&now, &next)) {
         kv_buf_append_slice(out, row);
     } else {
         next.feed_ms = now.feed_ms;
         next.feed_version = now.feed_version;
         next.layout = now.layout;
         next.strict = now.strict;
+        next.database = now.database;
+        next.is_protected = now.is_protected;
+        next.allows_flushall = now.allows_flushall;
         kv_keyspace_encode(&next, out);
     }
     kv_arena_free(&arena);

@@ -37,7 +37,7 @@ static struct txn_listing *listing_at(const struct txn_listings *l, uint32_t i)
 
 const struct txn_listing *txn_listings_wanted(const struct txn_listings *l)
 {
-    return listing_at(l, l->fetched_count);
+    return l->wants_permit ? &l->permit : listing_at(l, l->fetched_count);
 }
 
 static int name_order(const void *a, const void *b)
@@ -51,6 +51,10 @@ enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply)
 {
     struct txn_listing *listing = listing_at(l, l->fetched_count);
     struct resp_value v;
+    if (l->wants_permit) {
+        l->wants_permit = false;
+        return KV_OK;
+    }
     assert(listing != NULL);
     if (resp_next(&reply, SIZE_MAX, &v) != KV_OK || v.type != (listing->is_count ? RESP_INTEGER : RESP_ARRAY))
         return KV_MALFORMED;
@@ -261,8 +265,19 @@ static bool run_dbsize(struct txn_listing_run *run)
     return true;
 }
 
-static bool run_flush(struct txn_listing_run *run)
+/* The permission for FLUSHALL includes that for FLUSHDB. */
+static void need_permit(struct txn_listings *l, enum kv_op flush)
 {
+    if (l->permit.flush != flush && l->permit.flush != KV_OP_FLUSHALL) {
+        l->permit.flush = flush;
+        l->wants_permit = true;
+    }
+    *l->miss_count += l->wants_permit;
+}
+
+static bool run_flush(struct txn_listing_run *run, enum kv_op flush)
+{
+    need_permit(run->plan->listings, flush);
     struct query q = query_all(EVERY_KEY);
     bool fits = collect(run, &q);
     run->doomed = q.keys;
@@ -282,7 +297,7 @@ bool txn_listing_run(struct txn_listing_run *run, const struct kv_txn_command *c
     x->refused = exec_check(c->op, c->args, c->arg_count, x->value_bytes_max, x->reply);
     if (x->refused != KV_OK) return true;
     bool fits;
-    if (kv_op_has(c->op, KV_CMD_FLUSH)) fits = run_flush(run);
+    if (kv_op_has(c->op, KV_CMD_FLUSH)) fits = run_flush(run, c->op);
     else if (c->op == KV_OP_KEYS) fits = run_keys(run, c->args[0]);
     else if (c->op == KV_OP_SCAN) fits = run_scan(run, c->args, c->arg_count);
     else fits = run_dbsize(run);

@@ -8,7 +8,8 @@
  * are judged by their rows, so the transaction sees its own writes. */
 struct txn_listing {
     struct kv_slice pattern;
-    bool is_count; /* it has only the number of all keys */
+    bool is_count;    /* it has only the number of all keys */
+    enum kv_op flush; /* unless KV_OP_NONE, it is only the permission for that flush (request/flush_guard.h) */
     uint64_t count;
     struct txn_name *names; /* private: in the order of SCAN */
 };
@@ -18,6 +19,8 @@ struct txn_listings {     /* zeroed at first, but for miss_count */
     /* private */
     struct kv_buf all; /* of txn_listing; those from fetched_count on are wanted */
     uint32_t fetched_count;
+    struct txn_listing permit;
+    bool wants_permit;
     size_t size_bytes;
     struct kv_arena memory;
 };
@@ -28,8 +31,8 @@ static inline bool txn_lists_keys(enum kv_op op)
 }
 
 const struct txn_listing *txn_listings_wanted(const struct txn_listings *l); /* NULL: none is missing */
-/* Takes the reply of KEYS or DBSIZE for the wanted one. KV_TOO_BIG: over txn_read_bytes in all; KV_IO: out of memory;
- * KV_MALFORMED. */
+/* Takes the reply of KEYS, DBSIZE or the trial of a flush for the wanted one. KV_TOO_BIG: over txn_read_bytes in all;
+ * KV_IO: out of memory; KV_MALFORMED. */
 enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply);
 void txn_listings_free(struct txn_listings *l);
 

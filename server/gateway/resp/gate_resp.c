@@ -44,6 +44,7 @@ static enum kv_err resp_open_face(struct gate *g)
 static void resp_close(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
+    resp_database_reset(c);
     resp_multi_reset(c);
     resp_blocking_reset(g);
     resp_pubsub_reset(c);
@@ -73,6 +74,10 @@ static void mark(struct resp_marks *m, const struct kv_reply *reply)
 static void resp_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_conn *c = resp_conn(g);
+    if (reply->id == RESP_LOOKUP_ID) {
+        resp_database_reply(c, reply);
+        return;
+    }
     if (reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write) mark(&c->marks, reply);
     if (!resp_slot(c, reply->id)->is_write || reply->id < c->barrier) {
         c->read_reply_bytes -= c->read_reply_bytes / 16;
@@ -84,7 +89,6 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
             resp_tracking_written(g, reply);
     }
     resp_poll_reply(c, reply);
-    if (c->awaits_database && resp_database_reply(g, reply)) return;
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
     if (c->blocked != NULL && resp_blocking_reply(g, reply)) return;
     if (reply->id + 1 == c->waitaof_end && reply->err == KV_OK) {
@@ -151,7 +155,7 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
     uint32_t n = request->arg_count;
     uint64_t id;
     if (info->kind != KV_OP_KIND_W && reads_fill_output(g, c)) return KV_BUSY;
-    bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS) ||
+    bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS | KV_CMD_FLUSH) ||
                     kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING;
     bool is_barrier = may_span && resp_is_barrier(g, info, request);
     request->is_pipelined = is_barrier && resp_is_pipelined(g, request);
@@ -318,6 +322,10 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     g->commands++;
     if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, local, args + 1, n - 1, &c->scratch))
         return answer(g, &c->scratch);
+    if (c->database != 0 || c->in_multi || local != NULL) {
+        enum resp_prepared prepared = resp_database_prepare(g, op, local, args + 1, n - 1);
+        if (prepared != RESP_READY) return prepared == RESP_ANSWERED ? answer(g, &c->scratch) : KV_BUSY;
+    }
     if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
     if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return answer(g, &c->scratch);
     if (local != NULL) return run_local(g, local, args + 1, n - 1);
@@ -334,11 +342,11 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
 static enum kv_err dispatch_traced(struct gate *g, const struct kv_slice *args, uint32_t n)
 {
     uint64_t commands = g->commands;
-    uint32_t keyspace = resp_conn(g)->keyspace;
+    struct resp_selection selection = resp_selection(resp_conn(g));
     enum kv_err err = dispatch(g, args, n);
     const struct worker *w = resp_worker(g);
     if (w != NULL && changes_are_wanted(w, CHANGES_COMMANDS) && err == KV_OK && g->commands != commands)
-        resp_trace(g, keyspace, args, n);
+        resp_trace(g, resp_database_shown(g, selection), args, n);
     return err;
 }
 
@@ -357,7 +365,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
     *consumed = 0;
     while (*consumed < in.size && !g->closing) {
         if (c->auth_pending || c->awaits_multi || c->blocked != NULL || output_is_full(g, c)) return KV_BUSY;
-        if (c->awaits_database || (c->listener != NULL && resp_listener_holds(g))) return KV_BUSY;
+        if (c->lookup.is_open || (c->listener != NULL && resp_listener_holds(g))) return KV_BUSY;
         struct resp_limits limits = {!c->is_authenticated, g->services->value_bytes_max};
         size_t dropped = 0;
         enum kv_err err = KV_OK;
@@ -365,17 +373,20 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         if (*consumed >= prefetched && p->want == 0) prefetched = *consumed + resp_prefetch(g, rest);
         enum resp_parsed parsed = resp_parse(p, &limits, rest, &dropped);
         *consumed += dropped;
+        if (parsed != RESP_PARSED || p->at > c->lookup.covered_bytes) c->lookup.covered_bytes = 0;
         switch (parsed) {
         case RESP_MORE: return KV_OK;
         case RESP_NOTHING: break;
         case RESP_PARSED:
             err = dispatch_traced(g, p->args, p->count);
             if (err == KV_MALFORMED) *consumed = in.size;
+            if (c->lookup.is_open) c->lookup.covered_bytes = in.size - *consumed;
             if (err != KV_OK) {
                 if (c->mode == RESP_REPLY_SKIPPING) c->mode = RESP_REPLY_SKIP;
                 resp_parser_reset(p);
                 return g->closing ? KV_OK : err;
             }
+            if (c->lookup.covered_bytes > 0) c->lookup.covered_bytes -= p->at;
             break;
         case RESP_REFUSED:
         case RESP_BROKEN:
@@ -411,7 +422,7 @@ static bool resp_input_ended(struct gate *g)
 {
     const struct resp_conn *c = resp_conn(g);
     if (c->blocked != NULL) resp_blocking_input_ended(g);
-    return c->head == c->tail;
+    return c->head == c->tail && !c->lookup.is_open;
 }
 
 static void resp_seal(struct gate *g)

@@ -112,13 +112,20 @@ struct resp_conn { /* gate->state */
     struct kv_buf scratch; /* of a local reply */
     uint8_t protocol;
     uint32_t keyspace; /* SELECT */
+    uint32_t database; /* unless 0, `keyspace` follows this number (gate_resp_database.h) */
     uint8_t read_quorum, write_quorum; /* KV.QUORUM */
     uint32_t bound;    /* the keyspace that the user is bound to, 0: none; it is `keyspace` then */
     enum resp_reply_mode mode;
     bool is_authenticated;
     bool in_refused_multi; /* nothing runs until EXEC, DISCARD or RESET */
     bool in_multi, awaits_multi;
-    bool awaits_database;               /* gate_resp_database.h */
+    struct resp_lookup { /* gate_resp_database.h */
+        bool is_open;
+        uint8_t use;
+        enum kv_err err;
+        size_t covered_bytes; /* of the input from here on, for which its outcome holds */
+        char *detail;         /* of `err`; owned, may be NULL */
+    } lookup;
     bool in_exec;                       /* EXEC is running the commands that the gateway answers */
     bool is_pushing;                    /* the next answer confirms subscriptions, even under CLIENT REPLY OFF */
     struct resp_blocked *blocked;       /* gate_resp_blocking.h; NULL: no command waits */

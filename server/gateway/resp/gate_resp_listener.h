@@ -61,5 +61,5 @@ size_t resp_tracking_bytes(const struct resp_tracking *t);
 void resp_tracking_end(struct resp_listener *l);
 
 /* Shows a command that was taken, with its name, to MONITOR on every node. */
-void resp_trace(struct gate *g, uint32_t keyspace, const struct kv_slice *words, uint32_t count);
+void resp_trace(struct gate *g, uint32_t database, const struct kv_slice *words, uint32_t count);
 #endif

@@ -1,7 +1,6 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "server/gateway/resp/gate_resp.h"
-#include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
 #include <assert.h>
@@ -86,43 +85,6 @@ enum resp_ran resp_run_echo(struct gate *g, const struct kv_slice *a, uint32_t n
 {
     (void)g, (void)n;
     resp_put_bulk(out, a[0]);
-    return RESP_RAN;
-}
-
-enum resp_ran resp_run_select(struct gate *g, const struct kv_slice *a, uint32_t n,
-                              struct kv_buf *out)
-{
-    (void)n;
-    struct resp_conn *c = resp_conn(g);
-    int64_t index = -1;
-    uint32_t id = 0;
-    bool is_name = kv_name_is_valid(a[0]);
-    if (!is_name && !resp_integer(a[0], &index, out)) return RESP_RAN;
-    if (!is_name && (index < INT32_MIN || index > INT32_MAX)) {
-        resp_put_error(out, "ERR value is out of range, value must between %d and %d", INT32_MIN,
-                       INT32_MAX);
-        return RESP_RAN;
-    }
-    if (is_name) id = g->services->keyspace(g->services->node, a[0]);
-    else if (index >= 0) id = resp_database_find(g, (uint32_t)index);
-    if (c->is_face && id != KV_KEYSPACE_DEFAULT) { /* that face is of `default` alone: its slots are what clients know */
-        resp_put_error(out, "ERR SELECT is not allowed in cluster mode");
-        return RESP_RAN;
-    }
-    /* Its own by name: it may have been dropped and made again since. */
-    if (is_name && id != 0 && c->bound != 0 && kv_slice_eq(a[0], kv_str(c->bound_name))) c->bound = id;
-    if (!resp_user_may_select(c, id, out)) return RESP_RAN;
-    if (id == 0 && resp_database_can_create(g, index)) return resp_database_create(g, a[0], out);
-    if (id == 0 && is_name) {
-        resp_put_error(out, "ERR no such keyspace: '%.*s' is not known to this node; next: kvctl keyspace list",
-                       (int)a[0].size, (const char *)a[0].data);
-    } else if (id == 0) {
-        resp_put_error(out, "ERR DB index is out of range");
-    } else {
-        c->keyspace = id;
-        c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
-        resp_put_status(out, "OK");
-    }
     return RESP_RAN;
 }
 

@@ -34,7 +34,7 @@ struct resp_multi {
     uint32_t item_count;
     size_t size_bytes;
     uint32_t keyspace; /* of its keys; 0: it has none yet */
-    uint32_t selected; /* after the SELECTs that are queued */
+    struct resp_selection selected; /* after the SELECTs that are queued */
     bool has_failed;
     bool has_backlog;                /* the connection's last input has not been used up */
     const struct kv_slice *watching; /* the keys of the WATCH under way; NULL during EXEC */
@@ -50,6 +50,7 @@ bool resp_has_transactions(const struct gate *g)
 bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request)
 {
     if (kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING) return true; /* SCRIPT may wait for the catalog */
+    if (kv_op_has(request->op, KV_CMD_FLUSH)) return !MUTANT(flush_overtaken); /* after a split it has a second round */
     if (exec_finds_keys(request->op, request->args, request->arg_count)) return true;
     if (info->kind != KV_OP_KIND_W) return false;
     struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
@@ -135,6 +136,18 @@ static struct resp_multi *multi_of(struct gate *g, struct kv_buf *out)
     return c->multi;
 }
 
+struct resp_selection *resp_multi_selection(struct resp_conn *c)
+{
+    assert(c->in_multi);
+    return &c->multi->selected;
+}
+
+void resp_multi_fail_watch(struct gate *g, struct kv_buf *out)
+{
+    struct resp_multi *m = multi_of(g, out);
+    if (m != NULL) m->has_failed = true;
+}
+
 /* ---- collecting. Whatever returns false or NULL has put an error into `out`. ---- */
 
 static struct kv_slice *keep_args(struct resp_multi *m, const struct kv_slice *args, uint32_t count, struct kv_buf *out)
@@ -175,7 +188,7 @@ static bool queue_data(struct gate *g, struct kv_txn_command command, struct kv_
 {
     struct resp_multi *m = resp_conn(g)->multi;
     if (!kv_op_has(command.op, KV_CMD_MULTI)) return refuse_command(kv_op_info(command.op)->name, out);
-    if (!admit_keys(g, m->selected, &command, out)) return false;
+    if (!admit_keys(g, m->selected.keyspace, &command, out)) return false;
     /* As in Redis, bad syntax fails only its own command at EXEC, but a bad subcommand refuses all. So does a key or
      * value over the limit. */
     enum kv_err err = exec_check(command.op, command.args, command.arg_count, g->services->value_bytes_max, out);
@@ -184,8 +197,9 @@ static bool queue_data(struct gate *g, struct kv_txn_command command, struct kv_
     struct kv_slice *args = keep_args(m, command.args, command.arg_count, out);
     if (args == NULL) return false;
     command.args = args;
-    bool is_foreign = kv_op_has(command.op, KV_CMD_NAMES_DB) &&
-                      copy_db_names_other(resp_database_of(g, m->keyspace), args, command.arg_count);
+    bool is_foreign =
+        kv_op_has(command.op, KV_CMD_NAMES_DB) &&
+        copy_db_names_other(g->services->database_of(g->services->node, m->keyspace), args, command.arg_count);
     if (is_foreign) resp_put_error(out, "ERR " COPY_DB_REFUSAL " (applied: no)");
     else kv_buf_append(&m->commands, &command, sizeof command);
     return !is_foreign;
@@ -198,28 +212,16 @@ static bool answers_at_once(const struct local_command *local)
            (!resp_word(local->args[0], "REPLY") && !resp_word(local->args[0], "KILL"));
 }
 
-/* Finds the keyspace that later commands mean, without leaving the current one before EXEC. */
-static bool preview_select(struct gate *g, const struct kv_slice *args, struct kv_buf *out)
-{
-    struct resp_conn *c = resp_conn(g);
-    uint32_t current = c->keyspace;
-    (void)resp_run_select(g, args, 1, out);
-    c->multi->selected = c->keyspace;
-    c->keyspace = current;
-    if (!kv_slice_eq(kv_buf_slice(out), kv_str("+OK\r\n"))) return false;
-    kv_buf_clear(out);
-    return true;
-}
-
 static bool queue_local(struct gate *g, struct local_command local, struct kv_buf *out)
 {
     struct resp_multi *m = resp_conn(g)->multi;
     if (!answers_at_once(&local)) return refuse_command(local.command->name, out);
-    if (local.command->run == resp_run_select && !preview_select(g, local.args, out)) return false;
+    if (local.command->run == resp_run_select && !resp_database_choose(g, local.args[0], &m->selected, out))
+        return false;
     local.position = (uint32_t)(m->commands.size / sizeof(struct kv_txn_command));
     local.args = keep_args(m, local.args, local.arg_count, out);
     if (local.args == NULL) return false;
-    local.keyspace = m->selected;
+    local.keyspace = m->selected.keyspace;
     local.words[local.word_count++] = kv_str(local.command->name);
     for (uint32_t i = 0; i < local.arg_count && local.word_count < sizeof local.words / sizeof *local.words; i++)
         local.words[local.word_count++] = local.args[i];
@@ -364,7 +366,7 @@ enum resp_ran resp_run_multi(struct gate *g, const struct kv_slice *a, uint32_t 
     if (c->in_multi) return say(out, "-ERR MULTI calls can not be nested");
     if (multi_of(g, out) == NULL) return RESP_RAN;
     c->in_multi = true;
-    c->multi->selected = c->keyspace;
+    c->multi->selected = resp_selection(c);
     return say(out, "+OK");
 }
 

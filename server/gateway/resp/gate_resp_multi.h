@@ -12,6 +12,8 @@ bool resp_has_transactions(const struct gate *g); /* in the selected keyspace, a
 bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
                       uint32_t count);
 void resp_multi_fail(struct resp_conn *c); /* a command was refused: inside MULTI, EXEC will run nothing */
+void resp_multi_fail_watch(struct gate *g, struct kv_buf *out);   /* likewise for a WATCH, and the EXEC behind it */
+struct resp_selection *resp_multi_selection(struct resp_conn *c); /* inside MULTI: after the SELECTs that are queued */
 /* Takes the reply to WATCH or EXEC. False: it is an error, which the caller sends like any other. */
 bool resp_multi_reply(struct gate *g, const struct kv_reply *reply);
 void resp_multi_reset(struct resp_conn *c); /* forgets commands and watches, and frees their memory */

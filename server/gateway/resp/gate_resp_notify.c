@@ -1,5 +1,5 @@
 #include "client/base/text.h"
-#include "server/gateway/resp/gate_resp_database.h"
+#include "server/cluster/keyspaces.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 
 /* notify-keyspace-events is a row of the cluster's access table, which every node keeps a copy of. */
@@ -77,8 +77,8 @@ static bool names_ap_keyspace(const struct gate *g, struct kv_slice name)
         return false;
     while (end < name.size && name.data[end] != '_') end++;
     if (!kv_parse_u64(kv_slice(name.data + at, end - at), &number) || number > UINT32_MAX) return false;
-    uint32_t keyspace = resp_database_find(g, (uint32_t)number);
-    return keyspace != 0 && g->services->ap_keyspace(g->services->node, keyspace) != NULL;
+    const struct kv_keyspace *k = keyspaces_of_database(resp_worker(g), (uint32_t)number);
+    return k != NULL && k->mode == KV_MODE_AP;
 }
 
 enum resp_ran resp_notify_prepare(struct gate *g, enum pubsub_kind kind, const struct kv_slice *names, uint32_t count,

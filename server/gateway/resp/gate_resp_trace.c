@@ -2,7 +2,6 @@
 
 #include "client/base/text.h"
 #include "server/gateway/host.h"
-#include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 
 /* MONITOR. A line is written where its command arrives, so a secret never leaves that node. */
@@ -27,19 +26,20 @@ static uint32_t public_words(const struct kv_slice *words, uint32_t count)
     return count;
 }
 
-void resp_trace(struct gate *g, uint32_t keyspace, const struct kv_slice *words, uint32_t count)
+void resp_trace(struct gate *g, uint32_t database, const struct kv_slice *words, uint32_t count)
 {
     if (resp_word(words[0], "MONITOR")) return;
     struct kv_buf line = {0};
     uint64_t now_us = g->services->env->ops->wall_ns(g->services->env) / 1000;
     bool is_v6 = strchr(g->peer.host, ':') != NULL;
     uint32_t shown = public_words(words, count), i = 0;
-    kv_buf_printf(&line, "%" PRIu64 ".%06" PRIu64 " [%u %s%s%s:%u]", now_us / 1000000, now_us % 1000000,
-                  resp_database_of(g, keyspace), is_v6 ? "[" : "", g->peer.host, is_v6 ? "]" : "", g->peer.port);
+    kv_buf_printf(&line, "%" PRIu64 ".%06" PRIu64 " [%u %s%s%s:%u]", now_us / 1000000, now_us % 1000000, database,
+                  is_v6 ? "[" : "", g->peer.host, is_v6 ? "]" : "", g->peer.port);
     for (; i < count && line.size < LINE_BYTES_MAX && !line.failed; i++)
         put_word(&line, i < shown ? words[i] : kv_str("(redacted)"));
     if (i < count) kv_buf_printf(&line, " \"... (%u more arguments)\"", count - i);
-    struct change_record record = {.kind = CHANGE_COMMAND, .keyspace = keyspace, .data = kv_buf_slice(&line)};
+    struct change_record record = {
+        .kind = CHANGE_COMMAND, .keyspace = KV_KEYSPACE_DEFAULT, .data = kv_buf_slice(&line)};
     if (!line.failed) changes_record(resp_worker(g), &record);
     kv_buf_free(&line);
 }

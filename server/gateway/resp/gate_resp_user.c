@@ -32,9 +32,10 @@ bool resp_user_enter(struct gate *g, const struct gate_user *who, struct kv_buf 
             return false;
         }
         c->keyspace = id;
+        c->database = 0;
     } else if (g->services->user_home != NULL && !c->is_face) {
         uint32_t home = g->services->user_home(g->services->node, who->name);
-        if (home != 0) c->keyspace = home;
+        if (home != 0 && c->database == 0) c->keyspace = home;
     }
     if (resp_is_tracking(c) && (strcmp(c->user, who->name) != 0 || c->bound != id)) resp_tracking_user_changed(g);
     g->caller = access_password_caller(who->name, who->mark);
@@ -51,6 +52,7 @@ void resp_user_leave(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
     c->keyspace = KV_KEYSPACE_DEFAULT;
+    c->database = 0;
     c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
     c->bound = 0;
     c->bound_name[0] = '\0';

@@ -41,14 +41,15 @@ bool errands_prepare_scripts(struct transaction *t)
 
 static void take_listing(struct txn_member *m, const struct kv_reply *reply)
 {
-    char why[160];
+    char why[256];
     enum kv_err err = reply->err == KV_OK ? txn_listings_fill(&m->listings, reply->value) : reply->err;
-    if (reply->err == KV_TOO_BIG && reply->detail.size > 0)
+    if (err == KV_CONDITION) err = KV_BAD_ARGUMENT; /* a refused flush; to EXEC, KV_CONDITION means a failed WATCH */
+    if ((reply->err == KV_TOO_BIG || reply->err == KV_CONDITION) && reply->detail.size > 0)
         (void)snprintf(why, sizeof why, "%.*s", (int)reply->detail.size, (const char *)reply->detail.data);
     else
         (void)snprintf(why, sizeof why, "transaction lists more than %s of key names; next: SCAN outside it",
                        limit_text(server_limits.txn_read_bytes).text);
-    if (err == KV_TOO_BIG) txn_member_refuse(m, err, why);
+    if (err == KV_TOO_BIG || reply->err == KV_CONDITION) txn_member_refuse(m, err, why);
     else if (err != KV_OK)
         txn_member_fail(m, (struct kv_reply){.err = err == KV_IO ? KV_BUSY : err, .detail = reply->detail});
 }
@@ -74,9 +75,11 @@ bool errands_list_keys(struct transaction *t)
         return false;
     }
     struct kv_slice pattern = wanted->pattern;
-    r->body = (struct kv_request){.op = wanted->is_count ? KV_OP_DBSIZE : KV_OP_KEYS,
+    enum kv_op op = wanted->is_count ? KV_OP_DBSIZE : KV_OP_KEYS;
+    r->is_trial = wanted->flush != KV_OP_NONE;
+    r->body = (struct kv_request){.op = r->is_trial ? wanted->flush : op,
                                   .args = &pattern,
-                                  .arg_count = wanted->is_count ? 0 : 1,
+                                  .arg_count = r->is_trial || wanted->is_count ? 0 : 1,
                                   .keyspace = m->request->body.keyspace,
                                   .roams = m->request->body.roams};
     r->done = listed;

@@ -24,5 +24,6 @@
     X(batches, 20, "pipelines of scripts on one hot key, beside plain writes and locks; in order, and once")           \
     X(adaptive, 20, "the bank in an adaptive keyspace, whose partitions its transfers merge")                          \
     X(order, 20, "pipelines that arrive slowly, beside splits, merges and large commands; writes stay in order")       \
+    X(databases, 20, "a numbered database: SETs pipelined behind FLUSHDB survive it; SELECT on starting nodes")        \
     /* end of table */
 #endif

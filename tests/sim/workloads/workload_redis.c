@@ -1,6 +1,7 @@
 #include "tests/sim/workloads/workload_redis.h"
 
 #include <assert.h>
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -102,6 +103,13 @@ static enum kv_err check_replies(struct kv_slice in, int64_t count)
     return in.size == 0 ? KV_OK : KV_MALFORMED;
 }
 
+/* Many clients would go on in database 0. A node that has too many clients refuses the connection, not its SELECT. */
+static bool is_wrong_refusal(const struct sim_redis *c, struct kv_slice reply)
+{
+    return isdigit((unsigned char)c->select[strlen("SELECT ")]) &&
+           !kv_slice_eq(reply, kv_str("-ERR max number of clients reached\r\n"));
+}
+
 static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
 {
     static const char MALFORMED[] = "-ERR bytes do not parse";
@@ -122,6 +130,7 @@ static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
         k->selected = true;
         send_commands(&c->resume);
     } else {
+        if (is_wrong_refusal(c, in)) workload_fail(c->x, "%s got %.*s", c->select, (int)in.size, (const char *)in.data);
         give_up(c);
     }
 }

@@ -11,6 +11,7 @@
  *   backup_cut.c      brings all nodes to one cut
  *   backup_restore.c  restore and rebuild: keyspaces
  *   backup_plan.c     what a restore checks before it changes anything
+ *   backup_settings.c database numbers, protection and FLUSHALL in a restore
  *   backup_records.c  the records of one keyspace, from its files
  *   backup_load.c     sends them to the cluster
  *   backup_users.c    restores users, rights and rate limits */
@@ -79,6 +80,8 @@ struct restore_item { /* one keyspace */
     const struct kv_keyspace *present; /* under the name that it is to have; NULL: none */
     struct kv_keyspace wanted;         /* that name, and the definition if it is to be created or altered */
     bool is_altered;                   /* it is `default`, and gets the saved settings */
+    bool is_empty;                     /* `present` was counted, and has no keys */
+    uint32_t database;                 /* the number that it is to be given; 0: none, or it has it already */
     uint64_t bytes;                    /* of its records */
 };
 struct restore {
@@ -91,10 +94,15 @@ struct restore {
     struct kv_arena arena;
     struct restore_item *items;
     uint32_t item_count;
+    bool has_settings;     /* the cluster's feature level has numbers and protection */
+    bool refuses_flushall; /* the saved cluster did, and this one is yet to be told */
     uint64_t refusals;     /* records that the cluster did not take; their keys have been named */
 };
 int restore_plan(struct restore *r, const char *path); /* changes nothing in the cluster */
 int restore_users_check(struct restore *r);            /* likewise */
+int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, uint32_t count); /* likewise */
+int restore_settings_before_load(struct restore *r, const struct restore_item *item); /* once its keyspace exists */
+int restore_settings_after_load(struct restore *r, const struct restore_item *item);
 /* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
 int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);
 int restore_users(struct restore *r);

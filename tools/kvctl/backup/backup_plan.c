@@ -95,7 +95,7 @@ static int nodes_check(const struct plan *p, const struct restore_item *item)
 }
 
 /* Counting also shows that every partition has a leader, or all its owners. */
-static int present_check(const struct restore *r, const struct restore_item *item)
+static int present_check(const struct restore *r, struct restore_item *item)
 {
     struct kvctl *k = r->k;
     struct kv_result result;
@@ -110,6 +110,7 @@ static int present_check(const struct restore *r, const struct restore_item *ite
     if (kv_command(k->kv, KV_OP_DBSIZE, NULL, 0, &result) != KV_OK) return kvctl_fail(k, &result);
     if (resp_next(&result.value, SIZE_MAX, &keys) != KV_OK || keys.type != RESP_INTEGER)
         return refuse(r, item, "cannot be counted; next: kvctl status");
+    item->is_empty = keys.number == 0;
     if (keys.number != 0 && !r->replaces)
         return refuse(r, item, "is not empty; next: restore it --as another name, or --force to delete its keys");
     return backup_use(k, kv_str("default"));
@@ -378,7 +379,10 @@ int restore_plan(struct restore *r, const char *path)
     if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &p.present, &p.present_count);
     if (code == EXIT_OK) p.nodes = nodes_read_supported(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
+    for (uint32_t i = 0; i < p.node_count; i++)
+        r->has_settings |= nodes_number(p.nodes[i].json, "feature_level") >= kv_op_feature(KV_OP_KSSET);
     code = items_check(&p);
+    if (code == EXIT_OK) code = restore_settings_plan(r, p.present, p.present_count);
     if (code == EXIT_OK) code = room_check(&p);
     nodes_free(p.nodes, p.node_count);
     return code == EXIT_OK && r->has_users ? restore_users_check(r) : code;

@@ -63,6 +63,7 @@ static int keyspace_empty(struct kvctl *k, const struct restore_item *item)
     enum restore_step step = restore_step_for(item->present);
     int code = backup_use(k, step == RESTORE_RECREATE ? kv_str("default") : item->wanted.name);
     if (code != EXIT_OK || step == RESTORE_CREATE) return code;
+    if (item->present->is_protected) return EXIT_OK; /* the plan found it empty */
     if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
     code = command(k, KV_OP_KSDROP, (struct kv_slice[]){item->wanted.name, kv_str("FORCE")}, 2, &result);
     return code == EXIT_OK ? keyspace_define(k, KV_OP_KSCREATE, &item->wanted) : code;
@@ -102,6 +103,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
         if (step == RESTORE_CREATE) code = keyspace_define(r->k, KV_OP_KSCREATE, &item->wanted);
         else if (item->is_altered) code = keyspace_define(r->k, KV_OP_KSALTER, &item->wanted);
         if (code == EXIT_OK && step == RESTORE_KEEP) code = zones_await(r, &item->wanted);
+        if (code == EXIT_OK) code = restore_settings_before_load(r, item);
     }
     if (code != EXIT_OK) {
         kvctl_say(r->k, "nothing is restored, and no key is deleted");
@@ -112,6 +114,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
         if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
         if (code == EXIT_OK) code = layout_restore(r, item);
+        if (code == EXIT_OK) code = restore_settings_after_load(r, item);
     }
     progress_end(bar);
     if (code == EXIT_OK && r->has_users) code = restore_users(r);

@@ -1,5 +1,6 @@
 #include <time.h>
 
+#include "tools/kvctl/cluster/upgrade_kept.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
@@ -91,7 +92,7 @@ static const char *survey_state(const struct survey *s, char *advice, size_t siz
     return "ready";
 }
 
-static int survey_json(const struct kvctl *k, const struct survey *s, const char *state)
+static int survey_json(const struct kvctl *k, const struct survey *s, const char *state, const struct kept_list *kept)
 {
     struct kv_buf out = {0};
     struct kv_json json = output_record(&out);
@@ -107,16 +108,15 @@ static int survey_json(const struct kvctl *k, const struct survey *s, const char
         kv_json_object_end(&json);
     }
     kv_json_array_end(&json);
+    kept_json(kept, &json);
     return nodes_record_print(k, &json);
 }
 
-static int survey_print(struct kvctl *k, const struct survey *s)
+static int survey_table(struct kvctl *k, const struct survey *s, const char *state, const char *advice,
+                        const struct kept_list *kept)
 {
     static const char *const heads[] = {"NODE", "STATE", "SUPPORTS", "LEVEL"};
     static const char *const fields[] = {"feature_supported", "feature_level"};
-    char advice[128];
-    const char *state = survey_state(s, advice, sizeof advice);
-    if (k->format == FORMAT_JSON) return survey_json(k, s, state);
     struct kv_buf out = {0};
     struct output_table t;
     output_table_init(&t, 4, "r.rr");
@@ -130,8 +130,20 @@ static int survey_print(struct kvctl *k, const struct survey *s)
         }
     }
     output_table_print(&t, &out);
+    kept_text(kept, is_finalized(s), &out);
     kv_buf_printf(&out, "feature level %u, %s: %s\n", s->level_max, state, advice);
     return nodes_buf_print(k, &out);
+}
+
+static int survey_print(struct kvctl *k, const struct survey *s)
+{
+    char advice[128];
+    struct kept_list kept;
+    const char *state = survey_state(s, advice, sizeof advice);
+    kept_read(k, &kept);
+    int code = k->format == FORMAT_JSON ? survey_json(k, s, state, &kept) : survey_table(k, s, state, advice, &kept);
+    kept_free(&kept);
+    return code;
 }
 
 int upgrade_status_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

@@ -7,6 +7,7 @@
 #include "tools/kvctl/data/txn.h"
 #include "tools/kvctl/keyspace/keyspace_spec.h"
 #include "tools/kvctl/keyspace/layout.h"
+#include "tools/kvctl/keyspace/settings.h"
 #include "tools/kvctl/nodes.h"
 
 /* kvctl keyspace alter. */
@@ -154,11 +155,17 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
     enum kv_layout layout = KV_LAYOUT_UNSET;
     if (args_get(a, "layout") != NULL && !layout_parse(k, args_get(a, "layout"), &layout)) return EXIT_USAGE;
     int strictness = (args_get(a, "strict") != NULL) + (args_get(a, "sloppy") != NULL);
+    if (settings_are_given(a)) {
+        if (is_job || strictness > 0 || args_get(a, "feed") != NULL || layout != KV_LAYOUT_UNSET)
+            return kvctl_usage(k, SETTINGS_ALONE_TEXT);
+        return settings_alter(k, a, words[0]);
+    }
     if (strictness > 0 && (strictness > 1 || is_job || args_get(a, "feed") != NULL || layout != KV_LAYOUT_UNSET))
         return kvctl_usage(k, "--strict and --sloppy take no other change beside them; run two commands");
     if (!is_job && args_get(a, "feed") == NULL && layout == KV_LAYOUT_UNSET && strictness == 0)
         return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --read-quorum R, --write-quorum W, "
-                              "--strict, --sloppy, --feed RETENTION, --layout HOW, --idempotency-retention TIME or "
+                              "--strict, --sloppy, --feed RETENTION, --layout HOW, --idempotency-retention TIME, "
+                              "--database N, --protect, --unprotect, --flushall HOW or "
                               "--group NAME=LABEL|LABEL");
     if (layout != KV_LAYOUT_UNSET && (is_job || args_get(a, "feed") != NULL)) /* one could fail after the other */
         return kvctl_usage(k, "--layout takes no other change beside it; run two commands");

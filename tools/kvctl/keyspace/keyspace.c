@@ -10,6 +10,7 @@
 #include "tools/kvctl/data/txn.h"
 #include "tools/kvctl/keyspace/keyspace_spec.h"
 #include "tools/kvctl/keyspace/layout.h"
+#include "tools/kvctl/keyspace/settings.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
@@ -47,13 +48,15 @@ static void json_groups(struct kv_json *json, const struct kv_keyspace *k)
     kv_json_array_end(json);
 }
 
-/* Begins the record of a keyspace; more members may follow. */
-static struct kv_json json_of(struct kv_buf *b, const struct kv_keyspace *k)
+/* Begins the record of a keyspace among `all`; more members may follow. */
+static struct kv_json json_of(struct kv_buf *b, const struct kv_keyspace *k, const struct kv_keyspace *all,
+                              uint32_t count)
 {
     struct kv_json json = output_record(b);
     kv_json_u64(&json, "id", k->id);
     kv_json_bytes(&json, "name", k->name);
     kv_json_str(&json, "kind", kv_key_kind_text(k->kind));
+    settings_json(&json, k, kv_database_of(k, all, count));
     kv_json_u64(&json, "partitions", k->partitions);
     if (layout_text(k) != NULL) kv_json_str(&json, "layout", layout_text(k));
     output_json_nonzero(&json, "replicas", k->replicas); /* 0 in `default`, as nobody declared it yet */
@@ -101,15 +104,21 @@ static void line_of(struct output_table *t, const struct kv_keyspace *k, const s
     if (k->replicas == 0) output_table_cell(t, "%u", replicas_now(k, map)); /* the catalog has no number */
     else if (k->target.replicas != 0) output_table_cell(t, "%u of %u", k->replicas, k->target.replicas);
     else output_table_cell(t, "%u", k->replicas);
-    char ap[64] = "";
+    struct kv_buf remark = {0};
     if (k->mode == KV_MODE_AP)
-        snprintf(ap, sizeof ap, "ap, %s, R=%u W=%u, %s%s", kv_conflict_text(k->conflict), k->read_quorum,
-                 k->write_quorum, k->strict ? "strict" : "sloppy", k->kind == KV_KEY_LIST ? "; " : "");
-    if (k->kind != KV_KEY_LIST) output_table_cell(t, "%s", ap);
-    else if (k->default_group.size == 0) output_table_cell(t, "%sunlisted labels are refused", ap);
-    else
-        output_table_cell(t, "%sunlisted labels: %.*s", ap, (int)k->default_group.size,
-                          (const char *)k->default_group.data);
+        kv_buf_printf(&remark, "; ap, %s, R=%u W=%u, %s", kv_conflict_text(k->conflict), k->read_quorum,
+                      k->write_quorum, k->strict ? "strict" : "sloppy");
+    if (k->kind == KV_KEY_LIST && k->default_group.size == 0)
+        kv_buf_append_text(&remark, "; unlisted labels are refused");
+    else if (k->kind == KV_KEY_LIST)
+        kv_buf_printf(&remark, "; unlisted labels: %.*s", (int)k->default_group.size,
+                      (const char *)k->default_group.data);
+    uint32_t database = kv_database_of(k, map->keyspaces, map->keyspace_count);
+    if (database != KV_DATABASE_NONE && !kv_is_plain_database(k)) kv_buf_printf(&remark, "; database %u", database);
+    if (k->is_protected) kv_buf_append_text(&remark, "; protected");
+    if (remark.size == 0) output_table_cell(t, "%s", "");
+    else output_table_cell(t, "%.*s", (int)remark.size - 2, (const char *)remark.data + 2);
+    kv_buf_free(&remark);
 }
 
 static void table_begin(struct output_table *t)
@@ -199,7 +208,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         kvctl_say(k, "%s", why);
         goto done;
     }
-    if (!feed_option(k, a, &wanted) || !txn_retention_parse(k, a, &wanted)) goto done;
+    if (!feed_option(k, a, &wanted) || !txn_retention_parse(k, a, &wanted) || !settings_parse(k, a, &wanted)) goto done;
     kv_keyspace_encode(&wanted, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     code = kvctl_open(k);
@@ -209,6 +218,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         goto done;
     }
     code = decode(k, r.value, &arena, &made);
+    if (code == EXIT_OK) code = settings_confirm(k, &wanted, &made);
     if (code != EXIT_OK) goto done;
     if (made.strict) quorum_warn(k, &made);
     code = await(k, &made, r.version.index + 1, false);
@@ -221,7 +231,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
     }
     struct kv_buf out = {0};
     if (k->format == FORMAT_JSON) {
-        struct kv_json json = json_of(&out, &made);
+        struct kv_json json = json_of(&out, &made, NULL, 0);
         output_record_end(&json);
     } else if (k->format == FORMAT_RAW) {
         kv_buf_printf(&out, "%u\n", made.id);
@@ -256,7 +266,7 @@ int keyspace_list_run(struct kvctl *k, const struct args *a, const char *const *
     if (k->format == FORMAT_TABLE) table_begin(&t);
     for (uint32_t i = 0; code == EXIT_OK && i < list_count; i++) {
         if (k->format == FORMAT_JSON) {
-            struct kv_json json = json_of(&out, &list[i]);
+            struct kv_json json = json_of(&out, &list[i], list, list_count);
             kv_json_u64(&json, "current_partitions", current_partitions(&list[i], map));
             output_record_end(&json);
         } else if (k->format == FORMAT_RAW) {
@@ -409,7 +419,7 @@ int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *
             show_table(&s, blocker, map, all, all_count, &out);
             feed_describe(&s, &out);
         } else {
-            struct kv_json json = json_of(&out, &s);
+            struct kv_json json = json_of(&out, &s, map->keyspaces, map->keyspace_count);
             kv_json_u64(&json, "current_partitions", current_partitions(&s, map));
             if (blocker.size == 0) kv_json_null(&json, "blocker");
             else kv_json_bytes(&json, "blocker", blocker);

@@ -159,6 +159,7 @@ static int destination_open(struct migration *m, struct destination *d, uint32_t
     if (code != EXIT_OK || (!limits.exists && !creates)) return code;
     if (limits.is_ap) return kvctl_usage(m->k, "database %u: a migration needs a CP keyspace", number);
     d->number = number;
+    d->is_protected = limits.is_protected;
     code = databases_handle(&m->databases, number, &d->kv);
     if (code != EXIT_OK) return code;
     kv_set_timeout(d->kv, migration_timeout_ms(m));
@@ -333,11 +334,22 @@ struct clearing {
     uint32_t shard, slot;
 };
 
+/* To the server these are deletions of single keys, so the protection is checked here. */
+static int refuse_protected(struct migration *m, const struct destination *d)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    (void)databases_name(&m->databases, d->number, name);
+    kvctl_say(m->k, "keyspace %s is protected, so its keys stay; next: kvctl keyspace alter %s --unprotect", name,
+              name);
+    return EXIT_CONDITION;
+}
+
 static int row_delete(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
 {
     const struct clearing *c = context;
     if ((c->shard == SOURCE_SHARDS_MAX || source_shard_of(&m->source, row->key) == c->shard) &&
         (c->slot == KV_SLOTS || kv_slot(row->key) == c->slot)) {
+        if (d->is_protected) return refuse_protected(m, d);
         transaction_command(&d->txn, KV_OP_UNLINK, &row->key, 1);
         d->txn.bytes += row->value.size; /* which the transaction may fetch */
     }

@@ -1,9 +1,39 @@
 #include "tools/kvctl/redis/databases.h"
 
 #include "client/base/text.h"
+#include "client/wire/database.h"
 #include "tools/kvctl/keyspace/zones.h"
 
 enum { CATALOG_TIMEOUT_MS = 30000 }; /* for partition 0: longer than a failover */
+
+static void holders_note(struct databases *d, const struct kv_keyspace *list, uint32_t count)
+{
+    for (const struct kv_keyspace *s = list; s < list + count; s++) {
+        if (s->database == 0 || s->database > KV_DATABASE_MAX) continue;
+        (void)snprintf(d->holders[s->database], sizeof d->holders[0], "%.*s", (int)s->name.size,
+                       (const char *)s->name.data);
+    }
+}
+
+/* Partition 0 is asked first, since a map may be stale. Without it the map must do, and limits_confirm() fails for a
+ * database that is not there. */
+static int holders_read(struct databases *d)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace *list;
+    struct kv_result r;
+    const struct kv_map_info *map;
+    uint32_t count;
+    if (d->k->keyspace[0] != '\0' || (d->has_only && d->only == 0)) return EXIT_OK;
+    bool is_listed = kv_command(d->k->kv, KV_OP_KSLIST, NULL, 0, &r) == KV_OK &&
+                     kv_keyspace_list_decode(r.value, &arena, &list, &count) == KV_OK;
+    if (is_listed) holders_note(d, list, count);
+    kv_arena_free(&arena);
+    if (is_listed) return EXIT_OK;
+    if (kv_map_read(d->k->kv, true, &map, &r) != KV_OK) return kvctl_fail(d->k, &r);
+    holders_note(d, map->keyspaces, map->keyspace_count);
+    return EXIT_OK;
+}
 
 int databases_open(struct databases *d, struct kvctl *k, const struct args *a)
 {
@@ -16,7 +46,8 @@ int databases_open(struct databases *d, struct kvctl *k, const struct args *a)
     if (number > KV_DATABASE_MAX && k->keyspace[0] == '\0')
         return kvctl_usage(k, "only databases 0 to %d have a keyspace; next: name one with --keyspace",
                            KV_DATABASE_MAX);
-    return kvctl_open(k);
+    int code = kvctl_open(k);
+    return code == EXIT_OK ? holders_read(d) : code;
 }
 
 void databases_close(struct databases *d)
@@ -41,6 +72,8 @@ bool databases_name(const struct databases *d, uint32_t number, char name[KV_NAM
 {
     bool is_named = d->k->keyspace[0] != '\0';
     if (is_own_keyspace(d, number)) snprintf(name, KV_NAME_BYTES_MAX + 1, "%s", is_named ? d->k->keyspace : "default");
+    else if (number <= KV_DATABASE_MAX && d->holders[number][0] != '\0')
+        memcpy(name, d->holders[number], KV_NAME_BYTES_MAX + 1);
     else snprintf(name, KV_NAME_BYTES_MAX + 1, "db%u", number);
     return is_named ? number == d->only : number <= KV_DATABASE_MAX;
 }
@@ -49,11 +82,12 @@ static void limits_take(const struct kv_keyspace *keyspace, struct database_limi
 {
     out->exists = true;
     out->is_ap = keyspace->mode == KV_MODE_AP;
+    out->is_protected = keyspace->is_protected;
     if (keyspace->value_bytes_max != 0) out->value_bytes_max = keyspace->value_bytes_max;
 }
 
 /* A map may be stale, so only partition 0 says that a keyspace does not exist. An exit code. */
-static int limits_confirm(struct databases *d, const char *name, struct database_limits *out)
+static int limits_confirm(struct databases *d, uint32_t number, const char *name, struct database_limits *out)
 {
     struct kvctl *k = d->k;
     struct kv_arena arena = {0};
@@ -65,6 +99,11 @@ static int limits_confirm(struct databases *d, const char *name, struct database
     if (code != EXIT_OK) kvctl_say(k, "only partition 0 can say whether keyspace %s exists", name);
     for (uint32_t i = 0; code == EXIT_OK && i < count; i++)
         if (kv_slice_eq(list[i].name, kv_str(name))) limits_take(&list[i], out);
+    const struct kv_keyspace *holder = code == EXIT_OK && !out->exists ? kv_database_holder(number, list, count) : NULL;
+    if (holder != NULL && !kv_database_is_inherited(holder)) {
+        kvctl_say(k, "database %u has just become another keyspace; next: repeat the command", number);
+        code = EXIT_CONDITION;
+    }
     kv_arena_free(&arena);
     return code;
 }
@@ -86,7 +125,7 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
     out->exists = out->exists || strcmp(name, "default") == 0;
     if (out->exists) return EXIT_OK;
     if (is_own_keyspace(d, number)) return keyspace_missing(d->k, name);
-    return d->k->level == KV_LEVEL_ANY ? EXIT_OK : limits_confirm(d, name, out);
+    return d->k->level == KV_LEVEL_ANY ? EXIT_OK : limits_confirm(d, number, name, out);
 }
 
 static int database_create(struct databases *d, uint32_t number)

@@ -2,19 +2,21 @@
 #define KVCTL_DATABASES_H
 #include "tools/kvctl/kvctl.h"
 
-/* Which keyspace stands for which numbered database of Redis, and a handle for each. Database 0 is `default`, and 1 to
- * 15 are db1 to db15, as for SELECT. With --keyspace there is only one database: that of --db, or 0. */
+/* Which keyspace stands for which numbered database of Redis, and a handle for each. Databases 0 to 15 are what
+ * SELECT finds, but a number that a keyspace has only inherited from its id does not count. With --keyspace there is
+ * only one database: that of --db, or 0. */
 struct databases {
     struct kvctl *k;
     bool has_only; /* --db: the others are left out */
     uint32_t only;
     uint32_t timeout_ms;                     /* of k->kv, which gets it back after a request to partition 0 */
     struct kv *handles[KV_DATABASE_MAX + 1]; /* private */
+    char holders[KV_DATABASE_MAX + 1][KV_NAME_BYTES_MAX + 1]; /* private: named keyspaces with a number; "": none */
 };
 
 struct database_limits {
     bool exists;
-    bool is_ap;
+    bool is_ap, is_protected;
     uint32_t value_bytes_max;
 };
 

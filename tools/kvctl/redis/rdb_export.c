@@ -6,6 +6,7 @@
 
 #include "client/base/text.h"
 #include "client/kv_client.h"
+#include "client/wire/database.h"
 #include "client/wire/resp.h"
 #include "server/rdb/writer.h"
 #include "tools/kvctl/progress.h"
@@ -242,10 +243,12 @@ static void others_report(struct kvctl *k)
 {
     const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
     uint32_t others = 0;
-    for (uint32_t i = 0; map != NULL && i < map->keyspace_count; i++)
-        others += map->keyspaces[i].id > KV_KEYSPACE_DEFAULT && kv_database_number(map->keyspaces[i].name) == 0;
+    for (uint32_t i = 0; map != NULL && i < map->keyspace_count; i++) {
+        const struct kv_keyspace *s = &map->keyspaces[i];
+        others += kv_database_is_inherited(s) || s->database > KV_DATABASE_MAX;
+    }
     if (others > 0)
-        kvctl_say(k, "note: left out %u keyspaces that are no numbered database; export each with --keyspace", others);
+        kvctl_say(k, "note: left out %u keyspaces that are not databases 0 to 15; export each with --keyspace", others);
 }
 
 int rdb_export(struct rdb_export *e, const struct args *a)

@@ -319,6 +319,25 @@ START_TEST(an_alteration_is_a_job)
 }
 END_TEST
 
+START_TEST(number_and_protection_outlast_a_cancelled_alteration)
+{
+    seed();
+    struct kv_keyspace k = {.name = kv_str("users"), .kind = KV_KEY_HASH, .database = 9, .is_protected = true};
+    m.exec.feature = ENTRY_KEYSPACE_SETTINGS - 1; /* a replica of the earlier release drops both fields */
+    ck_assert_int_eq(with_keyspace(KV_OP_KSCREATE, &k), KV_OK);
+    k = keyspace_told();
+    ck_assert(k.database == 0 && !k.is_protected);
+    m.exec.feature = ENTRY_KEYSPACE_SETTINGS;
+    k.replicas = 2;
+    ck_assert_int_eq(with_keyspace(KV_OP_KSALTER, &k), KV_OK);
+    ck_assert_int_eq(system_run(KV_OP_KSSET, (struct kv_slice[]){k.name, kv_str("DATABASE"), kv_str("9")}, 3), KV_OK);
+    ck_assert_int_eq(system_run(KV_OP_KSSET, (struct kv_slice[]){k.name, kv_str("PROTECT"), kv_str("ON")}, 3), KV_OK);
+    ck_assert_int_eq(set("1", "cancel"), KV_OK);
+    k = users();
+    ck_assert(k.replicas == 3 && k.database == 9 && k.is_protected);
+}
+END_TEST
+
 /* It has no row until then. */
 START_TEST(default_is_altered_like_any_other)
 {
@@ -519,6 +538,7 @@ int main(void)
     tcase_add_test(tc, a_drain_is_a_job);
     tcase_add_test(tc, a_sagas_key_holds_in_its_keyspaces);
     tcase_add_test(tc, an_alteration_is_a_job);
+    tcase_add_test(tc, number_and_protection_outlast_a_cancelled_alteration);
     tcase_add_test(tc, default_is_altered_like_any_other);
     tcase_add_test(tc, labels_come_with_stable_numbers);
     tcase_add_test(tc, a_drop_waits_for_jobs_that_people_asked_for);

@@ -234,10 +234,17 @@ static inline uint32_t fake_keyspace(void *node, struct kv_slice name)
                                                                                          : 0;
 }
 
-static inline bool fake_has_keyspace(void *node, uint32_t id)
+/* The operator has given `users` the number 20. */
+static inline uint32_t fake_database(void *node, uint32_t number)
 {
     (void)node;
-    return id == 7;
+    return number == 20 ? 7 : 0;
+}
+
+static inline uint32_t fake_database_of(void *node, uint32_t keyspace)
+{
+    (void)node;
+    return keyspace == 7 ? 20 : 0;
 }
 
 static inline void fake_open_as(struct fake *f, const struct env_ops *ops, const struct gate_ops *gate)
@@ -245,7 +252,8 @@ static inline void fake_open_as(struct fake *f, const struct env_ops *ops, const
     f->env = (struct env){.ops = ops};
     f->services = (struct gate_services){.env = &f->env,
                                          .keyspace = fake_keyspace,
-                                         .has_keyspace = fake_has_keyspace,
+                                         .database = fake_database,
+                                         .database_of = fake_database_of,
                                          .node = f,
                                          .submit = fake_submit,
                                          .info = fake_info,

@@ -105,7 +105,7 @@ START_TEST(on_the_other_port_nothing_is_moved)
     SAYS("READONLY", "-ERR This instance has cluster support disabled\r\n");
     SAYS("READWRITE", "-ERR This instance has cluster support disabled\r\n");
     SAYS("ASKING", "-ERR This instance has cluster support disabled\r\n");
-    SAYS("SELECT 1", "-ERR DB index is out of range\r\n");
+    SAYS("SELECT 1", "+OK\r\n");
     SAYS("CONFIG GET cluster-enabled", "*2\r\n$15\r\ncluster-enabled\r\n$2\r\nno\r\n");
     SAYS("INFO cluster", "$11\r\n# cluster\r\n\r\n");
 }

@@ -293,7 +293,7 @@ END_TEST
 
 START_TEST(errors_of_the_caller)
 {
-    fake_say(&f, "GET\r\nget a b\r\nNOSUCH a\r\nKVGET k\r\nSWAPDB\r\nSELECT 1\r\nCONFIG FOO\r\n");
+    fake_say(&f, "GET\r\nget a b\r\nNOSUCH a\r\nKVGET k\r\nSWAPDB\r\nSELECT -1\r\nCONFIG FOO\r\n");
     HEARD("-ERR wrong number of arguments for 'get' command\r\n"
           "-ERR wrong number of arguments for 'get' command\r\n"
           "-ERR unknown command 'NOSUCH', with args beginning with: 'a' \r\n"
@@ -303,6 +303,55 @@ START_TEST(errors_of_the_caller)
           "-ERR unknown subcommand 'FOO'. Try CONFIG HELP.\r\n");
     ck_assert_int_eq(f.count, 0);
     ck_assert(!f.gate.closing);
+}
+END_TEST
+
+START_TEST(a_database_that_is_not_known_is_never_database_0)
+{
+    f.answers_at_once = false;
+    fake_say(&f, "SELECT 3\r\nGET a\r\nDBSIZE\r\n");
+    HEARD("+OK\r\n");
+    ck_assert_str_eq(f.requests[0].text, "KVDATABASE 3 PEEK");
+    fake_answer_value(&f, 0, ":0\r\n");
+    fake_say(&f, "GET b\r\n"); /* it came after the lookup began */
+    HEARD("$-1\r\n:0\r\n");
+    ck_assert_uint_eq(f.count, 2);
+    fake_answer_value(&f, 1, ":0\r\n");
+    fake_say(&f, "SET a 1\r\nSET b 1\r\nGET a\r\n");
+    HEARD("$-1\r\n");
+    ck_assert_str_eq(f.requests[2].text, "KVDATABASE 3 WRITE");
+    fake_fail(&f, 2, (struct kv_reply){.err = KV_LOADING, .applied = KV_APPLIED_MAYBE});
+    fake_say(&f, "");
+    const char *heard = fake_heard(&f);
+    for (int i = 0; i < 3; i++, heard = strchr(heard, '\n') + 1)
+        ck_assert_msg(strncmp(heard, "-LOADING", 8) == 0, "%s", heard);
+    ck_assert_uint_eq(f.count, 3);
+}
+END_TEST
+
+START_TEST(a_select_in_doubt_closes_the_connection)
+{
+    f.answers_at_once = false;
+    fake_say(&f, "SELECT nope\r\n");
+    fake_answer_value(&f, 0, ":0\r\n");
+    fake_say(&f, "SELECT orders\r\nSET a 1\r\n");
+    HEARD("-ERR no such keyspace: 'nope'; next: kvctl keyspace list\r\n");
+    ck_assert_str_eq(f.requests[1].text, "KVDATABASE orders FIND");
+    fake_fail(&f, 1, (struct kv_reply){.err = KV_LOADING});
+    fake_say(&f, "");
+    ck_assert(f.gate.closing);
+    ck_assert_uint_eq(f.count, 2);
+}
+END_TEST
+
+START_TEST(writes_wait_behind_a_flush)
+{
+    f.answers_at_once = false;
+    fake_say(&f, "FLUSHDB\r\nSET a 1\r\n");
+    ck_assert_uint_eq(f.count, 1);
+    fake_answer(&f, 0);
+    fake_say(&f, "");
+    ck_assert_uint_eq(f.count, 2);
 }
 END_TEST
 
@@ -393,13 +442,13 @@ START_TEST(a_bound_user_has_its_keyspace_and_no_other)
     ck_assert_uint_eq(f.requests[f.count - 1].keyspace, 7);
     fake_say(&f, "CLIENT INFO\r\n");
     const char *heard = fake_heard(&f);
-    ck_assert_msg(strstr(heard, " db=7 ") != NULL && strstr(heard, " user=app ") != NULL, "%s", heard);
+    ck_assert_msg(strstr(heard, " db=20 ") != NULL && strstr(heard, " user=app ") != NULL, "%s", heard);
     uint32_t asked = f.count;
     fake_say(&f, "SELECT 0\r\nSELECT default\r\nSELECT 1\r\nSELECT nope\r\nCLUSTER GETKEYSINSLOT 1 9\r\nCLUSTER COUNTKEYSINSLOT 1\r\n");
     const char refusal[] = "-NOPERM user 'app' is bound to keyspace 'users'\r\n";
     for (heard = fake_heard(&f); *heard != '\0'; heard += sizeof refusal - 1) ck_assert_msg(strncmp(heard, refusal, sizeof refusal - 1) == 0, "%s", heard);
     ck_assert_uint_eq(f.count, asked);
-    fake_say(&f, "SELECT users\r\nSELECT 7\r\nGET k\r\n");
+    fake_say(&f, "SELECT users\r\nSELECT 20\r\nGET k\r\n");
     HEARD("+OK\r\n+OK\r\n$5\r\nGET k\r\n");
     ck_assert_uint_eq(f.requests[f.count - 1].keyspace, 7);
     fake_say(&f, "AUTH default wrong\r\nGET k\r\n"); /* a failure changes nothing */
@@ -588,6 +637,9 @@ int main(void)
     tcase_add_test(t, a_bound_user_has_its_keyspace_and_no_other);
     tcase_add_test(t, a_user_that_is_gone_is_not_welcome);
     tcase_add_test(t, strangers_cannot_make_us_remember);
+    tcase_add_test(t, a_database_that_is_not_known_is_never_database_0);
+    tcase_add_test(t, a_select_in_doubt_closes_the_connection);
+    tcase_add_test(t, writes_wait_behind_a_flush);
     tcase_add_test(t, client_list_and_kill);
     tcase_add_test(t, quit_answers_and_closes);
     tcase_add_test(t, wait_waits_for_the_writes);

@@ -1,0 +1,124 @@
+#include "client/wire/database.h"
+#include "server/commands/catalog/exec_directory_impl.h"
+
+/* A keyspace's database number, its protection, and the reach of FLUSHALL: KSSET, and what creating and dropping a
+ * keyspace has to do with them. From ENTRY_KEYSPACE_SETTINGS on, no entry but KSSET of a keyspace changes its number. */
+
+struct catalog {
+    struct kv_keyspace *list; /* without `default` */
+    uint32_t count;
+};
+
+static bool decode(struct exec *x, struct kv_slice row, struct kv_arena *arena, struct kv_keyspace *out)
+{
+    if (kv_keyspace_decode(row, arena, out) != KV_OK) x->failed = KV_CORRUPT;
+    return x->failed == KV_OK;
+}
+
+static bool catalog_load(struct exec *x, struct kv_arena *arena, struct catalog *out)
+{
+    struct exec_entry names, e;
+    if (!exec_load(x, kv_str(EXEC_ROW_NAMES), &names)) return false;
+    *out = (struct catalog){.list = kv_arena_alloc(arena, KV_KEYSPACES_MAX * sizeof *out->list)};
+    if (out->list == NULL) x->failed = KV_IO;
+    struct kv_slice rest = names.live ? names.value.payload : kv_slice(NULL, 0), name = {0};
+    while (x->failed == KV_OK && out->count < KV_KEYSPACES_MAX && exec_names_next(&rest, &name)) {
+        uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
+        if (!exec_load(x, exec_keyspace_row(name, row), &e)) return false;
+        if (e.live && decode(x, e.value.payload, arena, &out->list[out->count])) out->count++;
+    }
+    return x->failed == KV_OK;
+}
+
+static bool put_keyspace(struct exec *x, const struct kv_keyspace *k)
+{
+    uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
+    struct kv_key key;
+    struct kv_buf bytes = {0};
+    kv_keyspace_encode(k, &bytes);
+    if (bytes.failed) x->failed = KV_IO;
+    bool ok = !bytes.failed && exec_key(x, exec_keyspace_row(k->name, row), &key) &&
+              exec_put(x, &key, kv_buf_slice(&bytes), 0, 0);
+    kv_buf_free(&bytes);
+    return ok;
+}
+
+/* `k->database` is what it asks for. */
+static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena)
+{
+    struct catalog all;
+    if (kv_is_plain_database(k) && k->database != kv_database_number(k->name))
+        return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is always database %u", SHOWN(k->name),
+                         kv_database_number(k->name));
+    if (k->database == KV_DATABASE_NONE) return true;
+    if (k->database > KV_DATABASE_NUMBER_MAX)
+        return exec_deny(x, KV_BAD_ARGUMENT, "a database number is from 1 to %d", KV_DATABASE_NUMBER_MAX);
+    if (!catalog_load(x, arena, &all)) return false;
+    const struct kv_keyspace *holder = kv_database_holder(k->database, all.list, all.count);
+    if (holder == NULL || kv_slice_eq(holder->name, k->name)) return true;
+    if (kv_is_plain_database(holder))
+        return exec_deny(x, KV_CONDITION, "database %u is keyspace '%.*s'; next: choose another number, or drop it",
+                         k->database, SHOWN(holder->name));
+    return exec_deny(x, KV_CONDITION, "database %u is keyspace '%.*s'; next: kvctl keyspace alter %.*s --database none",
+                     k->database, SHOWN(holder->name), (int)holder->name.size, (const char *)holder->name.data);
+}
+
+bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_arena *arena)
+{
+    k->allows_flushall = false;
+    if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS)) {
+        k->database = 0;
+        k->is_protected = false;
+        return true;
+    }
+    if (k->database == 0) k->database = kv_is_plain_database(k) ? kv_database_number(k->name) : KV_DATABASE_NONE;
+    return check_number(x, k, arena);
+}
+
+bool settings_before_drop(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena)
+{
+    struct catalog all;
+    if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS)) return true;
+    if (k->is_protected)
+        return exec_deny(x, KV_CONDITION, EXEC_PROTECTED_FORMAT, (int)k->name.size, (const char *)k->name.data,
+                         (int)k->name.size, (const char *)k->name.data);
+    uint32_t number = kv_database_number(k->name);
+    if (number == 0) return true;
+    if (!catalog_load(x, arena, &all)) return false;
+    for (struct kv_keyspace *heir = all.list; heir < all.list + all.count; heir++) {
+        if (heir->id != number || !kv_database_is_inherited(heir)) continue;
+        heir->database = KV_DATABASE_NONE; /* or the number would fall back to it */
+        return put_keyspace(x, heir);
+    }
+    return true;
+}
+
+static bool parse_switch(struct exec *x, struct kv_slice word, bool *out)
+{
+    *out = exec_word(word, "ON");
+    return *out || exec_word(word, "OFF") || exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not ON or OFF", SHOWN(word));
+}
+
+static bool change(struct exec *x, struct kv_keyspace *k, const struct kv_slice *a, struct kv_arena *arena)
+{
+    if (exec_word(a[1], "PROTECT")) return parse_switch(x, a[2], &k->is_protected);
+    if (exec_word(a[1], "FLUSHALL") && k->id != KV_KEYSPACE_DEFAULT)
+        return exec_deny(x, KV_BAD_ARGUMENT, "the reach of FLUSHALL is a setting of keyspace 'default'");
+    if (exec_word(a[1], "FLUSHALL")) return parse_switch(x, a[2], &k->allows_flushall);
+    if (!exec_word(a[1], "DATABASE")) return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no setting", SHOWN(a[1]));
+    if (!kv_database_parse(a[2], &k->database))
+        return exec_deny(x, KV_BAD_ARGUMENT, "a database number is from 1 to %d, or none", KV_DATABASE_NUMBER_MAX);
+    return check_number(x, k, arena);
+}
+
+void exec_ksset(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct kv_arena arena = {0};
+    struct kv_keyspace k = exec_keyspace_default;
+    struct exec_entry e;
+    if (directory_load(x, a[0], &e) && (!e.live || decode(x, e.value.payload, &arena, &k)) &&
+        change(x, &k, a, &arena) && put_keyspace(x, &k) && directory_touch_names(x))
+        directory_reply(x, &k);
+    kv_arena_free(&arena);
+}
