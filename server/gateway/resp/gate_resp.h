@@ -44,6 +44,7 @@ struct resp_parser {
     uint32_t want;            /* arguments announced; 0: at the start of a command */
     size_t at;                /* bytes of the command looked at */
     struct kv_buf words;      /* an inline command's words, unquoted */
+    bool has_begun;           /* a command has come, so the peer speaks this protocol */
     /* A command that is refused unread: what is left of it is consumed as it comes. */
     bool discarding;
     uint64_t discard_bytes; /* of the argument being skipped, its line end included */

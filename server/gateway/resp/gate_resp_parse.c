@@ -23,7 +23,7 @@ void resp_parser_free(struct resp_parser *p)
     free(p->spans);
     free(p->args);
     kv_buf_free(&p->words);
-    *p = (struct resp_parser){0};
+    *p = (struct resp_parser){.has_begun = p->has_begun};
 }
 
 static enum resp_parsed broken(struct resp_parser *p, const char *text)
@@ -194,6 +194,7 @@ static enum resp_parsed header(struct resp_parser *p, const struct resp_limits *
     p->at = at;
     if (count <= 0) return RESP_NOTHING;
     p->want = (uint32_t)count;
+    p->has_begun = true;
     return bulks(p, limits, in, consumed);
 }
 
@@ -243,8 +244,35 @@ static bool inline_word(struct resp_parser *p, struct kv_slice line, size_t *i)
     return span_add(p, start, p->words.size - start);
 }
 
+/* ---- other protocols ----
+ * A preamble that is read as commands gets replies, and the client takes them for those to its own commands. The
+ * binary PROXY header even holds the line "QUIT", which is answered with OK. */
+
+static bool is_binary(uint8_t first)
+{
+    return !isprint(first) && !isspace(first);
+}
+
+static bool starts_with(struct kv_slice word, const char *start)
+{
+    return word.size >= strlen(start) && memcmp(word.data, start, strlen(start)) == 0;
+}
+
+/* NULL, or what the connection's first line is. A browser's POST gets no answer at all (gate_resp.c). */
+static const char *foreign_line(const struct resp_parser *p)
+{
+    struct kv_slice name = p->args[0];
+    if (kv_slice_eq(name, kv_str("PROXY"))) return "a PROXY header; turn the PROXY protocol off in the load balancer";
+    if (starts_with(name, "SSH-")) return "an SSH greeting; this is the Redis port";
+    bool is_http = p->count == 3 && starts_with(p->args[2], "HTTP/") && kv_op_find(name) == KV_OP_NONE;
+    return is_http && !resp_word(name, "POST") ? "an HTTP request; this is the Redis port" : NULL;
+}
+
 static enum resp_parsed inline_command(struct resp_parser *p, struct kv_slice in)
 {
+    if (!p->has_begun && is_binary(in.data[0]))
+        return broken(p, "binary data before the first command; turn off TLS or the PROXY protocol in the client or "
+                         "load balancer");
     const uint8_t *end = memchr(in.data + p->at, '\n', in.size - p->at);
     size_t limit = RESP_INLINE_BYTES_MAX;
     if (end == NULL ? in.size > limit : (size_t)(end - in.data) > limit)
@@ -268,7 +296,9 @@ static enum resp_parsed inline_command(struct resp_parser *p, struct kv_slice in
     if (p->count == 0) return RESP_NOTHING;
     for (uint32_t i = 0; i < p->count; i++)
         p->args[i] = kv_slice(kv_buf_slice(&p->words).data + p->spans[i].offset, p->spans[i].size);
-    return RESP_PARSED;
+    const char *foreign = p->has_begun ? NULL : foreign_line(p);
+    p->has_begun = true;
+    return foreign == NULL ? RESP_PARSED : broken(p, foreign);
 }
 
 enum resp_parsed resp_parse(struct resp_parser *p, const struct resp_limits *limits,

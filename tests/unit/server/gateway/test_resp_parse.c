@@ -198,6 +198,37 @@ START_TEST(browsers_are_hung_up_on)
 }
 END_TEST
 
+START_TEST(a_foreign_preamble_ends_the_connection)
+{
+#define PREAMBLE(text, cause)                                                                                          \
+    {                                                                                                                  \
+        text "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", sizeof(text) + 26, cause                                     \
+    }
+    static const struct {
+        const char *bytes;
+        size_t size;
+        const char *cause;
+    } cases[] = {PREAMBLE("\r\n\r\n\0\r\nQUIT\n\x20\0\0\0", "PROXY"),
+                 PREAMBLE("PROXY TCP4 10.0.0.1 10.0.0.2 50000 7400\r\n", "PROXY"),
+                 PREAMBLE("PROXY UNKNOWN\r\n", "PROXY"),
+                 PREAMBLE("\x16\3\1", "TLS"),
+                 PREAMBLE("\5\1\0", "binary"),
+                 PREAMBLE("SSH-2.0-OpenSSH\r\n", "SSH"),
+                 PREAMBLE("CONNECT db1:7400 HTTP/1.0\r\n\r\n", "HTTP")};
+#undef PREAMBLE
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        again();
+        ck_assert_int_eq(fake_feed(&f, cases[i].bytes, cases[i].size), KV_MALFORMED);
+        const char *heard = fake_heard(&f);
+        ck_assert_msg(strncmp(heard, "-ERR Protocol", 13) == 0 && strstr(heard, cases[i].cause) != NULL, "%s", heard);
+        ck_assert_int_eq(f.count, 0);
+    }
+    again();
+    ck_assert_int_eq(fake_say(&f, "PING\r\nPROXY\r\n\x1b[A\r\nSET k v\r\n"), KV_OK); /* later they are typing errors */
+    ck_assert_int_eq(f.count, 1);
+}
+END_TEST
+
 /* Random bytes and mutated commands: no crash, no endless loop, no reply without a command. */
 START_TEST(noise)
 {
@@ -244,6 +275,7 @@ int main(void)
     tcase_add_test(t, a_large_command_is_skipped);
     tcase_add_test(t, a_value_of_just_the_limit_passes);
     tcase_add_test(t, browsers_are_hung_up_on);
+    tcase_add_test(t, a_foreign_preamble_ends_the_connection);
     tcase_add_test(t, noise);
     suite_add_tcase(s, t);
     return unit_finish(s);
