@@ -28,6 +28,7 @@
 #include "server/core/state_open.h"
 #include "server/gateway/host.h"
 #include "server/gateway/tls.h"
+#include "server/gateway/tls_mark.h"
 #include "server/http/http.h"
 #include "server/migrate/data_level.h"
 #include "server/migrate/worker_folders.h"
@@ -411,6 +412,11 @@ static int run(struct process *p)
     if (err == KV_CONFLICT) code = 5;
     if (err == KV_OK) err = load_keys(p, why, sizeof why);
     if (err != KV_OK) goto close_disk;
+    if (!tls_mark_check(c, disk_uv_disk(p->disk), why, sizeof why)) {
+        err = KV_BAD_ARGUMENT;
+        code = 2;
+        goto close_disk;
+    }
     err = first_start_check_key(c, disk_uv_disk(p->disk), p->identity.public_key, why, sizeof why);
     if (err != KV_OK) code = 5;
     if (err == KV_OK) err = find_address(p, why, sizeof why);
@@ -430,6 +436,8 @@ static int run(struct process *p)
     /* Only now, so that a merge that refuses to begin leaves a directory that its release can open. */
     if (p->has_old_data && data_level_raise(c, p->checkpoint, &p->journal, why, sizeof why) != KV_OK)
         abandon_start(why);
+    err = tls_mark_write(c, disk_uv_disk(p->disk)); /* a full disk must not keep the node down */
+    if (err != KV_OK) JOURNAL(&p->journal, main, WARN, "tls-mark-unsaved", "err=%s", kv_err_name(err));
     if (!keepalive_thread_start(&p->keepalive, c, &p->identity))
         abandon_start("cannot start the keepalive's thread; next: raise ulimit -v or ulimit -u");
     struct worker_options o = {.config = c,

@@ -228,6 +228,7 @@ def certify(*clock):
 def a_certificate_runs_out():
     certify("env", f"LD_PRELOAD={libfaketime()}", f"FAKETIME=-{30 * 86400 - 8}")
     restart(1, KVD_TLS_CERT=T + "/cert.pem", KVD_TLS_KEY=T + "/key.pem")
+    os.remove(T + "/c/node-1/data/tls-required")  # later starts go without TLS
     found("certificate_expiring", "systemctl reload kvd", over_http=False)
     found("certificate_expired", "systemctl reload kvd", over_http=False)
     certify()

@@ -83,6 +83,7 @@ echo 'CLIENT GETNAME' >&3
 until_ok 10 grep -q kept "$T/open.out" || die "the reload has closed a connection"
 kill $pid
 wait $pid || die "the node does not stop cleanly"
+refused "a start that forgets TLS" "has served TLS.*delete .*tls-required"
 
 install_certificate expired second
 node --tls-cert "$T/cert.pem" --tls-key "$T/key.pem" 2>"$T/expired.log" &
