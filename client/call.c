@@ -164,7 +164,7 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
         return;
     }
     if (err != KV_OK) {
-        if (w->sent && !is_refused && kv_answer_mutates(call->op)) call->attempt.maybe = true;
+        if (w->sent && !is_refused && kv_answer_takes_effect(call)) call->attempt.maybe = true;
         if (is_unreached(err)) router_learn_failure(c->router, &call->sent_to, now_ns);
         if (call->attempt.refused != 0) router_exclude(c->router, &call->attempt, &call->sent_to);
         if (w->sent && err == KV_TIMEOUT) call_timed_out(call, why);
@@ -203,6 +203,7 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
         router_learn_leader(c->router, reply->partition, reply->leader);
     else if (reply->err == KV_WRONG_SHARD) router_learn_stale(c->router);
     if (reply->applied != KV_APPLIED_NO && kv_answer_mutates(call->op)) call->attempt.maybe = true;
+    if (reply->applied == KV_APPLIED_MAYBE && kv_answer_takes_effect(call)) call->attempt.maybe = true;
     call->attempt.retry_after_ns = KV_MS(reply->retry_after_ms);
     char text[240];
     snprintf(text, sizeof text, "%.*s", (int)(reply->detail.size < 230 ? reply->detail.size : 230),

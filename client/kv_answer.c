@@ -14,6 +14,15 @@ bool kv_answer_mutates(enum kv_op op)
     return info != NULL && info->kind == KV_OP_KIND_W;
 }
 
+/* The audit log has those that change the cluster, unless they carry data or a command of their own. */
+bool kv_answer_takes_effect(const struct kv_call *call)
+{
+    enum kv_op op = call->op;
+    if (kv_answer_mutates(op) || op == KV_OP_KVLOADROWS || op == KV_OP_KVREDIS) return true;
+    if (kv_op_info((uint32_t)op) == NULL || (kv_op_has(op, KV_CMD_POLLS) && call->arg_count == 1)) return false;
+    return kv_op_has(op, KV_CMD_AUDIT) || kv_op_has(op, KV_CMD_SAMPLED);
+}
+
 /* The others are about partitions, nodes, keyspaces. */
 static bool is_about_keys(enum kv_op op)
 {
@@ -30,6 +39,7 @@ static const char *next_condition(enum kv_op op)
 
 static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
 {
+    if (maybe && !is_about_keys(op)) return "see whether it took effect before you repeat it";
     if (maybe) return "read the key to learn whether it took effect";
     switch (err) {
     case KV_UNAVAILABLE:
@@ -101,7 +111,7 @@ static void result_text(enum kv_op op, struct kv_result *r, const char *cause)
     if (r->phase != KV_PHASE_NONE)
         used += (size_t)snprintf(facts + used, sizeof facts - used, "phase %s, ", kv_phase_text(r->phase));
     used += (size_t)snprintf(facts + used, sizeof facts - used, "%u %s", r->tries, r->tries == 1 ? "try" : "tries");
-    if (kv_answer_mutates(op))
+    if (kv_answer_mutates(op) || r->applied == KV_APPLIED_MAYBE)
         (void)snprintf(facts + used, sizeof facts - used, ", applied: %s", kv_applied_text(r->applied));
     bool has_next = strstr(copy, "; next: ") != NULL && r->applied != KV_APPLIED_MAYBE; /* the node knew better */
     const char *next = has_next ? "" : next_action(op, r->err, r->applied == KV_APPLIED_MAYBE);
@@ -226,10 +236,11 @@ void kv_answer_facts(struct kv_result *r, const struct kv_reply *reply)
  * the log, but changed nothing. */
 static enum kv_applied applied_of(const struct kv_call *call, const struct kv_reply *reply, enum kv_err err)
 {
-    if (!kv_answer_mutates(call->op)) return KV_APPLIED_NO;
+    if (!kv_answer_takes_effect(call)) return KV_APPLIED_NO;
+    if (err == KV_OK && !kv_answer_mutates(call->op)) return KV_APPLIED_YES;
     if (err == KV_OK || err == KV_INTERNAL) return reply->applied;
     bool verdict = reply->phase == KV_PHASE_APPLY || err == KV_CONDITION || err == KV_NOT_FOUND || err == KV_WRONG_TYPE;
-    if (call->attempt.is_ap) verdict = false; /* there is no dedup record */
+    if (call->attempt.is_ap || !kv_answer_mutates(call->op)) verdict = false; /* there is no dedup record */
     if (reply->applied == KV_APPLIED_MAYBE || (call->attempt.maybe && !verdict)) return KV_APPLIED_MAYBE;
     return KV_APPLIED_NO;
 }

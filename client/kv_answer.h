@@ -7,6 +7,8 @@
 
 /* Whether the operation changes anything, so that `applied` has a meaning. */
 bool kv_answer_mutates(enum kv_op op);
+/* A mutation, or an administrative command that may change something although it has no dedup record. */
+bool kv_answer_takes_effect(const struct kv_call *call);
 /* Node, partition, phase .. of any reply, also of one after which the call goes on. */
 void kv_answer_facts(struct kv_result *r, const struct kv_reply *reply);
 /* The result of a reply that ends the call; of a page of a scan also where the next one starts. */

@@ -97,7 +97,7 @@ static bool serve(struct fake *f, const struct kv_request *q, struct kv_reply *r
     memcpy(seen_client, q->client, sizeof seen_client);
     seen_pinned_epoch = q->pinned ? q->range_epoch : 0;
     seen_deadline_ms = q->deadline_ms;
-    ck_assert(q->pinned);
+    ck_assert(q->pinned || kv_op_route(q->op) == KV_CMD_ROUTE_NODE);
     reply->partition = q->partition;
     reply->range_epoch = epoch;
     reply->phase = KV_PHASE_APPLY;
@@ -368,6 +368,41 @@ START_TEST(no_answer_means_maybe_for_writes_and_nothing_for_reads)
     ck_assert_int_eq(a.result.err, KV_TIMEOUT);
     ck_assert_int_eq(a.result.applied, KV_APPLIED_NO);
     ck_assert_ptr_null(strstr(a.result.text, "applied"));
+}
+END_TEST
+
+START_TEST(an_interrupted_admin_command_may_have_been_applied)
+{
+    static const enum kv_op changes[] = {KV_OP_KVFINALIZE, KV_OP_KVREPLACE, KV_OP_KVLOGLEVEL, KV_OP_KVFAULT};
+    struct ask a;
+    swallow = true;
+    for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
+        ask_start(&a, changes[i], "1", 150);
+        RUN_UNTIL(uv, a.ended == 1);
+        ck_assert_int_eq(a.result.applied, KV_APPLIED_MAYBE);
+        ck_assert_ptr_nonnull(strstr(a.result.text, "applied: maybe"));
+    }
+    ask_start(&a, KV_OP_KVREPAIR, "1", 150); /* it only asks for progress */
+    RUN_UNTIL(uv, a.ended == 1);
+    ck_assert_int_eq(a.result.applied, KV_APPLIED_NO);
+}
+END_TEST
+
+/* There is no dedup record, so the second try may have met the effect of the first. */
+START_TEST(a_refusal_does_not_settle_an_earlier_try_of_an_admin_command)
+{
+    struct ask a;
+    failures[0] = KV_CONDITION;
+    failures[1] = KV_UNAVAILABLE;
+    failure_count = 2;
+    failures_applied = KV_APPLIED_MAYBE;
+    retry_after_ms = 100;
+    ask_start(&a, KV_OP_KVREPLACE, "1", 3000);
+    RUN_UNTIL(uv, data_requests == 1);
+    failures_applied = KV_APPLIED_NO;
+    RUN_UNTIL(uv, a.ended == 1);
+    ck_assert_int_eq(a.result.err, KV_CONDITION);
+    ck_assert_int_eq(a.result.applied, KV_APPLIED_MAYBE);
 }
 END_TEST
 
@@ -654,6 +689,8 @@ int main(void)
     tcase_add_test(t, verdicts_come_back_at_once);
     tcase_add_test(t, a_redis_error_inside_is_an_error);
     tcase_add_test(t, no_answer_means_maybe_for_writes_and_nothing_for_reads);
+    tcase_add_test(t, a_refusal_does_not_settle_an_earlier_try_of_an_admin_command);
+    tcase_add_test(t, an_interrupted_admin_command_may_have_been_applied);
     tcase_add_test(t, no_answer_after_a_refusal_is_maybe_and_names_both);
     tcase_add_test(t, what_a_node_said_of_the_partition_outlives_that_none_is_reached);
     tcase_add_test(t, maybe_is_not_washed_off_by_a_later_no);
