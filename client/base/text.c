@@ -259,3 +259,16 @@ bool kv_hex_decode(struct kv_slice text, uint8_t *out, size_t size)
     if (text.size / 2 != size || text.size % 2 != 0) return false;
     return size == 0 || sodium_hex2bin(out, size, (const char *)text.data, text.size, NULL, NULL, NULL) == 0;
 }
+
+bool kv_no_break_space_at(struct kv_slice text)
+{
+    return (text.size >= 2 && memcmp(text.data, "\xC2\xA0", 2) == 0) ||
+           (text.size >= 3 && memcmp(text.data, "\xE2\x80\xAF", 3) == 0);
+}
+
+bool kv_no_break_space_in(struct kv_slice text)
+{
+    for (size_t i = 0; i < text.size; i++)
+        if (kv_no_break_space_at(kv_slice(text.data + i, text.size - i))) return true;
+    return false;
+}

@@ -41,4 +41,8 @@ bool kv_glob_match(struct kv_slice pattern, struct kv_slice text, bool ignore_ca
  * KV_GLOB_UNDECIDED: there were too few, and none is left. */
 enum kv_glob { KV_GLOB_DIFFERS, KV_GLOB_MATCHES, KV_GLOB_UNDECIDED };
 enum kv_glob kv_glob_try(struct kv_slice pattern, struct kv_slice text, bool ignore_case, uint64_t *steps);
+
+/* Web pages and word processors put U+00A0 and U+202F where a reader sees a space. */
+bool kv_no_break_space_at(struct kv_slice text); /* at its start */
+bool kv_no_break_space_in(struct kv_slice text);
 #endif

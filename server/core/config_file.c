@@ -26,6 +26,7 @@ enum { FILE_BYTES_MAX = 1 << 20,
 struct reader {
     struct config *config;
     const char *path;
+    struct kv_slice text; /* of the whole file */
     yaml_document_t document;
     char *why;
     size_t why_size;
@@ -37,6 +38,30 @@ struct reader {
     uint32_t fault_count, faults_max; /* reading stops after so many */
 };
 
+/* What a reader cannot see in a line, or NULL. Lines count from 0. */
+static const char *invisible_in(const struct reader *r, size_t number)
+{
+    const uint8_t *at = r->text.data, *end = at + r->text.size, *stop;
+    for (; (stop = memchr(at, '\n', (size_t)(end - at))) != NULL && number > 0; number--) at = stop + 1;
+    if (number > 0) return NULL;
+    if (stop != NULL) end = stop;
+    if (kv_no_break_space_in(kv_slice(at, (size_t)(end - at)))) return "has a no-break space in place of a plain one";
+    while (at < end && *at == ' ') at++;
+    return at < end && *at == '\t' ? "is indented with a tab, but YAML takes only spaces" : NULL;
+}
+
+/* Such a character changes the structure, so the fault may show a line before or after it. */
+static void report(struct reader *r, size_t line, const char *reason)
+{
+    const size_t near[] = {line, line > 0 ? line - 1 : 0, line + 1};
+    char hint[96] = "";
+    for (size_t i = 0; i < sizeof near / sizeof near[0] && hint[0] == '\0'; i++) {
+        const char *what = invisible_in(r, near[i]);
+        if (what != NULL) (void)snprintf(hint, sizeof hint, "; line %zu %s", near[i] + 1, what);
+    }
+    config_problem(r->why, r->why_size, "%s:%zu: %s%s", r->path, line + 1, reason, hint);
+}
+
 static enum kv_err fault(struct reader *r, const yaml_node_t *node, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 static enum kv_err fault(struct reader *r, const yaml_node_t *node, const char *format, ...)
@@ -46,7 +71,7 @@ static enum kv_err fault(struct reader *r, const yaml_node_t *node, const char *
     va_start(args, format);
     (void)vsnprintf(reason, sizeof reason, format, args);
     va_end(args);
-    config_problem(r->why, r->why_size, "%s:%zu: %s", r->path, node->start_mark.line + 1, reason);
+    report(r, node->start_mark.line, reason);
     r->fault_count++;
     return KV_BAD_ARGUMENT;
 }
@@ -234,16 +259,18 @@ static enum kv_err read_mapping(struct reader *r, yaml_node_t *mapping, const ch
     return err;
 }
 
-static enum kv_err parse(struct reader *r, FILE *file)
+static enum kv_err parse(struct reader *r)
 {
     yaml_parser_t parser;
     if (!yaml_parser_initialize(&parser)) return KV_NO_SPACE;
-    yaml_parser_set_input_file(&parser, file);
+    yaml_parser_set_input_string(&parser, r->text.data, r->text.size);
     enum kv_err err = KV_OK;
     for (bool has_ended = false, has_read = false; err == KV_OK && !has_ended;) {
         if (!yaml_parser_load(&parser, &r->document)) {
-            (void)snprintf(r->why, r->why_size, "%s:%zu: not YAML: %s", r->path, parser.problem_mark.line + 1,
+            char reason[128];
+            (void)snprintf(reason, sizeof reason, "not YAML: %s",
                            parser.problem == NULL ? "cannot be read" : parser.problem);
+            report(r, parser.problem_mark.line, reason);
             err = KV_MALFORMED;
             break;
         }
@@ -274,7 +301,8 @@ static enum kv_err file_read(struct config *c, const char *path, uint32_t faults
     enum kv_err err = KV_NO_SPACE;
     struct reader *r = calloc(1, sizeof *r);
     struct config *next = malloc(sizeof *next);
-    if (r == NULL || next == NULL) {
+    uint8_t *text = malloc(FILE_BYTES_MAX);
+    if (r == NULL || next == NULL || text == NULL) {
         (void)snprintf(why, why_size, "%s: out of memory", path);
         goto done;
     }
@@ -292,6 +320,12 @@ static enum kv_err file_read(struct config *c, const char *path, uint32_t faults
         err = KV_BAD_ARGUMENT;
         goto done;
     }
+    r->text = kv_slice(text, fread(text, 1, FILE_BYTES_MAX, file));
+    if (ferror(file)) {
+        (void)snprintf(why, why_size, "%s: %s", path, strerror(errno));
+        err = KV_IO;
+        goto done;
+    }
     *next = *c;
     next->node_count = 0;
     next->file = path;
@@ -300,10 +334,11 @@ static enum kv_err file_read(struct config *c, const char *path, uint32_t faults
     r->why = why;
     r->faults_max = faults_max;
     r->why_size = why_size;
-    err = parse(r, file);
+    err = parse(r);
     if (err == KV_NO_SPACE) (void)snprintf(why, why_size, "%s: out of memory", path);
     if (err == KV_OK || faults_max > 1) *c = *next;
 done:
+    free(text);
     free(next);
     free(r);
     fclose(file);

@@ -145,6 +145,10 @@ START_TEST(errors_name_file_line_and_key)
     refused("- 1\n", 1, "must be a mapping");
     refused("log.level: info\n---\nlog.level: warn\n", 3, "second document");
     refused("log.level: info\n\tx: [\n", 2, "not YAML");
+    refused("log:\n\tlevel: info\n", 2, "indented with a tab");
+    refused("\xC2\xA0\xC2\xA0log.level: info\n", 1, "no-break space");
+    refused("log.format: json\nlog.level:\xC2\xA0info\nnode.id: 1\n", 3, "line 2 has a no-break space");
+    refused("log:\n  level:\xC2\xA0 info\n", 1, "line 2 has a no-break space");
     ck_assert_ptr_null(strstr(why, "hunter2"));
     ck_assert_int_eq(config_file(&config, "/nonexistent/kvd.yaml", why, sizeof why), KV_NOT_FOUND);
     ck_assert_int_ne(config_file(&config, "/tmp", why, sizeof why), KV_OK);
