@@ -49,7 +49,7 @@ struct kv_options {
  * (asynchronous calls: until done() returns). */
 struct kv_result {
     enum kv_err err;
-    enum kv_applied applied;         /* mutations; reads: KV_APPLIED_NO */
+    enum kv_applied applied;         /* mutations and admin commands; reads: KV_APPLIED_NO */
     struct kv_slice value;           /* the value; from generic commands one RESP3 value */
     int64_t number;                  /* kv_incr: the new number; kv_del: keys removed */
     struct kv_version version;       /* of the key, after the call; {0,0}: no such key */
@@ -94,7 +94,7 @@ bool kv_breaker_read(struct kv *kv, uint32_t index, struct kv_breaker_info *out)
 enum kv_err kv_get(struct kv *kv, struct kv_slice key, struct kv_result *out);
 
 struct kv_put_options {
-    uint64_t ttl_ms; /* 0: no expiry; counted from the wall clock of this machine */
+    uint64_t ttl_ms; /* 0: no expiry; counted by the cluster's clock */
     bool if_absent;  /* KV_CONDITION if the key exists */
 };
 enum kv_err kv_put(struct kv *kv, struct kv_slice key, struct kv_slice value,

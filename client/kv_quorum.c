@@ -2,8 +2,8 @@
 
 #include <stdio.h>
 
-#include "client/base/text.h"
 #include "client/kv_client.h"
+#include "client/kv_txn_impl.h"
 #include "client/wire/resp.h"
 
 static bool bulk_next(struct kv_slice *in, struct kv_slice *out)
@@ -44,10 +44,9 @@ enum kv_err kv_get_siblings(struct kv *kv, struct kv_slice key, struct kv_siblin
 enum kv_err kv_resolve(struct kv *kv, struct kv_slice key, struct kv_slice value, struct kv_slice context,
                        uint64_t ttl_ms, struct kv_result *out)
 {
-    char text[21];
-    uint64_t now_ms = env_wall_ms(kv_client_env(kv_client_of(kv)));
-    int64_t expire_ms = ttl_ms > INT64_MAX - now_ms ? INT64_MAX : (int64_t)(now_ms + ttl_ms);
-    struct kv_slice args[] = {key, value, kv_slice(text, kv_format_i64(ttl_ms == 0 ? 0 : expire_ms, text)), context};
+    char text[KV_LIFETIME_BYTES];
+    struct kv_slice args[] = {key, value, {0}, context};
+    if (kv_lifetime_of(kv, ttl_ms, text, &args[2], out) != KV_OK) return out->err;
     return kv_command(kv, KV_OP_KVRESOLVE, args, 4, out);
 }
 

@@ -231,6 +231,8 @@ struct kv_map_info {
     uint64_t directory;      /* of two maps the one with the higher number tells later */
     uint64_t nodes_version;  /* likewise, of the nodes; 0: as the configuration says */
     struct kv_slice cluster; /* id, 16 B; empty: not told */
+    uint64_t wall_ms;        /* the cluster's time when the map was sent; 0: not told */
+    uint32_t feature_level;  /* 0: not told */
 };
 
 /* Encoders append the kind byte and the message to `out`. */

@@ -93,6 +93,10 @@ void kv_map_encode(const struct kv_map_info *map, struct kv_buf *out)
     m.directory = map->directory;
     m.has_nodes_version = map->nodes_version != 0;
     m.nodes_version = map->nodes_version;
+    m.has_wall_ms = map->wall_ms != 0;
+    m.wall_ms = map->wall_ms;
+    m.has_feature_level = map->feature_level != 0;
+    m.feature_level = map->feature_level;
     m.has_cluster = map->cluster.size > 0;
     m.cluster = kv_proto_bytes(map->cluster);
     if (ok) {
@@ -180,7 +184,9 @@ enum kv_err kv_map_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
                               .keyspace_count = (uint32_t)m->n_keyspaces,
                               .directory = m->directory,
                               .nodes_version = m->nodes_version,
-                              .cluster = kv_proto_slice(m->cluster)};
+                              .cluster = kv_proto_slice(m->cluster),
+                              .wall_ms = m->wall_ms <= INT64_MAX / 2 ? m->wall_ms : 0,
+                              .feature_level = m->feature_level};
     if (m->has_cluster && m->cluster.len != CLUSTER_ID_BYTES) return KV_MALFORMED;
     map.keyspaces = kv_arena_alloc(arena, (m->n_keyspaces + 1) * sizeof *map.keyspaces);
     if (map.keyspaces == NULL) return KV_TOO_BIG;

@@ -5,7 +5,9 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/upgrade.h"
 #include "server/gateway/own_address.h"
+#include "server/net/peer_clock.h"
 
 /* The answer to KVMAP. */
 
@@ -54,6 +56,8 @@ void status_map(struct worker *w, const struct request *asker, struct kv_buf *ou
     }
     map.nodes_version = nodes_version(w);
     map.cluster = kv_slice(w->cluster_id, sizeof w->cluster_id);
+    map.wall_ms = peer_clock_is_awaited(w) ? 0 : peer_clock_now_ms(w);
+    map.feature_level = upgrade_level_in_reach(w);
     map.partitions = partitions_tell(w, &map.partition_count);
     if (map.partitions == NULL) return;
     uint32_t count;

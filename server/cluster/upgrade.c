@@ -95,6 +95,16 @@ void upgrade_tick(struct worker *w)
     raise_format(w);
 }
 
+uint32_t upgrade_level_in_reach(const struct worker *w)
+{
+    uint32_t level = feature_level(w);
+    for (uint32_t i = 0; i < w->peers->count; i++) {
+        const struct peer *peer = w->peers->list[i];
+        if (peer_connected(w->peers, peer->node.id) && peer->beat.level < level) level = peer->beat.level;
+    }
+    return level;
+}
+
 void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat)
 {
     beat->level = feature_is_known(w) ? feature_level(w) : 0;

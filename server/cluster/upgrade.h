@@ -23,6 +23,9 @@
 void upgrade_open(struct worker *w); /* after lineage_open() */
 void upgrade_tick(struct worker *w);
 
+/* The lowest level among this node and its connected peers, which rise at different moments. */
+uint32_t upgrade_level_in_reach(const struct worker *w);
+
 void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat);
 /* KV_VERSION, with `why`: a node, or one that asks to join, supports less than the floor. */
 enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES]);

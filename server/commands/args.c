@@ -178,12 +178,16 @@ bool args_parse_decrement(const struct kv_slice *a, uint32_t n, int64_t *out, st
 
 /* ---- native operations ---- */
 
-bool args_parse_put(const struct kv_slice *a, uint32_t n, struct args_set *out, struct args_error *error)
+bool args_parse_put(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,
+                    struct args_error *error)
 {
     assert(n >= 3);
     *out = (struct args_set){.value = a[1], .if_absent = n == 4};
-    if (!kv_parse_u64(a[2], &out->expire_ms) || out->expire_ms > INT64_MAX)
+    bool is_lifetime = now_ms != ARGS_NO_LIFETIME && a[2].size > 0 && a[2].data[0] == '+';
+    struct kv_slice digits = is_lifetime ? kv_slice(a[2].data + 1, a[2].size - 1) : a[2];
+    if (!kv_parse_u64(digits, &out->expire_ms) || out->expire_ms > INT64_MAX || (is_lifetime && out->expire_ms == 0))
         return refuse(error, "deadline is not a time in milliseconds");
+    if (is_lifetime) out->expire_ms = now_ms > INT64_MAX - out->expire_ms ? INT64_MAX : now_ms + out->expire_ms;
     return !out->if_absent || exec_word(a[3], "NX") || refuse(error, ARGS_SYNTAX_TEXT);
 }
 

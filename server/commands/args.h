@@ -40,8 +40,10 @@ bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struc
 /* SETEX (ARGS_EX) and PSETEX (ARGS_PX). */
 bool args_parse_setex(const struct kv_slice *a, enum args_time form, uint64_t now_ms, struct args_set *out,
                       struct args_error *error);
-/* KVPUT, and the key, value and deadline of KVRESOLVE. */
-bool args_parse_put(const struct kv_slice *a, uint32_t n, struct args_set *out, struct args_error *error);
+/* KVPUT, and the key, value and deadline of KVRESOLVE. A lifetime, "+MS", counts from `now_ms`. */
+#define ARGS_NO_LIFETIME UINT64_MAX /* as `now_ms`: only a deadline is valid */
+bool args_parse_put(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,
+                    struct args_error *error);
 
 /* Redis reads the time of a GETEX only if the key exists, so that is a second step. */
 struct args_getex {

@@ -38,6 +38,7 @@ enum entry_rule {
     ENTRY_CONDITIONAL_ALTERS = 4,   /* an alteration is refused if the settings that it was based on have changed */
     ENTRY_FORMER_REPLICAS = 4,      /* cancelling the first alteration of `default` restores its number of replicas */
     ENTRY_IMPLIED_TARGETS = 5,      /* a keyspace records that nobody chose its target number of replicas */
+    ENTRY_LIFETIMES = 5,            /* KVPUT takes a duration in place of a deadline */
     ENTRY_ALTERED_STRICTNESS = 5,   /* an AP keyspace may change between sloppy and strict quorums */
     ENTRY_KEYSPACE_SETTINGS = 5,    /* a keyspace records its database number and its protection */
 };

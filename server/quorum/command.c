@@ -152,7 +152,8 @@ static enum kv_err parse_put(struct ap_command *c)
 {
     struct args_set put;
     struct args_error error;
-    if (!args_parse_put(c->request->args, c->request->arg_count, &put, &error)) return refuse_args(c, &error);
+    if (!args_parse_put(c->request->args, c->request->arg_count, c->now_ms, &put, &error))
+        return refuse_args(c, &error);
     if (put.if_absent) return needs_consensus(c, "put if absent");
     bool adds = c->conflict == KV_CONFLICT_SIBLINGS || c->conflict == KV_CONFLICT_SET;
     return take_value(c, adds ? AP_ADD : AP_ASSIGN, &put);
@@ -173,7 +174,8 @@ static enum kv_err parse_resolve(struct ap_command *c)
     struct args_error error;
     enum kv_err err = needs_conflict(c, KV_CONFLICT_SIBLINGS);
     if (err != KV_OK) return err;
-    if (!args_parse_put(c->request->args, c->request->arg_count - 1, &put, &error)) return refuse_args(c, &error);
+    if (!args_parse_put(c->request->args, c->request->arg_count - 1, c->now_ms, &put, &error))
+        return refuse_args(c, &error);
     err = take_context(c);
     return err == KV_OK ? take_value(c, AP_RESOLVE, &put) : err;
 }

@@ -33,7 +33,7 @@ printf 'SELECT ranged\nRPUSH x%s1 v\n' "$long" | redis-cli -p "$P" | grep -q 'ca
 
 for format in tsv jsonl csv; do
     columns=
-    [ $format != csv ] || columns=--columns=key,value,ttl_ms,type
+    [ $format != csv ] || columns=--columns=key,value,expires_at_ms,type
     ctl keyspace create "$format" --partition hash:2 >/dev/null || die "keyspace create"
     ctl --keyspace ranged export "$T/all.$format" $columns -q || die "export"
     for _ in 1 2; do ctl --keyspace "$format" import "$T/all.$format" -q || die "import"; done

@@ -21,6 +21,8 @@ expect "alter" "the change feed keeps events for 1h" "$(kvctl keyspace alter def
 expect "show" 3600000 "$(kvctl keyspace show default -o json | jq .feed_ms)"
 kvctl watch --no-wait 2>"$T/start" || die "a cursor: $(cat "$T/start")"
 start=$(cursor_in "$T/start")
+expect "JSON has a cursor without an event" "cursor true" \
+    "$(kvctl watch --no-wait -o json 2>/dev/null | jq -j '"\(.type) \(.cursor | length > 0)"')"
 
 printf '%s\n' 'SET {u}a 1' 'SET other x' 'DEL {u}missing' 'SET {u}a 2 NX' 'SET {u}b "\xff\x1b"' 'DEL {u}a' |
     redis >/dev/null

@@ -60,6 +60,13 @@ flush && imports 'a=x "y"' --format csv --restart
 given ages.tsv 'a\tAnna\t34\n' && ctl import "$file" 2>"$T/err"
 says '1 rows got a TTL' && says 'under 10 seconds'
 imports 'a=Anna' --columns 1,2 --restart
+given indented.tsv '\ta\tb\n' && refuses 'begins with a tab'
+given quoted.tsv 'a\tb\t"60000"\n' && refuses 'TTL is in quotes'
+given pasted.tsv 'a\302\240\t1\n' && ctl import "$file" 2>"$T/err" && says 'no-break spaces'
+for file in empty.tsv empty.csv empty.jsonl; do given $file '' && imports '' && says 'has no rows'; done
+printf 'incr a\302\2402\n' | ctl txn 2>"$T/err" && die "a no-break space joins two words"
+says 'stdin:1: a no-break space'
+expect "a transaction with CR line ends" 2 "$(printf '# two\rincr n\rincr n\r' | ctl txn >/dev/null && ctl get n)"
 given tabs.csv 'a,b\t1,\\n2\n' && imports 'a,b=1,\n2'
 
 # CSV.
@@ -95,6 +102,8 @@ given rounded.csv 'key,value,expires_at_ms\na,1,4.1E+12\n' && refuses 'is rounde
 given float.JSONL '{"key":"a","value":"1","ttl_ms":600000.0,"note":1}\n' && imports 'a=1' && says ignored
 given ttl.jsonl '{"key":"a","value":"1","ttl":5}\n' && refuses 'did you mean "ttl_ms"'
 given number.jsonl '{"key":"a","value":42}\n' && refuses '"value" is a number'
+given quoted.jsonl '{"key":"a","value":"1","ttl_ms":"60000"}\n' && refuses '"ttl_ms" is in quotes'
+given pasted.jsonl '{"key":"a",\302\240"value":"1"}\n' && refuses 'no-break space'
 given array.json '[\n{"key":"a","value":"1"}]\n' && refuses 'JSON array'
 
 # The same file again.
@@ -118,11 +127,13 @@ all=$(stored)
 for format in tsv csv jsonl; do
     file=$T/out.$format
     : >"$file" && chmod 640 "$file"
-    ctl export "$file" --absolute-expiry -q || die "export $format"
+    ctl export "$file" -q || die "export $format"
     expect "the mode is kept" 640 "$(stat -c %a "$file")"
     flush && imports "$all" >/dev/null
     expect "the expiry time is kept" 4000000000000 "$(redis-cli -p "$P" PEXPIRETIME later)"
 done
+ctl export "$T/left.tsv" --relative-expiry -q && grep -q '^later	1	[0-9]' "$T/left.tsv" || die "--relative-expiry"
+expect "a new file is private" 600 "$(stat -c %a "$T/left.tsv")"
 expect "chosen columns" '"1";"later"' "$(ctl export - -q --prefix l --delimiter ';' --columns value,key --no-header)"
 
 # Spreadsheets: no cell begins like a formula, and import restores every byte.
@@ -149,3 +160,37 @@ given typed.csv "key,value\na,'=1\n" && imports "a='=1" && says 'use --spreadshe
 given saved.csv "key;value;ttl_ms;formulas_escaped\r\na;'=1;;\r\n" && imports 'a==1'
 ctl export "$T/sheet.jsonl" --spreadsheet 2>"$T/err"
 expect "JSON has no formulas" 2 $?
+
+# A key of an AP keyspace is replaced by all its rows, adjacent or not, also by a resumed or repeated import.
+values() { ctl --keyspace "$rule" get "$1" -o json | jq -r '.members // .siblings | sort | join(",")'; }
+import_ap() { ctl --keyspace "$rule" import "$file" -q "$@"; }
+given keys.tsv 'team\trdb\n' && ctl import "$file" -q && ctl export "$T/team.rdb" -q || die "an RDB file"
+for rule in set siblings; do
+    ctl keyspace create $rule --mode ap --conflict $rule --partition hash:1 >/dev/null || die "create $rule"
+    for key in team kept; do ctl --keyspace $rule put $key old >/dev/null || die "put"; done
+    given ap.tsv 'team\tanna\nother\tx\nteam\tbob\nkept\texpired\t@1\n' && import_ap
+    expect "$rule: replaced" 'anna,bob old' "$(values team) $(values kept)"
+    printf 'team\tcarl\n' >>"$file" && import_ap
+    expect "$rule: resumed" 'anna,bob,carl' "$(values team)"
+    given ap.tsv 'team\tanna\n' && import_ap && ctl --keyspace $rule put team junk >/dev/null && import_ap
+    expect "$rule: repeated" anna "$(values team)"
+    given ap.tsv 'team\tbob\nteam\t%08388609d\n' && refuses ':2: the value is over' --keyspace $rule
+    expect "$rule: kept if refused" anna "$(values team)"
+    ctl --keyspace $rule import "$T/team.rdb" --db 0 --restart -q || die "import of an RDB file"
+    expect "$rule: from an RDB file" rdb "$(values team)"
+done
+
+# The clock of kvctl's machine changes no lifetime.
+fake=$(find /usr/lib /usr/local/lib -maxdepth 3 -name libfaketimeMT.so.1 2>/dev/null | head -n 1)
+[ -n "$fake" ] && ! ldd "$B/kvctl" | grep -q 'lib.san' || { echo "skipped: wrong clocks need libfaketime"; exit 0; }
+skewed() (export LD_PRELOAD="$fake" FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME="$offset" && ctl "$@")
+lives() { expect "$offset: $1 lives half an hour" 30 $((($2 + 30000) / 60000)); }
+for offset in -1h +1h; do
+    given ttl.tsv "row\t1\t1800000\nlist\t[\"x\"]\t1800000\tlist\nat\t1\t@$(($(date +%s) + 1800))000\n"
+    skewed import "$file" -q && skewed put put 1 --ttl 30m >/dev/null || die "with a clock at $offset"
+    skewed export "$T/ttl.rdb" -q && flush && skewed import "$T/ttl.rdb" --restart -q || die "RDB at $offset"
+    for key in row list at put; do lives $key "$(redis-cli -p "$P" PTTL $key)"; done
+    lives "a key that get shows" "$(skewed get put -o json | jq .ttl_ms)"
+    skewed --keyspace siblings put "k$offset" 1 --ttl 30m >/dev/null || die "a sibling"
+    lives "a sibling" "$(printf 'SELECT siblings\nPTTL k%s\n' "$offset" | redis-cli -p "$P" | tail -n 1)"
+done

@@ -90,7 +90,7 @@ must fault clear
 must ready --timeout 30s
 all=$(digest files --read-quorum all)
 expect "an export has all siblings" 5 "$(kvctl export - -q --keyspace files --read-quorum all | wc -l)"
-expect "each with its own deadline" 4 "$(kvctl export - -q --keyspace files --read-quorum all |
+expect "each with its own deadline" 4 "$(kvctl export - -q --keyspace files --read-quorum all --relative-expiry |
     awk '$1 == "report" && int($3 / 3600000) + 1 == substr($2, 1, 1)' | wc -l)"
 expect "get has them" 4 "$(kvctl get report --keyspace files --read-quorum all -o json | jq '.siblings | length')"
 expect "the key counts once" 2 "$(kvctl backup create "$T/ap" --keyspace files -o json | jq .keys)"

@@ -144,6 +144,10 @@ int args_split(const char *line, char *storage, size_t storage_size, const char 
                 return -1;
             }
             if (quote == 0 && (*s == ' ' || *s == '\t' || *s == '\n' || *s == '\r')) break;
+            if (quote == 0 && kv_no_break_space_at(kv_slice(s, strnlen(s, 3)))) {
+                snprintf(why, ARGS_WHY_BYTES, "a no-break space; replace it by a plain one, or put it in quotes");
+                return -1;
+            }
             if (quote == 0 && (*s == '"' || *s == '\'')) {
                 quote = *s;
             } else if (quote != 0 && *s == quote) {

@@ -46,7 +46,8 @@
     X("encoding", 0, "NAME", "convert from it, as windows-1252; binary: keep every byte")                              \
     X("no-escapes", 0, "", "backslashes in TSV are plain characters")                                                  \
     X("spreadsheet", 0, "", "keep cells that begin with = + - @ as text")                                              \
-    X("absolute-expiry", 0, "", "write when keys expire, so that expired keys do not come back")                       \
+    X("absolute-expiry", 0, "", "write when keys expire (default)")                                                    \
+    X("relative-expiry", 0, "", "write how long keys have left; import starts that time anew")                         \
     X("db", 0, "N", "Redis: only this database; --keyspace says where it is kept")                                     \
     X("skip-unsupported", 0, "", "Redis: leave out what kvd cannot hold, instead of storing nothing")                  \
     X("tls-ca", 0, "FILE", "rediss://: trust these certificates instead of the system's")                              \

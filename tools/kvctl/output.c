@@ -61,6 +61,7 @@ void output_json_row(struct kv_buf *b, const struct output_row *row, uint64_t wa
 {
     struct kv_json json = output_record(b);
     output_row_members(&json, row, wall_ms);
+    if (row->expire_ms != 0) kv_json_u64(&json, "expires_at_ms", row->expire_ms);
     output_record_end(&json);
 }
 

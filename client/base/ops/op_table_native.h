@@ -11,7 +11,7 @@
 #define KV_TABLE_DATA(X) \
     /* key; the reply carries version and deadline */ \
     X(KVGET, 64, R, 1, 1, 1, 1, 1, kvget, NONE, 1, READ, KEYS, MULTI, AP, POINT, LOOKUP) \
-    /* key, value, deadline ms or "0", ["NX"] */ \
+    /* key, value, deadline ms or "+" lifetime ms or "0", ["NX"] */ \
     X(KVPUT, 65, W, 3, 4, 1, 1, 1, kvput, NONE, 1, WRITE, KEYS, ADDS, MULTI, AP, BLIND) \
     /* key, new, "VERSION" "epoch:index" | "OLD" old */ \
     X(KVCAS, 66, W, 4, 4, 1, 1, 1, kvcas, NONE, 1, WRITE, KEYS, ADDS, MULTI) \
@@ -148,7 +148,7 @@
     /* key; an array of the causal context and all values, newest first. \
      * key, index; the context, count and digest of all values, then value and deadline of some from that index on */ \
     X(KVSIBLINGS, 136, R, 1, 2, 1, 1, 1, none, NONE, 2, READ, QUORUM, AP) \
-    /* key, value, deadline ms or "0", context: replaces what that covers */ \
+    /* key, value, deadline as for KVPUT, context: replaces what that covers */ \
     X(KVRESOLVE, 137, W, 4, 4, 1, 1, 1, none, NONE, 2, WRITE, QUORUM, ADDS, AP) \
     /* key, context: deletes what that covers */ \
     X(KVRETRACT, 138, W, 2, 2, 1, 1, 1, none, NONE, 2, WRITE, QUORUM, AP) \

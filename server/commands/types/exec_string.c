@@ -38,7 +38,7 @@ bool exec_overwrites(enum kv_op op, const struct kv_slice *args, uint32_t arg_co
     struct args_set set;
     struct args_error error;
     if (op == KV_OP_SET) return args_parse_set(args, arg_count, 0, &set, &error) && is_plain(&set);
-    if (op == KV_OP_KVPUT) return args_parse_put(args, arg_count, &set, &error) && !set.if_absent;
+    if (op == KV_OP_KVPUT) return args_parse_put(args, arg_count, 0, &set, &error) && !set.if_absent;
     return op == KV_OP_SETEX || op == KV_OP_PSETEX || op == KV_OP_MSET;
 }
 

@@ -156,7 +156,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(EVALSHA_RO, ANY, 1, "!<sha> <counted>"),
     RULE(SCRIPT, ANY, 1, "?LOAD <script>; ?EXISTS {<sha>}"),
     RULE(KVGET, ANY, 1, "?<k>"),
-    RULE(KVPUT, ANY, 1, "?<k> <text> 0|<at_ms> [NX]"),
+    RULE(KVPUT, ANY, 1, "?<k> <text> 0|<at_ms> [NX]; ?<k> <text> +<ms> [NX]"),
     RULE(KVCAS, ANY, 1, "?<k> <text> VERSION <version>; ?<k> <text> OLD <text>"),
     RULE(KVDEL, ANY, 1, "?<k> [<version>]"),
     RULE(KVINCR, ANY, 1, "?<k> <i>"),

@@ -1,5 +1,4 @@
 #include <stdlib.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "client/base/text.h"
@@ -13,11 +12,9 @@
 
 /* The commands on keys: put get del cas incr scan. */
 
-static uint64_t wall_ms(void)
+static uint64_t wall_ms(const struct kvctl *k)
 {
-    struct timespec t;
-    clock_gettime(CLOCK_REALTIME, &t);
-    return (uint64_t)t.tv_sec * 1000u + (uint64_t)t.tv_nsec / 1000000u;
+    return kv_client_wall_ms(kv_client_of(k->kv));
 }
 
 /* Writes a buffer to stdout and frees it; false: said why. */
@@ -113,7 +110,7 @@ int get_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     if (k->format == FORMAT_JSON) {
         struct output_row row = {key, r.value, r.version, r.expire_ms};
         struct kv_json json = output_record(&b);
-        output_row_members(&json, &row, wall_ms());
+        output_row_members(&json, &row, wall_ms(k));
         if (k->level != KV_LEVEL_LINEARIZABLE) { /* the row, and what it is worth */
             kv_json_str(&json, "level", kv_level_text(r.level));
             if (r.level == KV_LEVEL_ANY) kv_json_null(&json, "stale_ms");
@@ -214,10 +211,11 @@ static void table_row(struct kv_buf *b, const struct kv_row *row, bool cut)
     kv_buf_free(&cell);
 }
 
-static void json_row(struct kv_buf *b, const struct output_row *row, struct kv_slice type)
+static void json_row(const struct kvctl *k, struct kv_buf *b, const struct output_row *row, struct kv_slice type)
 {
     struct kv_json json = output_record(b);
-    output_row_members(&json, row, wall_ms());
+    output_row_members(&json, row, wall_ms(k));
+    if (row->expire_ms != 0) kv_json_u64(&json, "expires_at_ms", row->expire_ms);
     if (type.size > 0) kv_json_text(&json, "type", type);
     output_record_end(&json);
 }
@@ -260,8 +258,8 @@ int scan_run(struct kvctl *k, const struct args *a, const char *const *words, ui
         snprintf(type, sizeof type, "(%.*s)", (int)row.type.size, (const char *)row.type.data);
         if (row.type.size > 0 && k->format != FORMAT_JSON) row.value = kv_str(type);
         struct output_row out = {row.key, row.value, row.version, row.expire_ms};
-        if (k->format == FORMAT_JSON) json_row(&b, &out, row.type);
-        else if (k->format == FORMAT_RAW) output_tsv_row(&b, &out, wall_ms());
+        if (k->format == FORMAT_JSON) json_row(k, &b, &out, row.type);
+        else if (k->format == FORMAT_RAW) output_tsv_row(&b, &out, wall_ms(k));
         else table_row(&b, &row, cut);
         rows++;
         if (b.size < 64 << 10 && !b.failed) continue;

@@ -107,6 +107,18 @@ static bool event_print(const struct kvctl *k, struct kv_watch *watch, const str
     return kvctl_print(k, line) == EXIT_OK;
 }
 
+/* Each event has its cursor. Without any, a program still needs one to go on from. */
+static int cursor_print(struct kvctl *k, struct kv_watch *watch)
+{
+    const char *cursor = kv_watch_cursor(watch);
+    struct kv_buf line = {0};
+    if (cursor == NULL) return EXIT_INTERNAL;
+    struct kv_json json = output_record(&line);
+    kv_json_str(&json, "type", "cursor");
+    kv_json_str(&json, "cursor", cursor);
+    return nodes_record_print(k, &json);
+}
+
 /* An outage does not end a watch that waits. */
 static int follow(struct kvctl *k, struct kv_watch *watch, uint64_t limit, bool waits)
 {
@@ -114,12 +126,14 @@ static int follow(struct kvctl *k, struct kv_watch *watch, uint64_t limit, bool 
     struct kv_event e;
     struct kv_result r;
     int code = EXIT_OK;
+    bool has_events = false;
     for (bool is_out = false; code == EXIT_OK && limit > 0 && !is_interrupted;) {
         enum kv_err err = kv_watch_next(watch, waits ? WAIT_MS : 0, &e, &r);
         int kind = kvctl_exit(err, KV_APPLIED_NO);
         bool is_outage = waits && (kind == EXIT_NO_QUORUM || kind == EXIT_TIMEOUT || kind == EXIT_THROTTLED);
         if (err == KV_OK) {
             limit = !waits && kv_watch_has_caught_up(watch) ? 0 : limit - 1;
+            has_events = true;
             if (!event_print(k, watch, &e, &line)) code = EXIT_INTERNAL;
         } else if (err == KV_NOT_FOUND) {
             if (!waits) break;
@@ -132,7 +146,7 @@ static int follow(struct kvctl *k, struct kv_watch *watch, uint64_t limit, bool 
         is_out = is_outage;
     }
     kv_buf_free(&line);
-    return code;
+    return code == EXIT_OK && !has_events && k->format == FORMAT_JSON ? cursor_print(k, watch) : code;
 }
 
 static void cursor_say(struct kv_watch *watch, const char *label)

@@ -159,7 +159,7 @@ static int siblings_print(struct kvctl *k, struct kv_slice key, struct key_value
     if (k->format == FORMAT_JSON) {
         struct output_row row = {key, value, r.version, r.expire_ms};
         struct kv_json json = output_record(&b);
-        output_row_members(&json, &row, env_wall_ms(kv_client_env(kv_client_of(k->kv))));
+        output_row_members(&json, &row, kv_client_wall_ms(kv_client_of(k->kv)));
         siblings_json(all, is_set, &json);
         receipt_report(k, &r, &json);
         output_record_end(&json);

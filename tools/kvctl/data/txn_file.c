@@ -46,6 +46,8 @@ void txn_file_open(struct txn_file *f, struct kvctl *k, const char *path)
     if (ferror(in)) txn_file_fail(f, "%s", strerror(errno));
     if (is_stdin) clearerr(in);
     else fclose(in);
+    if (f->text.size > 0 && memchr(f->text.data, '\n', f->text.size) == NULL) /* CR alone ends its lines */
+        for (uint8_t *c = f->text.data; c < f->text.data + f->text.size; c++) *c = *c == '\r' ? '\n' : *c;
     kv_buf_append_u8(&f->text, '\n');
     f->words = kv_arena_alloc(&f->memory, LINE_WORDS_MAX * sizeof *f->words);
     if (f->text.size > FILE_BYTES_MAX) txn_file_fail(f, "over %d MiB", FILE_BYTES_MAX >> 20);

@@ -171,7 +171,7 @@ void repair_status_table(struct kvctl *k, const struct node *nodes, uint32_t cou
     bool has_ap = false;
     for (uint32_t i = 0; i < count; i++) has_ap |= json_object_get(nodes[i].json, "ap") != NULL;
     if (!has_ap) return;
-    uint64_t now_ms = env_wall_ms(kv_client_env(kv_client_of(k->kv)));
+    uint64_t now_ms = kv_client_wall_ms(kv_client_of(k->kv));
     struct output_table t;
     output_table_init(&t, COLUMNS, "rrrrr.");
     for (uint32_t i = 0; i < COLUMNS; i++) output_table_cell(&t, "%s", heads[i]);

@@ -55,7 +55,7 @@ uint64_t migration_selection(const struct migration *m)
 
 uint64_t migration_wall_ms(const struct migration *m)
 {
-    return env_wall_ms(kv_client_env(kv_client_of(m->k->kv)));
+    return kv_client_wall_ms(kv_client_of(m->k->kv));
 }
 
 void migration_describe(struct kv_buf *out, uint32_t database, struct kv_slice command, struct kv_slice key)

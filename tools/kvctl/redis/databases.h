@@ -17,6 +17,7 @@ struct databases {
 struct database_limits {
     bool exists;
     bool is_ap, is_protected;
+    bool is_multivalue; /* AP: a put adds a sibling or a member */
     uint32_t value_bytes_max;
 };
 

@@ -52,7 +52,7 @@ static void text_take(struct kv_buf *text, char *out, size_t size)
 
 static uint64_t wall_ms(const struct run *run)
 {
-    return env_wall_ms(kv_client_env(kv_client_of(run->k->kv)));
+    return kv_client_wall_ms(kv_client_of(run->k->kv));
 }
 
 /* ---- writes ---- */
@@ -118,6 +118,9 @@ static void string_send(struct run *run, struct kv_slice value)
     struct kv_txn_command put = {KV_OP_KVPUT, args, 3}, set = {KV_OP_MSET, args, 2};
     struct load_item item = item_of(run, run->key.name.size + value.size, true);
     if (!database_is_open(run)) return;
+    if (run->limits.is_multivalue)
+        load_alone(&run->load, run->key.name, &(struct kv_txn_command){KV_OP_KVDEL, args, 1}, 1,
+                   item_of(run, 0, false));
     if (run->limits.is_ap || value.size > BATCHED_BYTES_MAX) load_alone(&run->load, run->key.name, &put, 1, item);
     else load_batched(&run->load, item.expires ? &put : &set, item);
 }

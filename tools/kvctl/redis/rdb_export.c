@@ -112,7 +112,7 @@ static double take_score(struct kv_slice *items)
 
 static uint64_t take_idle_since(const struct run *run, struct kv_slice *items)
 {
-    uint64_t now_ms = env_wall_ms(kv_client_env(kv_client_of(run->kv))), idle_ms = (uint64_t)take_number(items);
+    uint64_t now_ms = kv_client_wall_ms(kv_client_of(run->kv)), idle_ms = (uint64_t)take_number(items);
     return idle_ms < now_ms ? now_ms - idle_ms : 0;
 }
 

@@ -215,6 +215,14 @@ static int load(struct rdb_import *m)
     return code;
 }
 
+/* The map tells the cluster's time, which decides whether a key has expired. */
+static int time_learn(struct kvctl *k)
+{
+    const struct kv_map_info *map;
+    struct kv_result r;
+    return kv_map_read(k->kv, false, &map, &r) == KV_OK ? EXIT_OK : kvctl_fail(k, &r);
+}
+
 int rdb_import(struct kvctl *k, const struct args *a, const char *path, FILE *file, const char *journey_path)
 {
     static const char *const of_text[] = {"delimiter", "columns",    "header",      "no-header", "skip",
@@ -233,6 +241,7 @@ int rdb_import(struct kvctl *k, const struct args *a, const char *path, FILE *fi
     if (code == EXIT_OK) code = databases_open(&m.databases, k, a);
     if (code == EXIT_OK) code = quorum_open(k, a);
     if (code == EXIT_OK && journey_path == NULL) code = spool(&m, &copy);
+    if (code == EXIT_OK) code = time_learn(k);
     if (code == EXIT_OK) code = check(&m, skips);
     if (code == EXIT_OK) code = resume(&m, args_get(a, "restart") != NULL);
     if (code == EXIT_OK) code = load(&m);

@@ -138,12 +138,13 @@ void collection_row_commands(const struct collection_row *row, struct kv_buf *ou
     const struct kind *kind = kind_of(row);
     struct builder b = {row->key, out, memory};
     char text[21];
-    struct kv_slice deadline = kv_arena_copy(memory, kv_slice(text, kv_format_i64((int64_t)row->expire_ms, text)));
+    uint64_t ms = row->ttl_ms != 0 ? row->ttl_ms : row->expire_ms;
+    struct kv_slice deadline = kv_arena_copy(memory, kv_slice(text, kv_format_i64((int64_t)ms, text)));
     out->failed |= deadline.data == NULL;
     if (!appends(row)) command_from(&b, KV_OP_DEL, "@", &deadline);
     for (struct kv_slice rest = row->items; rest.size > 0;) {
         struct kv_slice start = rest;
         add_record(&b, kind, start, command_skip(kind, &rest));
     }
-    if (row->expire_ms != 0) command_from(&b, KV_OP_PEXPIREAT, "@ $0", &deadline);
+    if (ms != 0) command_from(&b, row->ttl_ms != 0 ? KV_OP_PEXPIRE : KV_OP_PEXPIREAT, "@ $0", &deadline);
 }

@@ -34,6 +34,7 @@ struct collection_row {
     struct kv_slice items; /* to import: RESP bulk strings; to export: a JSON array */
     uint64_t expire_ms;
     struct kv_version version; /* to export */
+    uint64_t ttl_ms;           /* to import: if not 0, it counts instead of expire_ms */
 };
 void collection_json_row(struct kv_buf *out, const struct collection_row *row, uint64_t wall_ms, bool with_deadline);
 

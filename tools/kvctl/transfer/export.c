@@ -2,7 +2,6 @@
 #include <fcntl.h>
 #include <sodium.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "client/base/key.h"
@@ -76,7 +75,7 @@ static bool collection_row(struct collection_exporter *exporter, const char *typ
 static int export_collection(struct export *e, const struct kv_row *row, uint64_t wall_ms, struct kv_buf *out)
 {
     if (!export_format_holds_collections(&e->format))
-        return kvctl_usage(e->k, "the keyspace holds a %.*s; next: --columns key,value,ttl_ms,type",
+        return kvctl_usage(e->k, "the keyspace holds a %.*s; next: --columns key,value,expires_at_ms,type",
                            (int)row->type.size, (const char *)row->type.data);
     struct collection_job job = {.exporter = {.call = collection_call, .row = collection_row},
                                  .export = e,
@@ -187,7 +186,6 @@ static int export_rows(struct export *e)
     struct kv_row row;
     struct kv_result r;
     struct kv_buf b;
-    struct timespec t;
     enum kv_err err = KV_OK;
     int code = EXIT_OK;
     kv_buf_init(&b, 0);
@@ -195,8 +193,7 @@ static int export_rows(struct export *e)
     export_format_header(&e->format, &b);
     progress_start(&bar, e->k->progress && e->out != stdout, "export", 0);
     while (code == EXIT_OK && ((err = kv_scan_next(e->scan, &row, &r)) == KV_OK || err == KV_TOO_BIG)) {
-        clock_gettime(CLOCK_REALTIME, &t);
-        uint64_t wall_ms = (uint64_t)t.tv_sec * 1000u + (uint64_t)t.tv_nsec / 1000000u;
+        uint64_t wall_ms = kv_client_wall_ms(kv_client_of(e->k->kv));
         if (err == KV_TOO_BIG) {
             code = large_key_export(e, &r, wall_ms, &b);
             continue;
@@ -223,11 +220,11 @@ static int export_rows(struct export *e)
     return code;
 }
 
-/* Creates FILE.part with the owner and mode of the file it will replace, if any, before a row is written. */
+/* Creates FILE.part with the owner and mode of the file it will replace, or else private, before a row is written. */
 static FILE *part_create(const char *path, const struct stat *target)
 {
     (void)unlink(path); /* left by an export that was killed */
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, target != NULL ? 0600 : 0666);
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return NULL;
     if (target != NULL) {
         bool same_group = fchown(fd, target->st_uid, target->st_gid) == 0 || fchown(fd, (uid_t)-1, target->st_gid) == 0;
@@ -317,7 +314,7 @@ int export_run(struct kvctl *k, const struct args *a, const char *const *words, 
     const char *prefix = args_get(a, "prefix");
     const char *from = args_get(a, "from"), *to = args_get(a, "to");
     struct export e = {.k = k, .path = words[0]};
-    static const char *const of_text[] = {"delimiter", "columns", "no-header", "spreadsheet", NULL};
+    static const char *const of_text[] = {"delimiter", "columns", "no-header", "spreadsheet", "relative-expiry", NULL};
     bool is_rdb = rdb_file_is_named(a, e.path);
     int code = is_rdb ? rdb_options_refuse(k, a, of_text, "does not apply to an RDB file")
                       : rdb_options_refuse(k, a, (const char *[]){"db", NULL}, "applies only to RDB files");

@@ -8,14 +8,14 @@
 
 static const char *const column_names[EXPORT_COLUMNS] = {"key", "value", "ttl_ms", "expires_at_ms", "version", "type"};
 
-static bool columns_parse(struct export_format *f, struct kv_slice list)
+static bool columns_parse(struct export_format *f, struct kv_slice list, bool forces_absolute)
 {
     for (bool more = true; more;) {
         struct kv_slice name = lines_cut(&list, ',', &more);
         enum export_column column = EXPORT_KEY;
         while (column < EXPORT_COLUMNS && !lines_same_name(name, kv_str(column_names[column]))) column++;
         if (column == EXPORT_COLUMNS || f->column_count == EXPORT_COLUMNS) return false;
-        f->columns[f->column_count++] = column == EXPORT_TTL && f->absolute_expiry ? EXPORT_EXPIRES_AT : column;
+        f->columns[f->column_count++] = column == EXPORT_TTL && forces_absolute ? EXPORT_EXPIRES_AT : column;
     }
     return true;
 }
@@ -25,7 +25,7 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
     const char *format = args_get(a, "format"), *delimiter = args_get(a, "delimiter"),
                *columns = args_get(a, "columns");
     *f = (struct export_format){.format = delimiter != NULL ? LINES_CSV : lines_format_of(path),
-                                .absolute_expiry = args_get(a, "absolute-expiry") != NULL,
+                                .absolute_expiry = args_get(a, "relative-expiry") == NULL,
                                 .for_spreadsheet = args_get(a, "spreadsheet") != NULL,
                                 .delimiter = ',',
                                 .has_header = args_get(a, "no-header") == NULL};
@@ -35,7 +35,10 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
     if (f->format == LINES_JSONL && f->for_spreadsheet) return "--spreadsheet needs --format csv or tsv";
     if (delimiter != NULL && !lines_delimiter_find(delimiter, &f->delimiter))
         return "--delimiter takes , ; | : a space or tab";
-    if (!columns_parse(f, kv_str(columns != NULL ? columns : "key,value,ttl_ms")))
+    bool forces_absolute = args_get(a, "absolute-expiry") != NULL;
+    if (forces_absolute && !f->absolute_expiry) return "takes --absolute-expiry or --relative-expiry, not both";
+    if (columns == NULL) columns = f->absolute_expiry ? "key,value,expires_at_ms" : "key,value,ttl_ms";
+    if (!columns_parse(f, kv_str(columns), forces_absolute))
         return "--columns takes a list of key, value, ttl_ms, expires_at_ms, version and type";
     return NULL;
 }

@@ -45,12 +45,12 @@ static void tick(void *context)
     import_save(m);
 }
 
-static void collection_send(struct import *m, const struct lines_row *row, uint64_t expire_ms, struct load_item item)
+static void collection_send(struct import *m, const struct lines_row *row, struct load_item item)
 {
     struct kv_buf writes = {0};
     struct kv_arena memory = {0};
-    collection_row_commands(&(struct collection_row){row->key, kv_str(row->type), row->value, expire_ms, {0}}, &writes,
-                            &memory);
+    const struct collection_row whole = {row->key, kv_str(row->type), row->value, row->expires_at_ms, {0}, row->ttl_ms};
+    collection_row_commands(&whole, &writes, &memory);
     uint32_t count = (uint32_t)(writes.size / sizeof(struct kv_txn_command));
     if (writes.failed) load_out_of_memory(&m->load);
     else load_alone(&m->load, row->key, (const void *)writes.data, count, item);
@@ -60,7 +60,20 @@ static void collection_send(struct import *m, const struct lines_row *row, uint6
 
 uint64_t import_wall_ms(const struct import *m)
 {
-    return env_wall_ms(kv_client_env(kv_client_of(m->k->kv)));
+    return kv_client_wall_ms(kv_client_of(m->k->kv));
+}
+
+bool import_has_expired(const struct import *m, const struct lines_row *row)
+{
+    return row->expires_at_ms != 0 && row->expires_at_ms <= import_wall_ms(m);
+}
+
+void import_put(struct import *m, const struct lines_row *row, struct load_item item)
+{
+    char text[KV_LIFETIME_BYTES];
+    struct kv_slice args[] = {row->key, row->value, kv_client_lifetime(kv_client_of(m->k->kv), row->ttl_ms, text)};
+    if (row->expires_at_ms != 0) args[2] = kv_slice(text, kv_format_i64((int64_t)row->expires_at_ms, text));
+    load_alone(&m->load, row->key, &(struct kv_txn_command){KV_OP_KVPUT, args, 3}, 1, item);
 }
 
 void import_send(struct import *m, const struct import_row *r)
@@ -73,13 +86,10 @@ void import_send(struct import *m, const struct import_row *r)
                              .bytes = r->bytes,
                              .ends_key = true,
                              .expires = r->expire_ms != 0};
-    char deadline[21];
-    const struct kv_slice args[] = {row->key, row->value,
-                                    kv_slice(deadline, kv_format_i64((int64_t)r->expire_ms, deadline))};
     m->marks[item.position % m->load.window] = r->mark;
-    if (item.expires && r->expire_ms <= import_wall_ms(m)) m->expired++;
-    else if (row->type[0] != '\0') collection_send(m, row, r->expire_ms, item);
-    else load_alone(&m->load, row->key, &(struct kv_txn_command){KV_OP_KVPUT, args, 3}, 1, item);
+    if (import_has_expired(m, row)) m->expired++;
+    else if (row->type[0] != '\0') collection_send(m, row, item);
+    else import_put(m, row, item);
     m->sequence += m->load.code == EXIT_OK;
     import_advance(m);
 }
@@ -158,6 +168,8 @@ static void import_loop(struct import *m)
     import_save(m);
     if (m->k->format == FORMAT_JSON) summary_json(m, progress_seconds(&m->bar));
     else if (!m->k->quiet) summary_text(m, progress_seconds(&m->bar));
+    if (m->load.code == EXIT_OK && m->sequence == 0 && !m->k->quiet)
+        kvctl_say(m->k, "%s: warning: the input is empty or has no rows, so nothing was imported", m->path);
     if (m->load.code != EXIT_OK && m->has_journey && m->journey.sequence > 0)
         kvctl_say(m->k, "stopped after row %" PRIu64 "; the same command goes on from there", m->journey.sequence);
 }
@@ -255,6 +267,7 @@ done:
     load_free(&m.load);
     free(m.marks);
     kv_buf_free(&m.values);
+    kv_map_free(&m.begun_keys);
     kv_arena_free(&m.values_memory);
     kv_buf_free(&m.parked);
     source_free(&m.source);

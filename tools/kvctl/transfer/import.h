@@ -1,5 +1,6 @@
 #ifndef KVCTL_IMPORT_H
 #define KVCTL_IMPORT_H
+#include "client/base/map.h"
 #include "tools/kvctl/load/load.h"
 #include "tools/kvctl/progress.h"
 #include "tools/kvctl/transfer/journey.h"
@@ -40,14 +41,18 @@ struct import {
     struct kv_buf values; /* a struct import_row for each such row of the last key that is not sent yet */
     struct kv_arena values_memory;
     size_t values_bytes;
+    struct kv_map begun_keys; /* hashes of the keys to which further rows add */
     uint64_t resumed, expired;
 };
 
 uint64_t import_wall_ms(const struct import *m);
+bool import_has_expired(const struct import *m, const struct lines_row *row);
+void import_put(struct import *m, const struct lines_row *row, struct load_item item); /* sends a string */
 void import_advance(struct import *m); /* brings the journey up to what is stored */
 void import_send(struct import *m, const struct import_row *row);
 void import_values_add(struct import *m, const struct import_row *row); /* copies it, and may send earlier ones */
 void import_values_send(struct import *m);
+bool import_key_begins(struct import *m, struct kv_slice key); /* true only the first time for each key */
 
 /* Reads the next row into `parked`, or sets at_end. An error is explained and sets load.code. */
 void import_read(struct import *m);

@@ -45,6 +45,8 @@ static void source_rewind(struct import *m)
     source_free(&m->source);
     source_init(&m->source, m->file, &m->options);
     m->digest = 0;
+    kv_map_free(&m->begun_keys);
+    kv_map_init(&m->begun_keys);
     m->is_parked = m->at_end = false;
     if (fseek(m->file, 0, SEEK_SET) == 0) return;
     kvctl_say(m->k, "%s: %s", m->path, strerror(errno));
@@ -72,7 +74,8 @@ struct probe {
     struct kv_slice key;
     struct kv_buf key_bytes;
     uint64_t value_hash;
-    bool is_open, matches;
+    uint32_t values; /* of an AP key, at its first row; else 0 */
+    bool is_open, matches, begins_key;
 };
 
 static void probe_done(struct kv_call *call)
@@ -82,9 +85,12 @@ static void probe_done(struct kv_call *call)
     if (call->result.err != KV_OK) return;
     struct kv_siblings siblings;
     struct kv_slice value = call->result.value;
-    if (call->op == KV_OP_KVGET) p->matches = kv_hash64(value, 0) == p->value_hash;
-    else if (kv_siblings_parse(value, &siblings) == KV_OK)
+    if (call->op == KV_OP_KVGET) {
+        p->matches = kv_hash64(value, 0) == p->value_hash;
+    } else if (kv_siblings_parse(value, &siblings) == KV_OK) {
+        if (p->begins_key) p->values = siblings.count;
         while (kv_siblings_next(&siblings, &value)) p->matches |= kv_hash64(value, 0) == p->value_hash;
+    }
 }
 
 static void probe_start(struct import *m, struct probe *p)
@@ -96,11 +102,13 @@ static void probe_start(struct import *m, struct probe *p)
     p->call = (struct kv_call){
         .op = KV_OP_KVGET, .args = &p->key, .arg_count = 1, .timeout_ms = m->k->timeout_ms, .done = probe_done};
     if (m->is_multivalue) p->call.op = KV_OP_KVSIBLINGS;
+    p->begins_key = m->is_multivalue && import_key_begins(m, row->key);
     p->call.node = m->k->via;
     kv_client_call(kv_client_of(m->k->kv), &p->call);
 }
 
-/* Whether the keyspace is known to hold the value of every row. If not, the source is left at its start. */
+/* Whether the keyspace is known to hold the value of every row, and no other under their keys.
+ * If not, the source is left at its start. */
 static bool is_all_stored(struct import *m)
 {
     struct probe probes[VERIFY_WINDOW];
@@ -108,7 +116,8 @@ static bool is_all_stored(struct import *m)
     bool stored = true;
     source_rewind(m);
     progress_start(&bar, m->k->progress, "compare", 0);
-    for (uint64_t rows = 0; stored && !m->at_end && m->load.code == EXIT_OK;) {
+    uint64_t rows = 0, values = 0;
+    while (stored && !m->at_end && m->load.code == EXIT_OK) {
         uint32_t count = 0;
         for (size_t bytes = 0; count < VERIFY_WINDOW && bytes < VERIFY_BYTES_MAX; bytes += m->parked.size) {
             import_read(m);
@@ -119,12 +128,14 @@ static bool is_all_stored(struct import *m)
         for (uint32_t i = 0; i < count; i++) {
             while (probes[i].is_open) kv_turn(m->k->kv);
             stored = stored && probes[i].matches && !probes[i].key_bytes.failed;
+            values += probes[i].values;
             kv_buf_free(&probes[i].key_bytes);
         }
         rows += count;
         progress_show(&bar, (double)rows / (double)(m->journey.sequence + 1), rows);
     }
     progress_end(&bar);
+    stored = stored && (!m->is_multivalue || values == rows);
     if (!stored) source_rewind(m);
     return stored;
 }
@@ -133,7 +144,11 @@ static bool is_all_stored(struct import *m)
 static bool done_rows_match(struct import *m)
 {
     const struct journey *j = &m->journey;
-    for (uint64_t n = 0; n < j->sequence && !m->at_end; n++) import_read(m);
+    for (uint64_t n = 0; n < j->sequence && !m->at_end; n++) {
+        import_read(m);
+        if (m->is_multivalue && m->is_parked && !import_has_expired(m, &m->parked_row))
+            (void)import_key_begins(m, m->parked_row.key);
+    }
     m->is_parked = false;
     if (m->at_end) return false;
     if (j->stamp != 0) return m->digest == j->digest;

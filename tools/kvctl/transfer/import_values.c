@@ -1,7 +1,11 @@
 /* The consecutive rows of one key in an AP keyspace of siblings or sets. A few are sent as any other rows. Many members
  * go in few commands, since each command costs the size of the set. More than writes may leave in a key is merged into
- * its row, as the concurrent writes did that left it, and divided among the owners if one row cannot hold it. */
-#include "client/base/text.h"
+ * its row, as the concurrent writes did that left it, and divided among the owners if one row cannot hold it.
+ *
+ * All of these add to the key, so it is deleted before its first rows. Later ones need not be adjacent. */
+#include <inttypes.h>
+
+#include "client/base/hash.h"
 #include "server/backup/ap_merge.h"
 #include "tools/kvctl/transfer/import.h"
 
@@ -12,20 +16,21 @@ struct values {
     enum kv_conflict conflict;
     struct ap_entry *entries; /* of the rows that have not expired */
     uint32_t count, expiring;
+    const struct lines_row *live; /* one of those rows */
     bool have_one_deadline;
-    bool has_misfit; /* a row that the cluster refuses, which must be named by its own line */
+    const struct import_row *misfit; /* the first row that the cluster would refuse */
 };
 
 static void values_survey(const struct import *m, const struct import_row *rows, size_t count, struct values *v)
 {
-    uint64_t wall_ms = import_wall_ms(m);
     for (const struct import_row *r = rows; r < rows + count; r++) {
-        if (r->expire_ms != 0 && r->expire_ms <= wall_ms) continue;
+        if (import_has_expired(m, &r->row)) continue;
+        v->live = &r->row;
         v->entries[v->count++] = (struct ap_entry){.expire_ms = r->expire_ms, .value = r->row.value};
         v->expiring += r->expire_ms != 0;
         v->have_one_deadline &= r->row.ttl_ms == rows->row.ttl_ms && r->row.expires_at_ms == rows->row.expires_at_ms;
-        v->has_misfit |=
-            r->row.type[0] != '\0' || (m->load.value_bytes_max != 0 && r->row.value.size > m->load.value_bytes_max);
+        bool is_too_long = m->load.value_bytes_max != 0 && r->row.value.size > m->load.value_bytes_max;
+        if (v->misfit == NULL && (r->row.type[0] != '\0' || is_too_long)) v->misfit = r;
     }
 }
 
@@ -53,7 +58,6 @@ static void values_merge(struct import *m, const struct values *v, struct load_i
 static void members_add(struct import *m, const struct values *v, struct load_item item)
 {
     static struct kv_slice args[1 + MEMBERS_PER_COMMAND];
-    char deadline[21];
     const struct ap_entry *e = v->entries, *last = e + v->count - 1;
     args[0] = v->key;
     while (e < last) {
@@ -61,9 +65,38 @@ static void members_add(struct import *m, const struct values *v, struct load_it
         while (e < last && add.arg_count <= MEMBERS_PER_COMMAND) args[add.arg_count++] = e++->value;
         load_alone(&m->load, v->key, &add, 1, item);
     }
-    args[1] = last->value;
-    args[2] = kv_slice(deadline, kv_format_i64((int64_t)last->expire_ms, deadline));
-    load_alone(&m->load, v->key, &(struct kv_txn_command){KV_OP_KVPUT, args, 3}, 1, item);
+    struct lines_row row = *v->live;
+    row.value = last->value;
+    import_put(m, &row, item);
+}
+
+bool import_key_begins(struct import *m, struct kv_slice key)
+{
+    uint64_t hash = kv_hash64(key, 0);
+    if (kv_map_get(&m->begun_keys, hash) != NULL) return false;
+    if (kv_map_put(&m->begun_keys, hash, m)) return true;
+    load_out_of_memory(&m->load);
+    return false;
+}
+
+/* Ends the import before its key has changed. */
+static void misfit_refuse(struct import *m, const struct import_row *r)
+{
+    load_drain(&m->load);
+    if (m->load.code != EXIT_OK) return;
+    m->load.code = EXIT_USAGE;
+    if (r->row.type[0] != '\0') kvctl_say(m->k, "%s:%" PRIu64 ": a collection needs a CP keyspace", m->path, r->line);
+    else
+        kvctl_say(m->k, "%s:%" PRIu64 ": the value is over the keyspace's limit of %u bytes (limit.value)", m->path,
+                  r->line, m->load.value_bytes_max);
+}
+
+/* As any other key, it stays if its new values have all expired. */
+static void old_values_delete(struct import *m, const struct values *v, uint64_t line)
+{
+    if (v->count == 0 || !import_key_begins(m, v->key)) return;
+    load_alone(&m->load, v->key, &(struct kv_txn_command){KV_OP_KVDEL, &v->key, 1}, 1,
+               (struct load_item){.position = m->sequence + 1, .line = line});
 }
 
 /* Nothing else is under way meanwhile, so the journey passes all these rows at once. False: they go one by one. */
@@ -71,14 +104,21 @@ static bool rows_send_together(struct import *m, const struct import_row *rows, 
 {
     struct values v = {.key = rows->row.key, .conflict = m->conflict, .have_one_deadline = true};
     v.entries = kv_arena_alloc(&m->values_memory, count * sizeof *v.entries);
-    if (v.entries == NULL) return false;
+    if (v.entries == NULL) {
+        load_out_of_memory(&m->load);
+        return true;
+    }
     values_survey(m, rows, count, &v);
+    if (v.misfit != NULL) {
+        misfit_refuse(m, v.misfit);
+        return true;
+    }
+    old_values_delete(m, &v, rows->line);
     bool is_set = v.conflict == KV_CONFLICT_SET;
     uint32_t unexpired = v.count;
     if (is_set) v.count = ap_members_make_distinct(v.entries, v.count);
     bool is_over_limit = ap_values_are_over_limit(v.conflict, v.entries, v.count);
-    if (v.has_misfit || v.count < 2 || !(is_over_limit || (is_set && unexpired > FEW_MEMBERS && v.have_one_deadline)))
-        return false;
+    if (v.count < 2 || !(is_over_limit || (is_set && unexpired > FEW_MEMBERS && v.have_one_deadline))) return false;
     load_drain(&m->load);
     (is_over_limit ? values_merge : members_add)(m, &v,
                                                  (struct load_item){.position = m->sequence + 1, .line = rows->line});

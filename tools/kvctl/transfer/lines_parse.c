@@ -109,6 +109,9 @@ static const char *expiry_parse(const struct lines_cells *cells, struct lines_ro
     if (is_time && may_be_rounded && ms == &out->expires_at_ms) /* 1.8E+12 is any time within three years */
         return "the expiry time is rounded, as in 1.8E+12; format the column as a number without decimals";
     if (is_time) return NULL;
+    if (lines_starts_with(text, "\""))
+        return "the TTL is in quotes, which are data in TSV; remove them, or use --format csv";
+    if (kv_no_break_space_in(text)) return "the TTL has a no-break space; write plain digits, such as 60000";
     return "the TTL column holds no time in whole ms, such as 60000; --header skips a header, --columns 1,2 ignores "
            "the column";
 }
@@ -177,9 +180,11 @@ static const char *tsv_parse(struct kv_slice line, struct kv_buf *storage, struc
     cells.value = lines_cut(&line, '\t', &more);
     cells.expiry = lines_cut(&line, '\t', &more);
     struct kv_slice type = lines_trim(line);
-    if (type.size > 0 && !lines_starts_with(cells.value, "["))
-        return "more than three columns; choose with --columns KEY,VALUE[,TTL]";
-    const char *wrong = cells_parse(&cells, storage, out);
+    const char *wrong = type.size > 0 && !lines_starts_with(cells.value, "[")
+                            ? "more than three columns; choose with --columns KEY,VALUE[,TTL]"
+                            : cells_parse(&cells, storage, out);
+    if (wrong != NULL && cells.key.size == 0)
+        return "the line begins with a tab, so its key is empty; remove the indentation, or use --columns 2,3";
     return wrong != NULL || type.size == 0 ? wrong : cell_items_parse(type, storage, out);
 }
 
@@ -205,6 +210,10 @@ static const char *json_time(json_t *row, const char *name, uint64_t *ms, char *
     if (real >= 1 && real < 0x1p53 && (double)(json_int_t)real == real) whole = (json_int_t)real;
     *ms = (uint64_t)whole;
     if (whole >= 1) return NULL;
+    if (json_is_string(v)) {
+        snprintf(why, LINES_WHY_BYTES, "\"%s\" is in quotes; write a number, as in \"%s\":60000, or null", name, name);
+        return why;
+    }
     snprintf(why, LINES_WHY_BYTES, "\"%s\" is no time: it must be a whole number of milliseconds from 1 on, or null",
              name);
     return why;
@@ -236,8 +245,10 @@ static const char *json_parse(struct kv_slice line, struct kv_buf *storage, stru
     json_error_t at;
     json_t *row = json_loadb((const char *)line.data, line.size, JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES, &at);
     if (row == NULL) {
-        snprintf(why, LINES_WHY_BYTES, "not a JSON object: %s; %s", at.text,
-                 kv_utf8_valid(line) ? "import needs one object per line" : "the line is not UTF-8, see --encoding");
+        const char *hint = "import needs one object per line";
+        if (!kv_utf8_valid(line)) hint = "the line is not UTF-8, see --encoding";
+        else if (kv_no_break_space_in(kv_str(at.text))) hint = "that is a no-break space; replace it by a plain one";
+        snprintf(why, LINES_WHY_BYTES, "not a JSON object: %s; %s", at.text, hint);
         return why;
     }
     const char *wrong = json_bytes(row, "key", storage, why);

@@ -143,6 +143,14 @@ static bool is_quoted(struct kv_slice cell)
     return cell.size >= 2 && cell.data[0] == '"' && cell.data[cell.size - 1] == '"';
 }
 
+static bool has_spaces_around(struct kv_slice cell)
+{
+    for (size_t size = 2; size <= 3 && size <= cell.size; size++)
+        if (kv_no_break_space_at(kv_slice(cell.data + cell.size - size, size)) && cell.data[cell.size - 1] >= 0x80)
+            return true;
+    return lines_trim(cell).size < cell.size || kv_no_break_space_at(cell);
+}
+
 static bool either_has(struct kv_slice key, struct kv_slice value, uint8_t byte)
 {
     return lines_has(key, byte) || lines_has(value, byte);
@@ -229,7 +237,7 @@ static void cells_inspect(struct source *s, struct kv_slice key, struct kv_slice
         s->total_line = s->line;
         s->rows_after_total = 0;
     }
-    warn_if(s, WARNING_spaces, lines_trim(key).size < key.size || (!is_tsv && lines_trim(value).size < value.size));
+    warn_if(s, WARNING_spaces, has_spaces_around(key) || (!is_tsv && has_spaces_around(value)));
     warn_if(s, WARNING_empty_key, key.size == 0);
     warn_if(s, WARNING_empty_value, value.size == 0);
     warn_if(s, WARNING_not_utf8, s->options.encoding == NULL && !(kv_utf8_valid(key) && kv_utf8_valid(value)));

@@ -14,9 +14,9 @@
     X(first_row, "the first row was stored as data; say --header or --no-header")                                      \
     X(total, "looks like a total, but was stored; remove the row from the file, and delete its key")                   \
     X(unknown_column, "further columns of the header were ignored; --columns chooses which to read")                   \
-    X(spaces, "spaces around a cell were stored")                                                                      \
+    X(spaces, "spaces or no-break spaces around a cell were stored")                                                   \
     X(empty_row, "only empty cells; skipped")                                                                          \
-    X(empty_key, "the key is empty")                                                                                   \
+    X(empty_key, "the key is empty; is the row indented with a tab?")                                                  \
     X(empty_value, "an empty value was stored; is this row a title or a total?")                                       \
     X(not_utf8, "not UTF-8, and stored byte for byte; to convert, use for example --encoding windows-1252")            \
     X(control, "a NUL, carriage return or byte order mark was stored; check the encoding and line endings")            \

@@ -16,6 +16,24 @@ static void expect_version(const struct mem *m, uint32_t epoch, uint64_t index)
     ck_assert_int_eq((int64_t)m->exec.read_version.index, (int64_t)index);
 }
 
+START_TEST(a_lifetime_counts_from_the_partitions_clock)
+{
+    struct mem m;
+    const char *refusal = "-ERR deadline is not a time in milliseconds\r\n";
+    mem_init(&m);
+    m.exec.feature = 5;
+    expect(&m, "KVPUT k v +5000", "+OK\r\n", KV_OK);
+    expect(&m, "PTTL k", ":5000\r\n", KV_OK);
+    expect(&m, "KVPUT k v +9223372036854775807", "+OK\r\n", KV_OK);
+    expect(&m, "PEXPIRETIME k", ":9223372036854775807\r\n", KV_OK);
+    expect(&m, "KVPUT k v +0", refusal, KV_OK);
+    expect(&m, "KVPUT k v +", refusal, KV_OK);
+    m.exec.feature = 4; /* as 0.3.0 applies it */
+    expect(&m, "KVPUT k v +5000", refusal, KV_BAD_ARGUMENT);
+    mem_free(&m);
+}
+END_TEST
+
 START_TEST(put_get_delete)
 {
     struct mem m;
@@ -238,6 +256,7 @@ int main(void)
 {
     Suite *s = suite_create("exec_kv");
     TCase *t = tcase_create("all");
+    tcase_add_test(t, a_lifetime_counts_from_the_partitions_clock);
     tcase_add_test(t, put_get_delete);
     tcase_add_test(t, compare_and_set);
     tcase_add_test(t, increment);

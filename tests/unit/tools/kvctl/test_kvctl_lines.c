@@ -45,7 +45,8 @@ static void round_trip(enum lines_format format)
             ck_assert_int_eq(lines_parse(format, line, &storage, &back, why), KV_OK);
             ck_assert(kv_slice_eq(back.key, samples[k]));
             ck_assert(kv_slice_eq(back.value, samples[v]));
-            ck_assert_uint_eq(back.ttl_ms, v % 2 == 0 ? 0 : 1000);
+            if (format == LINES_JSONL) ck_assert_uint_eq(back.expires_at_ms, row.expire_ms);
+            else ck_assert_uint_eq(back.ttl_ms, v % 2 == 0 ? 0 : 1000);
         }
 }
 
@@ -81,7 +82,7 @@ START_TEST(malformed_lines_are_named)
                {LINES_JSONL, "{\"key\":\"k\",\"value\":{\"base64\":\"AA==\",\"x\":1}}", "neither a string"},
                {LINES_JSONL, "{\"key\":\"k\",\"key\":\"l\",\"value\":\"v\"}", "not a JSON object"},
                {LINES_JSONL, "{\"key\":\"k\",\"value\":\"v\",\"ttl_ms\":-1}", "no time"},
-               {LINES_JSONL, "{\"key\":\"k\",\"value\":\"v\",\"ttl_ms\":\"1\"}", "no time"}};
+               {LINES_JSONL, "{\"key\":\"k\",\"value\":\"v\",\"ttl_ms\":\"1\"}", "is in quotes"}};
     char why[LINES_WHY_BYTES];
     struct lines_row row;
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
