@@ -8,6 +8,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/element_key.h"
 #include "storage/format/backup_record.h"
+#include "storage/format/stored_row.h"
 
 /* A row can take almost a whole frame, so one that is larger than a page gets a page of its own. */
 enum { PAGE_BYTES = 1 << 20, ELEMENTS_RECORD_BYTES = 64 << 10 };
@@ -23,6 +24,7 @@ struct page {
     struct row_key from, to, element; /* `from` and `element` move on */
     bool is_full;
     struct kv_buf records;
+    struct kv_arena plain_row, plain_element;
 };
 
 /* ---- off the loop ---- */
@@ -50,6 +52,9 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
         struct kv_slice suffix = kv_slice(row.key.data + prefix.size, row.key.size - prefix.size);
         if (!element_suffix_for_backup(head, suffix, &kept)) continue;
         element_key_set(&next, row.key);
+        kv_arena_reset(&p->plain_element);
+        if (!stored_row_decode(STORE_ELEMENTS, row.key, &row.value, &p->plain_element)) err = KV_BUSY;
+        if (err != KV_OK) break;
         p->is_full = p->records.size > 0 && p->records.size + row.value.size > PAGE_BYTES;
         if (p->is_full) break;
         err = row_unseal(row.key, row.value, &payload);
@@ -105,7 +110,9 @@ static enum kv_err page_read(struct store_pin_read *io, const struct checkpoint_
     if (err != KV_OK) return err;
     while ((err = ops->next(cursor, &row)) == KV_OK && kv_slice_cmp(row.key, row_key_slice(&p->to)) < 0) {
         p->is_full = p->records.size >= PAGE_BYTES;
-        if (!p->is_full) err = put_row(p, ops, view, &row);
+        kv_arena_reset(&p->plain_row);
+        if (!p->is_full)
+            err = stored_row_decode(p->class, row.key, &row.value, &p->plain_row) ? put_row(p, ops, view, &row) : KV_BUSY;
         if (p->is_full || err != KV_OK) break;
     }
     row_key_set(&p->from, p->is_full ? row.key : kv_slice(NULL, 0));
@@ -119,6 +126,8 @@ static void discard(struct worker_job *j)
 {
     struct page *p = container_of(j, struct page, job);
     kv_buf_free(&p->records);
+    kv_arena_free(&p->plain_row);
+    kv_arena_free(&p->plain_element);
     free(p);
 }
 

@@ -4,7 +4,7 @@
 
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk.h"
-#include "storage/format/value.h"
+#include "storage/format/stored_row.h"
 
 enum kv_err state_open(const struct config *c, const char *directory, bool has_others, struct journal *j,
                        struct checkpoint **out, char *why, size_t why_size)
@@ -12,7 +12,7 @@ enum kv_err state_open(const struct config *c, const char *directory, bool has_o
     char what[256] = "";
     struct checkpoint_lmdb_findings found = {0};
     struct checkpoint_lmdb_options o = {
-        .directory = directory, .map_bytes = c->storage_map, .is_intact = row_is_intact, .findings = &found};
+        .directory = directory, .map_bytes = c->storage_map, .is_intact = stored_row_is_intact, .findings = &found};
     enum kv_err err = checkpoint_lmdb_create(&o, out, what, sizeof what);
     if (found.was_mended)
         JOURNAL(j, store, WARN, "state-mended", "what=\"%s/state: the list of free pages was damaged\"", directory);

@@ -5,8 +5,10 @@
 #include "server/commands/collection/collection.h"
 #include "server/commands/exec_setup.h"
 #include "server/commands/txn/deletions.h"
+#include "storage/format/stored_row.h"
 
 enum { REPLY_BYTES_MAX = 1 << 20, AHEAD_EVERY_BYTES = 128 << 10, AHEAD_PAGES = 256, TRIM_BYTES = 4 << 20 };
+enum { PLAIN_BYTES_MAX = 64 << 20 }; /* a rehearsal ends once it has decompressed so much */
 
 struct script { /* followed by the encoded command */
     struct kv_key_rule rule;
@@ -20,6 +22,7 @@ struct stage {
     const struct checkpoint_ops *ops;
     struct checkpoint_view *view;
     size_t paged_bytes, ahead_bytes; /* in all; as it last read ahead */
+    struct kv_arena plain;
 };
 
 static enum kv_err get_row(struct exec_state *state, struct store_row *row)
@@ -28,6 +31,7 @@ static enum kv_err get_row(struct exec_state *state, struct store_row *row)
     if (row->class == STORE_DEDUP) return KV_NOT_FOUND; /* the loop asks a filter first, and rarely the checkpoint */
     enum kv_err err = s->ops->get(s->view, row->class, row->key, row->sub, &row->value);
     if (err == KV_OK) s->ops->touch(row->value);
+    if (err == KV_OK && !stored_row_decode(row->class, row->key, &row->value, &s->plain)) return KV_IO;
     return row->class == STORE_LOCKS ? KV_NOT_FOUND : err; /* a checkpointed lock is mostly gone by now */
 }
 
@@ -63,6 +67,8 @@ static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
         struct store_row *row = &page->rows[page->row_count];
         err = s->ops->next(cursor, row);
         if (err != KV_OK || !kv_range_has(page->range, row->key)) break;
+        if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, &s->plain)) err = KV_IO;
+        if (err != KV_OK) break;
     }
     s->ops->close(cursor);
     read_ahead(s, page);
@@ -97,12 +103,13 @@ static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, st
 {
     struct script script;
     memcpy(&script, bytes.data, sizeof script);
-    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0, 0};
+    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0, 0, {.size_max = PLAIN_BYTES_MAX}};
     struct kv_arena arena = {0};
     struct command c;
     if (command_decode(kv_slice(bytes.data + sizeof script, bytes.size - sizeof script), &arena, &c) == KV_OK)
         perform(&script, &c, &stage.state);
     kv_arena_free(&arena);
+    kv_arena_free(&stage.plain);
     if (stage.paged_bytes >= TRIM_BYTES) (void)malloc_trim(0); /* else each thread would keep its own scratch */
 }
 

@@ -7,6 +7,7 @@
 #include "client/wire/resp.h"
 #include "server/core/limits.h"
 #include "server/group/work_limit.h"
+#include "storage/format/stored_row.h"
 #include "storage/store/store_iterator.h"
 
 enum { STEP_ROWS = 16384, OWNERS_PER_SWEEP_ROW = 32 /* a search holds 32 MiB of digests at most */ };
@@ -37,8 +38,7 @@ static bool anchor_of(enum kv_key_kind kind, struct kv_range partition, struct k
 static bool may_own(enum store_class class, struct kv_slice row)
 {
     struct value v;
-    if (class == STORE_LOCKS || row.size < VALUE_HEADER_BYTES) return true;
-    value_peek(row, &v);
+    if (class == STORE_LOCKS || stored_row_peek(row, &v) < VALUE_HEADER_BYTES) return true;
     return v.type != VALUE_STRING;
 }
 

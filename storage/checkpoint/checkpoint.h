@@ -11,7 +11,7 @@
  *
  * Rows of each class are kept apart, and in order of exactly the encoded key, so that a range is
  * the same interval in all (R10). STORE_DEDUP holds several rows per key, told apart by `sub`, 24 bytes; the other
- * classes have an empty `sub`. */
+ * classes have an empty `sub`. Values go in and come out in their stored form: readers decode them (stored_row.h). */
 enum { STORE_SUB_BYTES = 24,
        STORE_DEDUP_VALUE_BYTES_MAX = 8 + 400 };
 
@@ -60,7 +60,7 @@ struct checkpoint_size { /* ranges in order, and disjoint */
     uint32_t unit_bytes;     /* keys that agree in so many bytes cannot be separated; 0: any can */
     uint64_t side_bytes_min; /* a middle with less on one side is of no use */
     /* out */
-    uint64_t bytes;       /* of keys and values in STORE_DATA, about */
+    uint64_t bytes;       /* of keys and plain values in STORE_DATA, about */
     uint64_t other_bytes; /* the same in the other classes that are `is_sized` */
     struct kv_key middle; /* inside of the range, where some class has the most on its lighter side; size 0: none */
     uint64_t side_bytes;  /* on that side */
@@ -113,6 +113,7 @@ struct checkpoint_ops {
     enum kv_err (*mark)(struct checkpoint *c, const struct checkpoint_mark *mark);
     /* Raises the state format, and never lowers it. put() does the same for a class that needs a higher format. */
     enum kv_err (*format_raise)(struct checkpoint *c, uint32_t format);
+    enum kv_err (*format_written)(struct checkpoint *c, uint32_t *format); /* as of the open transaction */
     /* What the open transaction has changed, and keeps in memory, is so much that it had better end: a memtable of random keys changes nearly
      * every page. */
     bool (*is_large)(struct checkpoint *c);

@@ -169,6 +169,11 @@ static enum kv_err lmdb_format_raise(struct checkpoint *c, uint32_t format)
     return write_error(l, rc);
 }
 
+static enum kv_err lmdb_format_written(struct checkpoint *c, uint32_t *format)
+{
+    return lmdb_error_of(lmdb(c), lmdb_format_get(lmdb(c), lmdb(c)->write, format));
+}
+
 static enum kv_err lmdb_put(struct checkpoint *c, const struct store_row *row)
 {
     struct checkpoint_lmdb *l = lmdb(c);
@@ -537,6 +542,7 @@ const struct checkpoint_ops lmdb_ops = {
     .find = lmdb_find,
     .mark = lmdb_mark,
     .format_raise = lmdb_format_raise,
+    .format_written = lmdb_format_written,
     .is_large = lmdb_is_large,
     .floor_check = lmdb_floor_check,
     .commit = lmdb_commit,

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "storage/disk/disk_mem.h"
+#include "storage/format/stored_row.h"
 
 /* The model of a checkpoint:
  * (1) A version is the whole state: per class its rows in order, and the marks.
@@ -115,6 +116,12 @@ static enum kv_err mem_begin(struct checkpoint *c)
 static enum kv_err mem_format_raise(struct checkpoint *c, uint32_t format)
 {
     if (format > mem(c)->open->format) mem(c)->open->format = format;
+    return KV_OK;
+}
+
+static enum kv_err mem_format_written(struct checkpoint *c, uint32_t *format)
+{
+    *format = mem(c)->open->format;
     return KV_OK;
 }
 
@@ -388,18 +395,23 @@ static uint64_t mem_bytes(const struct checkpoint *c)
     return bytes;
 }
 
+static uint64_t plain_bytes(enum store_class class, const struct mem_row *r)
+{
+    return r->key_size + stored_row_plain_bytes(class, mem_value(r), r->value_size);
+}
+
 /* Returns the bytes of the range in one class, and offers each place between its rows as the middle. */
-static uint64_t class_size(const struct mem_rows *rows, struct checkpoint_size *of)
+static uint64_t class_size(const struct mem_rows *rows, enum store_class class, struct checkpoint_size *of)
 {
     struct mem_place first = mem_rows_find(rows, of->range.from, kv_slice(NULL, 0)), at = first;
     const struct mem_row *r, *previous = NULL;
     uint64_t bytes = 0, before = 0;
     while ((r = mem_rows_next(rows, &at)) != NULL && kv_range_has(of->range, mem_key(r)))
-        bytes += r->key_size + r->value_size;
+        bytes += plain_bytes(class, r);
     for (at = first; before < bytes; previous = r) {
         r = mem_rows_next(rows, &at);
         if (previous != NULL) checkpoint_size_offer(of, mem_key(previous), mem_key(r), before, bytes - before);
-        before += r->key_size + r->value_size;
+        before += plain_bytes(class, r);
     }
     return bytes;
 }
@@ -409,9 +421,9 @@ static enum kv_err mem_sizes(struct checkpoint *c, struct checkpoint_size *of, u
     const struct mem_rows *classes = mem(c)->current->classes;
     for (uint32_t i = 0; i < count; i++) {
         of[i].other_bytes = of[i].side_bytes = of[i].middle.size = 0;
-        of[i].bytes = class_size(&classes[STORE_DATA], &of[i]);
+        of[i].bytes = class_size(&classes[STORE_DATA], STORE_DATA, &of[i]);
         for (int k = STORE_DATA + 1; k < STORE_CLASSES; k++)
-            if (row_classes[k].is_sized) of[i].other_bytes += class_size(&classes[k], &of[i]);
+            if (row_classes[k].is_sized) of[i].other_bytes += class_size(&classes[k], (enum store_class)k, &of[i]);
     }
     return KV_OK;
 }
@@ -450,6 +462,7 @@ struct checkpoint *checkpoint_mem_create(void)
         .find = mem_find,
         .mark = mem_mark,
         .format_raise = mem_format_raise,
+        .format_written = mem_format_written,
         .is_large = mem_is_large,
         .commit = mem_commit,
         .abort = mem_abort,

@@ -8,7 +8,9 @@
 
 #include "client/base/arena.h"
 #include "client/base/endian.h"
+#include "client/base/hash.h"
 #include "storage/disk/disk.h"
+#include "storage/format/stored_row.h"
 
 /* Pages as lmdb_walk.c describes them. Nothing here judges a page: what does not fit ends the estimate. */
 enum {
@@ -20,6 +22,7 @@ enum {
     META_BYTES = 136,
     DEPTH_MAX = 32,
     MIDDLE_PAGES = 16, /* a middle is chosen among at least so many pages, or else among rows */
+    BIG_SAMPLE = 16,   /* one of so many values in overflow pages is read for its plain size */
     PAGE_BRANCH = 0x01,
     PAGE_LEAF = 0x02,
     NODE_BIG = 0x01
@@ -41,6 +44,7 @@ struct level {
 struct file {
     int fd;
     uint32_t page_bytes;
+    enum store_class class;
     struct kv_arena keys;
 };
 struct page {
@@ -51,6 +55,7 @@ struct page {
 struct node {
     struct kv_slice key, data;
     uint64_t child, data_bytes;
+    bool is_big;
 };
 
 static enum kv_err bytes_read(const struct file *f, uint64_t offset, uint8_t *into, size_t size)
@@ -89,6 +94,7 @@ static enum kv_err node_read(const struct page *p, uint32_t i, struct node *out)
     uint32_t here = !p->is_leaf ? 0 : (flags & NODE_BIG) != 0 ? 8
                                                               : low;
     if (here > rest - key_bytes) return KV_CORRUPT;
+    out->is_big = p->is_leaf && (flags & NODE_BIG) != 0;
     out->data = kv_slice(n + NODE_HEADER + key_bytes, here);
     return KV_OK;
 }
@@ -162,6 +168,18 @@ static enum kv_err level_down(struct file *f, struct level *l, struct page *p)
     return err;
 }
 
+/* The plain size of a leaf's row, which is what a snapshot of it takes. A sampled value stands for the others' gain. */
+static uint64_t row_bytes(const struct file *f, const struct node *n)
+{
+    if (!n->is_big) return n->key.size + stored_row_plain_bytes(f->class, n->data, n->data_bytes);
+    uint8_t prefix[STORED_ROW_PREFIX_BYTES];
+    uint64_t plain = n->data_bytes, weight = n->data_bytes >= 4 * BIG_SAMPLE * (uint64_t)f->page_bytes ? 1 : BIG_SAMPLE;
+    if (kv_hash64(n->key, 0) % weight == 0 && n->data_bytes >= sizeof prefix &&
+        bytes_read(f, le64_get(n->data.data) * f->page_bytes + PAGE_HEADER, prefix, sizeof prefix) == KV_OK)
+        plain = stored_row_plain_bytes(f->class, kv_slice(prefix, sizeof prefix), n->data_bytes);
+    return n->key.size + n->data_bytes + (plain > n->data_bytes ? (plain - n->data_bytes) * weight : 0);
+}
+
 /* Bytes of the rows of `range` in a leaf that lies somewhere below the page. */
 static enum kv_err leaf_bytes(const struct file *f, uint64_t page, uint32_t height, struct kv_range range, struct page *p, uint64_t *bytes)
 {
@@ -176,7 +194,7 @@ static enum kv_err leaf_bytes(const struct file *f, uint64_t page, uint32_t heig
     if (err == KV_OK && !p->is_leaf) err = KV_CORRUPT;
     for (uint32_t i = 0; err == KV_OK && i < p->count; i++) {
         err = node_read(p, i, &n);
-        if (err == KV_OK && (is_all || kv_range_has(range, n.key))) *bytes += n.key.size + n.data_bytes;
+        if (err == KV_OK && (is_all || kv_range_has(range, n.key))) *bytes += row_bytes(f, &n);
     }
     return err;
 }
@@ -223,7 +241,7 @@ static enum kv_err middle_among_rows(const struct file *f, const struct level *l
             if (err != KV_OK || !kv_range_has(of->range, n.key)) continue;
             checkpoint_size_offer(of, row_key_slice(&previous), n.key, before, bytes - before);
             row_key_set(&previous, n.key);
-            before += n.key.size + n.data_bytes;
+            before += row_bytes(f, &n);
         }
     }
     return err;
@@ -276,7 +294,7 @@ static enum kv_err ranges_size(struct file *f, const struct db *db, struct page 
 
 enum kv_err lmdb_size(const char *path, const char *database, struct checkpoint_size *of, uint32_t count)
 {
-    struct file f = {.fd = open(path, O_RDONLY | O_CLOEXEC)};
+    struct file f = {.fd = open(path, O_RDONLY | O_CLOEXEC), .class = row_class_named(database)};
     struct db names, db;
     if (f.fd < 0) return disk_error(errno);
     struct page *p = malloc(sizeof *p);

@@ -39,12 +39,15 @@ struct row_class {
     enum row_checksum checksum;
     bool is_scrubbed; /* identical on all replicas at one applied index */
     bool is_sized;    /* counts towards the size at which a partition splits */
+    bool is_compressed; /* stored_row.h */
 };
 extern const struct row_class row_classes[STORE_CLASSES];
 
 /* Returns STORE_CLASSES if no class has that name. */
 enum store_class row_class_named(const char *name);
 
+/* Of the key and of `value` behind its first ROW_CHECKSUM_BYTES, which it must have. */
+uint32_t row_checksum(struct kv_slice key, struct kv_slice value);
 /* Overwrites the first ROW_CHECKSUM_BYTES of `value` with a checksum of the key and the remaining bytes. */
 void row_seal(struct kv_slice key, uint8_t *value, size_t size);
 /* Points `payload` at the bytes after the checksum, or returns KV_CORRUPT. */

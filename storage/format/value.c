@@ -20,15 +20,20 @@ static uint32_t value_checksum(struct kv_slice key, const uint8_t *header, const
     return kv_hash32(v->payload, sum);
 }
 
-void value_header_write(struct kv_slice key, const struct value *v,
-                        uint8_t header[VALUE_HEADER_BYTES])
+void value_header_restore(uint32_t checksum, const struct value *v, uint8_t header[VALUE_HEADER_BYTES])
 {
+    le32_put(header, checksum);
     header[4] = (uint8_t)v->type;
     header[5] = v->flags;
     le16_put(header + 6, (uint16_t)v->long_key.size);
     le32_put(header + 8, v->version_epoch);
     le64_put(header + 12, v->version_index);
     le64_put(header + 20, v->expire_ms);
+}
+
+void value_header_write(struct kv_slice key, const struct value *v, uint8_t header[VALUE_HEADER_BYTES])
+{
+    value_header_restore(0, v, header);
     le32_put(header, value_checksum(key, header, v));
 }
 
@@ -51,7 +56,10 @@ size_t value_payload_offset(struct kv_slice row)
 
 void value_peek(struct kv_slice row, struct value *out)
 {
-    assert(row.size >= VALUE_HEADER_BYTES);
+    if (row.size < VALUE_HEADER_BYTES) {
+        *out = (struct value){0};
+        return;
+    }
     const uint8_t *header = row.data;
     size_t offset = value_payload_offset(row);
     *out = (struct value){

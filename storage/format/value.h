@@ -3,7 +3,7 @@
 #include "client/base/err.h"
 #include "client/base/key.h"
 
-/* What stands in a STORE_DATA row, little-endian (format 1):
+/* What stands in a STORE_DATA row, little-endian (stored_row.h has the checkpoint's form):
  *
  *   0  u32 checksum   low half of XXH3-64 over the payload, seeded with that over bytes
  *                     4..27, seeded with that over the long key if there is one, seeded
@@ -33,9 +33,11 @@ struct value {
     struct kv_slice long_key; /* likewise: the user key, if the encoded key does not hold all of it */
 };
 void value_header_write(struct kv_slice key, const struct value *v, uint8_t header[VALUE_HEADER_BYTES]);
+/* The same with a checksum that was computed before. */
+void value_header_restore(uint32_t checksum, const struct value *v, uint8_t header[VALUE_HEADER_BYTES]);
 /* KV_CORRUPT: checksum, size or type. */
 enum kv_err value_read(struct kv_slice key, struct kv_slice row, struct value *out);
-/* The header alone, unchecked, of a row read with keys_only; row.size >= VALUE_HEADER_BYTES. */
+/* The header alone, unchecked, of a row read with keys_only. All zero if the row is too short. */
 void value_peek(struct kv_slice row, struct value *out);
 /* How many bytes of a row come before its payload. */
 size_t value_payload_offset(struct kv_slice row);

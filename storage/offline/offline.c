@@ -324,11 +324,14 @@ static enum kv_err rows_step(struct store_offline *to, struct store_offline *fro
         .class = row->class, .keys = &row->key, .key_count = 1, .pages_after = AHEAD_PAGES};
     if (ops->read_ahead != NULL && row->class != STORE_DEDUP) ops->read_ahead(from->view, &ahead);
     struct indexer x;
+    struct kv_arena plain = {0};
     enum kv_err err = indexer_begin(&x, to->o.checkpoint);
     for (size_t bytes = 0; err == KV_OK && *has_row && bytes < STEP_BYTES;) {
         bytes += row->key.size + row->sub.size + row->value.size;
-        if (row_is_intact(row->class, row->key, row->value)) err = indexer_put(&x, row);
+        if (!stored_row_decode(row->class, row->key, &row->value, &plain)) err = KV_NO_MEMORY;
+        else if (row_is_intact(row->class, row->key, row->value)) err = indexer_put(&x, row);
         else ++*rotten;
+        kv_arena_free(&plain);
         if (err == KV_OK) err = row_next(ops, cursor, range, row, has_row);
     }
     return transaction_end(to, &x, err);

@@ -3,29 +3,27 @@
 #include <assert.h>
 
 #include "client/base/endian.h"
-#include "client/base/hash.h"
-#include "storage/format/value.h"
+#include "storage/format/stored_row.h"
 
 /* Invariants, at every commit, for the keys below the watermark:
  * (1) A block's tally is that of the rows from its key up to the next block's. The first block has the empty key.
- * (2) There is a row of deadlines for exactly those rows that have a removal time.
- * An index with a damaged block loses its watermark, and is built again. */
+ * (2) There is a deadline for exactly those rows that have a removal time.
+ * An index with a damaged block or run loses its watermark, and is built again. */
 enum {
     TAG_BLOCK = 'b',
-    TAG_DEADLINE = 'd',
     TAG_WATERMARK = 'w',
     BLOCK_BYTES = ROW_CHECKSUM_BYTES + 3 * 8,
     BOUNDARY_BYTES_MAX = STORE_KEY_BYTES_MAX - 1,
 };
-static const uint8_t watermark_key[] = {TAG_WATERMARK}, deadlines_end[] = {TAG_DEADLINE + 1};
+static const uint8_t watermark_key[] = {TAG_WATERMARK};
 
 struct row_summary row_summary(struct kv_slice key, struct kv_slice value)
 {
-    struct value v = {0};
-    if (value.size >= VALUE_HEADER_BYTES) value_peek(value, &v);
+    struct value v;
+    size_t plain_bytes = stored_row_peek(value, &v);
     bool is_key = (v.flags & VALUE_FLAG_PLACEHOLDER) == 0;
     return (struct row_summary){
-        .tally = {.keys = is_key, .expiring = is_key && v.expire_ms != 0, .bytes = key.size + value.size},
+        .tally = {.keys = is_key, .expiring = is_key && v.expire_ms != 0, .bytes = key.size + plain_bytes},
         .remove_ms = is_key ? v.expire_ms : v.expire_ms + STORE_PLACEHOLDER_MS};
 }
 
@@ -37,41 +35,6 @@ void tally_add(struct store_tally *to, const struct store_tally *t, int64_t time
 }
 
 /* ---- encoding ---- */
-
-static void time_put(uint8_t *to, uint64_t ms)
-{
-    be32_put(to, (uint32_t)(ms >> 32));
-    be32_put(to + 4, (uint32_t)ms);
-}
-
-void deadline_row_make(struct deadline_row *out, struct kv_slice key, const struct row_summary *summary)
-{
-    assert(summary->remove_ms != 0 && key.size <= STORE_KEY_BYTES_MAX);
-    out->key[0] = TAG_DEADLINE;
-    time_put(out->key + 1, summary->remove_ms);
-    le64_put(out->key + 9, kv_hash64(key, 0));
-    out->value[0] = (uint8_t)summary->tally.keys;
-    memcpy(out->value + 1, key.data, key.size);
-    out->row = (struct store_row){
-        .class = STORE_INDEX, .key = kv_slice(out->key, sizeof out->key), .value = kv_slice(out->value, 1 + key.size)};
-}
-
-struct kv_range deadline_range(uint64_t from_ms, uint8_t memory[INDEX_DEADLINE_KEY_BYTES])
-{
-    memory[0] = TAG_DEADLINE;
-    time_put(memory + 1, from_ms);
-    return (struct kv_range){kv_slice(memory, 9), kv_slice(deadlines_end, sizeof deadlines_end)};
-}
-
-bool deadline_read(const struct store_row *row, struct deadline *out)
-{
-    if (row->key.size != INDEX_DEADLINE_KEY_BYTES || row->key.data[0] != TAG_DEADLINE || row->value.size < 2)
-        return false;
-    *out = (struct deadline){.remove_ms = be64_get(row->key.data + 1),
-                             .is_key = row->value.data[0] != 0,
-                             .key = kv_slice(row->value.data + 1, row->value.size - 1)};
-    return true;
-}
 
 static struct kv_slice block_key(struct kv_slice boundary, struct row_key *memory)
 {
@@ -227,10 +190,10 @@ static enum kv_err block_leave(struct indexer *x)
     return x->tally.keys > INDEX_BLOCK_KEYS ? block_split(x) : block_write(x->c, row_key_slice(&x->from), &x->tally);
 }
 
-static enum kv_err index_discard(struct indexer *x)
+enum kv_err indexer_discard(struct indexer *x)
 {
     struct store_row row = watermark_row();
-    *x = (struct indexer){.c = x->c};
+    *x = (struct indexer){.c = x->c, .is_compact = x->is_compact};
     return x->c->ops->del(x->c, &row);
 }
 
@@ -246,7 +209,7 @@ static enum kv_err block_enter(struct indexer *x, struct kv_slice key)
     x->from.size = x->to.size = 0;
     x->tally = (struct store_tally){0};
     if (err == KV_OK) err = c->ops->find(c, STORE_INDEX, target, CHECKPOINT_AT_OR_BEFORE, &row);
-    if (err == KV_OK && !block_read(&row, &x->tally)) return index_discard(x);
+    if (err == KV_OK && !block_read(&row, &x->tally)) return indexer_discard(x);
     if (err == KV_OK) row_key_set(&x->from, block_boundary(&row));
     if (err == KV_OK || err == KV_NOT_FOUND) err = c->ops->find(c, STORE_INDEX, target, CHECKPOINT_AFTER, &row);
     if (err == KV_OK && is_block(&row)) row_key_set(&x->to, block_boundary(&row));
@@ -258,20 +221,16 @@ static enum kv_err block_enter(struct indexer *x, struct kv_slice key)
 static enum kv_err account(struct indexer *x, struct kv_slice key, const struct row_summary *before,
                            const struct row_summary *after)
 {
-    struct deadline_row d;
     enum kv_err err = KV_OK;
     if (!x->has_block) return KV_OK; /* discarded */
     tally_add(&x->tally, &before->tally, -1);
     tally_add(&x->tally, &after->tally, 1);
     x->is_dirty |= memcmp(&before->tally, &after->tally, sizeof after->tally) != 0;
     if (before->remove_ms == after->remove_ms && before->tally.keys == after->tally.keys) return KV_OK;
-    if (before->remove_ms != 0) {
-        deadline_row_make(&d, key, before);
-        err = x->c->ops->del(x->c, &d.row);
-    }
-    if (err != KV_OK || after->remove_ms == 0) return err;
-    deadline_row_make(&d, key, after);
-    return x->c->ops->put(x->c, &d.row);
+    struct deadline old = summary_deadline(key, before), new = summary_deadline(key, after);
+    if (old.remove_ms != 0) err = deadline_change(x->c, &old, true, x->is_compact);
+    if (err == KV_OK && new.remove_ms != 0) err = deadline_change(x->c, &new, false, x->is_compact);
+    return err == KV_CONDITION ? indexer_discard(x) : err;
 }
 
 /* ---- transactions ---- */
@@ -281,7 +240,10 @@ enum kv_err indexer_begin(struct indexer *x, struct checkpoint *c)
     struct store_row row = watermark_row();
     struct kv_slice key = row.key, watermark;
     *x = (struct indexer){.c = c};
+    uint32_t format = 0;
     enum kv_err err = c->ops->begin(c);
+    if (err == KV_OK) err = c->ops->format_written(c, &format);
+    x->is_compact = format >= STORED_ROW_FORMAT;
     if (err == KV_OK) err = c->ops->find(c, STORE_INDEX, key, CHECKPOINT_AT, &row);
     if (err != KV_OK) return err == KV_NOT_FOUND ? KV_OK : err;
     if (row_unseal(key, row.value, &watermark) != KV_OK) return KV_OK;
@@ -309,7 +271,23 @@ static enum kv_err change(struct indexer *x, const struct store_row *row, bool d
 
 enum kv_err indexer_put(struct indexer *x, const struct store_row *row)
 {
-    return change(x, row, false);
+    if (!x->is_compact) return change(x, row, false);
+    struct kv_buf memory = {0};
+    struct store_row stored = *row;
+    stored.value = stored_row_encode(row->class, row->key, row->value, &memory);
+    enum kv_err err = change(x, &stored, false);
+    kv_buf_free(&memory);
+    return err;
+}
+
+bool indexer_has(struct indexer *x, const struct store_row *row)
+{
+    struct kv_arena memory = {0};
+    struct store_row old;
+    bool has = x->c->ops->find(x->c, row->class, row->key, CHECKPOINT_AT, &old) == KV_OK &&
+               stored_row_decode(row->class, row->key, &old.value, &memory) && kv_slice_eq(old.value, row->value);
+    kv_arena_free(&memory);
+    return has;
 }
 
 enum kv_err indexer_del(struct indexer *x, const struct store_row *row)
@@ -359,6 +337,7 @@ enum kv_err indexer_build(struct indexer *x, uint32_t rows_max)
         err = block_enter(x, key);
         if (err != KV_OK || !x->has_block) return err;
         err = account(x, key, &(struct row_summary){0}, &summary);
+        if (!x->has_block) return err;
         if (err == KV_OK) err = c->ops->find(c, STORE_DATA, key, CHECKPOINT_AFTER, &row);
     }
     x->is_complete = err == KV_NOT_FOUND;

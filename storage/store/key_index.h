@@ -1,5 +1,6 @@
 #ifndef STORAGE_KEY_INDEX_H
 #define STORAGE_KEY_INDEX_H
+#include "storage/store/deadlines.h"
 #include "storage/store/store.h"
 
 /* The key index: counts and deadlines of the rows of STORE_DATA, in the table STORE_INDEX of a format 3 checkpoint.
@@ -7,31 +8,21 @@
  * knows no groups, so splits, merges and snapshots need not carry it. Layout: docs/reference/storage-formats.md.
  *
  *   blocks      the key space is cut into runs of at most INDEX_BLOCK_KEYS keys, each with its tally
- *   deadlines   one row for each key with a TTL, in order of the time at which it may be removed
+ *   deadlines   each key with a TTL, in order of the time at which it may be removed (deadlines.h)
  *   watermark   an index is built in key order, and covers the keys below this one */
-enum { INDEX_BLOCK_KEYS = 1024, INDEX_DEADLINE_KEY_BYTES = 1 + 8 + 8 };
+enum { INDEX_BLOCK_KEYS = 1024 };
 
 struct row_summary {          /* what the index knows of one row; zero: there is no row */
     struct store_tally tally; /* a WATCH placeholder has bytes, but is no key */
     uint64_t remove_ms;       /* 0: never */
 };
-struct row_summary row_summary(struct kv_slice key, struct kv_slice value);
+struct row_summary row_summary(struct kv_slice key, struct kv_slice value); /* plain or stored */
 void tally_add(struct store_tally *to, const struct store_tally *t, int64_t times);
 
-/* A row of deadlines. Memtables hold them too, for their own rows, and never checkpoint them. */
-struct deadline_row {
-    struct store_row row;
-    uint8_t key[INDEX_DEADLINE_KEY_BYTES], value[1 + STORE_KEY_BYTES_MAX];
-};
-void deadline_row_make(struct deadline_row *out, struct kv_slice key, const struct row_summary *summary);
-/* The rows of deadlines from `from_ms` on. The range borrows `memory`. */
-struct kv_range deadline_range(uint64_t from_ms, uint8_t memory[INDEX_DEADLINE_KEY_BYTES]);
-struct deadline {
-    uint64_t remove_ms;
-    bool is_key;
-    struct kv_slice key;
-};
-bool deadline_read(const struct store_row *row, struct deadline *out); /* false: it is no such row */
+static inline struct deadline summary_deadline(struct kv_slice key, const struct row_summary *summary)
+{
+    return (struct deadline){.remove_ms = summary->remove_ms, .is_key = summary->tally.keys != 0, .key = key};
+}
 
 /* Reading, in a view. */
 bool index_is_complete(const struct checkpoint *c, struct checkpoint_view *v);
@@ -42,10 +33,11 @@ enum kv_err index_sum(const struct checkpoint *c, struct checkpoint_view *v, str
 /* The tally of all rows of `range`. False: the index is not complete, or it could not be read. */
 bool index_tally(const struct checkpoint *c, struct checkpoint_view *v, struct kv_range range, struct store_tally *sum);
 
-/* A write transaction that keeps the index. The calls stand for those of checkpoint_ops, which must not be used for
+/* A write transaction that keeps the index, and encodes plain rows. The calls stand for those of checkpoint_ops, which must not be used for
  * rows of STORE_DATA otherwise. After an error the caller aborts the transaction. */
 struct indexer {
     struct checkpoint *c;
+    bool is_compact; /* the state format allows stored rows and runs of deadlines */
     bool is_complete;
     struct row_key watermark; /* unless complete; empty: nothing is indexed */
     bool has_block, is_dirty; /* the block that the last row fell into */
@@ -56,6 +48,8 @@ enum kv_err indexer_begin(struct indexer *x, struct checkpoint *c);
 enum kv_err indexer_put(struct indexer *x, const struct store_row *row);
 enum kv_err indexer_del(struct indexer *x, const struct store_row *row);
 enum kv_err indexer_delete_range(struct indexer *x, enum store_class class, struct kv_range range);
+bool indexer_has(struct indexer *x, const struct store_row *row); /* with this very value; not STORE_DEDUP */
+enum kv_err indexer_discard(struct indexer *x);                   /* the index is damaged, and has to be built again */
 enum kv_err indexer_build(struct indexer *x, uint32_t rows_max); /* moves the watermark past so many rows */
 enum kv_err indexer_commit(struct indexer *x);
 #endif

@@ -20,6 +20,7 @@ struct outgoing {
     struct checkpoint *checkpoint;
     struct checkpoint_view *view;
     struct checkpoint_cursor *cursor; /* of `class`; NULL: not yet sought */
+    struct kv_arena plain;
     enum store_class class;
     uint32_t group;
     struct kv_key from, to; /* as of the mark: by now the group may have been split */
@@ -75,6 +76,8 @@ static enum kv_err export_row(struct outgoing *e)
     struct store_row row;
     err = ops->next(e->cursor, &row);
     if (err == KV_OK && kv_range_has(export_range(e), row.key)) {
+        kv_arena_reset(&e->plain);
+        if (!stored_row_decode(row.class, row.key, &row.value, &e->plain)) return KV_BUSY;
         e->rotten = !row_is_intact(row.class, row.key, row.value);
         if (e->rotten) return KV_CORRUPT; /* R21: bit rot is not passed on */
         return snapshot_put(&e->writer, &row);
@@ -113,6 +116,7 @@ static void export_discard(struct job *j)
     if (e->view != NULL) e->checkpoint->ops->view_close(e->view);
     if (e->begun) snapshot_close(&e->writer);
     slice_free(&e->mark.descriptor);
+    kv_arena_free(&e->plain);
     free(e);
 }
 

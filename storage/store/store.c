@@ -280,6 +280,7 @@ void store_close(struct store *s)
     seen_free(&s->records);
     seen_free(&s->heads);
     cold_free(&s->cold);
+    kv_arena_free(&s->plain_rows);
     if (s->view != NULL) s->o.checkpoint->ops->view_close(s->view);
     groups_free(s);
     free(s);
@@ -347,6 +348,7 @@ bool store_append_with(struct store *s, const struct log_append *a, const struct
 
 void store_flush(struct store *s, bool inline_ok)
 {
+    store_rows_release(s);
     cold_step(s);
     cache_step(s);
     budget_step(s);
@@ -426,6 +428,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     g->applied_term = term;
     g->clock_ms = clock_ms; /* an administrator can set it back */
     g->dirty = true;
+    store_rows_release(s);
 }
 
 bool store_wipe(struct store *s, struct kv_range range)

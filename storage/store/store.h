@@ -161,10 +161,15 @@ void store_hint_reads(const struct store *s, const uint32_t *hints, uint32_t cou
 void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term, uint64_t clock_ms,
                  const struct store_op *ops, uint32_t op_count);
 void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor); /* part of the entry being applied */
-/* The row as of now. The slice is valid until the next store_apply, store_flush or callback on the loop.
- * KV_NOT_FOUND; KV_CORRUPT, KV_IO: the checkpoint is damaged, and the store poisoned. */
+/* The row as of now. The slice is valid until the next store_apply, store_flush, store_rows_release or callback
+ * on the loop. KV_NOT_FOUND; KV_CORRUPT, KV_IO: the checkpoint is damaged, and the store poisoned. */
 enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
                       struct kv_slice sub, struct kv_slice *value);
+
+/* store_get() in STORE_DATA that may leave out the payload. The row is intact either way. */
+enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_slice *value);
+/* Frees the rows that were decompressed for readers. Call it between reads, so that they do not add up. */
+void store_rows_release(struct store *s);
 
 /* store_get() that never reads the checkpoint, and says KV_BUSY instead. */
 enum kv_err store_peek(struct store *s, struct store_row *row);

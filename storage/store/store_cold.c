@@ -90,8 +90,11 @@ static void row_fetch(struct warm_row *r, const struct checkpoint_ops *ops, stru
     enum kv_err err = ops->get(view, row.class, row.key, row.sub, &row.value);
     r->exists = err == KV_OK;
     if (r->exists) ops->touch(row.value);
-    r->is_fetched = err == KV_NOT_FOUND ||
-                    (r->exists && row.value.size <= ROW_CACHE_VALUE_BYTES_MAX && slice_dup(row.value, &r->value));
+    r->is_fetched = err == KV_NOT_FOUND;
+    if (!r->exists || stored_row_plain_bytes(row.class, row.value, row.value.size) > ROW_CACHE_VALUE_BYTES_MAX) return;
+    struct kv_arena memory = {0};
+    r->is_fetched = stored_row_decode(row.class, row.key, &row.value, &memory) && slice_dup(row.value, &r->value);
+    kv_arena_free(&memory);
 }
 
 /* Errors are left to the read on the loop, which meets them again. */

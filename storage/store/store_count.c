@@ -130,24 +130,22 @@ static enum kv_err add_rows(struct counting *n, struct kv_range range, bool alon
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
-/* KV_NOT_FOUND: too many. */
+/* KV_NOT_FOUND: too many, or damaged. */
 static enum kv_err judge_deadlines(struct counting *n)
 {
-    const struct checkpoint_ops *ops = n->checkpoint->ops;
-    uint8_t memory[INDEX_DEADLINE_KEY_BYTES];
+    uint8_t memory[DEADLINE_KEY_BYTES];
     uint64_t until_ms = n->wall_ms > n->clock_ms ? n->wall_ms : n->clock_ms;
-    struct checkpoint_cursor *cursor;
+    struct deadline_cursor cursor;
     struct store_row row;
     struct deadline d;
     uint32_t read = 0;
-    enum kv_err err = ops->seek(n->view, STORE_INDEX, deadline_range(n->floor_ms, memory).from, &cursor);
-    if (err != KV_OK) return err;
-    while ((err = ops->next(cursor, &row)) == KV_OK && deadline_read(&row, &d) && d.remove_ms <= until_ms &&
-           ++read <= PAGE_DEADLINES)
+    enum kv_err err = deadline_cursor_open(&cursor, n->checkpoint->ops, n->view, deadline_range(n->floor_ms, memory).from);
+    while (err == KV_OK && (err = deadline_cursor_next(&cursor, &row)) == KV_OK && deadline_read(&row, &d) &&
+           d.remove_ms <= until_ms && ++read <= PAGE_DEADLINES)
         if (d.is_key && kv_range_has(page(n), d.key)) judge(n, d.remove_ms, 1);
-    ops->close(cursor);
-    if (err != KV_OK && err != KV_NOT_FOUND) return err;
-    return read > PAGE_DEADLINES ? KV_NOT_FOUND : KV_OK;
+    deadline_cursor_close(&cursor);
+    if (err == KV_CONDITION || read > PAGE_DEADLINES) return KV_NOT_FOUND;
+    return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
 /* KV_NOT_FOUND: the index is of no help. */

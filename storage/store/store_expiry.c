@@ -23,7 +23,8 @@ bool expiry_applied(struct store *s, const struct store_row *row)
     if (summary.remove_ms == 0) return true;
     note(&s->expiry.floor_ms, summary.remove_ms);
     note(&s->expiry.next_floor_ms, summary.remove_ms);
-    deadline_row_make(&d, row->key, &summary);
+    struct deadline deadline = summary_deadline(row->key, &summary);
+    deadline_row_make(&d, &deadline);
     return memtable_put(s->active, &d.row);
 }
 
@@ -64,6 +65,7 @@ static void paged(struct store_scan *scan, enum kv_err err)
     struct kv_slice *keys = err == KV_OK ? malloc((scan->row_count + 1) * sizeof *keys) : NULL;
     uint32_t count = 0;
     e->is_reading = false;
+    e->is_damaged |= err == KV_CONDITION;
     e->is_in_pass = keys != NULL && page_take(s, keys, &count);
     if (e->is_in_pass) {
         row_key_set(&e->from, scan->rows[scan->row_count - 1].key);
@@ -110,6 +112,7 @@ void expiry_look(struct store *s)
 struct build {
     struct job job;
     struct checkpoint *checkpoint;
+    bool begins_anew;
 };
 
 static void build_run(struct job *j)
@@ -117,6 +120,7 @@ static void build_run(struct job *j)
     struct checkpoint *c = container_of(j, struct build, job)->checkpoint;
     struct indexer x;
     j->err = indexer_begin(&x, c);
+    if (j->err == KV_OK && container_of(j, struct build, job)->begins_anew) j->err = indexer_discard(&x);
     if (j->err == KV_OK) j->err = indexer_build(&x, BUILD_ROWS);
     if (j->err == KV_OK) j->err = indexer_commit(&x);
     if (j->err != KV_OK) c->ops->abort(c);
@@ -143,10 +147,12 @@ static void build_done(struct job *j)
 void expiry_step(struct store *s)
 {
     struct expiry *e = &s->expiry;
-    if (e->is_indexed || e->is_building || s->format < STORE_INDEX_FORMAT || store_now(s) < e->build_ns) return;
+    bool is_needed = !e->is_indexed || e->is_damaged;
+    if (!is_needed || e->is_building || s->format < STORE_INDEX_FORMAT || store_now(s) < e->build_ns) return;
     struct build *b = malloc(sizeof *b);
     if (b == NULL) return;
-    *b = (struct build){{.run = build_run, .done = build_done, .discard = build_discard}, s->o.checkpoint};
+    *b = (struct build){{.run = build_run, .done = build_done, .discard = build_discard}, s->o.checkpoint, e->is_damaged};
+    e->is_damaged = false;
     e->is_building = true;
     job_begin(s, &b->job);
     job_work(&b->job);

@@ -80,12 +80,9 @@ static bool is_out_of_room(enum kv_err err)
 }
 
 /* An earlier attempt has committed the row. To write it again would take room. */
-static bool is_written(const struct fold *f, const struct store_row *row)
+static bool is_written(struct fold *f, const struct store_row *row)
 {
-    struct checkpoint *c = f->checkpoint;
-    struct store_row old;
-    return f->is_short && row->class != STORE_DEDUP &&
-           c->ops->find(c, row->class, row->key, CHECKPOINT_AT, &old) == KV_OK && kv_slice_eq(old.value, row->value);
+    return f->is_short && row->class != STORE_DEDUP && indexer_has(&f->indexer, row);
 }
 
 static bool rows_are_before(const struct fold_rows *rows, struct kv_slice end)

@@ -19,11 +19,18 @@ static void cache_destroy(void *cache)
     row_cache_destroy(cache);
 }
 
+/* The cache holds plain rows, so it needs room for what the state expands to, judging by the rows read so far. */
+static uint64_t state_plain_bytes(const struct store *s)
+{
+    double ratio = (double)(s->read_plain_bytes + CACHE_BYTES_MIN) / (double)(s->read_stored_bytes + CACHE_BYTES_MIN);
+    return (uint64_t)((double)s->budget.state_bytes * ratio);
+}
+
 /* A small store stays small. The size moves in large steps, because a new cache is empty. */
 static void cache_resize(struct store *s)
 {
-    uint64_t wanted = CACHE_BYTES_MIN;
-    while (wanted < s->budget.state_bytes + s->budget.state_bytes / 2) wanted *= 2;
+    uint64_t wanted = CACHE_BYTES_MIN, state_bytes = state_plain_bytes(s);
+    while (wanted < state_bytes + state_bytes / 2) wanted *= 2;
     if (wanted > s->o.cache_bytes_max) wanted = s->o.cache_bytes_max;
     if (wanted <= s->cache_bytes_asked && wanted > s->cache_bytes_asked / 8) return;
     if (s->cache != NULL) store_free_memory(s, cache_destroy, s->cache, row_cache_bytes_used(s->cache));
@@ -85,8 +92,8 @@ enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct
     return err;
 }
 
-enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
-                      struct kv_slice *value)
+static enum kv_err get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                       bool needs_payload, struct kv_slice *value)
 {
     bool caches = is_cached(s, class);
     uint32_t hash = caches ? memtable_hash(class, key, sub) : 0;
@@ -96,9 +103,37 @@ enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice k
     if (found != MEMTABLE_NOTHING) return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
     enum kv_err err = store_checkpoint_get(s, class, key, sub, value);
     s->stats.cache_misses += caches;
-    if (caches && (err == KV_OK || err == KV_NOT_FOUND))
-        row_cache_add(s->cache, hash, class, key, err == KV_OK ? value : NULL);
-    return err;
+    if (caches && err == KV_NOT_FOUND) row_cache_add(s->cache, hash, class, key, NULL);
+    if (err != KV_OK) return err;
+    struct kv_slice stored = *value;
+    if (needs_payload ? !stored_row_decode(class, key, value, &s->plain_rows)
+                      : !stored_row_decode_header(key, value, &s->plain_rows)) {
+        store_poison(s, KV_NO_MEMORY);
+        return KV_IO;
+    }
+    if (!caches || (!needs_payload && value->size != stored_row_plain_bytes(class, stored, stored.size))) return KV_OK;
+    s->read_stored_bytes += key.size + stored.size;
+    s->read_plain_bytes += key.size + value->size;
+    row_cache_add(s->cache, hash, class, key, value);
+    return KV_OK;
+}
+
+enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
+                      struct kv_slice *value)
+{
+    return get(s, class, key, sub, true, value);
+}
+
+enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_slice *value)
+{
+    return get(s, STORE_DATA, key, kv_slice(NULL, 0), false, value);
+}
+
+void store_rows_release(struct store *s)
+{
+    enum { KEPT_BYTES = 64 << 10 };
+    if (s->plain_rows.size > KEPT_BYTES) kv_arena_free(&s->plain_rows);
+    else if (s->plain_rows.used > 0) kv_arena_reset(&s->plain_rows);
 }
 
 bool cache_offer(struct store *s, const struct store_row *row, bool exists)

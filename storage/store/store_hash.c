@@ -3,7 +3,7 @@
 #include "client/base/hash.h"
 #include "storage/store/store_impl.h"
 
-/* The hash of a group's rows at one applied index, for the scrub (R21). A checkpoint is cut at the
+/* The hash of a group's plain rows at one applied index, for the scrub (R21). A checkpoint is cut at the
  * call, and a view opened in the turn in which it commits: before any later one can. Idempotency
  * records are left out, each replica sweeps them in its own time. */
 enum { STEP_BYTES = 4 << 20 };
@@ -15,6 +15,7 @@ struct hashing {
     struct checkpoint *checkpoint;
     struct checkpoint_view *view;
     struct checkpoint_cursor *cursor;
+    struct kv_arena plain;
     enum store_class class;
     uint64_t index; /* of the mark that the view has */
     enum kv_err refused;
@@ -38,6 +39,8 @@ static enum kv_err hash_row(struct hashing *h, uint64_t *bytes)
     enum kv_err err = h->cursor != NULL ? KV_OK : ops->seek(h->view, h->class, user->range.from, &h->cursor);
     if (err == KV_OK) err = ops->next(h->cursor, &row);
     if (err == KV_OK && kv_range_has(user->range, row.key)) {
+        kv_arena_reset(&h->plain);
+        if (!stored_row_decode(row.class, row.key, &row.value, &h->plain)) return KV_BUSY;
         h->rotten = !row_is_intact(row.class, row.key, row.value);
         if (h->rotten) return KV_CORRUPT;
         user->hash = kv_hash64(row.value, kv_hash64(row.key, user->hash + (uint64_t)row.class));
@@ -74,6 +77,7 @@ static void hash_discard(struct job *j)
     struct hashing *h = container_of(j, struct hashing, job);
     if (h->cursor != NULL) h->checkpoint->ops->close(h->cursor);
     if (h->view != NULL) h->checkpoint->ops->view_close(h->view);
+    kv_arena_free(&h->plain);
     free(h);
 }
 

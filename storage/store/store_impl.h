@@ -4,6 +4,7 @@
 #include "client/base/map.h"
 #include "client/base/slab.h"
 #include "storage/disk/identity.h"
+#include "storage/format/stored_row.h"
 #include "storage/memtable/memtable.h"
 #include "storage/store/key_index.h"
 #include "storage/store/row_cache.h"
@@ -124,6 +125,7 @@ struct expiry {                       /* store_expiry.c */
     uint64_t floor_ms, next_floor_ms; /* next: as far as the pass under way knows */
     uint64_t until_ms, rest_until_ns, build_ns;
     bool is_indexed, is_building, is_in_pass, is_reading;
+    bool is_damaged; /* a pass has met a damaged run of deadlines */
     store_expired_fn *found;
     void *context;
     struct store_scan scan;
@@ -175,6 +177,8 @@ struct store {
     uint64_t layering;               /* changes whenever the rows beneath `active` may change */
     struct row_cache *cache;         /* NULL: none */
     uint64_t cache_bytes_asked;
+    struct kv_arena plain_rows;                   /* decoded for readers on the loop, until store_rows_release() */
+    uint64_t read_stored_bytes, read_plain_bytes; /* of the rows that store_get() took from the checkpoint */
     struct kv_map groups;            /* -> struct group */
     struct group *near[GROUPS_NEAR]; /* that of id g, mostly, at g % GROUPS_NEAR, as in the log */
     struct kv_slab groups_slab;
@@ -224,7 +228,8 @@ static inline uint32_t shadow_steps(const struct store *s)
 }
 void store_view_changed(struct store *s); /* it was opened, or renewed after a checkpoint or an install */
 
-/* store_get.c. What the memtables alone say of a row, and the checkpoint alone. Neither fills the cache. */
+/* store_get.c. What the memtables alone say of a row, and the checkpoint alone, in stored form. Neither fills
+ * the cache. */
 enum memtable_found store_tables_get(const struct store *s, enum store_class class, struct kv_slice key,
                                      struct kv_slice sub, struct kv_slice *value);
 enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,

@@ -3,7 +3,7 @@
 
 #include "client/base/arena.h"
 #include "client/base/mutant.h"
-#include "storage/format/value.h"
+#include "storage/format/stored_row.h"
 #include "storage/store/store_impl.h"
 
 /* A scan of one instant (R6). On the loop, the part of it that stands in the memtables is
@@ -215,21 +215,38 @@ static const struct kv_range *range_over(const struct scan *s, int which, uint32
 
 struct below { /* the checkpoint, read in order */
     struct checkpoint_cursor *cursor;
+    struct deadline_cursor deadlines; /* instead, for STORE_INDEX */
     struct store_row row;
+    struct kv_arena plain;
     enum kv_err err;
 };
+
+static void below_close(struct below *b, const struct scan *s)
+{
+    if (b->deadlines.rows != NULL) deadline_cursor_close(&b->deadlines);
+    s->checkpoint->ops->close(b->cursor);
+    b->cursor = NULL;
+}
+
+static bool below_decode(struct below *b, const struct scan *s)
+{
+    kv_arena_reset(&b->plain);
+    if (s->keys_only && s->class == STORE_DATA) return stored_row_decode_header(b->row.key, &b->row.value, &b->plain);
+    return stored_row_decode(s->class, b->row.key, &b->row.value, &b->plain);
+}
 
 static void below_next(struct below *b, struct scan *s)
 {
     s->visits++;
-    b->err = s->checkpoint->ops->next(b->cursor, &b->row);
+    if (s->class == STORE_INDEX) b->err = deadline_cursor_next(&b->deadlines, &b->row);
+    else b->err = s->checkpoint->ops->next(b->cursor, &b->row);
 }
 
 static void below_seek(struct below *b, struct scan *s, struct kv_slice from)
 {
-    s->checkpoint->ops->close(b->cursor);
-    b->cursor = NULL;
-    b->err = s->checkpoint->ops->seek(s->view, s->class, from, &b->cursor);
+    below_close(b, s);
+    if (s->class == STORE_INDEX) b->err = deadline_cursor_open(&b->deadlines, s->checkpoint->ops, s->view, from);
+    else b->err = s->checkpoint->ops->seek(s->view, s->class, from, &b->cursor);
     if (b->err == KV_OK) below_next(b, s);
 }
 
@@ -310,6 +327,7 @@ static enum kv_err scan_merge(struct scan *s, struct below *b)
         }
         if (!has_above && !has_below) return merge_end(s);
         int order = !has_above ? 1 : !has_below ? -1 : row_order(&s->rows[at].row, &b->row);
+        if (order > 0 && !below_decode(b, s)) return KV_BUSY;
         const struct scan_row *r = order <= 0 ? &s->rows[at++] : &(struct scan_row){.row = b->row};
         if (r->deleted) run_extend(s, r->row.key);
         else run_end(s, r->row.key);
@@ -328,7 +346,8 @@ static void scan_run(struct job *j)
     if (j->err != KV_OK) return;
     below_seek(&b, s, s->range.from);
     j->err = scan_merge(s, &b);
-    s->checkpoint->ops->close(b.cursor);
+    below_close(&b, s);
+    kv_arena_free(&b.plain);
 }
 
 /* On the loop again */

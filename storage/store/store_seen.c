@@ -84,9 +84,9 @@ static bool filter_has(const struct seen_filter *f, uint32_t hash)
 
 bool seen_takes(const struct store_row *row)
 {
-    if (row->class != STORE_DATA || row->value.size < VALUE_HEADER_BYTES) return row->class == STORE_DEDUP;
+    if (row->class != STORE_DATA) return row->class == STORE_DEDUP;
     struct value v;
-    value_peek(row->value, &v);
+    if (stored_row_peek(row->value, &v) < VALUE_HEADER_BYTES) return false;
     return v.type != VALUE_STRING;
 }
 

@@ -50,7 +50,7 @@ each() { # COMMAND FIRST END STEP [ARGUMENT]
         } }' | cli --pipe >"$T/pipe" 2>&1
 }
 fill() { # VALUE_BYTES; sets `keys`
-    value=$(head -c "$1" /dev/zero | tr '\0' x) batch=$((400000 / ($1 + 100) / 3 * 3)) keys=0 refusals=0
+    value=$(base64 -w 0 /dev/urandom | head -c "$1") batch=$((400000 / ($1 + 100) / 3 * 3)) keys=0 refusals=0
     while [ $refusals -lt 3 ]; do
         if each SET $keys $((keys + batch)) 1 "$value"; then
             keys=$((keys + batch)) refusals=0

@@ -3,7 +3,7 @@
 
 #include "client/base/key.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
-#include "storage/format/value.h"
+#include "storage/format/stored_row.h"
 
 /* Damage that no checksum can see: a row of a stopped node's state gets another value, well formed.
  *
@@ -28,7 +28,7 @@ int main(int argc, char **argv)
     enum kv_err err = c->ops->view_open(c, &view);
     if (err == KV_OK) {
         err = c->ops->get(view, STORE_DATA, kv_key_slice(&key), kv_slice(NULL, 0), &row);
-        if (err == KV_OK) err = value_read(kv_key_slice(&key), row, &v);
+        if (err == KV_OK) (void)stored_row_peek(row, &v);
         v.payload = kv_str(argv[3]);
         if (err == KV_OK) value_header_write(kv_key_slice(&key), &v, bytes);
         c->ops->view_close(view);

@@ -26,7 +26,7 @@ done
 admin ready >/dev/null || die "the cluster does not start on small disks"
 runbook_doctor_finds disk_filling 'kvctl node compact'
 admin keyspace create logs --partition hash:2 --replicas 3 >/dev/null || die "logs"
-value=$(head -c 100000 /dev/zero | tr '\0' x) batch=0
+value=$(base64 -w 0 /dev/urandom | head -c 100000) batch=0
 write_logs() { # 10 MB
     batch=$((batch + 1))
     [ $batch -le 80 ] || die "the disks do not fill"

@@ -8,6 +8,7 @@
 #include "storage/checkpoint/lmdb_check.h"
 #include "storage/checkpoint/lmdb_runs.h"
 #include "storage/disk/mark.h"
+#include "storage/format/stored_row.h"
 #include "storage/format/value.h"
 
 /* What can still be read of a data directory, as JSON lines, and what cannot. In passes, so that
@@ -87,9 +88,28 @@ static enum kv_err mark_note(void *context, const char *database, struct kv_slic
     return KV_OK;
 }
 
+static enum kv_err row_decode(void *context, const char *database, struct kv_slice key, struct kv_slice value,
+                              uint64_t page)
+{
+    const struct lmdb_walk *w = context;
+    struct kv_arena memory = {0};
+    bool is_decoded = stored_row_decode(row_class_named(database), key, &value, &memory);
+    enum kv_err err = is_decoded ? w->row(w->context, database, key, value, page) : KV_BUSY;
+    kv_arena_free(&memory);
+    return err;
+}
+
+static void damage_pass(void *context, const struct lmdb_damage *d)
+{
+    const struct lmdb_walk *w = context;
+    if (w->damage != NULL) w->damage(w->context, d);
+}
+
 enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w)
 {
-    enum kv_err err = lmdb_walk(s->k->state_file, w);
+    struct lmdb_walk stored = {.context = w, .row = row_decode, .damage = damage_pass};
+    enum kv_err err = lmdb_walk(s->k->state_file, &stored);
+    w->damages = stored.damages;
     return err == KV_CORRUPT || err == KV_NOT_FOUND ? KV_OK : err;
 }
 

@@ -37,7 +37,7 @@ struct salvage { /* of one store */
     bool out_of_memory;
 };
 
-enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w); /* its state, if there is any */
+enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w); /* its state, if any, with plain rows */
 struct salvage_group *salvage_find(const struct salvage *s, uint64_t id); /* NULL: none */
 /* Takes a descriptor, with a copy of it; false: it does not decode. */
 bool salvage_describe(struct salvage_group *g, struct kv_slice bytes);

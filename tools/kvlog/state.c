@@ -4,6 +4,7 @@
 #include "client/base/key.h"
 #include "storage/checkpoint/lmdb_check.h"
 #include "storage/disk/mark.h"
+#include "storage/format/stored_row.h"
 #include "storage/format/value.h"
 #include "tools/kvlog/kvlog.h"
 
@@ -48,10 +49,10 @@ static enum kv_err on_row(void *context, const char *database, struct kv_slice k
 {
     struct look *l = context;
     struct checkpoint_mark m;
-    struct value v;
+    enum store_class class = row_class_named(database);
     const char *what = NULL;
     if (strcmp(database, "marks") == 0 && !mark_read(key, value, &m)) what = "a mark's checksum does not match";
-    if (strcmp(database, "data") == 0 && value_read(key, value, &v) != KV_OK) what = "a value's checksum does not match";
+    if (class != STORE_CLASSES && !stored_row_is_intact(class, key, value)) what = "a value's checksum does not match";
     if (what == NULL) return KV_OK;
     struct lmdb_damage d = {.database = database, .page = page, .offset = page * l->walk.page_bytes, .what = what, .has_range = true, .from = key, .to = key};
     l->walk.damages++;

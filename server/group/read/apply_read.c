@@ -19,6 +19,7 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
 {
     const struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count};
     uint64_t wall_ms = group_time_ms(g);
+    store_rows_release(g->w->store);
     bool any = r->body.level == KV_LEVEL_ANY;
     struct exec *x = execute_prepare(g, c.op, any && wall_ms > g->clock_ms ? wall_ms : g->clock_ms, NULL);
     x->wall_ms = wall_ms;

@@ -1,3 +1,4 @@
+#include "storage/format/stored_row.h"
 #include "storage/store/key_index.h"
 #include "tests/unit/storage/checkpoint/checkpoint_fixture.h"
 #include "tests/unit/storage/store/node.h"
@@ -213,6 +214,7 @@ static void follows_the_model(int kind)
     store_format_raise(n.store, STORE_INDEX_FORMAT, NULL);
     upkeep(3);
     for (uint32_t round = 0; round < 16; round++) {
+        if (round == 5) store_format_raise(n.store, STORED_ROW_FORMAT, NULL); /* old and new forms lie side by side */
         churn(draw(KEYS));
         if (round % 2 == 0) { /* leaves a frozen table */
             store_checkpoint(n.store, NULL);
@@ -306,7 +308,40 @@ START_TEST(a_damaged_block_is_not_believed_and_is_built_again)
 }
 END_TEST
 
-UNIT_MAIN("key index", a_checkpoint_corrects_an_estimate,
+/* By a reader, and by a writer. */
+START_TEST(a_damaged_run_of_deadlines_is_built_again)
+{
+    for (int is_written = 0; is_written < 2; is_written++) {
+        begin(LMDB);
+        store_format_raise(n.store, STORED_ROW_FORMAT, NULL);
+        upkeep(3);
+        for (uint32_t i = 0; i < KEYS; i++) put(i, 1 + i % 500, false);
+        checkpoint();
+        ck_assert_uint_lt(index_rows(), KEYS / 10);
+        struct checkpoint *c = fixture.c;
+        struct store_row row;
+        struct row_key key, value;
+        ck_assert_int_eq(c->ops->begin(c), KV_OK);
+        ck_assert_int_eq(c->ops->find(c, STORE_INDEX, kv_str("d"), CHECKPOINT_AFTER, &row), KV_OK);
+        row_key_set(&key, row.key);
+        row_key_set(&value, row.value);
+        value.bytes[value.size - 1] ^= 1;
+        row = (struct store_row){STORE_INDEX, .key = row_key_slice(&key), .value = row_key_slice(&value)};
+        ck_assert_int_eq(c->ops->put(c, &row), KV_OK);
+        ck_assert_int_eq(c->ops->commit(c), KV_OK);
+        check_count(0, KEYS, 2);
+        for (uint32_t i = 0; i < KEYS && is_written; i += 500) del(i);
+        checkpoint();
+        store_find_expired(n.store, 100, report, NULL);
+        node_settle(&n);
+        upkeep(3);
+        check_expiry(100);
+        end();
+    }
+}
+END_TEST
+
+UNIT_MAIN("key index", a_damaged_run_of_deadlines_is_built_again, a_checkpoint_corrects_an_estimate,
           the_index_follows_the_model_in_memory, the_index_follows_the_model_in_lmdb,
           a_tally_is_exact_under_light_load_and_close_under_heavy_load, an_index_is_built_in_steps_beside_writes,
           a_damaged_block_is_not_believed_and_is_built_again)
