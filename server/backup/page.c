@@ -7,6 +7,7 @@
 #include "server/admin/node_command.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/types/pieces.h"
 #include "storage/format/backup_record.h"
 #include "storage/format/stored_row.h"
 
@@ -82,6 +83,23 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
+struct piece_reader {
+    struct exec_state state;
+    const struct checkpoint_ops *ops;
+    struct checkpoint_view *view;
+    struct kv_arena *memory;
+};
+
+static enum kv_err piece_read(struct exec_state *state, struct store_row *row)
+{
+    const struct piece_reader *r = container_of(state, struct piece_reader, state);
+    enum kv_err err = r->ops->get(r->view, row->class, row->key, row->sub, &row->value);
+    if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
+    r->ops->touch(row->value);
+    kv_arena_reset(r->memory);
+    return stored_row_decode(row->class, row->key, &row->value, r->memory) ? KV_OK : KV_BUSY;
+}
+
 static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
                            const struct store_row *row)
 {
@@ -95,6 +113,12 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
     enum kv_err err = value_read(row->key, row->value, &v);
     if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
     key = value_user_key(p->kind, row->key, &v);
+    if (value_has_pieces(&v)) {
+        struct piece_reader reader = {{.get_passing = piece_read}, ops, view, &p->plain_element};
+        err = pieces_join(&reader.state, p->kind, row->key, &v, &p->plain_row);
+        if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
+        v.flags &= (uint8_t)~VALUE_FLAGS_OF_PIECES;
+    }
     if (v.type != VALUE_STRING) err = put_elements(p, ops, view, row->key, key, &v);
     v = element_head_for_backup(v);
     if (!p->is_full) backup_put_value(&p->records, key, &v);
@@ -112,7 +136,8 @@ static enum kv_err page_read(struct store_pin_read *io, const struct checkpoint_
         p->is_full = p->records.size >= PAGE_BYTES;
         kv_arena_reset(&p->plain_row);
         if (!p->is_full)
-            err = stored_row_decode(p->class, row.key, &row.value, &p->plain_row) ? put_row(p, ops, view, &row) : KV_BUSY;
+            err =
+                stored_row_decode(p->class, row.key, &row.value, &p->plain_row) ? put_row(p, ops, view, &row) : KV_BUSY;
         if (p->is_full || err != KV_OK) break;
     }
     row_key_set(&p->from, p->is_full ? row.key : kv_slice(NULL, 0));

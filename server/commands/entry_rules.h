@@ -41,6 +41,7 @@ enum entry_rule {
     ENTRY_LIFETIMES = 5,            /* KVPUT takes a duration in place of a deadline */
     ENTRY_ALTERED_STRICTNESS = 5,   /* an AP keyspace may change between sloppy and strict quorums */
     ENTRY_KEYSPACE_SETTINGS = 5,    /* a keyspace records its database number and its protection */
+    ENTRY_STRING_PIECES = 5,        /* a long string is stored in pieces */
 };
 /* clang-format on */
 

@@ -282,7 +282,17 @@ bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out)
                        bytes_max, x->is_write ? " (applied: no)" : "");
 }
 
-bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
+static enum kv_err key_get(struct exec *x, const struct kv_key *key, bool needs_payload, struct kv_slice *row,
+                           size_t *row_bytes)
+{
+    struct exec_state *s = x->state;
+    if (!needs_payload && s->get_header != NULL) return s->get_header(s, kv_key_slice(key), row, row_bytes);
+    enum kv_err err = s->get(s, kv_key_slice(key), row);
+    *row_bytes = err == KV_OK ? row->size : 0;
+    return err;
+}
+
+static bool load(struct exec *x, struct kv_slice user_key, struct exec_entry *e, bool needs_payload)
 {
     e->live = e->stored = e->is_placeholder = false;
     if (x->failed != KV_OK || x->refused != KV_OK) return false;
@@ -290,7 +300,8 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
     if (x->probing) return false;
 
     struct kv_slice row;
-    enum kv_err err = x->state->get(x->state, kv_key_slice(&e->key), &row);
+    size_t row_bytes; /* the same on all replicas, whichever of them leave out the payload */
+    enum kv_err err = key_get(x, &e->key, needs_payload, &row, &row_bytes);
     if (err == KV_OK)
         err = value_read(kv_key_slice(&e->key), row, &e->value);
     else if (err == KV_NOT_FOUND) {
@@ -299,8 +310,8 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
         x->expire_ms = 0;
         return true;
     }
-    if (!exec_found(x, err) || !exec_charge(x, row.size)) return false;
-    if (e->value.type == VALUE_STRING) x->plain_key = &e->key;
+    if (!exec_found(x, err) || !exec_charge(x, row_bytes)) return false;
+    if (!value_may_have_elements(&e->value)) x->plain_key = &e->key;
     e->is_placeholder = (e->value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
     e->stored = !e->is_placeholder || e->value.type != VALUE_STRING; /* a pending head (exec_restore.c) */
     uint64_t deadline = e->value.expire_ms;
@@ -314,9 +325,14 @@ bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
     return true;
 }
 
-bool exec_load_string(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
+bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
 {
-    return exec_load(x, user_key, e) && (!e->live || e->value.type == VALUE_STRING || exec_refuse_type(x));
+    return load(x, user_key, e, true);
+}
+
+bool exec_load_header(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
+{
+    return load(x, user_key, e, false);
 }
 
 static bool ops_grow(struct exec *x)
@@ -382,10 +398,11 @@ static void drop_collection(struct exec *x, const struct kv_key *key)
         return;
     if (x->state->may_have_elements != NULL && !x->state->may_have_elements(x->state, kv_key_slice(key))) return;
     struct kv_slice row;
-    if (!exec_found(x, x->state->get(x->state, kv_key_slice(key), &row)) || row.size < VALUE_HEADER_BYTES) return;
+    size_t row_bytes;
+    if (!exec_found(x, key_get(x, key, false, &row, &row_bytes)) || row_bytes < VALUE_HEADER_BYTES) return;
     struct value old;
     value_peek(row, &old);
-    if (old.type != VALUE_STRING) exec_delete_elements(x, key);
+    if (value_may_have_elements(&old)) exec_delete_elements(x, key);
 }
 
 static uint8_t *row_begin(struct exec *x, const struct kv_key *key, size_t size)
@@ -433,7 +450,7 @@ static void row_end(struct exec *x, const struct kv_key *key, enum value_type ty
 
 void exec_put_end(struct exec *x, const struct kv_key *key, uint8_t flags, uint64_t expire_ms)
 {
-    row_end(x, key, VALUE_STRING, flags, expire_ms);
+    row_end(x, key, VALUE_STRING, flags & (uint8_t)~VALUE_FLAGS_OF_PIECES, expire_ms);
 }
 
 bool exec_put_row(struct exec *x, const struct kv_key *key, const struct value *v)
@@ -551,12 +568,4 @@ bool exec_word(struct kv_slice text, const char *upper)
     for (; i < text.size && upper[i] != '\0'; i++)
         if (toupper(text.data[i]) != upper[i]) return false;
     return i == text.size && upper[i] == '\0';
-}
-
-void exec_reply_value(struct exec *x, const struct exec_entry *e)
-{
-    if (e->live)
-        resp_put_bulk(x->reply, e->value.payload);
-    else
-        resp_put_null(x->reply);
 }

@@ -36,8 +36,12 @@ struct exec_state { /* where rows are read; implemented over store_get(), or by 
     /* The live DATA row of an encoded key. KV_NOT_FOUND; KV_CORRUPT, KV_IO. The slices are
      * valid until exec_run() returns. */
     enum kv_err (*get)(struct exec_state *s, struct kv_slice key, struct kv_slice *row);
+    /* The same, but the row may lack its payload; *row_bytes is its size with it. NULL: use get(). */
+    enum kv_err (*get_header)(struct exec_state *s, struct kv_slice key, struct kv_slice *row, size_t *row_bytes);
     /* The same for any class: sets row->value. */
     enum kv_err (*get_row)(struct exec_state *s, struct store_row *row);
+    /* The same, but the value is valid only until the next call, so that it takes no memory. NULL: use get_row(). */
+    enum kv_err (*get_passing)(struct exec_state *s, struct store_row *row);
     /* Fills the page; its slices too are valid until exec_run() returns. */
     enum kv_err (*get_page)(struct exec_state *s, struct exec_page *page);
     /* False only if the key holds no collection that has elements. NULL: not known. */
@@ -77,6 +81,7 @@ struct exec {
     /* A coordinator has no range. Its plan says which keys a boundary of their partition cuts (element_key.h). */
     const struct txn_plan *locked;
     bool reaches_all_keys;             /* the state is a coordinator's, and not one partition's */
+    bool has_feed;                     /* the partition has, so a string is written whole (types/pieces.h) */
     struct exec_events *events;        /* writes add to these (events.h); NULL: nobody listens */
     struct exec_unranked *unranked;    /* any command may set it; no result depends on it; may be NULL */
     struct slot_span *used_slots;      /* widened by the slot of each key that a command uses; may be NULL */

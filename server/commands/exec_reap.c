@@ -13,7 +13,7 @@ void exec_kvexpire(struct exec *x, const struct kv_slice *a, uint32_t n)
     int64_t removed = 0;
     for (uint32_t i = 0; i < n; i++) {
         struct exec_entry e;
-        if (!exec_load(x, a[i], &e)) return;
+        if (!exec_load_header(x, a[i], &e)) return;
         if (!may_remove(x, &e)) continue;
         if (!exec_delete(x, &e.key)) return;
         removed++;

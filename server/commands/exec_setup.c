@@ -20,6 +20,7 @@ void exec_init(struct exec *x, const struct exec_setup *setup)
     x->value_bytes_max = setup->value_bytes_max;
     x->clock_ms = setup->clock_ms;
     x->dedup_retention_ms = setup->dedup_retention_ms;
+    x->has_feed = setup->has_feed;
     x->state = is_provided(setup->state) ? setup->state : NULL;
     x->place = is_provided(setup->place) ? setup->place : NULL;
     x->range = is_provided(setup->range) ? *setup->range : (struct kv_range){0};

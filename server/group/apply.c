@@ -9,6 +9,7 @@
 #include "server/commands/flush.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/commands/types/pieces.h"
 #include "server/core/feature.h"
 #include "server/group/execute.h"
 #include "server/group/witnesses.h"
@@ -210,6 +211,8 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
                          kv_op_is_directory(a->command->op) && !kv_op_has(a->command->op, KV_CMD_OF_SCRIPTS) &&
                          x->op_count > 0;
     w->hooks->observe(a);
+    pieces_split(a->x, (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)});
+    if (!is_sound(a)) return false;
     store_apply(w->store, g->id, a->index, term, g->clock_ms, x->ops, x->op_count);
     assert(g->descriptor.range_epoch >= a->range_epoch_before);
     if (g->descriptor.range_epoch != a->range_epoch_before) w->hooks->locks.reload(g);

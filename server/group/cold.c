@@ -84,6 +84,21 @@ static void warm_transaction(struct group *g, struct warming *x, const struct co
     txn_plan_free(&plan);
 }
 
+/* Whether the command may read the pieces of a long string. */
+static bool may_read_pieces(struct group *g, const struct command *c, const struct kv_keys *keys)
+{
+    struct kv_key key;
+    if (keys->count == 0 || !exec_runs(c->op) || !kv_op_has(c->op, KV_CMD_MULTI) || kv_op_has(c->op, KV_CMD_BLIND) ||
+        !store_may_have(g->w->store, STORE_ELEMENTS) || exec_finds_keys(c->op, c->args, c->arg_count) ||
+        exec_overwrites(c->op, c->args, c->arg_count))
+        return false;
+    for (uint32_t i = 0; i < keys->count; i++)
+        if (kv_key_encode(&g->rule, kv_keys_at(keys, i), &key) == KV_OK &&
+            store_may_have_elements(g->w->store, kv_key_slice(&key)))
+            return true;
+    return false;
+}
+
 static void warm_command(struct group *g, struct warming *x, const struct command *c)
 {
     uint8_t sub[STORE_SUB_BYTES];
@@ -91,7 +106,7 @@ static void warm_command(struct group *g, struct warming *x, const struct comman
     const struct kv_op_info *info = kv_op_info(c->op);
     struct kv_keys keys = info == NULL ? (struct kv_keys){0} : kv_op_key_args(info, c->args, c->arg_count);
     bool has_elements = (kv_op_is_collection(c->op) && exec_runs(c->op)) || c->op == KV_OP_TXN;
-    bool rehearses = has_elements && store_may_have(g->w->store, STORE_ELEMENTS);
+    bool rehearses = has_elements ? store_may_have(g->w->store, STORE_ELEMENTS) : may_read_pieces(g, c, &keys);
     /* Notifications compare the old row with the new one. */
     bool overwrites = keys.count > 0 && g->w->changes_wanted == 0 && exec_overwrites(c->op, c->args, c->arg_count);
     if (txn_is_step(c->op)) warm_step(g, x, c);

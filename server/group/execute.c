@@ -28,6 +28,7 @@ struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms, 
                                    .value_bytes_max = d->value_bytes_max,
                                    .clock_ms = clock_ms,
                                    .dedup_retention_ms = has_range ? d->dedup_retention_ms : 0,
+                                   .has_feed = d->feed_ms != 0,
                                    .state = &shared->exec_state,
                                    .place = place != NULL ? place : EXEC_ABSENT,
                                    .range = has_range ? &(struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)}

@@ -103,7 +103,8 @@ static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, st
 {
     struct script script;
     memcpy(&script, bytes.data, sizeof script);
-    struct stage stage = {{.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0, 0, {.size_max = PLAIN_BYTES_MAX}};
+    struct stage stage = {
+        {.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0, 0, {.size_max = PLAIN_BYTES_MAX}};
     struct kv_arena arena = {0};
     struct command c;
     if (command_decode(kv_slice(bytes.data + sizeof script, bytes.size - sizeof script), &arena, &c) == KV_OK)

@@ -9,10 +9,20 @@ static enum kv_err exec_get(struct exec_state *s, struct kv_slice key, struct kv
     return store_get(w->store, STORE_DATA, key, kv_slice(NULL, 0), row);
 }
 
+static enum kv_err exec_get_header(struct exec_state *s, struct kv_slice key, struct kv_slice *row, size_t *row_bytes)
+{
+    return store_get_header(container_of(s, struct group_state, exec_state)->w->store, key, row, row_bytes);
+}
+
 static enum kv_err exec_get_any(struct exec_state *s, struct store_row *row)
 {
     struct worker *w = container_of(s, struct group_state, exec_state)->w;
     return store_get(w->store, row->class, row->key, row->sub, &row->value);
+}
+
+static enum kv_err exec_get_passing(struct exec_state *s, struct store_row *row)
+{
+    return store_get_passing(container_of(s, struct group_state, exec_state)->w->store, row);
 }
 
 static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
@@ -43,7 +53,9 @@ bool replicas_init(struct worker *w)
     w->replicas->w = w;
     appends_init(w);
     w->replicas->exec_state.get = exec_get;
+    w->replicas->exec_state.get_header = exec_get_header;
     w->replicas->exec_state.get_row = exec_get_any;
+    w->replicas->exec_state.get_passing = exec_get_passing;
     w->replicas->exec_state.get_page = exec_get_page;
     w->replicas->exec_state.may_have_elements = exec_may_have_elements;
     kv_arena_init(&w->replicas->arena, 64 << 20);

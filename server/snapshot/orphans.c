@@ -39,7 +39,7 @@ static bool may_own(enum store_class class, struct kv_slice row)
 {
     struct value v;
     if (class == STORE_LOCKS || stored_row_peek(row, &v) < VALUE_HEADER_BYTES) return true;
-    return v.type != VALUE_STRING;
+    return value_may_have_elements(&v);
 }
 
 /* ---- searching ---- */

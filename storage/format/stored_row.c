@@ -34,6 +34,7 @@ enum {
 
     LARGE_BYTES_MIN = 256,      /* less is not worth compressing, and quick to verify */
     LARGE_BYTES_MAX = 64 << 20, /* more stays plain */
+    VALUE_BYTES_MAX = 64 << 10, /* likewise in STORE_DATA, where a command may want a few bytes of it */
     LZ4_RATIO_MAX = 255,
     /* LMDB keeps a value in its leaf up to about half a page, and gives a larger one whole pages. */
     INLINE_BYTES_MAX = 1980,
@@ -86,6 +87,7 @@ static struct kv_slice value_encode(struct kv_slice key, struct kv_slice plain, 
 {
     struct value v;
     value_peek(plain, &v);
+    if (v.payload.size > VALUE_BYTES_MAX) return plain;
     if (value_type_name(v.type) == NULL || v.long_key.size != le16_get(plain.data + 6)) return plain;
     uint8_t *row = kv_buf_reserve(memory, STORED_ROW_PREFIX_BYTES + v.long_key.size + v.payload.size);
     if (row == NULL) return plain;

@@ -22,6 +22,11 @@ enum value_type { VALUE_STRING = 1, VALUE_LIST, VALUE_SET, VALUE_ZSET, VALUE_HAS
 const char *value_type_name(enum value_type type); /* as TYPE replies; NULL: no such type */
 enum value_flags { VALUE_FLAG_RAW = 1 /* made by APPEND, SETRANGE..: OBJECT ENCODING says raw */ };
 enum { VALUE_FLAG_PLACEHOLDER = 0x80 }; /* no value: the version of a missing key that was watched at expire_ms */
+enum {
+    VALUE_FLAG_PIECES = 0x20, /* a string that is stored in element rows (server/commands/types/pieces.h) */
+    VALUE_FLAG_JOINED = 0x10, /* never stored: its payload is the whole string all the same */
+    VALUE_FLAGS_OF_PIECES = VALUE_FLAG_PIECES | VALUE_FLAG_JOINED,
+};
 
 struct value {
     enum value_type type;
@@ -41,6 +46,23 @@ enum kv_err value_read(struct kv_slice key, struct kv_slice row, struct value *o
 void value_peek(struct kv_slice row, struct value *out);
 /* How many bytes of a row come before its payload. */
 size_t value_payload_offset(struct kv_slice row);
+
+static inline bool value_has_pieces(const struct value *v)
+{
+    return v->type == VALUE_STRING && (v->flags & VALUE_FLAG_PIECES) != 0;
+}
+
+/* Its payload describes the pieces, and is not the string. */
+static inline bool value_is_string_head(const struct value *v)
+{
+    return v->type == VALUE_STRING && (v->flags & VALUE_FLAGS_OF_PIECES) == VALUE_FLAG_PIECES;
+}
+
+/* False only if the key has no element rows that its head shows. */
+static inline bool value_may_have_elements(const struct value *v)
+{
+    return v->type != VALUE_STRING || value_has_pieces(v);
+}
 
 static inline struct kv_slice value_user_key(enum kv_key_kind kind, struct kv_slice encoded, const struct value *v)
 {

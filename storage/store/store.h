@@ -166,8 +166,11 @@ void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor)
 enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
                       struct kv_slice sub, struct kv_slice *value);
 
-/* store_get() in STORE_DATA that may leave out the payload. The row is intact either way. */
-enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_slice *value);
+/* store_get() in STORE_DATA that may leave out the payload. The row is intact either way, and *value_bytes is its size
+ * with the payload. */
+enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_slice *value, size_t *value_bytes);
+/* store_get() whose value is also invalidated by the next call of this function. */
+enum kv_err store_get_passing(struct store *s, struct store_row *row);
 /* Frees the rows that were decompressed for readers. Call it between reads, so that they do not add up. */
 void store_rows_release(struct store *s);
 

@@ -139,7 +139,8 @@ static enum kv_err judge_deadlines(struct counting *n)
     struct store_row row;
     struct deadline d;
     uint32_t read = 0;
-    enum kv_err err = deadline_cursor_open(&cursor, n->checkpoint->ops, n->view, deadline_range(n->floor_ms, memory).from);
+    enum kv_err err =
+        deadline_cursor_open(&cursor, n->checkpoint->ops, n->view, deadline_range(n->floor_ms, memory).from);
     while (err == KV_OK && (err = deadline_cursor_next(&cursor, &row)) == KV_OK && deadline_read(&row, &d) &&
            d.remove_ms <= until_ms && ++read <= PAGE_DEADLINES)
         if (d.is_key && kv_range_has(page(n), d.key)) judge(n, d.remove_ms, 1);

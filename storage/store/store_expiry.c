@@ -151,7 +151,8 @@ void expiry_step(struct store *s)
     if (!is_needed || e->is_building || s->format < STORE_INDEX_FORMAT || store_now(s) < e->build_ns) return;
     struct build *b = malloc(sizeof *b);
     if (b == NULL) return;
-    *b = (struct build){{.run = build_run, .done = build_done, .discard = build_discard}, s->o.checkpoint, e->is_damaged};
+    *b = (struct build){
+        {.run = build_run, .done = build_done, .discard = build_discard}, s->o.checkpoint, e->is_damaged};
     e->is_damaged = false;
     e->is_building = true;
     job_begin(s, &b->job);

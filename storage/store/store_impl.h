@@ -178,6 +178,7 @@ struct store {
     struct row_cache *cache;         /* NULL: none */
     uint64_t cache_bytes_asked;
     struct kv_arena plain_rows;                   /* decoded for readers on the loop, until store_rows_release() */
+    struct kv_arena passing_row;                  /* store_get_passing() */
     uint64_t read_stored_bytes, read_plain_bytes; /* of the rows that store_get() took from the checkpoint */
     struct kv_map groups;            /* -> struct group */
     struct group *near[GROUPS_NEAR]; /* that of id g, mostly, at g % GROUPS_NEAR, as in the log */

@@ -87,7 +87,7 @@ bool seen_takes(const struct store_row *row)
     if (row->class != STORE_DATA) return row->class == STORE_DEDUP;
     struct value v;
     if (stored_row_peek(row->value, &v) < VALUE_HEADER_BYTES) return false;
-    return v.type != VALUE_STRING;
+    return value_may_have_elements(&v);
 }
 
 /* ---- on the loop ---- */

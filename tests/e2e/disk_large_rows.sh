@@ -27,7 +27,8 @@ mount -t tmpfs -o size=150m none "$T/c" || die "mount"
 trap 'cluster kill all >/dev/null 2>&1; let_go' EXIT
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "up"
 # The rows of 1 MB nearly fill the disk; those of 100 kB would take whatever is left.
-awk 'BEGIN { for (i = 0; i < 400; i++) printf "SETBIT {a}%d %d 1\r\n", i, (i < 125 ? 8000000 : 800000) }' |
+for size in 1000000 100000; do head -c $size /dev/urandom | cli -x set "{a}of$size" >/dev/null; done
+awk 'BEGIN { for (i = 0; i < 400; i++) printf "COPY {a}of%d {a}%d\r\n", (i < 125 ? 1000000 : 100000), i }' |
     cli --pipe >"$T/pipe" 2>&1
 until_ok 20 is_full || die "the disk does not fill: $(tail -n 1 "$T/pipe")"
 until_ok 30 flushes || die "FLUSHALL: $(cli flushall)"

@@ -18,7 +18,8 @@ node_stop() {
 # Writes the keys PREFIX0.. through redis-cli --pipe, which retries nothing.
 pipe_sets() { # PREFIX COUNT VALUE_BYTES [SET_OPTIONS]
     awk -v prefix="$1" -v count="$2" -v bytes="$3" -v options="${4:-}" 'BEGIN {
-        for (value = "v"; length(value) < bytes;) value = value value
+        for (i = 0; i < bytes && i < 65536; i++) value = value sprintf("%c", 97 + int(rand() * 26)) # incompressible
+        while (length(value) < bytes) value = value value
         value = substr(value, 1, bytes)
         n = split(options, option)
         for (i = 1; i <= n; i++) tail = tail "$" length(option[i]) "\r\n" option[i] "\r\n"

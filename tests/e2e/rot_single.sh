@@ -24,7 +24,7 @@ salvage() { # DIRECTORY WANTED_CODE
 }
 start "$T/d"
 until_ok 20 ctl put counter 0 || die "no write within 20 s"
-awk 'BEGIN { for (i = 0; i < 6000; i++) printf "row%06d\tvalue of row %06d, long enough to matter, and then a little longer than that\n", i, i }' >"$T/rows.tsv"
+awk 'BEGIN { for (i = 0; i < 6000; i++) printf "row%06d\tvalue of row %06d, long enough to matter, and then a little longer than that, and longer still\n", i, i }' >"$T/rows.tsv"
 ctl import "$T/rows.tsv" 2>/dev/null || die "import"
 checkpointed() { grep -q "value of row" "$(state "$T/d")"; }
 until_ok 20 checkpointed || die "no checkpoint"

@@ -76,7 +76,7 @@ static uint64_t orphans_of(const struct group *g)
                 orphans +=
                     row.key.size < size || kv_map_get(&owners, kv_hash64(kv_slice(row.key.data, size), 0)) == NULL;
             } else if (classes[i] == STORE_LOCKS || value_read(row.key, row.value, &v) != KV_OK ||
-                       v.type != VALUE_STRING) {
+                       value_may_have_elements(&v)) {
                 element_prefix(g->rule.kind, row.key, &prefix);
                 if (!kv_map_put(&owners, kv_hash64(element_key_slice(&prefix), 0), &owners)) abort();
             }

@@ -6,6 +6,7 @@
 #include "client/base/endian.h"
 #include "server/commands/collection/collection.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/commands/types/pieces.h"
 #include "server/core/limits.h"
 #include "tests/sim/rank_check.h"
 
@@ -21,6 +22,7 @@ enum { WORD_BYTES = 8, GROUP_PENDING_WORD = 4, GROUP_CONSUMERS_WORD = 5, SHOWN_B
     X(CONSUMER, "consumer")                                                                                            \
     X(PENDING, "pending")                                                                                              \
     X(OWNED, "pending index")                                                                                          \
+    X(PIECE, "piece")                                                                                                  \
     X(UNKNOWN, "unknown")
 #define X(name, text) ROW_##name,
 enum row_kind { ROW_KINDS(X) ROW_KIND_COUNT };
@@ -71,6 +73,15 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     size_t shown = user_key.size < SHOWN_BYTES ? user_key.size : SHOWN_BYTES;
     (void)snprintf(h->name, sizeof h->name, "%s %s%.*s", value_type_name(v->type), shown < user_key.size ? ".." : "",
                    (int)shown, (const char *)user_key.data + user_key.size - shown);
+    struct pieces pieces;
+    if (v->type == VALUE_STRING) {
+        if (value_is_string_head(v) && pieces_open(&pieces, c->kind, key, v))
+            h->expected[ROW_PIECE] = pieces_count(&pieces);
+        else VIOLATION(c, "%s has a malformed head", h->name);
+        if (is_cut(c, h, c->range.from) || is_cut(c, h, c->range.to))
+            VIOLATION(c, "a partition boundary can divide %s", h->name);
+        return;
+    }
     h->expected[v->type == VALUE_LIST ? ROW_POSITION : v->type == VALUE_STREAM ? ROW_ENTRY : ROW_MEMBER] = head.count;
     if (v->type == VALUE_ZSET) h->expected[ROW_SCORE] = head.count;
     if (v->type == VALUE_STREAM) h->expected[ROW_GROUP] = head.group_count;
@@ -86,8 +97,8 @@ static enum row_kind kind_of(struct kv_slice tail)
     uint8_t tag = tail.data[0], part = tail.size > 1 + WORD_BYTES ? tail.data[1 + WORD_BYTES] : 0;
     if (tag == 'G')
         return part == 'c' ? ROW_CONSUMER : part == 'p' ? ROW_PENDING : part == 'o' ? ROW_OWNED : ROW_UNKNOWN;
-    static const char tags[] = {
-        [ROW_POSITION] = 'l', [ROW_MEMBER] = 'm', [ROW_SCORE] = 's', [ROW_ENTRY] = 'e', [ROW_GROUP] = 'g'};
+    static const char tags[] = {[ROW_POSITION] = 'l', [ROW_MEMBER] = 'm', [ROW_SCORE] = 's',
+                                [ROW_ENTRY] = 'e',    [ROW_GROUP] = 'g',  [ROW_PIECE] = 'p'};
     const char *found = memchr(tags, tag, sizeof tags);
     return found == NULL ? ROW_UNKNOWN : (enum row_kind)(found - tags);
 }
@@ -98,6 +109,7 @@ static void add_element(struct row_check *c, struct row_check_head *h, struct kv
     if (element_is_derived(tail)) return;
     enum row_kind kind = kind_of(tail);
     h->found[kind]++;
+    if (kind == ROW_PIECE) return; /* a backup holds no pieces, so the limit of elements does not apply */
     if (h->key_bytes + ROW_CHECKSUM_BYTES + payload.size > server_limits.element_bytes)
         VIOLATION(c, "%s has a %s row of %zu bytes, over the limit", h->name, row_kind_names[kind], payload.size);
     if (kind == ROW_POSITION) {
@@ -167,7 +179,7 @@ void row_check_add(struct row_check *c, const struct store_row *row)
         VIOLATION(c, "a row fails its checksum");
     } else if (row->class == STORE_DATA) {
         if (v.type != VALUE_STRING && (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) allow_staging(c, row->key);
-        else if (v.type != VALUE_STRING) add_head(c, row->key, &v);
+        else if (value_may_have_elements(&v)) add_head(c, row->key, &v);
     } else if (!add_to_head(c, row->key, payload) && !may_stage(c, row->key)) {
         VIOLATION(c, "an element row has outlived its key");
     }

@@ -40,6 +40,11 @@ void swarm_limits_shrink(struct swarm *w)
         sim_note(w->sim, NULL, "limit command_write_bytes = %u, bulk_chunk_bytes = %u",
                  server_limits.command_write_bytes, server_limits.bulk_chunk_bytes);
     }
+    value = kv_hash64(kv_str("pieces"), w->o.seed);
+    if (value % 3 == 0) { /* most generated strings are short */
+        server_limits.string_piece_bytes = server_limits_least.string_piece_bytes << value / 3 % 3;
+        sim_note(w->sim, NULL, "limit string_piece_bytes = %u", server_limits.string_piece_bytes);
+    }
     struct swarm_plan *p = &w->plan;
     p->queue_max = draw(w, "limit.queue", 16);
     p->requests_max = draw(w, "limit.requests", 1);

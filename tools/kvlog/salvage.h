@@ -37,7 +37,7 @@ struct salvage { /* of one store */
     bool out_of_memory;
 };
 
-enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w); /* its state, if any, with plain rows */
+enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w);   /* its state, if any, with plain rows */
 struct salvage_group *salvage_find(const struct salvage *s, uint64_t id); /* NULL: none */
 /* Takes a descriptor, with a copy of it; false: it does not decode. */
 bool salvage_describe(struct salvage_group *g, struct kv_slice bytes);
@@ -68,6 +68,9 @@ struct salvage_visit {
     bool (*row)(void *context, struct kv_slice key, struct kv_slice value);
     void (*gap)(void *context, struct kv_range range); /* rows in it were on a damaged page; may be NULL */
 };
+enum kv_err salvage_visit_stored(const struct salvage *s, struct salvage_visit *visit);
+/* salvage_strings.c: the same, but strings in pieces come last, and whole. One that lacks a piece comes as a row that is
+ * not intact. KV_BUSY: no memory. */
 enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
 /* Two stores may have rows of one key, if they are of two nodes, or unmerged stores of one node. Those count
  * whose replica is ahead. In a tie, a store that was set aside loses. */

@@ -38,7 +38,7 @@ static void on_damage(void *context, const struct lmdb_damage *d)
     v->gap(v->context, d->has_range ? (struct kv_range){d->from, d->to} : (struct kv_range){0});
 }
 
-enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit)
+enum kv_err salvage_visit_stored(const struct salvage *s, struct salvage_visit *visit)
 {
     struct merge m = {.s = s, .visit = visit};
     struct lmdb_walk walk = {.context = &m, .row = on_row, .damage = on_damage};

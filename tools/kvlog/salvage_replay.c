@@ -8,6 +8,7 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/exec_setup.h"
 #include "server/commands/flush.h"
+#include "server/commands/types/pieces.h"
 #include "server/quarantine/suspects.h"
 #include "server/quarantine/voids.h"
 #include "tools/kvlog/salvage.h"
@@ -212,6 +213,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
                                       .value_bytes_max = own->value_bytes_max,
                                       .clock_ms = g->mark.clock_ms,
                                       .dedup_retention_ms = own->dedup_retention_ms,
+                                      .has_feed = own->feed_ms != 0,
                                       .state = &r->state,
                                       .place = place != NULL ? place : EXEC_ABSENT,
                                       .range = &(struct kv_range){kv_key_slice(&own->from), kv_key_slice(&own->to)},
@@ -226,7 +228,8 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
         return clock_step_run(x, c, &g->mark.clock_ms) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
     if (exec_run(x, c->op, c->args, c->arg_count) != KV_OK) return false;
     for (uint32_t i = 0; i < x->born_count; i++) salvage_bear(r->s, g, &x->born[i]);
-    return salvage_apply(r->s, x->ops, x->op_count);
+    pieces_split(x, x->range);
+    return x->failed == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
 }
 
 static bool entry_run(struct replay *r, struct salvage_group *g, uint64_t index, struct kv_slice entry)

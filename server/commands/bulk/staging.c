@@ -47,7 +47,7 @@ void staging_drop(struct exec *x, struct kv_slice encoded_key, const struct valu
     struct element_key from, to;
     element_prefix(x->rule->kind, encoded_key, &from);
     to = from;
-    bool has_rows = head != NULL && head->type != VALUE_STRING;
+    bool has_rows = head != NULL && value_may_have_elements(head);
     if (has_rows && head->type == VALUE_STREAM) drop_groups(x, &from, head);
     if (has_rows && element_generation(head->flags) != 0) element_key_add_u8(&to, ELEMENT_TAG_ODD);
     else element_key_successor(&to);

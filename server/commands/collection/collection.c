@@ -164,7 +164,7 @@ static bool begin_write(struct collection *c)
                            "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
                            "collection; next: kvctl keyspace merge (applied: no)",
                            ELEMENT_ANCHOR_BYTES);
-    if (!c->exists && !c->is_staged && c->entry.stored && c->entry.value.type != VALUE_STRING)
+    if (!c->exists && !c->is_staged && c->entry.stored && value_may_have_elements(&c->entry.value))
         exec_delete_elements(x, &c->entry.key);
     c->is_writable = c->is_changed = true;
     return true;
@@ -173,7 +173,7 @@ static bool begin_write(struct collection *c)
 bool collection_stage(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c)
 {
     if (!collection_replace(x, user_key, type, c)) return false;
-    bool has_rows = c->entry.stored && c->entry.value.type != VALUE_STRING;
+    bool has_rows = c->entry.stored && value_may_have_elements(&c->entry.value);
     if (has_rows) c->flags = ~c->entry.value.flags & COLLECTION_FLAG_ODD;
     c->is_staged = true;
     return true;

@@ -111,7 +111,7 @@ bool element_is_staged(const struct value *head, struct kv_slice suffix)
 {
     if (suffix.size == 0) return false;
     uint8_t tag = suffix.data[0] ^ element_generation(head->flags);
-    if (head->type == VALUE_STRING || (tag & ELEMENT_TAG_ODD) != 0) return true;
+    if (!value_may_have_elements(head) || (tag & ELEMENT_TAG_ODD) != 0) return true;
     return head->type == VALUE_STREAM && tag == TAG_OF_GROUP && suffix.size > sizeof(uint64_t) &&
            be64_get(suffix.data + 1) >= element_next_group(head);
 }

@@ -43,6 +43,7 @@ static struct shape shape_of(enum value_type type, struct kv_slice suffix)
     case TAG_ENTRY: return (struct shape){1 + STREAM_ID_BYTES, false, 0, SIZE_MAX};
     case TAG_GROUP: return (struct shape){1, true, (size_t)GROUP_WORDS * WORD_BYTES, SIZE_MAX};
     case TAG_OF_GROUP: return suffix.size > PART_AT ? shape_of_part((enum group_part)suffix.data[PART_AT]) : unknown;
+    case TAG_PIECE:
     case TAG_RUN: break;
     }
     return unknown;

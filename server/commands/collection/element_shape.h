@@ -11,7 +11,8 @@ enum element_tag {
     TAG_ENTRY = 'e',    /* stream.h */
     TAG_GROUP = 'g',    /* stream_group.h, as are the next and its parts */
     TAG_OF_GROUP = 'G',
-    TAG_RUN = '~' /* bulk/sorter.h; only staged */
+    TAG_PIECE = 'p', /* types/pieces.h */
+    TAG_RUN = '~'    /* bulk/sorter.h; only staged */
 };
 enum group_part { PART_CONSUMER = 'c', PART_PENDING = 'p', PART_OWNED = 'o' };
 

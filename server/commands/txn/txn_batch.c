@@ -153,6 +153,18 @@ static bool still_holds(struct exec *x, const struct store_op *read)
     return read->kind == STORE_PUT && kv_slice_eq(header_of(row.value), read->row.value);
 }
 
+/* The batch may have run before an entry turned the feed on. */
+static bool changes_string_in_place(struct kv_slice effects)
+{
+    struct value v;
+    for (struct store_op op; txn_change_next(&effects, &op);) {
+        if (op.kind != STORE_PUT || op.row.class != STORE_DATA) continue;
+        value_peek(op.row.value, &v);
+        if (value_is_string_head(&v)) return true;
+    }
+    return false;
+}
+
 void exec_txbatch(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
@@ -164,6 +176,7 @@ void exec_txbatch(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     bool holds = kv_version_cmp(header.version, x->version) == 0 && header.clock_ms <= x->clock_ms;
+    if (x->has_feed && changes_string_in_place(a[TXN_BATCH_EFFECTS])) holds = false;
     for (struct kv_slice reads = a[TXN_BATCH_READS]; holds && txn_change_next(&reads, &op); x->work++)
         holds = (still_holds(x, &op) || MUTANT(batch_unvalidated)) && x->failed == KV_OK;
     if (!holds) {

@@ -9,6 +9,7 @@
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_plan.h"
+#include "server/commands/types/string_access.h"
 
 /* Runs a transaction over an overlay. Nothing reaches the state here: the caller commits the effects or drops them. */
 enum {
@@ -92,6 +93,8 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
     struct exec_entry e;
     if (!exec_load(x, c->key, &e)) return false;
     bool is_string = e.live && e.value.type == VALUE_STRING;
+    bool compares = c->test == KV_TXN_EQUALS || c->test == KV_TXN_AT_LEAST || c->test == KV_TXN_AT_MOST;
+    if (compares && !string_join(x, &e)) return false;
     int64_t number = 0;
     switch (c->test) {
     case KV_TXN_VERSION: return kv_version_cmp(x->read_version, c->version) == 0;

@@ -9,6 +9,7 @@
 #include "server/commands/exec_impl.h"
 #include "server/commands/txn/deletions.h"
 #include "server/commands/txn/txn_fetch.h"
+#include "server/commands/types/pieces.h"
 
 /* What the steps of two-phase commit do in one partition (txn_step.h). Invariants:
  * (1) A transaction commits only while its primary lock stands, so the log of that partition orders commit and abort.
@@ -95,8 +96,13 @@ static void put_value(struct exec *x, struct kv_buf *rows, struct store_row row,
     uint8_t header[VALUE_HEADER_BYTES];
     if (!needs_value && v.type == VALUE_STRING && v.long_key.size == 0) {
         v.payload.size = 0;
+        if (value_has_pieces(&v)) v.flags |= VALUE_FLAG_JOINED;
         value_header_write(row.key, &v, header);
         row.value = kv_slice(header, sizeof header);
+    } else if (value_is_string_head(&v)) {
+        enum kv_err err = pieces_join(x->state, x->rule->kind, row.key, &v, &x->scratch);
+        if (!exec_found(x, err == KV_NOT_FOUND ? KV_CORRUPT : err)) return;
+        row.value = pieces_joined_row(row.key, &v);
     }
     txn_change_put(rows, &(struct store_op){.kind = STORE_PUT, .row = row});
     if (needs_value && v.type != VALUE_STRING && x->reply->size - x->reply_start < AHEAD_BYTES_MAX)

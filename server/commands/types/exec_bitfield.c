@@ -141,12 +141,15 @@ static void bitfield(struct exec *x, const struct kv_slice *a, uint32_t n, bool 
     struct field f = {.overflow = FIELD_WRAP};
     uint32_t count = 0, used = 0;
     bool is_writing = false;
-    uint64_t last_bit = 0;
+    uint64_t last_bit = 0;                   /* that is written */
+    size_t from = SIZE_MAX, read_end = 0;    /* the bytes that fields touch */
     for (uint32_t i = 1; i < n; i += used) { /* first all syntax .. */
         f.op = FIELD_GET;
         if (!field_parse(x, a + i, n - i, &f, &used)) return;
         if (used == 2) continue;
         count++;
+        if (f.offset >> 3 < from) from = f.offset >> 3;
+        if ((f.offset + f.bits + 7) >> 3 > read_end) read_end = (f.offset + f.bits + 7) >> 3;
         if (f.op == FIELD_GET) continue;
         is_writing = true;
         if (f.offset + f.bits - 1 > last_bit) last_bit = f.offset + f.bits - 1;
@@ -160,25 +163,25 @@ static void bitfield(struct exec *x, const struct kv_slice *a, uint32_t n, bool 
         return;
     }
     struct exec_entry e;
-    if (!exec_load_string(x, a[0], &e)) return;
-    size_t size = e.live ? e.value.payload.size : 0;
-    uint8_t *bytes = NULL;
-    if (is_writing) {
-        bytes = exec_bits_grow(x, &e, last_bit);
-        if (bytes == NULL) return;
-        if ((last_bit >> 3) + 1 > size) size = (size_t)(last_bit >> 3) + 1;
-    } else if (e.live) {
-        bytes = (uint8_t *)(uintptr_t)e.value.payload.data; /* GET writes nothing */
-    }
+    if (!string_open(x, a[0], &e)) return;
+    size_t write_end = is_writing ? (size_t)(last_bit >> 3) + 1 : 0, end = string_size(&e);
+    bool has_grown = !e.live || write_end > end, has_changed = false;
+    if (write_end > end) end = write_end;
+    if (read_end < end) end = read_end;
+    size_t size = from < end ? end - from : 0;
+    uint8_t *bytes = kv_arena_alloc(&x->scratch, size);
+    if (bytes == NULL) x->failed = KV_IO;
+    if (bytes == NULL || !string_read(x, &e, from, size, bytes)) return;
     resp_put_array(x->reply, count);
     f.overflow = FIELD_WRAP;
-    bool has_grown = !e.live || size > e.value.payload.size, has_changed = false;
     for (uint32_t i = 1; i < n; i += used) { /* .. then the work */
         if (!field_parse(x, a + i, n - i, &f, &used)) return;
-        enum field_outcome outcome = used == 2 ? FIELD_UNWRITTEN : field_run(x, &f, bytes, size);
+        if (used == 2) continue;
+        f.offset -= 8 * (uint64_t)from;
+        enum field_outcome outcome = field_run(x, &f, bytes, size);
         has_changed |= outcome == FIELD_CHANGED || (outcome == FIELD_SAME && has_grown);
     }
-    if (is_writing) exec_put_end(x, &e.key, VALUE_FLAG_RAW, exec_expire_of(&e));
+    if (is_writing) string_write(x, &e, from, kv_slice(bytes, write_end - from), VALUE_FLAG_RAW);
     if (!has_changed) events_mark(x, &e.key, EVENT_MARK_UNCHANGED);
 }
 

@@ -17,18 +17,6 @@ bool exec_bit_offset(struct exec *x, struct kv_slice text, unsigned scale, uint6
     return true;
 }
 
-uint8_t *exec_bits_grow(struct exec *x, const struct exec_entry *e, uint64_t last_bit)
-{
-    size_t old = e->live ? e->value.payload.size : 0;
-    size_t size = (size_t)(last_bit >> 3) + 1;
-    if (size < old) size = old;
-    uint8_t *payload = exec_put_begin(x, &e->key, size);
-    if (payload == NULL) return NULL;
-    if (old > 0) memcpy(payload, e->value.payload.data, old);
-    memset(payload + old, 0, size - old);
-    return payload;
-}
-
 void exec_setbit(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
@@ -40,15 +28,11 @@ void exec_setbit(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR bit is not an integer or out of range");
         return;
     }
-    if (!exec_load_string(x, a[0], &e)) return;
-    uint8_t *payload = exec_bits_grow(x, &e, offset);
-    if (payload == NULL) return;
-    uint8_t mask = (uint8_t)(0x80u >> (offset & 7));
-    uint8_t *byte = &payload[offset >> 3];
-    bool was_set = (*byte & mask) != 0;
-    *byte = (uint8_t)(bit == 1 ? *byte | mask : *byte & ~mask);
-    exec_put_end(x, &e.key, VALUE_FLAG_RAW, exec_expire_of(&e));
-    bool has_grown = !e.live || offset >> 3 >= e.value.payload.size;
+    uint8_t byte, mask = (uint8_t)(0x80u >> (offset & 7));
+    if (!string_open(x, a[0], &e) || !string_read(x, &e, offset >> 3, 1, &byte)) return;
+    bool was_set = (byte & mask) != 0, has_grown = offset >> 3 >= string_size(&e);
+    byte = (uint8_t)(bit == 1 ? byte | mask : byte & ~mask);
+    if (!string_write(x, &e, offset >> 3, kv_slice(&byte, 1), VALUE_FLAG_RAW)) return;
     if (!has_grown && was_set == (bit == 1)) events_mark(x, &e.key, EVENT_MARK_UNCHANGED);
     resp_put_integer(x->reply, was_set);
 }
@@ -58,10 +42,9 @@ void exec_getbit(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     uint64_t offset = 0;
     struct exec_entry e;
-    if (!exec_bit_offset(x, a[1], 0, &offset) || !exec_load_string(x, a[0], &e)) return;
-    bool is_set = e.live && offset >> 3 < e.value.payload.size &&
-                  (e.value.payload.data[offset >> 3] & (0x80u >> (offset & 7))) != 0;
-    resp_put_integer(x->reply, is_set);
+    uint8_t byte;
+    if (exec_bit_offset(x, a[1], 0, &offset) && string_open(x, a[0], &e) && string_read(x, &e, offset >> 3, 1, &byte))
+        resp_put_integer(x->reply, (byte & (0x80u >> (offset & 7))) != 0);
 }
 
 struct span { /* bits [first, last] of a string; empty if first > last */
@@ -89,6 +72,23 @@ static bool span_parse(struct exec *x, const struct kv_slice *a, uint32_t n, siz
     return true;
 }
 
+struct span_part { /* the bits of a span that lie together in memory */
+    const uint8_t *bytes;
+    struct span span; /* within `bytes` */
+    int64_t base;     /* the number of the first bit of `bytes` in the string */
+};
+
+/* Takes the next part off `rest`. False: nothing is left, or the command has ended. */
+static bool span_next(struct exec *x, const struct exec_entry *e, struct span *rest, struct span_part *out)
+{
+    struct kv_slice part;
+    if (rest->first > rest->last || !string_part(x, e, (size_t)(rest->first >> 3), &part)) return false;
+    int64_t base = rest->first & ~INT64_C(7), end = base + (int64_t)part.size * 8;
+    *out = (struct span_part){part.data, {rest->first - base, (rest->last < end ? rest->last : end - 1) - base}, base};
+    rest->first = end;
+    return true;
+}
+
 static int64_t bits_count(const uint8_t *bytes, struct span s)
 {
     int64_t count = 0;
@@ -109,8 +109,8 @@ void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct exec_entry e;
     struct span s = {0, -1};
-    int64_t start = 0, end = 0;
-    if (!exec_load_string(x, a[0], &e)) return;
+    int64_t start = 0, end = 0, count = 0;
+    if (!string_open(x, a[0], &e)) return;
     if (!e.live) {
         resp_put_integer(x->reply, 0);
         return;
@@ -124,8 +124,9 @@ void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
         resp_put_integer(x->reply, 0);
         return;
     }
-    if (span_parse(x, a + 1, n - 1, e.value.payload.size, &s))
-        resp_put_integer(x->reply, bits_count(e.value.payload.data, s));
+    if (!span_parse(x, a + 1, n - 1, string_size(&e), &s)) return;
+    for (struct span_part part; span_next(x, &e, &s, &part);) count += bits_count(part.bytes, part.span);
+    resp_put_integer(x->reply, count);
 }
 
 /* The first bit of that value in the span, or -1. */
@@ -153,7 +154,7 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (!exec_load_string(x, a[0], &e)) return;
+    if (!string_open(x, a[0], &e)) return;
     if (!e.live) { /* an endless run of zeros */
         resp_put_integer(x->reply, bit == 1 ? -1 : 0);
         return;
@@ -162,8 +163,13 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse_syntax(x);
         return;
     }
-    if (!span_parse(x, a + 2, n - 2, e.value.payload.size, &s)) return;
-    int64_t found = bits_find(e.value.payload.data, s, bit == 1);
+    if (!span_parse(x, a + 2, n - 2, string_size(&e), &s)) return;
+    int64_t found = -1;
+    struct span rest = s;
+    for (struct span_part part; found < 0 && span_next(x, &e, &rest, &part);) {
+        found = bits_find(part.bytes, part.span, bit == 1);
+        if (found >= 0) found += part.base;
+    }
     /* Without an end the string counts as followed by zeros. */
     if (found < 0 && bit == 0 && n < 4 && s.first <= s.last) found = s.last + 1;
     resp_put_integer(x->reply, found);
@@ -203,8 +209,8 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!exec_key(x, a[1], &target)) return;
     size_t size = 0;
     for (uint32_t i = 2; i < n; i++) {
-        if (!exec_load_string(x, a[i], &e)) return;
-        if (e.live && e.value.payload.size > size) size = e.value.payload.size;
+        if (!string_open(x, a[i], &e)) return;
+        if (string_size(&e) > size) size = string_size(&e);
     }
     if (size == 0) {
         if (!exec_load(x, a[1], &e)) return;
@@ -216,10 +222,15 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
     uint8_t *payload = exec_put_begin(x, &target, size);
     if (payload == NULL) return;
     for (uint32_t i = 2; i < n; i++) {
-        if (!exec_load_string(x, a[i], &e)) return;
-        struct kv_slice source = e.live ? e.value.payload : kv_slice(NULL, 0);
+        if (!string_open(x, a[i], &e)) return;
         if (i == 2 && op != BITOP_NOT) memset(payload, 0, size);
-        bits_combine(payload, &source, i == 2 && op != BITOP_NOT ? BITOP_OR : (enum bitop)op, size);
+        enum bitop step = i == 2 && op != BITOP_NOT ? BITOP_OR : (enum bitop)op;
+        size_t at = 0;
+        for (struct kv_slice part; at < string_size(&e); at += part.size) {
+            if (!string_part(x, &e, at, &part)) return;
+            bits_combine(payload + at, &part, step, part.size);
+        }
+        bits_combine(payload + at, &(struct kv_slice){0}, step, size - at);
     }
     exec_put_end(x, &target, VALUE_FLAG_RAW, 0);
     resp_put_integer(x->reply, (int64_t)size);

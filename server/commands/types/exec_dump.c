@@ -7,6 +7,7 @@
 #include "server/commands/collection/list.h"
 #include "server/commands/collection/stream_group.h"
 #include "server/commands/collection/zset.h"
+#include "server/commands/types/string_access.h"
 #include "server/rdb/reader.h"
 #include "server/rdb/writer.h"
 
@@ -103,7 +104,7 @@ void exec_dump(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct exec_entry e;
     struct collection c = {0};
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load(x, a[0], &e) || !string_join(x, &e)) return;
     if (!e.live) {
         resp_put_null(x->reply);
         return;

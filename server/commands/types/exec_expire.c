@@ -1,4 +1,4 @@
-#include "server/commands/exec_impl.h"
+#include "server/commands/types/string_access.h"
 
 /* Deadlines. A relative time counts from the entry's stamp, never from when a client
  * sent it or a replica applies it (R14). */
@@ -16,7 +16,7 @@ static bool conditions_hold(unsigned flags, uint64_t old_ms, int64_t new_ms)
 
 static bool put_deadline(struct exec *x, struct exec_entry *e, uint64_t expire_ms)
 {
-    if (e->value.type == VALUE_STRING) return exec_put(x, &e->key, e->value.payload, e->value.flags, expire_ms);
+    if (e->value.type == VALUE_STRING) return string_put_deadline(x, e, expire_ms);
     e->value.expire_ms = expire_ms;
     return exec_put_row(x, &e->key, &e->value);
 }
@@ -73,7 +73,7 @@ void exec_persist(struct exec *x, const struct kv_slice *a, uint32_t n)
 static void time_left(struct exec *x, struct kv_slice key, enum args_time form)
 {
     struct exec_entry e;
-    if (!exec_load(x, key, &e)) return;
+    if (!exec_load_header(x, key, &e)) return;
     resp_put_integer(x->reply, e.live ? args_time_reply(form, e.value.expire_ms, exec_now(x)) : -2);
 }
 

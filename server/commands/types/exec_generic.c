@@ -1,6 +1,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "server/commands/bulk/chunked.h"
+#include "server/commands/types/string_access.h"
 
 /* Commands on keys as such: count, delete, rename, copy, look inside. */
 
@@ -9,7 +10,7 @@ void exec_exists(struct exec *x, const struct kv_slice *a, uint32_t n)
     int64_t count = 0;
     for (uint32_t i = 0; i < n; i++) {
         struct exec_entry e;
-        if (!exec_load(x, a[i], &e)) return;
+        if (!exec_load_header(x, a[i], &e)) return;
         count += e.live;
     }
     resp_put_integer(x->reply, count);
@@ -45,7 +46,7 @@ void exec_del(struct exec *x, const struct kv_slice *a, uint32_t n)
     kv_map_init(&hashes);
     for (uint32_t i = 0; i < n; i++) {
         struct exec_entry e;
-        if (!exec_load(x, a[i], &e)) break;
+        if (!exec_load_header(x, a[i], &e)) break;
         if (seen_before(x, &hashes, a, i) || !e.stored) continue;
         if (!exec_delete(x, &e.key)) break;
         count += e.live;
@@ -58,15 +59,14 @@ void exec_type(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (exec_load(x, a[0], &e)) resp_put_status(x->reply, e.live ? value_type_name(e.value.type) : "none");
+    if (exec_load_header(x, a[0], &e)) resp_put_status(x->reply, e.live ? value_type_name(e.value.type) : "none");
 }
 
 /* Replaces whatever `to` holds with the value and deadline of `from`. */
-static bool copy_value(struct exec *x, const struct kv_slice keys[2], const struct exec_entry *from,
-                       const struct kv_key *to)
+static bool copy_value(struct exec *x, const struct kv_slice keys[2], struct exec_entry *from, const struct kv_key *to)
 {
     if (from->value.type == VALUE_STRING)
-        return exec_put(x, to, from->value.payload, from->value.flags, from->value.expire_ms);
+        return string_join(x, from) && exec_put(x, to, from->value.payload, from->value.flags, from->value.expire_ms);
     return chunks_divide(x) ? chunked_copy(x, keys[0], keys[1]) : collection_copy(x, from, to);
 }
 
@@ -141,10 +141,11 @@ void exec_copy(struct exec *x, const struct kv_slice *a, uint32_t n)
     resp_put_integer(x->reply, is_copied);
 }
 
+enum { EMBEDDED_BYTES_MAX = 44 };
+
 /* What Redis would say of a value with this history (the flags) and these bytes. */
 static const char *encoding(const struct value *v)
 {
-    enum { EMBEDDED_BYTES_MAX = 44 };
     int64_t number;
     bool is_compact = (v->flags & COLLECTION_FLAG_LARGE) == 0;
     switch (v->type) {
@@ -155,7 +156,7 @@ static const char *encoding(const struct value *v)
     case VALUE_HASH: return is_compact ? "listpack" : "hashtable";
     case VALUE_STREAM: return "stream";
     }
-    if ((v->flags & VALUE_FLAG_RAW) != 0) return "raw";
+    if ((v->flags & VALUE_FLAG_RAW) != 0 || value_is_string_head(v)) return "raw";
     if ((v->flags & EXEC_FLAG_TEXT) == 0 && v->payload.size <= 20 &&
         kv_parse_i64(v->payload, &number))
         return "int";
@@ -184,6 +185,7 @@ void exec_object(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     struct exec_entry e;
     if (which == HELP || !exec_load(x, a[1], &e)) return;
+    if (string_size(&e) <= EMBEDDED_BYTES_MAX && !string_join(x, &e)) return;
     if (!e.live)
         resp_put_null(x->reply);
     else if (which == ENCODING)

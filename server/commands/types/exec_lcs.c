@@ -1,4 +1,5 @@
 #include "server/commands/exec_impl.h"
+#include "server/commands/types/string_access.h"
 #include <stdlib.h>
 
 /* The longest common subsequence of two values, by the textbook table. It is quadratic, so
@@ -138,7 +139,7 @@ void exec_lcs(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_WRONG_TYPE, "ERR The specified keys must contain string values");
         return;
     }
-    if (!options_parse(x, a + 2, n - 2, &o)) return;
+    if (!options_parse(x, a + 2, n - 2, &o) || !string_join(x, &first) || !string_join(x, &second)) return;
     struct lcs l = {.a = first.live ? first.value.payload : kv_slice(NULL, 0),
                     .b = second.live ? second.value.payload : kv_slice(NULL, 0)};
     size_t cells = (l.a.size + 1) * (l.b.size + 1); /* both are below 2^32 */

@@ -4,6 +4,7 @@
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/list.h"
 #include "server/commands/collection/zset.h"
+#include "server/commands/types/string_access.h"
 
 /* SORT and SORT_RO. A pattern of BY or GET names keys in any partition, so only a transaction's coordinator, which
  * fetches what it misses, runs those forms. */
@@ -89,7 +90,7 @@ static struct kv_slice look_up(struct exec *x, struct kv_slice pattern, struct k
     struct collection c;
     struct kv_slice value;
     if (!collection_open_any(x, kv_slice(key, size), VALUE_SET, &c)) return missing;
-    if (c.type != (arrow == end ? VALUE_STRING : VALUE_HASH)) return missing;
+    if (c.type != (arrow == end ? VALUE_STRING : VALUE_HASH) || !string_join(x, &c.entry)) return missing;
     if (arrow == end) value = c.entry.value.payload;
     else if (member_get(&c, kv_slice(arrow + 2, (size_t)(end - arrow) - 2), &value)) value = member_value(value);
     else return missing;

@@ -1,4 +1,4 @@
-#include "server/commands/exec_impl.h"
+#include "server/commands/types/string_access.h"
 
 /* Commands on whole strings and ranges of them. */
 
@@ -11,7 +11,7 @@ void exec_get(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (exec_load_string(x, a[0], &e)) exec_reply_value(x, &e);
+    if (string_open(x, a[0], &e)) exec_reply_value(x, &e);
 }
 
 void exec_kvget(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -60,7 +60,7 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     struct exec_entry e;
-    if (!(set.returns_old || compares ? exec_load_string : exec_load)(x, a[0], &e)) return;
+    if (!(set.returns_old || compares ? exec_load_string : exec_load_header)(x, a[0], &e)) return;
     bool is_refused = e.live ? set.if_absent : set.if_present;
     if (compares) is_refused = !holds(&e, *set.if_equal);
     if (set.returns_old) exec_reply_value(x, &e);
@@ -74,7 +74,7 @@ void exec_setnx(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct exec_entry e;
     if (!value_fits(x, a[1])) return;
-    if (!exec_load(x, a[0], &e)) return;
+    if (!exec_load_header(x, a[0], &e)) return;
     if (!e.live && !exec_put(x, &e.key, a[1], 0, 0)) return;
     resp_put_integer(x->reply, !e.live);
 }
@@ -104,7 +104,7 @@ void exec_getset(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct exec_entry e;
     if (!value_fits(x, a[1])) return;
-    if (!exec_load_string(x, a[0], &e)) return;
+    if (!string_open(x, a[0], &e)) return;
     exec_reply_value(x, &e);
     exec_put(x, &e.key, a[1], 0, 0);
 }
@@ -113,7 +113,7 @@ void exec_getdel(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (!exec_load_string(x, a[0], &e)) return;
+    if (!string_open(x, a[0], &e)) return;
     exec_reply_value(x, &e);
     if (e.stored) exec_delete(x, &e.key);
 }
@@ -137,7 +137,7 @@ void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse_args(x, &error);
         return;
     }
-    if (!exec_load_string(x, a[0], &e)) return;
+    if (!string_open(x, a[0], &e)) return;
     if (e.live && !args_getex_deadline(&getex, x->clock_ms, &expire_ms, &error)) {
         exec_refuse_args(x, &error);
         return;
@@ -145,8 +145,7 @@ void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)
     exec_reply_value(x, &e);
     if (!e.live) return;
     if (getex.time != NULL && !args_time_is_relative(getex.form) && expire_ms <= x->clock_ms) exec_delete(x, &e.key);
-    else if (getex.time != NULL || (getex.persists && e.value.expire_ms != 0))
-        exec_put(x, &e.key, e.value.payload, e.value.flags, expire_ms);
+    else if (getex.time != NULL || (getex.persists && e.value.expire_ms != 0)) string_put_deadline(x, &e, expire_ms);
 }
 
 void exec_mget(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -191,7 +190,7 @@ void exec_msetnx(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!mset_check(x, "msetnx", a, n) || x->probing) return;
     for (uint32_t i = 0; i < n; i += 2) {
         struct exec_entry e;
-        if (!exec_load(x, a[i], &e)) return;
+        if (!exec_load_header(x, a[i], &e)) return;
         if (e.live) {
             resp_put_integer(x->reply, 0);
             return;
@@ -200,37 +199,21 @@ void exec_msetnx(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (mset_put(x, a, n)) resp_put_integer(x->reply, 1);
 }
 
-/* A row of `size` bytes that begins as the old value; what is behind it is zero. */
-static uint8_t *put_grown(struct exec *x, const struct exec_entry *e, size_t size)
-{
-    uint8_t *payload = exec_put_begin(x, &e->key, size);
-    if (payload == NULL) return NULL;
-    size_t old = e->live ? e->value.payload.size : 0;
-    if (old > 0) memcpy(payload, e->value.payload.data, old);
-    memset(payload + old, 0, size - old);
-    return payload;
-}
-
 void exec_append(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (!value_fits(x, a[1])) return;
-    if (!exec_load_string(x, a[0], &e)) return;
-    size_t old = e.live ? e.value.payload.size : 0;
-    uint8_t *payload = put_grown(x, &e, old + a[1].size);
-    if (payload == NULL) return;
-    if (a[1].size > 0) memcpy(payload + old, a[1].data, a[1].size);
-    exec_put_end(x, &e.key, e.live ? VALUE_FLAG_RAW : 0, exec_expire_of(&e));
-    resp_put_integer(x->reply, (int64_t)(old + a[1].size));
+    if (!value_fits(x, a[1]) || !string_open(x, a[0], &e)) return;
+    size_t old = string_size(&e);
+    if (string_write(x, &e, old, a[1], e.live ? VALUE_FLAG_RAW : 0))
+        resp_put_integer(x->reply, (int64_t)(old + a[1].size));
 }
 
 void exec_strlen(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (exec_load_string(x, a[0], &e))
-        resp_put_integer(x->reply, e.live ? (int64_t)e.value.payload.size : 0);
+    if (string_open(x, a[0], &e)) resp_put_integer(x->reply, (int64_t)string_size(&e));
 }
 
 void exec_getrange(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -239,16 +222,15 @@ void exec_getrange(struct exec *x, const struct kv_slice *a, uint32_t n)
     int64_t start, end;
     struct exec_entry e;
     if (!exec_integer(x, a[1], &start) || !exec_integer(x, a[2], &end)) return;
-    if (!exec_load_string(x, a[0], &e)) return;
-    int64_t size = e.live ? (int64_t)e.value.payload.size : 0;
+    if (!string_open(x, a[0], &e)) return;
+    int64_t size = (int64_t)string_size(&e);
     bool is_empty = size == 0 || (start < 0 && end < 0 && start > end);
     if (start < 0) start = start < -size ? 0 : size + start;
     if (end < 0) end = end < -size ? 0 : size + end;
     if (end >= size) end = size - 1;
     if (is_empty || start > end)
         resp_put_bulk(x->reply, kv_slice(NULL, 0));
-    else
-        resp_put_bulk(x->reply, kv_slice(e.value.payload.data + start, (size_t)(end - start) + 1));
+    else string_reply(x, &e, (size_t)start, (size_t)(end - start) + 1);
 }
 
 void exec_setrange(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -261,19 +243,15 @@ void exec_setrange(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR offset is out of range");
         return;
     }
-    if (!exec_load_string(x, a[0], &e)) return;
-    size_t old = e.live ? e.value.payload.size : 0;
-    size_t size = old;
+    if (!string_open(x, a[0], &e)) return;
+    size_t size = string_size(&e);
     if (a[2].size > 0) {
         if ((uint64_t)offset > x->value_bytes_max || a[2].size > x->value_bytes_max) {
             exec_refuse_size(x);
             return;
         }
         if ((size_t)offset + a[2].size > size) size = (size_t)offset + a[2].size;
-        uint8_t *payload = put_grown(x, &e, size);
-        if (payload == NULL) return;
-        memcpy(payload + offset, a[2].data, a[2].size);
-        exec_put_end(x, &e.key, VALUE_FLAG_RAW, exec_expire_of(&e));
+        if (!string_write(x, &e, (size_t)offset, a[2], VALUE_FLAG_RAW)) return;
     }
     resp_put_integer(x->reply, (int64_t)size);
 }

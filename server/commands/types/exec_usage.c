@@ -1,5 +1,6 @@
 #include "server/commands/collection/collection.h"
 #include "server/commands/exec_impl.h"
+#include "server/commands/types/string_access.h"
 
 /* MEMORY USAGE: the size of a key's rows, without the storage engine's own overhead. */
 void exec_kvusage(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -11,7 +12,7 @@ void exec_kvusage(struct exec *x, const struct kv_slice *a, uint32_t n)
         resp_put_null(x->reply);
         return;
     }
-    uint64_t bytes = e.key.size + VALUE_HEADER_BYTES + e.value.payload.size;
+    uint64_t bytes = e.key.size + VALUE_HEADER_BYTES + string_size(&e);
     if (e.value.type != VALUE_STRING) bytes += collection_bytes(x, &e);
     resp_put_integer(x->reply, (int64_t)bytes);
 }

@@ -3,6 +3,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/commands/types/pieces.h"
 #include "server/group/group_impl.h"
 #include "server/request/request.h"
 
@@ -26,6 +27,7 @@ struct scan {
     bool is_cut; /* the partition ends before the asked range does */
     enum kv_key_kind kind;
     struct kv_key from, to;
+    uint32_t rows_taken; /* of the store's page */
 };
 
 static void key_set(struct kv_key *k, struct kv_slice s)
@@ -57,22 +59,57 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
     resp_put_integer(b, (int64_t)v->expire_ms);
 }
 
-/* Counts and formats the live rows. KV_CONDITION: a CLOCK entry is needed first. KV_CORRUPT. */
-static enum kv_err take_rows(const struct scan *s, struct kv_buf *rows, size_t *live)
+static enum kv_err corrupt(const struct scan *s)
+{
+    struct group *g = worker_group(s->w, s->group);
+    if (g != NULL) group_corrupt(g, "a row is not what was written", g->applied);
+    return KV_CORRUPT;
+}
+
+/* The page has only the head of a long string, and the store has its pieces as of now. Replaces *v by the key's present
+ * value, whole, and tells whether that is another one. KV_NOT_FOUND: the key is gone. KV_WRONG_SHARD: the replica is. */
+static enum kv_err string_fetch(const struct scan *s, struct kv_slice key, struct value *v, bool *has_changed,
+                                struct kv_arena *memory)
+{
+    const struct group *g = worker_group(s->w, s->group);
+    struct exec_state *state = &s->w->replicas->exec_state;
+    struct value seen = *v;
+    struct kv_slice row;
+    if (g == NULL || g->dead || g->life != s->life || g->descriptor.range_epoch != s->range_epoch || g->installing ||
+        g->rowless)
+        return KV_WRONG_SHARD;
+    *has_changed = true;
+    enum kv_err err = state->get(state, key, &row);
+    if (err != KV_OK) return err;
+    if (value_read(key, row, v) != KV_OK) return corrupt(s);
+    *has_changed = v->version_epoch != seen.version_epoch || v->version_index != seen.version_index;
+    err = pieces_join(state, s->kind, key, v, memory);
+    return err == KV_CORRUPT || err == KV_NOT_FOUND ? corrupt(s) : err;
+}
+
+/* Counts and formats the live rows. A long string that has changed meanwhile is of a later instant, so it gets a page of
+ * its own. KV_CONDITION: a CLOCK entry is needed first. KV_CORRUPT, KV_WRONG_SHARD. */
+static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, struct kv_arena *memory)
 {
     const struct store_scan *io = &s->io;
-    for (uint32_t i = 0; i < io->row_count; i++) {
+    bool is_later = false;
+    for (uint32_t i = 0; i < io->row_count && !is_later; s->rows_taken = ++i) {
         struct value v;
         if (io->keys_only) { /* no payload: the header alone cannot be checked against its sum */
             if (io->rows[i].value.size < VALUE_HEADER_BYTES) continue;
             value_peek(io->rows[i].value, &v);
             if (value_type_name(v.type) == NULL) v.type = VALUE_STRING;
-        } else {
-            enum kv_err err = value_read(io->rows[i].key, io->rows[i].value, &v);
-            struct group *g = err == KV_OK ? NULL : worker_group(s->w, s->group);
-            if (g != NULL) group_corrupt(g, "a row is not what was written", g->applied);
-            if (err != KV_OK) return err;
+        } else if (value_read(io->rows[i].key, io->rows[i].value, &v) != KV_OK) {
+            return corrupt(s);
+        } else if (value_is_string_head(&v)) {
+            if (i > 0 && rows->size >= io->bytes_max) break;
+            kv_arena_free(memory);
+            enum kv_err err = string_fetch(s, io->rows[i].key, &v, &is_later, memory);
+            if (err != KV_OK && err != KV_NOT_FOUND) return err;
+            if (i > 0 && (is_later || rows->size + v.payload.size > io->bytes_max)) break;
+            if (err == KV_NOT_FOUND) continue;
         }
+        if (i > 0 && memory->used > 0 && rows->size + v.payload.size > PAGE_BYTES_MAX) break;
         if (v.expire_ms != 0 && v.expire_ms <= s->clock_ms) continue;
         if (v.expire_ms != 0 && v.expire_ms <= s->request->scan_wall_ms) return KV_CONDITION;
         ++*live;
@@ -86,7 +123,10 @@ static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t l
     const struct store_scan *io = &s->io;
     struct kv_buf out = {0};
     struct kv_key next = {0};
-    if (io->next.size > 0) {
+    if (s->rows_taken < io->row_count) {
+        key_set(&next, io->rows[s->rows_taken - 1].key);
+        key_advance(&next);
+    } else if (io->next.size > 0) {
         key_set(&next, io->next);
     } else if (io->more && io->row_count > 0) {
         key_set(&next, io->rows[io->row_count - 1].key);
@@ -109,18 +149,21 @@ static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t l
     kv_buf_free(&out);
 }
 
-static void answer(const struct scan *s, enum kv_err err)
+static void answer(struct scan *s, enum kv_err err)
 {
     struct request *r = s->request;
     struct kv_buf rows = {0};
     size_t live = 0;
     request_resume(r, s);
     r->deadline_ns = s->deadline_ns;
-    if (err == KV_OK) err = take_rows(s, &rows, &live);
+    struct kv_arena memory = {0};
+    if (err == KV_OK) err = take_rows(s, &rows, &live, &memory);
+    kv_arena_free(&memory);
     struct group *g = worker_group(s->w, s->group);
     if (err == KV_OK) reply_page(s, &rows, live);
     else if (err == KV_CONDITION && g != NULL && g->life == s->life) read_after_clock(g, r);
-    else if (err == KV_CONDITION || err == KV_CORRUPT) request_absent(r); /* another replica answers */
+    else if (err == KV_CONDITION || err == KV_CORRUPT || err == KV_WRONG_SHARD)
+        request_absent(r); /* another replica answers */
     else request_fail(r, err, "scan");
     kv_buf_free(&rows);
 }

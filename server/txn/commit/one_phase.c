@@ -347,6 +347,7 @@ static void begin(struct execution *e)
                                    .value_bytes_max = d->value_bytes_max,
                                    .clock_ms = group_time_ms(g),
                                    .dedup_retention_ms = d->dedup_retention_ms,
+                                   .has_feed = d->feed_ms != 0,
                                    .state = EXEC_ABSENT,
                                    .place = EXEC_ABSENT,
                                    .range = &(struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)},

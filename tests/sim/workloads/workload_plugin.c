@@ -5,6 +5,7 @@
 #include "client/base/hash.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/commands/types/pieces.h"
 #include "server/core/limits.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
@@ -169,13 +170,18 @@ void workload_check_history(struct workload_context *x, const struct history *h)
     check_result_free(&r);
 }
 
-static bool store_holds(struct store *s, struct kv_slice key, const char *expected)
+static bool store_holds(const struct group *g, struct kv_slice key, const char *expected)
 {
     struct kv_slice row;
     struct value v;
-    enum kv_err err = store_get(s, STORE_DATA, key, kv_slice(NULL, 0), &row);
+    enum kv_err err = store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row);
     if (expected == NULL) return err == KV_NOT_FOUND;
-    return err == KV_OK && value_read(key, row, &v) == KV_OK && kv_slice_eq(v.payload, kv_str(expected));
+    struct kv_arena memory = {0};
+    bool holds = err == KV_OK && value_read(key, row, &v) == KV_OK &&
+                 pieces_join(&g->w->replicas->exec_state, g->rule.kind, key, &v, &memory) == KV_OK &&
+                 kv_slice_eq(v.payload, kv_str(expected));
+    kv_arena_free(&memory);
+    return holds;
 }
 
 void workload_check_replicas(struct workload_context *x, uint32_t keyspace, const char *key, const char *expected)
@@ -191,7 +197,7 @@ void workload_check_replicas(struct workload_context *x, uint32_t keyspace, cons
         const struct group *g = p == NULL ? NULL : worker_group(d->worker, p->id);
         if (g == NULL || g->installing || g->rowless) continue;
         replicas++;
-        if (!store_holds(d->worker->store, kv_key_slice(&encoded), expected))
+        if (!store_holds(g, kv_key_slice(&encoded), expected))
             workload_fail(x, "node %u, partition %u: %s is not %s", d->id, p->id, key, expected ? expected : "absent");
     }
     if (replicas == 0) workload_fail(x, "no replica covers %s in keyspace %u", key, keyspace);

@@ -1,6 +1,7 @@
 #include <sodium.h>
 #include <stdio.h>
 
+#include "client/base/hash.h"
 #include "server/cluster/map.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
@@ -227,8 +228,11 @@ START_TEST(a_slow_follower_counts_a_page_for_each_row)
 {
     enum { ROWS = 3000 };
     memory_bytes = 8 << 20;
-    begin_sized(3, 64 << 20, "800000");
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    static char incompressible[100001];
+    for (uint64_t i = 0, seed = 1; i + 1 < sizeof incompressible; i++)
+        incompressible[i] = (char)('0' + kv_random_next(&seed) % 64);
+    begin_sized(3, 64 << 20, incompressible);
+    send_to_all_keys(KV_OP_APPEND, 2, ":100000\r\n");
     run(5000);
     uint32_t follower = group_leader_node(group_of_keys()) % 3 + 1;
     disk_sim_hang(cluster_disk(cluster, follower), false, true);

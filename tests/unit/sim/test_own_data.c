@@ -1,6 +1,7 @@
 #include <sodium.h>
 #include <stdio.h>
 
+#include "client/base/hash.h"
 #include "server/request/request.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/sim/cluster.h"
@@ -63,7 +64,8 @@ static enum kv_err ask(enum kv_op op, const struct kv_slice *args, uint32_t arg_
 
 static enum kv_err ask_row(enum kv_op op, const char *prefix, uint32_t n)
 {
-    static const uint8_t row[ROW_BYTES];
+    static uint8_t row[ROW_BYTES]; /* incompressible */
+    for (uint64_t i = 0, seed = 1; i < sizeof row; i++) row[i] = (uint8_t)kv_random_next(&seed);
     char key[32];
     snprintf(key, sizeof key, "%s%u", prefix, n);
     return ask(op, (struct kv_slice[]){kv_str(key), kv_slice(row, sizeof row)}, op == KV_OP_SET ? 2 : 1);

@@ -73,7 +73,10 @@ static void checkpoint(void)
 
 static void counted_open(void)
 {
-    static struct exec_state state = {counted_get, counted_get_row, counted_get_page, may_have_elements};
+    static struct exec_state state = {.get = counted_get,
+                                      .get_row = counted_get_row,
+                                      .get_page = counted_get_page,
+                                      .may_have_elements = may_have_elements};
     node_init(&node, 1);
     node.options.memtable_bytes_max = 256 << 20;
     ck_assert_int_eq(node_open(&node), KV_OK);

@@ -7,6 +7,7 @@
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "storage/disk/disk_mem.h"
 #include "storage/format/command.h"
+#include "storage/format/stored_row.h"
 #include "storage/format/value.h"
 #include "tests/unit/unit.h"
 
@@ -279,8 +280,12 @@ static inline void rows_text(uint32_t k, const char *keys, struct kv_buf *out)
         struct checkpoint_cursor *cursor;
         struct store_row row;
         ck_assert_int_eq(ops->seek(view, (enum store_class)c, range.from, &cursor), KV_OK);
-        while (ops->next(cursor, &row) == KV_OK && kv_range_has(range, row.key))
+        while (ops->next(cursor, &row) == KV_OK && kv_range_has(range, row.key)) {
+            struct kv_arena memory = {0};
+            if (!stored_row_decode(row.class, row.key, &row.value, &memory)) abort();
             kv_buf_printf(out, " %d%c=%04lx", c, row.key.data[0], kv_hash64(row.value, 0) >> 48);
+            kv_arena_free(&memory);
+        }
         ops->close(cursor);
     }
     ops->view_close(view);

@@ -35,7 +35,7 @@ static void flip_last_bit(struct kv_slice value)
     ((uint8_t *)(uintptr_t)value.data)[value.size - 1] ^= 1;
 }
 
-/* In the memtable, and in the row cache if that has a copy. */
+/* In the memtable or the checkpoint, and in the row cache if that has a copy. */
 static void damage(struct group *g, enum store_class class, const struct kv_key *from)
 {
     struct store_iterator rows;
@@ -45,6 +45,12 @@ static void damage(struct group *g, enum store_class class, const struct kv_key 
     store_iterator_open(&rows, g->w->store, class, range, STORE_ASCENDING);
     ck_assert_int_eq(store_iterator_next(&rows, &row), KV_OK);
     flip_last_bit(row.value);
+    struct checkpoint *c = g->w->o.checkpoint;
+    struct checkpoint_view *view;
+    ck_assert_int_eq(c->ops->view_open(c, &view), KV_OK);
+    if (c->ops->get(view, class, row.key, row.sub, &cached) == KV_OK && cached.data != row.value.data)
+        flip_last_bit(cached); /* the iterator may have given a decoded copy */
+    c->ops->view_close(view);
     ck_assert_int_eq(store_get(g->w->store, class, row.key, row.sub, &cached), KV_OK);
     if (!kv_slice_eq(cached, row.value)) flip_last_bit(cached);
     store_iterator_close(&rows);

@@ -1,0 +1,139 @@
+/* A string in pieces answers every command as a whole one does, and leaves no row behind. */
+#include "client/base/hash.h"
+#include "storage/store/store_iterator.h"
+#include "tests/unit/sim/transactions.h"
+
+enum { STEPS = 1200 };
+
+/* K and L stand for keys, N for a number, B for a bit offset, V for a value. */
+static const char *const forms[] = {"SET K V",
+                                    "SET K V",
+                                    "SET K V GET",
+                                    "MSET K V K V L V",
+                                    "APPEND K V",
+                                    "SETRANGE K N V",
+                                    "SETBIT K B 1",
+                                    "SETBIT K B 0",
+                                    "GETBIT K B",
+                                    "GET K",
+                                    "MGET K L",
+                                    "STRLEN K",
+                                    "GETRANGE K N N",
+                                    "GETRANGE K -N -1",
+                                    "BITCOUNT K",
+                                    "BITCOUNT K B B BIT",
+                                    "BITPOS K 1 N",
+                                    "BITPOS K 0 B B BIT",
+                                    "BITOP XOR K L K",
+                                    "BITOP AND K K L",
+                                    "BITOP NOT K L",
+                                    "BITFIELD K INCRBY i13 B N GET u8 B",
+                                    "BITFIELD_RO K GET i64 B",
+                                    "EXPIREAT K 4000000000",
+                                    "EXPIRETIME K",
+                                    "PERSIST K",
+                                    "GETEX K PXAT 4000000000001",
+                                    "TYPE K",
+                                    "OBJECT ENCODING K",
+                                    "RENAME K L",
+                                    "COPY K L REPLACE",
+                                    "GETDEL K",
+                                    "DEL K",
+                                    "GETSET K V",
+                                    "LCS K L",
+                                    "DUMP K",
+                                    "SET K 1000000000000000",
+                                    "INCR K",
+                                    "SADD s V",
+                                    "SUNIONSTORE K s",
+                                    "SORT s BY nosort GET K*"};
+
+static void form_expand(uint64_t *seed, struct kv_buf *text)
+{
+    const char *form = forms[kv_random_next(seed) % (sizeof forms / sizeof *forms)];
+    for (const char *c = form; *c != '\0'; c++) {
+        uint32_t r = (uint32_t)kv_random_next(seed);
+        bool stands_alone = c > form && (c[-1] == ' ' || c[-1] == '-') && (c[1] == ' ' || c[1] == '\0' || c[1] == '*');
+        if (!stands_alone || strchr("KLNBV", *c) == NULL) kv_buf_append_u8(text, (uint8_t)*c);
+        else if (*c == 'N' || *c == 'B') kv_buf_printf(text, "%u", r % (*c == 'N' ? 120 : 900));
+        else if (*c == 'V') kv_buf_printf(text, "%0*u", (int)(r % 90), r);
+        else kv_buf_append_u8(text, (uint8_t) "abz"[r % 3]);
+    }
+}
+
+static uint32_t element_rows(void)
+{
+    struct store_iterator rows;
+    uint32_t count = 0;
+    run_for(KV_SECONDS(1));
+    store_iterator_open(&rows, cluster_worker(cluster, 2)->store, STORE_ELEMENTS, (struct kv_range){0},
+                        STORE_ASCENDING);
+    for (struct store_row row; store_iterator_next(&rows, &row) == KV_OK;) count++;
+    store_iterator_close(&rows);
+    return count;
+}
+
+static void replies_compare(uint32_t piece_bytes, bool records, uint64_t *hashes)
+{
+    uint64_t seed = 1;
+    server_limits.string_piece_bytes = piece_bytes;
+    start_partitioned();
+    for (uint32_t step = 0; step < STEPS; step++) {
+        struct kv_buf text = {0};
+        for (uint32_t i = 0; i < (step % 2 == 0 ? 1 : 3); i++) {
+            form_expand(&seed, &text);
+            kv_buf_append_u8(&text, ';');
+        }
+        text.data[text.size - 1] = '\0';
+        const char *reply = (step % 2 == 0 ? ask : ask_txn)(1 + step % 3, (const char *)text.data);
+        uint64_t hash = kv_hash64(kv_buf_slice(&last.text), 0);
+        if (records) hashes[step] = hash;
+        ck_assert_msg(hashes[step] == hash, "step %u: %s: %s", step, text.data, reply);
+        if (step % 100 == 0) store_checkpoint(cluster_worker(cluster, 1 + step % 3)->store, NULL);
+        kv_buf_free(&text);
+    }
+    ask(1, "DEL a b z s");
+    ck_assert_uint_eq(element_rows(), 0);
+    ask(1, "SETBIT a 799 1");
+    ck_assert_uint_eq(element_rows(), records ? 0 : (100 + piece_bytes - 1) / piece_bytes);
+    ask(1, "PEXPIRE a 1");
+    ck_assert_uint_eq(element_rows(), 0);
+    finish();
+    server_limits = server_limits_default;
+}
+
+START_TEST(pieces_change_no_reply)
+{
+    static uint64_t hashes[STEPS];
+    replies_compare(server_limits_default.string_piece_bytes, true, hashes);
+    replies_compare(13, false, hashes);
+}
+END_TEST
+
+static uint64_t bytes_written_by(const char *command)
+{
+    struct store_stats before, after;
+    struct store *store = cluster_worker(cluster, 1)->store;
+    store_checkpoint(store, NULL);
+    run_for(KV_SECONDS(1));
+    store_stats(store, &before);
+    ask(1, command);
+    run_for(KV_MS(200));
+    store_stats(store, &after);
+    return after.memtable_bytes - before.memtable_bytes;
+}
+
+START_TEST(a_small_change_writes_one_piece)
+{
+    start((struct cluster_options){.nodes = 1});
+    ck_assert_str_eq(ask(1, "SETBIT k 8000000 1"), ":0\r\n");
+    ck_assert_uint_lt(bytes_written_by("SETBIT k 100000 1"), 20000);
+    ck_assert_uint_lt(bytes_written_by("SETRANGE k 500000 abc"), 20000);
+    ck_assert_uint_lt(bytes_written_by("APPEND k abc"), 20000);
+    ck_assert_uint_lt(bytes_written_by("EXPIRE k 1000"), 1000);
+    ck_assert_str_eq(ask(1, "BITCOUNT k"), ":22\r\n");
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("pieces", pieces_change_no_reply, a_small_change_writes_one_piece)
