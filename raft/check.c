@@ -92,6 +92,6 @@ void raft_check(const struct raft *r)
     assert(r->send_count <= RAFT_READY_MAX && r->send_durable_count <= DURABLE_QUEUE_MAX);
     assert(r->held_count == 0 || r->hard_sequence > r->durable_sequence);
     if (!r->stirred && !r->taken) assert(raft_is_silent(r) && (r->role != RAFT_LEADER || replicate_is_done(r)));
-    bool is_asked = r->reads_count > 0 && r->reads[r->reads_count - 1].round == 0; /* and no round was begun for it */
-    if (!r->stirred && !r->taken && r->role == RAFT_LEADER) assert(!is_asked || r->commit <= r->inherited);
+    if (!r->stirred && !r->taken && r->role == RAFT_LEADER) assert(!read_is_due(r));
+    assert(r->promise_until <= r->bound_until);
 }

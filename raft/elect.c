@@ -1,8 +1,9 @@
 /* Roles, timers and votes.
  * (1) A replica votes once a term, and its own vote counts only once it is durable.
- * (2) Until its promise to a leader ran out on its own clock it grants neither vote nor
- *     pre-vote, and does not even learn the term of who asks; only a VOTE flagged
- *     `transfer` overrides that, since the old leader gave up its lease before (R2).
+ * (2) For lease_ns after it heard a leader it grants neither vote nor pre-vote, and does
+ *     not even learn the term of who asks (dissertation 4.2.3). A VOTE flagged `transfer`
+ *     overrides that, since the old leader gave up its lease before (R2). So does the end
+ *     of the connection to the leader, unless that asked for a promise.
  * (3) After a restart it does not know what it promised: it keeps silent for a lease.
  *     Even a sole voter: it may be the only one left of a configuration whose leader, not
  *     yet aware that it was removed, still reads by the lease promised to it.
@@ -88,18 +89,21 @@ static void lead(struct raft *r)
     }
 }
 
+static void ask_vote(struct raft *r, enum raft_msg_type type, raft_id to, bool transfer)
+{
+    struct raft_msg *m = type == RAFT_VOTE ? raft_send_durable(r, type, to) : raft_send(r, type, to);
+    m->term = type == RAFT_VOTE ? r->term : r->term + 1;
+    m->index = r->log.last;
+    m->index_term = runs_last_term(&r->log);
+    m->transfer = transfer;
+}
+
 static void ask_votes(struct raft *r, enum raft_msg_type type, bool transfer)
 {
     for (uint32_t i = 0; i < r->peer_count; i++) {
         struct peer *p = &r->peers[i];
         p->ballot = BALLOT_NONE;
-        if (p->id == r->o.id || !conf_is_voter(&r->conf, p->id)) continue;
-        struct raft_msg *m =
-            type == RAFT_VOTE ? raft_send_durable(r, type, p->id) : raft_send(r, type, p->id);
-        m->term = type == RAFT_VOTE ? r->term : r->term + 1;
-        m->index = r->log.last;
-        m->index_term = runs_last_term(&r->log);
-        m->transfer = transfer;
+        if (p->id != r->o.id && conf_is_voter(&r->conf, p->id)) ask_vote(r, type, p->id, transfer);
     }
 }
 
@@ -168,8 +172,8 @@ void elect_tick(struct raft *r)
         return;
     }
     if (r->now < r->elect_at || (r->role == RAFT_CANDIDATE && conf_is_sole(&r->conf, r->o.id))) return;
-    if (r->now < r->promise_until) {
-        r->elect_at = r->promise_until;
+    if (r->now < r->bound_until) {
+        r->elect_at = r->bound_until;
     } else if (!may_campaign(r) || (r->vote != 0 && r->durable_term < r->term)) {
         r->elect_at = r->now + r->timeout;
     } else {
@@ -187,11 +191,11 @@ void elect_resume(struct raft *r)
     else r->elect_at = r->now;
 }
 
-/* Bound by a promise to a leader, or by the lease it holds itself. */
+/* Bound to a leader, or a leader to which the others are. */
 static bool is_bound(const struct raft *r)
 {
-    if (r->role == RAFT_LEADER) return lease_is_live(r, r->now);
-    return r->now < r->promise_until;
+    if (r->role == RAFT_LEADER) return followers_are_bound(r, r->now);
+    return r->now < r->bound_until;
 }
 
 /* VOTE or PREVOTE with a term not below ours. */
@@ -225,6 +229,9 @@ enum raft_verdict elect_asked(struct raft *r, const struct raft_msg *m)
     reply->transfer = soft && r->is_restarted;
     reply->index = r->commit;
     reply->index_term = runs_term(&r->log, r->commit);
+    /* It cannot win, and we can. It may have dropped our own question, because it saw the leader go later than we did. */
+    const struct peer *rival = r->role == RAFT_PRECANDIDATE && soft && !complete ? conf_peer(r, m->from) : NULL;
+    if (rival != NULL && rival->ballot == BALLOT_NONE) ask_vote(r, RAFT_PREVOTE, rival->id, false);
     return RAFT_OK;
 }
 
@@ -272,7 +279,7 @@ enum raft_verdict elect_timeout_now(struct raft *r, const struct raft_msg *m)
 void raft_campaign(struct raft *r, uint64_t now_ns)
 {
     raft_at(r, now_ns);
-    if (r->role == RAFT_LEADER || r->role == RAFT_CANDIDATE || r->leader != 0 || r->now < r->promise_until || !may_campaign(r))
+    if (r->role == RAFT_LEADER || r->role == RAFT_CANDIDATE || r->leader != 0 || r->now < r->bound_until || !may_campaign(r))
         return;
     stand(r);
 }
@@ -345,8 +352,8 @@ void raft_yield(struct raft *r, uint64_t now_ns)
     elect_follow(r, r->term, 0);
 }
 
-/* The k-th of the remaining voters waits k x stagger after its promise (R13), so that the
- * first to ask finds the promises of the others run out and nobody to compete with. */
+/* The k-th of the remaining voters waits k x stagger, after its promise if it gave one (R13), so that
+ * the first to ask finds the others free and nobody to compete with. */
 void raft_peer_closed(struct raft *r, raft_id peer, uint64_t after_ns, uint64_t now_ns)
 {
     raft_at(r, now_ns);
@@ -364,6 +371,7 @@ void raft_peer_closed(struct raft *r, raft_id peer, uint64_t after_ns, uint64_t 
     uint64_t k = 0;
     for (uint32_t i = 0; i < r->peer_count && r->peers[i].id != r->o.id; i++)
         k += r->peers[i].id != peer && conf_is_voter(&r->conf, r->peers[i].id);
+    r->bound_until = r->promise_until;
     uint64_t from = (r->promise_until > r->now ? r->promise_until : r->now) + after_ns;
     if (from + k * r->o.stagger_ns < r->elect_at) r->elect_at = from + k * r->o.stagger_ns;
     raft_trace(r, "peer-closed", peer, k);

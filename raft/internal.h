@@ -148,10 +148,12 @@ struct raft {
     uint64_t random; /* state of the jitter */
     uint64_t elect_at, timeout;
     uint64_t timer_ns;       /* when that timeout began */
-    uint64_t promise_until;  /* no vote before; also the silence after a restart (R2) */
+    uint64_t promise_until;  /* a lease may rest on it; also the silence after a restart (R2) */
+    uint64_t bound_until;    /* no vote before: that promise, or longer while the leader seems alive */
     raft_term deferred_term; /* a TIMEOUT_NOW that waits for a configuration to be applied */
     bool yielded;
     uint8_t campaigns;     /* since it last knew a leader */
+    uint16_t spared;       /* a leader's; bits, by place in `peers`: the last batch of reads did not need them */
     raft_index verified;   /* follower: equal to the leader's log up to here, in memory */
     raft_index owed_index; /* the snapshot its log was given up for; 0: none */
     raft_term owed_term;
@@ -169,6 +171,7 @@ struct raft {
     uint64_t transfer_until, transfer_again;
     uint64_t round, round_at, read_batch; /* round_at: when `round` began */
     uint64_t rest_round;
+    uint64_t read_sent_ns; /* when the last batch of reads got its round, or was sent to the leader */
 
     struct raft_conf conf;
     struct peer peers[RAFT_MEMBERS_MAX];
@@ -263,7 +266,8 @@ bool quiet_is_sound(const struct raft *r); /* what holds while it is quiet, or a
 /* read.c */
 void round_begin(struct raft *r);
 void round_acked(struct raft *r, struct peer *p, uint64_t round);
-bool lease_is_live(const struct raft *r, uint64_t now_ns); /* whatever has been committed */
+bool followers_are_bound(const struct raft *r, uint64_t now_ns); /* a quorum, to this leader and by its clock */
+bool read_is_due(const struct raft *r);                          /* read_flush() has a batch to send */
 void read_flush(struct raft *r);
 void read_confirm(struct raft *r);
 void read_refuse(struct raft *r);

@@ -94,7 +94,7 @@ struct raft *raft_init(void *memory, const struct raft_options *o, const struct 
     elect_timer(r);
     r->read_batch = raft_random(r); /* answers to questions of an earlier life must not fit */
     r->busy_ns = now_ns;
-    if (!b->fresh) r->promise_until = now_ns + o->lease_ns;
+    if (!b->fresh) r->promise_until = r->bound_until = now_ns + o->lease_ns;
     r->is_restarted = !b->fresh;
     r->role_dirty = true;
     r->stirred = true;
@@ -296,7 +296,7 @@ bool raft_has_ready(struct raft *r)
 {
     assert(!r->taken);
     if (!r->stirred) return false;
-    r->stirred = r->reads_count > 0 || !raft_is_silent(r) || (has_followers(r) && !replicate_is_done(r));
+    r->stirred = read_is_due(r) || !raft_is_silent(r) || (has_followers(r) && !replicate_is_done(r));
     return r->stirred;
 }
 
@@ -443,7 +443,7 @@ static enum raft_verdict step_outdated(struct raft *r, const struct raft_msg *m)
     return RAFT_STALE;
 }
 
-/* The leader of our term was heard: promise it a lease. */
+/* The leader of our term was heard: stay with it, and promise that if it reads by a lease. */
 static bool heard_leader(struct raft *r, const struct raft_msg *m)
 {
     if (!rollback_admits(r, m)) return false;
@@ -451,7 +451,8 @@ static bool heard_leader(struct raft *r, const struct raft_msg *m)
     r->is_restarted = false;
     r->timer_ns = r->now;
     r->elect_at = r->now + r->timeout;
-    if (r->now + r->o.lease_ns > r->promise_until) r->promise_until = r->now + r->o.lease_ns;
+    r->bound_until = r->now + r->o.lease_ns;
+    if (!m->no_lease) r->promise_until = r->bound_until;
     return true;
 }
 

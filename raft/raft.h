@@ -84,6 +84,7 @@ struct raft_msg {
     bool transfer;               /* VOTE: asked for by the old leader; overrides a lease promise (R2) */
     bool quiet;                  /* HEARTBEAT: be quiet with us; its REPLY: agreed */
     bool overtakes;              /* HEARTBEAT, set by the transport and echoed: APPENDs from before are still to come */
+    bool no_lease;               /* APPEND, HEARTBEAT, SNAPSHOT: the leader needs no promise (R2) */
     uint32_t entry_count;        /* APPEND: entries index+1 .. index+entry_count;   */
     uint32_t run_count;          /*   outbound: the caller fetches their bytes and may send fewer, see raft_sent();   */
     const struct raft_run *runs; /*   inbound: their terms, borrowed for the call.  */
@@ -139,13 +140,14 @@ struct raft_options {
     uint32_t drift_ppm;         /* bound on the rate error of any clock in the group */
     uint64_t election_ns;       /* each election waits a random time in [election, 2 x election) */
     uint64_t heartbeat_ns;      /* < election / 3 */
-    uint64_t lease_ns;          /* promise made with each heartbeat or append acknowledgement; <= election */
+    uint64_t lease_ns;          /* no vote for so long after hearing the leader; <= election */
     uint64_t quiet_ns;          /* a leader asks for quiet after so long with nothing to do; 0: it never does, nor agrees */
     uint64_t stagger_ns;        /* k-th voter waits k times this after a known death (R13) */
     uint32_t window_entries;    /* unacknowledged entries per follower; <= RAFT_WINDOW_MAX */
     uint32_t batch_entries;     /* entries per append message, at most */
     uint64_t seed;              /* election jitter, ids of reads; different on every node and at every start */
     bool prevote, check_quorum; /* both true in production; false only in transcripts of the bare algorithm */
+    bool lease_reads;           /* as a leader it trusts its clock: it asks for promises, and reads by the lease */
     uint32_t restart_skip;      /* about how many terms an election after a restart may skip (rollback.c); 0: none */
     void (*trace)(void *context, const char *event, uint64_t a, uint64_t b);
     void *trace_context; /* trace must not call back into the core */
@@ -182,6 +184,8 @@ uint64_t raft_deadline(const struct raft *r); /* when raft_tick() has something 
 enum raft_verdict raft_step(struct raft *r, const struct raft_msg *m, uint64_t now_ns);
 enum raft_verdict raft_propose(struct raft *r, uint32_t count, bool is_conf, raft_index *first, uint64_t now_ns);
 enum raft_verdict raft_read_index(struct raft *r, uint64_t context, uint64_t now_ns);
+/* Nothing has been sent for that ReadIndex yet, so its answer also holds for a read that arrives now. */
+bool raft_read_is_unsent(const struct raft *r, uint64_t context);
 /* target 0: the most advanced. While under way (an election timeout at most) proposals are
  * RAFT_WINDOW_FULL. Once the target was told, the lease is gone for the rest of the term, also
  * if the transfer fails: reads go by ReadIndex then. */
@@ -190,7 +194,9 @@ enum raft_verdict raft_transfer(struct raft *r, raft_id target, uint64_t now_ns)
  * others may be born later. It may itself be born again, after a restart, and the group have a leader: whoever knows that
  * does not help. Nothing happens while votes are on their way, and where it may not campaign or knows a leader. */
 void raft_campaign(struct raft *r, uint64_t now_ns);
-bool raft_lease_held(const struct raft *r, uint64_t now_ns); /* ask after the value is copied out; implies own-term commit */
+/* Ask after the value is copied out. Implies an own-term commit. Without `lease_reads` only a sole voter holds it. */
+bool raft_lease_held(const struct raft *r, uint64_t now_ns);
+bool raft_may_hold_lease(const struct raft *r); /* false: not at any time, as things are */
 /* It leads, and a quorum has answered a round that began after that time: nobody else was elected until then. Unlike a
  * lease, this also holds after a transfer that failed. */
 bool raft_led_beyond(const struct raft *r, uint64_t time_ns);

@@ -6,6 +6,8 @@
  *   - a lease held by a quorum's answers counts from when their rounds began, before
  *     anything was sent (R2), and is shortened by what two clocks may differ;
  *   - a read is confirmed by a quorum's answers to a round begun after it was asked.
+ * The second needs no clock, and is the default. A lease is wrong if the leader's clock
+ * stands still while the others' run, as it may in a paused virtual machine.
  * Nothing is served before an entry of our own term is committed: until then we do not
  * know what our predecessors committed. */
 #include "raft/internal.h"
@@ -28,7 +30,7 @@ void round_acked(struct raft *r, struct peer *p, uint64_t round)
     if (began > p->lease_from_ns) p->lease_from_ns = began;
 }
 
-bool lease_is_live(const struct raft *r, uint64_t now_ns)
+bool followers_are_bound(const struct raft *r, uint64_t now_ns)
 {
     if (r->role != RAFT_LEADER || r->lease_forfeited) return false;
     if (MUTANT(lease_while_quiet) && r->quiet) return true;
@@ -44,10 +46,15 @@ static bool own_term_committed(const struct raft *r)
     return r->commit > r->inherited || MUTANT(read_before_own_term);
 }
 
+bool raft_may_hold_lease(const struct raft *r)
+{
+    return r->role == RAFT_LEADER && (r->peer_count == 1 || r->o.lease_reads || conf_is_sole(&r->conf, r->o.id));
+}
+
 bool raft_lease_held(const struct raft *r, uint64_t now_ns)
 {
     if (MUTANT(lease_by_old_clock)) now_ns = r->now;
-    return lease_is_live(r, now_ns > r->now ? now_ns : r->now) && own_term_committed(r);
+    return raft_may_hold_lease(r) && followers_are_bound(r, now_ns > r->now ? now_ns : r->now) && own_term_committed(r);
 }
 
 bool raft_led_beyond(const struct raft *r, uint64_t time_ns)
@@ -95,9 +102,30 @@ void read_expire(struct raft *r)
     if (n > 0) drop_first(r, n);
 }
 
+static uint64_t batch_interval_ns(const struct raft *r)
+{
+    return r->o.election_ns / 16;
+}
+
+/* While one batch is under way the next one grows, so a busy group pays for one round trip at a time. Over a long or
+ * lossy link it waits only for that interval. RAFT_NEVER: there is no batch to send. */
+static uint64_t batch_due_ns(const struct raft *r)
+{
+    if (r->reads_count == 0 || r->reads[r->reads_count - 1].round != 0) return RAFT_NEVER;
+    if (r->role == RAFT_LEADER && !own_term_committed(r)) return RAFT_NEVER;
+    return r->reads[0].round == 0 ? r->now : r->read_sent_ns + batch_interval_ns(r);
+}
+
+bool read_is_due(const struct raft *r)
+{
+    return batch_due_ns(r) <= r->now;
+}
+
 uint64_t read_deadline(const struct raft *r)
 {
-    return r->reads_count > 0 ? r->reads[0].asked_ns + r->o.election_ns : RAFT_NEVER;
+    if (r->reads_count == 0) return RAFT_NEVER;
+    uint64_t expires_ns = r->reads[0].asked_ns + r->o.election_ns;
+    return r->reads[0].round != 0 && batch_due_ns(r) < expires_ns ? batch_due_ns(r) : expires_ns;
 }
 
 static bool enqueue(struct raft *r, raft_id from, uint64_t context)
@@ -116,22 +144,43 @@ enum raft_verdict raft_read_index(struct raft *r, uint64_t context, uint64_t now
     return enqueue(r, r->o.id, context) ? RAFT_OK : RAFT_WINDOW_FULL;
 }
 
-/* Before a ready: all reads asked since the last one share one round, or one message. */
+bool raft_read_is_unsent(const struct raft *r, uint64_t context)
+{
+    for (uint32_t i = r->reads_count; i > 0 && r->reads[i - 1].round == 0; i--)
+        if (r->reads[i - 1].from == r->o.id && r->reads[i - 1].context == context) return true;
+    return false;
+}
+
+/* While batches follow each other closely, only the quorum that confirmed the last one is asked. If one of those
+ * fails or slows down, the others' next heartbeat confirms the round, and they take its place. */
+static void ask_voters(struct raft *r)
+{
+    if (r->now >= r->read_sent_ns + batch_interval_ns(r)) r->spared = 0;
+    for (uint32_t i = 0; i < r->peer_count; i++)
+        if ((r->spared >> i & 1) == 0 && conf_is_voter(&r->conf, r->peers[i].id)) r->peers[i].beat_due = true;
+}
+
+static void note_spared(struct raft *r, uint64_t confirmed)
+{
+    static_assert(RAFT_MEMBERS_MAX <= 8 * sizeof r->spared, "a bit for each");
+    r->spared = 0;
+    for (uint32_t i = 0; i < r->peer_count; i++) r->spared |= (uint16_t)((r->peers[i].acked_round < confirmed) << i);
+}
+
+/* Before a ready: all reads that are not yet sent share one round, or one message. */
 void read_flush(struct raft *r)
 {
+    if (!read_is_due(r)) return;
     uint32_t first = r->reads_count;
     while (first > 0 && r->reads[first - 1].round == 0)
         first--;
-    if (first == r->reads_count) return;
     if (r->role == RAFT_LEADER) {
-        if (!own_term_committed(r)) return;
         round_begin(r);
         for (uint32_t i = first; i < r->reads_count; i++) {
             r->reads[i].round = r->round;
             r->reads[i].index = r->commit;
         }
-        for (uint32_t i = 0; i < r->peer_count; i++)
-            if (conf_is_voter(&r->conf, r->peers[i].id)) r->peers[i].beat_due = true;
+        ask_voters(r);
         read_confirm(r); /* a sole voter needs nobody */
     } else if (r->leader != 0 && r->send_count < RAFT_READY_MAX) {
         if (++r->read_batch == 0) r->read_batch = 1; /* 0 means not sent */
@@ -139,6 +188,7 @@ void read_flush(struct raft *r)
             r->reads[i].round = r->read_batch;
         raft_send(r, RAFT_READ, r->leader)->context = r->read_batch;
     }
+    r->read_sent_ns = r->now;
 }
 
 void read_confirm(struct raft *r)
@@ -148,14 +198,16 @@ void read_confirm(struct raft *r)
     uint32_t n = 0;
     for (; n < r->reads_count && r->reads[n].round != 0 && r->reads[n].round <= confirmed; n++)
         answer(r, &r->reads[n], r->reads[n].index);
-    if (n > 0) drop_first(r, n);
+    if (n == 0) return;
+    note_spared(r, r->reads[n - 1].round);
+    drop_first(r, n);
 }
 
 /* A follower's batch of reads, forwarded to us: answered by the lease, or after a round as our own. */
 enum raft_verdict read_asked(struct raft *r, const struct raft_msg *m)
 {
     if (r->role == RAFT_LEADER && conf_peer(r, m->from) == NULL) return RAFT_STALE;
-    if (r->role == RAFT_LEADER && lease_is_live(r, r->now) && own_term_committed(r)) {
+    if (raft_lease_held(r, r->now)) {
         /* Asked before now, and now nobody else can have committed anything. */
         answer(r, &(struct pending_read){.context = m->context, .from = m->from}, r->commit);
         return RAFT_OK;

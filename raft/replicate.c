@@ -72,9 +72,16 @@ uint64_t replicate_deadline(const struct raft *r)
     return at;
 }
 
+static struct raft_msg *send_to_follower(struct raft *r, enum raft_msg_type type, const struct peer *p)
+{
+    struct raft_msg *m = raft_send(r, type, p->id);
+    m->no_lease = !r->o.lease_reads || MUTANT(lease_unpromised);
+    return m;
+}
+
 static void send_beat(struct raft *r, struct peer *p, bool answered)
 {
-    struct raft_msg *m = raft_send(r, RAFT_HEARTBEAT, p->id);
+    struct raft_msg *m = send_to_follower(r, RAFT_HEARTBEAT, p);
     m->commit = min_index(r->commit, p->match);
     p->commit_told = m->commit;
     if (!answered) return;
@@ -91,7 +98,7 @@ static void send_beat(struct raft *r, struct peer *p, bool answered)
 static void send_snapshot(struct raft *r, struct peer *p)
 {
     if (p->acked_round == 0 || r->now - p->heard_ns > r->o.election_ns) return;
-    struct raft_msg *m = raft_send(r, RAFT_SNAPSHOT, p->id);
+    struct raft_msg *m = send_to_follower(r, RAFT_SNAPSHOT, p);
     m->index = r->log.base;
     m->index_term = r->log.base_term;
     m->commit = r->commit;
@@ -122,7 +129,7 @@ static void send_append(struct raft *r, struct peer *p)
     if (want > r->o.batch_entries) want = r->o.batch_entries;
     assert(r->run_pool_used + RUNS_PER_MSG <= RUN_POOL);
 
-    struct raft_msg *m = raft_send(r, RAFT_APPEND, p->id);
+    struct raft_msg *m = send_to_follower(r, RAFT_APPEND, p);
     struct raft_run *runs = &r->run_pool[r->run_pool_used];
     m->index = p->next - 1;
     m->index_term = runs_term(&r->log, m->index);
@@ -180,6 +187,7 @@ void replicate_send(struct raft *r)
         struct peer *p = &r->peers[i];
         if (p->id == r->o.id) continue;
         if (is_full(r)) return; /* the rest with the next ready */
+        if (p->beat_due && r->reads_count > 0) send_beat(r, p, true); /* the answer to an append waits for a disk */
         if (may_append(r, p)) {
             if (p->next > r->log.base)
                 send_append(r, p);

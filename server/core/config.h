@@ -121,6 +121,8 @@
       "interval between a leader's heartbeats")                                                                        \
     X(raft_lease, "raft.lease", DURATION, "200ms", 1000000, 60000000000,                                               \
       "how long a follower refuses to vote for another node after it hears from its leader")                           \
+    X(raft_lease_reads, "raft.lease_reads", BOOL, "false", 0, 1,                                                       \
+      "leaders read by a lease, without asking a majority; reads can be stale if this node's clock ever stops")        \
     X(raft_election, "raft.election", DURATION, "300ms", 1000000, 60000000000,                                         \
       "election timeout; a follower starts an election after one to two times this long without a leader")             \
     X(raft_busy_max, "raft.busy_max", DURATION, "5s", 0, 60000000000,                                                  \

@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/core/feature.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/group/rollback.h"
@@ -92,7 +93,6 @@ static void take_readies(struct group *g)
 void group_pump(struct group *g)
 {
     struct raft_write write;
-    g->is_asked = false;
     due_forget(g);
     if (g->stalled != NULL) append_offer(g, g->stalled);
     if (group_is_free(g) && g->lead_index != 0 && raft_appended(g->raft, &write)) { /* that is all the core has to say */
@@ -233,9 +233,11 @@ bool group_hand_over(struct group *g, uint64_t now_ns)
 
 /* ---- inputs ---- */
 
-void group_step(struct group *g, const struct raft_msg *m, const struct log_entry *entries)
+void group_step(struct group *g, const struct raft_msg *received, const struct log_entry *entries)
 {
     if (g->installing || g->dead || g->stalled != NULL) return; /* a lost message: it comes again */
+    struct raft_msg heeded = *received, *m = &heeded;
+    if (feature_level(g->w) < FEATURE_LEVEL_TOP) m->no_lease = false; /* until finalizing, every leader gets a promise */
     uint64_t now = env_now_ns(g->w->env);
     if (g->staged != NULL) group_pump(g); /* what we proposed goes first: the core may truncate it now */
     if (g->stalled != NULL) return;
@@ -254,11 +256,8 @@ void group_step(struct group *g, const struct raft_msg *m, const struct log_entr
         if (ok && raft_step(g->raft, m, now) == RAFT_OK) group_pump(g);
         staged_end(g->w, g->incoming); /* unless it stalled, and went along */
         g->incoming = NULL;
-    } else if (m->quiet && m->type == RAFT_HEARTBEAT && !rest_agrees(g, group_node_of(g, m->from))) {
-        struct raft_msg plain = *m;
-        plain.quiet = false;
-        raft_step(g->raft, &plain, now);
     } else {
+        if (m->quiet && m->type == RAFT_HEARTBEAT) m->quiet = rest_agrees(g, group_node_of(g, m->from));
         raft_step(g->raft, m, now);
     }
     if (!group_leads(g)) rollback_check(g, m);

@@ -67,7 +67,6 @@ struct group {
     bool is_dirty, settles;
     bool is_active; /* rest.c: ticks look at it */
     bool rowless;   /* an install was interrupted: it votes, by the snapshot it owes itself, and waits for another (R11) */
-    bool is_asked;  /* the ReadIndex of `read_context` is not yet on its way: later reads share it */
     bool scrubs;    /* group_hooks.applied is called after each entry */
     bool was_read : 1;
     bool is_spent : 1;            /* until the next tick (work_limit.h) */

@@ -143,6 +143,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
                              .seed = worker_random(w),
                              .prevote = true,
                              .check_quorum = true,
+                             .lease_reads = c->raft_lease_reads || MUTANT(lease_by_default),
                              .trace = raft_traced,
                              .trace_context = g};
     struct raft_run *runs = w->hooks->open(g) ? calloc(sg->log.run_count + 1, sizeof *runs) : NULL;

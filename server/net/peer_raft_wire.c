@@ -25,7 +25,8 @@ enum field {
     FIELD_ENTRIES = 13,
     FIELD_QUIET = 14,
     FIELD_OVERTAKES = 15,
-    FIELD_LAST = FIELD_OVERTAKES
+    FIELD_NO_LEASE = 16,
+    FIELD_LAST = FIELD_NO_LEASE
 };
 enum run_field { RUN_TERM = 1,
                  RUN_COUNT = 2,
@@ -69,7 +70,7 @@ static uint32_t entries_size(const struct log_entry *entries, uint32_t count, si
     return n;
 }
 
-enum { NUMBERS_BYTES_MAX = FIELD_RUNS * (1 + 10) };
+enum { NUMBERS_BYTES_MAX = FIELD_RUNS * (1 + 10), NO_LEASE_BYTES = 3 /* its tag takes two */ };
 
 static uint8_t *numbers_put(uint8_t *p, uint32_t group, const struct raft_msg *m)
 {
@@ -90,7 +91,8 @@ void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, c
 {
     uint8_t numbers[NUMBERS_BYTES_MAX]; /* to know their size */
     size_t numbers_size = (size_t)(numbers_put(numbers, group, m) - numbers);
-    size_t size = numbers_size + kv_wire_number_size(m->quiet) + kv_wire_number_size(m->overtakes);
+    size_t size = numbers_size + kv_wire_number_size(m->quiet) + kv_wire_number_size(m->overtakes) +
+                  (m->no_lease ? NO_LEASE_BYTES : 0);
     uint32_t count = entries_size(entries, entry_count, &size);
     uint8_t *into = kv_buf_reserve(b, kv_wire_bytes_size(size));
     if (into == NULL) return;
@@ -105,6 +107,7 @@ void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, c
     for (uint32_t i = 0; i < count; i++) p = kv_wire_bytes_put(p, FIELD_ENTRIES, entries[i].bytes);
     p = kv_wire_number_put(p, FIELD_QUIET, m->quiet);
     p = kv_wire_number_put(p, FIELD_OVERTAKES, m->overtakes);
+    if (m->no_lease) p = kv_varint_put(kv_varint_put(p, FIELD_NO_LEASE << 3 | KV_WIRE_VARINT), 1);
     assert(p == into + kv_wire_bytes_size(size));
     kv_buf_commit(b, kv_wire_bytes_size(size));
 }
@@ -210,6 +213,7 @@ static inline __attribute__((always_inline)) bool read_head(struct kv_slice mess
     m.transfer = n[FIELD_TRANSFER] != 0;
     m.quiet = n[FIELD_QUIET] != 0;
     m.overtakes = n[FIELD_OVERTAKES] != 0;
+    m.no_lease = n[FIELD_NO_LEASE] != 0;
     *group = (uint32_t)n[FIELD_GROUP];
     *out = m;
     return true;

@@ -120,7 +120,7 @@ def a_cut_off_node_says_so():
     assert three("GET", "/livez").json["ok"] and three("GET", "/readyz?exclude=partitions").json["ok"]
     until("the majority", lambda: sum(metrics(n)["kvd_raft_leaders"] for n in (1, 2)) == 9)
     until("its readiness", lambda: one("GET", "/readyz", want=None).status == 200)
-    assert resp.set("k0", "new")  # until the majority leads its partition, node 3 may read it under its lease
+    assert resp.set("k0", "new")  # the majority leads its partition
     before = metrics(3)
     refused = three("GET", url("k0"), want=503)
     assert refused.json["error"]["applied"] == "no" and refused.headers["Retry-After"] == "1"

@@ -81,7 +81,7 @@ with ThreadPoolExecutor(32) as pool:
     early = pool.submit(client.blpop, "early", 0)
     signal_others(signal.SIGSTOP)
     try:
-        # A leader's lease outlasts the pause for a moment, so these pops are logged and cannot commit.
+        # Leaders keep their role for a moment, so these pops begin and cannot end.
         pops = [pool.submit(client.blpop, [queue, "other"][:1 + i % 2], 0) for i, queue in enumerate(QUEUES)]
         group = pool.submit(client.xreadgroup, "group", "consumer", {"stream": ">"}, block=0)
         time.sleep(2)

@@ -115,6 +115,7 @@ static void step(struct world *w, struct input *in)
     uint8_t flags = byte(in);
     m->reject = flags & 1;
     m->transfer = flags & 2;
+    m->no_lease = flags & 128;
     if (flags & 4) m->term = raft_term_now(w->raft); /* or most messages would be outdated */
     if (flags & 8) m->from = raft_leader_now(w->raft);
     if (m->type == RAFT_APPEND) {
@@ -206,6 +207,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .seed = first,
         .prevote = first & 2,
         .check_quorum = first & 4,
+        .lease_reads = first & 32,
     };
     struct raft_conf c = {.voters = {1, 2, 3}, .voter_count = first & 8 ? 1 : 3};
     struct raft_boot b = {.conf = c, .fresh = first & 16};

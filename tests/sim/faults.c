@@ -1,3 +1,4 @@
+#include "server/core/node.h"
 #include "client/base/hash.h"
 #include "client/base/key.h"
 #include "tests/sim/swarm_impl.h"
@@ -213,9 +214,14 @@ static void slow_something(struct swarm *w, enum swarm_fault f, uint32_t node)
     calm_later(w, node);
 }
 
+static uint64_t pause_ns(struct swarm *w)
+{
+    return KV_MS(10) + swarm_below(w, swarm_chance(w, 500000) ? KV_MS(400) : KV_SECONDS(4));
+}
+
 static void pause_node(struct swarm *w, struct sim_host *h)
 {
-    uint64_t duration_ns = KV_MS(10) + swarm_below(w, swarm_chance(w, 500000) ? KV_MS(400) : KV_SECONDS(4));
+    uint64_t duration_ns = pause_ns(w);
     if (swarm_chance(w, 300000)) sim_host_stall(h, duration_ns);
     else sim_host_pause(h, duration_ns);
 }
@@ -395,6 +401,10 @@ static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
         return true;
     case SWARM_WALL: sim_host_wall_jump(h, (int64_t)swarm_below(w, KV_SECONDS(20)) - (int64_t)KV_SECONDS(10)); return true;
     case SWARM_DRIFT: drift(w); return true;
+    case SWARM_FREEZE:
+        if (cluster_worker(w->cluster, node)->config->raft_lease_reads) return false;
+        sim_host_freeze(h, pause_ns(w));
+        return true;
     case SWARM_DIVIDE: return divide(w, node);
     case SWARM_MOVE: return move(w, node);
     case SWARM_KEYSPACE: return keyspace(w, node);

@@ -101,6 +101,7 @@ static void tune(void *context, struct config *c)
     c->raft_heartbeat = c->raft_heartbeat * p->pace_percent / 100;
     c->raft_lease = c->raft_lease * p->pace_percent / 100;
     c->raft_election = c->raft_election * p->pace_percent / 100;
+    c->raft_lease_reads = (p->lease_nodes >> c->node_id % 32 & 1) != 0;
     c->raft_quiet = p->quiet_ns;
     c->raft_busy_max = p->busy_max_ns;
     c->coordinator_settle = p->settle_ns;
@@ -131,6 +132,11 @@ bool swarm_plan_has(const struct swarm_plan *p, enum swarm_fault f)
     return false;
 }
 
+bool swarm_clocks_are_sane(const struct swarm_plan *p)
+{
+    return !swarm_plan_has(p, SWARM_WALL) && !swarm_plan_has(p, SWARM_FREEZE);
+}
+
 /* Nodes that are not for everything: enough for the replicas to hold data, at least one to hold partition 0 and one to take
  * clients, the others as it comes. */
 static void roles_draw(struct sim *s, struct swarm_plan *p)
@@ -149,11 +155,16 @@ static void roles_draw(struct sim *s, struct swarm_plan *p)
 }
 
 /* The operator keeps the atlas from striking, so it comes in fewer runs. The workload ap_deadlines does nothing where
- * wall clocks jump, and needs an owner that misses writes. */
+ * wall clocks jump, and needs an owner that misses writes. After a freeze a node's time is wrong for a moment, so that
+ * comes only in runs that expect wrong clocks. */
 static bool is_drawn(struct swarm *w, enum swarm_fault f)
 {
     if (f == SWARM_REPLACE) return w->o.seed % 7 == 3;
     if (f == SWARM_OPERATOR) return w->o.seed % 7 == 1 || w->o.seed % 7 == 5;
+    if (f == SWARM_FREEZE) {
+        bool may_be_wrong = swarm_plan_has(&w->plan, SWARM_WALL) || (w->o.faults >> SWARM_WALL & 1) == 0;
+        return may_be_wrong && w->plan.lease_nodes != UINT32_MAX && !workload_set_has_deadlines(w);
+    }
     bool by_chance = sim_chance(w->sim, 500000);
     if (!workload_set_has_deadlines(w)) return by_chance;
     return f != SWARM_WALL && (by_chance || f == SWARM_DISK_FULL || f == SWARM_ISOLATE);
@@ -196,6 +207,8 @@ static void plan_draw(struct swarm *w)
         uint64_t node = 1 + sim_below(s, p->nodes), factor = power(s, 1, 3);
         if (sim_chance(s, 400000)) p->log_factor[node] = (uint32_t)factor;
     }
+    uint64_t leases = kv_hash64(kv_str("leases"), w->o.seed);
+    p->lease_nodes = leases % 5 < 2 ? 0 : leases % 5 < 4 ? UINT32_MAX : (uint32_t)(leases >> 32);
     for (uint32_t f = 0; f < SWARM_FAULT_COUNT; f++)
         if ((w->o.faults >> f & 1) != 0 && is_drawn(w, (enum swarm_fault)f))
             p->faults[p->fault_kinds++] = (enum swarm_fault)f;
@@ -250,7 +263,8 @@ static bool world_make(struct swarm *w)
                                   .think_max_ns = power(s, 20, 26),
                                   .timeout_ns = KV_SECONDS(3),
                                   .seed = sim_random(s),
-                                  .wall_is_sane = !swarm_plan_has(p, SWARM_WALL),
+                                  .wall_is_sane = swarm_clocks_are_sane(p),
+                                  .clocks_freeze = swarm_plan_has(p, SWARM_FREEZE),
                                   .skip_ops = w->o.skips == NULL ? NULL : w->o.skips->ops};
     wl.registers = (kinds & 1) != 0 ? 1 + (uint32_t)sim_below(s, 4) : 0;
     wl.counters = (kinds & 2) != 0 ? 1 + (uint32_t)sim_below(s, 3) : 0;

@@ -36,6 +36,7 @@
     X(CLIENT_CUT, "client-cut", "clients do not reach some nodes")                                                     \
     X(WALL, "wall", "wall clock jumps either way")                                                                     \
     X(DRIFT, "drift", "monotonic clocks run apart, within their bound")                                                \
+    X(FREEZE, "freeze", "a node without lease reads stands still, and so does its monotonic clock")                    \
     X(DIVIDE, "divide", "a partition is split, often at a key in use")                                                 \
     X(MOVE, "move", "a replica of a partition goes to another node")                                                   \
     X(KEYSPACE, "keyspace", "a keyspace is made, written to, or dropped")                                              \

@@ -22,6 +22,7 @@ struct swarm_plan {                             /* drawn once, at the start */
     uint64_t ap_repair_ns;                      /* short, so that tombstones are purged, or longer than the run */
     uint64_t dead_ns;                           /* a node that is away for so long is replaced */
     bool is_unfinalized;                        /* at the oldest feature level, until the operator finalizes */
+    uint32_t lease_nodes;                       /* bits, by node id: those with raft.lease_reads */
     bool cuts_reset;                            /* a link that is cut breaks its connections at once */
     uint32_t log_factor[CLUSTER_NODES_MAX + 1]; /* by node: a minority syncs so much slower than the others */
     enum swarm_fault faults[SWARM_FAULT_COUNT];
@@ -92,6 +93,7 @@ struct swarm {
 
 void swarm_fail(struct swarm *w, const char *format, ...) __attribute__((format(printf, 2, 3)));
 bool swarm_plan_has(const struct swarm_plan *p, enum swarm_fault f);
+bool swarm_clocks_are_sane(const struct swarm_plan *p);
 void swarm_start_node(struct swarm *w, uint32_t node);
 uint64_t swarm_below(struct swarm *w, uint64_t n); /* the faults' own chance */
 bool swarm_chance(struct swarm *w, uint32_t ppm);

@@ -153,9 +153,9 @@ def outside_split_text(run: Run) -> str:
 def cp_minority_text(run: Run, keyspace: Keyspace) -> str:
     served = served_in_split(run, keyspace, SIDES[0])
     if not served:
-        return "The CP minority served nothing. Its leaders may serve reads until their leases end, but no write."
+        return "The CP minority served nothing: reads and writes both need a majority."
     return (f"The CP minority served {len(served)} reads, all within {max(r.ended for r in served) - run.split:.2f} s "
-            "of the split: its leaders still held leases,\nand the majority elects no others until those have ended.")
+            "of the split,\nbefore the majority had elected other leaders.")
 
 
 def broken_promises(run: Run, stale: set[int]) -> list[str]:

@@ -9,8 +9,8 @@
 
 /* Reads (docs/guide/consistency.md). What a read rests on:
  *
- *   lease    a leader that holds it, asked after the value was copied out, or before a long read (R1, R6)
- *   round    an index that the leader named after the read was asked, by its lease or by ReadIndex; on any replica
+ *   round    an index that the leader named after the read was asked, by ReadIndex or by its lease; on any replica
+ *   lease    a sole voter's, or with raft.lease_reads; asked after the value was copied out, or before a long read (R1, R6)
  *   recent   the last such index, young enough for the read's bound; its age is asked after the value was copied out
  *   nothing  level any
  *
@@ -154,12 +154,12 @@ void group_read_unlocked(struct group *g, struct request *r)
     (void)read_now(g, r, PROOF_WAITED);
 }
 
-/* One ReadIndex serves every read that came before it left, at the end of this turn: a round of a leader's, or a
- * follower's question to it. */
+/* One ReadIndex serves every read that came before it left: a round of a leader's, or a follower's question to it.
+ * Those of all groups leave at the end of a turn, in one write to each node. */
 static void ask_index(struct group *g, struct request *r)
 {
     uint64_t now_ns = env_now_ns(g->w->env);
-    if (!g->is_asked) {
+    if (!raft_read_is_unsent(g->raft, g->read_context)) {
         enum raft_verdict verdict = raft_read_index(g->raft, g->read_context + 1, now_ns);
         if (verdict != RAFT_OK) { /* no leader; or no own-term commit yet, or too many under way */
             request_park(r, verdict == RAFT_NOT_LEADER ? 0 : KV_MS(2));
@@ -167,13 +167,11 @@ static void ask_index(struct group *g, struct request *r)
         }
         g->read_context++;
         g->w->replicas->read_rounds++;
+        group_touch(g);
     }
-    g->is_asked = true; /* until the next pump takes it */
     r->context = g->read_context;
     r->asked_ns = now_ns;
-    if (!request_own(r)) return;
-    read_queue(g, r, UINT64_MAX);
-    group_touch(g);
+    if (request_own(r)) read_queue(g, r, UINT64_MAX);
 }
 
 void group_read(struct group *g, struct request *r)
@@ -213,7 +211,7 @@ void group_read_warm(struct group *g, struct request *r)
         return;
     }
     /* Not by the lease while a committed split may be unapplied: who was born by it may lead elsewhere. */
-    bool current = g->role == RAFT_LEADER && g->lead_index != 0 && g->applied >= g->lead_index && g->applied == g->apply_to;
+    bool current = group_has_caught_up(g) && g->applied == g->apply_to && raft_may_hold_lease(g->raft);
     if (g->is_spent && (g->role == RAFT_LEADER || is_anywhere)) { /* its lease may end while it is queued */
         ask_index(g, r);
         return;

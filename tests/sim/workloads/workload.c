@@ -196,6 +196,7 @@ static void op_choose(struct client *c)
     if (client_chance(c, w->o.read_ppm)) {
         if (!c->native || !client_chance(c, w->o.level_ppm)) return;
         c->op.level = KV_LEVEL_LEASE + (enum kv_level)client_below(c, 3);
+        if (c->op.level == KV_LEVEL_BOUNDED && w->o.clocks_freeze) c->op.level = KV_LEVEL_LEASE;
         if (c->op.level == KV_LEVEL_BOUNDED) c->op.bounded_ms = UINT32_C(50) << client_below(c, 4);
         return;
     }

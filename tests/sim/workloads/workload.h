@@ -24,6 +24,7 @@ struct workload_options {
     uint32_t level_ppm;       /* of libkv's reads: at another level than linearizable */
     uint64_t timeout_ns;      /* after which a client gives up: info */
     bool wall_is_sane;        /* no wall clock jumps: a value lives about as long as it was given */
+    bool clocks_freeze;       /* so no node can bound the age of a read */
     const uint64_t *skip_ops; /* NULL, or bits: operations that are not asked */
 };
 struct workload_counts {

@@ -113,7 +113,7 @@ struct workload_set *workload_set_start(struct swarm *w)
                                                .cluster = w->cluster,
                                                .host = sim_host_add(w->sim, address),
                                                .random = random_of(w, table[i].name),
-                                               .wall_is_sane = !swarm_plan_has(&w->plan, SWARM_WALL),
+                                               .wall_is_sane = swarm_clocks_are_sane(&w->plan),
                                                .swarm = w};
         assert(r->context.host != NULL);
         r->state = r->plugin->start(&r->context);

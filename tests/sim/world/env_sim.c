@@ -187,9 +187,16 @@ void sim_net(struct sim *s, const struct sim_net *n)
 
 static uint64_t mono_at(const struct sim_host *h, uint64_t true_ns)
 {
+    if (true_ns < h->frozen_until) return h->frozen_mono;
     int64_t elapsed = (int64_t)(true_ns - h->anchor_true); /* below 0: the world looks at a host that is busy */
     int64_t drift = elapsed / 1000000 * h->drift_ppm + elapsed % 1000000 * h->drift_ppm / 1000000;
     return h->anchor_mono + (uint64_t)(elapsed + drift);
+}
+
+/* The same, as if it had never been frozen. */
+static uint64_t unfrozen_at(const struct sim_host *h, uint64_t true_ns)
+{
+    return mono_at(h, true_ns) + h->frozen_ns - (true_ns < h->frozen_until ? h->frozen_until - true_ns : 0);
 }
 
 /* The earliest true time at which the host's clock shows `mono`, or a little before:
@@ -215,7 +222,7 @@ static uint64_t sim_env_now_ns(struct env *e)
 static uint64_t sim_env_wall_ns(struct env *e)
 {
     struct sim_host *h = container_of(e, struct env_sim, env)->host;
-    return mono_at(h, sim_host_now(h)) + (uint64_t)h->wall_offset;
+    return unfrozen_at(h, sim_host_now(h)) + (uint64_t)h->wall_offset;
 }
 
 static uint64_t sim_env_random(struct env *e)
@@ -428,6 +435,11 @@ static void process_start(struct sim_host *h)
     p->next = h->process;
     h->process = p;
     h->busy_until = h->paused_until = 0;
+    if (h->sim->now < h->frozen_until) {
+        h->frozen_ns -= h->frozen_until - h->sim->now;
+        h->anchor_mono = h->frozen_mono;
+        h->anchor_true = h->frozen_until = h->sim->now;
+    }
 }
 
 struct sim_host *sim_host_add(struct sim *s, const char *address)
@@ -539,6 +551,17 @@ void sim_host_pause(struct sim_host *h, uint64_t duration_ns)
     if (h->sim->now + duration_ns > h->paused_until) h->paused_until = h->sim->now + duration_ns;
 }
 
+void sim_host_freeze(struct sim_host *h, uint64_t duration_ns)
+{
+    uint64_t now = h->sim->now;
+    if (now + duration_ns <= h->busy_until || now < h->frozen_until) return;
+    uint64_t from = h->busy_until > now ? h->busy_until : now; /* it has read its clock up to there */
+    h->anchor_mono = h->frozen_mono = mono_at(h, from);
+    h->anchor_true = h->frozen_until = now + duration_ns;
+    h->frozen_ns += h->frozen_until - from;
+    sim_host_pause(h, duration_ns);
+}
+
 void sim_host_stall(struct sim_host *h, uint64_t duration_ns)
 {
     hold(h, duration_ns, "stalled");
@@ -558,7 +581,7 @@ void sim_host_slow(struct sim_host *h, uint64_t cost_ns)
 void sim_host_wall_set(struct sim_host *h, int64_t error_ns)
 {
     uint64_t now = sim_host_now(h);
-    sim_host_wall_jump(h, (int64_t)(h->sim->wall_start_ns + now - mono_at(h, now)) + error_ns - h->wall_offset);
+    sim_host_wall_jump(h, (int64_t)(h->sim->wall_start_ns + now - unfrozen_at(h, now)) + error_ns - h->wall_offset);
 }
 
 void sim_host_wall_jump(struct sim_host *h, int64_t delta_ns)

@@ -94,6 +94,7 @@ void sim_host_start(struct sim_host *h);
 
 /* Faults of one host. */
 void sim_host_pause(struct sim_host *h, uint64_t duration_ns);            /* SIGSTOP .. SIGCONT */
+void sim_host_freeze(struct sim_host *h, uint64_t duration_ns);           /* likewise, with its monotonic clock */
 void sim_host_stall(struct sim_host *h, uint64_t duration_ns);            /* the same, but its second thread runs on */
 void sim_host_stutter(struct sim_host *h, uint32_t ppm, uint64_t max_ns); /* pauses between clock reads */
 void sim_host_slow(struct sim_host *h, uint64_t cost_ns);                 /* each callback takes so long */

@@ -43,6 +43,8 @@ struct sim_host {
     int32_t drift_ppm;
     uint64_t busy_until; /* true time */
     uint64_t paused_until;
+    uint64_t frozen_until, frozen_mono; /* the monotonic clock shows that until then */
+    uint64_t frozen_ns;                 /* what it will have lost by then, in all */
     uint64_t timers_late_ns;
     uint64_t lag; /* true time spent inside the current callback */
     uint64_t cost_ns;

@@ -89,6 +89,7 @@ static void cmd_set(struct stage *s, const struct args *a)
     if ((v = option(a, "quorum")) != NULL) s->options.check_quorum = strcmp(v, "off") != 0;
     if ((v = option(a, "hide")) != NULL) s->hide_beats = strcmp(v, "heartbeats") == 0;
     if ((v = option(a, "lease")) != NULL) s->options.lease_ns = number(v) * MS;
+    if ((v = option(a, "reads")) != NULL) s->options.lease_reads = strcmp(v, "lease") == 0;
     if ((v = option(a, "drift")) != NULL) s->options.drift_ppm = (uint32_t)number(v);
     if ((v = option(a, "quiet")) != NULL) s->options.quiet_ns = number(v) * MS;
     if ((v = option(a, "window")) != NULL) s->options.window_entries = (uint32_t)number(v);
@@ -603,6 +604,7 @@ static char *play(const char *path)
         .batch_entries = 16,
         .prevote = true,
         .check_quorum = true,
+        .lease_reads = true,
     };
     size_t length = 0;
     bool expected = false; /* between "----" and the empty line */

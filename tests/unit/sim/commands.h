@@ -53,6 +53,13 @@ static inline void count_links_dropped(void *context, uint32_t node, const char 
     links_dropped += strcmp(event, "link-down") == 0;
 }
 
+/* A `tune`: leaders answer reads at once, and for a moment without a majority. */
+static inline void read_by_leases(void *context, struct config *c)
+{
+    (void)context;
+    c->raft_lease_reads = true;
+}
+
 static inline void start(struct cluster_options o)
 {
     ck_assert_int_ge(sodium_init(), 0);

@@ -26,6 +26,7 @@ static void fence(void)
 static uint32_t partitions_listed(void)
 {
     uint32_t count = 0;
+    RUN_UNTIL(all_are_ready("UNFENCE"))
     for (uint32_t node = 1; node <= 3; node++)
         for (const char *at = step(node, "UNFENCE"); (at = strstr(at + 1, "\"partition\"")) != NULL;) count++;
     return count;
@@ -125,7 +126,6 @@ START_TEST(a_leader_whose_transfer_failed_is_listed)
     ck_assert(raft_term_now(g->raft) == term && !raft_lease_held(g->raft, env_now_ns(g->w->env)));
     RUN_UNTIL(all_are_ready("PIN"))
     ck_assert_ptr_nonnull(strstr(step(leader, "UNFENCE"), "\"ready\":false"));
-    RUN_UNTIL(all_are_ready("UNFENCE"))
     ck_assert_uint_eq(partitions_listed(), KV_PARTITIONS_DEFAULT);
     finish();
 }

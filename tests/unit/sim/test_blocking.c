@@ -370,7 +370,7 @@ END_TEST
 /* Its dedup record may be gone by then, and a second run would lose an element. */
 START_TEST(a_pop_in_doubt_is_not_sent_again_for_ever)
 {
-    begin(3);
+    begin_with(3, (struct cluster_options){.tune = read_by_leases}); /* so that its probe passes */
     uint32_t leader = leader_of("a");
     struct client *c = dial(leader);
     ask(leader, "RPUSH a first second");

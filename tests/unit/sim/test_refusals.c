@@ -98,7 +98,7 @@ START_TEST(a_read_without_locks_survives_a_change_of_type)
     server_limits.fetch_ahead_elements = 0;
     ask(1, "SADD b m");
     uint32_t leader = leader_of("a"), scores = 0, wrong_types = 0;
-    for (uint64_t head_start_us = 0; head_start_us < 3000; head_start_us += 50) {
+    for (uint64_t head_start_us = 0; head_start_us < 6000; head_start_us += 50) {
         struct answer write = {0};
         ask(leader, "ZUNIONSTORE a 1 b");
         uint32_t reader = leader % 3 + 1;

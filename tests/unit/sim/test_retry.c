@@ -73,7 +73,7 @@ START_TEST(a_half_done_del_is_completed_after_a_merge)
     start_with_keys(2);
     uint32_t gateway = leader_of("a"), other = leader_of("z");
     ck_assert_uint_ne(gateway, other);
-    cluster_crash(cluster, other, SIM_KILL);
+    cluster_crash(cluster, other, SIM_POWER); /* its links stay open, so no successor is elected in time */
     defaults.sequence = 7;
     defaults.deadline_ms = 10;
     ask(gateway, "DEL a z");

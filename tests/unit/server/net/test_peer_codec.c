@@ -80,6 +80,7 @@ static void pack_generated(uint32_t group, const struct raft_msg *m, const struc
     p.has_reject = p.reject = m->reject;
     p.has_transfer = p.transfer = m->transfer;
     p.has_quiet = p.quiet = m->quiet;
+    p.has_no_lease = p.no_lease = m->no_lease;
     for (uint32_t i = 0; i < count; i++) {
         bool conf = (entries[i].flags & LOG_ENTRY_CONF) != 0;
         if (i == 0 || entries[i].term != entries[i - 1].term || conf != ((entries[i - 1].flags & LOG_ENTRY_CONF) != 0)) {
@@ -113,6 +114,7 @@ START_TEST(raft_messages_are_peer_proto)
         struct log_entry entries[ENTRIES];
         uint32_t count = r & 1 ? 0 : (uint32_t)(r >> 1) % (ENTRIES + 1), group = (uint32_t)some(&seed);
         struct raft_msg m = {.type = (enum raft_msg_type)(r >> 8) % (RAFT_READ_REPLY + 1), .from = (raft_id)some(&seed), .to = (raft_id)some(&seed), .term = some(&seed), .index = some(&seed), .index_term = some(&seed), .commit = some(&seed), .context = some(&seed), .reject = r >> 20 & 1, .transfer = r >> 21 & 1, .quiet = r >> 22 & 1};
+        m.no_lease = r >> 23 & 1;
         uint64_t term = some(&seed) | 1;
         for (uint32_t i = 0; i < count; i++) {
             uint64_t e = kv_random_next(&seed);
@@ -131,6 +133,7 @@ START_TEST(raft_messages_are_peer_proto)
         ck_assert(got.message.type == m.type && got.message.from == m.from && got.message.to == m.to && got.message.term == m.term);
         ck_assert(got.message.index == m.index && got.message.index_term == m.index_term && got.message.commit == m.commit);
         ck_assert(got.message.context == m.context && got.message.reject == m.reject && got.message.transfer == m.transfer && got.message.quiet == m.quiet);
+        ck_assert(got.message.no_lease == m.no_lease);
         ck_assert_uint_eq(got.message.entry_count, count);
         uint32_t at = 0;
         for (uint32_t k = 0; k < got.message.run_count; k++)

@@ -153,10 +153,12 @@ START_TEST(a_short_range_read_of_a_cold_store_leaves_the_event_loop)
         ck_assert_uint_lt(i, 1000);
         ask_text(1, "GET b#", i);
     }
+    uint64_t rounds = w->replicas->read_rounds; /* a read asks for its round once its rows are there */
     send_text(1, "ZCARD a", 0, &a);
-    ck_assert(a.done);
+    ck_assert_uint_eq(w->replicas->read_rounds, rounds + 1);
+    ck_assert_str_eq(wait_for(&a), ":3\r\n");
     send_text(1, "ZLEXCOUNT a [y +", 0, &a);
-    ck_assert(!a.done);
+    ck_assert(!a.done && w->replicas->read_rounds == rounds + 1);
     ck_assert_str_eq(wait_for(&a), ":2\r\n");
     kv_buf_free(&a.text);
     finish();
