@@ -150,14 +150,15 @@ static bool parse_conditions(const struct kv_slice *a, uint32_t n, unsigned *out
     return true;
 }
 
-bool args_parse_expire(const struct kv_slice *a, uint32_t n, enum args_time form, uint64_t now_ms,
+bool args_parse_expire(const struct kv_slice *a, uint32_t n, enum args_time form, uint64_t now_ms, uint64_t start_ms,
                        struct args_expire *out, struct args_error *error)
 {
     assert(n >= 2);
     int64_t time;
     *out = (struct args_expire){0};
     if (!parse_conditions(a + 2, n - 2, &out->conditions, error) || !parse_integer(a[1], &time, error)) return false;
-    return to_deadline(time, form, now_ms, &out->deadline_ms) || refuse_time(error, times[form].expire_command);
+    return to_deadline(time, form, time > 0 ? start_ms : now_ms, &out->deadline_ms) ||
+           refuse_time(error, times[form].expire_command);
 }
 
 /* ---- counters ---- */

@@ -60,7 +60,8 @@ struct args_expire {
     int64_t deadline_ms; /* may be past, zero or negative */
     unsigned conditions;
 };
-bool args_parse_expire(const struct kv_slice *a, uint32_t n, enum args_time form, uint64_t now_ms,
+/* A lifetime counts from `start_ms`, which may be after `now_ms`. One of zero or less has ended all the same. */
+bool args_parse_expire(const struct kv_slice *a, uint32_t n, enum args_time form, uint64_t now_ms, uint64_t start_ms,
                        struct args_expire *out, struct args_error *error);
 
 /* What INCR, INCRBY and KVINCR add, and what DECR and DECRBY add. */

@@ -71,7 +71,7 @@ static void put(struct exec *x, struct dedup_id id, struct kv_slice value)
 static void pieces_write(struct exec *x, struct dedup_id id, struct kv_slice reply)
 {
     uint8_t v[STORE_DEDUP_VALUE_BYTES_MAX], sub[STORE_SUB_BYTES];
-    le64_put(v, x->clock_ms);
+    le64_put(v, exec_lifetime_start(x));
     for (size_t offset = 0; offset < reply.size; offset += PIECE_BYTES) {
         size_t size = reply.size - offset < PIECE_BYTES ? reply.size - offset : PIECE_BYTES;
         memcpy(v + STAMP_BYTES, reply.data + offset, size);
@@ -84,7 +84,7 @@ void dedup_record(struct exec *x, struct dedup_id id, const struct kv_reply *rep
 {
     uint8_t v[STORE_DEDUP_VALUE_BYTES_MAX];
     size_t size = DEDUP_HEADER_BYTES;
-    le64_put(v, x->clock_ms);
+    le64_put(v, exec_lifetime_start(x));
     v[8] = (uint8_t)reply->err;
     v[9] = 0;
     le32_put(v + 10, reply->version.epoch);

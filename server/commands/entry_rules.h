@@ -37,6 +37,7 @@ enum entry_rule {
     ENTRY_LAYOUTS = 4,              /* a keyspace has a layout */
     ENTRY_CONDITIONAL_ALTERS = 4,   /* an alteration is refused if the settings that it was based on have changed */
     ENTRY_FORMER_REPLICAS = 4,      /* cancelling the first alteration of `default` restores its number of replicas */
+    ENTRY_CLOCK_DOUBT = 5,          /* an entry may name a later time than its stamp, from which lifetimes count */
     ENTRY_IMPLIED_TARGETS = 5,      /* a keyspace records that nobody chose its target number of replicas */
     ENTRY_LIFETIMES = 5,            /* KVPUT takes a duration in place of a deadline */
     ENTRY_ALTERED_STRICTNESS = 5,   /* an AP keyspace may change between sloppy and strict quorums */

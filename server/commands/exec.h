@@ -65,6 +65,7 @@ struct exec {
     struct exec_state *state;
     const struct kv_key_rule *rule; /* how the partition's keys are encoded */
     uint64_t clock_ms;              /* expiry is judged by this alone (R14) */
+    uint64_t latest_ms;             /* the time may be as late as this; 0: it is not in doubt */
     uint64_t wall_ms;               /* reads only: a deadline in (clock_ms, wall_ms] sets needs_clock */
     struct kv_slice known;          /* the user key that known_key encodes, if its caller has done so; by address */
     const struct kv_key *known_key;
@@ -140,6 +141,11 @@ static inline uint64_t exec_seed_of_entry(uint64_t index, uint64_t stamp_ms)
 
 /* A fresh struct with the inputs of `x`, to run commands from inside one. Give it `reply` and `rows` of its own. */
 struct exec exec_nested(const struct exec *x);
+/* Where a new lifetime counts from, so that it is not cut short if the group clock leaps to another node's (R14). */
+static inline uint64_t exec_lifetime_start(const struct exec *x)
+{
+    return x->latest_ms > x->clock_ms ? x->latest_ms : x->clock_ms;
+}
 /* Takes what a function of the state returned. True: KV_OK. An error but KV_NOT_FOUND becomes a refusal or a fault. */
 bool exec_found(struct exec *x, enum kv_err err);
 /* Reads a row of any class. False: there is none, or the command has ended. */

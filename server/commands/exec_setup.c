@@ -19,6 +19,7 @@ void exec_init(struct exec *x, const struct exec_setup *setup)
     x->feature = setup->feature;
     x->value_bytes_max = setup->value_bytes_max;
     x->clock_ms = setup->clock_ms;
+    x->latest_ms = setup->latest_ms;
     x->dedup_retention_ms = setup->dedup_retention_ms;
     x->has_feed = setup->has_feed;
     x->state = is_provided(setup->state) ? setup->state : NULL;

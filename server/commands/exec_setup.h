@@ -16,7 +16,7 @@ struct exec_setup { /* struct exec describes the fields */
     enum exec_scope scope;
     const struct kv_key_rule *rule;
     uint32_t feature, value_bytes_max;
-    uint64_t clock_ms, dedup_retention_ms;
+    uint64_t clock_ms, latest_ms, dedup_retention_ms;
     bool has_feed;
     struct exec_state *state; /* absent: a nested run brings its own, or nothing is read */
     const struct exec_place *place;

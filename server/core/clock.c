@@ -39,6 +39,11 @@ uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall
     return is_off(ahead(wall_ms, steady)) ? steady : wall_ms;
 }
 
+uint64_t clock_latest_ms(const struct clock *c, uint64_t now_ns)
+{
+    return c->doubt_ms == 0 ? 0 : steady_ms(c, now_ns) + c->doubt_ms;
+}
+
 void clock_accept(struct clock *c, uint64_t now_ns, uint64_t wall_ms)
 {
     c->steady_ns = now_ns;
@@ -116,17 +121,30 @@ static bool awaits_floor(struct clock *c, struct clock_survey s, uint64_t now_ns
     return passed_ms(c->awaited_ns, now_ns) < CLOCK_FLOOR_WAIT_MS;
 }
 
+static uint64_t latest_wall_ms(struct clock_survey s, uint64_t wall_ms)
+{
+    for (uint32_t i = 0; i < s.count; i++)
+        if (s.others[i].wall_ms > wall_ms) wall_ms = s.others[i].wall_ms;
+    return wall_ms;
+}
+
 /* A clock counts as wrong if it is further before both the group clocks and the latest wall clock than these two are
  * apart. */
 static uint64_t estimate_ms(const struct clock *c, struct clock_survey s, uint64_t wall_ms)
 {
-    uint64_t confirmed_ms = confirmed_elsewhere_ms(s), latest_ms = wall_ms, floor_ms = known_floor_ms(c, s);
+    uint64_t confirmed_ms = confirmed_elsewhere_ms(s), floor_ms = known_floor_ms(c, s);
     if (confirmed_ms != 0) return confirmed_ms;
-    for (uint32_t i = 0; i < s.count; i++)
-        if (s.others[i].wall_ms > latest_ms) latest_ms = s.others[i].wall_ms;
+    uint64_t latest_ms = latest_wall_ms(s, wall_ms);
     uint64_t earlier_ms = latest_ms < floor_ms ? latest_ms : floor_ms;
     uint64_t apart_ms = (latest_ms > floor_ms ? latest_ms : floor_ms) - earlier_ms;
     return median_ms(s, wall_ms, earlier_ms > apart_ms ? earlier_ms - apart_ms : 0);
+}
+
+static uint64_t doubt_ms(struct clock_survey s, uint64_t wall_ms, uint64_t estimate)
+{
+    if (confirmed_elsewhere_ms(s) != 0 || MUTANT(clock_undoubted)) return 0;
+    int64_t lead_ms = ahead(latest_wall_ms(s, wall_ms), estimate);
+    return lead_ms > CLOCK_SKEW_MS_MAX ? (uint64_t)lead_ms : 0;
 }
 
 /* If nothing backs our wall clock and another contradicts it, either may be the wrong one. 0: no dispute. */
@@ -142,10 +160,12 @@ bool clock_judge(struct clock *c, struct clock_survey survey, uint64_t now_ns, u
 {
     assert(survey.count < survey.members && survey.members <= CLOCK_NODES_MAX);
     uint64_t time_ms = majority_ms(survey, wall_ms);
+    if (time_ms != 0 || survey.members == 1) c->doubt_ms = 0;
     if (time_ms != 0) {
         c->trust = CLOCK_CONFIRMED;
     } else if (c->trust != CLOCK_CONFIRMED && survey.count > 0) {
         time_ms = MUTANT(clock_own_word) ? wall_ms : estimate_ms(c, survey, wall_ms);
+        c->doubt_ms = doubt_ms(survey, wall_ms, time_ms);
         if (!awaits_floor(c, survey, now_ns, wall_ms)) c->trust = CLOCK_ESTIMATED;
     } else if (survey.count > 0) { /* we are contradicted, so our small steps must not add up */
         time_ms = steady_ms(c, now_ns);

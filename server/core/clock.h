@@ -8,7 +8,10 @@
  * A group clock only goes back on an administrator's order, so time must not leap on one node's word. A node keeps a
  * steady time, which runs by the monotonic clock, and follows its wall clock only while that is within
  * CLOCK_SKEW_MS_MAX of it. Only a majority of the cluster's wall clocks moves the steady time further. Until a
- * restarted node has met such a majority, it estimates the time from the nodes that it hears. */
+ * restarted node has met such a majority, it estimates the time from the nodes that it hears.
+ *
+ * If those disagree, any of them may turn out right, and no key may expire early. So keys expire by the estimate,
+ * which prefers an early clock, and new lifetimes count from the latest. */
 enum { CLOCK_SKEW_MS_MAX = 500, CLOCK_NODES_MAX = 64, CLOCK_FLOOR_WAIT_MS = 3000 };
 /* Group clocks further apart were not just read at different moments. The later must not judge the other's keys. */
 enum { CLOCK_GROUPS_APART_MS = 60000 };
@@ -23,6 +26,7 @@ struct clock {
     uint64_t steady_ns, steady_ms; /* a moment, and the time that was believed then */
     uint64_t floor_ms;             /* the latest group clock here; 0: there is none */
     uint64_t awaited_ns;           /* when an estimate first waited for that to be current */
+    uint64_t doubt_ms;             /* how far the latest wall clock is ahead of an estimate; 0: no doubt */
     int64_t ahead_ms;              /* our wall clock less the steady time, or else less the others' */
     enum clock_trust trust;
     bool alarm;
@@ -39,6 +43,7 @@ struct clock_reading { /* of another node, as of now */
 bool clock_has_time(const struct clock *c); /* at least a provisional one */
 /* While the time is CLOCK_UNKNOWN this is unchecked, and must not reach a group clock or a deadline. */
 uint64_t clock_believed_ms(const struct clock *c, uint64_t now_ns, uint64_t wall_ms);
+uint64_t clock_latest_ms(const struct clock *c, uint64_t now_ns); /* that it may be; 0: the time is not in doubt */
 /* `members` counts all nodes of the cluster; count < members <= CLOCK_NODES_MAX. */
 struct clock_survey {
     const struct clock_reading *others;

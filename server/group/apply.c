@@ -94,6 +94,7 @@ static struct exec *begin(struct group *g, uint64_t index, const struct log_entr
     if (MUTANT(ttl_by_local_clock) && env_wall_ms(w->env) > clock_ms + 4000) clock_ms = env_wall_ms(w->env);
     struct exec_events *events = w->changes_wanted != 0 ? w->hooks->events(g, e->term) : NULL;
     struct exec *x = execute_prepare(g, c->op, clock_ms, events);
+    x->latest_ms = c->latest_ms;
     if (ahead->has_key) {
         x->known = ahead->user_key;
         x->known_key = &ahead->key;

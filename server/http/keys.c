@@ -258,7 +258,7 @@ void http_key_put(struct http_exchange *x)
             http_refuse(x, 503, KV_LOADING, "this node has not checked its clock yet");
             return;
         }
-        uint64_t expire_ms = ttl_ms == 0 ? 0 : peer_clock_now_ms(x->connection->w) + ttl_ms;
+        uint64_t expire_ms = ttl_ms == 0 ? 0 : peer_clock_lifetime_start_ms(x->connection->w) + ttl_ms;
         args[2] = kv_slice(digits, kv_format_i64((int64_t)expire_ms, digits));
         args[3] = http_field(x, HTTP_CONTEXT);
         if (http_has(x, HTTP_CONTEXT)) write_submit(x, KV_OP_KVRESOLVE, args, 4);

@@ -12,6 +12,16 @@ static inline uint64_t peer_clock_now_ms(struct worker *w) /* the believed time 
     return clock_believed_ms(&w->clock, worker_event_now_ns(w), worker_event_wall_ms(w));
 }
 
+static inline uint64_t peer_clock_latest_ms(struct worker *w) /* clock_latest_ms() of this event */
+{
+    return w->clock.doubt_ms == 0 ? 0 : clock_latest_ms(&w->clock, worker_event_now_ns(w));
+}
+
+static inline uint64_t peer_clock_lifetime_start_ms(struct worker *w) /* a duration from now ends that long after it */
+{
+    return w->clock.doubt_ms == 0 ? peer_clock_now_ms(w) : peer_clock_latest_ms(w);
+}
+
 /* The node does not know the time, but will in a moment. Requests that depend on it wait. */
 static inline bool peer_clock_is_awaited(struct worker *w)
 {

@@ -118,6 +118,11 @@ static enum kv_err take_value(struct ap_command *c, enum ap_action action, const
     return values(c, action, &c->value, 1);
 }
 
+static uint64_t lifetime_start(const struct ap_command *c)
+{
+    return c->latest_ms > c->now_ms ? c->latest_ms : c->now_ms;
+}
+
 static enum kv_err assign(struct ap_command *c, const struct args_set *set)
 {
     enum kv_err err = needs_strings(c);
@@ -128,7 +133,7 @@ static enum kv_err parse_set(struct ap_command *c)
 {
     struct args_set set;
     struct args_error error;
-    if (!args_parse_set(c->request->args, c->request->arg_count, c->now_ms, &set, &error))
+    if (!args_parse_set(c->request->args, c->request->arg_count, lifetime_start(c), &set, &error))
         return refuse_args(c, &error);
     if (set.if_absent || set.if_present || set.returns_old) return needs_consensus(c, "SET with NX, XX or GET");
     if (set.if_equal != NULL) return needs_consensus(c, "SET with IFEQ");
@@ -144,7 +149,7 @@ static enum kv_err parse_setex(struct ap_command *c)
 {
     struct args_set set;
     struct args_error error;
-    if (!args_parse_setex(c->request->args, time_of(c), c->now_ms, &set, &error)) return refuse_args(c, &error);
+    if (!args_parse_setex(c->request->args, time_of(c), lifetime_start(c), &set, &error)) return refuse_args(c, &error);
     return assign(c, &set);
 }
 
@@ -152,7 +157,7 @@ static enum kv_err parse_put(struct ap_command *c)
 {
     struct args_set put;
     struct args_error error;
-    if (!args_parse_put(c->request->args, c->request->arg_count, c->now_ms, &put, &error))
+    if (!args_parse_put(c->request->args, c->request->arg_count, lifetime_start(c), &put, &error))
         return refuse_args(c, &error);
     if (put.if_absent) return needs_consensus(c, "put if absent");
     bool adds = c->conflict == KV_CONFLICT_SIBLINGS || c->conflict == KV_CONFLICT_SET;
@@ -174,7 +179,7 @@ static enum kv_err parse_resolve(struct ap_command *c)
     struct args_error error;
     enum kv_err err = needs_conflict(c, KV_CONFLICT_SIBLINGS);
     if (err != KV_OK) return err;
-    if (!args_parse_put(c->request->args, c->request->arg_count - 1, c->now_ms, &put, &error))
+    if (!args_parse_put(c->request->args, c->request->arg_count - 1, lifetime_start(c), &put, &error))
         return refuse_args(c, &error);
     err = take_context(c);
     return err == KV_OK ? take_value(c, AP_RESOLVE, &put) : err;
@@ -232,7 +237,8 @@ static enum kv_err parse_expire(struct ap_command *c)
 {
     struct args_expire expire;
     struct args_error error;
-    if (!args_parse_expire(c->request->args, c->request->arg_count, time_of(c), c->now_ms, &expire, &error))
+    if (!args_parse_expire(c->request->args, c->request->arg_count, time_of(c), c->now_ms, lifetime_start(c), &expire,
+                           &error))
         return refuse_args(c, &error);
     if (expire.conditions != 0) return needs_consensus(c, "EXPIRE with NX, XX, GT or LT");
     return change_deadline(c, expire.deadline_ms > 0 ? (uint64_t)expire.deadline_ms : 1); /* 0 would be PERSIST */

@@ -1,3 +1,4 @@
+#include "server/net/peer_clock.h"
 #include "server/quorum/operation.h"
 
 struct ap_command ap_command_of(struct ap *ap, const struct request *r, const struct kv_keyspace *k,
@@ -9,6 +10,7 @@ struct ap_command ap_command_of(struct ap *ap, const struct request *r, const st
                                .value_bytes_max = k->value_bytes_max,
                                .key = kv_key_slice(key),
                                .now_ms = ap_now_ms(ap),
+                               .latest_ms = peer_clock_latest_ms(ap->w),
                                .arena = &ap->scratch,
                                .reply = reply};
 }

@@ -23,6 +23,7 @@ struct command {
     uint32_t arg_count;
     uint32_t keyspace, range_epoch;
     uint64_t stamp_ms, seed;
+    uint64_t latest_ms; /* the latest of several clocks that disagree; 0: they do not */
     uint32_t feature;
     uint8_t client[COMMAND_CLIENT_BYTES];
     uint64_t sequence; /* 0 = no idempotency key */

@@ -56,6 +56,7 @@
     X(cache_takes_outdated_fetch, "a row fetched off the loop is cached although a checkpoint ended meanwhile")        \
     X(checkpoint_ahead_of_log, "a checkpoint does not wait until its entries are durable in the log")                  \
     X(checksum_skipped, "recovery believes a batch whose checksum is wrong")                                           \
+    X(clock_undoubted, "lifetimes count from the earlier of two clocks that disagree")                                 \
     X(clock_own_word, "a restarted node believes its own wall clock until a majority contradicts it")                  \
     X(clock_reset_revives, "a group clock is set back over keys that have expired")                                    \
     X(closed_client_pops, "a blocking pop goes on after its client has closed")                                        \

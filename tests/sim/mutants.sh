@@ -52,6 +52,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     apply_reads_freed_entries) echo sim/test_apply_ahead ;;
     map_without_fences | fence_ignores_leader | write_overtakes_failure | \
         resend_outlives_timeout) echo sim/test_write_order ;;
+    clock_undoubted) echo sim/test_wall_clocks ;;
     fetch_gap_ends_page) echo sim/test_fetch ;;
     cache_*) echo storage/store/test_store_get ;;
     scan_gap_hides_put | scan_shadows_newer_table) echo storage/store/test_scan ;;

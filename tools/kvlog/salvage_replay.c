@@ -212,6 +212,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
                                       .feature = descriptor_feature(own),
                                       .value_bytes_max = own->value_bytes_max,
                                       .clock_ms = g->mark.clock_ms,
+                                      .latest_ms = c->latest_ms,
                                       .dedup_retention_ms = own->dedup_retention_ms,
                                       .has_feed = own->feed_ms != 0,
                                       .state = &r->state,

@@ -367,7 +367,7 @@ static void run_once(struct txn_execution *r)
     }
     if (!run_body(r) && has_flag(r, KV_TXN_FORGET_CONFLICT)) return;
     uint64_t clock_ms = r->x.clock_ms;
-    r->x.clock_ms = keyed_stamp_ms(r->plan, clock_ms);
+    r->x.clock_ms = keyed_stamp_ms(r->plan, exec_lifetime_start(&r->x));
     dedup_record(&r->x, request_id, &request, DIGEST_BYTES);
     remember_reply(r, reply_id, DEDUP_KEYED_REPLY_BYTES);
     r->x.clock_ms = clock_ms;
@@ -386,7 +386,7 @@ void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const 
     } else if (err == KV_OK && plan.idempotency_key.size > 0) {
         txn_record_subs(&plan, &subs);
         if (!dedup_find(x, (struct dedup_id){plan.idempotency_key, subs.request}, &earlier)) {
-            x->clock_ms = keyed_stamp_ms(&plan, clock_ms);
+            x->clock_ms = keyed_stamp_ms(&plan, exec_lifetime_start(x));
             dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.request}, &request, DIGEST_BYTES);
             dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.reply}, refusal, DEDUP_KEYED_REPLY_BYTES);
             x->clock_ms = clock_ms;

@@ -289,7 +289,7 @@ static bool parse_deadline(struct exec *x, struct kv_slice text, bool is_absolut
     int64_t ttl = 0;
     if (!exec_integer(x, text, &ttl)) return false;
     if (ttl < 0) return args_refuse(x, "Invalid TTL value, must be >= 0");
-    *out = (uint64_t)ttl + (ttl == 0 || is_absolute ? 0 : x->clock_ms);
+    *out = (uint64_t)ttl + (ttl == 0 || is_absolute ? 0 : exec_lifetime_start(x));
     return *out <= INT64_MAX || args_refuse(x, "invalid expire time in 'restore' command");
 }
 

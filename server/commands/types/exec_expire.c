@@ -26,7 +26,7 @@ static void expire(struct exec *x, const struct kv_slice *a, uint32_t n, enum ar
     struct args_expire args;
     struct args_error error;
     struct exec_entry e;
-    if (!args_parse_expire(a, n, form, x->clock_ms, &args, &error)) {
+    if (!args_parse_expire(a, n, form, x->clock_ms, exec_lifetime_start(x), &args, &error)) {
         exec_refuse_args(x, &error);
         return;
     }

@@ -51,7 +51,7 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct args_set set;
     struct args_error error;
-    bool is_parsed = args_parse_set(a, n, x->clock_ms, &set, &error), compares = set.if_equal != NULL;
+    bool is_parsed = args_parse_set(a, n, exec_lifetime_start(x), &set, &error), compares = set.if_equal != NULL;
     if (compares && !entry_has(x, ENTRY_LATER_OPTIONS)) exec_refuse_syntax(x);
     else if (!is_parsed) exec_refuse_args(x, &error);
     if (x->refused != KV_OK || !value_fits(x, set.value)) return;
@@ -83,7 +83,7 @@ static void setex(struct exec *x, const struct kv_slice *a, enum args_time form)
 {
     struct args_set set;
     struct args_error error;
-    if (args_parse_setex(a, form, x->clock_ms, &set, &error)) set_plain(x, a[0], set.value, set.expire_ms);
+    if (args_parse_setex(a, form, exec_lifetime_start(x), &set, &error)) set_plain(x, a[0], set.value, set.expire_ms);
     else exec_refuse_args(x, &error);
 }
 
@@ -138,7 +138,7 @@ void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (!string_open(x, a[0], &e)) return;
-    if (e.live && !args_getex_deadline(&getex, x->clock_ms, &expire_ms, &error)) {
+    if (e.live && !args_getex_deadline(&getex, exec_lifetime_start(x), &expire_ms, &error)) {
         exec_refuse_args(x, &error);
         return;
     }

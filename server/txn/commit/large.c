@@ -9,6 +9,7 @@
 #include "server/commands/exec_setup.h"
 #include "server/core/feature.h"
 #include "server/group/state.h"
+#include "server/net/peer_clock.h"
 #include "server/pubsub/changes.h"
 #include "server/txn/commit/driver.h"
 #include "server/txn/commit/member.h"
@@ -163,6 +164,7 @@ static bool context_init(struct large *b, struct exec *context)
                                             .feature = feature_level(w),
                                             .value_bytes_max = b->value_bytes_max,
                                             .clock_ms = b->clock_ms,
+                                            .latest_ms = peer_clock_latest_ms(w),
                                             .dedup_retention_ms = b->clock_ms, /* it was sent only what is retained */
                                             .state = EXEC_ABSENT,
                                             .place = EXEC_ABSENT,

@@ -8,6 +8,7 @@
 #include "server/core/feature.h"
 #include "server/group/execute.h"
 #include "server/group/group_impl.h"
+#include "server/net/peer_clock.h"
 #include "server/pubsub/changes.h"
 #include "server/txn/commit/batch.h"
 #include "server/txn/locks/locks.h"
@@ -346,6 +347,7 @@ static void begin(struct execution *e)
                                    .feature = feature_level(w),
                                    .value_bytes_max = d->value_bytes_max,
                                    .clock_ms = group_time_ms(g),
+                                   .latest_ms = peer_clock_latest_ms(w),
                                    .dedup_retention_ms = d->dedup_retention_ms,
                                    .has_feed = d->feed_ms != 0,
                                    .state = EXEC_ABSENT,

@@ -1,6 +1,7 @@
 #include "server/commands/exec_setup.h"
 #include "server/core/feature.h"
 #include "server/group/state.h"
+#include "server/net/peer_clock.h"
 #include "server/pubsub/changes.h"
 #include "server/txn/commit/two_phase.h"
 
@@ -264,6 +265,7 @@ enum kv_err coordinator_execute(struct coordinator *c)
                                              .feature = feature_level(w),
                                              .value_bytes_max = c->value_bytes_max,
                                              .clock_ms = c->clock_ms,
+                                             .latest_ms = peer_clock_latest_ms(w),
                                              .dedup_retention_ms = c->clock_ms, /* it was sent only what is retained */
                                              .state = &c->space.cache.rows.state,
                                              .place = EXEC_ABSENT,

@@ -439,6 +439,56 @@ START_TEST(a_node_that_missed_a_reset_misleads_nobody)
 }
 END_TEST
 
+/* Nothing tells whether the later clock is ahead, or the earlier one stood still during the stop. */
+static void cut_power_for_an_hour_and_start_node_2_with_the_time_of_the_cut(void)
+{
+    for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_POWER);
+    jump(1, 1, HOUR_S);
+    jump(3, 3, HOUR_S);
+    restart(1, 2);
+}
+
+START_TEST(lifetimes_count_from_the_later_of_two_clocks)
+{
+    static const char *const writes[][2] = {
+        {"SET a v EX 600", "+OK\r\n"},
+        {"SETEX b 600 v", "+OK\r\n"},
+        {"MSET c v d v e v f v gone v", "+OK\r\n"},
+        {"EXPIRE c 600", ":1\r\n"},
+        {"GETEX d PX 600000", "$1\r\nv\r\n"},
+        {"EVAL return(redis.call('expire',KEYS[1],600)) 1 e", ":1\r\n"},
+        {"EVAL redis.call('setex',KEYS[1],600,1);redis.call('setex',KEYS[2],600,1) 2 f g", "_\r\n"},
+        {"EXPIRE gone 0", ":1\r\n"},
+        {"EXISTS gone", ":0\r\n"}};
+    start((struct cluster_options){.nodes = 3});
+    ck_assert_uint_eq(each("SET old", " v EX 600", "+OK\r\n"), KEYS);
+    cut_power_for_an_hour_and_start_node_2_with_the_time_of_the_cut();
+    for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) ck_assert_str_eq(ask(1, writes[i][0]), writes[i][1]);
+    ck_assert_uint_eq(each("EXISTS old", "", ":1\r\n"), KEYS);
+    restart(3, 3);
+    ck_assert_uint_eq(each("EXISTS old", "", ":0\r\n"), KEYS);
+    ck_assert_str_eq(ask(1, "EXISTS a b c d e f g"), ":7\r\n");
+    ck_assert_int_le(strtol(ask(1, "TTL a") + 1, NULL, 10), 600);
+    end();
+}
+END_TEST
+
+START_TEST(ap_lifetimes_count_from_the_later_of_two_clocks)
+{
+    begin(3);
+    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .mode = KV_MODE_AP};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    run_ms(2000);
+    cut_power_for_an_hour_and_start_node_2_with_the_time_of_the_cut();
+    ck_assert_str_eq(ask(1, "SET a v EX 600"), "+OK\r\n");
+    ck_assert_str_eq(ask(2, "SET b v"), "+OK\r\n");
+    ck_assert_str_eq(ask(2, "EXPIRE b 600"), ":1\r\n");
+    restart(3, 3);
+    ck_assert_str_eq(ask(3, "EXISTS a b"), ":2\r\n");
+    end();
+}
+END_TEST
+
 static void put_over_http(const char *wanted)
 {
     struct test_socket s;
@@ -492,4 +542,5 @@ UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_
           keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
           a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime,
           a_node_that_starts_with_the_time_of_its_stop_misleads_nobody, a_node_that_missed_a_reset_misleads_nobody,
-          a_sibling_gets_no_deadline_from_an_unchecked_clock)
+          a_sibling_gets_no_deadline_from_an_unchecked_clock, lifetimes_count_from_the_later_of_two_clocks,
+          ap_lifetimes_count_from_the_later_of_two_clocks)

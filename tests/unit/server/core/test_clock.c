@@ -140,6 +140,21 @@ START_TEST(without_a_quorum_a_node_waits_and_then_goes_by_its_own_group_clocks)
 }
 END_TEST
 
+START_TEST(clocks_that_disagree_are_a_doubt_until_a_majority_decides)
+{
+    for (uint64_t own_lead_ms = 0; own_lead_ms <= HOUR; own_lead_ms += HOUR) {
+        struct clock c = {.floor_ms = day, .is_floor_current = true};
+        judge(&c, 1, day + own_lead_ms, day + HOUR - own_lead_ms, 0);
+        ck_assert_uint_eq(believed(&c, 1, day + own_lead_ms), day);
+        ck_assert_uint_eq(clock_latest_ms(&c, 1000000), day + HOUR);
+        judge_alone(&c, 3, 101, day + own_lead_ms + 100); /* the other has gone, and may still be right */
+        ck_assert_uint_eq(clock_latest_ms(&c, 101000000), day + HOUR + 100);
+        judge(&c, 201, day + own_lead_ms + 200, day + HOUR - own_lead_ms + 200, day + 200);
+        ck_assert_uint_eq(clock_latest_ms(&c, 201000000), 0);
+    }
+}
+END_TEST
+
 START_TEST(one_of_the_others_is_no_alarm)
 {
     struct clock c = {0};
@@ -216,4 +231,5 @@ UNIT_MAIN("clock", a_clock_among_its_voters_is_followed, an_hour_back_is_an_alar
           one_of_the_others_is_no_alarm, all_clocks_jump_and_are_followed, stamps_never_go_back_nor_stand_still,
           a_monotonic_clock_that_goes_back_does_no_harm, small_steps_without_a_majority_do_not_add_up,
           a_node_that_waits_has_an_estimate_and_keeps_it_when_left_alone,
-          without_a_quorum_a_node_waits_and_then_goes_by_its_own_group_clocks)
+          without_a_quorum_a_node_waits_and_then_goes_by_its_own_group_clocks,
+          clocks_that_disagree_are_a_doubt_until_a_majority_decides)

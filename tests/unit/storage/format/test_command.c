@@ -14,6 +14,7 @@ static void command_check_same(const struct command *a, const struct command *b)
     ck_assert_uint_eq(a->keyspace, b->keyspace);
     ck_assert_uint_eq(a->range_epoch, b->range_epoch);
     ck_assert_uint_eq(a->stamp_ms, b->stamp_ms);
+    ck_assert_uint_eq(a->latest_ms, b->latest_ms);
     ck_assert_uint_eq(a->seed, b->seed);
     ck_assert_uint_eq(a->feature, b->feature);
     ck_assert_uint_eq(a->sequence, b->sequence);
@@ -74,6 +75,7 @@ START_TEST(commands_are_command_proto)
         if (r & 16) c.keyspace = (uint32_t)(kv_random_next(&seed) >> (bits | 32));
         if (r & 32) c.range_epoch = (uint32_t)(kv_random_next(&seed) >> (bits | 32));
         if (r & 64) c.stamp_ms = kv_random_next(&seed);
+        if (r >> 63) c.latest_ms = kv_random_next(&seed);
         if (r & 128) c.seed = kv_random_next(&seed);
         if (r & 256) c.feature = COMMAND_FEATURE;
         if (r & 512) {
@@ -90,6 +92,7 @@ START_TEST(commands_are_command_proto)
         m.has_keyspace = c.keyspace != 0, m.keyspace = c.keyspace;
         m.has_range_epoch = c.range_epoch != 0, m.range_epoch = c.range_epoch;
         m.has_stamp_ms = c.stamp_ms != 0, m.stamp_ms = c.stamp_ms;
+        m.has_latest_ms = c.latest_ms != 0, m.latest_ms = c.latest_ms;
         m.has_seed = c.seed != 0, m.seed = c.seed;
         m.has_feature = c.feature != 0, m.feature = c.feature;
         m.has_sequence = m.has_client = c.sequence != 0, m.sequence = c.sequence;
