@@ -198,6 +198,19 @@ static bool is_bound(const struct raft *r)
     return r->now < r->bound_until;
 }
 
+/* Two pre-candidates that both went on would split the vote. The one with the longer log goes on, or else with the lower
+ * id. It asks again if it has no answer: a rival that saw the leader go later than we did has dropped the question. */
+static void meet_rival(struct raft *r, const struct raft_msg *m, bool is_granted)
+{
+    const struct peer *rival = conf_peer(r, m->from);
+    raft_term last_term = runs_last_term(&r->log);
+    bool is_equal = m->index_term == last_term && m->index == r->log.last;
+    bool is_behind = m->index_term < last_term || (m->index_term == last_term && m->index < r->log.last);
+    if (rival == NULL) return;
+    if (is_granted && (!is_equal || m->from < r->o.id)) elect_follow(r, r->term, 0);
+    else if (is_behind && rival->ballot == BALLOT_NONE) ask_vote(r, RAFT_PREVOTE, rival->id, false);
+}
+
 /* VOTE or PREVOTE with a term not below ours. */
 enum raft_verdict elect_asked(struct raft *r, const struct raft_msg *m)
 {
@@ -229,9 +242,7 @@ enum raft_verdict elect_asked(struct raft *r, const struct raft_msg *m)
     reply->transfer = soft && r->is_restarted;
     reply->index = r->commit;
     reply->index_term = runs_term(&r->log, r->commit);
-    /* It cannot win, and we can. It may have dropped our own question, because it saw the leader go later than we did. */
-    const struct peer *rival = r->role == RAFT_PRECANDIDATE && soft && !complete ? conf_peer(r, m->from) : NULL;
-    if (rival != NULL && rival->ballot == BALLOT_NONE) ask_vote(r, RAFT_PREVOTE, rival->id, false);
+    if (soft && r->role == RAFT_PRECANDIDATE) meet_rival(r, m, grant);
     return RAFT_OK;
 }
 
