@@ -290,7 +290,8 @@ enum raft_verdict elect_timeout_now(struct raft *r, const struct raft_msg *m)
 void raft_campaign(struct raft *r, uint64_t now_ns)
 {
     raft_at(r, now_ns);
-    if (r->role == RAFT_LEADER || r->role == RAFT_CANDIDATE || r->leader != 0 || r->now < r->bound_until || !may_campaign(r))
+    if (r->role == RAFT_LEADER || r->role == RAFT_CANDIDATE || r->leader != 0 || r->now < r->bound_until ||
+        !may_campaign(r))
         return;
     stand(r);
 }

@@ -172,8 +172,7 @@ void read_flush(struct raft *r)
 {
     if (!read_is_due(r)) return;
     uint32_t first = r->reads_count;
-    while (first > 0 && r->reads[first - 1].round == 0)
-        first--;
+    while (first > 0 && r->reads[first - 1].round == 0) first--;
     if (r->role == RAFT_LEADER) {
         round_begin(r);
         for (uint32_t i = first; i < r->reads_count; i++) {

@@ -66,7 +66,7 @@ struct group {
     bool fetching;   /* apply waits for log_fetch, or for cold rows */
     bool is_dirty, settles;
     bool is_active; /* rest.c: ticks look at it */
-    bool rowless;   /* an install was interrupted: it votes, by the snapshot it owes itself, and waits for another (R11) */
+    bool rowless;   /* an install was interrupted: it votes by the snapshot it owes itself, and awaits another (R11) */
     bool scrubs;    /* group_hooks.applied is called after each entry */
     bool was_read : 1;
     bool is_spent : 1;            /* until the next tick (work_limit.h) */

@@ -60,7 +60,7 @@ struct ap_command {
     uint32_t value_bytes_max;
     struct kv_slice key; /* encoded */
     uint64_t now_ms;
-    uint64_t latest_ms; /* the time may be as late as this; 0: it is not in doubt */
+    uint64_t latest_ms;  /* the time may be as late as this; 0: it is not in doubt */
     uint64_t settled_ms; /* the row has every extension of a deadline up to this time (settle.c) */
     struct kv_arena *arena;
     struct kv_buf *reply; /* one RESP3 value is appended; after an error, the error */

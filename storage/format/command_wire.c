@@ -34,10 +34,10 @@ void command_sub(const struct command *c, uint8_t sub[COMMAND_SUB_BYTES])
 void command_encode(const struct command *c, struct kv_buf *out)
 {
     bool has_key = c->sequence != 0; /* only together are they an idempotency key */
-    size_t size = 1 + kv_varint_size((uint64_t)c->op) + kv_wire_number_size(c->keyspace) + kv_wire_number_size(c->range_epoch) +
-                  kv_wire_fixed_size(c->stamp_ms) + kv_wire_fixed_size(c->seed) + kv_wire_number_size(c->feature) +
-                  kv_wire_number_size(c->sequence) + kv_wire_fixed_size(c->latest_ms) +
-                  (has_key ? kv_wire_bytes_size(sizeof c->client) : 0);
+    size_t size = 1 + kv_varint_size((uint64_t)c->op) + kv_wire_number_size(c->keyspace) +
+                  kv_wire_number_size(c->range_epoch) + kv_wire_fixed_size(c->stamp_ms) + kv_wire_fixed_size(c->seed) +
+                  kv_wire_number_size(c->feature) + kv_wire_number_size(c->sequence) +
+                  kv_wire_fixed_size(c->latest_ms) + (has_key ? kv_wire_bytes_size(sizeof c->client) : 0);
     for (uint32_t i = 0; i < c->arg_count; i++) size += kv_wire_bytes_size(c->args[i].size);
     uint8_t *into = kv_buf_reserve(out, size);
     if (into == NULL) return;

@@ -19,9 +19,9 @@ static void read_again(void *context, uint32_t group, const struct raft_msg *m, 
     struct first *f = context;
     const struct raft_msg *a = f->m;
     f->again++;
-    if (group != f->group || m->type != a->type || m->from != a->from || m->to != a->to || m->term != a->term || m->index != a->index ||
-        m->index_term != a->index_term || m->commit != a->commit || m->context != a->context || m->reject != a->reject ||
-        m->transfer != a->transfer || m->quiet != a->quiet || m->no_lease != a->no_lease ||
+    if (group != f->group || m->type != a->type || m->from != a->from || m->to != a->to || m->term != a->term ||
+        m->index != a->index || m->index_term != a->index_term || m->commit != a->commit || m->context != a->context ||
+        m->reject != a->reject || m->transfer != a->transfer || m->quiet != a->quiet || m->no_lease != a->no_lease ||
         m->entry_count != a->entry_count || m->run_count > a->run_count)
         abort(); /* runs of one kind, one behind the other, are one now */
     for (uint32_t i = 0; i < m->entry_count; i++)

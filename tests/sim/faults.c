@@ -1,6 +1,6 @@
-#include "server/core/node.h"
 #include "client/base/hash.h"
 #include "client/base/key.h"
+#include "server/core/node.h"
 #include "tests/sim/swarm_impl.h"
 #include <assert.h>
 #include <stdio.h>

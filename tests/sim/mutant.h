@@ -91,7 +91,7 @@
     X(learner_waits_for_dead_node, "a replacement puts learners on a dead node, where they hold all move slots")       \
     X(lost_owner_unnoticed, "a group without a leader does not notice that a member has lost its disk")                \
     X(replaced_counts_as_whole, "a voter counts for a quorum although its successor is about to end it")               \
-    X(lease_by_default, "a leader reads by a lease that nobody asked for, so a pause with its clock makes reads stale") \
+    X(lease_by_default, "a leader reads by a lease without the setting, also after a pause that stopped its clock")    \
     X(lease_by_old_clock, "a lease is judged by the time of the last tick, not of the read")                           \
     X(lease_from_answer, "a lease counts from the answer to a heartbeat, not from before it was sent")                 \
     X(lease_kept_in_hand_over, "a leader that hands over keeps its lease")                                             \

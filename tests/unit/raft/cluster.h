@@ -225,7 +225,8 @@ static void start(struct world *w, struct node *n, bool fresh)
         .seed = w->seed * 31 + n->life,
         .prevote = true,
         .check_quorum = true,
-        .lease_reads = (w->seed + n->id * (w->seed % 3) + n->life) % 3 != 0, /* replicas differ, also from start to start */
+        .lease_reads =
+            (w->seed + n->id * (w->seed % 3) + n->life) % 3 != 0, /* replicas differ, also from start to start */
     };
     struct raft_boot b = {
         .hard = n->disk.hard,

@@ -116,9 +116,11 @@ START_TEST(a_read_that_finds_a_damaged_lock_ends_only_its_replica)
     op.row.value = kv_str("?");
     store_apply(g->w->store, g->id, g->applied + 1, raft_term_now(g->raft), g->clock_ms, &op, 1);
     locks_reload(g);
-    send_args(leader, KV_OP_GET, (struct kv_slice[]){kv_str("a")}, 1, &last);
-    ck_assert(g->dead);
-    ck_assert_str_eq(wait_for(&last), "$1\r\n1\r\n");
+    uint64_t life = g->life;
+    uint32_t id = g->id;
+    ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n1\r\n");
+    g = worker_group(cluster_worker(cluster, leader), id);
+    ck_assert(g == NULL || g->life != life);
     ck_assert(!cluster_worker(cluster, leader)->poisoned);
     finish();
 }

@@ -98,13 +98,20 @@ START_TEST(a_read_without_locks_survives_a_change_of_type)
     server_limits.fetch_ahead_elements = 0;
     ask(1, "SADD b m");
     uint32_t leader = leader_of("a"), scores = 0, wrong_types = 0;
-    for (uint64_t head_start_us = 0; head_start_us < 6000; head_start_us += 50) {
+    for (int64_t head_start_us = -1500; head_start_us < 3000; head_start_us += 50) { /* of the write */
         struct answer write = {0};
         ask(leader, "ZUNIONSTORE a 1 b");
         uint32_t reader = leader % 3 + 1;
+        if (head_start_us < 0) {
+            send_txn(reader, "ZSCORE a m", &last);
+            run_for(1000 * (uint64_t)-head_start_us);
+        }
         send_args(leader, KV_OP_SUNIONSTORE, (struct kv_slice[]){kv_str("a"), kv_str("b")}, 2, &write);
-        run_for(1000 * head_start_us);
-        const char *reply = ask_txn(reader, "ZSCORE a m");
+        if (head_start_us >= 0) {
+            run_for(1000 * (uint64_t)head_start_us);
+            send_txn(reader, "ZSCORE a m", &last);
+        }
+        const char *reply = wait_for(&last);
         bool has_score = strcmp(reply, "*1\r\n,1\r\n") == 0;
         if (!has_score) assert_has(reply, "*1\r\n-WRONGTYPE");
         scores += has_score;
@@ -112,7 +119,7 @@ START_TEST(a_read_without_locks_survives_a_change_of_type)
         wait_for(&write);
         kv_buf_free(&write.text);
     }
-    ck_assert(scores > 0 && wrong_types > 0);
+    ck_assert_msg(scores > 0 && wrong_types > 0, "%u scores, %u wrong types", scores, wrong_types);
     end();
 }
 END_TEST

@@ -140,6 +140,8 @@ static bool interrupt_after(const struct scenario *s, enum interruption how, uin
     if (s->witness != NULL) (void)snprintf(seen, sizeof seen, "%s", ask_text(2, s->witness, round));
     send_text(NODE, s->command, round, &a);
     if (delay_ns > 0) run_for(delay_ns);
+    /* What follows a read's round is too brief for the later delays to meet. */
+    while (delay_ns == FIRST_DELAY_NS && !a.done && request_of(&a)->state == REQUEST_READING) sim_step(sim);
     bool is_interrupted = !a.done;
     if (is_interrupted) {
         struct request *r = request_of(&a);
