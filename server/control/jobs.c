@@ -294,7 +294,8 @@ static void look_at(struct jobs *jobs, struct run *run, const struct kv_job *j, 
     const struct partition *p = map_get(jobs->w, j->partition);
     const struct descriptor *d = p == NULL ? NULL : map_newest_descriptor(p);
     uint64_t epochs = d == NULL ? 0 : descriptor_epochs(d);
-    if (run->state != j->state || (run->epochs != epochs && jobs->w->replicas->loads.is_calm)) run->again_ns = 0;
+    bool is_prompt = jobs->w->replicas->loads.is_calm || j->state == KV_JOB_CANCELLING;
+    if (run->state != j->state || (run->epochs != epochs && is_prompt)) run->again_ns = 0;
     run->state = j->state;
     run->epochs = epochs;
     run->was_led |= d == NULL || map_is_led(jobs->w, p);
