@@ -14,7 +14,8 @@ void exec_kvput(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e = {.live = false};
     struct args_set put;
     struct args_error error;
-    if (!args_parse_put(a, n, entry_has(x, ENTRY_LIFETIMES) ? exec_lifetime_start(x) : ARGS_NO_LIFETIME, &put, &error)) {
+    if (!args_parse_put(a, n, entry_has(x, ENTRY_LIFETIMES) ? exec_lifetime_start(x) : ARGS_NO_LIFETIME, &put,
+                        &error)) {
         exec_refuse_args(x, &error);
     } else if (put.value.size > x->value_bytes_max) {
         exec_refuse_size(x);
