@@ -3,8 +3,8 @@
 
 #include "tests/sim/workloads/workload_redis.h"
 
-/* Database 1, which nobody creates. In each round a writer pipelines FLUSHDB and SETs of new keys, beside splits and
- * merges. Visitors connect anew for every read, so they meet nodes that are just starting. Checked:
+/* Database 1. In each round a writer pipelines FLUSHDB and SETs of new keys, beside splits and merges.
+ * Visitors connect anew for every read, so they meet nodes that are just starting. Checked:
  * (1) SELECT 1 never fails (workload_redis.c).
  * (2) The SETs behind a flush survive it, and every node finds them until the next flush is sent.
  * (3) The keys of the round before are gone. */
@@ -74,13 +74,24 @@ static void put_exists(struct kv_buf *out, uint32_t round)
     kv_buf_printf(out, "\n");
 }
 
+static bool find_keyspace(struct databases *d)
+{
+    if (d->keyspace == 0) d->keyspace = workload_keyspace(d->x, &(struct kv_keyspace){.name = kv_str("db1")});
+    return d->keyspace != 0;
+}
+
+/* The first write creates it with three replicas, but faults and checks count on as many as `default` has. */
+static bool may_write(struct databases *d)
+{
+    return cluster_config(d->x->cluster, 1)->cluster_replicas == KV_REPLICAS_DEFAULT || find_keyspace(d);
+}
+
 /* The boundary is at a key of the coming round, which thus lies in the part that the flush reaches last. */
 static void reshape(struct databases *d)
 {
     char key[32];
-    if (d->keyspace == 0) d->keyspace = workload_keyspace(d->x, &(struct kv_keyspace){.name = kv_str("db1")});
     (void)snprintf(key, sizeof key, "k%u.0", d->round);
-    if (d->keyspace != 0) workload_reshape(d->x, d->keyspace, kv_str(key));
+    if (find_keyspace(d)) workload_reshape(d->x, d->keyspace, kv_str(key));
 }
 
 static void put_round(struct databases *d, struct kv_buf *out)
@@ -99,6 +110,10 @@ static void client_next(struct sim_event *event)
     struct databases *d = c->d;
     struct kv_buf text = {0};
     if (d->is_stopped) return;
+    if (is_writer(c) && !may_write(d)) {
+        sim_after(d->x->sim, d->x->host, &c->next, KV_MS(400));
+        return;
+    }
     c->is_reading = !is_writer(c) || !c->is_reading;
     if (c->is_reading) {
         put_exists(&text, d->round);
