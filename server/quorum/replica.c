@@ -97,6 +97,7 @@ void ap_replica_read(struct ap *ap, const struct ap_shard *s, const struct ap_me
                      struct ap_message *reply)
 {
     *reply = (struct ap_message){.kind = AP_REPLY, .id = m->id, .flag = ap_sync_is_complete(ap, s)};
+    store_rows_release(ap->w->store);
     if (m->kind == AP_SCAN) {
         page->rows_max = (uint32_t)(m->number >> 32);
         page->bytes_max = (uint32_t)m->number;

@@ -170,6 +170,10 @@ struct checkpoint_ops {
     /* Returns the pages that no view can see to the file system, without needing room for a copy; inside disk work(),
      * between transactions. It changes no row. Errors as commit(). NULL: there is no file. */
     enum kv_err (*reclaim)(struct checkpoint *c, struct checkpoint_reclaim *step);
+    /* On the loop: points `value` at a copy that the kernel can page out, until spill_release(). False: there is no
+     * room. NULL: there is no file. */
+    bool (*spill)(struct checkpoint *c, struct kv_slice *value);
+    void (*spill_release)(struct checkpoint *c);
     void (*destroy)(struct checkpoint *c);
 };
 struct checkpoint {

@@ -570,5 +570,7 @@ const struct checkpoint_ops lmdb_ops = {
     .trim = lmdb_trim,
     .compact = lmdb_compact,
     .reclaim = lmdb_reclaim,
+    .spill = lmdb_spill,
+    .spill_release = lmdb_spill_release,
     .destroy = lmdb_destroy,
 };

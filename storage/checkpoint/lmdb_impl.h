@@ -43,6 +43,7 @@ struct checkpoint_lmdb {
     int suspect;             /* file descriptor of `suspect`; -1: none */
     struct lmdb_check check; /* what the start found */
     bool may_mend;
+    struct lmdb_spill *spill; /* the newest segment; NULL: none */
 };
 
 static inline struct checkpoint_lmdb *lmdb(const struct checkpoint *c)
@@ -84,6 +85,10 @@ void lmdb_replaced_await(struct checkpoint_lmdb *l);
 enum kv_err lmdb_trim(struct checkpoint *c);
 enum kv_err lmdb_compact(struct checkpoint *c, struct checkpoint_compaction *step);
 void lmdb_destroy(struct checkpoint *c);
+
+/* lmdb_spill.c: see checkpoint_ops */
+bool lmdb_spill(struct checkpoint *c, struct kv_slice *value);
+void lmdb_spill_release(struct checkpoint *c);
 
 /* lmdb_reclaim.c: see checkpoint_ops */
 enum kv_err lmdb_reclaim(struct checkpoint *c, struct checkpoint_reclaim *step);

@@ -280,8 +280,7 @@ void store_close(struct store *s)
     seen_free(&s->records);
     seen_free(&s->heads);
     cold_free(&s->cold);
-    kv_arena_free(&s->plain_rows);
-    kv_arena_free(&s->passing_row);
+    plain_free(s);
     if (s->view != NULL) s->o.checkpoint->ops->view_close(s->view);
     groups_free(s);
     free(s);

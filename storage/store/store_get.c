@@ -92,9 +92,9 @@ enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct
     return err;
 }
 
-/* With `whole_bytes`, the payload is not needed; that is set only for a row of the checkpoint. */
+/* Sets *plain_bytes only for a row of the checkpoint. */
 static enum kv_err get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
-                       struct kv_arena *memory, struct kv_slice *value, size_t *whole_bytes)
+                       enum plain_use use, struct kv_slice *value, size_t *plain_bytes)
 {
     bool caches = is_cached(s, class);
     uint32_t hash = caches ? memtable_hash(class, key, sub) : 0;
@@ -107,14 +107,13 @@ static enum kv_err get(struct store *s, enum store_class class, struct kv_slice 
     if (caches && err == KV_NOT_FOUND) row_cache_add(s->cache, hash, class, key, NULL);
     if (err != KV_OK) return err;
     struct kv_slice stored = *value;
-    if (whole_bytes != NULL) *whole_bytes = stored_row_plain_bytes(class, stored, stored.size);
-    if (whole_bytes != NULL ? !stored_row_decode_header(key, value, memory)
-                            : !stored_row_decode(class, key, value, memory)) {
+    if (!plain_decode(s, class, key, value, use)) {
         store_poison(s, KV_NO_MEMORY);
         return KV_IO;
     }
-    if (!caches || (whole_bytes != NULL && *whole_bytes != value->size)) return KV_OK;
-    if (memory == &s->passing_row && value->data == stored.data) return KV_OK; /* a copy would save nothing */
+    *plain_bytes = use == PLAIN_HEADER ? stored_row_plain_bytes(class, stored, stored.size) : value->size;
+    if (!caches || *plain_bytes != value->size) return KV_OK;
+    if (use == PLAIN_PASSING && value->data == stored.data) return KV_OK; /* a copy would save nothing */
     s->read_stored_bytes += key.size + stored.size;
     s->read_plain_bytes += key.size + value->size;
     row_cache_add(s->cache, hash, class, key, value);
@@ -124,33 +123,20 @@ static enum kv_err get(struct store *s, enum store_class class, struct kv_slice 
 enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
                       struct kv_slice *value)
 {
-    return get(s, class, key, sub, &s->plain_rows, value, NULL);
+    return get(s, class, key, sub, PLAIN_WHOLE, value, &(size_t){0});
 }
 
 enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_slice *value, size_t *value_bytes)
 {
     *value_bytes = 0;
-    enum kv_err err = get(s, STORE_DATA, key, kv_slice(NULL, 0), &s->plain_rows, value, value_bytes);
+    enum kv_err err = get(s, STORE_DATA, key, kv_slice(NULL, 0), PLAIN_HEADER, value, value_bytes);
     if (err == KV_OK && *value_bytes == 0) *value_bytes = value->size;
     return err;
 }
 
-static void rows_release(struct kv_arena *rows)
-{
-    enum { KEPT_BYTES = 64 << 10 };
-    if (rows->size > KEPT_BYTES) kv_arena_free(rows);
-    else if (rows->used > 0) kv_arena_reset(rows);
-}
-
 enum kv_err store_get_passing(struct store *s, struct store_row *row)
 {
-    rows_release(&s->passing_row);
-    return get(s, row->class, row->key, row->sub, &s->passing_row, &row->value, NULL);
-}
-
-void store_rows_release(struct store *s)
-{
-    rows_release(&s->plain_rows);
+    return get(s, row->class, row->key, row->sub, PLAIN_PASSING, &row->value, &(size_t){0});
 }
 
 bool cache_offer(struct store *s, const struct store_row *row, bool exists)

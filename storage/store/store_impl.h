@@ -141,6 +141,12 @@ struct cold { /* store_cold.c */
     struct warm_row *waiting, *waiting_last;
 };
 
+struct plain {               /* store_plain.c */
+    struct kv_arena rows;    /* until store_rows_release() */
+    struct kv_arena passing; /* one row */
+    bool has_spilled;
+};
+
 struct compaction { /* store_compact.c */
     bool is_running, is_stepping, is_replaced, is_sparse;
     enum kv_err err;
@@ -177,8 +183,7 @@ struct store {
     uint64_t layering;               /* changes whenever the rows beneath `active` may change */
     struct row_cache *cache;         /* NULL: none */
     uint64_t cache_bytes_asked;
-    struct kv_arena plain_rows;                   /* decoded for readers on the loop, until store_rows_release() */
-    struct kv_arena passing_row;                  /* store_get_passing() */
+    struct plain plain;
     uint64_t read_stored_bytes, read_plain_bytes; /* of the rows that store_get() took from the checkpoint */
     struct kv_map groups;            /* -> struct group */
     struct group *near[GROUPS_NEAR]; /* that of id g, mostly, at g % GROUPS_NEAR, as in the log */
@@ -240,6 +245,13 @@ void cache_forget(struct store *s, struct kv_range range); /* its replicated row
 bool cache_offer(struct store *s, const struct store_row *row, bool exists); /* of the checkpoint; false: not needed */
 void cache_preload(struct store *s);
 void cache_step(struct store *s);
+
+/* store_plain.c. Decodes a row of the checkpoint for store_get(), store_get_header() or store_get_passing(). False: out
+ * of memory. */
+enum plain_use { PLAIN_WHOLE, PLAIN_HEADER, PLAIN_PASSING };
+bool plain_decode(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice *value,
+                  enum plain_use use);
+void plain_free(struct store *s);
 
 /* store_pin.c */
 bool checkpoints_are_deferred(const struct store *s);

@@ -138,7 +138,7 @@ enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row
         }
         if (front != it->layers && !MUTANT(shadow_spans_row)) run_end(it);
         *row = front->row;
-        if (front->table == NULL && !stored_row_decode(it->class, key, &row->value, &it->store->plain_rows))
+        if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, PLAIN_WHOLE))
             fail(it, KV_BUSY);
         for (struct store_layer *l = front; l != it->layers + it->layer_count; l++)
             if (l->has_row && kv_slice_eq(l->row.key, key)) layer_step(it, l);
