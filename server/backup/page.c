@@ -6,7 +6,7 @@
 #include "client/base/text.h"
 #include "server/admin/node_command.h"
 #include "server/cluster/keyspaces.h"
-#include "server/commands/collection/element_key.h"
+#include "server/commands/collection/backup_form.h"
 #include "server/commands/types/pieces.h"
 #include "storage/format/backup_record.h"
 #include "storage/format/stored_row.h"
@@ -119,9 +119,8 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
         if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
         v.flags &= (uint8_t)~VALUE_FLAGS_OF_PIECES;
     }
-    if (v.type != VALUE_STRING) err = put_elements(p, ops, view, row->key, key, &v);
-    v = element_head_for_backup(v);
-    if (!p->is_full) backup_put_value(&p->records, key, &v);
+    if (head_has_rows(&v)) err = put_elements(p, ops, view, row->key, key, &v);
+    if (!p->is_full && !backup_form_put_value(&p->records, key, v)) err = KV_CORRUPT;
     return err;
 }
 

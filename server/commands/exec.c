@@ -1,5 +1,6 @@
 #include "server/commands/bulk/staging.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/collection/element_shape.h"
 #include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/exec_setup.h"
@@ -402,7 +403,7 @@ static void drop_collection(struct exec *x, const struct kv_key *key)
     if (!exec_found(x, key_get(x, key, false, &row, &row_bytes)) || row_bytes < VALUE_HEADER_BYTES) return;
     struct value old;
     value_peek(row, &old);
-    if (value_may_have_elements(&old)) exec_delete_elements(x, key);
+    if (head_has_rows(&old)) exec_delete_elements(x, key);
 }
 
 static uint8_t *row_begin(struct exec *x, const struct kv_key *key, size_t size)

@@ -2,6 +2,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "client/base/mutant.h"
+#include "server/commands/collection/members.h"
 #include "server/commands/collection/stream_group.h"
 #include "storage/format/backup_record.h"
 
@@ -61,9 +62,7 @@ static bool pending_head_put(struct exec *x, const struct kv_key *key, const str
 
 static uint64_t rows_promised(const struct value *v)
 {
-    union collection_head head = {0};
-    for (size_t i = 0; i < sizeof head / sizeof *head.words && (i + 1) * sizeof *head.words <= v->payload.size; i++)
-        head.words[i] = le64_get(v->payload.data + i * sizeof *head.words);
+    union collection_head head = head_words_get(v);
     return head.count + (v->type == VALUE_ZSET ? head.count : v->type == VALUE_STREAM ? head.group_count : 0);
 }
 
@@ -141,6 +140,44 @@ static bool restore_string(struct restoring *r, struct kv_slice user_key, const 
     return exec_key(r->x, user_key, &key) && exec_put(r->x, &key, v->payload, v->flags, v->expire_ms);
 }
 
+/* False: those rows are not exactly the ones of a pack with that head. */
+static bool pack_of_rows(struct pack_draft *d, struct kv_slice body, const struct value *head)
+{
+    union collection_head words = head_words_get(head);
+    struct kv_slice suffix, payload;
+    uint32_t rows = 0;
+    for (; backup_element_next(&body, &suffix, &payload); rows++) {
+        if (!element_is_well_formed(head->type, suffix, payload)) return false;
+        size_t cut = head->type == VALUE_HASH && payload.size >= MEMBER_SEQUENCE_BYTES ? MEMBER_SEQUENCE_BYTES
+                                                                                       : payload.size;
+        if (!pack_draft_put(d, suffix, kv_slice(payload.data, cut), kv_slice(payload.data + cut, payload.size - cut)))
+            return false;
+    }
+    return body.size == 0 && d->count > 0 && d->count == words.count && rows == rows_promised(head);
+}
+
+/* Stores a small collection as a pack, if these two records are all of it. False: they are not, or it has ended. */
+static bool restore_pack(struct restoring *r, struct kv_slice user_key, struct kv_slice elements, struct kv_slice value)
+{
+    enum { RECORD_BYTES_MAX = 4 * PACK_ROWS_BYTES_MAX };
+    struct exec *x = r->x;
+    struct exec_entry e;
+    struct value v;
+    if (!entry_has(x, ENTRY_PACKS) || elements.size == 0 || elements.size > RECORD_BYTES_MAX || value.size == 0)
+        return false;
+    if (elements.data[0] != BACKUP_ELEMENTS || value.data[0] != BACKUP_VALUE) return false;
+    if (!backup_value_read(backup_body(value), &v) || (v.flags & ~COLLECTION_FLAG_LARGE) != 0) return false;
+    if (kv_map_get(&r->pending, kv_hash64(user_key, 0)) != NULL || !exec_load(x, user_key, &e) || e.stored) return false;
+    if (!collection_may_pack(x, &e.key, v.type) || element_range_cuts(x->rule->kind, x->range, kv_key_slice(&e.key)))
+        return false;
+    uint8_t bytes[PACK_BYTES_MAX];
+    struct pack_draft draft = {.x = x, .stored.type = v.type};
+    if (!pack_of_rows(&draft, backup_body(elements), &v)) return false;
+    v.flags |= COLLECTION_FLAG_PACKED;
+    v.payload = kv_slice(bytes, pack_draft_encode(&draft, bytes));
+    return exec_put_row(x, &e.key, &v);
+}
+
 /* `goes_on`: the next record of the command is of the same key. */
 static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_slice data, bool goes_on)
 {
@@ -152,6 +189,7 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
     if (kind != BACKUP_ELEMENTS && !is_half && (kind != BACKUP_VALUE || !backup_value_read(backup_body(data), &v)))
         return refuse_record(x);
     if (v.type == VALUE_STRING) return restore_string(r, user_key, &v);
+    if ((v.flags & COLLECTION_FLAG_PACKED) != 0 && entry_has(x, ENTRY_PACKS)) return refuse_record(x);
     if (!exec_load(x, user_key, &e)) return false;
     if (e.stored && !e.is_placeholder)
         return exec_deny(x, KV_CONDITION, "a client has written a key that is being restored");
@@ -175,8 +213,11 @@ void exec_kvrestore(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct restoring r = {.x = x};
     r.has_pending_heads = entry_has(x, ENTRY_PENDING_HEADS) && !MUTANT(restore_without_owner);
     bool is_stored = true;
-    for (uint32_t i = 0; i < n && is_stored; i += 2)
-        is_stored = restore(&r, a[i], a[i + 1], i + 2 < n && kv_slice_eq(a[i], a[i + 2]));
+    for (uint32_t i = 0; i < n && is_stored; i += 2) {
+        bool goes_on = i + 2 < n && kv_slice_eq(a[i], a[i + 2]);
+        if (goes_on && restore_pack(&r, a[i], a[i + 1], a[i + 3])) i += 2;
+        else is_stored = restore(&r, a[i], a[i + 1], goes_on);
+    }
     kv_map_free(&r.pending);
     if (is_stored) exec_reply_ok(x);
 }

@@ -5,9 +5,20 @@
 
 #include "client/wire/resp.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/collection/element_shape.h"
 #include "server/commands/transitions.h"
 #include "server/reshape/birth.h"
 #include "storage/store/store_iterator.h"
+
+static bool holds_pack(struct group *g, struct kv_slice key)
+{
+    struct kv_slice row;
+    struct value v;
+    if (store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) != KV_OK) return false;
+    if (row.size < VALUE_HEADER_BYTES) return false;
+    value_peek(row, &v);
+    return head_is_pack(&v);
+}
 
 /* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
 static enum kv_err check_collections(struct group *g, struct kv_slice key, bool checks_cut_anchor, const char **why)
@@ -25,7 +36,10 @@ static enum kv_err check_collections(struct group *g, struct kv_slice key, bool 
     }
     enum kv_err err = store_first(g->w->store, STORE_ELEMENTS, anchored, STORE_ASCENDING, &row);
     if (err == KV_BUSY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
-    if (err != KV_OK || !kv_range_has(own, row.key)) return KV_OK;
+    /* Of the keys with this anchor only one can hold a pack, which would then have nowhere to spill. */
+    struct kv_slice packable = element_safe_boundary(g->rule.kind, key);
+    bool cuts_pack = kv_range_has(own, packable) && holds_pack(g, packable);
+    if (!cuts_pack && (err != KV_OK || !kv_range_has(own, row.key))) return KV_OK;
     *why = "it would divide a collection; choose a key of at most 128 bytes that does not end in a zero byte";
     return KV_CONDITION;
 }

@@ -67,6 +67,8 @@
     X(dedup_not_asked, "a retried write is executed once more")                                                        \
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
+    X(pack_hides_own_writes, "a command does not see what it has put into a pack")                                     \
+    X(spill_drops_first, "a pack spills all its elements but the first")                                               \
     X(element_unlimited, "a command stores an element that is over its limit")                                         \
     X(gap_hides_put, "a transaction's put does not split the gap that it falls into")                                  \
     X(filter_misses_installed_heads, "the filter of collections is not told of those in a snapshot")                   \

@@ -124,6 +124,42 @@ static void add_element(struct row_check *c, struct row_check_head *h, struct kv
     }
 }
 
+static bool items_ascend(const struct pack *p)
+{
+    struct kv_wire_cursor from = kv_wire_cursor(p->items);
+    struct pack_item item, previous = {0};
+    for (uint32_t i = 0; pack_item_next(p->type, &from, &item); previous = item, i++) {
+        if (i == 0) continue;
+        uint64_t place = pack_place(p->type, &item, i), before = pack_place(p->type, &previous, i - 1);
+        if (place < before || (place == before && kv_slice_cmp(item.name, previous.name) <= 0)) return false;
+    }
+    return true;
+}
+
+/* It is checked as the head and the rows that it stands for, so any real row is one too many. */
+static void add_pack(struct row_check *c, struct kv_slice key, struct value v)
+{
+    struct pack p;
+    union collection_head words;
+    struct store_row rows[PACK_ROWS_MAX];
+    uint8_t memory[PACK_ROWS_BYTES_MAX], plain[sizeof words];
+    if (!pack_open(&v, &p, &words) || !pack_plain_head(&v, plain)) {
+        VIOLATION(c, "a pack is malformed");
+        return;
+    }
+    add_head(c, key, &v);
+    struct row_check_head *h = &c->heads[c->head_count - 1];
+    if (!items_ascend(&p)) VIOLATION(c, "the pack of %s is out of order", h->name);
+    if (c->kind != KV_KEY_HASH && element_safe_boundary(c->kind, key).size != key.size)
+        VIOLATION(c, "a split would overlook the pack of %s", h->name);
+    uint32_t count = pack_rows(&p, PACK_ALL_ROWS, memory, rows);
+    for (uint32_t i = 0; i < count; i++) {
+        if (i > 0 && kv_slice_cmp(rows[i - 1].key, rows[i].key) >= 0)
+            VIOLATION(c, "the pack of %s has an element twice", h->name);
+        add_element(c, h, rows[i].key, rows[i].value);
+    }
+}
+
 /* For the lock of a large command, and the pending head of a restore. */
 static void allow_staging(struct row_check *c, struct kv_slice key)
 {
@@ -179,6 +215,7 @@ void row_check_add(struct row_check *c, const struct store_row *row)
         VIOLATION(c, "a row fails its checksum");
     } else if (row->class == STORE_DATA) {
         if (v.type != VALUE_STRING && (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) allow_staging(c, row->key);
+        else if (head_is_pack(&v)) add_pack(c, row->key, v);
         else if (value_may_have_elements(&v)) add_head(c, row->key, &v);
     } else if (!add_to_head(c, row->key, payload) && !may_stage(c, row->key)) {
         VIOLATION(c, "an element row has outlived its key");

@@ -45,6 +45,13 @@ void swarm_limits_shrink(struct swarm *w)
         server_limits.string_piece_bytes = server_limits_least.string_piece_bytes << value / 3 % 3;
         sim_note(w->sim, NULL, "limit string_piece_bytes = %u", server_limits.string_piece_bytes);
     }
+    value = kv_hash64(kv_str("packs"), w->o.seed);
+    if (value % 4 != 0) { /* so that collections of a few elements spill, and streams fill blocks */
+        server_limits.pack_rows = (uint32_t)(value / 4 % 8);
+        server_limits.stream_block_bytes = server_limits_least.stream_block_bytes << value / 32 % 4;
+        sim_note(w->sim, NULL, "limit pack_rows = %u, stream_block_bytes = %u", server_limits.pack_rows,
+                 server_limits.stream_block_bytes);
+    }
     struct swarm_plan *p = &w->plan;
     p->queue_max = draw(w, "limit.queue", 16);
     p->requests_max = draw(w, "limit.requests", 1);

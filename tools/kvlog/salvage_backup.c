@@ -9,7 +9,7 @@
 #include "client/base/text.h"
 #include "server/backup/ap_catalog.h"
 #include "server/commands/catalog/exec_directory.h"
-#include "server/commands/collection/element_key.h"
+#include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/element_shape.h"
 #include "tools/kvctl/backup/backup_dir.h"
 #include "tools/kvlog/salvage.h"
@@ -277,6 +277,18 @@ static void lose(struct saving *x, struct kv_slice key)
     x->lost++;
 }
 
+static bool head_write(struct saving *x, struct kv_slice key, struct kv_slice row)
+{
+    struct value v;
+    enum kv_key_kind kind;
+    const struct kv_keyspace *k = row_keyspace(x, key, &kind);
+    if (k == NULL) return true;
+    value_peek(row, &v);
+    if (backup_form_put_value(&x->record, value_user_key(kind, key, &v), v)) return record_write(x, k);
+    lose(x, key);
+    return true;
+}
+
 static bool data_row(void *context, struct kv_slice key, struct kv_slice row)
 {
     struct saving *x = context;
@@ -286,10 +298,7 @@ static bool data_row(void *context, struct kv_slice key, struct kv_slice row)
     const struct kv_keyspace *k = row_keyspace(x, key, &kind);
     if (k != NULL && value_read(key, row, &v) != KV_OK) lose(x, key);
     if (k == NULL || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return true;
-    if (v.type == VALUE_STRING) {
-        backup_put_value(&x->record, value_user_key(kind, key, &v), &v);
-        return record_write(x, k);
-    }
+    if (!head_has_rows(&v)) return head_write(x, key, row);
     element_prefix(kind, key, &prefix);
     return memtable_put(x->heads, &(struct store_row){STORE_DATA, .key = key, .value = row}) &&
            memtable_put(x->heads, &(struct store_row){STORE_ELEMENTS, .key = element_key_slice(&prefix), .value = key});
@@ -337,18 +346,6 @@ static void elements_gap(void *context, struct kv_range gap)
     collection_lose(x, gap.from);
     if (!memtable_seek(x->heads, STORE_ELEMENTS, gap.from, &at)) abort();
     while (memtable_next(&at, &prefix, &deleted) && kv_range_has(gap, prefix.key)) collection_lose(x, prefix.key);
-}
-
-static bool head_write(struct saving *x, struct kv_slice key, struct kv_slice row)
-{
-    struct value v;
-    enum kv_key_kind kind;
-    const struct kv_keyspace *k = row_keyspace(x, key, &kind);
-    if (k == NULL) return true;
-    value_peek(row, &v);
-    v = element_head_for_backup(v);
-    backup_put_value(&x->record, value_user_key(kind, key, &v), &v);
-    return record_write(x, k);
 }
 
 /* Ends the open collection, unless it is `next`. */

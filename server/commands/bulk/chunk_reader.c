@@ -30,6 +30,30 @@ static struct chunk_reader *reader_make(struct exec *x, const struct element_key
     return ch->readers = r;
 }
 
+/* The head of a pack has all its rows, so the reader has nothing to fetch. */
+static void take_pack(struct chunk_reader *r, const struct collection *c)
+{
+    struct store_row rows[PACK_ROWS_MAX];
+    uint8_t memory[PACK_ROWS_BYTES_MAX], value[ROW_CHECKSUM_BYTES + PACK_ROW_BYTES_MAX + PACK_BYTES_MAX];
+    size_t skipped = element_prefix_size(c->x->chunks->kind);
+    struct kv_range suffixes = {kv_slice(r->from.bytes + skipped, r->from.size - skipped),
+                                kv_slice(r->to.bytes + skipped, r->to.size - skipped)};
+    uint32_t count = pack_rows(&c->pack.stored, suffixes, memory, rows);
+    for (uint32_t i = 0; i < count; i++) {
+        struct store_row row = rows[r->is_descending ? count - 1 - i : i];
+        struct element_key key;
+        element_key_set(&key, kv_slice(r->from.bytes, skipped));
+        element_key_add(&key, row.key);
+        if (row.value.size > 0) memcpy(value + ROW_CHECKSUM_BYTES, row.value.data, row.value.size);
+        row.key = element_key_slice(&key);
+        row.value = kv_slice(value, ROW_CHECKSUM_BYTES + row.value.size);
+        row_seal(row.key, value, row.value.size);
+        txn_change_put(r->page, &(struct store_op){.kind = STORE_PUT, .row = row});
+    }
+    if (r->page->failed) c->x->failed = KV_IO;
+    r->to = r->from;
+}
+
 struct chunk_reader *chunk_reader_open(const struct element_cursor *cursor)
 {
     const struct collection *c = cursor->c;
@@ -39,6 +63,7 @@ struct chunk_reader *chunk_reader_open(const struct element_cursor *cursor)
     r->type = c->type;
     r->is_descending = cursor->is_descending;
     r->is_opaque = cursor->is_opaque;
+    if (c->was_packed) take_pack(r, c);
     return r;
 }
 

@@ -35,6 +35,8 @@ bool chunked_copy(struct exec *x, struct kv_slice from, struct kv_slice to)
     }
     if (!chunks_target_close(&target)) return exec_is_running(x);
     struct value head = source.entry.value;
+    uint8_t words[sizeof source.head];
+    if (head_is_pack(&head) && !pack_plain_head(&head, words)) return element_malformed(&source);
     head.flags = (uint8_t)((head.flags & ~COLLECTION_FLAG_ODD) | target.flags);
     return exec_put_row(x, &target.entry.key, &head);
 }

@@ -5,11 +5,12 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/mutant.h"
+#include "server/commands/collection/members.h"
 #include "server/commands/txn/txn_plan.h"
 
 /* The value of an element row is its checksum (row_seal()), then the name that its key had to shorten, if any, behind
  * a 32-bit size, then the payload. */
-enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES, WORD_BYTES = 8 };
+enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES };
 /* A command that can run in chunks does so beyond these, rather than hold the loop for long. A coordinator runs a
  * command again after each fetch, so it gives up sooner. */
 enum { ENTRY_SCRATCH_BYTES = 16 << 20, COORDINATOR_SCRATCH_BYTES = 4 << 20, SAMPLED_COPY_ELEMENTS = 16384 };
@@ -54,6 +55,13 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
     return memory;
 }
 
+void *upkeep_alloc(struct exec *x, size_t size)
+{
+    void *memory = exec_is_running(x) ? kv_arena_alloc(&x->scratch, size) : NULL;
+    if (memory == NULL && exec_is_running(x)) x->failed = KV_IO;
+    return memory;
+}
+
 static bool reply_fits(struct exec *x)
 {
     if (!x->is_write || x->reply->size - x->reply_start <= server_limits.command_reply_bytes) return true;
@@ -79,19 +87,6 @@ bool collection_work(struct exec *x)
 
 /* ---- heads ---- */
 
-static size_t head_words(enum value_type type)
-{
-    switch (type) {
-    case VALUE_STRING: return 0;
-    case VALUE_SET: return 1;
-    case VALUE_HASH:
-    case VALUE_LIST: return 2;
-    case VALUE_ZSET: return 3;
-    case VALUE_STREAM: break;
-    }
-    return sizeof(union collection_head) / WORD_BYTES;
-}
-
 /* c->entry is set. */
 static void init(struct collection *c, struct exec *x, enum value_type type, bool exists)
 {
@@ -99,22 +94,38 @@ static void init(struct collection *c, struct exec *x, enum value_type type, boo
     c->x = x;
     c->type = type;
     c->exists = exists;
-    c->is_writable = false;
+    c->is_writable = c->was_packed = c->is_packed = false;
     c->written = NULL;
+    c->spilled_bytes = 0;
     c->prefix_size = 0;
     if (!exists) return;
-    struct kv_slice payload = c->entry.value.payload;
-    c->flags = c->entry.value.flags;
+    c->flags = c->entry.value.flags & (uint8_t)~COLLECTION_FLAG_PACKED;
+    if (head_is_pack(&c->entry.value)) return;
     c->tail = head_tail(&c->entry.value);
-    for (size_t i = 0; i < head_words(type) && (i + 1) * WORD_BYTES <= payload.size; i++)
-        c->head.words[i] = le64_get(payload.data + i * WORD_BYTES);
+    c->head = head_words_get(&c->entry.value);
+}
+
+/* Only a key that is a safe boundary, so that a split finds the one pack that its boundary could cut. */
+bool collection_may_pack(const struct exec *x, const struct kv_key *key, enum value_type type)
+{
+    if (!entry_has(x, ENTRY_PACKS) || type == VALUE_STRING || type == VALUE_STREAM) return false;
+    return x->rule->kind == KV_KEY_HASH || element_safe_boundary(x->rule->kind, kv_key_slice(key)).size == key->size;
+}
+
+/* Follows init(). A pack that exists is kept up at any level: a coordinator may not have heard of the upgrade yet. */
+static bool init_pack(struct collection *c)
+{
+    if (c->exists ? !head_is_pack(&c->entry.value) : !collection_may_pack(c->x, &c->entry.key, c->type)) return true;
+    c->was_packed = c->is_packed = true;
+    c->pack = (struct pack_draft){.x = c->x, .stored.type = c->type};
+    return !c->exists || pack_open(&c->entry.value, &c->pack.stored, &c->head) || element_malformed(c);
 }
 
 bool collection_open_any(struct exec *x, struct kv_slice user_key, enum value_type fallback, struct collection *c)
 {
     if (!exec_load(x, user_key, &c->entry)) return false;
     init(c, x, c->entry.live ? c->entry.value.type : fallback, c->entry.live);
-    return true;
+    return init_pack(c);
 }
 
 bool collection_open(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c)
@@ -127,12 +138,16 @@ bool collection_replace(struct exec *x, struct kv_slice user_key, enum value_typ
     if (!exec_load(x, user_key, &c->entry)) return false;
     init(c, x, type, false);
     c->is_changed = c->entry.stored;
-    return true;
+    return init_pack(c);
 }
 
+/* A pack needs no digest, so its keys begin with zeros instead. A large command finds the owner of a cursor by it. */
 static struct kv_slice prefix_of(struct collection *c)
 {
-    if (c->prefix_size == 0) {
+    if (c->prefix_size == 0 && c->is_packed && c->x->chunks == NULL) {
+        c->prefix_size = (uint16_t)element_prefix_size(c->x->rule->kind);
+        memset(c->prefix, 0, c->prefix_size);
+    } else if (c->prefix_size == 0) {
         struct element_key prefix;
         element_prefix(c->x->rule->kind, kv_key_slice(&c->entry.key), &prefix);
         memcpy(c->prefix, prefix.bytes, prefix.size);
@@ -157,14 +172,15 @@ static bool begin_write(struct collection *c)
 {
     struct exec *x = c->x;
     if (!exec_is_running(x)) return false;
-    if (x->rows->size > server_limits.command_write_bytes && x->chunks == NULL) return refuse_writes(x);
+    if (x->rows->size - c->spilled_bytes > server_limits.command_write_bytes && x->chunks == NULL)
+        return refuse_writes(x);
     if (c->is_writable) return true;
     if (is_cut(c))
         return exec_refuse(x, KV_BAD_ARGUMENT,
                            "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
                            "collection; next: kvctl keyspace merge (applied: no)",
                            ELEMENT_ANCHOR_BYTES);
-    if (!c->exists && !c->is_staged && c->entry.stored && value_may_have_elements(&c->entry.value))
+    if (!c->exists && !c->is_staged && c->entry.stored && head_has_rows(&c->entry.value))
         exec_delete_elements(x, &c->entry.key);
     c->is_writable = c->is_changed = true;
     return true;
@@ -176,6 +192,7 @@ bool collection_stage(struct exec *x, struct kv_slice user_key, enum value_type 
     bool has_rows = c->entry.stored && value_may_have_elements(&c->entry.value);
     if (has_rows) c->flags = ~c->entry.value.flags & COLLECTION_FLAG_ODD;
     c->is_staged = true;
+    c->was_packed = c->is_packed = false;
     return true;
 }
 
@@ -187,18 +204,22 @@ void collection_save(struct collection *c)
 void collection_save_until(struct collection *c, uint64_t expire_ms)
 {
     if (!c->is_changed || !reply_fits(c->x) || !begin_write(c)) return;
-    if (c->before_save != NULL) c->before_save(c);
+    if (c->before_save != NULL && !c->is_packed) c->before_save(c);
     if (c->head.count == 0 && c->type != VALUE_STREAM) {
         exec_delete_row(c->x, &c->entry.key);
         return;
     }
-    uint8_t bytes[sizeof c->head + HEAD_TAIL_BYTES_MAX];
-    size_t count = head_words(c->type);
-    for (size_t i = 0; i < count; i++) le64_put(bytes + i * WORD_BYTES, c->head.words[i]);
-    struct value head = {.type = c->type, .flags = c->flags, .payload = kv_slice(bytes, count * WORD_BYTES)};
-    if (c->tail.size > 0) memcpy(bytes + head.payload.size, c->tail.data, c->tail.size);
-    head.payload.size += c->tail.size;
-    head.expire_ms = expire_ms;
+    uint8_t bytes[sizeof c->head + HEAD_TAIL_BYTES_MAX + PACK_BYTES_MAX];
+    struct value head = {.type = c->type, .flags = c->flags, .expire_ms = expire_ms, .payload.data = bytes};
+    if (c->is_packed) {
+        head.flags |= COLLECTION_FLAG_PACKED;
+        head.payload.size = pack_draft_encode(&c->pack, bytes);
+        if (c->pack.count != c->head.count) element_missing(c);
+    } else {
+        head.payload.size = head_words_put(c->type, &c->head, bytes);
+        if (c->tail.size > 0) memcpy(bytes + head.payload.size, c->tail.data, c->tail.size);
+        head.payload.size += c->tail.size;
+    }
     exec_put_row(c->x, &c->entry.key, &head);
 }
 
@@ -206,7 +227,7 @@ void collection_delete(struct collection *c)
 {
     assert(c->exists);
     if (!reply_fits(c->x)) return;
-    exec_delete_elements(c->x, &c->entry.key);
+    if (!c->is_packed) exec_delete_elements(c->x, &c->entry.key);
     exec_delete_row(c->x, &c->entry.key);
 }
 
@@ -216,6 +237,20 @@ void element_key_of(struct collection *c, uint8_t tag, struct element_key *out)
 {
     element_key_set(out, prefix_of(c));
     element_key_add_u8(out, tag | element_generation(c->flags));
+}
+
+static struct kv_slice suffix_of(const struct collection *c, struct kv_slice key)
+{
+    return kv_slice(key.data + c->prefix_size, key.size - c->prefix_size);
+}
+
+/* The key of a real row. One that was made before a spill lacks the prefix, and is completed in *copy. */
+static struct kv_slice row_key_of(struct collection *c, const struct element_key *key, struct element_key *copy)
+{
+    if (!c->was_packed) return element_key_slice(key);
+    element_key_set(copy, prefix_of(c));
+    element_key_add(copy, suffix_of(c, element_key_slice(key)));
+    return element_key_slice(copy);
 }
 
 static struct written_row **written_bucket(const struct collection *c, struct kv_slice key)
@@ -269,7 +304,7 @@ static bool find_row(struct collection *c, struct store_row *row)
 {
     const struct written_row *own = c->written == NULL ? NULL : *written_bucket(c, row->key);
     while (own != NULL && !kv_slice_eq(own->key, row->key)) own = own->chain;
-    if (own == NULL) return c->exists && exec_get_row(c->x, row);
+    if (own == NULL) return c->exists && !c->was_packed && exec_get_row(c->x, row);
     row->value = own->value;
     return own->value.size > 0;
 }
@@ -284,8 +319,12 @@ static bool unseal(struct exec *x, const struct store_row *row, struct kv_slice 
 /* Whatever decodes a row relies on this check. */
 static bool check_shape(struct collection *c, struct kv_slice key, struct kv_slice value)
 {
-    struct kv_slice suffix = kv_slice(key.data + c->prefix_size, key.size - c->prefix_size);
-    if (element_is_well_formed(c->type, suffix, value) || MUTANT(fetch_unversioned)) return true;
+    return element_is_well_formed(c->type, suffix_of(c, key), value) || MUTANT(fetch_unversioned) ||
+           element_malformed(c);
+}
+
+bool element_malformed(struct collection *c)
+{
     return exec_refuse(c->x, KV_WRONG_TYPE, "ERR an element of this collection is not of its type%s", applied_no(c->x));
 }
 
@@ -306,9 +345,14 @@ struct kv_slice element_take_name(struct element *e, size_t offset)
 
 bool element_get(struct collection *c, const struct element_key *key, struct kv_slice *payload)
 {
-    struct store_row row = {.class = STORE_ELEMENTS, .key = element_key_slice(key)};
+    bool sees_changes = c->written != NULL;
+    if (!collection_work(c->x)) return false;
+    if (c->is_packed || (c->was_packed && !sees_changes))
+        return pack_draft_get(&c->pack, suffix_of(c, element_key_slice(key)), sees_changes, payload);
+    struct element_key copy;
+    struct store_row row = {.class = STORE_ELEMENTS, .key = row_key_of(c, key, &copy)};
     struct kv_slice found;
-    if (!collection_work(c->x) || !find_row(c, &row) || !unseal(c->x, &row, &found)) return false;
+    if (!find_row(c, &row) || !unseal(c->x, &row, &found)) return false;
     if (payload == NULL) return true;
     if (!check_shape(c, row.key, found)) return false;
     if (key->long_name.size > 0) (void)take_long_name(&found);
@@ -339,16 +383,21 @@ static bool fits_backup(struct collection *c, size_t row_bytes)
                        server_limits.element_bytes);
 }
 
-void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second)
+static size_t row_size(const struct element_key *key, struct kv_slice first, struct kv_slice second)
 {
     size_t name_bytes = key->long_name.size == 0 ? 0 : NAME_SIZE_BYTES + key->long_name.size;
-    size_t size = ROW_CHECKSUM_BYTES + name_bytes + first.size + second.size;
-    struct kv_slice row_key = element_key_slice(key);
-    if (!begin_write(c) || !fits_backup(c, size)) return;
+    return ROW_CHECKSUM_BYTES + name_bytes + first.size + second.size;
+}
+
+static void put_row(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second)
+{
+    struct element_key copy;
+    struct kv_slice row_key = row_key_of(c, key, &copy);
+    size_t size = row_size(key, first, second);
     uint8_t *value = exec_add_change(c->x, STORE_PUT, STORE_ELEMENTS, row_key, size);
     if (value == NULL) return;
     uint8_t *at = value + ROW_CHECKSUM_BYTES;
-    if (name_bytes > 0) {
+    if (key->long_name.size > 0) {
         le32_put(at, (uint32_t)key->long_name.size);
         at = append(at + NAME_SIZE_BYTES, key->long_name);
     }
@@ -357,18 +406,59 @@ void element_put(struct collection *c, const struct element_key *key, struct kv_
     remember(c, row_key, kv_slice(value, size));
 }
 
+/* Writes the rows that the pack stands for by now. Cursors go on reading the pack as it was stored. */
+static void spill(struct collection *c)
+{
+    const enum element_tag tags[] = {pack_tag(c->type), TAG_SCORE};
+    if (!pack_draft_begin(&c->pack)) return;
+    c->is_packed = false;
+    c->prefix_size = 0;
+    struct kv_slice prefix = prefix_of(c);
+    size_t rows_before = c->x->rows->size;
+    for (uint32_t i = MUTANT(spill_drops_first); i < c->pack.count; i++) {
+        struct pack_item item = pack_draft_item(&c->pack, i);
+        for (uint32_t k = 0; k < pack_rows_of_item(c->type); k++) {
+            uint8_t memory[PACK_BYTES_MAX + PACK_ROW_BYTES_MAX];
+            struct store_row row;
+            struct element_key key;
+            pack_row(c->type, tags[k], &item, c->pack.slots[i].place, memory, &row);
+            element_key_set(&key, prefix);
+            element_key_add(&key, row.key);
+            put_row(c, &key, row.value, kv_slice(NULL, 0));
+        }
+    }
+    c->spilled_bytes = c->x->rows->size - rows_before;
+}
+
+void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second)
+{
+    if (!begin_write(c) || !fits_backup(c, row_size(key, first, second))) return;
+    if (c->is_packed && pack_draft_put(&c->pack, suffix_of(c, element_key_slice(key)), first, second)) return;
+    if (c->is_packed) spill(c);
+    put_row(c, key, first, second);
+}
+
 void element_delete(struct collection *c, const struct element_key *key)
 {
     if (!begin_write(c)) return;
-    exec_add_change(c->x, STORE_DELETE, STORE_ELEMENTS, element_key_slice(key), 0);
-    remember(c, element_key_slice(key), kv_slice(NULL, 0));
+    if (c->is_packed) {
+        pack_draft_delete(&c->pack, suffix_of(c, element_key_slice(key)));
+        return;
+    }
+    struct element_key copy;
+    struct kv_slice row_key = row_key_of(c, key, &copy);
+    exec_add_change(c->x, STORE_DELETE, STORE_ELEMENTS, row_key, 0);
+    remember(c, row_key, kv_slice(NULL, 0));
 }
 
 void element_delete_range(struct collection *c, const struct element_key *from, const struct element_key *to)
 {
     struct store_op op = {.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS};
-    op.range = (struct kv_range){element_key_slice(from), element_key_slice(to)};
-    if (begin_write(c) && kv_slice_cmp(op.range.from, op.range.to) < 0) exec_emit(c->x, &op);
+    struct element_key copies[2];
+    if (!begin_write(c)) return;
+    if (c->is_packed) spill(c); /* commands delete as many rows as a pack has one by one */
+    op.range = (struct kv_range){row_key_of(c, from, &copies[0]), row_key_of(c, to, &copies[1])};
+    if (kv_slice_cmp(op.range.from, op.range.to) < 0) exec_emit(c->x, &op);
 }
 
 /* ---- cursors ---- */
@@ -409,9 +499,31 @@ static bool fetch_page(struct element_cursor *cursor)
     return true;
 }
 
+/* The only page of a pack. The keys of its rows begin with the tag, and their values have no checksum. */
+static void fetch_pack(struct element_cursor *cursor)
+{
+    struct collection *c = cursor->c;
+    struct kv_range suffixes = {suffix_of(c, element_key_slice(&cursor->from)),
+                                suffix_of(c, element_key_slice(&cursor->to))};
+    uint8_t *memory = collection_alloc(c->x, 1, pack_rows_bytes(&c->pack.stored));
+    if (memory != NULL) cursor->row_count = pack_rows(&c->pack.stored, suffixes, memory, cursor->rows);
+    cursor->has_more = false;
+}
+
+static bool next_of_pack(struct element_cursor *cursor, struct element *out)
+{
+    if (cursor->has_more) fetch_pack(cursor);
+    if (cursor->row_next == cursor->row_count) return false;
+    uint32_t at = cursor->row_next++;
+    const struct store_row *row = &cursor->rows[cursor->is_descending ? cursor->row_count - 1 - at : at];
+    *out = (struct element){kv_slice(row->key.data + 1, row->key.size - 1), row->value};
+    return true;
+}
+
 bool element_next(struct element_cursor *cursor, struct element *out)
 {
     struct collection *c = cursor->c;
+    if (c->was_packed) return collection_work(c->x) && next_of_pack(cursor, out);
     if (!collection_work(c->x) || (cursor->row_next == cursor->row_count && !fetch_page(cursor))) return false;
     const struct store_row *row = &cursor->rows[cursor->row_next++];
     size_t skipped = c->prefix_size + 1u;
@@ -434,8 +546,26 @@ static void open_all_rows(struct exec *x, const struct exec_entry *e, struct col
     cursor->is_opaque = true;
 }
 
+/* The copy is a pack too, unless its key or its level rules that out. */
+static bool copy_pack(struct exec *x, const struct exec_entry *from, const struct kv_key *to)
+{
+    struct collection source = {.entry = *from}, target = {.entry.key = *to};
+    init(&source, x, from->value.type, true);
+    init(&target, x, source.type, false);
+    if (!init_pack(&source) || !exec_delete(x, to) || !begin_write(&target)) return false;
+    if (!fits_backup(&target, ROW_CHECKSUM_BYTES + MEMBER_SEQUENCE_BYTES + from->value.payload.size)) return false;
+    if (collection_may_pack(x, to, source.type)) return exec_put_row(x, to, &from->value);
+    target.head = source.head;
+    target.flags = source.flags;
+    target.pack = source.pack;
+    spill(&target);
+    collection_save_until(&target, from->value.expire_ms);
+    return exec_is_running(x);
+}
+
 bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to)
 {
+    if (head_is_pack(&from->value)) return copy_pack(x, from, to);
     struct collection source, target = {.entry.key = *to};
     struct element_cursor cursor;
     open_all_rows(x, from, &source, &cursor);

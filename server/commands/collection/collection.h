@@ -1,7 +1,7 @@
 #ifndef SERVER_COLLECTION_H
 #define SERVER_COLLECTION_H
 #include "server/commands/collection/element_key.h"
-#include "server/commands/collection/element_shape.h"
+#include "server/commands/collection/pack_draft.h"
 #include "server/commands/exec_impl.h"
 
 /* A collection is a head and one row for each element. The head is the key's DATA row, so it has the type, the version
@@ -15,34 +15,13 @@
  * (1) A command that changes an element rewrites the head.
  * (2) Only a stream exists without elements.
  * (3) No element outlives its head. An expired head hides its elements until a write deletes them.
+ * (4) A new hash, set, list or sorted set is packed: its head holds the elements (pack.h), and the functions here show
+ *     them as rows. When it outgrows a pack it spills into real rows, for good.
  *
  * After a refusal or failure all functions here do nothing and find nothing, so a command need not check each call. */
 
 /* In the head's flags: Redis would have left its compact encoding. Until then members are listed in Redis's order. */
 enum { COLLECTION_FLAG_LARGE = 4 };
-
-struct stream_id {
-    uint64_t ms, sequence;
-};
-
-/* Stored as little-endian 64-bit words, as many as the type uses. */
-union collection_head {
-    uint64_t words[10];
-    struct {
-        uint64_t count;
-        union {
-            uint64_t next_sequence; /* hash: numbers the fields in the order they were added */
-            uint64_t first;         /* list: the position of the first element */
-            struct {
-                uint64_t low, high; /* sorted set: no sortable score lies outside, so seeks skip deleted rows */
-            };
-            struct {
-                struct stream_id last_id, first_id, max_deleted_id;
-                uint64_t entries_added, group_count, next_group;
-            };
-        };
-    };
-};
 
 struct collection {
     struct exec *x;
@@ -58,6 +37,9 @@ struct collection {
     /* private */
     struct exec_entry entry;
     bool is_writable;
+    bool was_packed, is_packed; /* when it was opened; still */
+    struct pack_draft pack;
+    size_t spilled_bytes; /* of rows that the command did not ask for, and that no limit refuses */
     struct written_row **written;
     uint32_t written_count, written_buckets;
     uint16_t prefix_size; /* 0: not computed yet */
@@ -78,12 +60,16 @@ void collection_save(struct collection *c);
 void collection_save_until(struct collection *c, uint64_t expire_ms);
 /* Deletes the key with all its elements, instead of collection_save(). */
 void collection_delete(struct collection *c);
+/* Whether a new collection under this key begins as a pack. */
+bool collection_may_pack(const struct exec *x, const struct kv_key *key, enum value_type type);
 bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to);
-/* The approximate size of a live collection's rows, from a sample. */
+/* The approximate size of a live collection's rows, from a sample. It must be no pack. */
 uint64_t collection_bytes(struct exec *x, const struct exec_entry *e);
 
 /* Memory until the command ends. NULL: refused or failed. */
 void *collection_alloc(struct exec *x, size_t count, size_t size);
+/* The same for the upkeep of a pack, a block or a rank tree, which no limit of a command refuses. */
+void *upkeep_alloc(struct exec *x, size_t size);
 /* Counts one step against server_limits.command_rows. False: the command is to stop. */
 bool collection_work(struct exec *x);
 
@@ -103,6 +89,8 @@ void collection_read_own_writes(struct collection *c);
 bool element_get(struct collection *c, const struct element_key *key, struct kv_slice *payload);
 /* Refuses the command because a row that the head promises is missing. Always returns false. */
 bool element_missing(struct collection *c);
+/* Likewise because what it has read is not of the collection's type. */
+bool element_malformed(struct collection *c);
 /* The payload is `first` followed by `second`. */
 void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second);
 void element_delete(struct collection *c, const struct element_key *key);

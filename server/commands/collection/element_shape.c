@@ -70,10 +70,39 @@ bool element_is_derived(struct kv_slice suffix)
     return suffix.size == 1 + WORD_BYTES && (suffix.data[0] & ~ELEMENT_TAG_ODD) == TAG_TREE;
 }
 
+static size_t head_words(enum value_type type)
+{
+    switch (type) {
+    case VALUE_STRING: return 0;
+    case VALUE_SET: return 1;
+    case VALUE_HASH:
+    case VALUE_LIST: return 2;
+    case VALUE_ZSET: return 3;
+    case VALUE_STREAM: break;
+    }
+    return sizeof(union collection_head) / WORD_BYTES;
+}
+
+size_t head_words_put(enum value_type type, const union collection_head *words, uint8_t *to)
+{
+    size_t count = head_words(type);
+    for (size_t i = 0; i < count; i++) le64_put(to + i * WORD_BYTES, words->words[i]);
+    return count * WORD_BYTES;
+}
+
+union collection_head head_words_get(const struct value *head)
+{
+    union collection_head words = {0};
+    size_t count = head_words(head->type);
+    for (size_t i = 0; i < count && (i + 1) * WORD_BYTES <= head->payload.size; i++)
+        words.words[i] = le64_get(head->payload.data + i * WORD_BYTES);
+    return words;
+}
+
 struct kv_slice head_tail(const struct value *head)
 {
     enum { ZSET_WORDS_BYTES = 3 * WORD_BYTES };
     size_t size = head->payload.size > ZSET_WORDS_BYTES ? head->payload.size - ZSET_WORDS_BYTES : 0;
-    if (head->type != VALUE_ZSET || size == 0 || size > HEAD_TAIL_BYTES_MAX) return kv_slice(NULL, 0);
+    if (head->type != VALUE_ZSET || head_is_pack(head) || size == 0 || size > HEAD_TAIL_BYTES_MAX) return kv_slice(NULL, 0);
     return kv_slice(head->payload.data + ZSET_WORDS_BYTES, size);
 }

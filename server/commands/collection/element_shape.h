@@ -23,6 +23,49 @@ enum { ELEMENT_NAME_SIZE_BYTES = 4 }; /* in front of a shortened name, at the st
  * without locks may get it from a later version of the key, and an interrupted restore leaves rows without a head. */
 bool element_is_well_formed(enum value_type type, struct kv_slice suffix, struct kv_slice value);
 
+/* ---- heads ---- */
+
+struct stream_id {
+    uint64_t ms, sequence;
+};
+
+/* Stored as little-endian 64-bit words, as many as the type uses. */
+union collection_head {
+    uint64_t words[10];
+    struct {
+        uint64_t count;
+        union {
+            uint64_t next_sequence; /* hash: numbers the fields in the order they were added */
+            uint64_t first;         /* list: the position of the first element */
+            struct {
+                uint64_t low, high; /* sorted set: no sortable score lies outside, so seeks skip deleted rows */
+            };
+            struct {
+                struct stream_id last_id, first_id, max_deleted_id;
+                uint64_t entries_added, group_count, next_group;
+            };
+        };
+    };
+};
+
+/* Returns the size of what it wrote. */
+size_t head_words_put(enum value_type type, const union collection_head *words, uint8_t *to);
+/* Of a head that is no pack. Words that it lacks are 0. */
+union collection_head head_words_get(const struct value *head);
+
+/* In the flags of a hash, set, list or sorted set: the payload is a pack (pack.h) instead of words. */
+enum { COLLECTION_FLAG_PACKED = 8 };
+static inline bool head_is_pack(const struct value *head)
+{
+    return (head->flags & COLLECTION_FLAG_PACKED) != 0 && head->type >= VALUE_LIST && head->type <= VALUE_HASH;
+}
+
+/* Whether the key may have element rows that its head shows. */
+static inline bool head_has_rows(const struct value *head)
+{
+    return value_may_have_elements(head) && !head_is_pack(head);
+}
+
 /* A sorted set's rank tree is derived data, which backups leave out. It consists of some element rows, and of the tail
  * of the head: what follows its words. */
 enum { HEAD_TAIL_BYTES_MAX = 512 };

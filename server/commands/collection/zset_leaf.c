@@ -17,7 +17,7 @@ void zset_cutter_open(struct zset_cutter *cutter, struct collection *c, struct z
     cutter->rows_max = rows_max;
     zset_score_range(c, (struct kv_range){leaf.from, end}, &cutter->from, &cutter->to);
     cutter->position_at = cutter->from.size - leaf.from.size;
-    cutter->has_more = c->exists;
+    cutter->has_more = c->exists && !c->was_packed;
     cutter->has_cut = false;
     cutter->row_count = cutter->row_next = 0;
 }

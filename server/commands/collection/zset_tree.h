@@ -50,6 +50,4 @@ struct zset_changes { /* ascending, one for each position */
 /* Moves all changes into the nodes, which it creates if root->height is 0, and cuts oversized leaves for up to
  * `step_rows` rows. Updates *root, but for `pending`. */
 void zset_tree_update(struct collection *c, struct zset_root *root, struct zset_changes changes, uint32_t step_rows);
-/* Memory until the command ends. No limit of a command refuses the upkeep of its tree. NULL: it has failed. */
-void *zset_tree_alloc(struct exec *x, size_t size);
 #endif

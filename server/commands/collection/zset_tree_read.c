@@ -25,7 +25,7 @@ void zset_tree_ask_for_step(struct collection *c)
 
 void zset_tree_inspect(struct exec *x, struct kv_slice encoded_key, const struct value *head)
 {
-    if (head->type != VALUE_ZSET || head->payload.size < sizeof(uint64_t)) return;
+    if (head->type != VALUE_ZSET || head_is_pack(head) || head->payload.size < sizeof(uint64_t)) return;
     struct zset_root root = zset_root_read(head_tail(head));
     if (needs_step(&root, le64_get(head->payload.data))) ask(x, encoded_key, head);
 }
@@ -38,7 +38,7 @@ uint16_t zset_tree_steps(const struct value *head)
 bool zset_tree_is_usable(struct collection *c)
 {
     struct zset_root root = zset_root_read(c->tail);
-    if (needs_step(&root, c->head.count)) zset_tree_ask_for_step(c);
+    if (!c->is_packed && needs_step(&root, c->head.count)) zset_tree_ask_for_step(c);
     return root.height > 0 && !root.is_lost;
 }
 

@@ -32,7 +32,7 @@ static bool reserve(struct update *u, struct node *n, size_t count)
 {
     if (count <= n->capacity) return true;
     size_t capacity = count > 2 * n->capacity ? count : 2 * n->capacity;
-    struct slot *at = zset_tree_alloc(u->c->x, capacity * sizeof *at);
+    struct slot *at = upkeep_alloc(u->c->x, capacity * sizeof *at);
     if (at == NULL) return false;
     if (n->at != NULL) memcpy(at, n->at, n->count * sizeof *at);
     n->at = at;
@@ -47,7 +47,7 @@ static void push(struct update *u, struct node *n, struct slot added)
 
 static struct node *node_make(struct update *u, uint32_t level)
 {
-    struct node *n = zset_tree_alloc(u->c->x, sizeof *n);
+    struct node *n = upkeep_alloc(u->c->x, sizeof *n);
     if (n != NULL) *n = (struct node){.level = level};
     return n;
 }
@@ -107,7 +107,7 @@ static void node_close(struct update *u, struct slot *s)
         s->child.is_oversized |= child->is_oversized;
         size += zset_child_size(child, n->level);
     }
-    uint8_t *payload = zset_tree_alloc(u->c->x, size), *end = payload;
+    uint8_t *payload = upkeep_alloc(u->c->x, size), *end = payload;
     if (payload == NULL) return;
     *end++ = (uint8_t)n->level;
     for (size_t i = 0; i < n->count; i++) end = zset_child_put(end, &n->at[i].child, n->level);
@@ -177,7 +177,7 @@ static void split_node(struct update *u, struct node *n, size_t i)
 {
     struct node whole = *n->at[i].node;
     size_t fill = server_limits.rank_node_children * 3 / 4, parts = (whole.count + fill - 1) / fill;
-    struct node *made = zset_tree_alloc(u->c->x, parts * sizeof *made);
+    struct node *made = upkeep_alloc(u->c->x, parts * sizeof *made);
     if (made == NULL || !reserve(u, n, n->count + parts - 1)) return;
     memmove(n->at + i + parts, n->at + i + 1, (n->count - i - 1) * sizeof *n->at);
     n->count += parts - 1;
@@ -251,7 +251,7 @@ static bool patch(struct update *u, struct slot *s, struct zset_changes changes)
     struct kv_wire_cursor from;
     struct zset_child leaf, next;
     uint64_t members = s->child.members + sum_of(changes);
-    uint8_t *copy = zset_tree_alloc(u->c->x, n->payload.size);
+    uint8_t *copy = upkeep_alloc(u->c->x, n->payload.size);
     if (copy == NULL || !zset_node_open(&from, n->payload, 0) || !zset_child_next(&from, 0, &leaf)) return false;
     memcpy(copy, n->payload.data, n->payload.size);
     for (; changes.count > 0; leaf = next) {

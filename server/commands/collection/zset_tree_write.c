@@ -16,13 +16,6 @@ struct zset_note {
     uint8_t position[];
 };
 
-void *zset_tree_alloc(struct exec *x, size_t size)
-{
-    void *memory = exec_is_running(x) ? kv_arena_alloc(&x->scratch, size) : NULL;
-    if (memory == NULL && exec_is_running(x)) x->failed = KV_IO;
-    return memory;
-}
-
 static int change_order(const void *a, const void *b)
 {
     return kv_slice_cmp(((const struct zset_change *)a)->position, ((const struct zset_change *)b)->position);
@@ -46,7 +39,7 @@ static struct zset_changes gather(struct collection *c, struct kv_slice pending)
     struct kv_wire_cursor from = kv_wire_cursor(pending);
     size_t own_count = c->notes == NULL ? 0 : c->notes->count, pending_count = 0;
     while (zset_pending_next(&from, &older.position, &older.uncounted)) pending_count++;
-    struct zset_changes all = {.at = zset_tree_alloc(c->x, (pending_count + own_count) * sizeof *all.at)};
+    struct zset_changes all = {.at = upkeep_alloc(c->x, (pending_count + own_count) * sizeof *all.at)};
     if (all.at == NULL) return all;
     struct zset_change *own = all.at + pending_count, *end = own + own_count;
     for (const struct zset_note *n = c->notes; n != NULL; n = n->older) {
@@ -73,7 +66,7 @@ static size_t pending_size(struct zset_changes changes)
 static void tail_write(struct collection *c, const struct zset_root *root, struct zset_changes pending, size_t size)
 {
     assert(ZSET_ROOT_BYTES_MAX + size <= HEAD_TAIL_BYTES_MAX);
-    uint8_t *tail = zset_tree_alloc(c->x, ZSET_ROOT_BYTES_MAX + size);
+    uint8_t *tail = upkeep_alloc(c->x, ZSET_ROOT_BYTES_MAX + size);
     if (tail == NULL) return;
     uint8_t *end = zset_root_put(tail, root);
     for (size_t i = 0; i < pending.count; i++)
@@ -98,6 +91,16 @@ static void drop(struct collection *c, struct zset_root *root)
     c->tail = kv_slice(NULL, 0);
 }
 
+/* The state has no score rows of a set that has just spilled, so its former members count as added by this command. */
+static void note_spilled(struct collection *c)
+{
+    struct element_key start;
+    struct element_cursor cursor;
+    element_key_of(c, TAG_SCORE, &start);
+    element_cursor_open(&cursor, c, &start, false, 0);
+    for (struct element e; element_next(&cursor, &e);) zset_tree_note(c, e.subkey, 0, 1);
+}
+
 static void save(struct collection *c, uint32_t step_rows)
 {
     struct zset_root root = zset_root_read(c->tail);
@@ -105,6 +108,7 @@ static void save(struct collection *c, uint32_t step_rows)
     bool is_small = c->head.count <= server_limits.rank_leaf_members / 2;
     if (root.height > 0 && (is_small || (root.is_lost && step_rows > 0))) drop(c, &root);
     if (root.height > 0 || c->head.count > server_limits.rank_leaf_members) {
+        if (c->was_packed) note_spilled(c);
         struct zset_changes changes = gather(c, root.pending);
         size_t size = pending_size(changes);
         if (root.height == 0 || step_rows > 0 || size > server_limits.rank_pending_bytes) {
@@ -132,7 +136,7 @@ static void save_step(struct collection *c)
 void zset_tree_note(struct collection *c, struct kv_slice position, size_t name_bytes, int delta)
 {
     if (!entry_has(c->x, ENTRY_RANK_TREES) && c->tail.size == 0) return;
-    struct zset_note *n = zset_tree_alloc(c->x, sizeof *n + position.size);
+    struct zset_note *n = upkeep_alloc(c->x, sizeof *n + position.size);
     if (n == NULL) return;
     *n = (struct zset_note){c->notes, c->notes == NULL ? 1 : c->notes->count + 1, (int8_t)delta,
                             name_bytes > LARGE_MEMBER_BYTES, (uint16_t)position.size};
@@ -149,7 +153,7 @@ void exec_kvrankstep(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct collection c;
     if (!collection_open_any(x, a[0], VALUE_ZSET, &c)) return;
     exec_reply_ok(x);
-    if (c.type != VALUE_ZSET) return;
+    if (c.type != VALUE_ZSET || c.is_packed) return;
     struct zset_root root = zset_root_read(c.tail);
     c.is_changed =
         root.height == 0 ? c.head.count > server_limits.rank_leaf_members : root.has_oversized || root.is_lost;

@@ -1,6 +1,5 @@
 #include "server/commands/txn/txn_fetch.h"
 
-#include "client/base/endian.h"
 #include "server/commands/collection/zset_tree.h"
 
 enum {
@@ -163,10 +162,9 @@ static void put_groups(struct exec *x, struct walk w, struct kv_buf *changes)
 
 void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *head, struct kv_buf *changes)
 {
+    if (head_is_pack(head)) return;
     zset_tree_inspect(x, key, head);
-    union collection_head h = {0};
-    for (size_t i = 0; i < sizeof h / sizeof *h.words && (i + 1) * sizeof *h.words <= head->payload.size; i++)
-        h.words[i] = le64_get(head->payload.data + i * sizeof *h.words);
+    union collection_head h = head_words_get(head);
     bool is_small = head->payload.size >= sizeof h.count && h.count <= server_limits.fetch_ahead_elements;
     bool is_unordered = head->type == VALUE_HASH || head->type == VALUE_SET;
     if (!is_small && (!entry_has(x, ENTRY_PARTIAL_READS) || is_unordered))

@@ -13,6 +13,6 @@ void exec_kvusage(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     uint64_t bytes = e.key.size + VALUE_HEADER_BYTES + string_size(&e);
-    if (e.value.type != VALUE_STRING) bytes += collection_bytes(x, &e);
+    if (e.value.type != VALUE_STRING && !head_is_pack(&e.value)) bytes += collection_bytes(x, &e);
     resp_put_integer(x->reply, (int64_t)bytes);
 }

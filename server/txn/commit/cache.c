@@ -5,6 +5,7 @@
 #include "client/base/hash.h"
 #include "client/base/mutant.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/collection/element_shape.h"
 
 /* Ends the execution, whose result is dropped anyway; EXEC_EXHAUSTED would only refuse one command. */
 #define TOO_MANY_MISSES KV_THROTTLED
@@ -94,7 +95,7 @@ static enum kv_err miss_elements(struct txn_cache *c, struct kv_slice element, c
     if (c->plan->key_count > 0 && !index_digests(c)) return KV_IO;
     const struct txn_key *owner = element_owner(c, element);
     struct value head;
-    if (owner == NULL || !peek(c, owner, &head) || head.type == VALUE_STRING) return KV_NOT_FOUND;
+    if (owner == NULL || !peek(c, owner, &head) || !head_has_rows(&head)) return KV_NOT_FOUND;
     bool is_new;
     uint64_t shape = kv_hash64(need->end, 1 + 2 * (uint64_t)need->want.rows + need->want.is_descending);
     enum kv_err err = count_miss(c, kv_hash64(need->want.key, shape), &is_new);

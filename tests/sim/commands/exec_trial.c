@@ -57,6 +57,7 @@ static void shrink_limits(struct trial *t)
     SERVER_LIMITS(X)
 #undef X
     if (grammar_below(&t->grammar, 2) == 0) server_limits.bulk_chunk_bytes = 1u << grammar_below(&t->grammar, 10);
+    if (grammar_below(&t->grammar, 4) != 0) server_limits.pack_rows = grammar_below(&t->grammar, 8);
     if (grammar_below(&t->grammar, 2) == 0) return;
     server_limits.rank_leaf_members = 1 + grammar_below(&t->grammar, 3); /* generated sets have few members */
     server_limits.rank_node_children = server_limits_least.rank_node_children;

@@ -11,6 +11,7 @@ enum { VALUE_BYTES_MAX = 1 << 20, SHOWN_BYTES_MAX = 100 };
 void model_init(struct model *m, enum kv_key_kind kind)
 {
     *m = (struct model){.rule = {.keyspace = 2, .kind = kind}, .clock_ms = 1767225600000, .version = {1, 1}};
+    m->feature = COMMAND_FEATURE;
     overlay_init(&m->rows, NULL);
 }
 
@@ -24,7 +25,7 @@ struct exec model_context(struct model *m)
     struct exec x = {.version = m->version, .seed = m->version.index};
     exec_init(&x, &(struct exec_setup){.scope = EXEC_SCOPE_ALL_KEYS,
                                        .rule = &m->rule,
-                                       .feature = COMMAND_FEATURE,
+                                       .feature = m->feature,
                                        .value_bytes_max = VALUE_BYTES_MAX,
                                        .clock_ms = m->clock_ms,
                                        .state = &m->rows.state,
@@ -89,6 +90,9 @@ bool model_run_unlimited(struct model *m, const struct grammar_command *c, struc
 {
     struct server_limits limits = server_limits;
     server_limits = server_limits_default;
+    server_limits.pack_rows = limits.pack_rows; /* these refuse nothing, and decide the form of the rows */
+    server_limits.pack_bytes = limits.pack_bytes;
+    server_limits.stream_block_bytes = limits.stream_block_bytes;
     bool is_sound = model_run(m, c->op, c->args, c->arg_count, reply);
     server_limits = limits;
     return is_sound;

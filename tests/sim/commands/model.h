@@ -8,6 +8,7 @@
 struct model {
     struct overlay rows;
     struct kv_key_rule rule;
+    uint32_t feature; /* the level of its entries; at first the highest */
     uint64_t clock_ms;
     struct kv_version version;
     char why[400]; /* of the last failure */

@@ -76,6 +76,7 @@ START_TEST(the_row_check_misses_no_row)
     struct kv_buf reply = {0};
     struct model m;
     model_init(&m, KV_KEY_RANGE);
+    m.feature = ENTRY_PACKS - 1; /* so that each element has a row */
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         grammar_expand(&(struct grammar){0}, commands[i].op, commands[i].args, &c);
         ck_assert(model_run(&m, c.op, c.args, c.arg_count, &reply));

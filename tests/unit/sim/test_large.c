@@ -13,6 +13,7 @@ enum { MEMBERS = 6, STEP_NS = 200000 };
 
 static void start_small(void)
 {
+    server_limits.pack_rows = 0;
     server_limits.command_write_bytes = 512;
     server_limits.bulk_chunk_bytes = 800;
     start_partitioned();

@@ -67,15 +67,20 @@ START_TEST(every_write_of_the_key_deletes_the_elements)
 {
     static const struct {
         const char *commands; /* in one partition or across two */
-        uint32_t rows;        /* of elements, afterwards; the set "a" has one */
+        uint32_t rows;        /* of elements, afterwards, unless packed; the set "a" has one */
     } writes[] = {{"SADD k new", 2},   {"HSET k f v", 2},      {"RPUSH k e", 2},    {"ZADD k 1 m", 3},
-                  {"XADD k 1 f v", 2}, {"SET k v", 1},         {"INCR k", 1},       {"DEL k", 1},
+                  {"XADD k 1 field long-value", 2}, {"SET k v", 1},         {"INCR k", 1},       {"DEL k", 1},
                   {"COPY a k", 2},     {"SUNIONSTORE k a", 2}, {"MSET k v b v", 1}, {"SADD k new;SET b v", 2},
                   {"SETBIT k 1 1", 1}, {"SORT a STORE k", 2},  {"RENAME a k", 1}};
     start_partitioned();
-    for (size_t i = 0; i < 2 * sizeof writes / sizeof writes[0]; i++) {
-        const char *commands = writes[i / 2].commands;
+    for (size_t i = 0; i < 4 * sizeof writes / sizeof writes[0]; i++) {
+        const char *commands = writes[i / 4].commands;
+        bool packs = i % 4 >= 2;
         ask(1, "FLUSHDB");
+        ck_assert_uint_eq(element_rows(), 0); /* all replicas have applied that, so the limits may change */
+        server_limits = server_limits_default;
+        if (!packs) server_limits.pack_rows = 0;
+        if (!packs) server_limits.stream_block_bytes = server_limits_least.stream_block_bytes;
         ask(1, "SADD a 1");
         restore_member("old");
         ck_assert_str_eq(ask(2, "EXISTS k"), ":0\r\n");
@@ -83,7 +88,7 @@ START_TEST(every_write_of_the_key_deletes_the_elements)
         ck_assert_str_eq(ask(2, "DBSIZE"), ":1\r\n");
         if (i % 2 == 0 && strchr(commands, ';') == NULL) ask(3, commands);
         else ask_txn(3, commands);
-        ck_assert_msg(element_rows() == writes[i / 2].rows, "%s leaves %u rows", commands, element_rows());
+        ck_assert_msg(element_rows() == (packs ? 0 : writes[i / 4].rows), "%s leaves %u rows", commands, element_rows());
         ck_assert_str_ne(ask(2, "SISMEMBER k old"), ":1\r\n");
     }
     finish();
@@ -92,6 +97,7 @@ END_TEST
 
 START_TEST(a_large_command_does_not_stage_among_them)
 {
+    server_limits.pack_rows = 4;
     start_partitioned();
     ask(1, "SADD a 1 2 3 4 5 6 7 8 9");
     restore_member("old");

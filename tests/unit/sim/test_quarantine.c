@@ -427,6 +427,7 @@ START_TEST(a_key_that_a_script_built_on_a_voided_entry_can_be_deleted)
                                 kv_str("a")};
     struct kv_slice add[] = {kv_str(FATAL), kv_str("b")};
     struct kv_request eval = {.op = KV_OP_EVAL, .args = script, .arg_count = 4};
+    server_limits.pack_rows = 0; /* a pack stays whole, with the voided member in it */
     begin(3, 0);
     uint32_t leader = group_leader_node(replica(1));
     ck_assert_int_eq(ask(leader, eval), KV_OK);
@@ -451,6 +452,7 @@ START_TEST(a_key_that_a_script_built_on_a_voided_entry_can_be_deleted)
     ck_assert_int_eq(on_key(1, KV_OP_SMEMBERS, FATAL, 0), KV_OK);
     ck_assert_str_eq(answer.value + 1, "1\r\n$1\r\nc\r\n");
     end();
+    server_limits = server_limits_default;
 }
 END_TEST
 

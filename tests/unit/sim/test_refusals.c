@@ -137,6 +137,7 @@ static const char *restore_element(const char *key, struct kv_slice suffix)
 START_TEST(an_element_of_another_type_is_refused)
 {
     begin();
+    server_limits.pack_rows = 0;
     old_rows_begin();
     old_rows_plant_element("a", kv_slice("m\0\0\0\0x", 6));
     old_rows_plant_element("b", kv_str("gx"));
@@ -209,6 +210,20 @@ START_TEST(a_transaction_reads_collections_of_two_partitions)
 }
 END_TEST
 
+/* It has no element rows yet, but could never spill. */
+START_TEST(a_split_does_not_cut_a_small_collection)
+{
+    begin();
+    ck_assert_str_eq(ask(1, TEXT_OF("SADD %s m", ANCHORED(""))), ":1\r\n");
+    ck_assert_int_eq(split_at(ANCHORED("A")), KV_CONDITION);
+    ck_assert_str_eq(ask(1, TEXT_OF("RENAME %s %s", ANCHORED(""), ANCHORED("B"))), "+OK\r\n");
+    ck_assert_int_eq(split_at(ANCHORED("A")), KV_CONDITION);
+    ck_assert_str_eq(ask(1, TEXT_OF("SPOP %s", ANCHORED("B"))), "$1\r\nm\r\n");
+    ck_assert_int_eq(split_at(ANCHORED("A")), KV_OK);
+    end();
+}
+END_TEST
+
 START_TEST(a_split_sees_collections_at_keys_that_are_cut_already)
 {
     begin();
@@ -259,4 +274,5 @@ UNIT_MAIN("refusals", a_reply_that_overflows_refuses_the_whole_transaction, the_
           an_element_of_another_type_is_refused, no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
           a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
           a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
-          scripts_without_keys_take_no_lock, a_transaction_reads_collections_of_two_partitions)
+          a_split_does_not_cut_a_small_collection, scripts_without_keys_take_no_lock,
+          a_transaction_reads_collections_of_two_partitions)

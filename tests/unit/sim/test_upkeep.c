@@ -96,6 +96,7 @@ static uint64_t cold_reads(uint32_t node)
 START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
 {
     char command[64];
+    server_limits.pack_rows = 2;
     start((struct cluster_options){.nodes = 3, .work_max_ns = KV_MS(2)});
     set_keys("{a}", 200, "");
     ck_assert_str_eq(ask(1, "RPUSH {a}list x y z"), ":3\r\n");
@@ -118,6 +119,7 @@ START_TEST(cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply)
     ck_assert_str_eq(ask(1, "LRANGE {a}list 1 -1"), "*1\r\n$1\r\ny\r\n");
     ck_assert_uint_ge(cold_reads(leader_of("a")), before + 2);
     finish();
+    server_limits = server_limits_default;
 }
 END_TEST
 

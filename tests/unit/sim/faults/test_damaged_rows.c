@@ -28,6 +28,9 @@ static const struct scenario {
      "$1\r\n2\r\n"},
     {LEADER, STORE_ELEMENTS, "HSET a f 1", "EVAL return(redis.call('HINCRBY',KEYS[1],'f',1)) 2 a z", "HGET a f",
      "$1\r\n2\r\n"},
+    {LEADER, STORE_DATA, "HSET a f 1", "HGET a f", "HGET a f", "$1\r\n1\r\n"},
+    {FOLLOWER, STORE_DATA, "HSET a f 1", "HINCRBY a f 1", "HGET a f", "$1\r\n2\r\n"},
+    {LEADER, STORE_DATA, "HSET a f 1", "COPY a z", "HGET z f", "$1\r\n1\r\n"},
 };
 
 static void flip_last_bit(struct kv_slice value)
@@ -65,6 +68,7 @@ static bool has_ended(uint32_t node, raft_id replica)
 START_TEST(a_damaged_row_ends_only_its_replica)
 {
     const struct scenario *s = &scenarios[_i];
+    server_limits.pack_rows = s->class == STORE_ELEMENTS ? 0 : server_limits_default.pack_rows;
     start_partitioned();
     if (s->class == STORE_FEED) enable_feed();
     lead_at(LEADER, "a");
@@ -83,6 +87,7 @@ START_TEST(a_damaged_row_ends_only_its_replica)
     if (must_repeat) ask_text(CLIENT, s->command, 0);
     ck_assert_str_eq(ask_text(CLIENT, s->witness, 0), s->reply);
     finish_with_same_rows();
+    server_limits = server_limits_default;
 }
 END_TEST
 

@@ -144,6 +144,7 @@ END_TEST
 START_TEST(a_short_range_read_of_a_cold_store_leaves_the_event_loop)
 {
     struct answer a = {0};
+    server_limits.pack_rows = 2;
     start_partitioned();
     lead_at(1, "a");
     ask_text(1, "ZADD a 0 x 0 y 0 z", 0);
@@ -162,6 +163,7 @@ START_TEST(a_short_range_read_of_a_cold_store_leaves_the_event_loop)
     ck_assert_str_eq(wait_for(&a), ":2\r\n");
     kv_buf_free(&a.text);
     finish();
+    server_limits = server_limits_default;
 }
 END_TEST
 
