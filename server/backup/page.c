@@ -73,7 +73,10 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
         }
         if (start == SIZE_MAX || p->records.size - start >= ELEMENTS_RECORD_BYTES + user_key.size)
             start = backup_record_begin(&p->records, BACKUP_ELEMENTS, user_key);
-        backup_put_element(&p->records, element_key_slice(&kept), payload);
+        if (!backup_form_put_element(&p->records, head, element_key_slice(&kept), payload)) {
+            err = KV_CORRUPT;
+            break;
+        }
         backup_record_end(&p->records, start);
         element_key_advance(&next);
         p->is_full = p->records.size > PAGE_BYTES;

@@ -100,17 +100,59 @@ static void pending_count(struct pending *p, struct kv_slice suffix, struct kv_s
     pending_add(p, 1 - (suffix.size > 0 && suffix.data[0] == TAG_GROUP ? stream_group_part_rows(payload) : 0));
 }
 
+struct block_builder { /* joins the small entries that follow each other in one record */
+    struct stream_id last;
+    size_t size;
+    uint8_t bytes[STREAM_BLOCK_BYTES_MAX];
+};
+
+/* False: the command has ended. */
+static bool block_store(struct exec *x, const struct element_key *prefix, struct block_builder *b)
+{
+    if (b->size == 0) return true;
+    struct element_key key = *prefix;
+    struct kv_slice block = kv_slice(b->bytes, b->size);
+    b->size = 0;
+    element_key_add_u8(&key, TAG_ENTRY);
+    stream_block_key(b->last, &key);
+    return element_store(x, element_key_slice(&key), kv_str(""), block).data != NULL;
+}
+
+/* False: this is no small entry of a stream that can follow the others. */
+static bool block_add(struct block_builder *b, struct kv_slice suffix, struct kv_slice payload)
+{
+    struct kv_slice words[STREAM_BLOCK_WORDS_MAX];
+    struct resp_value array, word;
+    if (suffix.size != 1 + STREAM_ID_BYTES || suffix.data[0] != TAG_ENTRY) return false;
+    struct stream_id id = stream_id_of_subkey(suffix);
+    if (b->size > 0 && stream_id_cmp(id, b->last) <= 0) return false;
+    if (resp_next(&payload, SIZE_MAX, &array) != KV_OK || array.type != RESP_ARRAY) return false;
+    uint32_t count = 0;
+    for (; payload.size > 0; words[count++] = word.text)
+        if (count == STREAM_BLOCK_WORDS_MAX || resp_next(&payload, SIZE_MAX, &word) != KV_OK || word.type != RESP_BULK)
+            return false;
+    if (count != array.number || !stream_block_takes(words, count)) return false;
+    b->size = stream_block_append(b->bytes, b->size, id, words, count);
+    b->last = id;
+    return true;
+}
+
 static bool restore_elements(struct exec *x, const struct kv_key *key, struct kv_slice body, struct pending *p)
 {
     struct element_key prefix, element;
     struct kv_slice suffix, payload;
     element_prefix(x->rule->kind, kv_key_slice(key), &prefix);
+    struct block_builder block;
+    block.size = 0;
     while (backup_element_next(&body, &suffix, &payload)) {
+        pending_count(p, suffix, payload);
+        bool is_in_block = entry_has(x, ENTRY_STREAM_BLOCKS) && block_add(&block, suffix, payload);
+        if ((!is_in_block || stream_block_is_full(block.size)) && !block_store(x, &prefix, &block)) return false;
+        if (is_in_block) continue;
         if (!element_name(x, &prefix, suffix, &element)) return false;
         if (element_store(x, element_key_slice(&element), kv_str(""), payload).data == NULL) return false;
-        pending_count(p, suffix, payload);
     }
-    return body.size == 0 || refuse_record(x);
+    return body.size == 0 ? block_store(x, &prefix, &block) : refuse_record(x);
 }
 
 /* The element counts once it is whole. Its first half is hidden until then, as the head is refused. */
@@ -148,8 +190,8 @@ static bool pack_of_rows(struct pack_draft *d, struct kv_slice body, const struc
     uint32_t rows = 0;
     for (; backup_element_next(&body, &suffix, &payload); rows++) {
         if (!element_is_well_formed(head->type, suffix, payload)) return false;
-        size_t cut = head->type == VALUE_HASH && payload.size >= MEMBER_SEQUENCE_BYTES ? MEMBER_SEQUENCE_BYTES
-                                                                                       : payload.size;
+        size_t cut =
+            head->type == VALUE_HASH && payload.size >= MEMBER_SEQUENCE_BYTES ? MEMBER_SEQUENCE_BYTES : payload.size;
         if (!pack_draft_put(d, suffix, kv_slice(payload.data, cut), kv_slice(payload.data + cut, payload.size - cut)))
             return false;
     }
@@ -167,7 +209,8 @@ static bool restore_pack(struct restoring *r, struct kv_slice user_key, struct k
         return false;
     if (elements.data[0] != BACKUP_ELEMENTS || value.data[0] != BACKUP_VALUE) return false;
     if (!backup_value_read(backup_body(value), &v) || (v.flags & ~COLLECTION_FLAG_LARGE) != 0) return false;
-    if (kv_map_get(&r->pending, kv_hash64(user_key, 0)) != NULL || !exec_load(x, user_key, &e) || e.stored) return false;
+    if (kv_map_get(&r->pending, kv_hash64(user_key, 0)) != NULL || !exec_load(x, user_key, &e) || e.stored)
+        return false;
     if (!collection_may_pack(x, &e.key, v.type) || element_range_cuts(x->rule->kind, x->range, kv_key_slice(&e.key)))
         return false;
     uint8_t bytes[PACK_BYTES_MAX];
@@ -201,6 +244,10 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
         return (is_half ? restore_half : restore_elements)(x, &e.key, backup_body(data), p) &&
                (goes_on || !r->has_pending_heads || pending_head_put(x, &e.key, p));
     if (r->has_pending_heads && (p->rows < 0 || (uint64_t)p->rows < rows_promised(&v))) return refuse_gap(x);
+    if (v.type == VALUE_STREAM && entry_has(x, ENTRY_STREAM_BLOCKS)) {
+        if (v.payload.size > sizeof(union collection_head)) return refuse_record(x); /* it would be an open block */
+        v.flags |= COLLECTION_FLAG_PACKED;
+    }
     return exec_put_row(x, &e.key, &v);
 }
 

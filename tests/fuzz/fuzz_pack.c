@@ -1,11 +1,11 @@
 #include <stdlib.h>
 
 #include "server/commands/collection/backup_form.h"
-#include "server/commands/collection/pack.h"
+#include "server/commands/collection/stream.h"
 #include "server/commands/txn/txn_plan.h"
 #include "tests/sim/commands/model.h"
 
-/* The input is the payload of a packed head with a valid checksum. Its first byte chooses the type, and its last eight
+/* The input is a pack or a block of a stream, with a valid checksum. Its first byte chooses which, and its last eight
  * seed the commands that then run on it. They may refuse, but neither crash nor report a fault. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -14,8 +14,9 @@ enum { SEED_BYTES = 8, COMMANDS = 4, PAYLOAD_BYTES_MAX = 2048 };
 static const struct {
     enum value_type type;
     enum grammar_family family;
-} kinds[] = {{VALUE_LIST, GRAMMAR_LIST}, {VALUE_SET, GRAMMAR_SET},   {VALUE_ZSET, GRAMMAR_ZSET},
-             {VALUE_ZSET, GRAMMAR_GEO},  {VALUE_HASH, GRAMMAR_HASH}, {VALUE_ZSET, GRAMMAR_LEX}};
+} kinds[] = {{VALUE_LIST, GRAMMAR_LIST},     {VALUE_SET, GRAMMAR_SET},      {VALUE_ZSET, GRAMMAR_ZSET},
+             {VALUE_ZSET, GRAMMAR_GEO},      {VALUE_HASH, GRAMMAR_HASH},    {VALUE_ZSET, GRAMMAR_LEX},
+             {VALUE_STREAM, GRAMMAR_STREAM}, {VALUE_STREAM, GRAMMAR_STREAM}};
 
 static bool runs_in_model(enum kv_op op)
 {
@@ -24,13 +25,39 @@ static bool runs_in_model(enum kv_op op)
 
 static void plant(struct model *m, struct kv_slice user_key, const struct value *head)
 {
-    static uint8_t row[VALUE_HEADER_BYTES + PAYLOAD_BYTES_MAX];
+    static uint8_t row[VALUE_HEADER_BYTES + sizeof(union collection_head) + PAYLOAD_BYTES_MAX];
     struct kv_key key;
     if (kv_key_encode(&m->rule, user_key, &key) != KV_OK) abort();
     memcpy(row + VALUE_HEADER_BYTES, head->payload.data, head->payload.size);
     value_header_write(kv_key_slice(&key), head, row);
     struct store_op op = {.kind = STORE_PUT, .row = {.class = STORE_DATA, .key = kv_key_slice(&key)}};
     op.row.value = kv_slice(row, VALUE_HEADER_BYTES + head->payload.size);
+    if (overlay_apply(&m->rows, &op) == NULL) abort();
+}
+
+/* The payload of *head is the block, and becomes that of a stream which has it open or sealed. */
+static void make_stream(struct model *m, struct kv_slice user_key, bool is_sealed, struct value *head)
+{
+    static uint8_t bytes[sizeof(union collection_head) + PAYLOAD_BYTES_MAX],
+        row[ROW_CHECKSUM_BYTES + PAYLOAD_BYTES_MAX];
+    struct kv_slice block = head->payload;
+    union collection_head words = {0};
+    words.count = stream_block_count(block, &words.last_id) + (block.size % 4 == 0);
+    size_t size = head_words_put(VALUE_STREAM, &words, bytes);
+    memcpy(bytes + size, block.data, block.size);
+    head->payload = kv_slice(bytes, size + (is_sealed ? 0 : block.size));
+    if (!is_sealed) return;
+
+    struct kv_key key;
+    struct element_key element;
+    if (kv_key_encode(&m->rule, user_key, &key) != KV_OK) abort();
+    element_prefix(m->rule.kind, kv_key_slice(&key), &element);
+    element_key_add_u8(&element, TAG_ENTRY);
+    stream_block_key(words.last_id, &element);
+    memcpy(row + ROW_CHECKSUM_BYTES, block.data, block.size);
+    row_seal(element_key_slice(&element), row, ROW_CHECKSUM_BYTES + block.size);
+    struct store_op op = {.kind = STORE_PUT, .row = {.class = STORE_ELEMENTS, .key = element_key_slice(&element)}};
+    op.row.value = kv_slice(row, ROW_CHECKSUM_BYTES + block.size);
     if (overlay_apply(&m->rows, &op) == NULL) abort();
 }
 
@@ -48,8 +75,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static struct grammar_command c;
     struct kv_buf out = {0};
     struct model m;
-    (void)backup_form_put_value(&out, keys[0], head);
     model_init(&m, KV_KEY_HASH);
+    if (head.type == VALUE_STREAM) make_stream(&m, keys[0], kind % 2 == 0, &head);
+    (void)backup_form_put_value(&out, keys[0], head);
     plant(&m, keys[0], &head);
     for (int i = 0; i < COMMANDS; i++) {
         grammar_next(&g, &c);

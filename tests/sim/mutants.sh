@@ -42,7 +42,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     ap_actor_reused | ap_ack_before_sync) echo sim/test_ap_owners ;;
     news_during_attempt_lost | poll_resent_unlogged) echo sim/test_blocking ;;
     reply_overflow_sticks | element_unlimited) echo sim/test_refusals ;;
-    pack_hides_own_writes) echo sim/test_packing ;;
+    pack_hides_own_writes | stream_row_overtakes_block) echo sim/test_packing ;;
     work_limit_hides_rows) echo server/commands/test_exec_outcomes ;;
     credit_across_truncation) echo raft/test_steps ;;
     split_leaves_rows) echo storage/store/test_birth ;;

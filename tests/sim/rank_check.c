@@ -6,7 +6,7 @@
 
 void rank_check_head(struct rank_check *c, const struct value *head)
 {
-    if (head_tail(head).size > 0) c->tail = kv_arena_copy(&c->memory, head_tail(head));
+    if (head->type == VALUE_ZSET && head_tail(head).size > 0) c->tail = kv_arena_copy(&c->memory, head_tail(head));
 }
 
 void rank_check_add(struct rank_check *c, struct kv_slice suffix, struct kv_slice payload)

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
-#include "server/commands/collection/collection.h"
+#include "server/commands/collection/stream.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/pieces.h"
 #include "server/core/limits.h"
@@ -40,6 +40,8 @@ struct row_check_head {
     uint8_t words[sizeof(union collection_head)];
     uint64_t expected[ROW_KIND_COUNT], found[ROW_KIND_COUNT];
     struct rank_check tree;
+    struct stream_id first_id, last_id; /* as the head of a stream has them */
+    struct kv_buf spans;                /* the first and last id of each row of entries, and of the open block */
 };
 
 #define VIOLATION(c, ...) ((c)->why[0] == '\0' ? (void)snprintf((c)->why, sizeof(c)->why, __VA_ARGS__) : (void)0)
@@ -56,6 +58,52 @@ static bool is_cut(const struct row_check *c, const struct row_check_head *h, st
            memcmp(anchor.bytes, h->prefix.bytes, anchor.size) == 0;
 }
 
+struct span {
+    struct stream_id first, last;
+    bool is_open_block;
+};
+
+/* `key` is NULL for the open block. */
+static void add_block(struct row_check *c, struct row_check_head *h, const struct stream_id *key, struct kv_slice bytes)
+{
+    struct stream_block b;
+    struct span span = {.is_open_block = key == NULL};
+    struct kv_buf fields = {0};
+    uint64_t before = h->found[ROW_ENTRY];
+    bool is_sound = stream_block_open(&b, bytes) && (h->head.flags & COLLECTION_FLAG_PACKED) != 0;
+    for (struct stream_entry e; is_sound && stream_block_next(&b, &e); span.last = e.id) {
+        kv_buf_clear(&fields);
+        is_sound = stream_entry_put_fields(&e, &fields) && fields.size == stream_entry_fields_bytes(&e) &&
+                   stream_id_cmp(e.id, span.last) > 0;
+        if (stream_id_cmp(e.id, h->first_id) < 0 && key != NULL) continue;
+        if (h->found[ROW_ENTRY]++ == before) span.first = e.id;
+    }
+    kv_buf_free(&fields);
+    if (!is_sound || b.entries.failed) VIOLATION(c, "%s has a malformed block", h->name);
+    if (h->found[ROW_ENTRY] == before) VIOLATION(c, "%s has a block of trimmed entries", h->name);
+    if (key != NULL && stream_id_cmp(*key, span.last) != 0) VIOLATION(c, "%s has a block under a wrong id", h->name);
+    kv_buf_append(&h->spans, &span, sizeof span);
+}
+
+static int span_order(const void *a, const void *b)
+{
+    return stream_id_cmp(((const struct span *)a)->first, ((const struct span *)b)->first);
+}
+
+static void check_spans(struct row_check *c, struct row_check_head *h)
+{
+    struct span *spans = (void *)h->spans.data;
+    size_t count = h->spans.size / sizeof *spans;
+    if (count == 0) return;
+    qsort(spans, count, sizeof *spans, span_order);
+    if (stream_id_cmp(spans[0].first, h->first_id) != 0 || stream_id_cmp(spans[count - 1].last, h->last_id) > 0)
+        VIOLATION(c, "the entries of %s disagree with its first or last id", h->name);
+    for (size_t i = 1; i < count; i++)
+        if (spans[i - 1].is_open_block || stream_id_cmp(spans[i - 1].last, spans[i].first) >= 0)
+            VIOLATION(c, "the blocks of %s overlap", h->name);
+    kv_buf_free(&h->spans);
+}
+
 static void add_head(struct row_check *c, struct kv_slice key, const struct value *v)
 {
     c->heads = realloc(c->heads, (c->head_count + 1) * sizeof *c->heads);
@@ -63,7 +111,7 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     struct row_check_head *h = &c->heads[c->head_count++];
     union collection_head head;
     for (size_t i = 0; i < sizeof head.words / sizeof head.words[0]; i++) head.words[i] = word_at(v->payload, i);
-    *h = (struct row_check_head){.first = head.first};
+    *h = (struct row_check_head){.first = head.first, .first_id = head.first_id, .last_id = head.last_id};
     element_prefix(c->kind, key, &h->prefix);
     h->head = (struct value){.type = v->type, .flags = v->flags, .payload.size = sizeof h->words};
     for (size_t i = 0; i < sizeof head.words / WORD_BYTES; i++) le64_put(h->words + i * WORD_BYTES, head.words[i]);
@@ -86,6 +134,7 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     if (v->type == VALUE_ZSET) h->expected[ROW_SCORE] = head.count;
     if (v->type == VALUE_STREAM) h->expected[ROW_GROUP] = head.group_count;
     else if (head.count == 0) VIOLATION(c, "%s is empty", h->name);
+    if (v->type == VALUE_STREAM && head_tail(v).size > 0) add_block(c, h, NULL, head_tail(v));
     bool has_rows =
         head.count > 0 || head.group_count > 0; /* a split may cut an empty stream, as it may a missing key */
     if (has_rows && (is_cut(c, h, c->range.from) || is_cut(c, h, c->range.to)))
@@ -108,6 +157,14 @@ static void add_element(struct row_check *c, struct row_check_head *h, struct kv
     rank_check_add(&h->tree, tail, payload);
     if (element_is_derived(tail)) return;
     enum row_kind kind = kind_of(tail);
+    if (kind == ROW_ENTRY && tail.size > STREAM_ID_BYTES) {
+        struct stream_id id = stream_id_of_subkey(kv_slice(tail.data + 1, STREAM_ID_BYTES));
+        if (element_is_block(tail)) {
+            add_block(c, h, &id, payload);
+            return;
+        }
+        kv_buf_append(&h->spans, &(struct span){id, id, false}, sizeof(struct span));
+    }
     h->found[kind]++;
     if (kind == ROW_PIECE) return; /* a backup holds no pieces, so the limit of elements does not apply */
     if (h->key_bytes + ROW_CHECKSUM_BYTES + payload.size > server_limits.element_bytes)
@@ -226,6 +283,7 @@ bool row_check_end(struct row_check *c)
 {
     for (uint32_t i = 0; i < c->head_count; i++) {
         struct row_check_head *h = &c->heads[i];
+        check_spans(c, h);
         const char *why = rank_check_end(&h->tree);
         if (why != NULL) VIOLATION(c, "the rank tree of %s %s", h->name, why);
         for (uint32_t k = 0; k < ROW_KIND_COUNT; k++)

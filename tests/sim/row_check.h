@@ -9,7 +9,8 @@
  * (3) No boundary of the partition can separate a collection from its elements.
  * (4) The rank tree of a sorted set agrees with its members (rank_check.h).
  * (5) No element is over server_limits.element_bytes.
- * (6) A pack is well-formed and in order, has each element once, and has no rows beside it. */
+ * (6) A pack is well-formed and in order, has each element once, and has no rows beside it.
+ * (7) The blocks of a stream keep the invariants of stream.h, and its head has the id of its first entry. */
 struct row_check { /* set `kind` and `range`, and zero the rest */
     enum kv_key_kind kind;
     struct kv_range range;

@@ -285,6 +285,7 @@ static bool head_write(struct saving *x, struct kv_slice key, struct kv_slice ro
     if (k == NULL) return true;
     value_peek(row, &v);
     if (backup_form_put_value(&x->record, value_user_key(kind, key, &v), v)) return record_write(x, k);
+    kv_buf_clear(&x->record);
     lose(x, key);
     return true;
 }
@@ -386,7 +387,11 @@ static bool element_row(void *context, struct kv_slice element, struct kv_slice 
         return record_write(x, k);
     }
     size_t start = backup_record_begin(&x->record, BACKUP_ELEMENTS, user_key);
-    backup_put_element(&x->record, element_key_slice(&suffix), payload);
+    if (!backup_form_put_element(&x->record, &head, element_key_slice(&suffix), payload)) {
+        kv_buf_clear(&x->record);
+        collection_lose(x, element);
+        return true;
+    }
     backup_record_end(&x->record, start);
     return record_write(x, k);
 }

@@ -113,6 +113,8 @@ struct group_rewrite {
     /* Private. */
     struct stream_group group;
     struct chunk_reader *entries, *consumers, *pendings;
+    struct stream_id next_id; /* of `entries`, unless it has passed the highest */
+    bool is_past_highest;
     struct stream_consumer **table;
     size_t table_size, saved;
     bool has_consumers, is_new_consumer, has_stopped;

@@ -62,27 +62,31 @@ static void keep(struct group_rewrite *r, const struct stream_pending *p)
 }
 
 /* An empty list would say that nothing is pending, so a history has at least one entry. So has the whole reply. */
-static bool may_deliver(struct group_rewrite *r, const struct group_change *change, struct kv_slice fields)
+static bool may_deliver(struct group_rewrite *r, const struct group_change *change, const struct stream_entry *e)
 {
     const struct exec *x = r->group.c->x;
     bool is_owed = r->delivered == 0 && (change->is_first || change->kind == GROUP_DELIVER_AGAIN);
-    bool fits = x->reply->size + fields.size + ENTRY_OVERHEAD_BYTES <= x->chunks->reply_bytes_max;
+    bool fits = x->reply->size + stream_entry_fields_bytes(e) + ENTRY_OVERHEAD_BYTES <= x->chunks->reply_bytes_max;
     if (!fits && !is_owed) r->has_stopped = true;
     return !r->has_stopped;
 }
 
 static void deliver(struct group_rewrite *r, const struct group_change *change, const struct stream_entry *e)
 {
-    stream_reply_entry(r->group.c->x, e);
+    stream_reply_entry(r->group.c, e);
     if (++r->delivered == change->count_max) r->has_stopped = true;
 }
 
 static bool peek_entry(struct group_rewrite *r, struct stream_entry *out)
 {
-    struct element e;
-    if (r->has_stopped || !chunk_reader_peek(r->group.c->x, r->entries, &e)) return false;
-    *out = (struct stream_entry){stream_id_of_subkey(e.subkey), e.payload};
-    return true;
+    struct collection *c = r->group.c;
+    if (r->has_stopped || r->is_past_highest) return false;
+    for (struct element e; chunk_reader_peek(c->x, r->entries, &e); chunk_reader_skip(r->entries)) {
+        struct stream_row row = stream_row_of(e);
+        if (stream_row_find(c, &row, r->next_id, out)) return true;
+    }
+    struct stream_row open_block = {.is_block = true, .payload = c->tail};
+    return chunks_go_on(c->x) && c->tail.size > 0 && stream_row_find(c, &open_block, r->next_id, out);
 }
 
 /* These take the next step. `old` is the next pending entry, or NULL. False: nothing is left, or the run must end. */
@@ -90,7 +94,7 @@ static bool step_new(struct group_rewrite *r, const struct group_change *change,
 {
     struct exec *x = r->group.c->x;
     struct stream_entry e;
-    bool has_entry = peek_entry(r, &e) && may_deliver(r, change, e.fields);
+    bool has_entry = peek_entry(r, &e) && may_deliver(r, change, &e);
     if (!chunks_go_on(x) || (!has_entry && old == NULL)) return false;
     int order = !has_entry ? 1 : old == NULL ? -1 : stream_id_cmp(e.id, old->id);
     if (order > 0) {
@@ -102,7 +106,8 @@ static bool step_new(struct group_rewrite *r, const struct group_change *change,
     deliver(r, change, &e);
     if (!change->skips_ack) keep(r, &(struct stream_pending){e.id, x->clock_ms, 1, change->consumer});
     if (!change->skips_ack && order == 0) chunk_reader_skip(r->pendings);
-    chunk_reader_skip(r->entries);
+    r->next_id = e.id;
+    r->is_past_highest = !stream_id_next(&r->next_id);
     return true;
 }
 
@@ -115,10 +120,11 @@ static bool step_again(struct group_rewrite *r, const struct group_change *chang
         struct stream_entry e;
         stream_entry_key(c, p.id, &key);
         chunk_reader_seek(r->entries, &key);
+        if (stream_id_cmp(p.id, r->next_id) > 0) r->next_id = p.id;
         bool exists = peek_entry(r, &e) && stream_id_cmp(e.id, p.id) == 0;
         if (!chunks_go_on(c->x)) return false;
-        if (!exists) e = (struct stream_entry){p.id, kv_str("*-1\r\n")};
-        if (may_deliver(r, change, e.fields)) {
+        if (!exists) e = (struct stream_entry){.id = p.id, .fields = kv_str("*-1\r\n")};
+        if (may_deliver(r, change, &e)) {
             deliver(r, change, &e);
             if (exists) p = (struct stream_pending){p.id, c->x->clock_ms, p.deliveries + 1, p.consumer};
         }
@@ -147,12 +153,14 @@ static bool step(struct group_rewrite *r, const struct group_change *change)
 
 static void open_entries(struct group_rewrite *r, const struct stream_group *old, const struct group_change *change)
 {
-    struct element_cursor cursor;
+    struct stream_cursor cursor;
     struct stream_range range = {change->kind == GROUP_DELIVER_NEW ? old->last_id : change->after, STREAM_ID_MAX};
     if (change->kind == GROUP_DELETE_CONSUMER || !stream_id_next(&range.start))
         range = (struct stream_range){STREAM_ID_MAX, STREAM_ID_MIN};
     stream_cursor_open(&cursor, old->c, range, false, 0);
-    r->entries = chunk_reader_open(&cursor);
+    r->entries = chunk_reader_open(&cursor.rows);
+    r->next_id = cursor.range.start;
+    r->is_past_highest = stream_id_cmp(cursor.range.start, cursor.range.end) > 0;
     r->group = *old;
     r->group.number = old->c->head.next_group;
     r->group.pending_count = r->group.consumer_count = 0;
@@ -180,7 +188,7 @@ bool group_rewrite_run(struct group_rewrite *r, const struct stream_group *old, 
     if (r->entries == NULL) open_entries(r, old, change);
     r->group.c = old->c;
     if (!r->is_changed) {
-        if (change->kind == GROUP_DELIVER_NEW && !(peek_entry(r, &e) && may_deliver(r, change, e.fields))) {
+        if (change->kind == GROUP_DELIVER_NEW && !(peek_entry(r, &e) && may_deliver(r, change, &e))) {
             if (chunks_go_on(x)) chunk_reader_close(r->entries);
             return chunks_go_on(x);
         }

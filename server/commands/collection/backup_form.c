@@ -1,7 +1,44 @@
 #include "server/commands/collection/backup_form.h"
 
 #include "server/commands/collection/pack.h"
+#include "server/commands/collection/stream.h"
 #include "storage/format/backup_record.h"
+
+static bool put_block(struct kv_buf *out, const struct value *head, struct kv_slice bytes)
+{
+    struct stream_id first_id = head_words_get(head).first_id;
+    struct stream_block b;
+    struct kv_buf fields = {0};
+    bool is_sound = stream_block_open(&b, bytes);
+    for (struct stream_entry e; is_sound && stream_block_next(&b, &e);) {
+        struct element_key suffix;
+        if (stream_id_cmp(e.id, first_id) < 0) continue;
+        element_key_set(&suffix, kv_slice(&(uint8_t){TAG_ENTRY}, 1));
+        stream_id_add_to_key(&suffix, e.id);
+        kv_buf_clear(&fields);
+        is_sound = stream_entry_put_fields(&e, &fields);
+        out->failed |= fields.failed;
+        backup_put_element(out, element_key_slice(&suffix), kv_buf_slice(&fields));
+    }
+    kv_buf_free(&fields);
+    return is_sound && !b.entries.failed;
+}
+
+bool backup_form_put_element(struct kv_buf *out, const struct value *head, struct kv_slice suffix,
+                             struct kv_slice payload)
+{
+    if (element_is_block(suffix)) return put_block(out, head, payload);
+    backup_put_element(out, suffix, payload);
+    return true;
+}
+
+static bool put_open_block(struct kv_buf *out, struct kv_slice user_key, const struct value *head)
+{
+    size_t start = backup_record_begin(out, BACKUP_ELEMENTS, user_key);
+    bool is_sound = put_block(out, head, head_tail(head));
+    backup_record_end(out, start);
+    return is_sound;
+}
 
 static bool put_pack(struct kv_buf *out, struct kv_slice user_key, const struct value *head)
 {
@@ -21,6 +58,7 @@ bool backup_form_put_value(struct kv_buf *out, struct kv_slice user_key, struct 
 {
     uint8_t words[sizeof(union collection_head)];
     if (head_is_pack(&v) && !(put_pack(out, user_key, &v) && pack_plain_head(&v, words))) return false;
+    if (v.type == VALUE_STREAM && head_tail(&v).size > 0 && !put_open_block(out, user_key, &v)) return false;
     v = element_head_for_backup(v);
     backup_put_value(out, user_key, &v);
     return true;

@@ -99,8 +99,11 @@ static void init(struct collection *c, struct exec *x, enum value_type type, boo
     c->spilled_bytes = 0;
     c->prefix_size = 0;
     if (!exists) return;
-    c->flags = c->entry.value.flags & (uint8_t)~COLLECTION_FLAG_PACKED;
-    if (head_is_pack(&c->entry.value)) return;
+    c->flags = c->entry.value.flags;
+    if (head_is_pack(&c->entry.value)) {
+        c->flags &= (uint8_t)~COLLECTION_FLAG_PACKED;
+        return;
+    }
     c->tail = head_tail(&c->entry.value);
     c->head = head_words_get(&c->entry.value);
 }
@@ -209,7 +212,12 @@ void collection_save_until(struct collection *c, uint64_t expire_ms)
         exec_delete_row(c->x, &c->entry.key);
         return;
     }
-    uint8_t bytes[sizeof c->head + HEAD_TAIL_BYTES_MAX + PACK_BYTES_MAX];
+    if (c->tail.size > STREAM_BLOCK_BYTES_MAX) {
+        element_malformed(c);
+        return;
+    }
+    uint8_t bytes[sizeof c->head + STREAM_BLOCK_BYTES_MAX];
+    static_assert((int)HEAD_TAIL_BYTES_MAX <= (int)STREAM_BLOCK_BYTES_MAX && PACK_BYTES_MAX <= sizeof bytes, "all fit");
     struct value head = {.type = c->type, .flags = c->flags, .expire_ms = expire_ms, .payload.data = bytes};
     if (c->is_packed) {
         head.flags |= COLLECTION_FLAG_PACKED;
@@ -372,7 +380,7 @@ static uint8_t *append(uint8_t *to, struct kv_slice bytes)
     return to + bytes.size;
 }
 
-static bool fits_backup(struct collection *c, size_t row_bytes)
+bool element_fits(struct collection *c, size_t row_bytes)
 {
     struct exec *x = c->x;
     if (row_bytes + KV_USER_KEY_BYTES_MAX <= server_limits.element_bytes || !entry_has(x, ENTRY_ELEMENT_LIMIT) ||
@@ -432,8 +440,9 @@ static void spill(struct collection *c)
 
 void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second)
 {
-    if (!begin_write(c) || !fits_backup(c, row_size(key, first, second))) return;
-    if (c->is_packed && pack_draft_put(&c->pack, suffix_of(c, element_key_slice(key)), first, second)) return;
+    struct kv_slice suffix = suffix_of(c, element_key_slice(key));
+    if (!begin_write(c) || (!element_is_block(suffix) && !element_fits(c, row_size(key, first, second)))) return;
+    if (c->is_packed && pack_draft_put(&c->pack, suffix, first, second)) return;
     if (c->is_packed) spill(c);
     put_row(c, key, first, second);
 }
@@ -553,7 +562,7 @@ static bool copy_pack(struct exec *x, const struct exec_entry *from, const struc
     init(&source, x, from->value.type, true);
     init(&target, x, source.type, false);
     if (!init_pack(&source) || !exec_delete(x, to) || !begin_write(&target)) return false;
-    if (!fits_backup(&target, ROW_CHECKSUM_BYTES + MEMBER_SEQUENCE_BYTES + from->value.payload.size)) return false;
+    if (!element_fits(&target, ROW_CHECKSUM_BYTES + MEMBER_SEQUENCE_BYTES + from->value.payload.size)) return false;
     if (collection_may_pack(x, to, source.type)) return exec_put_row(x, to, &from->value);
     target.head = source.head;
     target.flags = source.flags;
@@ -592,10 +601,15 @@ uint64_t collection_bytes(struct exec *x, const struct exec_entry *e)
         element_key_of(&c, 0, &cursor.from);
         element_key_of(&c, ELEMENT_TAG_ODD - 1, &cursor.to);
     }
-    uint64_t bytes = 0, rows = 0;
-    for (struct element row; rows < ELEMENT_PAGE_ROWS && element_next(&cursor, &row); rows++)
+    uint64_t bytes = 0, rows = 0, elements = 0;
+    for (struct element row; rows < ELEMENT_PAGE_ROWS && element_next(&cursor, &row); rows++) {
+        bool is_block = element_is_block(kv_slice(row.subkey.data - 1, row.subkey.size + 1)); /* with the tag */
         bytes += c.prefix_size + 1u + row.subkey.size + ROW_CHECKSUM_BYTES + row.payload.size;
-    uint64_t rows_in_all = c.type == VALUE_ZSET ? 2 * c.head.count : c.head.count;
-    if (rows == ELEMENT_PAGE_ROWS && rows_in_all > rows) bytes = bytes * rows_in_all / rows;
-    return bytes + e->key.size + VALUE_HEADER_BYTES + e->value.payload.size;
+        elements += is_block ? stream_block_count(row.payload, &(struct stream_id){0}) : 1;
+    }
+    uint64_t elements_in_all = c.type == VALUE_ZSET ? 2 * c.head.count : c.head.count;
+    if (rows == ELEMENT_PAGE_ROWS && elements_in_all > elements && elements > 0)
+        bytes = bytes * elements_in_all / elements;
+    size_t open_block_bytes = c.type == VALUE_STREAM ? c.tail.size : 0;
+    return bytes + e->key.size + VALUE_HEADER_BYTES + e->value.payload.size - open_block_bytes;
 }

@@ -2,6 +2,7 @@
 #define SERVER_COLLECTION_H
 #include "server/commands/collection/element_key.h"
 #include "server/commands/collection/pack_draft.h"
+#include "server/commands/collection/stream_block.h"
 #include "server/commands/exec_impl.h"
 
 /* A collection is a head and one row for each element. The head is the key's DATA row, so it has the type, the version
@@ -23,6 +24,14 @@
 /* In the head's flags: Redis would have left its compact encoding. Until then members are listed in Redis's order. */
 enum { COLLECTION_FLAG_LARGE = 4 };
 
+struct stream_state {  /* of one command (stream.h) */
+    uint8_t *memory;   /* of the open block, once it is changed */
+    bool is_overtaken; /* by an entry with a row of its own, so the open block must be sealed */
+    bool has_found;    /* the last lookup: `found` is the first row from `sought` on */
+    struct stream_id sought;
+    struct stream_row found;
+};
+
 struct collection {
     struct exec *x;
     enum value_type type;
@@ -31,9 +40,10 @@ struct collection {
     bool is_staged;  /* by collection_stage() */
     uint8_t flags;
     union collection_head head; /* zero if it does not exist */
-    struct kv_slice tail;       /* saved behind the head's words: the state of a sorted set's rank tree */
+    struct kv_slice tail;       /* saved behind the head's words: the root of a rank tree, or a stream's open block */
     void (*before_save)(struct collection *c); /* adds derived rows, and may set `tail` */
     struct zset_note *notes;                   /* for that function (zset_tree.h) */
+    struct stream_state stream;
     /* private */
     struct exec_entry entry;
     bool is_writable;
@@ -63,7 +73,7 @@ void collection_delete(struct collection *c);
 /* Whether a new collection under this key begins as a pack. */
 bool collection_may_pack(const struct exec *x, const struct kv_key *key, enum value_type type);
 bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to);
-/* The approximate size of a live collection's rows, from a sample. It must be no pack. */
+/* The approximate size of a live collection's rows, from a sample, without an open block. It must be no pack. */
 uint64_t collection_bytes(struct exec *x, const struct exec_entry *e);
 
 /* Memory until the command ends. NULL: refused or failed. */
@@ -91,6 +101,8 @@ bool element_get(struct collection *c, const struct element_key *key, struct kv_
 bool element_missing(struct collection *c);
 /* Likewise because what it has read is not of the collection's type. */
 bool element_malformed(struct collection *c);
+/* Refuses an element whose row, of that size, a backup could not hold. */
+bool element_fits(struct collection *c, size_t row_bytes);
 /* The payload is `first` followed by `second`. */
 void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second);
 void element_delete(struct collection *c, const struct element_key *key);

@@ -128,6 +128,7 @@ struct value element_head_for_backup(struct value head)
 {
     if (head.type != VALUE_STRING) head.flags &= (uint8_t)~COLLECTION_FLAG_ODD;
     head.payload.size -= head_tail(&head).size;
+    if (head.type == VALUE_STREAM) head.flags &= (uint8_t)~COLLECTION_FLAG_PACKED;
     return head;
 }
 

@@ -32,6 +32,12 @@ static struct shape shape_of_part(enum group_part part)
     return unknown;
 }
 
+bool element_is_block(struct kv_slice suffix)
+{
+    return suffix.size == 1 + STREAM_ID_BYTES + 1 && (suffix.data[0] & ~ELEMENT_TAG_ODD) == TAG_ENTRY &&
+           suffix.data[suffix.size - 1] == STREAM_BLOCK_MARK;
+}
+
 static struct shape shape_of(enum value_type type, struct kv_slice suffix)
 {
     if (suffix.size == 0) return unknown;
@@ -40,7 +46,7 @@ static struct shape shape_of(enum value_type type, struct kv_slice suffix)
     case TAG_SCORE: return (struct shape){1 + WORD_BYTES, true, MEMBER_SCORE_BYTES, MEMBER_SCORE_BYTES};
     case TAG_TREE: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
     case TAG_POSITION: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
-    case TAG_ENTRY: return (struct shape){1 + STREAM_ID_BYTES, false, 0, SIZE_MAX};
+    case TAG_ENTRY: return (struct shape){1 + STREAM_ID_BYTES + (size_t)element_is_block(suffix), false, 0, SIZE_MAX};
     case TAG_GROUP: return (struct shape){1, true, (size_t)GROUP_WORDS * WORD_BYTES, SIZE_MAX};
     case TAG_OF_GROUP: return suffix.size > PART_AT ? shape_of_part((enum group_part)suffix.data[PART_AT]) : unknown;
     case TAG_PIECE:
@@ -101,8 +107,12 @@ union collection_head head_words_get(const struct value *head)
 
 struct kv_slice head_tail(const struct value *head)
 {
-    enum { ZSET_WORDS_BYTES = 3 * WORD_BYTES };
+    enum { ZSET_WORDS_BYTES = 3 * WORD_BYTES, STREAM_WORDS_BYTES = sizeof(union collection_head) };
+    bool has_blocks = head->type == VALUE_STREAM && (head->flags & COLLECTION_FLAG_PACKED) != 0;
+    if (has_blocks && head->payload.size > STREAM_WORDS_BYTES)
+        return kv_slice(head->payload.data + STREAM_WORDS_BYTES, head->payload.size - STREAM_WORDS_BYTES);
     size_t size = head->payload.size > ZSET_WORDS_BYTES ? head->payload.size - ZSET_WORDS_BYTES : 0;
-    if (head->type != VALUE_ZSET || head_is_pack(head) || size == 0 || size > HEAD_TAIL_BYTES_MAX) return kv_slice(NULL, 0);
+    if (head->type != VALUE_ZSET || head_is_pack(head) || size == 0 || size > HEAD_TAIL_BYTES_MAX)
+        return kv_slice(NULL, 0);
     return kv_slice(head->payload.data + ZSET_WORDS_BYTES, size);
 }

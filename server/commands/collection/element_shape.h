@@ -23,6 +23,8 @@ enum { ELEMENT_NAME_SIZE_BYTES = 4 }; /* in front of a shortened name, at the st
  * without locks may get it from a later version of the key, and an interrupted restore leaves rows without a head. */
 bool element_is_well_formed(enum value_type type, struct kv_slice suffix, struct kv_slice value);
 
+bool element_is_block(struct kv_slice suffix); /* of a stream's entries */
+
 /* ---- heads ---- */
 
 struct stream_id {
@@ -53,7 +55,8 @@ size_t head_words_put(enum value_type type, const union collection_head *words, 
 /* Of a head that is no pack. Words that it lacks are 0. */
 union collection_head head_words_get(const struct value *head);
 
-/* In the flags of a hash, set, list or sorted set: the payload is a pack (pack.h) instead of words. */
+/* In the flags of a hash, set, list or sorted set: the payload is a pack (pack.h) instead of words. In those of a
+ * stream: it may have blocks (stream.h). */
 enum { COLLECTION_FLAG_PACKED = 8 };
 static inline bool head_is_pack(const struct value *head)
 {
@@ -67,8 +70,8 @@ static inline bool head_has_rows(const struct value *head)
 }
 
 /* A sorted set's rank tree is derived data, which backups leave out. It consists of some element rows, and of the tail
- * of the head: what follows its words. */
-enum { HEAD_TAIL_BYTES_MAX = 512 };
+ * of the head: what follows its words. The tail of a stream is its open block. */
+enum { HEAD_TAIL_BYTES_MAX = 512 }; /* of a sorted set */
 bool element_is_derived(struct kv_slice suffix);
 struct kv_slice head_tail(const struct value *head);
 #endif

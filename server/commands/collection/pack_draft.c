@@ -101,7 +101,8 @@ bool pack_draft_begin(struct pack_draft *d)
     struct pack_item item;
     uint32_t count = 0;
     for (const uint8_t *start = from.at; pack_item_next(type, &from, &item); start = from.at, count++)
-        d->slots[count] = (struct pack_slot){kv_slice(start, (size_t)(from.at - start)), pack_place(type, &item, count)};
+        d->slots[count] =
+            (struct pack_slot){kv_slice(start, (size_t)(from.at - start)), pack_place(type, &item, count)};
     d->count = count;
     d->item_bytes = d->stored.items.size;
     return true;
@@ -123,7 +124,8 @@ static bool item_of(enum value_type type, struct target t, struct kv_slice first
 {
     *item = (struct pack_item){t.name, type == VALUE_HASH ? second : first};
     if (type == VALUE_HASH ? first.size != MEMBER_SEQUENCE_BYTES : second.size != 0) return false;
-    if ((type == VALUE_SET && first.size != 0) || (type == VALUE_ZSET && first.size != MEMBER_SCORE_BYTES)) return false;
+    if ((type == VALUE_SET && first.size != 0) || (type == VALUE_ZSET && first.size != MEMBER_SCORE_BYTES))
+        return false;
     *place = type == VALUE_HASH ? le32_get(first.data) : type == VALUE_LIST ? t.position : pack_place(type, item, 0);
     return true;
 }

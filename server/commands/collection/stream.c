@@ -7,12 +7,6 @@
 #include "client/base/endian.h"
 #include "server/commands/collection/collection_args.h"
 
-int stream_id_cmp(struct stream_id a, struct stream_id b)
-{
-    if (a.ms != b.ms) return a.ms < b.ms ? -1 : 1;
-    return (a.sequence > b.sequence) - (a.sequence < b.sequence);
-}
-
 bool stream_id_next(struct stream_id *id)
 {
     return ++id->sequence != 0 || ++id->ms != 0;
@@ -104,71 +98,4 @@ void stream_entry_key(struct collection *c, struct stream_id id, struct element_
 {
     element_key_of(c, TAG_ENTRY, out);
     stream_id_add_to_key(out, id);
-}
-
-bool stream_entry_get(struct collection *c, struct stream_id id, struct stream_entry *out)
-{
-    struct element_key key;
-    stream_entry_key(c, id, &key);
-    out->id = id;
-    return element_get(c, &key, &out->fields);
-}
-
-void stream_append(struct collection *c, struct stream_id id, const struct kv_slice *fields, uint32_t count)
-{
-    struct element_key key;
-    struct kv_buf payload = {0};
-    resp_put_array(&payload, count);
-    for (uint32_t i = 0; i < count; i++) resp_put_bulk(&payload, fields[i]);
-    if (payload.failed) c->x->failed = KV_IO;
-    stream_entry_key(c, id, &key);
-    element_put(c, &key, kv_buf_slice(&payload), kv_slice(NULL, 0));
-    kv_buf_free(&payload);
-    if (c->head.count++ == 0) c->head.first_id = id;
-    c->head.last_id = id;
-    c->head.entries_added++;
-}
-
-void stream_cursor_open(struct element_cursor *cursor, struct collection *c, struct stream_range range,
-                        bool is_descending, uint64_t expected)
-{
-    struct element_key start;
-    element_key_of(c, TAG_ENTRY, &start);
-    element_cursor_open(cursor, c, &start, is_descending, expected);
-    if (stream_id_cmp(range.start, c->head.first_id) < 0) range.start = c->head.first_id; /* skips deleted rows */
-    if (c->head.count == 0) range = (struct stream_range){STREAM_ID_MAX, STREAM_ID_MIN};
-    stream_cursor_narrow(cursor, range);
-}
-
-bool stream_next(struct element_cursor *cursor, struct stream_entry *out)
-{
-    struct element e;
-    if (!element_next(cursor, &e)) return false;
-    *out = (struct stream_entry){stream_id_of_subkey(e.subkey), e.payload};
-    return true;
-}
-
-bool stream_end_entry(struct collection *c, bool is_last, struct stream_entry *out)
-{
-    struct element_cursor cursor;
-    stream_cursor_open(&cursor, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, is_last, 1);
-    return stream_next(&cursor, out);
-}
-
-void stream_reply_entry(struct exec *x, const struct stream_entry *e)
-{
-    resp_put_array(x->reply, 2);
-    stream_id_reply(x, e->id);
-    kv_buf_append_slice(x->reply, e->fields);
-}
-
-size_t stream_reply_range(struct collection *c, struct stream_range range, bool is_descending, uint64_t count)
-{
-    struct element_cursor cursor;
-    size_t start = c->x->reply->size, found = 0;
-    stream_cursor_open(&cursor, c, range, is_descending, count);
-    for (struct stream_entry e; (count == 0 || found < count) && stream_next(&cursor, &e); found++)
-        stream_reply_entry(c->x, &e);
-    exec_reply_header(c->x, start, RESP_SHAPE_ARRAY, found);
-    return found;
 }

@@ -5,6 +5,7 @@
 enum {
     PAGE_ROWS = 64,
     END_ROWS = 4,       /* of each end of a large collection */
+    END_BLOCKS = 2,     /* or of a stream with blocks */
     END_SHARE = 4,      /* of fetch_ahead_bytes that an end may take */
     ROW_EXTRA_BYTES = 8 /* of a row's change, beside key and value */
 };
@@ -140,9 +141,9 @@ static bool walk_ordered(struct walk *w, enum value_type type, const union colle
     return true;
 }
 
-static void put_ends(struct exec *x, struct walk w, struct kv_buf *changes)
+static void put_ends(struct exec *x, struct walk w, bool has_blocks, struct kv_buf *changes)
 {
-    w.rows_max = END_ROWS;
+    w.rows_max = has_blocks ? END_BLOCKS : END_ROWS;
     w.bytes_ahead = server_limits.fetch_ahead_bytes / END_SHARE;
     struct walk back = w;
     back.is_descending = true;
@@ -185,7 +186,7 @@ void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *he
         all.bytes_ahead = server_limits.fetch_ahead_bytes;
         if (put_range(x, &all, changes)) return;
     }
-    if (has_ends) put_ends(x, ordered, changes);
+    if (has_ends) put_ends(x, ordered, (head->flags & COLLECTION_FLAG_PACKED) != 0, changes);
     if (head->type == VALUE_STREAM && h.group_count > 0) put_groups(x, w, changes);
 }
 

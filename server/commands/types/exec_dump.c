@@ -49,20 +49,27 @@ static void dump_members(struct rdb_writer *w, struct collection *c)
 
 static void dump_entries(struct rdb_writer *w, struct collection *c)
 {
-    struct element_cursor cursor;
-    struct kv_buf words = {0};
+    struct stream_cursor cursor;
+    struct kv_buf words = {0}, fields = {0};
     stream_cursor_open(&cursor, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, 0);
     for (struct stream_entry e; !w->out->failed && stream_next(&cursor, &e);) {
         kv_buf_clear(&words);
+        kv_buf_clear(&fields);
+        if (e.names.size > 0 && !stream_entry_put_fields(&e, &fields)) {
+            element_malformed(c);
+            break;
+        }
+        if (e.names.size > 0) e.fields = kv_buf_slice(&fields);
         for (struct resp_value v; resp_next(&e.fields, SIZE_MAX, &v) == KV_OK;)
             if (v.type == RESP_BULK) kv_buf_append(&words, &v.text, sizeof v.text);
-        if (words.failed) w->out->failed = true;
+        if (words.failed || fields.failed) w->out->failed = true;
         rdb_write(w, &(struct rdb_item){.kind = RDB_ENTRY,
                                         .id = to_rdb(e.id),
                                         .words = (const void *)words.data,
                                         .word_count = words.size / sizeof(struct kv_slice)});
     }
     kv_buf_free(&words);
+    kv_buf_free(&fields);
 }
 
 /* By consumer, so that the writer keeps each name once. */
@@ -182,7 +189,7 @@ static void restore_entry(struct collection *c, const struct rdb_item *entry)
 {
     for (size_t i = 0; i < entry->word_count; i++)
         if (!fits(c->x, entry->words[i])) return;
-    stream_append(c, from_rdb(entry->id), entry->words, (uint32_t)entry->word_count);
+    (void)stream_append(c, from_rdb(entry->id), entry->words, (uint32_t)entry->word_count);
 }
 
 static void restore_state(struct collection *c, const struct rdb_item *state)

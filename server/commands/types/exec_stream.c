@@ -74,10 +74,11 @@ static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, 
     return true;
 }
 
-/* The ids of a stream from its first on, followed by the one that the running command has added, if any. */
+/* The ids of a stream from its first on, followed by that of a row which the running command has added, if any. */
 struct ids {
-    struct element_cursor stored;
+    struct stream_cursor stored;
     const struct stream_id *added;
+    enum stream_place place; /* of the latest */
 };
 
 static void ids_open(struct ids *ids, struct collection *c, const struct stream_id *added, uint64_t expected)
@@ -91,11 +92,13 @@ static bool ids_next(struct ids *ids, struct stream_id *out)
     struct stream_entry e;
     if (stream_next(&ids->stored, &e)) {
         *out = e.id;
+        ids->place = ids->stored.place;
         return true;
     }
     if (ids->added == NULL) return false;
     *out = *ids->added;
     ids->added = NULL;
+    ids->place = STREAM_IN_ROW;
     return true;
 }
 
@@ -118,23 +121,15 @@ static uint64_t trim(struct collection *c, const struct add_options *o, const st
     uint64_t excess = count_excess(c, o, added);
     if (excess == 0) return 0;
     struct ids ids;
-    struct element_key first, last;
     struct stream_id id = c->head.last_id;
     bool is_all = excess == c->head.count;
-    stream_entry_key(c, c->head.first_id, &first);
     ids_open(&ids, c, added, excess + 1);
-    for (uint64_t i = 0; (excess <= SINGLE_DELETES_MAX || !is_all) && i < excess && ids_next(&ids, &id); i++) {
-        if (excess > SINGLE_DELETES_MAX) continue;
-        stream_entry_key(c, id, &last);
-        element_delete(c, &last);
-    }
-    if (excess > SINGLE_DELETES_MAX) {
-        stream_entry_key(c, id, &last);
-        element_key_add_u8(&last, 0);
-        element_delete_range(c, &first, &last);
-    }
+    for (uint64_t i = 0; (excess <= SINGLE_DELETES_MAX || !is_all) && i < excess && ids_next(&ids, &id); i++)
+        if (excess <= SINGLE_DELETES_MAX) stream_trim_entry(c, id, ids.place);
+    if (excess > SINGLE_DELETES_MAX) stream_trim_through(c, id);
     if (is_all || !ids_next(&ids, &c->head.first_id)) c->head.first_id = STREAM_ID_MIN;
     c->head.count -= excess;
+    stream_trim_end(c);
     return excess;
 }
 
@@ -165,8 +160,8 @@ void exec_xadd(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (!choose_id(&c, &o, &id)) return;
-    stream_append(&c, id, a + o.first_field, n - o.first_field);
-    if (trim(&c, &o, &id) > 0) events_mark(x, &c.entry.key, EVENT_MARK_TRIMMED);
+    bool is_in_block = stream_append(&c, id, a + o.first_field, n - o.first_field);
+    if (trim(&c, &o, is_in_block ? NULL : &id) > 0) events_mark(x, &c.entry.key, EVENT_MARK_TRIMMED);
     stream_id_reply(x, id);
     collection_save(&c);
 }
@@ -216,17 +211,33 @@ void exec_xrevrange(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 static struct stream_id first_remaining(struct collection *c, uint64_t deleted)
 {
-    struct element_cursor cursor;
+    struct stream_cursor cursor;
     stream_cursor_open(&cursor, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, deleted + 1);
     for (struct stream_entry e; stream_next(&cursor, &e);)
         if (stream_entry_get(c, e.id, &e)) return e.id;
     return STREAM_ID_MIN;
 }
 
+/* All at once, so that each block is rewritten once. */
+static void delete_from_blocks(struct collection *c, const struct kv_slice *texts, uint32_t count)
+{
+    uint64_t before = c->head.count;
+    struct stream_id *ids = collection_alloc(c->x, count, sizeof *ids);
+    for (uint32_t i = 0; i < count; i++)
+        if (ids == NULL || !stream_id_parse(c->x, texts[i], &ids[i])) return;
+    stream_delete(c, ids, count);
+    resp_put_integer(c->x->reply, (int64_t)(before - c->head.count));
+    collection_save(c);
+}
+
 void exec_xdel(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct collection c;
     if (!collection_open(x, a[0], VALUE_STREAM, &c)) return;
+    if (stream_has_blocks(&c)) {
+        delete_from_blocks(&c, a + 1, n - 1);
+        return;
+    }
     collection_read_own_writes(&c);
     uint64_t deleted = 0;
     bool took_first = false;

@@ -288,7 +288,7 @@ static void put_in_brief(struct collection *c)
     for (int is_last = 0; is_last < 2; is_last++) {
         struct stream_entry e;
         put_label(c->x, is_last ? "last-entry" : "first-entry");
-        if (stream_end_entry(c, is_last, &e)) stream_reply_entry(c->x, &e);
+        if (stream_end_entry(c, is_last, &e)) stream_reply_entry(c, &e);
         else resp_put_null(c->x->reply);
     }
 }
@@ -330,7 +330,7 @@ void exec_kvbacklog(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct collection c;
     struct stream_group g;
-    struct element_cursor cursor;
+    struct stream_cursor cursor;
     if (!open_existing(x, a[0], &c)) return;
     if (!stream_group_get(&c, a[1], &g)) {
         stream_group_refuse_missing(x, a[0], a[1]);

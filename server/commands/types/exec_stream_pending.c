@@ -145,7 +145,7 @@ static enum claim_outcome claim_one(struct claim *claim, struct stream_id id, co
     p.deliveries = claim->deliveries >= 0 ? (uint64_t)claim->deliveries : p.deliveries + !claim->replies_ids;
     stream_pending_put(g, &p, old);
     if (claim->replies_ids) stream_id_reply(x, id);
-    else stream_reply_entry(x, &e);
+    else stream_reply_entry(g->c, &e);
     return CLAIM_TAKEN;
 }
 

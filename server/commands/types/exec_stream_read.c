@@ -113,13 +113,13 @@ static bool has_room(const struct read_options *o, size_t count)
 static size_t deliver_new(struct stream_group *g, const struct read_options *o)
 {
     struct exec *x = g->c->x;
-    struct element_cursor cursor;
+    struct stream_cursor cursor;
     size_t count = 0;
     stream_cursor_open(&cursor, g->c, range_after(g->last_id), false, (uint64_t)o->count);
     for (struct stream_entry e; has_room(o, count) && stream_next(&cursor, &e); count++) {
         if (count == 0) stream_consumer_touch(g, o->consumer);
         stream_group_advance(g, e.id);
-        stream_reply_entry(x, &e);
+        stream_reply_entry(g->c, &e);
         struct stream_pending old, p = {e.id, x->clock_ms, 1, o->consumer};
         if (!o->skips_ack) stream_pending_put(g, &p, stream_pending_get(g, e.id, &old) ? &old : NULL);
     }
@@ -144,7 +144,7 @@ static size_t deliver_again(struct stream_group *g, const struct read_options *o
         } else {
             e.fields = kv_str("*-1\r\n");
         }
-        stream_reply_entry(x, &e);
+        stream_reply_entry(g->c, &e);
     }
     return count;
 }

@@ -58,6 +58,7 @@ static void shrink_limits(struct trial *t)
 #undef X
     if (grammar_below(&t->grammar, 2) == 0) server_limits.bulk_chunk_bytes = 1u << grammar_below(&t->grammar, 10);
     if (grammar_below(&t->grammar, 4) != 0) server_limits.pack_rows = grammar_below(&t->grammar, 8);
+    if (grammar_below(&t->grammar, 4) != 0) server_limits.stream_block_bytes = 16u << grammar_below(&t->grammar, 4);
     if (grammar_below(&t->grammar, 2) == 0) return;
     server_limits.rank_leaf_members = 1 + grammar_below(&t->grammar, 3); /* generated sets have few members */
     server_limits.rank_node_children = server_limits_least.rank_node_children;
@@ -80,7 +81,7 @@ static bool heads_agree(struct kv_slice row, struct kv_slice other_row)
     struct value a, b;
     value_peek(row, &a);
     value_peek(other_row, &b);
-    if (head_tail(&a).size + head_tail(&b).size == 0) return kv_slice_eq(row, other_row);
+    if (a.type != VALUE_ZSET || head_tail(&a).size + head_tail(&b).size == 0) return kv_slice_eq(row, other_row);
     size_t size = row.size - head_tail(&a).size;
     return size == other_row.size - head_tail(&b).size &&
            memcmp(row.data + ROW_CHECKSUM_BYTES, other_row.data + ROW_CHECKSUM_BYTES, size - ROW_CHECKSUM_BYTES) == 0;

@@ -109,7 +109,7 @@ static void backup_key(const struct model *m, const struct store_row *row, struc
         if (!element_suffix_for_backup(&v, kv_slice(key.data + prefix.size, key.size - prefix.size), &suffix)) continue;
         ck_assert_int_eq(row_unseal(key, c->op.row.value, &payload), KV_OK);
         size_t start = backup_record_begin(records, BACKUP_ELEMENTS, user_key);
-        backup_put_element(records, element_key_slice(&suffix), payload);
+        ck_assert(backup_form_put_element(records, &v, element_key_slice(&suffix), payload));
         backup_record_end(records, start);
     }
     ck_assert(backup_form_put_value(records, user_key, v));
@@ -261,6 +261,76 @@ START_TEST(a_cursor_survives_the_spill)
 }
 END_TEST
 
+static void run_stream_command(struct grammar *g, uint32_t *top)
+{
+    uint32_t low = grammar_below(g, *top + 2), near = *top - grammar_below(g, *top < 40 ? *top + 1 : 40);
+    uint32_t high = low + grammar_below(g, 30), count = 1 + grammar_below(g, 40);
+    switch (grammar_below(g, 40)) {
+    case 0: run(KV_OP_XRANGE, "k %u %u", low, high); break;
+    case 1: run(KV_OP_XREVRANGE, "k %u %u COUNT %u", high, low / 2, count); break;
+    case 2: run(KV_OP_XREVRANGE, "k (%u-0 -", near); break;
+    case 3: run(KV_OP_XDEL, "k %u %u %u %u %u", low + 1, near, low, low + 2, low); break;
+    case 4: run(KV_OP_XDEL, "k %u %u", *top, near); break;
+    case 5: run(KV_OP_XTRIM, "k MINID %u", low * low / (*top + 1) * grammar_below(g, 3) / 2); break;
+    case 6: run(KV_OP_XADD, "k MAXLEN %s %u %u f 1 g 2", count % 2 == 0 ? "~" : "=", 8 * (count - 1), ++*top); break;
+    case 7: run(KV_OP_XADD, "k MAXLEN %u %u f v^600", count * count - 1, ++*top); break;
+    case 8: run(KV_OP_XADD, "k %u other v^%u", ++*top, 12 * count); break;
+    case 9: run(KV_OP_XREADGROUP, "GROUP g c COUNT %u STREAMS k >", count); break;
+    case 10: run(KV_OP_XREADGROUP, "GROUP g c COUNT %u STREAMS k %u", count, low); break;
+    case 11: run(KV_OP_XAUTOCLAIM, "k g c 0 %u COUNT %u", low, count); break;
+    case 12: run(KV_OP_XCLAIM, "k g c 0 %u %u %u FORCE", near, low, high); break;
+    case 13: run(KV_OP_XINFO, "STREAM k"); break;
+    case 14:
+        run(KV_OP_XSETID, "k %u", near);
+        if (!reply_is_error_with(kv_buf_slice(&reply), "")) *top = near;
+        break;
+    case 15:
+        grammar_expand(g, KV_OP_XREADGROUP, count % 2 == 0 ? "GROUP g c COUNT 50 STREAMS k >" : "GROUP g c STREAMS k 0",
+                       &command);
+        kv_buf_clear(&reply);
+        ck_assert_int_eq(chunk_trial_run(&packed, &command, &reply), CHUNK_TRIAL_DONE);
+        ck_assert_msg(model_follow(&plain, &command, kv_buf_slice(&reply)), "%s", plain.why);
+        break;
+    default: run(KV_OP_XADD, "k %u f %u g 2", ++*top, count);
+    }
+}
+
+START_TEST(a_long_stream_gets_the_replies_of_plain_rows)
+{
+    for (uint64_t seed = 1; seed <= (uint64_t)unit_sized(8, 200); seed++) {
+        struct grammar g = {.random = seed};
+        uint32_t top = 0;
+        begin(KV_KEY_HASH);
+        if (seed % 2 == 0) server_limits.stream_block_bytes = 16u << seed / 2 % 5;
+        if (seed % 3 == 0) server_limits.bulk_chunk_bytes = 100;
+        run(KV_OP_XGROUP, "CREATE k g 0 MKSTREAM");
+        for (uint32_t i = 0; i < 1200; i++) {
+            packed.feature = i < seed % 4 * 50 ? PLAIN_LEVEL : ENTRY_STREAM_BLOCKS;
+            run_stream_command(&g, &top);
+            if (i % 8 == 0) check_rows(&packed);
+            if (i % 400 == 399) check_restores(&(struct kv_slice){(const uint8_t *)"k", 1}, 1);
+        }
+        end();
+    }
+}
+END_TEST
+
+START_TEST(small_entries_share_rows_also_after_a_restore)
+{
+    enum { ENTRIES = 2000, ENTRY_BYTES_MAX = 24 };
+    struct model restored;
+    begin(KV_KEY_HASH);
+    for (uint32_t i = 0; i < ENTRIES; i++) run(KV_OP_XADD, "k * sensor %u temperature 19.5", 10000 + i);
+    ck_assert_uint_le(bytes_of(&packed), (size_t)ENTRIES * ENTRY_BYTES_MAX);
+    restore(&packed, ENTRY_STREAM_BLOCKS, &restored);
+    ck_assert_uint_le(bytes_of(&restored), (size_t)ENTRIES * ENTRY_BYTES_MAX);
+    model_clear(&restored);
+    run(KV_OP_XTRIM, "k MAXLEN 1");
+    ck_assert_uint_le(rows_of(&packed, STORE_ELEMENTS), 1);
+    end();
+}
+END_TEST
+
 /* With a good checksum, so that only the decoder can notice. */
 static void put_head(enum value_type type, struct kv_slice payload)
 {
@@ -320,4 +390,5 @@ END_TEST
 
 UNIT_MAIN("packing", generated_commands_get_the_replies_of_plain_rows, a_collection_is_one_row_until_it_spills_for_good,
           a_pack_spills_one_byte_over_its_size, a_cursor_survives_the_spill,
+          a_long_stream_gets_the_replies_of_plain_rows, small_entries_share_rows_also_after_a_restore,
           a_malformed_pack_is_refused_and_can_be_deleted, a_restore_takes_no_packed_head)

@@ -68,10 +68,21 @@ START_TEST(every_write_of_the_key_deletes_the_elements)
     static const struct {
         const char *commands; /* in one partition or across two */
         uint32_t rows;        /* of elements, afterwards, unless packed; the set "a" has one */
-    } writes[] = {{"SADD k new", 2},   {"HSET k f v", 2},      {"RPUSH k e", 2},    {"ZADD k 1 m", 3},
-                  {"XADD k 1 field long-value", 2}, {"SET k v", 1},         {"INCR k", 1},       {"DEL k", 1},
-                  {"COPY a k", 2},     {"SUNIONSTORE k a", 2}, {"MSET k v b v", 1}, {"SADD k new;SET b v", 2},
-                  {"SETBIT k 1 1", 1}, {"SORT a STORE k", 2},  {"RENAME a k", 1}};
+    } writes[] = {{"SADD k new", 2},
+                  {"HSET k f v", 2},
+                  {"RPUSH k e", 2},
+                  {"ZADD k 1 m", 3},
+                  {"XADD k 1 field long-value", 2},
+                  {"SET k v", 1},
+                  {"INCR k", 1},
+                  {"DEL k", 1},
+                  {"COPY a k", 2},
+                  {"SUNIONSTORE k a", 2},
+                  {"MSET k v b v", 1},
+                  {"SADD k new;SET b v", 2},
+                  {"SETBIT k 1 1", 1},
+                  {"SORT a STORE k", 2},
+                  {"RENAME a k", 1}};
     start_partitioned();
     for (size_t i = 0; i < 4 * sizeof writes / sizeof writes[0]; i++) {
         const char *commands = writes[i / 4].commands;
@@ -88,7 +99,8 @@ START_TEST(every_write_of_the_key_deletes_the_elements)
         ck_assert_str_eq(ask(2, "DBSIZE"), ":1\r\n");
         if (i % 2 == 0 && strchr(commands, ';') == NULL) ask(3, commands);
         else ask_txn(3, commands);
-        ck_assert_msg(element_rows() == (packs ? 0 : writes[i / 4].rows), "%s leaves %u rows", commands, element_rows());
+        ck_assert_msg(element_rows() == (packs ? 0 : writes[i / 4].rows), "%s leaves %u rows", commands,
+                      element_rows());
         ck_assert_str_ne(ask(2, "SISMEMBER k old"), ":1\r\n");
     }
     finish();
