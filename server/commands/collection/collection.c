@@ -429,7 +429,7 @@ static void spill(struct collection *c)
             uint8_t memory[PACK_BYTES_MAX + PACK_ROW_BYTES_MAX];
             struct store_row row;
             struct element_key key;
-            pack_row(c->type, tags[k], &item, c->pack.slots[i].place, memory, &row);
+            pack_row(c->type, tags[k], &item, pack_draft_place(&c->pack, i), memory, &row);
             element_key_set(&key, prefix);
             element_key_add(&key, row.key);
             put_row(c, &key, row.value, kv_slice(NULL, 0));

@@ -35,6 +35,19 @@ struct pack_item pack_draft_item(const struct pack_draft *d, uint32_t index)
     return item;
 }
 
+uint64_t pack_draft_place(const struct pack_draft *d, uint32_t index)
+{
+    if (d->stored.type == VALUE_LIST || d->stored.type == VALUE_HASH) return d->slots[index].place;
+    struct pack_item item = pack_draft_item(d, index);
+    return pack_place(d->stored.type, &item, index);
+}
+
+static bool slot_has_name(const struct pack_slot *slot, struct kv_slice name)
+{
+    struct kv_wire_cursor from = kv_wire_cursor(slot->item);
+    return kv_varint_get(&from) == name.size && names_equal(kv_slice(from.at, name.size), name);
+}
+
 /* Returns d->count if there is none. */
 static uint32_t slot_of(const struct pack_draft *d, struct target t)
 {
@@ -42,7 +55,7 @@ static uint32_t slot_of(const struct pack_draft *d, struct target t)
     if (d->stored.type == VALUE_LIST)
         while (i < d->count && d->slots[i].place != t.position) i++;
     else
-        while (i < d->count && !names_equal(pack_draft_item(d, i).name, t.name)) i++;
+        while (i < d->count && !slot_has_name(&d->slots[i], t.name)) i++;
     return i;
 }
 
@@ -99,10 +112,10 @@ bool pack_draft_begin(struct pack_draft *d)
     enum value_type type = d->stored.type;
     struct kv_wire_cursor from = kv_wire_cursor(d->stored.items);
     struct pack_item item;
+    uint64_t first_place = type == VALUE_LIST ? PACK_FIRST_POSITION : 0;
     uint32_t count = 0;
     for (const uint8_t *start = from.at; pack_item_next(type, &from, &item); start = from.at, count++)
-        d->slots[count] =
-            (struct pack_slot){kv_slice(start, (size_t)(from.at - start)), pack_place(type, &item, count)};
+        d->slots[count] = (struct pack_slot){kv_slice(start, (size_t)(from.at - start)), first_place + count};
     d->count = count;
     d->item_bytes = d->stored.items.size;
     return true;
@@ -130,10 +143,16 @@ static bool item_of(enum value_type type, struct target t, struct kv_slice first
     return true;
 }
 
-static bool belongs_before(const struct pack_draft *d, uint64_t place, struct kv_slice name, uint32_t index)
+static uint32_t slots_before(const struct pack_draft *d, uint64_t place, struct kv_slice name)
 {
-    if (place != d->slots[index].place) return place < d->slots[index].place;
-    return kv_slice_cmp(name, pack_draft_item(d, index).name) < 0;
+    uint32_t low = 0;
+    for (uint32_t high = d->count; low < high;) {
+        uint32_t middle = (low + high) / 2;
+        uint64_t other = pack_draft_place(d, middle);
+        if (other != place ? other < place : kv_slice_cmp(pack_draft_item(d, middle).name, name) < 0) low = middle + 1;
+        else high = middle;
+    }
+    return low;
 }
 
 bool pack_draft_put(struct pack_draft *d, struct kv_slice suffix, struct kv_slice first, struct kv_slice second)
@@ -153,8 +172,7 @@ bool pack_draft_put(struct pack_draft *d, struct kv_slice suffix, struct kv_slic
     uint8_t *bytes = upkeep_alloc(d->x, size);
     if (bytes == NULL || (d->count == d->capacity && !reserve(d, 2 * d->count))) return false;
     pack_item_put(type, &item, bytes);
-    uint32_t at = d->count;
-    while (at > 0 && belongs_before(d, place, item.name, at - 1)) at--;
+    uint32_t at = slots_before(d, place, item.name);
     memmove(d->slots + at + 1, d->slots + at, (d->count++ - at) * sizeof *d->slots);
     d->slots[at] = (struct pack_slot){kv_slice(bytes, size), place};
     d->item_bytes += size;

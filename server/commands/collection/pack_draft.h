@@ -7,7 +7,7 @@
  * Until the command saves it, the places of a list or hash may have gaps. Its memory lasts as long as the command. */
 struct pack_slot {
     struct kv_slice item; /* encoded */
-    uint64_t place;
+    uint64_t place;       /* of a list or hash; the items of the other types have theirs in them */
 };
 struct pack_draft {
     struct exec *x;
@@ -27,6 +27,7 @@ void pack_draft_delete(struct pack_draft *d, struct kv_slice suffix);
 /* Lets `count` and `slots` be read. False: the command has ended. */
 bool pack_draft_begin(struct pack_draft *d);
 struct pack_item pack_draft_item(const struct pack_draft *d, uint32_t index);
+uint64_t pack_draft_place(const struct pack_draft *d, uint32_t index);
 /* Returns the size of the pack; 0: the command has ended. */
 size_t pack_draft_encode(struct pack_draft *d, uint8_t to[PACK_BYTES_MAX]);
 #endif

@@ -27,7 +27,11 @@ struct stream_id stream_id_of_subkey(struct kv_slice subkey)
 
 struct kv_slice stream_id_format(struct stream_id id, char text[STREAM_ID_TEXT_BYTES])
 {
-    return kv_slice(text, (size_t)snprintf(text, STREAM_ID_TEXT_BYTES, "%" PRIu64 "-%" PRIu64, id.ms, id.sequence));
+    if (id.ms > INT64_MAX || id.sequence > INT64_MAX)
+        return kv_slice(text, (size_t)snprintf(text, STREAM_ID_TEXT_BYTES, "%" PRIu64 "-%" PRIu64, id.ms, id.sequence));
+    size_t size = kv_format_i64((int64_t)id.ms, text); /* several times as fast */
+    text[size++] = '-';
+    return kv_slice(text, size + kv_format_i64((int64_t)id.sequence, text + size));
 }
 
 void stream_id_reply(struct exec *x, struct stream_id id)

@@ -46,6 +46,8 @@ void stream_entry_key(struct collection *c, struct stream_id id, struct element_
 /* ---- stream_read.c ---- */
 
 struct stream_row stream_row_of(struct element e);
+/* Whether an entry with this id or a higher one could only be in the open block. */
+bool stream_is_beyond_rows(const struct collection *c, struct stream_id id);
 /* In a stream with blocks: the first row whose last id is `id` or higher. */
 bool stream_row_from(struct collection *c, struct stream_id id, struct stream_row *out);
 /* The row's first entry from `id` on. */
@@ -61,10 +63,10 @@ struct stream_cursor {
     /* private */
     enum { STREAM_AT_OPEN_BLOCK, STREAM_AT_LAST_BLOCK, STREAM_AT_ROWS, STREAM_AT_END } stage; /* what it reads next */
     uint64_t expected;
-    uint32_t page_rows, entry_count, entry_next;
+    uint32_t page_rows, start_count;
     bool block_has_row;
     struct stream_block block;
-    uint16_t starts[STREAM_BLOCK_ENTRIES_MAX]; /* of the block's entries */
+    uint16_t starts[STREAM_BLOCK_ENTRIES_MAX]; /* of the entries that a descending cursor has yet to yield */
 };
 /* It sees the rows as they were before the command, and the open block as it is. */
 void stream_cursor_open(struct stream_cursor *cursor, struct collection *c, struct stream_range range,

@@ -12,8 +12,7 @@ struct stream_row stream_row_of(struct element e)
     return (struct stream_row){stream_id_of_subkey(kv_slice(e.subkey.data, STREAM_ID_BYTES)), is_block, e.payload};
 }
 
-/* Whether an entry with this id or a higher one could only be in the open block. */
-static bool is_beyond_rows(const struct collection *c, struct stream_id id)
+bool stream_is_beyond_rows(const struct collection *c, struct stream_id id)
 {
     struct stream_entry first;
     if (stream_id_cmp(id, c->head.last_id) > 0) return true;
@@ -40,7 +39,7 @@ bool stream_row_from(struct collection *c, struct stream_id id, struct stream_ro
 {
     struct exec *x = c->x;
     struct stream_state *s = &c->stream;
-    if (!exec_is_running(x) || is_beyond_rows(c, id)) return false;
+    if (!exec_is_running(x) || stream_is_beyond_rows(c, id)) return false;
     if (!s->has_found || stream_id_cmp(id, s->sought) < 0 || stream_id_cmp(id, s->found.last) > 0) {
         s->sought = id;
         s->has_found = read_row_from(c, id, &s->found);
@@ -71,13 +70,20 @@ bool stream_entry_get(struct collection *c, struct stream_id id, struct stream_e
         return element_get(c, &key, &out->fields);
     }
     if (!collection_work(c->x) || c->head.count == 0 || stream_id_cmp(id, c->head.first_id) < 0) return false;
-    if (is_beyond_rows(c, id) ? c->tail.size == 0 : !stream_row_from(c, id, &row)) return false;
+    if (stream_is_beyond_rows(c, id) ? c->tail.size == 0 : !stream_row_from(c, id, &row)) return false;
     if (!stream_row_find(c, &row, id, &e) || stream_id_cmp(e.id, id) != 0) return false;
     *out = e;
     return true;
 }
 
 /* ---- cursors ---- */
+
+static void leave_block(struct stream_cursor *cursor)
+{
+    cursor->start_count = 0;
+    cursor->block = (struct stream_block){0};
+    cursor->block_has_row = false;
+}
 
 void stream_cursor_open(struct stream_cursor *cursor, struct collection *c, struct stream_range range,
                         bool is_descending, uint64_t expected)
@@ -94,34 +100,42 @@ void stream_cursor_open(struct stream_cursor *cursor, struct collection *c, stru
     if (stream_id_cmp(range.start, range.end) > 0) cursor->stage = STREAM_AT_END;
     cursor->expected = expected;
     cursor->page_rows = 1;
-    cursor->entry_count = cursor->entry_next = 0;
+    leave_block(cursor);
     /* The key of a block is its last id, so the block with the end of the range can lie beyond that. */
     if (is_descending || !stream_has_blocks(c) || cursor->stage == STREAM_AT_END) stream_cursor_narrow(rows, range);
     else stream_id_add_to_key(&rows->from, range.start);
-    if (stream_has_blocks(c) && is_beyond_rows(c, range.start)) rows->to = rows->from;
+    if (stream_has_blocks(c) && stream_is_beyond_rows(c, range.start)) rows->to = rows->from;
 }
 
+/* A block can only be read forward, so a descending cursor first notes where its entries begin. */
 static void enter_block(struct stream_cursor *cursor, struct kv_slice bytes, bool has_row)
 {
-    struct stream_block b;
     struct stream_entry e;
-    (void)stream_block_open(&b, bytes);
-    cursor->block = b;
+    if (!stream_block_open(&cursor->block, bytes)) element_malformed(cursor->rows.c);
     cursor->block_has_row = has_row;
-    cursor->entry_count = cursor->entry_next = 0;
-    for (const uint8_t *start = b.entries.at; stream_block_next(&b, &e); start = b.entries.at)
-        cursor->starts[cursor->entry_count++] = (uint16_t)(start - cursor->block.entries.at);
+    if (!cursor->rows.is_descending) return;
+    struct stream_block b = cursor->block;
+    for (const uint8_t *start = b.entries.at; stream_block_next(&b, &e) && stream_id_cmp(e.id, cursor->range.end) <= 0;
+         start = b.entries.at)
+        cursor->starts[cursor->start_count++] = (uint16_t)(start - cursor->block.entries.at);
     if (b.entries.failed) element_malformed(cursor->rows.c);
 }
 
-static void take_from_block(struct stream_cursor *cursor, struct stream_entry *out)
+/* False: the block has no further entry from the near end of the range on. */
+static bool take_from_block(struct stream_cursor *cursor, struct stream_entry *out)
 {
     struct stream_block b = cursor->block;
-    uint32_t at = cursor->entry_next++;
-    if (cursor->rows.is_descending) at = cursor->entry_count - 1 - at;
-    b.entries.at += cursor->starts[at];
-    (void)stream_block_next(&b, out);
-    cursor->place = cursor->block_has_row && at + 1 == cursor->entry_count ? STREAM_ENDS_BLOCK : STREAM_IN_BLOCK;
+    bool has_entry;
+    if (cursor->rows.is_descending) {
+        if (cursor->start_count == 0) return false;
+        b.entries.at += cursor->starts[--cursor->start_count];
+        has_entry = stream_block_next(&b, out);
+    } else {
+        while ((has_entry = stream_block_next(&b, out)) && stream_id_cmp(out->id, cursor->range.start) < 0) continue;
+        cursor->block = b;
+    }
+    cursor->place = cursor->block_has_row && b.entries.at == b.entries.end ? STREAM_ENDS_BLOCK : STREAM_IN_BLOCK;
+    return b.entries.failed ? element_malformed(cursor->rows.c) : has_entry;
 }
 
 /* The first page is one row, since one block is often enough. After a row of one entry, more of those are expected. */
@@ -140,13 +154,14 @@ static bool next_row(struct stream_cursor *cursor, struct stream_row *out)
     return true;
 }
 
-/* Yields entries in order, also some on either side of the range. */
+/* Yields entries in order, also some beyond the far end of the range. */
 static bool next_entry(struct stream_cursor *cursor, struct stream_entry *out)
 {
     struct collection *c = cursor->rows.c;
     bool is_descending = cursor->rows.is_descending;
     struct stream_row row;
-    while (cursor->entry_next == cursor->entry_count && exec_is_running(c->x)) {
+    while (exec_is_running(c->x)) {
+        if (take_from_block(cursor, out)) return true;
         switch (cursor->stage) {
         case STREAM_AT_OPEN_BLOCK:
             cursor->stage = is_descending ? STREAM_AT_LAST_BLOCK : STREAM_AT_END;
@@ -154,7 +169,8 @@ static bool next_entry(struct stream_cursor *cursor, struct stream_entry *out)
             break;
         case STREAM_AT_LAST_BLOCK:
             cursor->stage = STREAM_AT_ROWS;
-            if (!is_beyond_rows(c, cursor->range.end) && read_row_from(c, cursor->range.end, &row) && row.is_block)
+            if (!stream_is_beyond_rows(c, cursor->range.end) && read_row_from(c, cursor->range.end, &row) &&
+                row.is_block)
                 enter_block(cursor, row.payload, true);
             break;
         case STREAM_AT_ROWS:
@@ -171,26 +187,21 @@ static bool next_entry(struct stream_cursor *cursor, struct stream_entry *out)
         case STREAM_AT_END: return false;
         }
     }
-    if (!exec_is_running(c->x)) return false;
-    take_from_block(cursor, out);
-    return true;
+    return false;
 }
 
 static void finish(struct stream_cursor *cursor)
 {
     cursor->stage = STREAM_AT_END;
-    cursor->entry_next = cursor->entry_count;
+    leave_block(cursor);
 }
 
 static bool next_of_blocks(struct stream_cursor *cursor, struct stream_entry *out)
 {
     bool is_descending = cursor->rows.is_descending;
-    struct stream_id near = is_descending ? cursor->range.end : cursor->range.start;
     struct stream_id far = is_descending ? cursor->range.start : cursor->range.end;
     int side = is_descending ? -1 : 1;
-    do {
-        if (!next_entry(cursor, out)) return false;
-    } while (side * stream_id_cmp(out->id, near) < 0);
+    if (!next_entry(cursor, out)) return false;
     int to_far = side * stream_id_cmp(out->id, far);
     if (to_far >= 0) finish(cursor);
     if (cursor->expected > 0) cursor->expected--;

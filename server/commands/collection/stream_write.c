@@ -180,7 +180,7 @@ void stream_delete(struct collection *c, struct stream_id *ids, size_t count)
         while (i < count && stream_id_cmp(ids[i], row.last) <= 0) i++;
     }
     struct stream_removal r = {.first = c->head.first_id, .ids = ids, .id_count = count};
-    if (c->tail.size > 0) remove_from_open_block(c, &r);
+    if (c->tail.size > 0 && stream_is_beyond_rows(c, ids[count - 1])) remove_from_open_block(c, &r);
     count_removed(c, &r);
     c->head.first_id = first;
     c->is_changed = c->head.count != before;

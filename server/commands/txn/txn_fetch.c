@@ -5,7 +5,6 @@
 enum {
     PAGE_ROWS = 64,
     END_ROWS = 4,       /* of each end of a large collection */
-    END_BLOCKS = 2,     /* or of a stream with blocks */
     END_SHARE = 4,      /* of fetch_ahead_bytes that an end may take */
     ROW_EXTRA_BYTES = 8 /* of a row's change, beside key and value */
 };
@@ -13,6 +12,7 @@ enum {
 struct walk {
     struct element_key from, to; /* what is left to read */
     bool is_descending;
+    bool ends_with_block; /* of a stream, which holds many entries */
     uint8_t generation;
     uint32_t rows_needed, rows_max;
     struct kv_slice end;           /* no row beyond it is needed; empty: none */
@@ -63,6 +63,12 @@ static void put_row(struct exec *x, struct store_row row, struct kv_buf *out)
     txn_change_put(out, &(struct store_op){.kind = STORE_PUT, .row = row});
 }
 
+static bool is_block(const struct exec *x, struct kv_slice key)
+{
+    size_t skipped = element_prefix_size(x->rule->kind);
+    return element_is_block(kv_slice(key.data + skipped, key.size - skipped));
+}
+
 /* Returns true at the end of the walk's range. */
 static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
 {
@@ -82,6 +88,7 @@ static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
             if (is_taken != w->is_descending) element_key_advance(near); /* the gap before a row left out is known */
             if (!is_taken) return false;
             put_row(x, rows[i], out);
+            if (w->ends_with_block && is_block(x, rows[i].key)) return false;
         }
         if (page.row_count < page.rows_max) return true;
     }
@@ -141,14 +148,15 @@ static bool walk_ordered(struct walk *w, enum value_type type, const union colle
     return true;
 }
 
-static void put_ends(struct exec *x, struct walk w, bool has_blocks, struct kv_buf *changes)
+static void put_ends(struct exec *x, struct walk w, bool lacks_back, struct kv_buf *changes)
 {
-    w.rows_max = has_blocks ? END_BLOCKS : END_ROWS;
+    w.rows_max = END_ROWS;
+    w.ends_with_block = true;
     w.bytes_ahead = server_limits.fetch_ahead_bytes / END_SHARE;
     struct walk back = w;
     back.is_descending = true;
     put_range(x, &w, changes);
-    put_range(x, &back, changes);
+    if (lacks_back) put_range(x, &back, changes);
 }
 
 /* Without their consumers and pending entries, which may be many. */
@@ -186,7 +194,8 @@ void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *he
         all.bytes_ahead = server_limits.fetch_ahead_bytes;
         if (put_range(x, &all, changes)) return;
     }
-    if (has_ends) put_ends(x, ordered, (head->flags & COLLECTION_FLAG_PACKED) != 0, changes);
+    bool has_open_block = head->type == VALUE_STREAM && head_tail(head).size > 0;
+    if (has_ends) put_ends(x, ordered, !has_open_block, changes);
     if (head->type == VALUE_STREAM && h.group_count > 0) put_groups(x, w, changes);
 }
 

@@ -152,10 +152,10 @@ static void check_restores(const struct kv_slice *keys, uint32_t key_count)
 
 /* ---- tests ---- */
 
-/* Whether a step gives a key a new version depends on its tree, and a pack has none. */
+/* Native operations differ between the levels. */
 static bool is_comparable(enum kv_op op)
 {
-    return txn_allows(op) && exec_runs(op) && !kv_op_is_script(op) && op != KV_OP_KVRANKSTEP;
+    return kv_op_is_redis(op) && txn_allows(op) && exec_runs(op) && !kv_op_is_script(op);
 }
 
 START_TEST(generated_commands_get_the_replies_of_plain_rows)
@@ -268,7 +268,7 @@ static void run_stream_command(struct grammar *g, uint32_t *top)
     switch (grammar_below(g, 40)) {
     case 0: run(KV_OP_XRANGE, "k %u %u", low, high); break;
     case 1: run(KV_OP_XREVRANGE, "k %u %u COUNT %u", high, low / 2, count); break;
-    case 2: run(KV_OP_XREVRANGE, "k (%u-0 -", near); break;
+    case 2: run(KV_OP_XREVRANGE, "k %%28%u-0 -", near); break;
     case 3: run(KV_OP_XDEL, "k %u %u %u %u %u", low + 1, near, low, low + 2, low); break;
     case 4: run(KV_OP_XDEL, "k %u %u", *top, near); break;
     case 5: run(KV_OP_XTRIM, "k MINID %u", low * low / (*top + 1) * grammar_below(g, 3) / 2); break;

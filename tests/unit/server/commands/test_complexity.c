@@ -195,6 +195,9 @@ START_TEST(work_grows_as_documented)
 {
     static uint64_t small[FORM_COUNT], large[FORM_COUNT];
     struct scene s = {.is_checkpointed = _i & 1, .is_churned = _i & 2, .size = N};
+    server_limits = server_limits_default;
+    /* Many rows must be removed between two survivors, also at the smaller size. */
+    if (s.is_churned) server_limits.stream_block_bytes = server_limits_least.stream_block_bytes;
     measure_all(s, small);
     s.size *= FACTOR;
     measure_all(s, large);
