@@ -51,7 +51,7 @@ alice() { on db3 kvctl --addr db3:7401 --key alice.key --timeout 20s "$@"; }
 # ---- a machine keeps its name and changes its address, to IPv6 ----
 node_stop db2
 machine_move db2 22
-node_start db2 kvd
+node_start db2 kvd --tls-cert cert.pem --tls-key key.pem
 node_kill db1
 expect "db2 and db3 are a majority" 31 "$(alice incr key30)"
 told "a refused connection" "cannot connect to db1:7401: connection refused" \
@@ -61,7 +61,7 @@ told "a refused connection" "cannot connect to db1:7401: connection refused" \
 node_stop db2
 machine_move db2 23
 sed '/db2/d' "$T/hosts" >"$T/hosts.new" && cat "$T/hosts.new" >"$T/hosts"
-node_start db2 kvd --advertise fd00::23
+node_start db2 kvd --advertise fd00::23 --tls-cert cert.pem --tls-key key.pem
 advertises() { alice node list -o json | jq -es "any(.id == $1 and .host == \"$2\" and .up)"; }
 until_ok 30 advertises 2 fd00::23 || die "the new address is not taken: $(alice node list)"
 expect "the majority is back" 32 "$(alice incr key30)"
