@@ -3,6 +3,7 @@
 #include <assert.h>
 
 #include "server/commands/exec_setup.h"
+#include "server/commands/help.h"
 
 /* The commands that walk over partitions have no function to run. */
 static const char *const empty_walks[KV_OP_CODE_MAX + 1] = {[KV_OP_DBSIZE] = ":0\r\n",
@@ -38,6 +39,7 @@ static enum kv_err no_page(struct exec_state *s, struct exec_page *page)
 void exec_empty_run(const struct kv_txn_command *c, uint32_t value_bytes_max, struct kv_buf *reply)
 {
     assert(exec_empty_runs(c->op));
+    if (help_answer(c->op, c->args, c->arg_count, reply)) return;
     if (exec_check(c->op, c->args, c->arg_count, value_bytes_max, reply) != KV_OK) return;
     if (!exec_runs(c->op)) {
         kv_buf_append_text(reply, empty_walks[c->op]);

@@ -58,7 +58,10 @@ bool catalog_await(struct request *r)
     if (!r->lacks_keyspace || !keyspaces_are_known(w)) r->asked_ns = env_now_ns(w->env);
     r->lacks_keyspace = true;
     switch (catalog_check(w, r->asked_ns)) {
-    case CATALOG_CURRENT: return true;
+    case CATALOG_CURRENT: /* an error from here on is not about this wait */
+        r->phase = KV_PHASE_ROUTE;
+        r->partition = 0;
+        return true;
     case CATALOG_IN_DOUBT: request_fail(r, KV_LOADING, CATALOG_DOUBT); break;
     case CATALOG_PENDING:
         w->routing->catalog.is_awaited = true;

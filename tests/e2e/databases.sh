@@ -26,6 +26,7 @@ create orders
 k put order 1 --keyspace orders
 expect "reads of a database that does not exist" "0 -2 0 none 0" \
     "$(lines 2 'GET order' DBSIZE 'TTL order' 'KEYS *' 'SCAN 0' 'TYPE order' 'HLEN h' 'LRANGE l 0 -1' RANDOMKEY)"
+says "also help" "Print this help" "$(timeout 10 redis-cli -p "$P" -n 2 object help)"
 expect "create nothing" "default orders" "$(names)"
 expect "the first write does, also in MULTI" "OK OK QUEUED QUEUED OK 1 1" \
     "$(lines 0 'SET n 0' MULTI 'SELECT 2' 'INCR n' EXEC 'GET n')"
