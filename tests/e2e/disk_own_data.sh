@@ -95,7 +95,7 @@ for round in ${ROUNDS:-1:200:restart 1:3000:expire 1:200:drop 1:16000:flush 1:10
     if [ "$how" = restart ]; then
         cluster kill all >/dev/null || die "kill"
         cluster start all --timeout 2 >/dev/null 2>&1 # which waits for a write
-        until_ok 30 sh -c "redis-cli -p $P get k1 | grep -q xxx" || die "no start on a full disk"
+        until_ok 30 sh -c "redis-cli -p $P get k1 | grep -qF $value" || die "no start on a full disk"
     fi
     delete_a_third "$how"
     db=0
