@@ -1,6 +1,6 @@
 #ifndef STORAGE_KEY_INDEX_H
 #define STORAGE_KEY_INDEX_H
-#include "storage/store/deadlines.h"
+#include "storage/checkpoint/deadlines.h"
 #include "storage/store/store.h"
 
 /* The key index: counts and deadlines of the rows of STORE_DATA, in the table STORE_INDEX of a format 3 checkpoint.

@@ -141,7 +141,7 @@ struct cold { /* store_cold.c */
     struct warm_row *waiting, *waiting_last;
 };
 
-struct plain {               /* store_plain.c */
+struct plain {               /* store_get.c */
     struct kv_arena rows;    /* until store_rows_release() */
     struct kv_arena passing; /* one row */
     bool has_spilled;
@@ -246,7 +246,7 @@ bool cache_offer(struct store *s, const struct store_row *row, bool exists); /* 
 void cache_preload(struct store *s);
 void cache_step(struct store *s);
 
-/* store_plain.c. Decodes a row of the checkpoint for store_get(), store_get_header() or store_get_passing(). False: out
+/* Decodes a row of the checkpoint for store_get(), store_get_header() or store_get_passing(). False: out
  * of memory. */
 enum plain_use { PLAIN_WHOLE, PLAIN_HEADER, PLAIN_PASSING };
 bool plain_decode(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice *value,

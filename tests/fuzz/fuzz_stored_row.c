@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "storage/checkpoint/deadlines.h"
 #include "storage/format/stored_row.h"
-#include "storage/store/deadlines.h"
 
 /* The input is tried as a stored row and as a run of deadlines, both raw and behind a valid checksum. As a plain row it
  * must survive encoding. */

@@ -2,7 +2,7 @@
 #define STORAGE_DEADLINES_H
 #include "storage/checkpoint/checkpoint.h"
 
-/* The deadlines of the key index (key_index.h), in order of their time and the hash of their key. Memtables, and
+/* The deadlines of the key index (store/key_index.h), in order of their time and the hash of their key. Memtables, and
  * checkpoints below state format 6, have a row for each. Later checkpoints keep neighbours together in runs, which
  * takes half the space. Layouts: docs/reference/storage-formats.md. */
 enum { DEADLINE_KEY_BYTES = 1 + 8 + 8, DEADLINE_RUN_ENTRIES_MAX = 32 };

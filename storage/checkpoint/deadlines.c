@@ -1,4 +1,4 @@
-#include "storage/store/deadlines.h"
+#include "storage/checkpoint/deadlines.h"
 
 #include <assert.h>
 
