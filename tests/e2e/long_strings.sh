@@ -48,10 +48,10 @@ ctl export "$T/restored.jsonl" 2>/dev/null || die "export"
 same_as_expected "kvlog's backup" "$T/restored.jsonl"
 
 ctl keyspace alter default --feed 1h >/dev/null || die "no feed"
-reported_whole() {
-    cli expire long 1000 >/dev/null && cli setrange long 0 '{' >/dev/null &&
-        ctl watch --from oldest --no-wait -o json >"$T/events" 2>/dev/null &&
-        jq -r 'select(.key == "long") | .value' "$T/events" | sort -u | tr -d '\n' | cmp -s - "$T/long"
-}
-until_ok 20 reported_whole || die "a feed does not report the whole string: $(cut -c 1-200 "$T/events")"
+has_cursor() { cursor=$(ctl watch --no-wait 2>&1 | sed -n 's/^more: --cursor //p') && [ -n "$cursor" ]; }
+until_ok 20 has_cursor || die "no cursor"
+cli expire long 1000 >/dev/null && cli setrange long 0 '{' >/dev/null
+ctl watch --cursor "$cursor" --no-wait -o json >"$T/events" 2>/dev/null
+echo "long $(cat "$T/long")" | sed p >"$T/expected"
+same_as_expected "what a feed reports" "$T/events"
 node_stop
