@@ -17,7 +17,7 @@ exists() { # `create` itself fails, as it waits for a leader
 until_ok 30 exists || die "the map has the partition, or lacks the keyspace: $(cat "$T/out")"
 load 2s
 expect "a load without owners fails" 6 $?
-grep -q 'key report: .*its partition has no known leader' "$T/out" || die "the load: $(cut -c 1-400 "$T/out")"
+grep -q 'key report: the partition has no leader now' "$T/out" || die "the load: $(cut -c 1-400 "$T/out")"
 
 load 60s &
 loader=$!

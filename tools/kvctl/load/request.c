@@ -129,7 +129,10 @@ static bool retry_later(struct load_request *r)
     uint64_t wait_ns = KV_MS(r->failure.retry_after_ms > RETRY_MS ? r->failure.retry_after_ms : RETRY_MS);
     bool is_busy = kvctl_exit(r->failure.err, r->failure.applied) == EXIT_THROTTLED;
     bool is_moving = r->is_to_owners && (r->failure.err == KV_CONDITION || r->failure.err == KV_WRONG_SHARD);
-    if ((!is_busy && !is_moving) || env_now_ns(env) + wait_ns >= r->deadline_ns) return false;
+    /* A CP write waits for its leader, but an AP write is refused at once. */
+    bool lacks_owners = r->form == LOAD_ALONE && r->failure.mode == KV_MODE_AP && r->failure.err == KV_UNAVAILABLE &&
+                        r->failure.applied == KV_APPLIED_NO;
+    if ((!is_busy && !is_moving && !lacks_owners) || env_now_ns(env) + wait_ns >= r->deadline_ns) return false;
     r->timer.fire = retry_fire;
     env->ops->timer_start(env, &r->timer, wait_ns);
     return true;
