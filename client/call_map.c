@@ -1,5 +1,5 @@
 /* Fetches the partition map for the calls that wait for it, and the list of keyspaces if the map lacks theirs.
- * (1) One KVMAP request and one KSLIST request are open at a time, however many calls want them.
+ * (1) One KVMAP request and one question to the catalog are open at a time, however many calls want them.
  * (2) When KVMAP ends, every MAPPING call becomes READY; the client's task steps them. */
 #include <assert.h>
 #include <inttypes.h>
@@ -109,28 +109,34 @@ void call_want_map(struct kv_call *call, const struct route *from)
 
 /* ---- a keyspace that the map lacks ---- */
 
-/* KV_NO_KEYSPACE; KV_LOADING if it exists, for then the map is stale; or why there is no list. */
-static enum kv_err listing_read(struct kv_client *c, char text[KV_TEXT_BYTES])
+static enum kv_err listing_find(struct kv_client *c)
 {
-    const struct kv_result *r = &c->listing.result;
-    struct kv_slice name = kv_str(c->options.keyspace_name);
     struct kv_keyspace *list = NULL;
     uint32_t count = 0;
     kv_arena_reset(&c->arena);
-    enum kv_err err = r->err != KV_OK ? r->err : kv_keyspace_list_decode(r->value, &c->arena, &list, &count);
-    if (err != KV_OK) {
-        (void)snprintf(text, KV_TEXT_BYTES, "the keyspace is not in the map, and partition 0 gave no list");
-        return err;
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        if (name.size > 0 ? !kv_slice_eq(list[i].name, name) : list[i].id != c->options.keyspace) continue;
+    enum kv_err err = kv_keyspace_list_decode(c->listing.result.value, &c->arena, &list, &count);
+    for (uint32_t i = 0; err == KV_OK && i < count; i++)
+        if (c->listed_name.size == 0 && list[i].id == c->options.keyspace) return KV_OK;
+    return err == KV_OK ? KV_NO_KEYSPACE : err;
+}
+
+/* KV_NO_KEYSPACE; KV_DENIED; KV_LOADING if it exists, for then the map is stale; or why there is no answer. */
+static enum kv_err listing_read(struct kv_client *c, char text[KV_TEXT_BYTES])
+{
+    const char *name = c->options.keyspace_name;
+    enum kv_err err = c->listing.result.err;
+    if (err == KV_OK && c->listing.op == KV_OP_KSLIST) err = listing_find(c);
+    if (err == KV_OK) {
         (void)snprintf(text, KV_TEXT_BYTES, "node %u has not heard of the keyspace yet", c->map_node);
         router_learn_failure(c->router, &c->map_from, env_now_ns(c->env));
         return KV_LOADING;
     }
-    if (name.size > 0) (void)snprintf(text, KV_TEXT_BYTES, "%s", c->options.keyspace_name);
+    if (err == KV_DENIED) (void)snprintf(text, KV_TEXT_BYTES, "the user lacks the right read on keyspace '%s'", name);
+    else if (err != KV_NO_KEYSPACE)
+        (void)snprintf(text, KV_TEXT_BYTES, "the keyspace is not in the map, and partition 0 gave no list");
+    else if (name[0] != '\0') (void)snprintf(text, KV_TEXT_BYTES, "%s", name);
     else (void)snprintf(text, KV_TEXT_BYTES, "%u", c->options.keyspace);
-    return KV_NO_KEYSPACE;
+    return err;
 }
 
 /* A call that came later than the request asks anew. For the others the outcome is that of a failed attempt. */
@@ -162,7 +168,11 @@ void call_want_listing(struct kv_call *call)
     for (int state = KV_CALL_RESTING; state <= KV_CALL_READY; state++) /* its answer is news to all that began before */
         for (struct kv_call *other = c->lists[state].head; other != NULL; other = other->following)
             other->listings += other->unresolved;
-    c->listing.op = KV_OP_KSLIST;
+    /* Lists leave out what the user may not read, so only a question by name tells that from a missing keyspace. */
+    c->listed_name = kv_str(c->options.keyspace_name);
+    c->listing.op = kv_name_is_valid(c->listed_name) ? KV_OP_KSSHOW : KV_OP_KSLIST;
+    c->listing.args = &c->listed_name;
+    c->listing.arg_count = c->listing.op == KV_OP_KSSHOW;
     c->listing.timeout_ms = (uint32_t)(left_ns / KV_MS(1)) + 1;
     c->listing.done = listing_done;
     c->listing.context = c;

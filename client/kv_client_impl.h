@@ -24,7 +24,8 @@ struct kv_client {
     uint64_t wall_ms, wall_ns; /* the cluster's time as a map last told it, or 0; our monotonic time then */
     struct env_addr map_from;
     bool map_open, map_may_be_far;
-    struct kv_call listing; /* KSLIST, for the calls whose keyspace is in no map */
+    struct kv_call listing; /* KSSHOW or KSLIST, for the calls whose keyspace is in no map */
+    struct kv_slice listed_name;
     struct kv_arena arena;
     void (*closed)(void *context);
     void *closed_context;

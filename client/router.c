@@ -485,6 +485,7 @@ static struct kv_map_info *map_merge(const struct router *r, const struct kv_map
     if (m == NULL) return NULL;
     const struct kv_map_info *nodes = r->map != NULL && r->map->nodes_version > from->nodes_version ? r->map : from;
     *m = (struct kv_map_info){.node_count = nodes->node_count, .nodes_version = nodes->nodes_version, .cluster = from->cluster};
+    m->feature_level = from->feature_level;
     if (!copy_slice(arena, &m->cluster)) return NULL;
     m->nodes = kv_arena_alloc(arena, sizeof *m->nodes * m->node_count);
     m->partitions = kv_arena_alloc(arena, sizeof *m->partitions * ((size_t)from->partition_count + old_count + 1));

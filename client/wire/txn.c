@@ -1,6 +1,7 @@
 #include "client/wire/txn.h"
 
 #include "client/base/proto.h"
+#include "client/base/proto_wire.h"
 #include "kv.pb-c.h"
 
 struct kv_slice kv_txn_first_key(const struct kv_txn_body *t)
@@ -55,6 +56,8 @@ static bool body_pack(const struct kv_txn_body *t, struct kv_arena *arena, Kv__W
     m->fingerprint = kv_proto_bytes(t->fingerprint);
     m->has_retention_ms = t->retention_ms != 0;
     m->retention_ms = t->retention_ms;
+    m->has_owner = t->owner.size > 0;
+    m->owner = kv_proto_bytes(t->owner);
     m->n_conditions = t->condition_count;
     m->conditions = kv_arena_alloc(arena, t->condition_count * sizeof(void *));
     m->n_commands = t->command_count;
@@ -126,6 +129,20 @@ enum kv_err kv_txn_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
                                 .flags = m->flags,
                                 .idempotency_key = slice_of(m->idempotency_key),
                                 .fingerprint = slice_of(m->fingerprint),
-                                .retention_ms = m->retention_ms};
+                                .retention_ms = m->retention_ms,
+                                .owner = slice_of(m->owner)};
     return KV_OK;
+}
+
+struct kv_txn_ownership kv_txn_ownership(struct kv_slice bytes)
+{
+    enum { FIELD_IDEMPOTENCY_KEY = 4, FIELD_OWNER = 117 }; /* of the message Txn */
+    struct kv_txn_ownership found = {0};
+    struct kv_wire_cursor cursor = kv_wire_cursor(bytes);
+    for (struct kv_wire_item item; kv_wire_next(&cursor, &item);) {
+        found.has_key |= item.field == FIELD_IDEMPOTENCY_KEY;
+        found.has_owner |= item.field == FIELD_OWNER;
+    }
+    found.is_malformed = cursor.failed;
+    return found;
 }

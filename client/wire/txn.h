@@ -67,6 +67,7 @@ struct kv_txn_body {
     struct kv_slice idempotency_key; /* empty: none */
     struct kv_slice fingerprint;     /* requests under one key are the same if this is; empty: if all else is */
     uint64_t retention_ms;           /* of the key; 0: as the keyspace says */
+    struct kv_slice owner;           /* of the key; only a node sets it. Empty: the key is shared by all users */
 };
 
 /* The key that routes the request: the first one of a command, else of a condition. Empty if there is none. */
@@ -76,4 +77,8 @@ void kv_txn_encode(const struct kv_txn_body *t, struct kv_buf *out);
 /* The result lives in the arena. KV_MALFORMED; KV_BAD_ARGUMENT: an unknown operation, test or flag; KV_TOO_BIG: the
  * arena refused. */
 enum kv_err kv_txn_decode(struct kv_slice bytes, struct kv_arena *arena, struct kv_txn_body *out);
+struct kv_txn_ownership {
+    bool is_malformed, has_key, has_owner;
+};
+struct kv_txn_ownership kv_txn_ownership(struct kv_slice bytes); /* looks at the outer fields only */
 #endif

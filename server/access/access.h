@@ -13,7 +13,8 @@
  *   caller.c   who a key or a name is, and its rights       replica.c  this node's copy of the table
  *   needs.c    the right that each operation needs          publish.c  the node's own files, for the others
  *   admit.c    the check                                    limits.c   rate limits
- *   audit.c    the audit log                                sagas.c    rights in the steps of a saga */
+ *   audit.c    the audit log                                sagas.c    rights in the steps of a saga
+ *   view.c     what a user sees of other keyspaces          owners.c   whose idempotency key a request has */
 struct access_state;
 struct kv_reply;
 struct request;
@@ -61,18 +62,26 @@ struct access_caller access_password_caller(const char *name, uint64_t mark);
 /* False: no file and no user has this public key. */
 bool access_key_caller(const struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES], struct access_caller *out);
 
+enum { ACCESS_PASSWORDS_MAX = 2 };
 struct access_login { /* valid until the next turn */
     const char *name;
-    const char *line;  /* Argon2id */
     const char *bound; /* the only keyspace of a user from a file; "": none */
-    const char *home;  /* where a connection begins; "": in `default` */
-    uint64_t mark;     /* changes with the password or the binding; never 0 */
-    bool is_of_file;
+    const char *start; /* the keyspace in which its connections start */
+    struct access_password {
+        const char *line;              /* Argon2id */
+        uint64_t mark;                 /* changes with the password or the binding; never 0 */
+    } passwords[ACCESS_PASSWORDS_MAX]; /* the newest first */
+    uint32_t password_count;
+    bool is_of_file, is_of_own_file;
 };
 bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out); /* false: no password */
+bool access_login_accepts(const struct access_login *login, uint64_t mark);
+/* False: this node is empty or cut off, so the cluster may have users and passwords that it has not heard of. */
+bool access_is_informed(const struct worker *w);
 const char *access_any_password(const struct worker *w); /* some user's line, or NULL */
 bool access_needs_password(const struct worker *w);      /* anonymous clients are refused */
 bool access_has_passwords(const struct worker *w);       /* or did have, so AUTH means something */
+bool access_may_have_passwords(const struct worker *w);  /* likewise, or the node is empty and cannot know */
 /* False: its key, password or user is gone, and the connection is to be closed. */
 bool access_is_current(const struct worker *w, const struct access_caller *caller);
 
@@ -80,8 +89,11 @@ bool access_is_current(const struct worker *w, const struct access_caller *calle
 
 /* These two only look: they log nothing and count nothing. */
 bool access_allows(const struct worker *w, struct access_caller *caller, uint32_t keyspace, enum access_right right);
-/* Status and jobs: for callers that read all keyspaces or administer one. */
+/* Status and jobs, as far as access_view_begin() shows them: for callers that read all keyspaces or administer one. */
 bool access_may_monitor(const struct worker *w, struct access_caller *caller);
+/* Reduces the reply of `r` to what concerns the keyspaces that the caller may read. access_start() does this itself.
+ * `caller` must outlive the request. False: out of memory, and the request has been refused. */
+bool access_view_begin(struct request *r, struct access_caller *caller);
 
 struct access_demand { /* of a command that a gateway runs itself */
     uint32_t keyspace;

@@ -37,6 +37,9 @@ struct access_state {
     uint64_t gossip_ns;
     uint64_t admissions; /* that matched a limit */
 
+    /* view.c: the last reply that was reduced, which its request borrows as it ends */
+    struct kv_buf shown;
+
     /* admit.c, audit.c, sagas.c */
     struct held *held, **held_end;
 };
@@ -46,6 +49,8 @@ void caller_look_up(const struct worker *w, struct access_caller *caller, uint32
 enum access_right caller_right_named(const struct worker *w, const struct access_caller *caller, const char *keyspace);
 bool caller_is_of_file(const struct worker *w, const struct access_caller *caller);
 bool caller_is_user(const struct worker *w, const struct access_caller *caller); /* its rights are grants */
+/* Its user's name. All callers that have full rights without being a user share ACCESS_ALL. */
+const char *caller_owner(const struct worker *w, const struct access_caller *caller);
 
 /* needs.c */
 struct need {
@@ -56,8 +61,7 @@ struct need {
         NEED_KEYSPACE,
         NEED_NODE, /* the right on all keyspaces, or to be a user of resp.users */
         NEED_NAMED,
-        NEED_SAGA,
-        NEED_JOB
+        NEED_SAGA
     } scope;
     enum access_right right;
     uint32_t keyspace;    /* NEED_DATA, NEED_KEYSPACE */
@@ -93,7 +97,9 @@ void audit_denial(struct worker *w, struct audit_actor actor, struct kv_slice ac
 /* sagas.c */
 /* Admits and starts a JOBOPEN, or refuses it. False: it is no well-formed saga, and is left alone. */
 bool saga_admit(struct request *r, struct audit_actor actor);
-bool job_view_begin(struct request *r, struct access_caller *caller); /* judges the reply; false: it has been refused */
+
+/* owners.c: request_start() for a TXN. */
+void owner_start(struct request *r, const struct access_caller *caller);
 
 /* publish.c */
 void publish_tick(struct access_state *a, uint64_t now_ns);

@@ -21,7 +21,7 @@ struct held {
     uint64_t deadline_ns;
 };
 
-static const char *explain(const struct worker *w, const struct access_caller *caller, const struct need *need)
+static const char *explain(const struct worker *w, struct access_caller *caller, const struct need *need)
 {
     char *why = w->access->why;
     const char *user = caller->name, *right = access_right_text(need->right);
@@ -33,6 +33,9 @@ static const char *explain(const struct worker *w, const struct access_caller *c
     if (need->scope == NEED_MONITOR)
         (void)snprintf(why, ACCESS_WHY_BYTES,
                        "user '%s' may not see the cluster's status; next: kvctl user grant %s read '*'", user, user);
+    else if (need->scope != NEED_NAMED && k != NULL && k->id != KV_KEYSPACE_DEFAULT && caller->kind == CALLER_KEY &&
+             !access_allows(w, caller, k->id, RIGHT_READ)) /* it gave an id, and must not learn the name */
+        (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' lacks the right %s on keyspace %u", user, right, k->id);
     else if (!kv_name_is_valid(name))
         (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' lacks the right %s on all keyspaces ('*')", user, right);
     else
@@ -46,7 +49,6 @@ static bool is_allowed(const struct worker *w, struct access_caller *caller, con
     char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
     switch (need->scope) {
     case NEED_SAGA: return false; /* saga_admit() asks for each step */
-    case NEED_JOB:
     case NEED_NOTHING: return access_is_current(w, caller);
     case NEED_MONITOR: return access_may_monitor(w, caller);
     case NEED_DATA:
@@ -130,10 +132,11 @@ static void admit(struct request *r, struct audit_actor actor, bool counts)
         request_finish(r, &refusal);
         return;
     }
-    if (need.scope == NEED_JOB && !job_view_begin(r, actor.caller)) return;
     if (r->body.op == KV_OP_FLUSHALL || r->body.op == KV_OP_KVDATABASE) note_database_rights(r, actor.caller);
+    if (!access_view_begin(r, actor.caller)) return;
     if (need.audit != AUDIT_NEVER) audit_request(r, actor, need.audit == AUDIT_SAMPLED);
-    request_start(r);
+    if (r->body.op == KV_OP_TXN) owner_start(r, actor.caller);
+    else request_start(r);
 }
 
 bool access_admit(struct worker *w, struct access_caller *caller, const struct env_addr *peer,

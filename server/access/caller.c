@@ -1,9 +1,13 @@
+#include <assert.h>
 #include <stdio.h>
 
 #include "client/base/hash.h"
 #include "client/base/host.h"
 #include "server/access/access_impl.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/core/feature.h"
 
 /* A key or a name is looked up in this order:
  * (1) the node's own client.keys, resp.password and resp.users;
@@ -62,18 +66,31 @@ bool access_key_caller(const struct worker *w, const uint8_t key[CHANNEL_KEY_BYT
 
 /* ---- passwords ---- */
 
-static bool login_make(struct access_login login, struct access_login *out)
+static void password_add(struct access_login *login, const char *line)
 {
-    *out = login;
-    if (login.home == NULL) out->home = login.bound;
-    out->mark = kv_hash64(kv_str(login.line), kv_hash64(kv_str(login.bound), login.is_of_file)) | 1;
+    assert(login->password_count < ACCESS_PASSWORDS_MAX);
+    uint64_t mark = kv_hash64(kv_str(line), kv_hash64(kv_str(login->bound), login->is_of_file)) | 1;
+    login->passwords[login->password_count++] = (struct access_password){line, mark};
+}
+
+static bool file_login(const char *name, const char *line, const char *keyspace, bool is_own, struct access_login *out)
+{
+    const char *bound = strcmp(keyspace, ACCESS_ALL) == 0 ? "" : keyspace;
+    *out = (struct access_login){.name = name, .bound = bound, .is_of_file = true, .is_of_own_file = is_own};
+    out->start = bound[0] != '\0' ? bound : "default";
+    password_add(out, line);
     return true;
 }
 
-static bool file_login(const char *name, const char *line, const char *keyspace, struct access_login *out)
+static bool table_login(const struct access_table *t, const struct access_row *user, struct access_login *out)
 {
-    const char *bound = strcmp(keyspace, ACCESS_ALL) == 0 ? "" : keyspace;
-    return login_make((struct access_login){.name = name, .line = line, .bound = bound, .is_of_file = true}, out);
+    const char *name = user->words[0];
+    const struct access_row *old = access_table_attribute(t, ACCESS_OLD_PASSWORD, name);
+    if (user->words[1][0] != '$') return false;
+    *out = (struct access_login){.name = name, .bound = "", .start = access_table_start(t, name)};
+    password_add(out, user->words[1]);
+    if (old != NULL) password_add(out, old->words[1]);
+    return true;
 }
 
 bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out)
@@ -83,19 +100,27 @@ bool access_login(const struct worker *w, struct kv_slice name, struct access_lo
     if (!kv_name_is_valid(name)) return false;
     memcpy(text, name.data, name.size);
     if (strcmp(text, USER_DEFAULT) == 0 && w->config->resp_password[0] != '\0')
-        return file_login(USER_DEFAULT, w->config->resp_password, "", out);
+        return file_login(USER_DEFAULT, w->config->resp_password, "", true, out);
     const struct user *own = w->o.users == NULL ? NULL : users_find(w->o.users, name);
-    if (own != NULL) return file_login(own->name, own->line, own->keyspace, out);
+    if (own != NULL) return file_login(own->name, own->line, own->keyspace, true, out);
     const struct access_row *row = find(w, ACCESS_ROW_USER, text, NULL);
-    if (row != NULL) {
-        struct access_login login = {.name = row->words[0],
-                                     .line = row->words[1],
-                                     .bound = "",
-                                     .home = access_table_home(&w->access->table, text)};
-        return row->words[1][0] == '$' && login_make(login, out);
-    }
+    if (row != NULL) return table_login(&w->access->table, row, out);
     row = has_own_passwords(w) ? NULL : find(w, ACCESS_ROW_FILE_USER, text, NULL);
-    return row != NULL && file_login(row->words[0], row->words[3], row->words[2], out);
+    return row != NULL && file_login(row->words[0], row->words[3], row->words[2], false, out);
+}
+
+bool access_login_accepts(const struct access_login *login, uint64_t mark)
+{
+    for (uint32_t i = 0; i < login->password_count; i++)
+        if (login->passwords[i].mark == mark) return true;
+    return false;
+}
+
+/* Partition 0's leader has the latest table, and sends it as soon as a link is up. */
+bool access_is_informed(const struct worker *w)
+{
+    const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
+    return feature_is_known(w) && (nodes_are_one(w) || (system != NULL && map_is_led(w, system)));
 }
 
 const char *access_any_password(const struct worker *w)
@@ -114,6 +139,11 @@ bool access_has_passwords(const struct worker *w)
 {
     return has_own_passwords(w) || w->config->resp_require_auth ||
            find(w, ACCESS_ROW_FILE_CLOSED, NULL, NULL) != NULL || find(w, ACCESS_ROW_CLOSED, NULL, NULL) != NULL;
+}
+
+bool access_may_have_passwords(const struct worker *w)
+{
+    return access_has_passwords(w) || !feature_is_known(w);
 }
 
 static bool is_local_only(const struct config *c)
@@ -163,7 +193,7 @@ static struct identity identity_of(const struct worker *w, const struct access_c
         if (find(w, ACCESS_ROW_USER, caller->name, NULL) == NULL) break;
         return (struct identity){.kind = IDENTITY_USER};
     case CALLER_PASSWORD:
-        if (!access_login(w, kv_str(caller->name), &login) || login.mark != caller->mark) break;
+        if (!access_login(w, kv_str(caller->name), &login) || !access_login_accepts(&login, caller->mark)) break;
         if (!login.is_of_file) return (struct identity){.kind = IDENTITY_USER};
         if (strcmp(login.name, USER_DEFAULT) == 0) return (struct identity){.kind = IDENTITY_ROOT};
         return (struct identity){IDENTITY_FILE_USER, login.bound};
@@ -184,6 +214,11 @@ bool caller_is_of_file(const struct worker *w, const struct access_caller *calle
 bool caller_is_user(const struct worker *w, const struct access_caller *caller)
 {
     return identity_of(w, caller).kind == IDENTITY_USER;
+}
+
+const char *caller_owner(const struct worker *w, const struct access_caller *caller)
+{
+    return identity_of(w, caller).kind == IDENTITY_ROOT ? ACCESS_ALL : caller->name;
 }
 
 static enum access_right granted(const struct worker *w, const char *user, const char *keyspace)

@@ -54,10 +54,10 @@ static struct need need_data_by_key(const struct kv_request *q, enum access_righ
     return keyspace_of_key(q) == data.keyspace ? data : need_on(q, RIGHT_ADMIN, ACCESS_CLUSTER);
 }
 
-static struct need need_named(const struct kv_request *q)
+static struct need need_named(const struct kv_request *q, enum access_right right)
 {
     if (q->arg_count == 0) return (struct need){NEED_KEYSPACE, RIGHT_ADMIN, .keyspace = ACCESS_CLUSTER};
-    return (struct need){.scope = NEED_NAMED, .right = RIGHT_ADMIN, .name = q->args[0], .audit = audit_of(q)};
+    return (struct need){.scope = NEED_NAMED, .right = right, .name = q->args[0], .audit = audit_of(q)};
 }
 
 /* Whoever takes a database number receives the writes of all clients that select it. */
@@ -90,11 +90,13 @@ struct need need_of(const struct kv_request *q)
     case KV_CMD_RIGHT_WRITE_BY_KEY: return need_data_by_key(q, RIGHT_WRITE);
     case KV_CMD_RIGHT_READ_BY_ID: return need_on(q, RIGHT_READ, keyspace_of_number(q, 1));
     case KV_CMD_RIGHT_WRITE_ALL: return need_on(q, RIGHT_WRITE, ACCESS_CLUSTER);
-    case KV_CMD_RIGHT_ADMIN_BY_NAME: return need_named(q);
+    case KV_CMD_RIGHT_READ_ALL: return need_on(q, RIGHT_READ, ACCESS_CLUSTER);
+    case KV_CMD_RIGHT_READ_BY_NAME: return need_named(q, RIGHT_READ);
+    case KV_CMD_RIGHT_ADMIN_BY_NAME: return need_named(q, RIGHT_ADMIN);
     case KV_CMD_RIGHT_ADMIN_BY_KEY: return need_on(q, RIGHT_ADMIN, keyspace_of_key(q));
     case KV_CMD_RIGHT_ADMIN_BY_ID: return need_on(q, RIGHT_ADMIN, keyspace_of_number(q, 0));
-    case KV_CMD_RIGHT_JOB: return (struct need){.scope = NEED_JOB};
     case KV_CMD_RIGHT_MONITOR: return (struct need){.scope = NEED_MONITOR};
+    case KV_CMD_RIGHT_JOB: /* view.c judges the reply */
     case KV_CMD_RIGHT_USER: return (struct need){.scope = NEED_NOTHING};
     case KV_CMD_RIGHT_ADMIN:
     case KV_CMD_RIGHT_NODE: /* admit.c refuses it */

@@ -194,6 +194,7 @@ void access_destroy(struct access_state *a)
     admit_free(a);
     free(a->limits);
     kv_buf_free(&a->saving);
+    kv_buf_free(&a->shown);
     access_table_free(&a->table);
     free(a);
 }

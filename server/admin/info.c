@@ -5,7 +5,9 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "server/access/access.h"
 #include "server/admin/status.h"
+#include "server/cluster/keyspaces.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/traffic.h"
 #include "server/pubsub/pubsub.h"
@@ -14,6 +16,7 @@
 struct info {
     const struct worker *w;
     const struct node_status *s;
+    struct access_caller *caller;
     bool on_cluster_face;
     struct kv_buf *out;
 };
@@ -197,13 +200,15 @@ static void info_keyspace(const struct info *i)
 {
     for (uint32_t db = 0; db <= (i->on_cluster_face ? 0 : KV_DATABASE_MAX); db++) {
         struct key_count count = i->on_cluster_face ? i->s->census.led : i->s->census.held[db];
-        if (count.keys > 0)
+        const struct kv_keyspace *k = keyspaces_of_database(i->w, db);
+        if (count.keys > 0 && k != NULL && access_allows(i->w, i->caller, k->id, RIGHT_READ))
             kv_buf_printf(i->out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", db, count.keys,
                           count.expiring);
     }
 }
 
-void status_info(void *node, bool on_cluster_face, const char *section, struct kv_buf *out)
+void status_info(void *node, struct access_caller *caller, bool on_cluster_face, const char *section,
+                 struct kv_buf *out)
 {
     static const struct {
         const char *name, *title;
@@ -228,7 +233,7 @@ void status_info(void *node, bool on_cluster_face, const char *section, struct k
         if (!is_collected) status_collect(node, (struct status_groups){0}, &status);
         is_collected = true;
         kv_buf_printf(out, "# %s\r\n", sections[k].title);
-        sections[k].write(&(struct info){node, &status, on_cluster_face, out});
+        sections[k].write(&(struct info){node, &status, caller, on_cluster_face, out});
         kv_buf_append_text(out, "\r\n");
     }
 }

@@ -24,6 +24,7 @@ struct survey {
     struct kv_map replicas;   /* partition << 32 | node -> the standing that the node gives its own replica */
     struct kv_map joint;      /* likewise -> its conf_epoch, if that is a joint configuration */
     bool is_failed;           /* out of memory */
+    bool is_partial;          /* a node has shown only the keyspaces of this user */
 };
 
 static uint64_t number_of(const json_t *object, const char *name)
@@ -128,6 +129,7 @@ void survey_add(struct survey *s, const json_t *status)
     if (s == NULL || status == NULL || s->answered_count == KV_NODES_MAX) return;
     uint32_t node = (uint32_t)number_of(status, "node");
     const json_t *groups = json_object_get(status, "groups");
+    s->is_partial |= json_is_true(json_object_get(status, "partial"));
     bool is_stalled = json_object_get(status, "disk_stall") != NULL && !text_is(status, "disk_stall", "none");
     s->answered[s->answered_count++] =
         (struct survey_node){.id = node, .is_impaired = is_stalled || json_is_true(json_object_get(status, "full"))};
@@ -241,6 +243,7 @@ struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, cons
     uint64_t id, lowest = UINT64_MAX;
     void *v;
     if (s == NULL || s->is_failed) return (struct survey_answer){.why = "out of memory"};
+    if (s->is_partial) return (struct survey_answer){.why = "only a user with the right read on '*' can tell"};
     if (node_find(s, node) == NULL)
         return (struct survey_answer){.why = "it does not answer, so what it holds is unknown"};
     for (uint32_t cursor = 0; kv_map_next(&s->partitions, &cursor, &id, &v);) {

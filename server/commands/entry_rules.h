@@ -13,6 +13,7 @@ enum entry_rule {
     ENTRY_LONG_KEYS = 2,            /* keys over 480 bytes */
     ENTRY_AP_KEYSPACES = 2,         /* keyspaces replicated by quorums */
     ENTRY_FEEDS = 2,                /* change feeds */
+    ENTRY_USERS = 2,                /* the access table */
     ENTRY_SAGAS = 2,                /* sagas as jobs */
     ENTRY_IDEMPOTENCY_KEYS = 2,     /* long stored replies, and their retention by keyspace */
     ENTRY_NODE_ADDRESSES = 2,       /* host names, and nodes that change their address */
@@ -45,6 +46,9 @@ enum entry_rule {
     ENTRY_STRING_PIECES = 5,        /* a long string is stored in pieces */
     ENTRY_PACKS = 5,                /* a new small hash, set, list or sorted set is one row */
     ENTRY_STREAM_BLOCKS = 5,        /* new stream entries are stored in blocks */
+    ENTRY_USER_ATTRIBUTES = 5,      /* a user has a starting keyspace of its own, and may have two passwords */
+    ENTRY_DROPPED_RIGHTS = 5,       /* the grants on a keyspace end with it */
+    ENTRY_KEY_OWNERS = 5,           /* each user has its own idempotency keys */
 };
 /* clang-format on */
 

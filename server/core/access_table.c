@@ -2,8 +2,10 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/key.h"
 #include "client/base/text.h"
 
 static const struct {
@@ -70,12 +72,34 @@ const struct access_row *access_table_next(const struct access_table *t, const s
     return row + 1 < t->rows + t->count && compare(row + 1, &key) == 0 ? row + 1 : NULL;
 }
 
-const char *access_table_home(const struct access_table *t, const char *user)
+const struct access_row *access_table_attribute(const struct access_table *t, const char *prefix, const char *user)
+{
+    char name[sizeof ACCESS_OLD_PASSWORD + KV_NAME_BYTES_MAX];
+    int size = snprintf(name, sizeof name, "%s%s", prefix, user);
+    return (size_t)size < sizeof name ? access_table_find(t, ACCESS_ROW_SETTING, name, NULL) : NULL;
+}
+
+const char *access_row_user(const struct access_row *row)
+{
+    const char *slash = row->kind == ACCESS_ROW_SETTING ? strchr(row->words[0], '/') : NULL;
+    if (slash != NULL) return slash + 1;
+    if (row->kind == ACCESS_ROW_KEY) return row->words[1];
+    bool has_user = row->kind == ACCESS_ROW_USER || row->kind == ACCESS_ROW_GRANT || row->kind == ACCESS_ROW_LIMIT;
+    return has_user ? row->words[0] : NULL;
+}
+
+const char *access_table_start_implied(const struct access_table *t, const char *user)
 {
     const struct access_row *first = access_table_find(t, ACCESS_ROW_GRANT, user, NULL);
     bool uses_default = access_table_find(t, ACCESS_ROW_GRANT, user, ACCESS_ALL) != NULL ||
                         access_table_find(t, ACCESS_ROW_GRANT, user, "default") != NULL;
-    return first == NULL || uses_default ? "" : first->words[1];
+    return first == NULL || uses_default ? "default" : first->words[1];
+}
+
+const char *access_table_start(const struct access_table *t, const char *user)
+{
+    const struct access_row *start = access_table_attribute(t, ACCESS_START, user);
+    return start != NULL ? start->words[1] : access_table_start_implied(t, user);
 }
 
 bool access_table_put(struct access_table *t, struct access_row row)
@@ -112,6 +136,16 @@ uint32_t access_table_remove_where(struct access_table *t, enum access_kind kind
         if (t->rows[i].kind != kind || strcmp(t->rows[i].words[at], word) != 0) t->rows[kept++] = t->rows[i];
     t->count = kept;
     return before - kept;
+}
+
+void access_table_remove_user(struct access_table *t, const char *user)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < t->count; i++) {
+        const char *owner = access_row_user(&t->rows[i]);
+        if (owner == NULL || strcmp(owner, user) != 0) t->rows[kept++] = t->rows[i];
+    }
+    t->count = kept;
 }
 
 /* Cuts `line` into words in place. */

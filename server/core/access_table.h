@@ -14,7 +14,7 @@
     X(KEY, "key", 1, 2)                 /* public key in hex, USER */                                                  \
     X(GRANT, "grant", 2, 3)             /* USER, KEYSPACE | *, right */                                                \
     X(LIMIT, "limit", 2, 5)             /* USER | *, KEYSPACE | *, requests, period in ms, burst */                    \
-    X(SETTING, "setting", 1, 2)         /* NAME, value: holds for the whole cluster */                                 \
+    X(SETTING, "setting", 1, 2)         /* NAME, value: of the whole cluster, or see access_attribute */               \
     X(FILE_CLOSED, "file-closed", 1, 1) /* NODE: it has resp.password or resp.users */                                 \
     X(FILE_KEY, "file-key", 2, 2)       /* public key in hex, NODE: from its client.keys */                            \
     X(FILE_USER, "file-user", 2, 4)     /* NAME, NODE, KEYSPACE | *, an Argon2id line */
@@ -23,6 +23,10 @@
 #define ACCESS_NO_LOGIN    "-"    /* the user has keys only */
 #define ACCESS_UNSET       "-"    /* as the value of a setting: removes it */
 #define ACCESS_NO_PASSWORD "open" /* of user `default`: anonymous clients act as this user */
+
+/* A user's attribute is the setting PREFIX + USER. */
+#define ACCESS_START        "start/"        /* the keyspace in which its Redis connections start */
+#define ACCESS_OLD_PASSWORD "old-password/" /* an Argon2id line that is still accepted */
 
 enum {
     ACCESS_WORDS_MAX = 5,
@@ -67,13 +71,18 @@ const struct access_row *access_table_find(const struct access_table *t, enum ac
 /* The row after `row` if it has the same kind and, unless `first` is NULL, that first word. */
 const struct access_row *access_table_next(const struct access_table *t, const struct access_row *row,
                                            const char *first);
-/* The keyspace in which the user's Redis connections start: the first that it has a grant on. "": `default`, if it may
- * use that or has no grant. */
-const char *access_table_home(const struct access_table *t, const char *user);
+const struct access_row *access_table_attribute(const struct access_table *t, const char *prefix, const char *user);
+/* The user whom a password, key, grant, limit or attribute belongs to; NULL for other rows. */
+const char *access_row_user(const struct access_row *row);
+/* The keyspace in which the user's Redis connections start: its attribute, or else access_table_start_implied(). */
+const char *access_table_start(const struct access_table *t, const char *user);
+/* `default` if the user may use that or has no grant, and else the first keyspace that it has a grant on. */
+const char *access_table_start_implied(const struct access_table *t, const char *user);
 
 /* Adds the row, or replaces the one with its key. The words are borrowed until the table is freed. False: no memory. */
 bool access_table_put(struct access_table *t, struct access_row row);
 void access_table_remove(struct access_table *t, const struct access_row *row);
 /* Removes the rows of that kind whose word number `at` is `word`, and returns how many there were. */
 uint32_t access_table_remove_where(struct access_table *t, enum access_kind kind, uint32_t at, const char *word);
+void access_table_remove_user(struct access_table *t, const char *user); /* with all rows that belong to it */
 #endif

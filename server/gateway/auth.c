@@ -1,13 +1,13 @@
 /* Logins. The verifier's cache answers at once, so it would let a guesser test passwords at full speed. Therefore:
  * (1) The logins of one address are decided one at a time, in order, and none during the address's penalty.
- * (2) Every login that misses the cache and is not found right earns a penalty, even if it could not be checked or
- *     its client has left. Equal logins that wait together earn one.
+ * (2) Every login that misses the cache and is not found right is a failure, even if it could not be checked or its
+ *     client has left. Equal logins that wait together are one. Failures beyond FAILURES_FREE earn a penalty.
  * (3) Only time forgives failures. A success does not: it may be another client's, or of the guesser's own account.
  * (4) A connection may repeat its last successful login at any time, as HTTP does with each request. Any other login
  *     on that connection ends this.
  * (5) An unknown user costs a check like any other, against the line of somebody else.
  * (6) A login that was lately found wrong for its address is no guess, since its answer is known: it comes from a
- *     client that retries an old password. It is refused after a pause of its own, and earns no penalty. */
+ *     client that retries an old password. It is refused after a pause of its own, and is no failure. */
 #include "server/gateway/auth.h"
 
 #include <assert.h>
@@ -21,13 +21,15 @@
 #include "server/gateway/verifier.h"
 
 enum {
-    PENALTY_MS_FIRST = 100, /* doubles with each failure */
+    FAILURES_FREE = 128,    /* so many services behind one proxy may each have an old password */
+    PENALTY_MS_FIRST = 100, /* doubles with each further failure */
     PENALTY_MS_MAX = 10000,
-    FAILURES_MAX = 8,      /* reaches PENALTY_MS_MAX */
-    FAILURES_HELD_MAX = 4, /* up to here a login waits for the penalty to end; beyond, it is refused */
-    FORGIVE_MS = 10000,    /* for each failure, from the end of the penalty */
+    FAILURES_MAX = FAILURES_FREE + 8,      /* reaches PENALTY_MS_MAX */
+    FAILURES_HELD_MAX = FAILURES_FREE + 4, /* up to here a login waits for the penalty to end; beyond, it is refused */
+    FORGIVE_MS = 10000,                    /* for each failure, from the end of the penalty */
     IDLE_ADDRESSES_MAX = 16384,
-    WRONG_MAX = 8,        /* logins that an address is remembered to have got wrong */
+    WRONG_SETS = 1024, /* of the cache of wrong logins */
+    WRONG_WAYS = 8,
     REPEAT_PAUSE_MS = 500 /* before one of them is refused again */
 };
 
@@ -36,6 +38,7 @@ struct login {
     struct gate *g; /* there as long as it is pending, though its client may have left */
     gate_authenticated *done;
     uint64_t due_ns;                /* in auth.repeats */
+    uint32_t checks;                /* passwords of its user that it has been found not to be */
     struct kv_slice user, password; /* in `bytes` */
     uint8_t bytes[];
 };
@@ -53,7 +56,6 @@ struct address {
     uint32_t failures;
     uint64_t until_ns;   /* the end of the penalty */
     enum kv_err refusal; /* what logins get meanwhile */
-    struct verifier_digest wrong[WRONG_MAX]; /* newest first */
 };
 
 struct auth {
@@ -65,42 +67,63 @@ struct auth {
     uint32_t idle_count;
     struct kv_list repeats; /* logins of (6), the first due first */
     struct env_timer repeat_timer;
+    uint64_t wrong[WRONG_SETS][WRONG_WAYS]; /* hashes of address and login, the latest used first */
 };
 
 /* A login, against the users as they are now. */
 struct attempt {
-    struct verifier_claim claim; /* without a line if no user has a password */
-    struct verifier_digest digest;
-    struct gate_user who; /* unless it is a decoy */
+    struct verifier_claim claims[ACCESS_PASSWORDS_MAX];   /* one for each password of the user */
+    struct verifier_digest digests[ACCESS_PASSWORDS_MAX]; /* the first stands for the whole attempt */
+    uint32_t count;                                       /* 0: no user has a password */
+    bool is_decoy;
+    struct access_login login;
 };
 
 static struct attempt attempt_make(const struct auth *a, struct kv_slice user, struct kv_slice password)
 {
-    struct access_login login;
-    struct attempt t = {.claim = {.user = user, .password = password, .is_decoy = !access_login(a->w, user, &login)}};
-    if (!t.claim.is_decoy) t.who = (struct gate_user){.name = login.name, .keyspace = login.bound, .mark = login.mark};
-    t.claim.line = t.claim.is_decoy ? access_any_password(a->w) : login.line;
-    if (t.claim.line != NULL) t.digest = verifier_digest(a->verifier, &t.claim);
+    struct attempt t = {0};
+    t.is_decoy = !access_login(a->w, user, &t.login);
+    if (t.is_decoy) t.login = (struct access_login){.passwords = {{access_any_password(a->w)}}, .password_count = 1};
+    for (; t.count < t.login.password_count && t.login.passwords[t.count].line != NULL; t.count++) {
+        t.claims[t.count] = (struct verifier_claim){t.login.passwords[t.count].line, user, password, t.is_decoy};
+        t.digests[t.count] = verifier_digest(a->verifier, &t.claims[t.count]);
+    }
     return t;
 }
 
-static void attempt_answer(const struct attempt *t, struct gate *g, gate_authenticated *done, enum kv_err err)
+/* The password that the cache knows it to be; t->count: none. */
+static uint32_t attempt_known(const struct auth *a, const struct attempt *t)
 {
-    static_assert(sizeof g->last_login == sizeof t->digest, "a connection keeps a whole digest");
-    assert(err != KV_OK || !t->claim.is_decoy);
-    if (err == KV_OK) memcpy(g->last_login, &t->digest, sizeof g->last_login);
-    done(g, err, err == KV_OK ? &t->who : NULL);
+    uint32_t i = 0;
+    while (i < t->count && !verifier_knows(a->verifier, &t->digests[i])) i++;
+    return i;
+}
+
+static void attempt_accept(const struct attempt *t, uint32_t password, struct gate *g, gate_authenticated *done)
+{
+    static_assert(sizeof g->last_login == sizeof *t->digests, "a connection keeps a whole digest");
+    assert(!t->is_decoy && password < t->count);
+    const struct access_login *l = &t->login;
+    memcpy(g->last_login, &t->digests[password], sizeof g->last_login);
+    done(g, KV_OK, &(struct gate_user){l->name, l->bound, l->start, l->passwords[password].mark});
+}
+
+static void attempt_refuse(const struct attempt *t, struct gate *g, gate_authenticated *done, enum kv_err err)
+{
+    assert(err != KV_OK);
+    bool is_certain = t->login.is_of_own_file || access_is_informed(host_worker(g));
+    done(g, err == KV_AUTH && !is_certain ? KV_LOADING : err, NULL);
 }
 
 /* The name of an unknown user is left out: it may be a password that was typed in the wrong place. */
 static void attempt_log(const struct auth *a, const struct attempt *t, const struct gate *g, enum kv_err err,
                         uint64_t wait_ms)
 {
-    const char *why = t->claim.is_decoy ? "unknown user" : "wrong password";
+    const char *why = t->is_decoy ? "unknown user" : "wrong password";
     if (err == KV_BUSY) why = "not checked: too many logins wait";
     if (err == KV_NO_MEMORY) why = "not checked: out of memory";
     JOURNAL(a->w->journal, client, WARN, "login-failed", "peer=%s:%u protocol=%s user=%s why=\"%s\" wait_ms=%llu",
-            g->peer.host, g->peer.port, g->ops->name, t->claim.is_decoy ? "-" : t->who.name, why,
+            g->peer.host, g->peer.port, g->ops->name, t->is_decoy ? "-" : t->login.name, why,
             (unsigned long long)wait_ms);
 }
 
@@ -123,14 +146,34 @@ static void login_free(struct login *l)
     free(l);
 }
 
-static void login_answer(struct login *l, const struct attempt *t, enum kv_err err)
+static void login_accept(struct login *l, const struct attempt *t, uint32_t password)
 {
     kv_list_remove(&l->link);
-    if (host_answered(l->g)) attempt_answer(t, l->g, l->done, err);
+    if (host_answered(l->g)) attempt_accept(t, password, l->g, l->done);
+    login_free(l);
+}
+
+static void login_refuse(struct login *l, const struct attempt *t, enum kv_err err)
+{
+    kv_list_remove(&l->link);
+    if (host_answered(l->g)) attempt_refuse(t, l->g, l->done, err);
     login_free(l);
 }
 
 /* ---- logins that are known to be wrong ---- */
+
+/* Returns whether the address had got that login wrong. It is the latest from now on if so, or if `adds`. */
+static bool wrong_touch(struct auth *a, uint64_t address, const struct attempt *t, bool adds)
+{
+    uint64_t hash = kv_hash64(kv_slice(t->digests, sizeof *t->digests), address), *set = a->wrong[hash % WRONG_SETS];
+    uint32_t way = 0;
+    while (way < WRONG_WAYS - 1 && set[way] != hash) way++;
+    bool was_there = set[way] == hash;
+    if (!was_there && !adds) return false;
+    memmove(set + 1, set, way * sizeof *set);
+    set[0] = hash;
+    return was_there;
+}
 
 static void repeats_due(struct env_timer *timer)
 {
@@ -143,7 +186,8 @@ static void repeats_due(struct env_timer *timer)
             if (timer->heap_index == 0) env->ops->timer_start(env, timer, l->due_ns - now_ns);
             return;
         }
-        login_answer(l, &(struct attempt){0}, KV_AUTH);
+        struct attempt t = attempt_make(a, l->user, l->password);
+        login_refuse(l, &t, KV_AUTH);
     }
 }
 
@@ -151,7 +195,7 @@ static void repeats_due(struct env_timer *timer)
 static bool repeat_hold(struct auth *a, const struct attempt *t, struct gate *g, gate_authenticated *done)
 {
     struct env *env = a->w->env;
-    struct login *l = login_make(g, kv_str(""), kv_str(""), done);
+    struct login *l = login_make(g, t->claims[0].user, kv_str(""), done);
     if (l == NULL) return false;
     attempt_log(a, t, g, KV_AUTH, 0);
     l->due_ns = env_now_ns(env) + KV_MS(REPEAT_PAUSE_MS);
@@ -172,13 +216,6 @@ static uint32_t address_failures(const struct address *p, uint64_t now_ns)
 {
     uint64_t forgiven = now_ns > p->until_ns ? (now_ns - p->until_ns) / KV_MS(FORGIVE_MS) : 0;
     return forgiven < p->failures ? p->failures - (uint32_t)forgiven : 0;
-}
-
-static bool address_got_wrong(const struct address *p, const struct verifier_digest *digest)
-{
-    bool found = false;
-    for (uint32_t i = 0; i < WRONG_MAX; i++) found |= verifier_same(&p->wrong[i], digest);
-    return found;
 }
 
 static void address_free(struct address *p)
@@ -208,14 +245,12 @@ static void address_fail(struct address *p, const struct attempt *failed, const 
     uint64_t now_ns = env_now_ns(a->w->env);
     p->failures = address_failures(p, now_ns);
     if (p->failures < FAILURES_MAX) p->failures++;
-    uint64_t wait_ms = (uint64_t)PENALTY_MS_FIRST << (p->failures - 1);
+    uint64_t wait_ms =
+        p->failures > FAILURES_FREE ? (uint64_t)PENALTY_MS_FIRST << (p->failures - FAILURES_FREE - 1) : 0;
     if (wait_ms > PENALTY_MS_MAX) wait_ms = PENALTY_MS_MAX;
     p->until_ns = now_ns + KV_MS(wait_ms);
     p->refusal = err == KV_AUTH ? KV_THROTTLED : err;
-    if (err == KV_AUTH) {
-        memmove(p->wrong + 1, p->wrong, (WRONG_MAX - 1) * sizeof *p->wrong);
-        p->wrong[0] = failed->digest;
-    }
+    if (err == KV_AUTH) (void)wrong_touch(a, p->key, failed, true);
     attempt_log(a, failed, g, err, wait_ms);
     if (err == KV_AUTH && p->failures > FAILURES_HELD_MAX)
         JOURNAL(a->w->journal, client, WARN, "login-throttled", "address=%s wait_ms=%llu", g->peer.host,
@@ -224,7 +259,7 @@ static void address_fail(struct address *p, const struct attempt *failed, const 
     {
         struct login *l = container_of(at, struct login, link);
         struct attempt t = attempt_make(a, l->user, l->password);
-        if (verifier_same(&t.digest, &failed->digest)) login_answer(l, &t, err);
+        if (verifier_same(t.digests, failed->digests)) login_refuse(l, &t, err);
     }
 }
 
@@ -242,15 +277,18 @@ static void advance(struct address *p)
             return;
         }
         struct attempt t = attempt_make(a, l->user, l->password);
+        uint32_t known = attempt_known(a, &t);
         if (now_ns < p->until_ns) {
-            login_answer(l, &t, p->refusal);
-        } else if (t.claim.line == NULL) {
-            login_answer(l, &t, KV_AUTH);
-        } else if (verifier_knows(a->verifier, &t.digest)) {
-            login_answer(l, &t, KV_OK);
+            login_refuse(l, &t, p->refusal);
+        } else if (t.count == 0) {
+            login_refuse(l, &t, KV_AUTH);
+        } else if (known < t.count) {
+            login_accept(l, &t, known);
         } else {
-            p->checked = t.digest;
-            enum kv_err err = verifier_start(a->verifier, &t.claim, address_failures(p, now_ns) > 0, &p->wait);
+            if (l->checks >= t.count) l->checks = 0; /* the user has changed */
+            p->checked = t.digests[l->checks];
+            bool is_suspect = address_failures(p, now_ns) > 0;
+            enum kv_err err = verifier_start(a->verifier, &t.claims[l->checks], is_suspect, &p->wait);
             if (err == KV_OK) return;
             address_fail(p, &t, l->g, err);
         }
@@ -269,9 +307,10 @@ static void check_ended(struct verifier_wait *wait, enum kv_err err)
     assert(p->is_busy && !kv_list_is_empty(&p->logins));
     struct login *l = container_of(p->logins.next, struct login, link);
     struct attempt t = attempt_make(p->auth, l->user, l->password);
-    bool is_current = verifier_same(&t.digest, &p->checked); /* else the user has changed, and it is checked again */
-    if (is_current && err == KV_OK) login_answer(l, &t, KV_OK);
-    else if (is_current) address_fail(p, &t, l->g, err);
+    if (l->checks >= t.count || !verifier_same(&t.digests[l->checks], &p->checked))
+        l->checks = 0; /* the user has changed */
+    else if (err == KV_OK) login_accept(l, &t, l->checks);
+    else if (err != KV_AUTH || ++l->checks == t.count) address_fail(p, &t, l->g, err);
     advance(p);
 }
 
@@ -312,24 +351,26 @@ void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, 
     struct auth *a = host_worker(g)->auth;
     if (user.size > KV_NAME_BYTES_MAX) user.size = KV_NAME_BYTES_MAX + 1; /* still nobody's name */
     struct attempt t = attempt_make(a, user, password);
-    if (t.claim.line == NULL || password.size > VERIFIER_PASSWORD_BYTES_MAX) { /* no guess: it cannot be right */
+    if (t.count == 0 || password.size > VERIFIER_PASSWORD_BYTES_MAX) { /* no guess: it cannot be right */
         attempt_log(a, &t, g, KV_AUTH, 0);
-        done(g, KV_AUTH, NULL);
+        attempt_refuse(&t, g, done, KV_AUTH);
         return;
     }
-    if (sodium_memcmp(g->last_login, &t.digest, sizeof g->last_login) == 0) {
-        attempt_answer(&t, g, done, KV_OK);
+    for (uint32_t i = 0; i < t.count; i++) {
+        if (sodium_memcmp(g->last_login, &t.digests[i], sizeof g->last_login) != 0) continue;
+        attempt_accept(&t, i, g, done);
         return;
     }
     memset(g->last_login, 0, sizeof g->last_login);
-    struct address *p = kv_map_get(&a->addresses, address_key(a, g));
-    if (p != NULL && address_got_wrong(p, &t.digest)) {
+    if (wrong_touch(a, address_key(a, g), &t, false)) {
         if (!repeat_hold(a, &t, g, done)) done(g, KV_NO_MEMORY, NULL);
         return;
     }
+    struct address *p = kv_map_get(&a->addresses, address_key(a, g));
     bool may_try = p == NULL || (!p->is_busy && env_now_ns(a->w->env) >= p->until_ns);
-    if (may_try && verifier_knows(a->verifier, &t.digest)) attempt_answer(&t, g, done, KV_OK);
-    else if (!enqueue(a, p, g, &t.claim, done)) done(g, KV_NO_MEMORY, NULL);
+    uint32_t known = attempt_known(a, &t);
+    if (may_try && known < t.count) attempt_accept(&t, known, g, done);
+    else if (!enqueue(a, p, g, t.claims, done)) done(g, KV_NO_MEMORY, NULL);
 }
 
 uint32_t auth_retry_after_ms(struct gate *g)

@@ -83,6 +83,7 @@ struct gate {
 
 struct gate_user {               /* who has shown a password */
     const char *name, *keyspace; /* the one that it is bound to; "": none. Borrowed for the call */
+    const char *start;           /* the keyspace that its connections start in; borrowed too */
     uint64_t mark;               /* another one once anything about the user changes */
 };
 typedef void gate_authenticated(struct gate *g, enum kv_err err, const struct gate_user *user); /* user: NULL unless KV_OK */
@@ -95,7 +96,8 @@ struct gate_services {
      * call. KV_BUSY: over the connection's limit of open requests, stop reading. */
     enum kv_err (*submit)(struct gate *g, const struct kv_request *request);
     /* INFO sections, CONFIG names, node facts; text is appended to `out`. */
-    void (*info)(void *node, bool on_cluster_face, const char *section, struct kv_buf *out);
+    void (*info)(void *node, struct access_caller *caller, bool on_cluster_face, const char *section,
+                 struct kv_buf *out);
     void (*info_reset)(void *node, struct traffic *t); /* CONFIG RESETSTAT; `t` is `traffic` below */
     bool (*config_next)(void *node, uint32_t *cursor, const char **name, char value[256]);
     enum kv_err (*config_set)(void *node, struct kv_slice name, struct kv_slice value, const char **why);
@@ -111,7 +113,6 @@ struct gate_services {
     void (*auth)(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done);
     /* The user is still what it was when done() told its mark: there, with that password and that binding. */
     bool (*user_is_current)(void *node, struct kv_slice user, uint64_t mark);
-    uint32_t (*user_home)(void *node, const char *user); /* the keyspace that it begins in, or 0; may be NULL */
     uint32_t (*replicas_connected)(void *node);
     uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
     uint32_t (*database)(void *node, uint32_t number);      /* likewise by the number of SELECT, or it is unsure */

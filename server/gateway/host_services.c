@@ -52,7 +52,7 @@ static bool auth_required(void *node)
 
 static bool has_passwords(void *node)
 {
-    return access_has_passwords(node);
+    return access_may_have_passwords(node);
 }
 
 static bool authorize(struct gate *g, const struct access_demand *demands, uint32_t count, struct kv_reply *refusal)
@@ -64,7 +64,7 @@ static bool user_is_current(void *node, struct kv_slice user, uint64_t mark)
 {
     struct access_login login;
     if (mark == 0) return !access_needs_password(node); /* anonymous */
-    return access_login(node, user, &login) && login.mark == mark;
+    return access_login(node, user, &login) && access_login_accepts(&login, mark);
 }
 
 static uint32_t replicas_connected(void *node)
@@ -88,12 +88,6 @@ static uint32_t keyspace_named(void *node, struct kv_slice name)
 {
     const struct kv_keyspace *k = keyspaces_named(node, name);
     return k == NULL ? 0 : k->id;
-}
-
-static uint32_t user_home(void *node, const char *user)
-{
-    struct access_login login;
-    return access_login(node, kv_str(user), &login) ? keyspace_named(node, kv_str(login.home)) : 0;
 }
 
 static const struct kv_keyspace *ap_keyspace(void *node, uint32_t id)
@@ -136,7 +130,6 @@ void host_services_init(struct host *h)
                                          .has_passwords = has_passwords,
                                          .authorize = authorize,
                                          .auth = auth_start,
-                                         .user_home = user_home,
                                          .user_is_current = user_is_current,
                                          .replicas_connected = replicas_connected,
                                          .keyspace = keyspace_named,

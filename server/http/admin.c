@@ -60,7 +60,8 @@ void http_ask_node(struct http_exchange *x, uint32_t node, const struct kv_reque
     r->owner_id = x->id;
     x->on_reply = on_reply;
     x->connection->gate->pending++;
-    if (request_own(r) && peer_forward(w->peers, node, r) != KV_OK)
+    if (access_view_begin(r, &x->connection->gate->caller) && request_own(r) &&
+        peer_forward(w->peers, node, r) != KV_OK)
         request_fail(r, KV_UNAVAILABLE, "this node has no link to that one");
     worker_turn(w);
 }
@@ -151,13 +152,14 @@ static void keyspace_members(const struct kv_keyspace *k, struct kv_json *j)
     kv_json_bytes_member(j, "name", k->name);
 }
 
-static void keyspaces_json(const struct worker *w, struct kv_json *j)
+static void keyspaces_json(const struct worker *w, struct access_caller *caller, struct kv_json *j)
 {
     uint32_t count;
     uint64_t directory;
     const struct kv_keyspace *keyspaces = keyspaces_all(w, &count, &directory);
     kv_json_array(j, "keyspaces");
     for (uint32_t i = 0; i < count; i++) {
+        if (!access_allows(w, caller, keyspaces[i].id, RIGHT_READ)) continue;
         kv_json_object(j, NULL);
         keyspace_members(&keyspaces[i], j);
         kv_json_object_end(j);
@@ -165,12 +167,13 @@ static void keyspaces_json(const struct worker *w, struct kv_json *j)
     kv_json_array_end(j);
 }
 
-static void partitions_json(const struct worker *w, struct kv_json *j)
+static void partitions_json(const struct worker *w, struct access_caller *caller, struct kv_json *j)
 {
     const struct partition *p;
     kv_json_array(j, "partitions");
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_descriptor(p);
+        if (d->id != KV_PARTITION_SYSTEM && !access_allows(w, caller, d->keyspace, RIGHT_READ)) continue;
         kv_json_object(j, NULL);
         kv_json_u64(j, "id", d->id);
         kv_json_u64(j, "keyspace", d->keyspace);
@@ -193,8 +196,8 @@ void http_cluster(struct http_exchange *x)
     kv_json_bool(&j, "faults_enabled", w->config->fault_enabled);
     kv_json_bytes_member(&j, "name", kv_str(w->config->cluster_name));
     nodes_json(w, x->connection->gate, &j);
-    keyspaces_json(w, &j);
-    partitions_json(w, &j);
+    keyspaces_json(w, &x->connection->gate->caller, &j);
+    partitions_json(w, &x->connection->gate->caller, &j);
     kv_json_object_end(&j);
     http_respond_json(x, 200, &json);
 }

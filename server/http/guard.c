@@ -108,7 +108,7 @@ void http_guard_authenticate(struct http_exchange *x, gate_authenticated *done)
     struct kv_slice encoded = http_field(x, HTTP_AUTHORIZATION), scheme = http_split(&encoded, ' ');
     struct kv_buf credentials = {0};
     const struct worker *w = x->connection->w;
-    bool is_anonymous = !http_has(x, HTTP_AUTHORIZATION) || !access_has_passwords(w);
+    bool is_anonymous = !http_has(x, HTTP_AUTHORIZATION) || !access_may_have_passwords(w);
     if (x->route->is_public || (is_anonymous && !access_needs_password(w) && http_is_loopback(g->local.host))) {
         done(g, KV_OK, NULL);
     } else if (!http_equals_nocase(scheme, "Basic") || !kv_base64_decode(&credentials, http_trim(encoded))) {
@@ -127,6 +127,7 @@ void http_guard_refuse_login(struct http_exchange *x, enum kv_err err)
     if (err == KV_THROTTLED) why = "too many failed logins from this address";
     if (err == KV_BUSY) why = "too many logins wait to be checked";
     if (err == KV_NO_MEMORY) why = "the node lacks the memory to check the password";
+    if (err == KV_LOADING) why = AUTH_UNINFORMED;
     uint32_t wait_ms = err == KV_AUTH ? 0 : auth_retry_after_ms(x->connection->gate);
     (void)http_failed(x, &(struct kv_reply){.err = err, .detail = kv_str(why), .retry_after_ms = wait_ms});
 }

@@ -19,7 +19,7 @@ static bool idempotency_key_hold(struct http_exchange *x, struct kv_slice *out)
     if (key.size == 0 || key.size > KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX)
         return http_refuse(x, 400, KV_BAD_ARGUMENT, "Idempotency-Key must have 1 to %d bytes",
                            KV_TXN_IDEMPOTENCY_KEY_BYTES_MAX);
-    uint64_t hash = kv_hash64(key, x->options.keyspace) | 1;
+    uint64_t hash = kv_hash64(key, kv_hash64(kv_str(x->connection->gate->caller.name), x->options.keyspace)) | 1;
     if (kv_map_get(open, hash) != NULL)
         return http_refuse(x, 409, KV_CONFLICT, "a request with this Idempotency-Key is still running; retry");
     if (kv_map_put(open, hash, x)) x->idempotency_hash = hash;

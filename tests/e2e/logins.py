@@ -1,5 +1,7 @@
 """Driven by logins.sh. Each check uses loopback addresses of its own."""
 import base64
+import ctypes
+import ctypes.util
 import http.client
 import os
 import resource
@@ -11,6 +13,7 @@ import time
 
 B, T, P = sys.argv[1], sys.argv[2], int(sys.argv[3])
 QUICK = os.environ.get("TEST_MODE", "quick") == "quick"
+FREE = 128  # failures of an address that earn no penalty
 
 
 def until(condition):
@@ -52,6 +55,19 @@ def get(connection, user, password):
     return response
 
 
+def cheap_line(password):
+    """An Argon2id line with the lowest costs, for a user who is guessed at many times."""
+    sodium, line = ctypes.CDLL(ctypes.util.find_library("sodium")), ctypes.create_string_buffer(128)
+    sizes = (ctypes.c_ulonglong(number) for number in (len(password), 1, 8192))
+    assert sodium.sodium_init() >= 0 and sodium.crypto_pwhash_str(line, password, *sizes) == 0
+    return line.value.decode()
+
+
+def use_free_failures(address):
+    assert all(login(address, "cheap", f"old{i}").startswith("-WRONGPASS") for i in range(FREE))
+    time.sleep(1)  # the log takes only 20 such lines a second
+
+
 def lack_of_memory():
     with open(f"/proc/{node.pid}/status") as status:
         used = next(int(line.split()[1]) << 10 for line in status if line.startswith("VmData"))
@@ -91,6 +107,7 @@ def guessing_in_parallel():
     address = "127.0.4.1"
     redis, kept, other = send(address, "shop", "right"), web(address), web(address)
     assert answer(redis) == "+OK" and get(kept, "shop", "right").status == get(other, "shop", "right").status == 200
+    use_free_failures(address)
     guesses = [send(address, "shop", f"wrong{i}") for i in range(100)]
     until(lambda: logged("login-failed", address, "user=shop"))
     last = send(address, "shop", "right")
@@ -107,6 +124,7 @@ def guessing_in_parallel():
     if not QUICK:
         until(lambda: login(address, "shop", "right") == "+OK")
     address = "127.0.4.3"
+    use_free_failures(address)
     assert get(web(address), "hunter2", "wrong").status == 401 and login(address, "shop", "right") == "+OK"
     assert login(address, "shop", "wrong").startswith("-WRONGPASS")
     assert logged("login-failed", address, "wait_ms=200"), "a success forgives the failures"
@@ -126,6 +144,7 @@ def stop_during_checks():
 
 with open(os.open(f"{T}/users", os.O_WRONLY | os.O_CREAT, 0o600), "w") as users:
     subprocess.run([f"{B}/kvctl", "passwd", "--user", "shop"], input=b"right\n", stdout=users, check=True)
+    print("cheap *", cheap_line(b"right"), file=users)
 with open(f"{T}/kvd.log", "w") as log_file:
     node = subprocess.Popen([f"{B}/kvd", "--node-data", f"{T}/d", "--resp-port", str(P), "--native-port", str(P + 1),
                              "--resp-users", f"{T}/users"], stderr=log_file,

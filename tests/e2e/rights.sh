@@ -21,7 +21,7 @@ denied() { # WHAT USER ARGUMENTS..
     shift
     said=$(as "$@")
     expect "$what: exit code" 5 $?
-    told "$what" "user '$1' \(lacks\|may not\)" "$said"
+    told "$what" "user \('$1' \)\?\(lacks\|may not\)" "$said"
 }
 refused() { # WHAT CODE PATTERN ARGUMENTS..
     what=$1 code=$2 pattern=$3
@@ -84,6 +84,19 @@ expect "which leaves the lower right" :1 "$(send 'EXISTS k')"
 echo shop-secret | must user alter shop --password
 until_ok 10 grep -q resp-revoked "$T/c/node-3/log" || die "a new password leaves the connection open"
 
+echo newer | must user alter shop --add-password
+expect "two passwords" "OK OK" "$(printf 'AUTH shop shop-secret\nAUTH shop newer\n' | redis-cli -p "$P" | xargs)"
+must user alter shop --start-in orders
+must backup create "$T/users"
+kvctl user list >"$T/list"
+must user remove shop
+must backup restore "$T/users" --force
+expect "a restore keeps both, and the starting keyspace" "$(cat "$T/list")" "$(kvctl user list)"
+must user alter shop --remove-old-password
+told "the old password" WRONGPASS "$(redis-cli -p "$P" AUTH shop shop-secret)"
+echo shop-secret | must user alter shop --password
+must user alter shop --start-in default
+
 # ---- keys ----
 expect "a new key is private" 600 "$(stat -c %a "$T/clerk.key")"
 expect "native read" 100 "$(as clerk --keyspace wages get boss)"
@@ -112,7 +125,15 @@ must user add probe write default --new-key "$T/probe.key"
 denied "readiness, which reads the status" probe ready
 must user remove probe
 denied "replacing a node" lead node replace 3
+expect "its list of keyspaces" "default reports" "$(as lead keyspace list -o json | jq -rs 'flatten | map(.name)[]' | xargs)"
+as lead status >/dev/null || die "the status of its keyspace: $(as lead status)"
+as lead node may-stop 3 >/dev/null && die "a user who sees one keyspace may stop a node"
+denied "findings" lead doctor
+must backup create "$T/saved"
 as lead keyspace drop reports --yes reports >/dev/null || die "an administrator cannot drop its keyspace"
+told "a restore after a drop" "kvctl user grant lead admin reports" \
+    "$(kvctl backup restore "$T/saved" --keyspace reports 2>&1)"
+denied "the next keyspace of that name" lead --keyspace reports get k
 must user remove lead
 as lead keyspace list --timeout 1s >/dev/null
 expect "a removed user's key" 5 $?
@@ -121,9 +142,8 @@ expect "the list" '{"wages":"read"} 1' \
 kvctl user list | grep -q argon && die "the list shows a password hash"
 
 # ---- scripts, channels, blocking pops, sagas, HTTP ----
-told "a grant that moves a user's connections" "now start in keyspace 'orders', not in 'wages'" \
-    "$(kvctl user grant clerk write orders 2>&1)"
-expect "a grant that does not" OK "$(kvctl user grant clerk read wages 2>&1)"
+expect "a grant" OK "$(kvctl user grant clerk write orders 2>&1)"
+expect "moves no connection" 100 "$(redis 3 clerk 'GET boss')"
 orders() { redis 2 clerk 'SELECT orders' "$@"; }
 expect "a script that reads" 100 \
     "$(redis 2 clerk 'SELECT wages' "EVAL_RO \"return redis.call('GET', KEYS[1])\" 1 boss")"

@@ -69,6 +69,9 @@
     X("at", 0, "KEY", "where the new partition begins")                                                                \
     X("user", 0, "NAME", "whose requests to limit")                                                                    \
     X("password", 0, "", "ask for a password, or read it from stdin")                                                  \
+    X("add-password", 0, "", "like --password, but the present one stays valid too")                                   \
+    X("remove-old-password", 0, "", "end the older of two passwords, and close its connections")                       \
+    X("start-in", 0, "KEYSPACE", "where the user's Redis connections start")                                           \
     X("no-password", 0, "", "delete the user's password")                                                              \
     X("anonymous", 0, "", "user default only: local clients without a password act as it")                             \
     X("new-key", 0, "FILE", "write a new secret key for the user to FILE")                                             \

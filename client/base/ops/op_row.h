@@ -49,6 +49,8 @@ enum kv_cmd_group {
 enum kv_cmd_right {
     KV_CMD_RIGHT_ADMIN,         /* administer the cluster; also what an unused code needs */
     KV_CMD_RIGHT_NODE,          /* be a node: no user has this right */
+    KV_CMD_RIGHT_READ_BY_NAME,  /* read the keyspace that the first argument names */
+    KV_CMD_RIGHT_READ_ALL,      /* read every keyspace */
     KV_CMD_RIGHT_ADMIN_BY_NAME, /* administer the keyspace that the first argument names */
     KV_CMD_RIGHT_ADMIN_BY_KEY,  /* administer the keyspace of the first argument, an encoded key */
     KV_CMD_RIGHT_ADMIN_BY_ID,   /* administer the keyspace whose id is the first argument */

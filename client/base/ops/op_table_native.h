@@ -39,7 +39,7 @@
     /* encoded Keyspaces, `default` first */ \
     X(KSLIST, 83, R, 0, 0, 0, 0, 0, kslist, NONE, 1, USER, CATALOG, OF_KEYSPACES) \
     /* name; an encoded Keyspace */ \
-    X(KSSHOW, 84, R, 1, 1, 1, 1, 1, ksshow, NONE, 1, USER, CATALOG, OF_KEYSPACES)
+    X(KSSHOW, 84, R, 1, 1, 1, 1, 1, ksshow, NONE, 1, READ_BY_NAME, CATALOG, OF_KEYSPACES)
 
 /* Nodes: likewise (server/commands/catalog/exec_nodes.h). */
 #define KV_TABLE_NODES(X) \
@@ -118,7 +118,7 @@
     /* partition, node: its voter there is to lead when it can */ \
     X(KVLEAD, 120, R, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, BY_ID, UPKEEP, LEADER, PLACES, SAMPLED) \
     /* keyspace id: how many replicas of it this node still has */ \
-    X(KVLEFT, 121, A, 1, 1, 0, 0, 0, none, NONE, 1, MONITOR, NODE, UPKEEP) \
+    X(KVLEFT, 121, A, 1, 1, 0, 0, 0, none, NONE, 1, READ_ALL, NODE, UPKEEP) \
     /* how many, [keyspace id]: the hottest keys this node serves, as JSON */ \
     X(KVHOT, 122, A, 1, 2, 0, 0, 0, none, NONE, 1, READ_BY_ID, NODE, UPKEEP) \
     /* partition, an encoded List: the last partition of a list keyspace lists these too */ \
@@ -235,9 +235,9 @@
     /* key; its stored size in bytes, or null */ \
     X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI) \
     /* ids of nodes that the asker has heard from; what this node finds wrong, as JSON */ \
-    X(KVDOCTOR, 201, A, 0, 64, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP) \
+    X(KVDOCTOR, 201, A, 0, 64, 0, 0, 0, none, NONE, 3, READ_ALL, NODE, UPKEEP) \
     /* this node's load in the last hour, as JSON */ \
-    X(KVHISTORY, 202, A, 0, 0, 0, 0, 0, none, NONE, 3, MONITOR, NODE, UPKEEP) \
+    X(KVHISTORY, 202, A, 0, 0, 0, 0, 0, none, NONE, 3, READ_ALL, NODE, UPKEEP) \
     /* a backup of all keyspaces is complete; OK once this node has recorded the time */ \
     X(KVBACKEDUP, 203, A, 0, 0, 0, 0, 0, none, NONE, 3, ADMIN, NODE, UPKEEP, AUDIT) \
     /* the words of a Redis command about the node, such as INFO; its reply. It needs that command's right */ \

@@ -1,6 +1,7 @@
 #include "server/commands/catalog/exec_access.h"
 
 #include <assert.h>
+#include <stdio.h>
 
 #include "client/wire/channel.h"
 #include "server/commands/exec_impl.h"
@@ -10,7 +11,9 @@
 /* Every change parses the table, edits it and writes it whole.
  * (1) A key or a grant belongs to a user of the table.
  * (2) Names and keys in the nodes' files take precedence, so the table does not accept them for a user.
- * (3) Removing the last password does not admit anonymous clients: the row `closed` stays. */
+ * (3) Removing the last password does not admit anonymous clients: the row `closed` stays.
+ * (4) A user's first grants fix the keyspace that it starts in. For users from below feature level 5, the first change
+ *     at that level records the keyspace that their grants imply. */
 
 enum {
     EDIT_WORDS_MAX = 3 + 3 * 64,
@@ -23,6 +26,7 @@ struct edit {
     struct access_table table;
     const char *const *words; /* after the verb */
     uint32_t count;
+    struct kv_arena names; /* of attributes */
 };
 
 static bool is(const char *a, const char *b)
@@ -83,6 +87,46 @@ static bool check_user(struct edit *e, const char *name)
            exec_deny(e->x, KV_NOT_FOUND, "there is no user '%s'; next: kvctl user list", name);
 }
 
+/* ---- attributes ---- */
+
+static bool attribute_put(struct edit *e, const char *prefix, const char *user, const char *value)
+{
+    size_t size = strlen(prefix) + strlen(user) + 1;
+    char *name = kv_arena_alloc(&e->names, size);
+    if (name == NULL) {
+        e->x->failed = KV_IO;
+        return false;
+    }
+    (void)snprintf(name, size, "%s%s", prefix, user);
+    return put(e, (struct access_row){ACCESS_ROW_SETTING, {name, value}});
+}
+
+static bool attribute_remove(struct edit *e, const char *prefix, const char *user)
+{
+    const struct access_row *row = access_table_attribute(&e->table, prefix, user);
+    if (row != NULL) access_table_remove(&e->table, row);
+    return row != NULL;
+}
+
+/* (4). Settings sort behind grants, so adding one moves no grant. */
+static bool starts_record(struct edit *e)
+{
+    static_assert(ACCESS_ROW_GRANT < ACCESS_ROW_SETTING, "the order of the rows");
+    for (uint32_t i = 0; entry_has(e->x, ENTRY_USER_ATTRIBUTES) && i < e->table.count; i++) {
+        const char *user = e->table.rows[i].words[0];
+        if (e->table.rows[i].kind == ACCESS_ROW_GRANT &&
+            access_table_attribute(&e->table, ACCESS_START, user) == NULL &&
+            !attribute_put(e, ACCESS_START, user, access_table_start_implied(&e->table, user)))
+            return false;
+    }
+    return true;
+}
+
+static bool put_start(struct edit *e, const char *user, const char *keyspace)
+{
+    return check_name(e, "keyspace", keyspace) && attribute_put(e, ACCESS_START, user, keyspace);
+}
+
 /* ---- users ---- */
 
 static bool set_password(struct edit *e, const char *user, const char *password)
@@ -133,14 +177,44 @@ static bool edit_add(struct edit *e)
     if (!set_password(e, user, e->words[1])) return false;
     for (const char *const *more = e->words + 2; more + 3 <= e->words + e->count; more += 3) {
         if (!is(more[0], "-") && !put_key(e, user, more[0])) return false;
-        if (!is(more[1], "-") && !put_grant(e, user, more[1], more[2])) return false;
+        if (is(more[1], "-")) continue;
+        bool is_start = is(more[1], "start") && entry_has(e->x, ENTRY_USER_ATTRIBUTES);
+        if (!(is_start ? put_start(e, user, more[2]) : put_grant(e, user, more[1], more[2]))) return false;
     }
     return true;
 }
 
 static bool edit_password(struct edit *e)
 {
+    if (entry_has(e->x, ENTRY_USER_ATTRIBUTES)) (void)attribute_remove(e, ACCESS_OLD_PASSWORD, e->words[0]);
     return check_user(e, e->words[0]) && set_password(e, e->words[0], e->words[1]);
+}
+
+static bool edit_add_password(struct edit *e)
+{
+    const char *user = e->words[0];
+    if (!check_user(e, user)) return false;
+    const char *present = find(e, ACCESS_ROW_USER, user, NULL)->words[1];
+    if (present[0] != '$' || e->words[1][0] != '$')
+        return exec_deny(e->x, KV_CONDITION, "user '%s' has no password to keep; next: kvctl user alter %s --password",
+                         user, user);
+    if (access_table_attribute(&e->table, ACCESS_OLD_PASSWORD, user) != NULL)
+        return exec_deny(e->x, KV_CONDITION,
+                         "user '%s' has two passwords, the limit; next: kvctl user alter %s --remove-old-password",
+                         user, user);
+    return attribute_put(e, ACCESS_OLD_PASSWORD, user, present) && set_password(e, user, e->words[1]);
+}
+
+static bool edit_remove_old_password(struct edit *e)
+{
+    return check_user(e, e->words[0]) &&
+           (attribute_remove(e, ACCESS_OLD_PASSWORD, e->words[0]) ||
+            exec_deny(e->x, KV_NOT_FOUND, "user '%s' has no old password; next: kvctl user list", e->words[0]));
+}
+
+static bool edit_start(struct edit *e)
+{
+    return check_user(e, e->words[0]) && put_start(e, e->words[0], e->words[1]);
 }
 
 static bool edit_add_key(struct edit *e)
@@ -200,10 +274,7 @@ static bool edit_remove(struct edit *e)
 {
     const char *user = e->words[0];
     if (!check_user(e, user)) return false;
-    access_table_remove_where(&e->table, ACCESS_ROW_USER, 0, user);
-    access_table_remove_where(&e->table, ACCESS_ROW_KEY, 1, user);
-    access_table_remove_where(&e->table, ACCESS_ROW_GRANT, 0, user);
-    access_table_remove_where(&e->table, ACCESS_ROW_LIMIT, 0, user);
+    access_table_remove_user(&e->table, user);
     return true;
 }
 
@@ -282,10 +353,17 @@ static bool load(struct edit *e, struct exec_entry *entry)
     return err == KV_OK;
 }
 
+static void edit_free(struct edit *e)
+{
+    access_table_free(&e->table);
+    kv_arena_free(&e->names);
+}
+
 /* The version follows the clock, so it also rises in a cluster that was rebuilt from an older copy. */
-static void store(struct edit *e, const struct exec_entry *entry, uint32_t bytes_max)
+static bool store(struct edit *e, const struct exec_entry *entry, uint32_t bytes_max)
 {
     struct exec *x = e->x;
+    bool is_stored = false;
     struct kv_buf text = {0};
     e->table.version = e->table.version < x->clock_ms ? x->clock_ms : e->table.version + 1;
     access_table_encode(&e->table, &text);
@@ -297,10 +375,11 @@ static void store(struct edit *e, const struct exec_entry *entry, uint32_t bytes
     } else {
         uint32_t value_bytes_max = x->value_bytes_max; /* limit.value is for users' values */
         x->value_bytes_max = ACCESS_TABLE_BYTES_MAX;
-        if (exec_put(x, &entry->key, kv_buf_slice(&text), 0, 0)) resp_put_integer(x->reply, (int64_t)e->table.version);
+        is_stored = exec_put(x, &entry->key, kv_buf_slice(&text), 0, 0);
         x->value_bytes_max = value_bytes_max;
     }
     kv_buf_free(&text);
+    return is_stored;
 }
 
 static bool word_copy(struct exec *x, struct kv_slice from, char to[WORD_BYTES_MAX + 1])
@@ -321,16 +400,24 @@ void exec_accessedit(struct exec *x, const struct kv_slice *a, uint32_t n)
         const char *name;
         uint32_t words;
         bool (*run)(struct edit *e);
-    } verbs[] = {{"add", 2, edit_add},         {"password", 2, edit_password},
-                 {"add-key", 2, edit_add_key}, {"remove-key", 2, edit_remove_key},
-                 {"grant", 3, edit_grant},     {"revoke", 3, edit_revoke},
-                 {"remove", 1, edit_remove},   {"limit", 5, edit_limit},
-                 {"unlimit", 2, edit_unlimit}, {"forget", 1, edit_forget},
-                 {"setting", 2, edit_setting}};
+        enum entry_rule since;
+    } verbs[] = {{"add", 2, edit_add, ENTRY_USERS},
+                 {"password", 2, edit_password, ENTRY_USERS},
+                 {"add-password", 2, edit_add_password, ENTRY_USER_ATTRIBUTES},
+                 {"remove-old-password", 1, edit_remove_old_password, ENTRY_USER_ATTRIBUTES},
+                 {"start", 2, edit_start, ENTRY_USER_ATTRIBUTES},
+                 {"add-key", 2, edit_add_key, ENTRY_USERS},
+                 {"remove-key", 2, edit_remove_key, ENTRY_USERS},
+                 {"grant", 3, edit_grant, ENTRY_USERS},
+                 {"revoke", 3, edit_revoke, ENTRY_USERS},
+                 {"remove", 1, edit_remove, ENTRY_USERS},
+                 {"limit", 5, edit_limit, ENTRY_USERS},
+                 {"unlimit", 2, edit_unlimit, ENTRY_USERS},
+                 {"forget", 1, edit_forget, ENTRY_USERS},
+                 {"setting", 2, edit_setting, ENTRY_CLUSTER_SETTINGS}};
     const struct verb *verb = NULL;
     for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++)
-        if (kv_slice_eq(a[0], kv_str(verbs[i].name))) verb = &verbs[i];
-    if (verb != NULL && verb->run == edit_setting && !entry_has(x, ENTRY_CLUSTER_SETTINGS)) verb = NULL;
+        if (kv_slice_eq(a[0], kv_str(verbs[i].name)) && entry_has(x, verbs[i].since)) verb = &verbs[i];
     bool has_triples = verb != NULL && verb->run == edit_add && n > 3 && n % 3 == 0 && n <= EDIT_WORDS_MAX;
     if (verb == NULL || (n != verb->words + 1 && !has_triples)) {
         exec_deny(x, KV_BAD_ARGUMENT, "not a change of users or limits, or the wrong number of arguments for it");
@@ -344,8 +431,22 @@ void exec_accessedit(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     struct edit e = {.x = x, .words = words, .count = n - 1};
     struct exec_entry entry;
-    if (load(&e, &entry) && verb->run(&e)) store(&e, &entry, ACCESS_TABLE_BYTES_MAX);
-    access_table_free(&e.table);
+    if (load(&e, &entry) && starts_record(&e) && verb->run(&e) && starts_record(&e) &&
+        store(&e, &entry, ACCESS_TABLE_BYTES_MAX))
+        resp_put_integer(x->reply, (int64_t)e.table.version);
+    edit_free(&e);
+}
+
+bool exec_access_end_grants(struct exec *x, struct kv_slice keyspace)
+{
+    char name[WORD_BYTES_MAX + 1];
+    struct edit e = {.x = x};
+    struct exec_entry entry;
+    bool is_done = word_copy(x, keyspace, name) && load(&e, &entry) && starts_record(&e) &&
+                   (access_table_remove_where(&e.table, ACCESS_ROW_GRANT, 1, name) == 0 ||
+                    store(&e, &entry, ACCESS_TABLE_BYTES_MAX));
+    edit_free(&e);
+    return is_done;
 }
 
 static bool replace_files(struct edit *e, const char *node, const struct access_table *files)
@@ -371,12 +472,13 @@ void exec_accessfiles(struct exec *x, const struct kv_slice *a, uint32_t n)
     enum kv_err err = access_table_parse(a[1], &files);
     if (err == KV_NO_MEMORY && !x->probing) x->failed = KV_IO;
     else if (err != KV_OK) exec_deny(x, err, "the files' keys and users are too many, or do not parse");
-    else if (load(&e, &entry) && replace_files(&e, node, &files)) store(&e, &entry, FILES_BYTES_MAX);
-    access_table_free(&e.table);
+    else if (load(&e, &entry) && replace_files(&e, node, &files) && store(&e, &entry, FILES_BYTES_MAX))
+        resp_put_integer(x->reply, (int64_t)e.table.version);
+    edit_free(&e);
     access_table_free(&files);
 }
 
-/* Users, rights and limits, as kvctl lists them and a backup keeps them. Settings are left out. */
+/* Users, rights and limits, as kvctl lists them and a backup keeps them. The cluster's settings are left out. */
 void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)a, (void)n;
@@ -384,12 +486,14 @@ void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct edit e = {.x = x};
     struct kv_buf text = {0};
     if (load(&e, &entry)) {
-        for (const struct access_row *row; (row = find(&e, ACCESS_ROW_SETTING, NULL, NULL)) != NULL;)
-            access_table_remove(&e.table, row);
+        for (uint32_t i = e.table.count; i-- > 0;) {
+            const struct access_row *row = &e.table.rows[i];
+            if (row->kind == ACCESS_ROW_SETTING && access_row_user(row) == NULL) access_table_remove(&e.table, row);
+        }
         if (entry.live) access_table_encode(&e.table, &text);
         if (text.failed) x->failed = KV_IO;
         else resp_put_bulk(x->reply, kv_buf_slice(&text));
     }
     kv_buf_free(&text);
-    access_table_free(&e.table);
+    edit_free(&e);
 }

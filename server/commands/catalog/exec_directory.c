@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/catalog/exec_nodes.h"
 
@@ -467,7 +468,9 @@ static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv
                   SHOWN(a[0]));
         return;
     }
-    bool force = n == 2 && exec_word(a[1], "FORCE");
+    bool ends_rights = entry_has(x, ENTRY_DROPPED_RIGHTS);
+    bool is_restored = n == 2 && ends_rights && exec_word(a[1], "RESTORE"); /* like FORCE, but its rights stay */
+    bool force = is_restored || (n == 2 && exec_word(a[1], "FORCE"));
     if (n == 2 && !force && !exec_word(a[1], "JOB")) {
         exec_deny(x, KV_BAD_ARGUMENT, "KSDROP name [JOB | FORCE]");
         return;
@@ -483,6 +486,7 @@ static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv
     open_before = b.open_count;
     if (!end_jobs(x, &b, k.id, force, arena) || (n == 2 && !exec_job_open(x, &b, &j))) return;
     if ((n == 2 || b.open_count != open_before) && !exec_board_put(x, &b)) return;
+    if (ends_rights && !is_restored && !exec_access_end_grants(x, a[0])) return;
     exec_delete(x, &e.key);
     directory_put_names(x, names.live ? names.value.payload : kv_slice(NULL, 0), a[0], kv_slice(NULL, 0));
     resp_put_bulk(x->reply, e.value.payload);

@@ -285,13 +285,14 @@ static bool share_keyspace(struct exec *x, const struct kv_job *a, const struct 
 }
 
 /* A saga's idempotency key holds in the keyspaces of its steps, for as long as the saga is on the board. Below feature
- * level 3 it holds in all keyspaces. */
+ * level 3 it holds in all keyspaces, and below level 5 for all users. */
 static bool admit_saga(struct exec *x, const struct exec_board *b, const struct kv_job *j, bool *is_there,
                        struct kv_arena *arena, struct kv_job *there)
 {
     for (uint32_t i = 0; j->key.size > 0 && i < b->open_count + b->ended_count; i++) {
         if (!exec_job_load(x, i < b->open_count ? b->open[i] : b->ended[i - b->open_count], arena, there)) return false;
         if (there->kind != KV_JOB_SAGA || !kv_slice_eq(there->key, j->key)) continue;
+        if (entry_has(x, ENTRY_KEY_OWNERS) && !kv_slice_eq(there->before, j->before)) continue;
         bool is_shared = true;
         if (entry_has(x, ENTRY_SAGA_OWNERS) && !share_keyspace(x, j, there, arena, &is_shared)) return false;
         if (!is_shared) continue;

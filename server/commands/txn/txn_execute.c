@@ -310,11 +310,29 @@ static bool run_body(struct txn_execution *r)
 
 /* ---- idempotency ---- */
 
-void txn_record_subs(const struct txn_plan *p, struct txn_record_subs *out)
+uint32_t txn_record_subs(const struct txn_plan *p, struct txn_record_subs out[TXN_RECORD_SUBS_MAX])
 {
     static_assert(sizeof *out <= crypto_generichash_BYTES_MAX, "one hash fills both");
-    struct kv_slice key = p->body.idempotency_key;
-    crypto_generichash((uint8_t *)out, sizeof *out, key.data, key.size, NULL, 0);
+    struct kv_slice key = p->body.idempotency_key, owner = p->body.owner;
+    crypto_generichash((uint8_t *)&out[0], sizeof *out, key.data, key.size, NULL, 0);
+    if (owner.size == 0) return 1;
+    crypto_generichash((uint8_t *)&out[1], sizeof *out, owner.data, owner.size, (uint8_t *)&out[0], sizeof *out);
+    return 2;
+}
+
+/* True: the key has been used, `subs` are those of its records, and `earlier` is the digest of that request. Else `subs`
+ * are for new records. A shared key, as entries below level 5 recorded it, holds for all users until it expires. */
+static bool records_find(struct exec *x, const struct txn_plan *p, struct txn_record_subs *subs,
+                         struct kv_reply *earlier)
+{
+    struct txn_record_subs all[TXN_RECORD_SUBS_MAX];
+    uint32_t count = txn_record_subs(p, all);
+    for (uint32_t i = count; i-- > 0;) {
+        *subs = all[i];
+        if (dedup_find(x, (struct dedup_id){p->idempotency_key, subs->request}, earlier)) return true;
+    }
+    *subs = all[entry_has(x, ENTRY_KEY_OWNERS) ? count - 1 : 0];
+    return false;
 }
 
 static bool request_digest(const struct txn_plan *p, uint8_t out[DIGEST_BYTES])
@@ -323,6 +341,7 @@ static bool request_digest(const struct txn_plan *p, uint8_t out[DIGEST_BYTES])
     struct kv_buf bytes = {0};
     body.flags &= ~(uint32_t)KV_TXN_RECEIPT;
     body.retention_ms = 0;
+    body.owner = kv_slice(NULL, 0);
     if (body.fingerprint.size > 0) body = (struct kv_txn_body){.fingerprint = body.fingerprint};
     kv_txn_encode(&body, &bytes);
     bool is_whole = !bytes.failed;
@@ -349,7 +368,6 @@ static uint64_t keyed_stamp_ms(const struct txn_plan *p, uint64_t clock_ms)
 static void run_once(struct txn_execution *r)
 {
     struct txn_record_subs subs;
-    txn_record_subs(r->plan, &subs);
     struct dedup_id request_id = {r->plan->idempotency_key, subs.request};
     struct dedup_id reply_id = {r->plan->idempotency_key, subs.reply};
     uint8_t digest[DIGEST_BYTES];
@@ -358,7 +376,7 @@ static void run_once(struct txn_execution *r)
         r->x.failed = KV_IO;
         return;
     }
-    if (dedup_find(&r->x, request_id, &earlier)) {
+    if (records_find(&r->x, r->plan, &subs, &earlier)) {
         bool is_same = kv_slice_eq(earlier.value, request.value);
         struct kv_buf *value = roll_back(r, is_same ? KV_OK : KV_KEY_REUSED);
         if (is_same) (void)dedup_find(&r->x, reply_id, &r->result->reply);
@@ -384,8 +402,7 @@ void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const 
     if (err == KV_IO || (err == KV_OK && !request_digest(&plan, digest))) {
         x->failed = KV_IO;
     } else if (err == KV_OK && plan.idempotency_key.size > 0) {
-        txn_record_subs(&plan, &subs);
-        if (!dedup_find(x, (struct dedup_id){plan.idempotency_key, subs.request}, &earlier)) {
+        if (!records_find(x, &plan, &subs, &earlier)) {
             x->clock_ms = keyed_stamp_ms(&plan, exec_lifetime_start(x));
             dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.request}, &request, DIGEST_BYTES);
             dedup_record(x, (struct dedup_id){plan.idempotency_key, subs.reply}, refusal, DEDUP_KEYED_REPLY_BYTES);

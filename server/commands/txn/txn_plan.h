@@ -51,7 +51,9 @@ enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items);
 struct txn_record_subs {
     uint8_t request[STORE_SUB_BYTES], reply[STORE_SUB_BYTES];
 };
-void txn_record_subs(const struct txn_plan *p, struct txn_record_subs *out);
+/* Those of the shared key, and then those of its owner if it has one. Returns how many. */
+enum { TXN_RECORD_SUBS_MAX = 2 };
+uint32_t txn_record_subs(const struct txn_plan *p, struct txn_record_subs out[TXN_RECORD_SUBS_MAX]);
 
 struct txn_result {
     struct overlay effects;

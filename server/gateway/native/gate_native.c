@@ -117,6 +117,11 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
                        "node %u is up but does not accept your key; next: kvctl user add NAME --public-key %s, or put "
                        "it in client.keys and send SIGHUP",
                        w->node_id, hex);
+        if (!access_is_informed(w))
+            (void)snprintf(n->mismatch, sizeof n->mismatch,
+                           "node %u is up but does not accept your key; it has no contact with its cluster, which may "
+                           "know the key; next: try another node, or put the key in client.keys and send SIGHUP",
+                           w->node_id);
         *why = n->mismatch;
         return KV_AUTH;
     }

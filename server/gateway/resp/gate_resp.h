@@ -147,6 +147,9 @@ struct resp_conn { /* gate->state */
         bool is_decided, is_done;
     } unblock;
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
+    char start[KV_NAME_BYTES_MAX + 1]; /* the keyspace that its login has put it in */
+    bool has_selected;                 /* by SELECT, so no login changes its keyspace */
+    bool auth_has_user;                /* the pending login names one */
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
     bool is_face;       /* the cluster face: MOVED instead of proxied */
     bool is_readonly;   /* there: reads of level `any` */

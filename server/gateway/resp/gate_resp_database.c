@@ -26,6 +26,21 @@ static uint32_t keyspace_numbered(const struct gate *g, uint32_t number)
     return id != 0 ? id : RESP_KEYSPACE_PENDING;
 }
 
+static uint32_t keyspace_named(const struct gate *g, struct kv_slice name)
+{
+    uint32_t id = g->services->keyspace(g->services->node, name);
+    return id != 0 ? id : RESP_KEYSPACE_PENDING;
+}
+
+void resp_database_start(struct gate *g, const char *name)
+{
+    struct resp_conn *c = resp_conn(g);
+    assert(strlen(name) < sizeof c->start);
+    memcpy(c->start, name, strlen(name) + 1);
+    c->keyspace = keyspace_named(g, kv_str(name));
+    c->database = 0;
+}
+
 uint32_t resp_database_shown(const struct gate *g, struct resp_selection selection)
 {
     if (selection.database != 0) return selection.database;
@@ -41,8 +56,7 @@ static bool selection_find(const struct gate *g, struct kv_slice word, struct re
     uint64_t number;
     *out = (struct resp_selection){.keyspace = RESP_KEYSPACE_PENDING};
     if (kv_name_is_valid(word)) {
-        uint32_t id = g->services->keyspace(g->services->node, word);
-        if (id != 0) out->keyspace = id;
+        out->keyspace = keyspace_named(g, word);
         return true;
     }
     if (!kv_parse_u64(word, &number) || number > KV_DATABASE_NUMBER_MAX) return false;
@@ -100,6 +114,7 @@ enum resp_ran resp_run_select(struct gate *g, const struct kv_slice *a, uint32_t
     }
     c->keyspace = s.keyspace;
     c->database = s.database;
+    c->has_selected = true;
     c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
     resp_put_status(out, "OK");
     return RESP_RAN;
@@ -186,14 +201,20 @@ static enum use use_of_operation(const struct resp_conn *c, enum kv_op op)
     return exec_empty_runs(op) && !c->in_multi && !resp_is_tracking(c) ? USE_PEEK : USE_READ;
 }
 
+static uint32_t keyspace_now(struct gate *g, struct resp_selection s)
+{
+    if (s.database != 0) return keyspace_numbered(g, s.database);
+    return s.keyspace != RESP_KEYSPACE_PENDING ? s.keyspace : keyspace_named(g, kv_str(resp_conn(g)->start));
+}
+
 /* Brings the connection's keyspace up to date. Returns the selection that the next command means. */
 static struct resp_selection follow_numbers(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
-    if (c->database != 0) c->keyspace = keyspace_numbered(g, c->database);
+    c->keyspace = keyspace_now(g, resp_selection(c));
     if (!c->in_multi) return resp_selection(c);
     struct resp_selection *queued = resp_multi_selection(c);
-    if (queued->database != 0) queued->keyspace = keyspace_numbered(g, queued->database);
+    queued->keyspace = keyspace_now(g, *queued);
     return *queued;
 }
 
@@ -203,9 +224,12 @@ static enum resp_prepared prepare_use(struct gate *g, const struct kv_txn_comman
 {
     struct resp_conn *c = resp_conn(g);
     char digits[21];
-    if (!look_up(g, kv_slice(digits, kv_format_i64(number, digits)), use)) return RESP_NOT_YET;
+    struct kv_slice word = number != 0 ? kv_slice(digits, kv_format_i64(number, digits)) : kv_str(c->start);
+    if (!look_up(g, word, use)) return RESP_NOT_YET;
     if (follow_numbers(g).keyspace != RESP_KEYSPACE_PENDING) return RESP_READY;
     if (c->lookup.err != KV_OK) put_failure(g, use == USE_WRITE);
+    else if (number == 0)
+        resp_put_error(&c->scratch, "ERR no such keyspace: '%s', in which this user starts; next: SELECT", c->start);
     else if (number > KV_DATABASE_MAX) resp_put_error(&c->scratch, OUT_OF_RANGE ": no keyspace has it any more");
     else if (use == USE_PEEK) exec_empty_run(command, g->services->value_bytes_max, &c->scratch);
     else resp_put_error(&c->scratch, "TRYAGAIN database %u has just been dropped (applied: no)", number);

@@ -21,6 +21,8 @@ static inline struct resp_selection resp_selection(const struct resp_conn *c)
     return (struct resp_selection){c->keyspace, c->database};
 }
 
+/* Puts the connection in a user's starting keyspace. While this node knows none of that name, commands look for it. */
+void resp_database_start(struct gate *g, const char *name);
 /* What SELECT `word` would select. False: `error` says why not. */
 bool resp_database_choose(struct gate *g, struct kv_slice word, struct resp_selection *out, struct kv_buf *error);
 /* For CLIENT LIST and MONITOR, whose readers expect a number. A keyspace without one gets one that SELECT refuses. */

@@ -1,5 +1,6 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "server/gateway/auth.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
@@ -116,11 +117,17 @@ enum resp_ran resp_run_reset(struct gate *g, const struct kv_slice *a, uint32_t 
 
 /* ---- AUTH and HELLO ---- */
 
-static void auth_error(enum kv_err err, struct kv_buf *out)
+/* After LOADING the connection is closed, since many clients would go on without having logged in. */
+static void auth_error(struct gate *g, enum kv_err err, struct kv_buf *out)
 {
+    if (err == KV_LOADING) g->closing = true;
     if (err == KV_NO_MEMORY) resp_put_error(out, "OOM the node lacks the memory to check the password, try again");
     else if (err == KV_BUSY) resp_put_error(out, "BUSY too many logins wait to be checked, try again");
     else if (err == KV_THROTTLED) resp_put_error(out, "BUSY too many attempts to authenticate, wait before the next");
+    else if (err == KV_LOADING) resp_put_error(out, "LOADING " AUTH_UNINFORMED);
+    else if (!resp_conn(g)->auth_has_user && !resp_has_passwords(g))
+        resp_put_error(out, "ERR AUTH <password> called without any password configured for the default user. Are you "
+                            "sure your configuration is correct?");
     else
         resp_put_error(out, "WRONGPASS invalid username-password pair or user is disabled.");
 }
@@ -155,7 +162,7 @@ static void auth_done(struct gate *g, enum kv_err err, const struct gate_user *w
     c->auth_pending = false;
     kv_buf_clear(&c->scratch);
     if (err != KV_OK) {
-        auth_error(err, &c->scratch);
+        auth_error(g, err, &c->scratch);
     } else if (resp_user_enter(g, who, &c->scratch)) {
         if (c->auth_is_hello) {
             hello_answer(g, &c->scratch);
@@ -174,34 +181,23 @@ static enum resp_ran auth_begin(struct gate *g, struct kv_slice user, struct kv_
     if (resp_slot_open(c, false, &c->auth_id) != KV_OK) return RESP_WAITS;
     c->auth_pending = true;
     c->auth_is_hello = is_hello;
-    g->services->auth(g, user, password, auth_done);
+    c->auth_has_user = user.data != NULL;
+    g->services->auth(g, c->auth_has_user ? user : kv_str("default"), password, auth_done);
     return RESP_LATER;
 }
 
 /* Without a password set, the user `default` is let in with any, as in Redis. */
-static enum kv_err auth_open_door(struct kv_slice user)
+static bool is_open_door(struct gate *g, struct kv_slice user)
 {
-    return kv_slice_eq(user, kv_str("default")) ? KV_OK : KV_AUTH;
+    return !resp_has_passwords(g) && kv_slice_eq(user, kv_str("default"));
 }
 
 enum resp_ran resp_run_auth(struct gate *g, const struct kv_slice *a, uint32_t n,
                             struct kv_buf *out)
 {
-    bool is_required = resp_has_passwords(g);
-    struct kv_slice user = n == 2 ? a[0] : kv_str("default");
-    if (n > 2) {
-        resp_put_error(out, "ERR syntax error");
-    } else if (is_required) {
-        return auth_begin(g, user, a[n - 1], false);
-    } else if (n == 1) {
-        resp_put_error(out,
-                       "ERR AUTH <password> called without any password configured for the default "
-                       "user. Are you sure your configuration is correct?");
-    } else if (auth_open_door(user) == KV_OK) {
-        resp_put_status(out, "OK");
-    } else {
-        auth_error(KV_AUTH, out);
-    }
+    if (n > 2) resp_put_error(out, "ERR syntax error");
+    else if (n == 2 && is_open_door(g, a[0])) resp_put_status(out, "OK");
+    else return auth_begin(g, n == 2 ? a[0] : kv_slice(NULL, 0), a[n - 1], false);
     return RESP_RAN;
 }
 
@@ -250,14 +246,7 @@ enum resp_ran resp_run_hello(struct gate *g, const struct kv_slice *a, uint32_t 
     }
     if (!hello_options(c, a, n, &user, &password, out)) return RESP_RAN;
     c->hello_protocol = (uint8_t)protocol;
-    if (user.data != NULL) {
-        if (resp_has_passwords(g))
-            return auth_begin(g, user, password, true);
-        if (auth_open_door(user) != KV_OK) {
-            auth_error(KV_AUTH, out);
-            return RESP_RAN;
-        }
-    }
+    if (user.data != NULL && !is_open_door(g, user)) return auth_begin(g, user, password, true);
     if (!c->is_authenticated)
         resp_put_error(
             out, "NOAUTH HELLO must be called with the client already authenticated, otherwise the "

@@ -266,7 +266,7 @@ enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n
     struct kv_buf text;
     bool is_face = resp_conn(g)->is_face;
     kv_buf_init(&text, 0);
-    if (n == 0) g->services->info(g->services->node, is_face, "default", &text);
+    if (n == 0) g->services->info(g->services->node, &g->caller, is_face, "default", &text);
     for (uint32_t i = 0; i < n; i++) {
         char section[NAME_BYTES] = "";
         if (a[i].size >= sizeof section) continue; /* no section has such a name */
@@ -277,7 +277,7 @@ enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n
         for (uint32_t k = 0; k < known_count; k++) is_repeat = is_repeat || strcmp(known[k], section) == 0;
         if (is_repeat) continue;
         size_t size = text.size;
-        g->services->info(g->services->node, is_face, section, &text);
+        g->services->info(g->services->node, &g->caller, is_face, section, &text);
         if (text.size > size && known_count < NAMES_MAX) memcpy(known[known_count++], section, NAME_BYTES);
     }
     kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);

@@ -2,6 +2,7 @@
 #include "client/base/text.h"
 #include "server/core/users.h"
 #include "server/gateway/resp/gate_resp.h"
+#include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 #include <stdio.h>
 
@@ -31,12 +32,14 @@ bool resp_user_enter(struct gate *g, const struct gate_user *who, struct kv_buf 
                            who->keyspace, who->name);
             return false;
         }
-        c->keyspace = id;
-        c->database = 0;
-    } else if (g->services->user_home != NULL && !c->is_face) {
-        uint32_t home = g->services->user_home(g->services->node, who->name);
-        if (home != 0 && c->database == 0) c->keyspace = home;
+        if (c->has_selected && c->keyspace != id && strcmp(c->bound_name, who->keyspace) != 0) {
+            resp_put_error(out, "NOPERM user '%s' is bound to keyspace '%s', and this connection has selected another",
+                           who->name, who->keyspace);
+            return false;
+        }
     }
+    bool is_same_user = c->user_mark != 0 && strcmp(c->user, who->name) == 0;
+    if (id != 0 || !(c->is_face || c->has_selected || is_same_user)) resp_database_start(g, who->start);
     if (resp_is_tracking(c) && (strcmp(c->user, who->name) != 0 || c->bound != id)) resp_tracking_user_changed(g);
     g->caller = access_password_caller(who->name, who->mark);
     c->bound = id;
@@ -53,6 +56,7 @@ void resp_user_leave(struct gate *g)
     struct resp_conn *c = resp_conn(g);
     c->keyspace = KV_KEYSPACE_DEFAULT;
     c->database = 0;
+    c->has_selected = false;
     c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
     c->bound = 0;
     c->bound_name[0] = '\0';

@@ -155,9 +155,9 @@ void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *p
 {
     if (sequence_sub != NULL) kv_buf_append(&data_of(s, plan->first_key)->bytes, sequence_sub, STORE_SUB_BYTES);
     if (plan->idempotency_key.size == 0) return;
-    struct txn_record_subs subs;
-    txn_record_subs(plan, &subs);
-    kv_buf_append(&data_of(s, plan->idempotency_key)->bytes, &subs, sizeof subs);
+    struct txn_record_subs subs[TXN_RECORD_SUBS_MAX];
+    uint32_t count = txn_record_subs(plan, subs);
+    kv_buf_append(&data_of(s, plan->idempotency_key)->bytes, subs, count * sizeof *subs);
 }
 
 enum kv_err txn_workspace_attach_asked(struct txn_workspace *s)

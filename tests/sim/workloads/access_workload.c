@@ -1,7 +1,8 @@
 /* Users come and go and change their rights while faults strike. The checks, on every node's copy of the table:
  * (1) one version has one content, on all nodes and at all times;
  * (2) a user is there with its key and its grant, or not at all;
- * (3) in the end every node has the row of partition 0. */
+ * (3) it starts in the keyspace of its first grant, whatever it is granted later;
+ * (4) in the end every node has the row of partition 0. */
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +14,7 @@
 #include "tests/sim/workloads/workload_plugin.h"
 
 enum { USERS = 6, STEP_MS = 150 };
+#define FIRST "tenant"
 
 struct users_run {
     struct workload_context *x;
@@ -47,9 +49,13 @@ static void check_copy(struct users_run *run, uint32_t node, const struct access
         char user[16];
         snprintf(user, sizeof user, "u%u", u);
         uint32_t present = rows_of(t, ACCESS_ROW_USER, 0, user);
-        if (rows_of(t, ACCESS_ROW_KEY, 1, user) != present || rows_of(t, ACCESS_ROW_GRANT, 0, user) != present ||
-            rows_of(t, ACCESS_ROW_LIMIT, 0, user) > present)
+        bool has_grant = access_table_find(t, ACCESS_ROW_GRANT, user, FIRST) != NULL, has_rows = false;
+        for (uint32_t i = 0; i < t->count; i++)
+            has_rows |= access_row_user(&t->rows[i]) != NULL && strcmp(access_row_user(&t->rows[i]), user) == 0;
+        if (rows_of(t, ACCESS_ROW_KEY, 1, user) != present || has_grant != present || has_rows != present)
             workload_fail(run->x, "node %u has a part of user %s", node, user);
+        if (present && strcmp(access_table_start(t, user), FIRST) != 0)
+            workload_fail(run->x, "on node %u a grant has moved the start of user %s", node, user);
     }
 }
 
@@ -59,11 +65,11 @@ static void edit(struct workload_context *x, uint32_t node)
     uint32_t u = (uint32_t)workload_below(x, USERS);
     snprintf(user, sizeof user, "u%u", u);
     snprintf(key, sizeof key, "%064u", u);
-    const char *edits[][7] = {{"add", user, ACCESS_NO_LOGIN, key, "read", "default"},
-                              {"grant", user, "admin", "default"},
-                              {"revoke", user, "write", "default"},
-                              {"limit", user, ACCESS_ALL, "10", "1000", "10"},
-                              {"remove", user}};
+    /* Only a table that records starts keeps them. */
+    bool has_starts = access_table_attribute(&member(x, node)->access->table, ACCESS_START, user) != NULL;
+    const char *edits[][7] = {{"add", user, ACCESS_NO_LOGIN, key, "read", FIRST},      {"grant", user, "admin", FIRST},
+                              {"grant", user, "read", has_starts ? "default" : FIRST}, {"revoke", user, "write", FIRST},
+                              {"limit", user, ACCESS_ALL, "10", "1000", "10"},         {"remove", user}};
     const char *const *words = edits[workload_below(x, sizeof edits / sizeof edits[0])];
     struct kv_slice args[7];
     uint32_t count = 0;

@@ -81,7 +81,7 @@ START_TEST(a_user_without_rights_may_only_find_its_way)
     for (enum kv_op op = 1; op <= KV_OP_CODE_MAX; op++) {
         if (kv_op_info(op) == NULL) continue;
         bool is_open = op == KV_OP_KVMAP || op == KV_OP_KVPING || op == KV_OP_KVAWAIT || op == KV_OP_KSLIST ||
-                       op == KV_OP_KSSHOW || op == KV_OP_KVACCESS || op == KV_OP_JOBSHOW; /* judged by its reply */
+                       op == KV_OP_KVACCESS || op == KV_OP_JOBSHOW;                          /* judged by its reply */
         is_open = is_open || op == KV_OP_KVREDIS;                                            /* by the command in it */
         ck_assert_msg(is_denied(&nobody, op, 1, kv_str("1")), "%s without authentication", kv_op_info(op)->name);
         if (!is_open) ck_assert_msg(is_denied(&guest, op, 1, kv_str("1")), "%s without rights", kv_op_info(op)->name);

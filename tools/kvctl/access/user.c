@@ -67,6 +67,20 @@ static int password_wanted(struct kvctl *k, const struct args *a, bool asks, cha
 
 /* ---- changes ---- */
 
+/* Where the user's Redis connections start. "": it has no password or no grant, so no program can depend on that. */
+static int start_read(struct kvctl *k, const char *name, char start[KV_NAME_BYTES_MAX + 1])
+{
+    struct access_table t;
+    int code = access_read(k, &t);
+    start[0] = '\0';
+    if (code != EXIT_OK) return code;
+    const struct access_row *user = access_table_find(&t, ACCESS_ROW_USER, name, NULL);
+    if (user != NULL && user->words[1][0] == '$' && access_table_find(&t, ACCESS_ROW_GRANT, name, NULL) != NULL)
+        (void)snprintf(start, KV_NAME_BYTES_MAX + 1, "%s", access_table_start(&t, name));
+    access_table_free(&t);
+    return EXIT_OK;
+}
+
 int user_add_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     char line[PASSWD_LINE_BYTES], key[KEY_TEXT_BYTES];
@@ -82,27 +96,49 @@ int user_add_run(struct kvctl *k, const struct args *a, const char *const *words
         edit[used++] = words[i];
         edit[used++] = words[i + 1];
     }
+    if (args_get(a, "start-in") != NULL) {
+        edit[4] = "start";
+        edit[5] = args_get(a, "start-in");
+    }
     bool has_key = args_get(a, "public-key") != NULL || args_get(a, "new-key") != NULL;
-    int code = password_wanted(k, a, !has_key, line);
+    int code = args_get(a, "start-in") != NULL ? access_attributes_check(k) : EXIT_OK;
+    if (code == EXIT_OK) code = password_wanted(k, a, !has_key, line);
     if (code == EXIT_OK) code = key_wanted(k, a, key);
     if (code == EXIT_OK) code = edit_with_key(k, a, edit, used);
     if (code == EXIT_OK && count == 1 && !k->quiet && k->format == FORMAT_TABLE)
         fprintf(stderr, "the user has no rights yet; next: kvctl user grant %s read|write|admin KEYSPACE\n", words[0]);
+    char start[KV_NAME_BYTES_MAX + 1];
+    if (code == EXIT_OK && count > 3 && !k->quiet && args_get(a, "start-in") == NULL &&
+        start_read(k, words[0], start) == EXIT_OK && start[0] != '\0')
+        kvctl_say(k,
+                  "its Redis connections start in keyspace '%s'; to change that: kvctl user alter %s --start-in NAME",
+                  start, words[0]);
     return code;
 }
 
 int user_alter_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
-    static const char *const changes[] = {"password",   "no-password", "anonymous",
-                                          "public-key", "new-key",     "remove-key"};
+    static const char *const changes[] = {"password",    "add-password", "remove-old-password",
+                                          "no-password", "anonymous",    "public-key",
+                                          "new-key",     "remove-key",   "start-in"};
     char value[PASSWD_LINE_BYTES];
     uint32_t given = 0;
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) given += args_get(a, changes[i]) != NULL;
     if (given != 1) return kvctl_usage(k, "takes exactly one change; next: kvctl user alter --help");
     const char *edit[3] = {"password", words[0], value};
     int code;
-    if (args_get(a, "remove-key") != NULL) {
+    if (args_get(a, "remove-old-password") != NULL)
+        return access_edit(k, (const char *[]){"remove-old-password", words[0]}, 2);
+    if (args_get(a, "start-in") != NULL) {
+        edit[0] = "start";
+        edit[2] = args_get(a, "start-in");
+        code = access_attributes_check(k);
+    } else if (args_get(a, "add-password") != NULL) {
+        edit[0] = "add-password";
+        code = access_attributes_check(k);
+        if (code == EXIT_OK) code = passwd_ask(k, value);
+    } else if (args_get(a, "remove-key") != NULL) {
         edit[0] = "remove-key";
         code = key_parse(k, args_get(a, "remove-key"), value);
     } else if (args_get(a, "public-key") != NULL || args_get(a, "new-key") != NULL) {
@@ -114,31 +150,17 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
     return code == EXIT_OK ? edit_with_key(k, a, edit, 3) : code;
 }
 
-/* Where the user's Redis connections start. "": it has no password or no grant, so no program can depend on that. */
-static int home_read(struct kvctl *k, const char *name, char home[KV_NAME_BYTES_MAX + 1])
-{
-    struct access_table t;
-    int code = access_read(k, &t);
-    home[0] = '\0';
-    if (code != EXIT_OK) return code;
-    const struct access_row *user = access_table_find(&t, ACCESS_ROW_USER, name, NULL);
-    const char *keyspace = access_table_home(&t, name);
-    if (user != NULL && user->words[1][0] == '$' && access_table_find(&t, ACCESS_ROW_GRANT, name, NULL) != NULL)
-        (void)snprintf(home, KV_NAME_BYTES_MAX + 1, "%s", keyspace[0] == '\0' ? "default" : keyspace);
-    access_table_free(&t);
-    return EXIT_OK;
-}
-
 int user_right_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     const char *option = args_get(a, "keyspace");
     if ((count == 3) == (option != NULL))
         return kvctl_usage(k, "takes a user, a right and one keyspace, or '*' in quotes for all keyspaces");
     const char *edit[4] = {k->command + strlen("user "), words[0], words[1], count == 3 ? words[2] : option};
+    /* Until an upgrade is finalized, the starting keyspace follows the grants. */
     char before[KV_NAME_BYTES_MAX + 1], after[KV_NAME_BYTES_MAX + 1];
-    int code = home_read(k, words[0], before);
+    int code = start_read(k, words[0], before);
     if (code == EXIT_OK) code = access_edit(k, edit, 4);
-    if (code != EXIT_OK || before[0] == '\0' || home_read(k, words[0], after) != EXIT_OK) return code;
+    if (code != EXIT_OK || before[0] == '\0' || start_read(k, words[0], after) != EXIT_OK) return code;
     if (after[0] != '\0' && strcmp(before, after) != 0)
         kvctl_say(k,
                   "new Redis connections of '%s' now start in keyspace '%s', not in '%s'; next: have its programs "
@@ -167,6 +189,9 @@ static json_t *user_entry(const struct access_table *t, const struct access_row 
     const char *name = user->words[0], *password = user->words[1];
     bool is_anonymous = strcmp(password, ACCESS_NO_PASSWORD) == 0;
     json_t *entry = entry_make(name, password[0] == '$' ? "yes" : is_anonymous ? "anonymous" : "no", NULL);
+    json_object_set_new(entry, "old_password",
+                        json_boolean(access_table_attribute(t, ACCESS_OLD_PASSWORD, name) != NULL));
+    json_object_set_new(entry, "starts_in", json_string(access_table_start(t, name)));
     const struct access_row *row = access_table_find(t, ACCESS_ROW_KEY, NULL, NULL);
     for (; row != NULL; row = access_table_next(t, row, NULL))
         if (strcmp(row->words[1], name) == 0)
@@ -207,15 +232,18 @@ static void table_row(struct output_table *table, json_t *entry)
     output_table_cell(table, "%s", name[0] == '\0' ? "-" : name);
     if (node == 0) output_table_cell(table, "cluster");
     else output_table_cell(table, "files of node %llu", (unsigned long long)node);
-    output_table_cell(table, "%s", nodes_text(entry, "password"));
+    bool has_two = json_is_true(json_object_get(entry, "old_password"));
+    const char *start = nodes_text(entry, "starts_in");
+    output_table_cell(table, "%s", has_two ? "two" : nodes_text(entry, "password"));
     cell_of(table, &rights);
     cell_of(table, &keys);
+    output_table_cell(table, "%s", start[0] == '\0' ? "-" : start);
 }
 
 int user_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)a, (void)words, (void)count;
-    static const char *const heads[] = {"USER", "FROM", "PASSWORD", "RIGHTS", "KEYS"};
+    static const char *const heads[] = {"USER", "FROM", "PASSWORD", "RIGHTS", "KEYS", "STARTS IN"};
     struct access_table t;
     int code = access_read(k, &t);
     if (code != EXIT_OK) return code;
@@ -235,8 +263,8 @@ int user_list_run(struct kvctl *k, const struct args *a, const char *const *word
         return nodes_record_print(k, &json);
     }
     struct output_table table;
-    output_table_init(&table, 5, "");
-    for (size_t i = 0; i < 5; i++) output_table_cell(&table, "%s", heads[i]);
+    output_table_init(&table, 6, "");
+    for (size_t i = 0; i < 6; i++) output_table_cell(&table, "%s", heads[i]);
     for (size_t i = 0; i < json_array_size(list); i++) table_row(&table, json_array_get(list, i));
     output_table_print(&table, &out);
     json_decref(list);

@@ -106,4 +106,5 @@ int restore_settings_after_load(struct restore *r, const struct restore_item *it
 /* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
 int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);
 int restore_users(struct restore *r);
+void restore_grants_advise(struct restore *r); /* names the rights that keyspaces lack which it has created anew */
 #endif

@@ -57,15 +57,17 @@ static int zones_await(struct restore *r, const struct kv_keyspace *wanted)
     return code;
 }
 
-static int keyspace_empty(struct kvctl *k, const struct restore_item *item)
+static int keyspace_empty(const struct restore *r, const struct restore_item *item)
 {
+    struct kvctl *k = r->k;
     struct kv_result result;
     enum restore_step step = restore_step_for(item->present);
     int code = backup_use(k, step == RESTORE_RECREATE ? kv_str("default") : item->wanted.name);
     if (code != EXIT_OK || step == RESTORE_CREATE) return code;
     if (item->present->is_protected) return EXIT_OK; /* the plan found it empty */
     if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
-    code = command(k, KV_OP_KSDROP, (struct kv_slice[]){item->wanted.name, kv_str("FORCE")}, 2, &result);
+    struct kv_slice how = kv_str(r->has_settings ? "RESTORE" : "FORCE"); /* either keeps its rights */
+    code = command(k, KV_OP_KSDROP, (struct kv_slice[]){item->wanted.name, how}, 2, &result);
     return code == EXIT_OK ? keyspace_define(k, KV_OP_KSCREATE, &item->wanted) : code;
 }
 
@@ -110,7 +112,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
         return code;
     }
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
-        code = keyspace_empty(r->k, item);
+        code = keyspace_empty(r, item);
         if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
         if (code == EXIT_OK) code = layout_restore(r, item);
@@ -118,6 +120,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
     }
     progress_end(bar);
     if (code == EXIT_OK && r->has_users) code = restore_users(r);
+    if (code == EXIT_OK) restore_grants_advise(r);
     if (code != EXIT_OK) kvctl_say(r->k, "the restore is incomplete; next: run it again with --force");
     if (code != EXIT_OK || r->refusals == 0) return code;
     kvctl_say(r->k, "the restore is incomplete: the cluster refused %" PRIu64 " of its records, and has all others",

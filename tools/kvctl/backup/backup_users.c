@@ -14,6 +14,7 @@ struct walk {
     struct access_table saved, table;
     const char *self; /* the user who restores; "": a key from a file */
     uint32_t changes;
+    bool needs_attributes;               /* which came with feature level 5 */
     const char *pending[EDIT_WORDS_MAX]; /* an edit is sent when the next is known, so that the last can be awaited */
     uint32_t pending_count;
     int code;
@@ -73,10 +74,12 @@ static const struct access_row *find(const struct walk *w, enum access_kind kind
 
 /* ---- users ---- */
 
+/* Its passwords, keys and grants. */
 static bool is_of(const struct access_row *row, const char *user)
 {
-    if (row->kind == ACCESS_ROW_KEY) return strcmp(row->words[1], user) == 0;
-    return (row->kind == ACCESS_ROW_USER || row->kind == ACCESS_ROW_GRANT) && strcmp(row->words[0], user) == 0;
+    const char *owner = access_row_user(row);
+    bool is_start = row->kind == ACCESS_ROW_SETTING && strncmp(row->words[0], ACCESS_START, strlen(ACCESS_START)) == 0;
+    return owner != NULL && strcmp(owner, user) == 0 && row->kind != ACCESS_ROW_LIMIT && !is_start;
 }
 
 static const struct access_row *counterpart(const struct access_table *t, const struct access_row *row)
@@ -98,34 +101,50 @@ static bool has_rows_of(const struct access_table *t, const struct access_table 
 {
     for (const struct access_row *row = from->rows; row < from->rows + from->count; row++)
         if (is_of(row, user) && !has_row(t, row)) return false;
-    return true;
+    return strcmp(access_table_start(t, user), access_table_start(from, user)) == 0;
 }
 
 static void user_remove(struct walk *w, const char *user)
 {
     EDIT(w, "remove", user);
-    access_table_remove_where(&w->table, ACCESS_ROW_USER, 0, user);
-    access_table_remove_where(&w->table, ACCESS_ROW_KEY, 1, user);
-    access_table_remove_where(&w->table, ACCESS_ROW_GRANT, 0, user);
-    access_table_remove_where(&w->table, ACCESS_ROW_LIMIT, 0, user);
+    access_table_remove_user(&w->table, user);
+}
+
+/* The first grant decides where a user starts. So the user is added with the grant that implies its keyspace, or
+ * with that keyspace itself if no grant does. */
+static void user_create(struct walk *w, const char *user, const char *password)
+{
+    const char *start = access_table_start(&w->saved, user);
+    const struct access_row *grant = access_table_find(&w->saved, ACCESS_ROW_GRANT, user, start);
+    if (grant == NULL) grant = access_table_find(&w->saved, ACCESS_ROW_GRANT, user, NULL);
+    if (strcmp(start, access_table_start_implied(&w->saved, user)) != 0) {
+        w->needs_attributes = true;
+        EDIT(w, "add", user, password, "-", "start", start);
+    } else if (grant != NULL) {
+        EDIT(w, "add", user, password, "-", grant->words[2], grant->words[1]);
+    } else {
+        EDIT(w, "add", user, password);
+    }
+    if (password[0] == '$' || strcmp(user, USER_DEFAULT) == 0) put(w, &(struct access_row){.kind = ACCESS_ROW_CLOSED});
 }
 
 static void user_add(struct walk *w, const char *user)
 {
+    const struct access_row *old = access_table_attribute(&w->saved, ACCESS_OLD_PASSWORD, user);
     w->changes++;
+    w->needs_attributes |= old != NULL;
     for (const struct access_row *row = w->saved.rows; row < w->saved.rows + w->saved.count; row++) {
         if (!is_of(row, user)) continue;
         if (row->kind == ACCESS_ROW_USER) {
-            EDIT(w, "add", user, row->words[1]);
-            if (row->words[1][0] == '$' || strcmp(user, USER_DEFAULT) == 0)
-                put(w, &(struct access_row){.kind = ACCESS_ROW_CLOSED});
+            user_create(w, user, old != NULL ? old->words[1] : row->words[1]);
+            if (old != NULL) EDIT(w, "add-password", user, row->words[1]);
         } else if (row->kind == ACCESS_ROW_GRANT) {
             EDIT(w, "grant", user, row->words[2], row->words[1]);
-        } else if (find(w, ACCESS_ROW_KEY, row->words[0]) != NULL ||
-                   find(w, ACCESS_ROW_FILE_KEY, row->words[0]) != NULL) {
+        } else if (row->kind == ACCESS_ROW_KEY && (find(w, ACCESS_ROW_KEY, row->words[0]) != NULL ||
+                                                   find(w, ACCESS_ROW_FILE_KEY, row->words[0]) != NULL)) {
             skip(w, "a key of user", user, "another user or a node's client.keys has it");
             continue;
-        } else {
+        } else if (row->kind == ACCESS_ROW_KEY) {
             EDIT(w, "add-key", user, row->words[0]);
         }
         put(w, row);
@@ -226,6 +245,7 @@ static int walk(struct restore *r, bool sends)
         if (w.saved.rows[i].kind == ACCESS_ROW_LIMIT) limit_restore(&w, &w.saved.rows[i]);
     edit_flush(&w, true);
     if (w.code == EXIT_OK && !sends) w.code = size_check(&w);
+    if (w.code == EXIT_OK && !sends && w.needs_attributes) w.code = access_attributes_check(r->k);
     if (w.code == EXIT_OK && sends && w.changes > 0 && !r->k->quiet)
         kvctl_say(r->k, "users and rate limits restored: %u; next: kvctl user list", w.changes);
     access_table_free(&w.table);
@@ -241,4 +261,35 @@ int restore_users_check(struct restore *r)
 int restore_users(struct restore *r)
 {
     return walk(r, true);
+}
+
+/* ---- rights that ended with a drop ---- */
+
+static void grants_advise(struct walk *w, struct kv_slice keyspace)
+{
+    const struct access_row *grant = access_table_find(&w->saved, ACCESS_ROW_GRANT, NULL, NULL);
+    for (; grant != NULL; grant = access_table_next(&w->saved, grant, NULL)) {
+        if (kv_slice_eq(kv_str(grant->words[1]), keyspace) && find(w, ACCESS_ROW_USER, grant->words[0]) != NULL &&
+            !has_row(&w->table, grant))
+            kvctl_say(w->r->k, "a right of the saved keyspace is not restored; next: kvctl user grant %s %s %s",
+                      grant->words[0], grant->words[2], grant->words[1]);
+    }
+}
+
+void restore_grants_advise(struct restore *r)
+{
+    struct walk w = {.r = r};
+    bool is_read = backup_dir_access(&r->dir, &w.saved) && access_read(r->k, &w.table) == EXIT_OK;
+    for (const struct restore_item *item = r->items; is_read && item < r->items + r->item_count; item++) {
+        struct kv_slice name = item->wanted.name;
+        if (item->present != NULL || !kv_slice_eq(name, item->saved.name)) continue;
+        grants_advise(&w, name);
+        if (w.saved.count == 0 && find(&w, ACCESS_ROW_GRANT, NULL) != NULL)
+            kvctl_say(r->k,
+                      "this backup has no users, and rights on keyspace %.*s ended if it was dropped; next: kvctl "
+                      "user grant",
+                      (int)name.size, (const char *)name.data);
+    }
+    access_table_free(&w.table);
+    access_table_free(&w.saved);
 }

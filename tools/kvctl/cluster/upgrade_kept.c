@@ -1,6 +1,7 @@
 #include "tools/kvctl/cluster/upgrade_kept.h"
 
 #include "client/wire/database.h"
+#include "server/core/access_table.h"
 #include "tools/kvctl/keyspace/zones.h"
 
 enum { TEXT_BYTES = 256 };
@@ -56,8 +57,28 @@ static void weak_replication(const struct catalog *c, struct kept_list *list)
     }
 }
 
-static void (*const sources[])(const struct catalog *c, struct kept_list *list) = {inherited_numbers, flushall,
-                                                                                   weak_replication};
+/* Only an administrator of the cluster may list users, so for others this is left out. */
+static void starting_keyspaces(const struct catalog *c, struct kept_list *list)
+{
+    struct kv_result r;
+    struct access_table t;
+    if (kv_command(c->k->kv, KV_OP_ACCESSLIST, NULL, 0, &r) != KV_OK || access_table_parse(r.value, &t) != KV_OK)
+        return;
+    const struct access_row *user = access_table_find(&t, ACCESS_ROW_USER, NULL, NULL);
+    for (; user != NULL; user = access_table_next(&t, user, NULL)) {
+        char what[TEXT_BYTES], command[TEXT_BYTES];
+        const char *name = user->words[0], *start = access_table_start(&t, name);
+        if (user->words[1][0] != '$' || strcmp(start, "default") == 0) continue;
+        if (access_table_attribute(&t, ACCESS_START, name) != NULL) continue; /* kvctl user list shows it */
+        (void)snprintf(what, sizeof what, "user %s starts in keyspace %s", name, start);
+        (void)snprintf(command, sizeof command, "kvctl user alter %s --start-in KEYSPACE", name);
+        kept_add(list, what, command);
+    }
+    access_table_free(&t);
+}
+
+static void (*const sources[])(const struct catalog *c, struct kept_list *list) = {
+    inherited_numbers, flushall, weak_replication, starting_keyspaces};
 
 /* ---- the list ---- */
 

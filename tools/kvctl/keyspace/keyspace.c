@@ -474,10 +474,12 @@ int keyspace_drop_run(struct kvctl *k, const struct args *a, const char *const *
     struct kv_arena arena = {0};
     struct kv_keyspace was;
     struct kv_job j = {.id = 0};
-    if (decode(k, r.value, &arena, &was) == EXIT_OK) (void)jobs_find(k, KV_JOB_DROP, was.id, &arena, &j);
+    bool is_decoded = decode(k, r.value, &arena, &was) == EXIT_OK;
+    bool may_watch = kv_command(k->kv, KV_OP_JOBLIST, NULL, 0, &r) != KV_DENIED; /* its rights have just ended */
+    if (is_decoded && may_watch) (void)jobs_find(k, KV_JOB_DROP, was.id, &arena, &j);
     kv_arena_free(&arena); /* its number is all that is wanted */
     struct kv_keyspace none = {0};
-    if (await(k, &none, directory, true) != EXIT_OK)
+    if (may_watch && await(k, &none, directory, true) != EXIT_OK)
         kvctl_say(k, "dropped, but some nodes have not heard of it yet and may serve old keys until then; next: kvctl status");
     if (k->format == FORMAT_JSON) {
         struct kv_buf out = {0};
@@ -487,6 +489,8 @@ int keyspace_drop_run(struct kvctl *k, const struct args *a, const char *const *
         kv_json_u64(&json, "job", j.id);
         return nodes_record_print(k, &json);
     }
-    printf("keyspace %s is dropped; its space is given back in the background, as job %llu\n", words[0], (unsigned long long)j.id);
+    printf("keyspace %s is dropped; its space is given back in the background", words[0]);
+    if (j.id != 0) printf(", as job %llu", (unsigned long long)j.id);
+    putchar('\n');
     return EXIT_OK;
 }

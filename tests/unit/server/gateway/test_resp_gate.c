@@ -418,7 +418,7 @@ START_TEST(nothing_is_taken_while_a_password_is_checked)
     ck_assert_str_eq(f.auth_text, "default/secret");
     ck_assert_int_eq(fake_say(&f, ""), KV_BUSY);
     HEARD("");
-    f.auth_done(&f.gate, KV_OK, &(struct gate_user){"default", "", 0});
+    f.auth_done(&f.gate, KV_OK, &(struct gate_user){"default", "", "default", 0});
     ck_assert_int_eq(fake_say(&f, ""), KV_OK);
     const char *heard = fake_heard(&f);
     ck_assert_mem_eq(heard, "%7\r\n", 4); /* already in the protocol it asked for */
@@ -457,8 +457,10 @@ START_TEST(a_bound_user_has_its_keyspace_and_no_other)
     fake_say(&f, "HELLO 3 AUTH default secret\r\nSELECT 0\r\nGET k\r\n");
     ck_assert_ptr_nonnull(strstr(fake_heard(&f), "+OK\r\n$5\r\nGET k\r\n"));
     ck_assert_uint_eq(f.requests[f.count - 1].keyspace, KV_KEYSPACE_DEFAULT);
-    fake_say(&f, "AUTH app app-secret\r\nRESET\r\nGET k\r\nAUTH default secret\r\nGET k\r\nACL WHOAMI\r\n");
-    HEARD("+OK\r\n+RESET\r\n-NOAUTH Authentication required.\r\n+OK\r\n$5\r\nGET k\r\n$7\r\ndefault\r\n");
+    fake_say(&f, "AUTH app app-secret\r\n");
+    HEARD("-NOPERM user 'app' is bound to keyspace 'users', and this connection has selected another\r\n");
+    fake_say(&f, "RESET\r\nAUTH app app-secret\r\nRESET\r\nGET k\r\nAUTH default secret\r\nGET k\r\nACL WHOAMI\r\n");
+    HEARD("+RESET\r\n+OK\r\n+RESET\r\n-NOAUTH Authentication required.\r\n+OK\r\n$5\r\nGET k\r\n$7\r\ndefault\r\n");
     ck_assert_uint_eq(f.requests[f.count - 1].keyspace, KV_KEYSPACE_DEFAULT);
 }
 END_TEST

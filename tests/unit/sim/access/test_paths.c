@@ -80,10 +80,11 @@ static void grant_rights(void)
     if (user->on_all != RIGHT_NONE) edit("grant %s %s *", user->name, access_right_text(user->on_all));
 }
 
+static struct channel_identity identity;
+
 static void begin(const struct tenant *t)
 {
     char why[256], key[2 * CHANNEL_KEY_BYTES + 1];
-    struct channel_identity identity;
     user = t;
     start((struct cluster_options){.nodes = 1, .tune = tune});
     client_env = sim_host_env(sim_host_add(sim, "10.0.1.1"));
@@ -93,14 +94,16 @@ static void begin(const struct tenant *t)
     channel_identity_make(&identity, (uint8_t[CHANNEL_KEY_BYTES]){1, 2, 3});
     sodium_bin2hex(key, sizeof key, identity.public_key, CHANNEL_KEY_BYTES);
     edit("add root %s - admin *", password);
-    edit("add %s %s %s - -", user->name, password, key);
+    edit("add %s %s %s read mine", user->name, password, key);
+    native = native_open(&identity, mine); /* it learns the map while it may see it */
+    ck_assert_int_eq(native_ask(native, KV_OP_EXISTS, (struct kv_slice[]){kv_str("k")}, 1), SERVED);
+    edit("revoke %s read mine", user->name);
     grant_rights();
     edit("limit %s * 1 %d 8000", user->name, COUNTER_MS); /* never reached: it is the counter */
     struct worker *w = cluster_worker(cluster, 1);
     ck_assert_msg(http_start(w, why, sizeof why) == KV_OK, "%s", why);
     http = w->http;
     ck_assert(access_key_caller(w, identity.public_key, &caller));
-    native = native_open(&identity, mine);
     redis_open(&listener, "root", "mine");
     ck_assert_int_eq(redis_text(&listener, "PSUBSCRIBE *"), SERVED);
     ck_assert_int_eq(redis_text(&listener, "SSUBSCRIBE 0"), SERVED);
@@ -245,7 +248,11 @@ static enum outcome by_eval(const struct trial *t)
 
 static enum outcome by_native(const struct trial *t)
 {
-    return native_ask(native, t->op, t->words + 1, t->count - 1);
+    /* A new map would take `mine` from a client that may not read it, and it would send nothing more. */
+    struct kv_client *kv = t->op == KV_OP_KVMAP ? native_open(&identity, KV_KEYSPACE_DEFAULT) : native;
+    enum outcome got = native_ask(kv, t->op, t->words + 1, t->count - 1);
+    if (kv != native) native_close(kv);
+    return got;
 }
 
 static struct kv_slice encode(const struct trial *t, struct kv_buf *out)
@@ -411,6 +418,8 @@ static struct need need_of_row(const struct kv_op_row *row)
         return (struct need){OF_DATA, row->kind == KV_OP_KIND_W ? RIGHT_WRITE : RIGHT_READ};
     case KV_CMD_RIGHT_WRITE:
     case KV_CMD_RIGHT_WRITE_BY_KEY: return (struct need){OF_DATA, RIGHT_WRITE};
+    case KV_CMD_RIGHT_READ_ALL: return (struct need){OF_ALL, RIGHT_READ};
+    case KV_CMD_RIGHT_READ_BY_NAME:
     case KV_CMD_RIGHT_READ_BY_ID: return (struct need){OF_MINE, RIGHT_READ};
     case KV_CMD_RIGHT_ADMIN_BY_NAME:
     case KV_CMD_RIGHT_ADMIN_BY_KEY:
@@ -453,7 +462,7 @@ static void arguments_from_row(struct trial *t)
     enum kv_cmd_right right = kv_op_right(t->op);
     struct kv_slice word = kv_slice(id, kv_format_i64(mine, id));
     kv_key_slot_start(mine, 0, &key);
-    if (right == KV_CMD_RIGHT_ADMIN_BY_NAME) word = kv_str("mine");
+    if (right == KV_CMD_RIGHT_ADMIN_BY_NAME || right == KV_CMD_RIGHT_READ_BY_NAME) word = kv_str("mine");
     if (right == KV_CMD_RIGHT_READ_BY_KEY || right == KV_CMD_RIGHT_WRITE_BY_KEY || right == KV_CMD_RIGHT_ADMIN_BY_KEY)
         word = kv_key_slice(&key);
     const struct kv_op_info *info = kv_op_info(t->op);
