@@ -102,6 +102,7 @@ static enum kv_err map_filter(struct view *v, struct kv_slice value, struct kv_b
     map.keyspace_count = map.partition_count = 0;
     for (const struct kv_keyspace *k = all.keyspaces; k < all.keyspaces + all.keyspace_count; k++)
         if (lists(v, k)) map.keyspaces[map.keyspace_count++] = *k;
+    if (map.keyspace_count > 0 && !sees(v, KV_KEYSPACE_DEFAULT)) map.keyspaces[0].partitions = 0;
     for (const struct kv_partition_info *p = all.partitions; p < all.partitions + all.partition_count; p++)
         if (p->id == KV_PARTITION_SYSTEM || sees(v, p->keyspace)) map.partitions[map.partition_count++] = *p;
     kv_map_encode(&map, &v->bytes);

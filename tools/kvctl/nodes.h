@@ -34,6 +34,7 @@ int nodes_check_right(struct kvctl *k, const struct node *nodes, uint32_t count)
 void nodes_keyspace(const struct kv_map_info *map, uint64_t id, char out[KV_NAME_BYTES_MAX + 1]); /* its name; the id if the map has none */
 /* Whether some keys of the keyspace are in no partition of the map. A node may not have heard of all. */
 bool nodes_map_has_gap(const struct kv_map_info *map, const struct kv_keyspace *keyspace);
+bool nodes_map_hides_default(const struct kv_map_info *map); /* its partitions, since the user may not read it */
 
 /* nodes_read(), then the status of each. A user who may not see it is told so, not that the nodes are down. */
 struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code);

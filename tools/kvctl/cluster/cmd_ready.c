@@ -191,18 +191,6 @@ static void check_bootstrap(struct check *c)
     json_decref(root);
 }
 
-/* The map leaves out `default` if the user may not read it. A node judges KVHOT's right without any partition. */
-static void check_right(struct check *c)
-{
-    struct kv_result r;
-    static_assert(KV_KEYSPACE_DEFAULT == 1, "the second argument");
-    if (kv_admin(c->kvctl->kv, c->node, KV_OP_KVHOT, (struct kv_slice[]){kv_str("1"), kv_str("1")}, 2, &r) != KV_DENIED)
-        return;
-    c->is_denied = true;
-    c->why[0] = '\0';
-    fail(c, "%s", r.text);
-}
-
 static json_t *status_read(struct check *c, uint32_t node, struct kv_result *r)
 {
     if (kv_admin(c->kvctl->kv, node, KV_OP_KVSTATUS, NULL, 0, r) != KV_OK) return NULL;
@@ -282,6 +270,10 @@ static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_
         fail(&c, "%s", r.text);
         return r.err;
     }
+    if (nodes_map_hides_default(map)) {
+        fail(&c, "the user lacks the right write on keyspace 'default'");
+        return KV_DENIED;
+    }
     if (*node == 0) *node = r.node; /* the first answer is the seed's, which may be listed under another name */
     c.node = node_at(map, address) != 0 ? node_at(map, address) : *node;
     if (c.node == 0) fail(&c, "is not in the cluster's list of nodes");
@@ -290,7 +282,6 @@ static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_
         map = kv_client_map(kv_client_of(k->kv));
     }
     check_map(&c, map);
-    if (c.why[0] != '\0' && c.node != 0) check_right(&c);
     if (c.why[0] == '\0' && takes_clients(map, c.node)) {
         c.probes = calloc(c.count, sizeof *c.probes);
         if (c.probes == NULL)

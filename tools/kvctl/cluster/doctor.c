@@ -241,7 +241,8 @@ int doctor_run(struct kvctl *k, const struct args *a, const char *const *words, 
     struct node *nodes = nodes_read_status(k, &node_count, &code);
     if (nodes == NULL) return code;
     nodes_examine(k, nodes, node_count);
-    code = diagnose(k, nodes, node_count);
+    code = nodes_check_right(k, nodes, node_count);
+    if (code == EXIT_OK) code = diagnose(k, nodes, node_count);
     nodes_free(nodes, node_count);
     return code;
 }
