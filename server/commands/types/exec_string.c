@@ -42,9 +42,9 @@ bool exec_overwrites(enum kv_op op, const struct kv_slice *args, uint32_t arg_co
     return op == KV_OP_SETEX || op == KV_OP_PSETEX || op == KV_OP_MSET;
 }
 
-static bool holds(const struct exec_entry *e, struct kv_slice value)
+static bool holds(struct exec *x, struct exec_entry *e, struct kv_slice value)
 {
-    return e->live && kv_slice_eq(e->value.payload, value);
+    return e->live && string_size(e) == value.size && string_join(x, e) && kv_slice_eq(e->value.payload, value);
 }
 
 void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -60,9 +60,9 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     struct exec_entry e;
-    if (!(set.returns_old || compares ? exec_load_string : exec_load_header)(x, a[0], &e)) return;
+    if (!(set.returns_old || compares ? string_open : exec_load_header)(x, a[0], &e)) return;
     bool is_refused = e.live ? set.if_absent : set.if_present;
-    if (compares) is_refused = !holds(&e, *set.if_equal);
+    if (compares) is_refused = !holds(x, &e, *set.if_equal);
     if (set.returns_old) exec_reply_value(x, &e);
     else if (is_refused) resp_put_null(x->reply);
     else exec_reply_ok(x);
@@ -122,8 +122,8 @@ void exec_delifeq(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (!exec_load_string(x, a[0], &e)) return;
-    bool is_equal = holds(&e, a[1]);
+    if (!string_open(x, a[0], &e)) return;
+    bool is_equal = holds(x, &e, a[1]);
     if (!is_equal || exec_delete(x, &e.key)) resp_put_integer(x->reply, is_equal);
 }
 

@@ -4,6 +4,7 @@
 
 #include "client/wire/resp.h"
 #include "server/commands/exec.h"
+#include "server/commands/types/pieces.h"
 #include "storage/store/store_impl.h"
 #include "tests/unit/storage/store/node.h"
 #include "tests/unit/unit.h"
@@ -128,6 +129,7 @@ static void run_words(const struct kv_slice *words, uint32_t count)
 
 static void apply_changes(void)
 {
+    pieces_split(&exec, exec.range);
     store_apply(node.store, 0, ++applied, 1, CLOCK_MS, exec.ops, exec.op_count);
 }
 

@@ -196,6 +196,7 @@ START_TEST(work_grows_as_documented)
     static uint64_t small[FORM_COUNT], large[FORM_COUNT];
     struct scene s = {.is_checkpointed = _i & 1, .is_churned = _i & 2, .size = N};
     server_limits = server_limits_default;
+    server_limits.string_piece_bytes = 4 * UNIT_BYTES; /* so that the smaller string has many pieces too */
     /* Many rows must be removed between two survivors, also at the smaller size. */
     if (s.is_churned) server_limits.stream_block_bytes = server_limits_least.stream_block_bytes;
     measure_all(s, small);
