@@ -4,6 +4,7 @@
 
 #include "client/base/hash.h"
 #include "client/base/mutant.h"
+#include "server/commands/collection/element_shape.h"
 #include "server/core/limits.h"
 
 /* Changed rows and deleted ranges are each kept in a treap (Seidel and Aragon, 1996), ordered by class, key and sub.
@@ -16,6 +17,17 @@
 enum { INDEX_FROM_ROWS = 32 };
 enum side { BELOW, ABOVE };
 enum { VISIT_COST_BYTES = 32 }; /* charged for each row that a page passes, beside its size */
+enum { PACKED_COST_BYTES = 80 }; /* the most for a pack or an open block: what a head and a short element cost */
+
+/* Those take no longer to use than the rows that they replace, so a script may use them as often. */
+static size_t uncharged_bytes(const struct store_row *row)
+{
+    struct value v;
+    if (row->class != STORE_DATA || row->value.size <= PACKED_COST_BYTES) return 0;
+    value_peek(row->value, &v);
+    if (v.type == VALUE_STRING || (v.flags & COLLECTION_FLAG_PACKED) == 0) return 0;
+    return row->value.size - PACKED_COST_BYTES;
+}
 
 /* ---- the treaps ---- */
 
@@ -281,7 +293,7 @@ static enum kv_err get_row(struct exec_state *s, struct store_row *row)
     if (is_exhausted(o)) return o->hides_rows ? KV_NOT_FOUND : EXEC_EXHAUSTED;
     enum kv_err err = lookup(o, row);
     /* Replicas sweep old idempotency records at different times, so those must not count toward a limit. */
-    if (err == KV_OK && row->class != STORE_DEDUP) o->touched_bytes += row->value.size;
+    if (err == KV_OK && row->class != STORE_DEDUP) o->touched_bytes += row->value.size - uncharged_bytes(row);
     if (row->class == STORE_ELEMENTS) o->touched_bytes += VISIT_COST_BYTES;
     return err;
 }
@@ -405,7 +417,7 @@ static void add(struct overlay *o, struct overlay_change *c)
     *(c->next != NULL ? &c->next->previous : &o->last) = c;
     if (!is_range) index_add(o, c);
     o->size_bytes += op_bytes(&c->op);
-    o->touched_bytes += op_bytes(&c->op);
+    o->touched_bytes += op_bytes(&c->op) - uncharged_bytes(&c->op.row);
 }
 
 static struct overlay_change *delete_range(struct overlay *o, enum store_class class, struct kv_range range)

@@ -237,6 +237,21 @@ START_TEST(a_pack_spills_one_byte_over_its_size)
 }
 END_TEST
 
+START_TEST(a_transaction_may_use_them_as_often_as_plain_rows)
+{
+    begin(KV_KEY_HASH);
+    run(KV_OP_HSET, "k a v^600 n 0");
+    for (int i = 0; i < 100; i++) run(KV_OP_XADD, "x * f v");
+    packed.rows.touched_bytes = plain.rows.touched_bytes = 0;
+    run(KV_OP_HGET, "k n");
+    ck_assert_uint_le(packed.rows.touched_bytes, plain.rows.touched_bytes);
+    run(KV_OP_HINCRBY, "k n 1");
+    run(KV_OP_XADD, "x * f v");
+    ck_assert_uint_le(packed.rows.touched_bytes, plain.rows.touched_bytes);
+    end();
+}
+END_TEST
+
 static uint64_t next_cursor(void)
 {
     struct kv_slice rest = kv_buf_slice(&reply);
@@ -390,5 +405,6 @@ END_TEST
 
 UNIT_MAIN("packing", generated_commands_get_the_replies_of_plain_rows, a_collection_is_one_row_until_it_spills_for_good,
           a_pack_spills_one_byte_over_its_size, a_cursor_survives_the_spill,
-          a_long_stream_gets_the_replies_of_plain_rows, small_entries_share_rows_also_after_a_restore,
-          a_malformed_pack_is_refused_and_can_be_deleted, a_restore_takes_no_packed_head)
+          a_transaction_may_use_them_as_often_as_plain_rows, a_long_stream_gets_the_replies_of_plain_rows,
+          small_entries_share_rows_also_after_a_restore, a_malformed_pack_is_refused_and_can_be_deleted,
+          a_restore_takes_no_packed_head)
