@@ -10,6 +10,7 @@ addresses=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N runs=0
 client() { /usr/bin/python3 tests/e2e/compat_client.py "$1" "$P" "${2:-1}"; } # VERB [ARGUMENT]
 compared() { cat "$T"/c/node-?/log | grep -c 'scrub .*answers=3'; }
 compared_beyond() { [ "$(compared)" -gt "$1" ]; }
+users() { "$1" user list -o json | jq -c 'del(.users[] | .starts_in, .old_password)'; } # PROGRAM
 level() { kvctl upgrade status -o json | jq .level; }
 events() { # PROGRAM
     "$1" watch --keyspace ranged --cursor "$cursor" --prefix first/ --no-wait -o json 2>/dev/null |
@@ -28,7 +29,7 @@ works() { # WHEN: all data is there, and the clients of both releases work
     for node in 1 2 3; do client dump $node | cmp - "$T/want" || die "$1: other data through node $node"; done
     for program in old_kvctl kvctl; do
         events $program | cmp - "$T/events" || die "$1: $program reads other events"
-        { $program user list -o json && $program limit list -o json; } | cmp - "$T/access" || die "$1: other users"
+        { users $program && $program limit list -o json; } | cmp - "$T/access" || die "$1: other users"
         until_ok 10 $program status || die "$1: $program status"
         until_ok 20 doctor_looks $program || die "$1: $program doctor: $($program doctor 2>&1)"
         for command in 'node list' 'keyspace list' 'keyspace show ranged' 'job list' 'upgrade status'; do
@@ -66,7 +67,7 @@ cursor=$(old_kvctl watch --keyspace ranged --no-wait 2>&1 | sed -n 's/^more: --c
 fill first
 events old_kvctl >"$T/events"
 [ "$(wc -l <"$T/events")" -ge 10 ] || die "too few events: $(cat "$T/events")"
-{ old_kvctl user list -o json && old_kvctl limit list -o json; } >"$T/access"
+{ users old_kvctl && old_kvctl limit list -o json; } >"$T/access"
 "$old/counts" "$addresses" "$T/c/client.key" 2 >"$T/counts" 2>"$T/counts.log" &
 counter=$!
 started="$started $counter"

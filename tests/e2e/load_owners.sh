@@ -19,12 +19,18 @@ load 2s
 expect "a load without owners fails" 6 $?
 grep -q 'key report: the partition has no leader now' "$T/out" || die "the load: $(cut -c 1-400 "$T/out")"
 
-load 60s &
+"$B/kvctl" --cluster "$T/c/cluster.json" import "$T/files.tsv" --keyspace files --restart \
+    --timeout 60s >"$T/out" 2>&1 &
 loader=$!
 started="$started $loader"
 # If the first owner got its part now, the second could copy it, and then have no room for its own.
 cluster start 2 --timeout 2 >/dev/null 2>&1
-cluster start 3 >/dev/null || die "the owners do not start"
+# A repair pass between the two parts would do the same, so the load stands still during the first one.
+kill -STOP "$loader"
+cluster start 3 >/dev/null && until_ok 30 kvctl repair files
+began=$?
+kill -CONT "$loader"
+expect "the owners start" 0 $began
 wait "$loader" || die "the load does not wait for the owners: $(cut -c 1-400 "$T/out")"
 expect "all siblings are stored" "$(cut -f 2 "$T/files.tsv" | cksum)" \
     "$(kvctl export - -q --format tsv --keyspace files --read-quorum all | cut -f 2 | LC_ALL=C sort | cksum)"

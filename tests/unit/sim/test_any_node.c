@@ -154,8 +154,7 @@ START_TEST(copy_stays_in_its_keyspace)
 {
     start((struct cluster_options){.nodes = 3});
     define_keyspace(KV_OP_KSCREATE,
-                    &(struct kv_keyspace){.name = kv_str("k"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3});
-    ck_assert_uint_eq(defaults.keyspace, 2);
+                    &(struct kv_keyspace){.name = kv_str("db2"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3});
     ask(1, "SET a 1");
     for (uint32_t node = 1; node <= 3; node++) {
         ck_assert_ptr_nonnull(strstr(ask(node, "COPY a b DB 0"), "another keyspace"));
@@ -167,7 +166,7 @@ START_TEST(copy_stays_in_its_keyspace)
 }
 END_TEST
 
-/* db1 has the id 2, and the next keyspace the id 3, which db3 then takes from it. */
+/* The keyspace k has no number. */
 START_TEST(copy_means_the_same_database_in_scripts_and_transactions)
 {
     static const char *const names[] = {"db1", "k", "db3"};

@@ -65,6 +65,7 @@ static void start_for(enum setting setting)
     if (setting == LARGE) {
         server_limits.command_write_bytes = 512;
         server_limits.bulk_chunk_bytes = 800;
+        server_limits.pack_rows = 0; /* so that a few members make a large command */
     }
     if (setting == JOBS) start((struct cluster_options){.nodes = 3});
     else start_partitioned();

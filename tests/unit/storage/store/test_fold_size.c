@@ -1,3 +1,4 @@
+#include "client/base/hash.h"
 #include "storage/store/store_fold.h"
 #include "tests/unit/storage/stingy.h"
 #include "tests/unit/unit.h"
@@ -54,8 +55,9 @@ static struct kv_slice key_of(uint32_t group, uint32_t row, uint8_t bytes[8])
 
 static void put(uint32_t group, uint32_t row, size_t value_bytes)
 {
-    static const uint8_t value[8000];
+    static uint8_t value[8000]; /* random, so that it keeps its size in the checkpoint */
     uint8_t key[8];
+    for (uint64_t i = 0, random = 1; row == 0 && i < sizeof value; i++) value[i] = (uint8_t)kv_random_next(&random);
     struct store_op op = {.kind = STORE_PUT, .row = {.class = STORE_ELEMENTS, .value = kv_slice(value, value_bytes)}};
     op.row.key = key_of(group, row, key);
     store_apply(n.store, group, ++applied[group], 1, 0, &op, 1);
