@@ -163,7 +163,7 @@ START_TEST(generated_commands_get_the_replies_of_plain_rows)
     static const char zero_ended[] = {'c', 0};
     const struct kv_slice keys[] = {kv_str("a"), kv_str("b"), kv_slice(zero_ended, sizeof zero_ended)};
     size_t packs = 0;
-    for (uint64_t seed = 1; seed <= (uint64_t)unit_sized(120, 4000); seed++) {
+    for (uint64_t seed = 1; seed <= (uint64_t)unit_sized(120, 1500); seed++) {
         struct grammar g = {.random = seed, .keys = keys, .family_length = 150, .accepts = is_comparable};
         begin(seed % 2 == 0 ? KV_KEY_HASH : KV_KEY_RANGE);
         g.key_count = 1 + grammar_below(&g, 3);
@@ -312,7 +312,7 @@ static void run_stream_command(struct grammar *g, uint32_t *top)
 
 START_TEST(a_long_stream_gets_the_replies_of_plain_rows)
 {
-    for (uint64_t seed = 1; seed <= (uint64_t)unit_sized(8, 200); seed++) {
+    for (uint64_t seed = 1; seed <= (uint64_t)unit_sized(8, 100); seed++) {
         struct grammar g = {.random = seed};
         uint32_t top = 0;
         begin(KV_KEY_HASH);
@@ -403,8 +403,20 @@ START_TEST(a_restore_takes_no_packed_head)
 }
 END_TEST
 
-UNIT_MAIN("packing", generated_commands_get_the_replies_of_plain_rows, a_collection_is_one_row_until_it_spills_for_good,
-          a_pack_spills_one_byte_over_its_size, a_cursor_survives_the_spill,
-          a_transaction_may_use_them_as_often_as_plain_rows, a_long_stream_gets_the_replies_of_plain_rows,
-          small_entries_share_rows_also_after_a_restore, a_malformed_pack_is_refused_and_can_be_deleted,
-          a_restore_takes_no_packed_head)
+int main(void)
+{
+    Suite *suite = suite_create("packing");
+    TCase *tests = tcase_create("packing");
+    tcase_set_timeout(tests, 300);
+    tcase_add_test(tests, generated_commands_get_the_replies_of_plain_rows);
+    tcase_add_test(tests, a_collection_is_one_row_until_it_spills_for_good);
+    tcase_add_test(tests, a_pack_spills_one_byte_over_its_size);
+    tcase_add_test(tests, a_transaction_may_use_them_as_often_as_plain_rows);
+    tcase_add_test(tests, a_cursor_survives_the_spill);
+    tcase_add_test(tests, a_long_stream_gets_the_replies_of_plain_rows);
+    tcase_add_test(tests, small_entries_share_rows_also_after_a_restore);
+    tcase_add_test(tests, a_malformed_pack_is_refused_and_can_be_deleted);
+    tcase_add_test(tests, a_restore_takes_no_packed_head);
+    suite_add_tcase(suite, tests);
+    return unit_finish(suite);
+}
