@@ -21,7 +21,8 @@ struct held {
     uint64_t deadline_ns;
 };
 
-static const char *explain(const struct worker *w, struct access_caller *caller, const struct need *need)
+static const char *explain(const struct worker *w, const struct access_caller *caller, const struct need *need,
+                           bool hides_name)
 {
     char *why = w->access->why;
     const char *user = caller->name, *right = access_right_text(need->right);
@@ -33,9 +34,8 @@ static const char *explain(const struct worker *w, struct access_caller *caller,
     if (need->scope == NEED_MONITOR)
         (void)snprintf(why, ACCESS_WHY_BYTES,
                        "user '%s' may not see the cluster's status; next: kvctl user grant %s read '*'", user, user);
-    else if (need->scope != NEED_NAMED && k != NULL && k->id != KV_KEYSPACE_DEFAULT && caller->kind == CALLER_KEY &&
-             !access_allows(w, caller, k->id, RIGHT_READ)) /* it gave an id, and must not learn the name */
-        (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' lacks the right %s on keyspace %u", user, right, k->id);
+    else if (hides_name)
+        (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' lacks the right %s on this keyspace", user, right);
     else if (!kv_name_is_valid(name))
         (void)snprintf(why, ACCESS_WHY_BYTES, "user '%s' lacks the right %s on all keyspaces ('*')", user, right);
     else
@@ -85,9 +85,12 @@ static struct kv_reply deny(struct worker *w, struct audit_actor actor, const st
         return keyspaces_is_gone(w, need->keyspace)
                    ? refusal_of(w, KV_NO_KEYSPACE, "it was dropped")
                    : refusal_of(w, KV_LOADING, "this node has not heard of the keyspace yet");
-    const char *why = explain(w, actor.caller, need);
-    audit_denial(w, actor, action, why);
-    return refusal_of(w, KV_DENIED, why);
+    audit_denial(w, actor, action, explain(w, actor.caller, need, false));
+    /* The client may have given an id or a number, and learns no name that it may not list. */
+    bool is_by_id = need->scope == NEED_DATA || need->scope == NEED_KEYSPACE;
+    bool hides_name = is_by_id && need->keyspace != ACCESS_CLUSTER && need->keyspace != KV_KEYSPACE_DEFAULT &&
+                      !access_allows(w, actor.caller, need->keyspace, RIGHT_READ);
+    return refusal_of(w, KV_DENIED, explain(w, actor.caller, need, hides_name));
 }
 
 bool admission_require(struct admission *a, const struct need *need, const struct kv_slice *action, bool counts)

@@ -88,18 +88,24 @@ const char *access_row_user(const struct access_row *row)
     return has_user ? row->words[0] : NULL;
 }
 
+static bool is_anonymous(const struct access_table *t, const char *user)
+{
+    const struct access_row *row = access_table_find(t, ACCESS_ROW_USER, user, NULL);
+    return row != NULL && strcmp(row->words[1], ACCESS_NO_PASSWORD) == 0;
+}
+
 const char *access_table_start_implied(const struct access_table *t, const char *user)
 {
     const struct access_row *first = access_table_find(t, ACCESS_ROW_GRANT, user, NULL);
     bool uses_default = access_table_find(t, ACCESS_ROW_GRANT, user, ACCESS_ALL) != NULL ||
                         access_table_find(t, ACCESS_ROW_GRANT, user, "default") != NULL;
-    return first == NULL || uses_default ? "default" : first->words[1];
+    return first == NULL || uses_default || is_anonymous(t, user) ? "default" : first->words[1];
 }
 
 const char *access_table_start(const struct access_table *t, const char *user)
 {
     const struct access_row *start = access_table_attribute(t, ACCESS_START, user);
-    return start != NULL ? start->words[1] : access_table_start_implied(t, user);
+    return start != NULL && !is_anonymous(t, user) ? start->words[1] : access_table_start_implied(t, user);
 }
 
 bool access_table_put(struct access_table *t, struct access_row row)

@@ -74,7 +74,8 @@ const struct access_row *access_table_next(const struct access_table *t, const s
 const struct access_row *access_table_attribute(const struct access_table *t, const char *prefix, const char *user);
 /* The user whom a password, key, grant, limit or attribute belongs to; NULL for other rows. */
 const char *access_row_user(const struct access_row *row);
-/* The keyspace in which the user's Redis connections start: its attribute, or else access_table_start_implied(). */
+/* The keyspace in which the user's Redis connections start: its attribute, or else access_table_start_implied().
+ * Anonymous clients never log in, so they start in `default`. */
 const char *access_table_start(const struct access_table *t, const char *user);
 /* `default` if the user may use that or has no grant, and else the first keyspace that it has a grant on. */
 const char *access_table_start_implied(const struct access_table *t, const char *user);

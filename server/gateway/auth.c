@@ -16,6 +16,7 @@
 
 #include "client/base/hash.h"
 #include "client/base/map.h"
+#include "server/cluster/keyspaces.h"
 #include "server/core/users.h"
 #include "server/gateway/host.h"
 #include "server/gateway/verifier.h"
@@ -104,6 +105,12 @@ static void attempt_accept(const struct attempt *t, uint32_t password, struct ga
     static_assert(sizeof g->last_login == sizeof *t->digests, "a connection keeps a whole digest");
     assert(!t->is_decoy && password < t->count);
     const struct access_login *l = &t->login;
+    const struct worker *w = host_worker(g);
+    bool lacks_keyspace = l->bound[0] != '\0' && keyspaces_named(w, kv_str(l->bound)) == NULL;
+    if (lacks_keyspace && !(access_is_informed(w) && keyspaces_are_known(w))) {
+        done(g, KV_LOADING, NULL);
+        return;
+    }
     memcpy(g->last_login, &t->digests[password], sizeof g->last_login);
     done(g, KV_OK, &(struct gate_user){l->name, l->bound, l->start, l->passwords[password].mark});
 }
@@ -160,6 +167,11 @@ static void login_refuse(struct login *l, const struct attempt *t, enum kv_err e
     login_free(l);
 }
 
+static uint64_t address_key(const struct auth *a, const struct gate *g)
+{
+    return kv_hash64(kv_str(g->peer.host), a->seed);
+}
+
 /* ---- logins that are known to be wrong ---- */
 
 /* Returns whether the address had got that login wrong. It is the latest from now on if so, or if `adds`. */
@@ -187,7 +199,13 @@ static void repeats_due(struct env_timer *timer)
             return;
         }
         struct attempt t = attempt_make(a, l->user, l->password);
-        login_refuse(l, &t, KV_AUTH);
+        if (wrong_touch(a, address_key(a, l->g), &t, false)) {
+            login_refuse(l, &t, KV_AUTH);
+            continue;
+        }
+        kv_list_remove(&l->link); /* the users have changed meanwhile */
+        if (host_answered(l->g)) auth_start(l->g, l->user, l->password, l->done);
+        login_free(l);
     }
 }
 
@@ -195,7 +213,7 @@ static void repeats_due(struct env_timer *timer)
 static bool repeat_hold(struct auth *a, const struct attempt *t, struct gate *g, gate_authenticated *done)
 {
     struct env *env = a->w->env;
-    struct login *l = login_make(g, t->claims[0].user, kv_str(""), done);
+    struct login *l = login_make(g, t->claims[0].user, t->claims[0].password, done);
     if (l == NULL) return false;
     attempt_log(a, t, g, KV_AUTH, 0);
     l->due_ns = env_now_ns(env) + KV_MS(REPEAT_PAUSE_MS);
@@ -206,11 +224,6 @@ static bool repeat_hold(struct auth *a, const struct attempt *t, struct gate *g,
 }
 
 /* ---- addresses ---- */
-
-static uint64_t address_key(const struct auth *a, const struct gate *g)
-{
-    return kv_hash64(kv_str(g->peer.host), a->seed);
-}
 
 static uint32_t address_failures(const struct address *p, uint64_t now_ns)
 {

@@ -124,6 +124,8 @@ static bool starts_record(struct edit *e)
 
 static bool put_start(struct edit *e, const char *user, const char *keyspace)
 {
+    if (is(find(e, ACCESS_ROW_USER, user, NULL)->words[1], ACCESS_NO_PASSWORD) && !is(keyspace, "default"))
+        return exec_deny(e->x, KV_CONDITION, "anonymous clients always start in keyspace 'default'");
     return check_name(e, "keyspace", keyspace) && attribute_put(e, ACCESS_START, user, keyspace);
 }
 

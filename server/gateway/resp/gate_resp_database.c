@@ -37,8 +37,11 @@ void resp_database_start(struct gate *g, const char *name)
     struct resp_conn *c = resp_conn(g);
     assert(strlen(name) < sizeof c->start);
     memcpy(c->start, name, strlen(name) + 1);
+    uint32_t number = kv_database_number(kv_str(name));
     c->keyspace = keyspace_named(g, kv_str(name));
-    c->database = 0;
+    bool awaits_first_write =
+        number != 0 && c->keyspace == RESP_KEYSPACE_PENDING && keyspace_numbered(g, number) == RESP_KEYSPACE_PENDING;
+    c->database = awaits_first_write ? number : 0;
 }
 
 uint32_t resp_database_shown(const struct gate *g, struct resp_selection selection)

@@ -153,6 +153,15 @@ START_TEST(a_missing_starting_keyspace_is_not_replaced_by_default)
     create("later");
     EXPECT(&one, "SET here later", "OK");
     ck_assert_str_eq(ask(1, "GET here"), "$5\r\nlater\r\n");
+    EDIT("add cache %s - write db3", pw);
+    EXPECT_AS("cache pw", "SET here db3", "OK");
+    EXPECT(&one, "SELECT 3", "OK");
+    EXPECT(&one, "GET here", "db3");
+    EDIT("add guest %s - read orders", pw);
+    redis_open(&two, "guest", "3");
+    ck_assert(redis_text(&two, "GET here") == DENIED && !socket_has(&two, "db3"));
+    socket_close(&two);
+    ck_assert_int_eq(try_edit("add default open - start carts - write *"), KV_CONDITION);
     EXPECT(&one, "SELECT 0", "OK");
     EXPECT(&one, "GET here", "default");
     socket_close(&one);
@@ -213,6 +222,23 @@ START_TEST(a_hundred_old_passwords_lock_nobody_out)
 }
 END_TEST
 
+START_TEST(a_repeated_login_is_checked_again_if_the_users_change)
+{
+    begin(1);
+    EDIT("add other %s", pw2);
+    EXPECT_AS("shop pw", "", "WRONGPASS");
+    socket_open(&one, CLUSTER_RESP_PORT);
+    kv_buf_append_text(&one.out, "AUTH shop pw\r\n");
+    socket_flush(&one);
+    run_ms(10);
+    EDIT("add shop %s", pw);
+    RUN_UNTIL(one.in.size > 0)
+    ck_assert(socket_has(&one, "+OK"));
+    socket_close(&one);
+    finish();
+}
+END_TEST
+
 START_TEST(a_node_without_its_cluster_calls_no_password_wrong)
 {
     begin(3);
@@ -232,7 +258,12 @@ START_TEST(a_node_without_its_cluster_calls_no_password_wrong)
         RUN_UNTIL(one.is_closed)
         socket_close(&one);
     }
+    struct user bound = {.name = "app", .keyspace = "orders"};
+    memcpy(bound.line, pw, sizeof bound.line);
+    cluster_worker(cluster, 1)->o.users = &(struct users){&bound, 1};
+    EXPECT_AS("app pw", "", _i == 0 ? "OK" : "LOADING");
     run_ms(10000);
+    EXPECT_AS("app pw", "GET here", "orders");
     EXPECT_AS("shop pw", "", "OK");
     EXPECT_AS("shop pw2", "", "WRONGPASS");
     finish();
@@ -404,6 +435,7 @@ int main(void)
     tcase_add_test(t, a_login_keeps_the_selected_keyspace);
     tcase_add_test(t, a_missing_starting_keyspace_is_not_replaced_by_default);
     tcase_add_loop_test(t, both_passwords_work_during_a_rotation, 0, 2);
+    tcase_add_test(t, a_repeated_login_is_checked_again_if_the_users_change);
     tcase_add_test(t, a_hundred_old_passwords_lock_nobody_out);
     tcase_add_loop_test(t, a_node_without_its_cluster_calls_no_password_wrong, 0, 2);
     tcase_add_test(t, rights_end_with_their_keyspace);
