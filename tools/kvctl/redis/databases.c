@@ -87,6 +87,19 @@ static void limits_take(const struct kv_keyspace *keyspace, struct database_limi
     if (keyspace->value_bytes_max != 0) out->value_bytes_max = keyspace->value_bytes_max;
 }
 
+/* Lists leave out the keyspaces that the user may not read. Nodes of 0.3.0 hide none, and refuse this question. */
+static int hidden_check(struct kvctl *k, uint32_t number)
+{
+    struct kv_result r;
+    char digits[21];
+    struct kv_slice args[] = {kv_slice(digits, kv_format_i64(number, digits)), kv_str("FIND")};
+    enum kv_err err = kv_command(k->kv, KV_OP_KVDATABASE, args, 2, &r);
+    if (err != KV_OK) return err == KV_BAD_ARGUMENT || err == KV_DENIED ? EXIT_OK : kvctl_fail(k, &r);
+    if (r.number == 0) return EXIT_OK;
+    kvctl_say(k, "the user lacks the right read on database %u; next: choose one with --db or --keyspace", number);
+    return EXIT_AUTH;
+}
+
 /* A map may be stale, so only partition 0 says that a keyspace does not exist. An exit code. */
 static int limits_confirm(struct databases *d, uint32_t number, const char *name, struct database_limits *out)
 {
@@ -105,6 +118,7 @@ static int limits_confirm(struct databases *d, uint32_t number, const char *name
         kvctl_say(k, "database %u has just become another keyspace; next: repeat the command", number);
         code = EXIT_CONDITION;
     }
+    if (code == EXIT_OK && !out->exists && holder == NULL) code = hidden_check(k, number);
     kv_arena_free(&arena);
     return code;
 }
