@@ -78,7 +78,8 @@ open_connection 3
 expect "AUTH" +OK "$(send 'AUTH shop shop-secret')"
 must user grant shop write default
 expect "a grant reaches an open connection" +OK "$(send 'SET k w')"
-must user revoke shop write default
+expect "a change has a version, for which kvctl waits" true \
+    "$(kvctl user revoke shop write default -o json | jq '.version > 0')"
 told "and so does a revocation" NOPERM "$(send 'SET k x')"
 expect "which leaves the lower right" :1 "$(send 'EXISTS k')"
 echo shop-secret | must user alter shop --password
@@ -123,6 +124,9 @@ denied "who is no administrator of the cluster" lead node cordon 3
 denied "readiness, which writes" lead ready
 must user add probe write default --new-key "$T/probe.key"
 denied "readiness, which reads the status" probe ready
+as probe export "$T/own.rdb" >/dev/null || die "an RDB export of the only database: $(as probe export "$T/own.rdb")"
+must keyspace create db3 --partition hash:1
+denied "an RDB export that would lack a database" probe export "$T/part.rdb"
 must user remove probe
 denied "replacing a node" lead node replace 3
 expect "its list of keyspaces" "default reports" "$(as lead keyspace list -o json | jq -rs 'flatten | map(.name)[]' | xargs)"

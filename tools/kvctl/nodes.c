@@ -18,8 +18,8 @@ static void node_done(struct kv_call *call)
         call->op == KV_OP_KVREPAIR || call->op == KV_OP_KVDOCTOR) {
         json_error_t at;
         n->json = json_loadb((const char *)call->result.value.data, call->result.value.size, 0, &at);
-    } else {
-        (void)kv_parse_i64(call->result.value, &n->number);
+    } else if (!kv_parse_i64(call->result.value, &n->number)) { /* some counts come as text */
+        n->number = call->result.number;
     }
 }
 

@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <unistd.h>
 
-#include "client/base/text.h"
 #include "server/commands/entry_rules.h"
 #include "tools/kvctl/nodes.h"
 
@@ -71,7 +70,7 @@ int access_edit(struct kvctl *k, const char *const *words, uint32_t count)
     if (kv_command(k->kv, KV_OP_ACCESSEDIT, args, count, &r) != KV_OK) {
         code = kvctl_fail(k, &r);
     } else {
-        (void)kv_parse_i64(r.value, &version);
+        version = r.number;
         await_version(k, nodes, node_count, version);
         if (k->format == FORMAT_JSON) {
             struct kv_buf line = {0};
