@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/kv_client.h"
+#include "client/wire/resp.h"
 #include "client/wire/saga.h"
 #include "tests/sim/workloads/workload_plugin.h"
 
@@ -85,7 +86,7 @@ static void ask_open(struct client *c)
     kv_saga_encode(&saga, steps);
     struct kv_job j = {.kind = KV_JOB_SAGA, .key = key_of(c->all, c->saga, 'k', c->text), .saga = kv_buf_slice(steps)};
     char user[NAME_BYTES];
-    if (c->saga->user == OPENS_AS_USER) j.before = key_of(c->all, c->saga, 's', user);
+    if (c->saga->user >= OPENS_AS_USER) j.before = key_of(c->all, c->saga, 's', user);
     kv_buf_clear(&c->bytes);
     kv_job_encode(&j, &c->bytes);
     for (struct kv_buf *part = parts; part <= steps; part++) kv_buf_free(part);
@@ -129,7 +130,10 @@ static void ask_next(struct client *c)
     c->args[0] = kv_slice(c->text, (size_t)snprintf(c->text, sizeof c->text, "%" PRIu64, s->id));
     c->args[1] = kv_str(s->cancels ? "cancel" : "resume");
     c->call = (struct kv_call){.op = KV_OP_JOBSET, .arg_count = 2};
-    if (s->cancels) {
+    if (s->id == 0) {
+        c->args[0] = kv_str("saga");
+        c->call = (struct kv_call){.op = KV_OP_JOBLIST, .arg_count = 1};
+    } else if (s->cancels) {
         s->cancels = false;
     } else if (c->wants == MENDS) {
         c->args[0] = key_of(c->all, s, 'g', c->text);
@@ -165,6 +169,18 @@ static void take_job(struct client *c, const struct kv_job *j)
     c->saga = NULL;
 }
 
+/* Its idempotency key is its user's, so the client finds it in the list. */
+static void take_list(struct client *c, struct kv_slice list, struct kv_arena *arena)
+{
+    struct resp_value v;
+    struct kv_job j;
+    char user[NAME_BYTES];
+    while (c->saga != NULL && resp_next(&list, SIZE_MAX, &v) == KV_OK)
+        if (v.type == RESP_BULK && kv_job_decode(v.text, arena, &j) == KV_OK &&
+            kv_slice_eq(j.before, key_of(c->all, c->saga, 's', user)))
+            take_job(c, &j);
+}
+
 static void pause_client(struct client *c, uint64_t ms)
 {
     sim_after(c->all->x->sim, c->all->x->host, &c->next, KV_MS(ms));
@@ -181,6 +197,7 @@ static void call_done(struct kv_call *call)
         workload_fail(c->all->x, "the same saga was taken for another");
     if (c->asks_twin) take_twin(c, &call->result, &arena);
     else if (call->op == KV_OP_ACCESSEDIT) take_edit(c->saga, call->result.err);
+    else if (call->op == KV_OP_JOBLIST && call->result.err == KV_OK) take_list(c, call->result.value, &arena);
     else if (call->op != KV_OP_SET && call->result.err == KV_OK &&
              kv_job_decode(call->result.value, &arena, &j) == KV_OK)
         take_job(c, &j);
@@ -227,9 +244,11 @@ static void client_next(struct sim_event *event)
         c->saga->user = workload_below(all->x, 3) == 0 ? ADDS_USER : HAS_NO_USER;
         c->saga->wants_twin = workload_below(all->x, 3) == 0;
     }
-    if (c->saga->user == OPENS_AS_USER) { /* as a gateway would; the client's own JOBOPEN finds it by its key */
+    if (c->saga->user >= OPENS_AS_USER && c->saga->id == 0) { /* as a gateway would, until it is seen */
         ask_open(c);
         workload_ask(all->x, KV_OP_JOBOPEN, c->args, 2);
+    }
+    if (c->saga->user == OPENS_AS_USER) {
         c->saga->user = REVOKES;
         pause_client(c, 1 + workload_below(all->x, 60));
         return;
@@ -238,7 +257,7 @@ static void client_next(struct sim_event *event)
     c->asks_twin = c->saga->id != 0 && c->saga->wants_twin;
     if (c->asks_twin) c->saga->wants_twin = false;
     if (c->saga->user == ADDS_USER || c->saga->user == REVOKES) ask_edit(c);
-    else if (c->saga->id == 0 || c->asks_twin) ask_open(c);
+    else if (c->asks_twin || (c->saga->id == 0 && c->saga->user == HAS_NO_USER)) ask_open(c);
     else ask_next(c);
     c->call.args = c->args;
     c->call.done = call_done;
