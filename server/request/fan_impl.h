@@ -70,7 +70,7 @@ void fan_finish(struct fan *f); /* answers its parent, if that still waits, and 
 void fan_free(struct fan *f);
 void fan_part_set(struct fan_part *p, const struct descriptor *d);
 
-/* fan_keys.c. False: all keys live in one partition, no fan is needed. */
+/* fan_keys.c. False: all keys live in one partition and may stay together, so no fan is needed. */
 bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_values); /* else it adds up counts */
 /* Derives the part's idempotency key from its keys. With the parent's own key, a retry that a merge has put into one
  * partition would find the record of the first part and skip the other keys. */

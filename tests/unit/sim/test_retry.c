@@ -89,6 +89,68 @@ START_TEST(a_half_done_del_is_completed_after_a_merge)
 }
 END_TEST
 
+enum { MANY = 2500 }; /* keys: over twice PATH_ATOMIC_KEYS_MAX */
+
+/* Sets so many keys, which begin with "a" and "z" in turn, and returns their names. */
+static const struct kv_slice *set_many(void)
+{
+    static char names[MANY][8];
+    static struct kv_slice keys[MANY], pairs[MANY][2];
+    for (int i = 0; i < MANY; i++) {
+        (void)snprintf(names[i], sizeof names[i], "%c%d", "az"[i % 2], i);
+        keys[i] = pairs[i][0] = pairs[i][1] = kv_str(names[i]);
+    }
+    ck_assert_str_eq(ask_args(1, KV_OP_MSET, &pairs[0][0], 2 * MANY), "+OK\r\n");
+    return keys;
+}
+
+START_TEST(a_large_del_whose_reply_is_lost_runs_once_across_a_split)
+{
+    start_with_keys(1);
+    const struct kv_slice *keys = set_many();
+    uint32_t leader = leader_of("a"), gateway = 1 + leader % 3;
+    struct sim_host *from = cluster_host(cluster, leader), *to = cluster_host(cluster, gateway);
+    struct answer del = {0};
+    struct kv_key at;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("m"), &at), KV_OK);
+    sim_link_block(sim, from, to);
+    send_args(gateway, KV_OP_DEL, keys, MANY, &del);
+    RUN_UNTIL(strcmp(ask(leader, "EXISTS z2499"), ":0\r\n") == 0)
+    ck_assert_str_eq(ask(leader, "SET z1 new"), "+OK\r\n");
+    ask_args(leader, KV_OP_KVSPLIT, (struct kv_slice[]){kv_key_slice(&at)}, 1);
+    ck_assert(last.err == KV_OK && !del.done);
+    sim_cut_connections(sim, from, to);
+    sim_link_open(sim, from, to);
+    ck_assert_str_eq(wait_for(&del), ":2500\r\n");
+    ck_assert_str_eq(ask(leader, "GET z1"), "$3\r\nnew\r\n");
+    kv_buf_free(&del.text);
+    finish();
+}
+END_TEST
+
+START_TEST(a_client_may_retry_a_large_del_after_a_split_or_merge)
+{
+    static struct kv_slice repeats[MANY];
+    for (int i = 0; i < MANY; i++) repeats[i] = kv_str(i > 0 ? "a" : "z");
+    for (uint32_t partitions = 1; partitions <= 2; partitions++) {
+        start_with_keys(partitions);
+        const struct kv_slice *keys = set_many();
+        for (int i = 0; i < 2; i++) {
+            defaults.sequence = 7;
+            ck_assert_str_eq(ask_args(1, KV_OP_UNLINK, keys, MANY), ":2500\r\n");
+            defaults.sequence = 0;
+            if (i > 0) break;
+            ask(1, "SET z1 new");
+            reshape(partitions == 1 ? KV_OP_KVSPLIT : KV_OP_KVMERGE);
+        }
+        ck_assert_str_eq(ask(1, "GET z1"), "$3\r\nnew\r\n");
+        defaults.sequence = 8; /* two of its parts have the same keys */
+        ck_assert_str_eq(ask_args(1, KV_OP_DEL, repeats, MANY), ":2\r\n");
+        finish();
+    }
+}
+END_TEST
+
 START_TEST(a_flush_that_times_out_is_uncertain)
 {
     start_with_keys(2);
@@ -131,4 +193,6 @@ END_TEST
 
 UNIT_MAIN("retry", a_forwarded_flush_whose_reply_is_lost_runs_once, a_retry_spares_newer_writes,
           a_half_done_del_is_completed_after_a_merge, a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing,
+          a_large_del_whose_reply_is_lost_runs_once_across_a_split,
+          a_client_may_retry_a_large_del_after_a_split_or_merge,
           a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
