@@ -422,7 +422,7 @@ static bool place(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
     assert(m->after == NULL || m->after->batch == NULL || MUTANT(txn_pipeline_unordered)); /* (1) */
-    if (dismiss(p, t) || !errands_list_keys(t)) return false;
+    if (dismiss(p, t) || (m->before == NULL && !errands_list_keys(t))) return false;
     bool follows = m->before != NULL && !MUTANT(txn_pipeline_unordered);
     struct txn_batch *b = follows ? m->before->batch : NULL;
     if (follows) { /* its time begins with its turn */
@@ -430,6 +430,7 @@ static bool place(struct pass *p, struct transaction *t)
         txn_member_begin_wait(m);
     }
     if (follows && b == NULL) return true;
+    if (txn_listings_wanted(&m->listings) != NULL) return true; /* it must show what the one before it writes */
     if (b != NULL && b->group != 0 && (m->needs_two_phases || b->group != t->group)) return true;
     if (!m->needs_two_phases && (b == NULL || b->group != 0)) {
         struct station *x = station_of(p, t);

@@ -156,6 +156,33 @@ START_TEST(a_script_hides_no_change_from_its_tracking_client)
 }
 END_TEST
 
+START_TEST(a_listing_sees_the_scripts_before_it_in_its_pipeline)
+{
+    static const char set[] = "return redis.call('set', ARGV[1], 1)", count[] = "return #redis.call('keys', '*')",
+                      flush[] = "return redis.call('flushdb')";
+    struct test_socket s;
+    start_partitioned();
+    teach(set);
+    teach(count);
+    teach(flush);
+    connect_to_first_node(&s);
+    for (int i = 0; i < 24; i++) {
+        bool flushes = i % 2 == 0;
+        const char *declared = (const char *[]){"0", "1 a", "1 z", "2 a z"}[i / 2 % 4];
+        kv_buf_printf(&s.out, "EVAL \"%s\" %s %cnew\r\nEVAL \"%s\" %s\r\nPING\r\n", set, declared, "aiz"[i / 8],
+                      flushes ? flush : count, declared);
+        socket_flush(&s);
+        RUN_UNTIL(socket_has(&s, "PONG"))
+        ck_assert_msg(socket_has(&s, flushes ? "+OK\r\n+OK\r\n" : "+OK\r\n:1\r\n"), "round %d", i);
+        ck_assert_str_eq(ask(1, "DBSIZE"), flushes ? ":0\r\n" : ":1\r\n");
+        ask(1, "FLUSHDB");
+    }
+    socket_close(&s);
+    finish_alike();
+}
+END_TEST
+
 UNIT_MAIN("batch_observers", a_script_hides_no_change_from_its_tracking_client,
+          a_listing_sees_the_scripts_before_it_in_its_pipeline,
           a_script_sees_what_is_committed_but_not_applied, publish_counts_the_subscribers_of_the_clients_node,
           a_key_is_new_only_after_it_was_deleted, a_key_is_new_only_after_it_was_deleted_across_partitions)
