@@ -111,6 +111,8 @@ bool access_admit(struct worker *w, struct access_caller *caller, const struct e
 /* Whether the saga of that user (kv_job.before) may run a step in the keyspace now. Returns NULL, or why not, valid
  * until the next call. */
 const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t keyspace);
+/* request_start() for a transaction of such a saga, so that a flush in it is audited. */
+void access_saga_start(struct request *r, struct kv_slice user);
 /* request_start() for a client's request. It may instead finish the request with KV_DENIED, or with KV_THROTTLED and
  * retry_after_ms. `caller` and `peer` must outlive the request. */
 void access_start(struct request *r, struct access_caller *caller, const struct env_addr *peer);

@@ -66,7 +66,7 @@ struct need {
     enum access_right right;
     uint32_t keyspace;    /* NEED_DATA, NEED_KEYSPACE */
     struct kv_slice name; /* NEED_NAMED */
-    enum need_audit { AUDIT_NEVER, AUDIT_ALWAYS, AUDIT_SAMPLED } audit;
+    enum need_audit { AUDIT_NEVER, AUDIT_ALWAYS, AUDIT_SAMPLED, AUDIT_FLUSH /* if it turns out to flush */ } audit;
 };
 struct need need_of(const struct kv_request *request);
 bool need_is_read_only(const struct kv_request *request); /* a transaction without a write */
@@ -90,7 +90,8 @@ void admit_tick(struct access_state *a, uint64_t now_ns);
 void admit_free(struct access_state *a);
 
 /* audit.c */
-void audit_request(struct request *r, struct audit_actor actor, bool is_sampled); /* logs it when it ends */
+/* Logs the request when it ends. False: it has been answered. */
+bool audit_request(struct request *r, struct audit_actor actor, enum need_audit when);
 void audit_words(struct worker *w, struct audit_actor actor, const struct kv_slice *words, uint32_t count);
 void audit_denial(struct worker *w, struct audit_actor actor, struct kv_slice action, const char *why);
 

@@ -137,7 +137,7 @@ static void admit(struct request *r, struct audit_actor actor, bool counts)
     }
     if (r->body.op == KV_OP_FLUSHALL || r->body.op == KV_OP_KVDATABASE) note_database_rights(r, actor.caller);
     if (!access_view_begin(r, actor.caller)) return;
-    if (need.audit != AUDIT_NEVER) audit_request(r, actor, need.audit == AUDIT_SAMPLED);
+    if (need.audit != AUDIT_NEVER && !audit_request(r, actor, need.audit)) return;
     if (r->body.op == KV_OP_TXN) owner_start(r, actor.caller);
     else request_start(r);
 }

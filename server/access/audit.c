@@ -13,7 +13,7 @@ enum { ACTION_BYTES = 400, WORD_BYTES_MAX = 64 };
 struct audit {
     struct worker_job job;
     struct request_observer observer;
-    bool is_sampled;
+    enum need_audit when;
     char user[KV_NAME_BYTES_MAX + 1], action[ACTION_BYTES];
     struct env_addr peer;
 };
@@ -40,7 +40,7 @@ static void write_line(struct worker *w, const struct audit *a, const char *resu
     static _Thread_local struct journal_site sampled;
     struct journal_site unlimited = {0};
     if (!journal_on(w->journal, JOURNAL_admin, JOURNAL_INFO)) return;
-    journal_line(w->journal, a->is_sampled ? &sampled : &unlimited, JOURNAL_admin, JOURNAL_INFO, "audit",
+    journal_line(w->journal, a->when == AUDIT_SAMPLED ? &sampled : &unlimited, JOURNAL_admin, JOURNAL_INFO, "audit",
                  "user=%s peer=%s:%u action=\"%s\" result=%s", a->user, a->peer.host, a->peer.port, a->action, result);
 }
 
@@ -56,34 +56,52 @@ static void discard(struct worker_job *job)
     free(container_of(job, struct audit, job));
 }
 
+/* The arguments of a transaction are users' data, and stay out of the log. */
+static void describe(struct audit *a, const struct request *r)
+{
+    const struct kv_request *q = &r->body;
+    const struct kv_keyspace *k = keyspaces_find(r->w, q->keyspace == 0 ? KV_KEYSPACE_DEFAULT : q->keyspace);
+    struct kv_slice name = kv_str(kv_op_info(q->op)->name);
+    if (a->when == AUDIT_FLUSH) {
+        append_word(a->action, kv_str(kv_op_info(r->flush)->name));
+        if (k != NULL) append_word(a->action, k->name);
+        append_word(a->action, kv_str("in"));
+        append_word(a->action, name);
+        return;
+    }
+    append_word(a->action, name);
+    if (k != NULL && need_of(q).scope == NEED_DATA) append_word(a->action, k->name);
+    for (uint32_t i = 0; i < q->arg_count && i < ACTION_BYTES / 2; i++) append_word(a->action, q->args[i]);
+}
+
 static void ended(struct request_observer *o, struct request *r, struct kv_reply *reply)
 {
     struct audit *a = container_of(o, struct audit, observer);
     /* A client that is sent to the leader asks again there. */
     bool is_redirect = reply->err == KV_NOT_LEADER || reply->err == KV_WRONG_SHARD;
-    if (!is_redirect || reply->applied != KV_APPLIED_NO)
+    bool has_flush = a->when == AUDIT_FLUSH && r->flush != KV_OP_NONE;
+    if (has_flush) describe(a, r);
+    if ((a->when != AUDIT_FLUSH || has_flush) && (!is_redirect || reply->applied != KV_APPLIED_NO))
         write_line(r->w, a, reply->applied == KV_APPLIED_MAYBE ? "UNCERTAIN" : kv_err_name(reply->err));
     worker_job_end(&a->job);
     free(a);
 }
 
-void audit_request(struct request *r, struct audit_actor actor, bool is_sampled)
+bool audit_request(struct request *r, struct audit_actor actor, enum need_audit when)
 {
-    const struct kv_request *q = &r->body;
     struct audit made = audit_make(actor), *a = malloc(sizeof *a);
-    const struct kv_keyspace *k = keyspaces_find(r->w, q->keyspace == 0 ? KV_KEYSPACE_DEFAULT : q->keyspace);
-    made.is_sampled = is_sampled;
-    append_word(made.action, kv_str(kv_op_info(q->op)->name));
-    if (k != NULL && need_of(q).scope == NEED_DATA) append_word(made.action, k->name);
-    for (uint32_t i = 0; i < q->arg_count && i < ACTION_BYTES / 2; i++) append_word(made.action, q->args[i]);
+    made.when = when;
+    if (when != AUDIT_FLUSH) describe(&made, r);
     if (a == NULL) {
-        write_line(r->w, &made, "STARTED");
-        return;
+        if (when == AUDIT_FLUSH) request_fail(r, KV_BUSY, "out of memory");
+        else write_line(r->w, &made, "STARTED");
+        return when != AUDIT_FLUSH;
     }
     *a = made;
     a->job.discard = discard;
     worker_job_begin(r->w, &a->job);
     request_observe(r, &a->observer, ended);
+    return true;
 }
 
 void audit_words(struct worker *w, struct audit_actor actor, const struct kv_slice *words, uint32_t count)

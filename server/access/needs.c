@@ -32,6 +32,7 @@ static enum need_audit audit_of(const struct kv_request *q)
     if (q->op == KV_OP_KVBACKUP)
         return q->arg_count > 1 && kv_slice_eq(q->args[1], kv_str("PIN")) ? AUDIT_SAMPLED : AUDIT_NEVER;
     if (kv_op_has(q->op, KV_CMD_POLLS) && q->arg_count == 1) return AUDIT_NEVER;
+    if (q->op == KV_OP_TXN || (kv_op_is_script(q->op) && kv_op_writes(q->op))) return AUDIT_FLUSH;
     if (kv_op_has(q->op, KV_CMD_SAMPLED)) return AUDIT_SAMPLED;
     return kv_op_has(q->op, KV_CMD_AUDIT) ? AUDIT_ALWAYS : AUDIT_NEVER;
 }

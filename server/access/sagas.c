@@ -7,6 +7,8 @@
 /* A saga is a job that holds users' keys and values. Starting one needs the right write on the keyspace of every step,
  * and so does each step when it is due. */
 
+static const struct env_addr no_peer = {"-", 0};
+
 /* The job names its user, in place of whatever the client put there. A key from a file has none. */
 static void start_as(struct request *r, const struct access_caller *caller, struct kv_job *job)
 {
@@ -49,7 +51,6 @@ bool saga_admit(struct request *r, struct audit_actor actor)
 
 const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t keyspace)
 {
-    static const struct env_addr no_peer = {"-", 0};
     struct access_caller caller = {.kind = CALLER_SAGA};
     struct kv_slice action = kv_str("saga step");
     struct kv_reply refusal;
@@ -59,4 +60,12 @@ const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t ke
     struct admission a = {.w = w, .actor = {&caller, &no_peer}, .refusal = &refusal};
     struct need need = {NEED_KEYSPACE, RIGHT_WRITE, .keyspace = keyspace};
     return admission_require(&a, &need, &action, false) ? NULL : (const char *)refusal.detail.data;
+}
+
+void access_saga_start(struct request *r, struct kv_slice user)
+{
+    struct access_caller caller = {.kind = CALLER_SAGA, .name = "-"};
+    assert(user.size < sizeof caller.name);
+    if (user.size > 0) memcpy(caller.name, user.data, user.size);
+    if (audit_request(r, (struct audit_actor){&caller, &no_peer}, AUDIT_FLUSH)) request_start(r);
 }

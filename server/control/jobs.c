@@ -6,6 +6,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -158,7 +159,8 @@ void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a)
                                   .range_epoch = a->range_epoch,
                                   .deadline_ms = JOBS_ASK_MS};
     if (a->node == 0 || a->node == w->node_id) {
-        request_start(r);
+        if (a->saga != NULL) access_saga_start(r, a->saga->before);
+        else request_start(r);
         return;
     }
     r->phase = KV_PHASE_FORWARD;

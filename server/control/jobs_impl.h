@@ -75,6 +75,7 @@ struct jobs_ask {
     uint32_t partition, range_epoch; /* range_epoch not 0: only as of it */
     uint32_t node;                   /* not 0: of that one, nobody else */
     jobs_take_fn *take;              /* may be NULL */
+    const struct kv_job *saga;       /* whose transaction it is, or NULL */
 };
 void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a);
 void jobs_say(struct jobs *jobs, struct run *run, const struct kv_job *j); /* JOBSTEP */

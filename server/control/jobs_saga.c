@@ -77,9 +77,10 @@ static void send_transaction(struct jobs *jobs, struct run *run, const struct kv
     kv_txn_encode(&body, &bytes);
     struct kv_slice args[] = {never.key, kv_buf_slice(&bytes)};
     if (!bytes.failed)
-        jobs_ask(jobs, run,
-                 &(struct jobs_ask){
-                     .op = KV_OP_TXN, .args = args, .arg_count = 2, .keyspace = keyspace, .take = outcome_take});
+        jobs_ask(
+            jobs, run,
+            &(struct jobs_ask){
+                .op = KV_OP_TXN, .args = args, .arg_count = 2, .keyspace = keyspace, .take = outcome_take, .saga = j});
     kv_buf_free(&bytes);
 }
 

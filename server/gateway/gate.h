@@ -39,6 +39,8 @@ struct gate_ops {
      * more, perhaps nothing; other errors: send `out`, then close. */
     enum kv_err (*feed)(struct gate *g, struct kv_slice in, size_t *consumed);
     void (*reply)(struct gate *g, const struct kv_reply *reply); /* reply->id: as submitted; borrowed for the call */
+    /* Comes before a reply that may depend on keys which its request does not name. May be NULL. */
+    void (*read_undeclared)(struct gate *g, uint64_t id);
     void (*close)(struct gate *g);                               /* frees what state owns; later replies are dropped by the host */
     bool (*is_welcome)(struct gate *g);            /* after users or rights changed; false closes it. May be NULL */
     void (*tick)(struct gate *g, uint64_t now_ns); /* may be NULL */

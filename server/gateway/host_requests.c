@@ -44,6 +44,7 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
     /* The reply of a transaction has a limit of its own, and its writes cannot be taken back. */
     if (reply->value.size > r->w->config->output_max) host_excuse_reply(&c->gate, reply->value.size);
+    if (r->read_undeclared && c->gate.ops->read_undeclared != NULL) c->gate.ops->read_undeclared(&c->gate, reply->id);
     c->gate.ops->reply(&c->gate, reply);
     if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
 }

@@ -58,6 +58,7 @@ struct request {
     bool lacks_keyspace : 1;  /* this node did not know its keyspace, since asked_ns */
     bool has_lost_link : 1;   /* slow links no longer extend its deadline (lines.h) */
     bool is_trial : 1;        /* of a flush: flush_guard.h */
+    bool read_undeclared : 1; /* a transaction whose reply may depend on keys that it does not name */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;
@@ -88,6 +89,7 @@ struct request {
         uint16_t op;
         uint8_t key[38];
     } trace;
+    enum kv_op flush; /* that a transaction has reached, for the audit log; KV_OP_NONE: none */
 };
 /* Thousands are open at a time, so each is met in memory again, not in the processor's cache. */
 enum { REQUEST_LINE_BYTES = 64,

@@ -193,6 +193,22 @@ logged 'audit user=key:[0-9a-f]* peer=.* action="ACCESSEDIT grant shop write def
     die "no grant in the log"
 logged 'audit user=lead .*action="KSDROP reports.* result=OK' || die "no drop in the log"
 logged 'denied user=clerk .*action="KSDROP"' || die "no refusal in the log"
+must keyspace create scratch --partition hash:3
+echo cleaner-secret | kvctl user add cleaner >/dev/null && must user grant cleaner write scratch || die "no cleaner"
+cleans() { redis "$1" cleaner 'SELECT scratch' 'SET kept 1' | grep -q OK; }
+flushes() { grep -c "audit user=cleaner peer=127.* action=\"$2" "$T/c/node-$1/log"; } # NODE ACTION
+for n in 1 2 3; do # two of them do not lead the key
+    until_ok 10 cleans $n || die "node $n does not know the cleaner"
+    redis $n cleaner 'SELECT scratch' \
+        "EVAL \"if not redis.call('get', 'kept') then redis.call('flushdb') end\" 0" MULTI 'SET k 1' EXEC >/dev/null
+    expect "node $n: transactions without a flush are not logged" 0 "$(flushes $n '')"
+    redis $n cleaner 'SELECT scratch' "EVAL \"redis.call('flushall')\" 1 k" MULTI FLUSHDB 'SET k 1' EXEC >/dev/null
+    expect "node $n: a script's flush" 1 "$(flushes $n 'FLUSHALL scratch in EVAL" result=OK')"
+    expect "node $n: a flush in MULTI" 1 "$(flushes $n 'FLUSHDB scratch in TXN" result=OK')"
+done
+printf 'step wipe in orders\nEVAL "redis.call(ARGV[1])" 1 k flushdb\n' >"$T/wipe.saga"
+must saga run "$T/wipe.saga"
+logged 'audit .* action="FLUSHDB orders in TXN" result=OK' || die "no flush of a saga in the log"
 logged argon2 && die "a password hash in the log"
 
 # ---- one node, restarted without partition 0's quorum ----

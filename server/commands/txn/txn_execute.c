@@ -15,7 +15,8 @@
 enum {
     LCS_COST_BYTES = 16 << 20, /* its work is quadratic, so it is charged its worst case */
     BYTES_PER_WORK = 64,       /* of exec.work */
-    DIGEST_BYTES = 16
+    DIGEST_BYTES = 16,
+    DECLARED_TRIES_MAX = 256 /* a key that is not found among so many counts as undeclared */
 };
 
 struct txn_execution {
@@ -23,6 +24,8 @@ struct txn_execution {
     struct txn_result *result;
     struct exec x; /* reads through the effects, and replies into result->value */
     struct kv_buf rows;
+    const struct kv_txn_command *script; /* that is running, or NULL */
+    uint32_t declared_at;                /* the key of the script that was read last */
 };
 
 static bool has_flag(const struct txn_execution *r, enum kv_txn_flag flag)
@@ -195,6 +198,7 @@ static bool run_listing(struct txn_execution *r, const struct kv_txn_command *c)
 {
     struct txn_listing_run run = {.plan = r->plan, .x = &r->x, .effects = &r->result->effects};
     bool fits = txn_listing_run(&run, c);
+    r->result->has_flushed |= kv_op_has(c->op, KV_CMD_FLUSH) && r->x.refused == KV_OK;
     if (fits) delete_all(r, kv_buf_slice(&run.doomed));
     else
         resp_put_error(roll_back(r, KV_TOO_BIG), "ERR transaction lists keys by more than %u patterns (applied: no)",
@@ -220,10 +224,32 @@ struct slot_span txn_plan_span(const struct txn_plan *p, struct slot_span found)
     return found;
 }
 
+/* The search begins where the last one ended, since a script with many keys mostly reads them in order. */
+static bool is_declared(struct txn_execution *r, struct kv_slice key)
+{
+    struct kv_keys declared = kv_op_key_args(kv_op_info(r->script->op), r->script->args, r->script->arg_count);
+    for (uint32_t i = 0; i < declared.count && i < DECLARED_TRIES_MAX; i++) {
+        r->declared_at = (r->declared_at + (i > 0)) % declared.count;
+        if (kv_slice_eq(kv_keys_at(&declared, r->declared_at), key)) return true;
+    }
+    return false;
+}
+
+static bool reads_only_declared(struct txn_execution *r, const struct kv_txn_command *c)
+{
+    if (kv_op_has(c->op, KV_CMD_PATTERNS) && txn_finds_keys(c)) return false;
+    if (r->script == NULL || !kv_op_reads(c->op)) return true;
+    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
+    for (uint32_t i = 0; i < keys.count; i++)
+        if (!is_declared(r, kv_keys_at(&keys, i))) return false;
+    return !txn_lists_keys(c->op);
+}
+
 bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
     struct exec *x = &r->x;
     x->reply = reply;
+    if (r->result->kept_to_declared) r->result->kept_to_declared = reads_only_declared(r, c);
     if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
         r->result->script_added_data = true;
     if (kv_op_has(c->op, KV_CMD_COSTLY)) r->result->effects.touched_bytes += LCS_COST_BYTES;
@@ -249,7 +275,10 @@ static bool run_script(struct txn_execution *r, const struct kv_txn_command *c)
 {
     struct exec *x = &r->x;
     struct kv_buf reply = {0};
+    r->script = c;
+    r->declared_at = 0;
     enum kv_err err = r->plan->scripts->run(r->plan->scripts, r, c, &reply);
+    r->script = NULL;
     if (reply.failed) x->failed = KV_IO;
     struct kv_buf *value = err == KV_TOO_BIG ? roll_back(r, err) : &r->result->value;
     x->reply_start = value->size;
@@ -302,6 +331,7 @@ static bool run_body(struct txn_execution *r)
 {
     expire_early(r); /* of the keys of its whole batch */
     if (r->plan->finds_keys && r->x.rule->kind == KV_KEY_HASH) r->x.used_slots = &r->result->found;
+    r->result->kept_to_declared = true;
     bool holds = conditions_hold(r);
     if (is_within_limits(r) && holds) run_commands(r);
     if (is_reply_cut(r)) refuse_over_limit(r, "returns", server_limits.txn_reply_bytes);

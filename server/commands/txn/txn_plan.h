@@ -59,6 +59,8 @@ struct txn_result {
     struct overlay effects;
     uint64_t undone_bytes; /* touched by what was rolled back */
     bool script_added_data;
+    bool has_flushed;
+    bool kept_to_declared;  /* its scripts and SORTs read only keys that they name. False too if that is unknown */
     struct slot_span found; /* of the keys that its commands used, if its plan finds keys in a hash keyspace */
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
     struct kv_buf value;   /* owns reply.value */

@@ -436,6 +436,7 @@ static void resp_seal(struct gate *g)
         .refusal = "-ERR max number of clients reached\r\n", .feed = resp_feed, .reply = resp_reply,                   \
         .close = resp_close, .is_welcome = gate_resp_is_welcome, .input_ended = resp_input_ended,                      \
         .held_bytes = resp_held_bytes, .trim = resp_trim, .seal = resp_seal,                                           \
+        .read_undeclared = resp_tracking_read_undeclared,                                                              \
     }
 const struct gate_ops gate_resp = RESP_OPS(resp_open);
 const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face);

@@ -54,6 +54,7 @@ static inline bool resp_is_tracking(const struct resp_conn *c)
 bool resp_tracking_admits(struct gate *g, struct kv_request *request, struct kv_buf *out); /* false: `out` says why */
 void resp_tracking_submitted(struct gate *g, const struct kv_request *request);
 void resp_tracking_written(struct gate *g, const struct kv_reply *reply);
+void resp_tracking_read_undeclared(struct gate *g, uint64_t id); /* gate_ops; the connection need not be tracking */
 void resp_tracking_user_changed(struct gate *g); /* the new user may not hear of the keys that the old one read */
 void resp_tracking_send(struct gate *g); /* the invalidations that are due */
 bool resp_tracking_holds(struct gate *g);

@@ -14,7 +14,8 @@
  * (4) The connection's own write invalidates its keys with its reply, and the entry's later report is ignored.
  *     That does not hold for a script, SORT with patterns or a listing: their entry may have the changes of other
  *     clients, and of keys that they do not name.
- * (5) Whatever cannot be tracked or queued becomes a flush.
+ * (5) Whatever cannot be tracked or queued becomes a flush. So does the read of a key that a script or SORT does not
+ *     name, which is too late for (1) when it becomes known.
  * (6) A command that waits for others is the last one open, and is exempt from (2). So the keys that it reads are
  *     invalidated right after its reply. */
 enum { PREFIXES_MAX = 1024, QUEUE_BYTES_MAX = 4 << 20, KEPT_BYTES = 4 << 10, OWN_WRITES = 128 };
@@ -46,6 +47,7 @@ struct resp_tracking {
     uint64_t flush_after;
     uint64_t await_end;  /* the id behind that of the latest WAIT */
     uint64_t shared_end; /* likewise, of the latest command whose entry may be shared (4) */
+    uint64_t finder_end; /* likewise, of the latest tracked command that may read keys which it does not name */
     struct kv_buf queue;
     struct kv_buf after_blocked;            /* joins the queue when the blocked command is answered */
     struct entry_id own_writes[OWN_WRITES]; /* the latest; one that is forgotten is merely reported again */
@@ -255,6 +257,7 @@ void resp_tracking_submitted(struct gate *g, const struct kv_request *request)
     for (uint32_t i = 0; i < body.command_count; i++) {
         const struct kv_txn_command *c = &body.commands[i];
         if (txn_finds_keys(c)) t->shared_end = resp_conn(g)->tail;
+        if (txn_finds_keys(c) && tracks) t->finder_end = resp_conn(g)->tail;
         invalidate_own(t, c);
         if (tracks) track_reads(t, c, request->keyspace);
     }
@@ -266,6 +269,12 @@ void resp_tracking_written(struct gate *g, const struct kv_reply *reply)
     struct resp_tracking *t = tracking_of(g);
     if (reply->index != 0 && reply->id >= t->shared_end)
         t->own_writes[t->own_count++ % OWN_WRITES] = (struct entry_id){reply->index, reply->partition};
+}
+
+void resp_tracking_read_undeclared(struct gate *g, uint64_t id)
+{
+    struct resp_tracking *t = tracking_of(g);
+    if (t != NULL && !t->options.is_broadcast && id < t->finder_end) queue_flush(t); /* (5) */
 }
 
 /* ---- CLIENT TRACKING ---- */

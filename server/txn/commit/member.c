@@ -229,11 +229,14 @@ void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
     reply.expire_ms = result->expire_ms;
     if (result->detail.size > 0) reply.detail = result->detail;
     if (!m->guest.is_guest) {
+        if (!m->result.has_flushed) m->request->flush = KV_OP_NONE; /* only an execution that lacked rows reached it */
+        m->request->read_undeclared = m->plan.finds_keys && !m->result.kept_to_declared;
         request_finish(txn_member_detach(m), &reply);
         return;
     }
     struct txn_run_answer answer = {TXN_DONE, reply.err, .value = reply.value};
     if (reply.err == KV_OK) answer.messages = script_session_messages(&m->scripts);
+    answer.kept_to_declared = m->guest.header.takes_flags && m->result.kept_to_declared;
     m->guest.is_followable = !m->is_unrecorded;
     answer_origin(m, reply, answer);
 }

@@ -7,7 +7,7 @@
  *
  *   arguments   an encoded key that routes it; a header; sources (script/lend.h); the transaction's own arguments
  *   header      2 B operation, 1 B flags, 8 B token, 8 B after, the audience
- *   reply       1 B verdict, 1 B err, 4 B size of the messages, the messages, the transaction's value */
+ *   reply       1 B verdict and flags, 1 B err, 4 B size of the messages, the messages, the transaction's value */
 enum { TXN_RUN_KEY, TXN_RUN_HEADER, TXN_RUN_SOURCES, TXN_RUN_OWN };
 enum { TXN_RUN_HEADER_BYTES = 2 + 1 + 8 + 8 };
 
@@ -20,6 +20,7 @@ struct txn_run_header {
     struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
     bool is_across;           /* it needs two phases, so its home is the node that leads the key */
     bool is_patient; /* its client has chosen no deadline */
+    bool takes_flags; /* its origin can parse flags in the reply, which 0.3.0 cannot */
 };
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */
 bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out);
@@ -37,6 +38,7 @@ struct txn_run_answer {
     enum txn_verdict verdict;
     enum kv_err err;
     struct kv_slice messages, value;
+    bool kept_to_declared; /* txn_result */
 };
 void txn_run_answer_put(const struct txn_run_answer *a, struct kv_buf *out);
 bool txn_run_answer_parse(struct kv_slice bytes, struct txn_run_answer *out);

@@ -67,6 +67,12 @@ bool errands_list_keys(struct transaction *t)
     const struct txn_listing *wanted = txn_listings_wanted(&m->listings);
     if (wanted == NULL) return true;
     m->needs_two_phases = true; /* only there does its plan have all keys that it uses */
+    if (wanted->flush != KV_OP_NONE && m->guest.is_guest) { /* only its origin knows whom the audit log names */
+        m->guest.verdict = TXN_GIVEN_UP;
+        txn_note_news(m->w);
+        return false;
+    }
+    if (wanted->flush != KV_OP_NONE) m->request->flush = wanted->flush;
     bool has_time = m->deadline_ns != 0 || txn_member_has_time(m);
     struct request *r = has_time ? request_make(m->w) : NULL;
     if (r == NULL) {

@@ -45,6 +45,7 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
         script_publish(m->w->txn->scripts, m->request->body.keyspace, answer.messages);
         reply.err = answer.err;
         reply.value = answer.value;
+        m->request->read_undeclared = m->plan.finds_keys && !answer.kept_to_declared;
         finish(m, reply);
         break;
     case TXN_NO_SOURCE:
@@ -130,7 +131,8 @@ static bool make_header(struct transaction *t, const struct transaction *before,
                                     .after =
                                         before == NULL || MUTANT(batch_pipeline_unordered) ? 0 : before->sending.token,
                                     .is_across = t->sending.home.is_across,
-                                    .is_patient = m->deadline_ns == 0};
+                                    .is_patient = m->deadline_ns == 0,
+                                    .takes_flags = true};
     kv_buf_append(out, (uint8_t[TXN_RUN_HEADER_BYTES]){0}, TXN_RUN_HEADER_BYTES);
     header.has_audience = pubsub_audience(m->w, body->keyspace, audience_max, out);
     if (out->failed) return false;

@@ -200,7 +200,10 @@ static void read_uncached(struct client *c)
     uint32_t first = (uint32_t)workload_below(c->all->x, KEYS);
     for (uint32_t i = 0; i < KEYS && c->asked_count < OPEN_MAX && !c->all->is_stopped; i++) {
         uint32_t key = (first + i) % KEYS;
-        char line[] = {'G', 'E', 'T', ' ', letter_of(key), '\0'};
+        bool is_undeclared = c->asked_count == 0 && c->all->writes % 32 == 0; /* seldom, as it empties the cache */
+        char line[64];
+        (void)snprintf(line, sizeof line, "%s %c",
+                       is_undeclared ? "EVAL_RO \"return redis.call('get', ARGV[1])\" 0" : "GET", letter_of(key));
         if (c->cache[key] == UNCACHED) ask(c, key, line);
     }
     if (c->asked_count == 0) ask(c, ASKED_PING, "PING"); /* a cache must not outlive its connection */

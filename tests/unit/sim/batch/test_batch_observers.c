@@ -156,6 +156,55 @@ START_TEST(a_script_hides_no_change_from_its_tracking_client)
 }
 END_TEST
 
+/* Whether a null invalidation follows the reply, which must have the value of the key "u". */
+static bool is_flushed_after(struct test_socket *s, const char *commands)
+{
+    kv_buf_printf(&s->out, "%s\r\n", commands);
+    socket_flush(s);
+    RUN_UNTIL(socket_has(s, "\nvalue\r\n"))
+    run_for(KV_MS(100));
+    return socket_has(s, "value\r\n>2\r\n$10\r\ninvalidate\r\n_\r\n");
+}
+
+/* The declared keys lie in each partition, so that the script runs on this node and on others. */
+START_TEST(a_read_of_an_undeclared_key_empties_the_cache)
+{
+#define READ_U "EVAL_RO \"return redis.call('get', 'u')\" "
+    static const char *const undeclared[] = {READ_U "0",
+                                             READ_U "1 a",
+                                             READ_U "1 i",
+                                             READ_U "1 z",
+                                             "SORT_RO list BY nosort GET *",
+                                             "MULTI\r\n" READ_U "1 z\r\nEXEC"};
+    static const char *const declared[] = {READ_U "1 u", READ_U "2 a u", "MULTI\r\nDBSIZE\r\nGET u\r\nEXEC",
+                                           "EVAL \"redis.call('set', 'x', 1) return redis.call('get', 'u')\" 1 u"};
+    struct test_socket s;
+    start_partitioned();
+    ask(1, "SET u value");
+    ask(1, "RPUSH list u");
+    connect_to_first_node(&s);
+    kv_buf_printf(&s.out, "HELLO 3\r\nCLIENT TRACKING ON\r\n");
+    socket_flush(&s);
+    run_for(KV_SECONDS(3));
+    for (int is_away = 0; is_away < 2; is_away++) {
+        for (int tries = 0; leader_of("u") == 0 || (leader_of("u") != 1) != is_away; tries++) {
+            ck_assert_int_lt(tries, 200);
+            if (leader_of("u") != 0) cluster_transfer(cluster, leader_of("u"));
+            run_for(KV_SECONDS(3));
+        }
+        for (size_t i = 0; i < sizeof undeclared / sizeof undeclared[0]; i++)
+            ck_assert_msg(is_flushed_after(&s, undeclared[i]), "%s", undeclared[i]);
+        for (size_t i = 0; i < sizeof declared / sizeof declared[0]; i++)
+            ck_assert_msg(!is_flushed_after(&s, declared[i]), "%s", declared[i]);
+    }
+    ck_assert(!is_flushed_after(&s, "CLIENT TRACKING ON OPTIN\r\n" READ_U "0"));
+    ck_assert(is_flushed_after(&s, "CLIENT CACHING YES\r\n" READ_U "0"));
+    ck_assert(!is_flushed_after(&s, "CLIENT TRACKING OFF\r\nCLIENT TRACKING ON BCAST\r\n" READ_U "0"));
+    socket_close(&s);
+    finish_alike();
+}
+END_TEST
+
 START_TEST(a_listing_sees_the_scripts_before_it_in_its_pipeline)
 {
     static const char set[] = "return redis.call('set', ARGV[1], 1)", count[] = "return #redis.call('keys', '*')",
@@ -183,6 +232,6 @@ START_TEST(a_listing_sees_the_scripts_before_it_in_its_pipeline)
 END_TEST
 
 UNIT_MAIN("batch_observers", a_script_hides_no_change_from_its_tracking_client,
-          a_listing_sees_the_scripts_before_it_in_its_pipeline,
+          a_read_of_an_undeclared_key_empties_the_cache, a_listing_sees_the_scripts_before_it_in_its_pipeline,
           a_script_sees_what_is_committed_but_not_applied, publish_counts_the_subscribers_of_the_clients_node,
           a_key_is_new_only_after_it_was_deleted, a_key_is_new_only_after_it_was_deleted_across_partitions)
