@@ -84,7 +84,8 @@ static struct attempt attempt_make(const struct auth *a, struct kv_slice user, s
 {
     struct attempt t = {0};
     t.is_decoy = !access_login(a->w, user, &t.login);
-    if (t.is_decoy) t.login = (struct access_login){.passwords = {{access_any_password(a->w)}}, .password_count = 1};
+    if (t.is_decoy)
+        t.login = (struct access_login){.passwords = {{.line = access_any_password(a->w)}}, .password_count = 1};
     for (; t.count < t.login.password_count && t.login.passwords[t.count].line != NULL; t.count++) {
         t.claims[t.count] = (struct verifier_claim){t.login.passwords[t.count].line, user, password, t.is_decoy};
         t.digests[t.count] = verifier_digest(a->verifier, &t.claims[t.count]);

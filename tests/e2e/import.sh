@@ -163,7 +163,7 @@ expect "JSON has no formulas" 2 $?
 
 # A key of an AP keyspace is replaced by all its rows, adjacent or not, also by a resumed or repeated import.
 values() { ctl --keyspace "$rule" get "$1" -o json | jq -r '.members // .siblings | sort | join(",")'; }
-import_ap() { ctl --keyspace "$rule" import "$file" -q "$@"; }
+import_ap() { ctl --keyspace "$rule" import "$file" -q; }
 given keys.tsv 'team\trdb\n' && ctl import "$file" -q && ctl export "$T/team.rdb" -q || die "an RDB file"
 for rule in set siblings; do
     ctl keyspace create $rule --mode ap --conflict $rule --partition hash:1 >/dev/null || die "create $rule"
