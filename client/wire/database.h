@@ -7,6 +7,7 @@
  * (1) `default` has 0, and db1 to db15 have the numbers in their names.
  * (2) Any other keyspace has the number that the operator gave it, or none.
  * (3) A keyspace from below feature level 5 records nothing. It inherits its id as its number, unless dbN has that.
+ * (4) A number that a keyspace gives up is its `former_database` until every node knows. No other may take it so long.
  *
  * `list` is all keyspaces of the cluster. */
 #define KV_DATABASE_NONE UINT32_MAX
@@ -26,7 +27,8 @@ static inline bool kv_database_is_inherited(const struct kv_keyspace *k)
 /* Those that KSSET changes. */
 static inline bool kv_keyspace_has_settings_of(const struct kv_keyspace *a, const struct kv_keyspace *b)
 {
-    return a->database == b->database && a->is_protected == b->is_protected && a->allows_flushall == b->allows_flushall;
+    return a->database == b->database && a->former_database == b->former_database &&
+           a->is_protected == b->is_protected && a->allows_flushall == b->allows_flushall;
 }
 
 uint32_t kv_database_of(const struct kv_keyspace *k, const struct kv_keyspace *list, uint32_t count);

@@ -182,6 +182,7 @@ struct kv_keyspace {
     struct kv_slice name;
     enum kv_key_kind kind;
     uint32_t partitions, first_partition; /* as they were at creation */
+    uint32_t former_database;             /* a number that it has given up and is not yet free (database.h); 0: none */
     struct kv_slice *splits;              /* kind RANGE: user keys; partitions - 1 of them */
     uint32_t split_count;
     struct kv_label_group *groups; /* kind LIST */
@@ -193,7 +194,7 @@ struct kv_keyspace {
     bool is_target_implied; /* nobody chose `target`, so a cluster that is too small for it has no fault */
     uint16_t rest;          /* bucket of unlisted labels, if there is a default group */
     uint32_t replicas, value_bytes_max;
-    uint32_t based_on; /* in KSALTER: kv_keyspace_digest() of the keyspace as it was read; 0: any */
+    uint32_t based_on; /* in KSALTER: kv_keyspace_digest() of what was read; 0: any. In KSCREATE: id to replace */
     uint64_t dedup_retention_ms;
     uint64_t idempotency_retention_ms; /* of keys that callers choose (txn.h); 0: the default, or no change */
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */

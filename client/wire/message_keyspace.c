@@ -64,6 +64,8 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->has_alters_strict = m->alters_strict = k->alters_strict;
     m->has_database = k->database != 0;
     m->database = k->database;
+    m->has_former_database = k->former_database != 0;
+    m->former_database = k->former_database;
     m->has_is_protected = m->is_protected = k->is_protected;
     m->has_allows_flushall = m->allows_flushall = k->allows_flushall;
     m->has_based_on = k->based_on != 0;
@@ -200,6 +202,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .layout = (uint8_t)m->layout,
                                 .alters_layout = m->alters_layout,
                                 .database = m->database,
+                                .former_database = m->former_database,
                                 .is_protected = m->is_protected,
                                 .allows_flushall = m->allows_flushall,
                                 .based_on = m->based_on,

@@ -29,7 +29,7 @@ struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t 
     k.id = k.first_partition = k.node_count = 0;
     k.has_stores = false;
     k.feed_ms = k.feed_version = 0;
-    k.database = 0;
+    k.database = k.former_database = k.based_on = 0;
     k.is_protected = k.allows_flushall = false;
     if (k.replicas == 0) k.replicas = KV_REPLICAS_DEFAULT;
     if (k.target.replicas == 0) k.target = replication_of(&k);

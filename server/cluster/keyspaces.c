@@ -6,6 +6,8 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/commands/entry_rules.h"
+#include "server/core/feature.h"
 #include "server/net/peer_codec.h"
 
 /* Rows are few and change seldom, so every change reads them all: there is one way to know something, also
@@ -16,6 +18,7 @@ struct keyspaces {
     uint32_t count, next_id;
     uint64_t directory; /* index of the entry that changed it last */
     bool known;         /* from a replica of partition 0, or told */
+    bool is_confirmed;  /* it has matched partition 0 since the start, and has not gone back since */
     const struct kv_keyspace *databases[KV_DATABASE_MAX + 1]; /* by number: each command on one asks */
 };
 
@@ -104,6 +107,7 @@ static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
 static void take_over(struct worker *w, const struct keyspaces *fresh)
 {
     struct keyspaces *k = w->keyspaces;
+    if (fresh->directory < k->directory) k->is_confirmed = false;
     kv_arena_free(&k->memory);
     k->memory = fresh->memory;
     k->list = fresh->list;
@@ -264,6 +268,21 @@ const struct kv_keyspace *keyspaces_of_database(const struct worker *w, uint32_t
 {
     const struct keyspaces *k = w->keyspaces;
     return number <= KV_DATABASE_MAX ? k->databases[number] : kv_database_holder(number, k->list, k->count);
+}
+
+bool keyspaces_may_have_settings(const struct worker *w)
+{
+    return !feature_is_known(w) || w->feature_floor >= ENTRY_KEYSPACE_SETTINGS;
+}
+
+void keyspaces_confirm(struct worker *w)
+{
+    w->keyspaces->is_confirmed = true;
+}
+
+bool keyspaces_trust_numbers(const struct worker *w)
+{
+    return w->keyspaces->is_confirmed || !keyspaces_may_have_settings(w);
 }
 
 bool keyspaces_is_gone(const struct worker *w, uint32_t id)

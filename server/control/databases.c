@@ -7,6 +7,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/entry_rules.h"
+#include "server/core/feature.h"
 #include "server/request/request.h"
 
 enum { POLL_MS = 10, POLLS_PER_ATTEMPT = 100 };
@@ -128,10 +129,11 @@ static void look_up(struct request *r, uint32_t number, const char *name)
     const struct kv_keyspace *k =
         number != 0 ? keyspaces_of_database(r->w, number) : keyspaces_named(r->w, r->body.args[0]);
     bool writes = is_use(r, DATABASE_USE_WRITE);
+    bool creates = writes || is_use(r, DATABASE_USE_READ) || feature_level(r->w) < ENTRY_KEYSPACE_SETTINGS;
     if (k != NULL) finish(r, k->id);
     else if (number == 0 || number > KV_DATABASE_MAX || is_use(r, DATABASE_USE_FIND)) finish(r, 0);
     else if (!request_may_use_database(r, number, writes)) refuse_right(r, name);
-    else if (writes || is_use(r, DATABASE_USE_READ)) create_or_poll(r, name);
+    else if (creates) create_or_poll(r, name);
     else finish(r, 0);
 }
 

@@ -28,6 +28,8 @@ struct control {
     uint64_t regrow_ns; /* no look before this */
     uint32_t regrowing; /* open requests */
 
+    bool is_releasing; /* numbers.c has a request open */
+
     /* register.c */
     uint64_t seed_ns; /* not asked for the first rows before this */
     bool seeding;

@@ -119,6 +119,7 @@ struct gate_services {
     uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
     uint32_t (*database)(void *node, uint32_t number);      /* likewise by the number of SELECT, or it is unsure */
     uint32_t (*database_of)(void *node, uint32_t keyspace); /* that number, or KV_DATABASE_NONE */
+    bool (*ids_are_numbers)(void *node); /* a new keyspace would inherit its id as its number. May be NULL: no */
     bool (*has_transactions)(void *node, uint32_t keyspace); /* may be NULL: never */
     const struct kv_keyspace *(*ap_keyspace)(void *node, uint32_t id); /* NULL: it is no AP keyspace. May be NULL */
     void (*checkpoint)(void *node); /* begins one, or one more behind that under way */

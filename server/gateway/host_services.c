@@ -1,5 +1,7 @@
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
+#include "server/commands/entry_rules.h"
+#include "server/core/feature.h"
 #include "server/gateway/auth.h"
 #include "server/gateway/host_impl.h"
 #include "server/net/peer.h"
@@ -101,12 +103,16 @@ static bool has_transactions(void *node, uint32_t keyspace)
     return k == NULL || k->mode != KV_MODE_AP;
 }
 
-/* A node that has just started may hold an old list, in which a named keyspace has a number that it has since lost. */
 static uint32_t database(void *node, uint32_t number)
 {
     const struct worker *w = node;
     const struct kv_keyspace *k = keyspaces_of_database(w, number);
-    return k != NULL && (w->routing->catalog.has_passed || kv_is_plain_database(k)) ? k->id : 0;
+    return k != NULL && (keyspaces_trust_numbers(w) || kv_is_plain_database(k)) ? k->id : 0;
+}
+
+static bool ids_are_numbers(void *node)
+{
+    return feature_is_known(node) && feature_level(node) < ENTRY_KEYSPACE_SETTINGS;
 }
 
 static uint32_t database_of(void *node, uint32_t keyspace)
@@ -135,6 +141,7 @@ void host_services_init(struct host *h)
                                          .keyspace = keyspace_named,
                                          .database = database,
                                          .database_of = database_of,
+                                         .ids_are_numbers = ids_are_numbers,
                                          .has_transactions = has_transactions,
                                          .ap_keyspace = ap_keyspace,
                                          .checkpoint = checkpoint,

@@ -72,6 +72,8 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.lost_channels = beat->lost_channels;
     p.has_floor_ms = beat->floor_ms != 0;
     p.floor_ms = beat->floor_ms;
+    p.has_directory = beat->directory != 0;
+    p.directory = beat->directory;
     put_field(b, FIELD_BEAT, &p.base);
 }
 
@@ -309,7 +311,7 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
         struct peer_beat beat = {b->sequence,   b->answers,       b->wall_ms,  b->birthmark, b->full,
                                  b->stopping,   b->level,         b->prepared, b->bootstrap, b->founded_as,
                                  b->compacting, b->confirmed_ms,  b->version,  b->backup_ms, b->slow,
-                                 b->reaches,    b->lost_channels, b->floor_ms};
+                                 b->reaches,    b->lost_channels, b->floor_ms, b->directory};
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)

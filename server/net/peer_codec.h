@@ -17,7 +17,7 @@ struct peer_beat {
     uint64_t backup_ms;
     bool slow;
     uint64_t reaches, lost_channels;
-    uint64_t floor_ms;
+    uint64_t floor_ms, directory;
 };
 enum { PEER_FIELD_RAFT = 1, PEER_FIELD_SNAPSHOT = 4, PEER_FIELD_QUORUM = 100 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

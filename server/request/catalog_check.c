@@ -4,6 +4,8 @@
 #include "server/cluster/keyspaces.h"
 #include "server/request/request.h"
 
+#define FLUSH_DOUBT "a flush needs the current list of keyspaces, which this node could not get from partition 0"
+
 static bool knows_all(const struct worker *w, struct kv_slice listing)
 {
     struct kv_arena arena = {0};
@@ -24,6 +26,7 @@ static void listed(struct request *r, const struct kv_reply *reply)
     assert(c->is_open);
     c->is_open = false;
     if (reply->err != KV_OK || !knows_all(r->w, reply->value)) return;
+    keyspaces_confirm(r->w);
     c->has_passed = true;
     c->passed_ns = c->opened_ns;
     if (c->is_awaited) request_wake(r->w);
@@ -62,7 +65,9 @@ bool catalog_await(struct request *r)
         r->phase = KV_PHASE_ROUTE;
         r->partition = 0;
         return true;
-    case CATALOG_IN_DOUBT: request_fail(r, KV_LOADING, CATALOG_DOUBT); break;
+    case CATALOG_IN_DOUBT:
+        request_fail(r, KV_LOADING, kv_op_has(r->body.op, KV_CMD_FLUSH) ? FLUSH_DOUBT : CATALOG_DOUBT);
+        break;
     case CATALOG_PENDING:
         w->routing->catalog.is_awaited = true;
         r->partition = UINT32_MAX;

@@ -143,6 +143,7 @@ static void part_send(struct fan_part *p)
     }
     r->done = part_done;
     r->owner = p;
+    r->is_guarded = f->parent->is_guarded;
     struct kv_request *b = &r->body;
     uint64_t now = env_now_ns(f->w->env), deadline = f->parent->deadline_ns;
     uint64_t left = deadline > now ? deadline - now : 1;

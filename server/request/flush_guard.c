@@ -108,6 +108,7 @@ static void part_send(struct flush_all *f, enum kv_op op, uint32_t keyspace)
     }
     part->done = part_done;
     part->owner = f;
+    part->is_guarded = true;
     f->open++;
     request_start(part);
 }
@@ -189,6 +190,16 @@ static uint32_t keyspace_of(const struct kv_request *q)
     return names_key ? kv_key_keyspace(q->args[0]) : q->keyspace;
 }
 
+/* (1). False: the request waits, or has been refused. */
+static bool knows_protection(struct request *r)
+{
+    if (r->is_guarded || r->body.hops > 0 || !keyspaces_may_have_settings(r->w)) return true;
+    if (keyspaces_is_ap(r->w, r->body.keyspace)) return true; /* no flush runs there */
+    if (!catalog_await(r)) return false;
+    r->is_guarded = true;
+    return true;
+}
+
 static bool guard(struct request *r, bool is_flushall)
 {
     struct worker *w = r->w;
@@ -196,6 +207,7 @@ static bool guard(struct request *r, bool is_flushall)
         request_absent(r);
         return true;
     }
+    if (!knows_protection(r)) return true;
     const struct kv_keyspace *own = keyspaces_find(w, r->body.keyspace);
     if (own == NULL) return false; /* the router waits for it, or refuses */
     if (refuse_protected(r, own) || refuse_protected(r, keyspaces_find(w, keyspace_of(&r->body)))) return true;

@@ -4,7 +4,8 @@
 
 /* What a flush may delete. op_handler.refuse of every operation with KV_CMD_FLUSH.
  *
- * (1) No flush of a protected keyspace starts. The node that takes it and each partition's leader both check.
+ * (1) No flush of a protected keyspace starts. The node that takes it may have missed the protection, so it first
+ *     compares its list with partition 0.
  * (2) FLUSHALL in `default` or dbN succeeds only if it leaves all of these empty. Those that it may not flush are
  *     counted first, and if one has keys it is refused with nothing deleted. It never touches another named keyspace.
  *

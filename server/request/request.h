@@ -48,6 +48,7 @@ struct request {
     bool internal;         /* asked by the node itself: may use the system keyspace and what only nodes may write */
     bool is_in_line;       /* FORWARDED: a write, counted in its partition's line */
     bool wants_leader : 1; /* a read at a level that any replica serves, and the one asked could not */
+    bool is_guarded : 1;   /* of a flush, or a part of one: the list of keyspaces was current (flush_guard.h) */
     bool is_admitted : 1;  /* counted by limit.service_rate: its answer has a turn (pace.h) */
     bool is_unrepeatable : 1; /* a write without a dedup record: if its link breaks, its outcome stays unknown */
     bool is_warmed : 1;       /* it has waited for its cold rows (quorum/cold.c) */

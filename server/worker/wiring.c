@@ -14,6 +14,7 @@
 #include "server/control/databases.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
+#include "server/control/numbers.h"
 #include "server/control/place.h"
 #include "server/control/removal.h"
 #include "server/control/state.h"
@@ -104,6 +105,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
     [KV_OP_KSCREATE] = {.refuse = refuse_create, .before_propose = place_before_create},
     [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
+    [KV_OP_KSSET] = {.before_propose = numbers_before_set},
 };
 
 static const struct routers routers = {
@@ -142,6 +144,7 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
     health_fill_beat(to->p->w, beat);
     compact_fill_beat(to->p->w, beat);
     monitor_fill_beat(to->p->w, beat);
+    numbers_fill_beat(to->p->w, beat);
 }
 
 static const struct link_events link_events = {

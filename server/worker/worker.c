@@ -20,6 +20,7 @@
 #include "server/control/coordinator.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
+#include "server/control/numbers.h"
 #include "server/control/place.h"
 #include "server/control/regrow.h"
 #include "server/control/state.h"
@@ -298,6 +299,7 @@ static void tick(struct env_timer *t)
     coordinator_tick(w, now);
     place_tick(w, now);
     regrow_tick(w, now);
+    numbers_tick(w, now);
     peers_tick(w->peers, now);
     access_tick(w, now);
     changes_tick(w, now);

@@ -92,6 +92,24 @@ create carts
 create db3
 k put order 1 --keyspace orders
 expect "an id is a number, unless dbN exists" "1 OK OK" "$(lines 2 'GET order') $(lines 3 'SET n 3') $(lines 0 'SET n 0')"
+expect "SELECT creates its database, so that no later keyspace inherits the number" "OK 1" \
+    "$(lines 0 'SELECT 6') $(kvctl keyspace list -o raw | grep -c db6)"
+create sixth
+k put order 1 --keyspace sixth
+expect "a flush there spares it" "OK 1" "$(lines 6 FLUSHDB) $(kvctl dbsize --keyspace sixth -o raw)"
+mkfifo "$T/commands"
+cli -n 6 <"$T/commands" >"$T/replies" &
+client=$!
+started="$started $client"
+exec 7>"$T/commands"
+echo DBSIZE >&7
+until_ok 10 test -s "$T/replies" || die "no reply"
+k keyspace drop db6 --yes db6
+echo FLUSHDB >&7
+exec 7>&-
+wait $client
+expect "an open connection does not fall back to it" 1 "$(kvctl dbsize --keyspace sixth -o raw)"
+k keyspace drop sixth --yes sixth
 says "new settings wait" "upgrade finalize" "$(kvctl keyspace alter orders --protect 2>&1)"
 says "also at creation" "upgrade finalize" "$(kvctl keyspace create late --database 9 2>&1)"
 k backup create "$T/old"

@@ -142,6 +142,33 @@ static bool births_check(const struct cluster *c, struct node *n, char *why, siz
     return true;
 }
 
+/* No member resolves a number to a keyspace from which, as another node knows, it has been released. */
+static bool numbers_check(const struct cluster *c, const struct worker *w, char *why, size_t why_size)
+{
+    uint32_t count, others;
+    uint64_t version, theirs;
+    if (!keyspaces_may_have_settings(w) || !keyspaces_trust_numbers(w)) return true;
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &version);
+    for (uint32_t i = 1; i <= c->o.nodes; i++) {
+        const struct worker *other = node_of(c, i)->worker;
+        if (other == NULL) continue;
+        (void)keyspaces_all(other, &others, &theirs);
+        const struct nodes_entry *member = theirs > version ? nodes_find(other, w->node_id) : NULL;
+        if (member == NULL || member->state == KV_NODE_REMOVED) continue;
+        for (const struct kv_keyspace *k = all; k < all + count; k++) {
+            const struct kv_keyspace *later = keyspaces_find(other, k->id);
+            uint32_t number = keyspaces_database(w, k->id);
+            if (number == KV_DATABASE_NONE || later == NULL || kv_database_is_inherited(later)) continue;
+            if (later->database == k->database || later->database == number || later->former_database == number)
+                continue;
+            (void)snprintf(why, why_size, "node %u takes database %u for keyspace %u, which has released it",
+                           w->node_id, number, k->id);
+            return false;
+        }
+    }
+    return true;
+}
+
 bool cluster_check(struct cluster *c, char *why, size_t why_size)
 {
     if (!ownership_check(c, why, why_size)) return false;
@@ -162,7 +189,7 @@ bool cluster_check(struct cluster *c, char *why, size_t why_size)
         void *g;
         while (kv_map_next(&n->worker->groups, &cursor, &id, &g))
             if (!group_check(c, n, g, why, why_size) || !role_check(c, n, g, false, why, why_size)) return false;
-        if (!jobs_check(c, n, why, why_size)) return false;
+        if (!jobs_check(c, n, why, why_size) || !numbers_check(c, n->worker, why, why_size)) return false;
     }
     return true;
 }

@@ -257,7 +257,8 @@
 #define KV_TABLE_DATABASES(X) \
     /* server/control/databases.h */ \
     X(KVDATABASE, 240, R, 1, 2, 0, 0, 0, none, NONE, 2, WRITE_ALL, OWN, SAMPLED) \
-    /* name, then DATABASE number|none, PROTECT ON|OFF or, of `default`, FLUSHALL ON|OFF; the encoded Keyspace */ \
+    /* name, then DATABASE number|none, PROTECT ON|OFF, FLUSHALL ON|OFF (of `default`), or RELEASE and the version \
+     * of the catalog that all nodes have, which frees its former number; the encoded Keyspace */ \
     X(KSSET, 241, W, 3, 3, 1, 1, 1, ksset, NONE, 5, ADMIN_BY_NAME, CATALOG, OF_KEYSPACES, AUDIT)
 
 /* Waiting for keys. */

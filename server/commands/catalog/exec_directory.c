@@ -347,14 +347,30 @@ static bool check_place(struct exec *x, struct kv_keyspace *k)
     return true;
 }
 
+static bool retire(struct exec *x, const struct kv_keyspace *k, bool force, bool has_job, struct kv_arena *arena);
+
+/* A restore replaces an AP keyspace by an empty one. Since that is one entry, its name and its number are never free,
+ * and its rights stay. */
+static bool check_replaced(struct exec *x, const struct exec_entry *e, uint32_t id, struct kv_arena *arena,
+                           struct kv_keyspace *old)
+{
+    if (kv_keyspace_decode(e->value.payload, arena, old) != KV_OK) x->failed = KV_CORRUPT;
+    if (x->failed != KV_OK) return false;
+    return old->id == id ||
+           exec_deny(x, KV_CONDITION,
+                     "keyspace '%.*s' is there; next: kvctl keyspace show %.*s, or choose another name",
+                     SHOWN(old->name), SHOWN(old->name));
+}
+
 static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *arena)
 {
-    struct kv_keyspace k = {0};
+    struct kv_keyspace k = {0}, old = {0};
     struct exec_entry e, names;
     uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
     uint32_t count = 0, given;
     if (!wanted(x, a, arena, &k) || !exec_load(x, exec_keyspace_row(k.name, row), &e)) return;
     uint64_t feed_ms = k.feed_ms;
+    uint32_t replaced_id = entry_has(x, ENTRY_KEYSPACE_SETTINGS) ? k.based_on : 0;
     k.feed_ms = k.feed_version = 0;
     k.based_on = k.former_replicas = 0;
     k.alters_feed = k.alters_layout = k.alters_strict = false;
@@ -363,11 +379,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (!entry_has(x, ENTRY_REGROWTH)) k.target = (struct kv_replication){0};
     if (!exec_feed_set(x, &k, feed_ms)) return;
     if (!is_place(x) || !check_place(x, &k) || !directory_check_quorums(x, NULL, &k)) return;
-    if (e.live) {
-        exec_deny(x, KV_CONDITION, "keyspace '%.*s' is there; next: kvctl keyspace show %.*s, or choose another name", SHOWN(k.name),
-                  SHOWN(k.name));
-        return;
-    }
+    if (e.live && !check_replaced(x, &e, replaced_id, arena, &old)) return;
     if (!settings_before_create(x, &k, arena)) return;
     if (!load_number(x, EXEC_ROW_KEYSPACE, EXEC_KEYSPACE_FIRST, &k.id) ||
         !load_number(x, EXEC_ROW_PARTITION, 0, &given) ||
@@ -375,10 +387,11 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
         return;
     struct kv_slice rest = names.live ? names.value.payload : kv_slice(NULL, 0), text = rest, name = {0};
     while (exec_names_next(&rest, &name)) count++;
-    if (count >= KV_KEYSPACES_MAX) {
+    if (count >= KV_KEYSPACES_MAX && !e.live) {
         exec_deny(x, KV_CONDITION, "there are %u keyspaces, the limit; next: kvctl keyspace drop one", count);
         return;
     }
+    if (e.live && !retire(x, &old, true, true, arena)) return;
     k.first_replicas = entry_has(x, ENTRY_AP_QUORUM_RULES) && k.has_stores ? (uint8_t)k.replicas : 0;
     k.first_partition = given + KV_PARTITIONS_DEFAULT + 1;
     if (!number_buckets(x, &k, arena) || (!k.has_stores && !bear(x, &k))) return; /* place.c */
@@ -388,7 +401,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     else exec_put(x, &e.key, kv_buf_slice(&bytes), 0, 0);
     put_number(x, EXEC_ROW_KEYSPACE, k.id + 1);
     put_number(x, EXEC_ROW_PARTITION, given + k.partitions);
-    directory_put_names(x, text, kv_slice(NULL, 0), k.name);
+    directory_put_names(x, text, k.name, k.name);
     kv_buf_free(&bytes);
     directory_reply(x, &k);
 }
@@ -456,21 +469,33 @@ static bool end_jobs(struct exec *x, struct exec_board *b, uint32_t keyspace, bo
     return true;
 }
 
+/* What the end of a keyspace does to other rows than its own. */
+static bool retire(struct exec *x, const struct kv_keyspace *k, bool force, bool has_job, struct kv_arena *arena)
+{
+    struct exec_board b;
+    struct kv_job j = {.kind = KV_JOB_DROP,
+                       .keyspace = k->id,
+                       .name = k->name,
+                       .unit = kv_str("replicas"),
+                       .reason = kv_str("asked for")};
+    if (!settings_before_drop(x, k, arena) || !exec_board_load(x, &b)) return false;
+    uint32_t open_before = b.open_count;
+    if (!end_jobs(x, &b, k->id, force, arena) || (has_job && !exec_job_open(x, &b, &j))) return false;
+    return (!has_job && b.open_count == open_before) || exec_board_put(x, &b);
+}
+
 /* All in one entry: whoever applies it knows that the partitions are to go, and an id below the next
  * that has no row is never heard of again. Without JOB it is as it was before there were jobs: so stand entries in old logs. */
 static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv_arena *arena)
 {
     struct exec_entry e, names;
-    struct exec_board b;
     struct kv_keyspace k;
     if (kv_slice_eq(a[0], exec_keyspace_default.name) || kv_slice_eq(a[0], kv_str("system"))) {
         exec_deny(x, KV_CONDITION, "keyspace '%.*s' cannot be dropped; next: FLUSHDB deletes all keys of `default`",
                   SHOWN(a[0]));
         return;
     }
-    bool ends_rights = entry_has(x, ENTRY_DROPPED_RIGHTS);
-    bool is_restored = n == 2 && ends_rights && exec_word(a[1], "RESTORE"); /* like FORCE, but its rights stay */
-    bool force = is_restored || (n == 2 && exec_word(a[1], "FORCE"));
+    bool force = n == 2 && exec_word(a[1], "FORCE");
     if (n == 2 && !force && !exec_word(a[1], "JOB")) {
         exec_deny(x, KV_BAD_ARGUMENT, "KSDROP name [JOB | FORCE]");
         return;
@@ -480,13 +505,8 @@ static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv
         x->failed = KV_CORRUPT;
         return;
     }
-    struct kv_job j = {.kind = KV_JOB_DROP, .keyspace = k.id, .name = k.name, .unit = kv_str("replicas"), .reason = kv_str("asked for")};
-    uint32_t open_before;
-    if (!settings_before_drop(x, &k, arena) || !exec_board_load(x, &b)) return;
-    open_before = b.open_count;
-    if (!end_jobs(x, &b, k.id, force, arena) || (n == 2 && !exec_job_open(x, &b, &j))) return;
-    if ((n == 2 || b.open_count != open_before) && !exec_board_put(x, &b)) return;
-    if (ends_rights && !is_restored && !exec_access_end_grants(x, a[0])) return;
+    if (!retire(x, &k, force, n == 2, arena)) return;
+    if (entry_has(x, ENTRY_DROPPED_RIGHTS) && !exec_access_end_grants(x, a[0])) return;
     exec_delete(x, &e.key);
     directory_put_names(x, names.live ? names.value.payload : kv_slice(NULL, 0), a[0], kv_slice(NULL, 0));
     resp_put_bulk(x->reply, e.value.payload);

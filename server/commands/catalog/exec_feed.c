@@ -34,6 +34,7 @@ bool exec_feed_keep(struct exec *x, struct kv_slice current, struct kv_slice row
         next.layout = now.layout;
         next.strict = now.strict;
         next.database = now.database;
+        next.former_database = now.former_database;
         next.is_protected = now.is_protected;
         next.allows_flushall = now.allows_flushall;
         kv_keyspace_encode(&next, out);

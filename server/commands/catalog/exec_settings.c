@@ -1,3 +1,4 @@
+#include "client/base/text.h"
 #include "client/wire/database.h"
 #include "server/commands/catalog/exec_directory_impl.h"
 
@@ -43,6 +44,12 @@ static bool put_keyspace(struct exec *x, const struct kv_keyspace *k)
     return ok;
 }
 
+static bool refuse_unreleased(struct exec *x, uint32_t number)
+{
+    return exec_deny(x, KV_CONDITION, "database %u was given up, but not every node knows yet; next: kvctl status",
+                     number);
+}
+
 /* `k->database` is what it asks for. */
 static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena)
 {
@@ -54,6 +61,9 @@ static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_
     if (k->database > KV_DATABASE_NUMBER_MAX)
         return exec_deny(x, KV_BAD_ARGUMENT, "a database number is from 1 to %d", KV_DATABASE_NUMBER_MAX);
     if (!catalog_load(x, arena, &all)) return false;
+    for (const struct kv_keyspace *other = all.list; other < all.list + all.count; other++)
+        if (other->former_database == k->database && !kv_slice_eq(other->name, k->name))
+            return refuse_unreleased(x, k->database);
     const struct kv_keyspace *holder = kv_database_holder(k->database, all.list, all.count);
     if (holder == NULL || kv_slice_eq(holder->name, k->name)) return true;
     if (kv_is_plain_database(holder))
@@ -66,6 +76,7 @@ static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_
 bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_arena *arena)
 {
     k->allows_flushall = false;
+    k->former_database = 0;
     if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS)) {
         k->database = 0;
         k->is_protected = false;
@@ -99,16 +110,43 @@ static bool parse_switch(struct exec *x, struct kv_slice word, bool *out)
     return *out || exec_word(word, "OFF") || exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not ON or OFF", SHOWN(word));
 }
 
+/* Rule (4) of database.h. A keyspace may take its own former number back at once. */
+static bool renumber(struct exec *x, struct kv_keyspace *k, struct kv_slice word, struct kv_arena *arena)
+{
+    struct catalog all;
+    if (!catalog_load(x, arena, &all)) return false;
+    uint32_t before = kv_database_of(k, all.list, all.count);
+    if (!kv_database_parse(word, &k->database))
+        return exec_deny(x, KV_BAD_ARGUMENT, "a database number is from 1 to %d, or none", KV_DATABASE_NUMBER_MAX);
+    if (!check_number(x, k, arena)) return false;
+    if (k->former_database == k->database) k->former_database = 0;
+    if (before == k->database || before == KV_DATABASE_NONE) return true;
+    if (k->former_database != 0) return refuse_unreleased(x, k->former_database);
+    k->former_database = before;
+    return true;
+}
+
+/* All nodes have the catalog of `version`, as keyspaces_all() counts. That says nothing of a later change. */
+static bool release(struct exec *x, struct kv_keyspace *k, struct kv_slice version)
+{
+    struct exec_entry names;
+    uint64_t known;
+    if (!kv_parse_u64(version, &known)) return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no version", SHOWN(version));
+    if (!exec_load(x, kv_str(EXEC_ROW_NAMES), &names)) return false;
+    if (names.live && names.value.version_index >= known) return exec_deny(x, KV_CONDITION, "the catalog has changed");
+    k->former_database = 0;
+    return true;
+}
+
 static bool change(struct exec *x, struct kv_keyspace *k, const struct kv_slice *a, struct kv_arena *arena)
 {
     if (exec_word(a[1], "PROTECT")) return parse_switch(x, a[2], &k->is_protected);
     if (exec_word(a[1], "FLUSHALL") && k->id != KV_KEYSPACE_DEFAULT)
         return exec_deny(x, KV_BAD_ARGUMENT, "the reach of FLUSHALL is a setting of keyspace 'default'");
     if (exec_word(a[1], "FLUSHALL")) return parse_switch(x, a[2], &k->allows_flushall);
-    if (!exec_word(a[1], "DATABASE")) return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no setting", SHOWN(a[1]));
-    if (!kv_database_parse(a[2], &k->database))
-        return exec_deny(x, KV_BAD_ARGUMENT, "a database number is from 1 to %d, or none", KV_DATABASE_NUMBER_MAX);
-    return check_number(x, k, arena);
+    if (exec_word(a[1], "DATABASE")) return renumber(x, k, a[2], arena);
+    if (exec_word(a[1], "RELEASE")) return release(x, k, a[2]);
+    return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no setting", SHOWN(a[1]));
 }
 
 void exec_ksset(struct exec *x, const struct kv_slice *a, uint32_t n)

@@ -7,6 +7,8 @@
 #include "client/wire/resp.h"
 #include "server/backup/ap_merge.h"
 #include "server/backup/restore_plan.h"
+#include "server/commands/entry_rules.h"
+#include "server/core/feature.h"
 #include "server/quorum/ap.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/swarm_impl.h"
@@ -622,6 +624,14 @@ static void emptied(struct rounds *r)
 static void restore_begin(struct rounds *r)
 {
     bool recreates = restore_step_for(&r->keyspace) == RESTORE_RECREATE;
+    const struct worker *w = cluster_worker(r->x->cluster, 1);
+    if (recreates && w != NULL && feature_level(w) >= ENTRY_KEYSPACE_SETTINGS) {
+        struct kv_keyspace wanted = restore_definition(&r->keyspace, r->keyspace.replicas);
+        wanted.based_on = r->keyspace.id;
+        if (r->client_count > KEYSPACES_MAX) give_up(r);
+        else create_send(r, &wanted);
+        return;
+    }
     r->count = 0;
     if (recreates) {
         struct errand *e = errand_add(r, KV_OP_KSDROP, 2);

@@ -66,9 +66,10 @@ static int keyspace_empty(const struct restore *r, const struct restore_item *it
     if (code != EXIT_OK || step == RESTORE_CREATE) return code;
     if (item->present->is_protected) return EXIT_OK; /* the plan found it empty */
     if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
-    struct kv_slice how = kv_str(r->has_settings ? "RESTORE" : "FORCE"); /* either keeps its rights */
-    code = command(k, KV_OP_KSDROP, (struct kv_slice[]){item->wanted.name, how}, 2, &result);
-    return code == EXIT_OK ? keyspace_define(k, KV_OP_KSCREATE, &item->wanted) : code;
+    struct kv_keyspace wanted = item->wanted;
+    if (r->has_settings) wanted.based_on = item->present->id; /* in one step, or a write could take its number */
+    else code = command(k, KV_OP_KSDROP, (struct kv_slice[]){wanted.name, kv_str("FORCE")}, 2, &result);
+    return code == EXIT_OK ? keyspace_define(k, KV_OP_KSCREATE, &wanted) : code;
 }
 
 static int feed_restore(struct kvctl *k, const struct restore_item *item)

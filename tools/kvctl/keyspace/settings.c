@@ -1,6 +1,9 @@
 #include "tools/kvctl/keyspace/settings.h"
 
+#include <time.h>
+
 #include "tools/kvctl/data/feed.h"
+#include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
@@ -26,12 +29,36 @@ int settings_confirm(struct kvctl *k, const struct kv_keyspace *wanted, const st
     return EXIT_CONDITION;
 }
 
+/* Waits until the number that the keyspace has given up, if any, is free. */
+static int release_await(struct kvctl *k, struct kv_slice name)
+{
+    uint64_t deadline_ms = kvctl_now_ms() + k->timeout_ms;
+    for (;;) {
+        struct kv_arena arena = {0};
+        struct kv_keyspace *list;
+        uint32_t count, former = 0;
+        int code = keyspaces_read(k, &arena, &list, &count);
+        for (uint32_t i = 0; code == EXIT_OK && i < count; i++)
+            if (kv_slice_eq(list[i].name, name)) former = list[i].former_database;
+        kv_arena_free(&arena);
+        if (former == 0) return code;
+        if (kvctl_now_ms() >= deadline_ms) {
+            kvctl_say(k, "it is changed, but database %u stays reserved until every node knows; next: kvctl status",
+                      former);
+            return EXIT_NO_QUORUM;
+        }
+        (void)nanosleep(&(struct timespec){.tv_nsec = 20000000}, NULL);
+    }
+}
+
 int settings_set(struct kvctl *k, struct kv_slice name, const char *setting, const char *value)
 {
     struct kv_result r;
     struct kv_slice args[] = {name, kv_str(setting), kv_str(value)};
     if (kv_command(k->kv, KV_OP_KSSET, args, 3, &r) != KV_OK) return kvctl_fail(k, &r);
-    return keyspace_await_catalog(k, r.version.index + 1);
+    uint64_t version = r.version.index + 1;
+    int code = strcmp(setting, "DATABASE") == 0 ? release_await(k, name) : EXIT_OK;
+    return code == EXIT_OK ? keyspace_await_catalog(k, version) : code;
 }
 
 static int given_count(const struct args *a)

@@ -15,7 +15,7 @@ int settings_confirm(struct kvctl *k, const struct kv_keyspace *wanted, const st
 /* keyspace alter */
 bool settings_are_given(const struct args *a);
 int settings_alter(struct kvctl *k, const struct args *a, const char *name);
-/* Sends KSSET, and waits until every node that answers knows. */
+/* Sends KSSET, and waits until every node that answers knows, and a former number is free. */
 int settings_set(struct kvctl *k, struct kv_slice name, const char *setting, const char *value);
 
 void settings_json(struct kv_json *json, const struct kv_keyspace *s, uint32_t database);

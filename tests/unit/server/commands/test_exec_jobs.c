@@ -338,6 +338,49 @@ START_TEST(number_and_protection_outlast_a_cancelled_alteration)
 }
 END_TEST
 
+static enum kv_err set_of(const char *name, const char *setting, const char *value)
+{
+    return system_run(KV_OP_KSSET, (struct kv_slice[]){kv_str(name), kv_str(setting), kv_str(value)}, 3);
+}
+
+START_TEST(a_number_that_is_given_up_waits_for_its_release)
+{
+    seed();
+    m.exec.feature = ENTRY_KEYSPACE_SETTINGS;
+    struct kv_keyspace k = {.name = kv_str("users"), .kind = KV_KEY_HASH, .database = 9};
+    struct kv_keyspace db9 = {.name = kv_str("db9"), .kind = KV_KEY_HASH};
+    ck_assert_int_eq(with_keyspace(KV_OP_KSCREATE, &k), KV_OK);
+    ck_assert_int_eq(set_of("users", "DATABASE", "8"), KV_OK);
+    refused(with_keyspace(KV_OP_KSCREATE, &db9), KV_CONDITION, "database 9 was given up");
+    refused(set_of("users", "DATABASE", "7"), KV_CONDITION, "database 9 was given up");
+    refused(set_of("users", "RELEASE", "0"), KV_CONDITION, "the catalog has changed");
+    ck_assert_int_eq(set_of("users", "DATABASE", "9"), KV_OK);
+    ck_assert_uint_eq(users().former_database, 8);
+    ck_assert_int_eq(set_of("users", "DATABASE", "8"), KV_OK);
+    ck_assert_int_eq(set_of("users", "RELEASE", "1000000"), KV_OK);
+    ck_assert_int_eq(with_keyspace(KV_OP_KSCREATE, &db9), KV_OK);
+}
+END_TEST
+
+START_TEST(a_creation_replaces_only_the_unprotected_keyspace_that_it_names)
+{
+    seed();
+    struct kv_keyspace k = {.name = kv_str("users"), .kind = KV_KEY_HASH};
+    m.exec.feature = ENTRY_KEYSPACE_SETTINGS - 1;
+    ck_assert_int_eq(with_keyspace(KV_OP_KSCREATE, &k), KV_OK);
+    k.based_on = keyspace_told().id;
+    refused(with_keyspace(KV_OP_KSCREATE, &k), KV_CONDITION, "is there");
+    m.exec.feature = ENTRY_KEYSPACE_SETTINGS;
+    ck_assert_int_eq(set_of("users", "PROTECT", "ON"), KV_OK);
+    refused(with_keyspace(KV_OP_KSCREATE, &k), KV_CONDITION, "is protected");
+    ck_assert_int_eq(set_of("users", "PROTECT", "OFF"), KV_OK);
+    k.database = k.based_on;
+    ck_assert_int_eq(with_keyspace(KV_OP_KSCREATE, &k), KV_OK);
+    ck_assert(users().id > k.based_on && users().database == k.database);
+    refused(with_keyspace(KV_OP_KSCREATE, &k), KV_CONDITION, "is there");
+}
+END_TEST
+
 /* It has no row until then. */
 START_TEST(default_is_altered_like_any_other)
 {
@@ -539,6 +582,8 @@ int main(void)
     tcase_add_test(tc, a_sagas_key_holds_in_its_keyspaces);
     tcase_add_test(tc, an_alteration_is_a_job);
     tcase_add_test(tc, number_and_protection_outlast_a_cancelled_alteration);
+    tcase_add_test(tc, a_number_that_is_given_up_waits_for_its_release);
+    tcase_add_test(tc, a_creation_replaces_only_the_unprotected_keyspace_that_it_names);
     tcase_add_test(tc, default_is_altered_like_any_other);
     tcase_add_test(tc, labels_come_with_stable_numbers);
     tcase_add_test(tc, a_drop_waits_for_jobs_that_people_asked_for);

@@ -277,8 +277,10 @@ START_TEST(rights_end_with_their_keyspace)
     begin(1);
     EDIT("add shop %s - admin orders - read carts", pw);
     for (int is_restored = 1; is_restored >= 0; is_restored--) {
-        drop(is_restored ? "KSDROP orders RESTORE" : "KSDROP orders JOB");
-        create("orders");
+        struct kv_keyspace k = {.name = kv_str("orders"), .kind = KV_KEY_HASH, .based_on = is_restored ? orders : 0};
+        if (!is_restored) drop("KSDROP orders JOB");
+        define_keyspace(KV_OP_KSCREATE, &k);
+        ck_assert_uint_gt(defaults.keyspace, orders);
         redis_open(&one, "shop", "orders");
         ck_assert_int_eq(redis_text(&one, "GET here"), is_restored ? SERVED : DENIED);
         socket_close(&one);
