@@ -163,11 +163,9 @@ static bool value_decode(struct kv_slice key, struct kv_slice *value, bool needs
     if (row == NULL) return false;
     uint8_t *payload = row + VALUE_HEADER_BYTES + r.value.long_key.size;
     if (r.value.long_key.size > 0) memcpy(row + VALUE_HEADER_BYTES, r.value.long_key.data, r.value.long_key.size);
-    if (r.payload_bytes != r.value.payload.size) {
-        if (!expand(r.value.payload, payload, r.payload_bytes)) memset(payload, 0, r.payload_bytes);
-    } else if (r.value.payload.size > 0) {
-        memcpy(payload, r.value.payload.data, r.payload_bytes);
-    }
+    assert(r.value.payload.data != NULL); /* the whole row was parsed */
+    if (r.payload_bytes == r.value.payload.size) memcpy(payload, r.value.payload.data, r.payload_bytes);
+    else if (!expand(r.value.payload, payload, r.payload_bytes)) memset(payload, 0, r.payload_bytes);
     if (is_cut) value_header_write(key, &r.value, row);
     else value_header_restore(le32_get(value->data), &r.value, row);
     *value = kv_slice(row, plain_bytes_of(&r));
