@@ -40,7 +40,7 @@ create carts --database 40 --mode ap
 expect "given numbers" "1 OK" "$(lines 5 'GET order') $(lines 40 'SET cart 1')"
 says "INFO knows them" db5:keys=1 "$(cli info keyspace)"
 says "so does COPY" 1 "$(lines 5 'COPY order copy DB 5')"
-says "dbN cannot take one" "database 5 is keyspace 'orders'" "$(kvctl keyspace create db5 2>&1)"
+says "dbN cannot take one" "database 5 is another keyspace" "$(kvctl keyspace create db5 2>&1)"
 k export "$T/five.rdb" --db 5
 expect "an export follows it" 1 "$(grep -ac order "$T/five.rdb")"
 

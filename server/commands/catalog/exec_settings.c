@@ -66,6 +66,8 @@ static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_
             return refuse_unreleased(x, k->database);
     const struct kv_keyspace *holder = kv_database_holder(k->database, all.list, all.count);
     if (holder == NULL || kv_slice_eq(holder->name, k->name)) return true;
+    if (kv_is_plain_database(k)) /* who creates dbN may have no right to see the holder */
+        return exec_deny(x, KV_CONDITION, "database %u is another keyspace; next: kvctl keyspace list", k->database);
     if (kv_is_plain_database(holder))
         return exec_deny(x, KV_CONDITION, "database %u is keyspace '%.*s'; next: choose another number, or drop it",
                          k->database, SHOWN(holder->name));
