@@ -30,6 +30,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(txn_write_bytes, KV_TXN_BYTES_MAX, 256, "the effects of a transaction")                                          \
     X(txn_reply_bytes, KV_TXN_BYTES_MAX, 128, "the reply of a transaction, of a script, or of a script's command")     \
     X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "values and heads that a coordinator fetches; one answer to it")          \
+    X(txn_step_keys, 5000, 1, "keys that one step reads or locks; its answer holds a pack or open block for each")     \
     X(txn_element_bytes, 96 << 20, 2048, "the memory of the fetched elements that a coordinator reads")                \
     X(txn_work_bytes, 256 << 20, 256, "rows that a transaction reads and writes, counted at each access")              \
     X(txn_misses, 250000, 4, "distinct rows not yet fetched, in one execution at a coordinator")                       \

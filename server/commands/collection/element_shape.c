@@ -116,3 +116,9 @@ struct kv_slice head_tail(const struct value *head)
         return kv_slice(NULL, 0);
     return kv_slice(head->payload.data + ZSET_WORDS_BYTES, size);
 }
+
+size_t head_packed_bytes(const struct value *head)
+{
+    if (head_is_pack(head)) return head->payload.size;
+    return head->type == VALUE_STREAM ? head_tail(head).size : 0;
+}

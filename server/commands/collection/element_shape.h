@@ -63,6 +63,9 @@ static inline bool head_is_pack(const struct value *head)
     return (head->flags & COLLECTION_FLAG_PACKED) != 0 && head->type >= VALUE_LIST && head->type <= VALUE_HASH;
 }
 
+/* The bytes of elements that a key's row holds itself, as a pack or an open block. */
+size_t head_packed_bytes(const struct value *head);
+
 /* Whether the key may have element rows that its head shows. */
 static inline bool head_has_rows(const struct value *head)
 {

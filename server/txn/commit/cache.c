@@ -167,7 +167,7 @@ void txn_cache_clear(struct txn_cache *c)
     free(c->digests);
     c->digests = NULL;
     c->digest_count = 0;
-    c->value_bytes = c->value_count = c->single_bytes = c->answered_bytes = 0;
+    c->value_bytes = c->value_count = c->packed_bytes = c->single_bytes = c->answered_bytes = 0;
 }
 
 size_t txn_cache_bytes(const struct txn_cache *c)
@@ -249,6 +249,9 @@ static enum kv_err add_row(struct txn_cache *c, const struct store_op *change)
     if (c->rows.size_bytes <= before) return KV_OK; /* it was known */
     size_t bytes = c->rows.size_bytes - before;
     if (change->row.class != STORE_ELEMENTS) {
+        struct value v = {0};
+        if (change->row.class == STORE_DATA) value_peek(change->row.value, &v);
+        c->packed_bytes += head_packed_bytes(&v) < bytes ? head_packed_bytes(&v) : bytes;
         c->value_bytes += bytes;
         c->value_count++;
         return KV_OK;
@@ -299,7 +302,7 @@ enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes)
         err = change.kind == STORE_DELETE_RANGE ? add_range(c, change.range, &changes) : add_row(c, &change);
     if (err != KV_OK) return err;
     size_t elements_max = server_limits.txn_element_bytes;
-    bool fits = c->value_bytes <= server_limits.txn_read_bytes &&
+    bool fits = c->value_bytes - c->packed_bytes <= server_limits.txn_read_bytes &&
                 c->single_bytes + c->extents.read_bytes <= elements_max &&
                 c->single_bytes + c->extents.size_bytes <= elements_max + server_limits.fetch_unread_bytes;
     return fits ? KV_OK : KV_TOO_BIG;

@@ -10,7 +10,8 @@
  * meet as many misses as it can, and its result is dropped.
  *
  * Values and heads are bounded by txn_read_bytes, and the elements that executions read by txn_element_bytes. Elements
- * that were fetched and never read count toward neither: read-ahead keeps them within fetch_unread_bytes. */
+ * that were fetched and never read count toward neither: read-ahead keeps them within fetch_unread_bytes. Nor do packs
+ * and open blocks, which come with their heads whether they are needed or not: txn_found_keys bounds them. */
 struct txn_cache {
     struct overlay rows; /* execute over rows.state */
     struct exec_state below;
@@ -25,7 +26,8 @@ struct txn_cache {
     struct read_ahead ahead;
     struct kv_map missed;            /* hashes of the misses */
     size_t value_bytes, value_count; /* of the rows in `rows` that are no elements */
-    size_t single_bytes;             /* the memory of the others */
+    size_t packed_bytes;             /* the part of value_bytes that is packs and open blocks */
+    size_t single_bytes;             /* the memory of the elements in `rows` */
     size_t answered_bytes;           /* since the last fetch began */
     bool is_planned;                 /* missed_wants has its read-ahead */
     struct key_digest *digests;

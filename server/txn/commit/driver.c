@@ -201,13 +201,16 @@ static struct request *step_make(struct txn_driver *d, enum txn_phase phase, con
     return r;
 }
 
-/* The end of the due keys from d->first on that share a partition, as far as this worker knows. */
+/* The end of the due keys from d->first on that share a partition, as far as this worker knows. A step that returns
+ * heads takes only as many as always fit its answer. */
 static uint32_t run_end(const struct txn_driver *d)
 {
     if (d->phase == TXN_COMMIT) return d->slot_count; /* the commit record holds all effects */
     const struct partition *p = request_partition(d->w, d->slots[d->first].item.key);
-    uint32_t end = d->first + 1;
-    while (end < d->end && d->slots[end].is_due && request_partition(d->w, d->slots[end].item.key) == p) end++;
+    uint32_t end = d->first + 1, end_max = d->end, heads_max = server_limits.txn_step_keys;
+    if ((d->phase == TXN_READ || d->phase == TXN_LOCK) && end_max - d->first > heads_max)
+        end_max = d->first + heads_max;
+    while (end < end_max && d->slots[end].is_due && request_partition(d->w, d->slots[end].item.key) == p) end++;
     return end;
 }
 
