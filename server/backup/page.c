@@ -103,6 +103,12 @@ static enum kv_err piece_read(struct exec_state *state, struct store_row *row)
     return stored_row_decode(row->class, row->key, &row->value, r->memory) ? KV_OK : KV_BUSY;
 }
 
+static void pieces_read_ahead(struct exec_state *state, struct kv_range range)
+{
+    const struct piece_reader *r = container_of(state, struct piece_reader, state);
+    if (r->ops->read_range_ahead != NULL) r->ops->read_range_ahead(r->view, STORE_ELEMENTS, range);
+}
+
 static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
                            const struct store_row *row)
 {
@@ -117,7 +123,8 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
     if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
     key = value_user_key(p->kind, row->key, &v);
     if (value_has_pieces(&v)) {
-        struct piece_reader reader = {{.get_passing = piece_read}, ops, view, &p->plain_element};
+        struct piece_reader reader = {
+            {.get_passing = piece_read, .expect = pieces_read_ahead}, ops, view, &p->plain_element};
         err = pieces_join(&reader.state, p->kind, row->key, &v, &p->plain_row);
         if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
         v.flags &= (uint8_t)~VALUE_FLAGS_OF_PIECES;

@@ -29,7 +29,9 @@ struct exec_page { /* the first live rows of STORE_ELEMENTS in a range */
     bool is_descending;
     uint32_t rows_max;
     struct store_row *rows; /* room for rows_max */
-    uint32_t row_count;     /* out; below rows_max only if the range has no more */
+    uint32_t row_count;     /* out; below rows_max only if the range has no more, or with is_cut */
+    bool is_passing;        /* its rows need to be valid only until the next such page, or get_passing() */
+    bool is_cut;            /* out: a passing page has ended early, to save memory. No result may depend on it */
 };
 
 struct exec_state { /* where rows are read; implemented over store_get(), or by a test */
@@ -44,6 +46,8 @@ struct exec_state { /* where rows are read; implemented over store_get(), or by 
     enum kv_err (*get_passing)(struct exec_state *s, struct store_row *row);
     /* Fills the page; its slices too are valid until exec_run() returns. */
     enum kv_err (*get_page)(struct exec_state *s, struct exec_page *page);
+    /* A hint that changes no result: all element rows of a range are read next. May be NULL. */
+    void (*expect)(struct exec_state *s, struct kv_range range);
     /* False only if the key holds no collection that has elements. NULL: not known. */
     bool (*may_have_elements)(struct exec_state *s, struct kv_slice key);
 };

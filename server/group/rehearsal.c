@@ -8,7 +8,8 @@
 #include "storage/format/stored_row.h"
 
 enum { REPLY_BYTES_MAX = 1 << 20, AHEAD_EVERY_BYTES = 128 << 10, AHEAD_PAGES = 256, TRIM_BYTES = 4 << 20 };
-enum { PLAIN_BYTES_MAX = 64 << 20 }; /* a rehearsal ends once it has decompressed so much */
+enum { PLAIN_BYTES_MAX = 4 << 20 }; /* of each thread: a rehearsal ends once it keeps so much decompressed */
+enum { PASSING_BYTES = 64 << 10 };  /* a passing page ends with so much */
 
 struct script { /* followed by the encoded command */
     struct kv_key_rule rule;
@@ -22,17 +23,29 @@ struct stage {
     const struct checkpoint_ops *ops;
     struct checkpoint_view *view;
     size_t paged_bytes, ahead_bytes; /* in all; as it last read ahead */
-    struct kv_arena plain;
+    struct kv_arena plain, passing;
 };
+
+static enum kv_err read_row(struct stage *s, struct store_row *row, struct kv_arena *memory)
+{
+    if (row->class == STORE_DEDUP) return KV_NOT_FOUND; /* the loop asks a filter first, and rarely the checkpoint */
+    enum kv_err err = s->ops->get(s->view, row->class, row->key, row->sub, &row->value);
+    if (err == KV_OK) s->ops->touch(row->value);
+    if (err == KV_OK && !stored_row_decode(row->class, row->key, &row->value, memory)) return KV_IO;
+    return row->class == STORE_LOCKS ? KV_NOT_FOUND : err; /* a checkpointed lock is mostly gone by now */
+}
 
 static enum kv_err get_row(struct exec_state *state, struct store_row *row)
 {
     struct stage *s = container_of(state, struct stage, state);
-    if (row->class == STORE_DEDUP) return KV_NOT_FOUND; /* the loop asks a filter first, and rarely the checkpoint */
-    enum kv_err err = s->ops->get(s->view, row->class, row->key, row->sub, &row->value);
-    if (err == KV_OK) s->ops->touch(row->value);
-    if (err == KV_OK && !stored_row_decode(row->class, row->key, &row->value, &s->plain)) return KV_IO;
-    return row->class == STORE_LOCKS ? KV_NOT_FOUND : err; /* a checkpointed lock is mostly gone by now */
+    return read_row(s, row, &s->plain);
+}
+
+static enum kv_err get_passing(struct exec_state *state, struct store_row *row)
+{
+    struct stage *s = container_of(state, struct stage, state);
+    kv_arena_reset(&s->passing);
+    return read_row(s, row, &s->passing);
 }
 
 static enum kv_err get(struct exec_state *state, struct kv_slice key, struct kv_slice *value)
@@ -47,7 +60,8 @@ static enum kv_err get(struct exec_state *state, struct kv_slice key, struct kv_
 static void read_ahead(struct stage *s, const struct exec_page *page)
 {
     for (uint32_t i = 0; i < page->row_count; i++) s->paged_bytes += page->rows[i].key.size + page->rows[i].value.size;
-    if (page->is_descending || page->row_count < ELEMENT_PAGE_ROWS || s->ops->read_ahead == NULL) return;
+    bool is_full = page->row_count == ELEMENT_PAGE_ROWS || page->is_cut;
+    if (page->is_descending || !is_full || s->ops->read_ahead == NULL) return;
     if (s->paged_bytes < s->ahead_bytes + AHEAD_EVERY_BYTES) return;
     s->ahead_bytes = s->paged_bytes;
     s->ops->read_ahead(s->view, &(struct checkpoint_ahead){.class = STORE_ELEMENTS,
@@ -63,16 +77,32 @@ static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
     enum kv_err err = page->is_descending ? s->ops->seek_before(s->view, STORE_ELEMENTS, page->range.to, &cursor)
                                           : s->ops->seek(s->view, STORE_ELEMENTS, page->range.from, &cursor);
     if (err != KV_OK) return err;
+    struct kv_arena *memory = page->is_passing ? &s->passing : &s->plain;
+    if (page->is_passing) kv_arena_reset(memory);
     for (page->row_count = 0; page->row_count < page->rows_max; page->row_count++) {
+        page->is_cut = page->is_passing && memory->used >= PASSING_BYTES;
+        if (page->is_cut) break;
         struct store_row *row = &page->rows[page->row_count];
         err = s->ops->next(cursor, row);
         if (err != KV_OK || !kv_range_has(page->range, row->key)) break;
-        if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, &s->plain)) err = KV_IO;
+        if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, memory)) err = KV_IO;
         if (err != KV_OK) break;
     }
     s->ops->close(cursor);
     read_ahead(s, page);
     return err == KV_NOT_FOUND ? KV_OK : err;
+}
+
+/* It waits for the rows, since the command may end before it reads them: its reply is limited here. */
+static void expect(struct exec_state *state, struct kv_range range)
+{
+    struct stage *s = container_of(state, struct stage, state);
+    struct checkpoint_cursor *cursor;
+    struct store_row row;
+    if (s->ops->read_range_ahead != NULL) s->ops->read_range_ahead(s->view, STORE_ELEMENTS, range);
+    if (s->ops->seek(s->view, STORE_ELEMENTS, range.from, &cursor) != KV_OK) return;
+    while (s->ops->next(cursor, &row) == KV_OK && kv_range_has(range, row.key)) s->ops->touch(row.value);
+    s->ops->close(cursor);
 }
 
 /* Runs the command and discards its result. */
@@ -104,14 +134,26 @@ static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, st
     struct script script;
     memcpy(&script, bytes.data, sizeof script);
     struct stage stage = {
-        {.get = get, .get_row = get_row, .get_page = get_page}, ops, view, 0, 0, {.size_max = PLAIN_BYTES_MAX}};
+        .state = {.get = get, .get_row = get_row, .get_passing = get_passing, .get_page = get_page, .expect = expect},
+        .ops = ops,
+        .view = view,
+        .plain.size_max = PLAIN_BYTES_MAX};
     struct kv_arena arena = {0};
     struct command c;
     if (command_decode(kv_slice(bytes.data + sizeof script, bytes.size - sizeof script), &arena, &c) == KV_OK)
         perform(&script, &c, &stage.state);
     kv_arena_free(&arena);
     kv_arena_free(&stage.plain);
+    kv_arena_free(&stage.passing);
     if (stage.paged_bytes >= TRIM_BYTES) (void)malloc_trim(0); /* else each thread would keep its own scratch */
+}
+
+static void fetch_pieces(struct kv_slice bytes, const struct checkpoint_ops *ops, struct checkpoint_view *view)
+{
+    struct pieces p;
+    struct stage stage = {.state.expect = expect, .ops = ops, .view = view};
+    memcpy(&p, bytes.data, sizeof p);
+    pieces_expect(&p, &stage.state, 0, p.size);
 }
 
 /* ---- on the loop ---- */
@@ -145,12 +187,19 @@ static enum kv_err probe_page(struct exec_state *state, struct exec_page *page)
     return KV_IO;
 }
 
+static void probe_range(struct exec_state *state, struct kv_range range)
+{
+    (void)range;
+    container_of(state, struct probe, state)->has_missed = true;
+}
+
 /* Running a short read twice costs less than handing it to a thread. */
 static bool is_in_memory(struct group *g, const struct script *script, const struct command *c)
 {
     enum { ARGS_MAX = 16 };
     if (kv_op_writes(c->op) || !kv_op_has(c->op, KV_CMD_FAST) || c->arg_count > ARGS_MAX) return false;
-    struct probe p = {.state = {.get = probe_key, .get_row = probe_row, .get_page = probe_page}, .store = g->w->store};
+    struct probe p = {.state = {.get = probe_key, .get_row = probe_row, .get_page = probe_page, .expect = probe_range},
+                      .store = g->w->store};
     perform(script, c, &p.state);
     return !p.has_missed;
 }
@@ -183,4 +232,9 @@ void rehearsal_start_step(struct group *g, struct store_warm *warm, enum kv_op o
     if (!bytes.failed)
         rehearsal_start(g, warm, &(struct command){.op = op, .args = args, .arg_count = 2}, &g->descriptor.from);
     kv_buf_free(&bytes);
+}
+
+void rehearsal_start_pieces(struct store *store, struct store_warm *warm, const struct pieces *p)
+{
+    store_warm_run(store, warm, fetch_pieces, kv_slice(p, sizeof *p));
 }

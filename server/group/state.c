@@ -32,13 +32,21 @@ static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
     enum kv_err err = KV_OK;
     store_iterator_open(&it, w->store, STORE_ELEMENTS, page->range,
                         page->is_descending ? STORE_DESCENDING : STORE_ASCENDING);
+    if (page->is_passing) store_iterator_pass(&it);
     for (page->row_count = 0; page->row_count < page->rows_max; page->row_count++) {
+        page->is_cut = store_iterator_is_full(&it);
+        if (page->is_cut) break;
         err = store_iterator_next(&it, &page->rows[page->row_count]);
         if (err != KV_OK) break;
     }
     store_iterator_close(&it);
     if (err == KV_BUSY) return KV_IO; /* out of memory */
     return err == KV_NOT_FOUND ? KV_OK : err;
+}
+
+static void exec_expect(struct exec_state *s, struct kv_range range)
+{
+    store_expect(container_of(s, struct group_state, exec_state)->w->store, STORE_ELEMENTS, range);
 }
 
 static bool exec_may_have_elements(struct exec_state *s, struct kv_slice key)
@@ -57,6 +65,7 @@ bool replicas_init(struct worker *w)
     w->replicas->exec_state.get_row = exec_get_any;
     w->replicas->exec_state.get_passing = exec_get_passing;
     w->replicas->exec_state.get_page = exec_get_page;
+    w->replicas->exec_state.expect = exec_expect;
     w->replicas->exec_state.may_have_elements = exec_may_have_elements;
     kv_arena_init(&w->replicas->arena, 64 << 20);
     w->replicas->foresight = foresight_create();

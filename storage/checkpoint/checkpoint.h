@@ -143,6 +143,8 @@ struct checkpoint_ops {
     void (*close)(struct checkpoint_cursor *i);
     /* Starts to bring the rows' pages into memory, and does not wait for them. Off the loop. NULL: there is no file. */
     void (*read_ahead)(struct checkpoint_view *v, const struct checkpoint_ahead *rows);
+    /* The same for all rows of a short range, with their values. It waits for the leaves. */
+    void (*read_range_ahead)(struct checkpoint_view *v, enum store_class class, struct kv_range range);
     void (*touch)(struct kv_slice value);          /* of a row that was read: waits until all of it is in memory */
     uint64_t (*faults)(struct checkpoint_view *v); /* how often the calling thread has waited for a page so far */
     uint64_t (*rows)(struct checkpoint_view *v, enum store_class class); /* how many */

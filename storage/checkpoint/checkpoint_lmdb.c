@@ -472,6 +472,12 @@ static void lmdb_read_ahead(struct checkpoint_view *v, const struct checkpoint_a
     lmdb_ahead(v->txn, row_classes[rows->class].name, rows);
 }
 
+static void lmdb_read_range_ahead(struct checkpoint_view *v, enum store_class class, struct kv_range range)
+{
+    assert(class != STORE_DEDUP && class < STORE_CLASSES);
+    lmdb_ahead_range(v->txn, v->owner->classes[class], row_classes[class].name, range);
+}
+
 static void lmdb_touch(struct kv_slice value)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE), skew = (uintptr_t)value.data % page;
@@ -558,6 +564,7 @@ const struct checkpoint_ops lmdb_ops = {
     .close = lmdb_close,
     .read_ahead = lmdb_read_ahead,
     .touch = lmdb_touch,
+    .read_range_ahead = lmdb_read_range_ahead,
     .faults = lmdb_faults,
     .rows = lmdb_rows,
     .bytes_used = lmdb_bytes_used,

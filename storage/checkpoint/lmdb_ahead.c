@@ -127,3 +127,31 @@ void lmdb_ahead(MDB_txn *txn, const char *database, const struct checkpoint_ahea
     free(s.leaves);
     free(s.pages);
 }
+
+/* A cursor learns where a value's overflow pages lie without reading them. Adjacent ones share a request. */
+void lmdb_ahead_range(MDB_txn *txn, MDB_dbi dbi, const char *database, struct kv_range range)
+{
+    enum { LEAVES = 32 };
+    MDB_cursor *cursor;
+    MDB_val key = {range.from.size, (void *)(uintptr_t)range.from.data}, value;
+    struct kv_slice run = {0};
+    uintptr_t leaf = 0;
+    uint32_t leaves = 0;
+    if (mdb_cursor_open(txn, dbi, &cursor) != 0) return;
+    for (MDB_cursor_op op = MDB_SET_RANGE; mdb_cursor_get(cursor, &key, &value, op) == 0; op = MDB_NEXT) {
+        struct kv_slice at = kv_slice(key.mv_data, key.mv_size);
+        if (!kv_range_has(range, at)) break;
+        uintptr_t page = (uintptr_t)at.data / CHECKPOINT_PAGE_BYTES, start = (uintptr_t)value.mv_data;
+        if (page != leaf && leaves++ % (LEAVES / 2) == 2) /* most ranges end within two leaves */
+            lmdb_ahead(txn, database, &(struct checkpoint_ahead){.keys = &at, .key_count = 1, .pages_after = LEAVES});
+        leaf = page;
+        if (start / CHECKPOINT_PAGE_BYTES == leaf) continue;
+        if (start - ((uintptr_t)run.data + run.size) > CHECKPOINT_PAGE_BYTES + PAGE_HEADER) {
+            lmdb_ahead_value(run);
+            run.data = value.mv_data;
+        }
+        run.size = start + value.mv_size - (uintptr_t)run.data;
+    }
+    lmdb_ahead_value(run);
+    mdb_cursor_close(cursor);
+}

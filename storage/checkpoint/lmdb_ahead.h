@@ -8,4 +8,6 @@
 void lmdb_ahead(MDB_txn *txn, const char *database, const struct checkpoint_ahead *rows);
 /* The same for the overflow pages of a value in the map. */
 void lmdb_ahead_value(struct kv_slice value);
+/* checkpoint_ops.read_range_ahead. `dbi` is the handle of the named database. */
+void lmdb_ahead_range(MDB_txn *txn, MDB_dbi dbi, const char *database, struct kv_range range);
 #endif

@@ -2,13 +2,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "storage/checkpoint/lmdb_impl.h"
 
 /* Decoded rows that a long command keeps, in files without a name. The kernel can page them out as it can the
  * checkpoint's own rows. They are written with pwrite(), so a full disk is an error and no SIGBUS. */
-enum { SEGMENT_BYTES = 64 << 20 };
+enum { SEGMENT_BYTES = 64 << 20, LEFT_BYTES_MIN = 64 << 20 /* of the disk, for the log and a checkpoint */ };
 
 struct lmdb_spill {
     struct lmdb_spill *older;
@@ -20,6 +21,8 @@ struct lmdb_spill {
 static struct lmdb_spill *segment_add(struct checkpoint_lmdb *l, size_t bytes)
 {
     char path[PATH_BYTES_MAX + sizeof "/spill"];
+    struct statvfs disk;
+    if (statvfs(l->path, &disk) != 0 || (uint64_t)disk.f_bavail * disk.f_frsize < bytes + LEFT_BYTES_MIN) return NULL;
     (void)snprintf(path, sizeof path, "%s/spill", l->path);
     int file = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (file < 0) return NULL;

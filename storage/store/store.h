@@ -185,6 +185,8 @@ bool store_may_have_elements(struct store *s, struct kv_slice key);
 /* While the store is cold, recent reads have waited for the disk. Callers then have rows brought into the page cache
  * by other threads before they read them. This changes no result. */
 bool store_is_cold(const struct store *s);
+/* For a reader on the loop that has not waited for them: if the store is cold, requests these rows all at once. */
+void store_expect(struct store *s, enum store_class class, struct kv_range range);
 struct store_warm {                     /* the caller's memory until done, or until store_close() */
     void (*done)(struct store_warm *w); /* when `pending` has fallen to 0 */
     uint32_t pending;                   /* stays 0 if all rows were in memory */
@@ -246,7 +248,7 @@ struct store_scan {
     struct kv_range range; /* borrowed until done */
     uint32_t rows_max;     /* budgets: stops after either; at least one row */
     size_t bytes_max;
-    bool keys_only; /* values are returned without their payload: value_payload_offset() */
+    bool keys_only; /* STORE_DATA: values come without their payload, and those found damaged come empty */
     /* STORE_DATA: the page also ends after so many deleted rows, even without a row. 0: no limit. */
     uint32_t deletions_max;
     /* out, owned by the scan until store_scan_free() */

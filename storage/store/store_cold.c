@@ -74,6 +74,13 @@ bool store_is_cold(const struct store *s)
     return s->cold.is_cold;
 }
 
+void store_expect(struct store *s, enum store_class class, struct kv_range range)
+{
+    const struct checkpoint_ops *ops = s->o.checkpoint->ops;
+    if (s->cold.is_cold && s->view != NULL && ops->read_range_ahead != NULL)
+        ops->read_range_ahead(s->view, class, range);
+}
+
 /* ---- off the loop ---- */
 
 static struct store_row row_of(const struct warm_row *r)

@@ -98,17 +98,20 @@ static bool decode_and_spill(struct store *s, enum store_class class, struct kv_
 bool plain_decode(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice *value,
                   enum plain_use use)
 {
-    if (use == PLAIN_PASSING) {
-        arena_release(&s->plain.passing);
-        return decode(class, key, value, use, &s->plain.passing);
-    }
+    if (use == PLAIN_PASSING) return decode(class, key, value, use, &s->plain.passing);
     bool is_full = s->plain.rows.size >= HEAP_BYTES_MIN && s->plain.rows.size >= s->o.cache_bytes_max;
     if (is_full && s->o.checkpoint->ops->spill != NULL) return decode_and_spill(s, class, key, value, use);
     return decode(class, key, value, use, &s->plain.rows);
 }
 
+void plain_pass(struct store *s)
+{
+    arena_release(&s->plain.passing);
+}
+
 void store_rows_release(struct store *s)
 {
+    plain_pass(s);
     arena_release(&s->plain.rows);
     if (s->plain.has_spilled) s->o.checkpoint->ops->spill_release(s->o.checkpoint);
     s->plain.has_spilled = false;
@@ -197,6 +200,7 @@ enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_sli
 
 enum kv_err store_get_passing(struct store *s, struct store_row *row)
 {
+    plain_pass(s);
     return get(s, row->class, row->key, row->sub, PLAIN_PASSING, &row->value, &(size_t){0});
 }
 

@@ -143,7 +143,7 @@ struct cold { /* store_cold.c */
 
 struct plain {               /* store_get.c */
     struct kv_arena rows;    /* until store_rows_release() */
-    struct kv_arena passing; /* one row */
+    struct kv_arena passing; /* until plain_pass() */
     bool has_spilled;
 };
 
@@ -251,6 +251,7 @@ void cache_step(struct store *s);
 enum plain_use { PLAIN_WHOLE, PLAIN_HEADER, PLAIN_PASSING };
 bool plain_decode(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice *value,
                   enum plain_use use);
+void plain_pass(struct store *s); /* ends the rows of PLAIN_PASSING */
 void plain_free(struct store *s);
 
 /* store_pin.c */

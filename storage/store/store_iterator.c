@@ -125,6 +125,18 @@ void store_iterator_open(struct store_iterator *it, struct store *s, enum store_
         layer_seek(it, &it->layers[i], order == STORE_ASCENDING ? range.from : range.to);
 }
 
+void store_iterator_pass(struct store_iterator *it)
+{
+    it->is_passing = true;
+    plain_pass(it->store);
+}
+
+bool store_iterator_is_full(const struct store_iterator *it)
+{
+    enum { PASSING_BYTES = 48 << 10 };
+    return it->is_passing && it->store->plain.passing.used >= PASSING_BYTES;
+}
+
 enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row)
 {
     while (it->err == KV_OK) {
@@ -138,8 +150,8 @@ enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row
         }
         if (front != it->layers && !MUTANT(shadow_spans_row)) run_end(it);
         *row = front->row;
-        if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, PLAIN_WHOLE))
-            fail(it, KV_BUSY);
+        enum plain_use use = it->is_passing ? PLAIN_PASSING : PLAIN_WHOLE;
+        if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, use)) fail(it, KV_BUSY);
         for (struct store_layer *l = front; l != it->layers + it->layer_count; l++)
             if (l->has_row && kv_slice_eq(l->row.key, key)) layer_step(it, l);
         break;

@@ -481,7 +481,7 @@ void element_cursor_open(struct element_cursor *cursor, struct collection *c, co
     cursor->c = c;
     cursor->is_descending = is_descending;
     cursor->has_more = c->exists;
-    cursor->is_opaque = false;
+    cursor->is_opaque = cursor->is_passing = false;
     cursor->expected = expected;
     cursor->row_count = cursor->row_next = 0;
 }
@@ -493,13 +493,14 @@ static bool fetch_page(struct element_cursor *cursor)
     struct exec_page page = {.range = {element_key_slice(&cursor->from), element_key_slice(&cursor->to)},
                              .is_descending = cursor->is_descending,
                              .rows_max = server_limits.element_page_rows,
-                             .rows = cursor->rows};
+                             .rows = cursor->rows,
+                             .is_passing = cursor->is_passing};
     assert(page.rows_max <= ELEMENT_PAGE_ROWS);
     if (cursor->expected > 0 && cursor->expected < page.rows_max) page.rows_max = (uint32_t)cursor->expected;
     if (!cursor->has_more || kv_slice_cmp(page.range.from, page.range.to) >= 0) return false;
     if (x->state->get_page == NULL) return exec_refuse(x, KV_BAD_ARGUMENT, "ERR elements cannot be listed here");
     if (!exec_found(x, x->state->get_page(x->state, &page)) || page.row_count == 0) return cursor->has_more = false;
-    cursor->has_more = page.row_count == page.rows_max;
+    cursor->has_more = page.row_count == page.rows_max || page.is_cut;
     if (cursor->expected > 0) cursor->expected -= page.row_count;
     cursor->row_count = page.row_count;
     cursor->row_next = 0;
@@ -552,7 +553,7 @@ static void open_all_rows(struct exec *x, const struct exec_entry *e, struct col
     init(c, x, e->value.type, true);
     element_key_set(&prefix, prefix_of(c));
     element_cursor_open(cursor, c, &prefix, false, 0);
-    cursor->is_opaque = true;
+    cursor->is_opaque = cursor->is_passing = true;
 }
 
 /* The copy is a pack too, unless its key or its level rules that out. */

@@ -117,6 +117,9 @@ struct kv_slice element_take_name(struct element *e, size_t offset);
 enum { ELEMENT_PAGE_ROWS = 64 };
 struct element_cursor {
     struct element_key from, to; /* what is left to read; the caller may narrow it before the first element_next() */
+    /* The caller may set it, for one cursor at a time: an element is then valid only until the next one is taken. A
+     * long walk needs that, or it keeps every row that the store has decompressed. */
+    bool is_passing;
     /* private */
     struct collection *c;
     bool is_descending, has_more;

@@ -239,6 +239,7 @@ size_t stream_reply_range(struct collection *c, struct stream_range range, bool 
     struct stream_cursor cursor;
     size_t start = c->x->reply->size, found = 0;
     stream_cursor_open(&cursor, c, range, is_descending, count);
+    cursor.rows.is_passing = true;
     for (struct stream_entry e; (count == 0 || found < count) && stream_next(&cursor, &e); found++)
         stream_reply_entry(c, &e);
     exec_reply_header(c->x, start, RESP_SHAPE_ARRAY, found);

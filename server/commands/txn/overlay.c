@@ -376,11 +376,18 @@ static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
     return w.is_out_of_memory ? KV_IO : err; /* without the gap, this replica would charge more work than others */
 }
 
+static void expect(struct exec_state *s, struct kv_range range)
+{
+    struct exec_state *base = container_of(s, struct overlay, state)->base;
+    if (base != NULL && base->expect != NULL) base->expect(base, range);
+}
+
 /* ---- changing ---- */
 
 void overlay_init(struct overlay *o, struct exec_state *base)
 {
-    *o = (struct overlay){.state = {.get = get, .get_row = get_row, .get_page = get_page}, .base = base};
+    *o = (struct overlay){.state = {.get = get, .get_row = get_row, .get_page = get_page, .expect = expect},
+                          .base = base};
 }
 
 void overlay_clear(struct overlay *o)

@@ -113,9 +113,16 @@ static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
     return is_obstructed(r) ? OBSTRUCTED : r->base->get_page(r->base, page);
 }
 
+static void expect(struct exec_state *s, struct kv_range range)
+{
+    struct exec_state *base = container_of(s, struct txn_reader, state)->base;
+    if (base->expect != NULL) base->expect(base, range);
+}
+
 void txn_reader_init(struct txn_reader *r)
 {
-    r->state = (struct exec_state){.get_row = get_row, .get_page = get_page}; /* all that an overlay asks of its base */
+    /* All that an overlay asks of its base. */
+    r->state = (struct exec_state){.get_row = get_row, .get_page = get_page, .expect = expect};
 }
 
 void txn_reader_free(struct txn_reader *r)

@@ -77,8 +77,10 @@ static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
     for (uint32_t count = 0; out->size < w->bytes_max;) {
         uint32_t left = (out->size < w->bytes_ahead ? w->rows_max : w->rows_needed);
         if (count >= left) return false;
-        struct exec_page page = {range_of(w), w->is_descending, left - count < PAGE_ROWS ? left - count : PAGE_ROWS,
-                                 rows, 0};
+        struct exec_page page = {.range = range_of(w),
+                                 .is_descending = w->is_descending,
+                                 .rows_max = left - count < PAGE_ROWS ? left - count : PAGE_ROWS,
+                                 .rows = rows};
         if (kv_slice_cmp(page.range.from, page.range.to) >= 0) return true;
         if (!exec_found(x, x->state->get_page(x->state, &page)) || out->failed) return false;
         for (uint32_t i = 0; i < page.row_count; i++, count++) {

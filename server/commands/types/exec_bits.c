@@ -78,6 +78,11 @@ struct span_part { /* the bits of a span that lie together in memory */
     int64_t base;     /* the number of the first bit of `bytes` in the string */
 };
 
+static void span_expect(struct exec *x, const struct exec_entry *e, struct span s)
+{
+    if (s.first <= s.last) string_expect(x, e, (size_t)(s.first >> 3), (size_t)((s.last >> 3) - (s.first >> 3) + 1));
+}
+
 /* Takes the next part off `rest`. False: nothing is left, or the command has ended. */
 static bool span_next(struct exec *x, const struct exec_entry *e, struct span *rest, struct span_part *out)
 {
@@ -125,6 +130,7 @@ void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (!span_parse(x, a + 1, n - 1, string_size(&e), &s)) return;
+    span_expect(x, &e, s);
     for (struct span_part part; span_next(x, &e, &s, &part);) count += bits_count(part.bytes, part.span);
     resp_put_integer(x->reply, count);
 }
@@ -166,6 +172,7 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!span_parse(x, a + 2, n - 2, string_size(&e), &s)) return;
     int64_t found = -1;
     struct span rest = s;
+    span_expect(x, &e, s);
     for (struct span_part part; found < 0 && span_next(x, &e, &rest, &part);) {
         found = bits_find(part.bytes, part.span, bit == 1);
         if (found >= 0) found += part.base;
@@ -226,6 +233,7 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
         if (i == 2 && op != BITOP_NOT) memset(payload, 0, size);
         enum bitop step = i == 2 && op != BITOP_NOT ? BITOP_OR : (enum bitop)op;
         size_t at = 0;
+        string_expect(x, &e, 0, string_size(&e));
         for (struct kv_slice part; at < string_size(&e); at += part.size) {
             if (!string_part(x, &e, at, &part)) return;
             bits_combine(payload + at, &part, step, part.size);

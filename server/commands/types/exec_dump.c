@@ -32,6 +32,7 @@ static void dump_list(struct rdb_writer *w, struct collection *c)
 {
     struct element_cursor cursor;
     list_cursor_open(&cursor, c, 0, c->head.count, false);
+    cursor.is_passing = true;
     for (struct element e; !w->out->failed && element_next(&cursor, &e);)
         rdb_write(w, &(struct rdb_item){.kind = RDB_ELEMENT, .name = e.payload});
 }
@@ -52,6 +53,7 @@ static void dump_entries(struct rdb_writer *w, struct collection *c)
     struct stream_cursor cursor;
     struct kv_buf words = {0}, fields = {0};
     stream_cursor_open(&cursor, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, 0);
+    cursor.rows.is_passing = true;
     for (struct stream_entry e; !w->out->failed && stream_next(&cursor, &e);) {
         kv_buf_clear(&words);
         kv_buf_clear(&fields);

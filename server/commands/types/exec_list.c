@@ -66,6 +66,7 @@ static void reply_range(struct collection *c, struct index_range range, bool is_
 {
     struct element_cursor cursor;
     list_cursor_open(&cursor, c, range.first, range.count, is_descending);
+    cursor.is_passing = true;
     size_t start = c->x->reply->size, count = 0;
     for (struct element e; count < range.count && element_next(&cursor, &e); count++)
         resp_put_bulk(c->x->reply, e.payload);
@@ -275,6 +276,7 @@ static void search_begin(struct search *s, struct collection *c, struct kv_slice
 {
     if (limit > c->head.count) limit = c->head.count;
     list_cursor_open(&s->cursor, c, is_backward ? c->head.count - limit : 0, limit, is_backward);
+    s->cursor.is_passing = true;
     s->value = value;
     s->size = c->head.count;
     s->seen = 0;
@@ -296,6 +298,7 @@ static void shift(struct collection *c, uint64_t from, uint64_t count, uint64_t 
 {
     struct element_cursor cursor;
     list_cursor_open(&cursor, c, from, count, false);
+    cursor.is_passing = true;
     for (struct element e; element_next(&cursor, &e);)
         if (omitted == NULL || !kv_slice_eq(e.payload, *omitted)) put_at(c, to++, e.payload);
 }

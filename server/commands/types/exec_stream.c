@@ -84,6 +84,7 @@ struct ids {
 static void ids_open(struct ids *ids, struct collection *c, const struct stream_id *added, uint64_t expected)
 {
     stream_cursor_open(&ids->stored, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, expected);
+    ids->stored.rows.is_passing = true;
     ids->added = added;
 }
 

@@ -47,6 +47,15 @@ struct kv_slice piece_key(struct pieces *p, uint32_t index)
 
 /* ---- joining ---- */
 
+void pieces_expect(struct pieces *p, struct exec_state *state, size_t offset, size_t size)
+{
+    if (state->expect == NULL || size == 0) return;
+    struct element_key from;
+    element_key_set(&from, piece_key(p, (uint32_t)(offset / p->piece_bytes)));
+    struct kv_slice to = piece_key(p, (uint32_t)((offset + size - 1) / p->piece_bytes + 1));
+    state->expect(state, (struct kv_range){element_key_slice(&from), to});
+}
+
 enum kv_err piece_get(struct pieces *p, struct exec_state *state, uint32_t index, struct kv_slice *out)
 {
     struct store_row row = {.class = STORE_ELEMENTS, .key = piece_key(p, index)};
@@ -64,6 +73,7 @@ enum kv_err pieces_join(struct exec_state *state, enum kv_key_kind kind, struct 
     size_t offset = VALUE_HEADER_BYTES + v->long_key.size; /* room for pieces_joined_row() */
     uint8_t *row = kv_arena_alloc(memory, offset + p.size);
     if (row == NULL) return KV_IO;
+    pieces_expect(&p, state, 0, p.size);
     for (uint32_t i = 0; i < pieces_count(&p); i++) {
         struct kv_slice piece;
         enum kv_err err = piece_get(&p, state, i, &piece);

@@ -30,6 +30,8 @@ static inline uint32_t pieces_count(const struct pieces *p)
 size_t piece_size(const struct pieces *p, uint32_t index);
 struct kv_slice piece_key(struct pieces *p, uint32_t index); /* valid until the next call */
 
+/* Tells the state that these bytes of the string are read next. */
+void pieces_expect(struct pieces *p, struct exec_state *state, size_t offset, size_t size);
 /* The bytes of a piece, until the next one is read. KV_NOT_FOUND: it is missing, or has another size.
  * KV_CORRUPT, or what the state returns. */
 enum kv_err piece_get(struct pieces *p, struct exec_state *state, uint32_t index, struct kv_slice *out);

@@ -54,6 +54,13 @@ size_t string_size(const struct exec_entry *e)
     return e->value.payload.size == PIECES_HEAD_BYTES ? le64_get(e->value.payload.data) : 0;
 }
 
+void string_expect(struct exec *x, const struct exec_entry *e, size_t offset, size_t size)
+{
+    struct pieces p;
+    if (x->state->expect != NULL && is_head(e) && pieces_open(&p, x->rule->kind, kv_key_slice(&e->key), &e->value))
+        pieces_expect(&p, x->state, offset, size);
+}
+
 bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out)
 {
     struct pieces p;
@@ -85,6 +92,7 @@ void string_reply(struct exec *x, const struct exec_entry *e, size_t offset, siz
         resp_put_bulk(x->reply, kv_slice(e->value.payload.data + offset, size));
         return;
     }
+    string_expect(x, e, offset, size); /* also if the reply has no room, as in a rehearsal */
     kv_buf_printf(x->reply, "$%zu\r\n", size);
     uint8_t *to = kv_buf_reserve(x->reply, size + 2);
     if (to == NULL || !string_read(x, e, offset, size, to)) return;

@@ -11,6 +11,8 @@ bool string_open(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
 bool string_join(struct exec *x, struct exec_entry *e);
 
 size_t string_size(const struct exec_entry *e); /* 0 if it is not live */
+/* Comes before string_part() is called for many bytes, so that a disk can read them together. */
+void string_expect(struct exec *x, const struct exec_entry *e, size_t offset, size_t size);
 /* Some bytes from `offset` on, at least one; offset < string_size(). Valid until the next read. */
 bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out);
 /* Copies `size` bytes. Those beyond the end of the string are zero. */

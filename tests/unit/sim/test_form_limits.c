@@ -24,4 +24,56 @@ START_TEST(packs_do_not_count_as_values_of_a_transaction)
 }
 END_TEST
 
-UNIT_MAIN("form limits", packs_do_not_count_as_values_of_a_transaction)
+static size_t heap_bytes_max;
+static enum kv_err (*next_row)(struct checkpoint_cursor *i, struct store_row *row);
+
+static size_t heap_bytes(void)
+{
+    struct mallinfo2 heap = mallinfo2();
+    return heap.uordblks + heap.hblkhd;
+}
+
+static enum kv_err next_row_measured(struct checkpoint_cursor *i, struct store_row *row)
+{
+    size_t bytes = heap_bytes();
+    if (bytes > heap_bytes_max) heap_bytes_max = bytes;
+    return next_row(i, row);
+}
+
+START_TEST(a_search_keeps_no_decompressed_rows)
+{
+    enum { ELEMENTS = 200 };
+    static uint8_t bytes[100000];
+    static const char *const searches[][2] = {{"LPOS l last", ":200\r\n"},
+                                              {"LPOS l none RANK -1", "_\r\n"},
+                                              {"LREM l 0 none", ":0\r\n"},
+                                              {"LINSERT l AFTER last new", ":202\r\n"},
+                                              {"XTRIM x MAXLEN 99", ":101\r\n"}};
+    struct kv_slice value = {bytes, sizeof bytes};
+    start((struct cluster_options){.nodes = 1});
+    for (uint32_t i = 0; i < ELEMENTS; i++) {
+        ask_args(1, KV_OP_RPUSH, (struct kv_slice[]){kv_str("l"), value}, 2);
+        ask_args(1, KV_OP_XADD, (struct kv_slice[]){kv_str("x"), kv_str("*"), kv_str("f"), value}, 4);
+    }
+    ask(1, "RPUSH l last");
+    struct worker *w = cluster_worker(cluster, 1);
+    store_checkpoint(w->store, NULL);
+    run_for(KV_SECONDS(1));
+    static struct checkpoint_ops measuring;
+    measuring = *w->o.checkpoint->ops;
+    next_row = measuring.next;
+    measuring.next = next_row_measured;
+    w->o.checkpoint->ops = &measuring;
+    checkpoint_mem_chill(w->o.checkpoint, 1); /* so that the searches are also rehearsed */
+    for (uint32_t i = 0; i < 200; i++) ask_args(1, KV_OP_GET, &(struct kv_slice){(uint8_t *)&i, sizeof i}, 1);
+    ck_assert(store_is_cold(w->store));
+    for (size_t i = 0; i < sizeof searches / sizeof *searches; i++) {
+        size_t before = heap_bytes_max = heap_bytes();
+        ck_assert_str_eq(ask(1, searches[i][0]), searches[i][1]);
+        ck_assert_msg(heap_bytes_max - before < 20 * sizeof bytes, "%s: %zu", searches[i][0], heap_bytes_max - before);
+    }
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("form limits", packs_do_not_count_as_values_of_a_transaction, a_search_keeps_no_decompressed_rows)
