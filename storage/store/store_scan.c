@@ -72,6 +72,18 @@ static bool row_copy(struct kv_arena *a, struct store_row *r)
     return slice_copy(a, &r->key) && slice_copy(a, &r->sub) && slice_copy(a, &r->value);
 }
 
+/* Cuts off the payload, or all of a damaged row. A long payload may be on disk, so its row's checksum is not verified.
+ * A stored row that is long and has a checksum of its header comes here without its payload. */
+static struct kv_slice header_checked(struct kv_slice key, struct kv_slice row)
+{
+    enum { VERIFIED_BYTES_MAX = 512 };
+    struct value v;
+    value_peek(row, &v);
+    bool is_intact =
+        v.payload.size <= VERIFIED_BYTES_MAX ? value_read(key, row, &v) == KV_OK : value_type_name(v.type) != NULL;
+    return kv_slice(row.data, is_intact ? value_payload_offset(row) : 0);
+}
+
 /* On the loop */
 
 struct table_part { /* a table, read in order */
@@ -126,7 +138,7 @@ static bool scan_add(struct scan *s, const struct table_part *p)
     }
     struct scan_row *r = &s->rows[s->row_count];
     *r = (struct scan_row){.row = p->row, .deleted = p->deleted};
-    if (s->keys_only) r->row.value.size = value_payload_offset(r->row.value);
+    if (s->keys_only && !r->deleted) r->row.value = header_checked(r->row.key, r->row.value);
     if (!row_copy(&s->copies, &r->row)) return false;
     s->row_count++;
     return true;
@@ -231,8 +243,10 @@ static void below_close(struct below *b, const struct scan *s)
 static bool below_decode(struct below *b, const struct scan *s)
 {
     kv_arena_reset(&b->plain);
-    if (s->keys_only && s->class == STORE_DATA) return stored_row_decode_header(b->row.key, &b->row.value, &b->plain);
-    return stored_row_decode(s->class, b->row.key, &b->row.value, &b->plain);
+    if (!s->keys_only) return stored_row_decode(s->class, b->row.key, &b->row.value, &b->plain);
+    if (!stored_row_decode_header(b->row.key, &b->row.value, &b->plain)) return false;
+    b->row.value = header_checked(b->row.key, b->row.value);
+    return true;
 }
 
 static void below_next(struct below *b, struct scan *s)
@@ -273,7 +287,6 @@ static void run_end(struct scan *s, struct kv_slice to)
 static bool out_take(struct scan_out *out, const struct scan *s, struct store_row row,
                      enum kv_err *err)
 {
-    if (s->keys_only) row.value.size = value_payload_offset(row.value);
     size_t bytes = row_bytes(&row);
     if (out->count > 0 && (out->count >= s->rows_max || out->bytes + bytes > s->bytes_max)) {
         out->more = true;
@@ -435,7 +448,7 @@ void store_scan(struct store *store, struct store_scan *user)
     s->bytes_max = user->bytes_max;
     s->keys_only = user->keys_only;
     s->deletions_max = user->deletions_max;
-    assert(s->deletions_max == 0 || s->class == STORE_DATA);
+    assert((s->deletions_max == 0 && !s->keys_only) || s->class == STORE_DATA);
     kv_arena_init(&s->copies, 0);
     job_begin(store, &s->job);
     s->refused = scan_prepare(s, store);

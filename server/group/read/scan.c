@@ -5,6 +5,7 @@
 #include "client/wire/resp.h"
 #include "server/commands/types/pieces.h"
 #include "server/group/group_impl.h"
+#include "server/group/rehearsal.h"
 #include "server/request/request.h"
 
 /* KVSCAN: one page of one partition, as of one instant of the applied state (R6).
@@ -19,6 +20,7 @@ enum { ROWS_MAX = 4096, PAGE_BYTES_MAX = 4 << 20 };
 struct scan {
     struct worker_job job;
     struct store_scan io;
+    struct store_warm pieces; /* of the page's long strings */
     struct worker *w;
     struct request *request; /* NULL: gave up waiting */
     uint32_t group;
@@ -95,10 +97,9 @@ static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, 
     bool is_later = false;
     for (uint32_t i = 0; i < io->row_count && !is_later; s->rows_taken = ++i) {
         struct value v;
-        if (io->keys_only) { /* no payload: the header alone cannot be checked against its sum */
-            if (io->rows[i].value.size < VALUE_HEADER_BYTES) continue;
+        if (io->keys_only) { /* the store has checked what it could */
+            if (io->rows[i].value.size < VALUE_HEADER_BYTES) return corrupt(s);
             value_peek(io->rows[i].value, &v);
-            if (value_type_name(v.type) == NULL) v.type = VALUE_STRING;
         } else if (value_read(io->rows[i].key, io->rows[i].value, &v) != KV_OK) {
             return corrupt(s);
         } else if (value_is_string_head(&v)) {
@@ -110,6 +111,7 @@ static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, 
             if (err == KV_NOT_FOUND) continue;
         }
         if (i > 0 && memory->used > 0 && rows->size + v.payload.size > PAGE_BYTES_MAX) break;
+        if ((v.flags & VALUE_FLAG_PLACEHOLDER) != 0) continue; /* its time may be later than the scan's clock */
         if (v.expire_ms != 0 && v.expire_ms <= s->clock_ms) continue;
         if (v.expire_ms != 0 && v.expire_ms <= s->request->scan_wall_ms) return KV_CONDITION;
         ++*live;
@@ -168,18 +170,47 @@ static void answer(struct scan *s, enum kv_err err)
     kv_buf_free(&rows);
 }
 
-static void scan_done(struct store_scan *io, enum kv_err err)
+static void discard(struct worker_job *j)
 {
-    struct scan *s = container_of(io, struct scan, io);
-    worker_job_end(&s->job);
-    if (s->request != NULL) answer(s, err);
-    store_scan_free(io);
+    struct scan *s = container_of(j, struct scan, job);
+    store_scan_free(&s->io);
     free(s);
 }
 
-static void discard(struct worker_job *j)
+static void scan_end(struct scan *s, enum kv_err err)
 {
-    free(container_of(j, struct scan, job));
+    worker_job_end(&s->job);
+    if (s->request != NULL) answer(s, err);
+    discard(&s->job);
+}
+
+static void pieces_fetched(struct store_warm *pieces)
+{
+    scan_end(container_of(pieces, struct scan, pieces), KV_OK);
+}
+
+/* Has other threads fetch the long strings that fit the reply. */
+static void pieces_fetch(struct scan *s)
+{
+    size_t bytes = 0;
+    s->pieces.done = pieces_fetched;
+    for (uint32_t i = 0; i < s->io.row_count && bytes < s->io.bytes_max; i++) {
+        const struct store_row *row = &s->io.rows[i];
+        struct value v;
+        struct pieces p;
+        value_peek(row->value, &v);
+        if (!value_is_string_head(&v) || !pieces_open(&p, s->kind, row->key, &v)) continue;
+        rehearsal_start_pieces(s->w->store, &s->pieces, &p);
+        bytes += p.size;
+    }
+}
+
+static void scan_done(struct store_scan *io, enum kv_err err)
+{
+    struct scan *s = container_of(io, struct scan, io);
+    if (err == KV_OK && s->request != NULL && !io->keys_only && store_is_cold(s->w->store)) pieces_fetch(s);
+    if (s->pieces.pending > 0) worker_turn(s->w);
+    else scan_end(s, err);
 }
 
 static void abandon(struct request *r, void *holder)

@@ -76,4 +76,62 @@ START_TEST(a_search_keeps_no_decompressed_rows)
 }
 END_TEST
 
-UNIT_MAIN("form limits", packs_do_not_count_as_values_of_a_transaction, a_search_keeps_no_decompressed_rows)
+static bool is_scanned;
+
+static void scanned(struct store_scan *scan, enum kv_err err)
+{
+    (void)scan;
+    ck_assert_int_eq(err, KV_OK);
+    is_scanned = true;
+}
+
+static size_t listed_header_bytes(struct store *store, struct kv_slice key)
+{
+    struct store_scan scan = {
+        .done = scanned, .class = STORE_DATA, .range.from = key, .rows_max = 1, .bytes_max = 1000, .keys_only = true};
+    is_scanned = false;
+    store_scan(store, &scan);
+    RUN_UNTIL(is_scanned)
+    ck_assert(scan.row_count == 1 && kv_slice_eq(scan.rows[0].key, key));
+    size_t bytes = scan.rows[0].value.size;
+    store_scan_free(&scan);
+    return bytes;
+}
+
+static void header_damage(const char *write)
+{
+    enum { HEADER_BYTES = 8 };
+    struct kv_key key;
+    struct kv_slice stored;
+    struct checkpoint_view *view;
+    start_partitioned();
+    ask(1, write);
+    struct worker *w = cluster_worker(cluster, 1);
+    struct checkpoint *c = w->o.checkpoint;
+    run_for(KV_MS(100));
+    store_checkpoint(w->store, NULL);
+    run_for(KV_SECONDS(1));
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("a"), &key), KV_OK);
+    ck_assert_int_eq(c->ops->view_open(c, &view), KV_OK);
+    ck_assert_int_eq(c->ops->get(view, STORE_DATA, kv_key_slice(&key), kv_slice(NULL, 0), &stored), KV_OK);
+    uint8_t *bytes = (uint8_t *)(uintptr_t)stored.data;
+    for (uint32_t bit = 0; bit < 8 * HEADER_BYTES; bit++) {
+        bytes[bit / 8] ^= (uint8_t)(1 << bit % 8);
+        ck_assert_msg(listed_header_bytes(w->store, kv_key_slice(&key)) == 0, "bit %u", bit);
+        bytes[bit / 8] ^= (uint8_t)(1 << bit % 8);
+    }
+    ck_assert_uint_eq(listed_header_bytes(w->store, kv_key_slice(&key)), VALUE_HEADER_BYTES);
+    c->ops->view_close(view);
+    finish();
+}
+
+START_TEST(a_listing_finds_each_flipped_bit_of_a_short_header)
+{
+    header_damage("SETBIT a 7 1");
+    header_damage("SETBIT a 800 1");
+    header_damage("SETBIT a 80000 1");
+}
+END_TEST
+
+UNIT_MAIN("form limits", packs_do_not_count_as_values_of_a_transaction, a_search_keeps_no_decompressed_rows,
+          a_listing_finds_each_flipped_bit_of_a_short_header)

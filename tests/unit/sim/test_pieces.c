@@ -1,5 +1,6 @@
 /* A string in pieces answers every command as a whole one does, and leaves no row behind. */
 #include "client/base/hash.h"
+#include "storage/checkpoint/checkpoint_mem.h"
 #include "storage/store/store_iterator.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -136,4 +137,89 @@ START_TEST(a_small_change_writes_one_piece)
 }
 END_TEST
 
-UNIT_MAIN("pieces", pieces_change_no_reply, a_small_change_writes_one_piece)
+static void send_scan(struct answer *a)
+{
+    static struct kv_key from, to;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("a"), &from), KV_OK);
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("h"), &to), KV_OK);
+    struct kv_slice args[] = {kv_key_slice(&from), kv_key_slice(&to), kv_str("10"), kv_str("4000000")};
+    send_args(1, KV_OP_KVSCAN, args, 4, a);
+}
+
+static void start_with_one_range(void)
+{
+    start((struct cluster_options){.nodes = 1, .work_max_ns = KV_MS(5)});
+    struct kv_slice split = kv_str("h");
+    define_keyspace(KV_OP_KSCREATE,
+                    &(struct kv_keyspace){.name = kv_str("t"), .partitions = 2, .splits = &split, .split_count = 1});
+}
+
+static bool has_text(const struct answer *a, const char *text)
+{
+    for (size_t at = 0; at + strlen(text) <= a->text.size; at++)
+        if (memcmp(a->text.data + at, text, strlen(text)) == 0) return true;
+    return false;
+}
+
+/* The two writes come at each moment of the scan, so that some page has the head of a string that is gone. */
+START_TEST(a_scan_lists_no_watch_in_place_of_a_string)
+{
+    struct answer deleted = {0}, marked = {0};
+    struct kv_slice key = kv_str("a");
+    start_with_one_range();
+    for (uint64_t delay_ns = 0; delay_ns < KV_MS(3); delay_ns += 20000) {
+        ask(1, "SETBIT a 200000 1");
+        send_scan(&last);
+        run_for(delay_ns);
+        send_args(1, KV_OP_DEL, &key, 1, &deleted);
+        send_args(1, KV_OP_TXMARK, &key, 1, &marked);
+        wait_for(&last);
+        ck_assert_int_eq(last.err, KV_OK);
+        ck_assert(!has_text(&last, "$1\r\na\r\n$0\r\n"));
+        ck_assert_str_eq(wait_for(&marked), ":0\r\n");
+    }
+    kv_buf_free(&deleted.text);
+    kv_buf_free(&marked.text);
+    finish();
+}
+END_TEST
+
+static size_t touched_bytes;
+
+static void touch_count(struct kv_slice value)
+{
+    touched_bytes += value.size;
+}
+
+START_TEST(a_cold_string_is_fetched_off_the_loop)
+{
+    static uint8_t value[1 << 20];
+    static const char *const reads[] = {"GET a", "MGET a a", "GETRANGE a 1 -1", "BITCOUNT a", NULL};
+    start_with_one_range();
+    randombytes_buf_deterministic(value, sizeof value, (uint8_t[randombytes_SEEDBYTES]){0});
+    struct kv_slice args[] = {kv_str("a"), kv_slice(value, sizeof value)};
+    ck_assert_str_eq(ask_args(1, KV_OP_SET, args, 2), "+OK\r\n");
+    struct worker *w = cluster_worker(cluster, 1);
+    store_checkpoint(w->store, NULL);
+    run_for(KV_SECONDS(1));
+    static struct checkpoint_ops counting;
+    counting = *w->o.checkpoint->ops;
+    counting.touch = touch_count;
+    w->o.checkpoint->ops = &counting;
+    checkpoint_mem_chill(w->o.checkpoint, 1);
+    for (uint32_t i = 0; i < 200; i++) ask_args(1, KV_OP_GET, &(struct kv_slice){value + i, 8}, 1);
+    for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
+        ck_assert(store_is_cold(w->store));
+        touched_bytes = 0;
+        if (reads[i] != NULL) ask(1, reads[i]);
+        else send_scan(&last);
+        wait_for(&last);
+        ck_assert_int_eq(last.err, KV_OK);
+        ck_assert_msg(touched_bytes >= sizeof value, "read %zu fetched %zu bytes", i, touched_bytes);
+    }
+    finish();
+}
+END_TEST
+
+UNIT_MAIN("pieces", pieces_change_no_reply, a_small_change_writes_one_piece, a_scan_lists_no_watch_in_place_of_a_string,
+          a_cold_string_is_fetched_off_the_loop)

@@ -13,6 +13,7 @@ static const struct scenario {
 } scenarios[] = {
     {LEADER, STORE_DATA, "SET a 1", "GET a", "GET a", "$1\r\n1\r\n"},
     {LEADER, STORE_DATA, "SET a 1", "KVSCAN @a @b 10 1000", "GET a", "$1\r\n1\r\n"},
+    {LEADER, STORE_DATA, "SET a 1", "KVSCAN @a @b 10 0", "GET a", "$1\r\n1\r\n"},
     {LEADER, STORE_DATA, "SET a 1", "MGET a z", "GET a", "$1\r\n1\r\n"},
     {LEADER, STORE_DATA, "SET a 1", "INCR a", "GET a", "$1\r\n2\r\n"},
     {FOLLOWER, STORE_DATA, "SET a 1", "INCR a", "GET a", "$1\r\n2\r\n"},
