@@ -8,6 +8,7 @@
  * fan_keys.c (many keys), fan_walk.c (partitions in key order), fan_wait.c (KVAWAIT). */
 struct descriptor;
 struct fan_part {
+    uint32_t salt; /* of its idempotency key, since two parts may have the same keys */
     struct fan *fan;
     struct kv_slice args_page[4];
     char rows_text[24];    /* SCAN: the budget of a page */
