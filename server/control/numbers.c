@@ -72,19 +72,34 @@ void numbers_tick(struct worker *w, uint64_t now_ns)
     if (k < end && node_behind(w, version) == 0) release(w, k, version); /* (2) */
 }
 
-bool numbers_before_set(struct group *g, struct request *r, struct kv_buf *argument)
+/* False: a node is unreachable, and the request has been refused. */
+static bool all_are_heard(const struct worker *w, struct request *r)
 {
-    (void)argument;
-    const struct kv_slice *a = r->body.args;
-    const struct kv_keyspace *k = keyspaces_named(g->w, a[0]);
-    uint32_t wanted, node = node_behind(g->w, 0);
-    if (node == 0 || k == NULL || !kv_slice_eq(a[1], kv_str("DATABASE")) || !kv_database_parse(a[2], &wanted))
-        return true;
-    if (!has_given_number(g->w, k) || wanted == keyspaces_database(g->w, k->id)) return true;
+    uint32_t node = node_behind(w, 0);
+    if (node == 0) return true;
     char why[128];
     (void)snprintf(why, sizeof why,
                    "node %u is unreachable, and would go on using the number; next: start it, or kvctl node remove",
                    node);
     request_fail(r, KV_CONDITION, why);
     return false;
+}
+
+bool numbers_before_set(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    (void)argument;
+    const struct kv_slice *a = r->body.args;
+    const struct kv_keyspace *k = keyspaces_named(g->w, a[0]);
+    uint32_t wanted;
+    if (k == NULL || !kv_slice_eq(a[1], kv_str("DATABASE")) || !kv_database_parse(a[2], &wanted)) return true;
+    return !has_given_number(g->w, k) || wanted == keyspaces_database(g->w, k->id) || all_are_heard(g->w, r);
+}
+
+bool numbers_before_drop(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    (void)argument;
+    const struct kv_keyspace *k = keyspaces_named(g->w, r->body.args[0]);
+    if (k == NULL || (r->body.arg_count == 2 && kv_slice_eq(r->body.args[1], kv_str("FORCE")))) return true;
+    bool frees_number = k->former_database != 0 || (has_given_number(g->w, k) && !kv_database_is_inherited(k));
+    return !frees_number || all_are_heard(g->w, r);
 }

@@ -14,4 +14,6 @@ void numbers_fill_beat(const struct worker *w, struct peer_beat *beat);
 void numbers_tick(struct worker *w, uint64_t now_ns);
 /* op_handler.before_propose of KSSET. While a node is away, a number that is given up would serve nobody. */
 bool numbers_before_set(struct group *g, struct request *r, struct kv_buf *argument);
+/* Likewise of KSDROP, for a number that the operator has given, and unless it is forced. */
+bool numbers_before_drop(struct group *g, struct request *r, struct kv_buf *argument);
 #endif

@@ -105,6 +105,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
     [KV_OP_KSCREATE] = {.refuse = refuse_create, .before_propose = place_before_create},
     [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
+    [KV_OP_KSDROP] = {.before_propose = numbers_before_drop},
     [KV_OP_KSSET] = {.before_propose = numbers_before_set},
 };
 

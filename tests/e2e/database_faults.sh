@@ -24,6 +24,7 @@ sleep 1 # no client has used a number yet, so each node must compare its list wi
 cluster partition 1 2,3 >/dev/null || die "partition"
 expect "an AP keyspace is served under its number" "OK OK" "$(on 1 'SELECT 4' 'SET cart 1')"
 via2 keyspace alter blue --database none --timeout 3s >"$T/said" && die "a number is given up without node 1"
+says "nor by a drop" "would go on using the number" "$(via2 keyspace drop blue --yes blue --timeout 3s)"
 via2 keyspace alter green --database 3 --timeout 3s >"$T/said"
 says "nobody else gets the number" "database 3 " "$(cat "$T/said")"
 shows green database null || die "green has a number"
