@@ -80,8 +80,8 @@ static bool find_keyspace(struct databases *d)
     return d->keyspace != 0;
 }
 
-/* The first write creates it with three replicas, but faults and checks count on as many as `default` has. */
-static bool may_write(struct databases *d)
+/* Its first use creates it with three replicas, but faults and checks count on as many as `default` has. */
+static bool may_connect(struct databases *d)
 {
     return cluster_config(d->x->cluster, 1)->cluster_replicas == KV_REPLICAS_DEFAULT || find_keyspace(d);
 }
@@ -110,7 +110,7 @@ static void client_next(struct sim_event *event)
     struct databases *d = c->d;
     struct kv_buf text = {0};
     if (d->is_stopped) return;
-    if (is_writer(c) && !may_write(d)) {
+    if (!may_connect(d)) {
         sim_after(d->x->sim, d->x->host, &c->next, KV_MS(400));
         return;
     }
