@@ -198,8 +198,9 @@ static bool is_bound(const struct raft *r)
     return r->now < r->bound_until;
 }
 
-/* Two pre-candidates that both went on would split the vote. The one with the longer log goes on, or else with the lower
- * id. It asks again if it has no answer: a rival that saw the leader go later than we did has dropped the question. */
+/* Two pre-candidates that both went on would split the vote. The one with the longer log goes on, or else with the
+ * lower id. It asks again if it has no answer: a rival that saw the leader go later than we did has dropped the
+ * question. */
 static void meet_rival(struct raft *r, const struct raft_msg *m, bool is_granted)
 {
     const struct peer *rival = conf_peer(r, m->from);

@@ -30,8 +30,9 @@ struct checkpoint_lmdb_summary {
     uint32_t format; /* as stored, so possibly 1; 0: it cannot be read */
     bool has_groups; /* there is a mark or tombstone of a group, or damage that may hide one */
 };
-/* Reads the summary of `DIRECTORY/state/` without LMDB, so that no file is created or changed. Nobody may be writing it.
- * A missing state is empty, and a damaged one gives what can be read. Errors: KV_VERSION, KV_DENIED, KV_IO, KV_NO_MEMORY. */
+/* Reads the summary of `DIRECTORY/state/` without LMDB, so that no file is created or changed. Nobody may be writing
+ * it. A missing state is empty, and a damaged one gives what can be read. Errors: KV_VERSION, KV_DENIED, KV_IO,
+ * KV_NO_MEMORY. */
 enum kv_err checkpoint_lmdb_summarize(const char *directory, struct checkpoint_lmdb_summary *out);
 /* A byte written here (and synced) makes the next start read everything: for the handler of a
  * crash, which may have happened inside LMDB. Open as long as the checkpoint. */

@@ -11,8 +11,8 @@
  *   u8 RUN_MARK, u32 checksum; for each deadline: varint ms since the one before, or since the time in the row's key;
  *   varint of twice the size of its key plus is_key; that key
  *
- * Invariant: a run holds the deadlines from its row's key up to the next row's. It keeps its key when its first deadline
- * is removed. A single deadline's value begins with is_key, so it cannot be taken for a run. */
+ * Invariant: a run holds the deadlines from its row's key up to the next row's. It keeps its key when its first
+ * deadline is removed. A single deadline's value begins with is_key, so it cannot be taken for a run. */
 enum {
     TAG_DEADLINE = 'd',
     TIME_END = 1 + 8, /* in a row's key */

@@ -33,8 +33,8 @@ enum kv_err index_sum(const struct checkpoint *c, struct checkpoint_view *v, str
 /* The tally of all rows of `range`. False: the index is not complete, or it could not be read. */
 bool index_tally(const struct checkpoint *c, struct checkpoint_view *v, struct kv_range range, struct store_tally *sum);
 
-/* A write transaction that keeps the index, and encodes plain rows. The calls stand for those of checkpoint_ops, which must not be used for
- * rows of STORE_DATA otherwise. After an error the caller aborts the transaction. */
+/* A write transaction that keeps the index, and encodes plain rows. The calls stand for those of checkpoint_ops, which
+ * must not be used for rows of STORE_DATA otherwise. After an error the caller aborts the transaction. */
 struct indexer {
     struct checkpoint *c;
     bool is_compact; /* the state format allows stored rows and runs of deadlines */

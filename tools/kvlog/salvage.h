@@ -69,8 +69,8 @@ struct salvage_visit {
     void (*gap)(void *context, struct kv_range range); /* rows in it were on a damaged page; may be NULL */
 };
 enum kv_err salvage_visit_stored(const struct salvage *s, struct salvage_visit *visit);
-/* salvage_strings.c: the same, but strings in pieces come last, and whole. One that lacks a piece comes as a row that is
- * not intact. KV_BUSY: no memory. */
+/* salvage_strings.c: the same, but strings in pieces come last, and whole. One that lacks a piece comes as a row that
+ * is not intact. KV_BUSY: no memory. */
 enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
 /* Two stores may have rows of one key, if they are of two nodes, or unmerged stores of one node. Those count
  * whose replica is ahead. In a tie, a store that was set aside loses. */

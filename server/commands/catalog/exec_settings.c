@@ -3,7 +3,8 @@
 #include "server/commands/catalog/exec_directory_impl.h"
 
 /* A keyspace's database number, its protection, and the reach of FLUSHALL: KSSET, and what creating and dropping a
- * keyspace has to do with them. From ENTRY_KEYSPACE_SETTINGS on, no entry but KSSET of a keyspace changes its number. */
+ * keyspace has to do with them. From ENTRY_KEYSPACE_SETTINGS on, no entry but KSSET of a keyspace changes its
+ * number. */
 
 struct catalog {
     struct kv_keyspace *list; /* without `default` */

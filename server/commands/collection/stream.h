@@ -2,8 +2,8 @@
 #define SERVER_STREAM_H
 #include "server/commands/collection/collection.h"
 
-/* An entry that has a row of its own has its id as subkey. The payload is the RESP array of its fields and values, which
- * is how every reply shows them. stream_group.h has the rows of consumer groups.
+/* An entry that has a row of its own has its id as subkey. The payload is the RESP array of its fields and values,
+ * which is how every reply shows them. stream_group.h has the rows of consumer groups.
  *
  * From feature level 5 small entries go into blocks (stream_block.h). The newest is the *open block*: the tail of the
  * head, which XADD rewrites anyway. Once full it is *sealed*: it becomes a row among those of single entries.

@@ -350,8 +350,9 @@ uint32_t txn_record_subs(const struct txn_plan *p, struct txn_record_subs out[TX
     return 2;
 }
 
-/* True: the key has been used, `subs` are those of its records, and `earlier` is the digest of that request. Else `subs`
- * are for new records. A shared key, as entries below level 5 recorded it, holds for all users until it expires. */
+/* True: the key has been used, `subs` are those of its records, and `earlier` is the digest of that request. Else
+ * `subs` are for new records. A shared key, as entries below level 5 recorded it, holds for all users until it
+ * expires. */
 static bool records_find(struct exec *x, const struct txn_plan *p, struct txn_record_subs *subs,
                          struct kv_reply *earlier)
 {

@@ -10,7 +10,8 @@
 /* Reads (docs/guide/consistency.md). What a read rests on:
  *
  *   round    an index that the leader named after the read was asked, by ReadIndex or by its lease; on any replica
- *   lease    a sole voter's, or with raft.lease_reads; asked after the value was copied out, or before a long read (R1, R6)
+ *   lease    a sole voter's, or with raft.lease_reads; asked after the value was copied out, or before a long read
+ *            (R1, R6)
  *   recent   the last such index, young enough for the read's bound; its age is asked after the value was copied out
  *   nothing  level any
  *

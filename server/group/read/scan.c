@@ -69,7 +69,8 @@ static enum kv_err corrupt(const struct scan *s)
 }
 
 /* The page has only the head of a long string, and the store has its pieces as of now. Replaces *v by the key's present
- * value, whole, and tells whether that is another one. KV_NOT_FOUND: the key is gone. KV_WRONG_SHARD: the replica is. */
+ * value, whole, and tells whether that is another one. KV_NOT_FOUND: the key is gone. KV_WRONG_SHARD: the replica
+ * is. */
 static enum kv_err string_fetch(const struct scan *s, struct kv_slice key, struct value *v, bool *has_changed,
                                 struct kv_arena *memory)
 {
@@ -89,8 +90,8 @@ static enum kv_err string_fetch(const struct scan *s, struct kv_slice key, struc
     return err == KV_CORRUPT || err == KV_NOT_FOUND ? corrupt(s) : err;
 }
 
-/* Counts and formats the live rows. A long string that has changed meanwhile is of a later instant, so it gets a page of
- * its own. KV_CONDITION: a CLOCK entry is needed first. KV_CORRUPT, KV_WRONG_SHARD. */
+/* Counts and formats the live rows. A long string that has changed meanwhile is of a later instant, so it gets a page
+ * of its own. KV_CONDITION: a CLOCK entry is needed first. KV_CORRUPT, KV_WRONG_SHARD. */
 static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, struct kv_arena *memory)
 {
     const struct store_scan *io = &s->io;

@@ -42,7 +42,7 @@ static void check_page(struct overlay *o)
 {
     struct store_row rows[PAGE_ROWS];
     uint32_t first = below(KEYS), end = first + below(KEYS - first + 1), count = 0;
-    struct exec_page page = {{key_of(first), key_of(end)}, below(2) == 0, 1 + below(PAGE_ROWS), rows, 0};
+    struct exec_page page = {{key_of(first), key_of(end)}, below(2) == 0, 1 + below(PAGE_ROWS), rows, 0, false, false};
     ck_assert_int_eq(o->state.get_page(&o->state, &page), KV_OK);
     for (uint32_t step = 0; step < end - first && count < page.rows_max; step++) {
         uint32_t i = page.is_descending ? end - 1 - step : first + step;
