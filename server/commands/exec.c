@@ -5,6 +5,7 @@
 #include "server/commands/exec_impl.h"
 #include "server/commands/exec_setup.h"
 #include "server/core/sketch.h"
+#include "storage/format/stored_row.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdarg.h>
@@ -58,8 +59,8 @@ static void begin(struct exec *x)
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;
     x->needs_clock = x->is_divisible = x->is_oversized = false;
-    x->work = x->glob_steps = 0;
-    x->read_bytes = 0;
+    x->work = x->glob_steps = x->upkeep_bytes = 0;
+    x->read_bytes = x->kept_bytes = 0;
     if (x->born != NULL) kv_arena_free(&x->born_memory);
     x->born = NULL;
     x->born_count = 0;
@@ -161,6 +162,24 @@ bool exec_charge(struct exec *x, uint64_t bytes)
     if (x->refused == KV_OK && x->failed == KV_OK) x->is_oversized = x->is_divisible && x->chunks == NULL;
     return exec_refuse(x, KV_TOO_BIG, "ERR the command reads more than %s (applied: no)",
                        limit_text(server_limits.command_read_bytes).text);
+}
+
+/* Replicas must agree on a write, so for it the sizes alone decide. A read is refused only where it cannot be served. */
+bool exec_keep(struct exec *x, size_t row_bytes)
+{
+    if (row_bytes < STORED_ROW_LARGE_BYTES || !x->is_metered || x->chunks != NULL) return true;
+    uint32_t bytes_max = server_limits.command_scratch_bytes / 4;
+    x->kept_bytes += row_bytes;
+    if (x->kept_bytes <= bytes_max) return true;
+    if (!x->is_write)
+        return x->state->is_short_of_room == NULL || !x->state->is_short_of_room(x->state) ||
+               exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory, and the disk has no room instead",
+                           limit_text(bytes_max).text);
+    if (!exec_can_go_on_in_chunks(x)) bytes_max = server_limits.command_scratch_bytes;
+    if (x->kept_bytes <= bytes_max || !entry_has(x, ENTRY_KEPT_ROWS)) return true;
+    if (exec_is_running(x)) x->is_oversized = x->is_divisible;
+    return exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory (applied: no)",
+                       limit_text(bytes_max).text);
 }
 
 bool exec_matches(struct exec *x, struct kv_slice pattern, struct kv_slice text)
@@ -312,6 +331,7 @@ static bool load(struct exec *x, struct kv_slice user_key, struct exec_entry *e,
         return true;
     }
     if (!exec_found(x, err) || !exec_charge(x, row_bytes)) return false;
+    if (needs_payload && e->value.payload.size <= STORED_ROW_STRING_BYTES_MAX && !exec_keep(x, row_bytes)) return false;
     if (!value_may_have_elements(&e->value)) x->plain_key = &e->key;
     e->is_placeholder = (e->value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
     e->stored = !e->is_placeholder || e->value.type != VALUE_STRING; /* a pending head (exec_restore.c) */

@@ -31,8 +31,17 @@ struct exec_page { /* the first live rows of STORE_ELEMENTS in a range */
     struct store_row *rows; /* room for rows_max */
     uint32_t row_count;     /* out; below rows_max only if the range has no more, or with is_cut */
     bool is_passing;        /* its rows need to be valid only until the next such page, or get_passing() */
-    bool is_cut;            /* out: a passing page has ended early, to save memory. No result may depend on it */
+    uint32_t bytes_max;     /* it may end with the row whose value brings it to this size; 0: no limit */
+    bool is_cut;            /* out: it has ended for that reason */
 };
+
+/* For a state that fills a page: call it after each row. True: the page ends here. */
+static inline bool exec_page_cut(struct exec_page *page, size_t value_bytes)
+{
+    page->is_cut = page->bytes_max != 0 && value_bytes >= page->bytes_max;
+    if (page->bytes_max != 0 && !page->is_cut) page->bytes_max -= (uint32_t)value_bytes;
+    return page->is_cut;
+}
 
 struct exec_state { /* where rows are read; implemented over store_get(), or by a test */
     /* The live DATA row of an encoded key. KV_NOT_FOUND; KV_CORRUPT, KV_IO. The slices are
@@ -50,6 +59,8 @@ struct exec_state { /* where rows are read; implemented over store_get(), or by 
     void (*expect)(struct exec_state *s, struct kv_range range);
     /* False only if the key holds no collection that has elements. NULL: not known. */
     bool (*may_have_elements)(struct exec_state *s, struct kv_slice key);
+    /* Whether the rows that it keeps for this command take memory, for lack of room on the disk. May be NULL. */
+    bool (*is_short_of_room)(struct exec_state *s);
 };
 
 struct exec_place { /* where new partitions may live: what partition 0's descriptor says */
@@ -103,6 +114,8 @@ struct exec {
     uint32_t work;                 /* of this run: elements read, or what takes as long */
     uint32_t rank_pages;           /* private: read to cut leaves of rank trees, in all runs at a coordinator */
     uint64_t read_bytes;           /* private: exec_charge() */
+    uint64_t kept_bytes;           /* private: exec_keep() */
+    uint32_t upkeep_bytes;         /* of this run's changes: spilled packs, and sealed or rewritten stream blocks */
     uint32_t glob_steps;           /* of this run: exec_matches() */
     bool is_metered;               /* private: read_bytes has a limit */
     struct exec_long_key *long_keys; /* private: those this run has encoded, newest first */

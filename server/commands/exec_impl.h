@@ -27,6 +27,12 @@ struct exec_entry { /* a key and what the state has under it */
 
 /* Counts bytes read towards command_read_bytes, which bounds the time of a command. False: refused. */
 bool exec_charge(struct exec *x, uint64_t bytes);
+static inline bool exec_can_go_on_in_chunks(const struct exec *x)
+{
+    return x->is_divisible && (x->may_reserve || x->is_bare);
+}
+/* Counts a row that stays valid until the command ends, for which the store may hold a decompressed copy. */
+bool exec_keep(struct exec *x, size_t row_bytes);
 /* Matches a client's pattern, and counts the steps towards glob_steps. False also if the command is refused. */
 bool exec_matches(struct exec *x, struct kv_slice pattern, struct kv_slice text);
 enum { EXEC_GLOB_STEPS_PER_WORK = 32 };

@@ -39,7 +39,7 @@ bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     if (op == KV_OP_JOBOPEN) return is_word(args[0], kv_job_kind_text(KV_JOB_SAGA));
     if (op == KV_OP_TXN && arg_count == 2) return txn_adds_data(args[1]);
     if (op == KV_OP_TXBATCH) return !txn_batch_header_parse(args[TXN_BATCH_HEADER], &batch) || batch.adds_data;
-    if (op == KV_OP_TXLOCK && arg_count == 2)
+    if ((op == KV_OP_TXLOCK || op == KV_OP_TXPREPARE) && arg_count == 2)
         return !txn_step_parse(args[1], &step) || (step.flags & TXN_STEP_ADDS_DATA) != 0;
     return true;
 }

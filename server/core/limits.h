@@ -27,7 +27,9 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(bulk_chunk_bytes, 1 << 20, 1, "rows that a large command stages with one log entry")                             \
     X(txn_items, KV_TXN_ITEMS_MAX, 4, "conditions and commands of a transaction")                                      \
     X(txn_request_bytes, KV_TXN_BYTES_MAX, 512, "an encoded transaction")                                              \
-    X(txn_write_bytes, KV_TXN_BYTES_MAX, 256, "the effects of a transaction")                                          \
+    X(txn_write_bytes, KV_TXN_BYTES_MAX, 256, "the effects of a transaction, without the upkeep of packs and blocks")  \
+    X(txn_row_bytes, 128 << 20, 256, "those effects with that upkeep")                                                 \
+    X(txn_commit_bytes, KV_TXN_BYTES_MAX, 1, "effects that a commit carries; more are prepared first")                 \
     X(txn_reply_bytes, KV_TXN_BYTES_MAX, 128, "the reply of a transaction, of a script, or of a script's command")     \
     X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "values and heads that a coordinator fetches; one answer to it")          \
     X(txn_step_keys, 5000, 1, "keys that one step reads or locks; its answer holds a pack or open block for each")     \

@@ -9,7 +9,6 @@
 
 enum { REPLY_BYTES_MAX = 1 << 20, AHEAD_EVERY_BYTES = 128 << 10, AHEAD_PAGES = 256, TRIM_BYTES = 4 << 20 };
 enum { PLAIN_BYTES_MAX = 4 << 20 }; /* of each thread: a rehearsal ends once it keeps so much decompressed */
-enum { PASSING_BYTES = 64 << 10 };  /* a passing page ends with so much */
 
 struct script { /* followed by the encoded command */
     struct kv_key_rule rule;
@@ -79,14 +78,14 @@ static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
     if (err != KV_OK) return err;
     struct kv_arena *memory = page->is_passing ? &s->passing : &s->plain;
     if (page->is_passing) kv_arena_reset(memory);
-    for (page->row_count = 0; page->row_count < page->rows_max; page->row_count++) {
-        page->is_cut = page->is_passing && memory->used >= PASSING_BYTES;
-        if (page->is_cut) break;
+    for (page->row_count = 0; page->row_count < page->rows_max;) {
         struct store_row *row = &page->rows[page->row_count];
         err = s->ops->next(cursor, row);
         if (err != KV_OK || !kv_range_has(page->range, row->key)) break;
         if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, memory)) err = KV_IO;
         if (err != KV_OK) break;
+        page->row_count++;
+        if (exec_page_cut(page, row->value.size)) break;
     }
     s->ops->close(cursor);
     read_ahead(s, page);

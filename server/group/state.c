@@ -33,11 +33,9 @@ static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
     store_iterator_open(&it, w->store, STORE_ELEMENTS, page->range,
                         page->is_descending ? STORE_DESCENDING : STORE_ASCENDING);
     if (page->is_passing) store_iterator_pass(&it);
-    for (page->row_count = 0; page->row_count < page->rows_max; page->row_count++) {
-        page->is_cut = store_iterator_is_full(&it);
-        if (page->is_cut) break;
+    for (page->row_count = 0; page->row_count < page->rows_max;) {
         err = store_iterator_next(&it, &page->rows[page->row_count]);
-        if (err != KV_OK) break;
+        if (err != KV_OK || exec_page_cut(page, page->rows[page->row_count++].value.size)) break;
     }
     store_iterator_close(&it);
     if (err == KV_BUSY) return KV_IO; /* out of memory */
@@ -54,6 +52,11 @@ static bool exec_may_have_elements(struct exec_state *s, struct kv_slice key)
     return store_may_have_elements(container_of(s, struct group_state, exec_state)->w->store, key);
 }
 
+static bool exec_is_short_of_room(struct exec_state *s)
+{
+    return store_rows_overflow(container_of(s, struct group_state, exec_state)->w->store);
+}
+
 bool replicas_init(struct worker *w)
 {
     w->replicas = calloc(1, sizeof *w->replicas);
@@ -67,6 +70,7 @@ bool replicas_init(struct worker *w)
     w->replicas->exec_state.get_page = exec_get_page;
     w->replicas->exec_state.expect = exec_expect;
     w->replicas->exec_state.may_have_elements = exec_may_have_elements;
+    w->replicas->exec_state.is_short_of_room = exec_is_short_of_room;
     kv_arena_init(&w->replicas->arena, 64 << 20);
     w->replicas->foresight = foresight_create();
     return w->replicas->foresight != NULL;

@@ -85,6 +85,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVCLEAR] = {.refuse = flush_guard, .before_propose = txn_before_clear},
     [KV_OP_TXLIST] = {.route = txn_route_list},
     [KV_OP_TXLOCK] = {.route = txn_route_step, .before_propose = locks_before_propose},
+    [KV_OP_TXPREPARE] = {.route = txn_route_step},
     [KV_OP_TXCOMMIT] = {.route = txn_route_step},
     [KV_OP_TXRESOLVE] = {.route = txn_route_step},
     [KV_OP_TXFORGET] = {.route = txn_route_step},

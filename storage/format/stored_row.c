@@ -32,9 +32,7 @@ enum {
     COMPRESSED_TAG = 0x347A4CF7,
     COMPRESSED_HEADER_BYTES = 12,
 
-    LARGE_BYTES_MIN = 256,      /* less is not worth compressing, and quick to verify */
     LARGE_BYTES_MAX = 64 << 20, /* more stays plain */
-    VALUE_BYTES_MAX = 64 << 10, /* likewise in STORE_DATA, where a command may want a few bytes of it */
     LZ4_RATIO_MAX = 255,
     /* LMDB keeps a value in its leaf up to about half a page, and gives a larger one whole pages. */
     INLINE_BYTES_MAX = 1980,
@@ -87,11 +85,11 @@ static struct kv_slice value_encode(struct kv_slice key, struct kv_slice plain, 
 {
     struct value v;
     value_peek(plain, &v);
-    if (v.payload.size > VALUE_BYTES_MAX) return plain;
+    if (v.payload.size > STORED_ROW_STRING_BYTES_MAX) return plain;
     if (value_type_name(v.type) == NULL || v.long_key.size != le16_get(plain.data + 6)) return plain;
     uint8_t *row = kv_buf_reserve(memory, STORED_ROW_PREFIX_BYTES + v.long_key.size + v.payload.size);
     if (row == NULL) return plain;
-    bool is_large = v.payload.size >= LARGE_BYTES_MIN;
+    bool is_large = v.payload.size >= STORED_ROW_LARGE_BYTES;
     memcpy(row, plain.data, ROW_CHECKSUM_BYTES);
     uint8_t *at = row + ROW_CHECKSUM_BYTES;
     *at++ = (uint8_t)(FORM_SHORT | v.type | (v.flags != 0 ? FORM_FLAGS : 0) | (v.expire_ms != 0 ? FORM_DEADLINE : 0) |
@@ -176,7 +174,8 @@ static bool value_decode(struct kv_slice key, struct kv_slice *value, bool needs
 
 static struct kv_slice sealed_encode(struct kv_slice key, struct kv_slice plain, struct kv_buf *memory)
 {
-    uint8_t *row = plain.size < LARGE_BYTES_MIN ? NULL : kv_buf_reserve(memory, COMPRESSED_HEADER_BYTES + plain.size);
+    uint8_t *row =
+        plain.size < STORED_ROW_LARGE_BYTES ? NULL : kv_buf_reserve(memory, COMPRESSED_HEADER_BYTES + plain.size);
     size_t size = row == NULL ? 0 : compress(plain, COMPRESSED_HEADER_BYTES, row + COMPRESSED_HEADER_BYTES);
     if (size == 0) return plain;
     le32_put(row + 4, COMPRESSED_TAG);

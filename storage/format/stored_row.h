@@ -12,6 +12,11 @@
  * A stored row keeps the plain row's checksum. Decoding therefore verifies nothing that its caller would: a damaged row
  * comes out as one that fails row_is_intact(). Layouts: docs/reference/storage-formats.md. */
 enum { STORED_ROW_FORMAT = 6, STORED_ROW_PREFIX_BYTES = 48 };
+/* Both decide what ENTRY_KEPT_ROWS counts, so they are part of the log's rules. */
+enum {
+    STORED_ROW_LARGE_BYTES = 256,           /* less is not worth compressing, and quick to verify */
+    STORED_ROW_STRING_BYTES_MAX = 64 << 10, /* more stays plain in STORE_DATA, where a command may want a few bytes */
+};
 
 /* Returns `plain` itself, or a smaller form in `memory`, which it clears first. Without memory the row stays plain. */
 struct kv_slice stored_row_encode(enum store_class class, struct kv_slice key, struct kv_slice plain,

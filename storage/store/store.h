@@ -173,6 +173,8 @@ enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_sli
 enum kv_err store_get_passing(struct store *s, struct store_row *row);
 /* Frees the rows that were decompressed for readers. Call it between reads, so that they do not add up. */
 void store_rows_release(struct store *s);
+/* Whether some of those rows are on the heap because the disk had no room for them. */
+bool store_rows_overflow(const struct store *s);
 
 /* store_get() that never reads the checkpoint, and says KV_BUSY instead. */
 enum kv_err store_peek(struct store *s, struct store_row *row);

@@ -64,7 +64,7 @@ void cache_forget(struct store *s, struct kv_range range)
 
 /* The memory of rows that are decoded for readers on the loop. A command keeps every row that it has read until it
  * ends, and may read gigabytes. So only as much as the row cache holds comes from the heap, and the rest is spilled to
- * a file. Without room for that, the heap has to do. */
+ * a file. Without room for that, the heap has to do, and store_rows_overflow() says so. */
 enum { KEPT_BYTES = 64 << 10, HEAP_BYTES_MIN = 1 << 20 };
 
 static void arena_release(struct kv_arena *a)
@@ -89,6 +89,7 @@ static bool decode_and_spill(struct store *s, enum store_class class, struct kv_
     if (ok && memory.used > 0 && !c->ops->spill(c, value)) {
         *value = kv_arena_copy(&s->plain.rows, *value);
         ok = value->data != NULL;
+        s->plain.has_overflowed = true;
     }
     kv_arena_free(&memory);
     s->plain.has_spilled = true;
@@ -114,7 +115,12 @@ void store_rows_release(struct store *s)
     plain_pass(s);
     arena_release(&s->plain.rows);
     if (s->plain.has_spilled) s->o.checkpoint->ops->spill_release(s->o.checkpoint);
-    s->plain.has_spilled = false;
+    s->plain.has_spilled = s->plain.has_overflowed = false;
+}
+
+bool store_rows_overflow(const struct store *s)
+{
+    return s->plain.has_overflowed;
 }
 
 void plain_free(struct store *s)

@@ -144,7 +144,7 @@ struct cold { /* store_cold.c */
 struct plain {               /* store_get.c */
     struct kv_arena rows;    /* until store_rows_release() */
     struct kv_arena passing; /* until plain_pass() */
-    bool has_spilled;
+    bool has_spilled, has_overflowed;
 };
 
 struct compaction { /* store_compact.c */

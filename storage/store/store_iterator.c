@@ -131,12 +131,6 @@ void store_iterator_pass(struct store_iterator *it)
     plain_pass(it->store);
 }
 
-bool store_iterator_is_full(const struct store_iterator *it)
-{
-    enum { PASSING_BYTES = 48 << 10 };
-    return it->is_passing && it->store->plain.passing.used >= PASSING_BYTES;
-}
-
 enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row)
 {
     while (it->err == KV_OK) {

@@ -46,7 +46,7 @@ static bool collect_committed(struct salvage *s, struct kv_buf *items)
     bool is_deleted;
     if (!memtable_seek(s->newer, STORE_LOCKS, kv_slice(NULL, 0), &cursor)) return false;
     while (memtable_next(&cursor, &row, &is_deleted))
-        if (!is_deleted && txn_lock_parse(&row, &lock)) kv_buf_append_slice(items, lock.step.items);
+        if (!is_deleted && txn_lock_parse(&row, &lock)) kv_buf_append_slice(items, txn_lock_items(&lock));
     return !items->failed;
 }
 
@@ -56,7 +56,8 @@ static bool resolve(struct salvage *s, struct txn_item item)
     struct txn_lock lock;
     if (memtable_get(s->newer, row.class, row.key, row.sub, &row.value) != MEMTABLE_VALUE) return true;
     if (!txn_lock_parse(&row, &lock) || kv_version_cmp(lock.grant, item.grant) != 0) return true;
-    for (struct store_op op; txn_change_next(&item.data, &op);)
+    struct kv_slice effects = item.data.size > 0 ? item.data : txn_lock_effects(&lock);
+    for (struct store_op op; txn_change_next(&effects, &op);)
         if (!salvage_apply(s, &op, 1)) return false;
     return true;
 }

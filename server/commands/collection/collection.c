@@ -15,6 +15,8 @@ enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES };
  * command again after each fetch, so it gives up sooner. */
 enum { ENTRY_SCRATCH_BYTES = 16 << 20, COORDINATOR_SCRATCH_BYTES = 4 << 20, SAMPLED_COPY_ELEMENTS = 16384 };
 
+enum { PASSING_PAGE_BYTES = 48 << 10, KEPT_PAGE_BYTES = 1 << 20 };
+
 struct written_row {
     struct written_row *chain;
     struct kv_slice key, value; /* an empty value: deleted */
@@ -23,11 +25,6 @@ struct written_row {
 static const char *applied_no(const struct exec *x)
 {
     return x->is_write ? " (applied: no)" : "";
-}
-
-static bool can_go_on_in_chunks(const struct exec *x)
-{
-    return x->is_divisible && (x->may_reserve || x->is_bare);
 }
 
 static bool refuse_writes(struct exec *x)
@@ -42,7 +39,7 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
     if (!exec_is_running(x)) return NULL;
     uint32_t bytes_max = server_limits.command_scratch_bytes;
     uint32_t undivided_max = x->reaches_all_keys ? COORDINATOR_SCRATCH_BYTES : ENTRY_SCRATCH_BYTES;
-    if (can_go_on_in_chunks(x) && bytes_max > undivided_max) bytes_max = undivided_max;
+    if (exec_can_go_on_in_chunks(x) && bytes_max > undivided_max) bytes_max = undivided_max;
     if (count > bytes_max / size || x->scratch.used + count * size > bytes_max) {
         x->is_oversized = x->is_divisible;
         exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory%s", limit_text(bytes_max).text,
@@ -312,7 +309,7 @@ static bool find_row(struct collection *c, struct store_row *row)
 {
     const struct written_row *own = c->written == NULL ? NULL : *written_bucket(c, row->key);
     while (own != NULL && !kv_slice_eq(own->key, row->key)) own = own->chain;
-    if (own == NULL) return c->exists && !c->was_packed && exec_get_row(c->x, row);
+    if (own == NULL) return c->exists && !c->was_packed && exec_get_row(c->x, row) && exec_keep(c->x, row->value.size);
     row->value = own->value;
     return own->value.size > 0;
 }
@@ -436,6 +433,7 @@ static void spill(struct collection *c)
         }
     }
     c->spilled_bytes = c->x->rows->size - rows_before;
+    c->x->upkeep_bytes += (uint32_t)c->spilled_bytes;
 }
 
 void element_put(struct collection *c, const struct element_key *key, struct kv_slice first, struct kv_slice second)
@@ -444,6 +442,7 @@ void element_put(struct collection *c, const struct element_key *key, struct kv_
     if (!begin_write(c) || (!element_is_block(suffix) && !element_fits(c, row_size(key, first, second)))) return;
     if (c->is_packed && pack_draft_put(&c->pack, suffix, first, second)) return;
     if (c->is_packed) spill(c);
+    if (element_is_block(suffix)) c->x->upkeep_bytes += (uint32_t)(first.size + second.size);
     put_row(c, key, first, second);
 }
 
@@ -494,7 +493,8 @@ static bool fetch_page(struct element_cursor *cursor)
                              .is_descending = cursor->is_descending,
                              .rows_max = server_limits.element_page_rows,
                              .rows = cursor->rows,
-                             .is_passing = cursor->is_passing};
+                             .is_passing = cursor->is_passing,
+                             .bytes_max = cursor->is_passing ? PASSING_PAGE_BYTES : KEPT_PAGE_BYTES};
     assert(page.rows_max <= ELEMENT_PAGE_ROWS);
     if (cursor->expected > 0 && cursor->expected < page.rows_max) page.rows_max = (uint32_t)cursor->expected;
     if (!cursor->has_more || kv_slice_cmp(page.range.from, page.range.to) >= 0) return false;
@@ -537,7 +537,7 @@ bool element_next(struct element_cursor *cursor, struct element *out)
     if (!collection_work(c->x) || (cursor->row_next == cursor->row_count && !fetch_page(cursor))) return false;
     const struct store_row *row = &cursor->rows[cursor->row_next++];
     size_t skipped = c->prefix_size + 1u;
-    if (!unseal(c->x, row, &out->payload)) return false;
+    if (!unseal(c->x, row, &out->payload) || (!cursor->is_passing && !exec_keep(c->x, row->value.size))) return false;
     if ((!cursor->is_opaque || row->key.size < skipped) && !check_shape(c, row->key, out->payload)) return false;
     out->subkey = kv_slice(row->key.data + skipped, row->key.size - skipped);
     return true;
@@ -579,7 +579,7 @@ bool collection_copy(struct exec *x, const struct exec_entry *from, const struct
     struct collection source, target = {.entry.key = *to};
     struct element_cursor cursor;
     open_all_rows(x, from, &source, &cursor);
-    if (can_go_on_in_chunks(x) && source.head.count > SAMPLED_COPY_ELEMENTS &&
+    if (exec_can_go_on_in_chunks(x) && source.head.count > SAMPLED_COPY_ELEMENTS &&
         collection_bytes(x, from) > 2 * (uint64_t)server_limits.command_write_bytes)
         return refuse_writes(x);
     init(&target, x, source.type, false);

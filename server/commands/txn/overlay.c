@@ -199,6 +199,11 @@ struct walk { /* of one page */
     bool is_out_of_memory;
 };
 
+static bool has_room(const struct exec_page *page)
+{
+    return page->row_count < page->rows_max && !page->is_cut;
+}
+
 /* Adds a gap, and moves those that it overlaps to *replaced. */
 static bool gap_add(struct overlay *o, struct kv_range range, struct overlay_change **replaced)
 {
@@ -245,7 +250,7 @@ static void run_end(struct walk *w)
 /* The walk has passed the part of `deleted` that lies in `bounds`. */
 static void run_extend(struct walk *w, struct kv_range deleted, struct kv_range bounds)
 {
-    if (!w->o->remembers_gaps || w->page->row_count == w->page->rows_max) return;
+    if (!w->o->remembers_gaps || !has_room(w->page)) return;
     if (kv_slice_cmp(deleted.from, bounds.from) < 0) deleted.from = bounds.from;
     if (kv_slice_cmp(deleted.to, bounds.to) > 0) deleted.to = bounds.to;
     if (w->run_steps++ == 0) w->run = deleted;
@@ -319,7 +324,7 @@ static enum kv_err add_base_rows(struct walk *w, struct kv_range rest)
 {
     struct overlay *o = w->o;
     struct exec_page *page = w->page;
-    while (o->base != NULL && page->row_count < page->rows_max && !is_empty(rest)) {
+    while (o->base != NULL && has_room(page) && !is_empty(rest)) {
         if (gap_skip(w, &rest)) continue;
         struct kv_range bounds = rest;
         const struct overlay_change *deleted = first_in(o->ranges, STORE_ELEMENTS, rest, page->is_descending);
@@ -328,10 +333,12 @@ static enum kv_err add_base_rows(struct walk *w, struct kv_range rest)
                          page->is_descending),
             .is_descending = page->is_descending,
             .rows_max = page->rows_max - page->row_count,
-            .rows = page->rows + page->row_count};
+            .rows = page->rows + page->row_count,
+            .bytes_max = page->bytes_max};
         enum kv_err err = is_empty(part.range) ? KV_OK : o->base->get_page(o->base, &part);
         if (err != KV_OK) return err;
-        page->row_count += part.row_count;
+        for (uint32_t i = 0; i < part.row_count && !page->is_cut; i++) /* the same on a base that cuts no pages */
+            (void)exec_page_cut(page, page->rows[page->row_count++].value.size);
         o->touched_bytes += VISIT_COST_BYTES;
         if (part.row_count > 0) run_end(w);
         if (deleted == NULL) break;
@@ -346,7 +353,8 @@ static enum kv_err add_rows(struct walk *w)
     struct exec_page *page = w->page;
     struct kv_range rest = page->range;
     page->row_count = 0;
-    while (page->row_count < page->rows_max && !is_empty(rest)) {
+    if (!o->cuts_pages) page->bytes_max = 0;
+    while (has_room(page) && !is_empty(rest)) {
         if (is_exhausted(o)) return o->hides_rows ? KV_OK : EXEC_EXHAUSTED;
         if (gap_skip(w, &rest)) continue;
         const struct overlay_change *c = first_in(o->rows, STORE_ELEMENTS, rest, page->is_descending);
@@ -357,7 +365,7 @@ static enum kv_err add_rows(struct walk *w)
         if (c == NULL) break;
         if (c->op.kind == STORE_PUT) run_end(w);
         else run_extend(w, range_of_row(c), page->range);
-        if (c->op.kind == STORE_PUT && page->row_count < page->rows_max) page->rows[page->row_count++] = c->op.row;
+        if (c->op.kind == STORE_PUT && has_room(page)) page->rows[page->row_count++] = c->op.row;
         o->touched_bytes += VISIT_COST_BYTES;
     }
     for (uint32_t i = 0; i < page->row_count; i++) o->touched_bytes += VISIT_COST_BYTES + page->rows[i].value.size;
@@ -410,6 +418,7 @@ static void drop(struct overlay *o, struct overlay_change *c)
     *(c->next != NULL ? &c->next->previous : &o->last) = c->previous;
     if (o->index.capacity > 0 && c->op.kind != STORE_DELETE_RANGE) kv_map_remove(&o->index, hash_of(o, &c->op.row));
     o->size_bytes -= op_bytes(&c->op);
+    o->packed_bytes -= uncharged_bytes(&c->op.row);
     free(c);
 }
 
@@ -424,7 +433,9 @@ static void add(struct overlay *o, struct overlay_change *c)
     *(c->next != NULL ? &c->next->previous : &o->last) = c;
     if (!is_range) index_add(o, c);
     o->size_bytes += op_bytes(&c->op);
-    o->touched_bytes += op_bytes(&c->op) - uncharged_bytes(&c->op.row);
+    size_t packed_bytes = uncharged_bytes(&c->op.row);
+    o->packed_bytes += packed_bytes;
+    o->touched_bytes += op_bytes(&c->op) - packed_bytes;
 }
 
 static struct overlay_change *delete_range(struct overlay *o, enum store_class class, struct kv_range range)

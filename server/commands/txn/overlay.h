@@ -19,10 +19,12 @@ struct overlay {
     struct exec_state *base;
     struct overlay_change *first, *last;
     size_t size_bytes;                    /* of the changes in the list */
+    size_t packed_bytes;                  /* of that: what packs and open blocks have beyond a head and an element */
     uint64_t touched_bytes;               /* of all rows read and written so far: a measure of work */
     uint64_t touched_bytes_max;           /* beyond it reads return EXEC_EXHAUSTED; 0: no limit */
     bool hides_rows;                      /* beyond that limit reads find nothing instead */
     bool remembers_gaps;                  /* pages pass a run of deletions only once; the base must not gain rows */
+    bool cuts_pages;                      /* it heeds exec_page.bytes_max, which changes the work that it counts */
     uint64_t random;                      /* shapes its trees; seed it where clients choose the keys */
     struct overlay_change *rows, *ranges; /* private */
     struct overlay_change *gaps;          /* private */

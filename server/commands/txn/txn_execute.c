@@ -25,6 +25,7 @@ struct txn_execution {
     struct exec x; /* reads through the effects, and replies into result->value */
     struct kv_buf rows;
     const struct kv_txn_command *script; /* that is running, or NULL */
+    uint64_t upkeep_bytes;               /* of all commands so far: exec.upkeep_bytes */
     uint32_t declared_at;                /* the key of the script that was read last */
 };
 
@@ -58,7 +59,8 @@ static void keep_changes(struct txn_execution *r)
         if (c == NULL) x->failed = KV_IO;
         else if (c->op.kind == STORE_PUT && c->op.row.class == STORE_DATA) stamp_with_grant(r, c);
     }
-    x->op_count = 0;
+    r->upkeep_bytes += x->upkeep_bytes;
+    x->op_count = x->upkeep_bytes = 0;
     kv_buf_clear(&r->rows);
 }
 
@@ -149,8 +151,10 @@ static bool is_within_limits(struct txn_execution *r)
     const struct txn_result *result = r->result;
     if (result->value.failed && !result->value.is_over_limit) r->x.failed = KV_IO;
     if (r->x.failed != KV_OK) return false;
-    if (result->effects.size_bytes > server_limits.txn_write_bytes)
+    if (result->effects.size_bytes - result->effects.packed_bytes > r->upkeep_bytes + server_limits.txn_write_bytes)
         refuse_over_limit(r, "writes", server_limits.txn_write_bytes);
+    else if (result->effects.size_bytes > server_limits.txn_row_bytes)
+        refuse_over_limit(r, "rewrites small collections of", server_limits.txn_row_bytes);
     else if (result->value.size > server_limits.txn_reply_bytes || (is_reply_cut(r) && !stops_late(&r->x)))
         refuse_over_limit(r, "returns", server_limits.txn_reply_bytes);
     else if (result->effects.touched_bytes > server_limits.txn_work_bytes)
@@ -452,6 +456,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     out->effects.touched_bytes_max = server_limits.txn_work_bytes;
     out->effects.hides_rows = stops_late(context) || MUTANT(work_limit_hides_rows);
     out->effects.remembers_gaps = entry_has(context, ENTRY_PARTIAL_READS);
+    out->effects.cuts_pages = entry_has(context, ENTRY_KEPT_ROWS);
     out->effects.random = context->seed;
     out->value.size_max = 2 * (size_t)server_limits.txn_reply_bytes; /* a command may return a value many times */
     struct txn_execution r = {.plan = p, .result = out, .x = exec_nested(context)};

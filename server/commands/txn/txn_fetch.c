@@ -80,6 +80,7 @@ static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
         struct exec_page page = {.range = range_of(w),
                                  .is_descending = w->is_descending,
                                  .rows_max = left - count < PAGE_ROWS ? left - count : PAGE_ROWS,
+                                 .bytes_max = server_limits.fetch_answer_bytes,
                                  .rows = rows};
         if (kv_slice_cmp(page.range.from, page.range.to) >= 0) return true;
         if (!exec_found(x, x->state->get_page(x->state, &page)) || out->failed) return false;
@@ -92,7 +93,7 @@ static bool read_rows(struct exec *x, struct walk *w, struct kv_buf *out)
             put_row(x, rows[i], out);
             if (w->ends_with_block && is_block(x, rows[i].key)) return false;
         }
-        if (page.row_count < page.rows_max) return true;
+        if (page.row_count < page.rows_max && !page.is_cut) return true;
     }
     return false;
 }

@@ -66,6 +66,11 @@ static bool lock_get_own(struct participant *p, struct kv_slice key, struct txn_
     return txn_id_eq(&id, &out->step.id);
 }
 
+static bool lock_get_granted(struct participant *p, const struct txn_item *item, struct txn_lock *out)
+{
+    return lock_get_own(p, item->key, out) && kv_version_cmp(out->grant, item->grant) == 0; /* (3) */
+}
+
 void txn_lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lock)
 {
     struct kv_buf bytes = {0};
@@ -176,18 +181,40 @@ void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
     kv_buf_free(&rows);
 }
 
-static void apply_effects(struct exec *x, struct kv_slice effects)
+void exec_txprepare(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct participant p;
+    struct txn_lock lock;
+    if (!begin(&p, x, a)) return;
+    for (struct txn_item item; next(&p, &item);) {
+        if (!lock_get_granted(&p, &item, &lock) || txn_lock_is_committed(&lock)) {
+            exec_deny(x, KV_NOT_FOUND, "transaction has ended");
+        } else if (item.data.size > 0) {
+            lock.step.items = item.data;
+            txn_lock_put(x, item.key, &lock);
+        }
+    }
+}
+
+static void apply_changes(struct exec *x, struct kv_slice effects)
 {
     for (struct store_op op; txn_change_next(&effects, &op);) exec_emit(x, &op);
     events_take_trailer(x, effects);
+}
+
+static void apply_effects(struct exec *x, const struct txn_lock *lock, const struct txn_item *item)
+{
+    if (!MUTANT(txn_drops_prepared)) apply_changes(x, txn_lock_effects(lock));
+    apply_changes(x, item->data);
 }
 
 static void resolve_local(struct participant *p)
 {
     struct txn_lock lock;
     for (struct txn_item item; next(p, &item);) {
-        if (!lock_get_own(p, item.key, &lock) || kv_version_cmp(lock.grant, item.grant) != 0) continue; /* (3) */
-        apply_effects(p->x, item.data);
+        if (!lock_get_granted(p, &item, &lock)) continue;
+        apply_effects(p->x, &lock, &item);
         lock_delete(p->x, item.key);
     }
 }
@@ -218,7 +245,7 @@ void exec_txcommit(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (!txn_lock_is_committed(&lock)) {
-        apply_effects(x, primary.data);
+        apply_effects(x, &lock, &primary);
         remember_commit(x, id);
         lock.step.flags |= TXN_STEP_COMMITTED;
         lock.step.items = p.remote;

@@ -5,14 +5,14 @@
 void txn_series_init(struct txn_series *s, struct exec_state *base, uint64_t seed)
 {
     overlay_init(&s->effects, base);
-    s->effects.remembers_gaps = true;
+    s->effects.remembers_gaps = s->effects.cuts_pages = true;
     s->effects.random = seed;
 }
 
 void txn_series_free(struct txn_series *s)
 {
     overlay_clear(&s->effects);
-    s->effects.remembers_gaps = true; /* it may be used again */
+    s->effects.remembers_gaps = s->effects.cuts_pages = true; /* it may be used again */
 }
 
 enum kv_err txn_series_run(struct txn_series *s, const struct txn_plan *p, const struct exec *context,

@@ -9,9 +9,11 @@
  *
  *   step        item.data                      effect
  *   TXLOCK      subs of idempotency records    locks the keys; returns their rows, those records and the grants
+ *   TXPREPARE   effects                        stores them in the locks, if they are too many for a commit;
+ *                                              KV_NOT_FOUND if a lock is lost
  *   TXCOMMIT    effects                        the commit point: resolves the keys here, and turns the primary's
  *                                              lock into the commit record, which holds all other items, if any
- *   TXRESOLVE   effects                        applies them and unlocks
+ *   TXRESOLVE   effects                        applies them, after any that are in the lock, and unlocks
  *   TXFORGET                                   deletes the commit record
  *   TXABORT                                    unlocks; never removes a commit record
  *   TXSTATUS                                   read: KV_NOT_FOUND unless the primary's lock or the record is there
@@ -43,7 +45,7 @@ enum txn_step_flag {
     TXN_STEP_STAGED = 0x2000,   /* in a row: the key has staged rows (bulk/staging.h) */
     TXN_STEP_LONG = 0x4000,     /* in a row: a large command holds it */
     TXN_STEP_RESERVES = 0x8000, /* in a row: no write of the partition goes on until its coordinator has come */
-    TXN_STEP_ADDS_DATA = 1,     /* TXLOCK: refuse it on a full disk */
+    TXN_STEP_ADDS_DATA = 1,     /* TXLOCK, TXPREPARE: refuse it on a full disk */
     TXN_STEP_RENEW = 2,         /* TXSTATUS: the coordinator is alive */
     TXN_STEP_NO_ROWS = 4,       /* TXREAD: tokens only */
     TXN_STEP_COMMITTED = 8,     /* in a row: it is the commit record */
@@ -115,7 +117,7 @@ struct txn_answer {
 void txn_answer_put(struct kv_buf *out, const struct txn_answer *a); /* more items may be appended */
 bool txn_answer_parse(struct kv_slice bytes, struct txn_answer *out);
 
-/* A row of STORE_LOCKS, which ends in a checksum (R21). Only a commit record has items. */
+/* A row of STORE_LOCKS, which ends in a checksum (R21). Its `step.items` are read by the functions below. */
 struct txn_lock {
     struct kv_version grant; /* the entry that locked this key */
     uint64_t since_ms;
@@ -127,5 +129,15 @@ void txn_lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lo
 static inline bool txn_lock_is_committed(const struct txn_lock *lock)
 {
     return (lock->step.flags & TXN_STEP_COMMITTED) != 0;
+}
+/* Of a commit record: the keys that are left to resolve. Empty for any other lock. */
+static inline struct kv_slice txn_lock_items(const struct txn_lock *lock)
+{
+    return txn_lock_is_committed(lock) ? lock->step.items : kv_slice(NULL, 0);
+}
+/* What TXPREPARE has stored; may be empty. */
+static inline struct kv_slice txn_lock_effects(const struct txn_lock *lock)
+{
+    return txn_lock_is_committed(lock) ? kv_slice(NULL, 0) : lock->step.items;
 }
 #endif

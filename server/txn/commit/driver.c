@@ -22,6 +22,7 @@ static const struct {
     [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true}, [TXN_FORGET] = {KV_OP_TXFORGET, false},
     [TXN_ABORT] = {KV_OP_TXABORT, false},    [TXN_STATUS] = {KV_OP_TXSTATUS, false},
     [TXN_FETCH] = {KV_OP_TXFETCH, true},     [TXN_STAGE] = {KV_OP_TXSTAGE, true},
+    [TXN_PREPARE] = {KV_OP_TXPREPARE, true},
 };
 
 void txn_drivers_free(struct worker *w)
@@ -46,8 +47,9 @@ static void make_ready(struct txn_driver *d)
 
 static void mark_due(struct txn_driver *d, uint32_t first, uint32_t end, bool is_due)
 {
+    bool needs_data = d->phase == TXN_FETCH || d->phase == TXN_PREPARE;
     for (uint32_t i = first; i < end; i++)
-        d->slots[i].is_due = is_due && (d->phase != TXN_FETCH || d->slots[i].item.data.size > 0);
+        d->slots[i].is_due = is_due && (!needs_data || d->slots[i].item.data.size > 0);
     if (is_due && first < end && first < d->first) d->first = first;
 }
 
@@ -202,7 +204,7 @@ static struct request *step_make(struct txn_driver *d, enum txn_phase phase, con
 }
 
 /* The end of the due keys from d->first on that share a partition, as far as this worker knows. A step that returns
- * heads takes only as many as always fit its answer. */
+ * heads takes only as many as always fit its answer, and one that prepares takes a chunk of effects. */
 static uint32_t run_end(const struct txn_driver *d)
 {
     if (d->phase == TXN_COMMIT) return d->slot_count; /* the commit record holds all effects */
@@ -210,7 +212,13 @@ static uint32_t run_end(const struct txn_driver *d)
     uint32_t end = d->first + 1, end_max = d->end, heads_max = server_limits.txn_step_keys;
     if ((d->phase == TXN_READ || d->phase == TXN_LOCK) && end_max - d->first > heads_max)
         end_max = d->first + heads_max;
-    while (end < end_max && d->slots[end].is_due && request_partition(d->w, d->slots[end].item.key) == p) end++;
+    for (size_t bytes = d->slots[d->first].item.data.size; end < end_max; end++) {
+        const struct txn_slot *next = &d->slots[end];
+        bool has_no_effects = d->phase == TXN_PREPARE && next->item.data.size == 0; /* and must not end the step */
+        bytes += next->item.key.size + next->item.data.size;
+        if (!(next->is_due || has_no_effects) || request_partition(d->w, next->item.key) != p) break;
+        if (d->phase == TXN_PREPARE && bytes > server_limits.bulk_chunk_bytes) break;
+    }
     return end;
 }
 
@@ -254,7 +262,7 @@ static void advance(struct txn_driver *d)
     /* Locks that wait are taken in key order, so that no two transactions can wait for each other. The primary always
      * comes first, because recovery removes a lock whose primary is missing. */
     bool waits = (d->header.flags & (TXN_STEP_NO_WAIT | TXN_STEP_TRY)) == 0;
-    bool is_serial = d->phase == TXN_LOCK && (waits || d->header.id.grant.index == 0);
+    bool is_serial = d->phase == TXN_PREPARE || (d->phase == TXN_LOCK && (waits || d->header.id.grant.index == 0));
     while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (!is_serial || d->open == 0)) {
         if (now_ns >= d->deadline_ns) d->err = d->failure.err;
         else send_next(d, now_ns);

@@ -19,6 +19,7 @@ enum txn_phase {
     TXN_STATUS, /* the primary */
     TXN_FETCH,  /* the keys whose items have data */
     TXN_STAGE,
+    TXN_PREPARE, /* the keys whose items have data, one step after the other */
     TXN_PHASES
 };
 

@@ -25,6 +25,7 @@ static const char *phase_text(enum txn_phase phase)
     case TXN_STATUS: return "status";
     case TXN_FETCH: return "fetch";
     case TXN_STAGE: return "stage";
+    case TXN_PREPARE: return "prepare";
     case TXN_PHASES: break;
     }
     return NULL;

@@ -100,7 +100,7 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
     r->partition = g->id;
     *d = (struct txn_driver){.ops = &recovery_ops, .w = w, .keyspace = g->descriptor.keyspace, .header.id = lock->id};
     txn_item_put(&r->items, &(struct txn_item){.key = row.step.primary});
-    kv_buf_append_slice(&r->items, row.step.items);
+    kv_buf_append_slice(&r->items, txn_lock_items(&row));
     if (!slots_make(r) || !kv_map_put(&w->txn->recovering, name, r)) {
         destroy(d);
         return;

@@ -16,6 +16,7 @@
  * Without known contention it locks the primary's partition and then tries all others at once. Otherwise it waits for
  * each partition in key order. An execution that lacks elements is repeated after a FETCH. One that meets new keys is
  * repeated after they are read or locked; such locks are out of order, and so do not wait.
+ * Effects that are too many for one log entry go into their keys' locks by a PREPARE, and the commit carries none.
  * While the outcome of a commit is unknown, it releases no lock. Until then limit.client_memory may evict it. */
 enum {
     TTL_MS = 1000, /* of a member's first locks; it grows with each attempt */
@@ -99,6 +100,11 @@ void coordinator_extend_deadline(struct coordinator *c)
     if (is_shared(c) && last_ns > now_ns + wait_ns) last_ns = now_ns + wait_ns;
     if (last_ns != 0) c->driver.deadline_ns = last_ns;
     c->batch.progress_ns = now_ns;
+}
+
+void coordinator_extend_commit(struct coordinator *c)
+{
+    c->driver.deadline_ns = txn_batch_begin_commit(&c->batch, step_ns(c));
 }
 
 /* ---- ends ---- */
@@ -213,8 +219,9 @@ static enum kv_err commit(struct coordinator *c)
     kv_buf_free(&c->writes);
     if (err != KV_OK) return err;
     if (!pin_for_commit(c)) return KV_BUSY;
-    txn_driver_begin(d, TXN_COMMIT, 0, 1); /* also without effects: it proves that the locks were still held */
-    d->deadline_ns = txn_batch_begin_commit(&c->batch, step_ns(c));
+    if (c->space.needs_prepare) txn_driver_begin(d, TXN_PREPARE, 0, d->slot_count);
+    else txn_driver_begin(d, TXN_COMMIT, 0, 1); /* also without effects: it proves that the locks were still held */
+    coordinator_extend_commit(c);
     if (MUTANT(txn_reply_before_commit)) succeed(c);
     return KV_OK;
 }
@@ -306,6 +313,19 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
     }
 }
 
+/* No commit has been sent, so after a failure the outcome is known. */
+static void prepare_ended(struct coordinator *c, enum kv_err err)
+{
+    if (err != KV_OK) {
+        c->batch.is_committing = false;
+        give_up(c, err);
+        return;
+    }
+    txn_workspace_drop_data(&c->space);
+    txn_driver_begin(&c->driver, TXN_COMMIT, 0, 1);
+    coordinator_extend_commit(c);
+}
+
 static void commit_ended(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;
@@ -344,6 +364,7 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
     if (d->phase != TXN_VALIDATE || c->answer_count > 1) c->phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
     c->phase_started_ns = now_ns;
     if (is_gathering) gathering_ended(c, err);
+    else if (d->phase == TXN_PREPARE) prepare_ended(c, err);
     else if (d->phase == TXN_COMMIT) commit_ended(c, err);
     else if (d->phase == TXN_RESOLVE && err == KV_OK) begin_forget(c);
     else txn_driver_end(d);

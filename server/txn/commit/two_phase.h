@@ -33,7 +33,7 @@ struct coordinator {
     struct kv_list turn; /* pacing.h */
     enum txn_lane lane;
     uint64_t phase_ns[TXN_PHASES]; /* for receipts */
-    struct budget_account account; /* pinned from COMMIT on, and once it has no open member */
+    struct budget_account account; /* pinned from PREPARE or COMMIT on, and once it has no open member */
     bool is_evicted;               /* it has dropped its rows and its results, and must not commit */
 };
 
@@ -52,6 +52,7 @@ static inline bool is_shared(const struct coordinator *c)
 
 bool coordinator_charge(struct coordinator *c); /* after its memory has changed. False: it is evicted */
 void coordinator_extend_deadline(struct coordinator *c);
+void coordinator_extend_commit(struct coordinator *c); /* the same from PREPARE or COMMIT on */
 
 /* ---- two_phase_execute.c ---- */
 

@@ -56,6 +56,7 @@ enum kv_err coordinator_answered(struct txn_driver *d, uint32_t first, struct tx
 {
     struct coordinator *c = coordinator_of(d);
     c->done_count = first + answer.count;
+    if (d->phase == TXN_PREPARE) coordinator_extend_commit(c);
     if (d->phase > TXN_LOCK && d->phase != TXN_FETCH) return KV_OK;
     if (d->phase == TXN_READ || d->phase == TXN_LOCK) {
         /* Without locks each partition has judged expiry, and what it returned is alive at the earliest clock. */

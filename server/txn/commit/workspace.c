@@ -4,12 +4,13 @@
 
 #include "client/base/endian.h"
 #include "server/commands/events.h"
+#include "server/core/feature.h"
 
 enum {
     COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
     ITEM_OVERHEAD_BYTES = 24,
     PRIMARY_STEM_BYTES_MAX = KV_SHORT_KEY_BYTES_MAX - TXN_PRIMARY_SUFFIX_BYTES,
-    DATA_COPIES = 4 /* in the slots, a step's request, the log's queue and the commit record */
+    STEP_COPIES = 3 /* in its request, the log's queue and the commit record */
 };
 
 struct slot_data {
@@ -75,8 +76,8 @@ void txn_workspace_free(struct txn_workspace *s)
 size_t txn_workspace_bytes(const struct txn_workspace *s)
 {
     size_t key_bytes = sizeof(struct txn_key) + sizeof(struct txn_slot) + sizeof(struct slot_data);
-    return s->plan.memory.size + s->plan.key_count * key_bytes + txn_cache_bytes(&s->cache) +
-           DATA_COPIES * s->data_bytes;
+    return s->plan.memory.size + s->plan.key_count * key_bytes + txn_cache_bytes(&s->cache) + s->data_bytes +
+           STEP_COPIES * s->step_bytes;
 }
 
 void txn_workspace_drop_data(struct txn_workspace *s)
@@ -85,7 +86,7 @@ void txn_workspace_drop_data(struct txn_workspace *s)
         kv_buf_free(&s->data[i].bytes);
         s->driver->slots[i].item.data = kv_slice(NULL, 0);
     }
-    s->data_bytes = 0;
+    s->data_bytes = s->step_bytes = 0;
 }
 
 static enum kv_err add_slots(struct txn_workspace *s, uint32_t first)
@@ -122,17 +123,22 @@ static void data_clear(struct txn_workspace *s)
     for (uint32_t i = 0; i < s->driver->slot_count; i++) kv_buf_clear(&s->data[i].bytes);
 }
 
-static enum kv_err data_attach(struct txn_workspace *s)
+/* With `may_divide` the data can travel key by key, and the commit then carries only the keys. */
+static enum kv_err data_attach(struct txn_workspace *s, bool may_divide)
 {
-    size_t size_bytes = 0;
+    size_t key_bytes = 0, data_bytes = 0, item_bytes_max = 0;
     for (uint32_t i = 0; i < s->driver->slot_count; i++) {
         struct txn_item *item = &s->driver->slots[i].item;
         if (s->data[i].bytes.failed) return KV_IO;
         item->data = kv_buf_slice(&s->data[i].bytes);
-        size_bytes += item->data.size + item->key.size + ITEM_OVERHEAD_BYTES;
+        key_bytes += item->key.size + ITEM_OVERHEAD_BYTES;
+        data_bytes += item->data.size;
+        if (item->data.size > item_bytes_max) item_bytes_max = item->data.size;
     }
-    s->data_bytes = size_bytes;
-    return size_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
+    s->data_bytes = s->step_bytes = key_bytes + data_bytes;
+    s->needs_prepare = may_divide && (data_bytes > server_limits.txn_commit_bytes || s->data_bytes > COMMIT_BYTES_MAX);
+    if (s->needs_prepare) s->step_bytes = key_bytes > item_bytes_max ? key_bytes : item_bytes_max;
+    return s->step_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
 }
 
 static void name_primary(struct txn_workspace *s, struct kv_slice stem)
@@ -162,7 +168,7 @@ void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *p
 
 enum kv_err txn_workspace_attach_asked(struct txn_workspace *s)
 {
-    return data_attach(s);
+    return data_attach(s, false);
 }
 
 enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)
@@ -178,7 +184,12 @@ enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
     struct txn_item item;
     for (struct kv_slice rest = kv_buf_slice(&s->cache.missed_wants); txn_item_next(&rest, &item);)
         kv_buf_append_slice(&data_of(s, item.key)->bytes, item.data);
-    return data_attach(s);
+    return data_attach(s, false);
+}
+
+static bool may_prepare(const struct txn_workspace *s)
+{
+    return feature_level(s->driver->w) >= ENTRY_PREPARED_EFFECTS;
 }
 
 /* A command reads a key before it writes it, so the plan has them all, and false is a lack of memory. */
@@ -197,12 +208,12 @@ enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay
     for (struct store_op change; txn_change_next(&writes, &change);)
         if (!add_change(s, &change)) return KV_IO;
     overlay_clear(effects);
-    return data_attach(s);
+    return data_attach(s, may_prepare(s));
 }
 
 enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv_key_rule *rule, struct kv_slice events)
 {
-    if (events.size == 0 || rule == NULL || s->data_bytes + events.size + s->driver->slot_count > COMMIT_BYTES_MAX)
+    if (events.size == 0 || rule == NULL || s->step_bytes + events.size + s->driver->slot_count > COMMIT_BYTES_MAX)
         return KV_OK;
     struct kv_key key;
     for (struct event e; events_next(&events, &e);) {
@@ -212,5 +223,5 @@ enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv
         data->has_events = true;
         events_put(&data->bytes, &e);
     }
-    return data_attach(s);
+    return data_attach(s, may_prepare(s));
 }

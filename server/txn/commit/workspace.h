@@ -8,11 +8,13 @@
 struct txn_workspace {
     struct txn_plan plan;
     struct txn_cache cache;
+    bool needs_prepare; /* the attached effects are too many for a commit */
     /* private */
     struct txn_driver *driver;
     struct slot_data *data; /* one for each slot */
     struct kv_key primary;  /* see txn_workspace_make_slots(); size 0: none */
     size_t data_bytes;      /* attached to all slots */
+    size_t step_bytes;      /* the most of that, or of the keys, that one step carries */
 };
 
 /* Its plan gets no commands, and has no keys yet. */

@@ -24,6 +24,47 @@ START_TEST(packs_do_not_count_as_values_of_a_transaction)
 }
 END_TEST
 
+enum { COLLECTIONS = 40, SHORT_WRITE_BYTES = 400 };
+
+/* A script runs the command on each key, with `round` as its last but one argument. Returns the sum of the replies. */
+static const char *script_on_each(const char *prefixes, const char *command, uint32_t round)
+{
+    char script[400];
+    (void)snprintf(script, sizeof script,
+                   "local n,round=0,%u for i=1,%d do local p=('%s'):sub(i%%2+1,i%%2+1) local key=p..i "
+                   "n=n+(tonumber(redis.call(%s)) or 1) end return n",
+                   round, COLLECTIONS, prefixes, command);
+    return ask_args(1, KV_OP_EVAL, (struct kv_slice[]){kv_str(script), kv_str("1"), kv_slice(prefixes, 1)}, 3);
+}
+
+/* The collections grow in step, so all seal a block or spill in the same transaction. */
+START_TEST(the_upkeep_of_packs_and_blocks_does_not_count_as_writes)
+{
+    enum { ROUNDS = 30 };
+    static const char *const places[] = {"aa", "bz"}; /* one partition, and two */
+    server_limits.txn_write_bytes = server_limits.txn_commit_bytes = COLLECTIONS * SHORT_WRITE_BYTES;
+    server_limits.bulk_chunk_bytes = 4096;
+    start_partitioned();
+    for (size_t i = 0; i < sizeof places / sizeof *places; i++) {
+        for (uint32_t round = 0; round < ROUNDS; round++) {
+            ck_assert_str_eq(script_on_each(places[i], "'XADD',key..'x','*',round,('v'):rep(40)", round), ":40\r\n");
+            ck_assert_str_eq(script_on_each(places[i], "'HSET',key,round,('v'):rep(30)", round), ":40\r\n");
+        }
+        ck_assert_str_eq(script_on_each(places[i], "'XLEN',key..'x'", 0), ":1200\r\n");
+        ck_assert_str_eq(script_on_each(places[i], "'HSTRLEN',key,round", ROUNDS - 1), ":1200\r\n");
+        const char *refusal = script_on_each(places[i], "'SET',key..'s',('v'):rep(400)", 0);
+        ck_assert_ptr_nonnull(strstr(refusal, "transaction writes more than"));
+    }
+    server_limits.txn_row_bytes = server_limits.txn_write_bytes;
+    ck_assert_ptr_nonnull(strstr(script_on_each("aa", "'XADD',key..'x','*',1,1", 0), "rewrites small collections"));
+    ck_assert_str_eq(script_on_each("aa", "'XLEN',key..'x'", 0), ":1200\r\n");
+    run_for(KV_MS(100));
+    ck_assert_uint_eq(lock_rows(), 0);
+    finish();
+    server_limits = server_limits_default;
+}
+END_TEST
+
 static size_t heap_bytes_max;
 static enum kv_err (*next_row)(struct checkpoint_cursor *i, struct store_row *row);
 
@@ -73,6 +114,59 @@ START_TEST(a_search_keeps_no_decompressed_rows)
         ck_assert_msg(heap_bytes_max - before < 20 * sizeof bytes, "%s: %zu", searches[i][0], heap_bytes_max - before);
     }
     finish();
+}
+END_TEST
+
+static bool spill_fails(struct checkpoint *c, struct kv_slice *value)
+{
+    (void)c, (void)value;
+    return false;
+}
+
+static void spill_ends(struct checkpoint *c)
+{
+    (void)c;
+}
+
+START_TEST(without_room_to_spill_a_command_keeps_no_more_than_its_working_memory)
+{
+    enum { ELEMENTS = 400, MEMORY_BYTES = 4 << 20, SLACK_BYTES = 6 << 20 };
+    static uint8_t bytes[100000];
+    static const char *const walks[][2] = {{"HKEYS h", "the disk has no room"},
+                                           {"SINTERCARD 2 s s", "the disk has no room"},
+                                           {"SORT_RO s ALPHA LIMIT 0 1", "the disk has no room"},
+                                           {"SPOP s 100", "needs more than 4 MiB of memory (applied: no)"},
+                                           {"HKEYS h;HSET h a 1", "transaction processes more than"},
+                                           {"SINTERSTORE t s u", ":1\r\n"}};
+    struct kv_slice value = {bytes, sizeof bytes};
+    server_limits.command_scratch_bytes = server_limits.txn_work_bytes = MEMORY_BYTES;
+    start((struct cluster_options){.nodes = 1});
+    for (uint32_t i = 0; i < ELEMENTS; i++) {
+        memcpy(bytes, &i, sizeof i);
+        ask_args(1, KV_OP_HSET, (struct kv_slice[]){kv_str("h"), {bytes, sizeof i}, value}, 3);
+        ask_args(1, KV_OP_SADD, (struct kv_slice[]){kv_str("s"), value}, 2);
+    }
+    ask_args(1, KV_OP_SADD, (struct kv_slice[]){kv_str("u"), value}, 2);
+    struct worker *w = cluster_worker(cluster, 1);
+    store_checkpoint(w->store, NULL);
+    run_for(KV_SECONDS(1));
+    static struct checkpoint_ops full;
+    full = *w->o.checkpoint->ops;
+    next_row = full.next;
+    full.next = next_row_measured;
+    full.spill = spill_fails;
+    full.spill_release = spill_ends;
+    w->o.checkpoint->ops = &full;
+    for (size_t i = 0; i < sizeof walks / sizeof *walks; i++) {
+        size_t before = heap_bytes_max = heap_bytes();
+        const char *reply = strchr(walks[i][0], ';') != NULL ? ask_txn(1, walks[i][0]) : ask(1, walks[i][0]);
+        ck_assert_msg(strstr(reply, walks[i][1]) != NULL, "%s: %.80s", walks[i][0], reply);
+        size_t grown = heap_bytes_max - before;
+        ck_assert_msg(grown < MEMORY_BYTES + SLACK_BYTES, "%s: %zu", walks[i][0], grown);
+    }
+    ck_assert_str_eq(ask(1, "SCARD s"), ":400\r\n");
+    finish();
+    server_limits = server_limits_default;
 }
 END_TEST
 
@@ -134,4 +228,6 @@ START_TEST(a_listing_finds_each_flipped_bit_of_a_short_header)
 END_TEST
 
 UNIT_MAIN("form limits", packs_do_not_count_as_values_of_a_transaction, a_search_keeps_no_decompressed_rows,
+          the_upkeep_of_packs_and_blocks_does_not_count_as_writes,
+          without_room_to_spill_a_command_keeps_no_more_than_its_working_memory,
           a_listing_finds_each_flipped_bit_of_a_short_header)

@@ -95,6 +95,11 @@ static void check_company(int n)
     ck_assert_msg(all_are(values, n, true), "%d: %s", n, values);
 }
 
+static bool prepares(void)
+{
+    return server_limits.txn_commit_bytes == server_limits_least.txn_commit_bytes;
+}
+
 /* Runs up to the moment of that number. False: it is the last one. */
 static bool run_to_moment(uint32_t coordinator, int moment)
 {
@@ -103,7 +108,10 @@ static bool run_to_moment(uint32_t coordinator, int moment)
         run_for((uint64_t)moment * STEP_NS);
         return phase_at(coordinator) != TXN_PHASES;
     }
-    RUN_UNTIL((int)phase_at(coordinator) == TXN_LOCK + moment && lock_rows() > (moment == 0 ? 2 : 0))
+    static const enum txn_phase phases[] = {TXN_PREPARE, TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET};
+    enum txn_phase phase = phases[moment + !prepares()];
+    RUN_UNTIL(phase_at(coordinator) == phase && lock_rows() > (phase == TXN_LOCK ? 2 : 0))
+    if (phase == TXN_PREPARE) RUN_UNTIL(cluster_worker(cluster, coordinator)->txn->all->sent_end > 3)
     return phase_at(coordinator) != TXN_FORGET;
 }
 
@@ -141,6 +149,7 @@ static void strike_every_step(enum fault fault)
         run_for(KV_MS(100));
     }
     ck_assert(was_hit[TXN_LOCK] && was_hit[TXN_COMMIT] && was_hit[TXN_RESOLVE] && was_hit[TXN_FORGET]);
+    ck_assert(was_hit[TXN_PREPARE] == prepares());
     char why[256];
     settle();
     ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
@@ -195,5 +204,15 @@ START_TEST(a_batch_meets_each_fault)
 }
 END_TEST
 
+START_TEST(prepared_effects_meet_each_fault)
+{
+    server_limits.txn_commit_bytes = server_limits_least.txn_commit_bytes;
+    has_company = true;
+    for (enum fault fault = KILL_COORDINATOR; fault <= MERGE; fault++) strike_every_step(fault);
+    has_company = false;
+    server_limits = server_limits_default;
+}
+END_TEST
+
 UNIT_MAIN("txn_faults", the_coordinator_dies, a_participant_dies, all_nodes_lose_power, the_coordinator_races_recovery,
-          steps_are_sent_twice, partitions_split_and_merge, a_batch_meets_each_fault)
+          steps_are_sent_twice, partitions_split_and_merge, a_batch_meets_each_fault, prepared_effects_meet_each_fault)

@@ -6,6 +6,7 @@
 enum { KEYS = 40, PAGE_ROWS = 8 };
 
 static uint64_t random_state = 1;
+static uint32_t cut_count;
 static uint8_t names[KEYS + 1][2];
 static uint8_t model[KEYS]; /* the value of each key; 0: absent */
 
@@ -42,8 +43,16 @@ static void check_page(struct overlay *o)
 {
     struct store_row rows[PAGE_ROWS];
     uint32_t first = below(KEYS), end = first + below(KEYS - first + 1), count = 0;
-    struct exec_page page = {{key_of(first), key_of(end)}, below(2) == 0, 1 + below(PAGE_ROWS), rows, 0, false, false};
+    uint32_t bytes_max = below(PAGE_ROWS); /* each value has one */
+    struct exec_page page = {.range = {key_of(first), key_of(end)}, .rows = rows, .bytes_max = bytes_max};
+    page.is_descending = below(2) == 0;
+    page.rows_max = 1 + below(PAGE_ROWS);
     ck_assert_int_eq(o->state.get_page(&o->state, &page), KV_OK);
+    if (page.is_cut) {
+        ck_assert(o->cuts_pages && bytes_max > 0 && page.row_count >= bytes_max);
+        page.rows_max = page.row_count;
+        cut_count++;
+    }
     for (uint32_t step = 0; step < end - first && count < page.rows_max; step++) {
         uint32_t i = page.is_descending ? end - 1 - step : first + step;
         if (model[i] == 0) continue;
@@ -68,6 +77,9 @@ START_TEST(reads_and_the_list_of_changes_agree_with_a_model)
     overlay_init(&base, NULL);
     overlay_init(&top, &base.state);
     for (int round = 0; round < 100; round++) {
+        top.cuts_pages = round % 4 != 0;
+        top.remembers_gaps = true;
+        base.cuts_pages = round % 2 == 0;
         for (uint32_t left = below(40); left > 0; left--) {
             change(&top);
             check_page(&top);
@@ -78,6 +90,7 @@ START_TEST(reads_and_the_list_of_changes_agree_with_a_model)
         check_rows(&base);
     }
     overlay_clear(&base);
+    ck_assert_uint_gt(cut_count, 0);
 }
 END_TEST
 

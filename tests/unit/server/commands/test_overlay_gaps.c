@@ -52,7 +52,10 @@ static uint64_t read_page(uint32_t from, uint32_t to, bool is_descending, uint32
 {
     uint8_t low[KEY_BYTES], high[KEY_BYTES];
     struct store_row rows[PAGE_ROWS];
-    struct exec_page page = {{key_of(from, low), key_of(to, high)}, is_descending, rows_max, rows, 0, false, false};
+    struct exec_page page = {.range = {key_of(from, low), key_of(to, high)},
+                             .is_descending = is_descending,
+                             .rows_max = rows_max,
+                             .rows = rows};
     uint64_t touched_before = top.touched_bytes;
     ck_assert_int_eq(top.state.get_page(&top.state, &page), KV_OK);
     uint32_t count = 0;
