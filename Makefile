@@ -106,10 +106,11 @@ programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
 $(BUILD)/kvd: $(call obj,server/main.c) $(call libs,server)
 	$(link) $(if $(LTO),$(OPT) $(MEMSET) $(LTO) -flto=$(JOBS))
 $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl tools/kvctl/*)) $(call libs,tools)
-	$(link) $(call pkg_libs,libedit) -lcsv
+	$(link) $(call pkg_libs,libedit expat) -lcsv -ldl
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
 	$(link) $(call pkg_libs,libnghttp2)
-$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c tools/kvctl/backup/backup_dir.c) $(call libs,tools)
+$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) $(addprefix tools/kvctl/,output.c backup/backup_dir.c dest/dest.c dest/directory.c)) \
+                $(call libs,tools)
 	$(link)
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
 	$(link)

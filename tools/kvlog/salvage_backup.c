@@ -454,8 +454,11 @@ int salvage_backup(const struct salvage *stores, uint32_t count, uint64_t damage
 {
     static struct saving x; /* too large for the stack, and needed once */
     x = (struct saving){.owners = {.stores = stores, .count = count}};
-    if (!backup_dir_create(&x.dir, path)) {
-        (void)fprintf(stderr, "kvlog: %s\n", x.dir.why);
+    struct dest dest;
+    if (dest_open_directory(&dest, &(struct dest_options){.location = path, .creates = true}) != KV_OK ||
+        !backup_dir_create(&x.dir, &dest, "")) {
+        (void)fprintf(stderr, "kvlog: %s\n", dest.why);
+        dest_close(&dest);
         return KVLOG_FAILED;
     }
     enum kv_err err = save(&x, damages);
@@ -469,6 +472,7 @@ int salvage_backup(const struct salvage *stores, uint32_t count, uint64_t damage
         code = KVLOG_FAILED;
     }
     backup_dir_close(&x.dir);
+    dest_close(&dest);
     kv_buf_free(&x.record);
     kv_arena_free(&x.arena);
     return code;

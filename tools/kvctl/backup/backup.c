@@ -4,11 +4,35 @@
 
 #include "tools/kvctl/output.h"
 
+static int exit_code(const struct dest *dest, enum kv_err err)
+{
+    if (err == KV_CORRUPT) return EXIT_CONDITION;
+    if (err == KV_AUTH || err == KV_DENIED) return EXIT_AUTH;
+    if (err == KV_UNAVAILABLE) return EXIT_TIMEOUT;
+    if (err == KV_CLOSED) return EXIT_INTERRUPTED;
+    if (err == KV_BAD_ARGUMENT || err == KV_CONFLICT || err == KV_VERSION) return EXIT_USAGE;
+    return err == KV_IO ? kvctl_file_exit(dest->error) : EXIT_INTERNAL;
+}
+
+int backup_dest_fail(const struct kvctl *k, const struct dest *dest, enum kv_err err)
+{
+    kvctl_say(k, "%s", dest->why);
+    return exit_code(dest, err);
+}
+
 int backup_fail(const struct kvctl *k, const struct backup_dir *d)
 {
     kvctl_say(k, "%s", d->why);
-    if (d->is_damaged) return EXIT_CONDITION;
-    return d->error != 0 ? kvctl_file_exit(d->error) : EXIT_USAGE;
+    return exit_code(d->dest, d->err);
+}
+
+int backup_dest_open(const struct kvctl *k, const struct args *a, const char *location, bool creates, struct dest *out)
+{
+    enum kv_err err = dest_open(out, &(struct dest_options){.location = location,
+                                                            .key_file = args_get(a, "key-file"),
+                                                            .creates = creates,
+                                                            .patience_ms = k->timeout_given ? k->timeout_ms : 0});
+    return err == KV_OK ? EXIT_OK : backup_dest_fail(k, out, err);
 }
 
 struct backup_totals backup_totals_of(const struct backup_dir *d)
@@ -82,14 +106,13 @@ static bool record_seen(void *context, struct kv_slice record)
     return true;
 }
 
-int backup_check(struct kvctl *k, struct backup_dir *d, const char *path, const char *only)
+int backup_check(struct kvctl *k, struct backup_dir *d, const char *only)
 {
-    if (!backup_dir_open(d, path)) return backup_fail(k, d);
     bool has_it = only == NULL;
     for (size_t i = 0; !has_it && i < backup_dir_count(d, "keyspaces"); i++)
         has_it = strcmp(nodes_text(backup_dir_item(d, "keyspaces", i), "name"), only) == 0;
     if (!has_it) {
-        kvctl_say(k, "the backup has no keyspace %s; next: see the names in %s/manifest.json", only, path);
+        kvctl_say(k, "the backup has no keyspace %s; next: see the names in %s/manifest.json", only, d->dest->location);
         return EXIT_NOT_FOUND;
     }
     struct checking c = {.bytes_total = backup_dir_total(d, "bytes") + 1};
@@ -100,6 +123,7 @@ int backup_check(struct kvctl *k, struct backup_dir *d, const char *path, const 
         if (backup_dir_read(d, i, record_seen, &c)) continue;
         progress_end(&c.bar);
         code = backup_fail(k, d);
+        if (d->err != KV_CORRUPT && d->err != KV_IO) break; /* the other files would fail alike */
     }
     progress_end(&c.bar);
     return code;
@@ -107,13 +131,15 @@ int backup_check(struct kvctl *k, struct backup_dir *d, const char *path, const 
 
 int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a;
     (void)count;
-    struct backup_dir d;
+    struct dest dest;
+    struct backup_dir d = {0};
     struct progress clock;
     progress_start(&clock, false, "", 0);
-    int code = backup_check(k, &d, words[0], NULL);
+    int code = backup_dest_open(k, a, words[0], false, &dest);
+    if (code == EXIT_OK) code = backup_dir_open(&d, &dest, "") ? backup_check(k, &d, NULL) : backup_fail(k, &d);
     if (code == EXIT_OK) backup_report(k, &d, backup_totals_of(&d), "intact:", progress_seconds(&clock));
     backup_dir_close(&d);
+    dest_close(&dest);
     return code;
 }

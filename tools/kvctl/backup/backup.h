@@ -21,9 +21,12 @@ int backup_restore_run(struct kvctl *k, const struct args *a, const char *const 
 int backup_rebuild_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 
 /* Functions that return an exit code have explained it. */
+enum { EXIT_INTERRUPTED = 130 };
+/* With the --key-file and --timeout of the command. Close it also after a failure. */
+int backup_dest_open(const struct kvctl *k, const struct args *a, const char *location, bool creates, struct dest *out);
+int backup_dest_fail(const struct kvctl *k, const struct dest *dest, enum kv_err err);
 int backup_fail(const struct kvctl *k, const struct backup_dir *d);
-/* Opens it, and reads all its files, or `only` those of one keyspace. */
-int backup_check(struct kvctl *k, struct backup_dir *d, const char *path, const char *only);
+int backup_check(struct kvctl *k, struct backup_dir *d, const char *only); /* reads all files, or one keyspace's */
 struct backup_totals {
     size_t keyspaces;
     uint64_t keys, bytes;
@@ -37,6 +40,17 @@ int backup_use(struct kvctl *k, struct kv_slice keyspace); /* opens `k` anew, fo
 int backup_in_default(struct kvctl *k, const struct args *a, const char *path,
                       int (*run)(struct kvctl *k, const struct args *a, const char *path));
 
+struct backup_order {
+    struct dest *dest;
+    const char *prefix;
+    const char *only; /* the name of one keyspace; NULL: all */
+    bool only_ap;     /* the AP keyspaces, and no totals on stdout */
+    bool has_users;
+};
+/* Makes one backup; `k` is set to `default`. A failed one is removed, but one that may lack AP writes is kept, and sets
+ * *is_incomplete. It handles SIGINT and SIGTERM meanwhile, and then returns EXIT_INTERRUPTED. */
+int backup_save(struct kvctl *k, const struct backup_order *o, bool *is_incomplete);
+
 struct cut_range { /* a partition, and the node that has it pinned */
     struct kv_key from, to;
     uint32_t partition;
@@ -47,6 +61,7 @@ struct cut {
     /* set before cut_make() */
     struct kvctl *k;
     const char *only;      /* the name of one keyspace; NULL: all */
+    bool only_ap;
     bool awaits_followers; /* pauses writes longer, so that followers pin the same rows as their leaders */
 
     char id[24];
@@ -85,12 +100,15 @@ struct restore_item { /* one keyspace */
     uint64_t bytes;                    /* of its records */
 };
 struct restore {
-    /* set before restore_plan() */
+    /* set before restore_run() */
     struct kvctl *k;
+    struct backup_dir dir; /* open; restore_run() closes it */
+    /* Optional: brings keys from elsewhere, once every keyspace is emptied and has the backup's records. */
+    int (*replay)(struct restore *r, struct backup_totals *sent);
+    void *context;
+
     const char *only, *as; /* NULL: not given */
     bool replaces, has_users;
-
-    struct backup_dir dir;
     struct kv_arena arena;
     struct restore_item *items;
     uint32_t item_count;
@@ -98,7 +116,9 @@ struct restore {
     bool refuses_flushall; /* the saved cluster did, and this one is yet to be told */
     uint64_t refusals;     /* records that the cluster did not take; their keys have been named */
 };
-int restore_plan(struct restore *r, const char *path); /* changes nothing in the cluster */
+/* Restores as the options in `a` say; r->k is set to `default`. */
+int restore_run(struct restore *r, const struct args *a);
+int restore_plan(struct restore *r);                   /* changes nothing in the cluster */
 int restore_users_check(struct restore *r);            /* likewise */
 int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, uint32_t count); /* likewise */
 int restore_settings_before_load(struct restore *r, const struct restore_item *item); /* once its keyspace exists */

@@ -8,9 +8,9 @@
 #include "tools/kvctl/access/access.h"
 #include "tools/kvctl/backup/backup.h"
 
-/* Copies the views of a cut into a directory. A copy that cannot be read fails the backup only if no other has the
+/* Copies the views of a cut into a backup. A copy that cannot be read fails the backup only if no other has the
  * same rows. */
-enum { BUSY_US = 50 * 1000, SLOW_SECONDS = 3, BUSY_SECONDS_MAX = 600, EXIT_INTERRUPTED = 130, CUTS_MAX = 3 };
+enum { BUSY_US = 50 * 1000, SLOW_SECONDS = 3, BUSY_SECONDS_MAX = 600, CUTS_MAX = 3 };
 enum { ROTTEN = -1 }; /* beside the exit codes: another cut may do */
 
 struct creation {
@@ -105,7 +105,7 @@ static bool records_write(struct creation *c, const struct kv_keyspace *keyspace
     bool shows = (c->bytes + records.size) >> SHOW_SHIFT != c->bytes >> SHOW_SHIFT;
     c->bytes += records.size;
     double share = (double)c->bytes / (double)c->bytes_expected;
-    if (shows) progress_show(&c->bar, share < 1 ? share : 1, backup_dir_total(&c->dir, "keys") + c->dir.keys);
+    if (shows) progress_show(&c->bar, share < 1 ? share : 1, c->dir.keys);
     return backup_dir_write(&c->dir, keyspace, records);
 }
 
@@ -263,10 +263,17 @@ static int users_save(struct creation *c)
     return code;
 }
 
-static int cut_save(struct creation *c, const char *path, bool has_users)
+/* The nodes must not take a slow store for the end of kvctl. */
+static bool store_awaited(void *context)
+{
+    cut_renew(context);
+    return !is_interrupted;
+}
+
+static int cut_save(struct creation *c, const struct backup_order *o)
 {
     struct kvctl *k = c->cut.k;
-    if (!backup_dir_create(&c->dir, path)) return backup_fail(k, &c->dir);
+    if (!backup_dir_create(&c->dir, o->dest, o->prefix)) return backup_fail(k, &c->dir);
     int code = cut_make(&c->cut);
     struct sigaction handler = {.sa_handler = interrupt, .sa_flags = (int)SA_RESETHAND}, on_int, on_term;
     is_interrupted = false;
@@ -276,14 +283,20 @@ static int cut_save(struct creation *c, const char *path, bool has_users)
     c->bytes = 0;
     c->bytes_expected = 1;
     for (uint32_t i = 0; i < c->cut.range_count; i++) c->bytes_expected += c->cut.ranges[i].bytes;
-    if (code == EXIT_OK && has_users) code = users_save(c);
+    if (code == EXIT_OK && o->has_users) code = users_save(c);
+    bool (*waiting)(void *context) = o->dest->waiting;
+    void *context = o->dest->context;
+    o->dest->waiting = store_awaited;
+    o->dest->context = &c->cut;
     for (uint32_t i = 0; code == EXIT_OK && i < c->cut.keyspace_count; i++)
         code = keyspace_save(c, &c->cut.keyspaces[i]);
+    o->dest->waiting = waiting;
+    o->dest->context = context;
     progress_end(&c->bar);
     cut_end(&c->cut);
     if (code == EXIT_OK && !backup_dir_finish(&c->dir)) code = backup_fail(k, &c->dir);
-    if (code == EXIT_OK) backup_report(k, &c->dir, backup_totals_of(&c->dir), "saved", progress_seconds(&c->bar));
-    else backup_dir_remove(&c->dir);
+    if (code != EXIT_OK) backup_dir_remove(&c->dir);
+    else if (!o->only_ap) backup_report(k, &c->dir, backup_totals_of(&c->dir), "saved", progress_seconds(&c->bar));
     backup_dir_close(&c->dir);
     sigaction(SIGINT, &on_int, NULL);
     sigaction(SIGTERM, &on_term, NULL);
@@ -303,17 +316,30 @@ static void completion_record(struct kvctl *k)
     nodes_free(nodes, count);
 }
 
-static int create(struct kvctl *k, const struct args *a, const char *path)
+int backup_save(struct kvctl *k, const struct backup_order *o, bool *is_incomplete)
 {
-    struct creation c = {.cut = {.k = k, .only = args_get(a, "keyspace")}};
+    struct creation c = {.cut = {.k = k, .only = o->only, .only_ap = o->only_ap}};
     int code = ROTTEN;
     progress_start(&c.bar, k->progress, "backup", 0);
     while (code == ROTTEN) {
         c.cut.awaits_followers = c.cuts++ > 0;
-        code = cut_save(&c, path, c.cut.only == NULL && args_get(a, "no-users") == NULL);
+        code = cut_save(&c, o);
     }
-    if (code == EXIT_OK && !c.is_incomplete && c.cut.only == NULL) completion_record(k);
-    if (code != EXIT_OK || !c.is_incomplete) return code;
+    *is_incomplete = c.is_incomplete;
+    return code;
+}
+
+static int create(struct kvctl *k, const struct args *a, const char *path)
+{
+    struct dest dest;
+    struct backup_order o = {.dest = &dest, .prefix = "", .only = args_get(a, "keyspace")};
+    bool is_incomplete = false;
+    o.has_users = o.only == NULL && args_get(a, "no-users") == NULL;
+    int code = backup_dest_open(k, a, path, true, &dest);
+    if (code == EXIT_OK) code = backup_save(k, &o, &is_incomplete);
+    dest_close(&dest);
+    if (code == EXIT_OK && !is_incomplete && o.only == NULL) completion_record(k);
+    if (code != EXIT_OK || !is_incomplete) return code;
     kvctl_say(k, "%s is kept, but is incomplete; next: start or remove those nodes, and back up again", path);
     return EXIT_NO_QUORUM;
 }

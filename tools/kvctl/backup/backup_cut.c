@@ -46,7 +46,7 @@ static void nodes_release(struct cut *c)
     free(c->nodes);
     free(c->ranges);
     kv_arena_free(&c->arena);
-    *c = (struct cut){.k = c->k, .only = c->only, .awaits_followers = c->awaits_followers};
+    *c = (struct cut){.k = c->k, .only = c->only, .only_ap = c->only_ap, .awaits_followers = c->awaits_followers};
 }
 
 void cut_end(struct cut *c)
@@ -177,6 +177,12 @@ uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const 
 static int keyspaces_choose(struct cut *c)
 {
     int code = keyspaces_read(c->k, &c->arena, &c->keyspaces, &c->keyspace_count);
+    if (code == EXIT_OK && c->only_ap) {
+        uint32_t count = c->keyspace_count;
+        c->keyspace_count = 0;
+        for (uint32_t i = 0; i < count; i++)
+            if (c->keyspaces[i].mode == KV_MODE_AP) c->keyspaces[c->keyspace_count++] = c->keyspaces[i];
+    }
     if (code != EXIT_OK || c->only == NULL) return code;
     c->keyspaces = backup_keyspace_named(c->keyspaces, c->keyspace_count, kv_str(c->only));
     c->keyspace_count = c->keyspaces != NULL;

@@ -1,62 +1,58 @@
 #include "tools/kvctl/backup/backup_dir.h"
 
-#include <dirent.h>
-#include <errno.h>
-#include <fcntl.h>
 #include <stdarg.h>
-#include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "client/base/text.h"
 
-enum { FORMAT = 1, HASH_BYTES = 32, HASH_TEXT_BYTES = 2 * HASH_BYTES + 1, NAME_BYTES = 32 };
-static const char manifest_name[] = "manifest.json";
+enum { FORMAT = 1, HASH_BYTES = 32, HASH_TEXT_BYTES = 2 * HASH_BYTES + 1 };
+/* A file ends once it has FILE_BYTES. Earlier releases had no limit, so a larger file is read in ranges of that size. */
+enum { FILE_BYTES = 16 << 20, WHOLE_FILE_BYTES_MAX = FILE_BYTES + 3 * BACKUP_RECORD_BYTES_MAX };
 
-__attribute__((format(printf, 3, 4))) static bool fail(struct backup_dir *d, const char *name, const char *format, ...)
+static bool dest_failed(struct backup_dir *d, enum kv_err err)
+{
+    d->err = err;
+    memcpy(d->why, d->dest->why, sizeof d->why);
+    return false;
+}
+
+__attribute__((format(printf, 4, 5))) static bool fail(struct backup_dir *d, enum kv_err err, const char *name,
+                                                       const char *format, ...)
 {
     char cause[160];
     va_list args;
     va_start(args, format);
     (void)vsnprintf(cause, sizeof cause, format, args);
     va_end(args);
-    (void)snprintf(d->why, sizeof d->why, "%s%s%s: %s", d->path, name[0] != '\0' ? "/" : "", name, cause);
-    return false;
+    return dest_failed(d, dest_fail(d->dest, err, name, "%s", cause));
 }
 
-static bool fail_errno(struct backup_dir *d, const char *name)
+static bool out_of_memory(struct backup_dir *d)
 {
-    d->error = errno;
-    return fail(d, name, "%s", strerror(d->error));
+    return fail(d, KV_NO_MEMORY, d->prefix, "out of memory");
 }
 
 static bool damaged(struct backup_dir *d, const char *name, const char *how)
 {
-    d->is_damaged = true;
-    return fail(d, name, "damaged: %s", how);
+    return fail(d, KV_CORRUPT, name, "damaged: %s", how);
 }
 
-static void file_name(size_t index, char out[NAME_BYTES])
+static const char *file_name(const struct backup_dir *d, size_t index, char out[DEST_NAME_BYTES])
 {
-    (void)snprintf(out, NAME_BYTES, "%06zu.rows", index + 1);
+    (void)snprintf(out, DEST_NAME_BYTES, "%s%06zu.rows", d->prefix, index + 1);
+    return out;
 }
 
-static const char *path_of(const struct backup_dir *d, const char *name, char out[PATH_MAX])
+static const char *manifest_name(const struct backup_dir *d, char out[DEST_NAME_BYTES])
 {
-    int size = snprintf(out, PATH_MAX, "%s/%s", d->path, name);
-    return size > 0 && size < PATH_MAX ? out : "";
+    (void)snprintf(out, DEST_NAME_BYTES, "%smanifest.json", d->prefix);
+    return out;
 }
 
-static void hash_begin(struct backup_dir *d)
+static bool manifest_damaged(struct backup_dir *d, const char *how)
 {
-    crypto_generichash_init(&d->hash, NULL, 0, HASH_BYTES);
-    d->bytes = d->keys = 0;
-}
-
-static void hash_add(struct backup_dir *d, struct kv_slice bytes)
-{
-    crypto_generichash_update(&d->hash, bytes.data, bytes.size);
-    d->bytes += bytes.size;
+    char name[DEST_NAME_BYTES];
+    return damaged(d, manifest_name(d, name), how);
 }
 
 static const char *hash_end(crypto_generichash_state *state, char out[HASH_TEXT_BYTES])
@@ -68,17 +64,17 @@ static const char *hash_end(crypto_generichash_state *state, char out[HASH_TEXT_
 
 static int hash_text(const char *text, size_t size, void *context)
 {
-    hash_add(context, kv_slice(text, size));
-    return 0;
+    return crypto_generichash_update(context, (const uint8_t *)text, size);
 }
 
 /* Of everything in it but its own checksum. */
 static const char *manifest_hash(struct backup_dir *d, char out[HASH_TEXT_BYTES])
 {
+    crypto_generichash_state hash;
     json_object_del(d->manifest, "blake2b");
-    hash_begin(d);
-    json_dump_callback(d->manifest, hash_text, d, JSON_COMPACT | JSON_SORT_KEYS);
-    return hash_end(&d->hash, out);
+    crypto_generichash_init(&hash, NULL, 0, HASH_BYTES);
+    json_dump_callback(d->manifest, hash_text, &hash, JSON_COMPACT | JSON_SORT_KEYS);
+    return hash_end(&hash, out);
 }
 
 static const char *text_of(json_t *object, const char *field)
@@ -111,10 +107,9 @@ uint64_t backup_dir_total(const struct backup_dir *d, const char *field)
 
 void backup_dir_close(struct backup_dir *d)
 {
-    if (d->file != NULL) (void)fclose(d->file);
+    kv_buf_free(&d->file);
     json_decref(d->manifest);
-    d->file = NULL;
-    d->manifest = NULL;
+    d->manifest = d->entry = NULL;
 }
 
 /* ---- writing ---- */
@@ -124,26 +119,29 @@ static bool append(struct backup_dir *d, const char *list, json_t *item)
 {
     if (json_array_append_new(json_object_get(d->manifest, list), item) == 0) return true;
     backup_dir_close(d);
-    return fail(d, "", "out of memory");
+    return out_of_memory(d);
 }
 
-bool backup_dir_create(struct backup_dir *d, const char *path)
+static bool object_found(void *context, const struct dest_object *object)
 {
-    *d = (struct backup_dir){.path = path};
-    d->was_created = mkdir(path, 0700) == 0;
-    DIR *listing = d->was_created || errno == EEXIST ? opendir(path) : NULL;
-    if (listing == NULL) return fail_errno(d, "");
+    (void)object;
+    *(bool *)context = false;
+    return false;
+}
+
+bool backup_dir_create(struct backup_dir *d, struct dest *dest, const char *prefix)
+{
+    *d = (struct backup_dir){.dest = dest, .prefix = prefix};
     bool is_empty = true;
-    for (const struct dirent *e; is_empty && (e = readdir(listing)) != NULL;)
-        is_empty = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 || strcmp(e->d_name, "lost+found") == 0;
-    closedir(listing);
-    if (!is_empty) return fail(d, "", "not empty; next: name a new directory for each backup");
+    enum kv_err err = dest_list(dest, &(struct dest_listing){prefix, .each = object_found, .context = &is_empty});
+    if (err != KV_OK) return dest_failed(d, err);
+    if (!is_empty) return fail(d, KV_BAD_ARGUMENT, prefix, "not empty; next: name a new directory for each backup");
     char created[32];
     struct tm utc;
     (void)strftime(created, sizeof created, "%FT%TZ", gmtime_r(&(time_t){time(NULL)}, &utc));
     d->manifest =
         json_pack("{s:i,s:s,s:[],s:[],s:[]}", "format", FORMAT, "created", created, "keyspaces", "files", "warnings");
-    return (sodium_init() >= 0 && d->manifest != NULL) || fail(d, "", "out of memory");
+    return d->manifest != NULL || out_of_memory(d);
 }
 
 void backup_dir_add_keyspace(struct backup_dir *d, const struct kv_keyspace *k)
@@ -174,110 +172,116 @@ void backup_dir_set_access(struct backup_dir *d, const struct access_table *t)
     json_t *string = text.failed ? NULL : json_stringn((const char *)kv_buf_slice(&text).data, text.size);
     if (json_object_set_new(d->manifest, "access", string) != 0) {
         backup_dir_close(d);
-        (void)fail(d, "", "out of memory");
+        (void)out_of_memory(d);
     }
     kv_buf_free(&text);
 }
 
-static bool file_create(struct backup_dir *d, const char *name)
+/* Exclusively, so that of two backups into one place only one goes on. */
+static bool object_create(struct backup_dir *d, const char *name, const struct kv_buf *bytes)
 {
-    char path[PATH_MAX];
-    int fd = open(path_of(d, name, path), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    d->file = fd < 0 ? NULL : fdopen(fd, "wb");
-    if (d->file != NULL) return true;
-    fail_errno(d, name);
-    if (fd >= 0) close(fd);
-    return false;
-}
-
-static bool file_close(struct backup_dir *d, const char *name)
-{
-    bool ok = (fflush(d->file) == 0 && fsync(fileno(d->file)) == 0) || fail_errno(d, name);
-    ok = (fclose(d->file) == 0 || fail_errno(d, name)) && ok;
-    d->file = NULL;
-    return ok;
+    if (bytes->failed) return out_of_memory(d);
+    enum kv_err err = dest_create(d->dest, name, kv_buf_slice(bytes));
+    bool may_be_anothers = err != KV_OK && (d->objects == 0 || err == KV_CONFLICT);
+    d->objects += !may_be_anothers;
+    return err == KV_OK || dest_failed(d, err);
 }
 
 bool backup_dir_end_file(struct backup_dir *d)
 {
-    char hash[HASH_TEXT_BYTES];
-    if (d->file == NULL) return true;
-    json_t *totals = json_pack("{s:I,s:I,s:s}", "bytes", (json_int_t)d->bytes, "keys", (json_int_t)d->keys, "blake2b",
-                               hash_end(&d->hash, hash));
-    return file_close(d, text_of(d->entry, "name")) &&
-           (json_object_update_new(d->entry, totals) == 0 || fail(d, "", "out of memory"));
+    char name[DEST_NAME_BYTES], text[HASH_TEXT_BYTES];
+    crypto_generichash_state hash;
+    json_t *entry = d->entry;
+    if (entry == NULL) return true;
+    d->entry = NULL;
+    crypto_generichash_init(&hash, NULL, 0, HASH_BYTES);
+    crypto_generichash_update(&hash, d->file.data, d->file.size);
+    json_t *totals = json_pack("{s:I,s:I,s:s}", "bytes", (json_int_t)d->file.size, "keys", (json_int_t)d->file_keys,
+                               "blake2b", hash_end(&hash, text));
+    if (json_object_update_new(entry, totals) != 0) return out_of_memory(d);
+    return object_create(d, file_name(d, backup_dir_count(d, "files") - 1, name), &d->file);
+}
+
+static bool file_begin(struct backup_dir *d, const struct kv_keyspace *k, bool continues)
+{
+    char name[DEST_NAME_BYTES];
+    const char *own_name = file_name(d, backup_dir_count(d, "files"), name) + strlen(d->prefix);
+    json_t *entry = json_pack("{s:s,s:s%,s:o*}", "name", own_name, "keyspace", k->name.data, k->name.size, "continues",
+                              continues ? json_true() : NULL);
+    if (!append(d, "files", entry)) return false;
+    d->entry = entry;
+    d->file_keys = 0;
+    kv_buf_clear(&d->file);
+    return true;
 }
 
 bool backup_dir_write(struct backup_dir *d, const struct kv_keyspace *k, struct kv_slice records)
 {
     if (records.size == 0) return true;
-    if (d->file != NULL && !kv_slice_eq(k->name, kv_str(text_of(d->entry, "keyspace"))) && !backup_dir_end_file(d))
+    bool is_same = d->entry != NULL && kv_slice_eq(k->name, kv_str(text_of(d->entry, "keyspace")));
+    if ((!is_same || d->file.size >= FILE_BYTES) && !(backup_dir_end_file(d) && file_begin(d, k, is_same)))
         return false;
-    if (d->file == NULL) {
-        char name[NAME_BYTES];
-        file_name(backup_dir_count(d, "files"), name);
-        d->entry = json_pack("{s:s,s:s%}", "name", name, "keyspace", k->name.data, k->name.size);
-        if (!append(d, "files", d->entry) || !file_create(d, name)) return false;
-        hash_begin(d);
-    }
     struct backup_record record;
     struct kv_slice rest = records;
     for (struct backup_record last = {0}; backup_record_next(&rest, &record); last = record) {
         bool is_next_part = record.data.data[0] == BACKUP_AP && last.data.size > 0 && kv_slice_eq(record.key, last.key);
-        d->keys += backup_ends_key(record.data) && !is_next_part;
+        bool ends_key = backup_ends_key(record.data) && !is_next_part;
+        d->file_keys += ends_key;
+        d->keys += ends_key;
     }
-    if (rest.size > 0) return fail(d, "", "a record does not parse, or is over %d MiB", BACKUP_RECORD_BYTES_MAX >> 20);
-    hash_add(d, records);
-    return fwrite(records.data, records.size, 1, d->file) == 1 || fail_errno(d, text_of(d->entry, "name"));
+    if (rest.size > 0)
+        return fail(d, KV_MALFORMED, d->prefix, "a record does not parse, or is over %d MiB",
+                    BACKUP_RECORD_BYTES_MAX >> 20);
+    kv_buf_append_slice(&d->file, records);
+    return !d->file.failed || out_of_memory(d);
 }
 
-static bool directory_sync(struct backup_dir *d, const char *name)
+static int text_append(const char *text, size_t size, void *context)
 {
-    char path[PATH_MAX];
-    int fd = open(path_of(d, name, path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = (fd >= 0 && fsync(fd) == 0) || fail_errno(d, name);
-    if (fd >= 0) close(fd);
-    return ok;
+    kv_buf_append(context, text, size);
+    return 0;
 }
 
 bool backup_dir_finish(struct backup_dir *d)
 {
-    char hash[HASH_TEXT_BYTES];
-    if (d->manifest == NULL || !backup_dir_end_file(d) || !directory_sync(d, ".")) return false;
-    if (json_object_set_new(d->manifest, "blake2b", json_string(manifest_hash(d, hash))) != 0)
-        return fail(d, "", "out of memory");
-    if (!file_create(d, manifest_name)) return false;
-    if (json_dumpf(d->manifest, d->file, JSON_INDENT(2)) != 0 || fputc('\n', d->file) == EOF)
-        return fail_errno(d, manifest_name);
-    return file_close(d, manifest_name) && directory_sync(d, ".") && (!d->was_created || directory_sync(d, ".."));
+    char name[DEST_NAME_BYTES], hash[HASH_TEXT_BYTES];
+    if (d->manifest == NULL || !backup_dir_end_file(d)) return false;
+    kv_buf_clear(&d->file);
+    if (json_object_set_new(d->manifest, "blake2b", json_string(manifest_hash(d, hash))) != 0 ||
+        json_dump_callback(d->manifest, text_append, &d->file, JSON_INDENT(2)) != 0)
+        return out_of_memory(d);
+    kv_buf_append_u8(&d->file, '\n');
+    return object_create(d, manifest_name(d, name), &d->file);
 }
 
 void backup_dir_remove(struct backup_dir *d)
 {
-    char name[NAME_BYTES], path[PATH_MAX];
-    if (d->manifest != NULL) unlink(path_of(d, manifest_name, path));
-    for (size_t i = 0; i < backup_dir_count(d, "files"); i++) {
-        file_name(i, name);
-        unlink(path_of(d, name, path));
-    }
-    if (d->was_created) rmdir(d->path);
+    char name[DEST_NAME_BYTES];
+    if (d->err == KV_UNAVAILABLE) return; /* waiting for the store again would only delay the error */
+    bool has_manifest = d->manifest != NULL && d->objects > backup_dir_count(d, "files");
+    if (has_manifest && dest_delete(d->dest, manifest_name(d, name)) != KV_OK) return;
+    d->objects -= has_manifest;
+    while (d->objects > 0 && dest_delete(d->dest, file_name(d, d->objects - 1, name)) == KV_OK) d->objects--;
 }
 
 /* ---- reading ---- */
 
-bool backup_dir_open(struct backup_dir *d, const char *path)
+bool backup_dir_open(struct backup_dir *d, struct dest *dest, const char *prefix)
 {
-    char file[PATH_MAX], said[HASH_TEXT_BYTES], hash[HASH_TEXT_BYTES];
-    *d = (struct backup_dir){.path = path};
-    if (sodium_init() < 0 || access(path_of(d, ".", file), R_OK | X_OK) != 0) return fail_errno(d, "");
-    if (access(path_of(d, manifest_name, file), R_OK) != 0)
-        return fail(d, manifest_name, "%s%s", strerror(errno),
-                    errno == ENOENT ? ": this is no backup, or an unfinished one" : "");
-    d->manifest = json_load_file(file, JSON_REJECT_DUPLICATES, NULL);
-    if (d->manifest == NULL) return damaged(d, manifest_name, "it is not JSON");
+    char name[DEST_NAME_BYTES], said[HASH_TEXT_BYTES], hash[HASH_TEXT_BYTES];
+    struct kv_buf text = {0};
+    *d = (struct backup_dir){.dest = dest, .prefix = prefix};
+    enum kv_err err = dest_get(dest, manifest_name(d, name), &text);
+    if (err == KV_OK)
+        d->manifest = json_loadb((const char *)kv_buf_slice(&text).data, text.size, JSON_REJECT_DUPLICATES, NULL);
+    kv_buf_free(&text);
+    if (err == KV_NOT_FOUND)
+        return fail(d, KV_BAD_ARGUMENT, name, "No such file or directory: this is no backup, or an unfinished one");
+    if (err != KV_OK) return dest_failed(d, err);
+    if (d->manifest == NULL) return manifest_damaged(d, "it is not JSON");
     (void)snprintf(said, sizeof said, "%s", text_of(d->manifest, "blake2b"));
-    if (strcmp(said, manifest_hash(d, hash)) != 0) return damaged(d, manifest_name, "its checksum does not match");
-    return number_of(d->manifest, "format") == FORMAT || fail(d, manifest_name, "written by a newer version of kvd");
+    if (strcmp(said, manifest_hash(d, hash)) != 0) return manifest_damaged(d, "its checksum does not match");
+    return number_of(d->manifest, "format") == FORMAT || fail(d, KV_VERSION, name, "written by a newer version of kvd");
 }
 
 bool backup_dir_keyspace(struct backup_dir *d, size_t index, struct kv_arena *arena, struct kv_keyspace *out)
@@ -287,13 +291,13 @@ bool backup_dir_keyspace(struct backup_dir *d, size_t index, struct kv_arena *ar
     struct kv_slice own = kv_arena_copy(arena, kv_buf_slice(&bytes));
     kv_buf_free(&bytes);
     ok = ok && own.data != NULL && kv_keyspace_decode(own, arena, out) == KV_OK && kv_name_is_valid(out->name);
-    return ok || damaged(d, manifest_name, "a keyspace does not parse");
+    return ok || manifest_damaged(d, "a keyspace does not parse");
 }
 
 bool backup_dir_access(struct backup_dir *d, struct access_table *out)
 {
     return access_table_parse(kv_str(text_of(d->manifest, "access")), out) == KV_OK ||
-           damaged(d, manifest_name, "its users do not parse");
+           manifest_damaged(d, "its users do not parse");
 }
 
 bool backup_dir_is_of(const struct backup_dir *d, size_t index, struct kv_slice keyspace)
@@ -301,49 +305,65 @@ bool backup_dir_is_of(const struct backup_dir *d, size_t index, struct kv_slice 
     return kv_slice_eq(kv_str(text_of(backup_dir_item(d, "files", index), "keyspace")), keyspace);
 }
 
-/* Reads the next record into `buffer`. Returns its size, or 0 if what follows is none. */
-static size_t record_read(FILE *file, uint8_t *buffer)
+bool backup_dir_continues(const struct backup_dir *d, size_t index)
 {
-    struct backup_record record;
-    size_t size = fread(buffer, BACKUP_HEADER_BYTES, 1, file) == 1 ? backup_record_size(buffer) : 0;
-    if (size == 0 || fread(buffer + BACKUP_HEADER_BYTES, size - BACKUP_HEADER_BYTES, 1, file) != 1) return 0;
-    return backup_record_next(&(struct kv_slice){buffer, size}, &record) ? size : 0;
+    return json_is_true(json_object_get(backup_dir_item(d, "files", index), "continues"));
 }
 
-bool backup_file_open(struct backup_file *f, struct backup_dir *d, size_t index)
+void backup_file_open(struct backup_file *f, struct backup_dir *d, size_t index)
 {
-    char name[NAME_BYTES], path[PATH_MAX];
-    struct stat st;
     *f = (struct backup_file){.dir = d, .index = index};
-    file_name(index, name);
-    f->file = fopen(path_of(d, name, path), "rbe");
-    if (f->file == NULL) return errno == ENOENT ? damaged(d, name, "it is missing") : fail_errno(d, name);
-    if (fstat(fileno(f->file), &st) == 0 &&
-        (uint64_t)st.st_size != number_of(backup_dir_item(d, "files", index), "bytes"))
-        return damaged(d, name, "its size is not the one in the manifest");
     crypto_generichash_init(&f->hash, NULL, 0, HASH_BYTES);
-    f->buffer = malloc(BACKUP_RECORD_BYTES_MAX);
-    return f->buffer != NULL || fail(d, name, "out of memory");
+}
+
+/* Appends the file's next bytes to f->bytes. With the last of them it compares the size and the checksum. */
+static bool file_fetch(struct backup_file *f)
+{
+    char name[DEST_NAME_BYTES], hash[HASH_TEXT_BYTES];
+    struct backup_dir *d = f->dir;
+    struct kv_buf range = {0};
+    json_t *entry = backup_dir_item(d, "files", f->index);
+    uint64_t size = number_of(entry, "bytes");
+    bool is_whole = size <= WHOLE_FILE_BYTES_MAX;
+    enum kv_err err = is_whole ? dest_get(d->dest, file_name(d, f->index, name), &f->bytes)
+                               : dest_get_range(d->dest, file_name(d, f->index, name), f->offset, FILE_BYTES, &range);
+    struct kv_slice fetched = kv_buf_slice(is_whole ? &f->bytes : &range);
+    crypto_generichash_update(&f->hash, fetched.data, fetched.size);
+    f->offset += fetched.size;
+    f->is_fetched = is_whole || fetched.size < FILE_BYTES;
+    kv_buf_append_slice(&f->bytes, kv_buf_slice(&range));
+    kv_buf_free(&range);
+    if (err == KV_NOT_FOUND) return damaged(d, name, "it is missing");
+    if (err == KV_AUTH) return damaged(d, name, "it is not encrypted as the manifest is");
+    if (err == KV_TOO_BIG || (err == KV_OK && f->is_fetched && f->offset != size))
+        return damaged(d, name, "its size is not the one in the manifest");
+    if (err != KV_OK) return dest_failed(d, err);
+    if (f->bytes.failed) return out_of_memory(d);
+    return !f->is_fetched || strcmp(hash_end(&f->hash, hash), text_of(entry, "blake2b")) == 0 ||
+           damaged(d, name, "its checksum does not match");
 }
 
 enum kv_err backup_file_next(struct backup_file *f, struct kv_slice *record)
 {
-    char name[NAME_BYTES], hash[HASH_TEXT_BYTES];
-    *record = kv_slice(f->buffer, record_read(f->file, f->buffer));
-    crypto_generichash_update(&f->hash, record->data, record->size);
-    if (record->size > 0) return KV_OK;
-    file_name(f->index, name);
-    if (ferror(f->file)) (void)fail_errno(f->dir, name);
-    else if (strcmp(hash_end(&f->hash, hash), text_of(backup_dir_item(f->dir, "files", f->index), "blake2b")) != 0)
-        (void)damaged(f->dir, name, "its checksum does not match");
-    else return KV_NOT_FOUND;
-    return KV_IO;
+    char name[DEST_NAME_BYTES];
+    struct backup_record parsed;
+    *record = kv_slice(NULL, 0);
+    while (!f->is_fetched && f->bytes.size < BACKUP_RECORD_BYTES_MAX)
+        if (!file_fetch(f)) return KV_IO;
+    if (f->bytes.size == 0) return KV_NOT_FOUND;
+    struct kv_slice rest = kv_buf_slice(&f->bytes);
+    if (!backup_record_next(&rest, &parsed)) {
+        (void)damaged(f->dir, file_name(f->dir, f->index, name), "a record does not parse");
+        return KV_IO;
+    }
+    *record = kv_slice(kv_buf_slice(&f->bytes).data, f->bytes.size - rest.size);
+    kv_buf_consume(&f->bytes, record->size);
+    return KV_OK;
 }
 
 void backup_file_close(struct backup_file *f)
 {
-    free(f->buffer);
-    if (f->file != NULL) (void)fclose(f->file);
+    kv_buf_free(&f->bytes);
 }
 
 bool backup_dir_read(struct backup_dir *d, size_t index, bool (*each)(void *context, struct kv_slice record),
@@ -352,8 +372,9 @@ bool backup_dir_read(struct backup_dir *d, size_t index, bool (*each)(void *cont
     struct backup_file f;
     struct kv_slice record;
     d->why[0] = '\0';
-    enum kv_err err = backup_file_open(&f, d, index) ? KV_OK : KV_IO;
-    while (err == KV_OK && (err = backup_file_next(&f, &record)) == KV_OK && each(context, record)) continue;
+    enum kv_err err;
+    backup_file_open(&f, d, index);
+    while ((err = backup_file_next(&f, &record)) == KV_OK && each(context, record)) continue;
     backup_file_close(&f);
     return err == KV_NOT_FOUND;
 }

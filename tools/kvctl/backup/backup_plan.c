@@ -367,12 +367,12 @@ static int items_check(struct plan *p)
     return code;
 }
 
-int restore_plan(struct restore *r, const char *path)
+int restore_plan(struct restore *r)
 {
     struct plan p = {.r = r};
     bool fits;
     if (r->as != NULL && !kv_name_is_valid(kv_str(r->as))) return kvctl_usage(r->k, "--as %s: not a name", r->as);
-    int code = backup_check(r->k, &r->dir, path, r->only);
+    int code = backup_check(r->k, &r->dir, r->only);
     if (code == EXIT_OK) code = items_read(r);
     if (code == EXIT_OK) code = kvctl_open(r->k);
     if (code == EXIT_OK) code = value_probe(r->k, kv_str("key"), 0, &fits);

@@ -3,7 +3,7 @@
 #include "server/backup/ap_merge.h"
 #include "tools/kvctl/backup/backup.h"
 
-/* An AP keyspace may have several files, each one node's copy: in a backup of survivors, or of an earlier release. */
+/* An AP keyspace may have several nodes' copies: in a backup of survivors, or of an earlier release. */
 struct copies {
     struct backup_file *files;
     bool (*each)(void *context, struct kv_slice record);
@@ -13,7 +13,12 @@ struct copies {
 static enum kv_err copy_next(void *context, uint32_t copy, struct backup_record *out)
 {
     struct kv_slice record;
-    enum kv_err err = backup_file_next(&((struct copies *)context)->files[copy], &record);
+    struct backup_file *f = &((struct copies *)context)->files[copy];
+    enum kv_err err;
+    while ((err = backup_file_next(f, &record)) == KV_NOT_FOUND && backup_dir_continues(f->dir, f->index + 1)) {
+        backup_file_close(f);
+        backup_file_open(f, f->dir, f->index + 1);
+    }
     return err != KV_OK || backup_record_next(&record, out) ? err : KV_MALFORMED;
 }
 
@@ -30,13 +35,14 @@ static bool ap_records(struct backup_dir *d, const struct kv_keyspace *saved, st
     c->files = aligned_alloc(_Alignof(struct backup_file), (count + 1) * sizeof *c->files);
     enum kv_err err = c->files == NULL ? KV_NO_MEMORY : KV_OK;
     for (size_t i = 0; err == KV_OK && i < count; i++)
-        if (backup_dir_is_of(d, i, saved->name) && !backup_file_open(&c->files[m.copies++], d, i)) err = KV_IO;
+        if (backup_dir_is_of(d, i, saved->name) && !backup_dir_continues(d, i))
+            backup_file_open(&c->files[m.copies++], d, i);
     if (err == KV_OK) err = ap_merge_run(&m);
     for (uint32_t i = 0; i < m.copies; i++) backup_file_close(&c->files[i]);
     free(c->files);
     if (err == KV_OK || err == KV_IO || err == KV_CLOSED) return err == KV_OK;
-    d->is_damaged = err != KV_NO_MEMORY;
-    (void)snprintf(d->why, sizeof d->why, "%s: the rows of keyspace %.*s cannot be merged: %s", d->path,
+    d->err = err == KV_NO_MEMORY ? err : KV_CORRUPT;
+    (void)snprintf(d->why, sizeof d->why, "%s: the rows of keyspace %.*s cannot be merged: %s", d->dest->location,
                    (int)saved->name.size, (const char *)saved->name.data, kv_err_text(err));
     return false;
 }

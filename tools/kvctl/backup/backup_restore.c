@@ -72,6 +72,15 @@ static int keyspace_empty(const struct restore *r, const struct restore_item *it
     return code == EXIT_OK ? keyspace_define(k, KV_OP_KSCREATE, &wanted) : code;
 }
 
+/* Makes kv_client_keyspace() its present definition. */
+static int keyspace_look_up(struct kvctl *k, struct kv_slice name)
+{
+    const struct kv_map_info *map;
+    struct kv_result result;
+    int code = backup_use(k, name);
+    return code != EXIT_OK || kv_map_read(k->kv, true, &map, &result) == KV_OK ? code : kvctl_fail(k, &result);
+}
+
 static int feed_restore(struct kvctl *k, const struct restore_item *item)
 {
     const struct kv_keyspace *current = kv_client_keyspace(kv_client_of(k->kv));
@@ -115,6 +124,10 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
         code = keyspace_empty(r, item);
         if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
+    }
+    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
+        code = keyspace_look_up(r->k, item->wanted.name);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
         if (code == EXIT_OK) code = layout_restore(r, item);
         if (code == EXIT_OK) code = restore_settings_after_load(r, item);
@@ -129,22 +142,35 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
     return EXIT_CONDITION;
 }
 
-static int restore(struct kvctl *k, const struct args *a, const char *path)
+int restore_run(struct restore *r, const struct args *a)
 {
-    struct restore r = {
-        .k = k, .only = args_get(a, "keyspace"), .as = args_get(a, "as"), .replaces = args_get(a, "force") != NULL};
+    struct kvctl *k = r->k;
     struct progress bar;
     enum kv_level level = k->level;
     k->level = KV_LEVEL_LINEARIZABLE; /* a stale count could take a keyspace for empty */
-    r.has_users = r.only == NULL && r.as == NULL && args_get(a, "no-users") == NULL;
+    r->only = args_get(a, "keyspace");
+    r->as = args_get(a, "as");
+    r->replaces = args_get(a, "force") != NULL;
+    r->has_users = r->only == NULL && r->as == NULL && args_get(a, "no-users") == NULL;
     progress_start(&bar, k->progress, "restore", 0);
-    int code = restore_plan(&r, path);
-    struct backup_totals sent = {.keyspaces = r.item_count};
-    if (code == EXIT_OK) code = carry_out(&r, &bar, &sent);
-    if (code == EXIT_OK) backup_report(k, &r.dir, sent, "restored", progress_seconds(&bar));
-    backup_dir_close(&r.dir);
-    kv_arena_free(&r.arena);
+    int code = restore_plan(r);
+    struct backup_totals sent = {.keyspaces = r->item_count};
+    if (code == EXIT_OK) code = carry_out(r, &bar, &sent);
+    if (code == EXIT_OK) backup_report(k, &r->dir, sent, "restored", progress_seconds(&bar));
+    backup_dir_close(&r->dir);
+    kv_arena_free(&r->arena);
     k->level = level;
+    return code;
+}
+
+static int restore(struct kvctl *k, const struct args *a, const char *location)
+{
+    struct dest dest;
+    struct restore r = {.k = k};
+    int code = backup_dest_open(k, a, location, false, &dest);
+    if (code == EXIT_OK) code = backup_dir_open(&r.dir, &dest, "") ? restore_run(&r, a) : backup_fail(k, &r.dir);
+    backup_dir_close(&r.dir);
+    dest_close(&dest);
     return code;
 }
 

@@ -1,0 +1,22 @@
+#ifndef KVCTL_DEST_S3_REPLY_H
+#define KVCTL_DEST_S3_REPLY_H
+#include "client/base/arena.h"
+#include "tools/kvctl/dest/dest.h"
+
+/* The two XML documents that S3 answers with: an error, and a page of ListObjectsV2. */
+struct s3_reply {
+    enum { S3_REPLY_OTHER, S3_REPLY_ERROR, S3_REPLY_PAGE } kind;
+    const char *code, *message;  /* of an error; "" if it has none */
+    struct dest_object *objects; /* of a page, with their whole keys */
+    size_t object_count;
+    bool is_truncated;
+    const char *token; /* of the next page, or "" */
+    /* private */
+    struct kv_arena arena;
+    struct kv_buf list;
+};
+
+/* Anything that is not one of the two, whole and well-formed, is S3_REPLY_OTHER. Free the reply in any case. */
+void s3_reply_parse(struct s3_reply *r, struct kv_slice body);
+void s3_reply_free(struct s3_reply *r);
+#endif
