@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/wire/zone.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -76,9 +77,7 @@ bool coordinator_may_place(const struct worker *w, const struct descriptor *d, c
 {
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     if (n->state != KV_NODE_UP || !kv_node_has(n->roles, nodes_role_for(d->id))) return false;
-    for (uint32_t z = 0; k != NULL && z < k->zone_count; z++)
-        if (kv_slice_eq(kv_str(n->zone), k->zones[z])) return true;
-    return k == NULL || k->zone_count == 0;
+    return kv_zone_is_allowed(k, kv_str(n->zone));
 }
 
 bool coordinator_is_place(const struct worker *w, const struct descriptor *d, const struct nodes_entry *n)

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "client/wire/zone.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -34,14 +35,19 @@ static bool is_before(const struct candidate *a, const struct candidate *b)
     return a->is_away != b->is_away ? b->is_away : (uint64_t)(a->replicas + 1) * b->capacity < (uint64_t)(b->replicas + 1) * a->capacity;
 }
 
+static bool may_hold(const struct nodes_entry *n, const struct kv_keyspace *k)
+{
+    return kv_node_has(n->roles, KV_NODE_STORAGE) && kv_zone_is_allowed(k, kv_str(n->zone));
+}
+
 /* The best places first. One whose directory is not known cannot be told to begin there. */
-static uint32_t candidates_find(struct worker *w, struct candidate out[KV_NODES_MAX])
+static uint32_t candidates_find(struct worker *w, const struct kv_keyspace *k, struct candidate out[KV_NODES_MAX])
 {
     const struct nodes_entry *n;
     uint32_t count = 0;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         struct candidate c = {.node = n->id, .capacity = n->capacity == 0 ? KV_NODE_CAPACITY_DEFAULT : n->capacity, .store = peer_birthmark(w->peers, n->id)};
-        if (n->state != KV_NODE_UP || c.store == 0 || !kv_node_has(n->roles, KV_NODE_STORAGE)) continue;
+        if (n->state != KV_NODE_UP || c.store == 0 || !may_hold(n, k)) continue;
         c.replicas = nodes_replicas(w, n->id);
         c.is_away = n->id != w->node_id && !peer_connected(w->peers, n->id);
         uint32_t at = count++;
@@ -71,15 +77,15 @@ static bool let_grow(struct kv_keyspace *k, uint32_t replicas, uint32_t usual)
 
 /* Partition 0's own nodes will do. With fewer replicas than it has, all of a partition's might miss the entry. Just
  * after a join it has fewer than the `present` nodes could hold. */
-static bool is_at_home(const struct group *g, uint32_t replicas, uint32_t present)
+static bool is_at_home(const struct group *g, const struct kv_keyspace *k, uint32_t present)
 {
     uint32_t voters = voters_of(&g->descriptor);
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         const struct nodes_entry *n = nodes_find(g->w, r->node);
-        if (n != NULL && !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
+        if (n == NULL ? k->zone_count > 0 : !may_hold(n, k)) return false;
     }
-    if (replicas != 0) return replicas == voters;
+    if (k->replicas != 0) return k->replicas == voters;
     return voters == KV_REPLICAS_DEFAULT || (voters < KV_REPLICAS_DEFAULT && voters >= present);
 }
 
@@ -99,10 +105,10 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
     bool can = true;
     if (kv_keyspace_decode(wanted, &arena, &k) == KV_OK) { /* else the entry says what is wrong with it */
         bool was_chosen = k.has_stores;                    /* by who asked, who has no say in it */
-        uint32_t count = candidates_find(g->w, found), present = 0;
+        uint32_t count = candidates_find(g->w, &k, found), present = 0;
         uint32_t needed = k.replicas == 0 ? KV_REPLICAS_DEFAULT : k.replicas;
         while (present < count && !found[present].is_away) present++;
-        k.has_stores = !is_at_home(g, k.replicas, present);
+        k.has_stores = !is_at_home(g, &k, present);
         k.node_count = 0;
         if (!k.has_stores) count = 0;
         for (uint32_t i = 0; i < count && k.node_count < KV_REPLICAS_MAX && (!found[i].is_away || k.node_count < needed); i++) {
@@ -282,7 +288,8 @@ bool place_before_create(struct group *g, struct request *r, struct kv_buf *argu
     if (is_over_value_limit(g, r)) return false;
     if (place_choose(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_UNAVAILABLE,
-                 "no node with the role storage is there to hold its partitions; next: kvctl node list");
+                 "no node with the role storage is there to hold its partitions, in its zones if it has some; "
+                 "next: kvctl node list");
     return false;
 }
 

@@ -1,5 +1,6 @@
 #include "server/control/regrow.h"
 
+#include "client/wire/zone.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
@@ -22,8 +23,7 @@ static uint32_t nodes_for(const struct worker *w, const struct kv_keyspace *k)
     const struct nodes_entry *n;
     uint32_t count = 0;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        bool is_in_zone = k->zone_count == 0;
-        for (uint32_t z = 0; z < k->zone_count; z++) is_in_zone |= kv_slice_eq(k->zones[z], kv_str(n->zone));
+        bool is_in_zone = kv_zone_is_allowed(k, kv_str(n->zone));
         count += is_in_zone && n->state == KV_NODE_UP && kv_node_has(n->roles, KV_NODE_STORAGE) &&
                  (n->id == w->node_id || peer_connected(w->peers, n->id));
     }

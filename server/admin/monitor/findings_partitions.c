@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "client/wire/zone.h"
 #include "server/admin/monitor/state.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
@@ -39,13 +40,6 @@ static struct roster roster_of(const struct examination *e, const struct descrip
     return r;
 }
 
-static bool is_in_zones(const struct kv_keyspace *k, const struct nodes_entry *n)
-{
-    for (uint32_t z = 0; k != NULL && z < k->zone_count; z++)
-        if (kv_slice_eq(k->zones[z], kv_str(n->zone))) return true;
-    return k == NULL || k->zone_count == 0;
-}
-
 static uint32_t voters_in_zone(const struct worker *w, const struct roster *r, const struct nodes_entry *of)
 {
     uint32_t count = 0;
@@ -61,7 +55,8 @@ static bool has_stray(const struct worker *w, const struct descriptor *d, const 
 {
     for (const struct roster_member *m = r->at; m < r->at + r->count; m++) {
         const struct nodes_entry *n = nodes_find(w, m->node);
-        if (m->role == DESCRIPTOR_VOTER && n != NULL && !is_in_zones(keyspaces_find(w, d->keyspace), n)) return true;
+        if (m->role != DESCRIPTOR_VOTER || n == NULL) continue;
+        if (!kv_zone_is_allowed(keyspaces_find(w, d->keyspace), kv_str(n->zone))) return true;
     }
     return false;
 }

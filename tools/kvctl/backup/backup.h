@@ -107,7 +107,7 @@ struct restore {
     int (*replay)(struct restore *r, struct backup_totals *sent);
     void *context;
 
-    const char *only, *as; /* NULL: not given */
+    const char *only, *as, *zones; /* NULL: not given */
     bool replaces, has_users;
     struct kv_arena arena;
     struct restore_item *items;

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "client/wire/zone.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
 #include "tools/kvctl/backup/backup.h"
@@ -68,11 +69,8 @@ static bool stores(const struct node *n)
 static uint32_t storage_nodes(const struct plan *p, const struct kv_keyspace *k)
 {
     uint32_t count = 0;
-    for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++) {
-        bool is_in_zone = k->zone_count == 0;
-        for (uint32_t i = 0; i < k->zone_count; i++) is_in_zone |= kv_slice_eq(k->zones[i], kv_str(n->zone));
-        count += is_in_zone && n->state == KV_NODE_UP && stores(n);
-    }
+    for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++)
+        count += kv_zone_is_allowed(k, kv_str(n->zone)) && n->state == KV_NODE_UP && stores(n);
     return count;
 }
 
@@ -158,11 +156,10 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
         return EXIT_OK;
     }
     struct kv_keyspace model = keeps_settings && !r->replaces ? *item->present : item->saved;
-    if (model.zone_count > 0 && storage_nodes(p, &model) < model.replicas) {
-        kvctl_say(r->k, "keyspace %.*s: its zones have too few nodes here, so it may be anywhere", (int)name.size,
-                  (const char *)name.data);
-        model.zone_count = 0;
-    }
+    if (model.zone_count > 0 && !zones_parse(r->k, r->zones, &model)) return EXIT_USAGE;
+    if (storage_nodes(p, &model) == 0)
+        return refuse(r, item, "has no node in its zones, such as %.*s; next: start one with --zone, or give --zones",
+                      (int)model.zones[0].size, (const char *)model.zones[0].data);
     item->wanted = restore_definition(&model, storage_nodes(p, &model));
     if (item->is_altered) return settings_take(p, item, item->wanted);
     item->wanted.name = name;

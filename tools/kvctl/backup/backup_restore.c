@@ -150,6 +150,7 @@ int restore_run(struct restore *r, const struct args *a)
     k->level = KV_LEVEL_LINEARIZABLE; /* a stale count could take a keyspace for empty */
     r->only = args_get(a, "keyspace");
     r->as = args_get(a, "as");
+    r->zones = args_get(a, "zones");
     r->replaces = args_get(a, "force") != NULL;
     r->has_users = r->only == NULL && r->as == NULL && args_get(a, "no-users") == NULL;
     progress_start(&bar, k->progress, "restore", 0);

@@ -8,6 +8,7 @@
 #include "tools/kvctl/keyspace/keyspace_spec.h"
 #include "tools/kvctl/keyspace/layout.h"
 #include "tools/kvctl/keyspace/settings.h"
+#include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 
 /* kvctl keyspace alter. */
@@ -22,24 +23,6 @@ static bool replicas_of(struct kvctl *k, const char *word, struct kv_keyspace *s
     }
     s->replicas = (uint32_t)v;
     return true;
-}
-
-static bool zones_of(struct kvctl *k, const char *word, struct kv_keyspace *s)
-{
-    if (word == NULL) return true;
-    s->zone_count = 0;
-    if (strcmp(word, "any") == 0) return true;
-    for (const char *at = word;; at++) {
-        size_t size = strcspn(at, ",");
-        struct kv_slice zone = kv_slice(at, size);
-        if (!kv_name_is_valid(zone) || s->zone_count == KV_ZONES_MAX) {
-            kvctl_say(k, "--zones %s: not names of zones with commas between, at most %d; or any", word, KV_ZONES_MAX);
-            return false;
-        }
-        s->zones[s->zone_count++] = zone;
-        at += size;
-        if (*at == '\0') return true;
-    }
 }
 
 /* NAME=LABEL|LABEL as in --partition list: they come behind those that the group has. */
@@ -108,7 +91,10 @@ static int wanted_of(struct kvctl *k, const struct args *a, const char *name, st
     struct spec_words quorums = {.read_quorum = args_get(a, "read-quorum"),
                                  .write_quorum = args_get(a, "write-quorum")};
     if (!spec_quorums(&quorums, s, why)) return kvctl_usage(k, "%s", why);
-    return replicas_of(k, args_get(a, "replicas"), s) && zones_of(k, args_get(a, "zones"), s) && group_of(k, args_get(a, "group"), arena, s) ? EXIT_OK : EXIT_USAGE;
+    return replicas_of(k, args_get(a, "replicas"), s) && zones_parse(k, args_get(a, "zones"), s) &&
+                   group_of(k, args_get(a, "group"), arena, s)
+               ? EXIT_OK
+               : EXIT_USAGE;
 }
 
 /* `answer` is the keyspace as the cluster has altered it. */

@@ -209,6 +209,7 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         goto done;
     }
     if (!feed_option(k, a, &wanted) || !txn_retention_parse(k, a, &wanted) || !settings_parse(k, a, &wanted)) goto done;
+    if (!zones_parse(k, args_get(a, "zones"), &wanted)) goto done;
     kv_keyspace_encode(&wanted, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     code = kvctl_open(k);

@@ -25,6 +25,24 @@ int keyspace_missing(struct kvctl *k, const char *name)
     return exists ? EXIT_NO_QUORUM : EXIT_NOT_FOUND;
 }
 
+bool zones_parse(struct kvctl *k, const char *word, struct kv_keyspace *s)
+{
+    if (word == NULL) return true;
+    s->zone_count = 0;
+    if (strcmp(word, "any") == 0) return true;
+    for (const char *at = word;; at++) {
+        size_t size = strcspn(at, ",");
+        struct kv_slice zone = kv_slice(at, size);
+        if (!kv_name_is_valid(zone) || s->zone_count == KV_ZONES_MAX) {
+            kvctl_say(k, "--zones %s: not names of zones with commas between, at most %d; or any", word, KV_ZONES_MAX);
+            return false;
+        }
+        s->zones[s->zone_count++] = zone;
+        at += size;
+        if (*at == '\0') return true;
+    }
+}
+
 static bool is_among(const struct kv_slice *zones, uint32_t count, const char *zone)
 {
     for (uint32_t i = 0; i < count; i++)

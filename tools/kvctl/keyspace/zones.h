@@ -9,6 +9,8 @@
 int keyspaces_read(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count);
 /* Reports a keyspace that the map lacks. The map may be stale, so partition 0 is asked. An exit code. */
 int keyspace_missing(struct kvctl *k, const char *name);
+/* Takes the value of --zones, which `s` then borrows; NULL changes nothing. False: the reason is on stderr. */
+bool zones_parse(struct kvctl *k, const char *word, struct kv_keyspace *s);
 /* May replicas of the keyspace be in that zone? Also of one that is not in the list. */
 bool zones_allow(const struct kv_keyspace *list, uint32_t count, uint32_t keyspace, const char *zone);
 enum kv_node_role zones_role_for(const struct kv_partition_info *p); /* which a node needs to hold it */

@@ -215,6 +215,44 @@ START_TEST(a_cancelled_alteration_of_default_is_undone)
 }
 END_TEST
 
+static void put_last_two_in_eu(void *context, struct config *c)
+{
+    (void)context;
+    c->coordinator_enabled = false; /* nothing is moved into place afterwards */
+    (void)snprintf(c->node_zone, sizeof c->node_zone, "%s", c->node_id > 2 ? "eu" : "us");
+    config_place(c, "node.zone", CONFIG_PLACE_OPTION);
+}
+
+/* The loop varies the replicas: not given, one, two, and as many as partition 0 has. */
+START_TEST(a_keyspace_begins_in_its_zones)
+{
+    struct kv_keyspace k = {.name = kv_str("eu"),
+                            .kind = KV_KEY_HASH,
+                            .partitions = 4,
+                            .replicas = (uint32_t)_i,
+                            .zones = {kv_str("eu")},
+                            .zone_count = 1};
+    struct kv_buf bytes = {0};
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = put_last_two_in_eu});
+    kv_keyspace_encode(&k, &bytes);
+    ask_args(1, KV_OP_KSCREATE, (struct kv_slice[]){k.name, kv_buf_slice(&bytes)}, 2);
+    ck_assert_int_eq(last.err, _i == 3 ? KV_CONDITION : KV_OK);
+    run_seconds(3);
+    uint32_t replicas = 0;
+    const struct partition *p;
+    for (uint32_t i = 0; (p = map_at(cluster_worker(cluster, 1), i)) != NULL; i++) {
+        const struct descriptor *d = map_descriptor(p);
+        if (d->keyspace <= KV_KEYSPACE_DEFAULT) continue;
+        ck_assert(!has_member(d, 1) && !has_member(d, 2));
+        replicas += d->replica_count;
+    }
+    static const uint32_t expected[] = {2, 1, 2, 0};
+    ck_assert_uint_eq(replicas, k.partitions * expected[_i]);
+    kv_buf_free(&bytes);
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -228,6 +266,7 @@ int main(void)
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
     tcase_add_test(tc, an_alteration_without_a_number_keeps_the_replicas_of_default);
     tcase_add_test(tc, an_incoming_voter_counts_as_a_replica_of_default);
+    tcase_add_loop_test(tc, a_keyspace_begins_in_its_zones, 0, 4);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
