@@ -264,7 +264,7 @@ static bool is_reshaped(const struct run *run, const struct descriptor *d)
     return run->has_reshaped && d->range_epoch > run->asked_range_epoch;
 }
 
-/* A try that times out has stopped its partition's clients, and its cause, a slow node, holds for other partitions too.
+/* A try that times out has cost every replica checkpoints, and its cause, a slow node, holds for other partitions too.
  * So all merges pause, twice as long each time, until one succeeds. */
 static void merge_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
 {

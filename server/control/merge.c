@@ -17,16 +17,29 @@
 
 /* KVMERGE, at the node that was asked: an id from partition 0's allocator, FREEZE, then all nodes are asked until each
  * has it in a checkpoint, ABSORB. Whatever goes wrong behind the FREEZE, VOID says how it stands, and UNFREEZE follows
- * where nothing can happen any more. A driver that dies leaves that to whoever leads the right side. */
+ * where nothing can happen any more. A driver that dies leaves that to whoever leads the right side.
+ *
+ * Clients of the right side wait from FREEZE to ABSORB, and so for the slowest replica. Two rules keep that within their
+ * deadline:
+ * (1) The wait is rehearsed with an entry that changes nothing, which also leaves little for the real checkpoint to
+ *     write. FREEZE follows only a rehearsal that took at most half of freeze_limit_ns().
+ * (2) A freeze is given up after freeze_limit_ns(). That is safe at any time, see merge.h. */
 enum {
-    MERGE_MS = 10000,     /* for all of it */
-    CLEANUP_MS = 5000,    /* for each step back */
-    ASK_MS = 40,          /* between two questions to a node */
-    FROZEN_MS_MAX = 5000, /* then the leader asks what became of it; safe at any time, see merge.h */
-    RESOLVE_MS = 3000
-}; /* for the answer, and before it asks again */
+    MERGE_MS = 10000,  /* for all of it */
+    CLEANUP_MS = 5000, /* for each step back */
+    ASK_MS = 40,       /* between two questions to a node */
+    RESOLVE_MS = 3000, /* for the answer to a leader's VOID, and before it asks again */
+    REHEARSALS_MAX = 3
+};
+#define REHEARSAL_ID "18446744073709551615" /* no merge gets it, so its UNFREEZE changes nothing */
+
+static uint64_t freeze_limit_ns(const struct worker *w)
+{
+    return w->config->resp_deadline / 2;
+}
 
 #define AWAITED_TEXT "a merge needs every replica, and node %u is down, cannot write or runs an older kvd"
+#define LATE_TEXT    "a merge needs a checkpoint, and node %u made none in time (%llu ms, a quarter of resp.deadline)"
 
 /* What a merge is called, as arguments. */
 struct merge_words {
@@ -58,13 +71,23 @@ struct merge {
     struct merge *next, **link;
     struct worker *w;
     struct request *asker; /* NULL: gave up waiting */
-    enum merge_phase { MERGE_ID, MERGE_FREEZE, MERGE_ASK, MERGE_ABSORB, MERGE_VOID, MERGE_UNFREEZE } phase;
+    enum merge_phase {
+        MERGE_ID,
+        MERGE_REHEARSE,
+        MERGE_FREEZE,
+        MERGE_ASK, /* behind either of these two: until all replicas have `awaited_index` in a checkpoint */
+        MERGE_ABSORB,
+        MERGE_VOID,
+        MERGE_UNFREEZE
+    } phase;
     uint64_t until_ns, asked_ns;
-    uint32_t conf_epoch;
+    uint64_t proposed_ns, awaited_index; /* of the latest rehearsal, or of the FREEZE */
+    uint32_t conf_epoch, rehearsals;
     struct merge_words words;
     struct kv_key at, from; /* where the sides meet, and where the left one begins */
     struct descriptor right;
-    bool frozen[DESCRIPTOR_REPLICAS_MAX]; /* of its replicas, durably */
+    bool confirmed[DESCRIPTOR_REPLICAS_MAX]; /* by its replicas */
+    uint32_t late;                           /* a node that had not confirmed at the last look that found one */
     struct kv_slice right_bytes; /* of `right`, owned */
     char conf_text[16];
     struct kv_slice args[5];
@@ -140,6 +163,7 @@ static enum kv_op op_of(enum merge_phase phase)
     case MERGE_FREEZE: return KV_OP_FREEZE;
     case MERGE_ABSORB: return KV_OP_ABSORB;
     case MERGE_VOID: return KV_OP_VOID;
+    case MERGE_REHEARSE:
     case MERGE_UNFREEZE: return KV_OP_UNFREEZE;
     case MERGE_ASK: break;
     }
@@ -158,6 +182,8 @@ static void step(struct merge *m, enum merge_phase phase)
         keyspace = m->right.keyspace;
         count = words_args(&m->words, op_of(phase), &m->at, m->args);
     }
+    if (phase == MERGE_REHEARSE) m->args[1] = kv_str(REHEARSAL_ID);
+    if (phase == MERGE_REHEARSE || phase == MERGE_FREEZE) m->proposed_ns = now;
     if (phase == MERGE_ABSORB) {
         m->args[0] = kv_key_slice(&m->from);
         m->args[1] = m->right_bytes;
@@ -208,6 +234,14 @@ static void voided(struct merge *m, const struct kv_reply *reply)
     end(m);
 }
 
+static void await_checkpoints(struct merge *m, uint64_t index)
+{
+    m->phase = MERGE_ASK; /* merge_tick_all() goes on */
+    m->awaited_index = index;
+    m->asked_ns = 0;
+    memset(m->confirmed, 0, sizeof m->confirmed);
+}
+
 static void answered(struct request *r, const struct kv_reply *reply)
 {
     struct merge *m = r->owner;
@@ -216,14 +250,19 @@ static void answered(struct request *r, const struct kv_reply *reply)
     switch (m->phase) {
     case MERGE_ID:
         if (ok && m->asker != NULL && id_take(m, reply->value)) {
-            step(m, MERGE_FREEZE);
+            step(m, MERGE_REHEARSE);
             return;
         }
         if (ok) fail(m, KV_UNAVAILABLE, kv_str("nobody waits for it"));
         end(m);
         return;
+    case MERGE_REHEARSE:
+        if (ok && reply->partition != m->right.id) fail(m, KV_CONDITION, kv_str("no partition begins there any more"));
+        if (m->err == KV_OK) await_checkpoints(m, reply->index);
+        else end(m);
+        return;
     case MERGE_FREEZE:
-        if (ok && right_take(m, reply->value)) m->phase = MERGE_ASK; /* merge_tick_all() goes on */
+        if (ok && right_take(m, reply->value)) await_checkpoints(m, m->right.frozen_index);
         else if (!ok && reply->applied == KV_APPLIED_NO && reply->err == KV_CONDITION) end(m);
         else step(m, MERGE_VOID);
         return;
@@ -237,9 +276,10 @@ static void answered(struct request *r, const struct kv_reply *reply)
     }
 }
 
-/* ---- is it frozen everywhere ---- */
+/* ---- is it in every checkpoint ---- */
 
-static bool is_frozen(struct worker *w, const struct peer_merge *q)
+/* A rehearsal asks for merge 0. */
+static bool is_checkpointed(struct worker *w, const struct peer_merge *q)
 {
     const struct group *g = worker_group(w, q->group);
     struct store_group sg;
@@ -248,11 +288,11 @@ static bool is_frozen(struct worker *w, const struct peer_merge *q)
            sg.state == CHECKPOINT_GROUP_LIVE && sg.checkpointed >= q->index;
 }
 
-/* Clients of the frozen side wait meanwhile, so it does not wait for a node to come back. */
-static void ask_all(struct merge *m, uint64_t now_ns)
+/* How many replicas have yet to confirm. *gone becomes the node of one that cannot. */
+static uint32_t ask_all(struct merge *m, uint64_t now_ns, uint32_t *gone)
 {
     struct worker *w = m->w;
-    uint32_t missing = 0, gone = 0, late = 0;
+    uint32_t missing = 0;
     bool asks = now_ns >= m->asked_ns + KV_MS(ASK_MS);
     if (asks) m->asked_ns = now_ns;
     for (uint32_t i = 0; i < m->right.replica_count; i++) {
@@ -260,23 +300,40 @@ static void ask_all(struct merge *m, uint64_t now_ns)
         struct peer_merge q = {.kind = PEER_MERGE_ASK,
                                .group = m->right.id,
                                .replica = r->id,
-                               .merge = m->words.name.id,
-                               .index = m->right.frozen_index};
+                               .merge = m->right.frozen_merge,
+                               .index = m->awaited_index};
         bool is_here = r->node == w->node_id;
-        if (is_here) m->frozen[i] = is_frozen(w, &q);
-        if (m->frozen[i]) continue;
+        if (is_here) m->confirmed[i] = is_checkpointed(w, &q);
+        if (m->confirmed[i]) continue;
         missing++;
-        late = r->node;
-        if (!owners_takes_copy(w, r->node)) gone = r->node;
+        m->late = r->node;
+        if (!owners_takes_copy(w, r->node)) *gone = r->node;
         if (asks && !is_here) peer_send_merge(w->peers, r->node, &q);
     }
-    if (missing == 0 || (missing == 1 && m->right.replica_count > 1 && MUTANT(absorb_without_one))) {
+    return missing;
+}
+
+/* Clients of a frozen side wait meanwhile, so it does not wait for a node to come back. */
+static void advance(struct merge *m, uint64_t now_ns)
+{
+    uint32_t gone = 0, missing = ask_all(m, now_ns, &gone);
+    uint64_t took_ns = now_ns - m->proposed_ns, limit_ns = freeze_limit_ns(m->w);
+    bool is_frozen = m->right.frozen_merge != 0;
+    bool is_over = gone != 0 || m->asker == NULL || now_ns >= m->until_ns || (is_frozen && took_ns >= limit_ns);
+    if (is_frozen && (missing == 0 || (missing == 1 && m->right.replica_count > 1 && MUTANT(absorb_without_one)))) {
         step(m, MERGE_ABSORB);
-    } else if (gone != 0 || now_ns >= m->until_ns || m->asker == NULL) {
+    } else if (!is_over && missing > 0) {
+        return;
+    } else if (!is_over && took_ns <= limit_ns / 2 && now_ns + took_ns < m->until_ns) {
+        step(m, MERGE_FREEZE);
+    } else if (!is_over && ++m->rehearsals < REHEARSALS_MAX) {
+        step(m, MERGE_REHEARSE);
+    } else {
         m->err = KV_UNAVAILABLE;
         if (gone != 0) (void)snprintf(m->why, sizeof m->why, AWAITED_TEXT, gone);
-        else (void)snprintf(m->why, sizeof m->why, "a merge needs a checkpoint, and node %u made none in time", late);
-        step(m, MERGE_VOID);
+        else (void)snprintf(m->why, sizeof m->why, LATE_TEXT, m->late, (unsigned long long)(limit_ns / 2 / KV_MS(1)));
+        if (is_frozen) step(m, MERGE_VOID);
+        else end(m);
     }
 }
 
@@ -285,7 +342,7 @@ void merge_tick_all(struct worker *w, uint64_t now_ns)
     absorbed_search(w, now_ns);
     for (struct merge *m = w->control->merges, *next; m != NULL; m = next) {
         next = m->next;
-        if (m->phase == MERGE_ASK) ask_all(m, now_ns);
+        if (m->phase == MERGE_ASK) advance(m, now_ns);
     }
 }
 
@@ -295,13 +352,15 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
     case PEER_MERGE_ASK: {
         struct peer_merge a = *q;
         a.kind = PEER_MERGE_FROZEN;
-        if (is_frozen(w, q)) peer_send_merge(w->peers, node, &a);
+        if (is_checkpointed(w, q)) peer_send_merge(w->peers, node, &a);
         break;
     }
     case PEER_MERGE_FROZEN:
-        for (struct merge *m = w->control->merges; m != NULL; m = m->next)
-            for (uint32_t i = 0; i < m->right.replica_count && m->words.name.id == q->merge && m->right.id == q->group; i++)
-                if (m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node) m->frozen[i] = true;
+        for (struct merge *m = w->control->merges; m != NULL; m = m->next) {
+            if (m->right.id != q->group || m->right.frozen_merge != q->merge || m->awaited_index != q->index) continue;
+            for (uint32_t i = 0; i < m->right.replica_count; i++)
+                m->confirmed[i] |= m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node;
+        }
         break;
     case PEER_MERGE_GONE: absorbed_learn(w, node, q->group, q->range_epoch, false); break;
     }
@@ -355,7 +414,7 @@ void merge_tick(struct group *g, uint64_t now_ns)
     if (absorbed_tick(g, now_ns)) return;
     if (g->descriptor.frozen_merge == 0 || !group_leads(g) || g->lead_index == 0 || g->applied < g->lead_index) return;
     uint64_t since = g->reshape->frozen_ns > g->led_ns ? g->reshape->frozen_ns : g->led_ns;
-    if (now_ns < since + KV_MS(FROZEN_MS_MAX) || now_ns < g->reshape->resolve_ns) return;
+    if (now_ns < since + freeze_limit_ns(g->w) || now_ns < g->reshape->resolve_ns) return;
     g->reshape->resolve_ns = now_ns + KV_MS(RESOLVE_MS);
     resolve_start(g);
 }
@@ -401,6 +460,10 @@ void merge_start(struct request *r)
         request_fail(r, KV_CONDITION, "the replicas of both are not on the same nodes; move them there first");
         return;
     }
+    if (right->frozen_merge != 0) {
+        request_fail(r, KV_CONDITION, "another merge of the partition behind it is under way");
+        return;
+    }
     uint32_t awaited = merge_awaited_node(w, right);
     if (awaited != 0) {
         char why[120];
@@ -422,6 +485,7 @@ void merge_start(struct request *r)
     m->from = left->from;
     m->right = *right; /* until FREEZE says it as of then */
     m->right.list = kv_slice(NULL, 0);
+    m->late = w->node_id;
     uint64_t now = env_now_ns(w->env), wait_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
     wait_ns -= wait_ns / 4; /* the reason for a failure is to arrive before the deadline */
     m->until_ns = now + (wait_ns < KV_MS(MERGE_MS) ? wait_ns : KV_MS(MERGE_MS));

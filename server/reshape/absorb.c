@@ -63,9 +63,10 @@ void merge_apply_unfreeze(struct applying *a)
     if (!is_accepted(a, transition_unfreeze(&g->descriptor, a->command, &d, &why), &why)) return;
     if (d.frozen_merge != merge) {
         describe(g, &d);
-        store_checkpoint(g->w->store, NULL); /* who is frozen takes no snapshot that is */
         JOURNAL(g->w->journal, raft, INFO, "unfrozen", "group=%u merge=%llu", g->id, (unsigned long long)merge);
     }
+    /* A frozen replica takes no snapshot, and a rehearsal (control/merge.c) waits for this checkpoint. */
+    store_checkpoint(g->w->store, NULL);
     resp_put_status(a->x->reply, "OK");
     a->reply.value = kv_buf_slice(a->x->reply);
 }

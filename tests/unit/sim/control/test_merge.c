@@ -2,6 +2,7 @@
 #include "client/wire/resp.h"
 #include "server/control/jobs_impl.h"
 #include "server/control/state.h"
+#include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"
 
 static bool is_frozen(uint32_t node)
@@ -51,44 +52,100 @@ static void open_job(struct worker *w, enum kv_job_kind kind, const struct kv_ke
     kv_buf_free(&bytes);
 }
 
-/* The follower answers and logs, so it counts as healthy for 30 s. An automatic merge that was given up is planned
- * again. */
-START_TEST(merges_pause_while_a_follower_makes_no_checkpoint)
+static void write_for(uint32_t node, uint32_t ms)
 {
-    enum { SECONDS = 29, FREEZES_MAX = 4, PAUSE_S_MAX = 64 };
-    bool is_automatic = _i == 1;
-    uint64_t latest = 0;
-    int frozen_step = 0;
-    uint32_t freezes = 0, slow = 1;
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_MS(ms); sim_now_ns(sim) < end_ns; run_for(KV_MS(50))) {
+        const char *reply = ask(node, "MSET a 1 i 1");
+        ck_assert_msg(last.err == KV_OK, "%s: %s", kv_err_name(last.err), reply);
+        reply = ask(node, "GET i");
+        ck_assert_msg(last.err == KV_OK, "%s: %s", kv_err_name(last.err), reply);
+    }
+}
+
+/* The follower answers, so it counts as healthy. An automatic merge that was given up is planned again. The loop varies
+ * who asks, and whether the follower's checkpoints hang or each of its syncs takes 1.5 s. */
+START_TEST(no_partition_freezes_for_a_slow_follower)
+{
+    enum { SECONDS = 20, PAUSE_S_MAX = 64 };
+    bool is_automatic = _i % 2 == 1;
+    uint32_t slow = 1;
     struct kv_key at;
     start_partitioned();
+    uint32_t keyspace = defaults.keyspace;
     struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
     while (slow == w->node_id) slow++;
-    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("h"), &at), KV_OK);
-    disk_sim_hang(cluster_disk(cluster, slow), false, true);
-    for (int step = 0; step < 2 * SECONDS; step++) {
+    ck_assert_int_eq(kv_key_range(keyspace, kv_str("h"), &at), KV_OK);
+    cluster_transfer(cluster, slow);
+    if (_i < 2) disk_sim_hang(cluster_disk(cluster, slow), false, true);
+    else disk_sim_slow(cluster_disk(cluster, slow), 1500, 1500);
+    run_for(KV_MS(500));
+    for (int step = 0; step < 10 * SECONDS; step++) {
         if (step == 0 || (is_automatic && w->control->placements->open_count == 0))
             open_job(w, KV_JOB_MERGE, &at, is_automatic);
-        run_for(KV_MS(500));
-        uint64_t merge = map_descriptor(map_find(w, kv_key_slice(&at)))->frozen_merge;
-        if (merge <= latest) continue;
-        int least = 2 * (1 + (1 << freezes)); /* steps: the try before, and the pause behind it */
-        ck_assert_msg(freezes == 0 || step - frozen_step >= least, "freeze %u after %d steps", freezes + 1,
-                      step - frozen_step);
-        freezes++;
-        frozen_step = step;
-        latest = merge;
+        defaults.keyspace = keyspace;
+        write_for(w->node_id, 100);
+        ck_assert_uint_eq(map_descriptor(map_find(w, kv_key_slice(&at)))->frozen_merge, 0);
     }
-    ck_assert_msg(freezes > 1 && freezes <= FREEZES_MAX, "%u freezes in %d s", freezes, SECONDS);
-    ck_assert(jobs_pause_merges(w));
+    RUN_UNTIL(jobs_pause_merges(w))
     ck_assert_msg(!jobs_advance_on(w, map_find(w, kv_key_slice(&at))->id), "it uses up coordinator.moves");
 
     disk_sim_hang(cluster_disk(cluster, slow), false, false);
+    disk_sim_slow(cluster_disk(cluster, slow), 1, 1);
     for (int second = 0; second < PAUSE_S_MAX && map_ending(w, kv_key_slice(&at)) != NULL; second++) {
         if (is_automatic && w->control->placements->open_count == 0) open_job(w, KV_JOB_MERGE, &at, true);
         run_for(KV_SECONDS(1));
     }
     ck_assert_msg(map_ending(w, kv_key_slice(&at)) == NULL, "no merge after the disk is back");
+}
+END_TEST
+
+/* No rehearsal foresees these: a follower's disk hangs, or the driver dies. */
+START_TEST(a_freeze_ends_within_the_deadline_of_clients)
+{
+    struct answer merge = {0};
+    start_partitioned();
+    uint32_t client = leader_of("h"), victim = 1;
+    while (victim == client || victim == leader_of("a")) victim++;
+    defaults.deadline_ms = 10000;
+    send_reshape(_i == 0 ? client : victim, KV_OP_KVMERGE, "h", &merge);
+    defaults.deadline_ms = 0;
+    RUN_UNTIL(is_frozen(client))
+    if (_i == 0) disk_sim_hang(cluster_disk(cluster, victim), true, true);
+    else cluster_crash(cluster, victim, SIM_POWER);
+    ck_assert_str_eq(ask(client, "SET i 1"), "+OK\r\n");
+    if (_i == 0) ck_assert_ptr_nonnull(strstr(wait_for(&merge), "made none in time"));
+    kv_buf_free(&merge.text);
+}
+END_TEST
+
+/* The loop varies the job: a split, a move between two healthy nodes, a move to the slow node, and one from it. */
+START_TEST(splits_and_moves_beside_a_slow_disk_cost_no_client_an_error)
+{
+    struct kv_key at;
+    start((struct cluster_options){.nodes = 4, .replicas = 3, .tune = keep_placement});
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("t"), .kind = KV_KEY_RANGE, .replicas = 3});
+    uint32_t keyspace = defaults.keyspace, leader = leader_of("a"), follower = 1, outsider = 1;
+    struct worker *w = cluster_worker(cluster, leader);
+    ck_assert_int_eq(kv_key_range(keyspace, kv_str("h"), &at), KV_OK);
+    struct descriptor before = *map_descriptor(map_find(w, kv_key_slice(&at)));
+    while (follower == leader || !has_member(&before, follower)) follower++;
+    while (has_member(&before, outsider)) outsider++;
+    uint32_t slow = _i == 2 ? outsider : follower;
+    cluster_transfer(cluster, slow);
+    disk_sim_slow(cluster_disk(cluster, slow), 1500, 1500);
+    write_for(leader, 1000);
+    struct kv_job move = {.kind = KV_JOB_MOVE,
+                          .partition = before.id,
+                          .keyspace = keyspace,
+                          .from = _i == 3 ? slow : leader,
+                          .to = outsider,
+                          .reason = kv_str("a test")};
+    if (_i == 0) open_job(w, KV_JOB_SPLIT, &at, true);
+    else job_ask(node_of(cluster, leader), &move);
+    defaults.keyspace = keyspace;
+    write_for(leader, 25000);
+    const struct descriptor *after = map_descriptor(map_find(w, kv_key_slice(&at)));
+    ck_assert(_i == 0 ? after->id != before.id : has_member(after, outsider) && !has_member(after, move.from));
 }
 END_TEST
 
@@ -178,7 +235,9 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_checked_fixture(tc, NULL, finish);
     tcase_add_loop_test(tc, a_follower_that_dies_in_a_merge_costs_no_client_an_error, SIM_KILL, SIM_POWER + 1);
-    tcase_add_loop_test(tc, merges_pause_while_a_follower_makes_no_checkpoint, 0, 2);
+    tcase_add_loop_test(tc, no_partition_freezes_for_a_slow_follower, 0, 4);
+    tcase_add_loop_test(tc, a_freeze_ends_within_the_deadline_of_clients, 0, 2);
+    tcase_add_loop_test(tc, splits_and_moves_beside_a_slow_disk_cost_no_client_an_error, 0, 4);
     tcase_add_test(tc, a_merge_that_keeps_timing_out_gives_way_to_a_drain);
     tcase_add_test(tc, splits_and_merges_succeed_in_a_healthy_cluster);
     suite_add_tcase(suite, tc);
