@@ -37,6 +37,7 @@ struct status_links { /* to the other nodes that are not removed */
     uint32_t count;
     struct status_link {
         uint32_t node;
+        uint32_t via; /* the node that carries it; 0: none does */
         bool is_up;
     } at[KV_NODES_MAX];
 };

@@ -182,7 +182,8 @@ static struct status_links links_of(const struct worker *w)
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         if (n->id == w->node_id || n->state == KV_NODE_REMOVED) continue;
         assert(links.count < KV_NODES_MAX);
-        links.at[links.count++] = (struct status_link){.node = n->id, .is_up = peer_connected(w->peers, n->id)};
+        links.at[links.count++] = (struct status_link){
+            .node = n->id, .via = peer_via(w->peers, n->id), .is_up = peer_connected(w->peers, n->id)};
     }
     return links;
 }

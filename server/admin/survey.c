@@ -5,6 +5,7 @@
 
 #include "client/base/map.h"
 #include "server/cluster/verdict.h"
+#include "server/quorum/needs.h"
 
 struct survey_partition {
     uint32_t id, keyspace;
@@ -18,6 +19,7 @@ struct survey {
     struct survey_node {
         uint32_t id;
         bool is_impaired; /* its disk is full or does not answer */
+        uint32_t direct[KV_NODES_MAX], direct_count; /* the nodes that it has a link to, without a tunnel */
     } answered[KV_NODES_MAX];
     uint32_t answered_count;
     struct kv_map partitions; /* id -> struct survey_partition, owned */
@@ -119,6 +121,15 @@ static bool is_joint(const json_t *group)
     return false;
 }
 
+static void links_add(struct survey_node *n, const json_t *links)
+{
+    for (size_t i = 0; i < json_array_size(links) && n->direct_count < KV_NODES_MAX; i++) {
+        const json_t *link = json_array_get(links, i);
+        if (json_is_true(json_object_get(link, "up")) && number_of(link, "via") == 0)
+            n->direct[n->direct_count++] = (uint32_t)number_of(link, "node");
+    }
+}
+
 void survey_add(struct survey *s, const json_t *status)
 {
     static const enum standing values[] = {
@@ -131,8 +142,9 @@ void survey_add(struct survey *s, const json_t *status)
     const json_t *groups = json_object_get(status, "groups");
     s->is_partial |= json_is_true(json_object_get(status, "partial"));
     bool is_stalled = json_object_get(status, "disk_stall") != NULL && !text_is(status, "disk_stall", "none");
-    s->answered[s->answered_count++] =
-        (struct survey_node){.id = node, .is_impaired = is_stalled || json_is_true(json_object_get(status, "full"))};
+    struct survey_node *n = &s->answered[s->answered_count++];
+    *n = (struct survey_node){.id = node, .is_impaired = is_stalled || json_is_true(json_object_get(status, "full"))};
+    links_add(n, json_object_get(status, "links"));
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *group = json_array_get(groups, i);
         uint64_t key = number_of(group, "id") << 32 | node;
@@ -197,11 +209,43 @@ struct survey_counts survey_counts(const struct survey *s, uint32_t partition)
     return counts;
 }
 
-static uint32_t copies_of(uint32_t keyspace, const struct kv_keyspace *keyspaces, uint32_t count)
+static const struct kv_keyspace *ap_keyspace(const struct survey_catalog *catalog, uint32_t id) /* NULL: it is not AP */
 {
-    for (uint32_t i = 0; i < count; i++)
-        if (keyspaces[i].id == keyspace) return verdict_copies(&keyspaces[i]);
-    return 0;
+    for (const struct kv_keyspace *k = catalog->keyspaces; k < catalog->keyspaces + catalog->keyspace_count; k++)
+        if (k->id == id && k->mode == KV_MODE_AP) return k;
+    return NULL;
+}
+
+static uint32_t owner_count(const struct roster *r)
+{
+    uint32_t count = 0;
+    for (const struct roster_member *m = r->at; m < r->at + r->count; m++)
+        count += m->role == DESCRIPTOR_VOTER || m->role == DESCRIPTOR_VOTER_OUTGOING;
+    return count;
+}
+
+/* As `copies` of cluster/verdict.h. A scan needs all that a read does. */
+static uint32_t owners_needed(const struct roster *r, const struct kv_keyspace *k)
+{
+    if (k == NULL) return 0;
+    uint32_t scan = ap_quorum_needed(k->read_quorum, owner_count(r), k, ap_quorum_is_strict(k, true));
+    uint32_t write = ap_quorum_is_strict(k, false) ? ap_quorum_needed(k->write_quorum, owner_count(r), k, true) : 1;
+    return scan > write ? scan : write;
+}
+
+/* Members and stand-ins that take a write, other than `without`. */
+static uint32_t writers_left(const struct survey *s, const struct roster *r, const struct kv_keyspace *k,
+                             const struct survey_catalog *catalog, uint32_t without)
+{
+    uint32_t count = 0;
+    for (const struct kv_node_info *n = catalog->nodes; n < catalog->nodes + catalog->node_count; n++) {
+        const struct survey_node *answered = node_find(s, n->id);
+        bool takes = answered != NULL && !answered->is_impaired && ap_may_stand_in(n, k);
+        for (const struct roster_member *m = r->at; m < r->at + r->count; m++)
+            takes = takes || (m->node == n->id && m->standing == STANDING_WHOLE);
+        count += takes && n->id != without;
+    }
+    return count;
 }
 
 static void member_explain(const struct survey_partition *p, const struct roster_member *m, char why[SURVEY_WHY_BYTES])
@@ -214,10 +258,11 @@ static void member_explain(const struct survey_partition *p, const struct roster
                    is_change ? change : standing_text(m->standing));
 }
 
-/* An AP partition serves without a leader. */
-static bool needs_node(const struct survey *s, const struct survey_partition *p, uint32_t copies, uint32_t node,
-                       char why[SURVEY_WHY_BYTES])
+/* An AP partition serves without a leader, and may need a node that holds no replica of it as a stand-in. */
+static bool needs_node(const struct survey *s, const struct survey_partition *p, const struct survey_catalog *catalog,
+                       uint32_t node, char why[SURVEY_WHY_BYTES])
 {
+    const struct kv_keyspace *k = ap_keyspace(catalog, p->keyspace);
     struct roster r = roster_heard(s, p);
     const struct roster_member *weak = NULL;
     bool votes = false;
@@ -228,16 +273,53 @@ static bool needs_node(const struct survey *s, const struct survey_partition *p,
         votes = votes || m->node == node;
         if (m->node != node && m->standing != STANDING_WHOLE) weak = m;
     }
-    bool may_stop = verdict_may_stop(&r, copies, node);
-    if (!votes || (may_stop && (p->leader != 0 || copies != 0))) return false;
+    bool may_stop = verdict_may_stop(&r, owners_needed(&r, k), node);
+    if (may_stop && k != NULL) {
+        uint32_t needed = ap_quorum_needed(k->write_quorum, owner_count(&r), k, ap_quorum_is_strict(k, false));
+        uint32_t left = writers_left(s, &r, k, catalog, node);
+        if (left >= needed || left == writers_left(s, &r, k, catalog, 0)) return false;
+        (void)snprintf(why, SURVEY_WHY_BYTES, "a write to partition %u needs %u nodes, and %u would be left", p->id,
+                       needed, left);
+        return true;
+    }
+    if (!votes || (may_stop && p->leader != 0)) return false;
     if (may_stop) (void)snprintf(why, SURVEY_WHY_BYTES, "partition %u has no leader", p->id);
     else if (weak != NULL) member_explain(p, weak, why);
     else (void)snprintf(why, SURVEY_WHY_BYTES, "partition %u has too few replicas to do without one", p->id);
     return true;
 }
 
-struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, const struct kv_keyspace *keyspaces,
-                                     uint32_t keyspace_count)
+static bool is_direct(const struct survey_node *from, uint32_t to)
+{
+    for (uint32_t i = 0; i < from->direct_count; i++)
+        if (from->direct[i] == to) return true;
+    return false;
+}
+
+/* Directly, or by a tunnel through any node but `without`. A tunnel has one hop (net/tunnel.h). */
+static bool reaches(const struct survey *s, const struct survey_node *from, uint32_t to, uint32_t without)
+{
+    if (is_direct(from, to)) return true;
+    for (const struct survey_node *via = s->answered; via < s->answered + s->answered_count; via++)
+        if (via->id != without && is_direct(from, via->id) && is_direct(via, from->id) && is_direct(via, to))
+            return true;
+    return false;
+}
+
+static bool is_only_relay(const struct survey *s, const struct survey_node *n, char why[SURVEY_WHY_BYTES])
+{
+    for (const struct survey_node *from = s->answered; from < s->answered + s->answered_count; from++)
+        for (const uint32_t *to = n->direct; from != n && to < n->direct + n->direct_count; to++) {
+            if (*to == from->id || reaches(s, from, *to, n->id) || !reaches(s, from, *to, 0)) continue;
+            (void)snprintf(why, SURVEY_WHY_BYTES,
+                           "the link from node %u to node %u is broken, and no other node can carry its traffic",
+                           from->id, *to);
+            return true;
+        }
+    return false;
+}
+
+struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, const struct survey_catalog *catalog)
 {
     struct survey_answer a = {0};
     uint64_t id, lowest = UINT64_MAX;
@@ -248,10 +330,9 @@ struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, cons
         return (struct survey_answer){.why = "it does not answer, so what it holds is unknown"};
     for (uint32_t cursor = 0; kv_map_next(&s->partitions, &cursor, &id, &v);) {
         const struct survey_partition *p = v;
-        if (id < lowest && needs_node(s, p, copies_of(p->keyspace, keyspaces, keyspace_count), node, a.why))
-            lowest = id;
+        if (id < lowest && needs_node(s, p, catalog, node, a.why)) lowest = id;
     }
-    a.is_yes = lowest == UINT64_MAX;
+    a.is_yes = lowest == UINT64_MAX && !is_only_relay(s, node_find(s, node), a.why);
     return a;
 }
 

@@ -26,9 +26,14 @@ struct survey_answer {
     bool is_yes;
     char why[SURVEY_WHY_BYTES]; /* why not; of several partitions that with the lowest id */
 };
-/* Would every partition go on serving without that node? */
-struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, const struct kv_keyspace *keyspaces,
-                                     uint32_t keyspace_count);
+struct survey_catalog {
+    const struct kv_node_info *nodes;
+    const struct kv_keyspace *keyspaces; /* one that is missing counts as CP */
+    uint32_t node_count, keyspace_count;
+};
+/* Without that node, would the others still reach each other, and would every partition serve reads, writes and scans
+ * at its keyspace's quorums? */
+struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, const struct survey_catalog *catalog);
 /* Are all replicas on that node whole? Where no leader has answered, its own word counts. */
 struct survey_answer survey_is_whole(const struct survey *s, uint32_t node);
 uint32_t survey_count_voters(const struct survey *s, uint32_t node); /* the partitions in which that node has one */

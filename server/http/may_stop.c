@@ -22,10 +22,14 @@ static void inquiry_free(struct http_exchange *x)
 static void respond(struct http_exchange *x)
 {
     const struct inquiry *q = x->state;
-    uint32_t count;
+    const struct worker *w = x->connection->w;
+    struct kv_node_info nodes[KV_NODES_MAX];
+    struct survey_catalog catalog = {.nodes = nodes};
     uint64_t directory;
-    const struct kv_keyspace *keyspaces = keyspaces_all(x->connection->w, &count, &directory);
-    struct survey_answer answer = survey_may_stop(q->survey, q->node, keyspaces, count);
+    catalog.keyspaces = keyspaces_all(w, &catalog.keyspace_count, &directory);
+    for (const struct nodes_entry *n; (n = nodes_at(w, catalog.node_count)) != NULL;)
+        nodes[catalog.node_count++] = nodes_info(n);
+    struct survey_answer answer = survey_may_stop(q->survey, q->node, &catalog);
 
     struct kv_buf json = {0};
     struct kv_json j = kv_json_writer(&json);

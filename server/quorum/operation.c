@@ -164,7 +164,7 @@ static void phase_begin(struct ap_operation *op, const struct ap_shard *s, const
     op->retry_ns = worker_event_now_ns(ap->w) + KV_MS(RETRY_MS);
     op->request->phase = is_write ? KV_PHASE_REPLICATE : KV_PHASE_READ;
     ap_targets_begin(&op->targets, ap, s, k, is_write ? op->write_quorum : op->read_quorum, is_write);
-    op->targets.is_strict |= op->scan != NULL;
+    op->targets.is_strict = ap_quorum_is_strict(k, op->scan != NULL);
 }
 
 /* A write with W below R is meant to succeed with fewer nodes, so it goes on with what those have told. */

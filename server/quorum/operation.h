@@ -2,6 +2,7 @@
 #define SERVER_QUORUM_OPERATION_H
 #include "server/quorum/ap.h"
 #include "server/quorum/command.h"
+#include "server/quorum/needs.h"
 #include "server/request/request.h"
 
 /* One request on one key, or one page of a scan, as this node coordinates it. A read has one phase. A write reads
@@ -67,8 +68,6 @@ enum kv_err ap_outcome_read(struct ap_operation *op, struct ap_shard *s, const s
 void ap_refuse(struct request *r, enum kv_err err, const struct kv_buf *error); /* finishes it; nothing was applied */
 
 /* ---- targets.c: the preference list, and counting ---- */
-/* The number of nodes that a quorum means. While a keyspace grows, a word counts the owners that there are. */
-uint32_t ap_quorum_among(uint32_t quorum, uint32_t owners, const struct kv_keyspace *k);
 void ap_targets_begin(struct ap_targets *t, struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k,
                       uint32_t quorum, bool is_write);
 /* The next target to ask, now marked as asked; NULL: enough are asked, or none is left. */

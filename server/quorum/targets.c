@@ -6,21 +6,13 @@
  * ring, so a read finds the hints that a write left. Only a sloppy quorum goes on to the ring, and only for members
  * that are out of reach or refuse. */
 
-static bool may_hold_hints(const struct nodes_entry *n, const struct kv_keyspace *k)
-{
-    if (n->state >= KV_NODE_DRAINING || !kv_node_has(n->roles, KV_NODE_STORAGE)) return false;
-    for (uint32_t i = 0; i < k->zone_count; i++)
-        if (kv_slice_eq(k->zones[i], kv_str(n->zone))) return true;
-    return k->zone_count == 0;
-}
-
 static uint32_t next_fallback(struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k, uint32_t *cursor)
 {
     uint32_t count = 0;
     while (!k->strict && nodes_at(ap->w, count) != NULL) count++;
     while (*cursor < count) {
-        const struct nodes_entry *n = nodes_at(ap->w, (s->descriptor.id + (*cursor)++) % count);
-        if (ap_shard_member(s, n->id) < 0 && may_hold_hints(n, k) && ap_reaches(ap, n->id)) return n->id;
+        struct kv_node_info n = nodes_info(nodes_at(ap->w, (s->descriptor.id + (*cursor)++) % count));
+        if (ap_shard_member(s, n.id) < 0 && ap_may_stand_in(&n, k) && ap_reaches(ap, n.id)) return n.id;
     }
     return 0;
 }
@@ -56,11 +48,6 @@ uint32_t ap_targets_first(struct ap *ap, const struct ap_shard *s, const struct 
 {
     uint32_t node = first_of(ap, s, k, true);
     return node != 0 ? node : first_of(ap, s, k, false);
-}
-
-uint32_t ap_quorum_among(uint32_t quorum, uint32_t owners, const struct kv_keyspace *k)
-{
-    return kv_quorum_count(quorum, owners > 0 && owners < k->replicas ? owners : k->replicas);
 }
 
 /* This node comes first. The others take turns, which spreads reads. */
@@ -125,22 +112,15 @@ static struct tally tally_of(const struct ap_targets *t)
     return n;
 }
 
-/* There are more owners than N between adding a replica and removing another, and while a keyspace shrinks. */
-static uint32_t surplus(uint32_t owners, const struct kv_keyspace *k)
-{
-    return owners > k->replicas ? owners - k->replicas : 0;
-}
-
-/* A strict quorum grows by the surplus. */
 static uint32_t needed(const struct ap_targets *t, uint32_t owners, const struct kv_keyspace *k)
 {
-    return ap_quorum_among(t->rule, owners, k) + (t->is_strict ? surplus(owners, k) : 0);
+    return ap_quorum_needed(t->rule, owners, k, t->is_strict);
 }
 
 /* A sloppy read hears as many owners as a strict one, if they are in reach. */
 static uint32_t wanted_by_read(const struct ap_targets *t, const struct ap_shard *s, const struct kv_keyspace *k)
 {
-    return ap_quorum_among(t->rule, s->owner_count, k) + surplus(s->owner_count, k);
+    return ap_quorum_needed(t->rule, s->owner_count, k, true);
 }
 
 struct ap_target *ap_targets_next(struct ap_targets *t, struct ap *ap, const struct ap_shard *s,

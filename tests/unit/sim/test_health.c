@@ -84,7 +84,6 @@ static void await_health(void)
 
 static bool may_stop(uint32_t node)
 {
-    uint32_t count;
     uint64_t directory;
     struct survey *s = survey_create();
     for (uint32_t i = 1; i <= cluster_size(cluster); i++) {
@@ -92,8 +91,12 @@ static bool may_stop(uint32_t node)
         survey_add(s, status);
         json_decref(status);
     }
-    const struct kv_keyspace *keyspaces = keyspaces_all(cluster_worker(cluster, 1), &count, &directory);
-    bool is_yes = survey_may_stop(s, node, keyspaces, count).is_yes;
+    struct kv_node_info nodes[CLUSTER_NODES_MAX];
+    struct survey_catalog catalog = {.nodes = nodes};
+    catalog.keyspaces = keyspaces_all(cluster_worker(cluster, 1), &catalog.keyspace_count, &directory);
+    for (const struct nodes_entry *n; (n = nodes_at(cluster_worker(cluster, 1), catalog.node_count)) != NULL;)
+        nodes[catalog.node_count++] = nodes_info(n);
+    bool is_yes = survey_may_stop(s, node, &catalog).is_yes;
     survey_destroy(s);
     return is_yes;
 }
@@ -540,6 +543,59 @@ START_TEST(a_node_that_has_not_caught_up_passes_no_check)
 }
 END_TEST
 
+static bool serves_all(uint32_t node)
+{
+    char command[32];
+    bool serves = ask(node, "DBSIZE")[0] == ':';
+    for (uint32_t i = 0; i < 20 && serves; i++) {
+        (void)snprintf(command, sizeof command, "SET k%u v", i);
+        serves = strcmp(ask(node, command), "+OK\r\n") == 0;
+    }
+    return serves;
+}
+
+/* The answer is compared with what happens. */
+START_TEST(may_stop_knows_what_quorums_need)
+{
+    static const struct {
+        uint32_t nodes;
+        uint8_t read, write;
+        bool is_sloppy, may_stop;
+    } cases[] = {{3, 1, 3, true, false}, {4, 1, 3, true, true}, {3, 3, 1, true, false}, {4, 1, 3, false, false}};
+    const uint32_t node = 3;
+    start((struct cluster_options){.nodes = cases[_i].nodes, .replicas = 3});
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("a"),
+                                                          .kind = KV_KEY_HASH,
+                                                          .partitions = 4,
+                                                          .replicas = 3,
+                                                          .mode = KV_MODE_AP,
+                                                          .sloppy = cases[_i].is_sloppy,
+                                                          .read_quorum = cases[_i].read,
+                                                          .write_quorum = cases[_i].write});
+    ck_assert(serves_all(1));
+    bool said = may_stop(node);
+    cluster_crash(cluster, node, SIM_KILL);
+    run_ms(2000);
+    ck_assert(said == cases[_i].may_stop && serves_all(1) == said);
+    finish();
+}
+END_TEST
+
+/* With four nodes there is a second one that can. */
+START_TEST(the_only_node_that_can_carry_a_broken_link_may_not_stop)
+{
+    start((struct cluster_options){.nodes = (uint32_t)_i, .replicas = 3});
+    sim_link_block(sim, cluster_host(cluster, 2), cluster_host(cluster, 3));
+    sim_link_block(sim, cluster_host(cluster, 3), cluster_host(cluster, 2));
+    run_ms(5000);
+    ck_assert(may_stop(2) && may_stop(1) == (_i == 4));
+    if (_i == 4) cluster_crash(cluster, 1, SIM_KILL);
+    run_ms(3000);
+    ck_assert(serves_all(2) && serves_all(3));
+    finish();
+}
+END_TEST
+
 static uint32_t create_and_wipe_an_owner(enum kv_mode mode, uint32_t replicas)
 {
     struct kv_keyspace k = {
@@ -549,7 +605,7 @@ static uint32_t create_and_wipe_an_owner(enum kv_mode mode, uint32_t replicas)
     define_keyspace(KV_OP_KSCREATE, &k);
     write_rows("k", 30);
     await_health();
-    ck_assert(may_stop(3) == (mode == KV_MODE_AP && replicas > 1));
+    ck_assert(!may_stop(3)); /* a majority of one or two owners, and a scan, needs them all */
     cluster_crash(cluster, 3, SIM_POWER);
     cluster_wipe(cluster, 3);
     run_ms(2000);
@@ -658,6 +714,7 @@ START_TEST(an_ap_owner_that_lacks_rows_passes_no_check)
     enum { ROWS = 200 };
     struct kv_keyspace k = {
         .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 2, .mode = KV_MODE_AP, .sloppy = true};
+    k.read_quorum = 1; /* else a scan needs both owners */
     start((struct cluster_options){.nodes = 3});
     define_keyspace(KV_OP_KSCREATE, &k);
     cluster_coordinate(cluster, false);
@@ -957,6 +1014,8 @@ int main(void)
     tcase_add_loop_test(tc, a_node_without_a_zone_is_found_if_others_have_one, 0, 2);
     tcase_add_loop_test(tc, no_move_is_promised_while_a_zone_is_dead, 0, 2);
     tcase_add_loop_test(tc, a_node_that_has_not_caught_up_passes_no_check, 0, 2);
+    tcase_add_loop_test(tc, may_stop_knows_what_quorums_need, 0, 4);
+    tcase_add_loop_test(tc, the_only_node_that_can_carry_a_broken_link_may_not_stop, 3, 5);
     tcase_add_loop_test(tc, an_ap_partition_of_two_heals_after_a_lost_disk, 0, 3);
     tcase_add_test(tc, an_ap_partition_of_two_heals_when_the_lost_disk_is_back);
     tcase_add_test(tc, an_ap_partition_of_two_heals_after_damage);

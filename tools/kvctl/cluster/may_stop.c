@@ -16,7 +16,8 @@ static int ask(struct kvctl *k, uint32_t id, struct survey_answer *answer)
     const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
     struct survey *survey = survey_create();
     for (uint32_t i = 0; i < count; i++) survey_add(survey, nodes[i].json);
-    *answer = survey_may_stop(survey, id, map->keyspaces, map->keyspace_count);
+    struct survey_catalog catalog = {map->nodes, map->keyspaces, map->node_count, map->keyspace_count};
+    *answer = survey_may_stop(survey, id, &catalog);
     survey_destroy(survey);
     nodes_free(nodes, count);
     return at == count ? nodes_unknown(k, id) : EXIT_OK;
