@@ -38,6 +38,9 @@ until_ok 60 settled 1 || die "the new machine does not get its replicas"
 "$B/kvd" --config "$T/c/node-3/kvd.yaml" 2>"$T/old.log" &
 started="$started $!"
 until_ok 20 grep -q 'link-refused.*node 3 was replaced' "$T/old.log" || die "the old machine is not refused"
+for _ in 1 2 3; do
+    kvctl ready --addr "127.0.0.3:$N" --timeout 500ms 2>/dev/null && die "the old machine is ready"
+done
 
 # All files still list the old machine, and it still runs.
 kill $pid && wait $pid

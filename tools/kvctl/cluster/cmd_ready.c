@@ -1,5 +1,6 @@
 #include <inttypes.h>
 #include <jansson.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -40,6 +41,7 @@ struct probe { /* one partition, through one node */
 };
 struct check { /* one node */
     struct kvctl *kvctl;
+    const char *address; /* as it was given */
     uint32_t node, timeout_ms;
     struct probe *probes;
     uint32_t count, open;
@@ -146,6 +148,7 @@ static void check_map(struct check *c, const struct kv_map_info *map)
         fail(c, "out of memory");
         return;
     }
+    c->count = 0;
     if (map->partition_count == 0) fail(c, "partition 0 has no leader that it knows of; start a majority of the nodes");
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
@@ -222,6 +225,35 @@ static void check_replicas(struct check *c, json_t *own)
     survey_destroy(survey);
 }
 
+static struct kv_options options_for(const struct kvctl *k, const char *address)
+{
+    return (struct kv_options){
+        .addresses = address, .key_file = k->target.key_file, .server_keys = k->target.server_keys};
+}
+
+/* A handle that has a map sends to the machine that the cluster lists for a node, and that may not be the one at the
+ * address: it may have been replaced, or be a copy. The first map of a new handle is sure to come from the address. */
+static void check_machine(struct check *c, const struct kv_map_info *listed)
+{
+    char key[2 * CHANNEL_KEY_BYTES + 1] = "", why[WHY_BYTES];
+    struct kv_options o = options_for(c->kvctl, c->address);
+    const struct kv_map_info *own;
+    struct kv *kv;
+    struct kv_result r;
+    for (const struct kv_node_info *n = listed->nodes; n < listed->nodes + listed->node_count; n++)
+        if (n->id == c->node && n->key.size == CHANNEL_KEY_BYTES)
+            o.server_keys = sodium_bin2hex(key, sizeof key, n->key.data, n->key.size);
+    if (kv_open(&o, &kv, why) != KV_OK) {
+        fail(c, "%s", why);
+        return;
+    }
+    kv_set_timeout(kv, c->timeout_ms);
+    if (kv_map_read(kv, true, &own, &r) == KV_OK) check_map(c, own);
+    else if (r.err != KV_WRONG_CLUSTER) fail(c, "%s", r.text);
+    else fail(c, "another machine has its place as node %" PRIu32 "; next: stop this one", c->node);
+    kv_close(kv);
+}
+
 static void check_status(struct check *c)
 {
     struct kv_result r;
@@ -258,10 +290,12 @@ static bool takes_clients(const struct kv_map_info *map, uint32_t node)
 }
 
 /* One look at one node. Its address is the handle's only seed, so the map is its own. */
-static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_t timeout_ms, uint32_t *node,
+static enum kv_err look(struct kvctl *k, const char *address_text, uint32_t timeout_ms, uint32_t *node,
                         char why[WHY_BYTES])
 {
-    struct check c = {.kvctl = k, .timeout_ms = timeout_ms, .why = why};
+    struct check c = {.kvctl = k, .address = address_text, .timeout_ms = timeout_ms, .why = why};
+    struct env_addr address;
+    (void)pool_addr_parse(kv_str(address_text), &address);
     struct kv_result r = {0};
     const struct kv_map_info *map;
     why[0] = '\0';
@@ -275,7 +309,7 @@ static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_
         return KV_DENIED;
     }
     if (*node == 0) *node = r.node; /* the first answer is the seed's, which may be listed under another name */
-    c.node = node_at(map, address) != 0 ? node_at(map, address) : *node;
+    c.node = node_at(map, &address) != 0 ? node_at(map, &address) : *node;
     if (c.node == 0) fail(&c, "is not in the cluster's list of nodes");
     if (map->partition_count == 0) {
         check_bootstrap(&c);
@@ -291,18 +325,15 @@ static enum kv_err look(struct kvctl *k, const struct env_addr *address, uint32_
         free(c.probes);
     }
     if (c.why[0] == '\0') check_status(&c);
+    if (c.why[0] == '\0') check_machine(&c, kv_client_map(kv_client_of(k->kv)));
     if (c.is_denied) return KV_DENIED;
     return c.why[0] == '\0' ? KV_OK : KV_UNAVAILABLE;
 }
 
 static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms)
 {
-    struct env_addr address;
     char why[WHY_BYTES], latest[WHY_BYTES];
-    (void)pool_addr_parse(kv_str(address_text), &address);
-    /* A handle of its own, so that no other node can answer. */
-    struct kv_options o = {
-        .addresses = address_text, .key_file = k->target.key_file, .server_keys = k->target.server_keys};
+    struct kv_options o = options_for(k, address_text); /* a handle of its own, so that no other node can answer */
     uint32_t node = 0;
     struct kv *before = k->kv;
     int code = EXIT_NO_QUORUM;
@@ -315,7 +346,7 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
     uint64_t look_ms = LOOK_MS;
     for (bool is_first = true;; is_first = false) {
         uint64_t now = kvctl_now_ms(), left = deadline_ms > now ? deadline_ms - now : 1;
-        enum kv_err err = look(k, &address, (uint32_t)(left < look_ms ? left : look_ms), &node, latest);
+        enum kv_err err = look(k, address_text, (uint32_t)(left < look_ms ? left : look_ms), &node, latest);
         if (kvctl_now_ms() - now >= look_ms && look_ms < LOOK_MS_MAX) look_ms *= 2;
         if (err == KV_OK) {
             code = EXIT_OK;
