@@ -15,13 +15,14 @@ enum kv_frame_kind { /* the first byte of every frame */
                      KV_FRAME_REPLY = 2,
                      KV_FRAME_PING = 3, /* 8 bytes echoed back as PONG: connection health */
                      KV_FRAME_PONG = 4,
-                     KV_FRAME_DRAIN = 5,   /* the node is going away: finish and dial another */
-                     KV_FRAME_PEER = 16,   /* from here on node to node only: server/peer.proto */
-                     KV_FRAME_FAULT = 17,  /* server/net/fault.h */
-                     KV_FRAME_BUSY = 18,   /* on a keepalive's connection: server/net/keepalive.h */
-                     KV_FRAME_PIECE = 19,  /* of any other frame: server/net/flows.h */
-                     KV_FRAME_TUNNEL = 20, /* opens a tunnel: server/net/tunnel.h */
-                     KV_FRAME_CULPRIT = 21 /* on a keepalive's connection: a hash of 64 bits, little-endian */
+                     KV_FRAME_DRAIN = 5,    /* the node is going away: finish and dial another */
+                     KV_FRAME_PEER = 16,    /* from here on node to node only: server/peer.proto */
+                     KV_FRAME_FAULT = 17,   /* server/net/fault.h */
+                     KV_FRAME_BUSY = 18,    /* on a keepalive's connection: server/net/keepalive.h */
+                     KV_FRAME_PIECE = 19,   /* of any other frame: server/net/flows.h */
+                     KV_FRAME_TUNNEL = 20,  /* opens a tunnel: server/net/tunnel.h */
+                     KV_FRAME_CULPRIT = 21, /* on a keepalive's connection: a hash of 64 bits, little-endian */
+                     KV_FRAME_PROCESS = 22  /* begins a link: server/net/admission.h */
 };
 
 /* What a read may return. All but the first are answered by any replica, which says what it held to. */

@@ -144,6 +144,7 @@ static inline uint64_t gate_output_pause_bytes(const struct gate *g)
 }
 
 extern const struct gate_ops gate_native, gate_resp;
+void gate_native_send(struct gate *g, struct kv_slice frame); /* on a connection of gate_native */
 extern const struct gate_ops gate_resp_cluster; /* RESP too, and foreign keys are moved, not fetched */
 bool gate_resp_is_welcome(struct gate *g);      /* the user it has authenticated as is still the same */
 #endif

@@ -41,14 +41,29 @@ static void peer_free(struct peer *peer)
     free(peer);
 }
 
+struct peer *peer_of_member(struct peers *p, uint32_t node)
+{
+    const struct nodes_entry *known = nodes_find(p->w, node);
+    if (peer_find(p, node) == NULL && known != NULL) (void)peer_add(p, known); /* sooner than peers_sync() */
+    return peer_find(p, node);
+}
+
+void peer_drop_inbound(struct peer *peer)
+{
+    const struct link_events *events = peer->p->w->link_events;
+    struct gate *waiting = peer->admission.applicant.gate;
+    peer->admission.applicant.gate = NULL;
+    if (waiting != NULL) events->drop_inbound(waiting);
+    if (peer->inbound != NULL) events->drop_inbound(peer->inbound);
+}
+
 /* It belongs to the cluster no more, or its place is another's. */
 static void peer_leave(struct peers *p, uint32_t at)
 {
     struct peer *peer = p->list[at];
-    struct gate *inbound = peer->inbound;
     link_drop(peer, "the node was removed from the cluster");
     p->list[at] = p->list[--p->count];
-    if (inbound != NULL) p->w->link_events->drop_inbound(inbound);
+    peer_drop_inbound(peer);
     if (!p->stopping) p->w->link_events->down(p->w, peer->node.id);
     peer_free(peer);
 }
@@ -79,6 +94,7 @@ enum kv_err peers_create(struct worker *w, struct peers **out)
     struct peers *p = calloc(1, sizeof *p);
     if (p == NULL) return KV_NO_SPACE;
     p->w = w;
+    p->process = worker_random(w) | 1;
     kv_arena_init(&p->arena, 4 * CHANNEL_FRAME_BYTES_MAX);
     if (!peers_sync(p)) {
         peers_destroy(p);
@@ -192,14 +208,14 @@ bool peers_shun(const struct peers *p)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < p->count; i++) count += p->list[i]->shuns;
-    return count > p->count / 2;
+    return p->is_copy || count > p->count / 2;
 }
 
 bool peers_expel(const struct peers *p)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < p->count; i++) count += p->list[i]->expels;
-    return count > p->count / 2;
+    return p->is_copy || count > p->count / 2;
 }
 
 uint64_t peer_backlog(const struct peers *p, uint32_t node)
@@ -298,22 +314,26 @@ bool peer_is_compacting(const struct peers *p, uint32_t node)
 
 void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate *g)
 {
-    uint32_t node = hello->node;
-    const struct nodes_entry *known = nodes_find(p->w, node);
-    struct peer *peer = peer_find(p, node);
-    if (peer == NULL && known != NULL && peer_add(p, known)) peer = peer_find(p, node); /* sooner than peers_sync() */
+    struct peer *peer = peer_of_member(p, hello->node);
     if (peer == NULL) return;
     if (peer->inbound != NULL) p->w->link_events->drop_inbound(peer->inbound);
     peer->inbound = g;
     peer->supported_level = hello_level(hello);
     peer->store = hello->store;
-    peer->moved.port = 0;
+    peer->told.port = 0;
     peer->beat = (struct peer_beat){0};
+}
+
+bool peer_is_inbound(const struct peers *p, uint32_t node, const struct gate *g)
+{
+    const struct peer *peer = peer_find(p, node);
+    return peer != NULL && peer->inbound == g;
 }
 
 void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g)
 {
     struct peer *peer = peer_find(p, node);
+    if (peer != NULL && peer->admission.applicant.gate == g) peer->admission.applicant.gate = NULL;
     if (peer == NULL || peer->inbound != g) return; /* it had gone over to another */
     peer->inbound = NULL;
     if (!p->stopping) p->w->link_events->down(p->w, node);

@@ -55,6 +55,7 @@ struct link_events {
     /* A Batch of peer.proto. `reply` gets the answer frame, if any. */
     enum kv_err (*message)(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
     void (*drop_inbound)(struct gate *g); /* closes a connection that the other node dialled */
+    void (*answer_inbound)(struct gate *g, struct kv_slice frame);                     /* sends on such a connection */
     enum kv_err (*admit)(const struct worker *w, const struct hello *peer, char *why); /* as node_match() */
     void (*fill_beat)(const struct peer *to, struct peer_beat *beat);                  /* before it is sent */
 };
@@ -102,7 +103,7 @@ bool peer_connected(const struct peers *p, uint32_t node); /* never to this node
 bool peer_is_heard(const struct peers *p, uint32_t node);  /* connected both ways */
 uint32_t peer_connected_count(const struct peers *p);
 /* Most of the other nodes refuse this one, or it them, since a link was up last: it was removed, or its directory is of another
- * cluster. */
+ * cluster. Or one of them has told it that it is a copy (admission.h). */
 bool peers_shun(const struct peers *p);
 bool peers_expel(const struct peers *p); /* likewise, but only refusals by nodes that this one accepts count */
 uint64_t peer_backlog(const struct peers *p, uint32_t node); /* bytes not yet taken by the socket */
@@ -126,13 +127,14 @@ uint32_t peer_via(const struct peers *p, uint32_t node); /* the node that carrie
 /* How the flows at either end of a link are set up, but for a limit. */
 struct flows_options peer_flows_options(const struct worker *w, struct channel *channel);
 void peer_inbound_slow(struct peers *p, uint32_t node, uint64_t now_ns); /* flows_is_slow() of our replies to it */
+bool peer_is_inbound(const struct peers *p, uint32_t node, const struct gate *g); /* admitted, and not replaced */
 void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g);
 /* How this node begins a native connection: its identity, a fresh seed, and what it says of itself, which is
  * written into `hello` (HELLO_BYTES_MAX of room, needed until channel_init()). The caller adds the judge. */
 struct channel_options node_channel(struct worker *w, enum channel_role role, uint8_t *hello);
 /* KV_WRONG_CLUSTER, by name, unless the peer is of our cluster, or a client that takes any. */
 enum kv_err node_match(const struct worker *w, const struct hello *peer, char why[]); /* HELLO_MISMATCH_BYTES */
-/* A node has dialled us: the connection it dialled before is dead, whether or not we heard of that. */
+/* A node has dialled us, and is admitted: the connection it dialled before is dead, whether or not we heard of that. */
 void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate *g);
 
 /* A larger batch takes no further part. Two such batches and the largest command, 15 MiB, still fit into one frame. */

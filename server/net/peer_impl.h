@@ -3,6 +3,7 @@
 #include "client/base/map.h"
 #include "client/wire/hello.h"
 #include "server/core/members.h"
+#include "server/net/admission.h"
 #include "server/net/link_delay.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
@@ -23,7 +24,8 @@ struct peer {
         LINK_DIALLING,
         LINK_TUNNEL, /* the node `via` is being asked for one */
         LINK_HANDSHAKE,
-        LINK_CUT, /* by an injected partition: connected, but only for fault.c; down for all others */
+        LINK_ADMISSION, /* the other end is yet to admit this process */
+        LINK_CUT,       /* by an injected partition: connected, but only for fault.c; down for all others */
         LINK_UP
     } state;
     struct env_conn *socket; /* its memory lives until on_close, beyond a closed link */
@@ -43,6 +45,8 @@ struct peer {
     uint64_t doubted_channels; /* of messages, or reports of lost ones, that may still be on their way */
     uint64_t doubted_beat;     /* the heartbeat that follows them all; 0: none yet */
     struct tunnel tunnel;
+    struct link_admission admission;
+    bool asks_admission; /* on this dial, since the other end knows of it */
     struct link_delay delay;
     struct kv_map forwards; /* id -> struct request */
     uint64_t forward_next;
@@ -51,7 +55,7 @@ struct peer {
     uint64_t excused_ns;         /* a heartbeat sent before this is waited for from here on */
     uint32_t link;               /* peers.links when the link last came up */
     uint32_t keepalive_link;     /* the one that the keepalive was last told of; 0: none */
-    struct env_addr moved;       /* its new address, as it said on `inbound`; port 0: none */
+    struct env_addr told;        /* its address, as it said on `inbound`; port 0: none */
     uint32_t dials;              /* since the link was up */
     uint64_t dial_ns;            /* not before this */
     struct clock_reading clock;  /* as of clock_ns; 0: never */
@@ -87,7 +91,8 @@ struct peers {
     uint64_t serial; /* of the list of nodes they are made after */
     uint32_t links;           /* how many have come up */
     uint32_t keepalive_count; /* of peers that the keepalive was last told of */
-    bool stopping;
+    uint64_t process;         /* the id of this one (admission.h) */
+    bool stopping, is_copy;
     struct faults *faults; /* fault.c; NULL until one is set */
     struct peer *list[KV_NODES_MAX];
 };
@@ -95,6 +100,8 @@ struct peers {
 /* peer.c */
 struct peer *peer_find(const struct peers *p, uint32_t node);   /* NULL: no link leads there, it may be this node */
 bool peer_add(struct peers *p, const struct nodes_entry *node); /* false: out of memory, or of places */
+struct peer *peer_of_member(struct peers *p, uint32_t node);    /* also of one that has just been listed; NULL: none */
+void peer_drop_inbound(struct peer *peer);                      /* and the connection that waits for admission */
 
 /* peer_link.c */
 /* Ends the refusal of a dialled node that has founded a cluster (cluster/accident.h). */

@@ -75,6 +75,7 @@ void link_drop(struct peer *peer, const char *why)
     peer->reported = true;
     bool was_up = peer->state == LINK_UP;
     if (was_up) peer->seen_ns = env_now_ns(w->env);
+    else admission_dial_failed(peer);
     l->peer = NULL;
     peer->socket = NULL;
     peer->state = LINK_DOWN;
@@ -172,6 +173,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
                        "it is not the node that the cluster knows by this id and key");
         err = KV_AUTH;
     }
+    peer->asks_admission = hello_level(&h) >= ADMISSION_LEVEL;
     if (err == KV_OK) return KV_OK;
     size_t size = strlen(peer->mismatch);
     if (h.is_founder && err != KV_VERSION)
@@ -233,21 +235,24 @@ static void snapshot_ignored(void *context, const struct peer_snapshot *s)
     (void)context, (void)s;
 }
 
-/* The list of nodes can change only through partition 0, whose leader may have to dial this node first. */
+/* The list of nodes can change only through partition 0, whose leader may have to dial this node first. And the other
+ * node's cluster.nodes may be out of date. The previous release takes any address that it is told for a move. */
 static void tell_address(struct peer *peer)
 {
     struct env_addr now;
     char text[KV_HOST_NAME_BYTES_MAX + 16];
-    if (!address_has_moved(peer->p->w, &now)) return;
+    bool has_moved = address_has_moved(peer->p->w, &now);
+    if (now.port == 0 || !(has_moved || peer->asks_admission)) return;
     (void)snprintf(text, sizeof text, "[%s]:%u", kv_host_name(now.host), now.port);
     peer_put_address(&peer->batch, kv_str(text));
 }
 
 void link_moved(struct peer *peer, struct kv_slice address)
 {
-    if (peer == NULL || !pool_addr_parse(address, &peer->moved)) return;
-    JOURNAL(peer->p->w->journal, peer, INFO, "node-moved", "node=%u address=%s:%u", peer->node.id, peer->moved.host,
-            peer->moved.port);
+    if (peer == NULL || !pool_addr_parse(address, &peer->told)) return;
+    if (peer->told.port == peer->node.native && strcmp(peer->told.host, peer->node.host) == 0) return;
+    JOURNAL(peer->p->w->journal, peer, INFO, "node-moved", "node=%u address=%s:%u", peer->node.id, peer->told.host,
+            peer->told.port);
 }
 
 static void link_up(struct peer *peer)
@@ -278,18 +283,36 @@ static void on_bytes(struct env_conn *s, struct kv_slice bytes)
     }
 }
 
-static void handshake_done(struct peer *peer)
+static void link_admitted(struct peer *peer)
 {
-    struct flows_options o = peer_flows_options(peer->p->w, peer->channel);
-    flows_init(&peer->flows, &o);
-    peer->round_trip_ns = peer->streamed_ns - peer->beat_ns;
     fault_announce(peer);
     if (fault_cuts(peer->p, peer->node.id)) peer->state = LINK_CUT;
     else link_up(peer);
 }
 
+static void handshake_done(struct peer *peer)
+{
+    struct flows_options o = peer_flows_options(peer->p->w, peer->channel);
+    flows_init(&peer->flows, &o);
+    peer->round_trip_ns = peer->streamed_ns - peer->beat_ns;
+    peer->beat_ns = peer->streamed_ns;
+    peer->state = LINK_ADMISSION;
+    if (peer->asks_admission) admission_ask(peer);
+    else link_admitted(peer);
+}
+
+static enum kv_err take_admission(struct peer *peer, struct kv_slice frame)
+{
+    enum admission_word word;
+    if (frame.size == 0 || frame.data[0] != KV_FRAME_PROCESS) return KV_MALFORMED;
+    enum kv_err err = admission_hear(peer, kv_slice(frame.data + 1, frame.size - 1), &word);
+    if (err == KV_OK && word == ADMISSION_GRANTED) link_admitted(peer);
+    return err;
+}
+
 static enum kv_err take_frame(struct peer *peer, struct kv_slice frame)
 {
+    if (peer->state == LINK_ADMISSION) return take_admission(peer, frame);
     enum kv_err err = flows_receive(&peer->flows, &frame, peer->streamed_ns);
     if (err != KV_OK || frame.size == 0) return err;
     struct kv_slice body = kv_slice(frame.data + 1, frame.size - 1);
@@ -335,22 +358,22 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
     }
 }
 
-/* If all nodes have moved, none can tell another, so every second attempt follows cluster.nodes. */
+/* cluster.nodes replaces the stored address. So all nodes can move at once, and a copy of a cluster never dials the
+ * original. Every second attempt goes where the node itself has said. */
 struct env_addr link_address(const struct peer *peer)
 {
     const struct config_node *listed = config_node(peer->p->w->config, peer->node.id);
-    if (peer->moved.port != 0) return peer->moved;
+    if (peer->told.port != 0 && peer->dials % 2 == 0) return peer->told;
     if (listed != NULL && memcmp(listed->key, peer->node.key, CHANNEL_KEY_BYTES) != 0) listed = NULL; /* replaced */
-    bool follows_list = peer->dials % 2 == 0 && listed != NULL;
-    struct env_addr to = {.port = follows_list ? listed->native : peer->node.native};
-    memcpy(to.host, follows_list ? listed->host : peer->node.host, sizeof to.host);
+    struct env_addr to = {.port = listed != NULL ? listed->native : peer->node.native};
+    memcpy(to.host, listed != NULL ? listed->host : peer->node.host, sizeof to.host);
     return to;
 }
 
 void link_dial(struct peer *peer)
 {
     struct worker *w = peer->p->w;
-    struct link *l = calloc(1, sizeof *l);
+    struct link *l = peer->p->is_copy ? NULL : calloc(1, sizeof *l);
     if (l == NULL) return;
     l->peer = peer;
     l->socket.on_open = on_open;
@@ -491,6 +514,7 @@ void link_tick(struct peer *peer, uint64_t now_ns)
     const struct config *c = w->config;
     note_slowness(peer, now_ns);
     excuse_congestion(peer, now_ns);
+    admission_decide(peer);
     switch (peer->state) {
     case LINK_DOWN:
         if (now_ns >= peer->dial_ns) link_dial(peer);
@@ -500,6 +524,7 @@ void link_tick(struct peer *peer, uint64_t now_ns)
         break;
     case LINK_TUNNEL:
     case LINK_HANDSHAKE:
+    case LINK_ADMISSION:
         if (now_ns - peer->beat_ns > 2 * c->raft_election) link_drop(peer, "no answer to the handshake");
         break;
     case LINK_CUT:

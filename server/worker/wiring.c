@@ -158,6 +158,7 @@ static const struct link_events link_events = {
     .reply = peer_forward_reply,
     .message = peer_receive,
     .drop_inbound = host_drop,
+    .answer_inbound = gate_native_send,
     .admit = link_admit,
     .fill_beat = link_fill_beat,
 };

@@ -3,11 +3,12 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/group/group.h"
 #include "server/net/keepalive.h"
 #include "server/request/request.h"
 #include "storage/checkpoint/checkpoint_mem.h"
+#include "tests/sim/cluster_copy.h"
 #include "tests/sim/cluster_impl.h"
-#include "server/group/group.h"
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -54,8 +55,7 @@ static void journal_event(void *context, enum journal_module module, const char 
     if (n->cluster->o.event != NULL) n->cluster->o.event(n->cluster->o.event_context, n->id, event);
 }
 
-/* The media of a node; false: out of memory. */
-static bool media_make(struct cluster *c, struct node *n, uint64_t seed)
+bool node_media_make(struct cluster *c, struct node *n, uint64_t seed)
 {
     n->checkpoint = checkpoint_mem_create();
     if (n->checkpoint != NULL && c->o.seed % 3 == 2) checkpoint_mem_chill(n->checkpoint, 8);
@@ -68,7 +68,7 @@ static bool media_make(struct cluster *c, struct node *n, uint64_t seed)
     return n->checkpoint != NULL && n->disk != NULL;
 }
 
-static void media_end(struct node *n)
+void node_media_end(struct node *n)
 {
     disk_sim_destroy(n->disk);
     if (n->checkpoint != NULL) n->checkpoint->ops->destroy(n->checkpoint);
@@ -149,7 +149,7 @@ struct cluster *cluster_create(const struct cluster_options *o)
         n->cluster = c;
         n->id = i + 1;
         n->host = sim_host_add(o->sim, address);
-        if (n->host == NULL || !media_make(c, n, kv_random_next(&seed))) {
+        if (n->host == NULL || !node_media_make(c, n, kv_random_next(&seed))) {
             cluster_destroy(c);
             return NULL;
         }
@@ -190,7 +190,7 @@ void cluster_invite(struct cluster *c, uint32_t node, const char *token)
     n->is_invited = true;
 }
 
-static enum kv_err node_start(struct node *n)
+enum kv_err node_start(struct node *n)
 {
     n->keepalive = keepalive_create(&(struct keepalive_options){
         .config = &n->config, .identity = &n->identity, .env = sim_host_thread_env(n->host)});
@@ -231,7 +231,11 @@ bool cluster_start(struct cluster *c, uint32_t node)
 
 void cluster_crash(struct cluster *c, uint32_t node, enum sim_death how)
 {
-    struct node *n = node_of(c, node);
+    node_crash(node_of(c, node), how);
+}
+
+void node_crash(struct node *n, enum sim_death how)
+{
     sim_host_kill(n->host, how);
     disk_sim_crash(n->disk, how);
     join_destroy(n->join, true);
@@ -248,8 +252,8 @@ void cluster_wipe(struct cluster *c, uint32_t node)
 {
     struct node *n = node_of(c, node);
     assert(n->worker == NULL);
-    media_end(n);
-    bool made = media_make(c, n, sim_random(c->o.sim));
+    node_media_end(n);
+    bool made = node_media_make(c, n, sim_random(c->o.sim));
     assert(made);
     n->config.bootstrap = false;
     sim_note(c->o.sim, n->host, "wiped");
@@ -486,7 +490,8 @@ void cluster_destroy(struct cluster *c)
         struct node *n = &c->nodes[i];
         bool whole = n->host != NULL && n->disk != NULL && n->checkpoint != NULL;
         if (whole && sim_host_up(n->host)) cluster_crash(c, i + 1, SIM_KILL);
-        media_end(n);
+        node_media_end(n);
+        cluster_clone_end(c, i + 1);
     }
     for (uint32_t g = 0; g < GROUPS_MAX; g++) free(c->annals[g]);
     free(c);

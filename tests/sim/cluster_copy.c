@@ -1,8 +1,10 @@
 #include "tests/sim/cluster_copy.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 
+#include "server/net/peer_impl.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/sim/cluster_impl.h"
 
@@ -101,4 +103,62 @@ void cluster_copy_free(struct cluster_copy *copy)
     disk_mem_destroy(copy->files);
     copy->state->ops->destroy(copy->state);
     free(copy);
+}
+
+/* ---- clones ---- */
+
+bool cluster_clone_start(struct cluster *c, const struct cluster_copy *copy, bool follows_clones)
+{
+    const struct node *original = node_of(c, copy->node);
+    struct node *n = &c->clones[copy->node - 1];
+    struct config *k = &n->config;
+    assert(n->worker == NULL);
+    *n = (struct node){
+        .cluster = c, .id = copy->node, .host = n->host, .identity = original->identity, .config = original->config};
+    n->journal = original->journal;
+    n->journal.context = n;
+    n->journal.event = NULL;
+    (void)snprintf(k->native_host, sizeof k->native_host, "10.0.1.%u", n->id);
+    (void)snprintf(k->resp_host, sizeof k->resp_host, "10.0.1.%u", n->id);
+    for (struct config_node *x = k->nodes; follows_clones && x < k->nodes + k->node_count; x++)
+        (void)snprintf(x->host, sizeof x->host, "10.0.1.%u", x->id);
+    if (n->host == NULL) n->host = sim_host_add(c->o.sim, k->native_host);
+    else sim_host_start(n->host);
+    if (n->host == NULL) return false;
+    bool has_media = node_media_make(c, n, sim_random(c->o.sim));
+    assert(has_media);
+    copy_files(disk_mem_disk(copy->files), disk_sim_disk(n->disk));
+    copy_state(copy->state, n->checkpoint);
+    sim_note(c->o.sim, n->host, "a clone of node %u starts", n->id);
+    if (node_start(n) == KV_OK) return true;
+    cluster_clone_end(c, n->id);
+    return false;
+}
+
+struct worker *cluster_clone_worker(const struct cluster *c, uint32_t node)
+{
+    return c->clones[node - 1].worker;
+}
+
+void cluster_clone_end(struct cluster *c, uint32_t node)
+{
+    struct node *n = &c->clones[node - 1];
+    if (n->disk == NULL) return;
+    node_crash(n, SIM_KILL);
+    node_media_end(n);
+}
+
+bool cluster_clones_check(struct cluster *c, char *why, size_t why_size)
+{
+    for (uint32_t node = 1; node <= c->o.nodes; node++)
+        for (uint32_t at = 1; at <= c->o.nodes && cluster_clone_worker(c, node) != NULL; at++) {
+            const struct worker *w = cluster_worker(c, at);
+            const struct peer *peer = w == NULL ? NULL : peer_find(w->peers, node);
+            if (peer == NULL || peer->admission.admitted != cluster_clone_worker(c, node)->peers->process) continue;
+            cluster_clone_end(c, node);
+            if (peer->state != LINK_UP) continue;
+            (void)snprintf(why, why_size, "node %u has admitted a clone of node %u beside its link", at, node);
+            return false;
+        }
+    return true;
 }

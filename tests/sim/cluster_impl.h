@@ -70,6 +70,7 @@ struct annals {
 struct cluster {
     struct cluster_options o;
     struct node nodes[CLUSTER_NODES_MAX];
+    struct node clones[CLUSTER_NODES_MAX];                             /* cluster_copy.h; no check looks into them */
     uint32_t roles[CLUSTER_NODES_MAX + 1], had[CLUSTER_NODES_MAX + 1]; /* by node, bits of enum kv_node_role: now; ever */
     struct channel_identity client;
     struct keys_allowed allowed;
@@ -89,6 +90,11 @@ struct cluster {
 };
 
 struct annals *annals_of(struct cluster *c, uint32_t group); /* NULL: none is kept */
+/* cluster.c: the life of one process and of its media. */
+bool node_media_make(struct cluster *c, struct node *n, uint64_t seed); /* false: out of memory */
+void node_media_end(struct node *n);
+enum kv_err node_start(struct node *n);
+void node_crash(struct node *n, enum sim_death how);
 /* cluster_jobs.c */
 bool jobs_check(struct cluster *c, struct node *n, char *why, size_t why_size);
 void job_epochs_see(struct annals *a, const struct descriptor *d);

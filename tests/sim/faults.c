@@ -1,6 +1,7 @@
 #include "client/base/hash.h"
 #include "client/base/key.h"
 #include "server/core/node.h"
+#include "tests/sim/cluster_copy.h"
 #include "tests/sim/swarm_impl.h"
 #include <assert.h>
 #include <stdio.h>
@@ -75,6 +76,8 @@ static void wipe(struct swarm *w, uint32_t node, enum sim_death how)
 
 void swarm_faults_step(struct swarm *w)
 {
+    char why[128];
+    if (!cluster_clones_check(w->cluster, why, sizeof why)) swarm_fail(w, "%s", why);
     for (uint32_t i = 1; i <= w->plan.nodes; i++) {
         if (!cluster_runs(w->cluster, i)) continue;
         if (disk_mem_is_crashed(disk_sim_mem(cluster_disk(w->cluster, i)))) crash(w, i, SIM_POWER);
@@ -359,6 +362,19 @@ static bool replace(struct swarm *w, uint32_t node)
     return true;
 }
 
+/* It replaces that node's earlier clone, and runs until the faults end. */
+static bool clone_node(struct swarm *w, uint32_t node)
+{
+    enum { CLONES_MAX = 4 };
+    if (w->plan.nodes < 3 || w->tainted[node] || w->struck[node] || w->out->faults[SWARM_CLONE] >= CLONES_MAX)
+        return false;
+    cluster_clone_end(w->cluster, node);
+    struct cluster_copy *copy = cluster_copy_take(w->cluster, node);
+    bool runs = cluster_clone_start(w->cluster, copy, false);
+    cluster_copy_free(copy);
+    return runs;
+}
+
 /* False: it did not happen after all. */
 static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
 {
@@ -415,6 +431,7 @@ static bool fault_apply(struct swarm *w, enum swarm_fault f, uint32_t node)
     case SWARM_COORDINATOR: return fault_apply(w, coordinator_blow(w), node);
     case SWARM_ROLE: return role(w, node);
     case SWARM_OPERATOR: return swarm_operator(w, node);
+    case SWARM_CLONE: return clone_node(w, node);
     case SWARM_REPLACE: return replace(w, node);
     case SWARM_FAULT_COUNT: break;
     }
@@ -498,6 +515,7 @@ void swarm_faults_begin(struct swarm *w)
 
 void swarm_faults_heal(struct swarm *w)
 {
+    for (uint32_t i = 1; i <= w->plan.nodes; i++) cluster_clone_end(w->cluster, i);
     w->healed = true;
     sim_note(w->sim, NULL, "all faults heal");
     sim_cancel(w->sim, &w->next_fault);

@@ -11,6 +11,7 @@ first=$((${TEST_SEED:-1} % 1000000)) seeds=${SEEDS:-2000}
 options() { # MUTANT: narrows the swarm, where one checker is to find it or its window is too rare otherwise
     case $1 in
     link_never_tunnels) echo --faults bridge --workloads none ;;
+    copy_is_admitted) echo --faults clone --workloads none ;;
     rollback_unnoticed) echo --faults restore --workloads none ;;
     invalidation_overtakes | tracking_never_flushes) echo --workloads caching ;;
     txn_retry_runs_again) echo --workloads queue ;;

@@ -159,6 +159,7 @@ static void roles_draw(struct sim *s, struct swarm_plan *p)
  * comes only in runs that expect wrong clocks. */
 static bool is_drawn(struct swarm *w, enum swarm_fault f)
 {
+    if (f == SWARM_CLONE) return w->o.seed % 5 == 2 || w->o.faults == UINT64_C(1) << SWARM_CLONE;
     if (f == SWARM_REPLACE) return w->o.seed % 7 == 3;
     if (f == SWARM_OPERATOR) return w->o.seed % 7 == 1 || w->o.seed % 7 == 5;
     if (f == SWARM_FREEZE) {

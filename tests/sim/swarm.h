@@ -47,6 +47,7 @@
     X(COORDINATOR, "coordinator", "who leads partition 0 dies, or stands still")                                       \
     X(ROLE, "role", "a node is killed and comes back with a role more or less")                                        \
     X(OPERATOR, "operator", "admin commands with random arguments, repeated and abandoned")                            \
+    X(CLONE, "clone", "a copy of a node is started beside it, and dials the others")                                   \
     X(REPLACE, "replace", "a machine dies; one with a new key takes its place")
 enum swarm_fault {
 #define X(name, text, help) SWARM_##name,

@@ -90,7 +90,8 @@ static void check_membership(const struct examination *e)
                        "kvctl upgrade finalize");
     } else if (peers_shun(e->w->peers)) {
         finding_append(f.text, "the other nodes refuse node %u", e->w->node_id);
-        finding_report(e, &f, "It was removed, is too old, or has another cluster's data. Its log says which",
+        finding_report(e, &f,
+                       "It was removed, is too old, is a copy, or has another cluster's data. Its log says which",
                        "journalctl -u kvd --grep link-refused");
     } else if (accident_is_disputed(e->w)) {
         finding_append(f.text, "node %u refuses requests: " ACCIDENT_TEXT, e->w->node_id);

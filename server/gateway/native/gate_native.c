@@ -15,6 +15,7 @@
 #include "server/gateway/host.h"
 #include "server/gateway/native/splice.h"
 #include "server/gateway/resp/gate_resp_detached.h"
+#include "server/net/admission.h"
 #include "server/net/fault.h"
 #include "server/net/keepalive.h"
 #include "server/net/peer.h"
@@ -41,6 +42,7 @@ struct native {
     uint32_t node;         /* of a peer node; 0 = a client */
     struct joiner *joiner; /* NULL: not one that asks to join */
     enum hello_role role;  /* of `node`'s connection: its link, its keepalive, or a tunnel */
+    struct hello hello;    /* of a link, without its name */
     struct flows flows;    /* of a link */
     struct splice *splice; /* of a tunnel, until its other side closes */
     bool is_early;         /* a client that came before this node knew the cluster's keys */
@@ -63,7 +65,9 @@ static void link_open(struct gate *g, const struct hello *hello)
     struct flows_options o = peer_flows_options(w, n->channel);
     o.queue_bytes_max = w->config->output_max / 2; /* the rest goes to `out`, where it stops the input */
     flows_init(&n->flows, &o);
-    peer_inbound_opened(w->peers, hello, g);
+    n->hello = *hello;
+    n->hello.name = kv_slice(NULL, 0);
+    if (hello_level(hello) < ADMISSION_LEVEL) peer_inbound_opened(w->peers, hello, g);
 }
 
 static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], struct kv_slice payload, const char **why)
@@ -158,6 +162,12 @@ static void send_frame(struct gate *g, struct kv_slice frame)
     n->unanswered_ns = 0;
     if (channel_send(n->channel, &frame, 1) != KV_OK) g->closing = true;
     host_touch(g);
+}
+
+void gate_native_send(struct gate *g, struct kv_slice frame)
+{
+    send_frame(g, frame);
+    worker_turn(host_worker(g));
 }
 
 static void join_submit(struct gate *g, enum kv_op op)
@@ -321,6 +331,10 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
     struct native *n = g->state;
     if (frame.size == 0) return KV_MALFORMED;
     if (n->role == HELLO_TUNNEL) return tunnel_take(g, frame);
+    if (n->role == HELLO_NODE && !peer_is_inbound(host_worker(g)->peers, n->node, g)) {
+        if (frame.data[0] != KV_FRAME_PROCESS) return KV_CLOSED;
+        return admission_apply(host_worker(g)->peers, &n->hello, g, kv_slice(frame.data + 1, frame.size - 1));
+    }
     if (n->role == HELLO_NODE) {
         enum kv_err err = flows_receive(&n->flows, &frame, worker_event_now_ns(host_worker(g)));
         if (err != KV_OK || frame.size == 0) return err;

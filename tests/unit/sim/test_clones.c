@@ -1,0 +1,127 @@
+/* Copies of nodes that are started beside them, and nodes that really move (server/net/admission.h). */
+#include <stdio.h>
+
+#include "server/core/members.h"
+#include "server/net/peer.h"
+#include "tests/sim/cluster_copy.h"
+#include "tests/sim/cluster_impl.h"
+#include "tests/unit/sim/commands.h"
+
+enum { NODES = 3 };
+
+static void clone_node(uint32_t node, bool follows_clones)
+{
+    struct cluster_copy *copy = cluster_copy_take(cluster, node);
+    ck_assert(cluster_clone_start(cluster, copy, follows_clones));
+    cluster_copy_free(copy);
+}
+
+static void assert_all_serve(void)
+{
+    char reply[16];
+    ck_assert_str_eq(ask(1, "SET n 0"), "+OK\r\n");
+    for (uint32_t node = 1; node <= NODES; node++) {
+        (void)snprintf(reply, sizeof reply, ":%u\r\n", node);
+        ck_assert_str_eq(ask(node, "INCR n"), reply);
+    }
+}
+
+static bool is_listed_at(const struct worker *w, uint32_t node, const char *host)
+{
+    return strcmp(nodes_find(w, node)->host, host) == 0;
+}
+
+/* With a list of its own addresses the copy is a cluster. Without one it dials the original, which refuses it. */
+START_TEST(a_copy_of_the_cluster_leaves_the_original_alone)
+{
+    bool has_own_list = _i == 1;
+    start((struct cluster_options){.nodes = NODES});
+    for (uint32_t node = 1; node <= NODES; node++) {
+        clone_node(node, has_own_list);
+        run_ms(1000); /* meanwhile its dials to the other copies fail */
+    }
+    run_ms(3000);
+    assert_all_serve();
+    ck_assert_uint_eq(links_dropped, 0);
+    for (uint32_t node = 1; node <= NODES; node++) {
+        const struct worker *copy = cluster_clone_worker(cluster, node);
+        ck_assert_uint_eq(peer_connected_count(copy->peers), has_own_list ? NODES - 1 : 0);
+        ck_assert(peers_shun(copy->peers) == !has_own_list);
+        ck_assert(is_listed_at(copy, 2, has_own_list ? "10.0.1.2" : "10.0.0.2"));
+        ck_assert(is_listed_at(cluster_worker(cluster, node), 2, "10.0.0.2"));
+    }
+
+    cluster_crash(cluster, 2, SIM_POWER); /* its copy does not step in */
+    run_ms(5000);
+    ck_assert(!peer_is_heard(cluster_worker(cluster, 1)->peers, 2) && cluster_start(cluster, 2));
+    settle();
+    assert_all_serve();
+    finish();
+}
+END_TEST
+
+/* Node 1 knows no process of node 2 yet, and cannot dial it. Node 3 can. */
+START_TEST(a_copy_is_found_out_through_a_tunnel)
+{
+    start((struct cluster_options){.nodes = NODES});
+    sim_link_block(sim, cluster_host(cluster, 1), cluster_host(cluster, 2));
+    sim_link_block(sim, cluster_host(cluster, 2), cluster_host(cluster, 1));
+    cluster_crash(cluster, 1, SIM_KILL);
+    ck_assert(cluster_start(cluster, 1));
+    clone_node(2, false);
+    struct node *copy = &cluster->clones[1];
+    sim_link_block(sim, copy->host, cluster_host(cluster, 3));
+    run_ms(3000);
+    ck_assert(peers_shun(copy->worker->peers) && peer_via(cluster_worker(cluster, 1)->peers, 2) == 3);
+    assert_all_serve();
+    finish();
+}
+END_TEST
+
+/* After a power loss the others still have their links to the old process. */
+START_TEST(a_restart_is_no_copy)
+{
+    start((struct cluster_options){.nodes = NODES});
+    cluster_crash(cluster, 2, (enum sim_death)_i);
+    ck_assert(cluster_start(cluster, 2));
+    run_ms(500);
+    const struct peers *peers = cluster_worker(cluster, 2)->peers;
+    ck_assert(peer_is_heard(peers, 1) && peer_is_heard(peers, 3));
+    assert_all_serve();
+    finish();
+}
+END_TEST
+
+/* The others' cluster.nodes keeps the old address, also after one of them restarts. */
+START_TEST(a_node_that_has_moved_gets_back_in)
+{
+    start((struct cluster_options){.nodes = NODES});
+    cluster_crash(cluster, 2, (enum sim_death)_i);
+    (void)snprintf(node_of(cluster, 2)->config.nodes[1].host, sizeof node_of(cluster, 2)->config.nodes[1].host,
+                   "10.0.1.2");
+    clone_node(2, false);
+    const struct worker *moved = cluster_clone_worker(cluster, 2);
+    RUN_UNTIL(is_listed_at(cluster_worker(cluster, 1), 2, "10.0.1.2"))
+    cluster_crash(cluster, 3, SIM_KILL);
+    ck_assert(cluster_start(cluster, 3));
+    run_ms(4000);
+    ck_assert(peer_is_heard(moved->peers, 1) && peer_is_heard(moved->peers, 3));
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_ms(2000);
+    ck_assert_str_eq(ask(1, "SET a 1"), "+OK\r\n");
+    finish();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("clones");
+    TCase *c = tcase_create("clones");
+    tcase_set_timeout(c, 60);
+    tcase_add_loop_test(c, a_copy_of_the_cluster_leaves_the_original_alone, 0, 2);
+    tcase_add_test(c, a_copy_is_found_out_through_a_tunnel);
+    tcase_add_loop_test(c, a_restart_is_no_copy, SIM_KILL, SIM_POWER + 1);
+    tcase_add_loop_test(c, a_node_that_has_moved_gets_back_in, SIM_KILL, SIM_POWER + 1);
+    suite_add_tcase(suite, c);
+    return unit_finish(suite);
+}
