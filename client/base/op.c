@@ -181,6 +181,12 @@ struct kv_keys kv_op_key_args(const struct kv_op_info *info, const struct kv_sli
         keys.count = counted_keys(args, arg_count, keys.first - 1);
         if (keys.count == 0) keys.count = 1;
         break;
+    case KV_KEYS_COUNTED_PAIRS:
+        keys.count = counted_keys(args, arg_count, 0);
+        if (keys.count == 0 || keys.count > (arg_count - 1) / 2) keys.count = 1;
+        keys.step = 2;
+        keys.second = keys.first + keys.step;
+        break;
     case KV_KEYS_TARGET_COUNTED:
         keys.count += counted_keys(args, arg_count, 1);
         keys.second = 2;

@@ -10,6 +10,7 @@ enum kv_keys_rule {
     KV_KEYS_TARGET_COUNTED = -2, /* destination numkeys key [key ..] */
     KV_KEYS_STREAMS = -3,        /* [option ..] STREAMS key [key ..] id [id ..] */
     KV_KEYS_SORT = -4,           /* key [option ..] [STORE destination] */
+    KV_KEYS_COUNTED_PAIRS = -6,  /* numkeys key value [key value ..] [option ..] */
     KV_KEYS_RADIUS = -5          /* key center radius unit [option ..] [STORE | STOREDIST destination] */
 };
 

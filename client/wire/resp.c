@@ -8,6 +8,7 @@
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 enum {
     LINE_BYTES_MAX = 64 << 10, /* statuses, errors, big numbers */
@@ -289,19 +290,67 @@ void resp_put_set(struct kv_buf *b, size_t count)
     resp_put_number(b, RESP_SET, (int64_t)count);
 }
 
+struct decimal { /* digits times ten to the exponent */
+    int64_t digits;
+    int exponent;
+};
+
+static bool reads_as(struct decimal d, double v)
+{
+    char text[2 * RESP_DOUBLE_BYTES];
+    size_t size = kv_format_i64(d.digits, text);
+    text[size++] = 'e';
+    text[size + kv_format_i64(d.exponent, text + size)] = '\0';
+    return strtod(text, NULL) == v;
+}
+
+/* Of a positive number: the first of 15, 16 and 17 digits that reads back as it, without trailing zeros. */
+static struct decimal decimal_of(double v)
+{
+    enum { HALF_GAP_MAX = 12 }; /* between neighbouring doubles, in units of the 17th digit */
+    char text[RESP_DOUBLE_BYTES];
+    (void)snprintf(text, sizeof text, "%.16e", v);
+    struct decimal d = {0};
+    const char *at = text;
+    for (; *at != 'e'; at++)
+        if (*at >= '0' && *at <= '9') d.digits = d.digits * 10 + (*at - '0');
+    d.exponent = (int)strtol(at + 1, NULL, 10) - 16;
+    for (int unit = 100, dropped = 2; dropped > 0; unit /= 10, dropped--) {
+        struct decimal shorter = {(d.digits + unit / 2) / unit, d.exponent + dropped};
+        if (llabs(shorter.digits * unit - d.digits) > HALF_GAP_MAX || !reads_as(shorter, v)) continue;
+        d = shorter;
+        break;
+    }
+    for (; d.digits % 10 == 0; d.digits /= 10) d.exponent++;
+    return d;
+}
+
 struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES])
 {
-    bool is_integer = v > -1e17 && v < 1e17 && v == (double)(int64_t)v; /* most scores; much faster */
-    if (is_integer && (v != 0 || !signbit(v))) return kv_slice(text, kv_format_i64((int64_t)v, text));
+    static const char zeros[] = "0000000";
+    if (v == 0) return kv_str(signbit(v) ? "-0" : "0");
+    if (fabs(v) <= 0x1p62 && v == (double)(int64_t)v) return kv_slice(text, kv_format_i64((int64_t)v, text));
     if (isinf(v)) return kv_str(v > 0 ? "inf" : "-inf");
-    return kv_slice(text, (size_t)snprintf(text, RESP_DOUBLE_BYTES, "%.17g", v));
+    if (isnan(v)) return kv_str("nan");
+    struct decimal d = decimal_of(fabs(v));
+    char digits[21];
+    int count = (int)kv_format_i64(d.digits, digits), whole = count + d.exponent, size;
+    const char *sign = v < 0 ? "-" : "";
+    digits[count] = '\0';
+    if (d.exponent >= 8 || (d.exponent <= -7 && abs(whole - 1) >= 4))
+        size = snprintf(text, RESP_DOUBLE_BYTES, "%s%c%s%se%+d", sign, digits[0], count > 1 ? "." : "", digits + 1,
+                        whole - 1);
+    else if (d.exponent >= 0) size = snprintf(text, RESP_DOUBLE_BYTES, "%s%s%.*s", sign, digits, d.exponent, zeros);
+    else if (whole <= 0) size = snprintf(text, RESP_DOUBLE_BYTES, "%s0.%.*s%s", sign, -whole, zeros, digits);
+    else size = snprintf(text, RESP_DOUBLE_BYTES, "%s%.*s.%s", sign, whole, digits, digits + whole);
+    return kv_slice(text, (size_t)size);
 }
 
 void resp_put_double(struct kv_buf *b, double v)
 {
     char text[RESP_DOUBLE_BYTES];
     kv_buf_append_u8(b, RESP_DOUBLE);
-    kv_buf_append_slice(b, isnan(v) ? kv_str("nan") : resp_format_double(v, text)); /* RESP3 has no "-nan" */
+    kv_buf_append_slice(b, resp_format_double(v, text));
     kv_buf_append(b, "\r\n", 2);
 }
 

@@ -40,7 +40,8 @@ void resp_put_double(struct kv_buf *b, double v);
 /* Text that is no integer, or is over 64 KiB, becomes a bulk string, as every big number does in RESP2. */
 void resp_put_bignum(struct kv_buf *b, struct kv_slice text);
 enum { RESP_DOUBLE_BYTES = 32 };
-struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES]); /* 17 significant digits, as Redis 7.0 */
+/* The fewest digits that read back as `v`, laid out as Valkey does. */
+struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES]);
 
 /* Some replies have another shape in RESP2. They say so by an unusual spelling, which resp_next() reads as the usual
  * value and both functions below remove:

@@ -83,25 +83,45 @@ static bool take_time(const struct kv_slice *a, uint32_t n, uint32_t *i, const s
     return false;
 }
 
-bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,
-                    struct args_error *error)
+static bool parse_set_options(const char *command, const struct kv_slice *a, uint32_t n, uint64_t now_ms,
+                              struct args_set *out, struct args_error *error)
 {
-    assert(n >= 2);
     const struct kv_slice *time = NULL;
     enum args_time form = ARGS_EX;
-    *out = (struct args_set){.value = a[1]};
-    for (uint32_t i = 2; i < n; i++) {
+    bool is_set = strcmp(command, "set") == 0;
+    for (uint32_t i = 0; i < n; i++) {
         bool has_condition = out->if_absent || out->if_present || out->if_equal != NULL;
         if (exec_word(a[i], "NX") && (out->if_absent || !has_condition)) out->if_absent = true;
         else if (exec_word(a[i], "XX") && (out->if_present || !has_condition)) out->if_present = true;
-        else if (exec_word(a[i], "IFEQ") && !has_condition && i + 1 < n) out->if_equal = &a[++i];
-        else if (exec_word(a[i], "GET")) out->returns_old = true;
+        else if (is_set && exec_word(a[i], "IFEQ") && !has_condition && i + 1 < n) out->if_equal = &a[++i];
+        else if (is_set && exec_word(a[i], "GET")) out->returns_old = true;
         else if (exec_word(a[i], "KEEPTTL") && time == NULL) out->keeps_deadline = true;
         else if (out->keeps_deadline || !take_time(a, n, &i, &time, &form)) return refuse(error, ARGS_SYNTAX_TEXT);
     }
     assert(!out->if_absent || !out->if_present);
     assert(!out->keeps_deadline || time == NULL);
-    return time == NULL || parse_positive_time("set", *time, form, now_ms, &out->expire_ms, error);
+    return time == NULL || parse_positive_time(command, *time, form, now_ms, &out->expire_ms, error);
+}
+
+bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,
+                    struct args_error *error)
+{
+    assert(n >= 2);
+    *out = (struct args_set){.value = a[1]};
+    return n == 2 || parse_set_options("set", a + 2, n - 2, now_ms, out, error);
+}
+
+bool args_parse_msetex(const struct kv_slice *a, uint32_t n, uint64_t now_ms, uint32_t *pair_count,
+                       struct args_set *out, struct args_error *error)
+{
+    int64_t count;
+    *out = (struct args_set){0};
+    if (!kv_parse_i64(a[0], &count) || count < 1 || count > INT32_MAX)
+        return refuse(error, "invalid numkeys value or out of range");
+    if (count > (n - 1) / 2) return refuse(error, ARGS_SYNTAX_TEXT);
+    *pair_count = (uint32_t)count;
+    uint32_t end = 1 + 2 * *pair_count;
+    return parse_set_options("msetex", a + end, n - end, now_ms, out, error);
 }
 
 bool args_parse_setex(const struct kv_slice *a, enum args_time form, uint64_t now_ms, struct args_set *out,

@@ -37,6 +37,9 @@ struct args_set {
 };
 bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,
                     struct args_error *error);
+/* The pairs begin at a[1]; `out` has the options. */
+bool args_parse_msetex(const struct kv_slice *a, uint32_t n, uint64_t now_ms, uint32_t *pair_count,
+                       struct args_set *out, struct args_error *error);
 /* SETEX (ARGS_EX) and PSETEX (ARGS_PX). */
 bool args_parse_setex(const struct kv_slice *a, enum args_time form, uint64_t now_ms, struct args_set *out,
                       struct args_error *error);

@@ -129,6 +129,15 @@ static void name_set(const struct change *c)
     else name_store(c);
 }
 
+static void name_msetex(const struct change *c)
+{
+    uint32_t pair_count;
+    struct args_set set;
+    bool is_parsed = args_parse_msetex(c->args, c->arg_count, 0, &pair_count, &set, &(struct args_error){0});
+    if (is_parsed && set.expire_ms != 0) name_setex(c);
+    else name_store(c);
+}
+
 static void name_getex(const struct change *c)
 {
     emit(c, 'g', c->is_deleted ? "del" : c->x->expire_ms == 0 ? "persist" : "expire");
@@ -247,6 +256,7 @@ static const struct naming {
     [KV_OP_GETSET] = {.name = "set"},
     [KV_OP_MSET] = {.name = "set"},
     [KV_OP_MSETNX] = {.name = "set"},
+    [KV_OP_MSETEX] = {.each = name_msetex, .name = "set"},
     [KV_OP_SETEX] = {.each = name_setex, .name = "set"},
     [KV_OP_PSETEX] = {.each = name_setex, .name = "set"},
     [KV_OP_GETEX] = {.each = name_getex},

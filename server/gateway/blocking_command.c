@@ -30,6 +30,7 @@ static void parse_stream_options(const struct kv_slice *args, struct blocking_co
         if (exec_word(args[at], "COUNT")) c->count = count_of(args[at + 1]);
         if (exec_word(args[at], "GROUP")) {
             c->want.group = args[at + 1];
+            if (at + 2 < c->keys.first) c->consumer = args[at + 2];
             at += 3;
         } else {
             at += exec_word(args[at], "NOACK") ? 1 : 2;

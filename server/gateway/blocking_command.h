@@ -23,6 +23,7 @@ struct blocking_command {
     uint32_t count;      /* of the elements that it takes from a key at most */
     bool has_timeout;    /* false: it does not wait */
     uint64_t timeout_ms; /* 0: for ever */
+    struct kv_slice consumer; /* of XREADGROUP */
     bool reads_history;  /* as a consumer it names an id, and so does not wait */
 };
 

@@ -1,10 +1,12 @@
-"""Usage: command_table.py KVD_PORT REDIS_PORT. Prints each difference between the two servers' command tables."""
+"""Usage: command_table.py KVD_PORT VALKEY_PORT. Prints each difference between the two servers' command tables."""
 import sys
 
 import redis
 
-OWN_COMMANDS = {"kv.quorum", "delifeq", "waitaof"}  # or those of later releases
-LATER_ARITIES = {"zrank": -3, "zrevrank": -3}  # WITHSCORE
+OWN_COMMANDS = {"kv.quorum"}
+# As in Redis: MULTI and WATCH do not abort a transaction, scripts cannot call WAIT, and the slow log keeps its name.
+UNLIKE_VALKEY = {"multi, flags", "watch, flags", "select, flags", "exec, flags", "wait, flags", "wait, categories",
+                 "waitaof, flags", "waitaof, categories"}
 FIELDS = ("name", "arity", "flags", "first key", "last key", "key step", "categories")
 SUBCOMMANDS = 9
 
@@ -31,8 +33,8 @@ def by_name(rows):
 
 
 def compare(what, got, wanted):
-    if got != wanted:
-        differences.append(f"{what}: kvd has {got}, Redis has {wanted}")
+    if (got != wanted) != (what in UNLIKE_VALKEY):
+        differences.append(f"{what}: kvd has {got}, Valkey has {wanted}")
 
 
 def compare_info(got, wanted):
@@ -49,8 +51,6 @@ infos, wanted_infos = (by_name(ask(server, "COMMAND", "INFO")) for server in (kv
 docs, wanted_docs = (pairs(ask(server, "COMMAND", "DOCS")) for server in (kvd, reference))
 assert len(infos) > 190 and infos.keys() == docs.keys()
 assert infos.keys() - wanted_infos.keys() == OWN_COMMANDS, infos.keys() - wanted_infos.keys()
-for command, arity in LATER_ARITIES.items():
-    wanted_infos[command][FIELDS.index("arity")] = arity
 for command in sorted(infos.keys() - OWN_COMMANDS):
     compare_info(infos[command], wanted_infos[command])
     compare(f"{command}, group", pairs(docs[command])["group"], pairs(wanted_docs[command])["group"])

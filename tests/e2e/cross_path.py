@@ -9,7 +9,7 @@ replies, rows   a lone client gets the replies and leaves the rows that it would
 failures        a request that is said to have failed had a reason, and changed nothing
 totals          transfers of several clients keep their sum, and each is applied as often as its reply said
 tracking, feed  a tracking cache, and a copy built from the feed, end equal to the data
-notifications   each key's events are those of Redis
+notifications   each key's events are those of Valkey
 """
 import concurrent.futures
 import contextlib

@@ -2,6 +2,7 @@
 import base64
 import collections
 import contextlib
+import re
 import socket
 import threading
 
@@ -143,7 +144,7 @@ class Listener:
 
 
 class Notifications:
-    """Compares the events of each key with those of Redis, which is sent the commands that succeed."""
+    """Compares the events of each key with those of Valkey, which is sent the commands that succeed."""
     REDIS = 9
     LAST = ["set", "setrange", "append", "setbit", "del"]
 
@@ -161,6 +162,9 @@ class Notifications:
             is_unchanged = key in before and before[key] == after[key]  # kvd need not report such a write
             self.wanted[key] += [(event, is_unchanged, f"{command} ({path})") for event in events]
         self.theirs.events.clear()
+        if re.search(rb"EXPIRE \S+ (-1|0)\b|EXPIREAT \S+ 1\b|XAT 1\b", b" ".join(command.words)):
+            for key in command.keys:  # to Valkey a deadline in the past is `expired`
+                self.wanted[key] += [(event, True, f"{command} ({path})") for event in ("set", "expire", "del")]
 
     def check(self, writer, keys):
         """Deletes the keys. Those of one key are in order, so LAST ends them."""

@@ -14,16 +14,15 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-/* Sends the same commands to redis-server and kvd and compares the replies byte for byte, in
+/* Sends the same commands to Valkey and kvd and compares the replies byte for byte, in
  * RESP2 and in RESP3, pipelined in batches. It also compares the keyspace notifications of generated commands.
  *
  *   differential REDIS_HOST:PORT KVD_HOST:PORT COMMANDS EXCEPTIONS [GENERATED [SEED]]
  *
  * COMMANDS holds one command a line, words as redis-cli takes them; EXCEPTIONS holds
  * `mode | pattern | reason` lines, see that file. An exception that no command needed is a
- * failure too, so that the table cannot rot. With GENERATED 0 only COMMANDS are sent, so the reference may be a
- * later release than Redis 7.0. Prints the differences and `N passed, N failed`;
- * exits 1 if any failed, 2 if it could not run. */
+ * failure too, so that the table cannot rot. With GENERATED 0 only COMMANDS are sent.
+ * Prints the differences and `N passed, N failed`; exits 1 if any failed, 2 if it could not run. */
 enum { BATCH = 50, WORDS_MAX = 1 + GRAMMAR_ARGS_MAX, EXCEPTIONS_MAX = 128, SHOWN_MAX = 30, RESYNC_EVERY = 250 };
 
 static void die(const char *what, const char *detail)
@@ -93,16 +92,18 @@ static size_t reply_size(struct kv_slice in, const char *name)
     return in.size - rest.size;
 }
 
-/* Appends the next reply to `reply`. */
-static void server_receive(struct server *s, struct kv_buf *reply)
+/* Puts the next reply into `reply`. `awaited` names it if it does not come. */
+static void server_receive(struct server *s, struct kv_buf *reply, struct kv_slice awaited)
 {
     size_t size;
     while ((size = reply_size(kv_buf_slice(&s->in), s->name)) == 0) {
         uint8_t *room = kv_buf_reserve(&s->in, 65536);
         if (room == NULL) die(s->name, "out of memory");
         ssize_t got = recv(s->socket, room, 65536, 0);
-        if (got <= 0)
+        if (got <= 0) {
+            printf("waiting for %.*s\n", (int)awaited.size, (const char *)awaited.data);
             die(s->name, got == 0 ? "closed the connection" : "did not answer within 10 s");
+        }
         kv_buf_commit(&s->in, (size_t)got);
     }
     kv_buf_clear(reply);
@@ -211,7 +212,7 @@ static bool command_parse(struct command *c, const char *line)
 
 /* ---- exceptions ---- */
 
-enum mode { MODE_SKIP, MODE_ERROR, MODE_SHAPE, MODE_SET, MODE_MASK, MODE_NEAR };
+enum mode { MODE_OMIT, MODE_SKIP, MODE_ERROR, MODE_SHAPE, MODE_SET, MODE_MASK, MODE_NEAR };
 struct exception {
     enum mode mode;
     int64_t tolerance; /* NEAR */
@@ -225,7 +226,7 @@ struct exceptions {
 
 static void exceptions_load(struct exceptions *e, const char *path)
 {
-    static const char *const names[] = {"skip", "error", "shape", "set", "mask", "near"};
+    static const char *const names[] = {"omit", "skip", "error", "shape", "set", "mask", "near"};
     FILE *f = fopen(path, "r");
     char line[1024];
     if (f == NULL) die(path, strerror(errno));
@@ -310,6 +311,7 @@ static bool excused(const struct exception *x, struct kv_slice redis, struct kv_
     bool both = resp_next(&left, SIZE_MAX, &a) == KV_OK && resp_next(&right, SIZE_MAX, &b) == KV_OK;
     if (!both) return false;
     switch (x->mode) {
+    case MODE_OMIT:
     case MODE_SKIP: return true;
     case MODE_ERROR: return a.type == RESP_ERROR && b.type == RESP_ERROR;
     case MODE_SHAPE: return a.type == b.type && a.is_null == b.is_null;
@@ -333,9 +335,14 @@ struct run {
     uint64_t passed, failed;
 };
 
-static void show(const char *who, struct kv_slice reply)
+/* Shows the part in which it begins to differ from `other`. */
+static void show(const char *who, struct kv_slice reply, struct kv_slice other)
 {
-    printf("    %-6s", who);
+    size_t same = 0;
+    while (same < reply.size && same < other.size && reply.data[same] == other.data[same]) same++;
+    size_t skipped = same > 120 ? same - 60 : 0;
+    if (skipped > 0) reply = kv_slice(reply.data + skipped, reply.size - skipped);
+    printf("    %-7s%s", who, skipped > 0 ? ".. " : "");
     for (size_t i = 0; i < reply.size && i < 240; i++) {
         if (reply.data[i] >= ' ' && reply.data[i] < 127)
             putchar(reply.data[i]);
@@ -369,6 +376,48 @@ static void cut_quotes(const struct command *c, struct kv_buf *reply)
     }
 }
 
+/* Valkey sometimes spells a score with more digits than it needs. */
+static void shorten_scores(struct kv_buf *reply)
+{
+    struct kv_buf shortened = {0};
+    struct kv_slice rest = kv_buf_slice(reply);
+    const uint8_t *start = rest.data;
+    for (struct resp_value v; resp_next(&rest, SIZE_MAX, &v) == KV_OK; start = rest.data) {
+        char text[RESP_DOUBLE_BYTES] = "", *end;
+        if (v.text.size >= 17 && v.text.size < sizeof text) memcpy(text, v.text.data, v.text.size);
+        double score = strtod(text, &end);
+        bool is_score = end != text && *end == '\0' && (v.text.size > 20 || strchr(text, '.') != NULL);
+        if (is_score && v.type == RESP_DOUBLE) resp_put_double(&shortened, score);
+        else if (is_score && v.type == RESP_BULK) resp_put_bulk(&shortened, resp_format_double(score, text));
+        else kv_buf_append(&shortened, start, (size_t)(rest.data - start));
+    }
+    kv_buf_free(reply);
+    *reply = shortened;
+}
+
+static bool may_have_scores(const struct command *c)
+{
+    struct kv_slice name = kv_slice(kv_buf_slice(&c->bytes).data, c->sizes[0]);
+    return kv_op_group(kv_op_find(name)) == KV_CMD_GROUP_ZSET || kv_slice_eq(name, kv_str("EXEC"));
+}
+
+static struct exception *exception_of(struct run *r, const struct command *c)
+{
+    struct kv_buf text = {0};
+    command_show(c, &text);
+    struct exception *x = exception_find(r->exceptions, kv_buf_slice(&text));
+    kv_buf_free(&text);
+    return x;
+}
+
+static void replace_if_omitted(struct run *r, struct command *c)
+{
+    struct exception *x = exception_of(r, c);
+    if (x == NULL || x->mode != MODE_OMIT) return;
+    x->uses++;
+    (void)command_parse(c, "PING");
+}
+
 static void run_flush(struct run *r)
 {
     struct kv_buf replies[2], text;
@@ -376,18 +425,21 @@ static void run_flush(struct run *r)
     kv_buf_init(&replies[1], 0);
     kv_buf_init(&text, 0);
     for (uint32_t i = 0; i < r->batched; i++) {
+        replace_if_omitted(r, &r->batch[i]);
         command_encode(&r->batch[i], &r->redis.out);
         command_encode(&r->batch[i], &r->kvd.out);
     }
     server_send(&r->redis);
     server_send(&r->kvd);
     for (uint32_t i = 0; i < r->batched; i++) {
-        server_receive(&r->redis, &replies[0]);
-        server_receive(&r->kvd, &replies[1]);
-        cut_quotes(&r->batch[i], &replies[0]);
-        struct kv_slice a = kv_buf_slice(&replies[0]), b = kv_buf_slice(&replies[1]);
         kv_buf_clear(&text);
         command_show(&r->batch[i], &text);
+        server_receive(&r->redis, &replies[0], kv_buf_slice(&text));
+        server_receive(&r->kvd, &replies[1], kv_buf_slice(&text));
+        cut_quotes(&r->batch[i], &replies[0]);
+        if (may_have_scores(&r->batch[i]) && !kv_slice_eq(kv_buf_slice(&replies[0]), kv_buf_slice(&replies[1])))
+            shorten_scores(&replies[0]);
+        struct kv_slice a = kv_buf_slice(&replies[0]), b = kv_buf_slice(&replies[1]);
         struct exception *x = exception_find(r->exceptions, kv_buf_slice(&text));
         bool same = kv_slice_eq(a, b);
         /* Order, time and ids may happen to agree; every other exception must be needed. */
@@ -402,8 +454,8 @@ static void run_flush(struct run *r)
         } else if (r->failed++ < SHOWN_MAX) {
             printf("RESP%d  %.*s\n", r->protocol, (int)(text.size < 300 ? text.size : 300),
                    (const char *)kv_buf_slice(&text).data);
-            show("redis", a);
-            show("kvd", b);
+            show("valkey", a, b);
+            show("kvd", b, a);
         }
     }
     r->batched = 0;
@@ -412,9 +464,15 @@ static void run_flush(struct run *r)
     kv_buf_free(&text);
 }
 
+/* After a timeout, Valkey 9.1 may leave the rest of a pipeline unanswered. So such a command ends its batch. */
+static bool may_block(const struct command *c)
+{
+    return kv_op_has(kv_op_find(kv_slice(kv_buf_slice(&c->bytes).data, c->sizes[0])), KV_CMD_BLOCKS);
+}
+
 static struct command *run_next(struct run *r)
 {
-    if (r->batched == BATCH) run_flush(r);
+    if (r->batched == BATCH || (r->batched > 0 && may_block(&r->batch[r->batched - 1]))) run_flush(r);
     struct command *c = &r->batch[r->batched++];
     command_clear(c);
     return c;
@@ -555,11 +613,7 @@ static void run_generated(struct run *r, uint64_t count, uint64_t seed)
 /* Inside EXEC's reply no exception can excuse it. */
 static bool may_differ(struct run *r, const struct command *c)
 {
-    struct kv_buf text = {0};
-    command_show(c, &text);
-    bool has_exception = exception_find(r->exceptions, kv_buf_slice(&text)) != NULL;
-    kv_buf_free(&text);
-    return has_exception;
+    return exception_of(r, c) != NULL;
 }
 
 /* Generated commands inside MULTI. Every second transaction also has keys of other partitions. */
@@ -614,8 +668,7 @@ static void run_grammar(struct run *r, uint64_t count, uint64_t seed)
                             .keys = pools[round % 3 == 0],
                             .key_count = KEYS,
                             .family = (enum grammar_family)(round % GRAMMAR_FAMILY_COUNT),
-                            .is_repeatable = true,
-                            .is_for_redis_7_0 = true};
+                            .is_repeatable = true};
         run_line(r, "FLUSHALL");
         run_line(r, "MSET {t}as text foos text");
         for (int i = 0; i < ROUND; i++) {
@@ -639,7 +692,7 @@ static void receive_events(struct server *s, struct kv_buf *out)
     kv_buf_clear(out);
     for (;;) {
         struct resp_value v[5]; /* array, kind, pattern, channel, key */
-        server_receive(s, &message);
+        server_receive(s, &message, kv_str("a notification"));
         struct kv_slice rest = kv_buf_slice(&message);
         for (int i = 0; i < 5; i++)
             if (resp_next(&rest, SIZE_MAX, &v[i]) != KV_OK) die(s->name, "sent something else than a notification");
@@ -651,18 +704,28 @@ static void receive_events(struct server *s, struct kv_buf *out)
     kv_buf_free(&message);
 }
 
+static bool is_past_deadline(struct kv_slice command)
+{
+    static const char *const patterns[] = {"*EXPIRE * -1*", "*EXPIRE * 0*", "*EXPIREAT * 1*", "* [EP]XAT 1*"};
+    for (size_t i = 0; i < sizeof patterns / sizeof patterns[0]; i++)
+        if (kv_glob_match(kv_str(patterns[i]), command, false)) return true;
+    return false;
+}
+
 static void compare_events(struct run *r, struct server listeners[2], const struct kv_buf *command)
 {
     struct kv_buf events[2] = {{0}, {0}};
     for (int i = 0; i < 2; i++) receive_events(&listeners[i], &events[i]);
     /* Redis alone notifies of an LTRIM that keeps all elements. notifications.py has one that does not. */
     bool is_idle_trim = events[1].size == 0 && kv_glob_match(kv_str("ltrim {t}?;"), kv_buf_slice(&events[0]), false);
-    if (is_idle_trim || kv_slice_eq(kv_buf_slice(&events[0]), kv_buf_slice(&events[1]))) {
+    /* Valkey calls a deadline in the past `expired`. kvd notifies of the command, as Redis does. */
+    bool is_past = events[0].size == 0 && is_past_deadline(kv_buf_slice(command));
+    if (is_idle_trim || is_past || kv_slice_eq(kv_buf_slice(&events[0]), kv_buf_slice(&events[1]))) {
         r->passed++;
     } else if (r->failed++ < SHOWN_MAX) {
         printf("events of %.*s\n", (int)(command->size < 300 ? command->size : 300), (const char *)command->data);
-        show("redis", kv_buf_slice(&events[0]));
-        show("kvd", kv_buf_slice(&events[1]));
+        show("valkey", kv_buf_slice(&events[0]), kv_buf_slice(&events[1]));
+        show("kvd", kv_buf_slice(&events[1]), kv_buf_slice(&events[0]));
     }
     kv_buf_free(&events[0]);
     kv_buf_free(&events[1]);
@@ -706,10 +769,10 @@ static void run_events(struct run *r, char **addresses, uint64_t count, uint64_t
     run_line(r, "FLUSHALL");
     run_flush(r);
     for (int i = 0; i < 2; i++) {
-        server_dial(&listeners[i], i == 0 ? "redis" : "kvd", addresses[i]);
+        server_dial(&listeners[i], i == 0 ? "valkey" : "kvd", addresses[i]);
         kv_buf_append_text(&listeners[i].out, "PSUBSCRIBE __keyevent@0__:*\r\n");
         server_send(&listeners[i]);
-        server_receive(&listeners[i], &shown[0]);
+        server_receive(&listeners[i], &shown[0], kv_str("PSUBSCRIBE"));
     }
     for (uint64_t round = 0; round < count / ROUND * GRAMMAR_FAMILY_COUNT; round++) {
         struct grammar g = {.random = kv_random_next(&seed),
@@ -717,7 +780,6 @@ static void run_events(struct run *r, char **addresses, uint64_t count, uint64_t
                             .key_count = sizeof pool / sizeof pool[0],
                             .family = (enum grammar_family)(round % GRAMMAR_FAMILY_COUNT),
                             .is_repeatable = true,
-                            .is_for_redis_7_0 = true,
                             .accepts = gives_events};
         for (int i = 0; i < ROUND; i++) {
             kv_buf_clear(&shown[i]);
@@ -731,12 +793,12 @@ static void run_events(struct run *r, char **addresses, uint64_t count, uint64_t
     for (int i = 0; i < 2; i++) server_hang_up(&listeners[i]);
 }
 
-/* Every command of Redis 7.0 with no arguments and with too many. */
+/* Every command with no arguments and with too many. */
 static void run_arity(struct run *r)
 {
     for (uint32_t code = 1; code <= KV_OP_COLLECTIONS_LAST; code++) {
         const struct kv_op_info *info = kv_op_info(code);
-        if (info == NULL || !kv_op_is_redis((enum kv_op)code) || code == KV_OP_DELIFEQ) continue;
+        if (info == NULL || !kv_op_is_redis((enum kv_op)code)) continue;
         for (uint32_t n = 0; n <= 5; n++) {
             bool fits = n >= (uint32_t)info->arity_min &&
                         (info->arity_max < 0 || n <= (uint32_t)info->arity_max);
@@ -770,7 +832,7 @@ int main(int argc, char **argv)
     exceptions_load(&exceptions, argv[4]);
     r.exceptions = &exceptions;
     for (r.protocol = 2; r.protocol <= 3; r.protocol++) {
-        server_dial(&r.redis, "redis", argv[1]);
+        server_dial(&r.redis, "valkey", argv[1]);
         server_dial(&r.kvd, "kvd", argv[2]);
         run_line(&r, r.protocol == 2 ? "HELLO 2" : "HELLO 3");
         run_line(&r, "FLUSHALL");

@@ -70,6 +70,18 @@ is_quick() { [ "${TEST_MODE:-quick}" = quick ]; }
 sized() { # QUICK FULL [SANITIZED]: prints the size for `make test`, or that for the longer runs
     if is_quick; then echo "$1"; elif [ -n "${SANITIZED:-}" ]; then echo "${3-$2}"; else echo "$2"; fi
 }
+has_valkey() { # Valkey is the reference for replies
+    valkey=$(sh tools/deps valkey) || ! echo "skipped: no Valkey 9.1 to compare with; see docs/dev/testing.md"
+}
+start_valkey() { # HOST PORT [OPTION..]; without it the test ends
+    has_valkey || exit 0
+    valkey_host=$1 valkey_port=$2
+    shift 2
+    mkdir -p "$T/valkey"
+    "$valkey" --bind "$valkey_host" --port "$valkey_port" --save '' --dir "$T/valkey" "$@" >"$T/valkey.log" 2>&1 &
+    started="$started $!"
+    until_ok 10 redis-cli -h "$valkey_host" -p "$valkey_port" ping || die "Valkey does not start"
+}
 pace() { # in a background client's loop: leaves the processor to the other tests of `make test`
     ! is_quick || sleep 0.1
 }

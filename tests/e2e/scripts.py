@@ -29,7 +29,7 @@ return {{double = 1.5}, {map = {a = 1}}, {set = {b = true}}, {big_number = '123'
 return {{big_number = 'abc'}, {big_number = ''}, {big_number = '1.5'}}
 return {{big_number = ('1'):rep(2^16)}, {big_number = ('1'):rep(2^16 + 1)}}
 return {redis.call('set', KEYS[1], 10), redis.call('incrby', 'a', ARGV[1]), redis.call('get', 'none') == false}
-redis.call('set', 'n', 0.1) redis.call('set', 'm', 2^53) return redis.call('mget', 'n', 'm', 'none')
+redis.call('set', 'n', 0.5) redis.call('set', 'm', 2^53) return redis.call('mget', 'n', 'm', 'none')
 redis.call('hset', 'h', 'f', 1, 'g', 2) return redis.call('hgetall', 'h')
 redis.call('zadd', 'z', 1.5, 'm') return redis.call('zrange', 'z', 0, -1, 'withscores')
 return redis.call('zscore', 'z', 'm')
@@ -186,8 +186,6 @@ class Scripts(unittest.TestCase):
                      ("SCRIPT", "LOAD", "return 1"), ("SCRIPT", "KILL"), ("SCRIPT", "FLUSH", "X"),
                      ("EVALSHA_RO", "E0E1F9FABFC9D4800C877A703B823AC0578FF8DB", 0), ("SCRIPT", "FLUSH"),
                      ("SCRIPT", "EXISTS", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "x")]
-        if not redis.Redis(port=REDIS_PORT).info()["redis_version"].startswith("7.0."):
-            commands = [command for command in commands if "'n', 0.1" not in command[1]]  # 7.2 writes fewer digits
         if IS_TSAN:  # the deepest recursion runs for longer than a script may
             commands = [command for command in commands if "rep(3900)" not in command[1]]
         for command in commands:

@@ -22,7 +22,9 @@ static void consumer_add(struct group_rewrite *r, struct stream_consumer consume
     struct stream_consumer *kept = chunks_alloc(x, sizeof *kept + consumer.name.size);
     if (kept == NULL) return;
     if (consumer.name.size > 0) memcpy(kept + 1, consumer.name.data, consumer.name.size);
-    *kept = (struct stream_consumer){kv_slice(kept + 1, consumer.name.size), consumer.number, consumer.seen_ms, 0};
+    *kept = consumer;
+    kept->name = kv_slice(kept + 1, consumer.name.size);
+    kept->pending_count = 0;
     *slot_of(r, kept->name) = kept;
     r->group.consumer_count++;
 }
@@ -39,9 +41,12 @@ static bool load_consumers(struct group_rewrite *r, const struct group_change *c
     if (!chunks_go_on(x) || deletes) return chunks_go_on(x);
     r->is_new_consumer = *slot_of(r, change->consumer) == NULL;
     if (r->is_new_consumer)
-        consumer_add(r, (struct stream_consumer){.name = change->consumer, .number = r->group.next_consumer++});
-    if (chunks_go_on(x)) (*slot_of(r, change->consumer))->seen_ms = x->clock_ms;
-    return chunks_go_on(x);
+        consumer_add(r, (struct stream_consumer){change->consumer, r->group.next_consumer++, .active_ms = STREAM_NEVER});
+    if (!chunks_go_on(x)) return false;
+    struct stream_consumer *reader = *slot_of(r, change->consumer);
+    reader->seen_ms = x->clock_ms;
+    if (change->kind == GROUP_DELIVER_NEW && !change->skips_ack) reader->active_ms = x->clock_ms;
+    return true;
 }
 
 static bool save_consumers(struct group_rewrite *r)

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 bool args_at_least(struct exec *x, struct kv_slice text, int64_t min, const char *error, int64_t *out)
@@ -38,6 +39,20 @@ bool args_parse_double(struct kv_slice text, bool is_strict, double *out)
     if (isnan(*out)) return false;
     if (!is_strict) return *end == '\0';
     return end == copy + text.size && !(errno == ERANGE && (isinf(*out) || *out == 0));
+}
+
+struct kv_slice exec_score_text(const struct exec *x, double score, char text[RESP_DOUBLE_BYTES])
+{
+    if (entry_has(x, ENTRY_VALKEY_REPLIES) || !isfinite(score)) return resp_format_double(score, text);
+    return kv_slice(text, (size_t)snprintf(text, RESP_DOUBLE_BYTES, "%.17g", score));
+}
+
+void exec_reply_score(struct exec *x, double score)
+{
+    char text[RESP_DOUBLE_BYTES];
+    kv_buf_append_u8(x->reply, RESP_DOUBLE);
+    kv_buf_append_slice(x->reply, exec_score_text(x, score, text));
+    kv_buf_append(x->reply, "\r\n", 2);
 }
 
 struct index_range args_index_range(int64_t start, int64_t stop, uint64_t size)

@@ -18,6 +18,8 @@ bool args_choice(struct exec *x, struct kv_slice text, const char *first, const 
 /* As strtod(), of the whole text and never NaN. Does not refuse. `is_strict` also rules out the empty text, leading
  * white space and numbers out of range. */
 bool args_parse_double(struct kv_slice text, bool is_strict, double *out);
+struct kv_slice exec_score_text(const struct exec *x, double score, char text[RESP_DOUBLE_BYTES]);
+void exec_reply_score(struct exec *x, double score);
 
 /* Inclusive indexes, negative ones from the end, cut to a sequence of `size` elements. */
 struct index_range {

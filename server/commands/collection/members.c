@@ -272,7 +272,7 @@ void members_reply_random(struct exec *x, const struct kv_slice *a, uint32_t n, 
         if (n > 2) resp_put_array(x->reply, 2);
         resp_put_bulk(x->reply, chosen.at[i].name);
         if (n > 2 && type == VALUE_HASH) resp_put_bulk(x->reply, member_value(chosen.at[i].payload));
-        if (n > 2 && type == VALUE_ZSET) resp_put_double(x->reply, member_score(chosen.at[i].payload));
+        if (n > 2 && type == VALUE_ZSET) exec_reply_score(x, member_score(chosen.at[i].payload));
     }
 }
 
@@ -288,6 +288,11 @@ static bool scan_options(struct exec *x, const struct kv_slice *a, uint32_t n, s
 {
     for (uint32_t i = 0; i < n; i++) {
         if (s->c.type == VALUE_HASH && entry_has(x, ENTRY_LATER_OPTIONS) && exec_word(a[i], "NOVALUES")) {
+            s->omits_values = true;
+        } else if (entry_has(x, ENTRY_VALKEY_REPLIES) && exec_word(a[i], "NOVALUES")) {
+            return args_refuse(x, "NOVALUES option can only be used in HSCAN");
+        } else if (entry_has(x, ENTRY_VALKEY_REPLIES) && exec_word(a[i], "NOSCORES")) {
+            if (s->c.type != VALUE_ZSET) return args_refuse(x, "NOSCORES option can only be used in ZSCAN");
             s->omits_values = true;
         } else if (i + 1 < n && exec_word(a[i], "MATCH")) {
             s->pattern = a[++i];
@@ -309,7 +314,8 @@ static void scan_put(struct scan *s, struct member m)
     if (s->has_pattern && !exec_matches(s->c.x, s->pattern, m.name)) return;
     resp_put_bulk(reply, m.name);
     if (s->c.type == VALUE_HASH && !s->omits_values) resp_put_bulk(reply, member_value(m.payload));
-    if (s->c.type == VALUE_ZSET) resp_put_bulk(reply, resp_format_double(member_score(m.payload), text));
+    if (s->c.type == VALUE_ZSET && !s->omits_values)
+        resp_put_bulk(reply, exec_score_text(s->c.x, member_score(m.payload), text));
     s->value_count += s->c.type == VALUE_SET || s->omits_values ? 1 : 2;
 }
 

@@ -143,27 +143,39 @@ static bool has_holes_from(const union collection_head *h, struct stream_id id)
            stream_id_cmp(id, h->max_deleted_id) <= 0;
 }
 
-static int64_t entries_up_to(const union collection_head *h, struct stream_id id)
+static int64_t entries_up_to(const struct collection *c, struct stream_id id)
 {
+    const union collection_head *h = &c->head;
     int to_last = stream_id_cmp(id, h->last_id), to_first = stream_id_cmp(id, h->first_id);
-    if (h->entries_added == 0 || to_last == 0 || (h->count == 0 && to_last < 0)) return (int64_t)h->entries_added;
+    if (h->entries_added == 0 || (h->count == 0 && to_last <= 0)) return (int64_t)h->entries_added;
+    bool is_before_hole = stream_id_cmp(id, STREAM_ID_MIN) > 0 && stream_id_cmp(id, h->max_deleted_id) < 0;
+    if (is_before_hole && entry_has(c->x, ENTRY_GROUP_PROGRESS)) return STREAM_READ_UNKNOWN;
+    if (to_last == 0) return (int64_t)h->entries_added;
     if (to_last > 0 || to_first > 0 || has_holes_from(h, STREAM_ID_MIN)) return STREAM_READ_UNKNOWN;
     return (int64_t)(h->entries_added - h->count + (to_first == 0));
 }
 
-void stream_group_advance(struct stream_group *g, struct stream_id id)
+/* Whether the group's count can be trusted. `next` is the entry that it is being given; NULL: none. */
+static bool is_counted(const struct stream_group *g, const struct stream_id *next)
 {
     const union collection_head *h = &g->c->head;
-    bool can_count = g->entries_read != STREAM_READ_UNKNOWN && !has_holes_from(h, id);
-    g->entries_read = can_count ? (int64_t)((uint64_t)g->entries_read + 1) : entries_up_to(h, id);
+    if (g->entries_read == STREAM_READ_UNKNOWN) return false;
+    if (!entry_has(g->c->x, ENTRY_GROUP_PROGRESS)) return !has_holes_from(h, next != NULL ? *next : g->last_id);
+    if (next != NULL && stream_id_cmp(g->last_id, h->first_id) < 0) return false; /* a trim may have overtaken it */
+    return h->count == 0 || stream_id_cmp(h->max_deleted_id, STREAM_ID_MIN) == 0 ||
+           stream_id_cmp(g->last_id, h->max_deleted_id) > 0;
+}
+
+void stream_group_advance(struct stream_group *g, struct stream_id id)
+{
+    g->entries_read = is_counted(g, &id) ? (int64_t)((uint64_t)g->entries_read + 1) : entries_up_to(g->c, id);
     g->last_id = id;
 }
 
 bool stream_group_lag(const struct stream_group *g, int64_t *out)
 {
     const union collection_head *h = &g->c->head;
-    bool is_counted = h->entries_added > 0 && g->entries_read != STREAM_READ_UNKNOWN && !has_holes_from(h, g->last_id);
-    int64_t read = is_counted ? g->entries_read : entries_up_to(h, g->last_id);
+    int64_t read = h->entries_added > 0 && is_counted(g, NULL) ? g->entries_read : entries_up_to(g->c, g->last_id);
     *out = (int64_t)(h->entries_added - (uint64_t)read);
     return read != STREAM_READ_UNKNOWN;
 }
@@ -181,14 +193,16 @@ static void consumer_decode(struct kv_slice name, struct kv_slice payload, struc
     *out = (struct stream_consumer){.name = name, .number = take_word(&payload)};
     out->seen_ms = take_word(&payload);
     out->pending_count = take_word(&payload);
+    out->active_ms = payload.size >= WORD_BYTES ? take_word(&payload) : out->seen_ms;
 }
 
 void stream_consumer_save(const struct stream_group *g, const struct stream_consumer *consumer)
 {
     struct element_key key;
-    const uint64_t words[] = {consumer->number, consumer->seen_ms, consumer->pending_count};
+    const uint64_t words[] = {consumer->number, consumer->seen_ms, consumer->pending_count, consumer->active_ms};
+    size_t count = sizeof words / sizeof words[0] - !entry_has(g->c->x, ENTRY_GROUP_PROGRESS);
     consumer_key(g, consumer->name, &key);
-    put_words(g->c, &key, words, sizeof words / sizeof words[0], kv_slice(NULL, 0));
+    put_words(g->c, &key, words, count, kv_slice(NULL, 0));
 }
 
 bool stream_consumer_get(const struct stream_group *g, struct kv_slice name, struct stream_consumer *out)
@@ -201,21 +215,37 @@ bool stream_consumer_get(const struct stream_group *g, struct kv_slice name, str
     return true;
 }
 
-void stream_consumer_touch(struct stream_group *g, struct kv_slice name)
-{
-    stream_consumer_seen(g, name, g->c->x->clock_ms);
-}
-
-void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t seen_ms)
+static void consumer_note(struct stream_group *g, struct kv_slice name, uint64_t seen_ms, bool is_active)
 {
     struct stream_consumer consumer;
     if (!stream_consumer_get(g, name, &consumer)) {
-        consumer = (struct stream_consumer){.name = name, .number = g->next_consumer++};
+        consumer = (struct stream_consumer){.name = name, .number = g->next_consumer++, .active_ms = STREAM_NEVER};
         g->consumer_count++;
         events_mark(g->c->x, &g->c->entry.key, EVENT_MARK_NEW_CONSUMER);
     }
     consumer.seen_ms = seen_ms;
+    if (is_active) consumer.active_ms = seen_ms;
     stream_consumer_save(g, &consumer);
+}
+
+void stream_consumer_touch(struct stream_group *g, struct kv_slice name, bool is_active)
+{
+    consumer_note(g, name, g->c->x->clock_ms, is_active);
+}
+
+void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t seen_ms)
+{
+    consumer_note(g, name, seen_ms, true);
+}
+
+bool stream_consumer_attempt(struct stream_group *g, struct kv_slice name)
+{
+    struct stream_consumer consumer;
+    if (!entry_has(g->c->x, ENTRY_GROUP_PROGRESS)) return false;
+    if (stream_consumer_get(g, name, &consumer) && stream_idle_ms(g->c->x, consumer.seen_ms) < STREAM_SEEN_STEP_MS)
+        return false;
+    stream_consumer_touch(g, name, false);
+    return true;
 }
 
 static void pending_key(const struct stream_group *g, struct stream_id id, struct element_key *out)

@@ -13,6 +13,8 @@
  *
  * A command that changes pending entries must call collection_read_own_writes(), and stream_group_save() at the end. */
 enum { STREAM_READ_UNKNOWN = -1 };
+enum { STREAM_SEEN_STEP_MS = 5000 }; /* a consumer that gets nothing is noted this often, since that is a write */
+#define STREAM_NEVER UINT64_MAX
 
 struct stream_group {
     struct collection *c;
@@ -26,6 +28,7 @@ struct stream_group {
 struct stream_consumer {
     struct kv_slice name;
     uint64_t number, seen_ms, pending_count;
+    uint64_t active_ms; /* when it last got a pending entry, or STREAM_NEVER. A row without this word means seen_ms */
 };
 
 struct stream_pending {
@@ -52,9 +55,11 @@ void stream_group_advance(struct stream_group *g, struct stream_id id);
 bool stream_group_lag(const struct stream_group *g, int64_t *out);
 
 bool stream_consumer_get(const struct stream_group *g, struct kv_slice name, struct stream_consumer *out);
-/* Creates the consumer if need be, and notes that it was seen now. */
-void stream_consumer_touch(struct stream_group *g, struct kv_slice name);
-void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t seen_ms); /* or at that time */
+/* Creates the consumer if need be, and notes that it was seen now, and perhaps active. */
+void stream_consumer_touch(struct stream_group *g, struct kv_slice name, bool is_active);
+void stream_consumer_seen(struct stream_group *g, struct kv_slice name, uint64_t seen_ms); /* both, at that time */
+/* The consumer asked and got nothing. True: it was touched, being new or not seen for STREAM_SEEN_STEP_MS. */
+bool stream_consumer_attempt(struct stream_group *g, struct kv_slice name);
 void stream_consumer_save(const struct stream_group *g, const struct stream_consumer *consumer);
 void stream_consumer_of_element(struct element e, struct stream_consumer *out);
 void stream_consumer_delete(struct stream_group *g, const struct stream_consumer *consumer);

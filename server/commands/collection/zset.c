@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/zset_tree.h"
 
 /* Rows that agree in the first TIE_BYTES of their position are tied: they are stored in the order of their digests. */
@@ -218,6 +219,6 @@ void zset_reply(struct exec *x, struct members m, bool with_scores)
     for (size_t i = 0; i < m.count && collection_may_reply(x); i++) {
         if (with_scores) resp_put_array(x->reply, 2);
         resp_put_bulk(x->reply, m.at[i].name);
-        if (with_scores) resp_put_double(x->reply, member_score(m.at[i].payload));
+        if (with_scores) exec_reply_score(x, member_score(m.at[i].payload));
     }
 }

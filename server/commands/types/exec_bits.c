@@ -108,19 +108,26 @@ static int64_t bits_count(const uint8_t *bytes, struct span s)
     return count;
 }
 
-/* In the order of Redis: the key, how many arguments, both numbers, whether they are crossed
- * (empty, even where clamping would leave one byte), and only then the unit. */
+/* Valkey checks the range before the key. */
+static bool span_check(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    if (!entry_has(x, ENTRY_VALKEY_REPLIES)) return true;
+    return n > 3 ? exec_refuse_syntax(x) : span_parse(x, a, n, 0, &(struct span){0});
+}
+
+/* After that in the order of Redis 7.0: the key, how many arguments, both numbers, whether they are
+ * crossed (empty, even where clamping would leave one byte), and only then the unit. */
 void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct exec_entry e;
     struct span s = {0, -1};
     int64_t start = 0, end = 0, count = 0;
-    if (!string_open(x, a[0], &e)) return;
+    if (!span_check(x, a + 1, n - 1) || !string_open(x, a[0], &e)) return;
     if (!e.live) {
         resp_put_integer(x->reply, 0);
         return;
     }
-    if (n == 2 || n > 4) {
+    if ((n == 2 && !entry_has(x, ENTRY_VALKEY_REPLIES)) || n > 4) {
         exec_refuse_syntax(x);
         return;
     }
@@ -160,7 +167,7 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (!string_open(x, a[0], &e)) return;
+    if (!span_check(x, a + 2, n - 2) || !string_open(x, a[0], &e)) return;
     if (!e.live) { /* an endless run of zeros */
         resp_put_integer(x->reply, bit == 1 ? -1 : 0);
         return;

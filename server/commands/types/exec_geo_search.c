@@ -36,8 +36,10 @@ struct places {
 
 static bool parse_member(struct search *s, struct kv_slice name)
 {
-    return !s->source.exists || geo_member_point(&s->source, name, &s->shape.center) ||
-           args_refuse(s->source.x, "could not decode requested zset member");
+    struct exec *x = s->source.x;
+    if (!s->source.exists || geo_member_point(&s->source, name, &s->shape.center)) return true;
+    if (!entry_has(x, ENTRY_VALKEY_REPLIES)) return args_refuse(x, "could not decode requested zset member");
+    return args_refuse(x, "member %.*s does not exist", ARGS_QUOTED(name));
 }
 
 static bool parse_radius(struct exec *x, const struct kv_slice a[2], struct geo_shape *shape)

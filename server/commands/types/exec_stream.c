@@ -290,6 +290,8 @@ void exec_xsetid(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct stream_entry last;
     if (!parse_set_id(x, a, n, &o) || !collection_open(x, a[0], VALUE_STREAM, &c)) return;
     if (!c.exists) exec_refuse(x, KV_NOT_FOUND, "ERR no such key");
+    else if (entry_has(x, ENTRY_VALKEY_REPLIES) && stream_id_cmp(o.id, c.head.max_deleted_id) < 0)
+        args_refuse(x, "The ID specified in XSETID is smaller than current max_deleted_entry_id");
     else if (stream_end_entry(&c, true, &last) && stream_id_cmp(o.id, last.id) < 0)
         args_refuse(x, "The ID specified in XSETID is smaller than the target stream top item");
     else if (o.entries_added >= 0 && c.head.count > (uint64_t)o.entries_added)

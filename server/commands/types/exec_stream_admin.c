@@ -118,7 +118,7 @@ static void consumer_create(struct exec *x, const struct kv_slice *a, uint32_t n
     bool exists = stream_consumer_get(&g, a[3], &consumer);
     resp_put_integer(x->reply, !exists);
     if (exists) return;
-    stream_consumer_touch(&g, a[3]);
+    stream_consumer_touch(&g, a[3], false);
     stream_group_save(&g);
     collection_save(&c);
 }
@@ -199,6 +199,11 @@ static void put_progress(struct exec *x, const struct stream_group *g)
     else resp_put_null(x->reply);
 }
 
+static bool has_active_time(const struct exec *x)
+{
+    return entry_has(x, ENTRY_GROUP_PROGRESS);
+}
+
 static void info_consumers(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
@@ -209,9 +214,12 @@ static void info_consumers(struct exec *x, const struct kv_slice *a, uint32_t n)
     size_t start = x->reply->size, count = 0;
     stream_consumers_open(&cursor, &g);
     for (struct stream_consumer consumer; stream_consumers_next(&cursor, &consumer); count++) {
-        begin_named(x, 3, consumer.name);
+        begin_named(x, 3 + has_active_time(x), consumer.name);
         put_number(x, "pending", consumer.pending_count);
         put_number(x, "idle", (uint64_t)stream_idle_ms(x, consumer.seen_ms));
+        if (!has_active_time(x)) continue;
+        put_label(x, "inactive");
+        resp_put_integer(x->reply, consumer.active_ms == STREAM_NEVER ? -1 : stream_idle_ms(x, consumer.active_ms));
     }
     exec_reply_header(x, start, RESP_SHAPE_ARRAY, count);
 }
@@ -262,8 +270,9 @@ static void put_group_in_full(struct exec *x, const struct stream_group *g, uint
     size_t start = x->reply->size, count = 0;
     stream_consumers_open(&cursor, g);
     for (struct stream_consumer consumer; stream_consumers_next(&cursor, &consumer); count++) {
-        begin_named(x, 4, consumer.name);
+        begin_named(x, 4 + has_active_time(x), consumer.name);
         put_number(x, "seen-time", consumer.seen_ms);
+        if (has_active_time(x)) put_number(x, "active-time", consumer.active_ms);
         put_pending(g, &consumer, limit);
     }
     exec_reply_header(x, start, RESP_SHAPE_ARRAY, count);

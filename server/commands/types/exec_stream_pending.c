@@ -140,7 +140,7 @@ static enum claim_outcome claim_one(struct claim *claim, struct stream_id id, co
     }
     if (old == NULL ? !claim->is_forced : stream_idle_ms(x, old->delivered_ms) < claim->idle_min_ms)
         return CLAIM_SKIPPED;
-    if (claim->claimed++ == 0) stream_consumer_touch(g, claim->consumer);
+    if (claim->claimed++ == 0) stream_consumer_touch(g, claim->consumer, true);
     struct stream_pending p = {id, claim->delivered_ms, old == NULL ? 1 : old->deliveries, claim->consumer};
     p.deliveries = claim->deliveries >= 0 ? (uint64_t)claim->deliveries : p.deliveries + !claim->replies_ids;
     stream_pending_put(g, &p, old);
@@ -201,6 +201,7 @@ void exec_xclaim(struct exec *x, const struct kv_slice *a, uint32_t n)
         struct stream_pending old;
         claim_one(&claim, id, stream_pending_get(&claim.group, id, &old) ? &old : NULL);
     }
+    if (claim.claimed == 0) (void)stream_consumer_attempt(&claim.group, claim.consumer);
     exec_reply_header(x, start, RESP_SHAPE_ARRAY, claim.claimed);
     save_if_changed(&claim.group);
 }
@@ -243,6 +244,7 @@ void exec_xautoclaim(struct exec *x, const struct kv_slice *a, uint32_t n)
         if (outcome == CLAIM_DELETED) resp_put_bulk(&deleted, stream_id_format(p.id, text));
     }
     struct kv_slice next_text = stream_id_format(stream_pendings_next(&cursor, &p) ? p.id : STREAM_ID_MIN, text);
+    if (claim.claimed == 0) (void)stream_consumer_attempt(&claim.group, claim.consumer);
     exec_reply_header(x, start, RESP_SHAPE_ARRAY, claim.claimed);
     if (exec_is_running(x)) resp_insert_bulk(x->reply, start, next_text);
     exec_reply_header(x, start, RESP_SHAPE_ARRAY, 3);

@@ -32,6 +32,14 @@ static bool refuse_option(struct exec *x, const char *option)
     return args_refuse(x, "The %s option is only supported by XREADGROUP. You called XREAD instead.", option);
 }
 
+static bool refuse_unbalanced(struct exec *x)
+{
+    bool names_command = entry_has(x, ENTRY_VALKEY_REPLIES);
+    const char *command = x->is_write ? "'xreadgroup'" : "'xread'";
+    return args_refuse(x, "Unbalanced %s list of streams: for each stream key an ID or '%c' must be specified.",
+                       names_command ? command : "XREAD", names_command && x->is_write ? '>' : '$');
+}
+
 static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, struct read_options *o)
 {
     *o = (struct read_options){0};
@@ -43,9 +51,7 @@ static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, 
             if (!exec_integer(x, a[++i], &o->count)) return false;
             if (o->count < 0) o->count = 0;
         } else if (left > 0 && exec_word(a[i], "STREAMS")) {
-            if (left % 2 != 0)
-                return args_refuse(x, "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be "
-                                      "specified.");
+            if (left % 2 != 0) return refuse_unbalanced(x);
             o->key_count = left / 2;
             o->keys = a + i + 1;
             o->ids = o->keys + o->key_count;
@@ -117,7 +123,7 @@ static size_t deliver_new(struct stream_group *g, const struct read_options *o)
     size_t count = 0;
     stream_cursor_open(&cursor, g->c, range_after(g->last_id), false, (uint64_t)o->count);
     for (struct stream_entry e; has_room(o, count) && stream_next(&cursor, &e); count++) {
-        if (count == 0) stream_consumer_touch(g, o->consumer);
+        if (count == 0) stream_consumer_touch(g, o->consumer, !o->skips_ack);
         stream_group_advance(g, e.id);
         stream_reply_entry(g->c, &e);
         struct stream_pending old, p = {e.id, x->clock_ms, 1, o->consumer};
@@ -132,7 +138,7 @@ static size_t deliver_again(struct stream_group *g, const struct read_options *o
     struct stream_consumer consumer;
     struct pending_cursor cursor;
     size_t count = 0;
-    stream_consumer_touch(g, o->consumer);
+    stream_consumer_touch(g, o->consumer, false);
     if (!stream_consumer_get(g, o->consumer, &consumer)) return 0;
     stream_pendings_open(&cursor, g, &consumer, range_after(after), (uint64_t)o->count);
     for (struct stream_pending p; has_room(o, count) && stream_pendings_next(&cursor, &p); count++) {
@@ -149,6 +155,13 @@ static size_t deliver_again(struct stream_group *g, const struct read_options *o
     return count;
 }
 
+static void note_attempt(struct stream_group *g, const struct read_options *o)
+{
+    if (!stream_consumer_attempt(g, o->consumer)) return;
+    stream_group_save(g);
+    collection_save(g->c);
+}
+
 /* Appends the stream's array of entries. False: the stream is to be left out of the reply. */
 static bool serve(const struct source *s, const struct read_options *o)
 {
@@ -158,7 +171,10 @@ static bool serve(const struct source *s, const struct read_options *o)
     if (!stream_group_get(s->c, o->group, &g)) return false;
     size_t start = s->c->x->reply->size;
     size_t count = s->wants_new ? deliver_new(&g, o) : deliver_again(&g, o, s->after);
-    if (s->wants_new && count == 0) return false;
+    if (s->wants_new && count == 0) {
+        note_attempt(&g, o);
+        return false;
+    }
     exec_reply_header(s->c->x, start, RESP_SHAPE_ARRAY, count);
     stream_group_save(&g);
     collection_save(s->c);
@@ -203,9 +219,17 @@ static void read_in_chunks(struct exec *x, const struct source *sources, const s
     x->chunks->keeps_reply = true;
     for (; p->at < o->key_count; p->at++)
         if (!serve_in_chunks(p, &sources[p->at], o)) return;
+    for (uint32_t i = 0; i < o->key_count; i++) { /* fetches, so that the last step is not paused */
+        struct stream_group g;
+        if (stream_group_get(sources[i].c, o->group, &g) && !p->rewrites[i].is_changed)
+            (void)stream_consumer_get(&g, o->consumer, &(struct stream_consumer){0});
+    }
+    if (!exec_is_running(x)) return;
     for (uint32_t i = 0; i < o->key_count; i++) {
         struct stream_group g;
-        if (stream_group_get(sources[i].c, o->group, &g)) group_rewrite_commit(&p->rewrites[i], &g);
+        if (!stream_group_get(sources[i].c, o->group, &g)) continue;
+        if (p->rewrites[i].is_changed) group_rewrite_commit(&p->rewrites[i], &g);
+        else note_attempt(&g, o);
     }
     if (p->served == 0) resp_put_null_array(x->reply);
     else exec_reply_header(x, 0, RESP_SHAPE_PAIRED_MAP, p->served);

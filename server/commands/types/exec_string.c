@@ -133,7 +133,8 @@ void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct args_error error;
     struct exec_entry e;
     uint64_t expire_ms = 0;
-    if (!args_parse_getex(a, n, &getex, &error)) {
+    if (!args_parse_getex(a, n, &getex, &error) ||
+        (entry_has(x, ENTRY_VALKEY_REPLIES) && !args_getex_deadline(&getex, 0, &expire_ms, &error))) {
         exec_refuse_args(x, &error);
         return;
     }
@@ -197,6 +198,31 @@ void exec_msetnx(struct exec *x, const struct kv_slice *a, uint32_t n)
         }
     }
     if (mset_put(x, a, n)) resp_put_integer(x->reply, 1);
+}
+
+void exec_msetex(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct args_set set;
+    struct args_error error;
+    struct exec_entry e;
+    uint32_t count = 0;
+    if (!args_parse_msetex(a, n, exec_lifetime_start(x), &count, &set, &error)) {
+        exec_refuse_args(x, &error);
+        return;
+    }
+    const struct kv_slice *pairs = a + 1, *end = pairs + 2 * (size_t)count;
+    if (!mset_check(x, "msetex", pairs, 2 * count) || x->probing) return;
+    for (const struct kv_slice *p = pairs; p < end && (set.if_absent || set.if_present); p += 2) {
+        if (!exec_load_header(x, p[0], &e)) return;
+        if (e.live == set.if_present) continue;
+        resp_put_integer(x->reply, 0);
+        return;
+    }
+    for (const struct kv_slice *p = pairs; p < end; p += 2) {
+        if (!(set.keeps_deadline ? exec_load_header(x, p[0], &e) : exec_key(x, p[0], &e.key))) return;
+        if (!exec_put(x, &e.key, p[1], 0, set.keeps_deadline ? exec_expire_of(&e) : set.expire_ms)) return;
+    }
+    resp_put_integer(x->reply, 1);
 }
 
 void exec_append(struct exec *x, const struct kv_slice *a, uint32_t n)

@@ -69,7 +69,7 @@ static void add(struct exec *x, const struct kv_slice *a, uint32_t n, unsigned f
     }
     if ((flags & ADD_INCR) == 0) resp_put_integer(x->reply, count);
     else if (outcome == ADD_SKIPPED) resp_put_null(x->reply);
-    else resp_put_double(x->reply, score);
+    else exec_reply_score(x, score);
     collection_save(&c);
 }
 
@@ -124,7 +124,7 @@ void exec_zcard(struct exec *x, const struct kv_slice *a, uint32_t n)
 static void reply_score(struct collection *c, struct kv_slice name)
 {
     struct kv_slice payload;
-    if (member_get(c, name, &payload)) resp_put_double(c->x->reply, member_score(payload));
+    if (member_get(c, name, &payload)) exec_reply_score(c->x, member_score(payload));
     else resp_put_null(c->x->reply);
 }
 
@@ -178,7 +178,7 @@ static void rank(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_r
     }
     if (with_score) resp_put_array(x->reply, 2);
     resp_put_integer(x->reply, (int64_t)rank_of(&c, m, is_reverse));
-    if (with_score) resp_put_double(x->reply, member_score(m.payload));
+    if (with_score) exec_reply_score(x, member_score(m.payload));
 }
 
 void exec_zrank(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -204,7 +204,7 @@ static void reply_flat(struct exec *x, struct member m)
 {
     resp_put_array(x->reply, 2);
     resp_put_bulk(x->reply, m.name);
-    resp_put_double(x->reply, member_score(m.payload));
+    exec_reply_score(x, member_score(m.payload));
 }
 
 static void pop(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_high)

@@ -170,7 +170,7 @@ static void reply(struct algebra *z)
     for (size_t i = 0; i < z->result_count && exec_is_running(z->x); i++) {
         if (z->with_scores) resp_put_array(out, 2);
         resp_put_bulk(out, z->result[i].name);
-        if (z->with_scores) resp_put_double(out, z->result[i].score);
+        if (z->with_scores) exec_reply_score(z->x, z->result[i].score);
     }
 }
 

@@ -142,6 +142,9 @@ struct resp_conn { /* gate->state */
         bool has_found;       /* that pop took something */
         bool is_pipelining;   /* commands have overlapped since that pop began */
     } polls;
+    struct resp_consumer { /* of its latest blocking XREADGROUP, and when its group should hear of it again */
+        uint64_t hash, due_ns;
+    } consumer;
     struct resp_unblock { /* its CLIENT UNBLOCK waits for the outcome of that client's pop */
         uint64_t target;  /* 0: none */
         bool is_decided, is_done;

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "client/base/hash.h"
+#include "server/commands/collection/stream_group.h"
 #include "server/commands/exec.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/blocking_probe.h"
@@ -193,7 +195,7 @@ static void retry(struct blocked *base)
     struct resp_blocked *b = container_of(base, struct resp_blocked, base);
     bool is_late = !b->is_resolving && base->until_ns != 0 && base->until_ns <= env_now_ns(base->w->env);
     bool owes_attempt = b->owes_attempt;
-    b->owes_attempt = false;
+    b->owes_attempt = b->gate->skips_probe = false;
     b->gate->needs_all_keys = is_late; /* so that this attempt is the last */
     if ((is_late && !owes_attempt) || b->gate->closing) expire(base);
     else if (b->is_in_doubt && !may_resend(b)) finish_uncertain(b, (struct kv_reply){.err = KV_TIMEOUT});
@@ -372,6 +374,19 @@ static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request
     return b;
 }
 
+/* A probe does not tell a group that its consumer is there. So now and then XREADGROUP itself is sent first. */
+static bool is_consumer_due(struct gate *g, const struct blocking_command *command, const struct kv_request *request)
+{
+    if (command->want.type != VALUE_STREAM || !command->want.consumes) return false;
+    struct resp_conn *c = resp_conn(g);
+    uint64_t now_ns = env_now_ns(g->services->env), hash = kv_hash64(command->consumer, request->keyspace);
+    hash = kv_hash64(command->want.group, hash);
+    for (uint32_t i = 0; i < command->keys.count; i++) hash = kv_hash64(kv_keys_at(&command->keys, i), hash);
+    if (hash == c->consumer.hash && now_ns < c->consumer.due_ns) return false;
+    c->consumer = (struct resp_consumer){hash, now_ns + KV_MS(STREAM_SEEN_STEP_MS)};
+    return true;
+}
+
 enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
 {
     struct resp_conn *c = resp_conn(g);
@@ -393,6 +408,7 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
     c->blocked = b;
     g->is_parked = true;
     g->needs_all_keys = false;
+    g->skips_probe = is_consumer_due(g, &command, request);
     attempt(b);
     return KV_OK;
 }

@@ -53,8 +53,7 @@ enum resp_ran resp_run_readonly(struct gate *g, const struct kv_slice *a, uint32
     (void)a, (void)n;
     struct resp_conn *c = resp_conn(g);
     c->is_readonly = c->is_face;
-    if (c->is_face) resp_put_status(out, "OK");
-    else resp_put_error(out, "%s", no_cluster);
+    resp_put_status(out, "OK");
     return RESP_RAN;
 }
 

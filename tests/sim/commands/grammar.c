@@ -239,9 +239,6 @@ void grammar_next(struct grammar *g, struct grammar_command *out)
         const struct grammar_rule *r = pick_rule(g);
         struct kv_slice form = pick(g, kv_str(r->forms), ";");
         if (form.data[0] == ' ') form = after(form, 1);
-        bool is_newer = form.data[0] == '+';
-        if (is_newer) form = after(form, 1);
-        if (is_newer && g->is_for_redis_7_0) continue;
         uint8_t mark = form.data[0];
         if ((g->accepts != NULL && !g->accepts(r->op)) || (mark == '?' && g->is_repeatable)) continue;
         bool has_mistake = chance(g, g->mistake_percent) && !(mark == '!' && g->is_repeatable);

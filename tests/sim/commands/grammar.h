@@ -30,7 +30,6 @@ struct grammar {
     uint32_t family_length;         /* the family changes after so many commands, on average; 0: never */
     uint32_t mistake_percent;       /* of commands that lose, gain or change an argument */
     bool is_repeatable;             /* no command's effect depends on the clock or on the server's random choices */
-    bool is_for_redis_7_0;          /* only what that release has */
     bool (*accepts)(enum kv_op op); /* NULL: all. It must accept some command of each family */
     uint32_t count;                 /* private: commands of this family so far */
 };

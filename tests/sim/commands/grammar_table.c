@@ -9,7 +9,6 @@
  *   <name>   a word of that class       <rising>   a number that grows while the family stays
  *
  * A form that begins with '?' is not repeatable. One that begins with '!' is, but only without mistakes.
- * A '+' before all that marks a form that Redis 7.0 lacks.
  * In the words of a class, '' is the empty word, %HH a byte, and a final ^N repeats the word N times. */
 
 /* clang-format off */
@@ -167,8 +166,8 @@ const struct grammar_rule grammar_rules[] = {
     RULE(GET, STRING, 2, "<k>"),
     RULE(SET, STRING, 5, "<k> <text> [NX|XX] [GET] [KEEPTTL]; <k> <text> [NX|XX] EX <seconds>; <k> <text> PX <ms>; "
                          "<k> <text> EXAT <at>; <k> <text> [GET] PXAT <at_ms>"),
-    RULE(SET, STRING, 2, "+<k> <text> IFEQ <text> [GET] [KEEPTTL]; +<k> <text> EX <seconds> IFEQ <text>"),
-    RULE(DELIFEQ, STRING, 1, "+<k> <text>"),
+    RULE(SET, STRING, 2, "<k> <text> IFEQ <text> [GET] [KEEPTTL]; <k> <text> EX <seconds> IFEQ <text>"),
+    RULE(DELIFEQ, STRING, 1, "<k> <text>"),
     RULE(SETNX, STRING, 1, "<k> <text>"),
     RULE(SETEX, STRING, 1, "!<k> <seconds> <text>"),
     RULE(PSETEX, STRING, 1, "!<k> <ms> <text>"),
@@ -178,6 +177,8 @@ const struct grammar_rule grammar_rules[] = {
     RULE(MGET, STRING, 1, "{<k>}; (<k>)"),
     RULE(MSET, STRING, 1, "{<k> <text>}"),
     RULE(MSETNX, STRING, 1, "{<k> <text>}"),
+    RULE(MSETEX, STRING, 2, "1 <k> <text> [NX|XX] [KEEPTTL]; 2 <k> <text> <k> <text> [NX|XX] EX <seconds>; "
+                            "!3 <k> <text> <k> <text> <k> <text> PXAT <at_ms> [XX]"),
     RULE(APPEND, STRING, 1, "<k> <text>"),
     RULE(STRLEN, STRING, 1, "<k>"),
     RULE(GETRANGE, STRING, 1, "<k> <i> <i>"),
@@ -190,10 +191,10 @@ const struct grammar_rule grammar_rules[] = {
     RULE(INCRBYFLOAT, STRING, 1, "<k> <score>"),
     RULE(SETBIT, STRING, 2, "<k> <offset> 0|1"),
     RULE(GETBIT, STRING, 1, "<k> <offset>"),
-    RULE(BITCOUNT, STRING, 1, "<k> [<i> <i> [BIT|BYTE]]"),
+    RULE(BITCOUNT, STRING, 1, "<k> [<i> [<i> [BIT|BYTE]]]"),
     RULE(BITPOS, STRING, 1, "<k> 0|1 [<i> [<i> [BIT|BYTE]]]"),
     RULE(BITOP, STRING, 1, "AND|OR|XOR <k> {<k>}; NOT <k> <k>"),
-    /* A mistake may SET the lowest integer, which Redis 7.0 saturates to the highest value of a signed field. */
+    /* A mistake may SET the lowest integer, which Valkey saturates to the highest value of a signed field. */
     RULE(BITFIELD, STRING, 2, "<k> {[OVERFLOW WRAP|FAIL] SET|INCRBY <bits> <field> <i>} [GET <bits> <field>];"
          "!<k> {[OVERFLOW WRAP|SAT|SAT|FAIL] SET|INCRBY <bits> <field> <i>} [GET <bits> <field>]"),
     RULE(BITFIELD_RO, STRING, 1, "<k> {GET <bits> <field>}"),
@@ -235,7 +236,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(HINCRBYFLOAT, HASH, 1, "<k> <m> <score>"),
     RULE(HRANDFIELD, HASH, 1, "<k> [<sample> [WITHVALUES]]"),
     RULE(HSCAN, HASH, 1, "!<k> 0 [MATCH <glob>] COUNT 1000; ?<k> 0|2147483648 [COUNT <n>]"),
-    RULE(HSCAN, HASH, 1, "+!<k> 0 NOVALUES [MATCH <glob>] COUNT 1000"),
+    RULE(HSCAN, HASH, 1, "!<k> 0 NOVALUES [MATCH <glob>] COUNT 1000"),
 
     RULE(LPUSH, LIST, 3, "<k> {<v>}; <k> {<v> <int>}; <k> (<pad>)"),
     RULE(RPUSH, LIST, 5, "<k> {<v>}; <k> {<v> <int>}; <k> {<int>}; <k> (<v>)"),
@@ -259,8 +260,9 @@ const struct grammar_rule grammar_rules[] = {
     RULE(BLMOVE, LIST, 1, "!<k> <k> LEFT|RIGHT LEFT|RIGHT <wait>"),
     RULE(BRPOPLPUSH, LIST, 1, "!<k> <k> <wait>"),
     RULE(BLMPOP, LIST, 1, "!<wait> <counted> LEFT|RIGHT [COUNT <n>]"),
-    RULE(SORT, LIST, 1, "!<k> [BY none] [LIMIT <i> <i>] [DESC] [GET #] [STORE <k>]"),
-    RULE(SORT_RO, LIST, 1, "!<k> [BY none] [LIMIT <i> <i>] [DESC] [GET #]"),
+    /* The empty element sorts as 0, as in Redis. Valkey refuses it. */
+    RULE(SORT, LIST, 1, "!<k> BY none [LIMIT <i> <i>] [DESC] [GET #] [STORE <k>]; ?<k> [LIMIT <i> <i>] [STORE <k>]"),
+    RULE(SORT_RO, LIST, 1, "!<k> BY none [LIMIT <i> <i>] [DESC] [GET #]; ?<k> [LIMIT <i> <i>] [DESC]"),
 
     RULE(ZADD, ZSET, 12, "<k> {<score> <m>}; <k> {<score> <int>}; <k> [NX|XX] [GT|LT] [CH] {<score> <m>}; "
                          "<k> [NX|XX|GT|LT] INCR <score> <m>; <k> (<score> <seq>); <k> (<seq> <seq><pad>)"),
@@ -269,8 +271,8 @@ const struct grammar_rule grammar_rules[] = {
     RULE(ZCARD, ZSET, 1, "<k>"),
     RULE(ZSCORE, ZSET, 1, "<k> <m>"),
     RULE(ZMSCORE, ZSET, 1, "<k> {<m>}"),
-    RULE(ZRANK, ZSET, 1, "<k> <m>; +<k> <m> WITHSCORE"),
-    RULE(ZREVRANK, ZSET, 1, "<k> <m>; +<k> <m> WITHSCORE"),
+    RULE(ZRANK, ZSET, 1, "<k> <m>; <k> <m> WITHSCORE"),
+    RULE(ZREVRANK, ZSET, 1, "<k> <m>; <k> <m> WITHSCORE"),
     RULE(ZCOUNT, ZSET, 1, "<k> <bound> <bound>"),
     RULE(ZRANGE, ZSET, 3, "<k> 0 -1 WITHSCORES; <k> <i> <i> [REV] [WITHSCORES]; "
                           "<k> <bound> <bound> BYSCORE [REV] [LIMIT <n> <n>] [WITHSCORES]"),
@@ -287,7 +289,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(BZPOPMAX, ZSET, 2, "!{<k>} <wait>"),
     RULE(BZMPOP, ZSET, 1, "!<wait> <counted> MIN|MAX [COUNT <n>]"),
     RULE(ZRANDMEMBER, ZSET, 1, "<k> [<sample> [WITHSCORES]]"),
-    RULE(ZSCAN, ZSET, 1, "!<k> 0 [MATCH <glob>] COUNT 1000; ?<k> 0|2147483648 [COUNT <n>]"),
+    RULE(ZSCAN, ZSET, 1, "!<k> 0 [MATCH <glob>] COUNT 1000 [NOSCORES]; ?<k> 0|2147483648 [COUNT <n>]"),
     RULE(ZUNION, ZSET, 1, COMBINE " [WITHSCORES]"),
     RULE(ZINTER, ZSET, 1, COMBINE " [WITHSCORES]"),
     RULE(ZDIFF, ZSET, 1, "<counted> [WITHSCORES]"),
@@ -296,7 +298,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(ZINTERSTORE, ZSET, 1, COMBINE_INTO),
     RULE(ZDIFFSTORE, ZSET, 1, "<k> <counted>"),
     RULE(SADD, ZSET, 1, "!<k> a b 1"),
-    RULE(SORT, ZSET, 1, "<k>"),
+    RULE(SORT, ZSET, 1, "?<k>"),
 
     RULE(ZADD, LEX, 4, "!<k> {0 <m>}; !<k> {0 <m>}; !<k> (0 <long><seq>)"),
     RULE(ZREM, LEX, 1, "<k> <m>"),
@@ -320,7 +322,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(XTRIM, STREAM, 1, "<k> MAXLEN|MINID [=] <int>"),
     RULE(XSETID, STREAM, 1, "<k> <id> [ENTRIESADDED <n>] [MAXDELETEDID <id>]"),
     RULE(XREAD, STREAM, 1, "[COUNT <n>] STREAMS <k> <k> <id> 0|$; ?BLOCK 1|50 STREAMS <k> <id>|$"),
-    RULE(XREAD, STREAM, 1, "+[COUNT <n>] STREAMS <k> <k> + +|<id>; +?BLOCK 1|50 STREAMS <k> +"),
+    RULE(XREAD, STREAM, 1, "[COUNT <n>] STREAMS <k> <k> + +|<id>; ?BLOCK 1|50 STREAMS <k> +"),
     RULE(XGROUP, STREAM, 6, "CREATE <k> <group> 0|0|$|3 [MKSTREAM] [ENTRIESREAD <n>]; CREATE <k> g1 0 MKSTREAM; "
                             "CREATE <k> g1 0 MKSTREAM; SETID <k> <group> 0|$|3 [ENTRIESREAD <n>]; "
                             "CREATECONSUMER|DELCONSUMER <k> <group> <who>; DESTROY <k> g1|g2|g2|g3"),
@@ -338,7 +340,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(LPOP, SORT, 1, "<k> 3"),
     RULE(ZADD, SORT, 1, "!<base>z <score> <int>"),
     RULE(DEL, SORT, 1, "<base>w<int> <base>h<int>"),
-    RULE(SET, SORT, 4, "!<base>w<int> <score>; !<base>w<int> <int>; !<base>v<int> <v>; !<base>w<int>-> 1"),
+    RULE(SET, SORT, 4, "!<base>w<int> <score>; !<base>w<int> <int>; !<base>v<int> a|b|1|2|1.5; !<base>w<int>-> 1"),
     RULE(HSET, SORT, 1, "!<base>h<int> n <score> t <v>"),
     RULE(SORT, SORT, 3, SORT_BY "; !<base>z [BY <base>w*|none] [DESC] [GET <base>h*->t] STORE <base>o; "
                         "!<k> BY <base>w* GET <base>w* STORE <base>w1|<base>o"),

@@ -272,16 +272,24 @@ START_TEST(empty_polls_log_nothing)
     begin(3);
     ask(1, "XGROUP CREATE s g 0 MKSTREAM");
     ask(1, "XGROUP CREATE x g 0 MKSTREAM");
-    uint64_t before = entries();
     for (uint32_t node = 1; node <= 3; node++) {
         struct client *c = dial(node);
         run_us(20000000); /* the groups become quiet, and their leases end */
+        uint64_t before = entries();
+        say(c, polls[0][0]);
+        expect(c, polls[0][1]);
+        ck_assert_uint_eq(entries(), before);
+        say(c, "XREADGROUP GROUP g c STREAMS s >\n"); /* each group notes that its consumer is still there */
+        expect(c, NIL);
+        say(c, "XREADGROUP GROUP g c STREAMS x >\n");
+        expect(c, NIL);
+        ck_assert_uint_eq(entries(), before + 2);
         for (size_t i = 0; i < sizeof polls / sizeof polls[0]; i++) {
             say(c, polls[i][0]);
             expect(c, polls[i][1]);
         }
+        ck_assert_uint_eq(entries(), before + 2);
     }
-    ck_assert_uint_eq(entries(), before);
     say(clients, "RPUSH a 1 2\nLPOP a\nRPOPLPUSH a w\nLPOP a\nLMPOP 2 a w LEFT\n");
     expect(clients, ":2\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n*2\r\n$1\r\nw\r\n*1\r\n$1\r\n2\r\n");
     end();

@@ -1,4 +1,4 @@
-/* Packs and stream blocks. The reference is a twin at feature level 4, which has a row for each element. */
+/* Packs and stream blocks. The reference is a twin that has a row for each element. */
 #include <sodium.h>
 #include <stdarg.h>
 
@@ -37,6 +37,18 @@ static void end(void)
     server_limits = server_limits_default;
 }
 
+/* Replies depend on the level too, so the twin has the same one, and a limit keeps packs away. */
+static void run_plain(void)
+{
+    uint32_t pack_rows = server_limits.pack_rows;
+    bool may_make_blocks = command.op == KV_OP_XADD || command.op == KV_OP_RESTORE;
+    plain.feature = may_make_blocks ? PLAIN_LEVEL : packed.feature;
+    server_limits.pack_rows = 0;
+    ck_assert_msg(model_run(&plain, command.op, command.args, command.arg_count, &plain_reply), "%s", plain.why);
+    server_limits.pack_rows = pack_rows;
+    plain.feature = PLAIN_LEVEL;
+}
+
 /* Both get the same seed, so even random members and cursors must agree. */
 static void run_command(void)
 {
@@ -44,7 +56,7 @@ static void run_command(void)
     kv_buf_clear(&plain_reply);
     plain.version.index = ++packed.version.index;
     ck_assert_msg(model_run(&packed, command.op, command.args, command.arg_count, &reply), "%s", packed.why);
-    ck_assert_msg(model_run(&plain, command.op, command.args, command.arg_count, &plain_reply), "%s", plain.why);
+    run_plain();
     if (command.op == KV_OP_KVUSAGE || kv_slice_eq(kv_buf_slice(&reply), kv_buf_slice(&plain_reply))) return;
     struct kv_buf text = {0};
     grammar_show(&command, &text);

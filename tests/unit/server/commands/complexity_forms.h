@@ -46,6 +46,7 @@ static const struct form forms[] = {
     O_1("GET key:#"), O_1("SET key:# v"), O_1("SET key:# v GET KEEPTTL"), O_1("SETNX new v"), O_1("SETEX key:# 9 v"),
     O_1("PSETEX key:# 9 v"), O_1("GETSET key:# v"), O_1("GETDEL key:#"), O_1("GETEX key:# EX 9"),
     O_1("MGET key:0 key:#"), O_1("MSET key:0 v key:# v"), O_1("MSETNX new v newer v"), O_1("DELIFEQ key:# 1"),
+    O_1("MSETEX 2 key:0 v key:# v XX KEEPTTL"),
     O_1("INCR key:#"), O_1("DECR key:#"), O_1("INCRBY key:# 2"), O_1("DECRBY key:# 2"), O_1("INCRBYFLOAT key:# 0.5"),
     O_1("APPEND key:# v"), O_1("RENAME key:# new"), O_1("COPY key:# new"), O_1("DEL key:0 key:#"),
     O_1("KVGET key:#"), O_1("KVPUT key:# v 0"), O_1("KVCAS key:# v OLD 1"), O_1("KVDEL key:#"),

@@ -139,7 +139,7 @@ START_TEST(getex)
     STORY({"SET k v", "+OK\r\n"}, {"GETEX k", "$1\r\nv\r\n"}, {"PTTL k", ":-1\r\n"},
           {"GETEX k EX 10", "$1\r\nv\r\n"}, {"PTTL k", ":10000\r\n"},
           {"GETEX k PERSIST", "$1\r\nv\r\n"}, {"PTTL k", ":-1\r\n"},
-          {"GETEX k PX 5 PERSIST", "-ERR syntax error\r\n"}, {"GETEX none EX nonsense", "_\r\n"},
+          {"GETEX k PX 5 PERSIST", "-ERR syntax error\r\n"}, {"GETEX none EX 5", "_\r\n"},
           {"GETEX k PXAT 1000000", "$1\r\nv\r\n"}, {"EXISTS k", ":0\r\n"});
 }
 END_TEST

@@ -102,8 +102,8 @@ START_TEST(on_the_other_port_nothing_is_moved)
     SAYS("MGET b d", "$8\r\nMGET b d\r\n");
     SAYS("DBSIZE", "$6\r\nDBSIZE\r\n");
     ck_assert(!f.requests[2].led_only);
-    SAYS("READONLY", "-ERR This instance has cluster support disabled\r\n");
-    SAYS("READWRITE", "-ERR This instance has cluster support disabled\r\n");
+    SAYS("READONLY", "+OK\r\n");
+    SAYS("READWRITE", "+OK\r\n");
     SAYS("ASKING", "-ERR This instance has cluster support disabled\r\n");
     SAYS("SELECT 1", "+OK\r\n");
     SAYS("CONFIG GET cluster-enabled", "*2\r\n$15\r\ncluster-enabled\r\n$2\r\nno\r\n");
