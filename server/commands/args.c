@@ -151,7 +151,7 @@ bool args_getex_deadline(const struct args_getex *getex, uint64_t now_ms, uint64
 
 /* ---- EXPIRE ---- */
 
-static bool parse_conditions(const struct kv_slice *a, uint32_t n, unsigned *out, struct args_error *error)
+bool args_parse_conditions(const struct kv_slice *a, uint32_t n, unsigned *out, struct args_error *error)
 {
     unsigned flags = 0;
     for (uint32_t i = 0; i < n; i++) {
@@ -176,9 +176,49 @@ bool args_parse_expire(const struct kv_slice *a, uint32_t n, enum args_time form
     assert(n >= 2);
     int64_t time;
     *out = (struct args_expire){0};
-    if (!parse_conditions(a + 2, n - 2, &out->conditions, error) || !parse_integer(a[1], &time, error)) return false;
+    if (!args_parse_conditions(a + 2, n - 2, &out->conditions, error) || !parse_integer(a[1], &time, error))
+        return false;
     return to_deadline(time, form, time > 0 ? start_ms : now_ms, &out->deadline_ms) ||
            refuse_time(error, times[form].expire_command);
+}
+
+/* What has no deadline lives forever: nothing is later, everything earlier. */
+bool args_conditions_hold(unsigned conditions, uint64_t old_ms, int64_t new_ms)
+{
+    bool has_old = old_ms != 0;
+    if ((conditions & ARGS_IF_NONE) != 0 && has_old) return false;
+    if ((conditions & ARGS_IF_SOME) != 0 && !has_old) return false;
+    if ((conditions & ARGS_IF_LATER) != 0 && (!has_old || new_ms <= (int64_t)old_ms)) return false;
+    if ((conditions & ARGS_IF_EARLIER) != 0 && has_old && new_ms >= (int64_t)old_ms) return false;
+    return true;
+}
+
+/* ---- hash fields ---- */
+
+bool args_field_deadline(const char *command, struct kv_slice text, enum args_time form, uint64_t now_ms,
+                         uint64_t start_ms, uint64_t *out, struct args_error *error)
+{
+    int64_t time, deadline_ms;
+    if (!parse_integer(text, &time, error)) return false;
+    if (time < 0 || !to_deadline(time, form, time > 0 ? start_ms : now_ms, &deadline_ms))
+        return refuse_time(error, command);
+    *out = (uint64_t)deadline_ms;
+    return true;
+}
+
+bool args_parse_hsetex(const struct kv_slice *a, uint32_t n, struct args_hsetex *out, struct args_error *error)
+{
+    *out = (struct args_hsetex){0};
+    for (uint32_t i = 1; i < n; i++) {
+        if (exec_word(a[i], "NX") && !out->if_present) out->if_absent = true;
+        else if (exec_word(a[i], "XX") && !out->if_absent) out->if_present = true;
+        else if (exec_word(a[i], "FNX") && !out->if_fields_present) out->if_fields_absent = true;
+        else if (exec_word(a[i], "FXX") && !out->if_fields_absent) out->if_fields_present = true;
+        else if (exec_word(a[i], "KEEPTTL") && out->time == NULL) out->keeps_deadlines = true;
+        else if (out->keeps_deadlines || !take_time(a, n, &i, &out->time, &out->form))
+            return refuse(error, ARGS_SYNTAX_TEXT);
+    }
+    return true;
 }
 
 /* ---- counters ---- */

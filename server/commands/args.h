@@ -67,6 +67,20 @@ struct args_expire {
 bool args_parse_expire(const struct kv_slice *a, uint32_t n, enum args_time form, uint64_t now_ms, uint64_t start_ms,
                        struct args_expire *out, struct args_error *error);
 
+bool args_parse_conditions(const struct kv_slice *a, uint32_t n, unsigned *out, struct args_error *error); /* alone */
+bool args_conditions_hold(unsigned conditions, uint64_t old_ms, int64_t new_ms); /* `old_ms` 0: there is none */
+
+/* The time of a command on hash fields, which may be zero but not negative. `start_ms` as above. */
+bool args_field_deadline(const char *command, struct kv_slice text, enum args_time form, uint64_t now_ms,
+                         uint64_t start_ms, uint64_t *out, struct args_error *error);
+struct args_hsetex {
+    bool if_absent, if_present, if_fields_absent, if_fields_present, keeps_deadlines;
+    const struct kv_slice *time; /* NULL: none */
+    enum args_time form;
+};
+/* `n` ends before the word FIELDS. */
+bool args_parse_hsetex(const struct kv_slice *a, uint32_t n, struct args_hsetex *out, struct args_error *error);
+
 /* What INCR, INCRBY and KVINCR add, and what DECR and DECRBY add. */
 bool args_parse_increment(const struct kv_slice *a, uint32_t n, int64_t *out, struct args_error *error);
 bool args_parse_decrement(const struct kv_slice *a, uint32_t n, int64_t *out, struct args_error *error);

@@ -23,6 +23,8 @@ enum kv_err clock_step_run(struct exec *x, const struct command *c, uint64_t *cl
         x->clock_ms += STORE_PLACEHOLDER_MS; /* placeholders go too: scans know them only by their past deadline */
         return exec_run(x, KV_OP_KVEXPIRE, c->args + 1, c->arg_count - 1);
     }
+    if (kv_slice_eq(c->args[0], kv_str(CLOCK_STEP_FIELDS)))
+        return exec_run(x, KV_OP_KVEXPIRE, c->args + 1, c->arg_count - 1);
     if (kv_slice_eq(c->args[0], kv_str(CLOCK_STEP_RECORDS)) && c->arg_count >= 3)
         replace_records(x, c->args + 1, c->arg_count - 1);
     else if (kv_slice_eq(c->args[0], kv_str(CLOCK_STEP_SET)) && kv_parse_u64(c->args[1], &ms)) *clock_ms = ms;

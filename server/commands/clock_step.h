@@ -7,9 +7,11 @@
  * leader's scan and the entry that it makes from it.
  *
  *   CLOCKSTEP keys key..                      deletes these expired keys and WATCH placeholders
+ *   CLOCKSTEP fields key..                    removes due fields from these hashes, up to a limit
  *   CLOCKSTEP records from to [key sub row].. leaves only these dedup records in the range
  *   CLOCKSTEP set ms                          the group clock is now that */
 #define CLOCK_STEP_KEYS    "keys"
+#define CLOCK_STEP_FIELDS  "fields"
 #define CLOCK_STEP_RECORDS "records"
 #define CLOCK_STEP_SET     "set"
 

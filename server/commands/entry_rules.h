@@ -45,6 +45,7 @@ enum entry_rule {
     ENTRY_KEYSPACE_SETTINGS = 5,    /* a keyspace records its database number and its protection */
     ENTRY_STRING_PIECES = 5,        /* a long string is stored in pieces */
     ENTRY_PACKS = 5,                /* a new small hash, set, list or sorted set is one row */
+    ENTRY_FIELD_DEADLINES = 5,      /* the fields of a hash may have deadlines */
     ENTRY_STREAM_BLOCKS = 5,        /* new stream entries are stored in blocks */
     ENTRY_PREPARED_EFFECTS = 5,     /* a lock may hold the effects of its key */
     ENTRY_KEPT_ROWS = 5,            /* the large rows that a write has read count as its working memory */

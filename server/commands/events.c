@@ -143,6 +143,24 @@ static void name_getex(const struct change *c)
     emit(c, 'g', c->is_deleted ? "del" : c->x->expire_ms == 0 ? "persist" : "expire");
 }
 
+static void name_hexpire(const struct change *c)
+{
+    struct change named = *c;
+    named.name = has_mark(c->x, c->encoded, EVENT_MARK_FIELDS_EXPIRED) ? "hexpired"
+                 : has_mark(c->x, c->encoded, EVENT_MARK_FIELDS_TIMED) ? "hexpire"
+                                                                       : "hpersist";
+    name_plain(&named);
+}
+
+static void name_hsetex(const struct change *c)
+{
+    bool has_expired = has_mark(c->x, c->encoded, EVENT_MARK_FIELDS_EXPIRED);
+    emit(c, 'h', "hset");
+    if (has_expired || has_mark(c->x, c->encoded, EVENT_MARK_FIELDS_TIMED)) emit(c, 'h', "hexpire");
+    if (has_expired) emit(c, 'h', "hexpired");
+    if (c->is_deleted) emit(c, 'g', "del");
+}
+
 static void name_zadd(const struct change *c)
 {
     bool increments = false;
@@ -285,6 +303,13 @@ static const struct naming {
     [KV_OP_SDIFFSTORE] = {.each = name_store},
     [KV_OP_HMSET] = {.name = "hset"},
     [KV_OP_HSETNX] = {.name = "hset"},
+    [KV_OP_HEXPIRE] = {.each = name_hexpire},
+    [KV_OP_HPEXPIRE] = {.each = name_hexpire},
+    [KV_OP_HEXPIREAT] = {.each = name_hexpire},
+    [KV_OP_HPEXPIREAT] = {.each = name_hexpire},
+    [KV_OP_HGETEX] = {.each = name_hexpire},
+    [KV_OP_HSETEX] = {.each = name_hsetex},
+    [KV_OP_HGETDEL] = {.name = "hdel"},
 
     [KV_OP_LPUSHX] = {.name = "lpush"},
     [KV_OP_RPUSHX] = {.name = "rpush"},
@@ -324,6 +349,7 @@ static const struct naming {
     [KV_OP_KVPUT] = {.each = name_set, .name = "set", .class = '$'},
     [KV_OP_KVCAS] = {.each = name_store, .name = "set", .class = '$'},
     [KV_OP_KVDEL] = {.each = name_store, .class = 'g'},
+    [KV_OP_KVEXPIRE] = {.name = "hexpired", .class = 'x'}, /* the keys that it deletes are dead, and not named here */
     [KV_OP_KVINCR] = {.name = "incrby", .class = '$'},
     [KV_OP_KVRESTORE] = {.each = name_store, .name = "restore", .class = 'g'},
 };

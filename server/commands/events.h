@@ -21,7 +21,14 @@ void events_put(struct kv_buf *list, const struct event *e);
 bool events_next(struct kv_slice *list, struct event *out); /* takes the first off the list; false: none is left */
 
 /* What the effects of a command do not show about a key. */
-enum event_mark { EVENT_MARK_DEAD, EVENT_MARK_NEW_CONSUMER, EVENT_MARK_TRIMMED, EVENT_MARK_UNCHANGED };
+enum event_mark {
+    EVENT_MARK_DEAD,
+    EVENT_MARK_NEW_CONSUMER,
+    EVENT_MARK_TRIMMED,
+    EVENT_MARK_UNCHANGED,
+    EVENT_MARK_FIELDS_TIMED,  /* fields got a deadline */
+    EVENT_MARK_FIELDS_EXPIRED /* they got one that has passed */
+};
 void events_mark(struct exec *x, const struct kv_key *key, enum event_mark mark);
 /* exec_run() calls it for a write that has ended, with sealed effects, if x->events is set. */
 void events_collect(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count);

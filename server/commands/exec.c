@@ -58,7 +58,7 @@ static void begin(struct exec *x)
     x->op_count = 0;
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;
-    x->needs_clock = x->is_divisible = x->is_oversized = false;
+    x->needs_clock = x->is_divisible = x->is_oversized = x->is_unlimited = false;
     x->work = x->glob_steps = x->upkeep_bytes = 0;
     x->read_bytes = x->kept_bytes = 0;
     if (x->born != NULL) kv_arena_free(&x->born_memory);

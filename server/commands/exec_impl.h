@@ -67,7 +67,7 @@ uint8_t *exec_add_change(struct exec *x, enum store_op_kind kind, enum store_cla
                          size_t size);
 static inline uint64_t exec_expire_of(const struct exec_entry *e)
 {
-    return e->live ? e->value.expire_ms : 0;
+    return e->live ? value_own_expire_ms(&e->value) : 0;
 }
 
 /* Replies with a Redis error and drops every change. Always returns false. */

@@ -2,6 +2,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "client/base/mutant.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/members.h"
 #include "server/commands/collection/stream_group.h"
 #include "storage/format/backup_record.h"
@@ -63,6 +64,7 @@ static bool pending_head_put(struct exec *x, const struct kv_key *key, const str
 static uint64_t rows_promised(const struct value *v)
 {
     union collection_head head = head_words_get(v);
+    if (value_has_field_deadlines(v)) return head.count + PACK_ROWS_OF_DEADLINE * head.timed_count;
     return head.count + (v->type == VALUE_ZSET ? head.count : v->type == VALUE_STREAM ? head.group_count : 0);
 }
 
@@ -145,6 +147,9 @@ static bool restore_elements(struct exec *x, const struct kv_key *key, struct kv
     struct block_builder block;
     block.size = 0;
     while (backup_element_next(&body, &suffix, &payload)) {
+        /* KVEXPIRE reads these rows, and must not be refused. */
+        bool is_due_row = entry_has(x, ENTRY_FIELD_DEADLINES) && suffix.size > 0 && suffix.data[0] == TAG_DUE;
+        if (is_due_row && !element_is_well_formed(VALUE_HASH, suffix, payload)) return refuse_record(x);
         pending_count(p, suffix, payload);
         bool is_in_block = entry_has(x, ENTRY_STREAM_BLOCKS) && block_add(&block, suffix, payload);
         if ((!is_in_block || stream_block_is_full(block.size)) && !block_store(x, &prefix, &block)) return false;
@@ -190,8 +195,7 @@ static bool pack_of_rows(struct pack_draft *d, struct kv_slice body, const struc
     uint32_t rows = 0;
     for (; backup_element_next(&body, &suffix, &payload); rows++) {
         if (!element_is_well_formed(head->type, suffix, payload)) return false;
-        size_t cut =
-            head->type == VALUE_HASH && payload.size >= MEMBER_SEQUENCE_BYTES ? MEMBER_SEQUENCE_BYTES : payload.size;
+        size_t cut = head->type == VALUE_HASH && suffix.data[0] == TAG_MEMBER ? MEMBER_SEQUENCE_BYTES : payload.size;
         if (!pack_draft_put(d, suffix, kv_slice(payload.data, cut), kv_slice(payload.data + cut, payload.size - cut)))
             return false;
     }
@@ -208,7 +212,9 @@ static bool restore_pack(struct restoring *r, struct kv_slice user_key, struct k
     if (!entry_has(x, ENTRY_PACKS) || elements.size == 0 || elements.size > RECORD_BYTES_MAX || value.size == 0)
         return false;
     if (elements.data[0] != BACKUP_ELEMENTS || value.data[0] != BACKUP_VALUE) return false;
-    if (!backup_value_read(backup_body(value), &v) || (v.flags & ~COLLECTION_FLAG_LARGE) != 0) return false;
+    if (!backup_value_read(backup_body(value), &v)) return false;
+    bool has_deadlines = value_has_field_deadlines(&v) && fields_head_is_sound(&v);
+    if ((v.flags & ~COLLECTION_FLAG_LARGE) != (has_deadlines ? VALUE_FLAG_FIELD_DEADLINES : 0)) return false;
     if (kv_map_get(&r->pending, kv_hash64(user_key, 0)) != NULL || !exec_load(x, user_key, &e) || e.stored)
         return false;
     if (!collection_may_pack(x, &e.key, v.type) || element_range_cuts(x->rule->kind, x->range, kv_key_slice(&e.key)))
@@ -216,8 +222,11 @@ static bool restore_pack(struct restoring *r, struct kv_slice user_key, struct k
     uint8_t bytes[PACK_BYTES_MAX];
     struct pack_draft draft = {.x = x, .stored.type = v.type};
     if (!pack_of_rows(&draft, backup_body(elements), &v)) return false;
+    union collection_head words = head_words_get(&v), derived;
     v.flags |= COLLECTION_FLAG_PACKED;
-    v.payload = kv_slice(bytes, pack_draft_encode(&draft, bytes));
+    v.payload = kv_slice(bytes, pack_draft_encode(&draft, &words.trailer, bytes));
+    if (!pack_open(&v, &draft.stored, &derived)) return false;
+    if (has_deadlines && (derived.timed_count != words.timed_count || derived.last_ms != words.last_ms)) return false;
     return exec_put_row(x, &e.key, &v);
 }
 
@@ -230,6 +239,8 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
     uint8_t kind = data.size == 0 ? 0 : data.data[0];
     bool is_half = kind == BACKUP_HALF && entry_has(x, ENTRY_PENDING_HEADS);
     if (kind != BACKUP_ELEMENTS && !is_half && (kind != BACKUP_VALUE || !backup_value_read(backup_body(data), &v)))
+        return refuse_record(x);
+    if (value_has_field_deadlines(&v) && !(entry_has(x, ENTRY_FIELD_DEADLINES) && fields_head_is_sound(&v)))
         return refuse_record(x);
     if (v.type == VALUE_STRING) return restore_string(r, user_key, &v);
     if ((v.flags & COLLECTION_FLAG_PACKED) != 0 && entry_has(x, ENTRY_PACKS)) return refuse_record(x);

@@ -47,6 +47,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(string_piece_bytes, 16320, 12, "a piece of a string; by default its row fills four pages, and can be cached")    \
     X(pack_rows, 64, 0, "element rows that a collection in one row stands for")                                        \
     X(pack_bytes, 640, 8, "the elements of a collection in one row")                                                   \
+    X(expired_fields, 8192, 1, "due fields that one log entry removes, beyond a few for each of its keys")             \
     X(stream_block_bytes, 896, 16, "a block of stream entries, from which on it takes no further one")                 \
     X(overlay_gap_steps, 8, 1, "deletions of its own that a transaction passes before it notes a gap")                 \
     X(scan_deletions, 1024, 1, "deleted keys that one page of a scan passes")                                          \

@@ -94,6 +94,23 @@ static enum kv_err propose_step(struct group *g, const struct kv_slice *args, ui
     return group_propose_own(g, &c, &state_of(g->w)->index);
 }
 
+/* One entry may not remove them all, so the page is read again until it has none. True: it had some. */
+static bool remove_due_fields(struct group *g, const struct page *p, uint32_t end)
+{
+    struct kv_slice args[1 + ENTRY_KEYS_MAX] = {kv_str(CLOCK_STEP_FIELDS)};
+    uint32_t count = 1;
+    for (size_t at = 0, bytes = 0; at < end && count <= ENTRY_KEYS_MAX && bytes < ENTRY_BYTES; at++) {
+        struct value v;
+        value_peek(p->io.rows[at].value, &v);
+        if (!value_has_due_fields(&v, g->clock_ms)) continue;
+        args[count] = expiry_user_key(g, p->io.rows[at].key);
+        bytes += args[count++].size;
+    }
+    if (count > 1 && propose_step(g, args, count) == KV_OK)
+        state_of(g->w)->until_ns = env_now_ns(g->w->env) + KV_MS(STALL_MS);
+    return count > 1;
+}
+
 /* The rows before *end are dealt with, or all of the partition if that is row_count. */
 static enum kv_err delete_expired(struct group *g, const struct page *p, uint32_t *end)
 {
@@ -148,6 +165,7 @@ static void take_page(struct group *g, const struct page *p)
         if (s->page_rows > PAGE_ROWS_MAX) fail(g->w, too_many);
         return;
     }
+    if (s->phase == RESET_KEYS && remove_due_fields(g, p, end)) return;
     enum kv_err err = s->phase == RESET_KEYS ? delete_expired(g, p, &end) : keep_live_records(g, p, &end);
     if (err == KV_TOO_BIG) fail(g->w, too_many);
     if (err != KV_OK) return;

@@ -108,6 +108,7 @@ static uint32_t propose(struct group *g, const struct kv_slice *keys, uint32_t c
     uint32_t taken = 0;
     for (size_t bytes = 0, named = 0; taken < count && named < ENTRY_KEYS_MAX && bytes < 1 << 20; taken++) {
         if (!kv_range_has(range, keys[taken])) break;
+        if (taken > 0 && kv_slice_eq(keys[taken], keys[taken - 1])) continue; /* found for its fields too */
         if (!g->is_unlocked && locks_find(g, keys[taken]) != NULL) continue;
         bool renews = may_renew && is_pending_head(g, keys[taken]);
         struct kv_slice key = expiry_user_key(g, keys[taken]);

@@ -65,7 +65,7 @@ static bool event_of(const struct applying *a, struct kv_map *latest, const stru
     if ((v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return removal_event(g, x, op, earlier, e);
     e->type = KV_EVENT_PUT;
     e->version = (struct kv_version){v.version_epoch, v.version_index};
-    e->expire_ms = v.expire_ms;
+    e->expire_ms = value_own_expire_ms(&v);
     e->has_value = v.type == VALUE_STRING;
     e->key = value_user_key(g->rule.kind, op->row.key, &v);
     e->value = v.payload;

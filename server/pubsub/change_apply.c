@@ -72,7 +72,9 @@ static void record_row(const struct applying *a, const struct store_op *op, cons
     if (a->x->events == NULL) return;
     bool has_expired = existed && old.expire_ms != 0 && old.expire_ms <= g->clock_ms &&
                        (!exists || old.expire_ms <= write_clock_ms(a, op->row.key));
-    if (has_expired) record_event(a, &(struct event){'x', kv_str("expired"), key});
+    bool has_lost_fields = has_expired && value_own_expire_ms(&old) != old.expire_ms;
+    if (has_expired) record_event(a, &(struct event){'x', kv_str(has_lost_fields ? "hexpired" : "expired"), key});
+    if (has_lost_fields) record_event(a, &(struct event){'g', kv_str("del"), key});
     if (exists && (!existed || has_expired)) record_event(a, &(struct event){'n', kv_str("new"), key});
 }
 

@@ -4,6 +4,7 @@
 /* The numbers of the format, for this folder only. */
 enum {
     FORMAT_VERSION_WRITTEN = 10, /* Redis 7.0 */
+    FORMAT_VERSION_FIELDS = 12,  /* Redis 7.4, the first with field deadlines */
     FORMAT_VERSION_CHECKSUM = 5, /* the first whose files end in one */
     FORMAT_VERSION_MAX = 14,     /* Redis 8.8 */
     FORMAT_VERSION_VALKEY = 80,  /* Valkey 9, whose codes above 21 are its own */

@@ -59,6 +59,7 @@ struct rdb_item {
         struct { /* RDB_KEY */
             enum rdb_type type;
             uint32_t database;
+            bool has_field_deadlines; /* to the writer: they may follow */
         };
         struct { /* RDB_ENTRY: field, value, field, value ..; at least one pair */
             const struct kv_slice *words;

@@ -57,4 +57,5 @@ enum kv_err rdb_read_file(struct rdb_reader *r); /* stops behind the checksum */
 enum kv_err rdb_read_payload(struct rdb_reader *r);
 /* Whether the footer of a payload has a known version and the right checksum. */
 bool rdb_payload_is_intact(struct kv_slice payload);
+bool rdb_payload_has_field_deadlines(struct kv_slice payload); /* by its first byte */
 #endif

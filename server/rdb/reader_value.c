@@ -55,6 +55,12 @@ bool rdb_value_type_of(const struct rdb_reader *r, uint8_t code, enum rdb_type *
     return code <= CODE_STREAM_3 || (code == CODE_VALKEY_HASH_DEADLINES) == (r->version == FORMAT_VERSION_VALKEY);
 }
 
+bool rdb_payload_has_field_deadlines(struct kv_slice payload)
+{
+    uint8_t code = payload.size == 0 ? CODE_STRING : payload.data[0];
+    return code == CODE_VALKEY_HASH_DEADLINES || code == CODE_HASH_DEADLINES || code == CODE_HASH_LISTPACK_DEADLINES;
+}
+
 /* NaN if it is no number. */
 static double score_parse(struct kv_slice text)
 {

@@ -250,6 +250,8 @@ static void group_write(struct rdb_writer *w, const struct rdb_item *group)
 
 /* ---- keys ---- */
 
+#define REDIS_FIELD_MS_MAX ((UINT64_C(1) << 46) - 1) /* in the year 4199; Redis takes no later deadline */
+
 static void key_write(struct rdb_writer *w, const struct rdb_item *key)
 {
     static const uint8_t codes[] = {[RDB_STRING] = CODE_STRING, [RDB_LIST] = CODE_LIST, [RDB_SET] = CODE_SET,
@@ -264,8 +266,13 @@ static void key_write(struct rdb_writer *w, const struct rdb_item *key)
         kv_buf_append_u8(w->out, CODE_DEADLINE_MS);
         put_le64(w->out, key->time_ms);
     }
-    kv_buf_append_u8(w->out, codes[key->type]);
+    w->has_field_deadlines = key->type == RDB_HASH && key->has_field_deadlines;
+    assert(!w->has_field_deadlines || w->dialect != RDB_REDIS_7_0);
+    uint8_t timed_code = w->dialect == RDB_VALKEY_9 ? CODE_VALKEY_HASH_DEADLINES : CODE_HASH_DEADLINES;
+    kv_buf_append_u8(w->out, w->has_field_deadlines ? timed_code : codes[key->type]);
     if (!w->is_payload) put_string(w->out, key->name);
+    /* Redis adds each field's number to this one, less 1. */
+    if (w->has_field_deadlines && w->dialect == RDB_REDIS_7_4) put_le64(w->out, 1);
     if (key->type != RDB_STRING) count_begin(w);
 }
 
@@ -273,8 +280,12 @@ static void element_write(struct rdb_writer *w, const struct rdb_item *element)
 {
     uint64_t bits = 0;
     memcpy(&bits, &element->score, sizeof bits);
+    if (w->has_field_deadlines && w->dialect == RDB_REDIS_7_4)
+        put_length(w->out, element->time_ms < REDIS_FIELD_MS_MAX ? element->time_ms : REDIS_FIELD_MS_MAX);
     put_string(w->out, element->name);
     if (w->type == RDB_HASH) put_string(w->out, element->value);
+    if (w->has_field_deadlines && w->dialect == RDB_VALKEY_9)
+        put_le64(w->out, element->time_ms == 0 ? UINT64_MAX : element->time_ms);
     if (w->type == RDB_ZSET) put_le64(w->out, bits);
     w->count++;
     w->is_empty = false;
@@ -306,15 +317,20 @@ void rdb_writer_free(struct rdb_writer *w)
     for (size_t i = 0; i < sizeof buffers / sizeof buffers[0]; i++) kv_buf_free(buffers[i]);
 }
 
-void rdb_write_payload_end(struct kv_buf *out)
+static const uint8_t versions[] = {[RDB_REDIS_7_0] = FORMAT_VERSION_WRITTEN,
+                                   [RDB_REDIS_7_4] = FORMAT_VERSION_FIELDS,
+                                   [RDB_VALKEY_9] = FORMAT_VERSION_VALKEY};
+
+void rdb_write_payload_end(struct kv_buf *out, enum rdb_dialect dialect)
 {
-    kv_buf_append(out, (const uint8_t[]){FORMAT_VERSION_WRITTEN, 0}, 2);
+    kv_buf_append(out, (const uint8_t[]){versions[dialect], 0}, 2);
     put_le64(out, rdb_checksum(0, kv_buf_slice(out)));
 }
 
-void rdb_write_file_begin(struct kv_buf *out)
+void rdb_write_file_begin(struct kv_buf *out, enum rdb_dialect dialect)
 {
-    kv_buf_printf(out, "REDIS%04d", FORMAT_VERSION_WRITTEN);
+    if (dialect == RDB_VALKEY_9) kv_buf_printf(out, "VALKEY%03d", versions[dialect]);
+    else kv_buf_printf(out, "REDIS%04d", versions[dialect]);
 }
 
 void rdb_write_database(struct kv_buf *out, uint32_t number)

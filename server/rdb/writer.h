@@ -3,17 +3,25 @@
 #include "client/base/buf.h"
 #include "server/rdb/rdb.h"
 
-/* Turns items (rdb.h) into format version 10, which Redis 7.0 and all later servers load. It does not compress, so the
- * same items always give the same bytes. A lack of memory sets out->failed.
+/* Redis and Valkey each have their own format for field deadlines, and refuse the other's. */
+enum rdb_dialect {
+    RDB_REDIS_7_0, /* version 10, which all later servers load too; it has no field deadlines */
+    RDB_REDIS_7_4,
+    RDB_VALKEY_9
+};
+
+/* Turns items (rdb.h) into bytes. It does not compress, so the same items always give the same bytes. A lack of memory
+ * sets out->failed.
  *
  *     payload   the items of one key with `is_payload`, then rdb_write_payload_end()
  *     file      rdb_write_file_begin(); rdb_write_database() before its keys; rdb_write_file_end()
  *
  * Members must be distinct, and the ids of entries must ascend. A stream may have been read while it changed: pending
  * entries may come in any order within their group, twice, or without their consumer, and counters that lag are
- * raised. Those of one group are held in memory. Field deadlines are not written. */
+ * raised. Those of one group are held in memory. */
 struct rdb_writer {
     struct kv_buf *out;
+    enum rdb_dialect dialect;
     bool is_payload; /* RDB_KEY writes neither name nor deadline */
     /* A count precedes its elements and is filled in later. A caller that takes bytes off the front of `out` in the
      * middle of a key adds them to `taken`, and must be able to overwrite them. `offset` counts as `taken` does. */
@@ -24,6 +32,7 @@ struct rdb_writer {
     enum rdb_type type; /* of the last RDB_KEY */
 
     /* private */
+    bool has_field_deadlines;
     uint64_t count, count_offset;
     struct rdb_stream_writer {
         uint64_t length, added, node_entries, node_elements, node_pairs;
@@ -36,8 +45,8 @@ struct rdb_writer {
 void rdb_write(struct rdb_writer *w, const struct rdb_item *item);
 void rdb_writer_free(struct rdb_writer *w); /* not `out` */
 
-void rdb_write_payload_end(struct kv_buf *out); /* which holds the payload and nothing else */
-void rdb_write_file_begin(struct kv_buf *out);
+void rdb_write_payload_end(struct kv_buf *out, enum rdb_dialect dialect); /* which holds the payload and nothing else */
+void rdb_write_file_begin(struct kv_buf *out, enum rdb_dialect dialect);  /* always the same number of bytes */
 void rdb_write_database(struct kv_buf *out, uint32_t number);
 /* `checksum` is rdb_checksum() of the file's bytes before those in `out`. */
 void rdb_write_file_end(struct kv_buf *out, uint64_t checksum);

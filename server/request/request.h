@@ -81,7 +81,7 @@ struct request {
         uint16_t read, write;
     } denied;
     union {
-        uint64_t scan_wall_ms; /* KVSCAN, KVCOUNT: the time of the first attempt here; 0: none yet */
+        uint64_t scan_wall_ms; /* of a read that may wait for the clock: its first attempt here; 0: none yet */
         uint64_t connected_ns; /* with body.led_only: when its connection was opened */
     };
     struct { /* of a client's request (gateway/traffic.h); its arguments may be gone when it ends */

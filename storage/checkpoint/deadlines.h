@@ -9,7 +9,7 @@ enum { DEADLINE_KEY_BYTES = 1 + 8 + 8, DEADLINE_RUN_ENTRIES_MAX = 32 };
 
 struct deadline {
     uint64_t remove_ms;
-    bool is_key; /* else a placeholder */
+    bool is_key; /* else a placeholder, or fields of a hash */
     struct kv_slice key;
 };
 

@@ -3,6 +3,8 @@
 #include "client/base/endian.h"
 
 enum { VALUE_BYTES = 1 + 1 + 8, ELEMENT_BYTES = 2 + 4 };
+/* In place of the type, so that a release without field deadlines refuses the record. */
+enum { TYPE_HASH_WITH_DEADLINES = 0x80 | VALUE_HASH };
 
 size_t backup_record_begin(struct kv_buf *out, enum backup_kind kind, struct kv_slice key)
 {
@@ -25,6 +27,7 @@ void backup_record_end(struct kv_buf *out, size_t start)
 void backup_put_value(struct kv_buf *out, struct kv_slice key, const struct value *v)
 {
     uint8_t fields[VALUE_BYTES] = {(uint8_t)v->type, v->flags};
+    if (value_has_field_deadlines(v)) fields[0] = TYPE_HASH_WITH_DEADLINES;
     le64_put(fields + 2, v->expire_ms);
     size_t start = backup_record_begin(out, BACKUP_VALUE, key);
     kv_buf_append(out, fields, sizeof fields);
@@ -109,5 +112,7 @@ bool backup_value_read(struct kv_slice body, struct value *out)
     const uint8_t *fields = take(&body, VALUE_BYTES).data;
     *out = (struct value){
         .type = (enum value_type)fields[0], .flags = fields[1], .expire_ms = le64_get(fields + 2), .payload = body};
+    if (fields[0] == TYPE_HASH_WITH_DEADLINES) out->type = VALUE_HASH;
+    if (value_has_field_deadlines(out) != (fields[0] == TYPE_HASH_WITH_DEADLINES)) return false;
     return value_type_name(out->type) != NULL && (out->flags & VALUE_FLAG_PLACEHOLDER) == 0;
 }

@@ -89,7 +89,8 @@ static struct kv_slice value_encode(struct kv_slice key, struct kv_slice plain, 
     if (value_type_name(v.type) == NULL || v.long_key.size != le16_get(plain.data + 6)) return plain;
     uint8_t *row = kv_buf_reserve(memory, STORED_ROW_PREFIX_BYTES + v.long_key.size + v.payload.size);
     if (row == NULL) return plain;
-    bool is_large = v.payload.size >= STORED_ROW_LARGE_BYTES;
+    /* The key index and readers of headers need a trailer as it is. */
+    bool is_large = v.payload.size >= STORED_ROW_LARGE_BYTES && !value_has_field_deadlines(&v);
     memcpy(row, plain.data, ROW_CHECKSUM_BYTES);
     uint8_t *at = row + ROW_CHECKSUM_BYTES;
     *at++ = (uint8_t)(FORM_SHORT | v.type | (v.flags != 0 ? FORM_FLAGS : 0) | (v.expire_ms != 0 ? FORM_DEADLINE : 0) |

@@ -73,6 +73,20 @@ void value_peek(struct kv_slice row, struct value *out)
     };
 }
 
+struct value_trailer value_trailer_read(struct kv_slice tail)
+{
+    if (tail.size < VALUE_TRAILER_BYTES) return (struct value_trailer){0};
+    const uint8_t *at = tail.data + tail.size - VALUE_TRAILER_BYTES;
+    return (struct value_trailer){le64_get(at), le64_get(at + 8), le64_get(at + 16)};
+}
+
+void value_trailer_write(struct value_trailer trailer, uint8_t to[VALUE_TRAILER_BYTES])
+{
+    le64_put(to, trailer.first_ms);
+    le64_put(to + 8, trailer.hidden_ms);
+    le64_put(to + 16, trailer.own_ms);
+}
+
 const char *value_type_name(enum value_type type)
 {
     switch (type) {

@@ -28,6 +28,8 @@ enum {
     VALUE_FLAGS_OF_PIECES = VALUE_FLAG_PIECES | VALUE_FLAG_JOINED,
 };
 
+enum { VALUE_FLAG_FIELD_DEADLINES = 2 }; /* of a hash: its payload ends with a trailer */
+
 struct value {
     enum value_type type;
     uint8_t flags;
@@ -62,6 +64,35 @@ static inline bool value_is_string_head(const struct value *v)
 static inline bool value_may_have_elements(const struct value *v)
 {
     return v->type != VALUE_STRING || value_has_pieces(v);
+}
+
+/* A hash ends with its last field. So if all its fields have deadlines, and the key has none before the latest of them,
+ * that is its `expire_ms`. The trailer, three u64, has what else must be known without reading any field. */
+enum { VALUE_TRAILER_BYTES = 24 };
+struct value_trailer {
+    uint64_t first_ms;  /* the earliest deadline of a field; 0: none */
+    uint64_t hidden_ms; /* fields are due up to this time, whatever the partition's clock says */
+    uint64_t own_ms;    /* the key's own deadline */
+};
+/* `tail` ends where the payload of a hash with field deadlines does. */
+struct value_trailer value_trailer_read(struct kv_slice tail);
+void value_trailer_write(struct value_trailer trailer, uint8_t to[VALUE_TRAILER_BYTES]);
+
+static inline bool value_has_field_deadlines(const struct value *v)
+{
+    return (v->flags & VALUE_FLAG_FIELD_DEADLINES) != 0 && v->type == VALUE_HASH;
+}
+
+/* As TTL shows it; 0: none. */
+static inline uint64_t value_own_expire_ms(const struct value *v)
+{
+    return value_has_field_deadlines(v) ? value_trailer_read(v->payload).own_ms : v->expire_ms;
+}
+
+/* Whether it is a hash with a field whose deadline is not after `clock_ms`. */
+static inline bool value_has_due_fields(const struct value *v, uint64_t clock_ms)
+{
+    return value_has_field_deadlines(v) && value_trailer_read(v->payload).first_ms <= clock_ms;
 }
 
 static inline struct kv_slice value_user_key(enum kv_key_kind kind, struct kv_slice encoded, const struct value *v)

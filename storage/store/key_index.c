@@ -7,7 +7,7 @@
 
 /* Invariants, at every commit, for the keys below the watermark:
  * (1) A block's tally is that of the rows from its key up to the next block's. The first block has the empty key.
- * (2) There is a deadline for exactly those rows that have a removal time.
+ * (2) There is a deadline for exactly those times that the summaries of the rows have.
  * An index with a damaged block or run loses its watermark, and is built again. */
 enum {
     TAG_BLOCK = 'b',
@@ -22,9 +22,11 @@ struct row_summary row_summary(struct kv_slice key, struct kv_slice value)
     struct value v;
     size_t plain_bytes = stored_row_peek(value, &v);
     bool is_key = (v.flags & VALUE_FLAG_PLACEHOLDER) == 0;
+    uint64_t fields_ms = value_has_field_deadlines(&v) ? value_trailer_read(value).first_ms : 0;
     return (struct row_summary){
         .tally = {.keys = is_key, .expiring = is_key && v.expire_ms != 0, .bytes = key.size + plain_bytes},
-        .remove_ms = is_key ? v.expire_ms : v.expire_ms + STORE_PLACEHOLDER_MS};
+        .remove_ms = is_key ? v.expire_ms : v.expire_ms + STORE_PLACEHOLDER_MS,
+        .fields_ms = v.expire_ms == 0 || fields_ms < v.expire_ms ? fields_ms : 0};
 }
 
 void tally_add(struct store_tally *to, const struct store_tally *t, int64_t times)
@@ -217,6 +219,11 @@ static enum kv_err block_enter(struct indexer *x, struct kv_slice key)
     return x->has_block ? KV_OK : err;
 }
 
+static enum kv_err deadline_put(struct indexer *x, struct deadline d, bool removes)
+{
+    return d.remove_ms == 0 ? KV_OK : deadline_change(x->c, &d, removes, x->is_compact);
+}
+
 /* A row of the current block has changed. */
 static enum kv_err account(struct indexer *x, struct kv_slice key, const struct row_summary *before,
                            const struct row_summary *after)
@@ -226,10 +233,13 @@ static enum kv_err account(struct indexer *x, struct kv_slice key, const struct 
     tally_add(&x->tally, &before->tally, -1);
     tally_add(&x->tally, &after->tally, 1);
     x->is_dirty |= memcmp(&before->tally, &after->tally, sizeof after->tally) != 0;
-    if (before->remove_ms == after->remove_ms && before->tally.keys == after->tally.keys) return KV_OK;
-    struct deadline old = summary_deadline(key, before), new = summary_deadline(key, after);
-    if (old.remove_ms != 0) err = deadline_change(x->c, &old, true, x->is_compact);
-    if (err == KV_OK && new.remove_ms != 0) err = deadline_change(x->c, &new, false, x->is_compact);
+    bool key_moves = before->remove_ms != after->remove_ms || before->tally.keys != after->tally.keys;
+    bool fields_move = before->fields_ms != after->fields_ms;
+    /* Removals come first, since one deadline may take the time of the other. */
+    if (key_moves) err = deadline_put(x, summary_deadline(key, before), true);
+    if (err == KV_OK && fields_move) err = deadline_put(x, summary_fields_deadline(key, before), true);
+    if (err == KV_OK && key_moves) err = deadline_put(x, summary_deadline(key, after), false);
+    if (err == KV_OK && fields_move) err = deadline_put(x, summary_fields_deadline(key, after), false);
     return err == KV_CONDITION ? indexer_discard(x) : err;
 }
 

@@ -8,13 +8,15 @@
  * knows no groups, so splits, merges and snapshots need not carry it. Layout: docs/reference/storage-formats.md.
  *
  *   blocks      the key space is cut into runs of at most INDEX_BLOCK_KEYS keys, each with its tally
- *   deadlines   each key with a TTL, in order of the time at which it may be removed (deadlines.h)
+ *   deadlines   each key with a TTL, in order of the time at which it may be removed (deadlines.h); and each hash at
+ *               the earliest deadline of its fields, unless the key ends by then
  *   watermark   an index is built in key order, and covers the keys below this one */
 enum { INDEX_BLOCK_KEYS = 1024 };
 
 struct row_summary {          /* what the index knows of one row; zero: there is no row */
     struct store_tally tally; /* a WATCH placeholder has bytes, but is no key */
     uint64_t remove_ms;       /* 0: never */
+    uint64_t fields_ms;       /* before that, some fields may be removed; 0: never */
 };
 struct row_summary row_summary(struct kv_slice key, struct kv_slice value); /* plain or stored */
 void tally_add(struct store_tally *to, const struct store_tally *t, int64_t times);
@@ -22,6 +24,11 @@ void tally_add(struct store_tally *to, const struct store_tally *t, int64_t time
 static inline struct deadline summary_deadline(struct kv_slice key, const struct row_summary *summary)
 {
     return (struct deadline){.remove_ms = summary->remove_ms, .is_key = summary->tally.keys != 0, .key = key};
+}
+
+static inline struct deadline summary_fields_deadline(struct kv_slice key, const struct row_summary *summary)
+{
+    return (struct deadline){.remove_ms = summary->fields_ms, .key = key};
 }
 
 /* Reading, in a view. */

@@ -16,16 +16,20 @@ static void note(uint64_t *floor_ms, uint64_t remove_ms)
     if (remove_ms < *floor_ms) *floor_ms = remove_ms;
 }
 
+static bool deadline_add(struct store *s, struct deadline deadline)
+{
+    struct deadline_row d;
+    note(&s->expiry.floor_ms, deadline.remove_ms);
+    note(&s->expiry.next_floor_ms, deadline.remove_ms);
+    deadline_row_make(&d, &deadline);
+    return memtable_put(s->active, &d.row);
+}
+
 bool expiry_applied(struct store *s, const struct store_row *row)
 {
     struct row_summary summary = row_summary(row->key, row->value);
-    struct deadline_row d;
-    if (summary.remove_ms == 0) return true;
-    note(&s->expiry.floor_ms, summary.remove_ms);
-    note(&s->expiry.next_floor_ms, summary.remove_ms);
-    struct deadline deadline = summary_deadline(row->key, &summary);
-    deadline_row_make(&d, &deadline);
-    return memtable_put(s->active, &d.row);
+    return (summary.remove_ms == 0 || deadline_add(s, summary_deadline(row->key, &summary))) &&
+           (summary.fields_ms == 0 || deadline_add(s, summary_fields_deadline(row->key, &summary)));
 }
 
 void expiry_forget(struct store *s)
@@ -37,7 +41,9 @@ static bool is_current(const struct store *s, const struct deadline *d)
 {
     struct kv_slice value;
     enum memtable_found found = store_tables_get(s, STORE_DATA, d->key, kv_slice(NULL, 0), &value);
-    return found == MEMTABLE_VALUE ? row_summary(d->key, value).remove_ms == d->remove_ms : found == MEMTABLE_NOTHING;
+    if (found != MEMTABLE_VALUE) return found == MEMTABLE_NOTHING;
+    struct row_summary summary = row_summary(d->key, value);
+    return summary.remove_ms == d->remove_ms || summary.fields_ms == d->remove_ms;
 }
 
 /* Returns false if the pass has reached its end. */

@@ -73,7 +73,8 @@ static bool row_copy(struct kv_arena *a, struct store_row *r)
 }
 
 /* Cuts off the payload, or all of a damaged row. A long payload may be on disk, so its row's checksum is not verified.
- * A stored row that is long and has a checksum of its header comes here without its payload. */
+ * A stored row that is long and has a checksum of its header comes here without its payload. A hash with field
+ * deadlines stays whole, for its trailer. */
 static struct kv_slice header_checked(struct kv_slice key, struct kv_slice row)
 {
     enum { VERIFIED_BYTES_MAX = 512 };
@@ -81,7 +82,7 @@ static struct kv_slice header_checked(struct kv_slice key, struct kv_slice row)
     value_peek(row, &v);
     bool is_intact =
         v.payload.size <= VERIFIED_BYTES_MAX ? value_read(key, row, &v) == KV_OK : value_type_name(v.type) != NULL;
-    return kv_slice(row.data, is_intact ? value_payload_offset(row) : 0);
+    return kv_slice(row.data, !is_intact ? 0 : value_has_field_deadlines(&v) ? row.size : value_payload_offset(row));
 }
 
 /* On the loop */

@@ -13,6 +13,7 @@ from resp_lib import command as encode
 PATIENCE_SECONDS = 20  # for what is sent a moment after a write
 LARGE = b"large"  # begins the names of sets that are only counted
 STREAM_DUMPS = (b"\x0f", b"\x13", b"\x15")
+TIMED_HASH_DUMP = b"\x16"
 
 
 def eventually(oracle, difference):
@@ -30,12 +31,23 @@ def values(connection, keys):
     return dict(zip(keys, zip(replies[::2], replies[1::2])))
 
 
+def timed_fields(connection, key):
+    """A generated deadline is either in the year 2100, or a multiple of 10^8 s from when it was set."""
+    names = sorted(connection.ask("HKEYS", key))
+    fields = ["FIELDS", len(names), *names]
+    found, deadlines, left = connection.pipeline([["HMGET", key, *names], ["HEXPIRETIME", key, *fields],
+                                                  ["HTTL", key, *fields]])
+    return names, found, [at if at < 0 or at >= 4102444800 else round(ttl, -7) for at, ttl in zip(deadlines, left)]
+
+
 def rows(connection):
     """All values, in a form that does not depend on when they were written."""
     found = {}
     for key, (dump, deadline_ms) in values(connection, connection.ask("KEYS", "*")).items():
         if isinstance(dump, bytes) and dump.startswith(STREAM_DUMPS):
             dump = connection.pipeline([["XRANGE", key, "-", "+"], ["XINFO", "GROUPS", key]])
+        if isinstance(dump, bytes) and dump.startswith(TIMED_HASH_DUMP):
+            dump = timed_fields(connection, key)
         found[key] = dump, deadline_ms
     return found
 

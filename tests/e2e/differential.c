@@ -304,6 +304,18 @@ static bool same_but_masked(struct kv_slice a, struct kv_slice b, const char *ma
     return b.size == 0;
 }
 
+static bool same_but_near(struct kv_slice a, struct kv_slice b, int64_t tolerance)
+{
+    struct resp_value left, right;
+    while (resp_next(&a, SIZE_MAX, &left) == KV_OK) {
+        if (resp_next(&b, SIZE_MAX, &right) != KV_OK || left.type != right.type) return false;
+        bool is_near = left.type == RESP_INTEGER && left.number > 0 && right.number > 0 &&
+                       llabs(left.number - right.number) <= tolerance;
+        if (!is_near && (left.number != right.number || !kv_slice_eq(left.text, right.text))) return false;
+    }
+    return b.size == 0;
+}
+
 static bool excused(const struct exception *x, struct kv_slice redis, struct kv_slice kvd)
 {
     struct resp_value a, b;
@@ -317,9 +329,7 @@ static bool excused(const struct exception *x, struct kv_slice redis, struct kv_
     case MODE_SHAPE: return a.type == b.type && a.is_null == b.is_null;
     case MODE_SET: return same_set(redis, kvd);
     case MODE_MASK: return same_but_masked(redis, kvd, x->mask);
-    case MODE_NEAR:
-        return a.type == RESP_INTEGER && b.type == RESP_INTEGER && a.number > 0 && b.number > 0 &&
-               llabs(a.number - b.number) <= x->tolerance;
+    case MODE_NEAR: return same_but_near(redis, kvd, x->tolerance);
     }
     return false;
 }

@@ -190,6 +190,8 @@ APPLIED = f"""
     SADD $t e; SDIFFSTORE $n $t $n; SINTERSTORE $n $t $t; SMOVE $t $n a; SPOP $t 2; SREM $t a; SUNIONSTORE $n $t
     HDEL $h a; HINCRBY $h a 2; HINCRBYFLOAT $h a 0.5; HMSET $h c 3; HSET $h a 3; HSETNX $h c 3; HGETDEL $h FIELDS 2 a z
     HSETEX $h FNX FIELDS 1 c 3; HGETEX $h PXAT 1 FIELDS 1 a; HEXPIREAT $h 1 FIELDS 1 a
+    HEXPIRE $h 900 FIELDS 1 a; HPEXPIRE $h 900000 NX FIELDS 2 a z; HPEXPIREAT $h {FAR} FIELDS 1 a, HINCRBY $h a 1
+    HSETEX $h EX 900 FIELDS 2 c 3 d 4, HPERSIST $h FIELDS 1 c, HINCRBYFLOAT $h d 0.5, MOVE $h 1
     BZMPOP 0 1 $z MAX COUNT 2; BZPOPMAX $z 0; BZPOPMIN $z 0; ZADD $z GT 0 a 9 b; ZDIFFSTORE $n 1 $z; ZINCRBY $z 2 a
     ZINTERSTORE $n 2 $z $t; ZMPOP 1 $z MIN COUNT 3; ZPOPMAX $z 9; ZPOPMIN $z; ZRANGESTORE $n $z 1 2; ZREM $z a
     ZREMRANGEBYLEX $z - +; ZREMRANGEBYRANK $z 0 1; ZREMRANGEBYSCORE $z 2 3; ZUNIONSTORE $n 2 $z $t
@@ -206,8 +208,7 @@ APPLIED = f"""
     ?XADD $x DELREF MINID 5 7 f v; ?XADD $x ACKED MAXLEN 5 7 f v; ?XADD $x IDMP p i * f v
     FUNCTION FLUSH"""
 UNSUPPORTED = f"""
-    SWAPDB 4 5; HEXPIRE $h 900 FIELDS 1 a; HPEXPIRE $h 900000 FIELDS 1 a; HPEXPIREAT $h {FAR} FIELDS 1 a
-    HSETEX $h EX 900 FIELDS 1 c 3, HPERSIST $h FIELDS 1 c
+    SWAPDB 4 5
     ARSET $n 0 a, ARMSET $n 1 b 2 c, ARDEL $n 0, ARDELRANGE $n 1 1, ARSEEK $n 5, ARINSERT $n d
     ARRING $n 3 a, RENAME $n $s; VADD $n VALUES 1 1 e, VSETATTR $n e {{}}, VREM $n e
     ?ZUNIONSTORE $n 1 $z AGGREGATE COUNT; ?GEOSEARCHSTORE $n $g BYPOLYGON 3 0 0 3 0 1 3"""
@@ -258,11 +259,6 @@ def every_write():
     assert all(any(name in line for line in said) for name in names), (names, said)
     listed = [row for command in s.call("COMMAND") for row in [command, *command[9]]]
     assert not {row[0].decode().lower() for row in listed if b"write" in row[2]} - used
-
-    if s.knows("HPEXPIREAT"):  # a snapshot with field deadlines
-        m.stop()
-        Migrator(s.url, "--restart").ends(4, "field deadlines")
-        Migrator(s.url, "--restart", "--skip-unsupported").has(s.call)
 
 
 def transactions():

@@ -55,7 +55,6 @@ expect "XREAD +" "events 5-1 f v" "$(cat "$T/read")"
 
 refused "does not support eviction" CONFIG SET maxmemory-policy allkeys-lru
 refused "does not support eviction" CONFIG SET maxmemory 1gb
-refused "does not support hash field deadlines" HEXPIRE h 10 FIELDS 1 f
 refused "does not support functions" FUNCTION LIST
 refused "does not support modules" MODULE LOAD x
 

@@ -221,8 +221,6 @@ def obstacles(program):
         if server.knows("HPEXPIREAT"):
             for key in ("fields", "more fields"):
                 x("HPEXPIREAT", key, FAR, "FIELDS", 1, "f")
-                refused(kvd, "deadlines", "RESTORE", "k", 0, x("DUMP", key))
-            want["field_deadlines"] = 2
         if server.knows("VADD"):
             x("VADD", "vectors", "VALUES", 2, 1, 1, "e")
             refused(kvd, "module", "RESTORE", "k", 0, x("DUMP", "vectors"))
@@ -241,6 +239,8 @@ def obstacles(program):
         assert summary["unsupported"] == want and summary["warnings"] == {"deleted_pending": 1}, summary
         assert sorted(kvd("KEYS", "*")) == [b"fields", b"jobs", b"kept", b"more fields"]
         assert kvd("HLEN", "more fields") == 2 and kvd("XPENDING", "jobs", "g")[0] == 1
+        for key in ("fields", "more fields"):
+            assert kvd("HPEXPIRETIME", key, "FIELDS", 1, "f") == [FAR if server.knows("HPEXPIREAT") else -1]
         kvd("MSET", "late", "stays", "large", "stays")
         ctl("import", server.path, "--skip-unsupported")
         assert kvd("MGET", "late", "large") == [b"stays", b"stays"]

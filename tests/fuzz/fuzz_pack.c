@@ -61,6 +61,24 @@ static void make_stream(struct model *m, struct kv_slice user_key, bool is_seale
     if (overlay_apply(&m->rows, &op) == NULL) abort();
 }
 
+/* Appends a trailer with the earliest deadline that the pack claims, which a fuzzer would seldom guess. */
+static void add_deadlines(struct value *head)
+{
+    static uint8_t bytes[PAYLOAD_BYTES_MAX + VALUE_TRAILER_BYTES];
+    struct kv_wire_cursor from = kv_wire_cursor(head->payload);
+    struct value_trailer trailer = {.first_ms = UINT64_MAX};
+    (void)kv_varint_get(&from);
+    for (uint64_t left = kv_varint_get(&from); left > 0 && !from.failed; left--) {
+        (void)kv_varint_get(&from);
+        uint64_t ms = kv_varint_get(&from);
+        if (ms < trailer.first_ms) trailer.first_ms = ms;
+    }
+    memcpy(bytes, head->payload.data, head->payload.size);
+    value_trailer_write(trailer, bytes + head->payload.size);
+    head->flags |= VALUE_FLAG_FIELD_DEADLINES;
+    head->payload = kv_slice(bytes, head->payload.size + VALUE_TRAILER_BYTES);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size < 1 + SEED_BYTES || size > PAYLOAD_BYTES_MAX) return 0;
@@ -68,6 +86,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size_t kind = data[0] % (sizeof kinds / sizeof kinds[0]);
     struct value head = {.type = kinds[kind].type, .flags = COLLECTION_FLAG_PACKED};
     head.payload = kv_slice(data + 1, size - 1 - SEED_BYTES);
+    if (head.type == VALUE_HASH && data[0] >= 128) add_deadlines(&head);
     struct grammar g = {.random = le64_get(data + size - SEED_BYTES), .keys = keys, .accepts = runs_in_model};
     g.key_count = 1 + grammar_below(&g, 2);
     g.family = kinds[kind].family;

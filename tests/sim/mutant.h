@@ -69,6 +69,7 @@
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
     X(pack_hides_own_writes, "a command does not see what it has put into a pack")                                     \
+    X(due_fields_show, "a field stays visible from its deadline until it is removed")                                  \
     X(spill_drops_first, "a pack spills all its elements but the first")                                               \
     X(stream_row_overtakes_block, "the open block of a stream stays open below an entry with a row of its own")        \
     X(element_unlimited, "a command stores an element that is over its limit")                                         \

@@ -45,6 +45,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     news_during_attempt_lost | poll_resent_unlogged) echo sim/test_blocking ;;
     reply_overflow_sticks | element_unlimited) echo sim/test_refusals ;;
     pack_hides_own_writes | stream_row_overtakes_block) echo sim/test_packing ;;
+    due_fields_show) echo sim/test_field_deadlines ;;
     work_limit_hides_rows) echo server/commands/test_exec_outcomes ;;
     credit_across_truncation) echo raft/test_steps ;;
     split_leaves_rows) echo storage/store/test_birth ;;

@@ -4,6 +4,9 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "client/base/hash.h"
+#include "client/base/map.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/stream.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/pieces.h"
@@ -16,6 +19,8 @@ enum { WORD_BYTES = 8, GROUP_PENDING_WORD = 4, GROUP_CONSUMERS_WORD = 5, SHOWN_B
 #define ROW_KINDS(X)                                                                                                   \
     X(POSITION, "list")                                                                                                \
     X(MEMBER, "member")                                                                                                \
+    X(DUE, "due")                                                                                                      \
+    X(DEADLINE, "deadline")                                                                                            \
     X(SCORE, "score")                                                                                                  \
     X(ENTRY, "entry")                                                                                                  \
     X(GROUP, "group")                                                                                                  \
@@ -42,6 +47,12 @@ struct row_check_head {
     struct rank_check tree;
     struct stream_id first_id, last_id; /* as the head of a stream has them */
     struct kv_buf spans;                /* the first and last id of each row of entries, and of the open block */
+    struct {
+        uint64_t first_ms, last_ms; /* as the head has them */
+        uint64_t found_first_ms, found_last_ms;
+        uint64_t balance;             /* of the hashes of both kinds of rows, which must cancel out */
+        struct kv_buf timed, members; /* hashes of their subkeys */
+    } fields;
 };
 
 #define VIOLATION(c, ...) ((c)->why[0] == '\0' ? (void)snprintf((c)->why, sizeof(c)->why, __VA_ARGS__) : (void)0)
@@ -131,6 +142,12 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
         return;
     }
     h->expected[v->type == VALUE_LIST ? ROW_POSITION : v->type == VALUE_STREAM ? ROW_ENTRY : ROW_MEMBER] = head.count;
+    if (value_has_field_deadlines(v)) {
+        if (!fields_head_is_sound(v)) VIOLATION(c, "the deadlines in the head of %s disagree", h->name);
+        h->expected[ROW_DUE] = h->expected[ROW_DEADLINE] = head.timed_count;
+        h->fields.first_ms = head.trailer.first_ms;
+        h->fields.last_ms = head.last_ms;
+    }
     if (v->type == VALUE_ZSET) h->expected[ROW_SCORE] = head.count;
     if (v->type == VALUE_STREAM) h->expected[ROW_GROUP] = head.group_count;
     else if (head.count == 0) VIOLATION(c, "%s is empty", h->name);
@@ -146,10 +163,38 @@ static enum row_kind kind_of(struct kv_slice tail)
     uint8_t tag = tail.data[0], part = tail.size > 1 + WORD_BYTES ? tail.data[1 + WORD_BYTES] : 0;
     if (tag == 'G')
         return part == 'c' ? ROW_CONSUMER : part == 'p' ? ROW_PENDING : part == 'o' ? ROW_OWNED : ROW_UNKNOWN;
-    static const char tags[] = {[ROW_POSITION] = 'l', [ROW_MEMBER] = 'm', [ROW_SCORE] = 's',
-                                [ROW_ENTRY] = 'e',    [ROW_GROUP] = 'g',  [ROW_PIECE] = 'p'};
+    static const char tags[] = {[ROW_POSITION] = 'l', [ROW_MEMBER] = 'm', [ROW_SCORE] = 's', [ROW_ENTRY] = 'e',
+                                [ROW_GROUP] = 'g',    [ROW_PIECE] = 'p',  [ROW_DUE] = 'd',   [ROW_DEADLINE] = 'f'};
     const char *found = memchr(tags, tag, sizeof tags);
     return found == NULL ? ROW_UNKNOWN : (enum row_kind)(found - tags);
+}
+
+static void add_of_field(struct row_check_head *h, enum row_kind kind, struct kv_slice tail, struct kv_slice payload)
+{
+    size_t name_at = kind == ROW_DUE ? 1 + WORD_BYTES : 1 + sizeof(uint32_t);
+    uint64_t name = kv_hash64(kv_slice(tail.data + name_at, tail.size - name_at), 0);
+    if (kind != ROW_DUE) kv_buf_append(kind == ROW_MEMBER ? &h->fields.members : &h->fields.timed, &name, sizeof name);
+    if (kind == ROW_MEMBER) return;
+    uint64_t ms = kind == ROW_DUE ? be64_get(tail.data + 1) : le64_get(payload.data + payload.size - WORD_BYTES);
+    h->fields.balance ^= kv_hash64(kv_slice(&ms, sizeof ms), name);
+    if (h->fields.found_first_ms == 0 || ms < h->fields.found_first_ms) h->fields.found_first_ms = ms;
+    if (ms > h->fields.found_last_ms) h->fields.found_last_ms = ms;
+}
+
+static void check_fields(struct row_check *c, struct row_check_head *h)
+{
+    struct kv_map members = {0};
+    for (size_t at = 0; at < h->fields.members.size; at += WORD_BYTES)
+        (void)kv_map_put(&members, le64_get(h->fields.members.data + at), h);
+    for (size_t at = 0; at < h->fields.timed.size; at += WORD_BYTES)
+        if (kv_map_get(&members, le64_get(h->fields.timed.data + at)) == NULL)
+            VIOLATION(c, "%s has a deadline without a field", h->name);
+    if (h->fields.balance != 0) VIOLATION(c, "the two rows of a deadline of %s disagree", h->name);
+    if (h->fields.first_ms != h->fields.found_first_ms || h->fields.last_ms != h->fields.found_last_ms)
+        VIOLATION(c, "the head of %s has a wrong first or last deadline", h->name);
+    kv_map_free(&members);
+    kv_buf_free(&h->fields.members);
+    kv_buf_free(&h->fields.timed);
 }
 
 static void add_element(struct row_check *c, struct row_check_head *h, struct kv_slice tail, struct kv_slice payload)
@@ -166,6 +211,8 @@ static void add_element(struct row_check *c, struct row_check_head *h, struct kv
         kv_buf_append(&h->spans, &(struct span){id, id, false}, sizeof(struct span));
     }
     h->found[kind]++;
+    if (value_has_field_deadlines(&h->head) && (kind == ROW_MEMBER || kind == ROW_DUE || kind == ROW_DEADLINE))
+        add_of_field(h, kind, tail, payload);
     if (kind == ROW_PIECE) return; /* a backup holds no pieces, so the limit of elements does not apply */
     if (h->key_bytes + ROW_CHECKSUM_BYTES + payload.size > server_limits.element_bytes)
         VIOLATION(c, "%s has a %s row of %zu bytes, over the limit", h->name, row_kind_names[kind], payload.size);
@@ -284,6 +331,7 @@ bool row_check_end(struct row_check *c)
     for (uint32_t i = 0; i < c->head_count; i++) {
         struct row_check_head *h = &c->heads[i];
         check_spans(c, h);
+        check_fields(c, h);
         const char *why = rank_check_end(&h->tree);
         if (why != NULL) VIOLATION(c, "the rank tree of %s %s", h->name, why);
         for (uint32_t k = 0; k < ROW_KIND_COUNT; k++)

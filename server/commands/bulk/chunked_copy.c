@@ -1,4 +1,5 @@
 #include "server/commands/bulk/chunked.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/list.h"
 
 /* Commands that copy a collection row by row: as it is, or a list with a few elements more or less. */
@@ -34,6 +35,7 @@ bool chunked_copy(struct exec *x, struct kv_slice from, struct kv_slice to)
         element_put(&target, &key, e.payload, kv_slice(NULL, 0));
     }
     if (!chunks_target_close(&target)) return exec_is_running(x);
+    if (!fields_keep_hidden(x, &source.entry)) return false;
     struct value head = source.entry.value;
     uint8_t words[sizeof source.head];
     if (head_is_pack(&head) && !pack_plain_head(&head, words)) return element_malformed(&source);

@@ -5,6 +5,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/base/mutant.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/members.h"
 #include "server/commands/txn/txn_plan.h"
 
@@ -40,7 +41,7 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
     uint32_t bytes_max = server_limits.command_scratch_bytes;
     uint32_t undivided_max = x->reaches_all_keys ? COORDINATOR_SCRATCH_BYTES : ENTRY_SCRATCH_BYTES;
     if (exec_can_go_on_in_chunks(x) && bytes_max > undivided_max) bytes_max = undivided_max;
-    if (count > bytes_max / size || x->scratch.used + count * size > bytes_max) {
+    if ((count > bytes_max / size || x->scratch.used + count * size > bytes_max) && !x->is_unlimited) {
         x->is_oversized = x->is_divisible;
         exec_refuse(x, KV_TOO_BIG, "ERR command needs more than %s of memory%s", limit_text(bytes_max).text,
                     applied_no(x));
@@ -76,7 +77,7 @@ bool collection_may_reply(struct exec *x)
 bool collection_work(struct exec *x)
 {
     if (!exec_is_running(x) || !reply_fits(x)) return false;
-    if (++x->work <= server_limits.command_rows || x->chunks != NULL) return true;
+    if (++x->work <= server_limits.command_rows || x->chunks != NULL || x->is_unlimited) return true;
     x->is_oversized = x->is_divisible;
     return exec_refuse(x, KV_TOO_BIG, "ERR command reads more than %u elements%s", server_limits.command_rows,
                        applied_no(x));
@@ -133,6 +134,15 @@ bool collection_open(struct exec *x, struct kv_slice user_key, enum value_type t
     return collection_open_any(x, user_key, type, c) && (c->type == type || exec_refuse_type(x));
 }
 
+bool collection_open_row(struct exec *x, struct kv_slice key, const struct value *head, struct collection *c)
+{
+    assert(key.size <= sizeof c->entry.key.bytes);
+    c->entry = (struct exec_entry){.key.size = (uint16_t)key.size, .value = *head, .live = true, .stored = true};
+    memcpy(c->entry.key.bytes, key.data, key.size);
+    init(c, x, head->type, true);
+    return init_pack(c);
+}
+
 bool collection_replace(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c)
 {
     if (!exec_load(x, user_key, &c->entry)) return false;
@@ -172,7 +182,7 @@ static bool begin_write(struct collection *c)
 {
     struct exec *x = c->x;
     if (!exec_is_running(x)) return false;
-    if (x->rows->size - c->spilled_bytes > server_limits.command_write_bytes && x->chunks == NULL)
+    if (x->rows->size - c->spilled_bytes > server_limits.command_write_bytes && x->chunks == NULL && !x->is_unlimited)
         return refuse_writes(x);
     if (c->is_writable) return true;
     if (is_cut(c))
@@ -198,13 +208,17 @@ bool collection_stage(struct exec *x, struct kv_slice user_key, enum value_type 
 
 void collection_save(struct collection *c)
 {
-    collection_save_until(c, c->exists ? c->entry.value.expire_ms : 0);
+    collection_save_until(c, c->exists ? value_own_expire_ms(&c->entry.value) : 0);
 }
 
 void collection_save_until(struct collection *c, uint64_t expire_ms)
 {
     if (!c->is_changed || !reply_fits(c->x) || !begin_write(c)) return;
     if (c->before_save != NULL && !c->is_packed) c->before_save(c);
+    if (fields_have_deadlines(c) && !fields_settle(c, &expire_ms)) {
+        if (!c->is_packed) exec_delete_elements(c->x, &c->entry.key);
+        c->head.count = 0;
+    }
     if (c->head.count == 0 && c->type != VALUE_STREAM) {
         exec_delete_row(c->x, &c->entry.key);
         return;
@@ -218,8 +232,8 @@ void collection_save_until(struct collection *c, uint64_t expire_ms)
     struct value head = {.type = c->type, .flags = c->flags, .expire_ms = expire_ms, .payload.data = bytes};
     if (c->is_packed) {
         head.flags |= COLLECTION_FLAG_PACKED;
-        head.payload.size = pack_draft_encode(&c->pack, bytes);
-        if (c->pack.count != c->head.count) element_missing(c);
+        head.payload.size = pack_draft_encode(&c->pack, &c->head.trailer, bytes);
+        if (c->pack.count != c->head.count || head.payload.size == 0) element_missing(c);
     } else {
         head.payload.size = head_words_put(c->type, &c->head, bytes);
         if (c->tail.size > 0) memcpy(bytes + head.payload.size, c->tail.data, c->tail.size);
@@ -411,6 +425,14 @@ static void put_row(struct collection *c, const struct element_key *key, struct 
     remember(c, row_key, kv_slice(value, size));
 }
 
+static void put_spilled(struct collection *c, struct store_row row)
+{
+    struct element_key key;
+    element_key_set(&key, prefix_of(c));
+    element_key_add(&key, row.key);
+    put_row(c, &key, row.value, kv_slice(NULL, 0));
+}
+
 /* Writes the rows that the pack stands for by now. Cursors go on reading the pack as it was stored. */
 static void spill(struct collection *c)
 {
@@ -418,19 +440,20 @@ static void spill(struct collection *c)
     if (!pack_draft_begin(&c->pack)) return;
     c->is_packed = false;
     c->prefix_size = 0;
-    struct kv_slice prefix = prefix_of(c);
+    (void)prefix_of(c); /* also if it has no row */
+    uint8_t memory[PACK_BYTES_MAX + PACK_ROW_BYTES_MAX];
+    struct store_row row;
     size_t rows_before = c->x->rows->size;
     for (uint32_t i = MUTANT(spill_drops_first); i < c->pack.count; i++) {
         struct pack_item item = pack_draft_item(&c->pack, i);
         for (uint32_t k = 0; k < pack_rows_of_item(c->type); k++) {
-            uint8_t memory[PACK_BYTES_MAX + PACK_ROW_BYTES_MAX];
-            struct store_row row;
-            struct element_key key;
             pack_row(c->type, tags[k], &item, pack_draft_place(&c->pack, i), memory, &row);
-            element_key_set(&key, prefix);
-            element_key_add(&key, row.key);
-            put_row(c, &key, row.value, kv_slice(NULL, 0));
+            put_spilled(c, row);
         }
+    }
+    for (uint32_t i = 0; i < c->pack.deadline_count * PACK_ROWS_OF_DEADLINE; i++) {
+        pack_deadline_row(i % 2 == 0 ? TAG_DUE : TAG_DEADLINE, c->pack.deadlines[i / 2], memory, &row);
+        put_spilled(c, row);
     }
     c->spilled_bytes = c->x->rows->size - rows_before;
     c->x->upkeep_bytes += (uint32_t)c->spilled_bytes;
@@ -569,7 +592,7 @@ static bool copy_pack(struct exec *x, const struct exec_entry *from, const struc
     target.flags = source.flags;
     target.pack = source.pack;
     spill(&target);
-    collection_save_until(&target, from->value.expire_ms);
+    collection_save_until(&target, value_own_expire_ms(&from->value));
     return exec_is_running(x);
 }
 
@@ -602,15 +625,20 @@ uint64_t collection_bytes(struct exec *x, const struct exec_entry *e)
         element_key_of(&c, 0, &cursor.from);
         element_key_of(&c, ELEMENT_TAG_ODD - 1, &cursor.to);
     }
-    uint64_t bytes = 0, rows = 0, elements = 0;
+    if (fields_have_deadlines(&c)) element_key_of(&c, TAG_MEMBER, &cursor.from);
+    uint64_t bytes = 0, rows = 0, elements = 0, key_bytes = 0;
     for (struct element row; rows < ELEMENT_PAGE_ROWS && element_next(&cursor, &row); rows++) {
         bool is_block = element_is_block(kv_slice(row.subkey.data - 1, row.subkey.size + 1)); /* with the tag */
         bytes += c.prefix_size + 1u + row.subkey.size + ROW_CHECKSUM_BYTES + row.payload.size;
+        key_bytes += c.prefix_size + 1u + row.subkey.size;
         elements += is_block ? stream_block_count(row.payload, &(struct stream_id){0}) : 1;
     }
     uint64_t elements_in_all = c.type == VALUE_ZSET ? 2 * c.head.count : c.head.count;
     if (rows == ELEMENT_PAGE_ROWS && elements_in_all > elements && elements > 0)
         bytes = bytes * elements_in_all / elements;
+    if (fields_have_deadlines(&c) && rows > 0)
+        bytes +=
+            c.head.timed_count * PACK_ROWS_OF_DEADLINE * (key_bytes / rows + ROW_CHECKSUM_BYTES + sizeof(uint64_t));
     size_t open_block_bytes = c.type == VALUE_STREAM ? c.tail.size : 0;
     return bytes + e->key.size + VALUE_HEADER_BYTES + e->value.payload.size - open_block_bytes;
 }

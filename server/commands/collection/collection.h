@@ -32,6 +32,8 @@ struct stream_state {  /* of one command (stream.h) */
     struct stream_row found;
 };
 
+struct field_state; /* field_deadlines.c */
+
 struct collection {
     struct exec *x;
     enum value_type type;
@@ -44,6 +46,7 @@ struct collection {
     void (*before_save)(struct collection *c); /* adds derived rows, and may set `tail` */
     struct zset_note *notes;                   /* for that function (zset_tree.h) */
     struct stream_state stream;
+    struct field_state *fields; /* NULL: the command has not used the deadlines of a hash yet */
     /* private */
     struct exec_entry entry;
     bool is_writable;
@@ -60,6 +63,8 @@ struct collection {
 bool collection_open(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c);
 /* Opens a key of whatever type it has, for the caller to check. A missing key counts as `fallback`. */
 bool collection_open_any(struct exec *x, struct kv_slice user_key, enum value_type fallback, struct collection *c);
+/* From a live row that the caller has. `key` is encoded. */
+bool collection_open_row(struct exec *x, struct kv_slice key, const struct value *head, struct collection *c);
 /* An empty collection without a deadline, which replaces whatever the key holds when it is saved. */
 bool collection_replace(struct exec *x, struct kv_slice user_key, enum value_type type, struct collection *c);
 /* The same in the generation that the key does not use. Its old elements stay (bulk/chunks.h). */

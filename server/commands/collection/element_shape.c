@@ -43,6 +43,8 @@ static struct shape shape_of(enum value_type type, struct kv_slice suffix)
     if (suffix.size == 0) return unknown;
     switch ((enum element_tag)(suffix.data[0] & ~ELEMENT_TAG_ODD)) {
     case TAG_MEMBER: return shape_of_member(type);
+    case TAG_DUE: return (struct shape){1 + WORD_BYTES, true, 0, 0};
+    case TAG_DEADLINE: return (struct shape){1 + HASH_BYTES, true, WORD_BYTES, WORD_BYTES};
     case TAG_SCORE: return (struct shape){1 + WORD_BYTES, true, MEMBER_SCORE_BYTES, MEMBER_SCORE_BYTES};
     case TAG_TREE: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
     case TAG_POSITION: return (struct shape){1 + WORD_BYTES, false, 0, SIZE_MAX};
@@ -76,12 +78,12 @@ bool element_is_derived(struct kv_slice suffix)
     return suffix.size == 1 + WORD_BYTES && (suffix.data[0] & ~ELEMENT_TAG_ODD) == TAG_TREE;
 }
 
-static size_t head_words(enum value_type type)
+static size_t head_words(enum value_type type, bool has_field_deadlines)
 {
     switch (type) {
     case VALUE_STRING: return 0;
     case VALUE_SET: return 1;
-    case VALUE_HASH:
+    case VALUE_HASH: return has_field_deadlines ? 4 + VALUE_TRAILER_BYTES / WORD_BYTES : 2;
     case VALUE_LIST: return 2;
     case VALUE_ZSET: return 3;
     case VALUE_STREAM: break;
@@ -91,7 +93,7 @@ static size_t head_words(enum value_type type)
 
 size_t head_words_put(enum value_type type, const union collection_head *words, uint8_t *to)
 {
-    size_t count = head_words(type);
+    size_t count = head_words(type, words->timed_count != 0);
     for (size_t i = 0; i < count; i++) le64_put(to + i * WORD_BYTES, words->words[i]);
     return count * WORD_BYTES;
 }
@@ -99,7 +101,7 @@ size_t head_words_put(enum value_type type, const union collection_head *words, 
 union collection_head head_words_get(const struct value *head)
 {
     union collection_head words = {0};
-    size_t count = head_words(head->type);
+    size_t count = head_words(head->type, value_has_field_deadlines(head));
     for (size_t i = 0; i < count && (i + 1) * WORD_BYTES <= head->payload.size; i++)
         words.words[i] = le64_get(head->payload.data + i * WORD_BYTES);
     return words;

@@ -4,7 +4,9 @@
 
 /* The byte that follows a collection's prefix in the key of an element row. */
 enum element_tag {
-    TAG_MEMBER = 'm',   /* members.h */
+    TAG_MEMBER = 'm', /* members.h */
+    TAG_DUE = 'd',    /* field_deadlines.h, as is the next */
+    TAG_DEADLINE = 'f',
     TAG_SCORE = 's',    /* zset.h */
     TAG_TREE = 't',     /* zset_node.h */
     TAG_POSITION = 'l', /* list.h */
@@ -37,8 +39,13 @@ union collection_head {
     struct {
         uint64_t count;
         union {
-            uint64_t next_sequence; /* hash: numbers the fields in the order they were added */
-            uint64_t first;         /* list: the position of the first element */
+            struct {
+                uint64_t next_sequence; /* hash: numbers the fields in the order they were added */
+                /* The rest is stored only while some fields have deadlines: their number, and the latest. */
+                uint64_t timed_count, last_ms;
+                struct value_trailer trailer;
+            };
+            uint64_t first; /* list: the position of the first element */
             struct {
                 uint64_t low, high; /* sorted set: no sortable score lies outside, so seeks skip deleted rows */
             };

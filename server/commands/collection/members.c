@@ -7,6 +7,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "server/commands/collection/collection_args.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/txn/txn_plan.h"
 
 enum {
@@ -19,18 +20,23 @@ enum {
     FEW_MEMBERS = 64  /* are all read to choose among them */
 };
 
-void member_key(struct collection *c, struct kv_slice name, struct element_key *out)
+void member_key_of_tag(struct collection *c, enum element_tag tag, struct kv_slice name, struct element_key *out)
 {
-    element_key_of(c, TAG_MEMBER, out);
+    element_key_of(c, (uint8_t)tag, out);
     element_key_add_u32(out, kv_hash32(name, 0));
     element_key_add_name(out, name);
+}
+
+void member_key(struct collection *c, struct kv_slice name, struct element_key *out)
+{
+    member_key_of_tag(c, TAG_MEMBER, name, out);
 }
 
 bool member_get(struct collection *c, struct kv_slice name, struct kv_slice *payload)
 {
     struct element_key key;
     member_key(c, name, &key);
-    return element_get(c, &key, payload);
+    return element_get(c, &key, payload) && !field_is_hidden(c, name);
 }
 
 bool member_remove(struct collection *c, struct kv_slice name)
@@ -38,6 +44,9 @@ bool member_remove(struct collection *c, struct kv_slice name)
     struct element_key key;
     member_key(c, name, &key);
     if (!element_get(c, &key, NULL)) return false;
+    uint64_t deadline_ms = fields_have_deadlines(c) ? field_deadline_get(c, name) : 0;
+    if (deadline_ms != 0 && field_is_due(c, deadline_ms)) return false;
+    if (deadline_ms != 0) field_deadline_move(c, name, deadline_ms, 0);
     element_delete(c, &key);
     c->head.count--;
     return true;
@@ -69,12 +78,18 @@ double member_score(struct kv_slice payload)
 
 /* ---- listing ---- */
 
-static void open_at(struct element_cursor *cursor, struct collection *c, uint32_t hash, uint64_t expected)
+static void open_tag_at(struct element_cursor *cursor, struct collection *c, enum element_tag tag, uint32_t hash,
+                        uint64_t expected)
 {
     struct element_key start;
-    element_key_of(c, TAG_MEMBER, &start);
+    element_key_of(c, (uint8_t)tag, &start);
     element_cursor_open(cursor, c, &start, false, expected);
     element_key_add_u32(&cursor->from, hash);
+}
+
+static void open_at(struct element_cursor *cursor, struct collection *c, uint32_t hash, uint64_t expected)
+{
+    open_tag_at(cursor, c, TAG_MEMBER, hash, expected);
 }
 
 struct member member_of_element(struct element e)
@@ -146,6 +161,22 @@ void members_append(struct exec *x, struct members *m, struct member added)
     m->at[m->count++] = added;
 }
 
+/* The rows of deadlines are in the order of the members, so one pass over both finds the due ones. */
+static void drop_due(struct collection *c, struct members *all)
+{
+    struct element_cursor cursor;
+    size_t kept = 0, at = 0;
+    open_tag_at(&cursor, c, TAG_DEADLINE, 0, c->head.timed_count);
+    for (struct element e; at < all->count && element_next(&cursor, &e);) {
+        struct member timed = member_of_element(e);
+        if (!field_is_due(c, le64_get(timed.payload.data))) continue;
+        while (at < all->count && !kv_slice_eq(all->at[at].name, timed.name)) all->at[kept++] = all->at[at++];
+        at++;
+    }
+    while (at < all->count) all->at[kept++] = all->at[at++];
+    all->count = kept;
+}
+
 struct members members_all(struct collection *c)
 {
     struct members all = {.at = collection_alloc(c->x, c->head.count, sizeof *all.at)};
@@ -154,6 +185,7 @@ struct members members_all(struct collection *c)
     for (struct element e; all.at != NULL && all.count < c->head.count && element_next(&cursor, &e);)
         all.at[all.count++] = member_of_element(e);
     if (all.count < c->head.count) element_missing(c);
+    if (fields_have_deadlines(c) && fields_may_be_due(c)) drop_due(c, &all);
     if (!exec_is_running(c->x)) return (struct members){0};
     if ((c->flags & COLLECTION_FLAG_LARGE) != 0 || all.count < 2) return all;
     if (c->type == VALUE_SET) members_sort_integers(all);
@@ -199,7 +231,9 @@ static void sample_many(struct collection *c, struct members chosen, bool is_dis
     struct kv_map seen = {0};
     bool lacks_rows = false;
     for (size_t i = 0; i < chosen.count;) {
-        if (!sample_one(c, &chosen.at[i])) {
+        bool is_drawn = sample_one(c, &chosen.at[i]);
+        if (is_drawn && field_is_hidden(c, chosen.at[i].name)) continue;
+        if (!is_drawn || !exec_is_running(c->x)) {
             if (c->x->failed != TXN_NOT_FETCHED) break;
             c->x->failed = KV_OK;
             lacks_rows = true;
@@ -218,6 +252,7 @@ static void sample_many(struct collection *c, struct members chosen, bool is_dis
 static void choose_among_all(struct collection *c, struct members chosen, bool is_distinct)
 {
     struct members all = members_all(c);
+    if (all.count < (is_distinct ? chosen.count : 1)) element_missing(c);
     for (size_t i = 0; i < chosen.count && all.count > 0 && collection_work(c->x); i++) {
         size_t at = kv_random_next(&c->x->seed) % all.count;
         chosen.at[i] = all.at[at];
@@ -230,10 +265,12 @@ struct members members_random(struct collection *c, int64_t count)
     bool is_distinct = count >= 0;
     struct members chosen = {.count = (size_t)llabs(count)};
     if (!c->exists || count == 0) return (struct members){0};
-    if (is_distinct && chosen.count >= c->head.count) return members_all(c);
+    uint64_t due = fields_count_due(c), live = c->head.count - due;
+    if (live == 0 && due > 0) return (struct members){0};
+    if (is_distinct && chosen.count >= live) return members_all(c);
     chosen.at = collection_alloc(c->x, chosen.count, sizeof *chosen.at);
     if (chosen.at == NULL) return (struct members){0};
-    if (c->head.count <= FEW_MEMBERS || chosen.count >= c->head.count / SAMPLE_ROWS)
+    if (live <= FEW_MEMBERS || chosen.count >= live / SAMPLE_ROWS || due > live)
         choose_among_all(c, chosen, is_distinct);
     else sample_many(c, chosen, is_distinct);
     return exec_is_running(c->x) ? chosen : (struct members){0};
@@ -244,7 +281,7 @@ struct members members_random(struct collection *c, int64_t count)
 void members_reply_count(struct exec *x, struct kv_slice key, enum value_type type)
 {
     struct collection c;
-    if (collection_open(x, key, type, &c)) resp_put_integer(x->reply, (int64_t)c.head.count);
+    if (collection_open(x, key, type, &c)) resp_put_integer(x->reply, (int64_t)(c.head.count - fields_count_due(&c)));
 }
 
 void members_reply_removed(struct exec *x, const struct kv_slice *a, uint32_t n, enum value_type type)
@@ -281,13 +318,21 @@ struct scan {
     int64_t count;
     struct kv_slice pattern;
     bool has_pattern, omits_values;
+    bool adds_deadlines; /* WITHDEADLINES: behind each value, the field's deadline or 0 */
+    bool only_deadlines; /* DEADLINES: only the fields that have one, and it in place of the value */
     size_t value_count; /* replied so far */
 };
 
 static bool scan_options(struct exec *x, const struct kv_slice *a, uint32_t n, struct scan *s)
 {
+    /* A read outside the log takes them at any level, so a client need not wait until this node has heard of it. */
+    bool knows_deadlines = s->c.type == VALUE_HASH && (entry_has(x, ENTRY_FIELD_DEADLINES) || x->wall_ms != 0);
     for (uint32_t i = 0; i < n; i++) {
-        if (s->c.type == VALUE_HASH && entry_has(x, ENTRY_LATER_OPTIONS) && exec_word(a[i], "NOVALUES")) {
+        if (knows_deadlines && exec_word(a[i], "WITHDEADLINES")) {
+            s->adds_deadlines = true;
+        } else if (knows_deadlines && exec_word(a[i], "DEADLINES")) {
+            s->only_deadlines = true;
+        } else if (s->c.type == VALUE_HASH && entry_has(x, ENTRY_LATER_OPTIONS) && exec_word(a[i], "NOVALUES")) {
             s->omits_values = true;
         } else if (entry_has(x, ENTRY_VALKEY_REPLIES) && exec_word(a[i], "NOVALUES")) {
             return args_refuse(x, "NOVALUES option can only be used in HSCAN");
@@ -307,16 +352,29 @@ static bool scan_options(struct exec *x, const struct kv_slice *a, uint32_t n, s
     return true;
 }
 
+static void scan_put_deadline(struct scan *s, uint64_t ms)
+{
+    char text[21];
+    resp_put_bulk(s->c.x->reply, kv_slice(text, kv_format_i64((int64_t)ms, text)));
+    s->value_count++;
+}
+
 static void scan_put(struct scan *s, struct member m)
 {
     struct kv_buf *reply = s->c.x->reply;
     char text[RESP_DOUBLE_BYTES];
     if (s->has_pattern && !exec_matches(s->c.x, s->pattern, m.name)) return;
     resp_put_bulk(reply, m.name);
+    if (s->only_deadlines) {
+        scan_put_deadline(s, le64_get(m.payload.data));
+        s->value_count++;
+        return;
+    }
     if (s->c.type == VALUE_HASH && !s->omits_values) resp_put_bulk(reply, member_value(m.payload));
     if (s->c.type == VALUE_ZSET && !s->omits_values)
         resp_put_bulk(reply, exec_score_text(s->c.x, member_score(m.payload), text));
     s->value_count += s->c.type == VALUE_SET || s->omits_values ? 1 : 2;
+    if (s->adds_deadlines) scan_put_deadline(s, field_deadline_get(&s->c, m.name));
 }
 
 /* Returns the next cursor. A page never ends between members of one hash. */
@@ -325,14 +383,15 @@ static uint32_t scan_page(struct scan *s, uint32_t hash)
     enum { PAGE_BYTES = 4 << 20, PAGE_ROWS = 100000 };
     if (s->count > PAGE_ROWS) s->count = PAGE_ROWS;
     struct element_cursor cursor;
-    open_at(&cursor, &s->c, hash, (uint64_t)s->count + 1);
+    open_tag_at(&cursor, &s->c, s->only_deadlines ? TAG_DEADLINE : TAG_MEMBER, hash, (uint64_t)s->count + 1);
     size_t bytes = 0;
     for (struct element e; element_next(&cursor, &e); s->count--) {
         uint32_t next = be32_get(e.subkey.data);
         if (next != hash && (s->count <= 0 || bytes >= PAGE_BYTES)) return next;
         hash = next;
         bytes += e.subkey.size + e.payload.size;
-        scan_put(s, member_of_element(e));
+        struct member m = member_of_element(e);
+        if (!field_is_hidden(&s->c, m.name)) scan_put(s, m);
     }
     return 0;
 }
@@ -346,7 +405,9 @@ void members_reply_scan(struct exec *x, const struct kv_slice *a, uint32_t n, en
     struct kv_buf *reply = x->reply;
     size_t start = reply->size;
     uint32_t next = 0;
-    if ((s.c.flags & COLLECTION_FLAG_LARGE) == 0) {
+    if (s.only_deadlines) {
+        if (fields_have_deadlines(&s.c) && cursor <= UINT32_MAX) next = scan_page(&s, (uint32_t)cursor);
+    } else if ((s.c.flags & COLLECTION_FLAG_LARGE) == 0) {
         struct members all = members_all(&s.c);
         for (size_t i = 0; i < all.count; i++) scan_put(&s, all.at[i]);
     } else if (cursor <= UINT32_MAX) {

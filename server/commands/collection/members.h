@@ -20,7 +20,9 @@ struct members { /* in memory that lasts until the command ends */
 };
 
 void member_key(struct collection *c, struct kv_slice name, struct element_key *out);
-bool member_get(struct collection *c, struct kv_slice name, struct kv_slice *payload); /* `payload` may be NULL */
+void member_key_of_tag(struct collection *c, enum element_tag tag, struct kv_slice name, struct element_key *out);
+/* `payload` may be NULL. Like all that follow, it does not see the due fields of a hash (field_deadlines.h). */
+bool member_get(struct collection *c, struct kv_slice name, struct kv_slice *payload);
 /* Deletes the member of a hash or set if it is there. */
 bool member_remove(struct collection *c, struct kv_slice name);
 /* Sets COLLECTION_FLAG_LARGE where Redis would change the encoding. Call it after counting a member that was put. */

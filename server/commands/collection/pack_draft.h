@@ -15,6 +15,9 @@ struct pack_draft {
     uint32_t count, capacity;
     size_t item_bytes;
     struct pack_slot *slots; /* in order; NULL: nothing has changed */
+    /* Of a hash's fields, in any order. They are rows of their own, so they come and go apart from their items. */
+    struct pack_deadline *deadlines;
+    uint32_t deadline_count;
 };
 
 /* `payload` may be NULL. With `sees_changes` it finds what the command has put, else what was stored. */
@@ -24,10 +27,10 @@ bool pack_draft_get(const struct pack_draft *d, struct kv_slice suffix, bool see
 bool pack_draft_put(struct pack_draft *d, struct kv_slice suffix, struct kv_slice first, struct kv_slice second);
 void pack_draft_delete(struct pack_draft *d, struct kv_slice suffix);
 
-/* Lets `count` and `slots` be read. False: the command has ended. */
+/* Lets the counts, `slots` and `deadlines` be read. False: the command has ended. */
 bool pack_draft_begin(struct pack_draft *d);
 struct pack_item pack_draft_item(const struct pack_draft *d, uint32_t index);
 uint64_t pack_draft_place(const struct pack_draft *d, uint32_t index);
-/* Returns the size of the pack; 0: the command has ended. */
-size_t pack_draft_encode(struct pack_draft *d, uint8_t to[PACK_BYTES_MAX]);
+/* Returns the size of the pack; 0: the command has ended, or a deadline has no field. */
+size_t pack_draft_encode(struct pack_draft *d, const struct value_trailer *trailer, uint8_t to[PACK_BYTES_MAX]);
 #endif

@@ -78,6 +78,7 @@ static enum kv_err get_first(struct txn_reader *r, struct store_row *row, uint64
         struct value v;
         value_peek(row->value, &v);
         r->needs_clock |= v.expire_ms > r->logged_clock_ms && v.expire_ms <= r->clock_ms;
+        r->needs_clock |= r->logged_clock_ms < r->clock_ms && value_has_due_fields(&v, r->clock_ms);
         read.kind = STORE_PUT;
         read.row.value = header_of(row->value);
     }

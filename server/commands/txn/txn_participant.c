@@ -3,6 +3,7 @@
 #include "client/wire/txn.h"
 #include "server/commands/bulk/staging.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/zset_tree.h"
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
@@ -294,11 +295,15 @@ void exec_txstatus(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_deny(x, KV_NOT_FOUND, "transaction has ended");
 }
 
-/* A step of a rank tree changes elements under the same version. Its count takes bits that no log index reaches. */
-static struct kv_version token_of(const struct value *v, bool is_live)
+/* A step of a rank tree changes elements under the same version. Its count takes bits that no log index reaches.
+ * Fields become due under the same version too, which changes the deadline that is next. */
+static struct kv_version token_of(struct exec *x, struct kv_slice key, const struct value *v, bool is_live)
 {
     uint64_t steps = v->type == VALUE_ZSET ? zset_tree_steps(v) : 0;
-    return (struct kv_version){v->version_epoch, (2 * v->version_index + is_live) ^ steps << 48};
+    uint64_t next_ms = is_live && value_has_field_deadlines(v) ? fields_next_deadline(x, key, v) : 0;
+    if (next_ms != 0 && next_ms <= x->wall_ms) x->needs_clock = true; /* R14 */
+    uint64_t scrambled = next_ms * UINT64_C(0x9E3779B97F4A7C15);
+    return (struct kv_version){v->version_epoch, (2 * v->version_index + is_live) ^ steps << 48 ^ scrambled};
 }
 
 void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -323,7 +328,7 @@ void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
         bool is_live = v.expire_ms == 0 || v.expire_ms > x->clock_ms;
         if (v.expire_ms > x->clock_ms && v.expire_ms <= x->wall_ms) x->needs_clock = true; /* R14 */
         if (is_live && (p.step.flags & TXN_STEP_NO_ROWS) == 0) put_value(x, &rows, row, v, item.needs_value);
-        answer_item(x, (struct txn_item){.grant = token_of(&v, is_live)}, &rows);
+        answer_item(x, (struct txn_item){.grant = token_of(x, item.key, &v, is_live)}, &rows);
     }
     kv_buf_free(&rows);
 }
@@ -338,7 +343,7 @@ static bool check_unchanged(struct participant *p, const struct txn_item *item)
     if (p->step.id.grant.index != 0)
         return lock_get_own(p, item->key, &lock) || exec_deny(p->x, KV_NOT_FOUND, "transaction was aborted");
     if (MUTANT(fetch_unversioned)) return true;
-    return (value_get(p->x, &row, &v) && kv_version_cmp(token_of(&v, true), item->grant) == 0) ||
+    return (value_get(p->x, &row, &v) && kv_version_cmp(token_of(p->x, item->key, &v, true), item->grant) == 0) ||
            exec_deny(p->x, KV_CONFLICT, "key has changed since it was read");
 }
 

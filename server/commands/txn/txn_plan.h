@@ -10,7 +10,7 @@ struct txn_key {
     struct kv_slice key;     /* encoded */
     bool needs_value;        /* false: existence, type and deadline are enough */
     struct kv_version grant; /* of its lock, which is also the version of what is written to it; zero: not locked */
-    uint64_t clock_ms;       /* of its partition when it was locked */
+    uint64_t clock_ms;       /* of its partition when it was locked or read */
     bool is_cut;             /* by a boundary of its partition, so it cannot hold a collection (element_key.h) */
     uint32_t slot;           /* the coordinator's */
 };

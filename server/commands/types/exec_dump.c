@@ -7,6 +7,7 @@
 #include "server/commands/collection/list.h"
 #include "server/commands/collection/stream_group.h"
 #include "server/commands/collection/zset.h"
+#include "server/commands/types/hash_field.h"
 #include "server/commands/types/string_access.h"
 #include "server/rdb/reader.h"
 #include "server/rdb/writer.h"
@@ -43,6 +44,7 @@ static void dump_members(struct rdb_writer *w, struct collection *c)
     for (size_t i = 0; i < all.count && !w->out->failed; i++) {
         struct rdb_item element = {.kind = RDB_ELEMENT, .name = all.at[i].name};
         if (c->type == VALUE_HASH) element.value = member_value(all.at[i].payload);
+        element.time_ms = field_deadline_get(c, element.name);
         if (c->type == VALUE_ZSET) element.score = member_score(all.at[i].payload);
         rdb_write(w, &element);
     }
@@ -121,7 +123,8 @@ void exec_dump(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (e.value.type != VALUE_STRING && !collection_open(x, a[0], e.value.type, &c)) return;
     struct kv_buf payload = {.size_max = server_limits.command_reply_bytes};
     struct rdb_writer w = {.out = &payload, .is_payload = true};
-    struct rdb_item key = {.kind = RDB_KEY, .type = RDB_STRING};
+    struct rdb_item key = {.kind = RDB_KEY, .type = RDB_STRING, .has_field_deadlines = fields_have_deadlines(&c)};
+    if (key.has_field_deadlines) w.dialect = RDB_VALKEY_9;
     while (key.type < RDB_STREAM && value_types[key.type] != e.value.type) key.type++;
     rdb_write(&w, &key);
     if (key.type == RDB_STRING) rdb_write(&w, &(struct rdb_item){.kind = RDB_ELEMENT, .name = e.value.payload});
@@ -129,7 +132,7 @@ void exec_dump(struct exec *x, const struct kv_slice *a, uint32_t n)
     else if (key.type == RDB_STREAM) dump_stream(&w, &c);
     else dump_members(&w, &c);
     rdb_write(&w, &(struct rdb_item){.kind = RDB_KEY_END});
-    rdb_write_payload_end(&payload);
+    rdb_write_payload_end(&payload, w.dialect);
     if (payload.is_over_limit)
         exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s; next: kvctl export",
                     limit_text(server_limits.command_reply_bytes).text);
@@ -151,6 +154,7 @@ struct restore {
     enum rdb_type type;
     struct collection c;
     struct stream_group group; /* c is NULL before the first */
+    bool has_due_fields;       /* they are left out */
 };
 
 static bool refuse_format(struct exec *x)
@@ -177,11 +181,14 @@ static void restore_member(struct collection *c, const struct rdb_item *e)
     element_put(c, &key, kv_slice(sequence, c->type == VALUE_HASH ? sizeof sequence : 0), e->value);
     c->head.count++;
     member_weigh(c, e->name, e->value);
+    if (e->time_ms != 0) field_deadline_move(c, e->name, 0, e->time_ms);
 }
 
 static void restore_element(struct restore *r, const struct rdb_item *e)
 {
-    if (e->time_ms != 0) args_refuse(r->x, "deadlines of hash fields are not supported (applied: no)");
+    if (e->time_ms != 0 && !entry_has(r->x, ENTRY_FIELD_DEADLINES))
+        args_refuse(r->x, "deadlines of hash fields are not supported (applied: no)");
+    else if (e->time_ms != 0 && e->time_ms <= r->x->clock_ms) r->has_due_fields = true;
     else if (r->type == RDB_STRING) exec_put(r->x, &r->entry.key, e->name, 0, r->expire_ms);
     else if (r->type == RDB_LIST) list_push(&r->c, true, e->name);
     else restore_member(&r->c, e);
@@ -232,7 +239,7 @@ static void restore_end(struct restore *r)
 {
     if (r->type == RDB_STRING) return;
     if (r->group.c != NULL) stream_group_save(&r->group);
-    if (r->c.head.count == 0 && r->type != RDB_STREAM) refuse_format(r->x);
+    if (r->c.head.count == 0 && r->type != RDB_STREAM && !r->has_due_fields) refuse_format(r->x);
     collection_save_until(&r->c, r->expire_ms);
 }
 

@@ -1,22 +1,19 @@
+#include "server/commands/collection/collection.h"
 #include "server/commands/types/string_access.h"
 
 /* Deadlines. A relative time counts from the entry's stamp, never from when a client
  * sent it or a replica applies it (R14). */
 
-/* A key without a deadline lives forever: nothing is later, everything earlier. */
-static bool conditions_hold(unsigned flags, uint64_t old_ms, int64_t new_ms)
-{
-    bool has_old = old_ms != 0;
-    if ((flags & ARGS_IF_NONE) != 0 && has_old) return false;
-    if ((flags & ARGS_IF_SOME) != 0 && !has_old) return false;
-    if ((flags & ARGS_IF_LATER) != 0 && (!has_old || new_ms <= (int64_t)old_ms)) return false;
-    if ((flags & ARGS_IF_EARLIER) != 0 && has_old && new_ms >= (int64_t)old_ms) return false;
-    return true;
-}
-
 static bool put_deadline(struct exec *x, struct exec_entry *e, uint64_t expire_ms)
 {
     if (e->value.type == VALUE_STRING) return string_put_deadline(x, e, expire_ms);
+    if (value_has_field_deadlines(&e->value)) { /* it may end sooner, with its fields */
+        struct collection c;
+        if (!collection_open_row(x, kv_key_slice(&e->key), &e->value, &c)) return false;
+        c.is_changed = true;
+        collection_save_until(&c, expire_ms);
+        return exec_is_running(x);
+    }
     e->value.expire_ms = expire_ms;
     return exec_put_row(x, &e->key, &e->value);
 }
@@ -32,7 +29,7 @@ static void expire(struct exec *x, const struct kv_slice *a, uint32_t n, enum ar
     }
     if (!exec_load(x, a[0], &e)) return;
     int64_t ms = args.deadline_ms;
-    bool is_set = e.live && conditions_hold(args.conditions, e.value.expire_ms, ms);
+    bool is_set = e.live && args_conditions_hold(args.conditions, exec_expire_of(&e), ms);
     if (is_set && ms <= (int64_t)x->clock_ms)
         is_set = exec_delete(x, &e.key);
     else if (is_set)
@@ -65,7 +62,7 @@ void exec_persist(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct exec_entry e;
     if (!exec_load(x, a[0], &e)) return;
-    bool had = e.live && e.value.expire_ms != 0;
+    bool had = exec_expire_of(&e) != 0;
     if (had && !put_deadline(x, &e, 0)) return;
     resp_put_integer(x->reply, had);
 }
@@ -74,7 +71,7 @@ static void time_left(struct exec *x, struct kv_slice key, enum args_time form)
 {
     struct exec_entry e;
     if (!exec_load_header(x, key, &e)) return;
-    resp_put_integer(x->reply, e.live ? args_time_reply(form, e.value.expire_ms, exec_now(x)) : -2);
+    resp_put_integer(x->reply, e.live ? args_time_reply(form, exec_expire_of(&e), exec_now(x)) : -2);
 }
 
 void exec_ttl(struct exec *x, const struct kv_slice *a, uint32_t n)

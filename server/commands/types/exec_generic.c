@@ -1,6 +1,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "server/commands/bulk/chunked.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/types/string_access.h"
 
 /* Commands on keys as such: count, delete, rename, copy, look inside. */
@@ -67,7 +68,8 @@ static bool copy_value(struct exec *x, const struct kv_slice keys[2], struct exe
 {
     if (from->value.type == VALUE_STRING)
         return string_join(x, from) && exec_put(x, to, from->value.payload, from->value.flags, from->value.expire_ms);
-    return chunks_divide(x) ? chunked_copy(x, keys[0], keys[1]) : collection_copy(x, from, to);
+    return chunks_divide(x) ? chunked_copy(x, keys[0], keys[1])
+                            : fields_keep_hidden(x, from) && collection_copy(x, from, to);
 }
 
 /* Value and deadline move; the version of the new key is that of this entry. */

@@ -3,30 +3,35 @@
 #include "client/base/endian.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/types/float80.h"
-#include "server/commands/collection/members.h"
+#include "server/commands/types/hash_field.h"
 
 /* Hashes: members whose payload is a sequence number and the field's value. */
 
-struct field {
-    struct element_key key;
-    struct kv_slice name, payload;
-    bool exists;
-};
-
-static void field_load(struct collection *c, struct kv_slice name, struct field *f)
+void field_load(struct collection *c, struct kv_slice name, struct field *f)
 {
     member_key(c, name, &f->key);
     f->name = name;
-    f->exists = element_get(c, &f->key, &f->payload);
+    f->exists = f->is_stored = element_get(c, &f->key, &f->payload);
+    f->stored_ms = f->is_stored && fields_have_deadlines(c) ? field_deadline_get(c, name) : 0;
+    if (f->stored_ms != 0) f->exists = !field_is_due(c, f->stored_ms);
 }
 
-static void field_put(struct collection *c, const struct field *f, struct kv_slice value)
+void field_put(struct collection *c, const struct field *f, struct kv_slice value, uint64_t deadline_ms)
 {
     uint8_t sequence[MEMBER_SEQUENCE_BYTES];
     le32_put(sequence, f->exists ? le32_get(f->payload.data) : (uint32_t)c->head.next_sequence++);
     element_put(c, &f->key, kv_slice(sequence, sizeof sequence), value);
-    c->head.count += !f->exists;
+    c->head.count += !f->is_stored;
     member_weigh(c, f->name, value);
+    if (f->stored_ms != deadline_ms) field_deadline_move(c, f->name, f->stored_ms, deadline_ms);
+}
+
+void field_remove(struct collection *c, const struct field *f)
+{
+    assert(f->exists);
+    if (f->stored_ms != 0) field_deadline_move(c, f->name, f->stored_ms, 0);
+    element_delete(c, &f->key);
+    c->head.count--;
 }
 
 static bool open_field(struct exec *x, const struct kv_slice *a, struct collection *c, struct field *f)
@@ -43,14 +48,15 @@ static int64_t set_fields(struct exec *x, const struct kv_slice *a, uint32_t n, 
     if (n % 2 == 0) exec_refuse_arity(x, command);
     if (!collection_open(x, a[0], VALUE_HASH, &c)) return 0;
     if (n > 3) collection_read_own_writes(&c);
-    uint64_t before = c.head.count;
+    int64_t added = 0;
     for (uint32_t i = 1; i < n; i += 2) {
         struct field f;
         field_load(&c, a[i], &f);
-        field_put(&c, &f, a[i + 1]);
+        field_put(&c, &f, a[i + 1], 0);
+        added += !f.exists;
     }
     collection_save(&c);
-    return (int64_t)(c.head.count - before);
+    return added;
 }
 
 void exec_hset(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -70,7 +76,7 @@ void exec_hsetnx(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct collection c;
     struct field f;
     if (!open_field(x, a, &c, &f)) return;
-    if (!f.exists) field_put(&c, &f, a[2]);
+    if (!f.exists) field_put(&c, &f, a[2], 0);
     resp_put_integer(x->reply, !f.exists);
     collection_save(&c);
 }
@@ -170,7 +176,7 @@ void exec_hincrby(struct exec *x, const struct kv_slice *a, uint32_t n)
     } else if (__builtin_add_overflow(value, delta, &value)) {
         args_refuse(x, "increment or decrement would overflow");
     } else {
-        field_put(&c, &f, kv_slice(text, kv_format_i64(value, text)));
+        field_put(&c, &f, kv_slice(text, kv_format_i64(value, text)), field_deadline(&f));
         resp_put_integer(x->reply, value);
         collection_save(&c);
     }
@@ -196,7 +202,7 @@ void exec_hincrbyfloat(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     char text[FLOAT80_TEXT_BYTES];
     struct kv_slice sum = kv_slice(text, float80_format(value, text));
-    field_put(&c, &f, sum);
+    field_put(&c, &f, sum, field_deadline(&f));
     resp_put_bulk(x->reply, sum);
     collection_save(&c);
 }

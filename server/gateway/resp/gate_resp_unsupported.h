@@ -6,10 +6,6 @@
 /* clang-format off */
 #define RESP_UNSUPPORTED_COMMANDS(X) \
     X("FUNCTION", "functions") X("FCALL", "functions") X("FCALL_RO", "functions") \
-    X("HEXPIRE", "hash field deadlines") X("HPEXPIRE", "hash field deadlines") X("HEXPIREAT", "hash field deadlines") \
-    X("HPEXPIREAT", "hash field deadlines") X("HTTL", "hash field deadlines") X("HPTTL", "hash field deadlines") \
-    X("HEXPIRETIME", "hash field deadlines") X("HPEXPIRETIME", "hash field deadlines") \
-    X("HPERSIST", "hash field deadlines") X("HGETEX", "hash field deadlines") X("HSETEX", "hash field deadlines") \
     X("MODULE", "modules") \
     X("MIGRATE", "moves to other servers") \
     X("MOVE", "moves between databases")

@@ -58,7 +58,7 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
     if (v->type == VALUE_STRING) resp_put_bulk(b, v->payload);
     else resp_put_status(b, value_type_name(v->type));
     resp_put_bulk(b, kv_slice(version, (size_t)n));
-    resp_put_integer(b, (int64_t)v->expire_ms);
+    resp_put_integer(b, (int64_t)value_own_expire_ms(v));
 }
 
 static enum kv_err corrupt(const struct scan *s)

@@ -23,10 +23,11 @@ static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item 
     }
     if (d->phase != TXN_FETCH) asked->grant = item.grant;
     if (d->phase != TXN_FETCH && may_pass_over && txn_is_passed_over(item.grant)) c->has_passed_over = true;
-    struct txn_key *key = d->phase == TXN_LOCK ? txn_plan_find(&c->space.plan, asked->key) : NULL;
-    if (key != NULL) {
+    bool brings_row = d->phase == TXN_LOCK || d->phase == TXN_READ;
+    struct txn_key *key = brings_row ? txn_plan_find(&c->space.plan, asked->key) : NULL;
+    if (key != NULL) key->clock_ms = clock_ms;
+    if (key != NULL && d->phase == TXN_LOCK) {
         key->grant = item.grant;
-        key->clock_ms = clock_ms;
         key->is_cut = item.is_cut;
     }
     if (d->phase == TXN_LOCK) {
@@ -98,6 +99,7 @@ static bool would_expire_live_key(struct coordinator *c)
         if (state->get(state, k->key, &row) != KV_OK) continue;
         value_peek(row, &v);
         if (v.expire_ms > k->clock_ms && v.expire_ms <= c->clock_ms) return true;
+        if (value_has_due_fields(&v, c->clock_ms)) return true; /* a copy would hide them */
     }
     return false;
 }
@@ -111,6 +113,7 @@ static void align_clocks(struct coordinator *c)
         struct value v = {0};
         if (k->grant.index == 0 || k->clock_ms >= c->clock_ms) continue;
         if (state->get(state, k->key, &row) == KV_OK) value_peek(row, &v);
+        if (value_has_field_deadlines(&v)) continue; /* they go by the key's own clock */
         if (v.expire_ms <= k->clock_ms || v.expire_ms > c->clock_ms) k->clock_ms = c->clock_ms;
     }
 }

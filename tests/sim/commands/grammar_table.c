@@ -17,6 +17,8 @@ const struct grammar_class grammar_classes[] = {
     {"n", "0 1 1 2 3 10 100 -1", "5000 9223372036854775807"},
     {"int", "1 2 3 4 5 6 -7 100", NULL},
     {"m", "a b c d e 1 2 3 -5 10 '' %00 a%00 %ff p^256 p^257 p^300 p^700 pq^300", "q^3000"},
+    {"name", "a b c 1 2 <m> <m>", NULL}, /* of a field that the hash probably has */
+    {"lifetime", "100000000 200000000 0 -1", "1 1 2"},
     {"pad", "m m m m^60 m^300", NULL},
     {"v", "a a b b c 1 2 7 1.5 9223372036854775807 ''", "v^200 v^3000"},
     {"text", "foobar 10 3.25 -1 '' %ff%f0%00 9223372036854775807 ab^40", "v^3000"},
@@ -75,6 +77,10 @@ const struct grammar_class grammar_classes[] = {
     {"dump_hash",
      "%10%12%12%00%00%00%04%00%81b%02%01%01%81a%02%81c%02%ff%0a%00l%81%45%edt%29%ef%36",
      "%04%02%01a%01b%01a%01c%0a%00%fa%e3%15%aa%27%16%a2%2d"},
+    {"dump_timed", /* hashes with field deadlines: Valkey's, then one that is soon due and Redis's */
+     "%16%02%01%61%01%62%00%d8%c3%2c%bb%03%00%00%01%63%01%64%ff%ff%ff%ff%ff%ff%ff%ff%50%00%98%35%5d%f3%b4%0e%66%52",
+     "%16%02%01%61%01%62%2c%a9%da%76%9b%01%00%00%01%63%01%64%01%00%00%00%00%00%00%00%50%00%29%37%13%50%95%0b%ac%c1 "
+     "%18%00%d8%c3%2c%bb%03%00%00%02%01%01%61%01%62%00%01%63%01%64%0c%00%48%9a%52%a7%e5%be%9c%2b"},
     {"dump_list",
      "%12%01%02%0f%0f%00%00%00%03%00%81a%02%07%01%81a%02%ff%0a%00%2a%bd%2b%57%0b%a0%58%d3",
      "%01%00%0a%00%5b%f8%25%ccl%17%43%56"},
@@ -107,6 +113,7 @@ const struct grammar_class grammar_classes[] = {
 #define RESTORING(payload) "!<k> 0 " payload " [REPLACE] [IDLETIME 5]; !<k> <ms> " payload " REPLACE [FREQ 5]; " \
                            "!<k> <at_ms> " payload " ABSTTL [REPLACE]; ?<k> 0 " payload " REPLACE"
 #define GEO_PICK " [ASC|DESC] [COUNT <n> [ANY]]"
+#define NAMING(start) start " FIELDS 2 <name> <name>"
 #define GEO_WITH GEO_PICK " [WITHDIST] [WITHHASH] [WITHCOORD]"
 #define GEO_CIRCLE "FROMLONLAT <lon> <lat> BYRADIUS <reach> <unit>"
 #define GEO_BOX "FROMMEMBER <place> BYBOX <reach> <reach> <unit>"
@@ -235,6 +242,22 @@ const struct grammar_rule grammar_rules[] = {
     RULE(HINCRBY, HASH, 1, "<k> <m> <i>"),
     RULE(HINCRBYFLOAT, HASH, 1, "<k> <m> <score>"),
     RULE(HRANDFIELD, HASH, 1, "<k> [<sample> [WITHVALUES]]"),
+    RULE(HEXPIRE, HASH, 1, NAMING("<k> <lifetime> [NX|XX]") "; ?<k> <lifetime> GT|LT FIELDS 1 <name>"),
+    RULE(HPEXPIRE, HASH, 2, NAMING("<k> <ms> [NX|XX]") "; ?<k> 1|5|50|300 [GT|LT] FIELDS 3 <name> <name> <name>"),
+    RULE(HEXPIREAT, HASH, 1, NAMING("<k> <at> [NX|XX|GT|LT]")),
+    RULE(HPEXPIREAT, HASH, 2, NAMING("<k> <at_ms> [NX|XX|GT|LT]")),
+    RULE(HPERSIST, HASH, 1, NAMING("<k>")),
+    RULE(HTTL, HASH, 1, NAMING("<k>")),
+    RULE(HPTTL, HASH, 1, NAMING("<k>")),
+    RULE(HEXPIRETIME, HASH, 1, NAMING("<k>")),
+    RULE(HPEXPIRETIME, HASH, 1, NAMING("<k>")),
+    RULE(HGETDEL, HASH, 1, NAMING("<k>")),
+    RULE(HGETEX, HASH, 1, NAMING("<k> [PERSIST]") "; " NAMING("<k> PXAT <at_ms>") "; <k> PX <ms> FIELDS 1 <name>"),
+    RULE(HSETEX, HASH, 3, "<k> [NX|XX] [FNX|FXX] [KEEPTTL] FIELDS 2 <name> <v> <name> <v>; "
+         "<k> PXAT <at_ms> [FNX|FXX] FIELDS 2 <name> <v> <name> <v>; <k> EX <lifetime> FIELDS 1 <name> <v>; "
+         "?<k> PX 1|5|50|300 FIELDS 3 <name> <v> <name> <v> <name> <v>"),
+    RULE(RESTORE, HASH, 1, "<k> 0 <dump_timed> [REPLACE]"),
+    RULE(HSCAN, HASH, 1, "?<k> 0 WITHDEADLINES|DEADLINES [COUNT <n>]"),
     RULE(HSCAN, HASH, 1, "!<k> 0 [MATCH <glob>] COUNT 1000; ?<k> 0|2147483648 [COUNT <n>]"),
     RULE(HSCAN, HASH, 1, "!<k> 0 NOVALUES [MATCH <glob>] COUNT 1000"),
 

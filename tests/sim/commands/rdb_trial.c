@@ -49,6 +49,14 @@ static const char *round_trip(struct model *m)
     return why;
 }
 
+/* It is missing if all its fields were due. */
+static bool has_key(const struct model *m)
+{
+    for (const struct overlay_change *c = m->rows.first; c != NULL; c = c->next)
+        if (c->op.kind == STORE_PUT && c->op.row.class == STORE_DATA) return true;
+    return false;
+}
+
 const char *rdb_trial_value(struct kv_slice value, struct kv_buf *reply)
 {
     struct kv_buf payload = {0};
@@ -62,7 +70,8 @@ const char *rdb_trial_value(struct kv_slice value, struct kv_buf *reply)
     size_t start = reply->size;
     const char *why = NULL;
     if (!restore(&m, kv_buf_slice(&payload), reply)) why = "RESTORE failed, or left bad rows";
-    else if (reply->data != NULL && reply->data[reply->start + start] != RESP_ERROR) why = round_trip(&m);
+    else if (reply->data != NULL && reply->data[reply->start + start] != RESP_ERROR && has_key(&m))
+        why = round_trip(&m);
     model_clear(&m);
     kv_buf_free(&payload);
     return why;
@@ -110,7 +119,9 @@ void rdb_trial_sample(uint64_t seed, struct kv_buf *value)
 {
     static struct grammar_command c;
     grammar_expand(&(struct grammar){.random = seed}, KV_OP_RESTORE,
-                   "<dump_string>|<dump_set>|<dump_hash>|<dump_list>|<dump_zset>|<dump_stream>|<dump_stream>", &c);
+                   "<dump_string>|<dump_set>|<dump_hash>|<dump_timed>|<dump_list>|<dump_zset>|<dump_stream>|"
+                   "<dump_stream>",
+                   &c);
     kv_buf_append(value, c.args[0].data, c.args[0].size - FOOTER_BYTES);
     kv_buf_free(&c.bytes);
 }

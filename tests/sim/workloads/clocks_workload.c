@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "tests/sim/cluster_impl.h"
+#include "tests/sim/commands/model.h"
 #include "tests/sim/workloads/workload_redis.h"
 
 /* Wrong wall clocks. In seeds whose wall clocks jump by seconds anyway, one node's is also a day ahead or behind for a
@@ -10,8 +11,16 @@
  * partitions are reset. Checked:
  * (1) No group clock is ever far ahead of true time.
  * (2) A key with an hour to live stays, whether its deadline is relative or absolute.
- * (3) A key that was seen to have expired never returns. */
-enum { KEYS_MAX = 1024, RECENT_KEYS = 48, AHEAD_MS = 8000, HOUR_MS = 3600 * 1000, LEAD_MS_MAX = 10 * 60 * 1000 };
+ * (3) A key that was seen to have expired never returns.
+ * Half of the keys are fields of a few hashes instead. They are also read in transactions across partitions. */
+enum {
+    KEYS_MAX = 1024,
+    RECENT_KEYS = 48,
+    HASHES = 5,
+    AHEAD_MS = 8000,
+    HOUR_MS = 3600 * 1000,
+    LEAD_MS_MAX = 10 * 60 * 1000
+};
 static const int64_t DAY_NS = INT64_C(86400000000000);
 
 enum key_state { KEY_UNSURE, KEY_LASTING, KEY_BRIEF, KEY_EXPIRED };
@@ -25,7 +34,7 @@ struct clocks {
     enum key_state keys[KEYS_MAX], written;
     uint32_t key_count, key;
     uint32_t unread; /* keys below this await their final read */
-    bool is_stopped;
+    bool is_stopped, is_writing, is_in_multi;
 };
 
 static uint64_t true_ms(const struct clocks *c)
@@ -97,8 +106,11 @@ static void was_read(struct clocks *c, bool exists)
 static void call_done(void *context, enum sim_redis_outcome outcome, struct kv_slice reply)
 {
     struct clocks *c = context;
-    if (outcome == SIM_REDIS_REPLIED && reply.data[0] == ':') was_read(c, reply.data[1] == '1');
-    else if (outcome == SIM_REDIS_REPLIED && reply.data[0] == '+') c->keys[c->key] = c->written;
+    for (int i = 0; c->is_in_multi && outcome == SIM_REDIS_REPLIED && i < 3; i++) (void)reply_take(&reply);
+    bool is_answered = outcome == SIM_REDIS_REPLIED && reply.data[0] != '-';
+    if (is_answered && c->is_in_multi) is_answered = reply.size > 4 && memcmp(reply.data, "*2\r\n:", 5) == 0;
+    if (is_answered && c->is_writing) c->keys[c->key] = c->written;
+    else if (is_answered) was_read(c, reply.data[c->is_in_multi ? 5 : 1] == '1');
     if (c->unread == 0 && workload_below(c->x, 10) == 0) sim_redis_reconnect(c->client);
     sim_after(c->x->sim, c->x->host, &c->next_call, KV_MS(1 + workload_below(c->x, c->unread > 0 ? 1 : 40)));
 }
@@ -109,7 +121,20 @@ static void plan_write(struct clocks *c, char *text, size_t size)
     uint64_t ms = kind == 0 ? true_ms(c) + HOUR_MS : kind == 1 ? HOUR_MS : 1 + workload_below(c->x, 1000);
     c->key = c->key_count++;
     c->written = kind < 2 ? KEY_LASTING : KEY_BRIEF;
-    (void)snprintf(text, size, "SET k%u v %s %" PRIu64 "\n", c->key, kind == 0 ? "PXAT" : "PX", ms);
+    const char *form = kind == 0 ? "PXAT" : "PX";
+    if (c->key % 2 == 0) (void)snprintf(text, size, "SET k%u v %s %" PRIu64 "\n", c->key, form, ms);
+    else (void)snprintf(text, size, "HSETEX h%u %s %" PRIu64 " FIELDS 1 %u v\n", c->key % HASHES, form, ms, c->key);
+}
+
+static void plan_read(struct clocks *c, char *text, size_t size)
+{
+    uint32_t hash = c->key % HASHES, way = (uint32_t)workload_below(c->x, 4);
+    c->is_in_multi = c->key % 2 == 1 && way < 2 && c->unread == 0;
+    if (c->key % 2 == 0) (void)snprintf(text, size, "EXISTS k%u\n", c->key);
+    else if (!c->is_in_multi) (void)snprintf(text, size, "HEXISTS h%u %u\n", hash, c->key);
+    else
+        (void)snprintf(text, size, "MULTI\nHEXISTS h%u %u\n%s other%u\nEXEC\n", hash, c->key,
+                       way == 0 ? "INCR" : "EXISTS", (uint32_t)workload_below(c->x, 4));
 }
 
 static void call(struct sim_event *event)
@@ -124,12 +149,14 @@ static void call(struct sim_event *event)
         return;
     }
     if (workload_below(c->x, 80) == 0) workload_reshape(c->x, c->keyspace, kv_str(c->key % 2 == 0 ? "k1" : "k2"));
-    if (c->unread == 0 && c->key_count < KEYS_MAX && (c->key_count == 0 || workload_below(c->x, 3) == 0)) {
+    c->is_in_multi = false;
+    c->is_writing = c->unread == 0 && c->key_count < KEYS_MAX && (c->key_count == 0 || workload_below(c->x, 3) == 0);
+    if (c->is_writing) {
         plan_write(c, text, sizeof text);
     } else {
         uint32_t recent = c->key_count < RECENT_KEYS ? c->key_count : RECENT_KEYS;
         c->key = c->unread > 0 ? c->unread - 1 : c->key_count - 1 - (uint32_t)workload_below(c->x, recent);
-        (void)snprintf(text, sizeof text, "EXISTS k%u\n", c->key);
+        plan_read(c, text, sizeof text);
     }
     sim_redis_call(c->client, text);
 }

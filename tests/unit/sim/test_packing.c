@@ -7,6 +7,7 @@
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/pack.h"
 #include "server/commands/txn/txn_plan.h"
+#include "server/rdb/reader.h"
 #include "storage/format/backup_record.h"
 #include "tests/sim/commands/chunk_trial.h"
 #include "tests/sim/row_check.h"
@@ -42,6 +43,8 @@ static void run_plain(void)
 {
     uint32_t pack_rows = server_limits.pack_rows;
     bool may_make_blocks = command.op == KV_OP_XADD || command.op == KV_OP_RESTORE;
+    if (command.op == KV_OP_RESTORE && command.arg_count > 2 && rdb_payload_has_field_deadlines(command.args[2]))
+        may_make_blocks = false;
     plain.feature = may_make_blocks ? PLAIN_LEVEL : packed.feature;
     server_limits.pack_rows = 0;
     ck_assert_msg(model_run(&plain, command.op, command.args, command.arg_count, &plain_reply), "%s", plain.why);
@@ -151,7 +154,14 @@ static void restore(const struct model *from, uint32_t level, struct model *to)
 
 static void check_restores(const struct kv_slice *keys, uint32_t key_count)
 {
-    for (uint32_t level = PLAIN_LEVEL; level <= ENTRY_PACKS; level++) {
+    uint32_t lowest = PLAIN_LEVEL;
+    FOR_ROWS(c, &packed, STORE_DATA)
+    {
+        struct value v;
+        value_peek(c->op.row.value, &v);
+        if (value_has_field_deadlines(&v)) lowest = ENTRY_FIELD_DEADLINES;
+    }
+    for (uint32_t level = lowest; level <= ENTRY_PACKS; level++) {
         struct model restored;
         restore(&packed, level, &restored);
         check_rows(&restored);

@@ -230,6 +230,8 @@ static bool record_check(void *context, struct kv_slice bytes)
     else if ((kind == BACKUP_AP) != (wanted->mode == KV_MODE_AP) ||
              (kind == BACKUP_VALUE && !backup_value_read(backup_body(record.data), &v)))
         s->code = refuse(s->r, s->item, "has a record that this version of kvd does not know");
+    else if (value_has_field_deadlines(&v) && !s->r->has_settings) /* both came with one feature level */
+        s->code = refuse(s->r, s->item, "has deadlines of hash fields; next: kvctl upgrade finalize");
     if (s->code != EXIT_OK || kind != BACKUP_VALUE) return s->code == EXIT_OK;
     if (v.type == VALUE_STRING && v.payload.size > s->value_bytes_max) {
         s->value_bytes_max = v.payload.size;

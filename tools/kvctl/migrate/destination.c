@@ -6,7 +6,7 @@
 #include "tools/kvctl/migrate/migration.h"
 #include "tools/kvctl/output.h"
 
-enum { FORMAT = 1, BEAT_MS = 400, RETRY_MS = 500, CALL_TIMEOUT_MS = 15000, PASSES_MAX = 5 };
+enum { FORMAT = 1, BEAT_MS = 400, RETRY_MS = 500, CALL_TIMEOUT_MS = 15000 };
 
 int migration_source_failed(const struct migration *m, const struct connection *c)
 {
@@ -189,7 +189,7 @@ int destination_of(struct migration *m, uint32_t number, struct destination **ou
 /* ---- transactions ---- */
 
 /* Every transaction has conditions that fail once it is applied, so it may be sent again. */
-static void transaction_send(struct migration *m, struct destination *d, struct kv_result *r)
+void destination_send(struct migration *m, struct destination *d, struct kv_result *r)
 {
     *r = (struct kv_result){.err = KV_NO_MEMORY, .text = "out of memory"};
     if (d->txn.failed) return;
@@ -259,7 +259,7 @@ int destination_commit(struct migration *m, struct destination *d, enum division
                                                            .value = kv_buf_slice(&d->stored)});
     transaction_command(&d->txn, KV_OP_SET, (struct kv_slice[]){key, kv_buf_slice(&next)}, 2);
     d->txn.failed = d->txn.failed || next.failed || d->stored.failed;
-    transaction_send(m, d, &r);
+    destination_send(m, d, &r);
     int code = EXIT_OK;
     if (r.err == KV_OK) {
         kv_buf_clear(&d->stored);
@@ -361,43 +361,4 @@ int destination_clear(struct migration *m, struct destination *d, uint32_t shard
 {
     int code = destination_scan(m, d, row_delete, &(struct clearing){shard, slot});
     return code == EXIT_OK && transaction_count(&d->txn) > 0 ? destination_commit(m, d, DIVIDE_NEVER) : code;
-}
-
-struct resumption {
-    uint64_t count;
-    bool has_missed;
-};
-
-static int deadlines_send(struct migration *m, struct destination *d, struct resumption *resumption)
-{
-    struct kv_result r = {0};
-    if (transaction_count(&d->txn) > 0) transaction_send(m, d, &r);
-    if (r.err == KV_OK) resumption->count += transaction_count(&d->txn);
-    resumption->has_missed = resumption->has_missed || r.err == KV_CONDITION;
-    transaction_clear(&d->txn);
-    return r.err == KV_OK || r.err == KV_CONDITION ? EXIT_OK : kvctl_fail(m->k, &r);
-}
-
-static int row_resume(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
-{
-    if (deadline_resume(row->expire_ms) == row->expire_ms) return EXIT_OK;
-    transaction_require(&d->txn,
-                        (struct kv_txn_condition){.test = KV_TXN_VERSION, .key = row->key, .version = row->version});
-    transaction_command(&d->txn, KV_OP_PEXPIREAT, &row->key, 1);
-    transaction_put_number(&d->txn, deadline_resume(row->expire_ms));
-    d->txn.bytes += row->value.size; /* which the transaction fetches and writes again */
-    return transaction_is_full(&d->txn) ? deadlines_send(m, d, context) : EXIT_OK;
-}
-
-int destination_resume_deadlines(struct migration *m, struct destination *d, uint64_t *count)
-{
-    for (uint32_t pass = 0; pass < PASSES_MAX; pass++) {
-        struct resumption resumption = {0};
-        int code = destination_scan(m, d, row_resume, &resumption);
-        if (code == EXIT_OK) code = deadlines_send(m, d, &resumption);
-        *count += resumption.count;
-        if (code != EXIT_OK || !resumption.has_missed) return code;
-    }
-    kvctl_say(m->k, "database %u: clients keep writing to kvd; next: stop them, and finish again", d->number);
-    return EXIT_CONDITION;
 }

@@ -99,6 +99,8 @@ enum division { DIVIDE_NEVER, DIVIDE_IF_REFUSED };
 int destination_commit(struct migration *m, struct destination *d, enum division division);
 /* Sets a shard's position in d->checkpoint. The progress that is recorded at the same offset stays. */
 struct position *destination_place(struct migration *m, struct destination *d, uint32_t shard, struct position at);
+/* Sends d->txn alone, without the checkpoint. */
+void destination_send(struct migration *m, struct destination *d, struct kv_result *r);
 /* A command that may be repeated. Its result is an answer of kvd, unless the migration must stop. */
 enum kv_err destination_call(struct migration *m, struct destination *d, const struct kv_txn_command *c,
                              struct kv_result *r);
@@ -110,7 +112,6 @@ int destination_scan(struct migration *m, struct destination *d,
 /* Deletes the keys of one shard (SOURCE_SHARDS_MAX: of all) that are in one slot (KV_SLOTS: in any). The
  * checkpoint stays. */
 int destination_clear(struct migration *m, struct destination *d, uint32_t shard, uint32_t slot);
-int destination_resume_deadlines(struct migration *m, struct destination *d, uint64_t *count);
 /* Whether the failure may pass; then it has waited. */
 bool migration_waits_out(const struct migration *m, const struct kv_result *r);
 /* After MIGRATION_TAKEN, if a write without a condition may have arrived late: makes the next run copy again. */
@@ -158,6 +159,9 @@ int steps_apply(struct steps *s, const struct write *w, struct transaction *tran
 /* value.c: both replace a key in pieces, and may be repeated. MIGRATION_REFUSED: kvd cannot hold all of it. */
 int value_copy(struct steps *s, struct kv_slice key, struct destination *from, struct kv_slice from_key);
 int value_restore(struct steps *s, const struct kv_txn_command *restore);
+
+/* deadlines.c: gives keys and fields the deadlines that were suspended, and counts those of keys. */
+int destination_resume_deadlines(struct migration *m, struct destination *d, uint64_t *count);
 
 /* verify.c */
 int migration_verify(struct migration *m);

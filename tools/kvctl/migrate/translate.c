@@ -3,11 +3,12 @@
 #include <strings.h>
 
 #include "client/base/text.h"
+#include "server/rdb/reader.h"
+#include "server/rdb/writer.h"
 
 #define SUSPENSION_MS UINT64_C(1000000000000000000)
 
 const char translate_malformed[] = "its arguments are of an unknown form";
-const char translate_field_deadlines[] = "kvd has no deadlines of hash fields";
 
 uint64_t deadline_suspend(uint64_t deadline_ms)
 {
@@ -125,9 +126,47 @@ static const char *translate_hsetex(const struct write *w, uint64_t wall_ms, str
         !options_parse(w, 1, at, wall_ms, &options) ||
         !options_parse(w, at + 2 + 2 * (uint32_t)pairs, w->count, wall_ms, &options))
         return translate_malformed;
-    transaction_command(out, KV_OP_HSET, w->args, 1);
-    for (uint64_t i = 0; i < 2 * pairs; i++) transaction_put(out, w->args[at + 2 + i]);
-    return options.deadline_ms == 0 ? NULL : translate_field_deadlines;
+    bool is_plain = options.deadline_ms == 0 && !options.keeps_deadline;
+    transaction_command(out, is_plain ? KV_OP_HSET : KV_OP_HSETEX, w->args, 1);
+    if (!is_plain) transaction_put(out, kv_str(options.deadline_ms == 0 ? "KEEPTTL" : "PXAT"));
+    if (options.deadline_ms != 0) transaction_put_number(out, options.deadline_ms);
+    for (uint64_t i = is_plain ? 2 : 0; i < 2 + 2 * pairs; i++) transaction_put(out, w->args[at + i]);
+    return NULL;
+}
+
+/* HPEXPIREAT key time [condition] FIELDS count field.. A condition may have failed for some fields, so it stays. */
+static const char *translate_hpexpireat(const struct write *w, uint64_t wall_ms, struct transaction *out)
+{
+    uint64_t deadline_ms = w->count >= 5 ? deadline_of(&time_forms[FORM_ABSOLUTE], w->args[1], wall_ms) : 0;
+    if (deadline_ms == 0) return translate_malformed;
+    transaction_command(out, KV_OP_HPEXPIREAT, w->args, 1);
+    transaction_put_number(out, deadline_ms);
+    for (uint32_t i = 2; i < w->count; i++) transaction_put(out, w->args[i]);
+    return NULL;
+}
+
+static enum kv_err suspended_write(void *context, const struct rdb_item *item)
+{
+    struct rdb_item suspended = *item;
+    if (item->kind == RDB_UNSUPPORTED) return KV_TOO_BIG;
+    if (item->kind == RDB_KEY) suspended.has_field_deadlines = true;
+    else if (item->time_ms != 0) suspended.time_ms = deadline_suspend(item->time_ms);
+    rdb_write(context, &suspended);
+    return KV_OK;
+}
+
+/* Suspends the deadlines of its fields. One that does not parse stays as it is, for kvd to refuse. */
+static void payload_put(struct transaction *out, struct kv_slice payload)
+{
+    struct kv_buf bytes = {0};
+    struct rdb_writer writer = {.out = &bytes, .dialect = RDB_VALKEY_9, .is_payload = true};
+    struct rdb_reader reader = {.item = suspended_write, .context = &writer, .bytes_max = 256 << 20, .input = payload};
+    enum kv_err err = rdb_payload_has_field_deadlines(payload) ? rdb_read_payload(&reader) : KV_NOT_FOUND;
+    if (err == KV_OK) rdb_write_payload_end(&bytes, writer.dialect);
+    out->failed |= bytes.failed || err == KV_NO_MEMORY;
+    transaction_put(out, err == KV_OK ? kv_buf_slice(&bytes) : payload);
+    rdb_writer_free(&writer);
+    kv_buf_free(&bytes);
 }
 
 /* RESTORE key ttl payload options */
@@ -139,7 +178,7 @@ static const char *translate_restore(const struct write *w, uint64_t wall_ms, st
         if (word_is(w->args[i], "ABSTTL")) form = FORM_ABSOLUTE;
     transaction_command(out, KV_OP_RESTORE, w->args, 1);
     transaction_put_number(out, word_is(w->args[1], "0") ? 0 : deadline_of(&time_forms[form], w->args[1], wall_ms));
-    transaction_put(out, w->args[2]);
+    payload_put(out, w->args[2]);
     transaction_put(out, kv_str("REPLACE"));
     transaction_put(out, kv_str("ABSTTL"));
     return NULL;
@@ -271,8 +310,7 @@ static const struct translation {
     {"ZPOPMAX", translate_pop, NULL},
     {"HSETEX", translate_hsetex, NULL},
     {"HGETDEL", translate_hgetdel, NULL},
-    {"HPEXPIREAT", NULL, translate_field_deadlines},
-    {"HPERSIST", NULL, NULL},
+    {"HPEXPIREAT", translate_hpexpireat, NULL},
     {"XADD", translate_xadd, NULL},
     {"XTRIM", translate_xadd, NULL},
     {"XDELEX", translate_xdelex, NULL},

@@ -7,7 +7,8 @@
 
 /* While kvd follows, only the source decides that a key has expired, and it sends a DEL then. If kvd's clock decided, a
  * late PERSIST would find its key gone, and a late INCR would create it anew. Every deadline is therefore stored
- * suspended: 10^18 ms later. It still moves with its key through RENAME, COPY and KEEPTTL. */
+ * suspended: 10^18 ms later. It still moves with its key through RENAME, COPY and KEEPTTL. The same holds for the
+ * deadlines of hash fields, which the source ends with HDEL. */
 uint64_t deadline_suspend(uint64_t deadline_ms);
 uint64_t deadline_resume(uint64_t stored_ms); /* any that is not suspended stays as it is */
 
@@ -22,11 +23,11 @@ bool word_is(struct kv_slice word, const char *name); /* in any case */
 struct kv_slice write_key(const struct write *w); /* the first, for messages; else the first argument */
 
 /* Appends commands with the same effect. The source sends only writes that succeeded, so their conditions are dropped.
- * Returns NULL, or why kvd cannot apply the write; then nothing is appended, except fields without their deadline.
+ * Returns NULL, or why kvd cannot apply the write; then nothing is appended.
  * The number and shape of the commands depend on the write alone, since a checkpoint may count them. */
 const char *translate(const struct write *w, uint64_t wall_ms, struct transaction *out);
 
-extern const char translate_malformed[], translate_field_deadlines[]; /* two of its reasons */
+extern const char translate_malformed[]; /* one of its reasons */
 
 /* translate_stream.c, for translate() */
 const char *translate_xadd(const struct write *w, uint64_t wall_ms, struct transaction *out);   /* and XTRIM */

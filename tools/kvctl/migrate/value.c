@@ -140,7 +140,6 @@ static enum kv_err restorer_item(void *context, const struct rdb_item *item)
         piece_move(r);
         transaction_command(&r->steps->d->txn, KV_OP_SET, (struct kv_slice[]){r->key, item->name}, 2);
     } else {
-        if (item->kind == RDB_ELEMENT && item->time_ms != 0) r->why = translate_field_deadlines;
         if (!piece_has_room(&r->piece, item)) {
             piece_move(r);
             r->code = piece_commit(r->steps);

@@ -31,7 +31,8 @@ struct verifier {
     int code;
     struct connection connections[SOURCE_SHARDS_MAX];
     bool is_redis_7; /* or later: it has PEXPIRETIME, and the counters of streams */
-    struct kv_buf reply, page;
+    bool has_field_deadlines; /* both sides can tell them */
+    struct kv_buf reply, page, names, args;
     struct kv_arena keys;
     uint64_t compared, different, changing;
 };
@@ -102,8 +103,57 @@ static uint64_t score_hash(struct kv_slice text, uint64_t before)
     return kv_hash64(kv_slice(&score, sizeof score), before);
 }
 
-/* A sum, since the sides scan in different orders. */
-static uint64_t members_hash(const struct view *view, enum kv_op op)
+/* Without a checkpoint nothing will restore a suspended deadline, so it differs. */
+static uint64_t deadline_meant(const struct verifier *v, uint64_t stored_ms)
+{
+    return v->m->destinations[0].checkpoint.phase == PHASE_NONE ? stored_ms : deadline_resume(stored_ms);
+}
+
+/* As both sides can tell it; 0: none. */
+static uint64_t deadline_shown(const struct verifier *v, int64_t ms)
+{
+    return ms <= 0 ? 0 : v->is_redis_7 ? deadline_resume(deadline_suspend((uint64_t)ms)) : 1;
+}
+
+static uint64_t deadline_take(const struct view *view, struct kv_slice *reply)
+{
+    int64_t ms = reply_take(reply).number;
+    if (view->connection == NULL && ms > 0) ms = (int64_t)deadline_meant(view->v, (uint64_t)ms);
+    return deadline_shown(view->v, ms);
+}
+
+/* A sum over the fields of a page of HSCAN that have a deadline. */
+static uint64_t field_deadlines_hash(const struct view *view, struct kv_slice items)
+{
+    struct verifier *v = view->v;
+    char text[21];
+    struct kv_slice head[] = {view->key, kv_str("FIELDS"), {0}};
+    kv_buf_clear(&v->names);
+    kv_buf_clear(&v->args);
+    kv_buf_append_slice(&v->names, items); /* which the next reply replaces */
+    kv_buf_append(&v->args, head, sizeof head);
+    uint32_t count = 0;
+    for (items = kv_buf_slice(&v->names); items.size > 0; count++) {
+        struct kv_slice name = reply_take(&items).text;
+        kv_buf_append(&v->args, &name, sizeof name);
+        (void)reply_take(&items);
+    }
+    if ((v->names.failed || v->args.failed) && v->code == EXIT_OK) v->code = migration_out_of_memory(v->m);
+    if (count == 0 || v->code != EXIT_OK) return 0;
+    struct kv_slice *args = (void *)v->args.data;
+    args[2] = kv_slice(text, kv_format_i64(count, text));
+    struct kv_slice reply = ask(view, KV_OP_HPEXPIRETIME, args, 3 + count);
+    uint64_t sum = 0;
+    (void)reply_take(&reply);
+    for (uint32_t i = 0; i < count && reply.size > 0; i++) {
+        uint64_t ms = deadline_take(view, &reply);
+        if (ms != 0) sum += kv_hash64(args[3 + i], ms);
+    }
+    return sum;
+}
+
+/* A sum, since the sides scan in different orders. The deadlines of fields are added to *deadlines. */
+static uint64_t members_hash(const struct view *view, enum kv_op op, uint64_t *deadlines)
 {
     char cursor[ID_BYTES] = "0";
     uint64_t sum = 0;
@@ -113,12 +163,15 @@ static uint64_t members_hash(const struct view *view, enum kv_op op)
         if (reply_take(&reply).number != 2) break;
         struct kv_slice next = reply_take(&reply).text;
         (void)snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, (const char *)next.data);
-        for ((void)reply_take(&reply); reply.size > 0;) {
+        (void)reply_take(&reply);
+        struct kv_slice items = reply;
+        while (reply.size > 0) {
             uint64_t hash = leaf_hash(reply_take(&reply), 0);
             if (op == KV_OP_HSCAN) hash = leaf_hash(reply_take(&reply), hash);
             if (op == KV_OP_ZSCAN) hash = score_hash(reply_take(&reply).text, hash);
             sum += hash;
         }
+        if (op == KV_OP_HSCAN && view->v->has_field_deadlines) *deadlines += field_deadlines_hash(view, items);
     } while (strcmp(cursor, "0") != 0);
     return sum;
 }
@@ -189,18 +242,6 @@ static uint64_t stream_hash(const struct view *view)
     return hash;
 }
 
-/* As both sides can tell it; 0: none. */
-static uint64_t deadline_shown(const struct verifier *v, int64_t ms)
-{
-    return ms <= 0 ? 0 : v->is_redis_7 ? deadline_resume(deadline_suspend((uint64_t)ms)) : 1;
-}
-
-/* Without a checkpoint nothing will restore a suspended deadline, so it differs. */
-static uint64_t deadline_meant(const struct verifier *v, uint64_t stored_ms)
-{
-    return v->m->destinations[0].checkpoint.phase == PHASE_NONE ? stored_ms : deadline_resume(stored_ms);
-}
-
 static struct fingerprint fingerprint_of(const struct view *view)
 {
     struct verifier *v = view->v;
@@ -210,17 +251,15 @@ static struct fingerprint fingerprint_of(const struct view *view)
     if (type.size == 0 || word_is(type, "none")) return f;
     (void)snprintf(f.type, sizeof f.type, "%.*s", (int)type.size, (const char *)type.data);
     reply = ask(view, v->is_redis_7 ? KV_OP_PEXPIRETIME : KV_OP_PTTL, &view->key, 1);
-    int64_t ms = reply_take(&reply).number;
-    if (view->connection == NULL && ms > 0) ms = (int64_t)deadline_meant(v, (uint64_t)ms);
-    f.deadline_ms = deadline_shown(v, ms);
+    f.deadline_ms = deadline_take(view, &reply);
     if (strcmp(f.type, "string") == 0) {
         reply = ask(view, KV_OP_GET, &view->key, 1);
         f.value = string_hash(reply_take(&reply).text);
     }
     if (strcmp(f.type, "list") == 0) f.value = list_hash(view);
-    if (strcmp(f.type, "set") == 0) f.value = members_hash(view, KV_OP_SSCAN);
-    if (strcmp(f.type, "hash") == 0) f.value = members_hash(view, KV_OP_HSCAN);
-    if (strcmp(f.type, "zset") == 0) f.value = members_hash(view, KV_OP_ZSCAN);
+    if (strcmp(f.type, "set") == 0) f.value = members_hash(view, KV_OP_SSCAN, NULL);
+    if (strcmp(f.type, "hash") == 0) f.value = members_hash(view, KV_OP_HSCAN, &f.deadline_ms);
+    if (strcmp(f.type, "zset") == 0) f.value = members_hash(view, KV_OP_ZSCAN, NULL);
     if (strcmp(f.type, "stream") == 0) f.value = stream_hash(view);
     return f;
 }
@@ -441,11 +480,18 @@ int migration_verify(struct migration *m)
             source_failed(v, &v->connections[i]);
     struct kv_slice reply, key = kv_str(CHECKPOINT_KEY);
     v->is_redis_7 = v->code == EXIT_OK && connection_call(connection_of(v, key), "PEXPIRETIME", &key, 1, &reply);
+    struct database_limits limits = {0};
+    if (v->code == EXIT_OK) v->code = databases_limits(&m->databases, m->destinations[0].number, &limits);
+    const struct kv_slice probe[] = {key, kv_str("FIELDS"), kv_str("1"), key};
+    v->has_field_deadlines = v->code == EXIT_OK && limits.has_field_deadlines &&
+                             connection_call(connection_of(v, key), "HPEXPIRETIME", probe, 4, &reply);
     if (v->code == EXIT_OK) databases_compare(v);
     int code = v->code == EXIT_OK ? summary_print(v) : v->code;
     for (uint32_t i = 0; i < m->source.shard_count; i++) connection_close(&v->connections[i]);
     kv_buf_free(&v->reply);
     kv_buf_free(&v->page);
+    kv_buf_free(&v->names);
+    kv_buf_free(&v->args);
     kv_arena_free(&v->keys);
     free(v);
     return code;

@@ -137,6 +137,7 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
         else if (keyspace->id == KV_KEYSPACE_DEFAULT && keyspace->value_bytes_max != 0)
             out->value_bytes_max = keyspace->value_bytes_max;
     }
+    out->has_field_deadlines = map->feature_level >= kv_op_feature(KV_OP_HSETEX);
     out->exists = out->exists || strcmp(name, "default") == 0;
     if (out->exists) return EXIT_OK;
     if (is_own_keyspace(d, number)) return keyspace_missing(d->k, name);

@@ -208,7 +208,8 @@ static void key_begin(struct run *run, const struct rdb_item *key)
 static bool item_fits(const struct run *run, const struct rdb_item *item)
 {
     size_t limit = run->limits.value_bytes_max;
-    size_t total = (run->key.type == RDB_ZSET ? 2 : 1) * (ROW_KEY_BYTES + item->name.size) + item->value.size;
+    size_t rows = run->key.type == RDB_ZSET ? 2 : run->key.type == RDB_HASH && item->time_ms != 0 ? 3 : 1;
+    size_t total = rows * (ROW_KEY_BYTES + item->name.size) + item->value.size;
     for (size_t i = 0; item->kind == RDB_ENTRY && i < item->word_count; i++) {
         if (item->words[i].size > limit) return false;
         total += item->words[i].size + sizeof(uint32_t);
@@ -228,13 +229,22 @@ static void early_piece_send(struct run *run)
     piece_send(run, false);
 }
 
-static void value_add(struct run *run, const struct rdb_item *item)
+/* Gives the field the deadline to store. False: that has passed. */
+static bool field_deadline_take(struct run *run, struct rdb_item *field)
 {
-    if (item->kind == RDB_ELEMENT && item->time_ms != 0) {
-        if (item->time_ms <= wall_ms(run)) return;
-        if (!run->has_field_deadlines) obstacle_note(run, OBSTACLE_field_deadlines, kv_str(""));
-        run->has_field_deadlines = true;
-    }
+    if (run->l->deadline != NULL) field->time_ms = run->l->deadline(field->time_ms);
+    if (field->time_ms <= wall_ms(run)) return false;
+    if (run->limits.has_field_deadlines) return true;
+    if (!run->has_field_deadlines) obstacle_note(run, OBSTACLE_field_deadlines, kv_str(""));
+    run->has_field_deadlines = true;
+    field->time_ms = 0;
+    return true;
+}
+
+static void value_add(struct run *run, const struct rdb_item *given)
+{
+    struct rdb_item copy = *given, *item = &copy;
+    if (item->kind == RDB_ELEMENT && item->time_ms != 0 && !field_deadline_take(run, item)) return;
     if (!item_fits(run, item)) key_drop(run, OBSTACLE_oversized, kv_str(""));
     if (run->is_dropped || run->l->mode == LOADER_CHECK) return;
     run->has_work_since_fill = true;

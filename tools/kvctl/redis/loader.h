@@ -16,7 +16,7 @@
     X(arrays, "keys of the type array", "are left out")                                                                \
     X(module_data, "records of modules", "are left out")                                                               \
     X(functions, "function libraries", "are left out")                                                                 \
-    X(field_deadlines, "hashes with field deadlines", "are stored without those deadlines")                            \
+    X(field_deadlines, "hashes with field deadlines, before upgrade finalize", "are stored without those deadlines")   \
     X(oversized, "keys with a name, value or element over the size limit", "are left out")                             \
     X(databases, "keys of databases that have no keyspace (see --db)", "are left out")                                 \
     X(ap_collections, "collections for an AP keyspace", "are left out")
@@ -46,7 +46,7 @@ struct loader {
     enum kv_err (*fill)(void *context, struct kv_slice *bytes);
     void (*aux)(void *context, struct kv_slice name, struct kv_slice value); /* may be NULL */
     void (*tick)(void *context); /* may be NULL; called often while requests are waited for */
-    uint64_t (*deadline)(uint64_t time_ms); /* may be NULL; the deadline to store in place of a key's own */
+    uint64_t (*deadline)(uint64_t time_ms); /* may be NULL; the deadline to store in place of a key's or field's own */
     void *context;
     /* May be NULL. LOADER_CHECK lists here the collections that turn out to be oversized. A later run then leaves them
      * out from their first element, and so does not replace the keys of those names. The caller frees it. */

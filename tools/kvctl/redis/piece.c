@@ -61,8 +61,16 @@ static void add_element(struct piece *p, const struct rdb_item *e)
     static const enum kv_op ops[RDB_OTHER + 1] = {
         [RDB_LIST] = KV_OP_RPUSH, [RDB_SET] = KV_OP_SADD, [RDB_ZSET] = KV_OP_ZADD, [RDB_HASH] = KV_OP_HSET};
     char score[RESP_DOUBLE_BYTES];
-    if (!p->is_appending) command(p, ops[p->type], NULL);
-    p->is_appending = true;
+    if (e->time_ms != 0) {
+        command(p, KV_OP_HSETEX, NULL);
+        put_word(p, "PXAT");
+        put_number(p, (int64_t)e->time_ms);
+        put_word(p, "FIELDS");
+        put_word(p, "1");
+    } else if (!p->is_appending) {
+        command(p, ops[p->type], NULL);
+    }
+    p->is_appending = e->time_ms == 0;
     if (p->type == RDB_ZSET) put(p, resp_format_double(e->score, score));
     put(p, e->name);
     if (p->type == RDB_HASH) put(p, e->value);

@@ -1,6 +1,10 @@
 /* Export writes each key aside first, since its count precedes its elements and it may turn out to be gone. A large
- * key overflows from memory into a temporary file. */
+ * key overflows from memory into a temporary file.
+ *
+ * Unless --rdb-for says otherwise, a file has the oldest format that holds its keys. So the first hash with field
+ * deadlines changes the file's header to Valkey's. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -27,6 +31,8 @@ struct run {
     struct rdb_writer writer;
     struct kv_buf key, words;
     FILE *spool; /* holds the first writer.taken bytes of the key */
+    bool has_field_deadlines; /* the key has turned out to, and is written so from its start */
+    bool must_repeat_key;
 };
 
 static void failed(struct run *run, const char *what, const char *why)
@@ -74,6 +80,34 @@ static void key_flush(struct run *run, bool is_kept)
     kv_buf_clear(&run->key);
 }
 
+/* The checksum is linear, so it changes by that of the difference between the two files. */
+static void header_replace(struct run *run, enum rdb_dialect dialect)
+{
+    static const uint8_t zeros[CHUNK_BYTES];
+    struct kv_buf old = {0}, new = {0};
+    int fd = fileno(run->e->out);
+    rdb_write_file_begin(&old, run->writer.dialect);
+    rdb_write_file_begin(&new, dialect);
+    run->writer.dialect = dialect;
+    if (fflush(run->e->out) != 0 || old.failed || new.failed) failed(run, run->e->path, strerror(errno));
+    off_t start = lseek(fd, 0, SEEK_CUR) - (off_t)run->e->bytes;
+    if (run->code == EXIT_OK && (start < 0 || (fcntl(fd, F_GETFL) & O_APPEND) != 0))
+        run->code = kvctl_usage(run->e->k, "a hash has field deadlines, which need another header than was sent; "
+                                           "next: --rdb-for valkey or --rdb-for redis");
+    if (run->code == EXIT_OK && pwrite(fd, new.data, new.size, start) != (ssize_t) new.size)
+        failed(run, run->e->path, strerror(errno));
+    uint64_t change = rdb_checksum(0, kv_buf_slice(&old)) ^ rdb_checksum(0, kv_buf_slice(&new));
+    for (uint64_t at = new.size; run->code == EXIT_OK &&at < run->e->bytes; at += sizeof zeros)
+        change = rdb_checksum(change,
+                              kv_slice(zeros, run->e->bytes - at < sizeof zeros ? run->e->bytes - at : sizeof zeros));
+    run->checksum ^= change;
+    if (run->code == EXIT_OK && !run->e->k->quiet)
+        kvctl_say(run->e->k,
+                  "note: a hash has field deadlines, so the file needs Valkey 9; for Redis, add --rdb-for redis");
+    kv_buf_free(&old);
+    kv_buf_free(&new);
+}
+
 /* ---- the rows of collection_export() as items ---- */
 
 static struct kv_slice take(struct kv_slice *items)
@@ -116,6 +150,14 @@ static uint64_t take_idle_since(const struct run *run, struct kv_slice *items)
     return idle_ms < now_ms ? now_ms - idle_ms : 0;
 }
 
+static uint64_t take_deadline(struct kv_slice *items)
+{
+    struct kv_slice text = take(items);
+    uint64_t ms = 0;
+    if (text.size > 0) (void)kv_parse_u64(kv_slice(text.data + 1, text.size - 1), &ms); /* behind the "@" */
+    return ms;
+}
+
 static void take_entry(struct run *run, struct kv_slice *items, struct rdb_item *entry)
 {
     entry->id = take_id(items);
@@ -156,8 +198,12 @@ static bool row_take(struct collection_exporter *exporter, const char *type, str
     enum rdb_item_kind kind = RDB_PENDING;
     while (kind > RDB_ELEMENT && !kv_slice_eq(kv_slice(type, strcspn(type, "+")), kv_str(types[kind]))) kind--;
     if (kind > RDB_STATE && run->writer.is_empty) return true; /* the stream was gone when its state was read */
+    bool is_expiring = kv_slice_eq(kv_slice(type, strcspn(type, "+")), kv_str(COLLECTION_EXPIRING));
+    run->must_repeat_key = is_expiring && !run->has_field_deadlines;
+    if (run->must_repeat_key) return false;
     while (items.size > 0) {
         struct rdb_item item = take_item(run, kind, &items);
+        if (is_expiring) item.time_ms = take_deadline(&items);
         rdb_write(&run->writer, &item);
     }
     if (run->key.size >= KEY_BYTES_HELD && !run->key.failed) {
@@ -180,6 +226,18 @@ static enum kv_err call(struct collection_exporter *exporter, enum kv_op op, con
 
 /* ---- keys ---- */
 
+static enum kv_err key_write(struct run *run, struct rdb_item key, const struct kv_row *row, bool has_field_deadlines)
+{
+    enum kv_err err = KV_OK;
+    key.has_field_deadlines = run->has_field_deadlines = has_field_deadlines;
+    run->must_repeat_key = false;
+    rdb_write(&run->writer, &key);
+    if (key.type == RDB_STRING) rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_ELEMENT, .name = row->value});
+    else err = collection_export(&run->exporter, row->key, row->type);
+    rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_KEY_END});
+    return err;
+}
+
 static void key_export(struct run *run, const struct kv_row *row)
 {
     static const char *const types[] = {[RDB_STRING] = "",   [RDB_LIST] = "list", [RDB_SET] = "set",
@@ -190,11 +248,12 @@ static void key_export(struct run *run, const struct kv_row *row)
         failed(run, "a key", "its type is unknown to this kvctl");
         return;
     }
-    enum kv_err err = KV_OK;
-    rdb_write(&run->writer, &key);
-    if (key.type == RDB_STRING) rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_ELEMENT, .name = row->value});
-    else err = collection_export(&run->exporter, row->key, row->type);
-    rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_KEY_END});
+    enum kv_err err = key_write(run, key, row, false);
+    if (run->must_repeat_key) {
+        key_flush(run, false);
+        if (run->writer.dialect == RDB_REDIS_7_0) header_replace(run, RDB_VALKEY_9);
+        if (run->code == EXIT_OK) err = key_write(run, key, row, true);
+    }
     if (err != KV_OK && run->result.err != KV_OK && run->code == EXIT_OK)
         run->code = collection_export_fail(run->e->k, row->key, &run->result);
     if (err == KV_CONFLICT && run->code == EXIT_OK) run->code = collection_export_conflict(run->e->k, row->key);
@@ -254,12 +313,16 @@ static void others_report(struct kvctl *k)
 int rdb_export(struct rdb_export *e, const struct args *a)
 {
     if (isatty(fileno(e->out))) return kvctl_usage(e->k, "an RDB file is binary; next: name a file or use a pipe");
+    const char *server = args_get(a, "rdb-for");
+    if (server != NULL && strcmp(server, "valkey") != 0 && strcmp(server, "redis") != 0)
+        return kvctl_usage(e->k, "--rdb-for takes valkey or redis");
     struct databases databases;
     struct run run = {.e = e, .exporter = {.call = call, .row = row_take, .is_for_rdb = true}};
     run.writer = (struct rdb_writer){.out = &run.key, .overwrite = spool_overwrite};
+    if (server != NULL) run.writer.dialect = strcmp(server, "valkey") == 0 ? RDB_VALKEY_9 : RDB_REDIS_7_4;
     run.code = databases_open(&databases, e->k, a);
     progress_start(&run.bar, e->k->progress && e->out != stdout, "export", 0);
-    rdb_write_file_begin(&run.key);
+    rdb_write_file_begin(&run.key, run.writer.dialect);
     key_flush(&run, true);
     databases_export(&run, &databases);
     rdb_write_file_end(&run.key, run.checksum);

@@ -9,6 +9,7 @@
 #include "tools/kvctl/transfer/collection_rows.h"
 
 enum { PAGE_ITEMS = 512, LIST_ITEMS_AT_ONCE = 1000000, ROW_BYTES = 1 << 20, ID_BYTES = 48, NAME_BYTES_SHOWN = 256 };
+enum { ROW_COMMANDS = 512 }; /* each field with a deadline takes one, and a row is one transaction */
 
 struct walk {
     struct collection_exporter *e;
@@ -20,6 +21,7 @@ struct walk {
     struct kv_buf items;
     struct kv_json json; /* writes `items`; at depth 0 between rows */
     bool has_rows;
+    uint32_t record_count; /* in that row */
 };
 
 static void row_end(struct walk *w)
@@ -31,6 +33,7 @@ static void row_end(struct walk *w)
     if (w->err == KV_OK && w->items.failed) w->err = KV_NO_SPACE;
     if (w->err == KV_OK && !w->e->row(w->e, type, kv_buf_slice(&w->items))) w->err = KV_IO;
     w->has_rows = true;
+    w->record_count = 0;
     kv_buf_clear(&w->items);
 }
 
@@ -39,6 +42,7 @@ static void record_begin(struct walk *w, const char *type)
 {
     if (w->items.size >= ROW_BYTES || strcmp(type, w->type) != 0) row_end(w);
     (void)snprintf(w->type, sizeof w->type, "%s", type);
+    w->record_count++;
 }
 
 static void put(struct walk *w, struct kv_slice item)
@@ -94,6 +98,66 @@ static bool call_page(struct walk *w, enum kv_op op, struct kv_slice *args, uint
     }
 }
 
+/* The cursor is the hash of a name. A small collection that has replaced a large one ignores it. */
+static bool is_repeat(const struct walk *w, struct kv_slice name, uint64_t cursor)
+{
+    return w->e->is_for_rdb && kv_hash32(name, 0) < cursor;
+}
+
+static void put_deadline(struct walk *w, uint64_t ms)
+{
+    char text[24];
+    uint64_t from_ms = w->e->lifetimes_from_ms;
+    (void)snprintf(text, sizeof text, "%s%" PRIu64, from_ms == 0 ? "@" : "", ms > from_ms ? ms - from_ms : 0);
+    put(w, kv_str(text));
+}
+
+/* Takes the fields with deadlines from a page of HSCAN WITHDEADLINES, or the others. Returns how many it left. */
+static int64_t put_fields(struct walk *w, uint64_t cursor, bool are_expiring)
+{
+    int64_t others = 0;
+    for (int64_t left = take(w).number; left > 0; left -= 3) {
+        struct kv_slice name = take(w).text, value = take(w).text;
+        uint64_t ms = 0;
+        (void)kv_parse_u64(take(w).text, &ms);
+        others += (ms != 0) != are_expiring;
+        if ((ms != 0) != are_expiring || is_repeat(w, name, cursor)) continue;
+        if (are_expiring && w->record_count >= ROW_COMMANDS) row_end(w);
+        record_begin(w, are_expiring ? COLLECTION_EXPIRING : "hash");
+        put(w, name);
+        put(w, value);
+        if (are_expiring) put_deadline(w, ms);
+    }
+    return others;
+}
+
+/* False: the node is of a release without field deadlines, and nothing was exported. */
+static bool export_fields(struct walk *w)
+{
+    static const char unknown[] = "-ERR syntax error\r\n";
+    uint64_t cursor = 0;
+    do {
+        char text[21];
+        struct kv_slice args[] = {w->key,
+                                  kv_slice(text, kv_format_i64((int64_t)cursor, text)),
+                                  kv_str("WITHDEADLINES"),
+                                  kv_str("COUNT"),
+                                  {0}};
+        if (!call_page(w, KV_OP_HSCAN, args, 5, 0)) {
+            if (!kv_slice_eq(w->reply, kv_str(unknown))) return true;
+            w->err = cursor == 0 ? KV_OK : KV_VERSION;
+            return cursor != 0;
+        }
+        uint64_t from = cursor;
+        if (!kv_parse_u64(take_field(w).text, &cursor)) cursor = 0;
+        struct kv_slice page = w->reply;
+        if (put_fields(w, from, false) == 0) continue;
+        w->reply = page;
+        (void)put_fields(w, from, true);
+    } while (cursor != 0);
+    return true;
+}
+
 static void export_members(struct walk *w, enum kv_op op, const char *type)
 {
     char cursor[24] = "0";
@@ -106,8 +170,7 @@ static void export_members(struct walk *w, enum kv_op op, const char *type)
         (void)snprintf(cursor, sizeof cursor, "%.*s", (int)next.size, next.size == 0 ? "" : (const char *)next.data);
         for (int64_t left = take(w).number; left > 0; left -= op == KV_OP_SSCAN ? 1 : 2) {
             struct kv_slice name = take(w).text;
-            /* The cursor is the hash of a name. A small collection that has replaced a large one ignores it. */
-            if (w->e->is_for_rdb && kv_hash32(name, 0) < from) {
+            if (is_repeat(w, name, from)) {
                 if (op != KV_OP_SSCAN) (void)take(w);
                 continue;
             }
@@ -273,7 +336,7 @@ enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key
 {
     struct walk w = {.e = e, .key = key, .page = PAGE_ITEMS};
     if (kv_slice_eq(type, kv_str("hash"))) {
-        export_members(&w, KV_OP_HSCAN, "hash");
+        if (!export_fields(&w)) export_members(&w, KV_OP_HSCAN, "hash");
     } else if (kv_slice_eq(type, kv_str("set"))) {
         export_members(&w, KV_OP_SSCAN, "set");
     } else if (kv_slice_eq(type, kv_str("zset"))) {

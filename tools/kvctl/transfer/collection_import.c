@@ -6,7 +6,7 @@
 /* A row's items are records of one shape, and become the commands of one transaction. */
 enum { COMMAND_ITEMS_MAX = 4096, COMMAND_BYTES_MAX = 256 << 10 };
 
-enum shape { ALL_IN_ONE, ENTRIES, STATE, GROUPS, CONSUMERS, PENDING };
+enum shape { ALL_IN_ONE, EXPIRING, ENTRIES, STATE, GROUPS, CONSUMERS, PENDING };
 
 static const struct kind {
     const char *type;
@@ -18,7 +18,7 @@ static const struct kind {
     {"hash", ALL_IN_ONE, 2, KV_OP_HSET},          {"zset", ALL_IN_ONE, 2, KV_OP_ZADD},
     {"stream", ENTRIES, 2, KV_OP_XADD},           {"stream-state", STATE, 3, KV_OP_XSETID},
     {"stream-groups", GROUPS, 3, KV_OP_XGROUP},   {"stream-consumers", CONSUMERS, 2, KV_OP_XGROUP},
-    {"stream-pending", PENDING, 5, KV_OP_XCLAIM},
+    {"stream-pending", PENDING, 5, KV_OP_XCLAIM}, {COLLECTION_EXPIRING, EXPIRING, 3, KV_OP_HSETEX},
 };
 
 struct builder {
@@ -53,6 +53,34 @@ static size_t record_skip(const struct kind *kind, struct kv_slice *items)
     return kind->width + 2 * pairs;
 }
 
+static void take_items(struct kv_slice *items, struct kv_slice *out, size_t count)
+{
+    struct resp_value v = {0};
+    for (size_t i = 0; i < count; i++) {
+        (void)resp_next(items, SIZE_MAX, &v);
+        out[i] = v.text;
+    }
+}
+
+/* Takes the "@" off a field's time. False: it has none, and is a lifetime. */
+static bool take_at_sign(struct kv_slice *time)
+{
+    if (time->size == 0 || time->data[0] != '@') return false;
+    *time = kv_slice(time->data + 1, time->size - 1);
+    return true;
+}
+
+static bool times_are_valid(struct kv_slice items)
+{
+    for (struct kv_slice record[3]; items.size > 0;) {
+        int64_t ms;
+        take_items(&items, record, 3);
+        (void)take_at_sign(&record[2]);
+        if (!kv_parse_i64(record[2], &ms) || ms < 0) return false;
+    }
+    return true;
+}
+
 const char *collection_row_check(const struct collection_row *row)
 {
     const struct kind *kind = kind_of(row);
@@ -60,6 +88,8 @@ const char *collection_row_check(const struct collection_row *row)
     if (row->items.size == 0) return "a collection needs at least one item";
     for (struct kv_slice rest = row->items; rest.size > 0;)
         if (record_skip(kind, &rest) == 0) return "the items end inside a pair or a record";
+    if (kind->shape == EXPIRING && !times_are_valid(row->items))
+        return "the time of a field is neither milliseconds nor @ and a deadline";
     return NULL;
 }
 
@@ -87,15 +117,6 @@ static void command_from(struct builder *b, enum kv_op op, const char *pattern, 
     }
 }
 
-static void take_items(struct kv_slice *items, struct kv_slice *out, size_t count)
-{
-    struct resp_value v = {0};
-    for (size_t i = 0; i < count; i++) {
-        (void)resp_next(items, SIZE_MAX, &v);
-        out[i] = v.text;
-    }
-}
-
 static void add_record(struct builder *b, const struct kind *kind, struct kv_slice items, size_t count)
 {
     struct kv_slice record[5] = {0}, *args = NULL;
@@ -104,6 +125,10 @@ static void add_record(struct builder *b, const struct kind *kind, struct kv_sli
     case ALL_IN_ONE:
         args = command_add(b, kind->op, 1 + count);
         if (args != NULL) take_items(&items, args + 1, count);
+        break;
+    case EXPIRING:
+        command_from(b, kind->op, take_at_sign(&record[2]) ? "@ PXAT $2 FIELDS 1 $0 $1" : "@ PX $2 FIELDS 1 $0 $1",
+                     record);
         break;
     case ENTRIES:
         args = command_add(b, kind->op, count);

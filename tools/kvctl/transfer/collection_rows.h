@@ -9,6 +9,7 @@
 /* Collections in export files (docs/guide/import-export.md). A collection is a series of rows of bounded size, each
  * with a type and a flat array of items. The first row replaces the key; the types of the others end in "+" and add to
  * it. */
+#define COLLECTION_EXPIRING "hash-expiring" /* field, value, and its lifetime in ms or "@" and its deadline */
 
 struct collection_exporter {
     /* Runs a read. The reply is valid until the next call. KV_TOO_BIG: it should ask for less. */
@@ -18,6 +19,7 @@ struct collection_exporter {
     bool (*row)(struct collection_exporter *e, const char *type, struct kv_slice items);
     /* Instead `items` are RESP bulk strings, no member comes twice, and a consumer has its idle time in ms too. */
     bool is_for_rdb;
+    uint64_t lifetimes_from_ms; /* not 0: a field has the time that it has left from then on, not its deadline */
     struct kv_version version; /* of the key that `call` read last, which sets it */
 };
 /* `type` as a scan reports it. Like a scan, this is no snapshot, and a key that vanishes meanwhile is no error.

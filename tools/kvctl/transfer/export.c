@@ -82,6 +82,7 @@ static int export_collection(struct export *e, const struct kv_row *row, uint64_
                                  .out = out,
                                  .row = {.key = row->key, .expire_ms = row->expire_ms, .version = row->version},
                                  .wall_ms = wall_ms};
+    if (export_format_has_lifetimes(&e->format)) job.exporter.lifetimes_from_ms = wall_ms;
     enum kv_err err = collection_export(&job.exporter, row->key, row->type);
     if (err == KV_OK) return EXIT_OK;
     if (job.result.err != KV_OK) return collection_export_fail(e->k, row->key, &job.result);
@@ -317,7 +318,7 @@ int export_run(struct kvctl *k, const struct args *a, const char *const *words, 
     static const char *const of_text[] = {"delimiter", "columns", "no-header", "spreadsheet", "relative-expiry", NULL};
     bool is_rdb = rdb_file_is_named(a, e.path);
     int code = is_rdb ? rdb_options_refuse(k, a, of_text, "does not apply to an RDB file")
-                      : rdb_options_refuse(k, a, (const char *[]){"db", NULL}, "applies only to RDB files");
+                      : rdb_options_refuse(k, a, (const char *[]){"db", "rdb-for", NULL}, "applies only to RDB files");
     if (code != EXIT_OK) return code;
     const char *wrong = is_rdb ? NULL : export_format_parse(&e.format, a, e.path);
     if (wrong != NULL) return kvctl_usage(k, "%s", wrong);

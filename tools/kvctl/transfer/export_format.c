@@ -148,6 +148,16 @@ static void json_row(const struct export_format *f, const struct output_row *row
     output_record_end(&json);
 }
 
+bool export_format_has_lifetimes(const struct export_format *f)
+{
+    bool has_lifetimes = !f->absolute_expiry;
+    for (uint32_t i = 0; f->format == LINES_CSV && i < f->column_count; i++) {
+        if (f->columns[i] == EXPORT_EXPIRES_AT) return false;
+        has_lifetimes |= f->columns[i] == EXPORT_TTL;
+    }
+    return has_lifetimes;
+}
+
 bool export_format_holds_collections(const struct export_format *f)
 {
     for (uint32_t i = 0; i < f->column_count; i++)

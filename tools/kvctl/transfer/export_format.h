@@ -33,6 +33,7 @@ struct export_format {
 const char *export_format_parse(struct export_format *f, const struct args *a, const char *path);
 void export_format_header(const struct export_format *f, struct kv_buf *out);
 void export_format_row(struct export_format *f, const struct output_row *row, uint64_t wall_ms, struct kv_buf *out);
+bool export_format_has_lifetimes(const struct export_format *f);     /* in place of deadlines */
 bool export_format_holds_collections(const struct export_format *f); /* CSV does with the column `type` */
 void export_format_collection(struct export_format *f, const struct collection_row *row, uint64_t wall_ms,
                               struct kv_buf *out);

@@ -88,6 +88,11 @@ static const struct form forms[] = {
     O_1("HINCRBY hash @ 1"), O_1("HINCRBYFLOAT hash @ 0.5"), O_1("HRANDFIELD hash"), O_1("HRANDFIELD hash 3"),
     O_1("HRANDFIELD hash -3 WITHVALUES"), O_1("HSCAN hash 0"), O_1("HSCAN hash 2000000000 MATCH none COUNT 5"),
     O_N("HKEYS hash"), O_N("HVALS hash"), O_N("HGETALL hash"),
+    O_1("HEXPIRE timed 99 FIELDS 1 @"), O_1("HPEXPIRE timed 99 FIELDS 1 m00000"), O_1("HEXPIREAT timed 1 FIELDS 1 @"),
+    O_1("HPEXPIREAT timed 9000000000000 FIELDS 1 @"), O_1("HPERSIST timed FIELDS 1 m00000"), O_1("HLEN timed"),
+    O_1("HTTL timed FIELDS 1 @"), O_1("HPTTL timed FIELDS 1 @"), O_1("HEXPIRETIME timed FIELDS 1 @"),
+    O_1("HPEXPIRETIME timed FIELDS 1 @"), O_1("HGETEX timed EX 99 FIELDS 1 @"), O_1("HGETDEL timed FIELDS 1 m00000"),
+    O_1("HSETEX timed EX 99 FIELDS 2 @ v new v"), O_1("HSET timed m00000 v"), O_1("HRANDFIELD timed"),
 
     /* sets */
     O_1("SADD set new"), O_1("SREM set @"), O_1("SISMEMBER set @"), O_1("SMISMEMBER set @ new"), O_1("SCARD set"),

@@ -28,6 +28,7 @@ static void add(uint32_t i)
 {
     command("SET key:%u 1", i);
     command("HSET hash m%05u 1", i);
+    command("HSETEX timed PXAT 8000000%06u FIELDS 1 m%05u 1", i, i);
     command("SADD set m%05u", i);
     command("SADD twin m%05u", i);
     command("RPUSH list m%05u", i);
@@ -43,6 +44,7 @@ static void remove_again(uint32_t i, uint32_t size)
 {
     command("DEL key:%u", i);
     command("HDEL hash m%05u", i);
+    command("HDEL timed m%05u", i);
     command("SREM set m%05u", i);
     command("SREM twin m%05u", i);
     command("%s list", i < size / 2 ? "LPOP" : "RPOP");

@@ -11,7 +11,7 @@ static struct fixture fixture;
 static uint64_t seed, applied;
 static struct {
     bool is_stored, is_placeholder, is_reported;
-    uint64_t deadline, bytes;
+    uint64_t deadline, fields_deadline, bytes;
 } model[KEYS];
 
 static struct kv_slice key_of(uint32_t i, uint8_t memory[KEY_BYTES])
@@ -39,6 +39,14 @@ static void put(uint32_t i, uint64_t deadline, bool is_placeholder)
                       .flags = is_placeholder ? VALUE_FLAG_PLACEHOLDER : 0,
                       .expire_ms = deadline,
                       .payload = kv_slice(value + VALUE_HEADER_BYTES, draw(40))};
+    bool is_hash = !is_placeholder && v.payload.size >= VALUE_TRAILER_BYTES && draw(2) == 0;
+    model[i].fields_deadline = is_hash ? 1 + draw(DEADLINE_MAX) : 0;
+    if (is_hash) {
+        v.type = VALUE_HASH;
+        v.flags = VALUE_FLAG_FIELD_DEADLINES;
+        value_trailer_write((struct value_trailer){.first_ms = model[i].fields_deadline},
+                            value + VALUE_HEADER_BYTES + v.payload.size - VALUE_TRAILER_BYTES);
+    }
     value_header_write(key_of(i, key), &v, value);
     struct store_row row = {.key = key_of(i, key), .value = kv_slice(value, VALUE_HEADER_BYTES + v.payload.size)};
     apply((struct store_op){.kind = STORE_PUT, .row = row});
@@ -140,7 +148,9 @@ static void check_expiry(uint64_t now_ms)
     }
     for (uint32_t i = 0; i < KEYS; i++) {
         uint64_t remove_ms = model[i].deadline + (model[i].is_placeholder ? STORE_PLACEHOLDER_MS : 0);
-        ck_assert_int_eq(model[i].is_reported, model[i].is_stored && model[i].deadline != 0 && remove_ms <= now_ms);
+        bool is_due = (model[i].deadline != 0 && remove_ms <= now_ms) ||
+                      (model[i].fields_deadline != 0 && model[i].fields_deadline <= now_ms);
+        ck_assert_int_eq(model[i].is_reported, model[i].is_stored && is_due);
         if (model[i].is_reported && draw(200) > 0) del(i);
     }
 }
