@@ -164,7 +164,7 @@ bool exec_charge(struct exec *x, uint64_t bytes)
                        limit_text(server_limits.command_read_bytes).text);
 }
 
-/* Replicas must agree on a write, so for it the sizes alone decide. A read is refused only where it cannot be served. */
+/* Replicas must agree on a write, so for it the sizes alone decide. A read is refused only for want of room. */
 bool exec_keep(struct exec *x, size_t row_bytes)
 {
     if (row_bytes < STORED_ROW_LARGE_BYTES || !x->is_metered || x->chunks != NULL) return true;

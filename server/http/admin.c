@@ -4,16 +4,14 @@
 #include "client/wire/job.h"
 #include "client/wire/resp.h"
 #include "server/admin/monitor/monitor.h"
-#include "server/cluster/keyspaces.h"
-#include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/gateway/host.h"
-#include "server/gateway/own_address.h"
 #include "server/http/exchange.h"
+#include "server/net/fault.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 
-/* What operators and the dashboard ask: status, the map, hot keys, jobs, new keyspaces and injected faults. */
+/* What operators and the dashboard ask: status, hot keys, jobs, new keyspaces and injected faults. */
 enum { RELAY_MS = 1000, HOT_DEFAULT = 20, RECORD_BYTES_MAX = 16 << 20 };
 
 static void respond_bulk_json(struct http_exchange *x, const struct kv_reply *reply)
@@ -96,7 +94,7 @@ void http_doctor(struct http_exchange *x)
     struct kv_slice alive[KV_NODES_MAX];
     uint32_t count = 0;
     for (const struct nodes_entry *n = w->members->list; n < w->members->list + w->members->count; n++) {
-        if (n->id != w->node_id && !peer_connected(w->peers, n->id)) continue;
+        if (n->id != w->node_id && !peer_connected(w->peers, n->id) && !fault_hides(w->peers, n->id)) continue;
         alive[count] = kv_slice(digits[count], kv_format_i64(n->id, digits[count]));
         count++;
     }
@@ -116,90 +114,6 @@ void http_hot(struct http_exchange *x)
     struct kv_slice arg = kv_slice(digits, kv_format_i64((int64_t)limit, digits));
     ask_node(x, KV_OP_KVHOT, &arg, 1,
              access_allows(x->connection->w, &x->connection->gate->caller, ACCESS_CLUSTER, RIGHT_READ));
-}
-
-/* ---- the map ---- */
-
-static void nodes_json(const struct worker *w, struct gate *g, struct kv_json *j)
-{
-    const struct nodes_entry *n;
-    kv_json_array(j, "nodes");
-    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        char roles[KV_NODE_ROLES_TEXT_BYTES];
-        if (n->state == KV_NODE_REMOVED) continue;
-        kv_node_roles_text(n->roles, roles);
-        kv_json_object(j, NULL);
-        kv_json_u64(j, "id", n->id);
-        kv_json_str(j, "state", kv_node_state_text(n->state));
-        kv_json_str(j, "roles", roles);
-        kv_json_u64(j, "native", n->native);
-        kv_json_u64(j, "resp", n->resp);
-        kv_json_u64(j, "http", http_port_of(w, n));
-        kv_json_bytes_member(j, "host", kv_str(own_address_for(g, n->host)));
-        kv_json_bytes_member(j, "zone", kv_str(n->zone));
-        kv_json_object_end(j);
-    }
-    kv_json_array_end(j);
-}
-
-static void keyspace_members(const struct kv_keyspace *k, struct kv_json *j)
-{
-    kv_json_u64(j, "id", k->id);
-    kv_json_str(j, "kind", kv_key_kind_text(k->kind));
-    kv_json_str(j, "mode", kv_mode_text(k->mode));
-    if (k->mode == KV_MODE_AP) kv_json_str(j, "conflict", kv_conflict_text(k->conflict));
-    if (k->mode == KV_MODE_AP) kv_json_bool(j, "strict", k->strict);
-    kv_json_bytes_member(j, "name", k->name);
-}
-
-static void keyspaces_json(const struct worker *w, struct access_caller *caller, struct kv_json *j)
-{
-    uint32_t count;
-    uint64_t directory;
-    const struct kv_keyspace *keyspaces = keyspaces_all(w, &count, &directory);
-    kv_json_array(j, "keyspaces");
-    for (uint32_t i = 0; i < count; i++) {
-        if (!access_allows(w, caller, keyspaces[i].id, RIGHT_READ)) continue;
-        kv_json_object(j, NULL);
-        keyspace_members(&keyspaces[i], j);
-        kv_json_object_end(j);
-    }
-    kv_json_array_end(j);
-}
-
-static void partitions_json(const struct worker *w, struct access_caller *caller, struct kv_json *j)
-{
-    const struct partition *p;
-    kv_json_array(j, "partitions");
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_descriptor(p);
-        if (d->id != KV_PARTITION_SYSTEM && !access_allows(w, caller, d->keyspace, RIGHT_READ)) continue;
-        kv_json_object(j, NULL);
-        kv_json_u64(j, "id", d->id);
-        kv_json_u64(j, "keyspace", d->keyspace);
-        kv_json_u64(j, "leader", map_leader(p));
-        kv_json_array(j, "nodes");
-        for (uint32_t r = 0; r < d->replica_count; r++) kv_json_u64(j, NULL, d->replicas[r].node);
-        kv_json_array_end(j);
-        kv_json_object_end(j);
-    }
-    kv_json_array_end(j);
-}
-
-void http_cluster(struct http_exchange *x)
-{
-    const struct worker *w = x->connection->w;
-    struct kv_buf json = {0};
-    struct kv_json j = kv_json_writer(&json);
-    kv_json_object(&j, NULL);
-    kv_json_u64(&j, "node", w->node_id);
-    kv_json_bool(&j, "faults_enabled", w->config->fault_enabled);
-    kv_json_bytes_member(&j, "name", kv_str(w->config->cluster_name));
-    nodes_json(w, x->connection->gate, &j);
-    keyspaces_json(w, &x->connection->gate->caller, &j);
-    partitions_json(w, &x->connection->gate->caller, &j);
-    kv_json_object_end(&j);
-    http_respond_json(x, 200, &json);
 }
 
 /* ---- jobs ---- */
@@ -291,7 +205,7 @@ static void keyspace_created(struct http_exchange *x, const struct kv_reply *rep
     kv_arena_init(&arena, RECORD_BYTES_MAX);
     struct kv_json j = kv_json_writer(&json);
     kv_json_object(&j, NULL);
-    if (kv_keyspace_decode(http_bulk(reply->value), &arena, &k) == KV_OK) keyspace_members(&k, &j);
+    if (kv_keyspace_decode(http_bulk(reply->value), &arena, &k) == KV_OK) http_keyspace_members(&k, &j);
     kv_json_object_end(&j);
     kv_arena_free(&arena);
     http_respond_json(x, 201, &json);

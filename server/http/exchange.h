@@ -274,7 +274,8 @@ void websocket_free(struct http_connection *c);
 http_handler http_key_get, http_key_put, http_key_delete, http_key_incr; /* keys.c */
 http_handler http_scan;                                                  /* scan.c */
 http_handler http_txn;                                                   /* txn.c */
-http_handler http_status, http_cluster, http_hot, http_jobs;             /* admin.c */
+http_handler http_cluster;                                               /* cluster.c */
+http_handler http_status, http_hot, http_jobs;                           /* admin.c */
 http_handler http_doctor, http_history;                                  /* admin.c */
 http_handler http_keyspace_create, http_faults, http_fault_partition;    /* admin.c */
 http_handler http_may_stop;                                              /* may_stop.c */
@@ -297,5 +298,6 @@ void http_ask_node(struct http_exchange *x, uint32_t node, const struct kv_reque
                    http_reply_handler *on_reply);
 /* admin.c: the jobs in a reply to JOBLIST or JOBSHOW. */
 struct kv_job;
+void http_keyspace_members(const struct kv_keyspace *k, struct kv_json *j);
 void http_jobs_each(struct kv_slice reply, void (*each)(const struct kv_job *job, void *context), void *context);
 #endif

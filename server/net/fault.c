@@ -48,6 +48,13 @@ bool fault_cuts(const struct peers *p, uint32_t node)
     return p->faults != NULL && separates(&p->faults->of[FAULT_PARTITION], p->w->node_id, node);
 }
 
+bool fault_hides(const struct peers *p, uint32_t node)
+{
+    for (uint32_t i = 0; i < p->count; i++)
+        if (p->list[i]->node.id == node) return p->list[i]->state == LINK_CUT;
+    return false;
+}
+
 uint64_t fault_delay_ns(const struct peers *p, uint32_t node)
 {
     if (p->faults == NULL || !separates(&p->faults->of[FAULT_DELAY], p->w->node_id, node)) return 0;

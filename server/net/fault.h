@@ -27,6 +27,9 @@ enum kv_err fault_set(struct peers *p, const struct fault_spec *spec, char why[F
  * `settled`: every established link of this node has been cut or restored as the faults demand. */
 void fault_json(const struct peers *p, struct kv_buf *out);
 
+/* That node is connected, and so known to run, but an injected partition cuts the link. */
+bool fault_hides(const struct peers *p, uint32_t node);
+
 /* For the links. */
 struct peer;
 bool fault_cuts(const struct peers *p, uint32_t node);

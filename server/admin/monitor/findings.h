@@ -82,6 +82,9 @@ void findings_each(const struct examination *e);
 bool findings_any_leaderless(const struct examination *e); /* now, however briefly */
 /* Something is not in order that may still end within its grace. Having no finding then says nothing. */
 bool findings_are_pending(const struct examination *e);
+struct partition;
+/* "whole", "misplaced", "short", "leaderless" or "lost"; now, however briefly. */
+const char *findings_partition_health(const struct examination *e, const struct partition *p);
 /* For a check that counts partitions, writes their ids as the member "partitions". */
 void findings_partitions_json(const struct examination *e, enum finding_check check, struct kv_json *j);
 

@@ -8,6 +8,7 @@
 #include "server/control/coordinator.h"
 #include "server/control/regrow.h"
 #include "server/core/members.h"
+#include "server/quorum/needs.h"
 
 /* The checks of partitions. Every node judges all of them by its map, so the last survivor still knows what is missing.
  * The node of a replica knows more, and uses that. */
@@ -84,6 +85,24 @@ static void discount_replaced(const struct examination *e, const struct partitio
         if (m->standing == STANDING_REPLACED) m->standing = STANDING_LOST;
 }
 
+/* With sloppy quorums one owner is enough only if other nodes can stand in for the rest. */
+static bool lacks_stand_ins(const struct examination *e, const struct kv_keyspace *k, const struct roster *r)
+{
+    const struct nodes_entry *n;
+    uint32_t owners = 0, in_reach = 0;
+    if (k == NULL || k->mode != KV_MODE_AP || k->strict) return false;
+    for (uint32_t i = 0; (n = nodes_at(e->w, i)) != NULL; i++) {
+        bool is_owner = false;
+        for (const struct roster_member *m = r->at; m < r->at + r->count; m++)
+            is_owner |= m->node == n->id && m->role != DESCRIPTOR_LEARNER;
+        struct kv_node_info info = {.state = n->state, .roles = n->roles, .zone = kv_str(n->zone)};
+        owners += is_owner;
+        in_reach += (is_owner || ap_may_stand_in(&info, k)) && findings_is_alive(e, n->id);
+    }
+    return in_reach < ap_quorum_among(k->read_quorum, owners, k) ||
+           in_reach < ap_quorum_among(k->write_quorum, owners, k);
+}
+
 static enum partition_health health_of(const struct examination *e, const struct partition *p, struct roster *r)
 {
     const struct descriptor *d = map_newest_descriptor(p);
@@ -92,7 +111,7 @@ static enum partition_health health_of(const struct examination *e, const struct
     *r = roster_of(e, d);
     if (verdict_copies(k) == 0) discount_replaced(e, p, r);
     struct verdict v = verdict_of(r, verdict_copies(k));
-    if (!v.serves) return PARTITION_LOST;
+    if (!v.serves || lacks_stand_ins(e, k, r)) return PARTITION_LOST;
     /* An AP partition serves without a leader, but cannot heal. */
     if (v.has_quorum && !map_is_led(e->w, p) && !(MUTANT(lost_owner_unnoticed) && verdict_copies(k) != 0))
         return PARTITION_LEADERLESS;
@@ -140,6 +159,14 @@ bool findings_catalog_serves(const struct examination *e)
     const struct partition *p = catalog_of(e->w);
     struct roster r;
     return p != NULL && health_of(e, p, &r) != PARTITION_LOST;
+}
+
+const char *findings_partition_health(const struct examination *e, const struct partition *p)
+{
+    static const char *const names[] = {"whole", "misplaced", "short", "leaderless", "lost"};
+    static_assert(sizeof names / sizeof *names == PARTITION_LOST + 1, "one for each");
+    struct roster r;
+    return names[health_of(e, p, &r)];
 }
 
 static enum partition_health health_of_check(enum finding_check check)

@@ -1,26 +1,28 @@
 // The CAP page. The browser is both clients, and talks to one node on each side of the cut.
 import {Chart, drawTopology} from './charts.js';
-import {ApiError, api, find, html, labelled, messageOf, setBadge, sleep} from './common.js';
+import {ApiError, UNKNOWN, address, api, baseOf, find, html, labelled, messageOf, setBadge, sleep} from './common.js';
 
 /** @typedef {import('./common.js').Cluster} Cluster */
 /** @typedef {import('./common.js').NodeInfo} NodeInfo */
 
 const ROUND_MS = 300, ATTEMPTS_SHOWN = 44;
+const DROPPED = 'its keyspace is gone';
 /** @type {Cluster} */
 let cluster;
 /** @type {Experiment[]} */
 let experiments = [];
 let isRunning = false;
+/** @type {import('./common.js').Snapshot['statuses']} */
+let answering = new Map();
 
-/** @param {NodeInfo} node */
-function baseOf(node) {
-  const host = node.host.includes(':') ? `[${node.host}]` : node.host;
-  return node.id === cluster.node ? '' : `${location.protocol}//${host}:${node.http}/`;
-}
-
-/** This node stays in the majority. @returns {NodeInfo[]} */
-function minority() {
-  return cluster.nodes.filter(({id}) => id !== cluster.node).slice(-Math.floor((cluster.nodes.length - 1) / 2));
+/** The nodes to cut off: that of the second client, and others as long as they are a minority of the CP replicas.
+ * @param {NodeInfo} there */
+function minority(there) {
+  const keyspace = cluster.keyspaces.find(({name}) => name === 'cap-cp');
+  const holders = cluster.partitions.find((partition) => partition.keyspace === keyspace?.id)?.nodes ?? [];
+  const others = holders.filter((id) => id !== cluster.node && id !== there.id).sort((a, b) => b - a);
+  const room = Math.floor((holders.length - 1) / 2) - Number(holders.includes(there.id));
+  return [there.id, ...others.slice(0, Math.max(0, room))];
 }
 
 /** One client of one counter. */
@@ -30,13 +32,14 @@ class Side {
     this.step = step;
     this.node = node;
     this.name = name;
-    this.url = baseOf(node) + path;
+    this.url = (node.id === cluster.node ? '' : baseOf(node)) + path;
     /** @type {('good' | 'warn' | 'bad')[]} accepted, outcome unknown, refused */
     this.attempts = [];
     this.accepted = 0;
     this.uncertain = 0;
     /** @type {?number} */
     this.value = null;
+    this.obstacle = ''; // why its last read says nothing about the cut
   }
 
   /** @param {string} quorum as a query parameter, or empty */
@@ -49,23 +52,28 @@ class Side {
     } catch (error) {
       outcome = error instanceof ApiError && error.status !== 504 ? 'bad' : 'warn';
       if (outcome === 'warn') this.uncertain += this.step;
-      if (!(error instanceof ApiError)) showError(`The browser cannot reach ${this.url}`);
     }
     this.attempts = [...this.attempts.slice(1 - ATTEMPTS_SHOWN), outcome];
   }
 
   async read() {
+    let value = null, obstacle = '';
     try {
-      this.value = Number((await api(`${this.url}&format=json`)).value);
+      value = Number((await api(`${this.url}&format=json`)).value);
     } catch (error) {
-      this.value = error instanceof ApiError && error.status === 404 ? 0 : null;
+      if (!(error instanceof ApiError)) obstacle = `the browser cannot reach node ${this.node.id}`;
+      else if (error.code === 'NOT_FOUND') value = 0;
+      else if (error.code === 'NO_KEYSPACE') obstacle = DROPPED;
+      else if (![503, 504].includes(error.status)) obstacle = `node ${this.node.id} says: ${error.message}`;
     }
+    Object.assign(this, {value, obstacle});
   }
 
   /** @param {number} index */
   render(index) {
-    return html('div', '', labelled(index, `${this.name}, node ${this.node.id}: adds ${this.step}`),
-      html('div', this.value === null ? 'count bad' : 'count', this.value === null ? 'refused' : String(this.value)),
+    const count = this.obstacle ? html('div', 'count muted', UNKNOWN)
+      : html('div', this.value === null ? 'count bad' : 'count', String(this.value ?? 'refused'));
+    return html('div', '', labelled(index, `${this.name}, node ${this.node.id}: adds ${this.step}`), count,
       html('div', 'attempts', ...this.attempts.map((outcome) => html('i', outcome))));
   }
 }
@@ -85,19 +93,20 @@ class Experiment {
   /** Rounds go on after the clients stop writing, so that convergence can be watched at rest. */
   async run() {
     const quorum = this.mode === 'ap' ? '&w=1' : '';
-    for (;;) {
-      const isWatched = location.hash === '#cap';
+    do {
+      const isWatched = address().page === 'cap';
       if (isRunning && isWatched) await Promise.all(this.sides.map((side) => side.write(quorum)));
       await sleep(ROUND_MS);
       if (!isWatched) continue;
       await Promise.all(this.sides.map((side) => side.read()));
-      this.render();
-    }
+      if (experiments.includes(this)) this.render();
+    } while (experiments.includes(this));
   }
 
   render() {
     const [a, b] = this.sides, verdict = find(`#cap-${this.mode} .verdict`), uncertain = a.uncertain + b.uncertain;
-    if (a.value === null) setBadge(verdict, 'bad', 'the majority is refused');
+    if (a.obstacle || b.obstacle) setBadge(verdict, 'warn', a.obstacle || b.obstacle);
+    else if (a.value === null) setBadge(verdict, 'bad', 'the majority is refused');
     else if (b.value === null) setBadge(verdict, 'bad', 'the minority is refused');
     else if (a.value === b.value && a.value >= a.accepted + b.accepted) setBadge(verdict, 'good', 'both sides agree');
     else if (this.mode === 'cp') setBadge(verdict, 'good', 'both sides are served');
@@ -106,7 +115,15 @@ class Experiment {
     find(`#cap-${this.mode} .ledger`).textContent = `Accepted: ${a.accepted} + ${b.accepted} = ` +
       `${a.accepted + b.accepted}${uncertain > 0 ? `, and ${uncertain} with an unknown outcome` : ''}.`;
     this.chart.add([a.value, b.value, a.accepted + b.accepted]);
+    showButtons();
   }
+}
+
+const needsStart = () => experiments.length === 0 || experiments.some(({sides}) => sides[0].obstacle === DROPPED);
+
+function showButtons() {
+  find('#cap-start').textContent = needsStart() ? 'Start the clients' : isRunning ? 'Stop writing' : 'Write again';
+  find('#cap-cut').toggleAttribute('disabled', needsStart());
 }
 
 /** @param {string} text */
@@ -115,12 +132,14 @@ function showError(text) {
 }
 
 async function start() {
-  const here = cluster.nodes.find(({id}) => id === cluster.node), there = minority().find(({http}) => http !== 0);
+  const here = cluster.nodes.find(({id}) => id === cluster.node);
+  const there = cluster.nodes.filter(({id, http}) => id !== cluster.node && http !== 0 && answering.has(id)).at(-1);
   if (cluster.nodes.length < 3 || !here || !there) throw new Error('This needs three nodes that take clients.');
+  const {keyspaces} = /** @type {Cluster} */ (await api('v1/cluster')); // one may have been dropped just now
   const shape = {partitions: 1, replicas: Math.min(cluster.nodes.length, 16)};
   const specs = {'cap-cp': shape, 'cap-ap': {...shape, mode: 'ap', conflict: 'counter'}};
   for (const [name, spec] of Object.entries(specs)) {
-    if (!cluster.keyspaces.some((keyspace) => keyspace.name === name)) await api(`v1/keyspaces/${name}`, 'PUT', spec);
+    if (!keyspaces.some((keyspace) => keyspace.name === name)) await api(`v1/keyspaces/${name}`, 'PUT', spec);
   }
   experiments = [new Experiment('cp', [here, there]), new Experiment('ap', [here, there])];
 }
@@ -133,23 +152,23 @@ function onClick(selector, action) {
     button.disabled = true;
     await action().catch((error) => showError(messageOf(error)));
     button.disabled = false;
+    showButtons();
   };
 }
 
 onClick('#cap-start', async () => {
-  if (experiments.length === 0) await start();
-  isRunning = !isRunning;
-  find('#cap-start').textContent = isRunning ? 'Stop writing' : 'Write again';
-  find('#cap-cut').removeAttribute('disabled');
+  const isNew = needsStart();
+  if (isNew) await start();
+  isRunning = isNew || !isRunning;
 });
-onClick('#cap-cut', () => api('v1/faults/partition', 'PUT', {groups: minority().map(({id}) => id).join()}));
+onClick('#cap-cut', () => api('v1/faults/partition', 'PUT', {groups: minority(experiments[0].sides[1].node).join()}));
 onClick('#cap-heal', () => api('v1/faults', 'DELETE'));
 
-/** Nodes that this one cannot reach are asked directly. @param {import('./common.js').Snapshot} snapshot */
+/** @param {import('./common.js').Snapshot} snapshot */
 export async function showCap(snapshot) {
-  const statuses = new Map(snapshot.statuses);
   cluster = snapshot.cluster;
-  const distant = cluster.nodes.filter(({id, http}) => http !== 0 && !statuses.has(id));
-  await Promise.allSettled(distant.map(async (node) => statuses.set(node.id, await api(`${baseOf(node)}v1/status`))));
-  drawTopology(find('#cap-topology'), {cluster, statuses});
+  answering = snapshot.statuses;
+  find('#cap-controls').hidden = Boolean(cluster.user.name);
+  find('#cap-locked').hidden = !cluster.user.name;
+  drawTopology(find('#cap-topology'), snapshot);
 }

@@ -2,10 +2,12 @@
 
 /**
  * @typedef {{id: number, host: string, http: number, zone: string, state: string, roles: string}} NodeInfo
- * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string}} Keyspace
- * @typedef {{id: number, keyspace: number, leader: number, nodes: number[]}} Partition
+ * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string, feed: boolean}} Keyspace
+ * @typedef {{id: number, keyspace: number, leader: number, nodes: number[], health: string}} Partition
+ * @typedef {{name?: string, start: string, may_monitor: boolean, may_read_all: boolean}} User
+ * @typedef {{kind: string, groups: number[][], delay_ms: number, ttl_ms: number}} Fault
  * @typedef {{node: number, name: string, faults_enabled: boolean, nodes: NodeInfo[], keyspaces: Keyspace[],
- *     partitions: Partition[]}} Cluster
+ *     partitions: Partition[], membership: string, user: User, injected: {faults: Fault[]}}} Cluster
  * @typedef {{id: number, role: string, reads: number, writes: number, keys: number, bytes: ?number,
  *     replicas: {role: string, standing?: string}[]}} Group
  * @typedef {{failures: number, bounds_us: number[], reads: number[], writes: number[]}} Traffic
@@ -14,20 +16,27 @@
  *     ap?: {hints: number, counting_hints?: boolean}}} Status
  * @typedef {{check: string, severity: string, subject: string, text: string, advice: string, command: string,
  *     partitions?: number[]}} Finding
- * @typedef {{backup_age_ms: ?number, findings: Finding[],
+ * @typedef {{wall_ms: number, backup_age_ms: ?number, findings: Finding[],
  *     events: {age_ms: number, severity: string, topic: string, text: string}[]}} Report
- * @typedef {{cluster: Cluster, statuses: Map<number, Status>, reports: Map<number, Report>, refusal: string}} Snapshot
- *     A node that did not answer has no status and no report. `refusal` says why this user may not see reports.
+ * @typedef {{cluster: Cluster, statuses: Map<number, Status>, reports: Map<number, Report>}} Snapshot
+ *     A node that did not answer, or that this user may not ask, has no status and no report.
  * @typedef {Node | string} Child
  */
 
 export class ApiError extends Error {
-  /** @param {number} status @param {string} message */
-  constructor(status, message) {
+  /** @param {number} status @param {string} message @param {string} [code] */
+  constructor(status, message, code = '') {
     super(message);
     this.status = status;
+    this.code = code;
   }
 }
+
+/** A page opened as user:password@host may not fetch URLs that inherit these. @param {string} url */
+export const absolute = (url) => new URL(url, location.origin + location.pathname);
+
+/** The address of another node's HTTP port. @param {NodeInfo} node */
+export const baseOf = ({host, http}) => `${location.protocol}//${host.includes(':') ? `[${host}]` : host}:${http}/`;
 
 /**
  * @param {string} url
@@ -36,27 +45,30 @@ export class ApiError extends Error {
  * @returns {Promise<any>} the JSON response
  */
 export async function api(url, method = 'GET', body = undefined) {
-  // A page opened as user:password@host may not fetch URLs that inherit these.
-  const target = new URL(url, location.origin + location.pathname);
   const signal = AbortSignal.timeout(8000);
-  const response = await fetch(target, {method, body: body && JSON.stringify(body), cache: 'no-store', signal});
+  const response = await fetch(absolute(url), {method, body: body && JSON.stringify(body), cache: 'no-store', signal});
   const json = await response.json();
-  if (response.status >= 400) throw new ApiError(response.status, json.error?.message ?? response.statusText);
-  return json;
+  if (response.status < 400) return json;
+  throw new ApiError(response.status, json.error?.message ?? response.statusText, json.error?.code);
 }
 
-/** Asks several nodes through this one.
- * @param {number[]} ids @param {string} path
- * @returns {Promise<{answers: Map<number, any>, refusal: string}>} those that came; why the user is denied, if so */
-export async function askNodes(ids, path) {
-  const outcomes = await Promise.allSettled(ids.map((id) => api(`${path}?node=${id}`)));
-  const answers = new Map();
-  let refusal = '';
-  for (const [i, outcome] of outcomes.entries()) {
-    if (outcome.status === 'fulfilled') answers.set(ids[i], outcome.value);
-    else if (outcome.reason.status === 403) refusal = outcome.reason.message;
-  }
-  return {answers, refusal};
+/** Asks several nodes through this one. Those behind an injected cut are asked directly, unless that needs a login.
+ * @param {Cluster} cluster @param {string} path @param {NodeInfo[]} [nodes]
+ * @returns {Promise<Map<number, any>>} the answers that came */
+export async function askNodes(cluster, path, nodes = cluster.nodes) {
+  const groups = cluster.injected.faults.find(({kind}) => kind === 'partition')?.groups ?? [];
+  const beyond = groups.filter((group) => !group.includes(cluster.node)).flat();
+  const outcomes = await Promise.allSettled(nodes.map((node) => {
+    const isDirect = beyond.includes(node.id) && node.http !== 0 && !cluster.user.name;
+    return api(isDirect ? baseOf(node) + path : `${path}${path.includes('?') ? '&' : '?'}node=${node.id}`);
+  }));
+  return new Map(outcomes.flatMap((outcome, i) => ('value' in outcome ? [[nodes[i].id, outcome.value]] : [])));
+}
+
+/** @returns {{page: string, query: URLSearchParams}} of a fragment such as #keys?prefix=user: */
+export function address() {
+  const [page, ...query] = location.hash.slice(1).split('?');
+  return {page, query: new URLSearchParams(query.join('?'))};
 }
 
 /** Stands for a figure that is not known. */
@@ -88,15 +100,20 @@ export function html(tag, className, ...children) {
   return element;
 }
 
-/** Leaves equal text alone, so that a selection in it lasts. @param {HTMLElement} element @param {Node[]} children */
-export function replaceIfChanged(element, ...children) {
+/** Changes only what differs, so that a selection in the rest lasts. The children must have no handlers.
+ * @param {Node} parent @param {Node[]} children */
+export function replaceIfChanged(parent, ...children) {
   for (const [i, child] of children.entries()) {
-    const old = element.childNodes[i];
-    if (!old) element.append(child);
-    else if (!old.isEqualNode(child)) old.replaceWith(child);
+    const old = parent.childNodes[i];
+    if (!old) parent.appendChild(child);
+    else if (old.cloneNode().isEqualNode(child.cloneNode())) replaceIfChanged(old, ...child.childNodes);
+    else old.replaceWith(child);
   }
-  while (element.childNodes.length > children.length) element.lastChild?.remove();
+  while (parent.childNodes.length > children.length) parent.lastChild?.remove();
 }
+
+/** @param {number} number @param {string} noun */
+export const counted = (number, noun) => `${number} ${noun}${number === 1 ? '' : 's'}`;
 
 /** @param {string} tag @param {Record<string, string | number>} attributes @param {Child[]} children */
 export function svg(tag, attributes, ...children) {
@@ -155,3 +172,11 @@ export function printable(bytes) {
     return Array.from(bytes, (byte) => String.fromCharCode(byte)).join('').replace(/[^ -~]/g, escape);
   }
 }
+
+/** Of a member that JSON gives as text or, if it is not UTF-8, in base64.
+ * @param {string} [text] @param {string} [base64] */
+export const bytesOf = (text, base64) =>
+  (base64 === undefined ? new TextEncoder().encode(text) : Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
+
+/** @param {string} text @param {number} length */
+export const shortened = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);

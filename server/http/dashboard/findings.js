@@ -12,11 +12,11 @@ const MOODS = {critical: 'bad', warning: 'warn', info: ''};
 export function findingsOf({cluster, reports}) {
   /** @type {Map<string, Finding>} */
   const all = new Map();
-  for (const finding of [reports.get(cluster.node), ...reports.values()].flatMap((report) => report?.findings ?? [])) {
-    const key = `${finding.check} ${finding.subject}`;
-    if (!all.has(key)) all.set(key, finding);
+  for (const finding of [...reports.values()].flatMap((report) => report.findings)) { // as kvctl doctor chooses
+    const key = `${finding.check} ${finding.subject}`, known = all.get(key);
+    if (!known || (finding.partitions?.length ?? 0) > (known.partitions?.length ?? 0)) all.set(key, finding);
   }
-  for (const {id} of cluster.nodes) {
+  for (const {id} of cluster.user.may_read_all ? cluster.nodes : []) {
     if (reports.has(id) || all.has(`node_unreachable node ${id}`)) continue;
     all.set(`node ${id}`, {check: 'not_examined', severity: 'warning', subject: `node ${id}`, command: 'kvctl doctor',
       text: `node ${id} was not examined`, advice: 'It did not answer. Ask it directly'});
@@ -24,19 +24,34 @@ export function findingsOf({cluster, reports}) {
   return [...all.values()].sort((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'));
 }
 
+/** Nodes on the two sides of a cut see different things. @param {Finding} finding @param {Snapshot} snapshot */
+function witnessesOf({check, subject, partitions}, {reports}) {
+  const nodes = [...reports].filter(([, {findings}]) =>
+    findings.some((other) => other.check === check && other.subject === subject));
+  const dependsOnView = partitions !== undefined || check === 'node_unreachable';
+  return dependsOnView && nodes.length < reports.size ? `; seen by node ${nodes.map(([id]) => id).join(', ')}` : '';
+}
+
 /** @param {Snapshot} snapshot */
 export function drawFindings(snapshot) {
-  const rows = findingsOf(snapshot).flatMap(({severity, text, advice, command}) => [
-    html('span', `badge ${MOODS[severity]}`, severity),
-    html('div', '', html('b', '', text), html('div', '', html('span', 'muted', `${advice}: `),
-      html('code', '', command)))]);
+  const rows = findingsOf(snapshot).flatMap((finding) => [
+    html('span', `badge ${MOODS[finding.severity]}`, finding.severity),
+    html('div', '', html('b', '', finding.text), witnessesOf(finding, snapshot), html('div', '',
+      html('span', 'muted', `${finding.advice}: `), html('code', '', finding.command), ' ',
+      html('button', 'copy', 'Copy')))]);
   const ages = [...snapshot.reports.values()].flatMap((report) => report.backup_age_ms ?? []);
   if (rows.length === 0) rows.push(html('p', 'good', 'Nothing is wrong.'));
-  if (snapshot.refusal) replaceIfChanged(find('#findings'), html('p', 'warn', `Unknown: ${snapshot.refusal}`));
-  else replaceIfChanged(find('#findings'), ...rows);
+  replaceIfChanged(find('#findings'), ...rows);
   const backup = ages.length > 0 ? `${age(Math.min(...ages))} ago` : 'none recorded';
   find('#backup').textContent = snapshot.reports.size > 0 ? `last backup: ${backup}` : '';
 }
+
+find('#findings').onclick = ({target}) => {
+  const command = target instanceof HTMLButtonElement && target.previousElementSibling;
+  if (!command) return;
+  getSelection()?.selectAllChildren(command);
+  document.execCommand('copy'); // navigator.clipboard exists only with TLS or on localhost
+};
 
 /** @param {Snapshot} snapshot */
 export function drawEvents({reports}) {
@@ -54,5 +69,5 @@ export function drawEvents({reports}) {
   const seenBy = (nodes) => (nodes.length > 5 ? `${nodes.length} nodes` : nodes.sort((a, b) => a - b).join(', '));
   const rows = shown.map(({age_ms, severity, text, nodes}) => [html('span', 'nowrap', `${age(age_ms)} ago`),
     html('span', MOODS[severity], text), html('span', 'nowrap', seenBy(nodes))]);
-  find('#events').replaceChildren(table(['When', 'Event', 'Seen by'], rows, 'Unknown.'));
+  replaceIfChanged(find('#events'), table(['When', 'Event', 'Seen by'], rows, 'Unknown.'));
 }

@@ -1,131 +1,161 @@
-// The key browser. It only reads.
-import {api, find, html, messageOf, printable, size, table} from './common.js';
+// The key browser. It only reads. The address holds all that it shows, so a control only changes the address:
+// #keys?keyspace=NAME&prefix=TEXT&cursor=TEXT&key=TEXT&live=1, with key_base64 for a key that is not UTF-8.
+import {FLUSHED, hideChanges, showChanges} from './changes.js';
+import {address, api, find, html, messageOf, table} from './common.js';
+import {clearValue, showValue, titleOf} from './value.js';
 
-/** @typedef {{key?: string, key_base64?: string, type?: string, version: string, expire_ms?: number}} Item */
+/** @typedef {import('./common.js').Keyspace} Keyspace */
+/** @typedef {import('./value.js').Name} Name */
+/** @typedef {Name & {type?: string, version?: string}} Item */
 
-const PAGE_KEYS = 50, PAGE_REQUESTS = 20, SHOWN_BYTES = 65536, SHOWN_ELEMENTS = 100;
-const SHOWN_ELEMENT_CHARACTERS = 1000;
-
-/** @param {any[]} flat @returns {any[][]} */
-const pairs = (flat) => flat.flatMap((first, i) => (i % 2 === 0 ? [[first, flat[i + 1]]] : []));
-/** For each type of collection: the commands, without their key, that count it and read its first elements, and how
- * that reply becomes a table.
- * @type {Record<string, {count: string, read: (string | number)[], heads: string[], rows: (reply: any) => any[][]}>} */
-const COLLECTIONS = {
-  hash: {count: 'HLEN', read: ['HSCAN', 0, 'COUNT', SHOWN_ELEMENTS], heads: ['Field', 'Value'],
-    rows: ([, flat]) => pairs(flat)},
-  set: {count: 'SCARD', read: ['SSCAN', 0, 'COUNT', SHOWN_ELEMENTS], heads: ['Member'],
-    rows: ([, members]) => Array.from(members, (member) => [member])},
-  list: {count: 'LLEN', read: ['LRANGE', 0, SHOWN_ELEMENTS - 1], heads: ['Index', 'Value'],
-    rows: (values) => [...values.entries()]},
-  zset: {count: 'ZCARD', read: ['ZRANGE', 0, SHOWN_ELEMENTS - 1, 'WITHSCORES'], heads: ['Member', 'Score'],
-    rows: (reply) => pairs(reply.flat())},
-  stream: {count: 'XLEN', read: ['XRANGE', '-', '+', 'COUNT', SHOWN_ELEMENTS], heads: ['Id', 'Field', 'Value'],
-    rows: (entries) => [...entries].flatMap(([id, flat]) => pairs(flat).map((pair, i) => [i ? '' : id, ...pair]))},
-};
+const PAGE_KEYS = 50, PAGE_REQUESTS = 20;
+const BASE64 = /^([a-z\d+/]{4})*([a-z\d+/]{2}==|[a-z\d+/]{3}=)?$/i;
 const keyspaces = /** @type {HTMLSelectElement} */ (find('#keyspace'));
 const prefix = /** @type {HTMLInputElement} */ (find('#prefix'));
-let cursor = '', searches = 0, selections = 0;
-/** @type {Set<string>} They have no transactions. */
-let apKeyspaces = new Set();
+const live = /** @type {HTMLInputElement} */ (find('#live'));
+/** @type {import('./common.js').Cluster} */
+let cluster;
+const shown = {list: '', value: '', search: '', next: ''}; // what is on the screen; the cursor of the next page
 
-/** @param {string} [text] @param {string} [base64] */
-const bytesOf = (text, base64) =>
-  (base64 === undefined ? new TextEncoder().encode(text) : Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
-
-/** @param {string} text @param {number} length */
-const shortened = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
-
-/** @param {string} type @param {number} length @param {number} shown */
-const describe = (type, length, shown) =>
-  `${type}, ${length} element${length === 1 ? '' : 's'}${shown < length ? `; the first ${shown}` : ''}`;
-
-/** @param {string | number | {base64: string}} element */
-function elementCell(element) {
-  const bytes = typeof element === 'object' ? bytesOf('', element.base64) : bytesOf(String(element));
-  return html('span', 'data', shortened(printable(bytes), SHOWN_ELEMENT_CHARACTERS));
-}
-
-/** @param {string} keyspace @param {Item} item @param {string} type @returns {Promise<[string, HTMLElement]>} */
-async function readCollection(keyspace, item, type) {
-  const {count, read: [command, ...rest], heads, rows} = COLLECTIONS[type], key = item.key ?? {base64: item.key_base64};
-  const commands = [[count, key], [command, key, ...rest]];
-  const [length, reply] = (await api('v1/txn', 'POST', {keyspace, commands})).results;
-  const all = rows(reply), shown = type === 'stream' ? reply.length : all.length;
-  return [describe(type, length, shown), table(heads, all.map((row) => row.map(elementCell)), 'It is empty.')];
-}
-
-/** @param {string} keyspace @param {Item} item @returns {Promise<[string, HTMLElement]>} a description, the content */
-async function readValue(keyspace, item) {
-  if (item.type && !apKeyspaces.has(keyspace)) return readCollection(keyspace, item, item.type);
-  const key = Array.from(bytesOf(item.key, item.key_base64), (byte) => `%${byte.toString(16).padStart(2, '0')}`);
-  const read = await api(`v1/kv/${keyspace}/?format=json&key=${key.join('')}`);
-  if (read.members) {
-    const rows = Array.from(read.members.slice(0, SHOWN_ELEMENTS), (member) => [elementCell(member)]);
-    return [describe('set', read.members.length, rows.length), table(['Member'], rows, '')];
+/** @param {Record<string, string | undefined>} changes to the address; undefined removes a parameter
+ * @param {string[]} [earlier] the cursors of the pages before this one */
+function go(changes, earlier = history.state?.earlier ?? []) {
+  const {query} = address();
+  query.set('keyspace', keyspaces.value);
+  for (const [name, value] of Object.entries(changes)) {
+    if (value === undefined) query.delete(name);
+    else query.set(name, value);
   }
-  if (read.siblings) {
-    return [`${read.siblings.length} concurrent values`, html('pre', 'data', JSON.stringify(read.siblings, null, 1))];
+  history.pushState({earlier}, '', `${location.href.split('#')[0]}#keys?${query}`);
+  render();
+}
+
+/** @param {Name} name */
+const choose = ({key, key_base64}) => {
+  shown.value = '';
+  go({key, key_base64});
+  find('#key-name').scrollIntoView({block: 'nearest'});
+};
+
+/** @param {Item} item */
+function rowOf(item) {
+  const button = html('button', 'data', titleOf(item));
+  button.onclick = () => choose(item);
+  return [button, item.type ?? 'string', item.version ?? ''];
+}
+
+/** @returns {?Name} */
+function chosenKey() {
+  const {query} = address(), key = query.get('key'), base64 = query.get('key_base64');
+  if (key !== null) return {key};
+  return base64 !== null && BASE64.test(base64) ? {key_base64: base64} : null;
+}
+
+function markChosen() {
+  const name = chosenKey();
+  for (const button of find('#key-list').querySelectorAll('button')) {
+    button.closest('tr')?.classList.toggle('chosen', name !== null && button.textContent === titleOf(name));
   }
-  const value = bytesOf(read.value, read.value_base64), text = printable(value);
-  const expiry = read.expire_ms ? `, expires ${new Date(read.expire_ms).toLocaleString()}` : '';
-  return [`${size(value.length)}, version ${read.version}, partition ${read.partition}${expiry}`,
-    html('pre', 'data', shortened(text, SHOWN_BYTES))];
 }
 
-/** @param {string} keyspace @param {Item} item */
-function keyButton(keyspace, item) {
-  const name = printable(bytesOf(item.key, item.key_base64)) || '(the empty key)';
-  const button = html('button', 'data', name);
-  button.onclick = async () => {
-    const selection = ++selections;
-    const [facts, content] = await readValue(keyspace, item).catch((error) => [messageOf(error), '']);
-    if (selection !== selections) return;
-    find('#key-name').textContent = name;
-    find('#key-facts').replaceChildren(facts);
-    find('#key-value').replaceChildren(content);
-  };
-  return button;
-}
-
-/** @param {string} from a cursor; empty for the first page */
-async function search(from) {
-  const keyspace = keyspaces.value, current = ++searches;
+/** @param {Keyspace} keyspace @param {string} start of the keys @param {string} from a cursor; empty at first */
+async function readPage(keyspace, start, from) {
   /** @type {Item[]} */
   const items = [];
   /** @type {?string} */
-  let next = from;
-  try {
-    for (let i = 0; i < PAGE_REQUESTS && next !== null && items.length < PAGE_KEYS; i++) {
-      const query = new URLSearchParams({prefix: prefix.value, values: 'false', cursor: next});
-      /** @type {{items: Item[], cursor: ?string}} */
-      const page = await api(`v1/kv/${keyspace}?${query}&limit=${PAGE_KEYS - items.length}`);
-      items.push(...page.items);
-      next = page.cursor;
-    }
-  } catch (error) {
-    if (current === searches) find('#key-list').replaceChildren(html('p', 'error', messageOf(error)));
-    return;
+  let cursor = from;
+  for (let i = 0; i < PAGE_REQUESTS && cursor !== null && items.length < PAGE_KEYS; i++) {
+    const query = new URLSearchParams({prefix: start, values: 'false', cursor});
+    /** @type {{items: Item[], cursor: ?string}} */
+    const page = await api(`v1/kv/${keyspace.name}?${query}&limit=${PAGE_KEYS - items.length}`);
+    items.push(...page.items);
+    cursor = page.cursor;
   }
-  if (current !== searches) return;
-  const rows = items.map((item) => [keyButton(keyspace, item), item.type ?? 'string', item.version]);
-  find('#key-list').replaceChildren(table(['Key', 'Type', 'Version'], rows, next ? 'No match so far.' : 'No keys.'));
+  return {items, cursor};
+}
+
+/** @param {HTMLElement} content @param {boolean} hasPrevious @param {?string} next */
+function drawList(content, hasPrevious = false, next = null) {
+  find('#key-list').replaceChildren(content);
+  find('#key-back').hidden = !hasPrevious;
   find('#key-more').hidden = next === null;
-  cursor = next ?? '';
+  shown.next = next ?? '';
+  markChosen();
+}
+
+let searches = 0;
+/** @param {Keyspace} keyspace @param {string} start @param {string} from */
+async function showList(keyspace, start, from) {
+  const current = ++searches;
+  drawList(html('p', 'muted', 'Searching…'));
+  try {
+    const {items, cursor} = await readPage(keyspace, start, from);
+    const none = cursor ? 'No match so far.' : from ? 'No more keys.' : 'No keys.';
+    if (current === searches) drawList(table(['Key', 'Type', 'Version'], items.map(rowOf), none), from !== '', cursor);
+  } catch (error) {
+    if (current === searches) drawList(html('p', 'error', messageOf(error)), from !== '');
+  }
+}
+
+/** @param {string} text why there is no keyspace to show */
+function showNothing(text) {
+  searches++;
+  shown.list = shown.value = '';
+  drawList(html('p', 'error', text));
+  clearValue();
+  hideChanges();
+}
+
+function render() {
+  const {query} = address(), names = cluster.keyspaces.map(({name}) => name);
+  const wanted = query.get('keyspace') ?? (names.includes(cluster.user.start) ? cluster.user.start : names[0]);
+  const keyspace = cluster.keyspaces.find(({name}) => name === wanted);
+  const start = query.get('prefix') ?? '', cursor = query.get('cursor') ?? '', name = chosenKey();
+  if (names.join() !== Array.from(keyspaces.options, ({value}) => value).join()) {
+    keyspaces.replaceChildren(...names.map((option) => new Option(option)));
+    shown.search = '';
+  }
+  if (shown.search !== `${wanted} ${start}`) [keyspaces.value, prefix.value] = [wanted, start];
+  shown.search = `${wanted} ${start}`;
+  live.checked = query.has('live');
+  if (!keyspace) return showNothing(wanted ? `This user can read no keyspace ${wanted}.` : 'No keyspace is readable.');
+
+  const list = JSON.stringify([keyspace.id, start, cursor]), value = JSON.stringify([keyspace.id, name]);
+  if (list !== shown.list) showList(keyspace, start, cursor);
+  if (value !== shown.value && name) showValue(keyspace, name, false);
+  if (value !== shown.value && !name) clearValue();
+  Object.assign(shown, {list, value});
+  markChosen();
+  showChanges(keyspace, start, live.checked, (changed) => {
+    const open = chosenKey();
+    if (open && (changed.has(FLUSHED) || changed.has(titleOf(open)))) showValue(keyspace, open, true);
+  });
+}
+
+function search() {
+  shown.list = '';
+  go({prefix: prefix.value || undefined, cursor: undefined, key: undefined, key_base64: undefined}, []);
 }
 
 find('#key-search').onsubmit = (event) => {
   event.preventDefault();
-  search('');
+  search();
 };
-keyspaces.onchange = () => search('');
-find('#key-more').onclick = () => search(cursor);
+keyspaces.onchange = search;
+live.onchange = () => go({live: live.checked ? '1' : undefined});
+find('#key-lookup').onclick = () => choose({key: prefix.value});
+/** A cursor belongs to the prefix that it was made for. @param {() => void} turn */
+const pager = (turn) => () => (prefix.value === (address().query.get('prefix') ?? '') ? turn() : search());
+find('#key-more').onclick = pager(() =>
+  go({cursor: shown.next}, [...history.state?.earlier ?? [], address().query.get('cursor') ?? '']));
+find('#key-back').onclick = pager(() => {
+  /** @type {string[]} a pasted address has none, and leads back to the first page */
+  const earlier = history.state?.earlier ?? [];
+  go({cursor: earlier.at(-1) || undefined}, earlier.slice(0, -1));
+});
 
 /** @param {import('./common.js').Snapshot} snapshot */
-export async function showKeys({cluster}) {
-  apKeyspaces = new Set(cluster.keyspaces.filter(({mode}) => mode === 'ap').map(({name}) => name));
-  const names = cluster.keyspaces.map(({name}) => name), chosen = keyspaces.value;
-  if (names.join() === Array.from(keyspaces.options, ({value}) => value).join()) return;
-  keyspaces.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
-  if (keyspaces.value !== chosen) await search('');
+export async function showKeys(snapshot) {
+  cluster = snapshot.cluster;
+  render();
 }

@@ -69,10 +69,10 @@ export function recordLoad({statuses}) {
 
 /** The latest interval is left out, because some nodes may not have taken its sample yet.
  * @param {Snapshot} snapshot */
-async function fetchPast({statuses}) {
+async function fetchPast({cluster, statuses}) {
   const time = fetched = now();
   /** @type {Map<number, History>} */
-  const histories = (await askNodes([...statuses.keys()], 'v1/history')).answers;
+  const histories = await askNodes(cluster, 'v1/history', cluster.nodes.filter(({id}) => statuses.has(id)));
   /** @type {Map<number, Slot>} by age in intervals */
   const slots = new Map();
   for (const [id, {interval_ms, bounds_us, samples}] of histories) {
@@ -92,9 +92,13 @@ export async function showLoad(snapshot) {
   if (Math.abs(now() - fetched) >= FETCH_SECONDS) await fetchPast(snapshot);
   const seconds = Number(range.value), ids = snapshot.cluster.nodes.map(({id}) => id);
   const slots = [...past.filter(({time}) => time < (live[0]?.time ?? Infinity)), ...live];
+  // A sum that lacks a node, as for the time before its restart, is a gap.
+  /** @param {Map<number, Sample>} samples */
+  const whole = (samples) =>
+    ([...snapshot.statuses.keys()].every((id) => samples.has(id)) ? [...samples.values()] : []);
   /** @param {Chart} chart @param {(all: Sample[], byNode: Map<number, Sample>) => (number | null)[]} valuesOf */
   const plot = (chart, valuesOf) =>
-    chart.show(slots.map(({time, samples}) => ({time, values: valuesOf([...samples.values()], samples)})), seconds);
+    chart.show(slots.map(({time, samples}) => ({time, values: valuesOf(whole(samples), samples)})), seconds);
   /** @param {Sample[]} all @param {(sample: Sample) => number} count */
   const rate = (all, count) => (all.length > 0 ? sum(all.map((s) => (1000 * count(s)) / s.duration_ms)) : null);
   for (const chart of [charts.cpu, charts.disk]) chart.setNodes(ids);

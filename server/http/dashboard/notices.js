@@ -1,0 +1,71 @@
+// What every page shows: the header, and notices about injected faults and about the node that served the page.
+import {ApiError, age, baseOf, counted, find, html, messageOf, replaceIfChanged, setBadge} from './common.js';
+import {findingsOf} from './findings.js';
+import {failureOf} from './partitions.js';
+
+/** @typedef {import('./common.js').Cluster} Cluster */
+/** @typedef {import('./common.js').Snapshot} Snapshot */
+
+/** @type {Record<string, string>} */
+const OUTSIDE = {removed: 'was removed from the cluster',
+  refused: 'is refused by the cluster, and may have been removed'};
+
+/** @param {string} selector @param {import('./common.js').Child[]} children none hides it */
+function notice(selector, ...children) {
+  find(selector).hidden = children.length === 0;
+  replaceIfChanged(find(selector), ...html('p', '', ...children).childNodes);
+}
+
+/** @param {Cluster} [cluster] */
+function otherNodes(cluster) {
+  const links = (cluster?.nodes ?? []).filter(({id, http}) => id !== cluster?.node && http !== 0).map((node) => {
+    const link = html('a', '', `node ${node.id}`);
+    link.setAttribute('href', baseOf(node) + location.hash);
+    return link;
+  });
+  if (links.length === 0) return ['Run kvctl doctor.'];
+  return ['Open the page of ', ...links.flatMap((link) => [link, ', ']), 'or run kvctl doctor.'];
+}
+
+/** @param {import('./common.js').Fault} fault */
+function describe({kind, groups, delay_ms, ttl_ms}) {
+  const between = groups.length > 0 ? `between nodes ${groups.map((group) => group.join(',')).join(' and ')}`
+    : 'on every link';
+  return `${kind === 'delay' ? `a delay of ${delay_ms} ms` : 'a cut'} ${between}, for another ${age(ttl_ms)}`;
+}
+
+/** @param {Snapshot} snapshot @returns {['good' | 'warn' | 'bad', string]} */
+function healthOf(snapshot) {
+  const {cluster, statuses} = snapshot;
+  if (cluster.membership in OUTSIDE) return ['bad', `this node ${OUTSIDE[cluster.membership]}`];
+  if (!cluster.user.may_read_all) {
+    const failing = cluster.partitions.filter((partition) => failureOf(partition, snapshot)).length;
+    const short = cluster.partitions.filter(({health}) => health === 'short').length;
+    if (failing > 0) return ['bad', `${counted(failing, 'partition')} out of service`];
+    return short > 0 ? ['warn', `${counted(short, 'partition')} under-replicated`] : ['good', 'your keyspaces serve'];
+  }
+  const findings = findingsOf(snapshot), answer = `${statuses.size} of ${cluster.nodes.length} nodes answer`;
+  if (findings.length === 0) return ['good', answer];
+  return [findings[0].severity === 'critical' ? 'bad' : 'warn', `${answer}, ${counted(findings.length, 'finding')}`];
+}
+
+/** @param {Snapshot} snapshot */
+export function showNotices(snapshot) {
+  const {cluster} = snapshot, {faults} = cluster.injected, outside = OUTSIDE[cluster.membership];
+  setBadge(find('#health'), ...healthOf(snapshot));
+  find('#where').textContent = `cluster ${cluster.name}, seen from node ${cluster.node}`;
+  find('#user').textContent = cluster.user.name ? `signed in as ${cluster.user.name}` : 'not signed in';
+  find('#cap-tab').hidden = !cluster.faults_enabled;
+  notice('#stale', ...(outside ? [`Node ${cluster.node} ${outside}. What follows is out of date. `,
+    ...otherNodes(cluster)] : []));
+  notice('#injected', ...(faults.length > 0 ? [`A fault is injected: ${faults.map(describe).join('; ')}. End it with `,
+    html('code', '', 'kvctl fault clear')] : []));
+}
+
+/** @param {unknown} error of the last poll @param {Cluster | undefined} cluster as last seen @param {number} ageMs */
+export function showSilence(error, cluster, ageMs) {
+  setBadge(find('#health'), 'bad', error instanceof ApiError ? messageOf(error) : 'this node does not answer');
+  notice('#injected');
+  notice('#stale', `No current figures. ${cluster ? `What follows is ${age(ageMs)} old. ` : ''}`,
+    ...otherNodes(cluster));
+}

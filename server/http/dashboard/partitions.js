@@ -1,0 +1,105 @@
+// The cells of the partitions. The nodes decide how healthy each is.
+import {colour, find, html, short, size, sum} from './common.js';
+
+/** @typedef {import('./common.js').Partition} Partition */
+/** @typedef {import('./common.js').Snapshot} Snapshot */
+
+/** @type {import('./common.js').Keyspace} what partition 0 holds */
+const CATALOG = {id: 0, name: 'The catalog', kind: '', mode: 'cp', feed: false};
+const DENSE_FROM_CELLS = 49;
+
+/** @param {(number | null | undefined)[]} parts @param {(total: number) => string} format @param {string} what */
+function total(parts, format, what) {
+  const known = parts.flatMap((part) => part ?? []);
+  if (known.length === parts.length && parts.length > 0) return format(sum(known));
+  return sum(known) > 0 ? `at least ${format(sum(known))}` : `${what} unknown`;
+}
+
+/** @param {number} keys */
+const keyCount = (keys) => `${short(keys)} key${keys === 1 ? '' : 's'}`;
+
+/** The whole replicas by the leader's verdict; without one, the nodes in reach.
+ * @param {{replicas: {role: string, standing?: string}[]} | undefined} group as its leader has it
+ * @param {number[]} nodes @param {Snapshot['statuses']} statuses */
+function copiesOf(group, nodes, statuses) {
+  const voters = group?.replicas.filter(({role, standing}) => standing && (role === 'voter' || role === 'incoming'));
+  const all = voters?.length || nodes.length;
+  const whole = (voters?.length ? voters.filter(({standing}) => standing === 'whole')
+    : nodes.filter((node) => statuses.has(node))).length;
+  return whole < all ? `${whole} of ${all}` : `only ${whole}`;
+}
+
+/** @type {WeakMap<Snapshot, Set<string>>} */
+const reported = new WeakMap();
+
+/** Whether a node that has examined its replicas names the partition under that check.
+ * @param {Snapshot} snapshot @param {string} name @param {number} id */
+function isFound(snapshot, name, id) {
+  if (!reported.has(snapshot)) {
+    const findings = [...snapshot.reports.values()].flatMap((report) => report.findings);
+    reported.set(snapshot, new Set(findings.flatMap(({check, subject, partitions}) =>
+      partitions?.map((partition) => `${check} partition ${partition}`) ?? `${check} ${subject}`)));
+  }
+  return reported.get(snapshot)?.has(`${name} partition ${id}`);
+}
+
+/** @param {Partition} partition @param {Snapshot} snapshot */
+export const isAp = ({keyspace}, {cluster}) => cluster.keyspaces.find(({id}) => id === keyspace)?.mode === 'ap';
+
+/** @param {Partition} partition @param {Snapshot} snapshot @returns {string} why it does not serve; empty if it does */
+export function failureOf(partition, snapshot) {
+  if (isFound(snapshot, 'quarantined', partition.id)) return 'quarantined';
+  if (partition.health === 'lost' || isFound(snapshot, 'majority_lost', partition.id)) {
+    return isAp(partition, snapshot) ? 'no quorum' : 'no majority';
+  }
+  return partition.health === 'leaderless' && !isAp(partition, snapshot) ? 'no leader' : '';
+}
+
+/** @param {Snapshot} snapshot */
+export function drawPartitions(snapshot) {
+  const {cluster, statuses} = snapshot;
+  const failures = new Map(cluster.partitions.map((partition) => [partition.id, failureOf(partition, snapshot)]));
+  const groups = [...statuses.values()].flatMap((status) => status.groups);
+  const led = new Map(groups.filter(({id, role}) => role === 'leader' && !failures.get(id)).map((g) => [g.id, g]));
+  /** @param {number} id */
+  const load = (id) => (led.get(id)?.reads ?? 0) + (led.get(id)?.writes ?? 0);
+  /** @param {Partition} partition */
+  const isShort = ({id, health}) =>
+    !failures.get(id) && (['short', 'leaderless'].includes(health) || isFound(snapshot, 'under_replicated', id));
+  const busiest = Math.max(1, ...cluster.partitions.map((partition) => load(partition.id)));
+
+  /** @param {Partition} partition @param {boolean} hasLeader @param {boolean} isDense */
+  function cellOf(partition, hasLeader, isDense) {
+    const {id, leader, nodes} = partition, failure = failures.get(id), bar = html('i', '');
+    const who = failure || (hasLeader ? `node ${leader}` : `on ${nodes.join(',')}`);
+    const rate = led.has(id) && hasLeader ? `${short(Math.round(load(id)))}/s` : '';
+    const lacksCopies = (isShort(partition) || partition.health === 'lost') && statuses.size > 0;
+    const text = [html('header', '', html('b', '', `p${id}`), html('span', '', who)),
+      html('div', '', rate, lacksCopies ? html('em', '', copiesOf(led.get(id), nodes, statuses)) : '')];
+    const state = failure ? 'leaderless' : isShort(partition) ? 'short' : '';
+    const cell = html('div', `cell ${state}`, ...(isDense ? [] : text), bar);
+    bar.style.width = `${(100 * load(id)) / busiest}%`;
+    if (!failure) cell.style.backgroundColor = colour(hasLeader ? leader - 1 : 6);
+    cell.title = [`partition ${id}: ${who}`, isShort(partition) && 'under-replicated',
+      `replicas on ${nodes.join(', ')}`, rate].filter(Boolean).join('; ');
+    return cell;
+  }
+
+  find('#partitions').replaceChildren(...[...cluster.keyspaces, CATALOG].flatMap((keyspace) => {
+    const partitions = cluster.partitions.filter((partition) => partition.keyspace === keyspace.id);
+    const isDense = partitions.length >= DENSE_FROM_CELLS, hasLeaders = keyspace.mode !== 'ap';
+    const facts = keyspace === CATALOG ? ['nodes, keyspaces, users and jobs']
+      : [keyspace.mode.toUpperCase(), keyspace.conflict, keyspace.kind];
+    if (hasLeaders && keyspace !== CATALOG && cluster.user.may_monitor) { // the Raft groups of AP hold no rows
+      facts.push(total(partitions.map(({id}) => led.get(id)?.keys), keyCount, 'keys'),
+        total(partitions.map(({id}) => led.get(id)?.bytes), size, 'size'));
+    }
+    /** @param {Partition[]} some @param {string} mood @param {string} what */
+    const mark = ({length}, mood, what) =>
+      (length > 0 ? html('small', mood, `${length} of ${partitions.length} ${what}`) : '');
+    return [html('h3', '', keyspace.name, html('small', '', facts.filter(Boolean).join(' · ')),
+      mark(partitions.filter(({id}) => failures.get(id)), 'bad', 'out of service'),
+      mark(partitions.filter(isShort), 'warn', 'under-replicated')),
+    html('div', isDense ? 'cells dense' : 'cells', ...partitions.map((p) => cellOf(p, hasLeaders, isDense)))];
+  }));
+}
