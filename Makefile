@@ -122,7 +122,9 @@ unit_bin  = $(patsubst tests/unit/%.c,$(BUILD)/unit/%,$(unit_src))
 # Debug information takes half of their build time, so they have it only with OPT=-O0 or a sanitizer.
 unit_is_lean = $(if $(SANITIZE)$(filter -O0,$(OPT)),,yes)
 $(BUILD)/obj/tests/unit/%.o: CFLAGS += $(if $(unit_is_lean),-O1 -g0)
-unit_ldflags = $(call pkg_libs,check) $(if $(unit_is_lean),-Xlinker --strip-debug)
+# gold links them in a third of the time.
+GOLD := $(if $(SANITIZE),,$(shell command -v ld.gold >/dev/null && [ -z '$(ARCH_FLAGS)' ] && echo -fuse-ld=gold))
+unit_ldflags = $(call pkg_libs,check) $(if $(unit_is_lean),$(GOLD) -Xlinker --strip-debug)
 define unit_rule
 $$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(notdir $(1)))
 	@mkdir -p $$(@D)

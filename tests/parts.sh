@@ -27,7 +27,8 @@ left_behind() { # tells what it was, and removes it
     done
     find "$TMPDIR" -mindepth 1 -maxdepth 1 -printf 'left behind: %f in TMPDIR\n' -exec rm -rf {} +
 }
-trap 'left_behind; wait; rm -rf "$work"' EXIT
+idler=''
+trap '[ -z "$idler" ] || kill "$idler"; left_behind; wait; rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 part() { # NAME SECONDS COMMAND...
     local name=$1 limit=$2 start=$SECONDS log=$work/$1.log result code ok bad left_out
@@ -56,8 +57,24 @@ part() { # NAME SECONDS COMMAND...
         passed=$((passed + ${ok:-1}))
     else
         passed=$((passed + ${ok:-0})) failed=$((failed + (${bad:-0} > 0 ? ${bad:-0} : 1)))
-        { printf '\n== %s: %s\n' "$name" "$result" && tail -n 100 "$log" && echo "again: TEST_SEED=$TEST_SEED $*"; } >>"$work/failures"
+        { printf '\n== %s: %s\n' "$name" "$result" && tail -n 100 "$log"; } >>"$work/failures"
+        echo "again: TEST_SEED=$TEST_SEED ${again:-$*}" >>"$work/failures"
     fi
+}
+when_idle() { # COMMAND...: begins one command on the processor time that the next parts leave. idle_part reports it.
+    idle_command=$*
+    mkdir "$work/idle"
+    # shellcheck disable=SC2016 # the inner shell expands it
+    local run='{ echo 19 >/proc/self/autogroup; } 2>/dev/null; "$@"; echo $? >"$0"' # Linux may schedule by session
+    env -u CI_MARK TMPDIR="$work/idle" setsid nice -n 19 timeout 3600 sh -c "$run" "$work/idle.code" "$@" \
+        >"$work/idle.log" 2>&1 &
+    idler=$!
+}
+idle_part() { # NAME SECONDS: waits for that command
+    # shellcheck disable=SC2016
+    again=$idle_command part "$1" "$2" sh -c \
+        'until [ -s "$0.code" ]; do sleep 0.2; done; cat "$0.log"; exit "$(cat "$0.code")"' "$work/idle"
+    [ ! -s "$work/idle.code" ] || idler=''
 }
 report_parts() { # prints each failure with the command that repeats it, then the counts
     echo "all parts: $SECONDS s"

@@ -42,3 +42,8 @@ echo './overflow 2>/dev/null; true' >tests/e2e/overlooks.sh
 unset ASAN_OPTIONS UBSAN_OPTIONS
 (export SANITIZED=address && run passes overlooks) && die "a sanitizer's report goes unnoticed"
 expect "a report fails its test alone" '1 passed, 1 failed, 0 skipped' "$(tail -n 1 "$T/out")"
+
+TEST_SEED=1 bash -c '. tests/parts.sh; when_idle sh -c "echo said; exit 3"; part a 60 true; idle_part b 60
+    report_parts' >"$T/out" && die "a failure in idle time goes unnoticed"
+expect "the counts with a part in idle time" "1 passed, 1 failed, 0 skipped" "$(tail -n 1 "$T/out")"
+grep -q '^said$' "$T/out" && grep -q 'again: .* exit 3$' "$T/out" || die "$(cat "$T/out")"
