@@ -1,5 +1,8 @@
 #include "client/wire/saga.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "client/base/proto.h"
 #include "kv.pb-c.h"
 
@@ -42,6 +45,12 @@ enum kv_err kv_saga_decode(struct kv_slice bytes, struct kv_arena *arena, struct
                                               .compensation = kv_proto_slice(step->compensation)};
     }
     return KV_OK;
+}
+
+struct kv_slice kv_saga_origin(const struct kv_job *j, char out[KV_SAGA_ORIGIN_BYTES])
+{
+    if (j->after.size > 0) return j->after;
+    return kv_slice(out, (size_t)snprintf(out, KV_SAGA_ORIGIN_BYTES, "saga/%" PRIu64 "/%" PRIu64, j->id, j->opened_ms));
 }
 
 const char *kv_saga_state_text(const struct kv_job *j)

@@ -10,6 +10,7 @@
  *   done, total   steps that are done and not compensated; all steps
  *   result        0 while it goes forward; then the number, from 1, of the step that failed
  *   reason        why that step failed
+ *   after         of a saga that was restored: its kv_saga_origin()
  *   error, note   why the next compensation failed, or what the saga waits for */
 enum {
     KV_SAGA_STEPS_MAX = 100,
@@ -31,6 +32,10 @@ struct kv_saga {
 void kv_saga_encode(const struct kv_saga *s, struct kv_buf *out);
 /* Slices point into the arena. KV_MALFORMED, also without steps; KV_TOO_BIG: over a limit. */
 enum kv_err kv_saga_decode(struct kv_slice bytes, struct kv_arena *arena, struct kv_saga *out);
+
+/* How the idempotency keys of its transactions begin. They stay the same when a restore gives it another id. */
+enum { KV_SAGA_ORIGIN_BYTES = 48 };
+struct kv_slice kv_saga_origin(const struct kv_job *j, char out[KV_SAGA_ORIGIN_BYTES]);
 
 static inline bool kv_saga_is_stuck(const struct kv_job *j)
 {

@@ -17,7 +17,10 @@
  * before T, and none is unfenced before all are pinned. A listed partition had one leader from before T until
  * after all pins, as its lease or its quorum then confirms, and that leader proposed nothing that changes a row, except
  * to resolve transactions. No transaction commits under a fence, and every earlier one had lost its commit record, so
- * it was resolved by T. */
+ * it was resolved by T.
+ *
+ * Partition 0 is not fenced, but is listed on the same condition. Its leader runs the sagas, and records the outcome of a
+ * step before it sends the next. So the view shows each saga at most one committed step behind the data. */
 enum { FENCE_MS = 800, CONFIRM_MS = 2000, DEFER_MS = 2000, SILENCE_MS = 30000, UNPINNED_SILENCE_MS = 3000 };
 
 struct led {
@@ -81,7 +84,7 @@ static struct group *led_next(const struct worker *w, uint32_t *cursor)
     uint64_t id;
     void *g;
     while (kv_map_next(&w->groups, cursor, &id, &g))
-        if (id != KV_PARTITION_SYSTEM && group_leads(g) && !((struct group *)g)->is_quarantined) return g;
+        if (group_leads(g) && !((struct group *)g)->is_quarantined) return g;
     return NULL;
 }
 
@@ -116,7 +119,7 @@ static bool note_if_drained(struct worker *w, struct backup *b)
     b->led = malloc((w->groups.count + 1) * sizeof *b->led);
     b->led_count = 0;
     for (struct group *g; b->led != NULL && (g = led_next(w, &cursor)) != NULL;) {
-        if (!is_followed(g) || !is_drained(g)) return false;
+        if (!is_followed(g) || (g->id != KV_PARTITION_SYSTEM && !is_drained(g))) return false;
         b->led[b->led_count++] = (struct led){g->id, g->descriptor.range_epoch, raft_term_now(g->raft)};
     }
     return b->led != NULL;
@@ -182,6 +185,7 @@ static void ranges_list(const struct worker *w, struct backup *b)
     struct kv_json *j = &b->json;
     assert(j->out == &b->ranges);
     kv_json_bool(j, "ready", true);
+    kv_json_bool(j, "has_state", true);
     kv_json_array(j, "ranges");
     for (const struct led *l = b->led; l < b->led + b->led_count; l++) {
         struct group *g = still_led(w, l);
@@ -272,7 +276,13 @@ static void step_unfence(struct request *r, struct backup *b)
 
 static void step_read(struct request *r, struct backup *b)
 {
-    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin);
+    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin, STATE_KEYS);
+    else refuse_lapsed(r);
+}
+
+static void step_read_keyed(struct request *r, struct backup *b)
+{
+    if (b->state == BACKUP_UNFENCED) page_start(r, b->pin, STATE_KEYED_RECORDS);
     else refuse_lapsed(r);
 }
 
@@ -288,7 +298,8 @@ static const struct step {
     uint32_t arg_count;
     void (*run)(struct request *r, struct backup *b);
 } steps[] = {{"PREPARE", 3, step_prepare}, {"FENCE", 3, step_fence},  {"PIN", 3, step_pin},
-             {"UNFENCE", 3, step_unfence}, {"SALVAGE", 7, step_read}, {"END", 3, step_end}};
+             {"UNFENCE", 3, step_unfence}, {"SALVAGE", 7, step_read}, {"KEYED", 7, step_read_keyed},
+             {"END", 3, step_end}};
 
 static const struct step *step_of(const struct request *r)
 {
@@ -305,7 +316,7 @@ void backup_start(struct request *r)
     if (!request_check_reserved(r)) return;
     const struct step *step = step_of(r);
     if (step == NULL || !kv_parse_u64(r->body.args[2], &id)) {
-        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP 0 PREPARE|FENCE|PIN|UNFENCE|SALVAGE|END id ..");
+        request_fail(r, KV_BAD_ARGUMENT, "KVBACKUP 0 PREPARE|FENCE|PIN|UNFENCE|SALVAGE|KEYED|END id ..");
         return;
     }
     if (w->backup == NULL && step->run == step_prepare) {

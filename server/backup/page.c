@@ -5,6 +5,7 @@
 #include "client/base/endian.h"
 #include "client/base/text.h"
 #include "server/admin/node_command.h"
+#include "server/backup/keyed_page.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/types/pieces.h"
@@ -154,6 +155,13 @@ static enum kv_err page_read(struct store_pin_read *io, const struct checkpoint_
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
+static enum kv_err keyed_read(struct store_pin_read *io, const struct checkpoint_ops *ops, struct checkpoint_view *view)
+{
+    struct page *p = container_of(io, struct page, io);
+    return keyed_page_read(&(struct keyed_page){ops, view, p->kind, &p->from, &p->element, row_key_slice(&p->to),
+                                                &p->records, PAGE_BYTES});
+}
+
 /* ---- on the loop ---- */
 
 static void discard(struct worker_job *j)
@@ -208,12 +216,14 @@ static bool is_of_keyspace(struct kv_slice from, struct kv_slice to, const struc
     return kv_slice_cmp(from, kv_key_slice(&start)) >= 0 && kv_slice_cmp(to, kv_key_slice(&end)) <= 0;
 }
 
-void page_start(struct request *r, struct store_pin *pin)
+void page_start(struct request *r, struct store_pin *pin, enum state_saving what)
 {
+    static const struct kv_keyspace catalog = {.id = KV_KEYSPACE_SYSTEM, .kind = KV_KEY_RANGE};
     const struct kv_slice *args = r->body.args + 3;
     uint64_t id = 0;
-    const struct kv_keyspace *k =
-        kv_parse_u64(args[0], &id) && id <= UINT32_MAX ? keyspaces_find(r->w, (uint32_t)id) : NULL;
+    const struct kv_keyspace *k = NULL;
+    if (kv_parse_u64(args[0], &id) && id <= UINT32_MAX)
+        k = id == KV_KEYSPACE_SYSTEM ? &catalog : keyspaces_find(r->w, (uint32_t)id);
     if (k == NULL || !is_of_keyspace(args[1], args[2], k)) {
         request_fail(r, KV_CONDITION, "a keyspace was dropped during the backup");
         return;
@@ -221,7 +231,7 @@ void page_start(struct request *r, struct store_pin *pin)
     struct page *p = malloc(sizeof *p);
     if (p != NULL) {
         *p = (struct page){.job.discard = discard,
-                           .io = {.run = page_read, .done = page_done},
+                           .io = {.run = what == STATE_KEYS ? page_read : keyed_read, .done = page_done},
                            .request = r,
                            .kind = k->kind,
                            .class = k->mode == KV_MODE_AP ? STORE_AP : STORE_DATA};

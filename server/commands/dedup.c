@@ -32,6 +32,13 @@ static bool pieces_read(struct exec *x, struct dedup_id id, size_t size)
     return true;
 }
 
+void dedup_list_key(uint32_t keyspace, uint64_t hash, struct kv_key *out)
+{
+    kv_key_bucket_start(keyspace, 0, out);
+    le64_put(out->bytes + out->size, hash);
+    out->size += sizeof hash;
+}
+
 bool dedup_is_retained(struct kv_slice row, uint64_t retention_ms, uint64_t clock_ms)
 {
     return row.size >= STAMP_BYTES && le64_get(row.data) + retention_ms >= clock_ms;

@@ -10,6 +10,7 @@
  *   continuation   8 B stamp, then a piece of a long reply; its sub is a hash of the record's and the piece's number */
 enum {
     DEDUP_HEADER_BYTES = 8 + 2 + 4 + 8 + 8,
+    DEDUP_DIGEST_BYTES = 16, /* of a request, which is kept like a reply under its idempotency key */
     DEDUP_SHORT_REPLY_BYTES = STORE_DEDUP_VALUE_BYTES_MAX - DEDUP_HEADER_BYTES, /* all that level 1 keeps */
     DEDUP_LONG_REPLY_BYTES = 64 << 10, /* kept for a request that is resent under its sequence number */
     DEDUP_KEYED_REPLY_BYTES = 2 << 20  /* kept under an idempotency key that the caller chose */
@@ -20,6 +21,8 @@ struct dedup_id {
     const uint8_t *sub;  /* STORE_SUB_BYTES */
 };
 
+/* Where a list keyspace keeps the records of an idempotency key with that kv_hash64(). */
+void dedup_list_key(uint32_t keyspace, uint64_t hash, struct kv_key *out);
 /* Whether a row of STORE_DEDUP still counts. Replicas delete the others at different times. */
 bool dedup_is_retained(struct kv_slice row, uint64_t retention_ms, uint64_t clock_ms);
 /* Looks for a record that is at most x->dedup_retention_ms old. If there is one, appends its reply to x->reply and

@@ -45,7 +45,10 @@ void flush_keep_placeholders(struct exec *x, const struct command *c, struct kv_
 
 bool flush_dedup_key(const struct command *c, struct kv_key *out)
 {
-    if (!names_range(c->op) || !is_well_formed(c)) return false;
+    bool has_key = kv_op_has(c->op, KV_CMD_RECORDS)
+                       ? c->arg_count > 0 && c->args[0].size > 0 && c->args[0].size <= KV_KEY_BYTES_MAX
+                       : names_range(c->op) && is_well_formed(c);
+    if (!has_key) return false;
     out->size = (uint16_t)c->args[0].size;
     memcpy(out->bytes, c->args[0].data, out->size);
     return true;

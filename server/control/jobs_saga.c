@@ -68,8 +68,9 @@ static void send_transaction(struct jobs *jobs, struct run *run, const struct kv
     if (kv_txn_decode(transaction, &jobs->arena, &body) != KV_OK) return; /* checked when it was opened: memory */
     struct kv_txn_condition never = {.key = kv_txn_first_key(&body), .version = {UINT32_MAX, UINT64_MAX}};
     if (run->saga.closes) body = (struct kv_txn_body){.conditions = &never, .condition_count = 1};
-    char key[80];
-    (void)snprintf(key, sizeof key, "saga/%" PRIu64 "/%" PRIu64 "/%" PRIu64, j->id, j->opened_ms, j->revision);
+    char key[80], text[KV_SAGA_ORIGIN_BYTES];
+    struct kv_slice origin = kv_saga_origin(j, text);
+    (void)snprintf(key, sizeof key, "%.*s/%" PRIu64, (int)origin.size, (const char *)origin.data, j->revision);
     body.flags = KV_TXN_ROLLBACK;
     body.idempotency_key = body.fingerprint = kv_str(key);
     body.retention_ms = KV_TXN_RETENTION_MS_MAX;

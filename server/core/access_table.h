@@ -24,6 +24,8 @@
 #define ACCESS_UNSET       "-"    /* as the value of a setting: removes it */
 #define ACCESS_NO_PASSWORD "open" /* of user `default`: anonymous clients act as this user */
 
+#define ACCESS_HAD_USERS "had-users" /* a setting from the first removal of a user on: a restore then adds none */
+
 /* A user's attribute is the setting PREFIX + USER. */
 #define ACCESS_START        "start/"        /* the keyspace in which its Redis connections start */
 #define ACCESS_OLD_PASSWORD "old-password/" /* an Argon2id line that is still accepted */

@@ -11,7 +11,8 @@
 static bool needs_range(const struct group *g, enum kv_op op)
 {
     enum kv_cmd_route route = kv_op_route(op); /* that of a batch of scripts is OWN */
-    return g->rule.kind != KV_KEY_HASH || route == KV_CMD_ROUTE_TXN || route == KV_CMD_ROUTE_OWN || txn_is_step(op);
+    return g->rule.kind != KV_KEY_HASH || route == KV_CMD_ROUTE_TXN || route == KV_CMD_ROUTE_OWN || txn_is_step(op) ||
+           kv_op_has(op, KV_CMD_RECORDS);
 }
 
 struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms, struct exec_events *events)

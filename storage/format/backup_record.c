@@ -85,7 +85,7 @@ bool backup_record_next(struct kv_slice *records, struct backup_record *out)
     const uint8_t *header = take(records, BACKUP_HEADER_BYTES).data;
     out->key = take(records, le32_get(header));
     out->data = take(records, le32_get(header + 4));
-    return out->data.data[0] >= BACKUP_VALUE && out->data.data[0] <= BACKUP_HALF;
+    return out->data.data[0] >= BACKUP_VALUE && out->data.data[0] <= BACKUP_KEYED;
 }
 
 bool backup_element_next(struct kv_slice *body, struct kv_slice *suffix, struct kv_slice *payload)

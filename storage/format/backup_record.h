@@ -10,6 +10,7 @@ enum backup_kind {
     BACKUP_ELEMENTS = 2, /* some elements of a collection */
     BACKUP_AP = 3,       /* the row of a key in an AP keyspace, or a part of it (server/backup/ap_merge.h) */
     BACKUP_HALF = 4,     /* the first or second half of an element that is too large for one record */
+    BACKUP_KEYED = 5,    /* the dedup records of an idempotency key (server/commands/keyed_records.h) */
 };
 enum { BACKUP_HEADER_BYTES = 8, BACKUP_RECORD_BYTES_MAX = 16 << 20 };
 /* Of an element and its user key. Their record must also fit into a reply, a request and a log entry. */
@@ -48,7 +49,7 @@ bool backup_half_read(struct kv_slice body, uint32_t *offset, struct kv_slice *s
 
 static inline bool backup_ends_key(struct kv_slice data) /* data.size > 0 */
 {
-    return data.data[0] != BACKUP_ELEMENTS && data.data[0] != BACKUP_HALF;
+    return data.data[0] == BACKUP_VALUE || data.data[0] == BACKUP_AP;
 }
 
 static inline struct kv_slice backup_body(struct kv_slice data) /* data.size > 0 */

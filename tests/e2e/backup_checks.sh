@@ -72,14 +72,14 @@ must keyspace create sorted --partition "range:${long}m"
 refused "a boundary inside a collection" 'would divide a collection'
 must keyspace drop sorted --yes sorted
 must user add boss admin '*' --public-key "$("$B/kvd" --show-key "$T/boss.key")"
-as "$T/boss.key" backup restore "$T/all" --force >/dev/null 2>"$T/why" || die "restore: $(cat "$T/why")"
+as "$T/boss.key" backup restore "$T/all" --force --users >/dev/null 2>"$T/why" || die "restore: $(cat "$T/why")"
 grep -q "user 'shop' is added" "$T/why" || die "an added user is not named: $(cat "$T/why")"
 as "$T/boss.key" user list >/dev/null || die "the administrator is locked out"
 expect "the user and its collection are back" v \
     "$(redis-cli -p "$P" --no-auth-warning --user shop --pass secret hget "${long}z" f)"
 expect "with its limit" 1 "$(ctl limit list | grep -c shop)"
 must user revoke shop read sorted
-must backup restore "$T/all" --force
+must backup restore "$T/all" --force --users
 grep -q "user 'shop' is replaced" "$T/why" || die "a replaced user is not named: $(cat "$T/why")"
 expect "--force replaces a changed user" v \
     "$(redis-cli -p "$P" --no-auth-warning --user shop --pass secret hget "${long}z" f)"

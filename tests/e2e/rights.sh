@@ -91,7 +91,7 @@ must user alter shop --start-in orders
 must backup create "$T/users"
 kvctl user list >"$T/list"
 must user remove shop
-must backup restore "$T/users" --force
+must backup restore "$T/users" --force --users
 expect "a restore keeps both, and the starting keyspace" "$(cat "$T/list")" "$(kvctl user list)"
 must user alter shop --remove-old-password
 told "the old password" WRONGPASS "$(redis-cli -p "$P" AUTH shop shop-secret)"

@@ -86,6 +86,7 @@
     X("full", 0, "", "read every row, which also finds corrupt ones")                                                  \
     X("as", 0, "NAME", "restore the keyspace under this name")                                                         \
     X("key-file", 0, "FILE", "encrypt or decrypt the backup with the 64 hex digits in FILE")                           \
+    X("users", 0, "", "restore users although the cluster has had some; removed ones come back")                       \
     X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 

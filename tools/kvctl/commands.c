@@ -62,10 +62,10 @@ const struct command commands[] = {
     {"backup verify", "DEST", "read a backup and compare its checksums; exits 4 if it is damaged", "key-file",
      "kvctl backup verify /backups/monday", 1, 1, backup_verify_run, false},
     {"backup restore", "DEST", "verify a backup, then load it, or one --keyspace, into a cluster of any size",
-     "force as no-users key-file zones", "kvctl backup restore /backups/monday --keyspace orders --as orders-monday", 1,
-     1, backup_restore_run, true},
+     "force as users no-users key-file zones",
+     "kvctl backup restore /backups/monday --keyspace orders --as orders-monday", 1, 1, backup_restore_run, true},
     {"backup rebuild", "DATA.. DIR", "save the data directories of stopped survivors as backup DIR, and restore that",
-     "force as no-users zones", "kvctl backup rebuild /var/lib/kvd /backups/survivor", 2, 1 + KV_NODES_MAX,
+     "force as users no-users zones", "kvctl backup rebuild /var/lib/kvd /backups/survivor", 2, 1 + KV_NODES_MAX,
      backup_rebuild_run, true},
     {"keyspace create", "NAME", "create a keyspace, and wait until every partition has a leader",
      "partition replicas mode read-quorum write-quorum conflict strict sloppy idempotency-retention feed delimiter "

@@ -67,6 +67,8 @@
     X(JOBSTEP, 92, W, 2, 2, 1, 1, 1, jobstep, NONE, 1, ADMIN, CATALOG, NODES, OF_JOBS, AUDIT) \
     /* id, pause | resume | cancel */ \
     X(JOBSET, 93, W, 2, 2, 1, 1, 1, jobset, NONE, 1, ADMIN, CATALOG, OF_JOBS, AUDIT) \
+    /* "add", a saga of a backup: it gets a new id, and goes on where it was. Or "forget", the id of one that ended */ \
+    X(SAGARESTORE, 218, W, 2, 2, 1, 1, 1, sagarestore, NONE, 5, ADMIN, CATALOG, ADDS, OF_JOBS, SAMPLED) \
     /* ["saga": those alone]; encoded Jobs */ \
     X(JOBLIST, 94, R, 0, 1, 0, 0, 0, joblist, NONE, 1, MONITOR, CATALOG, OF_JOBS) \
     /* id */ \
@@ -138,6 +140,9 @@
     X(KVBACKUP, 126, A, 3, 7, 0, 0, 0, none, NONE, 2, ADMIN, NODE, NONE) \
     /* key, the data of a backup record, .. */ \
     X(KVRESTORE, 127, W, 2, -1, 1, -1, 2, kvrestore, NONE, 2, ADMIN, KEYS, ADDS) \
+    /* encoded key, rows, ..; and from, to: server/commands/keyed_records.h */ \
+    X(KEYEDLOAD, 216, W, 2, -1, 0, 0, 0, keyedload, NONE, 5, ADMIN, ENCODED, ADDS, RECORDS) \
+    X(KEYEDCLEAR, 217, W, 2, 2, 0, 0, 0, keyedclear, NONE, 5, ADMIN, ENCODED, RECORDS, AUDIT) \
     /* 0, step, partition, index: server/admin/quarantine_command.h */ \
     X(KVQUARANTINE, 143, A, 4, 4, 0, 0, 0, none, NONE, 3, ADMIN, NODE, AUDIT) \
     /* keyspace id, epoch, records: server/backup/ap_load.h */ \

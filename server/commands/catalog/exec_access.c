@@ -277,7 +277,8 @@ static bool edit_remove(struct edit *e)
     const char *user = e->words[0];
     if (!check_user(e, user)) return false;
     access_table_remove_user(&e->table, user);
-    return true;
+    return !entry_has(e->x, ENTRY_REMOVED_USERS) ||
+           put(e, (struct access_row){ACCESS_ROW_SETTING, {ACCESS_HAD_USERS, "yes"}});
 }
 
 /* ---- rate limits ---- */
@@ -480,7 +481,6 @@ void exec_accessfiles(struct exec *x, const struct kv_slice *a, uint32_t n)
     access_table_free(&files);
 }
 
-/* Users, rights and limits, as kvctl lists them and a backup keeps them. The cluster's settings are left out. */
 void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)a, (void)n;
@@ -488,10 +488,6 @@ void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct edit e = {.x = x};
     struct kv_buf text = {0};
     if (load(&e, &entry)) {
-        for (uint32_t i = e.table.count; i-- > 0;) {
-            const struct access_row *row = &e.table.rows[i];
-            if (row->kind == ACCESS_ROW_SETTING && access_row_user(row) == NULL) access_table_remove(&e.table, row);
-        }
         if (entry.live) access_table_encode(&e.table, &text);
         if (text.failed) x->failed = KV_IO;
         else resp_put_bulk(x->reply, kv_buf_slice(&text));

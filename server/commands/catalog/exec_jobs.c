@@ -501,6 +501,64 @@ void exec_jobset(struct exec *x, const struct kv_slice *a, uint32_t n)
     kv_arena_free(&arena);
 }
 
+/* ---- restoring ---- */
+
+static void saga_add(struct exec *x, struct kv_slice bytes, struct kv_arena *arena)
+{
+    char origin[KV_SAGA_ORIGIN_BYTES];
+    struct exec_board b;
+    struct kv_job saved, j;
+    if (bytes.size > JOB_BYTES_MAX + KV_SAGA_BYTES_MAX || kv_job_decode(bytes, arena, &saved) != KV_OK ||
+        saved.kind != KV_JOB_SAGA || saved.after.size >= KV_SAGA_ORIGIN_BYTES) {
+        exec_deny(x, KV_BAD_ARGUMENT, "the saga does not parse");
+        return;
+    }
+    j = saved;
+    if (!wanted_saga(x, arena, &j)) return;
+    bool has_next = saved.result == 0 ? saved.done < j.total : saved.done > 0;
+    if (saved.total != j.total || saved.done > j.total || saved.result > j.total ||
+        !(has_next || kv_job_has_ended(&saved))) {
+        exec_deny(x, KV_BAD_ARGUMENT, "the saga has no such step");
+        return;
+    }
+    j.after = kv_saga_origin(&saved, origin);
+    if (!exec_board_load(x, &b) || !exec_job_open(x, &b, &j)) return;
+    j.state = saved.state;
+    j.reason = saved.reason;
+    j.fence = saved.fence; /* above 0, a cancellation knows that there may be something to undo */
+    j.done = saved.done;
+    j.opened_ms = saved.opened_ms;
+    j.started_ms = saved.started_ms;
+    if ((kv_job_has_ended(&j) ? exec_job_end(x, &b, &j, j.state) : put(x, &j)) && exec_board_put(x, &b)) reply(x, &j);
+}
+
+static void saga_forget(struct exec *x, struct kv_slice id, struct kv_arena *arena)
+{
+    char row[EXEC_ROW_JOB_BYTES_MAX];
+    struct exec_board b = {0};
+    struct kv_job j = {.id = 0};
+    if (!find(x, id, arena, &b, &j)) return;
+    uint32_t at = 0;
+    while (at < b.ended_count && b.ended[at] != j.id) at++;
+    if (j.kind != KV_JOB_SAGA || at == b.ended_count) {
+        exec_deny(x, KV_CONDITION, "job %" PRIu64 " is no saga that has ended", j.id);
+        return;
+    }
+    b.ended_count--;
+    memmove(&b.ended[at], &b.ended[at + 1], (b.ended_count - at) * sizeof b.ended[0]);
+    if (delete (x, exec_job_row(j.id, row)) && exec_board_put(x, &b)) reply(x, &j);
+}
+
+void exec_sagarestore(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct kv_arena arena = {0};
+    if (kv_slice_eq(a[0], kv_str("add"))) saga_add(x, a[1], &arena);
+    else if (kv_slice_eq(a[0], kv_str("forget"))) saga_forget(x, a[1], &arena);
+    else exec_deny(x, KV_BAD_ARGUMENT, "SAGARESTORE add|forget ..");
+    kv_arena_free(&arena);
+}
+
 /* ---- looking ---- */
 
 /* Sagas are listed apart from all other jobs. */

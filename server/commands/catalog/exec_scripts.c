@@ -138,6 +138,11 @@ static void enqueue(struct exec *x, struct head *h, enum queue_id id, struct kv_
         head_save(x, h);
 }
 
+bool exec_scripts_is_loaded(struct kv_slice ticket)
+{
+    return ticket.size == NUMBER_BYTES && le64_get(ticket.data) % QUEUES == QUEUE_LOAD;
+}
+
 void exec_scriptstore(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
@@ -149,7 +154,7 @@ void exec_scriptstore(struct exec *x, const struct kv_slice *a, uint32_t n)
     } else if (a[2].size > server_limits.script_store_bytes) {
         exec_deny(x, KV_TOO_BIG, "script exceeds %s", limit_text(server_limits.script_store_bytes).text);
     } else if (head_load(x, &h) && load_ticket(x, a[0], &held)) {
-        bool is_kept = held.live && (id == QUEUE_EVAL || le64_get(held.value.payload.data) % QUEUES == QUEUE_LOAD);
+        bool is_kept = held.live && (id == QUEUE_EVAL || exec_scripts_is_loaded(held.value.payload));
         if (!is_kept) enqueue(x, &h, id, a[0], a[2]);
         reply_head(x, &h, 0);
     }

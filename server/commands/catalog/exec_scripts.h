@@ -1,5 +1,6 @@
 #ifndef SERVER_COMMANDS_EXEC_SCRIPTS_H
 #define SERVER_COMMANDS_EXEC_SCRIPTS_H
+#include "client/base/slice.h"
 
 /* The cluster's Lua scripts, as rows of partition 0. Only nodes send these commands. Every reply is an array that
  * begins with the generation, which is the number of flushes so far.
@@ -17,4 +18,5 @@
 #define EXEC_SCRIPTS_EXISTS "exists"
 #define EXEC_ROW_SCRIPTS    "lua"
 enum { EXEC_SCRIPTS_SHA_BYTES = 40, EXEC_SCRIPTS_ASKED_MAX = 100000 };
+bool exec_scripts_is_loaded(struct kv_slice ticket); /* the payload of a row lua/t/SHA is one of SCRIPT LOAD */
 #endif

@@ -15,7 +15,7 @@
 enum {
     LCS_COST_BYTES = 16 << 20, /* its work is quadratic, so it is charged its worst case */
     BYTES_PER_WORK = 64,       /* of exec.work */
-    DIGEST_BYTES = 16,
+    DIGEST_BYTES = DEDUP_DIGEST_BYTES,
     DECLARED_TRIES_MAX = 256 /* a key that is not found among so many counts as undeclared */
 };
 

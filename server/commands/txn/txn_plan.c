@@ -1,4 +1,5 @@
 #include "server/commands/txn/txn_plan.h"
+#include "server/commands/dedup.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -122,9 +123,7 @@ static enum kv_err add_idempotency_key(struct txn_plan *p, const struct kv_key_r
 {
     if (rule->kind != KV_KEY_LIST) return add(p, rule, p->body.idempotency_key, false);
     struct kv_key key;
-    kv_key_bucket_start(rule->keyspace, 0, &key);
-    le64_put(key.bytes + key.size, kv_hash64(p->body.idempotency_key, 0));
-    key.size += 8;
+    dedup_list_key(rule->keyspace, kv_hash64(p->body.idempotency_key, 0), &key);
     return add_encoded(p, &key, false);
 }
 

@@ -5,9 +5,11 @@
 #include "client/base/text.h"
 #include "client/kv_client.h"
 #include "client/wire/resp.h"
+#include "client/wire/txn.h"
 #include "server/backup/ap_merge.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/entry_rules.h"
+#include "server/commands/keyed_records.h"
 #include "server/core/feature.h"
 #include "server/quorum/ap.h"
 #include "tests/sim/cluster_impl.h"
@@ -21,12 +23,17 @@
  * A CP keyspace also has a set. Some restores stop between its elements and its head; a client then makes a set of that
  * name, which must hold only what the client adds.
  *
+ * It also takes payments under idempotency keys, before and after the backup. After a restore all are retried, and
+ * each must then have taken effect once.
+ *
  * Each phase is one batch of calls. A write with an unknown outcome may take effect at any later time, so the keyspace
  * is then given up for a new one. */
 enum { KEYS = 8, CALLS_MAX = KEYS * CLUSTER_NODES_MAX, KEYSPACES_MAX = 8, ARGS_MAX = 7 };
 #define SET_KEY "set"
 enum { MEMBERS = ARGS_MAX - 1 };
 static const char member_names[MEMBERS] = {'u', 'v', 'w', 'x', 'y', 'z'};
+#define PAID_KEY "paid"
+enum { ORDERS = 4, ORDERS_MAX = 16 }; /* of a round; of a keyspace */
 enum { RETRY_MS = 300, FINISH_S = 10, CUT_POLLS_MAX = 100 };
 
 struct errand {
@@ -38,7 +45,7 @@ struct errand {
     bool is_open;
     enum kv_err err;
     enum kv_applied applied;
-    struct kv_buf value;
+    struct kv_buf value, transaction;
     struct kv_slice records; /* of a page: those not merged yet */
 };
 
@@ -65,6 +72,9 @@ struct rounds {
 
     uint64_t values[KEYS], saved[KEYS], next_value; /* 0: no such key */
     uint32_t members, saved_members;                /* of the set, a bit each */
+    bool takes_orders;
+    uint32_t orders;      /* of earlier rounds */
+    struct kv_key forgot; /* a restore has cleared the idempotency keys up to here */
     bool has_backup;
     uint32_t step, polls;
     struct kv_buf backup;
@@ -72,6 +82,7 @@ struct rounds {
 
 static phase keyspace_begin, writes_send, cut_begin, cut_send, pages_send;
 static phase restore_begin, map_send, load_send, reads_send, members_send, elements_send;
+static phase forget_send, flush_send, keyed_send, retries_send, paid_send;
 
 /* ---- batches ---- */
 
@@ -204,7 +215,11 @@ static void keyspace_begin(struct rounds *r)
     r->has_backup = r->is_harmed = false;
     r->disks = disks_hash(r);
     bool is_ap = workload_below(r->x, 2) != 0;
+    const struct worker *w = cluster_worker(r->x->cluster, 1);
+    r->takes_orders = !is_ap && w != NULL && feature_level(w) >= kv_op_feature(KV_OP_KEYEDLOAD);
+    r->orders = 0;
     create_send(r, &(struct kv_keyspace){.name = kv_str(r->name),
+                                         .idempotency_retention_ms = r->takes_orders ? KV_TXN_RETENTION_MS_MAX : 0,
                                          .kind = KV_KEY_HASH,
                                          .partitions = 2,
                                          .replicas = cluster_replicas(r->x->cluster, 1),
@@ -233,6 +248,19 @@ static struct errand *set_errand(struct rounds *r, enum kv_op op, uint32_t membe
     return e;
 }
 
+static void payment_add(struct rounds *r, uint32_t order)
+{
+    struct errand *e = errand_add(r, KV_OP_TXN, 2);
+    e->args[0] = kv_str(PAID_KEY);
+    (void)snprintf(e->text[0], sizeof e->text[0], "order-%u", r->orders + order);
+    kv_buf_clear(&e->transaction);
+    kv_txn_encode(&(struct kv_txn_body){.commands = &(struct kv_txn_command){KV_OP_INCR, e->args, 1},
+                                        .command_count = 1,
+                                        .idempotency_key = kv_str(e->text[0])},
+                  &e->transaction);
+    e->args[1] = kv_buf_slice(&e->transaction);
+}
+
 static uint32_t some_members(struct rounds *r)
 {
     return 1 + (uint32_t)workload_below(r->x, (1 << MEMBERS) - 1);
@@ -258,7 +286,7 @@ static void written(struct rounds *r)
     for (const struct errand *e = r->errands; e < r->errands + r->count; e++) {
         if (e->call.op == KV_OP_SADD && is_counted(e)) r->members |= e->key;
         if (e->call.op == KV_OP_SREM && is_counted(e)) r->members &= ~e->key;
-        if (e->err != KV_OK || kv_op_is_redis(e->call.op)) continue;
+        if (e->err != KV_OK || kv_op_is_redis(e->call.op) || e->call.op == KV_OP_TXN) continue;
         r->values[e->key] = 0;
         if (e->call.op == KV_OP_KVPUT) (void)kv_parse_u64(e->args[1], &r->values[e->key]);
     }
@@ -279,6 +307,7 @@ static void writes_send(struct rounds *r)
         e->args[2] = kv_str("0");
     }
     if (takes_set(r)) (void)set_errand(r, workload_below(r->x, 4) == 0 ? KV_OP_SREM : KV_OP_SADD, some_members(r));
+    if (r->takes_orders) payment_add(r, (uint32_t)(r->next_value % ORDERS));
     batch_send(r, data_client(r), written);
 }
 
@@ -341,9 +370,9 @@ static void pages_send(struct rounds *r)
     batch_send(r, r->clients[0], pages_read);
 }
 
-static void page_add(struct rounds *r, uint32_t node, const struct kv_key range[2])
+static void page_add(struct rounds *r, uint32_t node, const char *step, const struct kv_key range[2])
 {
-    struct errand *e = step_errand(r, node, "SALVAGE");
+    struct errand *e = step_errand(r, node, step);
     e->from = range[0];
     e->to = range[1];
     e->call.arg_count = ARGS_MAX;
@@ -391,8 +420,9 @@ static void views_choose(struct rounds *r)
     kv_key_start(r->keyspace.kind, r->keyspace.id, &whole[0]);
     kv_key_end(r->keyspace.kind, r->keyspace.id, &whole[1]);
     r->count = r->polls = 0;
-    for (uint32_t i = 0; is_ap && i < asked; i++) page_add(r, r->errands[i].call.node, whole);
-    for (uint32_t i = 0; !is_ap && i < count; i++) page_add(r, listed[i].node, listed[i].range);
+    for (uint32_t i = 0; is_ap && i < asked; i++) page_add(r, r->errands[i].call.node, "SALVAGE", whole);
+    for (uint32_t i = 0; !is_ap && i < count; i++) page_add(r, listed[i].node, "SALVAGE", listed[i].range);
+    for (uint32_t i = 0; r->takes_orders && i < count; i++) page_add(r, listed[i].node, "KEYED", listed[i].range);
     pages_send(r);
 }
 
@@ -464,6 +494,61 @@ static void reads_send(struct rounds *r)
     batch_send(r, data_client(r), verify);
 }
 
+static void paid_read(struct rounds *r)
+{
+    uint64_t paid = 0;
+    if (!batch_is_ok(r)) {
+        later(r, paid_send, RETRY_MS);
+        return;
+    }
+    r->orders += ORDERS;
+    if (!kv_parse_u64(kv_buf_slice(&r->errands[0].value), &paid) || paid != r->orders)
+        workload_fail(r->x, "after a restore and retries, %u orders of %s are paid %u times", r->orders, r->name,
+                      (uint32_t)paid);
+    r->x->checked++;
+    r->takes_orders = r->orders < ORDERS_MAX;
+    reads_send(r);
+}
+
+static void paid_send(struct rounds *r)
+{
+    r->count = 0;
+    errand_add(r, KV_OP_KVGET, 1)->args[0] = kv_str(PAID_KEY);
+    batch_send(r, data_client(r), paid_read);
+}
+
+static void retried(struct rounds *r)
+{
+    if (batch_is_ok(r)) paid_send(r);
+    else give_up(r);
+}
+
+static void retries_send(struct rounds *r)
+{
+    r->count = 0;
+    for (uint32_t order = 0; order < ORDERS; order++) payment_add(r, order);
+    batch_send(r, data_client(r), retried);
+}
+
+static void keyed_loaded(struct rounds *r)
+{
+    if (batch_is_ok(r)) retries_send(r);
+    else give_up(r);
+}
+
+static void keyed_send(struct rounds *r)
+{
+    struct backup_record record;
+    r->count = 0;
+    for (struct kv_slice rest = kv_buf_slice(&r->backup); backup_record_next(&rest, &record);) {
+        if (record.data.data[0] != BACKUP_KEYED) continue;
+        struct errand *e = errand_add(r, KV_OP_KEYEDLOAD, 2);
+        if (keyed_record_place(&record, &r->keyspace.rule, &e->from, &e->args[1]) != KV_OK) abort();
+        e->args[0] = kv_key_slice(&e->from);
+    }
+    batch_send(r, data_client(r), keyed_loaded);
+}
+
 /* False: the answers say nothing. */
 static bool members_check(struct rounds *r, const char *when)
 {
@@ -489,7 +574,7 @@ static void members_ask(struct rounds *r, phase *then)
 static void members_read(struct rounds *r)
 {
     r->members = r->saved_members;
-    if (members_check(r, "after a restore")) reads_send(r);
+    if (members_check(r, "after a restore")) (r->takes_orders ? keyed_send : reads_send)(r);
     else later(r, members_send, RETRY_MS);
 }
 
@@ -589,7 +674,7 @@ static void records_send(struct rounds *r, bool of_elements, phase *then)
     struct backup_record record;
     r->count = 0;
     for (struct kv_slice rest = kv_buf_slice(&r->backup); backup_record_next(&rest, &record);) {
-        if ((record.data.data[0] == BACKUP_ELEMENTS) != of_elements) continue;
+        if ((record.data.data[0] == BACKUP_ELEMENTS) != of_elements || record.data.data[0] == BACKUP_KEYED) continue;
         struct errand *e = errand_add(r, is_ap ? KV_OP_KVMERGEROW : KV_OP_KVRESTORE, 2);
         e->args[0] = record.key;
         e->args[1] = is_ap ? backup_body(record.data) : record.data;
@@ -621,7 +706,36 @@ static void emptied(struct rounds *r)
     }
 }
 
+static void forgotten(struct rounds *r)
+{
+    const struct errand *e = r->errands;
+    if (!batch_is_ok(r)) {
+        give_up(r);
+        return;
+    }
+    assert(e->value.size <= sizeof r->forgot.bytes);
+    r->forgot.size = (uint16_t)e->value.size;
+    memcpy(r->forgot.bytes, kv_buf_slice(&e->value).data, e->value.size);
+    (kv_slice_eq(kv_key_slice(&r->forgot), e->args[1]) ? flush_send : forget_send)(r);
+}
+
+static void forget_send(struct rounds *r)
+{
+    r->count = 0;
+    struct errand *e = errand_add(r, KV_OP_KEYEDCLEAR, 2);
+    kv_key_end(r->keyspace.kind, r->keyspace.id, &e->to);
+    e->args[0] = kv_key_slice(&r->forgot);
+    e->args[1] = kv_key_slice(&e->to);
+    batch_send(r, data_client(r), forgotten);
+}
+
 static void restore_begin(struct rounds *r)
+{
+    kv_key_start(r->keyspace.kind, r->keyspace.id, &r->forgot);
+    (r->takes_orders ? forget_send : flush_send)(r);
+}
+
+static void flush_send(struct rounds *r)
 {
     bool recreates = restore_step_for(&r->keyspace) == RESTORE_RECREATE;
     const struct worker *w = cluster_worker(r->x->cluster, 1);
@@ -694,6 +808,7 @@ static void destroy(void *state)
     for (struct errand *e = r->errands; e < r->errands + CALLS_MAX; e++) {
         if (e->is_open) kv_client_cancel(e->call.client, &e->call);
         kv_buf_free(&e->value);
+        kv_buf_free(&e->transaction);
     }
     r->closing = r->client_count;
     for (uint32_t i = 0; i < r->client_count; i++) kv_client_close(r->clients[i], client_closed, r);

@@ -80,7 +80,7 @@ START_TEST(no_cut_falls_between_commit_and_resolve)
             sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
         }
         RUN_UNTIL(all_are_ready("PIN"))
-        ck_assert_uint_eq(partitions_listed(), KV_PARTITIONS_DEFAULT);
+        ck_assert_uint_eq(partitions_listed(), 1 + KV_PARTITIONS_DEFAULT);
         ck_assert_str_eq(wait_for(&write), "+OK\r\n");
         ck_assert(all_are_ready("END"));
         kv_buf_free(&write.text);
@@ -100,7 +100,7 @@ START_TEST(a_partition_that_changed_its_leader_is_not_listed)
     RUN_UNTIL(leader_of("a") != leader && leader_of("a") != 0)
     uint32_t listed = partitions_listed();
     ck_assert_uint_gt(listed, 0);
-    ck_assert_uint_lt(listed, KV_PARTITIONS_DEFAULT);
+    ck_assert_uint_lt(listed, 1 + KV_PARTITIONS_DEFAULT);
     finish();
 }
 END_TEST
@@ -126,7 +126,7 @@ START_TEST(a_leader_whose_transfer_failed_is_listed)
     ck_assert(raft_term_now(g->raft) == term && !raft_lease_held(g->raft, env_now_ns(g->w->env)));
     RUN_UNTIL(all_are_ready("PIN"))
     ck_assert_ptr_nonnull(strstr(step(leader, "UNFENCE"), "\"ready\":false"));
-    ck_assert_uint_eq(partitions_listed(), KV_PARTITIONS_DEFAULT);
+    ck_assert_uint_eq(partitions_listed(), 1 + KV_PARTITIONS_DEFAULT);
     finish();
 }
 END_TEST
@@ -136,7 +136,7 @@ START_TEST(one_backup_runs_at_a_time_until_it_is_abandoned)
     start((struct cluster_options){.nodes = 3});
     fence();
     RUN_UNTIL(all_are_ready("PIN"))
-    ck_assert_uint_eq(partitions_listed(), KV_PARTITIONS_DEFAULT);
+    ck_assert_uint_eq(partitions_listed(), 1 + KV_PARTITIONS_DEFAULT);
     ck_assert_ptr_nonnull(strstr(ask(1, "KVBACKUP 0 PREPARE 8"), "another backup is running"));
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(31));
     ask(1, "KVBACKUP 0 PREPARE 8");

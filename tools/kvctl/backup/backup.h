@@ -14,6 +14,8 @@
  *   backup_settings.c database numbers, protection and FLUSHALL in a restore
  *   backup_records.c  the records of one keyspace, from its files
  *   backup_load.c     sends them to the cluster
+ *   backup_keyed.c    restores idempotency keys
+ *   backup_state.c    restores sagas, scripts and the cluster's settings
  *   backup_users.c    restores users, rights and rate limits */
 int backup_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
@@ -72,6 +74,7 @@ struct cut {
     uint32_t absent_storage_count;               /* those of them that have the role storage */
     struct cut_range *ranges;                    /* in key order; they cover the CP keyspaces */
     uint32_t range_count;
+    bool has_state; /* the nodes can read idempotency keys, and the first range is that of partition 0 */
     struct kv_arena arena;
     struct kv_keyspace *keyspaces;
     uint32_t keyspace_count;
@@ -109,6 +112,7 @@ struct restore {
 
     const char *only, *as, *zones; /* NULL: not given */
     bool replaces, has_users;
+    bool adds_users; /* --users, or the plan has found that the cluster never had any */
     struct kv_arena arena;
     struct restore_item *items;
     uint32_t item_count;
@@ -125,6 +129,20 @@ int restore_settings_before_load(struct restore *r, const struct restore_item *i
 int restore_settings_after_load(struct restore *r, const struct restore_item *item);
 /* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
 int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);
+int restore_keyed_clear(struct restore *r); /* of the keyspace that r->k is open for, like the next three */
+struct keyed_batch {                        /* zero: empty */
+    struct kv_buf records;
+    uint32_t count;
+    uint64_t left_out;
+};
+int restore_keyed_add(struct restore *r, struct keyed_batch *b, struct kv_slice record);
+int restore_keyed_flush(struct restore *r, struct keyed_batch *b);
+void restore_keyed_end(struct restore *r, struct keyed_batch *b); /* says what was left out */
+int restore_state_check(struct restore *r);                       /* changes nothing */
+enum restore_state_part { RESTORE_SCRIPTS_AND_SETTINGS, RESTORE_SAGAS };
+int restore_state(struct restore *r, enum restore_state_part part);
+int restore_access_edit(struct kvctl *k, const char *const *words,
+                        uint32_t count); /* access_edit(), printing nothing */
 int restore_users(struct restore *r);
 void restore_grants_advise(struct restore *r); /* names the rights that keyspaces lack which it has created anew */
 #endif

@@ -7,6 +7,7 @@
 #include "server/backup/ap_merge.h"
 #include "tools/kvctl/access/access.h"
 #include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/backup/backup_catalog.h"
 
 /* Copies the views of a cut into a backup. A copy that cannot be read fails the backup only if no other has the
  * same rows. */
@@ -25,6 +26,7 @@ struct creation {
 struct pager { /* reads a range from one node */
     struct node_call *source;
     const struct kv_keyspace *keyspace;
+    bool is_keyed; /* it reads idempotency keys */
     struct kv_key to;
     struct kv_buf from, element; /* where the next page begins; `from` is empty at the end */
     struct kv_buf page;
@@ -74,8 +76,12 @@ static enum kv_err page_fetch(struct creation *c, struct pager *p)
 {
     char id[12];
     (void)snprintf(id, sizeof id, "%u", p->keyspace->id);
-    const struct kv_slice args[] = {kv_str("SALVAGE"),      kv_str(c->cut.id),    kv_str(id),
-                                    kv_buf_slice(&p->from), kv_key_slice(&p->to), kv_buf_slice(&p->element)};
+    const struct kv_slice args[] = {kv_str(p->is_keyed ? "KEYED" : "SALVAGE"),
+                                    kv_str(c->cut.id),
+                                    kv_str(id),
+                                    kv_buf_slice(&p->from),
+                                    kv_key_slice(&p->to),
+                                    kv_buf_slice(&p->element)};
     enum kv_err err = KV_BUSY;
     bool is_named = false;
     for (double start = progress_seconds(&c->bar); !is_interrupted; usleep(BUSY_US)) {
@@ -111,16 +117,31 @@ static bool records_write(struct creation *c, const struct kv_keyspace *keyspace
 
 /* ---- CP keyspaces ---- */
 
-static int range_save(struct creation *c, const struct kv_keyspace *keyspace, const struct cut_range *range)
+static bool catalog_write(struct creation *c, struct kv_slice records)
 {
-    struct pager p = {.source = range->source, .keyspace = keyspace, .to = range->to};
+    struct backup_record record;
+    struct value v;
+    uint32_t only = c->cut.only == NULL ? 0 : c->cut.keyspaces[0].id;
+    while (backup_record_next(&records, &record))
+        if (record.data.data[0] == BACKUP_VALUE && backup_value_read(backup_body(record.data), &v) &&
+            !backup_catalog_add(&c->dir, only, record.key, v.payload))
+            return false;
+    return records.size == 0 || backup_dir_fail(&c->dir, KV_MALFORMED, "a row of partition 0 does not parse");
+}
+
+static int range_save(struct creation *c, const struct kv_keyspace *keyspace, const struct cut_range *range,
+                      bool is_keyed)
+{
+    struct pager p = {.source = range->source, .keyspace = keyspace, .is_keyed = is_keyed, .to = range->to};
     int code = EXIT_OK;
     kv_buf_append_slice(&p.from, kv_key_slice(&range->from));
     if (p.from.failed) code = EXIT_INTERNAL;
     while (code == EXIT_OK && p.from.size > 0) {
         enum kv_err err = page_fetch(c, &p);
         if (err == KV_OK) {
-            if (!records_write(c, keyspace, p.records)) code = backup_fail(c->cut.k, &c->dir);
+            bool is_catalog = keyspace->id == KV_KEYSPACE_SYSTEM;
+            if (!(is_catalog ? catalog_write(c, p.records) : records_write(c, keyspace, p.records)))
+                code = backup_fail(c->cut.k, &c->dir);
             continue;
         }
         progress_end(&c->bar);
@@ -249,9 +270,20 @@ static int keyspace_save(struct creation *c, const struct kv_keyspace *keyspace)
     int code = EXIT_OK;
     backup_dir_add_keyspace(&c->dir, keyspace);
     if (keyspace->mode == KV_MODE_AP) return ap_save(c, keyspace);
-    for (const struct cut_range *r = c->cut.ranges; code == EXIT_OK && r < c->cut.ranges + c->cut.range_count; r++)
-        if (kv_key_keyspace(kv_key_slice(&r->from)) == keyspace->id) code = range_save(c, keyspace, r);
+    for (const struct cut_range *r = c->cut.ranges; code == EXIT_OK && r < c->cut.ranges + c->cut.range_count; r++) {
+        if (kv_key_keyspace(kv_key_slice(&r->from)) != keyspace->id) continue;
+        code = range_save(c, keyspace, r, false);
+        if (code == EXIT_OK && c->cut.has_state) code = range_save(c, keyspace, r, true);
+    }
     return code;
+}
+
+static int catalog_save(struct creation *c)
+{
+    if (c->cut.has_state) return range_save(c, &(struct kv_keyspace){.id = KV_KEYSPACE_SYSTEM}, c->cut.ranges, false);
+    warn(c,
+         "the backup has no idempotency keys, sagas, scripts or notification setting: a node runs an earlier release");
+    return EXIT_OK;
 }
 
 static int users_save(struct creation *c)
@@ -284,6 +316,7 @@ static int cut_save(struct creation *c, const struct backup_order *o)
     c->bytes_expected = 1;
     for (uint32_t i = 0; i < c->cut.range_count; i++) c->bytes_expected += c->cut.ranges[i].bytes;
     if (code == EXIT_OK && o->has_users) code = users_save(c);
+    if (code == EXIT_OK && !o->only_ap) code = catalog_save(c);
     bool (*waiting)(void *context) = o->dest->waiting;
     void *context = o->dest->context;
     o->dest->waiting = store_awaited;

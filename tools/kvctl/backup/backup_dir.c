@@ -5,7 +5,7 @@
 
 #include "client/base/text.h"
 
-enum { FORMAT = 1, HASH_BYTES = 32, HASH_TEXT_BYTES = 2 * HASH_BYTES + 1 };
+enum { FORMAT = 2, HASH_BYTES = 32, HASH_TEXT_BYTES = 2 * HASH_BYTES + 1 };
 /* A file ends once it has FILE_BYTES. Earlier releases had no limit, so a larger file is read in ranges of that size. */
 enum { FILE_BYTES = 16 << 20, WHOLE_FILE_BYTES_MAX = FILE_BYTES + 3 * BACKUP_RECORD_BYTES_MAX };
 
@@ -27,9 +27,14 @@ __attribute__((format(printf, 4, 5))) static bool fail(struct backup_dir *d, enu
     return dest_failed(d, dest_fail(d->dest, err, name, "%s", cause));
 }
 
+bool backup_dir_fail(struct backup_dir *d, enum kv_err err, const char *cause)
+{
+    return fail(d, err, d->prefix, "%s", cause);
+}
+
 static bool out_of_memory(struct backup_dir *d)
 {
-    return fail(d, KV_NO_MEMORY, d->prefix, "out of memory");
+    return backup_dir_fail(d, KV_NO_MEMORY, "out of memory");
 }
 
 static bool damaged(struct backup_dir *d, const char *name, const char *how)
@@ -139,8 +144,8 @@ bool backup_dir_create(struct backup_dir *d, struct dest *dest, const char *pref
     char created[32];
     struct tm utc;
     (void)strftime(created, sizeof created, "%FT%TZ", gmtime_r(&(time_t){time(NULL)}, &utc));
-    d->manifest =
-        json_pack("{s:i,s:s,s:[],s:[],s:[]}", "format", FORMAT, "created", created, "keyspaces", "files", "warnings");
+    d->manifest = json_pack("{s:i,s:s,s:[],s:[],s:[],s:{}}", "format", FORMAT, "created", created, "keyspaces", "files",
+                            "warnings", "catalog");
     return d->manifest != NULL || out_of_memory(d);
 }
 
@@ -162,13 +167,16 @@ void backup_dir_add_warning(struct backup_dir *d, const char *text)
     (void)append(d, "warnings", json_string(text));
 }
 
-void backup_dir_set_access(struct backup_dir *d, const struct access_table *t)
+void backup_dir_set_access(struct backup_dir *d, struct access_table *t)
 {
-    struct access_table own = *t;
     struct kv_buf text = {0};
-    while (own.count > 0 && own.rows[own.count - 1].kind >= ACCESS_ROW_FILE_CLOSED) own.count--; /* sorted by kind */
-    if (own.count == 0) return;
-    access_table_encode(&own, &text);
+    for (uint32_t i = t->count; i-- > 0;) {
+        const struct access_row *row = &t->rows[i];
+        if (row->kind >= ACCESS_ROW_FILE_CLOSED || (row->kind == ACCESS_ROW_SETTING && access_row_user(row) == NULL))
+            access_table_remove(t, row);
+    }
+    if (t->count == 0) return;
+    access_table_encode(t, &text);
     json_t *string = text.failed ? NULL : json_stringn((const char *)kv_buf_slice(&text).data, text.size);
     if (json_object_set_new(d->manifest, "access", string) != 0) {
         backup_dir_close(d);
@@ -281,7 +289,7 @@ bool backup_dir_open(struct backup_dir *d, struct dest *dest, const char *prefix
     if (d->manifest == NULL) return manifest_damaged(d, "it is not JSON");
     (void)snprintf(said, sizeof said, "%s", text_of(d->manifest, "blake2b"));
     if (strcmp(said, manifest_hash(d, hash)) != 0) return manifest_damaged(d, "its checksum does not match");
-    return number_of(d->manifest, "format") == FORMAT || fail(d, KV_VERSION, name, "written by a newer version of kvd");
+    return number_of(d->manifest, "format") <= FORMAT || fail(d, KV_VERSION, name, "written by a newer version of kvd");
 }
 
 bool backup_dir_keyspace(struct backup_dir *d, size_t index, struct kv_arena *arena, struct kv_keyspace *out)

@@ -26,14 +26,15 @@ struct backup_dir {
     size_t objects; /* the first so many files, and then the manifest, may exist and are ours */
 };
 void backup_dir_close(struct backup_dir *d);
+bool backup_dir_fail(struct backup_dir *d, enum kv_err err, const char *cause); /* returns false */
 uint64_t backup_dir_total(const struct backup_dir *d, const char *field); /* "bytes" or "keys", of all files */
 
 /* Writing. No object may have the prefix yet. */
 bool backup_dir_create(struct backup_dir *d, struct dest *dest, const char *prefix);
 void backup_dir_add_keyspace(struct backup_dir *d, const struct kv_keyspace *k);
 void backup_dir_add_warning(struct backup_dir *d, const char *text); /* what may be missing */
-/* Keeps the users, keys, grants and limits of the table, and nothing that nodes published of their files. */
-void backup_dir_set_access(struct backup_dir *d, const struct access_table *t);
+/* Keeps the users, keys, grants and limits of the table, and removes its other rows. */
+void backup_dir_set_access(struct backup_dir *d, struct access_table *t);
 /* Appends whole records to the current file, or to a new one if that is full or of another keyspace. */
 bool backup_dir_write(struct backup_dir *d, const struct kv_keyspace *k, struct kv_slice records);
 bool backup_dir_end_file(struct backup_dir *d);

@@ -6,7 +6,9 @@
 enum { WINDOW = 512 };
 
 struct restoring {
+    struct restore *restore;
     struct load load;
+    struct keyed_batch keyed;
     struct progress *bar;
     struct backup_totals before; /* of earlier keyspaces */
     uint64_t bytes_total;
@@ -24,6 +26,13 @@ static bool records_add(void *context, struct kv_slice bytes)
 {
     struct restoring *r = context;
     struct load_item item = {.bytes = bytes.size};
+    struct backup_record first;
+    if (backup_record_next(&(struct kv_slice){bytes.data, bytes.size}, &first) && first.data.data[0] == BACKUP_KEYED) {
+        int code = restore_keyed_add(r->restore, &r->keyed, bytes);
+        if (code != EXIT_OK) r->load.code = code;
+        r->load.bytes += bytes.size;
+        return r->load.code == EXIT_OK;
+    }
     kv_buf_clear(&r->writes);
     kv_buf_clear(&r->args);
     uint32_t count = 0;
@@ -54,7 +63,8 @@ int restore_load(struct restore *restore, const struct kv_keyspace *saved, struc
     struct kvctl *k = restore->k;
     char source[sizeof "keyspace " + sizeof k->keyspace];
     (void)snprintf(source, sizeof source, "keyspace %s", k->keyspace);
-    struct restoring r = {.bar = bar, .before = *sent, .bytes_total = backup_dir_total(&restore->dir, "bytes") + 1};
+    struct restoring r = {
+        .restore = restore, .bar = bar, .before = *sent, .bytes_total = backup_dir_total(&restore->dir, "bytes") + 1};
     r.load = (struct load){.k = k,
                            .source = source,
                            .window = WINDOW,
@@ -66,6 +76,8 @@ int restore_load(struct restore *restore, const struct kv_keyspace *saved, struc
     if (r.load.code == EXIT_OK && !backup_records(&restore->dir, saved, records_add, &r) && r.load.code == EXIT_OK)
         r.load.code = backup_fail(k, &restore->dir);
     load_drain(&r.load);
+    if (r.load.code == EXIT_OK) r.load.code = restore_keyed_flush(restore, &r.keyed);
+    restore_keyed_end(restore, &r.keyed);
     sent->keys += r.load.keys;
     sent->bytes += r.load.bytes;
     restore->refusals += r.load.refusals;

@@ -224,6 +224,7 @@ static bool record_check(void *context, struct kv_slice bytes)
     s->bytes += bytes.size;
     if (!backup_record_next(&bytes, &record)) return true;
     uint8_t kind = record.data.data[0];
+    if (kind == BACKUP_KEYED) return true;
     if (kv_key_encode(&wanted->rule, record.key, &key) != KV_OK)
         s->code = refuse(s->r, s->item, "does not list the label of key '%.*s'; next: kvctl keyspace alter --group",
                          record.key.size < 80 ? (int)record.key.size : 80, (const char *)record.key.data);
@@ -384,5 +385,6 @@ int restore_plan(struct restore *r)
     if (code == EXIT_OK) code = restore_settings_plan(r, p.present, p.present_count);
     if (code == EXIT_OK) code = room_check(&p);
     nodes_free(p.nodes, p.node_count);
+    if (code == EXIT_OK) code = restore_state_check(r);
     return code == EXIT_OK && r->has_users ? restore_users_check(r) : code;
 }

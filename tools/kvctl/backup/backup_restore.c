@@ -57,14 +57,15 @@ static int zones_await(struct restore *r, const struct kv_keyspace *wanted)
     return code;
 }
 
-static int keyspace_empty(const struct restore *r, const struct restore_item *item)
+static int keyspace_empty(struct restore *r, const struct restore_item *item)
 {
     struct kvctl *k = r->k;
     struct kv_result result;
     enum restore_step step = restore_step_for(item->present);
     int code = backup_use(k, step == RESTORE_RECREATE ? kv_str("default") : item->wanted.name);
     if (code != EXIT_OK || step == RESTORE_CREATE) return code;
-    if (item->present->is_protected) return EXIT_OK; /* the plan found it empty */
+    if (step == RESTORE_KEEP) code = restore_keyed_clear(r); /* first: it would delete the dedup records of the flush */
+    if (code != EXIT_OK || item->present->is_protected) return code; /* the plan found that one empty */
     if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
     struct kv_keyspace wanted = item->wanted;
     if (r->has_settings) wanted.based_on = item->present->id; /* in one step, or a write could take its number */
@@ -133,7 +134,9 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
         if (code == EXIT_OK) code = restore_settings_after_load(r, item);
     }
     progress_end(bar);
+    if (code == EXIT_OK) code = restore_state(r, RESTORE_SCRIPTS_AND_SETTINGS);
     if (code == EXIT_OK && r->has_users) code = restore_users(r);
+    if (code == EXIT_OK) code = restore_state(r, RESTORE_SAGAS); /* their steps need their users' rights */
     if (code == EXIT_OK) restore_grants_advise(r);
     if (code != EXIT_OK) kvctl_say(r->k, "the restore is incomplete; next: run it again with --force");
     if (code != EXIT_OK || r->refusals == 0) return code;
@@ -153,8 +156,10 @@ int restore_run(struct restore *r, const struct args *a)
     r->zones = args_get(a, "zones");
     r->replaces = args_get(a, "force") != NULL;
     r->has_users = r->only == NULL && r->as == NULL && args_get(a, "no-users") == NULL;
+    r->adds_users = args_get(a, "users") != NULL;
     progress_start(&bar, k->progress, "restore", 0);
-    int code = restore_plan(r);
+    int code = r->adds_users && !r->has_users ? kvctl_usage(k, "--users excludes --no-users, --keyspace and --as")
+                                              : restore_plan(r);
     struct backup_totals sent = {.keyspaces = r->item_count};
     if (code == EXIT_OK) code = carry_out(r, &bar, &sent);
     if (code == EXIT_OK) backup_report(k, &r->dir, sent, "restored", progress_seconds(&bar));

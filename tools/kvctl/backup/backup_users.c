@@ -3,7 +3,10 @@
 #include "tools/kvctl/access/access.h"
 #include "tools/kvctl/backup/backup.h"
 
-/* Users and limits that the cluster lacks are added, and none of its others is removed. Those that it has in another
+/* A cluster that has had users may have removed one, or changed a password, because it leaked. So it gets none from a
+ * backup without --users.
+ *
+ * Users and limits that the cluster lacks are added, and none of its others is removed. Those that it has in another
  * form are replaced only with --force, and the user who restores never is. One walk over the saved table serves both
  * the check and the restore: it edits a copy of the cluster's table, and in the restore the cluster too. */
 enum { EDIT_WORDS_MAX = 1 + ACCESS_WORDS_MAX };
@@ -20,6 +23,18 @@ struct walk {
     int code;
 };
 
+int restore_access_edit(struct kvctl *k, const char *const *words, uint32_t count)
+{
+    enum kvctl_format format = k->format;
+    bool was_quiet = k->quiet;
+    k->format = FORMAT_TABLE;
+    k->quiet = true;
+    int code = access_edit(k, words, count);
+    k->format = format;
+    k->quiet = was_quiet;
+    return code;
+}
+
 static void edit_flush(struct walk *w, bool is_last)
 {
     struct kvctl *k = w->r->k;
@@ -27,13 +42,7 @@ static void edit_flush(struct walk *w, bool is_last)
     struct kv_result result;
     if (!w->sends || w->pending_count == 0 || w->code != EXIT_OK) return;
     if (is_last) {
-        enum kvctl_format format = k->format;
-        bool was_quiet = k->quiet;
-        k->format = FORMAT_TABLE; /* it is to print nothing */
-        k->quiet = true;
-        w->code = access_edit(k, w->pending, w->pending_count);
-        k->format = format;
-        k->quiet = was_quiet;
+        w->code = restore_access_edit(k, w->pending, w->pending_count);
         return;
     }
     for (uint32_t i = 0; i < w->pending_count; i++) args[i] = kv_str(w->pending[i]);
@@ -155,11 +164,13 @@ static void user_restore(struct walk *w, const char *user)
 {
     if (find(w, ACCESS_ROW_FILE_USER, user) != NULL) {
         skip(w, "user", user, "a node's file has that name");
+    } else if (has_rows_of(&w->table, &w->saved, user) && has_rows_of(&w->saved, &w->table, user)) {
+        return;
+    } else if (!w->r->adds_users) {
+        skip(w, "user", user, "this cluster has had users, and may have changed or removed it; --users restores it");
     } else if (find(w, ACCESS_ROW_USER, user) == NULL) {
         announce(w, user, "added");
         user_add(w, user);
-    } else if (has_rows_of(&w->table, &w->saved, user) && has_rows_of(&w->saved, &w->table, user)) {
-        return;
     } else if (strcmp(user, w->self) == 0) {
         skip(w, "user", user, "it runs this restore, and keeps its credentials and rights");
     } else if (!w->r->replaces) {
@@ -232,12 +243,20 @@ static int size_check(const struct walk *w)
     return EXIT_CONDITION;
 }
 
+/* Below feature level 5, the removal of a user without a password leaves no trace. */
+static bool had_users(const struct walk *w)
+{
+    return find(w, ACCESS_ROW_USER, NULL) != NULL || find(w, ACCESS_ROW_CLOSED, NULL) != NULL ||
+           find(w, ACCESS_ROW_SETTING, ACCESS_HAD_USERS) != NULL;
+}
+
 static int walk(struct restore *r, bool sends)
 {
     struct walk w = {.r = r, .sends = sends};
     if (!backup_dir_access(&r->dir, &w.saved)) return backup_fail(r->k, &r->dir);
     if (w.saved.count > 0) w.code = access_read(r->k, &w.table);
     if (w.saved.count > 0 && w.code == EXIT_OK) w.code = self_find(&w);
+    if (!sends && !had_users(&w)) r->adds_users = true;
     for (uint32_t i = 0; w.code == EXIT_OK && i < w.saved.count; i++)
         if (w.saved.rows[i].kind == ACCESS_ROW_USER) user_restore(&w, w.saved.rows[i].words[0]);
     closed_restore(&w);

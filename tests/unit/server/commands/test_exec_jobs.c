@@ -559,6 +559,53 @@ START_TEST(a_sagas_key_holds_in_its_keyspaces)
 }
 END_TEST
 
+static enum kv_err restore_saga(const struct kv_job *j)
+{
+    struct kv_buf bytes = {0};
+    kv_job_encode(j, &bytes);
+    enum kv_err err = system_run(KV_OP_SAGARESTORE, (struct kv_slice[]){kv_str("add"), kv_buf_slice(&bytes)}, 2);
+    kv_buf_free(&bytes);
+    return err;
+}
+
+START_TEST(a_restored_saga_keeps_its_place_and_the_keys_of_its_steps)
+{
+    char first[KV_SAGA_ORIGIN_BYTES], second[KV_SAGA_ORIGIN_BYTES];
+    const struct kv_slice forget[] = {kv_str("forget"), kv_str("1")};
+    m.exec.feature = 5;
+    ck_assert_int_eq(open_saga("k", 1, 2), KV_OK);
+    ck_assert_int_eq(show("1"), KV_OK);
+    struct kv_job saved = told(), wrong;
+    saved.state = KV_JOB_RUNNING;
+    saved.fence = saved.done = saved.revision = 1;
+    for (uint64_t id = 2; id <= 3; id++) { /* the second is a restore of the restored one */
+        ck_assert_int_eq(id == 2 ? restore_saga(&saved) : show("2"), KV_OK);
+        wrong = told();
+        if (id == 3) ck_assert_int_eq(restore_saga(&wrong), KV_OK);
+        struct kv_job j = told();
+        ck_assert(j.id == id && j.done == 1 && j.revision == 1 && kv_slice_eq(j.before, kv_str("ada")));
+        ck_assert(kv_slice_eq(kv_saga_origin(&j, first), kv_saga_origin(&saved, second)));
+    }
+    ck_assert_int_eq(set("2", "cancel"), KV_OK);
+    ck_assert_int_eq(told().state, KV_JOB_CANCELLING); /* it has a step to undo */
+
+    const struct kv_job wrongs[] = {{.done = 2}, {.done = 3, .result = 1}, {.result = 1}, {.done = 1, .result = 3}};
+    for (size_t i = 0; i < sizeof wrongs / sizeof wrongs[0]; i++) {
+        wrong = saved;
+        wrong.done = wrongs[i].done;
+        wrong.result = wrongs[i].result;
+        ck_assert_int_eq(restore_saga(&wrong), KV_BAD_ARGUMENT);
+    }
+    wrong = move(4, 1, 2);
+    ck_assert_int_eq(restore_saga(&wrong), KV_BAD_ARGUMENT);
+
+    ck_assert_int_eq(system_run(KV_OP_SAGARESTORE, forget, 2), KV_CONDITION);
+    ck_assert_int_eq(set("1", "cancel"), KV_OK);
+    ck_assert_int_eq(system_run(KV_OP_SAGARESTORE, forget, 2), KV_OK);
+    ck_assert_int_eq(show("1"), KV_NOT_FOUND);
+}
+END_TEST
+
 START_TEST(a_board_that_does_not_parse_is_damage)
 {
     ck_assert_str_eq(mem_line(&m, "SET " EXEC_ROW_JOBS " x"), "+OK\r\n");
@@ -580,6 +627,7 @@ int main(void)
     tcase_add_test(tc, there_are_limits);
     tcase_add_test(tc, a_drain_is_a_job);
     tcase_add_test(tc, a_sagas_key_holds_in_its_keyspaces);
+    tcase_add_test(tc, a_restored_saga_keeps_its_place_and_the_keys_of_its_steps);
     tcase_add_test(tc, an_alteration_is_a_job);
     tcase_add_test(tc, number_and_protection_outlast_a_cancelled_alteration);
     tcase_add_test(tc, a_number_that_is_given_up_waits_for_its_release);

@@ -1,0 +1,102 @@
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "server/commands/keyed_records.h"
+#include "tools/kvctl/backup/backup.h"
+
+/* Gives a keyspace exactly the idempotency keys of the backup. One that it lacked would let a retry run twice. One that
+ * it kept from a later write, which the restore has undone, would swallow that write's retry. */
+enum { BATCH_BYTES = 256 << 10, BATCH_RECORDS = 1024 };
+
+struct placed { /* two arguments of KEYEDLOAD */
+    struct kv_slice key, rows;
+};
+
+static int reply_fail(const struct kvctl *k)
+{
+    kvctl_say(k, "keyspace %s: a partition does not take the records of idempotency keys", k->keyspace);
+    return EXIT_INTERNAL;
+}
+
+static int rule_read(struct kvctl *k, const struct kv_key_rule **rule)
+{
+    const struct kv_map_info *map;
+    struct kv_result result;
+    if (kv_map_read(k->kv, true, &map, &result) != KV_OK) return kvctl_fail(k, &result);
+    *rule = kv_client_rule(kv_client_of(k->kv));
+    return *rule != NULL ? EXIT_OK : reply_fail(k);
+}
+
+int restore_keyed_clear(struct restore *r)
+{
+    const struct kv_key_rule *rule = &kv_key_rule_default;
+    struct kv_result result;
+    struct kv_key at, end;
+    int code = r->has_settings ? rule_read(r->k, &rule) : EXIT_OK;
+    if (code != EXIT_OK || !r->has_settings) return code;
+    kv_key_start(rule->kind, rule->keyspace, &at);
+    kv_key_end(rule->kind, rule->keyspace, &end);
+    while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
+        const struct kv_slice args[] = {kv_key_slice(&at), kv_key_slice(&end)};
+        if (kv_command(r->k->kv, KV_OP_KEYEDCLEAR, args, 2, &result) != KV_OK) return kvctl_fail(r->k, &result);
+        if (result.value.size > sizeof at.bytes || kv_slice_cmp(result.value, args[0]) <= 0) return reply_fail(r->k);
+        at.size = (uint16_t)result.value.size;
+        memcpy(at.bytes, result.value.data, at.size);
+    }
+    return EXIT_OK;
+}
+
+static int placed_cmp(const void *a, const void *b)
+{
+    return kv_slice_cmp(((const struct placed *)a)->key, ((const struct placed *)b)->key);
+}
+
+/* Sorted, they take one request for each partition. */
+static int placed_send(struct kvctl *k, struct placed *list, size_t count)
+{
+    struct kv_result result;
+    qsort(list, count, sizeof *list, placed_cmp);
+    for (size_t at = 0; at < count; at += (size_t)result.number) {
+        if (kv_command(k->kv, KV_OP_KEYEDLOAD, &list[at].key, 2 * (uint32_t)(count - at), &result) != KV_OK)
+            return kvctl_fail(k, &result);
+        if (result.number < 1) return reply_fail(k);
+    }
+    return EXIT_OK;
+}
+
+int restore_keyed_flush(struct restore *r, struct keyed_batch *b)
+{
+    struct placed list[BATCH_RECORDS];
+    struct kv_arena keys = {0};
+    const struct kv_key_rule *rule = &kv_key_rule_default;
+    struct backup_record record;
+    struct kv_key key;
+    size_t count = 0;
+    if (b->count == 0) return EXIT_OK;
+    int code = b->records.failed ? EXIT_INTERNAL : rule_read(r->k, &rule);
+    for (struct kv_slice rest = kv_buf_slice(&b->records); code == EXIT_OK && backup_record_next(&rest, &record);) {
+        if (!r->has_settings || keyed_record_place(&record, rule, &key, &list[count].rows) != KV_OK) b->left_out++;
+        else if ((list[count++].key = kv_arena_copy(&keys, kv_key_slice(&key))).data == NULL) code = EXIT_INTERNAL;
+    }
+    if (code == EXIT_OK) code = placed_send(r->k, list, count);
+    kv_arena_free(&keys);
+    kv_buf_clear(&b->records);
+    b->count = 0;
+    return code;
+}
+
+int restore_keyed_add(struct restore *r, struct keyed_batch *b, struct kv_slice record)
+{
+    kv_buf_append_slice(&b->records, record);
+    return ++b->count < BATCH_RECORDS && b->records.size < BATCH_BYTES ? EXIT_OK : restore_keyed_flush(r, b);
+}
+
+void restore_keyed_end(struct restore *r, struct keyed_batch *b)
+{
+    if (b->left_out > 0)
+        kvctl_say(r->k, "keyspace %s: %" PRIu64 " idempotency keys are not restored, so a retry runs again: %s",
+                  r->k->keyspace, b->left_out,
+                  r->has_settings ? "those of a list keyspace fit only another list keyspace"
+                                  : "they need feature level 5; next: kvctl upgrade finalize, and restore again");
+    kv_buf_free(&b->records);
+}
