@@ -68,6 +68,7 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
     case KV_INTERNAL: return "report the line reply-bug of that node's log";
     case KV_WRONG_SHARD: return "retry: the partitions are moving";
     case KV_QUARANTINED: return "ask an administrator: kvctl partition quarantine";
+    case KV_OVER_BUDGET: return "delete keys, or kvctl keyspace alter with --max-bytes or --eviction";
     case KV_VOIDED: return "do not send this write again";
     case KV_CROSS_SHARD: return "give the keys one {hashtag}";
     case KV_ROLLED_BACK: return "correct the command that failed";

@@ -105,6 +105,7 @@ bool router_retryable(enum kv_err err)
     case KV_ROLLED_BACK:
     case KV_KEY_REUSED:
     case KV_QUARANTINED:
+    case KV_OVER_BUDGET:
     case KV_VOIDED:
     case KV_NO_FEED:
     case KV_CURSOR_EXPIRED:

@@ -3,7 +3,7 @@
 set -u
 cd "$(dirname "$0")/.." || exit 1
 # Subfolders from the top down: each may include itself and those after it.
-server="migrate worker http backup admin gateway control feed expiry txn script pubsub quorum reshape snapshot"
+server="migrate worker http backup admin gateway control feed eviction expiry txn script pubsub quorum reshape snapshot"
 server="$server group quarantine access request cluster net commands core rdb"
 storage="offline store checkpoint memtable log disk format"
 below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder

@@ -42,6 +42,7 @@
     X(KEY_REUSED, 37, "the idempotency key was used for another request")                                              \
     X(QUARANTINED, 45, "the partition is quarantined")                                                                 \
     X(VOIDED, 46, "an administrator voided the write")                                                                 \
+    X(OVER_BUDGET, 50, "the keyspace has used up its budget")                                                          \
     X(NO_FEED, 55, "the keyspace has no change feed")                                                                  \
     X(CURSOR_EXPIRED, 56, "the cursor is older than the feed's retention")                                             \
     X(INTERNAL, 60, "a bug in the node spoiled the reply")

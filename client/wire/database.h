@@ -28,7 +28,8 @@ static inline bool kv_database_is_inherited(const struct kv_keyspace *k)
 static inline bool kv_keyspace_has_settings_of(const struct kv_keyspace *a, const struct kv_keyspace *b)
 {
     return a->database == b->database && a->former_database == b->former_database &&
-           a->is_protected == b->is_protected && a->allows_flushall == b->allows_flushall;
+           a->is_protected == b->is_protected && a->allows_flushall == b->allows_flushall &&
+           a->max_bytes == b->max_bytes && a->eviction == b->eviction;
 }
 
 uint32_t kv_database_of(const struct kv_keyspace *k, const struct kv_keyspace *list, uint32_t count);

@@ -177,6 +177,13 @@ enum kv_layout {
     KV_LAYOUT_PINNED,
     KV_LAYOUT_ADAPTIVE
 };
+/* What a keyspace does at its budget. */
+enum kv_eviction {
+    KV_EVICTION_NONE, /* refuses growth */
+    KV_EVICTION_LRU,
+    KV_EVICTION_LFU,
+    KV_EVICTION_TTL /* evicts the keys with the nearest deadlines, and no key without one */
+};
 struct kv_keyspace {
     uint32_t id;
     uint32_t database; /* as recorded; 0: nothing is. database.h says which number SELECT takes */
@@ -217,6 +224,8 @@ struct kv_keyspace {
     uint8_t first_replicas;            /* that its partitions began with; 0: not recorded */
     uint8_t layout;                    /* enum kv_layout */
     bool alters_layout;                /* in KSALTER: layout is taken, and nothing else */
+    uint64_t max_bytes;                /* the budget of a CP keyspace; 0: none */
+    enum kv_eviction eviction;         /* NONE without a budget */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
 static inline bool kv_keyspace_may_adapt(const struct kv_keyspace *k)

@@ -68,6 +68,10 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->former_database = k->former_database;
     m->has_is_protected = m->is_protected = k->is_protected;
     m->has_allows_flushall = m->allows_flushall = k->allows_flushall;
+    m->has_max_bytes = k->max_bytes != 0;
+    m->max_bytes = k->max_bytes;
+    m->has_eviction = k->eviction != KV_EVICTION_NONE;
+    m->eviction = k->eviction;
     m->has_based_on = k->based_on != 0;
     m->based_on = k->based_on;
     m->has_former_replicas = k->former_replicas != 0;
@@ -175,7 +179,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
     uint32_t labels = 0;
     uint32_t kind = m->mode == KV_MODE_AP && m->id == 0 ? m->kind - KIND_NEW_AP : m->kind;
     if (m->mode > KV_MODE_AP || m->conflict > KV_CONFLICT_SET) return KV_MALFORMED;
-    if (m->layout > KV_LAYOUT_ADAPTIVE) return KV_MALFORMED;
+    if (m->layout > KV_LAYOUT_ADAPTIVE || m->eviction > KV_EVICTION_TTL) return KV_MALFORMED;
     if (m->read_quorum > UINT8_MAX || m->write_quorum > UINT8_MAX) return KV_MALFORMED;
     if (kind > KV_KEY_LIST || m->delimiter > UINT8_MAX || m->rest > UINT16_MAX) return KV_MALFORMED;
     if (m->name.len > KV_NAME_BYTES_MAX || m->default_group.len > KV_NAME_BYTES_MAX ||
@@ -205,6 +209,8 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .former_database = m->former_database,
                                 .is_protected = m->is_protected,
                                 .allows_flushall = m->allows_flushall,
+                                .max_bytes = m->max_bytes,
+                                .eviction = (enum kv_eviction)m->eviction,
                                 .based_on = m->based_on,
                                 .former_replicas = (uint8_t)m->former_replicas,
                                 .partitions = m->partitions,

@@ -150,17 +150,22 @@ static int json_append(const char *text, size_t size, void *buf)
     return 0;
 }
 
+static void remove_unseen(const struct view *v, json_t *items)
+{
+    for (size_t i = json_array_size(items); i-- > 0;) {
+        json_int_t keyspace = json_integer_value(json_object_get(json_array_get(items, i), "keyspace"));
+        if (keyspace != KV_KEYSPACE_SYSTEM && !sees(v, (uint32_t)keyspace)) (void)json_array_remove(items, i);
+    }
+}
+
 /* The node's totals stay, as in INFO. `partial` tells tools that they cannot judge the node by this. */
 static enum kv_err status_filter(struct view *v, struct kv_slice value, struct kv_buf *out)
 {
     struct kv_slice text;
     if (bulk_read(&value, &text) != KV_OK) return KV_MALFORMED;
     json_t *status = json_loadb((const char *)text.data, text.size, 0, NULL);
-    json_t *groups = json_object_get(status, "groups");
-    for (size_t i = json_array_size(groups); i-- > 0;) {
-        json_int_t keyspace = json_integer_value(json_object_get(json_array_get(groups, i), "keyspace"));
-        if (keyspace != KV_KEYSPACE_SYSTEM && !sees(v, (uint32_t)keyspace)) (void)json_array_remove(groups, i);
-    }
+    remove_unseen(v, json_object_get(status, "groups"));
+    remove_unseen(v, json_object_get(status, "budgets"));
     bool is_whole = json_object_set_new(status, "partial", json_true()) == 0 &&
                     json_dump_callback(status, json_append, &v->bytes, JSON_COMPACT | JSON_REAL_PRECISION(15)) == 0;
     json_decref(status);

@@ -5,9 +5,11 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "client/wire/eviction.h"
 #include "server/access/access.h"
 #include "server/admin/status.h"
 #include "server/cluster/keyspaces.h"
+#include "server/eviction/quota.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/traffic.h"
 #include "server/pubsub/pubsub.h"
@@ -17,6 +19,7 @@ struct info {
     const struct worker *w;
     const struct node_status *s;
     struct access_caller *caller;
+    uint32_t keyspace; /* of the connection */
     bool on_cluster_face;
     struct kv_buf *out;
 };
@@ -75,13 +78,28 @@ static void info_clients(const struct info *i)
     number(i, "kvd_client_memory_limit", i->s->client_memory_limit_bytes);
 }
 
+static void info_budgets(const struct info *i)
+{
+    struct quota_status q;
+    for (uint32_t cursor = 0; quota_status_next(i->w, &cursor, &q);)
+        if (access_allows(i->w, i->caller, q.keyspace, RIGHT_READ))
+            kv_buf_printf(i->out,
+                          "kvd_budget_%.*s:max_bytes=%" PRIu64 ",used_bytes=%" PRIu64 ",eviction=%s,hits=%" PRIu64
+                          ",misses=%" PRIu64 ",evicted_keys=%" PRIu64 "\r\n",
+                          (int)q.name.size, (const char *)q.name.data, q.max_bytes, q.used_bytes,
+                          kv_eviction_text(q.policy), q.hits, q.misses, q.evicted_keys);
+}
+
+/* Tools compare used_memory with maxmemory, so with a budget both are the keyspace's. */
 static void info_memory(const struct info *i)
 {
-    size(i, "used_memory", i->s->process.own_bytes);
+    struct quota_status budget = {.used_bytes = i->s->process.own_bytes};
+    if (access_allows(i->w, i->caller, i->keyspace, RIGHT_READ)) (void)quota_status(i->w, i->keyspace, &budget);
+    size(i, "used_memory", budget.used_bytes);
     size(i, "used_memory_rss", i->s->process.resident_bytes);
     size(i, "total_system_memory", (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE));
-    size(i, "maxmemory", 0);
-    text(i, "maxmemory_policy", "noeviction");
+    size(i, "maxmemory", budget.max_bytes);
+    text(i, "maxmemory_policy", kv_eviction_redis_text(budget.policy));
     number(i, "kvd_memtable_bytes", i->s->memtable_bytes);
     number(i, "kvd_memtable_bytes_max", i->s->config->storage_memtable);
     number(i, "kvd_row_cache_bytes", i->s->row_cache_bytes);
@@ -89,6 +107,7 @@ static void info_memory(const struct info *i)
     number(i, "kvd_row_cache_misses", i->s->row_cache_misses);
     number(i, "kvd_memory_budget", i->s->config->memory);
     number(i, "kvd_writes_delayed", i->s->writes_delayed);
+    info_budgets(i);
 }
 
 static void info_persistence(const struct info *i)
@@ -137,7 +156,7 @@ static struct stats stats_of(const struct node_status *s)
                            {"keyspace_hits", s->traffic->hits},
                            {"keyspace_misses", s->traffic->misses},
                            {"expired_keys", s->census.expired},
-                           {"evicted_keys", 0},
+                           {"evicted_keys", s->evicted_keys},
                            {"kvd_reads_linearizable", s->reads.of[KV_LEVEL_LINEARIZABLE]},
                            {"kvd_reads_lease", s->reads.of[KV_LEVEL_LEASE]},
                            {"kvd_reads_bounded", s->reads.of[KV_LEVEL_BOUNDED]},
@@ -207,7 +226,7 @@ static void info_keyspace(const struct info *i)
     }
 }
 
-void status_info(void *node, struct access_caller *caller, bool on_cluster_face, const char *section,
+void status_info(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
                  struct kv_buf *out)
 {
     static const struct {
@@ -233,7 +252,7 @@ void status_info(void *node, struct access_caller *caller, bool on_cluster_face,
         if (!is_collected) status_collect(node, (struct status_groups){0}, &status);
         is_collected = true;
         kv_buf_printf(out, "# %s\r\n", sections[k].title);
-        sections[k].write(&(struct info){node, &status, caller, on_cluster_face, out});
+        sections[k].write(&(struct info){node, &status, caller, keyspace, on_cluster_face, out});
         kv_buf_append_text(out, "\r\n");
     }
 }

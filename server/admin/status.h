@@ -86,7 +86,7 @@ struct roster status_roster(const struct group_status *g);
 
 void status_json(const struct node_status *s, struct kv_buf *out);
 struct access_caller;
-void status_info(void *node, struct access_caller *caller, bool on_cluster_face, const char *section,
+void status_info(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
                  struct kv_buf *out);
 /* The sections Stats and Commandstats of INFO count from now on. /metrics and KVSTATUS are not affected. */
 void status_info_reset(void *node, struct traffic *t);

@@ -8,6 +8,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
+#include "server/eviction/quota.h"
 #include "server/expiry/clock_reset.h"
 #include "server/expiry/expiry.h"
 #include "server/gateway/blocking.h"

@@ -2,6 +2,7 @@
 
 #include "client/base/json.h"
 #include "server/admin/status.h"
+#include "server/eviction/quota.h"
 #include "server/gateway/traffic.h"
 
 /* The answer to KVSTATUS: the writers that status_fields.h names. */
@@ -105,6 +106,25 @@ static void put_store_id(struct kv_json *j, const char *name, uint64_t id)
 static void put_stall(struct kv_json *j, const char *name, enum stall stall)
 {
     kv_json_str(j, name, stall_text(stall));
+}
+
+static void put_budgets(struct kv_json *j, const char *name, const struct worker *w)
+{
+    struct quota_status q;
+    uint32_t cursor = 0;
+    if (w == NULL || !quota_status_next(w, &cursor, &q)) return;
+    kv_json_array(j, name);
+    do {
+        kv_json_object(j, NULL);
+        kv_json_u64(j, "keyspace", q.keyspace);
+        kv_json_u64(j, "max_bytes", q.max_bytes);
+        kv_json_u64(j, "used_bytes", q.used_bytes);
+        kv_json_u64(j, "hits", q.hits);
+        kv_json_u64(j, "misses", q.misses);
+        kv_json_u64(j, "evicted_keys", q.evicted_keys);
+        kv_json_object_end(j);
+    } while (quota_status_next(w, &cursor, &q));
+    kv_json_array_end(j);
 }
 
 static void put_ap(struct kv_json *j, const char *name, struct quorum_status ap)

@@ -42,7 +42,7 @@ enum entry_rule {
     ENTRY_IMPLIED_TARGETS = 5,      /* a keyspace records that nobody chose its target number of replicas */
     ENTRY_LIFETIMES = 5,            /* KVPUT takes a duration in place of a deadline */
     ENTRY_ALTERED_STRICTNESS = 5,   /* an AP keyspace may change between sloppy and strict quorums */
-    ENTRY_KEYSPACE_SETTINGS = 5,    /* a keyspace records its database number and its protection */
+    ENTRY_KEYSPACE_SETTINGS = 5,    /* a keyspace records its database number, its protection and its budget */
     ENTRY_STRING_PIECES = 5,        /* a long string is stored in pieces */
     ENTRY_PACKS = 5,                /* a new small hash, set, list or sorted set is one row */
     ENTRY_FIELD_DEADLINES = 5,      /* the fields of a hash may have deadlines */

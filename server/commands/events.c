@@ -117,6 +117,11 @@ static void name_store(const struct change *c)
     else emit(c, c->class, c->name);
 }
 
+static void name_evicted(const struct change *c)
+{
+    emit(c, 'e', "evicted");
+}
+
 static void name_setex(const struct change *c)
 {
     name_store(c);
@@ -351,6 +356,7 @@ static const struct naming {
     [KV_OP_KVDEL] = {.each = name_store, .class = 'g'},
     [KV_OP_KVEXPIRE] = {.name = "hexpired", .class = 'x'}, /* the keys that it deletes are dead, and not named here */
     [KV_OP_KVINCR] = {.name = "incrby", .class = '$'},
+    [KV_OP_KVEVICT] = {.each = name_evicted, .class = 'e'},
     [KV_OP_KVRESTORE] = {.each = name_store, .name = "restore", .class = 'g'},
 };
 

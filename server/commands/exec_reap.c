@@ -1,6 +1,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "server/commands/collection/field_deadlines.h"
+#include "server/commands/evict.h"
 
 /* KVEXPIRE removes the rows of those keys that have expired by the group clock, and replies with their number. From the
  * other keys it removes due fields, up to a limit. No read can tell the difference, so the leader may name any key. */
@@ -42,5 +43,22 @@ void exec_kvexpire(struct exec *x, const struct kv_slice *a, uint32_t n)
         removed++;
     }
     kv_map_free(&r.done);
+    resp_put_integer(x->reply, removed);
+}
+
+void exec_kvevict(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    int64_t removed = 0;
+    if (n % 2 != 0) exec_refuse_arity(x, "kvevict");
+    for (uint32_t i = 0; i + 1 < n; i += 2) {
+        struct exec_entry e;
+        uint8_t version[EVICT_VERSION_BYTES];
+        if (!exec_load_header(x, a[i], &e)) return;
+        if (!e.stored && !e.is_placeholder) continue;
+        evict_version_put(&e.value, version);
+        if (!kv_slice_eq(a[i + 1], kv_slice(version, sizeof version))) continue;
+        if (!exec_delete(x, &e.key)) return;
+        removed += e.live;
+    }
     resp_put_integer(x->reply, removed);
 }

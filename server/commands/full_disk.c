@@ -43,3 +43,11 @@ bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_
         return !txn_step_parse(args[1], &step) || (step.flags & TXN_STEP_ADDS_DATA) != 0;
     return true;
 }
+
+enum write_source command_source(enum kv_op op)
+{
+    enum kv_cmd_route route = kv_op_route(op);
+    if (route == KV_CMD_ROUTE_STEP || op == KV_OP_TXBATCH) return WRITE_OF_TXN;
+    bool is_of_keys = route == KV_CMD_ROUTE_KEYS || route == KV_CMD_ROUTE_TXN;
+    return is_of_keys && op != KV_OP_KVRANKSTEP ? WRITE_OF_CLIENT : WRITE_OF_UPKEEP;
+}

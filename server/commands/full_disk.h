@@ -7,4 +7,8 @@
  * A transaction adds data if one of its commands does. A script always may; its coordinator judges what it calls.
  * The arity has been checked. */
 bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
+
+/* Whose write an entry is, for a keyspace's budget (eviction/quota.h). */
+enum write_source { WRITE_OF_CLIENT, WRITE_OF_TXN, WRITE_OF_UPKEEP };
+enum write_source command_source(enum kv_op op);
 #endif

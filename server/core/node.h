@@ -75,6 +75,7 @@ struct worker {
     struct snapshot_state *snapshots; /* snapshot/ */
     struct reshape_state *reshape;    /* reshape/ */
     struct expiry_state *expiry;      /* expiry/ */
+    struct quotas *quotas;            /* eviction/ */
     struct wakeups *wakeups;          /* feed/ */
     struct feed_state *feed;      /* feed/ */
     struct pubsub *pubsub;        /* pubsub/ */

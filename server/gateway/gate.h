@@ -99,7 +99,7 @@ struct gate_services {
      * call. KV_BUSY: over the connection's limit of open requests, stop reading. */
     enum kv_err (*submit)(struct gate *g, const struct kv_request *request);
     /* INFO sections, CONFIG names, node facts; text is appended to `out`. */
-    void (*info)(void *node, struct access_caller *caller, bool on_cluster_face, const char *section,
+    void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
                  struct kv_buf *out);
     void (*info_reset)(void *node, struct traffic *t); /* CONFIG RESETSTAT; `t` is `traffic` below */
     bool (*config_next)(void *node, uint32_t *cursor, const char **name, char value[256]);
@@ -123,6 +123,8 @@ struct gate_services {
     bool (*ids_are_numbers)(void *node); /* a new keyspace would inherit its id as its number. May be NULL: no */
     bool (*has_transactions)(void *node, uint32_t keyspace); /* may be NULL: never */
     const struct kv_keyspace *(*ap_keyspace)(void *node, uint32_t id); /* NULL: it is no AP keyspace. May be NULL */
+    /* The keyspace with that number, or with that id if the number is 0; NULL: none is known. May be NULL. */
+    const struct kv_keyspace *(*settings)(void *node, uint32_t id, uint32_t number);
     void (*checkpoint)(void *node); /* begins one, or one more behind that under way */
     uint64_t (*checkpoint_ms)(void *node); /* the oldest worker.checkpoint_ms of the node */
     struct gate_owner (*owner)(void *node, uint16_t slot);

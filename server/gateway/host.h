@@ -9,7 +9,7 @@ struct host;
 struct request;
 /* What the host needs from higher folders. worker/wiring.c fills in every member. */
 struct host_events {
-    void (*info)(void *node, struct access_caller *caller, bool on_cluster_face, const char *section,
+    void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
                  struct kv_buf *out); /* INFO */
     void (*info_reset)(void *node, struct traffic *t);
     void (*took)(struct worker *w, size_t bytes); /* input was consumed; may end the turn and close the connection */

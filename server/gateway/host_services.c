@@ -92,6 +92,11 @@ static uint32_t keyspace_named(void *node, struct kv_slice name)
     return k == NULL ? 0 : k->id;
 }
 
+static const struct kv_keyspace *settings(void *node, uint32_t id, uint32_t number)
+{
+    return number != 0 ? keyspaces_of_database(node, number) : keyspaces_find(node, id);
+}
+
 static const struct kv_keyspace *ap_keyspace(void *node, uint32_t id)
 {
     return keyspaces_is_ap(node, id) ? keyspaces_find(node, id) : NULL;
@@ -144,6 +149,7 @@ void host_services_init(struct host *h)
                                          .ids_are_numbers = ids_are_numbers,
                                          .has_transactions = has_transactions,
                                          .ap_keyspace = ap_keyspace,
+                                         .settings = settings,
                                          .checkpoint = checkpoint,
                                          .checkpoint_ms = checkpoint_ms,
                                          .traffic = &h->traffic,

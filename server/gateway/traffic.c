@@ -1,6 +1,8 @@
 #include "server/gateway/traffic.h"
 
 #include "client/wire/resp.h"
+#include "server/eviction/quota.h"
+#include "server/group/state.h"
 #include "server/request/request.h"
 
 #define US(n) ((uint64_t)(n)*1000)
@@ -34,8 +36,10 @@ static enum traffic_protocol protocol_of(const struct gate *g)
     return g->ops == &gate_native ? TRAFFIC_NATIVE : TRAFFIC_HTTP;
 }
 
-static void count_lookups(struct traffic *t, enum kv_op op, uint32_t arg_count, struct kv_slice value)
+static void count_lookups(struct traffic *t, const struct request *r, struct kv_slice value)
 {
+    enum kv_op op = (enum kv_op)r->trace.op;
+    uint64_t hits = t->hits, misses = t->misses;
     struct resp_value v;
     if (kv_op_has(op, KV_CMD_LOOKUP)) {
         t->hits += value.data[0] == RESP_BULK;
@@ -47,8 +51,9 @@ static void count_lookups(struct traffic *t, enum kv_op op, uint32_t arg_count, 
         }
     } else if (op == KV_OP_EXISTS && resp_next(&value, SIZE_MAX, &v) == KV_OK && v.type == RESP_INTEGER) {
         t->hits += (uint64_t)v.number;
-        t->misses += arg_count - (uint64_t)v.number;
+        t->misses += r->trace.arg_count - (uint64_t)v.number;
     }
+    if (r->w->replicas->has_budgets) quota_count_lookups(r->w, r->body.keyspace, t->hits - hits, t->misses - misses);
 }
 
 static enum traffic_outcome outcome_of(const struct kv_reply *reply)
@@ -101,7 +106,7 @@ void traffic_end(struct traffic *t, const struct gate *g, const struct request *
     if (reply->err != KV_OK && (unsigned)reply->err < TRAFFIC_ERRORS) t->errors[reply->err]++;
     if (reply->err == KV_DENIED || reply->err == KV_THROTTLED) c->rejected++;
     else if (reply->value.size > 0 ? reply->value.data[0] == RESP_ERROR : reply->err != KV_OK) c->failed++;
-    else if (reply->value.size > 0) count_lookups(t, op, r->trace.arg_count, reply->value);
+    else if (reply->value.size > 0) count_lookups(t, r, reply->value);
     if (op == KV_OP_TXN) t->transactions[outcome_of(reply)]++;
     if (kind != TRAFFIC_OTHER && took_ns >= r->w->config->slowlog_threshold) slowlog_add(t, g, r, took_ns);
 }

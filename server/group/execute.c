@@ -57,7 +57,9 @@ enum kv_err execute_run(struct group *g, const struct command *c, struct exec *x
 {
     assert(x == &g->w->replicas->exec && x->op_count == 0);
     const struct group_op *own = &g->w->group_ops[c->op];
+    g->w->replicas->is_inspecting = kv_op_has(c->op, KV_CMD_NO_TOUCH);
     enum kv_err err = own->execute != NULL ? own->execute(g, c, x) : exec_run(x, c->op, c->args, c->arg_count);
+    g->w->replicas->is_inspecting = false;
     work_charge(g, x);
     return err;
 }

@@ -209,7 +209,9 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
         c.args = args;
     }
     bool may_overtake = r->body.follows_failure && !MUTANT(write_overtakes_failure); /* request/lines.h */
-    enum kv_err err = may_overtake && propose_refusal(g, &c) == KV_OK ? KV_THROTTLED : propose(g, &c, false, &index);
+    enum kv_err err = g->w->replicas->has_budgets ? g->w->hooks->budgets.admit(g, r) : KV_OK;
+    if (err == KV_OK)
+        err = may_overtake && propose_refusal(g, &c) == KV_OK ? KV_THROTTLED : propose(g, &c, false, &index);
     kv_buf_free(&chosen);
     /* The store has no room: the write waits for as long as it could still commit in time. */
     if (err == KV_BUSY && worker_event_now_ns(g->w) + KV_MS(COMMIT_MS) < r->deadline_ns) err = KV_THROTTLED;

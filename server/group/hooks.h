@@ -40,6 +40,14 @@ struct lock_hooks {
     void (*reload)(struct group *g); /* the range changed, or a snapshot replaced the rows */
 };
 
+/* The budgets of keyspaces (eviction/quota.h). They are called only while group_state.has_budgets is set. */
+struct budget_hooks {
+    /* Before a write is proposed. KV_THROTTLED: it has to wait; KV_OVER_BUDGET. */
+    enum kv_err (*admit)(struct group *g, const struct request *r);
+    bool (*is_spent)(struct worker *w, uint32_t keyspace);   /* it refuses growth */
+    void (*note_use)(struct worker *w, struct kv_slice key); /* a command has read the row of this encoded key */
+};
+
 /* How far a leader is with setting its group clock back (expiry/clock_reset.h). */
 enum clock_fence {
     CLOCK_FENCE_NONE,
@@ -81,5 +89,6 @@ struct group_hooks {
 
     enum clock_fence (*clock_fence)(const struct group *g);
     struct lock_hooks locks;
+    struct budget_hooks budgets;
 };
 #endif

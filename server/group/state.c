@@ -3,15 +3,23 @@
 #include "server/group/group.h"
 #include "storage/store/store_iterator.h"
 
+static enum kv_err note_use(const struct group_state *shared, struct kv_slice key, enum kv_err err)
+{
+    if (shared->has_budgets && err == KV_OK && !shared->is_inspecting)
+        shared->w->hooks->budgets.note_use(shared->w, key);
+    return err;
+}
+
 static enum kv_err exec_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
 {
-    struct worker *w = container_of(s, struct group_state, exec_state)->w;
-    return store_get(w->store, STORE_DATA, key, kv_slice(NULL, 0), row);
+    const struct group_state *shared = container_of(s, struct group_state, exec_state);
+    return note_use(shared, key, store_get(shared->w->store, STORE_DATA, key, kv_slice(NULL, 0), row));
 }
 
 static enum kv_err exec_get_header(struct exec_state *s, struct kv_slice key, struct kv_slice *row, size_t *row_bytes)
 {
-    return store_get_header(container_of(s, struct group_state, exec_state)->w->store, key, row, row_bytes);
+    const struct group_state *shared = container_of(s, struct group_state, exec_state);
+    return note_use(shared, key, store_get_header(shared->w->store, key, row, row_bytes));
 }
 
 static enum kv_err exec_get_any(struct exec_state *s, struct store_row *row)

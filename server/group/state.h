@@ -16,6 +16,8 @@ struct group_state {
     struct ranking ranking;
     bool is_fenced;      /* a backup pauses writes (backup/backup.h) */
     bool has_full;       /* some node's disk is, this one's included, as of the last tick */
+    bool has_budgets;    /* some keyspace has, likewise */
+    bool is_inspecting;  /* the running command has the flag NO_TOUCH */
     struct kv_slab appends;             /* on their way to the disk (group_log.c) */
     struct group_staged *staged_spares; /* kept for the next (group_staged.c) */
     uint32_t staged_spare_count;

@@ -5,6 +5,7 @@
 #include "client/wire/job.h"
 #include "server/admin/monitor/findings.h"
 #include "server/admin/status.h"
+#include "server/eviction/quota.h"
 #include "server/gateway/traffic.h"
 #include "server/http/exchange.h"
 #include "server/net/peer.h"
@@ -214,6 +215,24 @@ static void write_keyspaces(struct page *p, const struct status_keyspaces *all)
     for (k = all->at; k < end; k++) sample(p, "keyspace", k->name, (double)k->led_bytes);
 }
 
+static void write_budgets(struct page *p, const struct worker *w)
+{
+    static const char *const families[][2] = {
+        {"kvd_budget_bytes", "The budget of a keyspace that has one."},
+        {"kvd_budget_used_bytes", "What all its partitions use of it, as this node knows."},
+        {"kvd_budget_hits_total", "Lookups in it by this node's clients that found their key."},
+        {"kvd_budget_misses_total", "Those that did not."},
+        {"kvd_evicted_keys_total", "Keys evicted from it by leaders here."}};
+    struct quota_status q;
+    for (size_t i = 0; i < sizeof families / sizeof families[0]; i++) {
+        family(p, families[i][0], families[i][1]);
+        for (uint32_t cursor = 0; quota_status_next(w, &cursor, &q);) {
+            const uint64_t values[] = {q.max_bytes, q.used_bytes, q.hits, q.misses, q.evicted_keys};
+            sample(p, "keyspace", q.name, (double)values[i]);
+        }
+    }
+}
+
 /* ---- findings ---- */
 
 static void finding_count(void *context, const struct finding *f)
@@ -279,6 +298,7 @@ static void write_node(struct page *p, const struct worker *w, struct status_gro
     write_raft(p, &s, w->http->elections);
     write_ap(p, &s.ap.stats);
     write_keyspaces(p, &keyspaces);
+    write_budgets(p, w);
     write_findings(p, w, &s);
 }
 

@@ -166,7 +166,7 @@ unsigned http_status_of(const struct kv_reply *reply)
         [KV_WRONG_TYPE] = 409, [KV_ROLLED_BACK] = 409,  [KV_CONDITION] = 412,      [KV_TOO_BIG] = 413,
         [KV_KEY_REUSED] = 422, [KV_THROTTLED] = 429,    [KV_CORRUPT] = 500,        [KV_IO] = 500,
         [KV_VERSION] = 501,    [KV_NO_FEED] = 409,      [KV_CURSOR_EXPIRED] = 410, [KV_NO_SPACE] = 507,
-        [KV_MAP_FULL] = 507,   [KV_VOIDED] = 409,       [KV_INTERNAL] = 500};
+        [KV_MAP_FULL] = 507,   [KV_VOIDED] = 409,       [KV_INTERNAL] = 500,       [KV_OVER_BUDGET] = 507};
     if (reply->applied == KV_APPLIED_MAYBE) return 504;
     bool is_listed = (size_t)reply->err < sizeof statuses / sizeof statuses[0] && statuses[reply->err] != 0;
     return is_listed ? statuses[reply->err] : 503;

@@ -89,6 +89,8 @@ void peers_send_directory(struct peers *p, uint32_t node, const struct peer_dire
 struct peer_told;
 void peers_send_descriptor(struct peers *p, const struct peer_told *told);
 void peers_send_restoring(struct peers *p, uint32_t keyspace); /* likewise */
+struct peer_usage;
+void peers_send_usage(struct peers *p, const struct peer_usage *u); /* likewise */
 struct peer_scrub;
 void peer_send_scrub(struct peers *p, uint32_t node, const struct peer_scrub *s);
 void peer_send_snapshot(struct peers *p, uint32_t node, const struct peer_snapshot *s);

@@ -19,6 +19,7 @@ enum {
     FIELD_ACCESS = 150,
     FIELD_ADDRESS = 151,
     FIELD_RESTORING = 152,
+    FIELD_USAGE = 160,
     FIELD_LOAD = 14
 };
 
@@ -176,6 +177,18 @@ void peer_put_load(struct kv_buf *b, const struct peer_load *l)
     put_field(b, FIELD_LOAD, &p.base);
 }
 
+void peer_put_usage(struct kv_buf *b, const struct peer_usage *u)
+{
+    Kv__Peer__Usage p = KV__PEER__USAGE__INIT;
+    p.keyspace = u->keyspace;
+    p.group = u->group;
+    p.range_epoch = u->range_epoch;
+    p.bytes = u->bytes;
+    p.can_evict = u->can_evict;
+    p.worth = u->worth;
+    put_field(b, FIELD_USAGE, &p.base);
+}
+
 void peer_put_quorum(struct kv_buf *b, const struct kv_slice *parts, uint32_t count)
 {
     size_t size = 0;
@@ -306,6 +319,11 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
         reader->access(reader->context, kv_proto_slice(batch->access[i]));
     for (size_t i = 0; i < batch->n_restoring && reader->restoring != NULL; i++)
         reader->restoring(reader->context, batch->restoring[i]);
+    for (size_t i = 0; i < batch->n_usages && reader->usage != NULL; i++) {
+        const Kv__Peer__Usage *u = batch->usages[i];
+        reader->usage(reader->context,
+                      &(struct peer_usage){u->keyspace, u->group, u->range_epoch, u->can_evict, u->bytes, u->worth});
+    }
     if (batch->beat != NULL) {
         const Kv__Peer__Beat *b = batch->beat;
         struct peer_beat beat = {b->sequence,   b->answers,       b->wall_ms,  b->birthmark, b->full,

@@ -61,6 +61,14 @@ struct peer_load { /* load.h */
 };
 void peer_put_load(struct kv_buf *b, const struct peer_load *l);
 
+struct peer_usage { /* as in peer.proto */
+    uint32_t keyspace, group, range_epoch;
+    bool can_evict;
+    uint64_t bytes;
+    double worth;
+};
+void peer_put_usage(struct kv_buf *b, const struct peer_usage *u);
+
 void peer_put_nodes(struct kv_buf *b, struct kv_slice map);
 void peer_put_restoring(struct kv_buf *b, uint32_t keyspace);
 void peer_put_access(struct kv_buf *b, struct kv_slice message);
@@ -82,6 +90,7 @@ struct peer_reader { /* what peer_batch_read() calls for each part, in this orde
     void (*merge)(void *context, const struct peer_merge *m);               /* NULL: ignored */
     void (*address)(void *context, struct kv_slice address);                /* first; NULL: ignored */
     void (*access)(void *context, struct kv_slice message);                 /* first; NULL: ignored */
+    void (*usage)(void *context, const struct peer_usage *u);               /* first; NULL: ignored */
     void (*restoring)(void *context, uint32_t keyspace);                    /* first; NULL: ignored */
     void (*quorum)(void *context, struct kv_slice message);                 /* behind told; NULL: ignored */
     void (*load)(void *context, const struct peer_load *l);                 /* behind told; NULL: ignored */

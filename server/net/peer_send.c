@@ -90,6 +90,14 @@ void peers_send_restoring(struct peers *p, uint32_t keyspace)
     }
 }
 
+void peers_send_usage(struct peers *p, const struct peer_usage *u)
+{
+    for (uint32_t i = 0; i < p->count; i++) {
+        struct peer *peer = peer_ready(p, p->list[i]->node.id);
+        if (peer != NULL) peer_put_usage(&peer->batch, u);
+    }
+}
+
 void peer_send_scrub(struct peers *p, uint32_t node, const struct peer_scrub *s)
 {
     struct kv_buf *batch = ready_batch(p, node);

@@ -151,6 +151,7 @@ static bool take_flags(struct script_run *r, struct kv_slice flags, struct kv_bu
         if (i == sizeof known / sizeof known[0])
             return refuse_shebang(out, "ERR Unexpected flag in script shebang: ", flag);
         if (i == 0) r->is_read_only = true;
+        if (i == 1) r->allows_oom = true;
     }
     return true;
 }
@@ -233,6 +234,8 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchd
     struct scripts *s = r->scripts;
     struct kv_slice whole = r->source;
     if (!take_shebang(r, out)) return KV_OK;
+    bool declares_writes = r->source.size != whole.size && !r->is_read_only && r->execution != NULL;
+    if (declares_writes && !txn_execution_declare_writes(r->execution, r->allows_oom, out)) return KV_OK;
     if (has_crashed_before(r)) return refuse_crashed(r, out);
     if (!s->has_sandbox) s->has_sandbox = sandbox_init(&s->sandbox, s->w->env, script_open_redis);
     if (!s->has_sandbox) {

@@ -23,7 +23,7 @@ struct script_run {
     const struct kv_txn_command *eval;
     struct script_sha sha;
     struct kv_slice source;
-    bool is_read_only, is_compiled;
+    bool is_read_only, allows_oom, is_compiled;
     int protocol;
     const char *limit; /* that made it halt; NULL: the execution itself has ended */
 };

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/control/merge.h"
+#include "server/eviction/quota.h"
 #include "server/expiry/expiry.h"
 #include "server/feed/feed.h"
 #include "server/feed/feed_log.h"
@@ -55,6 +56,7 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXCONFIRM] = {.answer = one_phase_confirm},
 
     [KV_OP_KVEXPIRE] = {.execute = expiry_execute},
+    [KV_OP_KVEVICT] = {.execute = quota_execute_evict},
     [KV_OP_SWEEP] = {.apply = orphans_apply},
     [KV_OP_CLOCKSTEP] = {.execute = clock_reset_apply},
 
@@ -107,6 +109,7 @@ static void observe(const struct applying *a)
     if (g->w->wakeups != NULL) feed_wake_key_waits(g, a->command, x->ops, x->op_count);
     if (g->w->changes_wanted != 0) changes_observe(a);
     if (x->op_count > 0 && a->command->op == KV_OP_KVRESTORE) expiry_observe_restore(g, a->command);
+    if (g->w->replicas->has_budgets) quota_observe(a);
     unowned_observe(a);
     locks_observe(g, x->ops, x->op_count);
 }
@@ -133,6 +136,9 @@ static const struct group_hooks hooks = {
     .scrub_tick = scrub_tick,
     .log_floor = transfer_log_floor,
     .clock_fence = clock_reset_fence,
+    .budgets.admit = quota_admit,
+    .budgets.is_spent = quota_is_spent,
+    .budgets.note_use = quota_note_use,
     .locks.blocks = locks_block,
     .locks.renew = locks_renew,
     .locks.queue_write = locks_queue_write,
@@ -150,11 +156,13 @@ bool worker_wire_groups(struct worker *w)
     w->snapshots = calloc(1, sizeof *w->snapshots);
     w->reshape = calloc(1, sizeof *w->reshape);
     w->expiry = calloc(1, sizeof *w->expiry);
-    return w->snapshots != NULL && w->reshape != NULL && w->expiry != NULL;
+    w->quotas = quotas_create();
+    return w->snapshots != NULL && w->reshape != NULL && w->expiry != NULL && w->quotas != NULL;
 }
 
 void worker_unwire_groups(struct worker *w)
 {
+    quotas_destroy(w->quotas);
     free(w->expiry);
     free(w->reshape);
     free(w->snapshots);

@@ -4,6 +4,7 @@
 #include "server/cluster/nodes.h"
 #include "server/control/merge.h"
 #include "server/core/feature.h"
+#include "server/eviction/quota.h"
 #include "server/expiry/expiry.h"
 #include "server/group/group.h"
 #include "server/group/load/load.h"
@@ -169,6 +170,12 @@ static void got_restoring(void *context, uint32_t keyspace)
     expiry_note_restore(v->p->w, keyspace);
 }
 
+static void got_usage(void *context, const struct peer_usage *u)
+{
+    struct receiver *v = context;
+    quota_learn(v->p->w, u);
+}
+
 static void got_scrub(void *context, const struct peer_scrub *s)
 {
     struct receiver *v = context;
@@ -200,6 +207,7 @@ enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, 
     struct peer_reader reader = {.context = &v, .beat = got_beat, .lost = got_lost, .birth = got_birth, .raft = got_raft, .ahead = coming, .snapshot = got_snapshot, .told = got_told, .directory = got_directory, .scrub = got_scrub, .nodes = got_nodes, .merge = got_merge, .load = got_load};
     reader.access = got_access;
     reader.restoring = got_restoring;
+    reader.usage = got_usage;
     reader.quorum = got_quorum;
     reader.address = got_address;
     kv_arena_reset(&p->arena);

@@ -25,6 +25,7 @@
 #include "server/control/regrow.h"
 #include "server/control/state.h"
 #include "server/core/resources.h"
+#include "server/eviction/quota.h"
 #include "server/expiry/expiry.h"
 #include "server/feed/feed.h"
 #include "server/gateway/auth.h"
@@ -291,6 +292,7 @@ static void tick(struct env_timer *t)
     store_upkeep(w->store);
     quarantine_tick(w, now);
     expiry_tick(w, now);
+    quota_tick(w, now);
     ranking_tick(w, now);
     unowned_tick(w, now);
     compact_tick(w);

@@ -361,6 +361,7 @@ void store_upkeep(struct store *s)
 {
     if (s->poisoned) return;
     tally_step(s);
+    meter_step(s);
     seen_step(s);
     cache_preload(s);
     expiry_step(s);
@@ -402,6 +403,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
         const struct store_op *op = &ops[i];
         uint64_t rows_before = memtable_rows(s->active, op->row.class);
         if (op->row.class == STORE_DATA) tally_applying(s, g, op);
+        if (g->is_metered) meter_applying(s, g, op, i == 0);
         cache_applying(s, op);
         switch (op->kind) {
         case STORE_PUT:

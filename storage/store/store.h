@@ -221,6 +221,18 @@ struct store_tally { /* of rows of STORE_DATA */
 struct store_tally store_tally(const struct store *s, uint32_t group);
 bool store_tally_is_known(const struct store *s, uint32_t group); /* not just after a start or a change of range */
 
+/* A metered group looks up every row that it replaces or deletes, and so knows its size with its elements. Turning it
+ * on reads all of those once, as does a change of its range. A restart turns it off. */
+void store_meter(struct store *s, uint32_t group, bool is_on);
+struct store_usage {
+    bool is_known;           /* else only `growth` is of use */
+    bool is_overstated;      /* by a large deletion, until `scans` rises */
+    uint32_t scans;          /* of its elements */
+    struct store_tally live; /* its bytes include the elements */
+    int64_t growth;          /* in bytes, since the last call */
+};
+struct store_usage store_usage_take(struct store *s, uint32_t group);
+
 /* Counts the live keys of the first page of a range exactly, as of this call. The cost follows the rows in the
  * memtables, not those in the checkpoint. */
 struct store_count {
@@ -253,7 +265,9 @@ struct store_scan {
     bool keys_only; /* STORE_DATA: values come without their payload, and those found damaged come empty */
     /* STORE_DATA: the page also ends after so many deleted rows, even without a row. 0: no limit. */
     uint32_t deletions_max;
+    bool only_measures; /* it returns no rows, but `bytes`; give it no budgets */
     /* out, owned by the scan until store_scan_free() */
+    uint64_t bytes; /* of the rows */
     struct store_row *rows;
     uint32_t row_count;
     bool more; /* the range may hold rows behind the last one */

@@ -34,6 +34,14 @@ void job_end(struct job *j); /* the memory is the caller's again */
 void store_refuse(struct store *s, struct disk_request *io,
                   void (*done)(struct disk_request *q, enum kv_err err));
 
+struct meter { /* of a group (store_size.c) */
+    bool is_known;
+    int64_t element_bytes, growth;
+    uint64_t uncounted;  /* deleted ranges that element_bytes still includes */
+    uint64_t generation; /* changes when a scan under way becomes worthless */
+    uint32_t scans;
+};
+
 /* What each applied entry looks at stands in front. */
 struct group {
     uint32_t group, replica;
@@ -46,6 +54,7 @@ struct group {
     bool newborn; /* without a committed mark yet: its first one stands beside its parent's */
     bool dirty;   /* its mark goes with the next checkpoint */
     bool narrows; /* by the entry being applied; its range had ended at `former_to` */
+    bool is_metered;
     uint64_t applied, applied_term, clock_ms;
     uint64_t table_rows; /* that it added to the active memtable */
     struct {
@@ -66,6 +75,7 @@ struct group {
     uint64_t retention_ms;
     uint32_t absorbed; /* TOMBSTONE: by whom owns its rows, as of that range epoch */
     bool gone;         /* LIVE: absorbed, says another node */
+    struct meter meter;
 };
 
 enum { SNAPSHOT_FILE_BYTES = 64 };
@@ -118,6 +128,18 @@ struct tallies { /* store_tally.c */
     uint64_t group_generation, applied, started_ns;
     struct store_tally before, counted;
     struct store_count count;
+    struct row_key from, to;
+};
+
+struct meters { /* store_size.c */
+    bool has_work, is_scanning;
+    uint32_t cursor; /* into store.ordered */
+    uint64_t generation;
+    uint64_t entry_rows, entry_bytes; /* read of the ranges that the current entry deletes */
+    /* The scan under way, and its group as it began. */
+    uint32_t group;
+    struct meter before;
+    struct store_scan scan;
     struct row_key from, to;
 };
 
@@ -204,6 +226,7 @@ struct store {
     struct budget budget;
     struct cold cold;
     struct tallies tallies;
+    struct meters meters;
     struct expiry expiry;
     struct compaction compaction;
     struct space space;
@@ -278,6 +301,11 @@ struct tally_cut { /* a tally that is an estimate is corrected by the next check
 };
 struct tally_cut tally_cut(const struct group *g);
 void tally_checkpointed(struct store *s, struct group *g, const struct tally_cut *cut);
+
+/* store_size.c */
+void meter_applying(struct store *s, struct group *g, const struct store_op *op, bool is_first); /* of its entry */
+void meter_forget(struct store *s, struct group *g); /* its range changed, or its rows did by other means */
+void meter_step(struct store *s);
 
 /* store_expiry.c */
 bool expiry_applied(struct store *s, const struct store_row *row); /* put into STORE_DATA; false: no memory */

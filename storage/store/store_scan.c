@@ -32,7 +32,7 @@ struct scan {
     struct kv_range range;
     uint32_t rows_max;
     size_t bytes_max;
-    bool keys_only;
+    bool keys_only, only_measures;
     struct kv_arena copies; /* of the memtables; dies with the scan */
     struct scan_row *rows;
     size_t row_count, row_room;
@@ -140,7 +140,8 @@ static bool scan_add(struct scan *s, const struct table_part *p)
     struct scan_row *r = &s->rows[s->row_count];
     *r = (struct scan_row){.row = p->row, .deleted = p->deleted};
     if (s->keys_only && !r->deleted) r->row.value = header_checked(r->row.key, r->row.value);
-    if (!row_copy(&s->copies, &r->row)) return false;
+    if (s->only_measures) r->row.value.data = NULL;
+    if (s->only_measures ? !slice_copy(&s->copies, &r->row.key) : !row_copy(&s->copies, &r->row)) return false;
     s->row_count++;
     return true;
 }
@@ -243,6 +244,10 @@ static void below_close(struct below *b, const struct scan *s)
 
 static bool below_decode(struct below *b, const struct scan *s)
 {
+    if (s->only_measures) {
+        b->row.value = kv_slice(NULL, stored_row_plain_bytes(s->class, b->row.value, b->row.value.size));
+        return true;
+    }
     kv_arena_reset(&b->plain);
     if (!s->keys_only) return stored_row_decode(s->class, b->row.key, &b->row.value, &b->plain);
     if (!stored_row_decode_header(b->row.key, &b->row.value, &b->plain)) return false;
@@ -289,6 +294,10 @@ static bool out_take(struct scan_out *out, const struct scan *s, struct store_ro
                      enum kv_err *err)
 {
     size_t bytes = row_bytes(&row);
+    if (s->only_measures) {
+        out->bytes += bytes;
+        return true;
+    }
     if (out->count > 0 && (out->count >= s->rows_max || out->bytes + bytes > s->bytes_max)) {
         out->more = true;
         return false;
@@ -394,6 +403,7 @@ static void scan_done(struct job *j)
         user->memory = s->out;
         user->rows = s->out->rows;
         user->row_count = s->out->count;
+        user->bytes = s->out->bytes;
         user->more = s->out->more;
         user->next = s->out->next;
         user->visits = s->visits;
@@ -448,6 +458,7 @@ void store_scan(struct store *store, struct store_scan *user)
     s->rows_max = user->rows_max == 0 ? 1 : user->rows_max;
     s->bytes_max = user->bytes_max;
     s->keys_only = user->keys_only;
+    s->only_measures = user->only_measures;
     s->deletions_max = user->deletions_max;
     assert((s->deletions_max == 0 && !s->keys_only) || s->class == STORE_DATA);
     kv_arena_init(&s->copies, 0);

@@ -4,7 +4,7 @@
 /* Each group's running tally. To keep it exact, a write has to look up the row it replaces. That is done for
  * LOOKUPS_PER_MS writes, and beyond that rate one write in SAMPLE_GAP stands for all. A cold store looks up only rows
  * that are in memory. The next checkpoint corrects the estimate from its key index. So does store_count(), with at
- * most 1 / REST_FACTOR of the time while writes go on. */
+ * most 1 / REST_FACTOR of the time while writes go on. A metered group (store_size.c) looks up every write. */
 enum { LOOKUPS_PER_MS = 20, LOOKUPS_MAX = 8192, SAMPLE_GAP = 64, LARGE_VALUE_BYTES = 2048, REST_FACTOR = 50 };
 #define ROUND_REST_NS UINT64_C(1000000000)
 
@@ -15,7 +15,7 @@ static void estimate(struct store *s, struct group *g)
     s->tallies.has_work = s->tallies.is_disturbed = true;
 }
 
-void tally_forget(struct store *s, struct group *g)
+static void forget(struct store *s, struct group *g)
 {
     g->tally.is_known = false;
     g->tally.generation = ++s->tallies.generation;
@@ -23,14 +23,21 @@ void tally_forget(struct store *s, struct group *g)
     estimate(s, g);
 }
 
+void tally_forget(struct store *s, struct group *g)
+{
+    forget(s, g);
+    meter_forget(s, g);
+}
+
 static void range_deleted(struct store *s, struct group *g, struct kv_range range)
 {
     struct kv_range own = {g->from, g->to};
     if (!kv_range_meets(range, own)) return;
     bool ends_later = range.to.size == 0 || (own.to.size != 0 && kv_slice_cmp(own.to, range.to) <= 0);
-    tally_forget(s, g);
+    forget(s, g);
     if (!ends_later || kv_slice_cmp(range.from, own.from) > 0) return;
     s->budget.deleted_bytes += store_tally(s, g->group).bytes;
+    g->meter.growth -= g->is_metered ? (int64_t)store_tally(s, g->group).bytes : 0;
     g->tally.sum = (struct store_tally){0};
     g->tally.is_known = g->tally.is_exact = true;
 }
@@ -39,7 +46,7 @@ static void range_deleted(struct store *s, struct group *g, struct kv_range rang
 static int64_t weight_of(struct store *s, struct group *g, const struct store_op *op)
 {
     struct tallies *t = &s->tallies;
-    if (op->row.value.size >= LARGE_VALUE_BYTES) return 1;
+    if (op->row.value.size >= LARGE_VALUE_BYTES || g->is_metered) return 1;
     if (t->lookups_spent < LOOKUPS_MAX) {
         t->lookups_spent++;
         return 1;
@@ -61,7 +68,7 @@ void tally_applying(struct store *s, struct group *g, const struct store_op *op)
     struct store_row old = op->row;
     struct row_summary before = {0}, after = {0};
     enum kv_err err = store_peek(s, &old);
-    if (err == KV_BUSY && store_is_cold(s)) {
+    if (err == KV_BUSY && store_is_cold(s) && !g->is_metered) {
         cold_note_skipped(s);
         estimate(s, g);
         return;
@@ -72,6 +79,7 @@ void tally_applying(struct store *s, struct group *g, const struct store_op *op)
     else s->budget.deleted_bytes += before.tally.bytes * (uint64_t)weight;
     tally_add(&g->tally.sum, &before.tally, -weight);
     tally_add(&g->tally.sum, &after.tally, weight);
+    if (g->is_metered) g->meter.growth += (int64_t)after.tally.bytes - (int64_t)before.tally.bytes;
 }
 
 static uint64_t at_least_zero(uint64_t estimated)

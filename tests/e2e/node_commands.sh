@@ -53,8 +53,8 @@ ask XADD events 5-1 f v >/dev/null
 wait "$reader"
 expect "XREAD +" "events 5-1 f v" "$(cat "$T/read")"
 
-refused "does not support eviction" CONFIG SET maxmemory-policy allkeys-lru
-refused "does not support eviction" CONFIG SET maxmemory 1gb
+refused "kvctl keyspace alter NAME --max-bytes" CONFIG SET maxmemory-policy allkeys-lru
+refused "kvctl keyspace alter NAME --max-bytes" CONFIG SET maxmemory 1gb
 refused "does not support functions" FUNCTION LIST
 refused "does not support modules" MODULE LOAD x
 

@@ -31,6 +31,7 @@ int kvctl_exit(enum kv_err err, enum kv_applied applied)
         return EXIT_NOT_FOUND;
     case KV_CONDITION:
     case KV_ROLLED_BACK:
+    case KV_OVER_BUDGET:
     case KV_VOIDED:
     case KV_NO_FEED:
     case KV_CURSOR_EXPIRED:

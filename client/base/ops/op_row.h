@@ -106,6 +106,7 @@ enum kv_cmd_route {
 #define KV_CMD_FLUSH KV_CMD_BIT(15)        /* deletes a whole keyspace, partition or range */
 #define KV_CMD_RANGE KV_CMD_BIT(16)        /* reads a range of encoded keys in one partition */
 #define KV_CMD_RECORDS KV_CMD_BIT(58)      /* changes dedup records; its own is at its first argument, an encoded key */
+#define KV_CMD_NO_TOUCH KV_CMD_BIT(22)     /* is no use of its keys, for eviction */
 #define KV_CMD_PAYLOAD KV_CMD_BIT(63)      /* its third argument is a whole serialized value */
 #define KV_CMD_LARGE KV_CMD_BIT(61)        /* over the limits of one log entry it runs in chunks (txn/commit/large.h) */
 /* Where it is allowed. */

@@ -131,6 +131,7 @@
     /* keys: removes the rows of those that have expired */ \
     X(KVEXPIRE, 124, W, 1, -1, 1, -1, 1, kvexpire, NONE, 2, WRITE, KEYS, MULTI) \
     /* key: one bounded step in building the rank tree of a sorted set */ \
+    X(KVEVICT, 149, W, 2, -1, 1, -1, 2, kvevict, NONE, 5, NODE, KEYS, NODES, NO_TOUCH) \
     X(KVRANKSTEP, 157, W, 1, 1, 1, 1, 1, kvrankstep, NONE, 3, WRITE, KEYS, ADDS, MULTI, ELEMENTS) \
     /* in the log only: the prefix of a collection's elements; deletes them unless they have an owner */ \
     X(SWEEP, 199, W, 1, 2, 0, 0, 0, none, NONE, 4, NODE, ENCODED, NODES) \
@@ -239,7 +240,7 @@
 /* Monitoring. */
 #define KV_TABLE_MONITOR(X) \
     /* key; its stored size in bytes, or null */ \
-    X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI) \
+    X(KVUSAGE, 200, R, 1, 1, 1, 1, 1, kvusage, NONE, 2, READ, KEYS, MULTI, NO_TOUCH) \
     /* ids of nodes that the asker has heard from; what this node finds wrong, as JSON */ \
     X(KVDOCTOR, 201, A, 0, 64, 0, 0, 0, none, NONE, 3, READ_ALL, NODE, UPKEEP) \
     /* this node's load in the last hour, as JSON */ \

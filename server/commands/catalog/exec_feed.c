@@ -37,6 +37,8 @@ bool exec_feed_keep(struct exec *x, struct kv_slice current, struct kv_slice row
         next.former_database = now.former_database;
         next.is_protected = now.is_protected;
         next.allows_flushall = now.allows_flushall;
+        next.max_bytes = now.max_bytes;
+        next.eviction = now.eviction;
         kv_keyspace_encode(&next, out);
     }
     kv_arena_free(&arena);

@@ -1,10 +1,11 @@
 #include "client/base/text.h"
 #include "client/wire/database.h"
+#include "client/wire/eviction.h"
 #include "server/commands/catalog/exec_directory_impl.h"
 
-/* A keyspace's database number, its protection, and the reach of FLUSHALL: KSSET, and what creating and dropping a
- * keyspace has to do with them. From ENTRY_KEYSPACE_SETTINGS on, no entry but KSSET of a keyspace changes its
- * number. */
+/* A keyspace's database number, its protection, its budget, and the reach of FLUSHALL: KSSET, and what creating and
+ * dropping a keyspace has to do with them. From ENTRY_KEYSPACE_SETTINGS on, no entry but KSSET of a keyspace changes
+ * its number. */
 
 struct catalog {
     struct kv_keyspace *list; /* without `default` */
@@ -76,6 +77,21 @@ static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_
                      k->database, SHOWN(holder->name), (int)holder->name.size, (const char *)holder->name.data);
 }
 
+static bool check_budget(struct exec *x, const struct kv_keyspace *k)
+{
+    const uint64_t bytes_max = UINT64_C(1) << 60;
+    if (k->max_bytes != 0 && k->mode != KV_MODE_CP)
+        return exec_deny(x, KV_BAD_ARGUMENT, "only a CP keyspace has a budget");
+    if (k->max_bytes == 0 && k->eviction != KV_EVICTION_NONE)
+        return exec_deny(x, KV_BAD_ARGUMENT, "--eviction %s needs a budget; next: add --max-bytes SIZE",
+                         kv_eviction_text(k->eviction));
+    if (k->max_bytes != 0 && (k->max_bytes < KV_BUDGET_BYTES_MIN || k->max_bytes > bytes_max))
+        return exec_deny(x, KV_BAD_ARGUMENT,
+                         "a budget is from 4KiB to 1EiB, not %llu bytes; next: a size such as 512MiB",
+                         (unsigned long long)k->max_bytes);
+    return true;
+}
+
 bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_arena *arena)
 {
     k->allows_flushall = false;
@@ -83,10 +99,12 @@ bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_are
     if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS)) {
         k->database = 0;
         k->is_protected = false;
+        k->max_bytes = 0;
+        k->eviction = KV_EVICTION_NONE;
         return true;
     }
     if (k->database == 0) k->database = kv_is_plain_database(k) ? kv_database_number(k->name) : KV_DATABASE_NONE;
-    return check_number(x, k, arena);
+    return check_budget(x, k) && check_number(x, k, arena);
 }
 
 bool settings_before_drop(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena)
@@ -141,6 +159,21 @@ static bool release(struct exec *x, struct kv_keyspace *k, struct kv_slice versi
     return true;
 }
 
+/* "BYTES,POLICY". An empty part stays as it is, except that the policy ends with the budget. */
+static bool set_budget(struct exec *x, struct kv_keyspace *k, struct kv_slice text)
+{
+    const uint8_t *comma = text.size == 0 ? NULL : memchr(text.data, ',', text.size);
+    if (comma == NULL) return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not BYTES,POLICY", SHOWN(text));
+    struct kv_slice bytes = kv_slice(text.data, (size_t)(comma - text.data));
+    struct kv_slice policy = kv_slice(comma + 1, text.size - bytes.size - 1);
+    if (bytes.size > 0 && !kv_parse_u64(bytes, &k->max_bytes))
+        return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no number of bytes", SHOWN(bytes));
+    if (k->max_bytes == 0) k->eviction = KV_EVICTION_NONE;
+    if (policy.size > 0 && !kv_eviction_parse(policy, &k->eviction))
+        return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not none, lru, lfu or ttl", SHOWN(policy));
+    return check_budget(x, k);
+}
+
 static bool change(struct exec *x, struct kv_keyspace *k, const struct kv_slice *a, struct kv_arena *arena)
 {
     if (exec_word(a[1], "PROTECT")) return parse_switch(x, a[2], &k->is_protected);
@@ -148,6 +181,7 @@ static bool change(struct exec *x, struct kv_keyspace *k, const struct kv_slice 
         return exec_deny(x, KV_BAD_ARGUMENT, "the reach of FLUSHALL is a setting of keyspace 'default'");
     if (exec_word(a[1], "FLUSHALL")) return parse_switch(x, a[2], &k->allows_flushall);
     if (exec_word(a[1], "DATABASE")) return renumber(x, k, a[2], arena);
+    if (exec_word(a[1], "BUDGET")) return set_budget(x, k, a[2]);
     if (exec_word(a[1], "RELEASE")) return release(x, k, a[2]);
     return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no setting", SHOWN(a[1]));
 }

@@ -5,6 +5,7 @@
 #include "client/base/mutant.h"
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
+#include "server/commands/evict.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_listing.h"
@@ -27,6 +28,7 @@ struct txn_execution {
     const struct kv_txn_command *script; /* that is running, or NULL */
     uint64_t upkeep_bytes;               /* of all commands so far: exec.upkeep_bytes */
     uint32_t declared_at;                /* the key of the script that was read last */
+    bool script_may_grow;                /* even over its keyspace's budget */
 };
 
 static bool has_flag(const struct txn_execution *r, enum kv_txn_flag flag)
@@ -249,9 +251,24 @@ static bool reads_only_declared(struct txn_execution *r, const struct kv_txn_com
     return !txn_lists_keys(c->op);
 }
 
+bool txn_execution_declare_writes(struct txn_execution *r, bool allows_oom, struct kv_buf *reply)
+{
+    r->script_may_grow = allows_oom || !r->plan->is_over_budget;
+    if (!r->script_may_grow) resp_put_error(reply, "OOM " OVER_BUDGET_TEXT);
+    return r->script_may_grow;
+}
+
+/* False: the script's command is refused. */
+static bool fits_budget(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
+{
+    if (!r->plan->is_over_budget || r->script == NULL || r->script_may_grow || !kv_op_writes(c->op)) return true;
+    return txn_execution_declare_writes(r, !command_adds_data(c->op, c->args, c->arg_count), reply);
+}
+
 bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
     struct exec *x = &r->x;
+    if (!fits_budget(r, c, reply)) return true;
     x->reply = reply;
     if (r->result->kept_to_declared) r->result->kept_to_declared = reads_only_declared(r, c);
     if (r->plan->script_may_add_data && !kv_op_is_script(c->op) && command_adds_data(c->op, c->args, c->arg_count))
@@ -281,6 +298,7 @@ static bool run_script(struct txn_execution *r, const struct kv_txn_command *c)
     struct kv_buf reply = {0};
     r->script = c;
     r->declared_at = 0;
+    r->script_may_grow = false;
     enum kv_err err = r->plan->scripts->run(r->plan->scripts, r, c, &reply);
     r->script = NULL;
     if (reply.failed) x->failed = KV_IO;
@@ -330,9 +348,13 @@ static void run_commands(struct txn_execution *r)
     }
 }
 
-/* False: a condition failed. */
+/* False: a condition failed, or the budget refuses it. */
 static bool run_body(struct txn_execution *r)
 {
+    if (r->plan->is_over_budget && r->plan->adds_data) {
+        resp_put_error(roll_back(r, KV_OVER_BUDGET), "OOM " OVER_BUDGET_TEXT);
+        return false;
+    }
     expire_early(r); /* of the keys of its whole batch */
     if (r->plan->finds_keys && r->x.rule->kind == KV_KEY_HASH) r->x.used_slots = &r->result->found;
     r->result->kept_to_declared = true;
@@ -418,7 +440,7 @@ static void run_once(struct txn_execution *r)
         else resp_put_error(value, "ERR idempotency key was used for a different request (applied: no)");
         return;
     }
-    if (!run_body(r) && has_flag(r, KV_TXN_FORGET_CONFLICT)) return;
+    if (!run_body(r) && (has_flag(r, KV_TXN_FORGET_CONFLICT) || r->result->reply.err == KV_OVER_BUDGET)) return;
     uint64_t clock_ms = r->x.clock_ms;
     r->x.clock_ms = keyed_stamp_ms(r->plan, exec_lifetime_start(&r->x));
     dedup_record(&r->x, request_id, &request, DIGEST_BYTES);

@@ -25,6 +25,9 @@ struct txn_plan {
     bool is_read_only;               /* needs neither a lock nor a log entry */
     bool adds_data;                  /* apart from its scripts (full_disk.h) */
     bool script_may_add_data;        /* txn_result.script_added_data tells whether it did */
+    /* Set for a batch. As in Redis, it is then refused if it adds data, and so is a script's command that would add
+     * data before the script has called any write. */
+    bool is_over_budget;
     struct txn_scripts *scripts;     /* set for a batch; apply runs no script */
     struct txn_listings *listings;   /* likewise (txn_listing.h) */
     bool finds_keys;                 /* some command finds or lists keys, so it needs a batch */
@@ -92,5 +95,7 @@ struct txn_scripts {
 /* Runs a script's command, which txn_allows() and whose arity fits, and appends its reply. False: the execution has
  * failed or broken a limit, and the script must end. */
 bool txn_execution_call(struct txn_execution *e, const struct kv_txn_command *command, struct kv_buf *reply);
+/* For a script whose flags let it write, before it runs. False: its keyspace's budget refuses it, as `reply` says. */
+bool txn_execution_declare_writes(struct txn_execution *e, bool allows_oom, struct kv_buf *reply);
 const struct exec *txn_execution_context(const struct txn_execution *e); /* its clock, seed and keyspace */
 #endif

@@ -1,5 +1,7 @@
 #include "server/gateway/resp/gate_resp.h"
 
+#include "server/commands/evict.h"
+
 /* kvd's errors as Redis errors. The first word is what client libraries look at; every
  * word but UNCERTAIN means that nothing was applied, and a write says so in its text. */
 
@@ -19,6 +21,7 @@ static const char *word_of(const struct kv_reply *r)
     case KV_NO_SPACE:
     case KV_MAP_FULL:
     case KV_POISONED: return "READONLY";
+    case KV_OVER_BUDGET: return "OOM";
     case KV_BUSY: return "BUSY";
     case KV_THROTTLED: return "THROTTLED";
     case KV_CROSS_SHARD: return "CROSSSLOT";
@@ -77,6 +80,10 @@ void resp_error_of(const struct gate *g, const struct kv_reply *r, bool is_write
     if (on_face && (strcmp(word, "NOLEADER") == 0 || strcmp(word, "NOQUORUM") == 0)) word = "CLUSTERDOWN";
     if (g->services->has_retryable_errors && !on_face && !is_maybe && resp_is_outage(r->err)) word = "LOADING";
     kv_buf_printf(out, "-%s ", word);
+    if (r->err == KV_OVER_BUDGET && !is_maybe) {
+        kv_buf_append_text(out, OVER_BUDGET_TEXT "\r\n");
+        return;
+    }
     if (r->err == KV_CROSS_SHARD && r->detail.size > 0) { /* not of a hash keyspace */
         append_line(out, r->detail);
     } else if (r->err == KV_CROSS_SHARD) { /* the request itself is wrong, wherever it was noticed */

@@ -1,4 +1,5 @@
 #include "server/gateway/resp/gate_resp_multi.h"
+#include "server/commands/evict.h"
 
 #include <stdlib.h>
 
@@ -329,8 +330,9 @@ bool resp_multi_reply(struct gate *g, const struct kv_reply *reply)
         finish_exec(g, reply->value, &out);
     } else {
         resp_multi_reset(c);
-        if (reply->err != KV_CONDITION) return false;
-        resp_put_null_array(&out);
+        if (reply->err == KV_CONDITION) resp_put_null_array(&out);
+        else if (reply->err != KV_OVER_BUDGET || reply->applied == KV_APPLIED_MAYBE) return false;
+        else resp_put_error(&out, "EXECABORT Transaction discarded because of: OOM " OVER_BUDGET_TEXT);
     }
     if (out.failed) g->closing = true;
     resp_slot_answer(g, reply->id, kv_buf_slice(&out));

@@ -1,5 +1,6 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "client/wire/eviction.h"
 #include "server/core/limits.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/resp/gate_resp_listener.h"
@@ -34,6 +35,25 @@ static void put_cluster_enabled(struct gate *g, char out[256])
 static void put_maxclients(struct gate *g, char out[256])
 {
     setting(g, "limit.connections", out);
+}
+
+static const struct kv_keyspace *selected_settings(struct gate *g)
+{
+    static const struct kv_keyspace defaults;
+    const struct gate_services *s = g->services;
+    const struct resp_conn *c = resp_conn(g);
+    const struct kv_keyspace *k = s->settings == NULL ? NULL : s->settings(s->node, c->keyspace, c->database);
+    return k != NULL ? k : &defaults;
+}
+
+static void put_maxmemory(struct gate *g, char out[256])
+{
+    snprintf(out, 256, "%" PRIu64, selected_settings(g)->max_bytes);
+}
+
+static void put_maxmemory_policy(struct gate *g, char out[256])
+{
+    snprintf(out, 256, "%s", kv_eviction_redis_text(selected_settings(g)->eviction));
 }
 
 static void put_notify_events(struct gate *g, char out[256])
@@ -76,8 +96,8 @@ static const struct {
     {"cluster-enabled", NULL, put_cluster_enabled},
     {"databases", "16", NULL},
     {"maxclients", NULL, put_maxclients},
-    {"maxmemory", "0", NULL},
-    {"maxmemory-policy", "noeviction", NULL},
+    {"maxmemory", NULL, put_maxmemory},
+    {"maxmemory-policy", NULL, put_maxmemory_policy},
     {NOTIFY_SETTING, NULL, put_notify_events},
     {"port", NULL, put_port},
     {"proto-max-bulk-len", NULL, put_bulk_max},
@@ -184,7 +204,7 @@ static bool config_set_one(struct gate *g, struct kv_slice word, struct kv_slice
     }
     if (kv_slice_eq(wanted, kv_str(value))) return true;
     if (strncmp(name, "maxmemory", strlen("maxmemory")) == 0)
-        why = "kvd does not support eviction: keys are kept on disk until they are deleted or expire";
+        why = "each keyspace has its own budget; next: kvctl keyspace alter NAME --max-bytes SIZE --eviction POLICY";
     if (!is_fact && g->services->config_set(g->services->node, kv_str(name), wanted, &why) == KV_OK)
         return true;
     resp_put_error(out, "ERR CONFIG SET failed (possibly related to argument '%s') - %s", name,
@@ -265,8 +285,9 @@ enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n
     uint32_t known_count = 0;
     struct kv_buf text;
     bool is_face = resp_conn(g)->is_face;
+    uint32_t keyspace = selected_settings(g)->id;
     kv_buf_init(&text, 0);
-    if (n == 0) g->services->info(g->services->node, &g->caller, is_face, "default", &text);
+    if (n == 0) g->services->info(g->services->node, &g->caller, keyspace, is_face, "default", &text);
     for (uint32_t i = 0; i < n; i++) {
         char section[NAME_BYTES] = "";
         if (a[i].size >= sizeof section) continue; /* no section has such a name */
@@ -277,7 +298,7 @@ enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n
         for (uint32_t k = 0; k < known_count; k++) is_repeat = is_repeat || strcmp(known[k], section) == 0;
         if (is_repeat) continue;
         size_t size = text.size;
-        g->services->info(g->services->node, &g->caller, is_face, section, &text);
+        g->services->info(g->services->node, &g->caller, keyspace, is_face, section, &text);
         if (text.size > size && known_count < NAMES_MAX) memcpy(known[known_count++], section, NAME_BYTES);
     }
     kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);

@@ -4,6 +4,7 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
+#include "server/group/group.h"
 #include "server/script/lend.h"
 
 enum { LAST_WAIT_MS = 100 }; /* a shorter wait could only replace an error by a vaguer one */
@@ -168,6 +169,12 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     txn_result_free(&m->result);
     script_session_restart(&m->scripts);
     uint64_t began_ns = env_now_ns(w->env);
+    struct txn_plan over_budget;
+    if (w->replicas->has_budgets && !plan->is_read_only && w->hooks->budgets.is_spent(w, context->rule->keyspace)) {
+        over_budget = *plan;
+        over_budget.is_over_budget = true;
+        plan = &over_budget;
+    }
     enum kv_err err = txn_series_run(series, plan, context, record, &m->result);
     uint64_t now_ns = env_now_ns(w->env);
     txn_pacing_spent(&w->txn->pacing, lane, m->habit, began_ns, now_ns);

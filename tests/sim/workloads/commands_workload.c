@@ -9,7 +9,8 @@
 #include "tests/sim/workloads/txn_locks.h"
 
 /* Several clients run generated commands in every way on the same few keys, whose types and deadlines keep changing.
- * No model predicts their replies. Checked, beside the swarm's own checks that no node stops and replicas are equal:
+ * In some seeds they are also evicted. No model predicts their replies. Checked, beside the swarm's own checks that
+ * no node stops and replicas are equal:
  * (1) The rows of a CP keyspace pass row_check.h, throughout the run.
  * (2) No reply says that an element is missing.
  * (3) No lock is left at the end, and the owners of an AP keyspace converge.
@@ -44,7 +45,7 @@ struct clients {
     struct client clients[CLIENTS];
     struct sim_event row_check;
     uint32_t sagas, bursts, inserts, race_rounds_left;
-    bool is_stopped;
+    bool evicts, is_stopped;
 };
 
 static bool is_read(enum kv_op op)
@@ -256,6 +257,9 @@ static void row_check_due(struct sim_event *event)
     struct clients *all = container_of(event, struct clients, row_check);
     check_rows(all);
     if (!all->is_stopped) sim_after(all->x->sim, all->x->host, event, KV_MS(ROW_CHECK_MS));
+    if (!all->evicts || all->is_stopped || all->keyspace == 0 || workload_below(all->x, 4) != 0) return;
+    struct kv_slice budget = kv_str(workload_below(all->x, 2) == 0 ? "4096,lru" : "8192,lfu");
+    workload_ask(all->x, KV_OP_KSSET, (struct kv_slice[]){all->wanted.name, kv_str("BUDGET"), budget}, 3);
 }
 
 static void *clients_start(struct workload_context *x)
@@ -269,6 +273,7 @@ static void *clients_start(struct workload_context *x)
         all->wanted.sloppy = true;
         all->wanted.conflict = workload_below(x, 2) == 0 ? KV_CONFLICT_SIBLINGS : KV_CONFLICT_LWW;
     }
+    all->evicts = all->wanted.mode != KV_MODE_AP && workload_below(x, 5) == 0;
     key_pool_draw(&all->pool, x, "");
     all->grammar = (struct grammar){.random = workload_below(x, UINT64_MAX),
                                     .keys = all->pool.keys,

@@ -25,5 +25,6 @@
     X(adaptive, 20, "the bank in an adaptive keyspace, whose partitions its transfers merge")                          \
     X(order, 20, "pipelines that arrive slowly, beside splits, merges and large commands; writes stay in order")       \
     X(databases, 20, "a numbered database: SETs pipelined behind FLUSHDB survive it; SELECT on starting nodes")        \
+    X(budgets, 20, "changing budgets and policies; a key is evicted only if its keyspace asked for it")                \
     /* end of table */
 #endif

@@ -126,6 +126,7 @@ int restore_plan(struct restore *r);                   /* changes nothing in the
 int restore_users_check(struct restore *r);            /* likewise */
 int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, uint32_t count); /* likewise */
 int restore_settings_before_load(struct restore *r, const struct restore_item *item); /* once its keyspace exists */
+int restore_budget_lift(struct restore *r, const struct restore_item *item);          /* of the emptied keyspace */
 int restore_settings_after_load(struct restore *r, const struct restore_item *item);
 /* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
 int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);

@@ -124,6 +124,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
     }
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
         code = keyspace_empty(r, item);
+        if (code == EXIT_OK) code = restore_budget_lift(r, item);
         if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
     }
     if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);

@@ -1,10 +1,12 @@
 #include "server/backup/restore_plan.h"
 #include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/keyspace/settings.h"
 
 /* A restore changes neither what SELECT finds nor what FLUSHALL deletes. Under its own name a keyspace gets its saved
  * number, unless it exists with a number or with keys, and its saved protection. Protection comes after its keys, so
- * that an interrupted restore can be repeated. */
+ * that an interrupted restore can be repeated. Under any name it gets its saved budget, also after its keys, so that
+ * none is refused or evicted on the way. */
 
 #define NAME(s) (int)(s)->name.size, (const char *)(s)->name.data
 
@@ -90,10 +92,11 @@ static int level_check(const struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *s = &item->saved;
     bool has_number = s->database != 0 && s->database != KV_DATABASE_NONE && !kv_is_plain_database(s);
-    if (r->has_settings || !has_own_name(item) || (!has_number && !s->is_protected)) return EXIT_OK;
+    bool has_settings = s->max_bytes != 0 || (has_own_name(item) && (has_number || s->is_protected));
+    if (r->has_settings || !has_settings) return EXIT_OK;
     kvctl_say(r->k,
-              "nothing is restored: keyspace %.*s has a database number or is protected; next: kvctl upgrade "
-              "finalize",
+              "nothing is restored: keyspace %.*s has a database number or a budget, or is protected; next: kvctl "
+              "upgrade finalize",
               NAME(s));
     return EXIT_CONDITION;
 }
@@ -131,8 +134,18 @@ int restore_settings_before_load(struct restore *r, const struct restore_item *i
     return settings_set(r->k, kv_str("default"), "FLUSHALL", "OFF");
 }
 
+int restore_budget_lift(struct restore *r, const struct restore_item *item)
+{
+    if (item->present == NULL || item->present->max_bytes == 0) return EXIT_OK;
+    if (item->saved.max_bytes == 0)
+        kvctl_say(r->k, "keyspace %.*s loses its budget, since the saved one had none", NAME(&item->wanted));
+    return budget_set(r->k, item->wanted.name, 0, KV_EVICTION_NONE);
+}
+
 int restore_settings_after_load(struct restore *r, const struct restore_item *item)
 {
-    if (!item->saved.is_protected || !has_own_name(item)) return EXIT_OK;
+    const struct kv_keyspace *s = &item->saved;
+    int code = s->max_bytes == 0 ? EXIT_OK : budget_set(r->k, item->wanted.name, s->max_bytes, s->eviction);
+    if (code != EXIT_OK || !s->is_protected || !has_own_name(item)) return code;
     return settings_set(r->k, item->wanted.name, "PROTECT", "ON");
 }

@@ -8,6 +8,7 @@
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/data/txn.h"
+#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/keyspace/keyspace_spec.h"
 #include "tools/kvctl/keyspace/layout.h"
 #include "tools/kvctl/keyspace/settings.h"
@@ -116,6 +117,7 @@ static void line_of(struct output_table *t, const struct kv_keyspace *k, const s
     uint32_t database = kv_database_of(k, map->keyspaces, map->keyspace_count);
     if (database != KV_DATABASE_NONE && !kv_is_plain_database(k)) kv_buf_printf(&remark, "; database %u", database);
     if (k->is_protected) kv_buf_append_text(&remark, "; protected");
+    if (k->eviction != KV_EVICTION_NONE) kv_buf_append_text(&remark, "; evicts");
     if (remark.size == 0) output_table_cell(t, "%s", "");
     else output_table_cell(t, "%.*s", (int)remark.size - 2, (const char *)remark.data + 2);
     kv_buf_free(&remark);
@@ -371,6 +373,7 @@ static void show_table(const struct kv_keyspace *s, struct kv_slice blocker, con
     line_of(&t, s, map);
     output_table_print(&t, out);
     if (layout_text(s) != NULL) kv_buf_printf(out, "layout: %s\n", layout_text(s));
+    budget_describe(out, s, all, all_count);
     if (s->idempotency_retention_ms != 0)
         kv_buf_printf(out, "idempotency retention: %llus\n", (unsigned long long)s->idempotency_retention_ms / 1000);
     if (s->zone_count > 0) kv_buf_append_text(out, "zones:");
@@ -422,6 +425,7 @@ int keyspace_show_run(struct kvctl *k, const struct args *a, const char *const *
         } else {
             struct kv_json json = json_of(&out, &s, map->keyspaces, map->keyspace_count);
             kv_json_u64(&json, "current_partitions", current_partitions(&s, map));
+            budget_use_json(&json, &s, all, all_count);
             if (blocker.size == 0) kv_json_null(&json, "blocker");
             else kv_json_bytes(&json, "blocker", blocker);
             kv_json_array(&json, "ranges");

@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "tools/kvctl/data/feed.h"
+#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
@@ -17,15 +18,16 @@ static bool database_parse(struct kvctl *k, const char *word, uint32_t *number)
 bool settings_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted)
 {
     wanted->is_protected = args_get(a, "protect") != NULL;
-    return database_parse(k, args_get(a, "database"), &wanted->database);
+    return database_parse(k, args_get(a, "database"), &wanted->database) && budget_parse(k, a, wanted);
 }
 
 int settings_confirm(struct kvctl *k, const struct kv_keyspace *wanted, const struct kv_keyspace *made)
 {
-    if (made->is_protected == wanted->is_protected && (wanted->database == 0 || made->database == wanted->database))
+    if (made->is_protected == wanted->is_protected && (wanted->database == 0 || made->database == wanted->database) &&
+        made->max_bytes == wanted->max_bytes)
         return EXIT_OK;
-    kvctl_say(k, "it is created, but without --database and --protect; next: kvctl upgrade finalize, then kvctl "
-                 "keyspace alter");
+    kvctl_say(k, "it is created, but without --database, --protect and --max-bytes; next: kvctl upgrade finalize, "
+                 "then kvctl keyspace alter");
     return EXIT_CONDITION;
 }
 
@@ -64,7 +66,7 @@ int settings_set(struct kvctl *k, struct kv_slice name, const char *setting, con
 static int given_count(const struct args *a)
 {
     static const char *const options[] = {"database", "protect", "unprotect", "flushall"};
-    int count = 0;
+    int count = budget_is_given(a);
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) count += args_get(a, options[i]) != NULL;
     return count;
 }
@@ -84,6 +86,7 @@ void settings_json(struct kv_json *json, const struct kv_keyspace *s, uint32_t d
 {
     database_json(json, database);
     kv_json_bool(json, "protected", s->is_protected);
+    budget_json(json, s);
     if (s->id == KV_KEYSPACE_DEFAULT) kv_json_str(json, "flushall", s->allows_flushall ? "allow" : "refuse");
 }
 
@@ -93,6 +96,7 @@ int settings_alter(struct kvctl *k, const struct args *a, const char *name)
     bool is_on = flushall != NULL ? strcmp(flushall, "allow") == 0 : args_get(a, "protect") != NULL;
     uint32_t database = 0;
     if (given_count(a) > 1) return kvctl_usage(k, SETTINGS_ALONE_TEXT); /* one could fail after the other */
+    if (budget_is_given(a)) return budget_alter(k, a, name);
     if (!database_parse(k, number, &database)) return EXIT_USAGE;
     if (flushall != NULL && !is_on && strcmp(flushall, "refuse") != 0)
         return kvctl_usage(k, "--flushall %s: not allow or refuse", flushall);

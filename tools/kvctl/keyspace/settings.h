@@ -6,7 +6,7 @@
 
 /* --database, --protect, --unprotect and --flushall. What returns an int returns an exit code, and has explained it. */
 #define SETTINGS_ALONE_TEXT                                                                                            \
-    "--database, --protect, --unprotect and --flushall take no other change beside them; run two commands"
+    "--database, --protect, --unprotect, --flushall and a budget take no other change beside them; run two commands"
 
 /* keyspace create. A node of an earlier release ignores the settings, so the reply is compared with what was wanted. */
 bool settings_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted);

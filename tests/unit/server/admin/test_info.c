@@ -5,7 +5,7 @@
 START_TEST(an_unknown_section_does_not_read_the_node)
 {
     struct kv_buf out = {0};
-    status_info(NULL, NULL, false, "nosuch", &out);
+    status_info(NULL, NULL, 0, false, "nosuch", &out);
     ck_assert_uint_eq(out.size, 0);
 }
 END_TEST

@@ -116,10 +116,10 @@ static inline uint64_t fake_now(struct env *e)
     return container_of(e, struct fake, env)->now_ns;
 }
 
-static inline void fake_info(void *node, struct access_caller *caller, bool on_cluster_face, const char *section,
-                             struct kv_buf *out)
+static inline void fake_info(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face,
+                             const char *section, struct kv_buf *out)
 {
-    (void)caller;
+    (void)caller, (void)keyspace;
     (void)node;
     if (on_cluster_face) kv_buf_append_text(out, "cluster ");
     kv_buf_printf(out, "# %s\r\n", section);

@@ -1,0 +1,30 @@
+#ifndef KV_EVICTION_H
+#define KV_EVICTION_H
+#include "client/wire/message.h"
+
+/* The names of eviction policies, and the least budget. A smaller one is probably a size without its unit. */
+enum { KV_BUDGET_BYTES_MIN = 4096 };
+
+static inline const char *kv_eviction_text(enum kv_eviction policy)
+{
+    static const char *const names[] = {"none", "lru", "lfu", "ttl"};
+    return names[policy];
+}
+
+/* As Redis's maxmemory-policy. */
+static inline const char *kv_eviction_redis_text(enum kv_eviction policy)
+{
+    static const char *const names[] = {"noeviction", "allkeys-lru", "allkeys-lfu", "volatile-ttl"};
+    return names[policy];
+}
+
+static inline bool kv_eviction_parse(struct kv_slice text, enum kv_eviction *out)
+{
+    for (int policy = KV_EVICTION_NONE; policy <= KV_EVICTION_TTL; policy++) {
+        if (!kv_slice_eq(text, kv_str(kv_eviction_text((enum kv_eviction)policy)))) continue;
+        *out = (enum kv_eviction)policy;
+        return true;
+    }
+    return false;
+}
+#endif

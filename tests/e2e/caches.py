@@ -1,0 +1,130 @@
+"""Budgets and eviction: kvctl, OOM, the observers of an eviction, statistics, backups and a writer at full speed."""
+import json
+import os
+import subprocess
+import time
+
+from http_lib import QUICK, Client
+from resp_lib import Redis, command
+
+T, B = os.environ["T"], os.environ["B"]
+OOM = b"OOM command not allowed when used memory > 'maxmemory'."
+KIB = 1024
+
+
+def kvctl(*words, code=0):
+    done = subprocess.run([f"{B}/kvctl", "--cluster", f"{T}/c/cluster.json", "--timeout", "30s", *words],
+                          capture_output=True, text=True)
+    assert done.returncode == code, (words, done)
+    return done.stdout + (done.stderr if code else "")
+
+
+def show(name):
+    return json.loads(kvctl("keyspace", "show", name, "-o", "json"))
+
+
+def until(check):
+    end = time.monotonic() + 30
+    while not check():
+        assert time.monotonic() < end, "it never happened"
+        time.sleep(0.02)
+
+
+def connect(keyspace, node=1):
+    r = Redis(node)
+    assert r("SELECT", keyspace) == b"OK"
+    return r
+
+
+def fill(r, first, count, size=1000):
+    r.socket.sendall(b"".join(command("SET", f"k{i}", b"x" * size) for i in range(first, first + count)))
+    return [r.read() for _ in range(count)]
+
+
+def mistakes():
+    for options, why in (("--eviction lru", "needs a budget"), ("--max-bytes 512", "not 512 bytes"),
+                         ("--max-bytes lots", "not a size"), ("--max-bytes 1MB --eviction fifo", "not none, lru"),
+                         ("--max-bytes 1MB --mode ap", "only a CP keyspace")):
+        assert why in kvctl("keyspace", "create", "wrong", *options.split(), code=2)
+    assert "two commands" in kvctl("keyspace", "alter", "default", "--max-bytes", "1GB", "--protect", code=2)
+    assert b"--max-bytes" in Redis()("CONFIG", "SET", "maxmemory", "1000000")
+    assert Redis()("KVEVICT", "k", "v").startswith(b"-ERR unknown command")
+
+
+def refusals():
+    kvctl("keyspace", "create", "full", "--max-bytes", "64KiB", "--database", "3", "--partition", "hash:2")
+    r, other = connect(3, 2), Redis(2)
+    assert r("CONFIG", "GET", "maxmemory*") == [b"maxmemory", b"65536", b"maxmemory-policy", b"noeviction"]
+    assert other("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"0"]
+    replies = fill(r, 0, 200)
+    assert set(replies) == {b"OK", b"-" + OOM} and r("DBSIZE") == replies.count(b"OK") <= 70, replies
+    until(lambda: all(connect(3, node).info("used_memory") > 64 * KIB for node in (1, 2, 3)))
+    assert [r("MULTI"), r("INCR", "n")] == [b"OK", b"QUEUED"]
+    assert r("EXEC") == b"-EXECABORT Transaction discarded because of: " + OOM
+    assert r("EVAL", "return redis.call('incr', KEYS[1])", 1, "n").startswith(b"-" + OOM)
+    assert r("MSET", "a", 1, "b", 2, "c", 3) == b"-" + OOM
+    assert "used up its budget" in kvctl("put", "n", "1", "--keyspace", "full", code=4)
+    assert other("SET", "n", 1) == b"OK" and r("FLUSHDB") == b"OK"
+    until(lambda: r("SET", "n", 1) == b"OK")
+
+
+def observers():
+    kvctl("keyspace", "create", "db4", "--max-bytes", "64KiB", "--eviction", "lru", "--feed", "1h")
+    r, watcher, events, tracker = connect(4), connect(4, 2), Redis(3), connect(4, 3)
+    assert r("CONFIG", "SET", "notify-keyspace-events", "Ee") == b"OK"
+    events("SUBSCRIBE", "__keyevent@4__:evicted")
+    cursor = json.loads(kvctl("watch", "--keyspace", "db4", "--no-wait", "-o", "json"))["cursor"]
+    assert r("SADD", "old", *range(300)) == 300
+    tracker.send("HELLO", 3)
+    tracker.send("CLIENT", "TRACKING", "ON")
+    tracker.send("SCARD", "old")
+    while tracker.file.readline() != b":300\r\n":
+        pass
+    assert watcher("WATCH", "old") == b"OK"
+    assert set(fill(r, 0, 300)) == {b"OK"} and r("EXISTS", "old") == 0
+    assert [watcher("MULTI"), watcher("GET", "k1"), watcher("EXEC")] == [b"OK", b"QUEUED", None]
+    while tracker.file.readline() not in (b"old\r\n", b""):
+        pass
+    until(lambda: r.info("used_memory") <= r.info("maxmemory") == 64 * KIB)
+    gone = {key.encode() for key in ["old"] + [f"k{i}" for i in range(300)]} - set(r("KEYS", "*"))
+    assert {events.read()[2] for _ in gone} == gone
+    feed = kvctl("watch", "--keyspace", "db4", "--cursor", cursor, "--limit", str(301 + len(gone)), "-o", "json")
+    assert {event["key"].encode() for event in map(json.loads, feed.splitlines()) if event["type"] == "delete"} == gone
+
+    kept = r("RANDOMKEY")
+    assert r("GET", kept) and r("MGET", kept, "old")[1] is None
+    shown = show("db4")
+    assert (shown["hits"], shown["misses"], shown["evicted_keys"]) == (2, 2, len(gone)), shown
+    assert sum(Redis(node).info("evicted_keys") for node in (1, 2, 3)) == len(gone)
+    assert b"kvd_budget_db4:max_bytes=65536," in r("INFO") and b"maxmemory_policy:allkeys-lru" in r("INFO")
+    http = Client()
+    http.connection.request("GET", "/metrics")
+    assert b'kvd_budget_hits_total{keyspace="db4"} 2\n' in http.connection.getresponse().read()
+
+
+def backups():
+    kvctl("keyspace", "alter", "default", "--max-bytes", "32KiB")
+    r = Redis()
+    keys = fill(r, 0, 100).count(b"OK") + 1
+    kvctl("keyspace", "alter", "default", "--max-bytes", "8KiB")
+    kvctl("backup", "create", f"{T}/saved")
+    kvctl("keyspace", "alter", "default", "--eviction", "lru")
+    kvctl("keyspace", "alter", "db4", "--max-bytes", "none")
+    kvctl("backup", "restore", f"{T}/saved", "--force")
+    assert [(s["max_bytes"], s["eviction"]) for s in map(show, ("default", "db4"))] == [(8192, "none"), (65536, "lru")]
+    assert r("DBSIZE") == keys > 30
+
+
+def full_speed():
+    budget = (2 if QUICK else 32) * KIB * KIB
+    kvctl("keyspace", "create", "fast", "--max-bytes", str(budget), "--eviction", "lfu")
+    r = connect("fast")
+    for first in range(0, 4 * budget // 1000, 500):
+        assert set(fill(r, first, 500)) == {b"OK"}
+        assert r("DBSIZE") * 1040 < budget * 1.1
+    assert r("DBSIZE") * 1040 > budget * 0.9
+
+
+for part in mistakes, refusals, observers, backups, full_speed:
+    part()
+    print("ok:", part.__name__, flush=True)
