@@ -2,6 +2,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 
 /* KVAWAIT: of every partition the asker has written to, how many followers hold that; or of all there are. */
@@ -26,13 +27,24 @@ static void wait_prepare(struct fan *f)
     f->parent->deadline_ns = UINT64_MAX;
 }
 
-/* KVAWAIT of everything: one part per partition of users, of whatever keyspace. */
+static bool is_live(const struct worker *w, const struct partition *p)
+{
+    return p != NULL && map_descriptor(p) != NULL && !map_has_ended(w, p->id) &&
+           !keyspaces_is_gone(w, map_descriptor(p)->keyspace);
+}
+
+static bool holds_user_writes(const struct worker *w, const struct partition *p)
+{
+    return p->id != KV_PARTITION_SYSTEM && is_live(w, p) && !keyspaces_is_ap(w, map_descriptor(p)->keyspace);
+}
+
+/* KVAWAIT of everything: one part per CP partition of users, of whatever keyspace. */
 static void fan_await_all(struct request *r, const struct kv_key_rule *rule)
 {
     struct worker *w = r->w;
     uint32_t count = 0, used = 0;
     const struct partition *p;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) count += p->id != KV_PARTITION_SYSTEM;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) count += holds_user_writes(w, p);
     if (count == 0) {
         request_absent(r);
         return;
@@ -41,14 +53,8 @@ static void fan_await_all(struct request *r, const struct kv_key_rule *rule)
     if (f == NULL) return;
     wait_prepare(f);
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
-        if (p->id != KV_PARTITION_SYSTEM) fan_part_set(&f->parts[used++], map_descriptor(p));
+        if (holds_user_writes(w, p)) fan_part_set(&f->parts[used++], map_descriptor(p));
     fan_send(f);
-}
-
-static bool is_known(const struct worker *w, uint32_t id)
-{
-    const struct partition *p = map_get(w, id);
-    return p != NULL && map_descriptor(p) != NULL;
 }
 
 void fan_wait(struct request *r, const struct kv_key_rule *rule)
@@ -72,8 +78,8 @@ void fan_wait(struct request *r, const struct kv_key_rule *rule)
     }
     for (uint32_t i = 0; i < parts; i++) {
         (void)kv_parse_i64(r->body.args[2 + 2 * i], &number);
-        if (number > UINT32_MAX || !is_known(w, (uint32_t)number)) {
-            request_absent(r);
+        if (number > UINT32_MAX || !is_live(w, map_get(w, (uint32_t)number))) {
+            fan_await_all(r, rule); /* a merge has moved those writes to another log, or they were dropped */
             return;
         }
     }
