@@ -37,6 +37,7 @@ struct pubsub_change { /* every message to PUBSUB_KEY and the kinds after it */
 
 struct subscriber {    /* embed it; subscriber_init() first */
     uint32_t keyspace; /* PUBSUB lists the subscriptions that it adds from now on to the users of this one */
+    bool hears_own_share; /* of keyspace events: a cluster client subscribes on every node */
     bool (*may_hear)(struct subscriber *s, uint32_t keyspace);
     /* `pattern` is NULL unless it matched by one. Must not subscribe or unsubscribe. *copy is NULL for the first
      * receiver of a message, and keeps its value for the others. */
@@ -73,6 +74,8 @@ bool subscriber_prefix_of(const struct subscriber *s, struct kv_slice key, bool 
 
 int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m);   /* returns the number of receivers */
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m); /* only counts them */
+/* A keyspace event. `is_own`: the cluster port of this node reports it, and not that of another. */
+void pubsub_deliver_event(struct worker *w, const struct pubsub_message *m, bool is_own);
 /* Describes who would receive a keyspace's messages, so that another node can count them. It appends nothing
  * without subscribers. False: that takes more than bytes_max, or memory is out. */
 bool pubsub_audience(struct worker *w, uint32_t keyspace, size_t bytes_max, struct kv_buf *out);
@@ -97,6 +100,7 @@ uint32_t pubsub_topics(const struct worker *w, enum pubsub_kind kind);
  * subscribers of those channels, and of all patterns that may match them, are dropped. */
 uint64_t pubsub_channel_bit(struct kv_slice channel);
 void pubsub_drop_subscribers(struct worker *w, uint64_t channel_bits);
+void pubsub_report_lost(struct worker *w, uint64_t channel_bits); /* the same on every node (relay.c) */
 struct pubsub_relays {      /* relay.c */
     struct kv_list waiting; /* PUBLISHes, until the links have carried the messages before them */
     struct kv_list arrived; /* messages of other nodes, while pubsub_is_busy() */

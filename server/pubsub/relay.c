@@ -265,6 +265,13 @@ int64_t pubsub_publish(struct worker *w, const struct pubsub_message *m)
     return pubsub_deliver(w, m);
 }
 
+void pubsub_report_lost(struct worker *w, uint64_t channel_bits)
+{
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) peer_report_lost_messages(w->peers, n->id, channel_bits);
+    pubsub_drop_subscribers(w, channel_bits);
+}
+
 static void survey_ask(struct survey *s)
 {
     struct worker *w = s->w;

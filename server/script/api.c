@@ -32,7 +32,7 @@ static void put_time(const struct script_run *r, struct kv_buf *reply)
 
 static bool queue_message(struct script_run *r, const struct kv_slice *words, struct kv_buf *reply)
 {
-    struct kv_buf *queue = &r->session->messages;
+    struct kv_buf *queue = &r->session->runner.messages;
     struct pubsub_message m = {r->session->keyspace, exec_word(words[0], "SPUBLISH"), words[1], words[2]};
     resp_put_integer(queue, m.is_sharded);
     resp_put_bulk(queue, m.channel);

@@ -6,6 +6,7 @@
 #include "client/wire/resp.h"
 #include "server/net/keepalive.h"
 #include "server/pubsub/pubsub.h"
+#include "server/request/request.h"
 #include "server/script/script_impl.h"
 
 /* EVAL and its relatives. A compiled script is kept in Lua's registry under its SHA-1. */
@@ -319,22 +320,29 @@ void script_session_restart(struct script_session *s)
     s->time =
         (struct watchdog_budget){.limit_ns = left_ns < one_ns ? left_ns : one_ns, .moot_ns = left_ns / MOOT_SHARE};
     s->execution_count += left_ns > 0;
-    kv_buf_clear(&s->messages);
+    kv_buf_clear(&s->runner.messages);
 }
 
-void script_session_publish(struct script_session *s)
+/* Only the node that answers a request publishes. If a client has repeated the request itself, another node may have
+ * done so already. So those subscribers are disconnected, like any that may have missed a message. */
+void script_session_publish(struct script_session *s, const struct request *request)
 {
-    struct kv_slice rest = kv_buf_slice(&s->messages);
-    struct resp_value v[3]; /* is_sharded, channel, payload */
+    struct worker *w = s->scripts->w;
+    struct kv_slice rest = kv_buf_slice(&s->runner.messages);
+    struct resp_value v[3]; /* is_sharded or a mark, channel, payload */
+    bool is_doubtful = false;
     while (rest.size > 0) {
         for (int i = 0; i < 3; i++) (void)resp_next(&rest, SIZE_MAX, &v[i]);
-        (void)pubsub_publish(s->scripts->w,
-                             &(struct pubsub_message){s->keyspace, v[0].number != 0, v[1].text, v[2].text});
+        if (v[0].number == TXN_MESSAGES_LOST) pubsub_report_lost(w, UINT64_MAX);
+        else if (v[0].number == TXN_MESSAGES_RECORDED)
+            is_doubtful = request == NULL || memcmp(request->body.client, w->routing->client_id, KV_CLIENT_BYTES) != 0;
+        else if (is_doubtful) pubsub_report_lost(w, pubsub_channel_bit(v[1].text));
+        else (void)pubsub_publish(w, &(struct pubsub_message){s->keyspace, v[0].number != 0, v[1].text, v[2].text});
     }
-    kv_buf_clear(&s->messages);
+    kv_buf_clear(&s->runner.messages);
 }
 
 void script_session_free(struct script_session *s)
 {
-    kv_buf_free(&s->messages);
+    kv_buf_free(&s->runner.messages);
 }

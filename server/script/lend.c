@@ -1,6 +1,7 @@
 #include "server/script/lend.h"
 
 #include "client/wire/resp.h"
+#include "server/request/request.h"
 #include "server/script/script_impl.h"
 
 static bool find(struct scripts *s, const struct kv_txn_command *command, struct kv_slice *source)
@@ -40,15 +41,15 @@ void script_borrow(struct scripts *s, struct kv_slice sources)
 
 struct kv_slice script_session_messages(const struct script_session *s)
 {
-    return kv_buf_slice(&s->messages);
+    return kv_buf_slice(&s->runner.messages);
 }
 
-void script_publish(struct scripts *s, uint32_t keyspace, struct kv_slice messages)
+void script_publish(struct scripts *s, const struct request *request, struct kv_slice messages)
 {
     if (messages.size == 0) return;
     struct script_session session;
-    script_session_init(&session, s, keyspace);
-    kv_buf_append_slice(&session.messages, messages);
-    script_session_publish(&session);
+    script_session_init(&session, s, request->body.keyspace);
+    kv_buf_append_slice(&session.runner.messages, messages);
+    script_session_publish(&session, request);
     script_session_free(&session);
 }

@@ -13,5 +13,5 @@ void script_lend(struct scripts *s, const struct kv_txn_command *command, struct
 void script_borrow(struct scripts *s, struct kv_slice sources);
 
 struct kv_slice script_session_messages(const struct script_session *s); /* of the last execution */
-void script_publish(struct scripts *s, uint32_t keyspace, struct kv_slice messages);
+void script_publish(struct scripts *s, const struct request *request, struct kv_slice messages);
 #endif

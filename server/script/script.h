@@ -28,11 +28,11 @@ struct script_session {
     uint64_t earlier_ns;         /* used by those before */
     uint32_t execution_count;    /* that began with time left */
     uint32_t script_count;       /* run in this execution */
-    struct kv_buf messages;      /* published in this execution: whether it is sharded, channel and payload, as RESP */
 };
 void script_session_init(struct script_session *s, struct scripts *scripts, uint32_t keyspace);
 void script_session_restart(struct script_session *s); /* before each execution */
-void script_session_publish(struct script_session *s); /* once the last execution has committed */
+/* Once the last execution has committed. `request` is that of its client; NULL: it has ended. */
+void script_session_publish(struct script_session *s, const struct request *request);
 void script_session_free(struct script_session *s);
 
 /* A request to the catalog that a script needs before it runs: to fetch its source, to store it, or to notice a SCRIPT

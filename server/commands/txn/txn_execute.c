@@ -10,6 +10,7 @@
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_plan.h"
+#include "server/commands/txn/txn_sequence.h"
 #include "server/commands/types/string_access.h"
 
 /* Runs a transaction over an overlay. Nothing reaches the state here: the caller commits the effects or drops them. */
@@ -487,10 +488,11 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     r.x.rows = &r.rows;
 
     struct dedup_id sequence_id = {p->first_key, sequence_sub};
-    if (sequence_sub == NULL || MUTANT(txn_retry_runs_again) || !dedup_find(&r.x, sequence_id, &out->reply)) {
+    if (sequence_sub == NULL || MUTANT(txn_retry_runs_again) || !txn_sequence_find(&r.x, sequence_id, p, out)) {
         if (p->idempotency_key.size > 0) run_once(&r);
         else (void)run_body(&r);
-        if (sequence_sub != NULL) remember_reply(&r, sequence_id, DEDUP_LONG_REPLY_BYTES);
+        if (sequence_sub != NULL) txn_sequence_record(&r.x, sequence_id, p, out);
+        if (sequence_sub != NULL) keep_changes(&r);
     }
     out->reply.value = kv_buf_slice(&out->value);
     exec_free(&r.x);

@@ -91,6 +91,12 @@ struct txn_scripts {
      * KV_CLOSED: it was halted, and nothing is appended; the whole transaction is undone too. */
     enum kv_err (*run)(struct txn_scripts *s, struct txn_execution *e, const struct kv_txn_command *eval,
                        struct kv_buf *reply);
+    struct kv_buf messages; /* published in this execution: whether it is sharded, channel and payload, as RESP */
+};
+/* In the place of "whether it is sharded", before an empty channel and payload. */
+enum txn_message_mark {
+    TXN_MESSAGES_RECORDED = 2, /* those behind it come from the record of an earlier execution */
+    TXN_MESSAGES_LOST          /* an earlier execution published more than its record holds */
 };
 /* Runs a script's command, which txn_allows() and whose arity fits, and appends its reply. False: the execution has
  * failed or broken a limit, and the script must end. */

@@ -61,7 +61,7 @@ size_t txn_member_bytes(const struct txn_member *m)
 {
     return sizeof *m + (m->request != NULL ? m->request_bytes : 0) + m->plan.memory.size + m->listings.memory.size +
            m->found.size + m->result.effects.size_bytes + m->result.value.size +
-           budget_buffer_bytes(&m->scripts.messages);
+           budget_buffer_bytes(&m->scripts.runner.messages);
 }
 
 bool txn_member_uses(const struct txn_member *m, uint64_t hash)
@@ -226,7 +226,7 @@ void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
 {
     const struct kv_reply *result = &m->result.reply;
     assert(m->is_settled);
-    if (!m->guest.is_guest && result->err == KV_OK) script_session_publish(&m->scripts);
+    if (!m->guest.is_guest && result->err == KV_OK) script_session_publish(&m->scripts, m->request);
     if (m->request == NULL) return;
     reply.err = result->err;
     reply.applied = KV_APPLIED_YES;

@@ -258,7 +258,7 @@ static size_t entry_bytes(const struct execution *e)
 static bool settle(struct execution *e, struct txn_member *m)
 {
     size_t bytes = encoded_bytes(&m->result.effects);
-    size_t reply_bytes = e->reply_bytes + m->result.value.size + m->scripts.messages.size;
+    size_t reply_bytes = e->reply_bytes + m->result.value.size + m->scripts.runner.messages.size;
     if (entry_bytes(e) + bytes > ENTRY_BYTES_MAX || !may_charge_more(m->w, reply_bytes)) return false;
     if (e->context.events != NULL && txn_series_recreates_key(&e->series, &m->result)) return false;
     if (e->shows_versions && txn_series_rewrites_key(&e->series, &m->result)) return false;

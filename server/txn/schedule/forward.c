@@ -42,7 +42,7 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
     bool stays = answer.verdict > TXN_NO_AUDIENCE;
     switch (answer.verdict) {
     case TXN_DONE:
-        script_publish(m->w->txn->scripts, m->request->body.keyspace, answer.messages);
+        script_publish(m->w->txn->scripts, m->request, answer.messages);
         reply.err = answer.err;
         reply.value = answer.value;
         m->request->read_undeclared = m->plan.finds_keys && !answer.kept_to_declared;
