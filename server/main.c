@@ -27,6 +27,7 @@
 #include "server/core/resources.h"
 #include "server/core/state_open.h"
 #include "server/gateway/host.h"
+#include "server/gateway/sentinel/sentinel.h"
 #include "server/gateway/tls.h"
 #include "server/gateway/tls_mark.h"
 #include "server/http/http.h"
@@ -463,6 +464,7 @@ static int run(struct process *p)
     err = worker_start(p->worker, why, sizeof why);
     if (err == KV_OK) monitor_watch_directory(p->worker);
     if (err == KV_OK) err = http_start(p->worker, why, sizeof why);
+    if (err == KV_OK) err = sentinel_listen(p->worker, why, sizeof why);
     if (err != KV_OK) abandon_start(why);
     JOURNAL(&p->journal, main, INFO, "serving",
             "version=%s node=%llu native=%s:%llu resp=%s:%llu cluster=%llu data=\"%s\" advertise=%s", KVD_VERSION,

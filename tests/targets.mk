@@ -20,8 +20,9 @@ soak: ## the long tests with fresh seeds; PARTS="seeds fuzz" selects
 compat: deps-test ## a rolling upgrade from the last release, built from git history, with its clients
 	@JOBS=$(JOBS) sh tests/release.sh $(LAST_RELEASE) $(RELEASE_BUILDS)/$(LAST_RELEASE)
 	+@$(call run_tests,compat,$(T))
-apps: deps-test ## redis-py, Celery, RQ, ioredis, node-redis and BullMQ on three nodes, also while leaders are killed
+apps: deps-test ## Redis libraries and job queues on three nodes, also through kills, pauses, cuts and restarts
 	+@$(call run_tests,soak,apps)
+	+@$(call run_tests,soak,applications)
 check: layers ## layers, and both compilers without a warning
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=clang WERROR=1 all
 layers: ## fail if a file reaches above its layer

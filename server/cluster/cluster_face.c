@@ -13,19 +13,23 @@ static bool has_address(const struct worker *w, uint32_t node)
     return n != NULL && n->state != KV_NODE_REMOVED && n->resp_cluster != 0;
 }
 
-/* Where clients find the partition: its leader; or, where that takes none, one of the nodes that do, always the same for
- * one partition and spread over them, so that all tell the same and each key is counted at one node. */
-static uint32_t face_of(const struct worker *w, const struct partition *p)
+uint32_t cluster_face_for(const struct worker *w, uint32_t node, uint32_t spread)
 {
     const struct nodes_entry *n;
-    uint32_t leader = map_leader(p), faces = 0;
-    if (leader == 0 || has_address(w, leader)) return leader;
+    uint32_t faces = 0;
+    if (node == 0 || has_address(w, node)) return node;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) faces += has_address(w, n->id);
     if (faces == 0) return 0;
-    uint32_t at = p->id % faces;
+    uint32_t at = spread % faces;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
         if (has_address(w, n->id) && at-- == 0) return n->id;
     return 0;
+}
+
+/* Where clients find the partition. All nodes tell the same, so each key is counted at one node. */
+static uint32_t face_of(const struct worker *w, const struct partition *p)
+{
+    return cluster_face_for(w, map_leader(p), p->id);
 }
 
 /* A leader that this node has lost touch with is no address to send a client to: about to be replaced, it

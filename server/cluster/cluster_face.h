@@ -28,6 +28,8 @@ struct gate_node {
 struct worker;
 struct gate_owner cluster_face_owner(void *node, uint16_t slot); /* for every command with keys */
 bool cluster_face_leads(const struct worker *w, uint32_t slot);
+/* That node if it has a cluster port, else one that stands in for it, the same for the same `spread`; 0: none has. */
+uint32_t cluster_face_for(const struct worker *w, uint32_t node, uint32_t spread);
 bool cluster_face_range_next(void *node, uint32_t *slot, struct gate_range *out);
 bool cluster_face_node_next(void *node, uint32_t *cursor, struct gate_node *out);
 #endif

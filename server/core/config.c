@@ -315,6 +315,9 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
         c->resp_cluster_port = config_cluster_port(c->resp_port);
     if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] && c->places[CONFIG_ROW_http_port] == CONFIG_PLACE_DEFAULT)
         c->http_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 3 ? 0 : c->resp_port + 3;
+    if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] &&
+        c->places[CONFIG_ROW_resp_sentinel_port] == CONFIG_PLACE_DEFAULT)
+        c->resp_sentinel_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 4 ? 0 : c->resp_port + 4;
     return err;
 }
 
@@ -588,8 +591,8 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->resp_cluster_port != 0 && c->resp_cluster_port == c->native_port && strcmp(c->resp_host, c->native_host) == 0)
         (void)refuse_at(c, CONFIG_ROW_resp_cluster_port, CONFIG_ROW_native_port, why, why_size,
                          "resp.cluster_port: the same as native.port; unless given it is resp.port + 2, 0 turns it off");
-    if ((c->resp_port != 0 || c->resp_cluster_port != 0) && c->resp_password[0] == '\0' && c->resp_users[0] == '\0' &&
-        !c->resp_require_auth && !is_loopback(c->resp_host))
+    if ((c->resp_port | c->resp_cluster_port | c->resp_sentinel_port) != 0 && c->resp_password[0] == '\0' &&
+        c->resp_users[0] == '\0' && !c->resp_require_auth && !is_loopback(c->resp_host))
         (void)refuse_at(c, CONFIG_ROW_resp_host, CONFIG_ROW_resp_host, why, why_size,
                         "resp.host: %s is beyond loopback and neither resp.password nor resp.users is set; make a line "
                         "of either with `kvctl passwd`, or set resp.require_auth",

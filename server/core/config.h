@@ -74,6 +74,13 @@
     X(resp_cluster_port, "resp.cluster_port", NUMBER, "7402", 0, 65535,                                                \
       "port for Redis Cluster clients, with the address and users of the Redis port; if not set, resp.port + 2; 0 "    \
       "turns it off")                                                                                                  \
+    X(resp_sentinel_port, "resp.sentinel_port", NUMBER, "7404", 0, 65535,                                              \
+      "port for Redis Sentinel clients, with the address and users of the Redis port; if not set, resp.port + 4 if "   \
+      "that port is free; 0 turns it off")                                                                             \
+    X(resp_sentinel_names, "resp.sentinel_names", TEXT, "mymaster,myprimary,kvd", 1, 255,                              \
+      "comma-separated names that SENTINEL MASTERS lists; redis-py needs its own here, other clients may use any")     \
+    X(resp_sentinel_open, "resp.sentinel_open", BOOL, "false", 0, 1,                                                   \
+      "answer on the Sentinel port without a login; it tells only the addresses of the nodes")                         \
     X(resp_password, "resp.password", TEXT, "", 0, 255,                                                                \
       "password hash of the user default, from `kvctl passwd`; on an address other than loopback, clients need a "     \
       "password from here, resp.users or `kvctl user add`")                                                            \
@@ -85,11 +92,12 @@
       "PEM certificate chain; if set, the Redis and HTTP ports accept only TLS; reloaded on SIGHUP")                   \
     X(tls_key, "tls.key", TEXT, "", 0, 255, "unencrypted PEM private key for tls.cert; reloaded on SIGHUP")            \
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000,                                          \
-      "how long a Redis request may wait for a leader or a quorum; very many arguments add to it")                     \
-    X(resp_retryable_errors, "resp.retryable_errors", BOOL, "false", 0, 1,                                             \
+      "how long a Redis request may wait for a quorum, and a node without one keeps its Redis clients; elections and " \
+      "very many arguments add to it")                                                                                 \
+    X(resp_retryable_errors, "resp.retryable_errors", BOOL, "true", 0, 1,                                              \
       "on resp.port, begin the error of a command that an outage kept from running with LOADING, which common "        \
       "clients retry")                                                                                                 \
-    X(resp_standalone, "resp.standalone", BOOL, "false", 0, 1,                                                         \
+    X(resp_standalone, "resp.standalone", BOOL, "true", 0, 1,                                                          \
       "on resp.port, refuse CLUSTER, READONLY and READWRITE as a standalone Redis does, for clients that detect a "    \
       "cluster by asking")                                                                                             \
     X(http_host, "http.host", TEXT, "", 0, 63, "address that the HTTP port listens on; if empty, resp.host")           \

@@ -87,6 +87,7 @@ struct worker {
     struct control *control;     /* control/ */
     struct host *host;           /* gateway/ */
     struct auth *auth;           /* gateway/ */
+    struct sentinel *sentinel;   /* gateway/ */
     struct monitor *monitor;     /* admin/ */
     struct http_server *http;    /* http/; NULL: off */
     struct backup *backup;       /* backup/: the one under way; NULL: none */

@@ -27,6 +27,7 @@ struct gate_ops {
     const char *name; /* "native", "resp" */
     const char *refusal; /* sent to a connection beyond limit.connections; may be NULL */
     bool ordered;
+    bool outlasts_elections; /* its requests do (request.h) */
     /* Other nodes connect here too. So every node listens, and accepts beyond limit.connections until host_admit(). */
     bool serves_nodes;
     bool serves_probes; /* it accepts beyond limit.connections too, and asks host_admit() for all other requests */
@@ -48,6 +49,7 @@ struct gate_ops {
     /* The node is stopping: tells the client to go elsewhere, and the host reads on. NULL: the host stops reading,
      * and closes once everything is answered. */
     void (*drain)(struct gate *g);
+    void (*send_away)(struct gate *g); /* gate_services.sends_away has just been set. May be NULL */
     /* The peer has closed its sending side. Called at the end of each turn that touches the connection, also while
      * feed() has input left. Cancels what would wait for ever; true: every request taken so far has its whole reply.
      * NULL: the end of input closes the connection at once. */
@@ -68,7 +70,7 @@ struct gate {
     bool closing;       /* set by the gate: close when `out` is sent and nothing is pending */
     const struct gate_services *services;
 
-    uint64_t id;       /* of the connection, never reused */
+    uint64_t id;       /* of the connection; not reused until a restart, and other nodes give other ids */
     uint64_t commands; /* taken from the peer, counted by the gate */
     uint64_t opened_ns;
     struct access_caller caller; /* set by the gate; every request is checked against it */
@@ -135,6 +137,9 @@ struct gate_services {
     uint32_t value_bytes_max;
     bool has_retryable_errors;   /* resp.retryable_errors */
     bool is_standalone;          /* resp.standalone */
+    bool is_sentinel_open;       /* resp.sentinel_open */
+    uint16_t cluster_port;       /* resp.cluster_port */
+    bool sends_away; /* the node is cut off (request/reach.h), or its disk has failed and there are others */
     uint64_t output_bytes_max;   /* limit.output */
     uint64_t output_share_bytes; /* what limit.client_memory leaves to the connection being fed; 0: no bound */
 };
@@ -149,5 +154,6 @@ static inline uint64_t gate_output_pause_bytes(const struct gate *g)
 extern const struct gate_ops gate_native, gate_resp;
 void gate_native_send(struct gate *g, struct kv_slice frame); /* on a connection of gate_native */
 extern const struct gate_ops gate_resp_cluster; /* RESP too, and foreign keys are moved, not fetched */
+extern const struct gate_ops gate_sentinel;     /* RESP too, with the commands of gateway/sentinel/ */
 bool gate_resp_is_welcome(struct gate *g);      /* the user it has authenticated as is still the same */
 #endif

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/cluster/nodes.h"
 #include "server/gateway/host_impl.h"
 
 enum kv_err host_create(struct worker *w, struct host **out)
@@ -11,6 +12,7 @@ enum kv_err host_create(struct worker *w, struct host **out)
     h->w = w;
     w->routing->prefetch_owner = host_prefetch;
     w->routing->owner_is_gone = host_owner_is_gone;
+    w->routing->owner_has_others = host_owner_has_others;
     host_services_init(h);
     *out = h;
     return KV_OK;
@@ -64,9 +66,27 @@ static void measure_rate(struct host *h, uint64_t now_ns)
     h->rate.at_ns = now_ns;
 }
 
+static void send_away_if_unable(struct host *h)
+{
+    bool sent_away = h->services.sends_away;
+    h->services.sends_away = reach_state(h->w) == REACH_CUT_OFF || (h->w->poisoned && !nodes_are_one(h->w));
+    if (sent_away || !h->services.sends_away) return;
+    for (struct conn *c = h->conns; c != NULL; c = c->next)
+        if (!c->dead && c->gate.ops->send_away != NULL) c->gate.ops->send_away(&c->gate);
+}
+
+void host_each(struct host *h, const char *gate_name, bool (*each)(void *context, struct gate *g), void *context)
+{
+    for (struct conn *c = h->conns, *next; c != NULL; c = next) {
+        next = c->next;
+        if (!c->dead && strcmp(c->gate.ops->name, gate_name) == 0 && !each(context, &c->gate)) return;
+    }
+}
+
 void host_tick(struct host *h, uint64_t now_ns)
 {
     measure_rate(h, now_ns);
+    send_away_if_unable(h);
     if (h->access_serial != access_serial(h->w)) close_revoked(h);
     uint32_t busy_count = 0;
     for (struct conn *c = h->conns, *next; c != NULL; c = next) {

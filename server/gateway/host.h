@@ -16,9 +16,12 @@ struct host_events {
 };
 enum kv_err host_create(struct worker *w, struct host **out);
 enum kv_err host_listen(struct host *h, char *why, size_t why_size);
-/* Listens for one more protocol, besides native and Redis. */
-enum kv_err host_add_front(struct host *h, const struct gate_ops *ops, const char *host, uint64_t port, char *why,
-                           size_t why_size);
+/* Listens for one more protocol, besides native and Redis. A port that `is_optional` was not asked for, and is refused
+ * if another node on this address may want it. */
+enum kv_err host_add_front(struct host *h, const struct gate_ops *ops, const char *host, uint64_t port,
+                           bool is_optional, char *why, size_t why_size);
+/* Every open connection of gates with this name; `each` returns false to stop. */
+void host_each(struct host *h, const char *gate_name, bool (*each)(void *context, struct gate *g), void *context);
 void host_flush(struct host *h);                 /* end of turn */
 void host_tick(struct host *h, uint64_t now_ns); /* slow readers, strangers */
 void host_stop(struct host *h);                  /* no new connections; drain notice; closes when answered */

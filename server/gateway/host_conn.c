@@ -87,6 +87,13 @@ void host_conn_destroy(struct conn *c)
 
 /* ---- its beginning ---- */
 
+/* CLIENT LIST and CLIENT KILL span nodes, so each has a range of ids. All are exact as a double, for JavaScript. */
+static uint64_t first_id(const struct worker *w)
+{
+    enum { RANGES = 9000 };
+    return (w->node_id - 1) % RANGES * UINT64_C(1000000000000);
+}
+
 struct conn *host_conn_make(const struct front *front, const struct env_addr *peer)
 {
     struct host *h = front->h;
@@ -105,7 +112,7 @@ struct conn *host_conn_make(const struct front *front, const struct env_addr *pe
                             .services = &h->services,
                             .out = &c->out,
                             .state = c->state,
-                            .id = ++h->next_id,
+                            .id = first_id(h->w) + ++h->next_id,
                             .opened_ns = c->progress_ns};
     c->gate.peer = *peer;
     c->gate.local = front->addr;

@@ -56,6 +56,7 @@ struct conn {
     struct kv_slice part;
     size_t sent;                                  /* of `sending` */
     uint64_t progress_ns;                         /* when output last moved, or began to wait */
+    uint64_t flushed_ns;                          /* when it last sent a flush to the cluster port; 0: never */
     uint64_t heard_ns;                            /* when input last came while output waited */
     struct {
         struct kv_list uses; /* in the order of the output */
@@ -73,7 +74,7 @@ struct conn {
 
 static_assert(offsetof(struct conn, gate.id) == REQUEST_LINE_BYTES, "what every answer looks at is one line");
 
-enum { FRONT_NATIVE, FRONT_RESP, FRONT_RESP_CLUSTER, FRONT_ADDED, FRONTS_MAX };
+enum { FRONT_NATIVE, FRONT_RESP, FRONT_RESP_CLUSTER, FRONT_ADDED, FRONTS_MAX = FRONT_ADDED + 2 };
 enum { PROBATION_NODES = 16, PROBATION_PROBES = 8, PROBATION_MAX = PROBATION_NODES + PROBATION_PROBES };
 enum { UNCHARGED_BYTES_MAX = 1 << 10 }; /* of one reply or run of messages; less is charged at the end of the turn */
 struct front { /* one listening port */
@@ -164,6 +165,7 @@ void host_budget_evict(struct budget_account *a, size_t bytes);
 /* host_requests.c */
 enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */
 bool host_owner_is_gone(const struct request *r);
+bool host_owner_has_others(const struct request *r);
 
 /* host_services.c */
 void host_services_init(struct host *h);

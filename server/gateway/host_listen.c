@@ -148,10 +148,25 @@ enum kv_err host_listen(struct host *h, char *why, size_t why_size)
     return KV_OK;
 }
 
-enum kv_err host_add_front(struct host *h, const struct gate_ops *ops, const char *host, uint64_t port, char *why,
-                           size_t why_size)
+/* That node may start later. Its HTTP port is not in the list, so the default is assumed. */
+static bool is_claimed(const struct worker *w, const char *host, uint64_t port)
 {
-    return front_listen(h, &h->fronts[FRONT_ADDED], ops, host, port, why, why_size);
+    const struct nodes_entry *n, *self = nodes_find(w, w->node_id);
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        bool is_here = strcmp(n->host, host) == 0 || (self != NULL && strcmp(n->host, self->host) == 0);
+        bool is_its_http = n != self && n->resp != 0 && n->resp + 3U == port && port != w->config->http_port;
+        if (is_here && (n->native == port || n->resp == port || n->resp_cluster == port || is_its_http)) return true;
+    }
+    return false;
+}
+
+enum kv_err host_add_front(struct host *h, const struct gate_ops *ops, const char *host, uint64_t port,
+                           bool is_optional, char *why, size_t why_size)
+{
+    struct front *front = &h->fronts[FRONT_ADDED + h->fronts[FRONT_ADDED].listening];
+    if (!is_optional || !is_claimed(h->w, host, port)) return front_listen(h, front, ops, host, port, why, why_size);
+    (void)snprintf(why, why_size, "port %u belongs to another listener of this cluster", (unsigned)port);
+    return KV_DENIED;
 }
 
 void host_unlisten(struct host *h)

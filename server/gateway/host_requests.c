@@ -56,6 +56,11 @@ bool host_owner_is_gone(const struct request *r)
     return !c->is_listening && (c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket));
 }
 
+bool host_owner_has_others(const struct request *r)
+{
+    return ((const struct conn *)r->owner)->gate.pending > 1;
+}
+
 bool host_takes_in_order(struct gate *g, const struct kv_request *request)
 {
     return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), g->pending, request);
@@ -88,6 +93,14 @@ static bool is_beyond_window(const struct conn *c, size_t cost)
     return w->routing->open.count >= w->config->queue_max / 4; /* the rest is for fan-out and other nodes */
 }
 
+/* A flush that fails for an outdated list of masters tells the client so, and the next one may run. */
+static void note_connected(struct conn *c, struct request *r)
+{
+    bool is_flush = kv_op_has(r->body.op, KV_CMD_FLUSH);
+    r->connected_ns = is_flush && c->flushed_ns != 0 ? c->flushed_ns : c->gate.opened_ns;
+    if (is_flush) c->flushed_ns = env_now_ns(r->w->env);
+}
+
 static enum kv_err submit(struct gate *g, const struct kv_request *body)
 {
     struct conn *c = conn_of(g);
@@ -113,7 +126,8 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
     r->owner_id = body->id;
     r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
     r->is_probed = g->is_resending;
-    if (body->led_only) r->connected_ns = g->opened_ns;
+    r->outlasts_elections = g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0;
+    if (body->led_only) note_connected(c, r);
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;

@@ -33,11 +33,7 @@ static enum kv_err config_change(void *node, struct kv_slice name, struct kv_sli
 
 static void connections(void *node, const char *name, bool (*each)(void *, struct gate *), void *context)
 {
-    struct worker *w = node;
-    for (struct conn *c = w->host->conns, *next; c != NULL; c = next) {
-        next = c->next;
-        if (!c->dead && strcmp(c->gate.ops->name, name) == 0 && !each(context, &c->gate)) return;
-    }
+    host_each(((struct worker *)node)->host, name, each, context);
 }
 
 static void kill_conn(void *node, struct gate *g)
@@ -159,5 +155,7 @@ void host_services_init(struct host *h)
                                          .value_bytes_max = config_value_accepted(w->config),
                                          .has_retryable_errors = w->config->resp_retryable_errors,
                                          .is_standalone = w->config->resp_standalone,
+                                         .is_sentinel_open = w->config->resp_sentinel_open,
+                                         .cluster_port = (uint16_t)w->config->resp_cluster_port,
                                          .output_bytes_max = w->config->output_max};
 }

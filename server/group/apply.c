@@ -11,6 +11,7 @@
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/pieces.h"
 #include "server/core/feature.h"
+#include "server/group/deposed.h"
 #include "server/group/execute.h"
 #include "server/group/witnesses.h"
 #include "server/request/request.h"
@@ -228,14 +229,15 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
 
 /* ---- answer ---- */
 
-/* Its own entry did nothing, but an earlier sending may have. A former leader does not hold later writes back for it,
- * since it may be unable to apply for long. They may have gone to its successor, so this one cannot follow them. */
+/* Its own entry did nothing, but an earlier sending may have. Later writes may have gone to this leader's successor
+ * meanwhile (deposed.h), and then this one cannot follow them. */
 static void route_again(const struct applying *a, struct request *waiting)
 {
     waiting->maybe = waiting->doubted;
     bool leads_on = group_leads(a->g) && waiting->term == a->g->lead_term;
     if (!leads_on && waiting->stands && waiting->body.hops == 0 && !waiting->body.pinned) {
-        request_fail(waiting, KV_NOT_LEADER, "another leader took over while its partition changed");
+        if (deposed_may_resend(a->g, waiting)) request_park(waiting, 1);
+        else request_fail(waiting, KV_NOT_LEADER, "another leader took over while its partition changed");
         return;
     }
     if (waiting->memory == NULL) waiting->body.args = a->command->args; /* the lender has gone on; the entry has them */

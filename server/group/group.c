@@ -6,6 +6,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
+#include "server/group/deposed.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/group/rollback.h"
@@ -38,6 +39,7 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         g->lead_index = 0;
         g->clock_index = 0;
         group_members_reset(g);
+        deposed_begin(g);
         reads_park(g);
         acks_park(g);
         g->w->hooks->locks.park(g);

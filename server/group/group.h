@@ -101,6 +101,7 @@ struct group {
     uint32_t active_at;    /* its place in worker.active */
 
     struct replica base;
+    uint64_t deposed_term, deposed_ns; /* deposed.h: whose proposals hold writes back, 0: none; and since when */
     uint64_t read_context;
     uint64_t warmed_to; /* the rows of entries up to this index have been fetched (cold.c) */
     uint64_t replay_to; /* the last entry of its log when it was opened */

@@ -7,6 +7,7 @@
 #include "server/commands/flush.h"
 #include "server/commands/full_disk.h"
 #include "server/group/apply.h"
+#include "server/group/deposed.h"
 #include "server/group/quarantine.h"
 #include "server/request/request.h"
 #include "storage/store/store_fold.h"
@@ -183,7 +184,8 @@ static bool apply_one(struct group *g, const struct log_entry *e, const struct a
             waiting = r;
         } else { /* another leader's entry stands at or before its index: it never took effect */
             r->maybe = r->doubted;
-            request_fail(r, KV_NOT_LEADER, "another leader took over before it was committed");
+            if (deposed_may_resend(g, r)) request_park(r, 1);
+            else request_fail(r, KV_NOT_LEADER, "another leader took over before it was committed");
         }
     }
     if (!apply_entry(g, index, e, a, waiting)) return false;

@@ -182,16 +182,15 @@ static void waiting_add(struct group *g, struct request *r)
 
 enum write_outcome group_propose_write(struct group *g, struct request *r)
 {
-    struct command c = {.op = r->body.op,
-                        .args = r->body.args,
-                        .arg_count = r->body.arg_count,
-                        .sequence = r->body.sequence};
+    struct command c = {.op = r->body.op, .arg_count = r->body.arg_count, .sequence = r->body.sequence};
     memcpy(c.client, r->body.client, sizeof c.client);
     rest_wake(g); /* also for what is refused: member.c may have to find a leader that can take it */
     if (request_is_orphan(r)) { /* it may have waited for a lock */
         request_fail(r, KV_CLOSED, "the connection is closing");
         return WRITE_FAILED;
     }
+    if (r->outlasts_elections && !g->w->is_alone && !request_own(r)) return WRITE_FAILED; /* deposed.h */
+    c.args = r->body.args;
     uint64_t index = 0;
     struct kv_buf chosen = {0};
     struct kv_slice args[3];

@@ -1,3 +1,4 @@
+#include "server/group/deposed.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/request/request.h"
@@ -84,6 +85,7 @@ static bool replica_must_wait(const struct replica *replica, enum kv_op op)
 static bool replica_has_misrouted(struct replica *replica)
 {
     struct group *g = group(replica);
+    if (!group_leads(g) && deposed_holds_writes(g)) return true;
     if (g->astray_until == 0) return false;
     if (g->waiting_head != NULL && g->waiting_head->index <= g->astray_until) return true;
     g->astray_until = 0;

@@ -7,6 +7,7 @@
 #include "server/group/state.h"
 #include "server/http/exchange.h"
 #include "server/net/peer.h"
+#include "server/request/reach.h"
 
 /* /livez: would a restart help? /readyz: should this node get requests? Both answer from memory and need no password,
  * so their reasons give counts, not names. */
@@ -31,7 +32,8 @@ static const char *check_cluster(const struct worker *w, char reason[REASON_BYTE
     const char *doubt = accident_doubt(w);
     if (doubt != NULL) return doubt;
     if (peers_shun(w->peers)) return "the other nodes refuse this one";
-    return keyspaces_are_known(w) ? NULL : "the cluster is not bootstrapped, or this node has not heard from it";
+    if (!keyspaces_are_known(w)) return "the cluster is not bootstrapped, or this node has not heard from it";
+    return reach_state(w) == REACH_CUT_OFF ? "this node reaches no majority" : NULL;
 }
 
 static const char *check_disk(const struct worker *w, char reason[REASON_BYTES])

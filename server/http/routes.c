@@ -106,6 +106,9 @@ static bool refuse_path(struct http_exchange *x, const char *method, struct kv_s
 bool http_route_find(struct http_exchange *x, const char *method, struct kv_slice path, struct kv_slice query)
 {
     struct captures captures = {0};
+    /* HAProxy probes with OPTIONS by default. A browser's preflight has an Origin. */
+    bool is_probe = kv_slice_eq(path, kv_str("/readyz")) || kv_slice_eq(path, kv_str("/livez"));
+    if (strcmp(method, "OPTIONS") == 0 && is_probe && !http_has(x, HTTP_ORIGIN)) method = "GET";
     if (strcmp(method, "OPTIONS") == 0) {
         x->route = &preflight_route;
         return true;

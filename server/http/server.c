@@ -1,21 +1,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/core/members.h"
 #include "server/gateway/host.h"
 #include "server/http/exchange.h"
 #include "server/http/http.h"
-
-/* A node of this cluster on the same address may want the port, and may start later. */
-static bool is_claimed(const struct worker *w, const char *host, uint64_t port)
-{
-    const struct nodes_entry *n, *self = nodes_find(w, w->node_id);
-    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        bool is_here = strcmp(n->host, host) == 0 || (self != NULL && strcmp(n->host, self->host) == 0);
-        if (is_here && (n->native == port || n->resp == port || n->resp_cluster == port)) return true;
-    }
-    return false;
-}
 
 enum kv_err http_start(struct worker *w, char *why, size_t why_size)
 {
@@ -32,9 +20,7 @@ enum kv_err http_start(struct worker *w, char *why, size_t why_size)
     kv_list_init(&w->http->claimants);
     if (!http_is_loopback(host) && !access_needs_password(w))
         (void)snprintf(why, why_size, "http.host: %s is beyond loopback and no password is set", host);
-    else if (is_optional && is_claimed(w, host, c->http_port))
-        (void)snprintf(why, why_size, "port %u belongs to another listener of this cluster", (unsigned)c->http_port);
-    else err = host_add_front(w->host, &gate_http, host, c->http_port, why, why_size);
+    else err = host_add_front(w->host, &gate_http, host, c->http_port, is_optional, why, why_size);
     if (err == KV_OK) JOURNAL(w->journal, main, INFO, "http-serving", "address=%s:%u", host, (unsigned)c->http_port);
     if (err == KV_OK || !is_optional) return err;
     JOURNAL(w->journal, main, WARN, "http-off", "why=\"%s\" next=\"set http.port\"", why);

@@ -312,6 +312,18 @@ bool peer_is_compacting(const struct peers *p, uint32_t node)
     return peer != NULL && peer_is_heard(p, node) && peer->beat.compacting;
 }
 
+const struct peer_beat *peer_latest_beat(const struct peers *p, uint32_t node)
+{
+    const struct peer *peer = peer_find(p, node);
+    return peer != NULL && peer_is_heard(p, node) && peer->beat.sequence != 0 ? &peer->beat : NULL;
+}
+
+uint16_t peer_sentinel_port(const struct peers *p, uint32_t node)
+{
+    const struct peer *peer = peer_find(p, node);
+    return peer != NULL ? (uint16_t)peer->beat.sentinel_port : 0;
+}
+
 void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate *g)
 {
     struct peer *peer = peer_of_member(p, hello->node);

@@ -115,6 +115,8 @@ bool peers_any_slow(const struct peers *p);
 bool peer_is_full(const struct peers *p, uint32_t node);     /* its disk (R15) */
 bool peers_any_full(const struct peers *p);                  /* that of any node, this one included */
 bool peer_is_stopping(const struct peers *p, uint32_t node); /* or has stopped: until it says otherwise */
+const struct peer_beat *peer_latest_beat(const struct peers *p, uint32_t node); /* NULL: it is not heard */
+uint16_t peer_sentinel_port(const struct peers *p, uint32_t node);              /* as it last said; 0: none */
 bool peer_is_compacting(const struct peers *p, uint32_t node); /* another node, which is heard */
 
 /* A timeout that suits near nodes, lengthened by as much as raft.election is above its default. */

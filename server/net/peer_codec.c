@@ -75,6 +75,16 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.floor_ms = beat->floor_ms;
     p.has_directory = beat->directory != 0;
     p.directory = beat->directory;
+    p.has_serves_redis = p.serves_redis = beat->serves_redis;
+    p.has_has_sentinel_subscribers = p.has_sentinel_subscribers = beat->has_sentinel_subscribers;
+    p.has_master = beat->master != 0;
+    p.master = beat->master;
+    p.has_master_epoch = beat->master_epoch != 0;
+    p.master_epoch = beat->master_epoch;
+    p.has_sentinel_port = beat->sentinel_port != 0;
+    p.sentinel_port = beat->sentinel_port;
+    p.has_walks = beat->walks != 0;
+    p.walks = beat->walks;
     put_field(b, FIELD_BEAT, &p.base);
 }
 
@@ -326,10 +336,31 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
     }
     if (batch->beat != NULL) {
         const Kv__Peer__Beat *b = batch->beat;
-        struct peer_beat beat = {b->sequence,   b->answers,       b->wall_ms,  b->birthmark, b->full,
-                                 b->stopping,   b->level,         b->prepared, b->bootstrap, b->founded_as,
-                                 b->compacting, b->confirmed_ms,  b->version,  b->backup_ms, b->slow,
-                                 b->reaches,    b->lost_channels, b->floor_ms, b->directory};
+        struct peer_beat beat = {b->sequence,
+                                 b->answers,
+                                 b->wall_ms,
+                                 b->birthmark,
+                                 b->full,
+                                 b->stopping,
+                                 b->level,
+                                 b->prepared,
+                                 b->bootstrap,
+                                 b->founded_as,
+                                 b->compacting,
+                                 b->confirmed_ms,
+                                 b->version,
+                                 b->backup_ms,
+                                 b->slow,
+                                 b->reaches,
+                                 b->lost_channels,
+                                 b->floor_ms,
+                                 b->directory,
+                                 .serves_redis = b->serves_redis,
+                                 .has_sentinel_subscribers = b->has_sentinel_subscribers,
+                                 .master = b->master,
+                                 .sentinel_port = b->sentinel_port,
+                                 .walks = b->walks,
+                                 .master_epoch = b->master_epoch};
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)

@@ -42,14 +42,14 @@ static bool is_settled(const struct changes *c, uint32_t node, uint32_t interest
 
 /* ---- records ---- */
 
-static void deliver(struct worker *w, const struct change_record *record)
+static void deliver(struct worker *w, uint32_t source, const struct change_record *record)
 {
     struct pubsub_change m = {.message = {.keyspace = record->keyspace, .payload = record->data},
                               .partition = record->place,
                               .index = record->index,
                               .is_flush = record->kind == CHANGE_FLUSH};
     switch (record->kind) {
-    case CHANGE_EVENT: notify_deliver(w, record); break;
+    case CHANGE_EVENT: notify_deliver(w, source, record); break;
     case CHANGE_KEY:
         pubsub_deliver_to(w, PUBSUB_KEY, record->data, &m);
         pubsub_deliver_by_prefix(w, record->data, &m);
@@ -62,7 +62,7 @@ static void deliver(struct worker *w, const struct change_record *record)
 
 static void flush_caches(struct worker *w)
 {
-    deliver(w, &(struct change_record){.kind = CHANGE_FLUSH});
+    deliver(w, w->node_id, &(struct change_record){.kind = CHANGE_FLUSH});
 }
 
 static void source_lost(struct worker *w, struct source *s)
@@ -84,7 +84,7 @@ static void page_came(struct worker *w, struct source *s, struct kv_slice page)
     if (has_gap && s->cursor.stream != 0) JOURNAL(w->journal, peer, WARN, "changes-missed", "node=%u", s->node);
     s->cursor.stream = next.stream;
     s->cursor.offset = next.offset;
-    for (struct change_record record; change_record_take(&page, &record);) deliver(w, &record);
+    for (struct change_record record; change_record_take(&page, &record);) deliver(w, s->node, &record);
     if (has_gap || (next.interests & ~s->confirmed & CHANGES_KEYS) != 0) flush_caches(w);
     s->confirmed = next.interests;
     s->is_lost = false;

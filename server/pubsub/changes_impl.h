@@ -46,5 +46,5 @@ void change_log_free(struct worker *w);
 
 bool notify_has_listener(const struct worker *w);
 bool notify_is_on(const struct worker *w, char class);
-void notify_deliver(struct worker *w, const struct change_record *record);
+void notify_deliver(struct worker *w, uint32_t source, const struct change_record *record);
 #endif

@@ -1,4 +1,5 @@
 #include "server/access/access.h"
+#include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/pubsub/pubsub.h"
@@ -44,7 +45,7 @@ bool notify_has_listener(const struct worker *w)
 }
 
 static void publish(struct worker *w, const struct change_record *record, const char *family, struct kv_slice suffix,
-                    struct kv_slice payload)
+                    struct kv_slice payload, bool is_own)
 {
     struct kv_buf *channel = &w->changes->channel;
     kv_buf_clear(channel);
@@ -57,7 +58,7 @@ static void publish(struct worker *w, const struct change_record *record, const 
     }
     kv_buf_append_slice(channel, suffix);
     struct pubsub_message m = {.keyspace = record->keyspace, .channel = kv_buf_slice(channel), .payload = payload};
-    if (!channel->failed) (void)pubsub_deliver(w, &m);
+    if (!channel->failed) pubsub_deliver_event(w, &m, is_own);
 }
 
 bool notify_is_on(const struct worker *w, char class)
@@ -66,11 +67,12 @@ bool notify_is_on(const struct worker *w, char class)
     return has(setting, class) || (has(setting, 'A') && has(kv_str(all_classes), class));
 }
 
-void notify_deliver(struct worker *w, const struct change_record *record)
+void notify_deliver(struct worker *w, uint32_t source, const struct change_record *record)
 {
     struct kv_slice setting = kv_str(notify_setting(w)), bytes = record->data;
     struct event e;
     if (!events_next(&bytes, &e) || !notify_is_on(w, e.class)) return;
-    if (has(setting, 'K')) publish(w, record, "keyspace", e.key, e.name);
-    if (has(setting, 'E')) publish(w, record, "keyevent", e.name, e.key);
+    bool is_own = cluster_face_for(w, source, source) == w->node_id;
+    if (has(setting, 'K')) publish(w, record, "keyspace", e.key, e.name, is_own);
+    if (has(setting, 'E')) publish(w, record, "keyevent", e.name, e.key, is_own);
 }

@@ -35,6 +35,7 @@ struct pubsub { /* worker.pubsub; made by the first subscription or message */
     uint64_t tick, tick_steps; /* of matching patterns */
     uint32_t tick_payers;      /* subscribers that those were charged to */
     struct kv_list costly;     /* subscribers that the message at hand has dropped */
+    bool is_others_event;      /* that message is not for subscribers that hear only their node's share */
     struct pubsub_relays relays;
 };
 
@@ -317,7 +318,7 @@ static int64_t reach_topic(struct topic *t, const struct pubsub_message *m, stru
     kv_list_each(at, &t->subscriptions)
     {
         struct subscriber *s = container_of(at, struct subscription, in_topic)->subscriber;
-        if (!s->may_hear(s, m->keyspace)) continue;
+        if ((s->hears_own_share && s->w->pubsub->is_others_event) || !s->may_hear(s, m->keyspace)) continue;
         if (copy != NULL) s->deliver(s, m, t->kind == PUBSUB_PATTERN ? &t->name : NULL, copy);
         receivers++;
     }
@@ -342,6 +343,14 @@ int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m)
 {
     struct host_shared *copy = NULL;
     return reach(w, m, &copy);
+}
+
+void pubsub_deliver_event(struct worker *w, const struct pubsub_message *m, bool is_own)
+{
+    if (w->pubsub == NULL) return;
+    w->pubsub->is_others_event = !is_own;
+    (void)pubsub_deliver(w, m);
+    w->pubsub->is_others_event = false;
 }
 
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m)

@@ -247,7 +247,7 @@ static void walk_keys(struct request *r, const struct kv_key_rule *rule, enum fa
 
 bool fan_start(struct request *r, const struct kv_key_rule *rule)
 {
-    if (r->body.led_only && kv_op_route(r->body.op) == KV_CMD_ROUTE_FAN_OUT && led_slots_park(r)) return true;
+    if (r->body.led_only && kv_op_route(r->body.op) == KV_CMD_ROUTE_FAN_OUT && led_slots_intercept(r)) return true;
     switch (r->body.op) {
     case KV_OP_MGET: return fan_keys(r, rule, true);
     case KV_OP_EXISTS:

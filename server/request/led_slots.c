@@ -2,12 +2,16 @@
 
 #include <stdlib.h>
 
+#include "client/base/hash.h"
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/net/peer_codec.h"
 #include "server/request/request.h"
 
 enum {
     LOOK_MS = 50,
+    SETTLE_MS = 150,           /* by then the other nodes have seen a change too, and have told of their walks */
     ROUND_MS = 1000,           /* a client asks all primaries within this time, also if it has to connect first */
     LINGER_MS = 10 * 60 * 1000 /* the longest scan that is safe from leader changes */
 };
@@ -15,6 +19,13 @@ enum {
 
 struct led_slots {
     uint64_t look_ns;
+    uint64_t leaders, masters;           /* a hash of who leads which slots; bit id % 64 of each of them */
+    uint64_t changed_ns, own_changed_ns; /* when any slot last changed its leader; when one came here or left */
+    uint64_t new_master_ns;              /* when a node that led nothing last began to */
+    uint64_t left_ns;                    /* when a slot last left this node */
+    uint64_t walked_ns;                  /* when a walk last began, here or by another node's word */
+    uint64_t torn_ns;                    /* the last change here that may have fallen into a round */
+    uint32_t walks, heard[KV_NODES_MAX]; /* heard: the others' counts, by their places in the list of nodes */
     uint64_t until_ns[KV_SLOTS]; /* 0: never led */
 };
 
@@ -40,15 +51,51 @@ static uint32_t run_end(const struct worker *w, uint32_t slot)
     return slot;
 }
 
-static void look(const struct worker *w, struct led_slots *s, uint64_t now_ns)
+static void look_at_own(const struct worker *w, struct led_slots *s, uint64_t now_ns)
 {
     for (uint32_t slot = 0, end; slot < KV_SLOTS; slot = end) {
         end = run_end(w, slot);
         bool leads = cluster_face_leads(w, slot);
         if ((s->until_ns[slot] == STILL_LED) == leads && (s->until_ns[end - 1] == STILL_LED) == leads) continue;
+        s->own_changed_ns = now_ns;
+        if (!leads) s->left_ns = now_ns;
         for (uint32_t i = slot; i < end; i++)
             if (leads || s->until_ns[i] == STILL_LED) s->until_ns[i] = leads ? STILL_LED : now_ns;
     }
+}
+
+/* A slot without a leader says nothing about who is a master. */
+static void look_at_all(struct worker *w, struct led_slots *s, uint64_t now_ns)
+{
+    uint64_t leaders = 0, masters = 0;
+    bool is_whole = true;
+    for (uint32_t slot = 0, before = UINT32_MAX; slot < KV_SLOTS; slot = run_end(w, slot)) {
+        uint32_t run[] = {slot, cluster_face_owner(w, (uint16_t)slot).leader};
+        if (run[1] != before) leaders = kv_hash64(kv_slice(run, sizeof run), leaders);
+        before = run[1];
+        is_whole = is_whole && run[1] != 0;
+        masters |= UINT64_C(1) << run[1] % 64;
+    }
+    if (leaders != s->leaders) s->changed_ns = now_ns;
+    s->leaders = leaders;
+    if (is_whole && (masters & ~s->masters) != 0) s->new_master_ns = now_ns;
+    if (is_whole) s->masters = masters;
+}
+
+static void look(struct worker *w, struct led_slots *s, uint64_t now_ns)
+{
+    const struct nodes_entry *n;
+    look_at_own(w, s, now_ns);
+    look_at_all(w, s, now_ns);
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        const struct peer_beat *beat = peer_latest_beat(w->peers, n->id);
+        if (beat == NULL || beat->walks == s->heard[i]) continue;
+        s->heard[i] = beat->walks;
+        if (beat->walks != 0) s->walked_ns = now_ns;
+    }
+    bool is_settling = now_ns < s->own_changed_ns + KV_MS(SETTLE_MS);
+    if (is_settling && s->walked_ns != 0 && s->walked_ns + KV_MS(ROUND_MS) > s->own_changed_ns)
+        s->torn_ns = s->own_changed_ns;
 }
 
 void led_slots_tick(struct worker *w, uint64_t now_ns)
@@ -72,13 +119,11 @@ static uint64_t earlier_by(uint64_t ns, uint64_t ms)
     return ns > KV_MS(ms) ? ns - KV_MS(ms) : 0;
 }
 
-/* SCAN may repeat keys and a flush may be repeated, so they reach back to before the client connected. KEYS is expected
- * not to repeat any, and reaches back only one round. A count has no safe side. */
+/* SCAN reaches back to before the client connected. */
 uint64_t led_slots_since_ns(const struct request *r)
 {
     uint64_t now_ns = worker_event_now_ns(r->w);
-    if (r->body.op == KV_OP_KEYS) return earlier_by(now_ns, ROUND_MS);
-    if (r->body.op != KV_OP_SCAN && !r->is_write) return UINT64_MAX;
+    if (r->body.op != KV_OP_SCAN) return UINT64_MAX;
     uint64_t connected_ns = earlier_by(r->connected_ns, ROUND_MS), oldest_ns = earlier_by(now_ns, LINGER_MS);
     return connected_ns > oldest_ns ? connected_ns : oldest_ns;
 }
@@ -92,12 +137,53 @@ bool led_slots_cover(const struct worker *w, const struct partition *p, uint64_t
     return s != NULL && first < end && (s->until_ns[first] > since_ns || s->until_ns[end - 1] > since_ns);
 }
 
-bool led_slots_park(struct request *r)
+uint32_t led_slots_walks(const struct worker *w)
+{
+    return w->routing->led_slots != NULL ? w->routing->led_slots->walks : 0;
+}
+
+static bool leads_any(const struct worker *w)
+{
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot = run_end(w, slot))
+        if (cluster_face_leads(w, slot)) return true;
+    return false;
+}
+
+/* The client may not know of the node that has taken over slots from this one, and so would not ask it. */
+static bool may_lack_a_master(const struct request *r, const struct led_slots *s, uint64_t now_ns)
+{
+    if (s->left_ns <= earlier_by(now_ns, LINGER_MS)) return false;
+    return !leads_any(r->w) || (s->left_ns > r->connected_ns && s->new_master_ns > r->connected_ns);
+}
+
+static bool intercept_walk(struct request *r, struct led_slots *s)
+{
+    uint64_t now_ns = env_now_ns(r->w->env);
+    look(r->w, s, now_ns);
+    if (now_ns < s->changed_ns + KV_MS(SETTLE_MS) && !nodes_are_one(r->w)) {
+        request_absent(r);
+        return true;
+    }
+    bool is_torn = s->torn_ns != 0 && now_ns < s->torn_ns + KV_MS(SETTLE_MS + ROUND_MS);
+    if (is_torn || (r->is_write && may_lack_a_master(r, s, now_ns))) {
+        request_fail(r, KV_CONFLICT,
+                     "slots have just changed their master; next: repeat it on every master of "
+                     "CLUSTER SHARDS, or once on resp.port");
+        return true;
+    }
+    s->walks++;
+    s->walked_ns = now_ns;
+    peers_beat_soon(r->w->peers);
+    return false;
+}
+
+bool led_slots_intercept(struct request *r)
 {
     for (uint32_t slot = 0; slot < KV_SLOTS; slot = run_end(r->w, slot)) {
         if (cluster_face_owner(r->w, (uint16_t)slot).leader != 0) continue;
         request_absent(r);
         return true;
     }
-    return false;
+    bool is_walk = r->body.op == KV_OP_KEYS || r->is_write;
+    return is_walk && r->w->routing->led_slots != NULL && intercept_walk(r, r->w->routing->led_slots);
 }

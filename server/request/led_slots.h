@@ -2,9 +2,12 @@
 #define SERVER_REQUEST_LED_SLOTS_H
 #include "server/core/node.h"
 
-/* Which slots a command over all keys covers on the cluster port. A cluster client sends it to one primary after the
- * other, so a partition that moved to a node it has already asked, or does not know yet, would be missed. A node
- * therefore remembers when it stopped leading each slot, and may go on covering it for a while. */
+/* Which slots a command over all keys covers on the cluster port. A cluster client sends it to one master after the
+ * other, in a *round*. A partition that changes its leader meanwhile could be missed, or covered twice.
+ *
+ * SCAN may repeat keys, so a node goes on covering the slots that it has led recently. KEYS and the flushes, the
+ * *walks*, may do neither. They cover what the node leads now, and fail if its slots changed while a round may have
+ * been under way. Nodes tell each other of walks by their heartbeats, so a walk waits briefly after any change. */
 struct led_slots;
 struct partition;
 struct request;
@@ -15,6 +18,8 @@ void led_slots_free(struct worker *w);
 uint64_t led_slots_since_ns(const struct request *r);
 /* `p` is a partition of keyspace `default`. */
 bool led_slots_cover(const struct worker *w, const struct partition *p, uint64_t since_ns);
-/* True: some slot has no reachable leader, so no node might answer for it, and the request has been parked. */
-bool led_slots_park(struct request *r);
+/* True: the request has been parked or refused. It waits while a slot has no reachable leader, since no node might
+ * answer for that. */
+bool led_slots_intercept(struct request *r);
+uint32_t led_slots_walks(const struct worker *w); /* begun here; for the heartbeat */
 #endif

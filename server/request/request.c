@@ -185,7 +185,7 @@ static void expire_parked(struct request *r)
 static void strand(struct request *r)
 {
     r->phase = KV_PHASE_WAIT_LEADER;
-    const char *why = peers_shun(r->w->peers) ? "the other nodes refuse this one, as if it had been removed; next: kvctl node list, asking another node" : leaderless(r);
+    const char *why = peers_shun(r->w->peers) ? REACH_SHUNNED : leaderless(r);
     request_fail(r, KV_NO_LEADER, why != NULL ? why : "no contact with a leader, or with a majority, of the partition");
 }
 
@@ -302,6 +302,29 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     r->deadline_ns += KV_MS(passed_ms);
 }
 
+static bool awaits_election(const struct request *r)
+{
+    const struct partition *p = map_get(r->w, r->partition);
+    if (!reach_has_majority(r->w, p)) return false;
+    if (r->state == REQUEST_PARKED) return !map_is_led(r->w, p);
+    return r->state == REQUEST_PROPOSED && p->replica != NULL && !p->replica->ops->leads(p->replica);
+}
+
+/* An election, or a pause of this process, leaves a request half of its patience for afterwards. A write that is resent
+ * late could fall behind a later one of its connection (lines.h), so it must be the only one. */
+static void allow_for_election(struct request *r, uint64_t now_ns)
+{
+    enum { PATIENCES_MAX = 5 };
+    const struct routing *routing = r->w->routing;
+    uint64_t patience_ns = request_patience_ns(r), until_ns = now_ns + patience_ns / 2;
+    if (r->deadline_ns >= until_ns || until_ns > r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX)) return;
+    if (r->has_lost_link && routing->owner_has_others(r)) return;
+    bool was_paused = routing->resumed_ns > r->trace.started_ns;
+    uint64_t waited_ns = now_ns - (was_paused ? routing->resumed_ns : r->trace.started_ns);
+    if (waited_ns > PATIENCES_MAX * patience_ns) return;
+    if ((was_paused && waited_ns < patience_ns / 2) || awaits_election(r)) r->deadline_ns = until_ns;
+}
+
 void request_tick(struct worker *w, uint64_t now_ns)
 {
     led_slots_tick(w, now_ns);
@@ -310,6 +333,7 @@ void request_tick(struct worker *w, uint64_t now_ns)
     uint64_t passed_ms =
         now_ns / KV_MS(1) + REQUEST_DEADLINES_MS - w->routing->deadlines_ns / KV_MS(1); /* since the last walk */
     bool is_link_slow = passed_ms <= INT16_MAX / 2 && peers_any_slow(w->peers);
+    if (now_ns > w->routing->deadlines_ns + w->config->raft_election) w->routing->resumed_ns = now_ns;
     w->routing->has_parked = false;
     w->routing->deadlines_ns = now_ns + KV_MS(REQUEST_DEADLINES_MS);
     w->routing->walk++;
@@ -317,6 +341,7 @@ void request_tick(struct worker *w, uint64_t now_ns)
     uint64_t place = 0, end = w->routing->open.tail; /* what is added meanwhile waits for the next tick */
     for (struct request *r; (r = request_open_next(w, &place)) != NULL && place <= end;) {
         if (is_link_slow) allow_for_slow_link(r, (uint16_t)passed_ms, now_ns);
+        if (r->outlasts_elections) allow_for_election(r, now_ns);
         if (r->deadline_ns <= now_ns && r->done != NULL && r->state != REQUEST_PACED) {
             enum request_state state = r->state;
             unqueue(r);

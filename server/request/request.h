@@ -60,6 +60,7 @@ struct request {
     bool has_lost_link : 1;   /* slow links no longer extend its deadline (lines.h) */
     bool is_trial : 1;        /* of a flush: flush_guard.h */
     bool read_undeclared : 1; /* a transaction whose reply may depend on keys that it does not name */
+    bool outlasts_elections : 1; /* of a client that can neither choose a deadline nor repeat a write safely */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;
@@ -82,7 +83,7 @@ struct request {
     } denied;
     union {
         uint64_t scan_wall_ms; /* of a read that may wait for the clock: its first attempt here; 0: none yet */
-        uint64_t connected_ns; /* with body.led_only: when its connection was opened */
+        uint64_t connected_ns; /* with body.led_only: when its connection was opened, or last sent a flush */
     };
     struct { /* of a client's request (gateway/traffic.h); its arguments may be gone when it ends */
         uint64_t started_ns;

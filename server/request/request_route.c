@@ -151,7 +151,7 @@ void request_route(struct request *r, struct partition *p)
     r->partition = p->id;
     r->tries++;
     if (w->poisoned) {
-        request_fail(r, KV_POISONED, "this node's disk failed; ask another node");
+        request_fail(r, KV_POISONED, REACH_DISK_FAILED);
         return;
     }
     /* Frozen rows stand as they were until they are absorbed: old, and so good enough for `any` alone. */

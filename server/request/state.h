@@ -4,6 +4,7 @@
 #include "server/request/backpressure.h"
 #include "server/request/catalog_check.h"
 #include "server/request/pace.h"
+#include "server/request/reach.h"
 
 /* The state of request/: worker.routing. */
 struct partition_line {
@@ -31,6 +32,8 @@ struct routing {
     uint64_t sequence;                  /* of those writes */
     struct backpressure backpressure;
     struct catalog_check catalog;
+    struct node_reach reach;
+    uint64_t resumed_ns; /* when the requests were last walked after the loop had stood still */
     uint64_t refused; /* requests, at limit.queue or limit.service_rate */
     struct pace pace; /* limit.service_rate */
     struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */
@@ -38,6 +41,7 @@ struct routing {
     struct kv_arena turn_memory; /* arguments of collected writes */
     void (*prefetch_owner)(const struct request *r); /* cache hint before a reply; set by the connection host */
     bool (*owner_is_gone)(const struct request *r);  /* its connection is closed or closing; likewise */
+    bool (*owner_has_others)(const struct request *r); /* its connection has other open requests; likewise */
     struct kv_buf check_reply; /* the error text of exec_check() */
 };
 

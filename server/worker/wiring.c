@@ -22,11 +22,14 @@
 #include "server/feed/feed.h"
 #include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
+#include "server/gateway/resp/gate_resp_clients.h"
+#include "server/gateway/sentinel/sentinel.h"
 #include "server/group/rest.h"
 #include "server/net/peer_impl.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/request/flush_guard.h"
+#include "server/request/led_slots.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/split.h"
@@ -42,6 +45,12 @@
 static bool refuse_create(struct request *r)
 {
     return txn_refuse_retention(r) || databases_refuse_create(r);
+}
+
+static void relay_start(struct request *r)
+{
+    if (kv_slice_eq(r->body.args[0], kv_str(RESP_FORM_CLIENTS))) resp_clients_relay_start(r);
+    else pubsub_relay_start(r);
 }
 
 static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
@@ -74,7 +83,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KEYWAIT] = {.route = feed_route_key_wait},
     [KV_OP_KVPUBLISH] = {.start = pubsub_publish_start},
     [KV_OP_KVPUBSUB] = {.start = pubsub_query_start},
-    [KV_OP_KVRELAY] = {.start = pubsub_relay_start},
+    [KV_OP_KVRELAY] = {.start = relay_start},
     [KV_OP_TXN] = {.before_propose = txn_before_propose},
     [KV_OP_KVREPAIR] = {.start = quorum_repair_start},
     [KV_OP_TXWATCH] = {.start = txn_watch_start},
@@ -147,6 +156,8 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
     compact_fill_beat(to->p->w, beat);
     monitor_fill_beat(to->p->w, beat);
     numbers_fill_beat(to->p->w, beat);
+    sentinel_fill_beat(to->p->w, beat);
+    beat->walks = led_slots_walks(to->p->w);
 }
 
 static const struct link_events link_events = {

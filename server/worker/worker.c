@@ -31,6 +31,7 @@
 #include "server/gateway/auth.h"
 #include "server/gateway/blocking.h"
 #include "server/gateway/host.h"
+#include "server/gateway/sentinel/sentinel.h"
 #include "server/group/execute.h"
 #include "server/group/group.h"
 #include "server/group/log_retention.h"
@@ -184,6 +185,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     if (err == KV_OK) err = peers_create(w, &w->peers);
     if (err == KV_OK) err = host_create(w, &w->host);
     if (err == KV_OK && !quorum_init(w)) err = KV_NO_SPACE;
+    if (err == KV_OK && !sentinel_init(w)) err = KV_NO_SPACE;
     if (err == KV_OK && !monitor_init(w)) err = KV_NO_SPACE;
     if (err == KV_OK) err = quarantine_open(w, why, why_size);
     if (err == KV_OK) err = open_groups(w, why, why_size);
@@ -302,6 +304,8 @@ static void tick(struct env_timer *t)
     place_tick(w, now);
     regrow_tick(w, now);
     numbers_tick(w, now);
+    reach_tick(w, now);
+    sentinel_tick(w, now);
     peers_tick(w->peers, now);
     access_tick(w, now);
     changes_tick(w, now);
@@ -353,6 +357,7 @@ void worker_destroy(struct worker *w)
     if (w->host != NULL && w->loop->tick.heap_index != 0) w->env->ops->timer_stop(w->env, &w->loop->tick);
     pace_close(w);
     host_destroy(w->host);
+    sentinel_free(w);
     routing_discard(w);
     if (w->store != NULL) { /* what is sent hangs on the store, and the disk may be at work for it */
         w->o.disk->ops->drain(w->o.disk);

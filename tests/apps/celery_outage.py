@@ -55,10 +55,6 @@ if __name__ == '__main__':
         subprocess.run(sys.argv[-2], shell=True, check=True)
         time.sleep(OUTAGE_S)
         subprocess.run(sys.argv[-1], shell=True, check=True)
-        if is_busy and worker.poll() is not None:  # a write that was under way is never reported as safe to retry
-            with open('celery_outage.log') as log:
-                assert 'UNCERTAIN' in log.read().rsplit('Unrecoverable error', 1)[1]
-            sys.exit()
         after = range(1000, 1010)
         for number in after:
             note.delay(number)

@@ -5,7 +5,7 @@
 # CELERY_PYTHON names another Python, with a newer Celery, for the last.
 # test: soak alone seconds=900 tsan=never
 . "$(dirname "$0")/lib.sh"
-cp tests/apps/* "$T"
+cp -r tests/apps/* "$T"
 (cd "$T" && timeout 200 npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >npm.log 2>&1) || die "npm ci"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin
@@ -94,5 +94,4 @@ outage() { # NAME [busy]: on a new cluster
         "$tool start --dir c 2 3"
 }
 outage "an idle Celery worker without a majority"
-export KVD_RESP_RETRYABLE_ERRORS=true
-outage "a busy one, with resp.retryable_errors" busy
+outage "a busy one" busy

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null && command -v nc >/dev/null || { echo "skipped: no redis-cli or nc"; exit 0; }
 C=$((P + 2))
-cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+KVD_RESP_STANDALONE=false cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 pin
 on() { # NODE COMMAND..: on its cluster face
     on_node=$1

@@ -48,7 +48,7 @@ expect "a second setup changes nothing" "$before" "$(cat "$T"/volumes/setup/* | 
 up kvd1 kvd2 kvd3
 admits_only_shop kvd1
 expect "cluster clients are sent to names" 'kvd1 kvd2 kvd3' \
-    "$(shop kvd2 cluster slots | grep -E '^(kvd|[0-9]+\.)' | sort -u | xargs)"
+    "$(shop kvd2 -p 7402 cluster slots | grep -E '^(kvd|[0-9]+\.)' | sort -u | xargs)"
 signal kvd1 KILL
 until_ok 20 reads kvd3 || die "no read without kvd1"
 
@@ -68,7 +68,7 @@ until_ok 20 reads kvd2 || die "the data is gone after a restart of all nodes"
 up single
 admits_only_shop single
 expect "a single node sends cluster clients to the address that they reached" 10.77.0.5 \
-    "$(shop single cluster slots | grep -E '^[0-9]+\.' | sort -u)"
+    "$(shop single -p 7402 cluster slots | grep -E '^[0-9]+\.' | sort -u)"
 signal single TERM || die "the single node does not stop cleanly"
 up single
 reads single || die "the single node has lost its data"

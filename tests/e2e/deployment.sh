@@ -90,4 +90,4 @@ until_ok 30 advertises 5 "kvd-5.$domain" || die "a restart loses the long name: 
 expect "a client dials it" 33 "$(on db3 kvctl --addr "kvd-5.$domain:7401" --key alice.key --timeout 20s incr key30)"
 on db3 kvctl --addr "kvd-5.$domain:7401" --key alice.key --timeout 20s ready || die "ready does not take the long name"
 told "cluster clients get it whole" "kvd-5.$domain:7402" \
-    "$(on db3 redis-cli -p 7400 -h db4 --no-auth-warning --user shop -a secret CLUSTER NODES)"
+    "$(on db3 redis-cli -p 7402 -h db4 --no-auth-warning --user shop -a secret CLUSTER NODES)"

@@ -32,7 +32,7 @@ expect "a refused fault changes nothing" '[]' "$(faults)"
 cluster partition 1 || die "partition"
 expect "the nodes not named form a group" '[["partition",[[1],[2,3]],0]]' "$(faults)"
 until_ok 20 writes 2 majority || die "the majority does not serve"
-expect "clients still reach the minority" PONG "$(redis 1 PING)"
+expect "clients still reach the minority" hello "$(redis 1 ECHO hello)"
 reads 1 majority && die "a write crossed the partition"
 
 cluster kill 1

@@ -63,7 +63,7 @@ expect "CONFIG SET" debug "$(cli config get log.level | tail -n 1)"
 gives 2 '' ctl config set nonsense 1 && says 'Unknown option'
 gives 2 '' ctl config get && says 'wrong number'
 gives 0 "$(cli command count)" ctl command count
-gives 0 "$(cli cluster keyslot h)" ctl cluster keyslot h
+gives 0 "$(redis-cli -p $((P + 2)) cluster keyslot h)" ctl cluster keyslot h
 gives 0 OK ctl slowlog reset
 gives 0 'master|0|[]' ctl role
 gives 0 0 ctl client kill id 999999

@@ -5,8 +5,8 @@
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
-node_start --resp-standalone true
-expect "CLUSTER with resp.standalone" "ERR This instance has cluster support disabled" "$(cli cluster slots)"
+node_start --resp-sentinel-port 0 # the servers take the ports from P + 4 on
+expect "CLUSTER on the plain port" "ERR This instance has cluster support disabled" "$(cli cluster info)"
 expect "CLUSTER on the cluster port and in kvctl" "3300 3300" \
     "$(redis-cli -p $((P + 2)) cluster keyslot b) $(ctl cluster keyslot b)"
 longer="sessions skips large late moves kills rivals slow_owner dead_owner outage oversized replica mixture"

@@ -3,7 +3,7 @@
 # After the cut-over both sides are equal, and the queue goes on in kvd.
 # test: soak alone seconds=600
 . "$(dirname "$0")/lib.sh"
-cp tests/apps/* "$T"
+cp -r tests/apps/* "$T"
 (cd "$T" && timeout 200 npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >npm.log 2>&1) || die "npm ci"
 R=$((P + 9))
 from=redis://127.0.0.1:$R

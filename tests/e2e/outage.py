@@ -10,7 +10,7 @@ import redis
 PORT, *PIDS = map(int, sys.argv[1:])
 QUEUES = [f"queue{i}" for i in range(16)]  # some are led by the first node
 CONTESTED = [f"contested{i}" for i in range(16)]
-client = redis.Redis("127.0.0.1", PORT, socket_timeout=60, decode_responses=True)
+client = redis.Redis("127.0.0.1", PORT, db=1, socket_timeout=60, decode_responses=True)
 
 
 def signal_others(number):
@@ -33,7 +33,7 @@ def send(connection, *words):
 
 
 def connect():
-    connection = redis.Connection("127.0.0.1", PORT, socket_timeout=20, decode_responses=True)
+    connection = redis.Connection("127.0.0.1", PORT, db=1, socket_timeout=20, decode_responses=True)
     connection.connect()
     return connection
 

@@ -81,8 +81,7 @@ says "a value that is too long neither" '\(applied: no\)$' r SETRANGE k 9000000 
 expect "keys of two partitions" "OK 2" "$(r MSET a 1 b 2) $(r DEL a b)"
 expect "and the remedy" OK "$(r MSET '{x}a' 1 '{x}b' 2)"
 
-# Writes that never stop while the quorum goes: those on their way then were proposed, or forwarded, by who
-# still believed in a leader, and are told the truth; those behind them meet nobody.
+# Writes that never stop while the quorum goes. The connection ends at the first whose outcome is unknown.
 replication() { r INFO replication | tr -d '\r' | sed -n "s/^$1://p"; }
 is_leaderless() { [ "$(replication kvd_groups_with_leader)" = 0 ]; }
 expect "a value to come back to" OK "$(r SET a before)"
@@ -91,23 +90,20 @@ writer=$!
 started="$started $writer"
 until_ok 10 grep -q '^:1000' "$T/told" || die "the writes do not begin"
 cluster kill 2 && cluster kill 3 || die "kill"
-until_ok 10 grep -q '^-UNCERTAIN .* (applied: maybe)' "$T/told" ||
-    die "no write under way is told that it may be applied: $(tail -n 3 "$T/told" | cut -c 1-300)"
+sends_away() { r PING | grep -q '^LOADING '; }
+until_ok 10 sends_away || die "a node without a quorum passes PING"
 until_ok 10 is_leaderless || die "node 1 still knows leaders of $(replication kvd_groups_with_leader) groups"
-says "a write without a quorum" '^(CLUSTERDOWN|NOQUORUM|NOLEADER) .* \(applied: no\)$' r SET a after
-says "a read without a quorum" '^(CLUSTERDOWN|NOQUORUM|NOLEADER) [^()]*$' r GET a
-says "a node that hears nobody says so" '^CLUSTERDOWN .*no contact.* \(applied: no\)$' r INCR b
-says "what the node itself knows" '^PONG$' r PING
-kill "$writer"
-wait "$writer" 2>/dev/null
+says "a write without a quorum" '^LOADING .*no contact.* \(applied: no\)$' r SET a after
+says "a read without a quorum" '^LOADING [^()]*$' r GET a
+until_ok 10 ended "$writer" || die "the writer's connection stays open"
 sed '$d' "$T/told" | tr -d '\r' >"$T/answers" # the last may be cut
-refused='^-((CLUSTERDOWN|NOQUORUM|NOLEADER) .* \(applied: no\)|UNCERTAIN .* \(applied: maybe\))$'
+refused='^-LOADING .* \(applied: no\)$'
 grep -vE '^:[0-9]+$' "$T/answers" | grep -vE "$refused" | head -n 3 >"$T/odd"
 [ ! -s "$T/odd" ] || die "a write was told otherwise: $(cat "$T/odd")"
 acknowledged=$(grep -c '^:' "$T/answers")
 cluster start 2 || die "start"
 expect "a write that was refused is not applied later" before "$(r GET a)"
 [ "$(r GET n)" -ge "$acknowledged" ] || die "$(r GET n) is less than the $acknowledged acknowledged"
-echo "ok: $acknowledged acknowledged, $(grep -c UNCERTAIN "$T/answers") perhaps, $(grep -c 'applied: no' "$T/answers") not"
+echo "ok: $acknowledged acknowledged, $(grep -c 'applied: no' "$T/answers") not"
 expect "and it serves again" OK "$(r SET a 1)"
 cluster down || die "down"

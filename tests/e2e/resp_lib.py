@@ -25,8 +25,8 @@ def parse(file):
 
 
 class Redis:
-    def __init__(self, node=1, tls=None):
-        self.socket = socket.create_connection((f"127.0.0.{node}", PORT), timeout=60)
+    def __init__(self, node=1, tls=None, port=PORT):
+        self.socket = socket.create_connection((f"127.0.0.{node}", port), timeout=60)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname="127.0.0.1")
         self.file = self.socket.makefile("rb")

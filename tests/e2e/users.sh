@@ -29,7 +29,7 @@ hang_up() { kill -HUP "$(jq -r ".nodes[$1 - 1].pid" "$T/c/cluster.json")"; }
 ( umask 077 && : >"$U" )
 { echo '# who may'; user app app-secret orders; user free free-secret; user plain plain-secret default; } >>"$U"
 export KVD_RESP_USERS="$U"
-cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
+KVD_RESP_STANDALONE=false cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 told "a stranger" NOAUTH "$(redis-cli -h 127.0.0.1 -p "$P" GET k 2>&1)"
 told "user default without resp.password" WRONGPASS "$(redis-cli -h 127.0.0.1 -p "$P" AUTH secret 2>&1)"
 until_ok 10 logged 1 'event=serving\|serving' || die "no journal"

@@ -52,8 +52,12 @@ def until(condition):
         time.sleep(0.005)
 
 
+def clients_on(node, **filters):
+    return [c for c in nodes[node].client_list(**filters) if int(c["id"]) // 10**12 == node - 1]
+
+
 def blocked(node):
-    return sum(c["flags"] == "b" and c["pending"] == "0" for c in nodes[node].client_list())
+    return sum(c["flags"] == "b" and c["pending"] == "0" for c in clients_on(node))
 
 
 def block(node, *commands):
@@ -81,7 +85,7 @@ def pubsub():
         "PUBSUB SHARDCHANNELS", "PUBSUB SHARDNUMSUB news").expect(
         "*2", "news", "sport", "*1", "sport", "*4", "sport", ":2", "none", ":0", "*0", ":1", "*1", "news",
         "*2", "news", ":1")
-    assert [x["sub"] for x in nodes[1].client_list(_type="pubsub")] == ["2"]
+    assert [x["sub"] for x in clients_on(1, _type="pubsub")] == ["2"]
     c.close()
     until(lambda: nodes[1].pubsub_numsub("sport") == [("sport", 1)])
 
@@ -165,7 +169,7 @@ def blocking():
 
     waiter = block(2, "BLPOP nothing 0")
     until(lambda: [nodes[n].info("clients")["blocked_clients"] for n in nodes] == [0, 1, 0])
-    assert nodes[2].client_unblock([c["id"] for c in nodes[2].client_list() if c["flags"] == "b"][0], error=True)
+    assert nodes[2].client_unblock([c["id"] for c in clients_on(2) if c["flags"] == "b"][0], error=True)
     waiter.expect("-UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
 

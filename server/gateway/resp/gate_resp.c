@@ -1,5 +1,6 @@
 #include "server/gateway/resp/gate_resp.h"
 #include "client/base/hash.h"
+#include "server/gateway/resp/gate_resp_away.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
@@ -10,6 +11,7 @@
 #include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/gateway/resp/gate_resp_unsupported.h"
+#include "server/gateway/sentinel/sentinel.h"
 #include "server/gateway/traffic.h"
 #include <assert.h>
 #include <ctype.h>
@@ -27,7 +29,7 @@ static enum kv_err resp_open(struct gate *g)
     struct resp_conn *c = resp_conn(g);
     c->protocol = 2;
     resp_user_leave(g);
-    g->is_stranger = !c->is_authenticated;
+    g->is_stranger = resp_needs_login(g);
     c->active_ns = g->opened_ns;
     c->read_reply_bytes = g->services->value_bytes_max;
     kv_buf_init(&c->scratch, 0);
@@ -41,6 +43,12 @@ static enum kv_err resp_open_face(struct gate *g)
     return resp_open(g);
 }
 
+static enum kv_err resp_open_sentinel(struct gate *g)
+{
+    resp_conn(g)->is_sentinel = true;
+    return resp_open(g);
+}
+
 static void resp_close(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
@@ -49,6 +57,7 @@ static void resp_close(struct gate *g)
     resp_blocking_reset(g);
     resp_pubsub_reset(c);
     resp_listener_reset(c);
+    sentinel_unsubscribe_all(g);
     resp_slots_free(c);
     resp_parser_free(&c->parser);
     kv_buf_free(&c->scratch);
@@ -78,6 +87,8 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
         resp_database_reply(c, reply);
         return;
     }
+    if (reply->err != KV_OK && c->blocked == NULL && resp_slot(c, reply->id)->is_write && resp_away_withholds(g, reply))
+        return;
     if (reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write) mark(&c->marks, reply);
     if (!resp_slot(c, reply->id)->is_write || reply->id < c->barrier) {
         c->read_reply_bytes -= c->read_reply_bytes / 16;
@@ -214,7 +225,7 @@ static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info
     return err;
 }
 
-static void unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n)
+void resp_unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n)
 {
     enum { QUOTED_BYTES_MAX = 128 };
     char text[QUOTED_BYTES_MAX * 2 + 8];
@@ -287,6 +298,15 @@ static bool refuse_transaction(struct gate *g, struct kv_slice name)
     return true;
 }
 
+static enum kv_err dispatch_sentinel(struct gate *g, const struct kv_slice *args, uint32_t n)
+{
+    struct kv_buf *out = &resp_conn(g)->scratch;
+    if (is_http(args[0])) return KV_MALFORMED;
+    kv_buf_clear(out);
+    enum resp_ran ran = sentinel_run(g, args, n, out);
+    return ran == RESP_RAN ? answer(g, out) : ran == RESP_LATER ? KV_OK : KV_BUSY;
+}
+
 /* KV_BUSY: to be tried again; KV_MALFORMED: this is no client of ours. */
 static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_t n)
 {
@@ -301,7 +321,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     if ((c->in_refused_multi || info == NULL) && refuse_transaction(g, args[0])) return answer(g, &c->scratch);
     if (info == NULL && local == NULL) {
         if (is_http(args[0])) return KV_MALFORMED;
-        if (!resp_refuse_unsupported(args[0], &c->scratch)) unknown_command(&c->scratch, args, n);
+        if (!resp_refuse_unsupported(args[0], &c->scratch)) resp_unknown_command(&c->scratch, args, n);
         resp_multi_fail(c);
         return answer(g, &c->scratch);
     }
@@ -320,6 +340,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     }
     c->command = name;
     g->commands++;
+    if (g->services->sends_away && resp_away_refuses(g, op, local, &c->scratch)) return answer(g, &c->scratch);
     if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, local, args + 1, n - 1, &c->scratch))
         return answer(g, &c->scratch);
     if (c->database != 0 || c->keyspace == RESP_KEYSPACE_PENDING || c->in_multi || local != NULL) {
@@ -378,7 +399,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         case RESP_MORE: return KV_OK;
         case RESP_NOTHING: break;
         case RESP_PARSED:
-            err = dispatch_traced(g, p->args, p->count);
+            err = c->is_sentinel ? dispatch_sentinel(g, p->args, p->count) : dispatch_traced(g, p->args, p->count);
             if (err == KV_MALFORMED) *consumed = in.size;
             if (c->lookup.is_open) c->lookup.covered_bytes = in.size - *consumed;
             if (err != KV_OK) {
@@ -430,13 +451,14 @@ static void resp_seal(struct gate *g)
     if (resp_is_tracking(resp_conn(g))) resp_tracking_send(g);
 }
 
-#define RESP_OPS(opens)                                                                                                \
+#define RESP_OPS(opens, ...)                                                                                           \
     {                                                                                                                  \
-        .name = "resp", .ordered = true, .state_bytes = sizeof(struct resp_conn), .open = (opens),                     \
+        .ordered = true, .outlasts_elections = true, .state_bytes = sizeof(struct resp_conn), .open = (opens),         \
         .refusal = "-ERR max number of clients reached\r\n", .feed = resp_feed, .reply = resp_reply,                   \
         .close = resp_close, .is_welcome = gate_resp_is_welcome, .input_ended = resp_input_ended,                      \
         .held_bytes = resp_held_bytes, .trim = resp_trim, .seal = resp_seal,                                           \
-        .read_undeclared = resp_tracking_read_undeclared,                                                              \
+        .read_undeclared = resp_tracking_read_undeclared, __VA_ARGS__                                                  \
     }
-const struct gate_ops gate_resp = RESP_OPS(resp_open);
-const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face);
+const struct gate_ops gate_resp = RESP_OPS(resp_open, .name = "resp", .send_away = resp_send_away);
+const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face, .name = "resp", .send_away = resp_send_away);
+const struct gate_ops gate_sentinel = RESP_OPS(resp_open_sentinel, .name = "sentinel", .drain = sentinel_drain);

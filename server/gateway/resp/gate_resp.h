@@ -15,7 +15,8 @@
  *   gate_resp_error.c    kv_reply errors as Redis errors
  *   gate_resp_local.c    commands about the connection: PING, HELLO, AUTH ..
  *   gate_resp_user.c     who a connection is, and the keyspace that binds it to; ACL
- *   gate_resp_client.c   CLIENT
+ *   gate_resp_client.c   CLIENT; gate_resp_clients.c: its LIST and KILL
+ *   gate_resp_away.c     what a node does that cannot serve
  *   gate_resp_node.c     commands about the node: CONFIG, INFO, TIME, BGSAVE, ROLE, WAIT ..
  *   gate_resp_cluster.c  CLUSTER, READONLY ..; what the cluster face moves, and what it refuses
  *   gate_resp_command.c  COMMAND */
@@ -132,6 +133,7 @@ struct resp_conn { /* gate->state */
     struct resp_blocked *blocked;       /* gate_resp_blocking.h; NULL: no command waits */
     struct resp_subscriber *subscriber; /* gate_resp_pubsub.h; NULL: it has no subscription */
     struct resp_listener *listener;     /* gate_resp_listener.h; NULL: it has not listened to changes */
+    struct sentinel_topics *sentinel_topics; /* gateway/sentinel/events.c; NULL: none */
     uint64_t publish_end;               /* the id behind that of the latest PUBLISH */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
     uint64_t waitaof_end;     /* the id behind that of the latest WAITAOF that was submitted */
@@ -155,6 +157,7 @@ struct resp_conn { /* gate->state */
     bool auth_has_user;                /* the pending login names one */
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
     bool is_face;       /* the cluster face: MOVED instead of proxied */
+    bool is_sentinel;   /* the Sentinel port */
     bool is_readonly;   /* there: reads of level `any` */
     /* AUTH, or HELLO with it, under way: nothing is taken until it is answered. */
     bool auth_pending, auth_is_hello;
@@ -325,6 +328,7 @@ extern const uint32_t resp_command_count;
 const struct resp_command *resp_command_find(struct kv_slice name); /* NULL: none */
 
 bool resp_has_passwords(struct gate *g);
+bool resp_needs_login(struct gate *g); /* before any command but those that log in or leave */
 /* Answers WAITAOF; `followers` is the reply that WAIT would give. */
 void resp_waitaof_answer(struct gate *g, uint64_t id, struct kv_slice followers);
 
@@ -332,6 +336,7 @@ void resp_waitaof_answer(struct gate *g, uint64_t id, struct kv_slice followers)
 bool resp_word(struct kv_slice text, const char *upper);                              /* case-insensitive equality */
 bool resp_integer(struct kv_slice text, int64_t *out, struct kv_buf *out_error);      /* else a Redis error */
 void resp_bad_arity(struct kv_buf *out, const char *command, const char *subcommand); /* upper case; NULL: none */
+void resp_unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n);
 void resp_bad_subcommand(struct kv_buf *out, const char *command, struct kv_slice word);
 bool resp_name_set(char name[RESP_NAME_BYTES], struct kv_slice text);
 #endif

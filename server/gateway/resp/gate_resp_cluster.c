@@ -460,10 +460,6 @@ enum resp_ran resp_run_cluster(struct gate *g, const struct kv_slice *a, uint32_
         [SHARDS] = {"SHARDS", 0},
         [SLOTS] = {"SLOTS", 0},
     };
-    if (g->ops == &gate_resp && g->services->is_standalone) {
-        resp_put_error(out, "%s", no_cluster);
-        return RESP_RAN;
-    }
     unsigned sub = 0;
     while (sub < SUBS && !resp_word(a[0], subs[sub].name)) sub++;
     if (sub == SUBS) {
@@ -472,6 +468,12 @@ enum resp_ran resp_run_cluster(struct gate *g, const struct kv_slice *a, uint32_
     }
     if (n - 1 != subs[sub].arity) {
         resp_bad_arity(out, "CLUSTER", subs[sub].name);
+        return RESP_RAN;
+    }
+    if (g->ops == &gate_resp && g->services->is_standalone) {
+        /* Programs that probe with CLUSTER INFO compare the whole text. */
+        if (g->services->cluster_port == 0 || sub == INFO) resp_put_error(out, "%s", no_cluster);
+        else resp_put_error(out, "%s on this port; cluster clients use port %u", no_cluster, g->services->cluster_port);
         return RESP_RAN;
     }
     switch ((enum sub)sub) {

@@ -137,7 +137,7 @@ static void hello_answer(struct gate *g, struct kv_buf *out)
     struct resp_conn *c = resp_conn(g);
     c->protocol = c->hello_protocol;
     if (c->hello_names) memcpy(c->name, c->hello_name, sizeof c->name);
-    resp_put_map(out, 7);
+    resp_put_map(out, c->is_sentinel ? 6 : 7);
     /* The interface spoken here, which is what clients choose their commands by. */
     resp_put_bulk(out, kv_str("server"));
     resp_put_bulk(out, kv_str("redis"));
@@ -148,9 +148,11 @@ static void hello_answer(struct gate *g, struct kv_buf *out)
     resp_put_bulk(out, kv_str("id"));
     resp_put_integer(out, (int64_t)g->id);
     resp_put_bulk(out, kv_str("mode"));
-    resp_put_bulk(out, kv_str(c->is_face ? "cluster" : "standalone"));
-    resp_put_bulk(out, kv_str("role"));
-    resp_put_bulk(out, kv_str("master"));
+    resp_put_bulk(out, kv_str(c->is_face ? "cluster" : c->is_sentinel ? "sentinel" : "standalone"));
+    if (!c->is_sentinel) {
+        resp_put_bulk(out, kv_str("role"));
+        resp_put_bulk(out, kv_str("master"));
+    }
     resp_put_bulk(out, kv_str("modules"));
     resp_put_array(out, 0);
 }
@@ -247,7 +249,7 @@ enum resp_ran resp_run_hello(struct gate *g, const struct kv_slice *a, uint32_t 
     if (!hello_options(c, a, n, &user, &password, out)) return RESP_RAN;
     c->hello_protocol = (uint8_t)protocol;
     if (user.data != NULL && !is_open_door(g, user)) return auth_begin(g, user, password, true);
-    if (!c->is_authenticated)
+    if (resp_needs_login(g))
         resp_put_error(
             out, "NOAUTH HELLO must be called with the client already authenticated, otherwise the "
                  "HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client "

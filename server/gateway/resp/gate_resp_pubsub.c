@@ -149,6 +149,7 @@ static bool become_subscriber(struct gate *g)
     if (c->subscriber == NULL) return false;
     c->subscriber->gate = g;
     subscriber_init(&c->subscriber->base, g->services->node);
+    c->subscriber->base.hears_own_share = c->is_face;
     c->subscriber->base.may_hear = may_hear;
     c->subscriber->base.deliver = deliver;
     c->subscriber->base.drop = drop;
@@ -279,7 +280,8 @@ static const struct subcommand {
                    {"SHARDNUMSUB", PUBSUB_FORM_COUNTS, PUBSUB_SHARD_CHANNEL, UINT32_MAX}};
 
 static const char *const help[] = {"CHANNELS [<pattern>]",
-                                   "    List the channels that have a subscriber on any node.",
+                                   "    List the channels that have a subscriber: on any node, or on the cluster "
+                                   "port on this one.",
                                    "NUMPAT",
                                    "    Count the distinct patterns.",
                                    "NUMSUB [<channel> ...]",
@@ -308,7 +310,7 @@ static enum resp_ran query(struct gate *g, const struct subcommand *sub, const s
     memcpy(args + 3, words, count * sizeof *args);
     uint32_t arg_count = sub->args_max == UINT32_MAX ? 3 + count : 4;
     enum resp_ran ran = RESP_RAN;
-    if (c->in_exec) pubsub_query_here(g->services->node, args, arg_count, out);
+    if (c->in_exec || c->is_face) pubsub_query_here(g->services->node, args, arg_count, out);
     else ran = submit(g, KV_OP_KVPUBSUB, args, arg_count);
     free(args);
     return ran;

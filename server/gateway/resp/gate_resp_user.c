@@ -72,6 +72,11 @@ bool resp_has_passwords(struct gate *g)
     return s->has_passwords != NULL ? s->has_passwords(s->node) : s->auth_required(s->node);
 }
 
+bool resp_needs_login(struct gate *g)
+{
+    return !resp_conn(g)->is_authenticated && !(resp_conn(g)->is_sentinel && g->services->is_sentinel_open);
+}
+
 bool resp_user_may_select(const struct resp_conn *c, uint32_t keyspace, struct kv_buf *out)
 {
     if (c->bound == 0 || c->bound == keyspace) return true;

@@ -157,25 +157,67 @@ static void with_cluster_port(void *context, struct config *c)
     for (uint32_t i = 0; i < c->node_count; i++) c->nodes[i].resp_cluster = (uint16_t)c->resp_cluster_port;
 }
 
-/* The key's partition moves to a node that the client has already asked. */
-START_TEST(the_cluster_port_misses_no_partition_that_moves)
+/* Returns the node that led the key before. */
+static uint32_t move_leader_of(const char *key)
 {
-    static const char *const commands[] = {"SCAN 0 COUNT 1000", "KEYS *", "FLUSHALL"};
-    start((struct cluster_options){.nodes = 3, .tune = with_cluster_port});
-    ask(1, "SET moved 1");
-    uint32_t old = leader_of("moved");
-    defaults.led_only = true;
-    for (int tries = 0; leader_of("moved") == old || leader_of("moved") == 0; tries++) {
+    uint32_t old = leader_of(key);
+    for (int tries = 0; leader_of(key) == old || leader_of(key) == 0; tries++) {
         ck_assert_int_lt(tries, 200);
-        if (leader_of("moved") == old) cluster_transfer(cluster, old);
+        if (leader_of(key) == old) cluster_transfer(cluster, old);
         run_for(KV_MS(100));
     }
-    const char *reply = ask(old, commands[_i]);
-    ck_assert_msg(strstr(reply, "moved") != NULL || strcmp(reply, OK) == 0, "%s", reply);
+    return old;
+}
+
+static void start_with_cluster_port(void)
+{
+    start((struct cluster_options){.nodes = 3, .tune = with_cluster_port});
+    ask(1, "SET moved 1");
+    defaults.led_only = true;
+}
+
+START_TEST(a_scan_on_the_cluster_port_misses_no_partition_that_moves)
+{
+    start_with_cluster_port();
+    uint32_t old = move_leader_of("moved");
+    ck_assert_ptr_nonnull(strstr(ask(old, "SCAN 0 COUNT 1000"), "moved"));
     ck_assert_str_eq(ask(old, "DBSIZE"), ":0\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(keys_on_every_master_repeats_nothing_after_a_move)
+{
+    uint32_t found = 0;
+    start_with_cluster_port();
+    (void)move_leader_of("moved");
+    for (uint32_t node = 1; node <= 3; node++) {
+        found += strstr(ask(node, "KEYS *"), "moved") != NULL;
+        ck_assert_int_eq(last.err, KV_OK);
+    }
+    ck_assert_uint_eq(found, 1);
+    end();
+}
+END_TEST
+
+/* The client asks one node, the partition moves, and it asks the others. */
+START_TEST(a_round_fails_if_a_partition_moves_during_it)
+{
+    const char *command = _i < 3 ? "KEYS *" : "FLUSHALL";
+    uint32_t first = (uint32_t)_i % 3 + 1, failures = 0;
+    start_with_cluster_port();
     run_for(KV_SECONDS(2));
-    ck_assert_str_eq(ask(old, "KEYS *"), "*0\r\n");
-    ck_assert_str_eq(ask(leader_of("moved"), "DBSIZE"), _i == 2 ? ":0\r\n" : ":1\r\n");
+    ask(first, command);
+    (void)move_leader_of("moved");
+    for (uint32_t node = 1; node <= 3; node++) {
+        if (node == first) continue;
+        failures += strstr(ask(node, command), "slots have just changed their master") != NULL;
+        ck_assert(last.err == KV_OK || last.applied == KV_APPLIED_NO);
+    }
+    ck_assert_uint_gt(failures, 0);
+    run_for(KV_SECONDS(2));
+    ask(leader_of("moved"), "KEYS *");
+    ck_assert_int_eq(last.err, KV_OK);
     end();
 }
 END_TEST
@@ -235,7 +277,9 @@ int main(void)
     tcase_add_test(t, a_node_that_missed_a_flush_notices_it);
     tcase_add_test(t, a_node_with_a_full_queue_does_not_call_a_script_unknown);
     tcase_add_test(t, evals_push_out_only_each_other);
-    tcase_add_loop_test(t, the_cluster_port_misses_no_partition_that_moves, 0, 3);
+    tcase_add_test(t, a_scan_on_the_cluster_port_misses_no_partition_that_moves);
+    tcase_add_test(t, keys_on_every_master_repeats_nothing_after_a_move);
+    tcase_add_loop_test(t, a_round_fails_if_a_partition_moves_during_it, 0, 6);
     tcase_add_test(t, a_scan_goes_on_behind_long_keys_and_deleted_ones);
     suite_add_tcase(suite, t);
     return unit_finish(suite);

@@ -1,0 +1,48 @@
+#include "server/gateway/resp/gate_resp_away.h"
+
+#include "server/gateway/host.h"
+#include "server/request/reach.h"
+
+static bool is_served(struct gate *g)
+{
+    const struct worker *w = resp_worker(g);
+    const struct resp_conn *c = resp_conn(g);
+    return !w->poisoned && (c->is_readonly || reach_serves(w, c->keyspace));
+}
+
+/* After a disk failure the requests under way end at once, and their errors say more than a closed connection. */
+void resp_send_away(struct gate *g)
+{
+    if (is_served(g)) return;
+    g->closing = true;
+    if (resp_worker(g)->poisoned) host_touch(g);
+    else host_drop(g);
+}
+
+static bool needs_cluster(const struct resp_command *local)
+{
+    if (local == NULL || local->run == resp_run_ping || local->run == resp_run_role) return true;
+    return local->row.right == KV_CMD_RIGHT_READ || local->row.right == KV_CMD_RIGHT_WRITE;
+}
+
+bool resp_away_refuses(struct gate *g, enum kv_op op, const struct resp_command *local, struct kv_buf *out)
+{
+    const struct worker *w = resp_worker(g);
+    if (!needs_cluster(local) || is_served(g)) return false;
+    struct kv_reply refusal = {.err = w->poisoned ? KV_POISONED : KV_UNAVAILABLE,
+                               .applied = KV_APPLIED_NO,
+                               .node = w->node_id,
+                               .detail = kv_str(w->poisoned ? REACH_DISK_FAILED : reach_why_not(w))};
+    resp_error_of(g, &refusal, local == NULL && kv_op_writes(op), out);
+    g->closing = true;
+    return true;
+}
+
+bool resp_away_withholds(struct gate *g, const struct kv_reply *failure)
+{
+    const struct worker *w = resp_worker(g);
+    if (w == NULL || failure->applied != KV_APPLIED_MAYBE || !resp_is_outage(failure->err)) return false;
+    if (reach_state(w) == REACH_IN_TOUCH || reach_serves(w, resp_conn(g)->keyspace)) return false;
+    g->closing = true;
+    return true;
+}

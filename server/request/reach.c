@@ -1,0 +1,56 @@
+#include "server/request/reach.h"
+
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
+#include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
+#include "server/core/feature.h"
+#include "server/net/peer.h"
+#include "server/request/state.h"
+
+enum { GRACE_MS_MIN = 1000 }; /* links that were dropped by mistake are back by then */
+
+bool reach_has_majority(const struct worker *w, const struct partition *p)
+{
+    const struct descriptor *d = p == NULL || p->has_ended ? NULL : map_newest_descriptor(p);
+    return d != NULL && owners_verdict(w, d).has_quorum;
+}
+
+bool reach_serves(const struct worker *w, uint32_t keyspace)
+{
+    const struct partition *p;
+    if (keyspaces_is_ap(w, keyspace)) return true;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
+        if (p->keyspace == keyspace && reach_has_majority(w, p)) return true;
+    return false;
+}
+
+void reach_tick(struct worker *w, uint64_t now_ns)
+{
+    struct node_reach *r = &w->routing->reach;
+    if (w->map->is_stale) map_settle(w);
+    if (nodes_are_one(w) || reach_has_majority(w, map_get(w, KV_PARTITION_SYSTEM)) ||
+        reach_serves(w, KV_KEYSPACE_DEFAULT)) {
+        if (r->state == REACH_CUT_OFF) JOURNAL(w->journal, peer, INFO, "in-touch", "action=\"serving Redis clients\"");
+        *r = (struct node_reach){.state = REACH_IN_TOUCH};
+        return;
+    }
+    if (r->lost_ns == 0) *r = (struct node_reach){.state = REACH_OUT_OF_TOUCH, .lost_ns = now_ns};
+    uint64_t grace_ns = w->config->resp_deadline > KV_MS(GRACE_MS_MIN) ? w->config->resp_deadline : KV_MS(GRACE_MS_MIN);
+    if (r->state == REACH_CUT_OFF || now_ns - r->lost_ns < grace_ns) return;
+    r->state = REACH_CUT_OFF;
+    JOURNAL(w->journal, peer, WARN, "cut-off", "action=\"sending Redis clients away\"");
+}
+
+enum reach_state reach_state(const struct worker *w)
+{
+    return w->routing->reach.state;
+}
+
+const char *reach_why_not(const struct worker *w)
+{
+    if (peers_shun(w->peers)) return REACH_SHUNNED;
+    const char *advice = feature_is_known(w) ? NULL : bootstrap_advice(w);
+    return advice != NULL ? advice : "no contact with a majority of the cluster; ask another node";
+}

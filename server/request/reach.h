@@ -1,0 +1,29 @@
+#ifndef SERVER_REQUEST_REACH_H
+#define SERVER_REQUEST_REACH_H
+#include "server/core/node.h"
+
+/* Whether this node can serve CP keyspaces at all, judged by its links. It decides who waits and who is sent to another
+ * node, never what is read or written.
+ *
+ *   in touch --no majority of partition 0, nor of any partition of `default`--> out of touch --resp.deadline--> cut off
+ *
+ * Any such majority puts it back in touch. A node starts out of touch. */
+struct partition;
+
+#define REACH_SHUNNED                                                                                                  \
+    "the other nodes refuse this one, as if it had been removed; next: kvctl node list, asking another node"
+#define REACH_DISK_FAILED "this node's disk failed; ask another node"
+
+enum reach_state { REACH_OUT_OF_TOUCH, REACH_CUT_OFF, REACH_IN_TOUCH };
+struct node_reach { /* routing.reach */
+    enum reach_state state;
+    uint64_t lost_ns; /* since when it is not in touch; 0: it is, or it has not looked yet */
+};
+
+void reach_tick(struct worker *w, uint64_t now_ns);
+enum reach_state reach_state(const struct worker *w); /* as of the last tick */
+bool reach_has_majority(const struct worker *w, const struct partition *p);
+/* It is an AP keyspace, or this node reaches a majority of one of its partitions. */
+bool reach_serves(const struct worker *w, uint32_t keyspace);
+const char *reach_why_not(const struct worker *w); /* for the error of a node that is not in touch */
+#endif

@@ -1,0 +1,144 @@
+/* What Redis clients see of one failure: elections, a paused leader, resent scripts, and the master that Sentinel
+ * names. */
+#include "server/gateway/sentinel/sentinel_impl.h"
+#include "tests/unit/sim/redis_clients.h"
+
+static void begin(void (*tune)(void *context, struct config *c))
+{
+    start((struct cluster_options){.nodes = 3, .seed = 1, .tune = tune});
+    cluster_coordinate(cluster, false);
+    clients_begin();
+}
+
+static void impatient(void *context, struct config *c)
+{
+    (void)context;
+    c->resp_deadline = KV_MS(400); /* long enough to notice the failure, but not to elect */
+}
+
+START_TEST(a_command_waits_out_an_election)
+{
+    begin(impatient);
+    uint32_t leader = leader_of("a"), follower = leader % 3 + 1;
+    struct client *writer = connect_to(follower), *reader = connect_to(follower);
+    sim_host_pause(cluster_host(cluster, leader), KV_SECONDS(5));
+    run_ms((uint64_t)_i * 150); /* before the follower notices, and after */
+    say(writer, "INCR a\n");
+    say(reader, "STRLEN {a}b\n");
+    expect(writer, ":1\r\n");
+    expect(reader, ":0\r\n");
+    end();
+}
+END_TEST
+
+static void hold_links(uint32_t node, bool holds)
+{
+    for (uint32_t other = 1; other <= 3; other++) {
+        struct sim_host *a = cluster_host(cluster, node), *b = cluster_host(cluster, other);
+        if (other == node) continue;
+        (holds ? sim_link_block : sim_link_open)(sim, a, b);
+        (holds ? sim_link_block : sim_link_open)(sim, b, a);
+    }
+}
+
+/* The first writes enter its log and are overwritten there. The last comes at any time around its return. */
+START_TEST(a_deposed_leader_routes_its_clients_writes_again)
+{
+    bool pauses = _i % 2 == 0;
+    begin(NULL);
+    uint32_t leader = leader_of("a");
+    struct client *c = connect_to(leader);
+    hold_links(leader, true);
+    say(c, "RPUSH a 1\nRPUSH a 2\n");
+    run_ms(5);
+    if (pauses) sim_host_pause(cluster_host(cluster, leader), KV_SECONDS(4));
+    run_ms(pauses ? 3995 : 1000);
+    hold_links(leader, false);
+    run_ms((uint64_t)_i / 2 * 10);
+    size_t replied = c->in.size;
+    say(c, "RPUSH a 3\n");
+    expect(c, &":1\r\n:2\r\n:3\r\n"[replied]);
+    ck_assert_str_eq(ask(leader, "LRANGE a 0 -1"), "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
+    end();
+}
+END_TEST
+
+/* The reply is lost after the script has committed. */
+START_TEST(a_resent_script_publishes_once)
+{
+    bool is_large = _i == 1;
+    begin(NULL);
+    uint32_t leader = leader_of("a"), gateway = leader % 3 + 1;
+    struct sim_host *from = cluster_host(cluster, leader), *to = cluster_host(cluster, gateway);
+    struct client *c = connect_to(gateway), *subscriber = connect_to(gateway);
+    char script[160];
+    (void)snprintf(script, sizeof script,
+                   "EVAL \"redis.call('publish','news',('x'):rep(%d)) return redis.call('incr',KEYS[1])\" 1 a\n",
+                   is_large ? 100000 : 1);
+    say(subscriber, "SUBSCRIBE news\n");
+    RUN_UNTIL(has(subscriber, ":1\r\n"))
+    say(c, script); /* the leader learns the source */
+    expect(c, ":1\r\n");
+    run_ms(100);
+    kv_buf_clear(&subscriber->in);
+    sim_link_block(sim, from, to);
+    say(c, script);
+    run_ms(50);
+    (void)sim_cut_connections(sim, from, to);
+    sim_link_open(sim, from, to);
+    expect(c, ":2\r\n");
+    run_ms(500);
+    if (is_large) ck_assert(!subscriber->is_open);
+    else expect(subscriber, "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n");
+    end();
+}
+END_TEST
+
+/* 0: those nodes do not name the same. */
+static uint32_t common_master(uint32_t absent)
+{
+    uint32_t master = 0;
+    for (uint32_t node = 1; node <= 3; node++) {
+        if (node == absent) continue;
+        const struct sentinel_master *m = &cluster_worker(cluster, node)->sentinel->master;
+        if (!m->vouches || (master != 0 && m->node != master)) return 0;
+        master = m->node;
+    }
+    return master;
+}
+
+START_TEST(the_master_changes_only_when_it_fails)
+{
+    enum { KILL, PAUSE, CUT, KINDS };
+    begin(NULL);
+    for (uint32_t round = 0; round < 3 * KINDS; round++) {
+        RUN_UNTIL(common_master(0) != 0)
+        uint32_t before = common_master(0), victim = (before + round / KINDS + 2) % 3 + 1, kind = round % KINDS;
+        for (uint32_t node = 1; node <= 3; node++) cluster_worker(cluster, node)->sentinel->subscriber_count = 1;
+        if (kind == KILL) cluster_crash(cluster, victim, SIM_KILL);
+        else if (kind == PAUSE) sim_host_pause(cluster_host(cluster, victim), KV_SECONDS(1));
+        else hold_links(victim, true);
+        run_ms(990);
+        uint32_t after = common_master(victim);
+        ck_assert(after != 0 && after != victim && (after == before || victim == before));
+        if (kind == KILL) ck_assert(cluster_start(cluster, victim));
+        hold_links(victim, false);
+        run_ms(3000);
+        ck_assert_uint_eq(common_master(0), after);
+    }
+    end();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("failover");
+    TCase *t = tcase_create("failover");
+    tcase_set_timeout(t, 60);
+    tcase_add_loop_test(t, a_command_waits_out_an_election, 0, 4);
+    tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
+    tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
+    tcase_add_test(t, the_master_changes_only_when_it_fails);
+    suite_add_tcase(suite, t);
+    return unit_finish(suite);
+}
