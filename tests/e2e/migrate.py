@@ -207,10 +207,10 @@ APPLIED = f"""
     XNACK $x g FAIL IDS 1 4 RETRYCOUNT 7; ?XTRIM $x MAXLEN 2 DELREF; ?XTRIM $x MAXLEN 2 ACKED; ?XTRIM $x MINID 3 ACKED
     ?XADD $x DELREF MINID 5 7 f v; ?XADD $x ACKED MAXLEN 5 7 f v; ?XADD $x IDMP p i * f v
     FUNCTION FLUSH"""
-UNSUPPORTED = f"""
+UNSUPPORTED = """
     SWAPDB 4 5
     ARSET $n 0 a, ARMSET $n 1 b 2 c, ARDEL $n 0, ARDELRANGE $n 1 1, ARSEEK $n 5, ARINSERT $n d
-    ARRING $n 3 a, RENAME $n $s; VADD $n VALUES 1 1 e, VSETATTR $n e {{}}, VREM $n e
+    ARRING $n 3 a, RENAME $n $s; VADD $n VALUES 1 1 e, VSETATTR $n e {}, VREM $n e
     ?ZUNIONSTORE $n 1 $z AGGREGATE COUNT; ?GEOSEARCHSTORE $n $g BYPOLYGON 3 0 0 3 0 1 3"""
 # Other scenarios have these, or the test has them outside the samples.
 ELSEWHERE = {"flushall", "flushdb", "restore", "restore-asking", "migrate", "cluster|flushslot", "trimslots",

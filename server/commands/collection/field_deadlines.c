@@ -152,6 +152,7 @@ uint64_t fields_count_due(struct collection *c)
     struct element_cursor cursor;
     uint64_t count = 0;
     if (!fields_may_be_due(c)) return 0;
+    if (c->head.last_ms <= clock_of(c) && c->head.timed_count < c->head.count) return c->head.timed_count;
     open_between(&cursor, c, 0, later(clock_of(c), c->x->wall_ms), false, 0);
     for (struct element e; element_next(&cursor, &e) && field_is_due(c, deadline_of(e));) count++;
     return count < c->head.count ? count : c->head.count;

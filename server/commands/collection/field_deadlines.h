@@ -34,7 +34,7 @@ static inline bool field_is_hidden(struct collection *c, struct kv_slice name)
     return fields_have_deadlines(c) && fields_may_be_due(c) && field_is_due(c, field_deadline_get(c, name));
 }
 
-uint64_t fields_count_due(struct collection *c); /* reads one row for each */
+uint64_t fields_count_due(struct collection *c); /* reads one row for each, unless all that have a deadline are */
 /* Removes the earliest due fields, at most `count_max`. Returns how many. */
 uint64_t fields_remove_due(struct collection *c, uint64_t count_max);
 

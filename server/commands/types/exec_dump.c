@@ -4,10 +4,10 @@
  * (3) Teaching the reader another encoding changes what an entry does, so it needs a new feature level here. */
 #include "client/base/endian.h"
 #include "server/commands/collection/collection_args.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/list.h"
 #include "server/commands/collection/stream_group.h"
 #include "server/commands/collection/zset.h"
-#include "server/commands/types/hash_field.h"
 #include "server/commands/types/string_access.h"
 #include "server/rdb/reader.h"
 #include "server/rdb/writer.h"

@@ -260,6 +260,11 @@ START_TEST(removing_due_fields_reads_only_those_and_is_never_refused)
         ck_assert_int_eq(number(run("KVEXPIRE h")), 0);
     }
     ck_assert_int_eq(number(run("HLEN h")), 200);
+    server_limits = server_limits_default;
+    run("HSET h lasting 1");
+    subject.clock_ms += 99;
+    server_limits.command_rows = server_limits_least.command_rows;
+    ck_assert_int_eq(number(run("HLEN h")), 1);
     end();
 }
 END_TEST
@@ -356,6 +361,26 @@ START_TEST(a_field_that_was_seen_due_stays_gone)
 }
 END_TEST
 
+START_TEST(the_clock_of_another_partition_hides_no_field)
+{
+    start_partitioned();
+    uint32_t ahead = leader_of("z");
+    for (uint32_t tries = 0; leader_of("a") == ahead && tries < 8; tries++) {
+        cluster_transfer(cluster, ahead);
+        run_ms(1000);
+        ahead = leader_of("z");
+    }
+    ck_assert_uint_ne(leader_of("a"), ahead);
+    ck_assert_str_eq(ask(1, "HSET a other v"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "HSETEX a PX 2000 FIELDS 1 f v"), ":1\r\n");
+    sim_host_wall_jump(cluster_host(cluster, ahead), (int64_t)KV_MS(300));
+    run_ms(1800);
+    ck_assert_int_eq(number(ask_txn(1, "HEXISTS a f;DEL z")), 1);
+    ck_assert_str_eq(ask(1, "HEXISTS a f"), ":1\r\n");
+    finish();
+}
+END_TEST
+
 START_TEST(reads_and_transactions_end_while_fields_keep_expiring)
 {
     start_partitioned();
@@ -375,4 +400,5 @@ END_TEST
 UNIT_MAIN("field deadlines", commands_see_the_fields_of_the_reference, a_small_hash_stays_one_row_and_sheds_its_trailer,
           sampling_sorting_and_keepttl_pass_over_due_fields, removing_due_fields_reads_only_those_and_is_never_refused,
           a_copy_hides_due_fields_from_an_earlier_clock, due_fields_are_removed_unasked_and_the_last_takes_the_key,
-          a_field_that_was_seen_due_stays_gone, reads_and_transactions_end_while_fields_keep_expiring)
+          a_field_that_was_seen_due_stays_gone, the_clock_of_another_partition_hides_no_field,
+          reads_and_transactions_end_while_fields_keep_expiring)

@@ -408,6 +408,26 @@ START_TEST(a_malformed_pack_is_refused_and_can_be_deleted)
 }
 END_TEST
 
+START_TEST(a_pack_with_malformed_deadlines_is_refused)
+{
+    /* Each has the items a and c. The first is sound; the trailer's earliest deadline is 5. */
+    const struct kv_slice starts[] = {
+        kv_slice("\1\1\0\5", 4), kv_slice("\0\1\0\5", 4),   kv_slice("\1\0", 2),         kv_slice("\1\1\2\5", 4),
+        kv_slice("\1\1\0\6", 4), kv_slice("\1\x40\0\5", 4), kv_slice("\1\2\1\5\1\5", 6), kv_slice("\1\2\0\5\1\0", 6)};
+    for (size_t i = 0; i < sizeof starts / sizeof starts[0]; i++) {
+        uint8_t bytes[16 + VALUE_TRAILER_BYTES];
+        struct pack p;
+        union collection_head words;
+        memcpy(bytes, starts[i].data, starts[i].size);
+        memcpy(bytes + starts[i].size, "\1a\1b\1c\1d", 8);
+        value_trailer_write((struct value_trailer){.first_ms = 5}, bytes + starts[i].size + 8);
+        struct value head = {.type = VALUE_HASH, .flags = COLLECTION_FLAG_PACKED | VALUE_FLAG_FIELD_DEADLINES};
+        head.payload = kv_slice(bytes, starts[i].size + 8 + VALUE_TRAILER_BYTES);
+        ck_assert_int_eq(pack_open(&head, &p, &words), i == 0);
+    }
+}
+END_TEST
+
 START_TEST(a_restore_takes_no_packed_head)
 {
     struct kv_buf records = {0};
@@ -438,6 +458,7 @@ int main(void)
     tcase_add_test(tests, a_long_stream_gets_the_replies_of_plain_rows);
     tcase_add_test(tests, small_entries_share_rows_also_after_a_restore);
     tcase_add_test(tests, a_malformed_pack_is_refused_and_can_be_deleted);
+    tcase_add_test(tests, a_pack_with_malformed_deadlines_is_refused);
     tcase_add_test(tests, a_restore_takes_no_packed_head);
     suite_add_tcase(suite, tests);
     return unit_finish(suite);

@@ -2,8 +2,8 @@
 
 #include "client/base/endian.h"
 #include "server/commands/collection/collection_args.h"
+#include "server/commands/hash/hash_field.h"
 #include "server/commands/types/float80.h"
-#include "server/commands/types/hash_field.h"
 
 /* Hashes: members whose payload is a sequence number and the field's value. */
 

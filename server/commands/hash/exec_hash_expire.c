@@ -1,7 +1,7 @@
 /* The commands for deadlines of hash fields. Their replies, and the order of their checks, are Valkey 9.1's. */
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/events.h"
-#include "server/commands/types/hash_field.h"
+#include "server/commands/hash/hash_field.h"
 
 enum { REPLY_MISSING = -2, REPLY_NO_DEADLINE = -1, REPLY_UNMET = 0, REPLY_DONE = 1, REPLY_EXPIRED = 2 };
 enum { DEADLINE_PASSED = 1 }; /* stands for any that has, since 0 means none */
