@@ -21,6 +21,8 @@ struct health_leaders health_leaders(const struct worker *w)
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
         if (k == NULL || k->mode == KV_MODE_AP || k->id == KV_KEYSPACE_SYSTEM) continue;
+        if (map_is_silent(p) && k->id != KV_KEYSPACE_DEFAULT)
+            continue; /* a lost keyspace keeps no node from starting */
         l.partitions++;
         if (map_is_led(w, p)) continue;
         l.leaderless++;

@@ -11,13 +11,14 @@
 
 /* The answer to KVMAP. */
 
-/* All partitions this node knows: its own, and those that others told of. */
+/* All partitions this node knows: its own, and those that their leaders told of. */
 static struct kv_partition_info *partitions_tell(struct worker *w, uint32_t *count)
 {
     const struct partition *at;
     struct kv_partition_info *out = calloc(w->map->range_count + 1, sizeof *out);
     *count = 0;
     for (uint32_t i = 0; out != NULL && (at = map_at(w, i)) != NULL; i++) {
+        if (map_is_silent(at)) continue;
         const struct descriptor *d = map_descriptor(at);
         struct kv_partition_info *p = &out[(*count)++];
         *p = (struct kv_partition_info){.id = d->id,

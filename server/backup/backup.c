@@ -141,7 +141,7 @@ static void copies_list(const struct worker *w, struct kv_json *j)
     kv_json_object(j, "copies");
     for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);) {
         const struct group *g = v;
-        if (g->dead || g->is_gone || g->installing || g->rowless || g->snapshots->evicting) continue;
+        if (g->dead || g->state == REPLICA_REMOVED || g->installing || g->rowless || g->snapshots->evicting) continue;
         char digits[21];
         kv_json_name(j, kv_slice(digits, kv_format_i64(g->id, digits)));
         kv_json_u64(j, NULL, g->applied);

@@ -139,6 +139,16 @@ const struct descriptor *map_newest_descriptor(const struct partition *p)
     return p->told != NULL && is_newer(p->told, d) ? p->told : d;
 }
 
+static bool is_from_row(const struct partition *p)
+{
+    return p->is_from_row && p->told != NULL && map_newest_descriptor(p) == p->told;
+}
+
+bool map_is_silent(const struct partition *p)
+{
+    return is_from_row(p) && p->replica == NULL && p->leader == 0;
+}
+
 typedef const struct descriptor *describe_fn(const struct partition *p);
 
 /* What begins last before a key holds it, unless a later and wider partition has absorbed it. */
@@ -165,6 +175,7 @@ static bool has_later_owners(const struct worker *w, struct kv_range range, uint
     do {
         const struct partition *owner = find(w, range.from, describe);
         if (owner == NULL || describe(owner)->range_epoch <= range_epoch) return false;
+        if (describe == map_newest_descriptor && is_from_row(owner)) return false;
         range.from = kv_key_slice(&describe(owner)->to);
     } while (range.from.size != 0 && kv_range_has(range, range.from));
     return true;
@@ -320,39 +331,18 @@ bool map_has_ended(const struct worker *w, uint32_t id)
     return store_group_get(w->store, id, &sg) && sg.absorbed != 0;
 }
 
-static bool covers(const struct worker *w, const struct kv_keyspace *k, bool needs_current)
+bool map_is_whole(const struct worker *w, const struct kv_keyspace *k)
 {
-    describe_fn *describe = needs_current ? map_newest_descriptor : map_descriptor;
     struct kv_key at, end;
     kv_key_start(k->kind, k->id, &at);
     kv_key_end(k->kind, k->id, &end);
     while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
-        const struct partition *p = find(w, kv_key_slice(&at), describe);
-        if (p == NULL || (needs_current && p->vouched_ns <= w->map->doubted_ns)) return false;
-        if (describe(p)->to.size == 0) return true;
-        at = describe(p)->to;
+        const struct partition *p = map_find(w, kv_key_slice(&at));
+        if (p == NULL) return false;
+        if (map_descriptor(p)->to.size == 0) return true;
+        at = map_descriptor(p)->to;
     }
     return true;
-}
-
-bool map_is_whole(const struct worker *w, const struct kv_keyspace *k)
-{
-    return covers(w, k, false);
-}
-
-bool map_is_current(const struct worker *w, const struct kv_keyspace *k)
-{
-    return covers(w, k, true);
-}
-
-const struct kv_keyspace *map_first_doubtful(const struct worker *w, bool excuses_ap)
-{
-    uint32_t count;
-    uint64_t directory;
-    const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
-    for (uint32_t i = 0; i < count; i++)
-        if (!covers(w, &all[i], !excuses_ap || all[i].mode != KV_MODE_AP)) return &all[i];
-    return NULL;
 }
 
 struct partition *map_ending(const struct worker *w, struct kv_slice encoded)
@@ -380,6 +370,7 @@ static void forget_told(struct partition *p)
 {
     free(p->told);
     p->told = NULL;
+    p->is_from_row = false;
 }
 
 void map_add_replica(struct worker *w, struct replica *replica)
@@ -417,6 +408,30 @@ void map_remove_replica(struct worker *w, struct partition *p)
 
 /* ---- learning ---- */
 
+/* True: `d` has replaced what was told. */
+static bool learn(struct worker *w, struct partition *p, const struct descriptor *d, bool replaces_equal)
+{
+    /* Removed, perhaps while it was cut off. A voter would ask its fellows, and hear it from them; a learner, a quiet one and one that has
+     * applied its own removal never ask. */
+    if (p->replica != NULL && !is_newer(p->replica->descriptor, d)) p->replica->ops->described(p->replica, d);
+    /* Who has a replica knows by itself, or will; unless that goes before it knew. */
+    if ((!is_newer(d, p->told) && !replaces_equal) || (p->replica != NULL && !is_newer(d, p->replica->descriptor)))
+        return false;
+    struct descriptor *copy = p->told == NULL ? malloc(sizeof *copy) : p->told;
+    if (copy == NULL) return false;
+    *copy = *d;
+    copy->list = kv_slice(NULL, 0); /* borrowed, and of no use to who only looks keys up */
+    p->told = copy;
+    p->has_ended = false;
+    map_changed(w);
+    return true;
+}
+
+static void note_alive(struct partition *p, const struct descriptor *d)
+{
+    if (p->told == NULL || !is_newer(p->told, d)) p->is_from_row = false;
+}
+
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term)
 {
     struct partition *p = map_make(w, d->id);
@@ -426,62 +441,22 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
         p->leader = leader;
         p->announced_ns = env_now_ns(w->env);
     }
-    /* Removed, perhaps while it was cut off. A voter would ask its fellows, and hear it from them; a learner, a quiet one and one that has
-     * applied its own removal never ask. */
-    if (p->replica != NULL && !is_newer(p->replica->descriptor, d)) p->replica->ops->described(p->replica, d);
-    /* Who has a replica knows by itself, or will; unless that goes before it knew. */
-    if ((!is_newer(d, p->told) && !is_frozen_otherwise(p, d, term)) ||
-        (p->replica != NULL && !is_newer(d, p->replica->descriptor)))
-        return;
-    struct descriptor *copy = p->told == NULL ? malloc(sizeof *copy) : p->told;
-    if (copy == NULL) return;
-    *copy = *d;
-    copy->list = kv_slice(NULL, 0); /* borrowed, and of no use to who only looks keys up */
-    p->told = copy;
-    p->has_ended = false;
-    map_changed(w);
+    note_alive(p, d);
+    (void)learn(w, p, d, is_frozen_otherwise(p, d, term));
 }
 
-void map_vouch(struct worker *w, uint32_t id)
+void map_learn_leaderless(struct worker *w, const struct descriptor *d, uint32_t sender)
 {
-    struct partition *p = map_get(w, id);
-    if (p != NULL) p->vouched_ns = worker_event_now_ns(w);
-}
-
-enum { ABSENT_S = 5 }; /* longer than an election */
-
-/* Leaders announce when a link comes up, which is a moment before partition 0's is found. Those announcements count. */
-void map_note_absence(struct worker *w, uint64_t now_ns)
-{
-    struct shard_map *map = w->map;
-    const struct partition *system = map_get(w, KV_PARTITION_SYSTEM);
-    if (now_ns > map->present_ns + KV_SECONDS(ABSENT_S) && now_ns > map->doubted_ns + KV_SECONDS(ABSENT_S))
-        map->doubted_ns = now_ns - KV_SECONDS(ABSENT_S);
-    if (system != NULL && map_is_led(w, system)) map->present_ns = now_ns;
-}
-
-/* After a pause, old announcements wait in sockets. So the doubt lasts until the loop has run for some election
- * timeouts. */
-void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns)
-{
-    struct shard_map *map = w->map;
-    assert(length_ns <= now_ns);
-    if (length_ns > KV_SECONDS(ABSENT_S)) {
-        w->resumed_ns = now_ns;
-        map->doubted_ns = now_ns + 5 * w->config->raft_election;
-    } else if (map->doubted_ns > now_ns - length_ns) {
-        map->doubted_ns += length_ns;
-    }
-}
-
-uint64_t map_resumed_ns(const struct worker *w, uint64_t now_ns)
-{
-    return w->tick_ns != 0 && now_ns > w->tick_ns + KV_SECONDS(ABSENT_S) ? now_ns : w->resumed_ns;
+    struct partition *p = map_make(w, d->id);
+    if (p == NULL || p->has_ended || keyspaces_is_gone(w, d->keyspace)) return;
+    if (p->leader == sender) p->leader = 0;
+    if (learn(w, p, d, false)) p->is_from_row = true;
 }
 
 void map_recall(struct worker *w, const struct descriptor *d)
 {
     struct partition *p = map_make(w, d->id);
+    if (p != NULL) note_alive(p, d);
     if (p == NULL || p->replica != NULL || p->has_ended || !is_newer(d, p->told)) return;
     if (p->told == NULL) p->told = malloc(sizeof *p->told);
     if (p->told == NULL) return;

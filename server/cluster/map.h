@@ -5,8 +5,9 @@
 /* The shard map of this node: every partition it knows, those that it holds a replica of and those that others told of.
  * About its own the replica is the authority (R12); about the others their leaders are, who tell all nodes of each new
  * descriptor and each change of leader, and anew when a link comes up and every few seconds. Of two descriptors of one partition the higher epoch
- * pair wins; a key is looked up where the range epoch is highest. Nothing of it is durable, and no answer depends on
- * it: a request that it sends astray is refused there and routed again. */
+ * pair wins; a key is looked up where the range epoch is highest. Nothing of it is durable. Every descriptor in it
+ * is committed, but may be outdated: a request that it sends astray is refused there and routed again. So the map never
+ * proves that a node holds no replica; ownership.h does. */
 
 /* A partition's writes are taken in the order they came, also those that have to wait or be sent again (request_route.c). */
 struct line {
@@ -73,7 +74,7 @@ struct partition { /* what each request looks at comes first, in one line of the
     uint32_t leader;          /* likewise: its node; 0: unknown */
     uint64_t term;            /* of that leader */
     uint64_t announced_ns;    /* when it last told */
-    uint64_t vouched_ns;      /* when a confirmed leader last announced it; 0: never */
+    bool is_from_row;         /* `told` is: no replica has shown since that the partition is still there */
     bool has_ended;           /* what was told of it was overtaken by who holds all of its keys since: a merge */
     struct load_report *load; /* as its leader told who leads partition 0; NULL: never. Owned */
     struct load_crossings crossings;
@@ -89,8 +90,6 @@ struct shard_map { /* worker.map */
     struct partition *slot_partitions[KV_SLOTS + 1]; /* [0]: NULL, none known; a partition has a slot at least */
     struct partition **ranges;                       /* all whose ranges are known, by their start */
     uint32_t range_count;
-    uint64_t present_ns; /* when partition 0 last had a leader that this node could reach */
-    uint64_t doubted_ns; /* announcements read until then may be outdated; just after a pause, a future time */
     bool is_stale; /* the above is to be made anew */
     bool has_fences; /* line.is_fenced of any partition */
 };
@@ -103,13 +102,10 @@ bool map_has_ended(const struct worker *w, uint32_t id);        /* by a merge, a
 struct partition *map_find(const struct worker *w, struct kv_slice encoded);
 /* Unlike map_find(), these count what leaders have announced and replicas here have yet to apply. */
 const struct descriptor *map_newest_owner(const struct worker *w, struct kv_slice encoded);     /* NULL: not known */
-bool map_has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch); /* of all its keys */
+/* Of all its keys. An owner that only a row tells of does not count: it may have lost its replicas. */
+bool map_has_later_owners(const struct worker *w, struct kv_range range, uint32_t range_epoch);
 /* Every key that the keyspace can have is in a known partition. */
 bool map_is_whole(const struct worker *w, const struct kv_keyspace *k);
-/* Likewise, and a leader has announced each since this node started, or was last paused or away from partition 0 for
- * some seconds. Until then the map may lack members that came meanwhile. */
-bool map_is_current(const struct worker *w, const struct kv_keyspace *k);
-const struct kv_keyspace *map_first_doubtful(const struct worker *w, bool excuses_ap); /* NULL: all are current */
 /* The one that holds what lies just before the key, if it ends there; NULL: not known, or it goes on. */
 struct partition *map_ending(const struct worker *w, struct kv_slice encoded);
 /* In order of their ranges, overlaps and all; NULL at the end. */
@@ -121,6 +117,7 @@ static inline struct partition *map_slot(const struct worker *w, uint32_t slot) 
 }
 const struct descriptor *map_descriptor(const struct partition *p); /* NULL: not known */
 uint32_t map_leader(const struct partition *p);                     /* its node; 0: unknown */
+bool map_is_silent(const struct partition *p); /* only a row tells of it: neither a replica here nor a leader */
 /* A replica here may have changes yet to apply that its leader has announced, and a new one begins as old as its
  * snapshot. So whatever decides by a partition's members asks this. */
 const struct descriptor *map_newest_descriptor(const struct partition *p);
@@ -133,7 +130,7 @@ uint32_t map_nearest(const struct worker *w, const struct partition *p);
 /* Neither a replica here nor a link to a node that has one, or a replica without contact: others may know better. */
 bool map_is_out_of_touch(const struct worker *w, const struct partition *p, uint64_t now_ns);
 bool map_is_led(const struct worker *w, const struct partition *p); /* by a node that this one can reach */
-/* Nobody announces that a leader has stepped down, so a node without a replica can only tell by its silence. */
+/* The announcement that a leader has stepped down is not repeated, so a node without a replica also goes by silence. */
 bool map_is_led_lately(const struct worker *w, const struct partition *p);
 
 void map_add_replica(struct worker *w, struct replica *replica);    /* a replica begins here */
@@ -143,11 +140,9 @@ bool map_is_sound(const struct worker *w);                /* partitions say what
 void map_settle(struct worker *w);
 
 void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
-void map_vouch(struct worker *w, uint32_t id);            /* its leader has announced it just now, and is confirmed */
-void map_note_absence(struct worker *w, uint64_t now_ns); /* every tick */
-void map_note_stall(struct worker *w, uint64_t length_ns, uint64_t now_ns); /* the loop stood still until now */
-/* When the loop last went on after a long pause; 0: never. Sockets may be read before a tick has noted the pause. */
-uint64_t map_resumed_ns(const struct worker *w, uint64_t now_ns);
+/* A committed descriptor from a row of partition 0, or from a leader that has stepped down. `sender` does not lead the
+ * partition; 0: this node. */
+void map_learn_leaderless(struct worker *w, const struct descriptor *d, uint32_t sender);
 /* A descriptor that no leader has announced: it only serves to look keys up, where nothing newer is known. */
 void map_recall(struct worker *w, const struct descriptor *d);
 void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader); /* from a refusal; 0: nothing */

@@ -337,12 +337,12 @@ static enum kv_err rows_read(struct worker *w, struct membership *into)
     return err;
 }
 
-uint32_t nodes_replaced_by(struct worker *w, struct kv_slice token_hash)
+uint32_t nodes_replaced_by(struct worker *w, struct kv_slice token_hash, bool *is_guarded)
 {
     char row[EXEC_TOKEN_ROW_BYTES + 1];
     struct value v;
     if (token_hash.size != EXEC_TOKEN_HASH_BYTES || map_replica(w, KV_PARTITION_SYSTEM) == NULL) return 0;
-    return row_read(w, exec_token_row(token_hash, row), &v) == KV_OK ? exec_token_replaces(v.payload) : 0;
+    return row_read(w, exec_token_row(token_hash, row), &v) == KV_OK ? exec_token_replaces(v.payload, is_guarded) : 0;
 }
 
 enum kv_err nodes_load(struct worker *w)

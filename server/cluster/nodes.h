@@ -42,7 +42,7 @@ enum kv_err nodes_load(struct worker *w);                   /* rows of partition
 void nodes_told(struct worker *w, struct kv_slice encoded); /* by another node */
 
 /* The node that the unused token with this hash would replace, by the local replica of partition 0; 0: none. */
-uint32_t nodes_replaced_by(struct worker *w, struct kv_slice token_hash);
+uint32_t nodes_replaced_by(struct worker *w, struct kv_slice token_hash, bool *is_guarded);
 
 /* How many replicas of partitions that this node knows of are on that node. */
 uint32_t nodes_replicas(const struct worker *w, uint32_t id);

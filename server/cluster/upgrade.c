@@ -131,7 +131,7 @@ bool upgrade_is_awaited(const struct worker *w, uint32_t node)
 /* Why that node prevents finalizing; NULL: it does not. */
 static const char *obstacle(const struct worker *w, uint32_t node)
 {
-    if (!peer_is_heard(w->peers, node)) return "is unreachable; next: start it, or kvctl node remove";
+    if (!peer_is_heard(w->peers, node)) return "is unreachable; next: start it, or kvctl node replace";
     if (upgrade_is_awaited(w, node)) return "runs an older kvd; next: upgrade it";
     return NULL;
 }

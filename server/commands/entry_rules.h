@@ -52,6 +52,7 @@ enum entry_rule {
     ENTRY_RECORDED_MESSAGES = 5,    /* the dedup record of a script holds what it has published */
     ENTRY_USER_ATTRIBUTES = 5,      /* a user has a starting keyspace of its own, and may have two passwords */
     ENTRY_DROPPED_RIGHTS = 5,       /* the grants on a keyspace end with it */
+    ENTRY_OWNER_ROWS = 5,           /* partition 0 lists the nodes that may hold each partition */
     ENTRY_KEY_OWNERS = 5,           /* each user has its own idempotency keys */
     ENTRY_VALKEY_REPLIES = 5,       /* options, errors and the spelling of scores follow Valkey 9.1, not Redis 7.0 */
     ENTRY_GROUP_PROGRESS = 5,       /* a group's count of entries read survives trims; consumers have an active time */

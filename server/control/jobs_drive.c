@@ -8,9 +8,11 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/cluster/ownership.h"
 #include "server/commands/collection/element_key.h"
 #include "server/control/coordinator.h"
 #include "server/control/jobs_impl.h"
+#include "server/control/removal.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
@@ -52,11 +54,11 @@ static bool stops_waiting(const struct jobs *jobs, const struct run *run, const 
     return has_led_for(jobs, now_ns, UNHEARD_S) && !(is_awaited && may_have_begun(run));
 }
 
-/* Leaders told of partitions that have every key of it between them: one that is not among these has none. */
+/* Rows and announced partitions have every key of it between them: one that is not among these has none. */
 static bool others_have_all(const struct worker *w, uint32_t keyspace)
 {
     const struct kv_keyspace *k = keyspaces_find(w, keyspace);
-    return k != NULL && map_is_current(w, k);
+    return k != NULL && ownership_covers(w, k) && map_is_whole(w, k);
 }
 
 /* Its partition does not exist any more, or never did as far as anybody says. True: the job has ended, or waits to know. */
@@ -486,12 +488,6 @@ static bool is_zoned(const struct worker *w, const struct descriptor *d)
     return k != NULL && k->zone_count > 0;
 }
 
-static void doubt_note(const struct kv_keyspace *k, char note[JOBS_NOTE_BYTES])
-{
-    (void)snprintf(note, JOBS_NOTE_BYTES, "waiting until all partitions of keyspace %.*s have had a leader",
-                   (int)(k->name.size < 64 ? k->name.size : 64), (const char *)k->name.data);
-}
-
 static void drive_drain(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     struct worker *w = jobs->w;
@@ -508,9 +504,8 @@ static void drive_drain(struct jobs *jobs, struct run *run, const struct kv_job 
         if (stuck++ == 0) (void)snprintf(note, sizeof note, "partition %u has no other node %sto go to; next: add a node, or kvctl node uncordon another", d->id, is_zoned(w, d) ? "of its zones " : "");
     }
     uint64_t total = left > j->total ? left : j->total;
-    const struct kv_keyspace *doubtful = left == 0 ? map_first_doubtful(w, false) : NULL;
-    if (doubtful != NULL) doubt_note(doubtful, note);
-    if (left == 0 && doubtful == NULL) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
+    if (left == 0 && !removal_is_listed(w, j->from, false, note, sizeof note))
+        jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     else jobs_step(jobs, run, j, total - left, total, "replicas", note);
 }
 
@@ -620,6 +615,21 @@ static void lack_note(const struct worker *w, const struct kv_keyspace *k, char 
     (void)snprintf(note + size, JOBS_NOTE_BYTES - size, "; next: add nodes, or alter it again");
 }
 
+/* The map may have missed moves. False, with a note: a row shows one, or a partition is not known. */
+static bool rows_agree_with_map(const struct worker *w, const struct kv_keyspace *k, char note[JOBS_NOTE_BYTES])
+{
+    const struct owner_row *row;
+    for (uint32_t cursor = 0; (row = ownership_next(w, &cursor)) != NULL;) {
+        if (row->descriptor.keyspace != k->id || row->incoming_count == 0) continue;
+        (void)snprintf(note, JOBS_NOTE_BYTES, "waiting for the leader of partition %u", row->descriptor.id);
+        return false;
+    }
+    if (ownership_is_adopted(w) ? ownership_covers(w, k) && map_is_whole(w, k) : map_is_whole(w, k)) return true;
+    (void)snprintf(note, JOBS_NOTE_BYTES, "waiting until all partitions of keyspace %.*s have had a leader",
+                   (int)k->name.size, (const char *)k->name.data);
+    return false;
+}
+
 static void drive_alter(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     struct worker *w = jobs->w;
@@ -640,9 +650,7 @@ static void drive_alter(struct jobs *jobs, struct run *run, const struct kv_job 
     lack_note(w, k, note);
     if (!w->config->coordinator_enabled) (void)snprintf(note, sizeof note, "waiting for a coordinator: coordinator.enabled is off on node %u", w->node_id);
     if (!has_labels(jobs, run, j, now_ns)) return;
-    bool is_doubtful = good == total && !map_is_current(w, k);
-    if (is_doubtful) doubt_note(k, note);
-    if (good == total && !is_doubtful) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
+    if (good == total && rows_agree_with_map(w, k, note)) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     else jobs_step(jobs, run, j, good, total, "partitions", note);
 }
 

@@ -11,8 +11,8 @@
 #include "server/cluster/upgrade.h"
 #include "server/control/state.h"
 #include "server/request/request.h"
-#include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
+#include "server/reshape/leave.h"
 #include "server/reshape/state.h"
 
 /* KVMERGE, at the node that was asked: an id from partition 0's allocator, FREEZE, then all nodes are asked until each
@@ -339,7 +339,6 @@ static void advance(struct merge *m, uint64_t now_ns)
 
 void merge_tick_all(struct worker *w, uint64_t now_ns)
 {
-    absorbed_search(w, now_ns);
     for (struct merge *m = w->control->merges, *next; m != NULL; m = next) {
         next = m->next;
         if (m->phase == MERGE_ASK) advance(m, now_ns);
@@ -362,7 +361,9 @@ void merge_receive(struct worker *w, uint32_t node, const struct peer_merge *q)
                 m->confirmed[i] |= m->right.replicas[i].id == q->replica && m->right.replicas[i].node == node;
         }
         break;
-    case PEER_MERGE_GONE: absorbed_learn(w, node, q->group, q->range_epoch, false); break;
+    case PEER_MERGE_GONE:
+        leave_learn(w, q->group, &(struct evidence){.kind = EVIDENCE_LATER_OWNER, .range_epoch = q->range_epoch});
+        break;
     }
 }
 

@@ -7,19 +7,19 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/cluster/ownership.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/entry_rules.h"
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
+#include "server/net/peer_codec.h"
 #include "server/quorum/command.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
-#include "server/reshape/leave.h"
 
 enum { LOOK_MS = 50, BIRTHS_MAX = 256 }; /* partitions of which nodes are told in one look */
-enum { REVIEWS_PER_TICK = 16 };
 
 /* ---- choosing ---- */
 
@@ -174,8 +174,12 @@ static void tell(struct worker *w, const struct descriptor *d)
     descriptor_encode(d, &bytes);
     for (uint32_t i = 0; !bytes.failed && i < d->replica_count; i++) {
         const struct descriptor_replica *r = &d->replicas[i];
-        if (r->node == w->node_id) birth_receive(w, kv_buf_slice(&bytes), r->id, true);
-        else peer_send_birth(w->peers, r->node, kv_buf_slice(&bytes), r->id, true);
+        struct peer_birth offer = {.descriptor = kv_buf_slice(&bytes),
+                                   .replica = r->id,
+                                   .founds = true,
+                                   .is_planned = feature_level(w) >= ENTRY_OWNER_ROWS};
+        if (r->node == w->node_id) birth_receive(w, &offer);
+        else peer_send_birth(w->peers, r->node, &offer);
     }
     kv_buf_free(&bytes);
 }
@@ -186,8 +190,8 @@ static bool has_other_members(const struct descriptor *known, const struct descr
     return known != NULL && (known->conf_epoch > first->conf_epoch || known->replica_count != first->replica_count);
 }
 
-/* How many partitions of it have no leader as far as this node knows: a majority may not be born yet. Who is told again
- * knows what it has. What another partition holds by now, after a merge, is there. */
+/* Offers the partitions that have not begun, and returns their number. Until an upgrade is finalized there are no rows,
+ * and only the map tells. */
 static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t room)
 {
     uint32_t missing = 0;
@@ -199,9 +203,9 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
         struct descriptor d;
         struct kv_buf list = {0};
         exec_partition(&first, i, &d);
-        const struct partition *p = map_find(w, kv_key_slice(&d.from));
-        if (p != NULL && map_leader(p) != 0) continue;
-        if (p != NULL && has_other_members(map_newest_descriptor(p), &d)) continue;
+        if (!ownership_may_begin(w, &d)) continue;
+        const struct partition *p = ownership_is_adopted(w) ? NULL : map_find(w, kv_key_slice(&d.from));
+        if (p != NULL && (map_leader(p) != 0 || has_other_members(map_newest_descriptor(p), &d))) continue;
         missing++;
         if (exec_partition_list(k, i, &list)) {
             d.list = kv_buf_slice(&list);
@@ -212,46 +216,16 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
     return missing;
 }
 
-/* If this directory was to begin a partition and has no trace of it, but the partition has gone on without that replica
- * or was merged, the directory may be an older copy. A tombstone keeps it from beginning the partition again, empty. */
-static void forbid_past_birth(struct worker *w, const struct kv_keyspace *k, uint32_t at)
+bool place_is_done(const struct worker *w)
 {
-    if (!birth_is_unknown(w, k->first_partition + at)) return;
-    struct kv_keyspace first = *k;
-    struct descriptor d;
-    if (k->first_replicas != 0) first.replicas = k->first_replicas;
-    exec_partition(&first, at, &d);
-    for (const struct descriptor_replica *r = d.replicas; r < d.replicas + d.replica_count; r++) {
-        if (r->node != w->node_id || r->store != peer_birthmark(w->peers, w->node_id)) continue;
-        const struct descriptor *owner = map_newest_owner(w, kv_key_slice(&d.from));
-        if (owner == NULL) return;
-        bool is_past = owner->id == d.id ? leave_is_due(owner, r->id) : owner->range_epoch > d.range_epoch;
-        if (is_past && store_group_forbid(w->store, d.id, r->id))
-            JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", d.id);
-    }
-}
-
-/* Goes round the first partitions of the keyspaces that begin by message. */
-static void review_births(struct worker *w)
-{
-    uint32_t count, *keyspace = &w->control->review_keyspace, *partition = &w->control->review_partition;
+    uint32_t count;
     uint64_t directory;
-    const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
-    for (uint32_t i = 0; i < REVIEWS_PER_TICK && *keyspace < count; i++) {
-        const struct kv_keyspace *k = &all[*keyspace];
-        if (k->has_stores && *partition < k->partitions) {
-            forbid_past_birth(w, k, (*partition)++);
-        } else {
-            ++*keyspace;
-            *partition = 0;
-        }
-    }
-    if (*keyspace >= count) *keyspace = *partition = 0;
+    (void)keyspaces_all(w, &count, &directory);
+    return w->control->placed == directory;
 }
 
 void place_tick(struct worker *w, uint64_t now_ns)
 {
-    if (!w->stopping) review_births(w);
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     uint32_t count, missing = 0;
     uint64_t directory;

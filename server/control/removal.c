@@ -7,15 +7,28 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/cluster/ownership.h"
 #include "server/control/jobs_impl.h"
+#include "server/control/registry.h"
+#include "server/core/feature.h"
 #include "server/request/request.h"
 
 /* A node is removed only when nothing is lost with it.
- * (1) The map shows no replica on it: each would be a voter less. FORCE excuses AP replicas that cannot be moved.
- * (2) The leader of partition 0, which decides, knows the members of all partitions. It may have been away. FORCE is
- *     for AP partitions without a leader, so of those it takes what was last known.
+ * (1) No ownership row lists it, as of the entry that removes it. FORCE excuses AP replicas that cannot be moved.
+ * (2) Any node that knows of a replica there refuses at once, with advice.
  * (3) It holds no hints, which may be the only copies of acknowledged writes. FORCE discards them. */
-enum { HINTS_POLL_MS = 100, HINTS_ANSWER_MS = 500 /* kept of the deadline, to say why the node stays */ };
+enum { POLL_MS = 100, ANSWER_MS = 500 /* kept of the deadline, to say why the node stays */ };
+
+/* For what ends by itself in a moment. Later writes to partition 0 do not queue behind the request. */
+static void wait_or_refuse(struct request *r, enum kv_err err, const char *why)
+{
+    if (env_now_ns(r->w->env) + KV_MS(ANSWER_MS) >= r->deadline_ns) {
+        request_fail(r, err, why);
+        return;
+    }
+    r->partition = UINT32_MAX;
+    request_park(r, KV_MS(POLL_MS));
+}
 
 static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count, bool force_would_help)
 {
@@ -38,20 +51,33 @@ static void refuse_for_replicas(struct request *r, uint32_t node, uint32_t count
     request_fail(r, KV_CONDITION, text);
 }
 
-static bool refuse_for_unknown_partitions(struct request *r, uint32_t node, bool excuses_ap, const char *or_else)
+/* Keys that no row covers. FORCE takes the map's word for them, and needs none for an AP keyspace. */
+static bool has_unlisted(const struct worker *w, uint32_t node, bool is_forced, char *why, size_t why_size)
 {
-    const struct replica *system = map_replica(r->w, KV_PARTITION_SYSTEM);
-    if (system == NULL || !system->ops->leads(system)) return false;
-    const struct kv_keyspace *k = map_first_doubtful(r->w, excuses_ap);
-    if (k == NULL) return false;
-    if (k->mode == KV_MODE_AP && !excuses_ap) or_else = "; --force excuses AP keyspaces, and discards hints";
-    char text[320];
-    snprintf(text, sizeof text,
-             "whether node %u holds a replica of keyspace %.*s is not known yet; next: kvctl status, and again "
-             "when all its partitions have a leader, or see docs/guide/runbook.md%s",
-             node, (int)(k->name.size < 64 ? k->name.size : 64), (const char *)k->name.data, or_else);
-    request_fail(r, KV_UNAVAILABLE, text);
-    return true;
+    const struct kv_keyspace *k;
+    for (uint32_t cursor = 0; (k = ownership_next_unlisted(w, node, &cursor)) != NULL;) {
+        if (is_forced && (k->mode == KV_MODE_AP || map_is_whole(w, k))) continue;
+        (void)snprintf(why, why_size, "whether node %u holds a replica of keyspace %.*s is not known until %s", node,
+                       (int)k->name.size, (const char *)k->name.data,
+                       feature_level(w) < ENTRY_OWNER_ROWS && map_is_whole(w, k)
+                           ? "kvctl upgrade finalize; node remove --force goes on"
+                           : "all its partitions have a leader");
+        return true;
+    }
+    return false;
+}
+
+bool removal_is_listed(const struct worker *w, uint32_t node, bool is_forced, char *why, size_t why_size)
+{
+    const struct owner_row *row;
+    for (uint32_t cursor = 0; (row = ownership_next(w, &cursor)) != NULL;) {
+        const struct descriptor *d = &row->descriptor;
+        if (!owner_row_lists(row, node) || (is_forced && keyspaces_is_ap(w, d->keyspace))) continue;
+        (void)snprintf(why, why_size, "node %u may hold a replica of partition %u until its leader says otherwise",
+                       node, d->id);
+        return true;
+    }
+    return has_unlisted(w, node, is_forced, why, why_size);
 }
 
 /* After a drain the hints are gone in a moment, so the request waits for that. */
@@ -60,33 +86,51 @@ static bool refuse_for_hints(struct request *r, uint32_t node)
     char text[200];
     uint64_t hints = r->w->observer->hints_on(r->w, node);
     if (hints == 0) return false;
-    if (r->body.hops == 0 && env_now_ns(r->w->env) + KV_MS(HINTS_ANSWER_MS) < r->deadline_ns) {
-        r->partition = UINT32_MAX;
-        request_park(r, KV_MS(HINTS_POLL_MS));
-        return true;
-    }
     snprintf(text, sizeof text,
              "node %u held %llu hints of AP keyspaces when last heard; next: again when their owners have them, or "
              "--force discards them",
              node, (unsigned long long)hints);
-    request_fail(r, KV_CONDITION, text);
+    if (r->body.hops == 0) wait_or_refuse(r, KV_CONDITION, text);
+    else request_fail(r, KV_CONDITION, text);
+    return true;
+}
+
+/* False: the request is no removal. */
+static bool parse_removal(const struct request *r, uint32_t *node, bool *is_forced)
+{
+    uint64_t id;
+    assert(r->body.arg_count >= 2); /* request_start() checks the arity */
+    if (!kv_slice_eq(r->body.args[1], kv_str("removed")) || !kv_parse_u64(r->body.args[0], &id) || id > UINT32_MAX)
+        return false;
+    *node = (uint32_t)id;
+    *is_forced = r->body.arg_count == 3 && kv_slice_eq(r->body.args[2], kv_str("FORCE"));
     return true;
 }
 
 bool removal_refuse(struct request *r)
 {
-    uint64_t id;
-    assert(r->body.arg_count >= 2); /* request_start() checks the arity */
-    if (!kv_slice_eq(r->body.args[1], kv_str("removed"))) return jobs_refuse_drain(r);
-    if (!kv_parse_u64(r->body.args[0], &id) || id > UINT32_MAX) return false;
-    uint32_t node = (uint32_t)id;
-    bool is_forced = r->body.arg_count == 3 && kv_slice_eq(r->body.args[2], kv_str("FORCE"));
+    uint32_t node;
+    bool is_forced;
+    if (!parse_removal(r, &node, &is_forced)) return jobs_refuse_drain(r);
     uint32_t count = nodes_replicas(r->w, node), stranded = owners_stranded_on(r->w, node);
     if (is_forced) count -= stranded;
-    if (count == 0)
-        return refuse_for_unknown_partitions(r, node, is_forced, "") || (!is_forced && refuse_for_hints(r, node));
+    if (count == 0) return !is_forced && refuse_for_hints(r, node);
     refuse_for_replicas(r, node, count, !is_forced && count == stranded);
     return true;
+}
+
+bool removal_before_propose(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    (void)argument;
+    char why[200] = "the catalog is being changed", text[sizeof why + 100];
+    uint32_t node;
+    bool is_forced;
+    const struct nodes_entry *n = parse_removal(r, &node, &is_forced) ? nodes_find(g->w, node) : NULL;
+    if (n == NULL || n->state == KV_NODE_REMOVED) return true; /* the entry answers that */
+    if (registry_is_settled(g) && !removal_is_listed(g->w, node, is_forced, why, sizeof why)) return true;
+    (void)snprintf(text, sizeof text, "%s; next: kvctl status, or see docs/guide/runbook.md", why);
+    wait_or_refuse(r, KV_UNAVAILABLE, text);
+    return false;
 }
 
 /* ---- replacement ---- */
@@ -103,7 +147,7 @@ static bool refuse_for_life(struct request *r, uint32_t node)
 
 /* Only a majority can give a lost replica a successor, and the old machine could not come back to help. An AP
  * partition begins again from any owner (quorum/recovery.c). */
-const struct partition *removal_partition_needing(const struct worker *w, uint32_t node)
+static const struct partition *partition_needing(const struct worker *w, uint32_t node)
 {
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
@@ -118,16 +162,47 @@ const struct partition *removal_partition_needing(const struct worker *w, uint32
     return NULL;
 }
 
+/* A row lists the node for keys whose members the map may not have: the partition has lost its leader in a move to that
+ * node, or just after a split. */
+static const struct owner_row *row_ahead_of_map(const struct worker *w, uint32_t node)
+{
+    const struct owner_row *row;
+    for (uint32_t cursor = 0; (row = ownership_next(w, &cursor)) != NULL;) {
+        const struct kv_keyspace *k = keyspaces_find(w, row->descriptor.keyspace);
+        const struct partition *p = map_get(w, row->descriptor.id);
+        if (k == NULL || k->mode == KV_MODE_AP || !owner_row_lists(row, node)) continue;
+        bool is_moving = row->incoming_count > 0 && (p == NULL || !map_is_led_lately(w, p));
+        if (is_moving || !row->has_begun || (ownership_is_superseded(w, &row->descriptor) && !map_is_whole(w, k)))
+            return row;
+    }
+    return NULL;
+}
+
+enum kv_err removal_check_replace(const struct worker *w, uint32_t node, char *why, size_t why_size)
+{
+    const struct partition *p = partition_needing(w, node);
+    const struct owner_row *row = p == NULL ? row_ahead_of_map(w, node) : NULL;
+    if (p != NULL) (void)snprintf(why, why_size, "partition %u has no majority without node %u", p->id, node);
+    if (row != NULL) (void)snprintf(why, why_size, "partition %u may need node %u", row->descriptor.id, node);
+    if (p != NULL) return KV_CONDITION;
+    return row != NULL || has_unlisted(w, node, true, why, why_size) ? KV_UNAVAILABLE : KV_OK;
+}
+
+/* Any node refuses what it knows to be wrong. What is not known is left to the leader of partition 0. */
 static bool refuse_for_majority(struct request *r, uint32_t node)
 {
-    const struct partition *p = removal_partition_needing(r->w, node);
-    if (p == NULL) return refuse_for_unknown_partitions(r, node, true, "; --force replaces the node all the same");
-    char text[256];
-    snprintf(text, sizeof text,
-             "partition %u has no majority without node %u, so a new machine could not get its data; next: start "
-             "its other nodes, or see docs/guide/runbook.md; --force replaces the node all the same",
-             p->id, node);
-    request_fail(r, KV_CONDITION, text);
+    const struct group *g = worker_group(r->w, KV_PARTITION_SYSTEM);
+    bool decides = g != NULL && group_leads(g);
+    char why[200] = "partition 0 has a new leader", text[sizeof why + 160];
+    enum kv_err err = KV_UNAVAILABLE;
+    if (!decides || group_has_caught_up(g)) err = removal_check_replace(r->w, node, why, sizeof why);
+    if (err == KV_OK || (err == KV_UNAVAILABLE && !decides)) return false;
+    (void)snprintf(text, sizeof text,
+                   "%s, so a new machine %s not get its data; next: start its other nodes, or see "
+                   "docs/guide/runbook.md; --force replaces the node all the same",
+                   why, err == KV_CONDITION ? "could" : "might");
+    if (err == KV_CONDITION) request_fail(r, err, text);
+    else wait_or_refuse(r, err, text);
     return true;
 }
 
@@ -141,6 +216,7 @@ bool removal_refuse_replace(struct request *r)
 
 bool removal_refuse_join(struct request *r)
 {
-    uint32_t node = nodes_replaced_by(r->w, r->body.args[0]);
-    return node != 0 && refuse_for_life(r, node);
+    bool is_guarded = false;
+    uint32_t node = nodes_replaced_by(r->w, r->body.args[0], &is_guarded);
+    return node != 0 && (refuse_for_life(r, node) || (is_guarded && refuse_for_majority(r, node)));
 }

@@ -1,5 +1,6 @@
 #ifndef SERVER_CONTROL_STATE_H
 #define SERVER_CONTROL_STATE_H
+#include "server/control/registry.h"
 #include "server/core/node.h"
 
 /* A partition that was split by load. It keeps its id through that, and through a join that undoes it. */
@@ -20,7 +21,7 @@ struct control {
     uint64_t place_ns;      /* likewise (place.c) */
     uint64_t placed;        /* all partitions of keyspaces are there as of this state of partition 0; 0: to be looked at */
 
-    uint32_t review_keyspace, review_partition; /* positions at which place.c goes on looking for past births */
+    struct registry registry;
 
     struct load_split load_splits[LOAD_SPLITS_MAX]; /* the latest ones (shape.c) */
 

@@ -38,7 +38,6 @@ struct worker {
     uint64_t started_ns;
     uint64_t listened_ns;   /* a clock that ticks advance, and that stands still while the loop is stalled */
     uint64_t tick_ns;       /* the last tick; 0: none yet */
-    uint64_t resumed_ns;    /* when the loop last went on after a long pause; 0: never */
     uint64_t checkpoint_ms; /* wall time at which its store last ended a checkpoint, or else at which it started */
     struct clock clock; /* how far env's wall clock is to be believed (R14) */
 
@@ -69,6 +68,7 @@ struct worker {
     struct lineage *lineage;     /* cluster/ */
     struct keyspaces *keyspaces; /* cluster/ */
     struct shard_map *map;       /* cluster/ */
+    struct ownership *ownership; /* cluster/ */
     struct routing *routing;     /* request/ */
     struct access_state *access; /* access/ */
     struct group_state *replicas; /* group/ */

@@ -1,6 +1,8 @@
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/ownership.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
-#include "server/group/rest.h"
+#include "server/net/peer.h"
 #include "server/net/peer_codec.h"
 
 /* Announces local replicas: leaders send their descriptors to all nodes. */
@@ -13,6 +15,11 @@ void map_tell(struct group *g)
     g->is_to_tell = g->w->replicas->is_telling = true;
 }
 
+void map_tell_stepped_down(struct group *g)
+{
+    g->is_to_tell = g->w->replicas->is_telling = true;
+}
+
 void map_tell_again(struct worker *w)
 {
     uint32_t cursor = 0;
@@ -21,13 +28,6 @@ void map_tell_again(struct worker *w)
     while (kv_map_next(&w->groups, &cursor, &id, &v)) map_tell(v);
 }
 
-bool group_is_confirmed(const struct group *g)
-{
-    uint64_t resumed_ns = map_resumed_ns(g->w, env_now_ns(g->w->env));
-    return resumed_ns == 0 || raft_led_beyond(g->raft, resumed_ns);
-}
-
-/* An unconfirmed leader announces too: it may well lead, and nobody else would tell of its new members. */
 static void tell(struct group *g, struct kv_buf *bytes)
 {
     kv_buf_clear(bytes);
@@ -35,29 +35,20 @@ static void tell(struct group *g, struct kv_buf *bytes)
     d.list = kv_slice(NULL, 0);
     descriptor_encode(&d, bytes);
     if (bytes->failed) return; /* short of memory: again with the next change */
-    struct peer_told told = {kv_buf_slice(bytes), raft_term_now(g->raft), !group_is_confirmed(g)};
+    struct peer_told told = {kv_buf_slice(bytes), raft_term_now(g->raft), .is_leaderless = !group_leads(g)};
     peers_send_descriptor(g->w->peers, &told);
-    g->is_to_confirm = told.is_unconfirmed;
-    if (g->is_to_confirm) g->w->replicas->is_telling = true;
-    else map_vouch(g->w, g->id);
+    ownership_hear(g->w, &d);
 }
 
-/* It announces again once it is confirmed. */
-static void await_quorum(struct group *g)
+/* It leads, or has stepped down and knows of no successor. The previous release would mistake the second for the first. */
+static bool has_news(const struct group *g)
 {
-    if (!group_leads(g)) {
-        g->is_to_confirm = false;
-    } else if (group_is_confirmed(g)) {
-        g->is_to_tell = true;
-    } else {
-        rest_wake(g);
-        g->w->replicas->is_telling = true;
-    }
+    if (group_leads(g)) return true;
+    return g->leader == 0 && group_descriptor_is_durable(g) && feature_level(g->w) >= ENTRY_OWNER_ROWS;
 }
 
 void map_tick(struct worker *w, uint64_t now_ns)
 {
-    map_note_absence(w, now_ns);
     if (now_ns - w->replicas->told_ns > KV_SECONDS(MAP_TELL_AGAIN_S)) { /* a full link drops what it is told */
         w->replicas->told_ns = now_ns;
         map_tell_again(w);
@@ -70,7 +61,6 @@ void map_tick(struct worker *w, uint64_t now_ns)
     w->replicas->is_telling = false;
     while (kv_map_next(&w->groups, &cursor, &id, &v)) {
         struct group *g = v;
-        if (g->is_to_confirm) await_quorum(g);
         if (!g->is_to_tell) continue;
         if (told == TELL_MAX) {
             w->replicas->is_telling = true;
@@ -81,8 +71,8 @@ void map_tick(struct worker *w, uint64_t now_ns)
             continue;
         }
         g->is_to_tell = false;
-        if (!group_leads(g)) continue;
-        if (g->id == KV_PARTITION_SYSTEM) keyspaces_tell(w, 0);
+        if (!has_news(g)) continue;
+        if (g->id == KV_PARTITION_SYSTEM && group_leads(g)) keyspaces_tell(w, 0);
         tell(g, &bytes);
         told++;
     }

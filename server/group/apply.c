@@ -87,6 +87,7 @@ static struct exec *begin(struct group *g, uint64_t index, const struct log_entr
         g->descriptor.feature = c->feature;
         apply_store_descriptor(g, &g->descriptor);
         feature_learn(w, c->feature);
+        map_tell(g);
     }
     if (c->stamp_ms > g->clock_ms) g->clock_ms = c->stamp_ms;
     if (w->o.keeps_history) g->hash = kv_hash64(e->bytes, g->hash ^ index);
@@ -194,7 +195,7 @@ static void catalog_changed(const struct applying *a)
     enum kv_op op = a->command->op;
     bool is_of_jobs_alone =
         op == KV_OP_JOBOPEN || op == KV_OP_JOBCLAIM || (op == KV_OP_JOBSTEP && a->x->op_count <= JOB_STEP_OPS);
-    if (!is_of_jobs_alone) keyspaces_load(w);
+    if (!is_of_jobs_alone && op != KV_OP_OWNERSET) keyspaces_load(w);
     w->observer->catalog_applied(w);
 }
 

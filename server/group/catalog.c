@@ -3,6 +3,7 @@
 #include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/ownership.h"
 #include "server/group/group.h"
 
 /* Keeps the node's catalog in step with its replica of partition 0. */
@@ -34,4 +35,13 @@ void keyspaces_load(struct worker *w)
         return;
     }
     if (g != NULL) map_tell(g);
+}
+
+void catalog_load(struct worker *w)
+{
+    keyspaces_load(w);
+    enum kv_err err = ownership_load(w);
+    if (err == KV_OK) return;
+    JOURNAL(w->journal, store, ERROR, "owners-unread", "err=%s", kv_err_name(err));
+    unreadable(w, err, "a row of a partition is not what was written");
 }

@@ -43,6 +43,7 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         reads_park(g);
         acks_park(g);
         g->w->hooks->locks.park(g);
+        map_tell_stepped_down(g);
     }
     if (g->role == RAFT_LEADER && raft_term_now(g->raft) != g->lead_term) {
         g->lead_term = raft_term_now(g->raft);
@@ -122,7 +123,8 @@ static bool apply_all(struct group *g)
 
 static bool has_to_settle(const struct group *g)
 {
-    return g->applied != g->apply_to || g->reads_head != NULL || g->acks_head != NULL || g->is_gone || g->dead;
+    return g->applied != g->apply_to || g->reads_head != NULL || g->acks_head != NULL || g->state == REPLICA_REMOVED ||
+           g->dead;
 }
 
 void group_pumped(struct group *g)
@@ -147,7 +149,7 @@ void group_stirred(struct group *g)
 void group_settle(struct group *g)
 {
     if (!apply_all(g)) return;
-    if (g->is_gone) {
+    if (g->state == REPLICA_REMOVED) {
         if (g->w->hooks->heirs_need(g->w, &g->descriptor)) return; /* group_tick() comes back to it */
         g->dead = true;
         group_touch(g);
@@ -165,7 +167,7 @@ void group_corrupt(struct group *g, const char *what, uint64_t index)
     JOURNAL(g->w->journal, store, ERROR, "replica-corrupt", "group=%u replica=%u what=\"%s\" index=%llu", g->id, g->replica,
             what, (unsigned long long)index);
     store_group_damage(g->w->store, g->id, what);
-    g->is_gone = false; /* it leaves as a damaged replica does (leave_tick()) */
+    group_learn(g, &(struct evidence){.kind = EVIDENCE_DAMAGE});
     g->dead = true;
     group_touch(g);
 }
@@ -302,7 +304,7 @@ void group_restored(struct group *g, uint64_t index, uint64_t term, uint64_t clo
     raft_restored(g->raft, index, term, &g->conf, env_now_ns(g->w->env));
     waiting_overtaken(g, index);
     map_settle(g->w);
-    if (g->id == KV_PARTITION_SYSTEM) keyspaces_load(g->w);
+    if (g->id == KV_PARTITION_SYSTEM) catalog_load(g->w);
     group_touch(g);
 }
 
@@ -343,7 +345,7 @@ void group_tick(struct group *g, uint64_t now_ns)
     if (g->fetching) prolong_behind_cold_rows(g);
     bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory && !g->is_quarantined;
     if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */
-    if (g->is_gone) group_touch(g);
+    if (g->state == REPLICA_REMOVED) group_touch(g);
     g->w->hooks->tick(g, now_ns);
     if (g->dead) return;
     if (g->w->is_beat) quarantine_tick_group(g, now_ns);

@@ -1,6 +1,7 @@
 #ifndef SERVER_GROUP_H
 #define SERVER_GROUP_H
 #include "raft/raft.h"
+#include "server/cluster/life.h"
 #include "server/cluster/map.h"
 #include "server/group/catch_up.h"
 #include "server/group/hooks.h"
@@ -61,7 +62,7 @@ struct group {
     enum raft_role role;
     raft_id leader;
     bool dead;       /* being destroyed */
-    bool is_gone;    /* no member any more: leave.c */
+    uint8_t state;   /* enum replica_state; only group_learn() changes it */
     bool installing; /* a snapshot is being installed: nothing else happens */
     bool fetching;   /* apply waits for log_fetch, or for cold rows */
     bool is_dirty, settles;
@@ -74,7 +75,6 @@ struct group {
     bool awaits_memory : 1;       /* apply waits for a checkpoint (store_apply_must_wait()) */
     bool is_quarantined : 1;      /* apply has stopped before the next entry (quarantine.h) */
     bool is_to_tell : 1;          /* other nodes are to know of it (announce.c) */
-    bool is_to_confirm : 1;       /* they were told before group_is_confirmed() */
     uint32_t appends_open;        /* log_append under way */
     struct group_append *stalled; /* the log had no room yet: nothing goes on before it is taken */
     uint64_t life;                /* number of this object in the worker, never used again */
@@ -222,6 +222,9 @@ void group_members_reset(struct group *g); /* forgets what was seen of the repli
 enum kv_err group_propose_noop(struct group *g, uint64_t *index);
 
 /* lifecycle.c */
+struct replica_life worker_life(const struct worker *w, uint32_t partition); /* of its replica here, open or not */
+bool worker_may_begin(const struct worker *w, uint32_t partition, const struct evidence *e); /* replica e->replica */
+void group_learn(struct group *g, const struct evidence *e); /* takes its next state; the caller acts on that */
 void worker_add_group(struct worker *w, struct group *g);
 /* Begins a replica, not amid an entry: from its first, or, `owed_index` not 0, with a snapshot to come. False: refused. */
 bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t owed_index,
@@ -234,12 +237,12 @@ void worker_remove_group(struct worker *w, struct group *g); /* frees it; its re
 void map_tell(struct group *g);        /* it leads, and something about it is new: all nodes are to know */
 void map_tell_again(struct worker *w); /* a link came up */
 void map_tick(struct worker *w, uint64_t now_ns);
-/* Of a leader: a quorum has answered it since its process was last paused, when it may have been deposed. */
-bool group_is_confirmed(const struct group *g);
+void map_tell_stepped_down(struct group *g);
 
 /* catalog.c */
 /* From the rows: partition 0 was opened, restored from a snapshot, or one of its commands changed them. */
 void keyspaces_load(struct worker *w);
+void catalog_load(struct worker *w); /* likewise, and the ownership rows, which entries keep up to date */
 
 /* scan.c: KVSCAN and KVCOUNT, over one partition's rows and off the loop. */
 void scan_start(struct group *g, struct request *r, uint32_t stale_ms); /* of what it will read */

@@ -110,6 +110,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
     g->id = sg->log.group;
     g->replica = sg->replica;
     g->life = ++w->replicas->lives;
+    g->state = REPLICA_MEMBER;
     g->rowless = rowless;
     struct descriptor d;
     enum kv_err err = descriptor_decode(sg->descriptor, &d);

@@ -259,6 +259,7 @@ enum kv_err group_propose_noop(struct group *g, uint64_t *index)
 void lead_begin(struct group *g)
 {
     uint64_t index;
+    if (g->w->hooks->holds_leader(g)) return; /* group_tick() comes back */
     g->stamp = (struct clock_stamp){0}; /* a snapshot may have set the group clock back since */
     if (propose(g, &(struct command){.op = KV_OP_NOOP}, false, &index) == KV_OK) g->lead_index = index;
 }

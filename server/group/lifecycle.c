@@ -1,16 +1,58 @@
 #include <stdlib.h>
 
 #include "server/group/group.h"
+#include "server/net/peer.h"
 #include "server/request/request.h"
 
-/* Adds Raft groups to a worker and removes them. */
+/* Adds Raft groups to a worker and removes them. cluster/life.h decides when. */
+
+static void life_describe(struct replica_life *life, const struct descriptor *d, uint32_t node)
+{
+    life->range_epoch = d->range_epoch;
+    life->is_only_voter = true;
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node != node && d->replicas[i].role != DESCRIPTOR_LEARNER) life->is_only_voter = false;
+}
+
+struct replica_life worker_life(const struct worker *w, uint32_t partition)
+{
+    struct replica_life life = {.state = REPLICA_NONE, .incarnation = peer_birthmark(w->peers, w->node_id)};
+    const struct group *g = worker_group(w, partition);
+    struct store_group sg;
+    struct descriptor d;
+    if (g != NULL) {
+        life.state = (enum replica_state)g->state;
+        life.id = g->replica;
+        life_describe(&life, &g->descriptor, w->node_id);
+    } else if (store_group_get(w->store, partition, &sg) && sg.replica != 0) {
+        life.state = sg.unborn ? REPLICA_UNBORN : REPLICA_DAMAGED;
+        if (sg.state == CHECKPOINT_GROUP_TOMBSTONE) life.state = REPLICA_TOMBSTONE;
+        life.id = sg.replica;
+        if (life.state == REPLICA_DAMAGED && descriptor_decode(sg.descriptor, &d) == KV_OK)
+            life_describe(&life, &d, w->node_id);
+    }
+    return life;
+}
+
+bool worker_may_begin(const struct worker *w, uint32_t partition, const struct evidence *e)
+{
+    struct replica_life now = worker_life(w, partition), next = replica_next(now, e);
+    return next.id == e->replica && replica_is_open(next.state) && (now.id != next.id || now.state != next.state);
+}
+
+void group_learn(struct group *g, const struct evidence *e)
+{
+    struct replica_life next = replica_next(worker_life(g->w, g->id), e);
+    assert(next.id == g->replica);
+    g->state = (uint8_t)next.state;
+}
 
 void worker_add_group(struct worker *w, struct group *g)
 {
     if (!kv_map_put(&w->groups, g->id, g) || !turn_reserve(w, w->groups.count)) abort(); /* out of memory at start: nothing to lose yet */
     g->at = map_make(w, g->id);
     map_add_replica(w, &g->base);
-    if (g->id == KV_PARTITION_SYSTEM && !g->rowless) keyspaces_load(w);
+    if (g->id == KV_PARTITION_SYSTEM && !g->rowless) catalog_load(w);
     group_touch(g);
 }
 

@@ -164,6 +164,6 @@ void rest_excuse(struct worker *w, uint32_t node, uint64_t silence_ns, uint64_t 
 void rest_lost(struct group *g)
 {
     uint32_t leader = group_leader_node(g);
-    if (raft_is_quiet(g->raft) && !g->is_gone && leader != 0 && leader != g->w->node_id)
+    if (raft_is_quiet(g->raft) && g->state != REPLICA_REMOVED && leader != 0 && leader != g->w->node_id)
         peer_send_lost(g->w->peers, leader, &(struct peer_lost){.group = g->id, .replica = g->replica});
 }

@@ -102,12 +102,13 @@ void peer_put_lost(struct kv_buf *b, const struct peer_lost *l)
     put_field(b, FIELD_LOST, &p.base);
 }
 
-void peer_put_birth(struct kv_buf *b, struct kv_slice descriptor, raft_id replica, bool founds)
+void peer_put_birth(struct kv_buf *b, const struct peer_birth *offer)
 {
     Kv__Peer__Birth p = KV__PEER__BIRTH__INIT;
-    p.has_founds = p.founds = founds;
-    p.descriptor = kv_proto_bytes(descriptor);
-    p.replica = replica;
+    p.has_founds = p.founds = offer->founds;
+    p.has_planned = p.planned = offer->is_planned;
+    p.descriptor = kv_proto_bytes(offer->descriptor);
+    p.replica = offer->replica;
     put_field(b, FIELD_BIRTH, &p.base);
 }
 
@@ -159,7 +160,7 @@ void peer_put_descriptor(struct kv_buf *b, const struct peer_told *told)
     Kv__Peer__Told p = KV__PEER__TOLD__INIT;
     p.descriptor = kv_proto_bytes(told->descriptor);
     p.term = told->term;
-    p.has_unconfirmed = p.unconfirmed = told->is_unconfirmed;
+    p.has_leaderless = p.leaderless = told->is_leaderless;
     put_field(b, FIELD_TOLD, &p.base);
 }
 
@@ -367,8 +368,11 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
         reader->lost(reader->context,
                      &(struct peer_lost){batch->lost[i]->group, batch->lost[i]->replica, batch->lost[i]->owed,
                                          batch->lost[i]->unborn, batch->lost[i]->gone, batch->lost[i]->quarantined});
-    for (size_t i = 0; i < batch->n_births && reader->birth != NULL; i++)
-        reader->birth(reader->context, kv_proto_slice(batch->births[i]->descriptor), batch->births[i]->replica, batch->births[i]->founds);
+    for (size_t i = 0; i < batch->n_births && reader->birth != NULL; i++) {
+        const Kv__Peer__Birth *b = batch->births[i];
+        reader->birth(reader->context,
+                      &(struct peer_birth){kv_proto_slice(b->descriptor), b->replica, b->founds, b->planned});
+    }
     for (size_t i = 0; i < batch->n_scrubs; i++) {
         const Kv__Peer__Scrub *s = batch->scrubs[i];
         if (s->kind > PEER_SCRUB_DIFFERS) return KV_MALFORMED;
@@ -397,7 +401,7 @@ static enum kv_err read_behind(const Kv__Peer__Batch *batch, struct kv_arena *ar
     }
     for (size_t i = 0; i < batch->n_told && reader->told != NULL; i++) {
         const Kv__Peer__Told *t = batch->told[i];
-        reader->told(reader->context, &(struct peer_told){kv_proto_slice(t->descriptor), t->term, t->unconfirmed});
+        reader->told(reader->context, &(struct peer_told){kv_proto_slice(t->descriptor), t->term, t->leaderless});
     }
     for (size_t i = 0; i < batch->n_quorum && reader->quorum != NULL; i++)
         reader->quorum(reader->context, kv_proto_slice(batch->quorum[i]));

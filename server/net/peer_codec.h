@@ -40,7 +40,13 @@ struct peer_directory {
     const struct kv_slice *keyspaces;
 };
 void peer_put_directory(struct kv_buf *b, const struct peer_directory *d);
-void peer_put_birth(struct kv_buf *b, struct kv_slice descriptor, raft_id replica, bool founds);
+struct peer_birth { /* the offer of a replica */
+    struct kv_slice descriptor;
+    raft_id replica;
+    bool founds;     /* it begins empty, rather than with a snapshot */
+    bool is_planned; /* only if partition 0 says that the partition has not begun */
+};
+void peer_put_birth(struct kv_buf *b, const struct peer_birth *offer);
 void peer_put_snapshot(struct kv_buf *b, const struct peer_snapshot *s);
 struct peer_scrub;
 void peer_put_scrub(struct kv_buf *b, const struct peer_scrub *s);
@@ -49,7 +55,7 @@ void peer_put_merge(struct kv_buf *b, const struct peer_merge *m);
 struct peer_told {
     struct kv_slice descriptor;
     uint64_t term;
-    bool is_unconfirmed;
+    bool is_leaderless; /* the sender does not lead it */
 };
 void peer_put_descriptor(struct kv_buf *b, const struct peer_told *told);
 
@@ -82,7 +88,7 @@ struct peer_reader { /* what peer_batch_read() calls for each part, in this orde
     void *context;
     void (*beat)(void *context, const struct peer_beat *beat);
     void (*lost)(void *context, const struct peer_lost *l);
-    void (*birth)(void *context, struct kv_slice descriptor, raft_id replica, bool founds); /* NULL: ignored */
+    void (*birth)(void *context, const struct peer_birth *offer); /* NULL: ignored */
     void (*raft)(void *context, uint32_t group, const struct raft_msg *m, const struct log_entry *entries);
     void (*ahead)(void *context, uint32_t group); /* whose message is next, to be fetched from memory; NULL: ignored */
     void (*snapshot)(void *context, const struct peer_snapshot *s);

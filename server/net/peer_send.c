@@ -41,10 +41,10 @@ void peer_send_lost(struct peers *p, uint32_t node, const struct peer_lost *l)
     if (batch != NULL) peer_put_lost(batch, l);
 }
 
-void peer_send_birth(struct peers *p, uint32_t node, struct kv_slice descriptor, raft_id replica, bool founds)
+void peer_send_birth(struct peers *p, uint32_t node, const struct peer_birth *offer)
 {
     struct kv_buf *batch = ready_batch(p, node);
-    if (batch != NULL) peer_put_birth(batch, descriptor, replica, founds);
+    if (batch != NULL) peer_put_birth(batch, offer);
 }
 
 void peer_send_nodes(struct peer *peer)

@@ -2,7 +2,6 @@
 #include "server/cluster/owners.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
-#include "server/reshape/absorbed.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/standings.h"
 #include "server/reshape/state.h"

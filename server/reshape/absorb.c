@@ -101,7 +101,7 @@ bool merge_must_wait(const struct group *g, const struct command *c)
     /* Of a keyspace that is being dropped either side may have been destroyed first; the other one follows. */
     if (r == NULL) return keyspaces_is_gone(g->w, right.keyspace) || !keyspaces_are_known(g->w);
     /* Restored from an older copy, it has forgotten the FREEZE, and no other replica is left to tell it. */
-    if (r->reshape->gone_ns != 0 && r->descriptor.frozen_merge != right.frozen_merge && !r->installing) return false;
+    if (r->state == REPLICA_MERGED && r->descriptor.frozen_merge != right.frozen_merge && !r->installing) return false;
     return !r->dead && !is_far_enough(r, &right);
 }
 
@@ -121,6 +121,7 @@ static bool right_ends(struct group *g, const struct descriptor *right, uint32_t
     struct group *r = worker_group(w, right->id);
     if (r == NULL || r->dead || !is_far_enough(r, right)) return false;
     requests_move(r);
+    group_learn(r, &(struct evidence){.kind = EVIDENCE_TAKEOVER});
     worker_remove_group(w, r);
     return store_group_absorb(w->store, right->id, range_epoch) == KV_OK;
 }

@@ -2,11 +2,13 @@
 
 #include <stdlib.h>
 
+#include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
+#include "server/request/ownership_ask.h"
 #include "server/request/request.h"
 #include "server/reshape/heirs.h"
 #include "server/reshape/state.h"
@@ -23,7 +25,7 @@
  *             says how it voted (store_recover.c). Its parent does not end before (heirs.h).
  *   keys      No two replicas in a store share a key. A split hands on keys that its parent held; a keyspace's entry
  *             may be applied after later owners of its keys have come here. */
-enum { YOUNG_MS = 5000 };
+enum { YOUNG_MS = 5000, ASK_MS = 1000 };
 
 bool birth_has_room(const struct group *parent, uint32_t count)
 {
@@ -80,8 +82,9 @@ void birth_apply(struct group *parent, const struct descriptor *child)
     raft_id replica = replica_here(parent, child);
     if (replica == 0) return;
     bool is_side = child->keyspace == parent->descriptor.keyspace;
-    /* A later owner of its keys was quicker: then it is born late, or gets a successor. */
-    if (!is_side && is_overlapped(w, child)) {
+    /* A later replica, or a later owner of its keys, was quicker: then it is born late, or gets a successor. */
+    if (!worker_may_begin(w, child->id, &(struct evidence){.kind = EVIDENCE_BIRTH, .replica = replica}) ||
+        (!is_side && is_overlapped(w, child))) {
         stays_away(parent, child->id, replica, KV_CONFLICT);
         return;
     }
@@ -136,20 +139,73 @@ void birth_send(struct group *g, raft_id replica)
     /* Its fellows began with nothing, so it does: with a snapshot to come it would vote for none of them. */
     bool founds = k != NULL && k->has_stores && g->descriptor.range_epoch == 1 && g->descriptor.conf_epoch == 1;
     descriptor_encode(&g->descriptor, &bytes);
-    if (!bytes.failed) peer_send_birth(g->w->peers, group_node_of(g, replica), kv_buf_slice(&bytes), replica, founds);
+    struct peer_birth offer = {.descriptor = kv_buf_slice(&bytes), .replica = replica, .founds = founds};
+    if (!bytes.failed) peer_send_birth(g->w->peers, group_node_of(g, replica), &offer);
     kv_buf_free(&bytes);
+}
+
+struct planned { /* an offer that waits for partition 0 */
+    struct worker_job job;
+    uint32_t partition;
+    struct peer_birth offer;
+    uint8_t descriptor[];
+};
+
+static void planned_discard(struct worker_job *job)
+{
+    free(container_of(job, struct planned, job));
+}
+
+static void planned_answered(struct request *r, const struct kv_reply *reply)
+{
+    struct planned *p = r->owner;
+    struct kv_slice value = reply->value;
+    struct resp_value v;
+    bool is_answer = reply->err == KV_OK && resp_next(&value, SIZE_MAX, &v) == KV_OK && v.type == RESP_INTEGER;
+    kv_map_remove(&r->w->reshape->offers, p->partition);
+    if (is_answer && v.number == 1) birth_receive(r->w, &p->offer);
+    worker_job_end(&p->job);
+    free(p);
+}
+
+/* The offer may be a deposed coordinator's, and this directory an older copy that has forgotten the partition. A
+ * linearizable read by this process rules both out. If it fails, the offer is repeated. */
+static void ask_catalog(struct worker *w, const struct descriptor *d, const struct peer_birth *offer)
+{
+    struct kv_map *offers = &w->reshape->offers;
+    struct planned *p = kv_map_get(offers, d->id) == NULL ? malloc(sizeof *p + offer->descriptor.size) : NULL;
+    if (p == NULL) return;
+    *p = (struct planned){.job.discard = planned_discard, .partition = d->id, .offer = *offer};
+    p->offer.descriptor.data = memcpy(p->descriptor, offer->descriptor.data, offer->descriptor.size);
+    p->offer.is_planned = false;
+    worker_job_begin(w, &p->job);
+    struct ownership_ask ask = {
+        .verb = OWNERSHIP_MAY_BEGIN, .descriptor = d, .deadline_ms = ASK_MS, .done = planned_answered, .owner = p};
+    if (kv_map_put(offers, d->id, p) && ownership_ask(w, &ask)) return;
+    kv_map_remove(offers, d->id);
+    worker_job_end(&p->job);
+    free(p);
 }
 
 /* It waits for a snapshot of any index, unless nobody can have rows of it (place.h), and votes as one that was born in time. While another replica here holds a part of the range, that
  * has a split to apply, perhaps this very birth. */
-void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica, bool founds)
+void birth_receive(struct worker *w, const struct peer_birth *offer)
 {
     struct descriptor d;
-    if (w->poisoned || descriptor_decode(descriptor, &d) != KV_OK || !birth_is_unknown(w, d.id) ||
-        (d.keyspace != KV_KEYSPACE_SYSTEM && keyspaces_find(w, d.keyspace) == NULL)) /* dropped; or about to be applied here */
+    raft_id replica = offer->replica;
+    bool founds = offer->founds;
+    if (w->poisoned || descriptor_decode(offer->descriptor, &d) != KV_OK ||
+        (d.keyspace != KV_KEYSPACE_SYSTEM &&
+         keyspaces_find(w, d.keyspace) == NULL)) /* dropped; or about to be applied here */
         return;
     const struct descriptor_replica *r = voter_of(&d, replica);
-    if (r == NULL || r->node != w->node_id || r->store != peer_birthmark(w->peers, w->node_id)) return;
+    if (r == NULL || r->node != w->node_id) return;
+    struct evidence given = {.kind = EVIDENCE_OFFER, .replica = replica, .incarnation = r->store};
+    if (!worker_may_begin(w, d.id, &given)) return;
+    if (offer->is_planned) {
+        if (!store_group_is_coming(w->store, d.id)) ask_catalog(w, &d, offer);
+        return;
+    }
     /* A parent that missed this split may be waiting to hear who owns these keys (heirs.h). */
     if (w->reshape->has_lasting_unborn) map_recall(w, &d);
     if (is_overlapped(w, &d) || heirs_need(w, &d)) return;

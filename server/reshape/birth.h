@@ -21,7 +21,8 @@ bool birth_keyspace_must_wait(const struct group *g, const struct command *c); /
 bool birth_is_unknown(const struct worker *w, uint32_t group);                 /* no replica of it was ever here */
 bool birth_is_due(const struct group *g, raft_id replica, uint64_t birthmark); /* there, in the directory it was given to */
 void birth_send(struct group *g, raft_id replica);
-void birth_receive(struct worker *w, struct kv_slice descriptor, raft_id replica, bool founds); /* founds: by place.h */
+struct peer_birth;
+void birth_receive(struct worker *w, const struct peer_birth *offer); /* also from control/place.h */
 
 /* Who is to lead a young group asks again with each tick: others may have been born a little later. */
 void birth_tick(struct group *g, uint64_t now_ns);

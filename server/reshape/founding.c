@@ -45,8 +45,7 @@ static const struct descriptor_replica *own_replica(const struct worker *w, cons
 
 static void create(struct worker *w, const struct descriptor *d, raft_id replica)
 {
-    struct store_group sg;
-    if (store_group_get(w->store, d->id, &sg)) return;
+    if (!worker_may_begin(w, d->id, &(struct evidence){.kind = EVIDENCE_BIRTH, .replica = replica})) return;
     if (!worker_create_replica(w, d, replica, 0, 0)) worker_open_failed(w, d->id, KV_NO_SPACE);
 }
 

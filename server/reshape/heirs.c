@@ -4,7 +4,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/net/peer.h"
-#include "server/reshape/leave.h"
 #include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
 
@@ -39,7 +38,7 @@ static bool is_superseded(const struct worker *w, const struct descriptor *d, ra
 {
     for (uint32_t i = 0; i < d->replica_count; i++)
         if (d->replicas[i].node == w->node_id && d->replicas[i].id > replica) return true;
-    return leave_is_due(d, replica);
+    return descriptor_excludes(d, replica);
 }
 
 static const struct descriptor *announced(const struct worker *w, const struct store_group *child) /* NULL: never */
@@ -74,7 +73,7 @@ static bool stuck_parent_stays(const struct worker *w, const struct descriptor *
 }
 
 /* A birth is in the log as committed, so the parent gets there without a leader. If it has a merge to replay first,
- * absorbed.c keeps the right side. */
+ * leave.c keeps the right side. */
 static bool open_parent_stays(const struct group *g)
 {
     const struct worker *w = g->w;
@@ -135,7 +134,7 @@ static bool have_all_keys_owners(const struct worker *w)
 static bool may_be_member(const struct worker *w, const struct store_group *child)
 {
     const struct descriptor *d = announced(w, child);
-    return d != NULL ? !leave_is_due(d, child->replica) : !have_all_keys_owners(w);
+    return d != NULL ? !descriptor_excludes(d, child->replica) : !have_all_keys_owners(w);
 }
 
 void heirs_tick(struct worker *w, uint64_t now_ns)
@@ -149,6 +148,8 @@ void heirs_tick(struct worker *w, uint64_t now_ns)
     for (uint32_t cursor = 0; next_unborn(w, &cursor, &child);) {
         uint32_t id = child.log.group;
         if (transfer_is_inbound(w, id) || may_be_member(w, &child)) continue;
+        if (replica_next(worker_life(w, id), &(struct evidence){.kind = EVIDENCE_ORPHAN}).state != REPLICA_TOMBSTONE)
+            continue;
         if (store_group_discard(w->store, id) != KV_OK) return;
         JOURNAL(w->journal, store, INFO, "replica-left", "group=%u", id);
     }

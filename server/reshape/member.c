@@ -5,12 +5,14 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
+#include "server/reshape/listing.h"
 #include "server/reshape/member.h"
 #include "server/reshape/standings.h"
 #include "server/reshape/state.h"
@@ -21,7 +23,7 @@
  *
  *   voter lost, nobody to succeed it     -> add a learner on its node, under the next id
  *   voter is marked for a rebuild        -> likewise, whenever it has no successor
- *   a move is asked for (KVMOVE)         -> likewise on another node, to succeed one or none
+ *   a move is asked for (KVMOVE)         -> likewise on another node, once partition 0 lists that (listing.h)
  *   learner says it holds nothing        -> stream it a snapshot
  *   any says that it has no rows         -> likewise: it never stopped to be a member
  *   learner's node refuses it            -> what stands there under its id is damaged: a new id
@@ -391,6 +393,8 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
     return KV_OK;
 }
 
+#define NOT_LISTED KV_THROTTLED /* from move(): the request has to wait for partition 0 */
+
 static bool is_node(const struct worker *w, uint32_t id) /* or 0, which stands for none */
 {
     const struct nodes_entry *n = id == 0 ? NULL : nodes_find(w, id);
@@ -424,6 +428,7 @@ static enum kv_err move(struct group *g, const struct raft_status *s, uint32_t f
     if (!owners_is_linked(g->w, to)) return KV_CONDITION;
     *why = "it has as many replicas as there may be";
     if (d->replica_count == DESCRIPTOR_REPLICAS_MAX) return KV_TOO_BIG;
+    if (!listing_allows(g, to)) return NOT_LISTED;
     *why = "its log takes no entry now; ask again in a moment";
     return add_learner(g, d, to, succeeds) ? KV_OK : KV_BUSY;
 }
@@ -493,10 +498,12 @@ bool member_rebuild(struct group *g, uint32_t node)
 }
 
 /* A move from no node to none asks whether the descriptor has these epochs, and no entry that changes it is pending. */
-static enum kv_err confirm_epochs(const struct group *g, const struct raft_status *s, uint64_t epochs, const char **why)
+static enum kv_err confirm_epochs(struct group *g, const struct raft_status *s, uint64_t epochs, const char **why)
 {
     *why = "its leader has yet to hear from a quorum; ask again in a moment";
-    if (!group_is_confirmed(g)) return KV_BUSY;
+    uint64_t now_ns = env_now_ns(g->w->env), election_ns = g->w->config->raft_election;
+    rest_wake(g);
+    if (now_ns > election_ns && !raft_led_beyond(g->raft, now_ns - election_ns)) return KV_BUSY;
     *why = "it is being split or merged; ask again in a moment";
     if (g->applied < g->reshape_index && g->reshape_index <= s->last) return KV_BUSY;
     *why = "it has changed since; ask again";
@@ -528,6 +535,10 @@ static void serve(struct group *g, struct request *r, enum change change)
               : from + to == 0 ? confirm_epochs(g, &s, as_of, &why)
                                : move(g, &s, (uint32_t)from, (uint32_t)to, as_of, &why);
     }
+    if (err == NOT_LISTED) {
+        listing_await(g, r, (uint32_t)to);
+        return;
+    }
     if (err != KV_OK) {
         request_fail(r, err, why);
         return;
@@ -558,6 +569,19 @@ void member_lead(struct group *g, struct request *r)
 void member_labels(struct group *g, struct request *r)
 {
     serve(g, r, CHANGE_LABELS);
+}
+
+/* An entry that would add a node on top of these epochs then does nothing (commands/transitions.h). */
+void member_fence(struct group *g, struct request *r)
+{
+    struct descriptor d = g->descriptor;
+    struct raft_status s;
+    uint64_t epochs;
+    raft_status(g->raft, env_now_ns(g->w->env), &s);
+    if (!kv_parse_u64(r->body.args[1], &epochs) || epochs != descriptor_epochs(&d))
+        request_fail(r, KV_CONFLICT, "it has changed since");
+    else if (is_busy(g, &s) || !propose(g, &d, "fence")) request_fail(r, KV_BUSY, "its replicas are being changed");
+    else request_finish(r, &(struct kv_reply){.value = kv_str("+OK\r\n"), .node = g->w->node_id, .partition = g->id});
 }
 
 /* A request for which the last leader handed over is repeated within this time. */
@@ -592,8 +616,15 @@ static const struct descriptor_replica *preferred(const struct group *g)
     return can ? first : NULL;
 }
 
+/* Its descriptor gets a row in partition 0 only after an entry of the level that brought those rows. */
+static bool lacks_row(const struct group *g)
+{
+    return descriptor_feature(&g->descriptor) < ENTRY_OWNER_ROWS && feature_level(g->w) >= ENTRY_OWNER_ROWS;
+}
+
 bool member_wants(const struct group *g)
 {
+    if (lacks_row(g)) return true;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         if (g->reshape->lost[i] || r->role != DESCRIPTOR_VOTER || descriptor_awaits_rebuild(&g->descriptor, i))
@@ -616,6 +647,8 @@ static void give_back(struct group *g, const struct raft_status *s, uint64_t now
 void member_tick(struct group *g, const struct raft_status *s)
 {
     if (g->w->stopping || g->lead_index == 0 || g->applied < g->lead_index || s->conf_pending || s->transferring) return;
+    uint64_t index;
+    if (lacks_row(g) && g->applied == s->last) (void)group_propose_noop(g, &index);
     if (descriptor_is_joint(&g->descriptor)) leave_joint(g, s);
     else if ((g->descriptor.frozen_merge != 0 || !step(g, s)) && !give_away(g, s, env_now_ns(g->w->env))) give_back(g, s, env_now_ns(g->w->env));
 }

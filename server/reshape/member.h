@@ -15,6 +15,7 @@ bool member_holds_snapshot(const struct group *g, raft_id replica);
 void member_move(struct group *g, struct request *r);   /* KVMOVE */
 void member_lead(struct group *g, struct request *r);   /* KVLEAD */
 void member_labels(struct group *g, struct request *r); /* KVLABELS */
+void member_fence(struct group *g, struct request *r);  /* KVFENCE */
 bool member_wants(const struct group *g);               /* something is to be done about its members, or who leads */
 void member_forget(struct group *g);                    /* what was seen of the replicas of an older configuration */
 #endif

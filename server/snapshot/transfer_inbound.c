@@ -75,6 +75,7 @@ static void victim_settle(struct group *g)
     if (store_group_get(w->store, g->id, &sg) && sg.state == CHECKPOINT_GROUP_TOMBSTONE) {
         JOURNAL(w->journal, raft, INFO, "evicted", "group=%u replica=%u by=%u", g->id, g->replica,
                 g->snapshots->evictor);
+        group_learn(g, &(struct evidence){.kind = EVIDENCE_TAKEOVER});
         worker_remove_group(w, g);
         return;
     }
@@ -206,20 +207,11 @@ static void destroy_done(struct store_destroy *d, enum kv_err err)
     else if (!is_refused(in)) create_start(in);
 }
 
-/* The replica was given to a directory that this node has lost. Made anew under its old id, it would have forgotten its
- * vote and what it acknowledged (R4). */
-static bool is_of_lost_directory(const struct inbound *in, const struct group *g)
+/* The replica is open here, or may begin. */
+static bool is_welcome(const struct inbound *in, const struct group *g)
 {
-    uint64_t birthmark = peer_birthmark(in->w->peers, in->w->node_id);
-    return birthmark != 0 && in->store != 0 && in->store != birthmark && (g == NULL || g->replica != in->to);
-}
-
-/* It was not opened, being damaged or unborn. Its successor gets another id. */
-static bool is_for_closed_replica(const struct inbound *in, const struct group *g)
-{
-    struct store_group sg;
-    return g == NULL && store_group_get(in->w->store, in->group, &sg) && sg.state != CHECKPOINT_GROUP_TOMBSTONE &&
-           sg.replica == in->to;
+    struct evidence e = {.kind = EVIDENCE_SNAPSHOT, .replica = in->to, .incarnation = in->store};
+    return (g != NULL && g->replica == in->to) || worker_may_begin(in->w, in->group, &e);
 }
 
 static uint32_t find_needed_victim(const struct inbound *in, struct kv_range range) /* UINT32_MAX: none */
@@ -239,9 +231,9 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     struct kv_range range = {kv_key_slice(&in->descriptor.from), kv_key_slice(&in->descriptor.to)};
     uint32_t other = store_overlap(in->w->store, range, in->descriptor.range_epoch, in->group);
     const struct group *g = worker_group(in->w, in->group);
-    if (is_of_lost_directory(in, g)) return KV_CONFLICT;
     if (g != NULL && g->installing) other = in->group;
-    if (other == UINT32_MAX && is_for_closed_replica(in, g)) {
+    bool awaits_parent = other != UINT32_MAX && worker_life(in->w, in->group).state == REPLICA_UNBORN;
+    if (!awaits_parent && !is_welcome(in, g)) {
         log_refusal(in, KV_CONFLICT, "create");
         return KV_CONFLICT;
     }

@@ -1,6 +1,8 @@
 #include <stdlib.h>
 
+#include "server/cluster/ownership.h"
 #include "server/control/merge.h"
+#include "server/control/registry.h"
 #include "server/eviction/quota.h"
 #include "server/expiry/expiry.h"
 #include "server/feed/feed.h"
@@ -8,14 +10,13 @@
 #include "server/feed/wakeups.h"
 #include "server/pubsub/changes.h"
 #include "server/reshape/absorb.h"
-#include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/heirs.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/member.h"
+#include "server/reshape/recheck.h"
 #include "server/reshape/split.h"
 #include "server/reshape/state.h"
-#include "server/reshape/sweep.h"
 #include "server/snapshot/orphans.h"
 #include "server/snapshot/scrub.h"
 #include "server/snapshot/state.h"
@@ -45,6 +46,9 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_UNFREEZE] = {.apply = merge_apply_unfreeze},
     [KV_OP_KVMOVE] = {.serve = member_move},
     [KV_OP_KVLEAD] = {.serve = member_lead},
+    [KV_OP_KVFENCE] = {.serve = member_fence},
+    [KV_OP_OWNERGET] = {.answer = registry_get},
+    [KV_OP_MAYBEGIN] = {.answer = registry_may_begin},
     [KV_OP_KVLABELS] = {.serve = member_labels},
 
     [KV_OP_TXLOCK] = {.write = locks_queue_write},
@@ -68,7 +72,7 @@ static bool replica_open(struct group *g)
 {
     g->reshape = calloc(1, sizeof *g->reshape);
     g->snapshots = calloc(1, sizeof *g->snapshots);
-    keyspaces_look_again(g->w);
+    leave_look_again(g->w);
     return g->reshape != NULL && g->snapshots != NULL;
 }
 
@@ -83,6 +87,7 @@ static void replica_close(struct group *g)
 static void replica_tick(struct group *g, uint64_t now_ns)
 {
     birth_tick(g, now_ns);
+    recheck_tick(g, now_ns);
     merge_tick(g, now_ns);
 }
 
@@ -96,7 +101,7 @@ static void leader_beat(struct group *g, uint64_t now_ns)
 
 static bool is_busy(const struct group *g)
 {
-    bool merges = g->descriptor.frozen_merge != 0 || g->reshape->gone_ns != 0; /* merge_tick() looks after it */
+    bool merges = g->descriptor.frozen_merge != 0 || g->state == REPLICA_MERGED; /* merge_tick() looks after it */
     return merges || g->snapshots->transfers != NULL || g->snapshots->scrub.asked_ns != 0;
 }
 
@@ -106,6 +111,7 @@ static void observe(const struct applying *a)
     struct group *g = a->g;
     const struct exec *x = a->x;
     for (uint32_t i = 0; a->changes_catalog && i < x->born_count; i++) birth_apply(g, &x->born[i]);
+    if (a->changes_catalog) ownership_observe(g->w, x->ops, x->op_count);
     if (g->w->wakeups != NULL) feed_wake_key_waits(g, a->command, x->ops, x->op_count);
     if (g->w->changes_wanted != 0) changes_observe(a);
     if (x->op_count > 0 && a->command->op == KV_OP_KVRESTORE) expiry_observe_restore(g, a->command);
@@ -120,6 +126,7 @@ static const struct group_hooks hooks = {
     .tick = replica_tick,
     .leader_beat = leader_beat,
     .is_busy = is_busy,
+    .holds_leader = recheck_holds,
     .events = changes_events,
     .derive = feed_log_apply,
     .observe = observe,
@@ -164,6 +171,7 @@ void worker_unwire_groups(struct worker *w)
 {
     quotas_destroy(w->quotas);
     free(w->expiry);
+    if (w->reshape != NULL) kv_map_free(&w->reshape->offers);
     free(w->reshape);
     free(w->snapshots);
 }

@@ -1,4 +1,3 @@
-#include "server/cluster/map.h"
 #include "server/group/rest.h"
 #include "server/net/keepalive.h"
 #include "server/net/peer.h"
@@ -26,7 +25,6 @@ void lag_tick(struct worker *w, uint64_t now_ns)
                 (unsigned long long)((now_ns - listened_ns) / KV_MS(1)));
     uint64_t stalled_ns = now_ns - listened_ns > KV_MS(STALL_MS) ? now_ns - listened_ns - KV_MS(STALL_MS) : 0;
     w->listened_ns += now_ns - listened_ns - stalled_ns;
-    if (stalled_ns > 0) map_note_stall(w, stalled_ns, now_ns);
     w->tick_ns = now_ns;
     if (w->o.keepalive == NULL || w->config->raft_busy_max == 0) return; /* it reports only loops that have ticked */
     keepalive_note_tick(w->o.keepalive, now_ns);

@@ -2,6 +2,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/ownership.h"
 #include "server/control/merge.h"
 #include "server/core/feature.h"
 #include "server/eviction/quota.h"
@@ -13,7 +14,6 @@
 #include "server/net/peer_impl.h"
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
-#include "server/reshape/absorbed.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/member.h"
@@ -56,7 +56,7 @@ static void got_lost(void *context, const struct peer_lost *l)
 {
     struct receiver *v = context;
     struct group *g = worker_group(v->p->w, l->group);
-    if (g != NULL && l->gone && g->replica == l->replica) leave_group(g);
+    if (l->gone) leave_learn(v->p->w, l->group, &(struct evidence){.kind = EVIDENCE_REMOVAL, .replica = l->replica});
     if (g == NULL || l->gone || group_node_of(g, l->replica) != v->node) return;
     if (l->quarantined != 0) quarantine_reported(g, l->replica, l->quarantined);
     else if (l->owed != 0) member_rowless(g, l->replica, l->owed);
@@ -65,10 +65,10 @@ static void got_lost(void *context, const struct peer_lost *l)
     else member_lost(g, l->replica);
 }
 
-static void got_birth(void *context, struct kv_slice descriptor, raft_id replica, bool founds)
+static void got_birth(void *context, const struct peer_birth *offer)
 {
     struct receiver *v = context;
-    if (takes_replicas(v->p->w)) birth_receive(v->p->w, descriptor, replica, founds);
+    if (takes_replicas(v->p->w)) birth_receive(v->p->w, offer);
 }
 
 /* Not for ever, as a damaged parent never applies it. */
@@ -105,7 +105,7 @@ static void got_raft(void *context, uint32_t group, const struct raft_msg *m, co
     struct receiver *v = context;
     struct group *g = worker_group(v->p->w, group);
     bool wants = m->type == RAFT_APPEND || m->type == RAFT_HEARTBEAT;
-    if (g != NULL && leave_is_due(&g->descriptor, m->from) && group_descriptor_is_durable(g)) {
+    if (g != NULL && descriptor_excludes(&g->descriptor, m->from) && group_descriptor_is_durable(g)) {
         peer_send_lost(v->p, v->node, &(struct peer_lost){.group = group, .replica = m->from, .gone = true});
         return;
     }
@@ -131,8 +131,9 @@ static void got_told(void *context, const struct peer_told *told)
     struct receiver *v = context;
     struct descriptor d;
     if (descriptor_decode(told->descriptor, &d) != KV_OK) return;
-    map_learn(v->p->w, &d, v->node, told->term);
-    if (!told->is_unconfirmed) map_vouch(v->p->w, d.id);
+    if (told->is_leaderless) map_learn_leaderless(v->p->w, &d, v->node);
+    else map_learn(v->p->w, &d, v->node, told->term);
+    ownership_hear(v->p->w, &d);
 }
 
 static void got_nodes(void *context, struct kv_slice map)

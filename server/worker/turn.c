@@ -78,7 +78,7 @@ static void end_group(struct worker *w, struct group *g)
     rest_lost(g);
     group_yield(g, env_now_ns(w->env)); /* not intact, or no member: somebody else must lead */
     struct descriptor d = g->descriptor;
-    bool leaves = g->is_gone;
+    bool leaves = g->state == REPLICA_REMOVED;
     worker_remove_group(w, g);
     if (leaves) leave_begin(w, &d);
 }

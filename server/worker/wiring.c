@@ -16,6 +16,7 @@
 #include "server/control/merge.h"
 #include "server/control/numbers.h"
 #include "server/control/place.h"
+#include "server/control/registry.h"
 #include "server/control/removal.h"
 #include "server/control/state.h"
 #include "server/expiry/clock_reset.h"
@@ -32,8 +33,8 @@
 #include "server/request/led_slots.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
+#include "server/reshape/leave.h"
 #include "server/reshape/split.h"
-#include "server/reshape/sweep.h"
 #include "server/txn/commit/batch.h"
 #include "server/txn/commit/large.h"
 #include "server/txn/locks/locks.h"
@@ -108,7 +109,8 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXSTAGE] = {.route = txn_route_step},
     [KV_OP_SCRIPT] = {.start = txn_script_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
-    [KV_OP_KSNODE] = {.refuse = removal_refuse},
+    [KV_OP_KSNODE] = {.refuse = removal_refuse, .before_propose = removal_before_propose},
+    [KV_OP_OWNERSET] = {.before_propose = registry_before_propose},
     [KV_OP_KSREPLACE] = {.refuse = removal_refuse_replace},
     [KV_OP_KSJOIN] = {.refuse = removal_refuse_join},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
@@ -132,6 +134,7 @@ static void link_up(struct peer *peer)
     access_link_up(w, peer->node.id);
     request_wake(w);
     map_tell_again(w);
+    registry_relay_soon(w);
     peer_send_nodes(peer);
     keyspaces_tell(w, peer->node.id);
 }
@@ -182,7 +185,7 @@ static void route_collected(struct worker *w)
 
 static const struct partition_observer observer = {
     .catalog_applied = jobs_changed,
-    .catalog_changed = keyspaces_look_again,
+    .catalog_changed = leave_look_again,
     .before_remap = route_collected,
     .is_copied = quorum_is_copied,
     .hints_on = quorum_hints_on,

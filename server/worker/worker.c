@@ -16,12 +16,14 @@
 #include "server/cluster/lineage.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/ownership.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/coordinator.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/numbers.h"
 #include "server/control/place.h"
+#include "server/control/registry.h"
 #include "server/control/regrow.h"
 #include "server/control/state.h"
 #include "server/core/resources.h"
@@ -45,7 +47,6 @@
 #include "server/reshape/founding.h"
 #include "server/reshape/heirs.h"
 #include "server/reshape/leave.h"
-#include "server/reshape/sweep.h"
 #include "server/snapshot/scrub.h"
 #include "server/snapshot/transfer.h"
 #include "server/snapshot/unowned.h"
@@ -108,6 +109,7 @@ static void free_state(struct worker *w)
     pubsub_free(w);
     routing_free(w);
     map_free(w);
+    ownership_free(w);
     free(w->lineage);
     free(w->control);
     free(w->loop);
@@ -131,7 +133,7 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->started_ns = env_now_ns(w->env);
     w->checkpoint_ms = env_wall_ms(w->env);
     if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) || !feed_init(w) ||
-        !changes_init(w) || !replicas_init(w) || !worker_wire_groups(w)) {
+        !changes_init(w) || !replicas_init(w) || !ownership_init(w) || !worker_wire_groups(w)) {
         snprintf(why, why_size, "out of memory");
         free_state(w);
         return KV_NO_SPACE;
@@ -302,6 +304,7 @@ static void tick(struct env_timer *t)
     load_tick(w, now);
     coordinator_tick(w, now);
     place_tick(w, now);
+    registry_tick(w, now);
     regrow_tick(w, now);
     numbers_tick(w, now);
     reach_tick(w, now);
@@ -318,8 +321,7 @@ static void tick(struct env_timer *t)
     quorum_tick(w, now);
     request_tick(w, now);
     transfer_expire_inbound(w, now);
-    keyspaces_tick(w);
-    leave_tick(w);
+    leave_tick(w, now);
     heirs_tick(w, now);
     nodes_tick(w);
     health_tick(w, now);

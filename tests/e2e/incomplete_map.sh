@@ -39,4 +39,4 @@ until_ok 30 has_partitions db1 0 1 || die "node 1 has the partition, or lacks th
 expect "node replace counts all replicas" "$held" "$(on 1 node replace 2 -o json 2>/dev/null | jq .replicas)"
 on 1 clock reset --dry-run --timeout "$(sized 2 5)s" >"$T/out" 2>&1
 expect "clock reset passes over no partition" 6 $?
-grep -q 'not all partitions were found' "$T/out" || die "clock reset: $(cat "$T/out")"
+grep -q 'not all partitions were found\|partition 9: .*no leader' "$T/out" || die "clock reset: $(cat "$T/out")"

@@ -91,6 +91,7 @@ const char *cluster_why(const struct cluster *c, uint32_t node);
 /* Invariants of every running replica (an assert fails), and those between them
  * (cluster_check.c names them): false, with `why`. */
 bool cluster_check(struct cluster *c, char *why, size_t why_size);
+bool holders_check(struct cluster *c, char *why, size_t why_size); /* holder_check.c: must see every step */
 /* What the leaders on this node have just counted as committed: no election may undo it. */
 bool cluster_commit_check(struct cluster *c, uint32_t node, char *why, size_t why_size);
 /* The node whose leader was the last to commit; 0: none yet. */

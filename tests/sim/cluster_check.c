@@ -133,7 +133,7 @@ static bool births_check(const struct cluster *c, struct node *n, char *why, siz
     for (uint32_t cursor = 0, group; store_group_next(w->store, &cursor, &group);) {
         if (n->was_restored || !store_group_get(w->store, group, &sg) || !sg.unborn) continue;
         const struct descriptor *d = descriptor_newest(c, group);
-        if (d == NULL || leave_is_due(d, sg.replica) || keyspaces_find(w, d->keyspace) == NULL) continue;
+        if (d == NULL || descriptor_excludes(d, sg.replica) || keyspaces_find(w, d->keyspace) == NULL) continue;
         struct descriptor any_keys = {.id = group, .keyspace = d->keyspace};
         if (n->was_damaged ? !has_lost_its_rows(w, d) : heirs_need(w, &any_keys)) continue;
         (void)snprintf(why, why_size, "births: nothing on node %u will replay the birth of group %u", n->id, group);
@@ -390,7 +390,7 @@ bool cluster_settled(struct cluster *c, char *why, size_t why_size)
         while (kv_map_next(&cluster_worker(c, i)->groups, &cursor, &id, &v)) {
             const struct group *g = v;
             if (g->id >= GROUPS_MAX) continue;
-            if (leave_is_due(descriptor_newest(c, g->id), g->replica)) { /* nobody has told it yet */
+            if (descriptor_excludes(descriptor_newest(c, g->id), g->replica)) { /* nobody has told it yet */
                 snprintf(why, why_size, "group %u: node %u still has replica %u, which was removed", g->id, i,
                          g->replica);
                 return false;

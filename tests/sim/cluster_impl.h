@@ -5,6 +5,7 @@
 #include "tests/sim/cluster.h"
 
 /* What cluster.c (the nodes) and cluster_check.c (what must hold between them) share. */
+enum { GROUPS_MAX = 256 };
 struct node { /* what outlives a process */
     struct cluster *cluster;
     uint32_t id;
@@ -31,14 +32,22 @@ struct node { /* what outlives a process */
     bool stop_wanted;
     uint64_t jobs_applied, jobs_life; /* of its replica of partition 0, when jobs were looked at */
     char why[256];
+    uint64_t held_digest, held_since_ns; /* holder_check.c */
+    struct held {                        /* by group, as last seen */
+        raft_id replica;                 /* 0: none that is intact */
+        uint32_t keyspace;
+        bool is_deleted; /* in this step */
+        struct kv_key from, to;
+    } held[GROUPS_MAX];
 };
 
-enum { GROUPS_MAX = 256,
-       POINTS_PER_GROUP = 1 << 14,
-       TERMS_PER_GROUP = 1 << 8,
-       EPOCHS_PER_GROUP = 1 << 8,
-       JOBS_SEEN = 1 << 12,
-       KEYSPACES_KEPT = 1 << 6 }; /* by id; a run makes fewer */
+enum {
+    POINTS_PER_GROUP = 1 << 14,
+    TERMS_PER_GROUP = 1 << 8,
+    EPOCHS_PER_GROUP = 1 << 8,
+    JOBS_SEEN = 1 << 12,
+    KEYSPACES_KEPT = 1 << 6
+}; /* by id; a run makes fewer */
 /* What is known of a group for the whole run, whoever dies meanwhile. The arrays are rings: old
  * ones are overwritten. */
 struct annals {
@@ -81,6 +90,7 @@ struct cluster {
         uint32_t state;
     } jobs[JOBS_SEEN];
     uint64_t checks;
+    uint64_t catalog_applied, catalog_checked; /* indexes of partition 0 (holder_check.c) */
     uint64_t nodes_seen; /* version of the newest list of nodes that was looked at */
     uint32_t busy_node;  /* whose leader counted an entry last; 0: none yet */
     struct written {     /* into other keyspaces than the clients', and acknowledged */

@@ -77,7 +77,8 @@ static bool ended_check(const struct cluster *c, const struct node *n, const str
     if (g->descriptor.frozen_merge != 0 || g->rowless) return true;
     if (n->was_restored) return true; /* it may have forgotten the FREEZE; alone it is no quorum */
     const struct annals *a = g->id < GROUPS_MAX ? c->annals[g->id] : NULL;
-    if (a != NULL && leave_is_due(&a->frozen, g->replica)) return true; /* it had been moved away, and was not told */
+    if (a != NULL && descriptor_excludes(&a->frozen, g->replica))
+        return true; /* it had been moved away, and was not told */
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
         const struct node *m = node_of(c, i);
         struct store_group sg;

@@ -15,6 +15,7 @@
     X(select_unknown_is_absent, "a node that has not heard from its cluster calls a database out of range")            \
     X(link_never_tunnels, "a broken link is not carried by a third node")                                              \
     X(copy_is_admitted, "a second process with the key of a node displaces its live link")                             \
+    X(added_unlisted, "a leader adds a replica on a node that partition 0 does not list")                              \
     X(birth_forgets_commit, "the log does not say that the entry of a birth is committed")                             \
     X(damaged_parent_ends, "a damaged replica ends although some of its keys have no known owner")                     \
     X(parent_ends_before_birth, "a removed replica ends before it has replayed its split")                             \

@@ -52,6 +52,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     job_takes_late_reply) echo sim/test_saga ;;
     birth_forgets_commit | damaged_parent_ends | parent_ends_before_birth) echo sim/faults/test_heirs ;;
     removal_told_early) echo sim/test_departure ;;
+    added_unlisted) echo --faults move --workloads none ;;
     merged_waits_for_later_left) echo sim/test_restored ;;
     apply_reads_freed_entries) echo sim/test_apply_ahead ;;
     map_without_fences | fence_ignores_leader | write_overtakes_failure | \

@@ -4,11 +4,12 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
+#include "server/core/feature.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/doctor_check.h"
 #include "tests/sim/swarm_impl.h"
 
-/* A careless operator: commands with arguments drawn at random, repeated and abandoned, but never with FORCE. They may
+/* A careless operator: commands with arguments drawn at random, repeated and abandoned, also with FORCE. They may
  * be refused, but must neither cost a quorum nor keep the cluster from healing.
  *
  * A command that gives up a vote uses the same margin as a lost disk does, and no guard can know of a loss that nobody
@@ -66,8 +67,8 @@ static void replace(struct swarm *w, uint32_t contact, uint32_t id)
     char digits[12];
     for (size_t i = 0; i < sizeof hash; i++) hash[i] = (uint8_t)swarm_below(w, 256);
     (void)snprintf(digits, sizeof digits, "%u", id);
-    struct kv_slice args[3] = {kv_slice(hash, sizeof hash), kv_str("1000"), kv_str(digits)};
-    node_ask(node_of(w->cluster, contact), KV_OP_KSREPLACE, KV_KEYSPACE_DEFAULT, args, 3);
+    struct kv_slice args[4] = {kv_slice(hash, sizeof hash), kv_str("1000"), kv_str(digits), kv_str("FORCE")};
+    node_ask(node_of(w->cluster, contact), KV_OP_KSREPLACE, KV_KEYSPACE_DEFAULT, args, 3 + hash[1] % 2);
     for (uint32_t node = 1; node <= w->plan.nodes; node++)
         if ((node != id || hash[0] % 2 == 0) && cluster_up(w->cluster, node)) askf(w, node, KV_OP_KVREPLACE, "%u", id);
 }
@@ -119,16 +120,29 @@ static void slip_lead(struct swarm *w, uint32_t contact)
 
 static void slip_node_state(struct swarm *w, uint32_t contact)
 {
-    static const char *const states[] = {"draining JOB", "draining JOB", "draining", "cordoned", "up", "up"};
+    static const char *const states[] = {
+        "draining JOB", "draining JOB", "draining FORCE", "draining", "cordoned", "up", "up"};
     uint32_t node = any_node(w);
     askf(w, contact, KV_OP_KSNODE, "%u %s", node, states[swarm_below(w, sizeof states / sizeof states[0])]);
+}
+
+/* A forced removal gives up AP writes, which a workload would miss. */
+static bool may_force(struct swarm *w, uint32_t contact)
+{
+    uint32_t count;
+    uint64_t version;
+    const struct kv_keyspace *all = keyspaces_all(cluster_worker(w->cluster, contact), &count, &version);
+    for (uint32_t i = 0; i < count; i++)
+        if (all[i].mode == KV_MODE_AP) return false;
+    return version != 0;
 }
 
 static void slip_remove(struct swarm *w, uint32_t contact)
 {
     uint32_t node = any_node(w);
     if (node > w->plan.nodes || cluster_let_go(w->cluster, contact, node))
-        askf(w, contact, KV_OP_KSNODE, "%u removed", node);
+        askf(w, contact, KV_OP_KSNODE, "%u removed %s", node,
+             swarm_chance(w, 500000) && may_force(w, contact) ? "FORCE" : "");
 }
 
 /* If no machine is waiting, the token is never used. */
@@ -157,7 +171,7 @@ static void slip_keyspace(struct swarm *w, uint32_t contact)
     altered.alters_layout = made.mode == KV_MODE_AP;
     altered.layout = made.partitions == 1 ? KV_LAYOUT_PINNED : KV_LAYOUT_ADAPTIVE;
     if (what == 0) set_replicas(w, contact, altered, made.replicas);
-    else if (what == 1) askf(w, contact, KV_OP_KSDROP, "%s JOB", own_keyspace);
+    else if (what == 1) askf(w, contact, KV_OP_KSDROP, "%s %s", own_keyspace, made.sloppy ? "JOB" : "FORCE");
     else if (k != NULL && what == 4) change_setting(w, contact);
     else if (k != NULL && k->mode == KV_MODE_AP && what == 3) toggle_strict(w, contact, *k);
     else if (k != NULL && what > 2) set_replicas(w, contact, *k, made.replicas);
@@ -229,6 +243,15 @@ bool swarm_operator(struct swarm *w, uint32_t contact)
     if (swarm_chance(w, 400000)) w->slip = (uint32_t)swarm_below(w, sizeof slips / sizeof slips[0]);
     slips[w->slip](w, contact);
     return true;
+}
+
+void swarm_finalize_for_drains(struct swarm *w)
+{
+    uint32_t count = 0, coordinator = cluster_coordinator(w->cluster);
+    if (coordinator == 0 || feature_level(cluster_worker(w->cluster, coordinator)) == FEATURE_LEVEL_TOP) return;
+    const struct kv_job *jobs = jobs_listed(cluster_worker(w->cluster, coordinator), &count);
+    while (count > 0 && jobs[count - 1].kind != KV_JOB_DRAIN) count--;
+    if (count > 0) slip_finalize(w, coordinator);
 }
 
 void swarm_operator_heal(struct swarm *w)

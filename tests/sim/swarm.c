@@ -70,6 +70,7 @@ static void on_step(void *context)
     for (uint32_t i = 1; i <= w->plan.nodes && w->counted != 0; i++)
         if ((w->counted >> i & 1) != 0 && !cluster_commit_check(w->cluster, i, why, sizeof why)) swarm_fail(w, "%s", why);
     w->counted = 0;
+    if (!w->out->failed && !holders_check(w->cluster, why, sizeof why)) swarm_fail(w, "%s", why);
     if (w->out->failed || sim_events(w->sim) % CHECK_EVENTS != 0) return;
     if (!cluster_check(w->cluster, why, sizeof why)) swarm_fail(w, "%s", why);
     if (!doctor_check(w->doctor, w->cluster, why, sizeof why)) swarm_fail(w, "%s", why);
@@ -326,6 +327,7 @@ static bool come_to_rest(struct swarm *w, bool moves)
         uint64_t jobs_ended = w->out->marks[SIM_MARK_JOB_END];
         sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(100));
         if (at_rest(w, moves, why, sizeof why)) return true;
+        if (step % 10 == 9) swarm_finalize_for_drains(w);
         int extended = step / 10 + CONVERGE_SECONDS_MAX;
         if (w->out->marks[SIM_MARK_JOB_END] > jobs_ended && extended > seconds_max && extended <= PLACE_SECONDS_MAX)
             seconds_max = extended;

@@ -57,6 +57,17 @@
     /* as KSJOIN, and only says what that would */ \
     X(KSWELCOME, 89, R, 2, 2, 0, 0, 0, kswelcome, NONE, 1, ADMIN, CATALOG, NODES)
 
+/* Who may hold each partition: likewise (server/commands/catalog/exec_owners.h). Asked by nodes only. */
+#define KV_TABLE_OWNERS(X) \
+    /* verb, its arguments */ \
+    X(OWNERSET, 55, W, 1, -1, 0, 0, 0, ownerset, NONE, 5, NODE, CATALOG, NODES, NO_VOID) \
+    /* the first descriptor of a partition; 1 if it has not begun */ \
+    X(MAYBEGIN, 56, R, 1, 1, 0, 0, 0, none, NONE, 5, NODE, CATALOG, NODES, LEADER) \
+    /* a descriptor; its id, and the newest descriptor that holds its first key, or "" */ \
+    X(OWNERGET, 58, R, 1, 1, 0, 0, 0, none, NONE, 5, NODE, CATALOG, NODES, LEADER) \
+    /* partition, descriptor_epochs(): raises its conf epoch if it has these */ \
+    X(KVFENCE, 57, R, 2, 2, 0, 0, 0, none, NONE, 5, NODE, BY_ID, NODES, UPKEEP, LEADER)
+
 /* Jobs: likewise (server/commands/catalog/exec_jobs.h); the reply is the encoded Job. */
 #define KV_TABLE_JOBS(X) \
     /* kind, an encoded Job: what is wanted; or the same one that is there */ \
@@ -279,6 +290,6 @@
     KV_TABLE_DATA(X) KV_TABLE_KEYSPACES(X) KV_TABLE_NODES(X) KV_TABLE_JOBS(X) KV_TABLE_LOG(X) KV_TABLE_ADMIN(X) \
     KV_TABLE_STORAGE(X) KV_TABLE_QUORUM(X) KV_TABLE_CLOCK(X) KV_TABLE_TXN(X) KV_TABLE_FEED(X) KV_TABLE_PUBSUB(X) \
     KV_TABLE_ACCESS(X) KV_TABLE_CLEAR(X) KV_TABLE_MONITOR(X) KV_TABLE_UPGRADE(X) KV_TABLE_FAULT(X) \
-    KV_TABLE_DATABASES(X) KV_TABLE_WAIT(X)
+    KV_TABLE_DATABASES(X) KV_TABLE_WAIT(X) KV_TABLE_OWNERS(X)
 /* clang-format on */
 #endif

@@ -103,6 +103,19 @@ static bool lacks_stand_ins(const struct examination *e, const struct kv_keyspac
            in_reach < ap_quorum_among(k->write_quorum, owners, k);
 }
 
+static bool are_all_linked(const struct node_status *s)
+{
+    for (uint32_t i = 0; i < s->links.count; i++)
+        if (!s->links.at[i].is_up) return false;
+    return true;
+}
+
+/* All nodes run, and still no replica has spoken of some partition. */
+static bool is_silence_final(const struct examination *e)
+{
+    return monitor_ms_since(e->w, e->w->monitor->leaderless_ns) >= UNKNOWN_GRACE_MS && are_all_linked(e->status);
+}
+
 static enum partition_health health_of(const struct examination *e, const struct partition *p, struct roster *r)
 {
     const struct descriptor *d = map_newest_descriptor(p);
@@ -112,6 +125,7 @@ static enum partition_health health_of(const struct examination *e, const struct
     if (verdict_copies(k) == 0) discount_replaced(e, p, r);
     struct verdict v = verdict_of(r, verdict_copies(k));
     if (!v.serves || lacks_stand_ins(e, k, r)) return PARTITION_LOST;
+    if (verdict_copies(k) == 0 && map_is_silent(p) && is_silence_final(e)) return PARTITION_LOST;
     /* An AP partition serves without a leader, but cannot heal. */
     if (v.has_quorum && !map_is_led(e->w, p) && !(MUTANT(lost_owner_unnoticed) && verdict_copies(k) != 0))
         return PARTITION_LEADERLESS;
@@ -303,13 +317,6 @@ static void report_short(const struct examination *e, const struct tally *t)
     else report_placement(e, &f, t);
 }
 
-static bool are_all_linked(const struct node_status *s)
-{
-    for (uint32_t i = 0; i < s->links.count; i++)
-        if (!s->links.at[i].is_up) return false;
-    return true;
-}
-
 void findings_of_partitions(const struct examination *e)
 {
     struct tally tallies[PARTITION_LOST + 1] = {0};
@@ -321,8 +328,7 @@ void findings_of_partitions(const struct examination *e)
         enum partition_health health = health_of(e, p, &r);
         if (health != PARTITION_WHOLE) tally_add(&tallies[health], e->w, map_newest_descriptor(p), &r, health);
     }
-    bool is_gone = leaderless_ms >= UNKNOWN_GRACE_MS && are_all_linked(e->status);
-    struct tally *t = &tallies[is_gone ? PARTITION_LOST : PARTITION_LEADERLESS];
+    struct tally *t = &tallies[is_silence_final(e) ? PARTITION_LOST : PARTITION_LEADERLESS];
     if (lacks_catalog(e->w)) {
         tally_name(t, e->w, KV_KEYSPACE_SYSTEM);
         t->unknown++;

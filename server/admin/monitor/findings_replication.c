@@ -1,3 +1,4 @@
+#include <ctype.h>
 #include <inttypes.h>
 
 #include "client/base/host.h"
@@ -32,15 +33,17 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
         finding_report(e, f, "", "systemctl start kvd");
         return;
     }
-    const struct partition *p = removal_partition_needing(e->w, node);
-    if (p != NULL) {
-        finding_append(f->advice, "Partition %u has no majority without node %u. Start or reconnect it", p->id, node);
+    char why[200];
+    if (removal_check_replace(e->w, node, why, sizeof why) != KV_OK) {
+        why[0] = (char)toupper((unsigned char)why[0]);
+        finding_append(f->advice, "%s. Start or reconnect it", why);
         finding_report(e, f, "", "systemctl start kvd");
         return;
     }
     finding_append(f->advice, "Start or reconnect node %u. If its machine or its data is lost, ", node);
     uint32_t replicas = nodes_replicas(e->w, node);
-    if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
+    const char *force = feature_level(e->w) < ENTRY_OWNER_ROWS ? " --force" : ""; /* there are no rows to ask yet */
+    if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u%s", node, force);
     else if (is_draining && replicas == owners_stranded_on(e->w, node))
         finding_report(e, f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
     else if (is_draining && jobs_drain_can_end(e->w, node))

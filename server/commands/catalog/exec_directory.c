@@ -8,6 +8,7 @@
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/catalog/exec_nodes.h"
+#include "server/commands/catalog/exec_owners.h"
 
 /* Keyspaces: KSCREATE KSDROP KSLIST KSSHOW, as pure functions of partition 0's rows and its
  * descriptor like all commands (R7, R12). A creation is one entry: its rows, and the partitions that are
@@ -317,6 +318,17 @@ static bool bear(struct exec *x, const struct kv_keyspace *k)
     return false;
 }
 
+/* Partitions that are born by this entry have begun with it. */
+static bool list_owners(struct exec *x, const struct kv_keyspace *k)
+{
+    for (uint32_t i = 0; entry_has(x, ENTRY_OWNER_ROWS) && i < k->partitions; i++) {
+        struct descriptor planned;
+        if (k->has_stores) exec_partition(k, i, &planned);
+        if (!exec_owner_plan(x, k->has_stores ? &planned : &x->born[i], !k->has_stores)) return false;
+    }
+    return true;
+}
+
 static bool refuse_places(struct exec *x, const struct kv_keyspace *k)
 {
     char list[KV_REPLICAS_MAX * 12] = "";
@@ -395,6 +407,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     k.first_replicas = entry_has(x, ENTRY_AP_QUORUM_RULES) && k.has_stores ? (uint8_t)k.replicas : 0;
     k.first_partition = given + KV_PARTITIONS_DEFAULT + 1;
     if (!number_buckets(x, &k, arena) || (!k.has_stores && !bear(x, &k))) return; /* place.c */
+    if (!list_owners(x, &k)) return;
     struct kv_buf bytes = {0};
     kv_keyspace_encode(&k, &bytes);
     if (bytes.failed) x->failed = KV_IO;

@@ -172,6 +172,7 @@ struct token {
     struct exec_entry entry;
     uint64_t until_ms;
     uint32_t node, replaces;
+    bool is_guarded;
     uint8_t key[32];
 };
 
@@ -184,8 +185,9 @@ struct kv_slice exec_token_row(struct kv_slice hash, char out[EXEC_TOKEN_ROW_BYT
     return kv_slice(out, EXEC_TOKEN_ROW_BYTES);
 }
 
-uint32_t exec_token_replaces(struct kv_slice row)
+uint32_t exec_token_replaces(struct kv_slice row, bool *is_guarded)
 {
+    *is_guarded = row.size >= EXEC_TOKEN_GUARDED_BYTES;
     bool is_unused = row.size >= EXEC_TOKEN_REPLACING_BYTES && le32_get(row.data + 8) == 0;
     return is_unused ? le32_get(row.data + EXEC_TOKEN_BYTES) : 0;
 }
@@ -201,17 +203,19 @@ static bool token_load(struct exec *x, struct kv_slice hash, struct token *t)
     t->node = le32_get(v.data + 8);
     memcpy(t->key, v.data + 12, sizeof t->key);
     t->replaces = v.size >= EXEC_TOKEN_REPLACING_BYTES ? le32_get(v.data + EXEC_TOKEN_BYTES) : 0;
+    t->is_guarded = v.size >= EXEC_TOKEN_GUARDED_BYTES;
     return true;
 }
 
 static bool token_put(struct exec *x, const struct token *t)
 {
-    uint8_t bytes[EXEC_TOKEN_REPLACING_BYTES];
+    uint8_t bytes[EXEC_TOKEN_GUARDED_BYTES] = {[EXEC_TOKEN_REPLACING_BYTES] = 1};
     le64_put(bytes, t->until_ms);
     le32_put(bytes + 8, t->node);
     memcpy(bytes + 12, t->key, sizeof t->key);
     le32_put(bytes + EXEC_TOKEN_BYTES, t->replaces);
     size_t size = t->replaces != 0 ? EXEC_TOKEN_REPLACING_BYTES : EXEC_TOKEN_BYTES;
+    if (t->is_guarded) size = EXEC_TOKEN_GUARDED_BYTES;
     return exec_put(x, &t->entry.key, kv_slice(bytes, size), 0, t->node == 0 ? t->until_ms + EXEC_TOKEN_KEPT_MS : 0);
 }
 
@@ -257,6 +261,7 @@ void exec_ksreplace(struct exec *x, const struct kv_slice *a, uint32_t n)
             exec_deny(x, KV_NOT_FOUND, "the cluster has no node %u; next: kvctl node list", (uint32_t)id);
         } else {
             t.replaces = node->id;
+            t.is_guarded = n == 3 && entry_has(x, ENTRY_OWNER_ROWS);
             memcpy(t.key, node->key.data, sizeof t.key);
             if (token_put(x, &t)) resp_put_integer(x->reply, (int64_t)t.until_ms);
         }

@@ -15,6 +15,7 @@
  *             12  32 B its key
  *             A token of KSREPLACE has 4 bytes more. Until it is used, its key is that of the machine to be replaced:
  *             44  u32  id of the node whose place it gives away
+ *             48  u8   1; only if it was made without FORCE, from feature level 5 on
  *             One that nobody used is forgotten EXEC_TOKEN_KEPT_MS after it expired.
  *
  * Ids are given in order and never again. A replacement keeps the id and changes the key, so every node that has the
@@ -30,14 +31,16 @@ enum {
     EXEC_TOKEN_HASH_BYTES = 32,
     EXEC_TOKEN_BYTES = 44,
     EXEC_TOKEN_REPLACING_BYTES = 48,
+    EXEC_TOKEN_GUARDED_BYTES = 49,
     EXEC_TOKEN_ROW_BYTES = 2 + 2 * EXEC_TOKEN_HASH_BYTES,
     EXEC_TOKEN_KEPT_MS = 3600000,
     EXEC_TOKEN_DAYS_MAX = 30
 };
 struct kv_slice exec_node_row(uint32_t id, char out[EXEC_ROW_NODE_BYTES_MAX]); /* "n/ID" */
 struct kv_slice exec_token_row(struct kv_slice hash, char out[EXEC_TOKEN_ROW_BYTES + 1]); /* "t/HASH" */
-/* The node that a token's row is about to replace; 0: the token adds a node, or was used. */
-uint32_t exec_token_replaces(struct kv_slice row);
+/* The node that a token's row is about to replace; 0: the token adds a node, or was used. *is_guarded: the
+ * partitions of that node must be able to do without it. */
+uint32_t exec_token_replaces(struct kv_slice row, bool *is_guarded);
 /* NEXT and the ids of a/nodes; false: it does not parse. */
 bool exec_node_ids(struct kv_slice row, uint32_t *next, uint32_t ids[KV_NODES_MAX], uint32_t *count);
 /* For other commands: a draining node is up again; others stay as they are. False: stop. */

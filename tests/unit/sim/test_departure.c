@@ -122,7 +122,7 @@ END_TEST
 
 static bool mover_knows(void)
 {
-    return has_left || leave_is_due(&group_at(mover)->descriptor, group_at(mover)->replica);
+    return has_left || descriptor_excludes(&group_at(mover)->descriptor, group_at(mover)->replica);
 }
 
 /* To find its removal in its own checkpoint is no more reason to leave than to apply it. */

@@ -409,8 +409,9 @@ START_TEST(a_node_that_dies_before_finalize_is_drained_and_removed)
     ask(1, "KSNODE 3 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     RUN_UNTIL(held_by(3) == 0)
-    ck_assert_str_eq(advice("node_unreachable"), "kvctl node remove 3");
-    ask(1, "KSNODE 3 removed");
+    ck_assert_str_eq(advice("node_unreachable"), "kvctl node remove 3 --force");
+    ck_assert_ptr_nonnull(strstr(ask(1, "KSNODE 3 removed"), "is not known until kvctl upgrade finalize"));
+    ask(1, "KSNODE 3 removed FORCE");
     RUN_UNTIL(strcmp(advice("upgrade_unfinished"), "kvctl upgrade finalize") == 0)
     ask(1, "KVFINALIZE");
     await_health();

@@ -290,8 +290,8 @@ START_TEST(a_move_between_configurations_is_not_taken_back)
 }
 END_TEST
 
-/* It was removed in the moment in which a replica set out for it, asked for without a job: nobody else would take that back. */
-START_TEST(a_replica_on_its_way_to_a_removed_node_is_given_up)
+/* It was removed in the moment in which a replica set out for it, asked for without a job. Partition 0 orders the two. */
+START_TEST(no_replica_sets_out_for_a_node_that_is_being_removed)
 {
     char why[256];
     struct worker *w = coordinator();
@@ -308,9 +308,10 @@ START_TEST(a_replica_on_its_way_to_a_removed_node_is_given_up)
     ask(w, KV_OP_KVMOVE, (struct kv_slice[]){kv_str("1"), kv_str("0"), kv_str(digits)}, 3);
     ask(w, KV_OP_KSNODE, (struct kv_slice[]){kv_str(digits), kv_str("removed")}, 2);
     run_for(5);
-    ck_assert_msg(said == KV_OK, "%s", why_not);
+    ck_assert_msg(said == KV_CONDITION, "%s", why_not);
+    ck_assert_int_eq(nodes_find(w, left)->state, KV_NODE_REMOVED);
     const struct descriptor *d = map_descriptor(map_get(w, 1));
-    ck_assert_uint_eq(d->conf_epoch, before + 2); /* it was added, and dropped */
+    ck_assert_uint_eq(d->conf_epoch, before);
     ck_assert_uint_eq(d->replica_count, REPLICAS);
 }
 END_TEST
@@ -482,7 +483,7 @@ int main(void)
     tcase_add_test(tc, an_alteration_without_a_number_means_as_many_as_are_wanted);
     tcase_add_test(tc, a_drain_that_could_not_end_is_refused);
     tcase_add_test(tc, a_move_between_configurations_is_not_taken_back);
-    tcase_add_test(tc, a_replica_on_its_way_to_a_removed_node_is_given_up);
+    tcase_add_test(tc, no_replica_sets_out_for_a_node_that_is_being_removed);
     tcase_add_test(tc, moves_follow_each_other_in_calm_times);
     tcase_add_test(tc, a_merge_with_a_dead_replica_freezes_nothing_and_lets_it_heal);
     tcase_add_test(tc, a_running_split_or_merge_is_cancelled);

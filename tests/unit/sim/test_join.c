@@ -179,10 +179,10 @@ START_TEST(nodes_join_among_faults)
 }
 END_TEST
 
-static void removed(struct request *r, const struct kv_reply *reply)
+static void refused(struct request *r, const struct kv_reply *reply)
 {
     (void)r;
-    ck_assert_msg(reply->err == KV_OK, "%.*s", (int)reply->detail.size, (const char *)reply->detail.data);
+    ck_assert_int_eq(reply->err, KV_CONDITION);
 }
 
 static const struct descriptor *descriptor_of(const struct world *w, uint32_t node, uint32_t partition)
@@ -190,8 +190,8 @@ static const struct descriptor *descriptor_of(const struct world *w, uint32_t no
     return &worker_group(cluster_worker(w->cluster, node), partition)->descriptor;
 }
 
-/* Partition 0 removes a node that has no replica, as far as it knows: of one on its way there it has yet to hear. */
-START_TEST(a_replica_on_its_way_to_a_node_that_is_removed_is_taken_back)
+/* The coordinator has yet to hear of the learner, but partition 0 has listed its node. */
+START_TEST(a_node_with_a_replica_on_its_way_is_not_removed)
 {
     enum { GUEST = FOUNDERS + 1 };
     struct world w;
@@ -215,12 +215,11 @@ START_TEST(a_replica_on_its_way_to_a_node_that_is_removed_is_taken_back)
     struct kv_slice args[] = {kv_str(guest), kv_str("removed")};
     struct request *r = request_make(k);
     ck_assert_ptr_nonnull(r);
-    r->done = removed;
+    r->done = refused;
     r->body = (struct kv_request){.op = KV_OP_KSNODE, .args = args, .arg_count = 2, .keyspace = KV_KEYSPACE_DEFAULT};
     request_start(r);
     run(&w, 10000);
-    ck_assert_uint_eq(descriptor_of(&w, leader, partition)->replica_count, FOUNDERS);
-    ck_assert_uint_eq(k->control->placements->open_count, 0);
+    ck_assert_int_eq(nodes_find(k, GUEST)->state, KV_NODE_UP);
     kv_client_close(w.kv, NULL, NULL);
     run(&w, 100);
     cluster_destroy(w.cluster);
@@ -235,7 +234,7 @@ int main(void)
     TCase *tc = tcase_create("join");
     tcase_set_timeout(tc, 120);
     tcase_add_loop_test(tc, nodes_join_among_faults, 0, unit_sized(4, 20));
-    tcase_add_test(tc, a_replica_on_its_way_to_a_node_that_is_removed_is_taken_back);
+    tcase_add_test(tc, a_node_with_a_replica_on_its_way_is_not_removed);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

@@ -66,15 +66,15 @@ START_TEST(replicas_that_are_known_keep_a_node)
 }
 END_TEST
 
-START_TEST(partitions_that_are_not_known_keep_it_too)
+START_TEST(partitions_without_a_leader_keep_it_too)
 {
     begin();
     for (uint32_t i = 1; i <= NODES; i++) cluster_crash(cluster, i, SIM_KILL);
     for (uint32_t i = 1; i <= COORDINATORS; i++) ck_assert(cluster_start(cluster, i));
     run(5000);
     ask_for_removal(1, "4");
-    ck_assert_int_eq(last, KV_UNAVAILABLE);
-    ck_assert_msg(strstr(said, "whether node 4 holds a replica of keyspace default") != NULL, "%s", said);
+    ck_assert_int_eq(last, KV_CONDITION);
+    ck_assert_msg(strstr(said, "node 4 is down and still holds 8 replicas") != NULL, "%s", said);
     for (uint32_t i = COORDINATORS + 1; i <= NODES; i++) ck_assert(cluster_start(cluster, i));
     run(5000);
     ask_for_removal(1, "4");
@@ -83,4 +83,4 @@ START_TEST(partitions_that_are_not_known_keep_it_too)
 }
 END_TEST
 
-UNIT_MAIN("removal", replicas_that_are_known_keep_a_node, partitions_that_are_not_known_keep_it_too)
+UNIT_MAIN("removal", replicas_that_are_known_keep_a_node, partitions_without_a_leader_keep_it_too)

@@ -1,6 +1,6 @@
 #include "server/admin/health.h"
 #include "server/group/group.h"
-#include "server/reshape/absorbed.h"
+#include "server/reshape/leave.h"
 #include "server/reshape/state.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/sim/swarm_impl.h"
@@ -209,8 +209,8 @@ START_TEST(a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge)
     restart_from(3, copy);
     const struct worker *w = cluster_worker(cluster, 3);
     const struct group *l, *r;
-    RUN_UNTIL((l = worker_group(w, left)) != NULL && (r = worker_group(w, right)) != NULL && r->reshape->gone_ns != 0 &&
-              l->descriptor.range_epoch >= r->reshape->gone_epoch)
+    RUN_UNTIL((l = worker_group(w, left)) != NULL && (r = worker_group(w, right)) != NULL &&
+              r->state == REPLICA_MERGED && l->descriptor.range_epoch >= r->reshape->merged_epoch)
     ck_assert(kv_slice_eq(kv_key_slice(&l->descriptor.to), kv_key_slice(&r->descriptor.from)));
     RUN_UNTIL(worker_group(w, right) == NULL)
     expect_same_rows();
@@ -264,8 +264,10 @@ START_TEST(a_leaderless_successor_does_not_keep_a_right_side)
 }
 END_TEST
 
-/* The copy has forgotten that a partition began there. After a restart, the coordinator knows no leader of it. */
-static void begins_nothing_again(bool is_merged)
+enum copy_age { BEFORE_CREATION, BEFORE_CREATION_AND_TOLD, BEFORE_MOVE, COPY_AGES };
+
+/* The copy has forgotten that a partition began there, or that it left. After a restart no node knows a leader of it. */
+static void begins_nothing_again(bool is_merged, enum copy_age age)
 {
     char command[64];
     struct kv_keyspace few = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 2, .replicas = 1};
@@ -275,6 +277,10 @@ static void begins_nothing_again(bool is_merged)
     uint32_t left = keyspaces_named(cluster_worker(cluster, 1), few.name)->first_partition;
     ck_assert_uint_eq(leader_of("key"), 2); /* of the right side */
     ck_assert_str_eq(ask(1, "SET key kept"), "+OK\r\n");
+    if (age == BEFORE_MOVE) {
+        cluster_copy_free(copy);
+        copy = cluster_copy_take(cluster, 2);
+    }
     for (uint32_t i = 0; i < 2; i++) {
         (void)snprintf(command, sizeof command, "KVMOVE %u %u 3", left + i, 1 + i);
         ask(1, command);
@@ -288,13 +294,18 @@ static void begins_nothing_again(bool is_merged)
         ck_assert_int_eq(last.err, KV_OK);
     }
     ck_assert_uint_eq(leader_of("key"), 3);
-    restart_from(2, copy);
+    if (age == BEFORE_CREATION_AND_TOLD) restart_from(2, copy);
     wait_seconds(5);
     for (uint32_t node = 1; node <= 3; node++) cluster_crash(cluster, node, SIM_POWER);
+    if (age != BEFORE_CREATION_AND_TOLD) {
+        cluster_copy_restore(cluster, copy);
+        cluster_copy_free(copy);
+    }
     ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 2));
-    wait_seconds(5);
-    ask(2, "SET key lost");
-    ck_assert_int_ne(last.err, KV_OK);
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(15); sim_now_ns(sim) < end_ns; run_ms(50)) {
+        ask(2, "SET key lost");
+        ck_assert_int_ne(last.err, KV_OK);
+    }
     ck_assert(cluster_start(cluster, 3));
     RUN_UNTIL(strcmp(ask(2, "GET key"), "$4\r\nkept\r\n") == 0)
     finish();
@@ -302,13 +313,13 @@ static void begins_nothing_again(bool is_merged)
 
 START_TEST(a_restored_node_does_not_begin_a_moved_partition_again)
 {
-    begins_nothing_again(false);
+    for (enum copy_age age = BEFORE_CREATION; age < COPY_AGES; age++) begins_nothing_again(false, age);
 }
 END_TEST
 
 START_TEST(a_restored_node_does_not_begin_a_merged_partition_again)
 {
-    begins_nothing_again(true);
+    for (enum copy_age age = BEFORE_CREATION; age < COPY_AGES; age++) begins_nothing_again(true, age);
 }
 END_TEST
 
@@ -442,7 +453,8 @@ END_TEST
 
 static void tell_orphaned(struct group *g)
 {
-    absorbed_learn(g->w, g->w->node_id, g->id, g->descriptor.range_epoch + 1, true);
+    struct evidence e = {EVIDENCE_LATER_OWNER, .range_epoch = g->descriptor.range_epoch + 1, .leaves_gap = true};
+    leave_learn(g->w, g->id, &e);
 }
 
 START_TEST(an_only_copy_stays_open_while_a_log_may_end_it)

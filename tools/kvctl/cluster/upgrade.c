@@ -81,7 +81,7 @@ static const char *survey_state(const struct survey *s, char *advice, size_t siz
         return "finalizing";
     }
     if (s->down != 0) {
-        (void)snprintf(advice, size, "node %u is unreachable; next: start it, or kvctl node remove", s->down);
+        (void)snprintf(advice, size, "node %u is unreachable; next: start it, or kvctl node replace", s->down);
         return "blocked";
     }
     if (s->supported_min < s->supported_max) {

@@ -1,6 +1,7 @@
-/* A coordinator that was away decides nothing by what it knew of a partition that has had no leader since. */
+/* A coordinator that was away decides by the ownership rows, and not by what it has heard. */
 #include "client/base/text.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/ownership.h"
 #include "server/control/jobs.h"
 #include "server/group/group.h"
 #include "tests/unit/sim/commands.h"
@@ -105,10 +106,25 @@ static void expect_job_to_wait(const char *note)
     ck_assert_msg(kv_slice_eq(j->note, kv_str(note)), "%.*s", (int)j->note.size, (const char *)j->note.data);
 }
 
-static void expect_refusal(const char *command)
+static void expect_refusal(const char *command, const char *why)
 {
     const char *reply = ask(ABSENT, command);
-    ck_assert_msg(strstr(reply, "keyspace k is not known yet") != NULL, "%s", reply);
+    ck_assert_msg(last.err != KV_OK && strstr(reply, why) != NULL, "%s", reply);
+}
+
+static void expect_success(uint32_t node, const char *command)
+{
+    const char *reply = ask(node, command);
+    ck_assert_msg(last.err == KV_OK, "%s", reply);
+}
+
+static bool is_listed(uint32_t node)
+{
+    const struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
+    const struct owner_row *row;
+    for (uint32_t cursor = 0; (row = ownership_next(w, &cursor)) != NULL;)
+        if (row->descriptor.keyspace == keyspace.id && owner_row_lists(row, node)) return true;
+    return false;
 }
 
 static void resume(uint64_t at_ns, bool stops_again)
@@ -121,8 +137,6 @@ static void resume(uint64_t at_ns, bool stops_again)
     sim_host_pause(cluster_host(cluster, ABSENT), KV_SECONDS(2));
     map_tell_again(w); /* as when a link comes up */
 }
-
-static const char *const doubt = "waiting until all partitions of keyspace k have had a leader";
 
 /* While the node is away, a replica moves to node NEW, which then fails. */
 START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
@@ -146,15 +160,12 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
     else set_links(sim_link_open), sim_cut_connections(sim, cluster_host(cluster, ABSENT), NULL);
     lead_again();
     run_ms(1000 * (uint64_t)MAP_TELL_AGAIN_S); /* all other partitions are announced */
-    ck_assert(!has_member(known_to(ABSENT), NEW));
 
-    expect_refusal("KSNODE 6 removed");
-    expect_refusal("KSNODE 6 removed FORCE");
-    expect_refusal("KSREPLACE 0123456789abcdef0123456789abcdef 60000 6");
-    ck_assert_ptr_nonnull(strstr((const char *)last.text.data, "--force"));
-    ask(ABSENT, "KSNODE 6 draining JOB");
-    ck_assert_int_eq(last.err, KV_OK);
-    expect_job_to_wait(doubt);
+    expect_refusal("KSNODE 6 removed", "still holds 1 replica");
+    expect_refusal("KSNODE 6 removed FORCE", "still holds 1 replica");
+    expect_refusal("KSREPLACE 0123456789abcdef0123456789abcdef 60000 6", "has no majority without node 6");
+    expect_success(ABSENT, "KSNODE 6 draining JOB");
+    expect_job_to_wait("");
 
     ck_assert(cluster_start(cluster, NEW) && cluster_start(cluster, PARTNER));
     cluster_coordinate(cluster, true);
@@ -165,22 +176,45 @@ START_TEST(a_node_that_may_hold_a_replica_is_neither_drained_nor_removed)
 }
 END_TEST
 
-/* The socket may be read only after the first tick, or after a further stall. */
-START_TEST(an_announcement_read_just_after_a_pause_is_not_trusted)
+/* Partition 0 lists the node, and hears nothing of the partition afterwards. */
+static void list_new_node_and_fail(void)
 {
+    char command[64];
     place(OLD, PARTNER);
-    struct worker *w = cluster_worker(cluster, ABSENT);
-    ck_assert(map_is_current(w, keyspaces_find(w, keyspace.id)));
-    for (int i = 0; i <= _i; i++) {
-        uint64_t length_ns = KV_SECONDS(i == 0 ? 6 : 4);
-        sim_host_pause(cluster_host(cluster, ABSENT), length_ns);
-        resume(sim_now_ns(sim) + length_ns, false);
-    }
-    run_ms(100);
-    map_vouch(w, partition);
-    ck_assert(!map_is_current(w, keyspaces_find(w, keyspace.id)));
-    run_ms(1000 * (uint64_t)(MAP_TELL_AGAIN_S + 2));
-    ck_assert(map_is_current(w, keyspaces_find(w, keyspace.id)));
+    until_accepted(2, "KVLEAD", partition, OLD, "");
+    lead_again();
+    cluster_crash(cluster, PARTNER, SIM_KILL);
+    (void)snprintf(command, sizeof command, "KVMOVE %u 0 %u", partition, NEW);
+    expect_success(OLD, command);
+    cluster_crash(cluster, OLD, SIM_POWER);
+    ck_assert(is_listed(NEW) && !has_member(known_to(ABSENT), NEW));
+}
+
+START_TEST(a_listed_node_stays_until_the_partition_has_gone_on_without_it)
+{
+    list_new_node_and_fail();
+    expect_refusal("KSNODE 6 removed", "may hold a replica of partition");
+    expect_refusal("KSNODE 6 removed FORCE", "may hold a replica of partition");
+    expect_success(ABSENT, "KSNODE 7 removed");
+    ck_assert(cluster_start(cluster, OLD) && cluster_start(cluster, PARTNER));
+    RUN_UNTIL(!is_listed(NEW))
+    ck_assert(!has_member(known_to(2), NEW));
+    expect_success(ABSENT, "KSNODE 6 removed");
+    finish();
+}
+END_TEST
+
+START_TEST(no_replica_is_added_without_partition_0)
+{
+    char command[64];
+    place(OLD, PARTNER);
+    const struct descriptor *catalog = map_descriptor(map_get(cluster_worker(cluster, OLD), KV_PARTITION_SYSTEM));
+    for (uint32_t node = 1; node < OLD; node++) ck_assert(has_member(catalog, node));
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_crash(cluster, 2, SIM_KILL);
+    (void)snprintf(command, sizeof command, "KVMOVE %u 0 %u", partition, NEW);
+    ck_assert_ptr_nonnull(strstr(ask(OLD, command), "partition 0 has to record the move first"));
+    ck_assert(!has_member(known_to(OLD), NEW));
     finish();
 }
 END_TEST
@@ -206,13 +240,11 @@ static void resume_deposed_leader(void)
     sim_run_until(sim, resume_ns);
 }
 
-START_TEST(a_deposed_leader_vouches_for_no_members)
+START_TEST(a_deposed_leader_unlists_no_member)
 {
     resume_deposed_leader();
-    RUN_UNTIL(map_get(cluster_worker(cluster, ABSENT), partition) != NULL && known_to(ABSENT) != NULL)
     run_ms(1000 * (uint64_t)MAP_TELL_AGAIN_S);
-    ck_assert(!has_member(known_to(ABSENT), NEW));
-    expect_refusal("KSNODE 6 removed");
+    expect_refusal("KSNODE 6 removed", "still holds 1 replica");
     finish();
 }
 END_TEST
@@ -247,49 +279,25 @@ START_TEST(a_resumed_leader_announces_new_members_at_once)
 }
 END_TEST
 
-/* Its groups are quiet, so no follower answers unless it asks. */
-START_TEST(a_resumed_leader_vouches_again)
+/* The row of the whole stays until both sides have one, and lists their nodes meanwhile. */
+START_TEST(a_split_needs_no_row_of_its_own)
 {
+    struct kv_key key;
+    uint32_t cursor = 0;
     place(OLD, PARTNER);
-    until_accepted(2, "KVLEAD", partition, OLD, "");
-    for (uint32_t node = 1; node <= NODES; node++) sim_host_pause(cluster_host(cluster, node), KV_SECONDS(6));
-    run_ms(6000 + 1000 * (uint64_t)(MAP_TELL_AGAIN_S + 2));
-    const char *reply = ask(2, "KSNODE 7 removed");
-    ck_assert_msg(last.err == KV_OK, "%s", reply);
-    finish();
-}
-END_TEST
-
-START_TEST(a_stop_long_ago_holds_up_no_removal_after_a_split)
-{
-    place(OLD, PARTNER);
-    until_accepted(2, "KVLEAD", partition, OLD, "");
-    sim_host_pause(cluster_host(cluster, OLD), KV_SECONDS(6));
-    /* A new leader announces before its first answer comes. */
-    sim_link_delay(sim, cluster_host(cluster, PARTNER), cluster_host(cluster, OLD), KV_MS(30));
-    run_ms(20000);
-    for (uint32_t i = 0; i < 2; i++) { /* a periodic announcement can follow only one of them at once */
-        const struct group *g = worker_group(cluster_worker(cluster, OLD), partition);
-        struct kv_key key;
-        kv_key_slot_start(keyspace.id, (uint16_t)(8000 - 1000 * i), &key);
-        ck_assert(group_leads(g));
-        ask_args(OLD, KV_OP_KVSPLIT, (struct kv_slice[]){kv_key_slice(&key)}, 1);
-        ck_assert_int_eq(last.err, KV_OK);
-        run_ms(1000);
-        ck_assert_ptr_null(map_first_doubtful(cluster_worker(cluster, cluster_coordinator(cluster)), false));
-    }
-    finish();
-}
-END_TEST
-
-START_TEST(a_lone_node_vouches_for_its_own_partitions)
-{
-    start((struct cluster_options){.nodes = 1, .replicas = 1});
-    run_ms(1000);
-    ck_assert_ptr_null(map_first_doubtful(cluster_worker(cluster, 1), false));
-    sim_host_pause(cluster_host(cluster, 1), KV_SECONDS(6));
-    run_ms(6000 + 1000 * (uint64_t)(MAP_TELL_AGAIN_S + 2));
-    ck_assert_ptr_null(map_first_doubtful(cluster_worker(cluster, 1), false));
+    lead_again();
+    kv_key_slot_start(keyspace.id, 8000, &key);
+    ask_args(OLD, KV_OP_KVSPLIT, (struct kv_slice[]){kv_key_slice(&key)}, 1);
+    ck_assert_int_eq(last.err, KV_OK);
+    ck_assert(is_listed(OLD) && is_listed(PARTNER));
+    run_ms(3000);
+    const struct worker *w = cluster_worker(cluster, ABSENT);
+    const struct owner_row *row;
+    uint32_t rows = 0;
+    while ((row = ownership_next(w, &cursor)) != NULL) rows += row->descriptor.keyspace == keyspace.id;
+    ck_assert_uint_eq(rows, 2);
+    cursor = 0;
+    ck_assert_ptr_null(ownership_next_obsolete(w, &cursor));
     finish();
 }
 END_TEST
@@ -307,16 +315,30 @@ START_TEST(a_change_of_coordinator_alone_holds_up_no_removal)
 }
 END_TEST
 
-START_TEST(force_excuses_an_ap_partition_without_a_leader)
+START_TEST(a_partition_without_a_leader_holds_up_only_its_own_nodes)
 {
-    place_as(KV_MODE_AP, OLD, PARTNER);
+    place_as(_i == 0 ? KV_MODE_CP : KV_MODE_AP, OLD, PARTNER);
     cluster_crash(cluster, PARTNER, SIM_KILL);
     run_ms(3000);
     restart();
-    expect_refusal("KSNODE 7 removed");
-    ck_assert_ptr_nonnull(strstr((const char *)last.text.data, "--force"));
-    const char *reply = ask(ABSENT, "KSNODE 7 removed FORCE");
-    ck_assert_msg(last.err == KV_OK, "%s", reply);
+    expect_success(ABSENT, "KSNODE 6 draining JOB");
+    RUN_UNTIL(open_jobs() == 0)
+    expect_success(ABSENT, "KSNODE 7 removed");
+    expect_refusal("KSNODE 5 removed", "is down and still holds");
+    finish();
+}
+END_TEST
+
+/* Nodes without a replica of partition 0 or of the partition have it from the coordinator. */
+START_TEST(a_restarted_node_hears_of_a_partition_without_a_leader)
+{
+    place(OLD, PARTNER);
+    cluster_crash(cluster, OLD, SIM_KILL);
+    cluster_crash(cluster, PARTNER, SIM_KILL);
+    cluster_crash(cluster, NODES, SIM_KILL);
+    ck_assert(cluster_start(cluster, NODES));
+    run_ms(2000);
+    ck_assert(has_member(known_to(NODES), OLD));
     finish();
 }
 END_TEST
@@ -334,7 +356,7 @@ START_TEST(an_alteration_waits_for_a_partition_that_nobody_tells_of)
     const char *reply = ask_args(ABSENT, KV_OP_KSALTER, args, 2);
     ck_assert_msg(last.err == KV_OK, "%s", reply);
     kv_buf_free(&bytes);
-    expect_job_to_wait(doubt);
+    expect_job_to_wait("waiting for a coordinator: coordinator.enabled is off on node 1");
     finish();
 }
 END_TEST
@@ -361,8 +383,8 @@ START_TEST(a_move_waits_for_a_partition_that_nobody_tells_of)
     if (_i == 1) ask(ABSENT, text);
     ck_assert_int_eq(last.err, KV_OK);
     restart();
-    (void)snprintf(text, sizeof text, "waiting to hear of partition %u", partition);
-    expect_job_to_wait(text);
+    run_ms(40000);
+    ck_assert_uint_eq(open_jobs(), 1);
     ck_assert(cluster_start(cluster, OLD) && cluster_start(cluster, PARTNER));
     run_ms(20000);
     ck_assert_uint_eq(open_jobs(), 0);
@@ -376,15 +398,15 @@ int main(void)
     TCase *tc = tcase_create("absent coordinator");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_node_that_may_hold_a_replica_is_neither_drained_nor_removed, 0, ABSENCES);
-    tcase_add_loop_test(tc, an_announcement_read_just_after_a_pause_is_not_trusted, 0, 2);
-    tcase_add_test(tc, a_deposed_leader_vouches_for_no_members);
+    tcase_add_test(tc, a_listed_node_stays_until_the_partition_has_gone_on_without_it);
+    tcase_add_test(tc, no_replica_is_added_without_partition_0);
+    tcase_add_test(tc, a_deposed_leader_unlists_no_member);
     tcase_add_test(tc, a_deposed_leader_confirms_no_cancel);
     tcase_add_test(tc, a_resumed_leader_announces_new_members_at_once);
-    tcase_add_test(tc, a_resumed_leader_vouches_again);
-    tcase_add_test(tc, a_stop_long_ago_holds_up_no_removal_after_a_split);
-    tcase_add_test(tc, a_lone_node_vouches_for_its_own_partitions);
+    tcase_add_test(tc, a_split_needs_no_row_of_its_own);
     tcase_add_test(tc, a_change_of_coordinator_alone_holds_up_no_removal);
-    tcase_add_test(tc, force_excuses_an_ap_partition_without_a_leader);
+    tcase_add_loop_test(tc, a_partition_without_a_leader_holds_up_only_its_own_nodes, 0, 2);
+    tcase_add_test(tc, a_restarted_node_hears_of_a_partition_without_a_leader);
     tcase_add_test(tc, an_alteration_waits_for_a_partition_that_nobody_tells_of);
     tcase_add_loop_test(tc, a_move_waits_for_a_partition_that_nobody_tells_of, 0, 2);
     suite_add_tcase(suite, tc);

@@ -149,7 +149,7 @@ START_TEST(a_quarantined_parent_stays_until_it_is_retried)
     worker_group(cluster_worker(cluster, 3), parent)->is_quarantined = true;
     run_for(KV_SECONDS(25));
     struct group *g = worker_group(cluster_worker(cluster, 3), parent);
-    ck_assert(g != NULL && g->is_gone);
+    ck_assert(g != NULL && g->state == REPLICA_REMOVED);
     move(descriptor_of("a")->id, 2, 3); /* its neighbour does not wait for it */
     RUN_UNTIL(replica_of(3, "a") != NULL)
     quarantine_release(g);
@@ -291,7 +291,7 @@ START_TEST(a_removed_parent_that_is_damaged_in_its_replay_keeps_the_only_copy)
     move(parent, 3, 4);
     hang_reads_and_checkpoints(3, true);
     ck_assert(cluster_start(cluster, 3));
-    RUN_UNTIL(worker_group(home_worker(), parent)->is_gone)
+    RUN_UNTIL(worker_group(home_worker(), parent)->state == REPLICA_REMOVED)
     damage(parent);
     hang_reads_and_checkpoints(3, false);
     expect_row_of_child_kept();
@@ -505,8 +505,10 @@ START_TEST(a_snapshot_leaves_a_right_side_to_its_left_side)
     struct answer merged = {0};
     place(KV_PARTITION_SYSTEM, "345");
     lead_at(1, "a");
-    hang_reads_and_checkpoints(2, true);
     send_text(NODES, "KVMERGE @m", 0, &merged);
+    const struct group *leader = worker_group(cluster_worker(cluster, 1), right);
+    while (!merged.done && leader->descriptor.frozen_merge == 0) ck_assert(sim_step(sim)); /* past the rehearsal */
+    hang_reads_and_checkpoints(2, true);
     RUN_UNTIL(is_frozen_in_checkpoint(worker_group(cluster_worker(cluster, 3), right)))
     run_for(KV_MS(500));
     cluster_crash(cluster, 3, SIM_KILL);
