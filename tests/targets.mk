@@ -75,6 +75,10 @@ bench: ## ratios against redis and etcd, then bench-bounds; ROW=name ROUNDS=n fo
 bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about 50 minutes; SECTIONS="apps ap" selects
 	@$(MAKE) --no-print-directory -s -j$(JOBS) e2e-built
 	@BUILD=$(BUILD) tools/bench-all $(SECTIONS)
+bench-failover: deps-test all ## an application's pause and losses at a kill, a pause and a cut, beside Valkey; ROUNDS=n
+	@mkdir -p $(BUILD)/apps && cp tests/apps/package*.json $(BUILD)/apps
+	@cd $(BUILD)/apps && npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >/dev/null
+	@BUILD=$(BUILD) NODE_PATH=$(abspath $(BUILD))/apps/node_modules tests/apps/bench_failover.sh $(ROUNDS)
 bench-bounds: deps-test ## the tests that bound a rate or a latency, one at a time; T=name runs one
 	+@$(call run_tests,bench,$(T))
 lint: $(gen) ## the linters; clang-tidy only on files changed since the last release
@@ -111,4 +115,4 @@ $(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
 	$(CC) -std=c11 -D_GNU_SOURCE -g -O2 $(WARN) -fPIC -shared -o $@ $<
 
 .PHONY: e2e-built tests-built unit soak compat check layers sanitize sanitize-quick tsan bench bench-bounds
-.PHONY: apps bench-all coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants
+.PHONY: apps bench-all bench-failover coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants
