@@ -11,9 +11,9 @@
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/pieces.h"
 #include "server/core/feature.h"
-#include "server/group/deposed.h"
 #include "server/group/execute.h"
 #include "server/group/witnesses.h"
+#include "server/group/write/deposed.h"
 #include "server/request/request.h"
 
 /* Executing committed entries (R7): a pure function of (state, entry). An entry goes through four steps:

@@ -6,11 +6,11 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/group/deposed.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
 #include "server/group/rollback.h"
 #include "server/group/work_limit.h"
+#include "server/group/write/deposed.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 

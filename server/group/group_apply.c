@@ -7,8 +7,8 @@
 #include "server/commands/flush.h"
 #include "server/commands/full_disk.h"
 #include "server/group/apply.h"
-#include "server/group/deposed.h"
 #include "server/group/quarantine.h"
+#include "server/group/write/deposed.h"
 #include "server/request/request.h"
 #include "storage/store/store_fold.h"
 

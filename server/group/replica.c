@@ -1,6 +1,6 @@
-#include "server/group/deposed.h"
 #include "server/group/quarantine.h"
 #include "server/group/rest.h"
+#include "server/group/write/deposed.h"
 #include "server/request/request.h"
 
 /* A Raft group behind the interface of cluster/replica.h. */

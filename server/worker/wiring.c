@@ -23,7 +23,7 @@
 #include "server/feed/feed.h"
 #include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
-#include "server/gateway/resp/gate_resp_clients.h"
+#include "server/gateway/nodes/client_list.h"
 #include "server/gateway/sentinel/sentinel.h"
 #include "server/group/rest.h"
 #include "server/net/peer_impl.h"

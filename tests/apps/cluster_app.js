@@ -2,6 +2,7 @@
 // With the argument `moving`, leaders change meanwhile.
 'use strict';
 const assert = require('assert');
+const { setTimeout: sleep } = require('node:timers/promises');
 const { Cluster } = require('ioredis');
 const { createCluster } = require('redis');
 
@@ -12,7 +13,16 @@ const distinct = (keys) => [...new Set(keys)].sort();
 
 // `masters` gives for each master a function that sends it a command.
 async function check(client, masters) {
-  const onAll = async (...words) => Promise.all((await masters()).map((send) => send(words)));
+  // KEYS and FLUSHALL fail if they may be inexact, and are then repeated.
+  async function onAll(...words) {
+    for (let tries = 0; ; tries++) {
+      const results = await Promise.allSettled((await masters()).map((send) => send(words)));
+      const error = results.find((result) => result.reason)?.reason;
+      if (!error) return results.map((result) => result.value);
+      if (!isMoving || !/changed their master/.test(error.message) || tries === 200) throw error;
+      await sleep(200);
+    }
+  }
   await onAll('FLUSHALL');
   for (let round = 0; round < (isMoving ? 5 : 1); round++) {
     for (const key of KEYS) await client.set(key, '1');
@@ -26,7 +36,7 @@ async function check(client, masters) {
       } while (cursor !== '0');
     }
     assert.deepStrictEqual(distinct(scanned), KEYS);
-    assert.deepStrictEqual(distinct((await onAll('KEYS', '*')).flat()), KEYS);
+    assert.deepStrictEqual((await onAll('KEYS', '*')).flat().sort(), KEYS);
     if (!isMoving) assert.strictEqual((await onAll('DBSIZE')).reduce((a, b) => a + b), KEYS.length);
     await onAll('FLUSHALL');
     for (const key of KEYS) assert.strictEqual(await client.exists(key), 0);

@@ -46,7 +46,7 @@ move_leaders() { # prints "PARTITION NODE" for each success
         [ ! -e "$T/moved" ] || break
         lead="$((move % 5 + 4)) $((move % 3 + 1))"
         if kvctl partition lead "${lead% *}" "${lead#* }" >/dev/null 2>&1; then echo "$lead"; fi
-        sleep 0.1
+        if [ $((move % 6)) != 0 ]; then sleep 0.1; else sleep 2; fi # KEYS and FLUSHALL need a quiet second
     done
 }
 move_leaders >"$T/leaders" &

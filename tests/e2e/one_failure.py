@@ -73,7 +73,8 @@ def test_discovery():
     s = Redis(1, port=SENTINEL)
     masters = [fields(m) for m in s("SENTINEL", "MASTERS")]
     assert [m[b"name"] for m in masters] == [b"mymaster", b"orders"], masters
-    assert all((node_of(m[b"ip"]), m[b"flags"], m[b"num-other-sentinels"]) == (master, b"master", b"2") for m in masters)
+    for m in masters:
+        assert (node_of(m[b"ip"]), m[b"flags"], m[b"num-other-sentinels"]) == (master, b"master", b"2"), m
     assert fields(s("SENTINEL", "MASTER", "x"))[b"name"] == b"x"
     others = [fields(other) for other in s("SENTINEL", "SENTINELS", "x")]
     assert [(node_of(o[b"ip"]), int(o[b"port"])) for o in others] == [(2, SENTINEL), (3, SENTINEL)], others
@@ -203,7 +204,8 @@ def test_login():
     kvctl("user", "add", "shop", "write", "default", input=b"a long secret\n")
     until("a login is needed", lambda: Redis(1, port=SENTINEL)("PING").startswith(b"-NOAUTH"))
     s = Redis(1, port=SENTINEL)
-    assert all(s(*words.split()).startswith(b"-NOAUTH") for words in ("SENTINEL MASTERS", "SUBSCRIBE x", "INFO", "ROLE"))
+    for words in ("SENTINEL MASTERS", "SUBSCRIBE x", "INFO", "ROLE"):
+        assert s(*words.split()).startswith(b"-NOAUTH"), words
     assert s("AUTH", "shop", "wrong").startswith(b"-WRONGPASS") and s("AUTH", "shop", "a long secret") == b"OK"
     assert len(s("SENTINEL", "MASTERS")) == 2
     cluster("kill", 3)

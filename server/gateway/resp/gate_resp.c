@@ -1,6 +1,6 @@
 #include "server/gateway/resp/gate_resp.h"
 #include "client/base/hash.h"
-#include "server/gateway/resp/gate_resp_away.h"
+#include "server/gateway/nodes/send_away.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"

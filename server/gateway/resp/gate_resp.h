@@ -15,8 +15,7 @@
  *   gate_resp_error.c    kv_reply errors as Redis errors
  *   gate_resp_local.c    commands about the connection: PING, HELLO, AUTH ..
  *   gate_resp_user.c     who a connection is, and the keyspace that binds it to; ACL
- *   gate_resp_client.c   CLIENT; gate_resp_clients.c: its LIST and KILL
- *   gate_resp_away.c     what a node does that cannot serve
+ *   gate_resp_client.c   CLIENT; ../nodes/client_list.c has its LIST and KILL
  *   gate_resp_node.c     commands about the node: CONFIG, INFO, TIME, BGSAVE, ROLE, WAIT ..
  *   gate_resp_cluster.c  CLUSTER, READONLY ..; what the cluster face moves, and what it refuses
  *   gate_resp_command.c  COMMAND */

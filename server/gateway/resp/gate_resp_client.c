@@ -1,8 +1,8 @@
 #include "client/base/text.h"
 #include "server/gateway/host.h"
+#include "server/gateway/nodes/client_list.h"
 #include "server/gateway/resp/gate_resp.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
-#include "server/gateway/resp/gate_resp_clients.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 #include <stdio.h>
 #include <stdlib.h>

@@ -22,6 +22,6 @@ struct sentinel_master {
 
 bool master_can_serve(const struct worker *w, uint32_t node);
 void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribers, uint64_t now_ns);
-/* Whom to send a client to. Between a failure and the next epoch, that is the best node. NULL: this node cannot tell. */
+/* Whom to send a client to. Between a failure and the next epoch, that is the best node. NULL: not known. */
 const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m);
 #endif

@@ -1,9 +1,9 @@
 """usage: bench.py DIRECTORY PORT VALKEY ROUNDS, in a network namespace of its own.
 
 Three machines are 127.0.0.1 to 3. Each runs kvd, or Valkey and a Sentinel. redis-py and ioredis push 50 numbers a
-second, with the settings of the guide. Each round has a new cluster, whose master's machine is killed, paused, or cut off
-from the other two, for FAULT_SECONDS. The time runs from the fault to the first later write that is acknowledged and
-survives. Lost writes are those that were acknowledged and are missing at the end."""
+second, with the settings of the guide. Each round has a new cluster. Its master's machine is killed, paused, or cut
+off from the other two, for FAULT_SECONDS. The time runs from the fault to the first later write that is acknowledged
+and survives. Lost writes are those that were acknowledged and are missing at the end."""
 import os
 import shutil
 import signal
@@ -71,7 +71,8 @@ class Valkey:
     def start(self, host, port, settings, *options):
         home = DIRECTORY / f"valkey/{host}-{port}"
         home.mkdir(parents=True)
-        (home / "conf").write_text(f"bind {host}\nbind-source-addr {host}\nport {port}\nprotected-mode no\n{settings}\n")
+        (home / "conf").write_text(
+            f"bind {host}\nbind-source-addr {host}\nport {port}\nprotected-mode no\n{settings}\n")
         return subprocess.Popen([VALKEY, "./conf", *options], cwd=home, stdout=subprocess.DEVNULL)
 
     def pids(self, host):

@@ -1,7 +1,7 @@
 """usage: run.py DIRECTORY PORT LIBRARY..
 
-The applications of apps.py run side by side on the cluster in DIRECTORY/c, while its nodes fail one at a time. Each must
-go on, and lose no acknowledged write. Only a fault of the node in use may cost an error, a repeat or a popped job."""
+The applications of apps.py run side by side on the cluster in DIRECTORY/c, while its nodes fail one at a time. Each
+must go on, and lose no acknowledged write. Only a fault of the node in use may cost an error, a repeat or a pop."""
 import collections
 import os
 import signal
@@ -20,7 +20,8 @@ SECONDS = 60
 
 
 def cluster(*words):
-    subprocess.run(["tools/cluster", *map(str, words), "--dir", f"{DIRECTORY}/c"], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["tools/cluster", *map(str, words), "--dir", f"{DIRECTORY}/c"], check=True,
+                   stdout=subprocess.DEVNULL)
 
 
 def stop(node):

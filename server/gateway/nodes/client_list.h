@@ -1,5 +1,5 @@
-#ifndef SERVER_GATE_RESP_CLIENTS_H
-#define SERVER_GATE_RESP_CLIENTS_H
+#ifndef SERVER_GATEWAY_CLIENT_LIST_H
+#define SERVER_GATEWAY_CLIENT_LIST_H
 #include "server/gateway/resp/gate_resp.h"
 
 /* CLIENT LIST and CLIENT KILL. The plain port stands for one server, so there they cover every node within reach.

@@ -1,4 +1,4 @@
-#include "server/gateway/resp/gate_resp_away.h"
+#include "server/gateway/nodes/send_away.h"
 
 #include "server/gateway/host.h"
 #include "server/request/reach.h"

@@ -1,4 +1,4 @@
-#include "server/group/deposed.h"
+#include "server/group/write/deposed.h"
 
 #include "server/request/request.h"
 

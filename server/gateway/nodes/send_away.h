@@ -1,5 +1,5 @@
-#ifndef SERVER_GATE_RESP_AWAY_H
-#define SERVER_GATE_RESP_AWAY_H
+#ifndef SERVER_GATEWAY_SEND_AWAY_H
+#define SERVER_GATEWAY_SEND_AWAY_H
 #include "server/gateway/resp/gate_resp.h"
 
 /* A node that is cut off (request/reach.h), or whose disk has failed, sends its Redis clients to another. A Redis
@@ -9,7 +9,7 @@
  * A new connection may log in, select such a keyspace and ask about the node. */
 
 void resp_send_away(struct gate *g); /* gate_ops.send_away */
-/* For a command while gate_services.sends_away is set. `local` is NULL for a data command. True: it is refused in `out`. */
+/* While gate_services.sends_away is set. `local` is NULL for a data command. True: the command is refused in `out`. */
 bool resp_away_refuses(struct gate *g, enum kv_op op, const struct resp_command *local, struct kv_buf *out);
 /* For a request that has failed. True: its outcome is unknown because this node has lost touch. The connection then
  * ends without a reply, as if the node had died, since libraries treat any error that they do not know as fatal. */

@@ -1,5 +1,5 @@
-#ifndef SERVER_GROUP_DEPOSED_H
-#define SERVER_GROUP_DEPOSED_H
+#ifndef SERVER_GROUP_WRITE_DEPOSED_H
+#define SERVER_GROUP_WRITE_DEPOSED_H
 #include "server/group/group.h"
 
 /* The proposals of a leader that has lost its place. One that had no effect is routed again, provided that no later

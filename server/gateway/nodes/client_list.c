@@ -1,4 +1,4 @@
-#include "server/gateway/resp/gate_resp_clients.h"
+#include "server/gateway/nodes/client_list.h"
 
 #include <stdio.h>
 #include <stdlib.h>
