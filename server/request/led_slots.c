@@ -93,7 +93,7 @@ static void look(struct worker *w, struct led_slots *s, uint64_t now_ns)
         s->heard[i] = beat->walks;
         if (beat->walks != 0) s->walked_ns = now_ns;
     }
-    bool is_settling = now_ns < s->own_changed_ns + KV_MS(SETTLE_MS);
+    bool is_settling = now_ns < s->own_changed_ns + KV_MS(SETTLE_MS) && !nodes_are_one(w);
     if (is_settling && s->walked_ns != 0 && s->walked_ns + KV_MS(ROUND_MS) > s->own_changed_ns)
         s->torn_ns = s->own_changed_ns;
 }

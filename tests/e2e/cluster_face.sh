@@ -171,9 +171,10 @@ until_ok 10 agreed 1 || die "a node alone: $(cat "$T/check")"
 expect "a node alone" OK "$(moving 1 SET alone yes)"
 kill "$alone"
 wait "$alone"
-"$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" --resp-cluster-port 0 2>>"$T/kvd.log" &
+"$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" --resp-cluster-port 0 --http-port $((P + 4)) 2>>"$T/kvd.log" &
 started="$started $!"
 until_ok 10 plain PING || die "it does not start again"
+grep -q sentinel-off "$T/kvd.log" || die "it does not say that the default Sentinel port is taken"
 on 1 PING >/dev/null 2>&1 && die "turned off, it answers"
 expect "on port P it is as before" yes "$(plain GET alone)"
 "$B/kvd" --help-config | grep -A 2 '^resp.cluster_port' | grep -q 'resp.port + 2' || die "--help-config"

@@ -63,7 +63,7 @@ class Valkey:
         for host in HOSTS:
             self.processes[host].append(self.start(host, PORT + 4, f"""sentinel monitor mymaster {HOSTS[0]} {PORT} 2
                 sentinel down-after-milliseconds mymaster 1000
-                sentinel failover-timeout mymaster 3000""", "--sentinel"))
+                sentinel failover-timeout mymaster 10000""", "--sentinel"))
         for host in HOSTS:
             until("the Sentinels meet", lambda: [redis.Redis(host, PORT + 4).sentinel_master("mymaster")[field]
                                                  for field in ("num-other-sentinels", "num-slaves")] == [2, 2])
