@@ -73,6 +73,7 @@ static void send_away_if_unable(struct host *h)
     if (sent_away || !h->services.sends_away) return;
     for (struct conn *c = h->conns; c != NULL; c = c->next)
         if (!c->dead && c->gate.ops->send_away != NULL) c->gate.ops->send_away(&c->gate);
+    if (!h->w->poisoned) host_expire_closing(h); /* a client hears of each write that is known to have had no effect */
 }
 
 void host_each(struct host *h, const char *gate_name, bool (*each)(void *context, struct gate *g), void *context)

@@ -164,6 +164,7 @@ void host_budget_evict(struct budget_account *a, size_t bytes);
 
 /* host_requests.c */
 enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */
+void host_expire_closing(struct host *h); /* the requests of closing connections reach their deadlines now */
 bool host_owner_is_gone(const struct request *r);
 bool host_owner_has_others(const struct request *r);
 

@@ -49,6 +49,16 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
 }
 
+void host_expire_closing(struct host *h)
+{
+    uint64_t place = 0;
+    for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
+        if (r->done != request_done || !((const struct conn *)r->owner)->gate.closing) continue;
+        r->deadline_ns = env_now_ns(h->w->env);
+        r->outlasts_elections = false;
+    }
+}
+
 bool host_owner_is_gone(const struct request *r)
 {
     struct conn *c = r->owner;

@@ -10,13 +10,11 @@ static bool is_served(struct gate *g)
     return !w->poisoned && (c->is_readonly || reach_serves(w, c->keyspace));
 }
 
-/* After a disk failure the requests under way end at once, and their errors say more than a closed connection. */
 void resp_send_away(struct gate *g)
 {
     if (is_served(g)) return;
     g->closing = true;
-    if (resp_worker(g)->poisoned) host_touch(g);
-    else host_drop(g);
+    host_touch(g);
 }
 
 static bool needs_cluster(const struct resp_command *local)

@@ -63,6 +63,32 @@ START_TEST(a_deposed_leader_routes_its_clients_writes_again)
 }
 END_TEST
 
+/* Each command comes before the node is cut off, and would wait beyond that. */
+START_TEST(a_node_that_is_cut_off_refuses_what_it_has_not_sent)
+{
+    static const char *const commands[] = {"INCR a\n", "GET a\n", "MSET a 1 b 2 c 3\n", "DEL a b c\n", "BLPOP a b 0\n",
+                                           "EVAL \"return redis.call('incr',KEYS[1])\" 1 a\n"};
+    enum { COMMANDS = sizeof commands / sizeof commands[0] };
+    begin(NULL);
+    uint32_t leader = leader_of("a");
+    struct client *early[COMMANDS], *late[COMMANDS];
+    for (int i = 0; i < COMMANDS; i++) early[i] = connect_to(leader), late[i] = connect_to(leader);
+    hold_links(leader, true);
+    for (int i = 0; i < COMMANDS; i++) say(early[i], commands[i]);
+    run_ms(1500);
+    for (int i = 0; i < COMMANDS; i++) say(late[i], commands[i]);
+    run_ms(1200);
+    for (int i = 0; i < COMMANDS; i++) {
+        ck_assert_msg(!early[i]->is_open && !late[i]->is_open, "still open after %s", commands[i]);
+        ck_assert(!has(early[i], "UNCERTAIN") && !has(late[i], "UNCERTAIN"));
+    }
+    ck_assert(early[0]->in.size == 0 && has(late[0], "-LOADING") && has(late[0], "(applied: no)"));
+    hold_links(leader, false);
+    settle();
+    end();
+}
+END_TEST
+
 /* The reply is lost after the script has committed. */
 START_TEST(a_resent_script_publishes_once)
 {
@@ -137,6 +163,7 @@ int main(void)
     tcase_set_timeout(t, 60);
     tcase_add_loop_test(t, a_command_waits_out_an_election, 0, 4);
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
+    tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
     suite_add_tcase(suite, t);
