@@ -5,9 +5,7 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
-#include "server/commands/dedup.h"
-#include "server/commands/flush.h"
-#include "server/commands/txn/txn_plan.h"
+#include "server/commands/entry.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/pieces.h"
 #include "server/core/feature.h"
@@ -19,7 +17,7 @@
 /* Executing committed entries (R7): a pure function of (state, entry). An entry goes through four steps:
  *
  *   begin    the feature level and the group clock advance
- *   decide   it is misrouted, a repeat, voided, or executed; that gives the reply and the effects
+ *   decide   it is misrouted, a repeat, voided, or executed; that gives reply and effects (commands/entry.h)
  *   commit   the hooks see the effects, and the store takes them
  *   answer   whoever waits here gets the reply, or is routed again
  *
@@ -32,14 +30,15 @@ static_assert((int)COMMAND_SUB_BYTES == (int)STORE_SUB_BYTES, "as the store keep
 
 enum outcome { OUTCOME_MISROUTED, OUTCOME_REPEATED, OUTCOME_VOIDED, OUTCOME_EXECUTED };
 
+static struct entry entry_of(struct applying *a)
+{
+    return (struct entry){&a->g->descriptor, a->command, a->index, a->x, &a->reply, .context = a};
+}
+
 void apply_refuse(struct applying *a, enum kv_err err, const char *why)
 {
-    assert(err != KV_OK && a->x->op_count == 0);
-    resp_put_error(a->x->reply, "ERR %s", why);
-    a->reply.err = err;
-    a->reply.applied = KV_APPLIED_NO;
-    a->reply.value = kv_buf_slice(a->x->reply);
-    a->reply.detail = kv_str(why);
+    struct entry e = entry_of(a);
+    entry_refuse(&e, err, why);
 }
 
 const struct store_op *apply_earlier_change(const struct applying *a, struct kv_map *latest, const struct store_op *op)
@@ -59,21 +58,10 @@ void apply_nothing(struct applying *a)
     (void)a;
 }
 
-/* The reply of one who named a key says where it ended. */
 void apply_flush(struct applying *a)
 {
-    struct kv_range range;
-    if (!flush_range(&a->g->descriptor, a->command, &range)) {
-        apply_refuse(a, KV_BAD_ARGUMENT, "the range is empty or does not begin in this partition");
-        return;
-    }
-    if (a->command->arg_count == 0) resp_put_status(a->x->reply, "OK");
-    else resp_put_bulk(a->x->reply, range.to);
-    a->reply.value = kv_buf_slice(a->x->reply);
-    exec_emit(a->x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_DATA, .range = range});
-    exec_emit(a->x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS, .range = range});
-    flush_keep_placeholders(a->x, a->command, range);
-    exec_seal(a->x);
+    struct entry e = entry_of(a);
+    entry_flush(&e);
 }
 
 /* ---- begin ---- */
@@ -106,53 +94,26 @@ static struct exec *begin(struct group *g, uint64_t index, const struct log_entr
 
 /* ---- decide ---- */
 
-/* R12: what was proposed behind a split does nothing. Leaders propose nothing behind a lock either, but isolation does
- * not rest on that. */
+/* Leaders propose nothing behind a lock, but isolation does not rest on that. */
 static bool is_misrouted(struct group *g, const struct apply_ahead *ahead)
 {
     const struct command *c = &ahead->command;
-    bool is_stale = c->range_epoch != g->descriptor.range_epoch && !MUTANT(write_across_split);
-    if ((is_stale || group_is_frozen_for(g, c->op)) && kv_op_route(c->op) != KV_CMD_ROUTE_LOG) return true;
+    if (entry_is_stale(&g->descriptor, c)) return true;
     return !g->is_unlocked && !ahead->is_voided && g->w->hooks->locks.blocks(g, c);
 }
 
-static void execute(struct applying *a)
+static void run(const struct entry *e)
 {
-    struct exec *x = a->x;
-    x->version = (struct kv_version){a->g->descriptor.range_epoch, a->index};
-    x->seed = exec_seed_of_entry(a->index, a->command->stamp_ms);
-    a->reply.err = execute_run(a->g, a->command, x);
-    if (a->reply.err != KV_OK) return;
-    a->reply.err = x->err;
-    if (x->is_oversized) a->reply.applied = KV_APPLIED_NO; /* so it gets no dedup record */
-    a->reply.version = x->read_version;
-    a->reply.expire_ms = x->expire_ms;
-    a->reply.value = kv_buf_slice(x->reply);
+    struct applying *a = e->context;
+    const struct group_op *own = &a->g->w->group_ops[e->command->op];
+    if (own->apply != NULL) {
+        own->apply(a);
+        return;
+    }
+    entry_execute_begin(e);
+    entry_execute_end(e, execute_run(a->g, e->command, e->x));
 }
 
-#define VOIDED_WHY "an administrator voided this write, because it stopped the nodes"
-static void refuse_voided(struct applying *a)
-{
-    const struct command *c = a->command;
-    struct worker *w = a->g->w;
-    a->reply.err = KV_VOIDED;
-    a->reply.value = kv_str("-ERR " VOIDED_WHY " (applied: no)\r\n");
-    a->reply.detail = kv_str(VOIDED_WHY);
-    if (c->op == KV_OP_TXN) txn_record_refusal(a->x, &(struct kv_txn_command){c->op, c->args, c->arg_count}, &a->reply);
-    JOURNAL(w->journal, raft, WARN, "entry-voided", "group=%u index=%llu", a->g->id, (unsigned long long)a->index);
-    store_checkpoint(w->store, NULL);
-}
-
-static void remember(struct applying *a, struct dedup_id id)
-{
-    struct exec *x = a->x;
-    bool keeps_long = entry_has(x, ENTRY_IDEMPOTENCY_KEYS) && !kv_op_is_directory(a->command->op);
-    x->clock_ms = a->command->stamp_ms;
-    dedup_record(x, id, &a->reply, keeps_long ? DEDUP_LONG_REPLY_BYTES : DEDUP_SHORT_REPLY_BYTES);
-    exec_seal(x);
-}
-
-/* The range is asked before the idempotency records, which went with their keys. */
 static enum outcome decide(struct applying *a, const struct apply_ahead *ahead)
 {
     struct group *g = a->g;
@@ -161,23 +122,20 @@ static enum outcome decide(struct applying *a, const struct apply_ahead *ahead)
     if (kv_op_has(c->op, KV_CMD_RESHAPES)) g->w->hooks->locks.park(g);
     if (misrouted) return OUTCOME_MISROUTED;
 
-    bool has_dedup = c->sequence != 0 && ahead->has_key;
-    struct dedup_id id = {0};
-    if (has_dedup) {
-        id = (struct dedup_id){kv_key_slice(&ahead->key), ahead->sub};
-        a->x->dedup_retention_ms = g->descriptor.dedup_retention_ms;
-    }
-    if (has_dedup && !MUTANT(dedup_not_asked) && dedup_find(a->x, id, &a->reply)) {
+    struct entry e = entry_of(a);
+    e.is_voided = ahead->is_voided;
+    if (c->sequence != 0 && ahead->has_key) e.dedup = (struct dedup_id){kv_key_slice(&ahead->key), ahead->sub};
+    switch (entry_decide(&e, run)) {
+    case ENTRY_REPEATED:
         JOURNAL(g->w->journal, raft, DEBUG, "dedup-hit", "group=%u index=%llu", g->id, (unsigned long long)a->index);
         return OUTCOME_REPEATED;
+    case ENTRY_VOIDED:
+        JOURNAL(g->w->journal, raft, WARN, "entry-voided", "group=%u index=%llu", g->id, (unsigned long long)a->index);
+        store_checkpoint(g->w->store, NULL);
+        return OUTCOME_VOIDED;
+    case ENTRY_EXECUTED: break;
     }
-
-    const struct group_op *own = &g->w->group_ops[c->op];
-    if (ahead->is_voided) refuse_voided(a);
-    else if (own->apply != NULL) own->apply(a);
-    else execute(a);
-    if (has_dedup && a->reply.applied == KV_APPLIED_YES) remember(a, id);
-    return ahead->is_voided ? OUTCOME_VOIDED : OUTCOME_EXECUTED;
+    return OUTCOME_EXECUTED;
 }
 
 /* ---- commit ---- */

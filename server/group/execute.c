@@ -2,41 +2,21 @@
 
 #include <assert.h>
 
-#include "server/commands/catalog/exec_directory.h"
-#include "server/commands/exec_setup.h"
-#include "server/commands/txn/txn_step.h"
+#include "server/commands/entry.h"
 #include "server/group/work_limit.h"
-
-/* The range is a cold part of the descriptor, which only transactions and collections outside hash keyspaces need. */
-static bool needs_range(const struct group *g, enum kv_op op)
-{
-    enum kv_cmd_route route = kv_op_route(op); /* that of a batch of scripts is OWN */
-    return g->rule.kind != KV_KEY_HASH || route == KV_CMD_ROUTE_TXN || route == KV_CMD_ROUTE_OWN || txn_is_step(op) ||
-           kv_op_has(op, KV_CMD_RECORDS);
-}
 
 struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms, struct exec_events *events)
 {
     struct group_state *shared = g->w->replicas;
-    const struct descriptor *d = &g->descriptor;
-    const struct exec_place *place = g->id == KV_PARTITION_SYSTEM ? exec_place_read(d, &shared->place) : NULL;
-    bool has_range = needs_range(g, op);
     struct exec *x = &shared->exec;
-    exec_init(x,
-              &(struct exec_setup){.scope = EXEC_SCOPE_ENTRY,
-                                   .rule = &g->rule,
-                                   .feature = descriptor_feature(d),
-                                   .value_bytes_max = d->value_bytes_max,
-                                   .clock_ms = clock_ms,
-                                   .dedup_retention_ms = has_range ? d->dedup_retention_ms : 0,
-                                   .has_feed = d->feed_ms != 0,
-                                   .state = &shared->exec_state,
-                                   .place = place != NULL ? place : EXEC_ABSENT,
-                                   .range = has_range ? &(struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)}
-                                                      : EXEC_ABSENT,
-                                   .locked = EXEC_ABSENT,
-                                   .events = events != NULL ? events : EXEC_ABSENT,
-                                   .unranked = &shared->ranking.wanted});
+    entry_exec_init(x,
+                    &(struct entry_partition){.descriptor = &g->descriptor,
+                                              .rule = &g->rule,
+                                              .state = &shared->exec_state,
+                                              .place = g->id == KV_PARTITION_SYSTEM ? &shared->place : NULL,
+                                              .events = events,
+                                              .unranked = &shared->ranking.wanted},
+                    op, clock_ms);
     x->reply = &shared->exec_reply;
     x->rows = &shared->exec_rows;
     kv_buf_clear(x->reply);

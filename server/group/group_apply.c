@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/prefetch.h"
-#include "server/commands/flush.h"
+#include "server/commands/entry.h"
 #include "server/commands/full_disk.h"
 #include "server/group/apply.h"
 #include "server/group/quarantine.h"
@@ -43,15 +43,6 @@ struct foresight *foresight_create(void)
 
 /* ---- looking ahead ---- */
 
-static bool first_key(struct group *g, struct apply_ahead *a)
-{
-    const struct command *c = &a->command;
-    struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
-    if (keys.count == 0) return flush_dedup_key(c, &a->key);
-    a->user_key = kv_keys_at(&keys, 0);
-    return kv_key_encode(&g->rule, a->user_key, &a->key) == KV_OK;
-}
-
 static void forget(struct worker *w)
 {
     struct foresight *f = w->replicas->foresight;
@@ -78,7 +69,7 @@ static void decode(struct group *g, const struct log_entry *e, struct apply_ahea
         struct apply_ahead *a = &to[i];
         if (waiting != NULL) waiting = prefetch_answer(waiting);
         a->err = command_decode(e[i].bytes, &w->replicas->arena, &a->command);
-        a->has_key = a->err == KV_OK && first_key(g, a);
+        a->has_key = a->err == KV_OK && entry_first_key(&g->rule, &a->command, &a->user_key, &a->key);
         if (!a->has_key) continue;
         f->hints[f->hint_count++] = store_hint(w->store, STORE_DATA, kv_key_slice(&a->key), kv_slice(NULL, 0));
         if (a->command.sequence == 0) continue;
@@ -216,7 +207,7 @@ static bool rows_fit(struct group *g, const struct apply_ahead *a)
 static void encode_keys_again(struct group *g, struct apply_ahead *ahead, uint32_t count)
 {
     for (struct apply_ahead *a = ahead; a < ahead + count; a++) {
-        a->has_key = a->err == KV_OK && first_key(g, a);
+        a->has_key = a->err == KV_OK && entry_first_key(&g->rule, &a->command, &a->user_key, &a->key);
         command_sub(&a->command, a->sub);
     }
 }

@@ -49,6 +49,7 @@ struct lane { /* threads and what they are asked to do */
 struct disk_uv {
     struct disk disk;
     int directory, lock;
+    bool is_read_only;
     void (*wake)(void *context);
     void *context;
     pthread_mutex_t mutex; /* guards everything below */
@@ -95,8 +96,8 @@ static enum kv_err uv_open(struct disk *d, const char *name, bool create, struct
 {
     assert(name_is_legal(name));
     out->handle = -1;
-    int fd = openat(from_disk(d)->directory, name, O_RDWR | O_CLOEXEC | O_NOFOLLOW | (create ? O_CREAT : 0),
-                    0600);
+    int access = from_disk(d)->is_read_only ? O_RDONLY : O_RDWR | (create ? O_CREAT : 0);
+    int fd = openat(from_disk(d)->directory, name, access | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0) return disk_error(errno);
     out->handle = fd;
     return KV_OK;
@@ -440,10 +441,10 @@ static void lane_stop(struct lane *a)
 }
 
 /* Creates the directory if it is missing, and makes its name durable in its parent. */
-static enum kv_err directory_open(const char *path, int *out)
+static enum kv_err directory_open(const char *path, bool is_read_only, int *out)
 {
-    bool created = mkdir(path, 0700) == 0;
-    if (!created && errno != EEXIST) return disk_error(errno);
+    bool created = !is_read_only && mkdir(path, 0700) == 0;
+    if (!is_read_only && !created && errno != EEXIST) return disk_error(errno);
     *out = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (*out < 0) return errno == ENOTDIR ? KV_DENIED : disk_error(errno);
     if (!created) return KV_OK;
@@ -457,24 +458,28 @@ static enum kv_err directory_open(const char *path, int *out)
 /* An OFD lock dies with the last descriptor, so a killed process never leaves one behind. */
 static enum kv_err lock_take(struct disk_uv *u)
 {
-    struct flock whole = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-    u->lock = openat(u->directory, lock_name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (u->lock < 0) return disk_error(errno);
+    struct flock whole = {.l_type = u->is_read_only ? F_RDLCK : F_WRLCK, .l_whence = SEEK_SET};
+    u->lock = openat(u->directory, lock_name, (u->is_read_only ? O_RDONLY : O_RDWR | O_CREAT) | O_CLOEXEC, 0600);
+    if (u->lock < 0) return u->is_read_only && errno == ENOENT ? KV_OK : disk_error(errno);
     if (fcntl(u->lock, F_OFD_SETLK, &whole) == 0) return KV_OK;
     return errno == EAGAIN || errno == EACCES ? KV_BUSY : KV_IO;
 }
 
-enum kv_err disk_uv_create(const char *directory, void (*wake)(void *context), void *context,
-                           struct disk_uv **out)
+static enum kv_err create(const char *directory, bool is_read_only, void (*wake)(void *context), void *context,
+                          struct disk_uv **out)
 {
     struct disk_uv *u = calloc(1, sizeof *u);
     if (u == NULL) return KV_NO_MEMORY;
-    *u = (struct disk_uv){
-        .disk = {.ops = &ops}, .directory = -1, .lock = -1, .wake = wake, .context = context};
+    *u = (struct disk_uv){.disk = {.ops = &ops},
+                          .directory = -1,
+                          .lock = -1,
+                          .is_read_only = is_read_only,
+                          .wake = wake,
+                          .context = context};
     queue_init(&u->finished);
     queue_init(&u->polled);
     pthread_mutex_init(&u->mutex, NULL);
-    enum kv_err err = directory_open(directory, &u->directory);
+    enum kv_err err = directory_open(directory, is_read_only, &u->directory);
     if (err == KV_OK) err = lock_take(u);
     for (int i = 0; i < LANES && err == KV_OK; i++)
         if (!lane_start(u, &u->lanes[i], i == LANE_APPEND ? act_append : act_work)) err = KV_NO_MEMORY;
@@ -486,6 +491,17 @@ enum kv_err disk_uv_create(const char *directory, void (*wake)(void *context), v
     }
     *out = u;
     return KV_OK;
+}
+
+enum kv_err disk_uv_create(const char *directory, void (*wake)(void *context), void *context, struct disk_uv **out)
+{
+    return create(directory, false, wake, context, out);
+}
+
+enum kv_err disk_uv_open_read_only(const char *directory, void (*wake)(void *context), void *context,
+                                   struct disk_uv **out)
+{
+    return create(directory, true, wake, context, out);
 }
 
 const char *disk_uv_failure(enum kv_err err)

@@ -6,6 +6,7 @@ struct dump {
     const char *place;
     const uint32_t *group; /* NULL: all */
     uint64_t records, problems;
+    bool has_marks;
 };
 
 static void on_record(void *context, const struct log_record *r)
@@ -58,7 +59,8 @@ static const char *state_text(enum checkpoint_group_state state)
 
 static void on_mark(void *context, const struct checkpoint_mark *m)
 {
-    const struct dump *d = context;
+    struct dump *d = context;
+    d->has_marks = true;
     if (m->group == CHECKPOINT_NO_GROUP || (d->group != NULL && m->group != *d->group)) return;
     printf("%sstate  group %" PRIu32 " replica %" PRIu32 "  %s at %" PRIu64 " term %" PRIu64 " clock %" PRIu64 " ms\n",
            d->place, m->group, m->replica, state_text(m->state), m->index, m->term, m->clock_ms);
@@ -66,15 +68,8 @@ static void on_mark(void *context, const struct checkpoint_mark *m)
 
 static enum kv_err dump_marks(struct kvlog *k, struct dump *d)
 {
-    struct checkpoint_view *v;
-    if (k->checkpoint == NULL) {
-        printf("%sstate  none that can be read\n", d->place);
-        return KV_OK;
-    }
-    enum kv_err err = k->checkpoint->ops->view_open(k->checkpoint, &v);
-    if (err != KV_OK) return err;
-    err = k->checkpoint->ops->marks(v, on_mark, d);
-    k->checkpoint->ops->view_close(v);
+    enum kv_err err = kvlog_marks(k, on_mark, d);
+    if (err == KV_OK && !d->has_marks) printf("%sstate  none that can be read\n", d->place);
     return err;
 }
 

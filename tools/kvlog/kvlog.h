@@ -22,7 +22,6 @@ struct kvlog { /* one store, opened for looking */
     char state_file[KVLOG_PATH_BYTES + 16];
     struct disk_uv *uv;
     struct disk *disk;
-    struct checkpoint *checkpoint; /* NULL: none was ever made */
     uint64_t store_id;             /* 0: the identity file does not say */
     uint32_t node_id;
     bool is_unmerged;       /* a worker-K/ inside the data directory that was named */
@@ -37,6 +36,9 @@ int kvlog_verify(struct kvlog *k);
 
 /* state.c: every page of state/data.mdb, one line each; damage among them. */
 int kvlog_pages(struct kvlog *k);
+/* Calls `each` with the marks that can be read. */
+enum kv_err kvlog_marks(const struct kvlog *k, void (*each)(void *context, const struct checkpoint_mark *m),
+                        void *context);
 /* One line for each thing wrong in state/data.mdb; how many there are in `*count`. */
 enum kv_err kvlog_state(struct kvlog *k, uint64_t *count);
 void kvlog_damage_print(FILE *to, const struct kvlog *k, const struct lmdb_damage *d); /* a line: where, what, which keys were there */

@@ -31,13 +31,7 @@ static const char usage[] =
     "0.4.0 left worker-K/ in it, those are read too, and DIR may be one of them. Nothing in it is changed.\n"
     "exit codes: 0 ok, 1 cannot look, 2 usage, 4 damaged\n";
 
-enum what { DUMP,
-            VERIFY,
-            PAGES,
-            SALVAGE,
-            BACKUP,
-            NOTHING };
-#define MAP_BYTES_MIN (UINT64_C(64) << 30)
+enum what { DUMP, VERIFY, PAGES, SALVAGE, BACKUP, NOTHING };
 
 static void on_wake(void *context)
 {
@@ -96,23 +90,19 @@ static uint32_t unmerged_stores_count(struct kvlog *k, bool *is_half_merged)
     return err == KV_OK ? record.store_count : 0;
 }
 
-/* A damaged state is not opened: what can be said of it comes from its pages. The address space claimed is
- * what a replay of the log can fill, not the whole disk as in kvd. */
-static enum kv_err state_open(struct kvlog *k)
+/* The state is read page by page, never through LMDB, which writes to its directory and trusts every page. */
+static enum kv_err format_check(const struct kvlog *k)
 {
-    uint64_t bytes;
-    if (!exists(k->directory, "state/data.mdb", &bytes)) return KV_OK;
-    struct checkpoint_lmdb_options o = {.directory = k->directory, .map_bytes = MAP_BYTES_MIN + 4 * bytes};
-    char why[256] = "";
-    enum kv_err err = checkpoint_lmdb_create(&o, &k->checkpoint, why, sizeof why);
-    if (err == KV_VERSION && why[0] != '\0') fprintf(stderr, "kvlog: %s\n", why);
-    if (err != KV_OK) k->checkpoint = NULL;
-    return err == KV_CORRUPT ? KV_OK : err;
+    struct checkpoint_lmdb_summary state;
+    enum kv_err err = checkpoint_lmdb_summarize(k->directory, &state);
+    if (err != KV_VERSION && (err != KV_OK || state.format <= STORE_FORMAT_LATEST)) return KV_OK;
+    (void)fprintf(stderr, "kvlog: %s/state: %s\n", k->directory, kv_err_text(KV_VERSION));
+    return KV_VERSION;
 }
 
 static enum kv_err directory_open(struct kvlog *k)
 {
-    enum kv_err err = disk_uv_create(k->directory, on_wake, NULL, &k->uv);
+    enum kv_err err = disk_uv_open_read_only(k->directory, on_wake, NULL, &k->uv);
     if (err != KV_OK) {
         fprintf(stderr, "kvlog: %s: %s\n", k->directory,
                 err == KV_BUSY ? "in use by a running kvd; stop it first" : kv_err_text(err));
@@ -124,7 +114,7 @@ static enum kv_err directory_open(struct kvlog *k)
     uint64_t bytes;
     k->is_set_aside = exists(k->directory, "data.mdb", &bytes) && !exists(k->directory, "state", &bytes);
     (void)snprintf(k->state_file, sizeof k->state_file, "%s/%sdata.mdb", k->directory, k->is_set_aside ? "" : "state/");
-    return KV_OK;
+    return format_check(k);
 }
 
 /* The directory's own store, then any that are not merged yet. KVLOG_DAMAGED: some are not there. */
@@ -170,11 +160,8 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
 
 static int look(struct kvlog *k, enum what what, const uint32_t *group)
 {
-    if (what == PAGES) return kvlog_pages(k); /* by pages alone: LMDB is not asked */
-    enum kv_err err = state_open(k);
-    if (err == KV_OK) return what == DUMP ? kvlog_dump(k, group) : kvlog_verify(k);
-    fprintf(stderr, "kvlog: %s/state: %s\n", k->directory, kv_err_text(err));
-    return KVLOG_FAILED;
+    if (what == PAGES) return kvlog_pages(k);
+    return what == DUMP ? kvlog_dump(k, group) : kvlog_verify(k);
 }
 
 /* Damage is worse than nothing, and not to know worse than that. */
@@ -186,10 +173,8 @@ static int worse(int a, int b)
 
 static void stores_close(struct kvlog *stores, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (stores[i].checkpoint != NULL) stores[i].checkpoint->ops->destroy(stores[i].checkpoint);
+    for (size_t i = 0; i < count; i++)
         if (stores[i].uv != NULL) disk_uv_destroy(stores[i].uv);
-    }
 }
 
 static int run(const char *directory, struct kvlog *stores, enum what what, const uint32_t *group, const char *operand)

@@ -6,7 +6,6 @@
 
 #include "server/commands/collection/element_key.h"
 #include "storage/checkpoint/lmdb_check.h"
-#include "storage/checkpoint/lmdb_runs.h"
 #include "storage/disk/mark.h"
 #include "storage/format/stored_row.h"
 #include "storage/format/value.h"
@@ -16,7 +15,7 @@
  *
  *   1  the state: marks; everything wrong is told
  *   2  the log: entries behind the marks, with truncations and new lives as recovery has them
- *   3  the state: rows of the keys that those entries touch
+ *   3  the state: rows of the keys that those entries touch; which keys are damaged
  *   4  the entries are executed, in each group up to the first that is missing
  *   5  the state again, with those rows in place of its own: out */
 enum { TABLE_BYTES = 16 << 20 };
@@ -107,7 +106,7 @@ static void damage_pass(void *context, const struct lmdb_damage *d)
 
 enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w)
 {
-    struct lmdb_walk stored = {.context = w, .row = row_decode, .damage = damage_pass};
+    struct lmdb_walk stored = {.context = w, .row = row_decode, .damage = damage_pass, .is_wanted = w->is_wanted};
     enum kv_err err = lmdb_walk(s->k->state_file, &stored);
     w->damages = stored.damages;
     return err == KV_CORRUPT || err == KV_NOT_FOUND ? KV_OK : err;
@@ -190,12 +189,10 @@ static bool is_element_wanted(const struct salvage *s, struct kv_slice key)
     return false;
 }
 
-/* A command that assigns a database number reads them all. */
-static bool is_keyspace_row(struct kv_slice key)
+/* Commands of partition 0 read rows that they do not name. */
+static bool is_catalog_row(struct kv_slice key)
 {
-    if (key.size < sizeof(uint32_t) || kv_key_keyspace(key) != KV_KEYSPACE_SYSTEM) return false;
-    struct kv_slice name = kv_key_user(KV_KEY_RANGE, key);
-    return name.size > 2 && memcmp(name.data, "k/", 2) == 0;
+    return key.size >= sizeof(uint32_t) && kv_key_keyspace(key) == KV_KEYSPACE_SYSTEM;
 }
 
 /* Elements go into `newer` at once, so that the replay can list them in one table. */
@@ -205,13 +202,9 @@ static enum kv_err row_stash(void *context, const char *database, struct kv_slic
     struct kv_slice nothing;
     struct store_row row = {.class = STORE_DATA, .key = key, .value = value};
     (void)page;
-    if (strcmp(database, "dedup") == 0 && value.size >= STORE_SUB_BYTES) {
-        uint32_t run; /* a later one, which counts, comes later */
-        key = lmdb_runs_key(key, &run);
-        row = (struct store_row){.class = STORE_DEDUP,
-                                 .key = key,
-                                 .sub = kv_slice(value.data, STORE_SUB_BYTES),
-                                 .value = kv_slice(value.data + STORE_SUB_BYTES, value.size - STORE_SUB_BYTES)};
+    salvage_holes_see_row(s, row_class_named(database), key, value);
+    if (salvage_dedup_row(database, key, value, &row)) {
+        key = row.key;
     } else if (strcmp(database, "locks") == 0) {
         row.class = STORE_LOCKS;
         return memtable_put(s->newer, &row) ? KV_OK : KV_BUSY;
@@ -221,8 +214,7 @@ static enum kv_err row_stash(void *context, const char *database, struct kv_slic
     } else if (strcmp(database, "data") != 0) {
         return KV_OK;
     }
-    if (!is_keyspace_row(key) &&
-        memtable_get(s->wanted, STORE_DATA, key, kv_slice(NULL, 0), &nothing) != MEMTABLE_VALUE)
+    if (!is_catalog_row(key) && memtable_get(s->wanted, STORE_DATA, key, kv_slice(NULL, 0), &nothing) != MEMTABLE_VALUE)
         return KV_OK;
     return memtable_put(s->base, &row) ? KV_OK : KV_BUSY;
 }
@@ -247,6 +239,20 @@ static bool is_behind(const struct salvage *stores, uint32_t count, const struct
             if (other->group == g->group && salvage_is_ahead(other, g) && covers_log(other, g)) return true;
         }
     return false;
+}
+
+/* A rotten row that another store stands in for is reported nowhere else. */
+static void holes_report(const struct salvage *stores, uint32_t count, struct salvage *s, const struct salvage_group *g)
+{
+    struct salvage_owners owners = {.stores = stores, .count = count};
+    const struct salvage *owner = NULL;
+    if (!salvage_holds(g, kv_key_slice(&g->descriptor.from)) || !salvage_has_holes(s, g)) return;
+    const struct salvage_group *best = salvage_owner(&owners, kv_key_slice(&g->descriptor.from), &owner);
+    bool is_covered = owner != s && best->group == g->group && !salvage_has_holes(owner, best);
+    s->lost += !is_covered;
+    (void)fprintf(stderr, "%sgroup %" PRIu32 " is damaged: %s\n", s->k->place, g->group,
+                  is_covered ? "another survivor has all of it"
+                             : "its damaged keys are lost, or come from a survivor that is behind or damaged too");
 }
 
 static void group_report(struct salvage *s, const struct salvage_group *g)
@@ -285,9 +291,11 @@ static int group_order(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-static enum kv_err salvage_read(struct salvage *s)
+static enum kv_err salvage_read(struct salvage *s, bool is_alone)
 {
-    struct lmdb_walk first = {.context = s, .row = mark_note, .damage = damage_tell}, again = {.context = s, .row = row_stash};
+    struct lmdb_walk first = {.context = s, .row = mark_note, .damage = damage_tell};
+    struct lmdb_walk again = {.context = s, .row = row_stash, .damage = salvage_holes_see_damage};
+    if (!is_alone && (s->holes.verdicts = memtable_create(TABLE_BYTES)) == NULL) return KV_BUSY;
     s->wanted = memtable_create(TABLE_BYTES);
     s->base = memtable_create(TABLE_BYTES);
     s->newer = memtable_create(TABLE_BYTES);
@@ -302,6 +310,7 @@ static enum kv_err salvage_read(struct salvage *s)
     if (s->group_count > 0) qsort(s->groups, s->group_count, sizeof(void *), group_order);
     salvage_keys(s);
     err = salvage_walk(s, &again);
+    salvage_holes_sort(s);
     if (err == KV_OK) salvage_replay(s);
     return err == KV_OK && s->out_of_memory ? KV_BUSY : err;
 }
@@ -315,6 +324,7 @@ static void salvage_free(struct salvage *s)
         free(s->groups[i]);
     }
     free(s->groups);
+    salvage_holes_free(&s->holes);
     memtable_destroy(s->wanted);
     memtable_destroy(s->base);
     memtable_destroy(s->newer);
@@ -333,8 +343,10 @@ static uint64_t groups_report(struct salvage *stores, uint32_t count)
     uint64_t lost = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct salvage *s = &stores[i];
-        for (size_t n = 0; n < s->group_count; n++)
+        for (size_t n = 0; n < s->group_count; n++) {
+            holes_report(stores, count, s, s->groups[n]);
             if (!is_behind(stores, count, s, s->groups[n])) group_report(s, s->groups[n]);
+        }
         lost += s->lost;
     }
     return lost;
@@ -362,8 +374,9 @@ static enum kv_err replay_all(struct salvage *s, struct kvlog *stores, uint32_t 
 {
     enum kv_err err = KV_OK;
     for (uint32_t i = 0; i < count; i++) s[i].k = &stores[i];
-    for (uint32_t i = 0; i < count && err == KV_OK; i++) err = salvage_read(&s[*at = i]);
-    return err == KV_OK ? salvage_txn_complete(s, count) : err;
+    for (uint32_t i = 0; i < count && err == KV_OK; i++) err = salvage_read(&s[ *at = i], count == 1);
+    if (err == KV_OK) err = salvage_txn_complete(s, count);
+    return err == KV_OK ? salvage_holes_settle(s, count) : err;
 }
 
 int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path)

@@ -26,6 +26,13 @@ struct salvage_group {
     uint64_t applied, applied_term; /* how far the log was replayed */
     uint32_t logged_epoch;          /* the highest range epoch that an entry was proposed for */
 };
+struct salvage_holes {
+    struct memtable *verdicts;    /* NULL: there is no other store, so nobody asks */
+    struct kv_buf data, elements; /* of struct kv_range */
+    struct kv_arena memory;
+    struct row_key last_intact;
+    bool is_open; /* a rotten row has followed that one */
+};
 struct salvage { /* of one store */
     struct kvlog *k;
     struct salvage_group **groups; /* by id, once the log is read */
@@ -33,6 +40,7 @@ struct salvage { /* of one store */
     struct memtable *wanted; /* keys that the log touches */
     struct memtable *base;   /* what the state has of them */
     struct memtable *newer;  /* what the log makes of them: shadows the state */
+    struct salvage_holes holes;
     uint64_t lost, clock_ms; /* lost: things told to be */
     bool out_of_memory;
 };
@@ -47,7 +55,19 @@ bool salvage_describe(struct salvage_group *g, struct kv_slice bytes);
 void salvage_keys(struct salvage *s);
 void salvage_replay(struct salvage *s);
 void salvage_want(struct salvage *s, enum kv_key_kind kind, struct kv_slice encoded_key); /* and its elements */
-bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count); /* to `newer`; false: no memory */
+/* To `newer`. `is_doubted`: they depend on a damaged key. False: no memory. */
+bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count, bool is_doubted);
+
+/* salvage_holes.c, in the order of the passes. */
+void salvage_holes_see_row(struct salvage *s, enum store_class class, struct kv_slice key, struct kv_slice value);
+void salvage_holes_see_damage(void *salvage, const struct lmdb_damage *d);
+void salvage_holes_sort(struct salvage *s);
+bool salvage_is_doubted(const struct salvage *s, struct kv_slice key); /* its row may be missing or wrong */
+bool salvage_holes_see_change(struct salvage *s, const struct store_op *op, bool is_doubted); /* false: no memory */
+enum kv_err salvage_holes_settle(struct salvage *stores, uint32_t count);
+bool salvage_is_damaged(const struct salvage *s, struct kv_slice key); /* another store's is to be preferred */
+bool salvage_has_holes(const struct salvage *s, const struct salvage_group *g);
+void salvage_holes_free(struct salvage_holes *h);
 
 /* salvage_shapes.c. The first lends the child its parent's key rule, so that its keys can be noted. */
 void salvage_expect_split(struct salvage *s, const struct salvage_group *parent, const struct command *c);
@@ -72,8 +92,11 @@ enum kv_err salvage_visit_stored(const struct salvage *s, struct salvage_visit *
 /* salvage_strings.c: the same, but strings in pieces come last, and whole. One that lacks a piece comes as a row that
  * is not intact. KV_BUSY: no memory. */
 enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit);
+/* salvage_keyed.c: a row for each use of an idempotency key, whose value is the elements of its backup record. */
+enum kv_err salvage_visit_keyed(const struct salvage *s, struct salvage_visit *visit);
+bool salvage_dedup_row(const char *database, struct kv_slice key, struct kv_slice value, struct store_row *out);
 /* Two stores may have rows of one key, if they are of two nodes, or unmerged stores of one node. Those count
- * whose replica is ahead. In a tie, a store that was set aside loses. */
+ * whose replica is ahead. In a tie, a store that was set aside loses, and then a damaged one. */
 struct salvage_owners {
     const struct salvage *stores;
     uint32_t count;
@@ -81,6 +104,8 @@ struct salvage_owners {
 };
 /* NULL, and *store unchanged: no whole replica has the key. */
 const struct salvage_group *salvage_owner(struct salvage_owners *o, struct kv_slice key, const struct salvage **store);
+bool salvage_holds(const struct salvage_group *g, struct kv_slice key); /* and is whole */
+/* Of a user's key. A store in which that is damaged counts only if it is in all. */
 bool salvage_is_anothers(struct salvage_owners *o, const struct salvage *s, struct kv_slice key);
 
 /* salvage_backup.c: returns an exit code. `damages`: how many the passes before have told of. */

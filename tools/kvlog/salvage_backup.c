@@ -11,7 +11,8 @@
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/element_shape.h"
-#include "tools/kvctl/backup/backup_dir.h"
+#include "server/commands/keyed_records.h"
+#include "tools/kvctl/backup/backup_catalog.h"
 #include "tools/kvlog/salvage.h"
 
 /* Pass 5 for `kvlog backup`: all keyspaces, as a backup. Elements do not name their key, so the heads of collections
@@ -71,7 +72,7 @@ static bool catalog_row(void *context, struct kv_slice key, struct kv_slice row)
     struct saving *x = context;
     struct kv_keyspace k;
     struct value v;
-    if (kv_slice_eq(key, kv_slice(next_id, sizeof next_id - 1)) &&
+    if (kv_slice_eq(key, kv_slice(next_id, sizeof next_id - 1)) && !salvage_is_anothers(&x->owners, x->s, key) &&
         (value_read(key, row, &v) != KV_OK || !kv_parse_u64(v.payload, &x->next_id)))
         x->next_id = UINT32_MAX;
     if (kv_slice_cmp(key, kv_slice(prefix, sizeof prefix)) < 0) return true;
@@ -120,7 +121,8 @@ static void keyspaces_find(struct saving *x)
     bool has_catalog = salvage_owner(&x->owners, kv_slice("\0\0\0\0k/", 6), &x->s) != NULL;
     keyspace_add(x, &exec_keyspace_default, KV_KEY_HASH);
     x->next_id = EXEC_KEYSPACE_FIRST;
-    if (has_catalog) (void)salvage_visit(x->s, &(struct salvage_visit){STORE_DATA, x, catalog_row, NULL});
+    for (x->s = stores; has_catalog && x->s < stores + x->owners.count; x->s++)
+        (void)salvage_visit(x->s, &(struct salvage_visit){STORE_DATA, x, catalog_row, NULL});
     for (const struct salvage *s = stores; s < stores + x->owners.count; s++)
         (void)salvage_visit(s, &(struct salvage_visit){STORE_AP, x, recalled_row, NULL});
     if (has_catalog ? recalls_later_keyspace(x) : x->recalled.keyspaces != NULL) {
@@ -253,13 +255,12 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
 
 /* ---- rows ---- */
 
-/* NULL: the row is not to be saved. */
+/* NULL: its keyspace is not saved. An element is saved if its head is. */
 static const struct kv_keyspace *row_keyspace(struct saving *x, struct kv_slice key, enum kv_key_kind *kind)
 {
     const struct kv_keyspace *k = key.size < 4 ? NULL : keyspace_of(x, kv_key_keyspace(key));
-    if (k == NULL) return NULL;
-    *kind = x->kinds[k - x->keyspaces];
-    return k->mode == KV_MODE_AP || !salvage_is_anothers(&x->owners, x->s, key) ? k : NULL;
+    if (k != NULL) *kind = x->kinds[k - x->keyspaces];
+    return k;
 }
 
 static bool record_write(struct saving *x, const struct kv_keyspace *k)
@@ -294,11 +295,17 @@ static bool data_row(void *context, struct kv_slice key, struct kv_slice row)
 {
     struct saving *x = context;
     struct element_key prefix;
-    struct value v = {.flags = VALUE_FLAG_PLACEHOLDER};
-    enum kv_key_kind kind;
-    const struct kv_keyspace *k = row_keyspace(x, key, &kind);
-    if (k != NULL && value_read(key, row, &v) != KV_OK) lose(x, key);
-    if (k == NULL || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return true;
+    struct value v;
+    enum kv_key_kind kind = KV_KEY_RANGE;
+    bool is_of_catalog = key.size >= 4 && kv_key_keyspace(key) == KV_KEYSPACE_SYSTEM;
+    if ((!is_of_catalog && row_keyspace(x, key, &kind) == NULL) || salvage_is_anothers(&x->owners, x->s, key))
+        return true;
+    if (value_read(key, row, &v) != KV_OK) {
+        lose(x, key);
+        return true;
+    }
+    if ((v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return true;
+    if (is_of_catalog) return backup_catalog_add(&x->dir, 0, kv_key_user(KV_KEY_RANGE, key), v.payload);
     if (!head_has_rows(&v)) return head_write(x, key, row);
     element_prefix(kind, key, &prefix);
     return memtable_put(x->heads, &(struct store_row){STORE_DATA, .key = key, .value = row}) &&
@@ -408,6 +415,23 @@ static bool ap_row(void *context, struct kv_slice key, struct kv_slice row)
     return record_write(x, k);
 }
 
+/* Records have no checksum, and stay with the replica that is ahead. */
+static bool keyed_row(void *context, struct kv_slice key, struct kv_slice rows)
+{
+    struct saving *x = context;
+    const struct salvage *owner = x->s;
+    enum kv_key_kind kind;
+    const struct kv_keyspace *k = row_keyspace(x, key, &kind);
+    (void)salvage_owner(&x->owners, key, &owner);
+    if (k == NULL || k->mode == KV_MODE_AP || owner != x->s ||
+        (kind != KV_KEY_RANGE && key.size < KV_KEY_PREFIX_BYTES_MAX))
+        return true;
+    size_t start = keyed_record_begin(&x->record, kind, key);
+    kv_buf_append_slice(&x->record, rows);
+    backup_record_end(&x->record, start);
+    return record_write(x, k);
+}
+
 /* Those of the last collection, and of streams without a row. */
 static enum kv_err heads_write(struct saving *x)
 {
@@ -429,6 +453,7 @@ static enum kv_err store_save(struct saving *x)
         if (visits[i].class != STORE_ELEMENTS || !memtable_is_empty(x->heads)) err = salvage_visit(x->s, &visits[i]);
     if (err == KV_OK) err = heads_write(x);
     memtable_destroy(x->heads);
+    if (err == KV_OK) err = salvage_visit_keyed(x->s, &(struct salvage_visit){STORE_DEDUP, x, keyed_row, NULL});
     if (err == KV_OK) err = salvage_visit(x->s, &(struct salvage_visit){STORE_AP, x, ap_row, NULL});
     return err == KV_OK && !backup_dir_end_file(&x->dir) ? KV_IO : err;
 }

@@ -65,7 +65,7 @@ bool salvage_is_ahead(const struct salvage_group *a, const struct salvage_group 
     return a->applied > b->applied;
 }
 
-static bool holds(const struct salvage_group *g, struct kv_slice key)
+bool salvage_holds(const struct salvage_group *g, struct kv_slice key)
 {
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     return is_whole(g) && g->group != STORE_GROUP_AP && kv_range_has(range, key);
@@ -74,29 +74,43 @@ static bool holds(const struct salvage_group *g, struct kv_slice key)
 static const struct salvage_group *group_at(struct salvage_owners *o, uint32_t store, struct kv_slice key)
 {
     const struct salvage *s = &o->stores[store];
-    if (o->near[store] != NULL && holds(o->near[store], key)) return o->near[store];
+    if (o->near[store] != NULL && salvage_holds(o->near[store], key)) return o->near[store];
     const struct salvage_group *best = NULL;
     for (size_t i = 0; i < s->group_count; i++)
-        if (holds(s->groups[i], key) && (best == NULL || salvage_is_ahead(s->groups[i], best))) best = s->groups[i];
+        if (salvage_holds(s->groups[i], key) && (best == NULL || salvage_is_ahead(s->groups[i], best)))
+            best = s->groups[i];
     return o->near[store] = best;
+}
+
+static int tie_rank(const struct salvage *s, const struct salvage_group *g)
+{
+    return 2 * !s->k->is_set_aside + !salvage_has_holes(s, g);
+}
+
+static const struct salvage_group *owner_find(struct salvage_owners *o, struct kv_slice key, bool must_be_intact,
+                                              const struct salvage **store)
+{
+    const struct salvage_group *best = NULL;
+    for (uint32_t i = 0; i < o->count; i++) {
+        const struct salvage *s = &o->stores[i];
+        const struct salvage_group *g = group_at(o, i, key);
+        if (g == NULL || (must_be_intact && salvage_is_damaged(s, key))) continue;
+        if (best != NULL && salvage_is_ahead(best, g)) continue;
+        if (best != NULL && !salvage_is_ahead(g, best) && tie_rank(s, g) <= tie_rank(*store, best)) continue;
+        best = g;
+        *store = s;
+    }
+    return best;
 }
 
 const struct salvage_group *salvage_owner(struct salvage_owners *o, struct kv_slice key, const struct salvage **store)
 {
-    const struct salvage_group *best = NULL;
-    for (uint32_t i = 0; i < o->count; i++) {
-        const struct salvage_group *g = group_at(o, i, key);
-        if (g == NULL || (best != NULL && salvage_is_ahead(best, g))) continue;
-        if (best != NULL && !salvage_is_ahead(g, best) && !(*store)->k->is_set_aside) continue;
-        best = g;
-        *store = &o->stores[i];
-    }
-    return best;
+    return owner_find(o, key, false, store);
 }
 
 bool salvage_is_anothers(struct salvage_owners *o, const struct salvage *s, struct kv_slice key)
 {
     const struct salvage *owner = s;
-    if (o->count > 1) (void)salvage_owner(o, key, &owner);
+    if (o->count > 1 && owner_find(o, key, true, &owner) == NULL) (void)salvage_owner(o, key, &owner);
     return owner != s;
 }

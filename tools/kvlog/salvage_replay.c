@@ -2,17 +2,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "client/base/endian.h"
-#include "server/commands/catalog/exec_directory.h"
 #include "server/commands/clock_step.h"
 #include "server/commands/collection/element_key.h"
-#include "server/commands/exec_setup.h"
-#include "server/commands/flush.h"
+#include "server/commands/entry.h"
 #include "server/commands/types/pieces.h"
 #include "server/quarantine/suspects.h"
 #include "server/quarantine/voids.h"
 #include "tools/kvlog/salvage.h"
 
+/* Applies entries as a node does (server/commands/entry.h), over the rows that were read for them. */
 enum { ARENA_BYTES = 64 << 20 };
 
 struct replay {
@@ -24,27 +22,25 @@ struct replay {
     struct kv_arena arena;
     struct voids voids;
     struct suspects suspects;
+    struct salvage_group *group; /* of the entry that is being applied */
+    bool is_doubted;             /* it has read a key that is damaged */
 };
-
-static enum kv_err row_get(struct salvage *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
-                           struct kv_slice *row)
-{
-    switch (memtable_get(s->newer, class, key, sub, row)) {
-    case MEMTABLE_VALUE: return KV_OK;
-    case MEMTABLE_DELETED: return KV_NOT_FOUND;
-    case MEMTABLE_NOTHING: break;
-    }
-    return memtable_get(s->base, class, key, sub, row) == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
-}
-
-static enum kv_err state_get(struct exec_state *state, struct kv_slice key, struct kv_slice *row)
-{
-    return row_get(container_of(state, struct replay, state)->s, STORE_DATA, key, kv_slice(NULL, 0), row);
-}
 
 static enum kv_err state_get_row(struct exec_state *state, struct store_row *row)
 {
-    return row_get(container_of(state, struct replay, state)->s, row->class, row->key, row->sub, &row->value);
+    struct replay *r = container_of(state, struct replay, state);
+    r->is_doubted |= row->class == STORE_DATA && salvage_is_doubted(r->s, row->key);
+    enum memtable_found found = memtable_get(r->s->newer, row->class, row->key, row->sub, &row->value);
+    if (found == MEMTABLE_NOTHING) found = memtable_get(r->s->base, row->class, row->key, row->sub, &row->value);
+    return found == MEMTABLE_VALUE ? KV_OK : KV_NOT_FOUND;
+}
+
+static enum kv_err state_get(struct exec_state *state, struct kv_slice key, struct kv_slice *value)
+{
+    struct store_row row = {.class = STORE_DATA, .key = key};
+    enum kv_err err = state_get_row(state, &row);
+    *value = row.value;
+    return err;
 }
 
 static enum kv_err state_get_page(struct exec_state *state, struct exec_page *page)
@@ -85,23 +81,11 @@ static void want(struct salvage *s, const struct kv_key_rule *rule, struct kv_sl
     if (kv_key_encode(rule, user_key, &key) == KV_OK) salvage_want(s, rule->kind, kv_key_slice(&key));
 }
 
-/* Rows that a command on keyspaces looks at, beside the one of its argument. */
-static void want_directory(struct salvage *s, const struct command *c)
-{
-    uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
-    if (!kv_op_is_of_keyspaces(c->op) || c->arg_count == 0) return;
-    want(s, &kv_key_rule_system, exec_keyspace_row(c->args[0], row));
-    want(s, &kv_key_rule_system, kv_str(EXEC_ROW_KEYSPACE));
-    want(s, &kv_key_rule_system, kv_str(EXEC_ROW_PARTITION));
-    want(s, &kv_key_rule_system, kv_str(EXEC_ROW_NAMES));
-}
-
-static void want_flush_record(struct salvage *s, const struct command *c)
+static void want_dedup_record(struct salvage *s, const struct kv_key_rule *rule, const struct command *c)
 {
     struct kv_key key;
-    if (!flush_dedup_key(c, &key)) return;
-    struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key)};
-    if (!memtable_put(s->wanted, &row)) s->out_of_memory = true;
+    if (kv_op_info((uint32_t)c->op) == NULL || !entry_first_key(rule, c, &(struct kv_slice){0}, &key)) return;
+    if (!memtable_put(s->wanted, &(struct store_row){STORE_DATA, .key = kv_key_slice(&key)})) s->out_of_memory = true;
 }
 
 static void want_clock_step(struct salvage *s, const struct kv_key_rule *rule, const struct command *c)
@@ -124,120 +108,104 @@ void salvage_keys(struct salvage *s)
             for (uint32_t n = 0; n < keys.count; n++) want(s, &s->groups[g]->rule, kv_keys_at(&keys, n));
             if (c.range_epoch > s->groups[g]->logged_epoch) s->groups[g]->logged_epoch = c.range_epoch;
             if (c.op == KV_OP_SPLIT) salvage_expect_split(s, s->groups[g], &c);
-            want_directory(s, &c);
-            want_flush_record(s, &c);
+            want_dedup_record(s, &s->groups[g]->rule, &c);
             want_clock_step(s, &s->groups[g]->rule, &c);
             salvage_txn_keys(s, &s->groups[g]->rule, &c);
         }
     kv_arena_free(&arena);
 }
 
-/* Idempotency records, as server/group/apply.c keeps them: a repeat has no effect. Here only that they exist counts. */
-static bool done_before(struct replay *r, const struct salvage_group *g, const struct command *c, struct kv_key *key)
-{
-    uint8_t sub[STORE_SUB_BYTES], stamp[8];
-    struct kv_slice old;
-    struct kv_keys keys = keys_of(c);
-    if (c->sequence == 0) return false;
-    bool has_key = keys.count > 0 && kv_key_encode(&g->rule, kv_keys_at(&keys, 0), key) == KV_OK;
-    if (!has_key && !flush_dedup_key(c, key)) return false;
-    command_sub(c, sub);
-    if (row_get(r->s, STORE_DEDUP, kv_key_slice(key), kv_slice(sub, sizeof sub), &old) == KV_OK && old.size >= 8 &&
-        le64_get(old.data) + g->descriptor.dedup_retention_ms >= g->mark.clock_ms)
-        return true;
-    le64_put(stamp, c->stamp_ms);
-    struct store_row row = {.class = STORE_DEDUP,
-                            .key = kv_key_slice(key),
-                            .sub = kv_slice(sub, sizeof sub),
-                            .value = kv_slice(stamp, sizeof stamp)};
-    if (!memtable_put(r->s->newer, &row)) r->s->out_of_memory = true;
-    return false;
-}
-
-bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count)
+bool salvage_apply(struct salvage *s, const struct store_op *ops, uint32_t count, bool is_doubted)
 {
     bool ok = true;
-    for (uint32_t i = 0; i < count && ok; i++) switch (ops[i].kind) {
-        case STORE_PUT: ok = memtable_put(s->newer, &ops[i].row); break;
-        case STORE_DELETE: ok = memtable_delete(s->newer, &ops[i].row); break;
-        case STORE_DELETE_RANGE: ok = memtable_delete_range(s->newer, ops[i].row.class, ops[i].range); break;
+    for (const struct store_op *op = ops; op < ops + count && ok; op++) {
+        switch (op->kind) {
+        case STORE_PUT: ok = memtable_put(s->newer, &op->row); break;
+        case STORE_DELETE: ok = memtable_delete(s->newer, &op->row); break;
+        case STORE_DELETE_RANGE: ok = memtable_delete_range(s->newer, op->row.class, op->range); break;
         }
+        ok = ok && salvage_holes_see_change(s, op, is_doubted);
+    }
     return ok;
 }
 
-/* An entry that is quarantined would end this program too. Another member may have executed it, or one that was only
- * promised to be voided, so these count as lost. */
-static bool is_left_out(struct replay *r, const struct salvage_group *g, uint64_t index)
+/* An entry that is quarantined would end this program too, so it is treated as voided. Another member may have executed
+ * it, or one that was only promised to be voided, so these count as lost. NULL: it is neither. */
+static const char *why_left_out(struct replay *r, uint64_t index)
 {
-    enum void_state state = voids_state(&r->voids, g->group, index);
-    const struct suspect *suspect = suspects_find(&r->suspects, g->group, index, index);
-    if (state == VOID_VOIDED) return true;
-    if (state == VOID_NONE && (suspect == NULL || !suspect_is_quarantined(suspect))) return false;
-    (void)fprintf(stderr, "%sgroup %" PRIu32 ": entry %" PRIu64 " %s, and is left out\n", r->s->k->place, g->group,
-                  index, state == VOID_PROMISED ? "was about to be voided" : "is quarantined");
-    r->s->lost++;
-    return true;
+    enum void_state state = voids_state(&r->voids, r->group->group, index);
+    const struct suspect *suspect = suspects_find(&r->suspects, r->group->group, index, index);
+    if (state != VOID_NONE) return state == VOID_PROMISED ? "was about to be voided" : NULL;
+    return suspect != NULL && suspect_is_quarantined(suspect) ? "is quarantined" : NULL;
+}
+
+static void run(const struct entry *e)
+{
+    struct replay *r = e->context;
+    const struct command *c = e->command;
+    bool steps_clock = c->op == KV_OP_CLOCKSTEP;
+    if (kv_op_has(c->op, KV_CMD_RESHAPES) || c->op == KV_OP_DESCRIBE) {
+        salvage_reshape(r->s, r->group, e->index, c);
+    } else if (kv_op_has(c->op, KV_CMD_FLUSH) && kv_op_route(c->op) == KV_CMD_ROUTE_ENCODED) {
+        entry_flush(e);
+    } else if (steps_clock || exec_runs(c->op)) {
+        entry_execute_begin(e);
+        entry_execute_end(e, steps_clock ? clock_step_run(e->x, c, &r->group->mark.clock_ms)
+                                         : exec_run(e->x, c->op, c->args, c->arg_count));
+        for (uint32_t i = 0; !steps_clock && i < e->x->born_count; i++) salvage_bear(r->s, r->group, &e->x->born[i]);
+    }
+}
+
+static struct exec *exec_prepare(struct replay *r, const struct command *c)
+{
+    struct exec *x = &r->exec;
+    const struct salvage_group *g = r->group;
+    struct exec_place *place = g->group == KV_PARTITION_SYSTEM ? &r->place : NULL;
+    entry_exec_init(x, &(struct entry_partition){&g->descriptor, &g->rule, &r->state, .place = place}, c->op,
+                    g->mark.clock_ms);
+    x->latest_ms = c->latest_ms;
+    x->reply = &r->reply;
+    x->rows = &r->rows;
+    kv_buf_clear(x->reply);
+    kv_buf_clear(x->rows);
+    r->is_doubted = false;
+    return x;
 }
 
 static bool command_run(struct replay *r, struct salvage_group *g, uint64_t index, const struct command *c)
 {
+    uint8_t sub[STORE_SUB_BYTES];
     struct kv_key key;
+    struct kv_reply reply = {.applied = KV_APPLIED_YES};
+    const struct descriptor *d = &g->descriptor;
+    if (kv_op_info((uint32_t)c->op) == NULL) return false;
     if (c->stamp_ms > g->mark.clock_ms) g->mark.clock_ms = c->stamp_ms;
-    if (c->feature > descriptor_feature(&g->descriptor)) g->descriptor.feature = c->feature;
-    if (c->op == KV_OP_DESCRIBE) {
-        salvage_reshape(r->s, g, index, c);
-        return true;
+    if (c->feature > descriptor_feature(d)) g->descriptor.feature = c->feature;
+    if (c->range_epoch > d->range_epoch && c->op != KV_OP_DESCRIBE) return false; /* a split or merge was left out */
+    if (entry_is_stale(d, c) || salvage_txn_is_held_back(r->s, g, c)) return true;
+    r->group = g;
+    const char *why = why_left_out(r, index);
+    struct entry e = {d, c, index, exec_prepare(r, c), &reply, .context = r};
+    e.is_voided = why != NULL || voids_state(&r->voids, g->group, index) == VOID_VOIDED;
+    if (c->sequence != 0 && entry_first_key(&g->rule, c, &(struct kv_slice){0}, &key)) {
+        command_sub(c, sub);
+        e.dedup = (struct dedup_id){kv_key_slice(&key), sub};
     }
-    if (c->range_epoch > g->descriptor.range_epoch) return false; /* behind a split or merge that was left out */
-    if (salvage_txn_is_held_back(r->s, g, c)) return true;
-    if (g->descriptor.frozen_merge != 0 && !kv_op_has(c->op, KV_CMD_FROZEN)) return true;
-    if (c->range_epoch != g->descriptor.range_epoch || done_before(r, g, c, &key)) return true;
-    if (is_left_out(r, g, index)) return true;
-    if (kv_op_has(c->op, KV_CMD_RESHAPES)) salvage_reshape(r->s, g, index, c);
-    if (c->op == KV_OP_KVFLUSH || c->op == KV_OP_KVCLEAR) {
-        struct kv_range range;
-        return !flush_range(&g->descriptor, c, &range) ||
-               (memtable_delete_range(r->s->newer, STORE_DATA, range) &&
-                memtable_delete_range(r->s->newer, STORE_ELEMENTS, range));
+    if (entry_decide(&e, run) == ENTRY_VOIDED && why != NULL) {
+        (void)fprintf(stderr, "%sgroup %" PRIu32 ": entry %" PRIu64 " %s, and is left out\n", r->s->k->place, g->group,
+                      index, why);
+        r->s->lost++;
     }
-    bool is_of_nodes = kv_op_is_directory(c->op) && !kv_op_is_of_keyspaces(c->op); /* of a cluster that is no more */
-    if ((!exec_runs(c->op) && c->op != KV_OP_CLOCKSTEP) || is_of_nodes) return true;
-    struct exec *x = &r->exec;
-    kv_buf_clear(&r->reply);
-    kv_buf_clear(&r->rows);
-    const struct descriptor *own = &g->descriptor;
-    const struct exec_place *place = g->group == KV_PARTITION_SYSTEM ? exec_place_read(own, &r->place) : NULL;
-    exec_init(x, &(struct exec_setup){.scope = EXEC_SCOPE_ENTRY,
-                                      .rule = &g->rule,
-                                      .feature = descriptor_feature(own),
-                                      .value_bytes_max = own->value_bytes_max,
-                                      .clock_ms = g->mark.clock_ms,
-                                      .latest_ms = c->latest_ms,
-                                      .dedup_retention_ms = own->dedup_retention_ms,
-                                      .has_feed = own->feed_ms != 0,
-                                      .state = &r->state,
-                                      .place = place != NULL ? place : EXEC_ABSENT,
-                                      .range = &(struct kv_range){kv_key_slice(&own->from), kv_key_slice(&own->to)},
-                                      .locked = EXEC_ABSENT,
-                                      .events = EXEC_ABSENT,
-                                      .unranked = EXEC_ABSENT});
-    x->reply = &r->reply;
-    x->rows = &r->rows;
-    x->version = (struct kv_version){g->descriptor.range_epoch, index};
-    x->seed = exec_seed_of_entry(index, c->stamp_ms);
-    if (c->op == KV_OP_CLOCKSTEP)
-        return clock_step_run(x, c, &g->mark.clock_ms) == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
-    if (exec_run(x, c->op, c->args, c->arg_count) != KV_OK) return false;
-    for (uint32_t i = 0; i < x->born_count; i++) salvage_bear(r->s, g, &x->born[i]);
-    pieces_split(x, x->range);
-    return x->failed == KV_OK && salvage_apply(r->s, x->ops, x->op_count);
+    if (e.x->failed == KV_OK) pieces_split(e.x, (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)});
+    bool is_doubted = r->is_doubted && !exec_overwrites(c->op, c->args, c->arg_count);
+    return e.x->failed == KV_OK && salvage_apply(r->s, e.x->ops, e.x->op_count, is_doubted);
 }
 
 static bool entry_run(struct replay *r, struct salvage_group *g, uint64_t index, struct kv_slice entry)
 {
     struct store_op op;
     struct command c;
-    if (g->group == STORE_GROUP_AP) return kvlog_ap_change(entry, &op) && salvage_apply(r->s, &op, 1);
+    if (g->group == STORE_GROUP_AP) return kvlog_ap_change(entry, &op) && salvage_apply(r->s, &op, 1, false);
     kv_arena_reset(&r->arena);
     return command_decode(entry, &r->arena, &c) == KV_OK && command_run(r, g, index, &c);
 }

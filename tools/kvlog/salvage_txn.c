@@ -58,7 +58,7 @@ static bool resolve(struct salvage *s, struct txn_item item)
     if (!txn_lock_parse(&row, &lock) || kv_version_cmp(lock.grant, item.grant) != 0) return true;
     struct kv_slice effects = item.data.size > 0 ? item.data : txn_lock_effects(&lock);
     for (struct store_op op; txn_change_next(&effects, &op);)
-        if (!salvage_apply(s, &op, 1)) return false;
+        if (!salvage_apply(s, &op, 1, false)) return false;
     return true;
 }
 

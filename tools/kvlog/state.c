@@ -75,6 +75,41 @@ enum kv_err kvlog_state(struct kvlog *k, uint64_t *count)
     return look(k, false, count);
 }
 
+struct marks_walk {
+    void (*each)(void *context, const struct checkpoint_mark *m);
+    void *context;
+};
+
+static bool is_marks(const char *database)
+{
+    return strcmp(database, "marks") == 0;
+}
+
+static enum kv_err on_mark(void *context, const char *database, struct kv_slice key, struct kv_slice value,
+                           uint64_t page)
+{
+    const struct marks_walk *w = context;
+    struct checkpoint_mark m;
+    (void)page;
+    if (is_marks(database) && mark_read(key, value, &m)) w->each(w->context, &m);
+    return KV_OK;
+}
+
+static void damage_ignore(void *context, const struct lmdb_damage *d)
+{
+    (void)context;
+    (void)d;
+}
+
+enum kv_err kvlog_marks(const struct kvlog *k, void (*each)(void *context, const struct checkpoint_mark *m),
+                        void *context)
+{
+    struct lmdb_walk walk = {&(struct marks_walk){each, context}, on_mark, .damage = damage_ignore,
+                             .is_wanted = is_marks};
+    enum kv_err err = lmdb_walk(k->state_file, &walk);
+    return err == KV_NOT_FOUND || err == KV_CORRUPT ? KV_OK : err;
+}
+
 int kvlog_pages(struct kvlog *k)
 {
     uint64_t damages = 0;

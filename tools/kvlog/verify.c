@@ -63,17 +63,10 @@ static void verify_groups(struct verify *v)
 
 static enum kv_err verify_state(struct verify *v)
 {
-    struct checkpoint *c = v->k->checkpoint;
-    struct checkpoint_view *view;
     uint64_t damages = 0;
     enum kv_err err = kvlog_state(v->k, &damages);
     v->damages += damages;
-    if (err != KV_OK || c == NULL) return err;
-    err = c->ops->view_open(c, &view);
-    if (err != KV_OK) return err;
-    err = c->ops->marks(view, on_mark, v);
-    c->ops->view_close(view);
-    return err;
+    return err == KV_OK ? kvlog_marks(v->k, on_mark, v) : err;
 }
 
 static enum kv_err verify_log(struct verify *v)

@@ -213,6 +213,6 @@ int backup_rebuild_run(struct kvctl *k, const struct args *a, const char *const 
     int code = backup_restore_run(k, a, words + count - 1, 1);
     if (code != EXIT_OK) kvctl_say(k, "the data is saved; next: kvctl backup restore %s", words[count - 1]);
     if (code != EXIT_OK || salvaged == 0) return code;
-    kvctl_say(k, "what could be read is restored, but data is lost as told above");
+    kvctl_say(k, "what could be read is restored, but data may be lost as told above");
     return EXIT_CONDITION;
 }
