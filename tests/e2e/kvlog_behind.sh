@@ -16,31 +16,37 @@ start_with_library() { # NODE
 }
 hang() { echo 'hang all data.mdb' >"$T/fault-$1"; }
 mend() { rm -f "$T/fault-$1"; }
-last_job() { kvctl job list -o json | jq '[.. | .id? // empty] | max'; }
+last_job() { kvctl job list -o json | jq -s 'map(.id) | max'; }
 freezes() { grep -c ' frozen group=' "$T/c/node-3/log"; }
 freezes_beyond() { [ "$(freezes)" -gt "$1" ]; }
+has_begun() { kvctl job show "$(last_job)" -o json | jq -e '.state == "running"' >/dev/null; }
+# OTHER holds the rehearsal of the merge up until NODE has passed it and hangs. So NODE does not checkpoint the FREEZE.
+freeze_with_hung() { # NODE OTHER KEY
+    hang "$2" && mend "$1"
+    before=$(freezes)
+    must kvctl keyspace merge t --at "$3" --no-wait
+    until_ok 20 has_begun || die "the merge is not rehearsed"
+    sleep 0.3
+    hang "$1" && mend "$2"
+    until_ok 60 freezes_beyond "$before" || die "the merge does not begin"
+}
 # Node 2 holds the merge up until node 3 hangs. That fails if node 3 has not checkpointed the FREEZE by then.
 merge_behind_checkpoint() { # KEY
-    hang 2 && mend 3
-    before=$(freezes)
-    must kvctl keyspace merge t --at "$1" --no-wait
-    until_ok 60 freezes_beyond "$before" || die "the merge does not begin"
-    sleep 0.5
+    freeze_with_hung 2 3 "$1"
+    sleep 0.3
     hang 3 && mend 2
     until_ok 10 grep -q ' absorbed group=' "$T/c/node-3/log" && return
     must kvctl job cancel "$(last_job)"
     return 1
 }
 
-export KVD_COORDINATOR_ENABLED=false
+export KVD_COORDINATOR_ENABLED=false KVD_RESP_DEADLINE=60s # which bounds a freeze
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
-cluster kill 3 >/dev/null
-start_with_library 3
+for node in 2 3; do cluster kill $node >/dev/null && start_with_library $node; done
 must kvctl keyspace create t --partition range:k
 right=$(kvctl keyspace show t -o json | jq '.ranges[1].id')
-for id in $(kvctl keyspace show t -o json | jq '.ranges[].id'); do must kvctl partition lead "$id" 1; done
+for id in 0 $(kvctl keyspace show t -o json | jq '.ranges[].id'); do must kvctl partition lead "$id" 1; done
 must kvctl ready --timeout 30s
-hang 3
 
 # The writer waits for no reply, so some writes are proposed while the FREEZE is on its way.
 must kvctl fault delay 40ms
@@ -54,8 +60,7 @@ must kvctl fault delay 40ms
 load=$!
 started="$started $load"
 until_ok 20 t get z || die "no writes"
-kvctl keyspace merge t --at k --no-wait >/dev/null
-until_ok 20 grep -q " frozen group=$right " "$T/c/node-3/log" || die "the merge does not begin"
+freeze_with_hung 3 2 k
 : >"$T/frozen"
 must kvctl fault clear
 must kvctl job cancel "$(last_job)"
@@ -72,8 +77,6 @@ cluster kill 3 >/dev/null
 expect "writes behind the FREEZE do nothing, and those behind the split count" "0 $want" "$? $(rows <"$T/rows")"
 
 mend 3
-cluster kill 2 >/dev/null
-start_with_library 2
 start_with_library 3
 must kvctl ready --timeout 30s
 merge_behind_checkpoint k || merge_behind_checkpoint k || merge_behind_checkpoint k || die "no merge"
