@@ -2,9 +2,11 @@
 
 #include "server/commands/keyed_records.h"
 
-/* Nearly all dedup records are those of resent writes, which are not saved. So a page also ends after ROWS_MAX rows, at
- * the next key: a cursor cannot begin among the rows of one. */
-enum { ROWS_MAX = 256 << 10 };
+/* Nearly all dedup records are there for resent writes, and are not saved. So a page also ends after ROWS_MAX rows, at
+ * the next key: a cursor cannot begin among the rows of one. A key with KEY_ROWS_MAX is a hot one of the data, whose
+ * other rows are skipped; they matter only if a caller has also used its name as an idempotency key. */
+enum { ROWS_MAX = 256 << 10, KEY_ROWS_MAX = 1 << 20 };
+static_assert((int)KV_KEY_BYTES_MAX < (int)STORE_KEY_BYTES_MAX, "the key behind any key fits a cursor");
 
 static enum kv_err use_put(const struct keyed_page *p, const struct store_row *digest)
 {
@@ -34,6 +36,11 @@ enum kv_err keyed_page_read(const struct keyed_page *p)
             p->sub->size = 0;
         }
         is_full = p->records->size >= p->bytes || (is_next_key && rows >= ROWS_MAX);
+        if (!is_full && rows >= ROWS_MAX + KEY_ROWS_MAX && p->from->size <= KV_KEY_BYTES_MAX) {
+            p->from->bytes[p->from->size++] = 0;
+            row.sub.size = 0;
+            is_full = true;
+        }
         if (is_full) break;
         if (!keyed_row_is_digest(row.value) || kv_slice_cmp(row.sub, row_key_slice(p->sub)) < 0) continue;
         err = use_put(p, &row);

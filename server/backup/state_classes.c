@@ -4,6 +4,7 @@
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/catalog/exec_nodes.h"
+#include "server/commands/catalog/exec_owners.h"
 #include "server/commands/catalog/exec_scripts.h"
 
 enum state_saving state_of_class(enum store_class class)
@@ -33,6 +34,8 @@ static const struct catalog_class {
     {"n/", STATE_LEFT_OUT},
     {"t/", STATE_LEFT_OUT},
     {"a/merge", STATE_LEFT_OUT},
+    {EXEC_ROW_OWNERS_PREFIX, STATE_LEFT_OUT},
+    {EXEC_ROW_ADOPTED, STATE_LEFT_OUT},
     {EXEC_ROW_ACCESS, STATE_ACCESS},
     {EXEC_ROW_JOBS, STATE_LEFT_OUT},
     {"j/on/", STATE_LEFT_OUT},

@@ -8,11 +8,22 @@
 enum { STAMP_BYTES = 8 };
 enum key_form { KEY_TEXT, KEY_HASH }; /* the first byte of a record's body */
 
+/* One line of text, or a short aggregate. Random bytes pass once in 10^10 times. */
+static bool is_reply(const uint8_t bytes[DEDUP_DIGEST_BYTES])
+{
+    enum { END = DEDUP_DIGEST_BYTES - 2 };
+    size_t text = 0;
+    while (text < END && bytes[text] >= ' ' && bytes[text] <= '~') text++;
+    bool is_aggregate = text == 2 && bytes[1] >= '0' && bytes[1] <= '9' && memcmp(bytes + 2, "\r\n", 2) == 0;
+    return (text == END || is_aggregate) && memcmp(bytes + END, "\r\n", 2) == 0;
+}
+
 bool keyed_row_is_digest(struct kv_slice value)
 {
     static const uint8_t no_outcome[DEDUP_HEADER_BYTES - STAMP_BYTES];
     return value.size == DEDUP_HEADER_BYTES + DEDUP_DIGEST_BYTES &&
-           memcmp(value.data + STAMP_BYTES, no_outcome, sizeof no_outcome) == 0;
+           memcmp(value.data + STAMP_BYTES, no_outcome, sizeof no_outcome) == 0 &&
+           !is_reply(value.data + DEDUP_HEADER_BYTES);
 }
 
 bool keyed_rows_are_of_one_use(struct kv_slice digest, struct kv_slice value)

@@ -11,7 +11,7 @@
  *   KEYEDCLEAR from to                 deletes all dedup records of that range in the partition of `from`, and replies
  *                                      with the key where it stopped */
 
-/* Whether a row of STORE_DEDUP may be such a digest. A few replies look alike; saving them does no harm. */
+/* Whether a row of STORE_DEDUP is such a digest. Nothing marks one, so it is told by its shape. */
 bool keyed_row_is_digest(struct kv_slice value);
 bool keyed_rows_are_of_one_use(struct kv_slice digest, struct kv_slice value);
 
