@@ -109,7 +109,8 @@ static void refuse_voided(const struct entry *e)
     e->reply->err = KV_VOIDED;
     e->reply->value = kv_str("-ERR " VOIDED_WHY " (applied: no)\r\n");
     e->reply->detail = kv_str(VOIDED_WHY);
-    if (c->op == KV_OP_TXN) txn_record_refusal(e->x, &(struct kv_txn_command){c->op, c->args, c->arg_count}, e->reply);
+    if (txn_op_takes_idempotency_key(c->op))
+        txn_record_refusal(e->x, &(struct kv_txn_command){c->op, c->args, c->arg_count}, e->reply);
 }
 
 static void remember(const struct entry *e)

@@ -117,6 +117,11 @@ static enum kv_err add(struct txn_plan *p, const struct kv_key_rule *rule, struc
                   (int)(label.size < 40 ? label.size : 40), label.size == 0 ? "" : (const char *)label.data);
 }
 
+bool txn_op_takes_idempotency_key(enum kv_op op)
+{
+    return op == KV_OP_TXN;
+}
+
 /* Its place depends on nothing but its text, so that a request with other keys finds it too. The labels of a list
  * keyspace can change, so there it is always in the first bucket. */
 static enum kv_err add_idempotency_key(struct txn_plan *p, const struct kv_key_rule *rule)

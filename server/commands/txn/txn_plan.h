@@ -79,6 +79,7 @@ struct slot_span txn_plan_span(const struct txn_plan *p, struct slot_span found)
  * Call txn_result_free() in any case. */
 enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,
                         struct txn_result *out);
+bool txn_op_takes_idempotency_key(enum kv_op op);
 /* Adds to x->ops the records that make `refusal` the outcome under the transaction's idempotency key, if it has one
  * that is unused. Runs none of its commands. It may append to x->reply, into which `refusal` must not point. */
 void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const struct kv_reply *refusal);
