@@ -30,7 +30,7 @@ struct exec_page { /* the first live rows of STORE_ELEMENTS in a range */
     uint32_t rows_max;
     struct store_row *rows; /* room for rows_max */
     uint32_t row_count;     /* out; below rows_max only if the range has no more, or with is_cut */
-    bool is_passing;        /* its rows need to be valid only until the next such page, or get_passing() */
+    bool is_passing;        /* its rows need to be valid only until the next such page */
     uint32_t bytes_max;     /* it may end with the row whose value brings it to this size; 0: no limit */
     bool is_cut;            /* out: it has ended for that reason */
 };

@@ -22,7 +22,7 @@ struct stage {
     const struct checkpoint_ops *ops;
     struct checkpoint_view *view;
     size_t paged_bytes, ahead_bytes; /* in all; as it last read ahead */
-    struct kv_arena plain, passing;
+    struct kv_arena plain, passing, peeked;
 };
 
 static enum kv_err read_row(struct stage *s, struct store_row *row, struct kv_arena *memory)
@@ -43,8 +43,8 @@ static enum kv_err get_row(struct exec_state *state, struct store_row *row)
 static enum kv_err get_passing(struct exec_state *state, struct store_row *row)
 {
     struct stage *s = container_of(state, struct stage, state);
-    kv_arena_reset(&s->passing);
-    return read_row(s, row, &s->passing);
+    kv_arena_reset(&s->peeked);
+    return read_row(s, row, &s->peeked);
 }
 
 static enum kv_err get(struct exec_state *state, struct kv_slice key, struct kv_slice *value)
@@ -144,6 +144,7 @@ static void rehearse(struct kv_slice bytes, const struct checkpoint_ops *ops, st
     kv_arena_free(&arena);
     kv_arena_free(&stage.plain);
     kv_arena_free(&stage.passing);
+    kv_arena_free(&stage.peeked);
     if (stage.paged_bytes >= TRIM_BYTES) (void)malloc_trim(0); /* else each thread would keep its own scratch */
 }
 

@@ -6,6 +6,7 @@
  * (2) Whatever changes a row tells it: store_apply(), store_wipe(), and an install.
  * (3) Only rows of the checkpoint fill it, when they are read or in a pause. Writes alone pay nothing for it.
  * (4) It evicts only in store_flush() and store_upkeep(), so one command may hold any number of its rows. */
+enum { PEEKED_BYTES_MAX = 4096 }; /* a copy of a longer plain row, such as a piece of a string, would save nothing */
 enum { CACHE_BYTES_MIN = 1 << 20, PRELOAD_ROWS = 8192, PRELOAD_BYTES = 2 << 20, PRELOAD_SHARE = 32 };
 
 /* Records have their filter, locks are short-lived, and feed events are read in order. */
@@ -100,6 +101,7 @@ bool plain_decode(struct store *s, enum store_class class, struct kv_slice key, 
                   enum plain_use use)
 {
     if (use == PLAIN_PASSING) return decode(class, key, value, use, &s->plain.passing);
+    if (use == PLAIN_PEEKED) return decode(class, key, value, use, &s->plain.peeked);
     bool is_full = s->plain.rows.size >= HEAP_BYTES_MIN && s->plain.rows.size >= s->o.cache_bytes_max;
     if (is_full && s->o.checkpoint->ops->spill != NULL) return decode_and_spill(s, class, key, value, use);
     return decode(class, key, value, use, &s->plain.rows);
@@ -113,6 +115,7 @@ void plain_pass(struct store *s)
 void store_rows_release(struct store *s)
 {
     plain_pass(s);
+    arena_release(&s->plain.peeked);
     arena_release(&s->plain.rows);
     if (s->plain.has_spilled) s->o.checkpoint->ops->spill_release(s->o.checkpoint);
     s->plain.has_spilled = s->plain.has_overflowed = false;
@@ -128,6 +131,7 @@ void plain_free(struct store *s)
     store_rows_release(s);
     kv_arena_free(&s->plain.rows);
     kv_arena_free(&s->plain.passing);
+    kv_arena_free(&s->plain.peeked);
 }
 
 /* ---- reading ---- */
@@ -183,7 +187,7 @@ static enum kv_err get(struct store *s, enum store_class class, struct kv_slice 
     }
     *plain_bytes = use == PLAIN_HEADER ? stored_row_plain_bytes(class, stored, stored.size) : value->size;
     if (!caches || *plain_bytes != value->size) return KV_OK;
-    if (use == PLAIN_PASSING && value->data == stored.data) return KV_OK; /* a copy would save nothing */
+    if (use == PLAIN_PEEKED && value->data == stored.data && value->size > PEEKED_BYTES_MAX) return KV_OK;
     s->read_stored_bytes += key.size + stored.size;
     s->read_plain_bytes += key.size + value->size;
     row_cache_add(s->cache, hash, class, key, value);
@@ -206,8 +210,8 @@ enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_sli
 
 enum kv_err store_get_passing(struct store *s, struct store_row *row)
 {
-    plain_pass(s);
-    return get(s, row->class, row->key, row->sub, PLAIN_PASSING, &row->value, &(size_t){0});
+    arena_release(&s->plain.peeked);
+    return get(s, row->class, row->key, row->sub, PLAIN_PEEKED, &row->value, &(size_t){0});
 }
 
 bool cache_offer(struct store *s, const struct store_row *row, bool exists)

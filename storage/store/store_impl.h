@@ -166,6 +166,7 @@ struct cold { /* store_cold.c */
 struct plain {               /* store_get.c */
     struct kv_arena rows;    /* until store_rows_release() */
     struct kv_arena passing; /* until plain_pass() */
+    struct kv_arena peeked;  /* until the next store_get_passing() */
     bool has_spilled, has_overflowed;
 };
 
@@ -271,7 +272,7 @@ void cache_step(struct store *s);
 
 /* Decodes a row of the checkpoint for store_get(), store_get_header() or store_get_passing(). False: out
  * of memory. */
-enum plain_use { PLAIN_WHOLE, PLAIN_HEADER, PLAIN_PASSING };
+enum plain_use { PLAIN_WHOLE, PLAIN_HEADER, PLAIN_PASSING, PLAIN_PEEKED };
 bool plain_decode(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice *value,
                   enum plain_use use);
 void plain_pass(struct store *s); /* ends the rows of PLAIN_PASSING */

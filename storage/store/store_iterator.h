@@ -40,7 +40,7 @@ struct store_iterator {
 /* `class` is not STORE_DEDUP. `range` is borrowed until close. A failure is reported by store_iterator_next(). */
 void store_iterator_open(struct store_iterator *it, struct store *s, enum store_class class, struct kv_range range,
                          enum store_order order);
-/* Before the first row: its rows are also invalidated by the next call of this function, or of store_get_passing(). */
+/* Before the first row: its rows are also invalidated by the next call of this function. */
 void store_iterator_pass(struct store_iterator *it);
 /* KV_NOT_FOUND: the end. KV_BUSY: out of memory. KV_CORRUPT, KV_IO: the store is now poisoned. Row checksums are the
  * caller's to verify. */

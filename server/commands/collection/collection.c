@@ -319,11 +319,17 @@ static void remember(struct collection *c, struct kv_slice key, struct kv_slice 
     if (++c->written_count > c->written_buckets) written_resize(c, 4 * c->written_buckets);
 }
 
-static bool find_row(struct collection *c, struct store_row *row)
+static bool read_row(struct exec *x, struct store_row *row, bool is_passing)
+{
+    if (is_passing && x->state->get_passing != NULL) return exec_found(x, x->state->get_passing(x->state, row));
+    return exec_get_row(x, row) && (is_passing || exec_keep(x, row->value.size));
+}
+
+static bool find_row(struct collection *c, struct store_row *row, bool is_passing)
 {
     const struct written_row *own = c->written == NULL ? NULL : *written_bucket(c, row->key);
     while (own != NULL && !kv_slice_eq(own->key, row->key)) own = own->chain;
-    if (own == NULL) return c->exists && !c->was_packed && exec_get_row(c->x, row) && exec_keep(c->x, row->value.size);
+    if (own == NULL) return c->exists && !c->was_packed && read_row(c->x, row, is_passing);
     row->value = own->value;
     return own->value.size > 0;
 }
@@ -362,7 +368,7 @@ struct kv_slice element_take_name(struct element *e, size_t offset)
     return name.size <= ELEMENT_NAME_BYTES ? name : take_long_name(&e->payload);
 }
 
-bool element_get(struct collection *c, const struct element_key *key, struct kv_slice *payload)
+static bool get(struct collection *c, const struct element_key *key, struct kv_slice *payload, bool is_passing)
 {
     bool sees_changes = c->written != NULL;
     if (!collection_work(c->x)) return false;
@@ -371,12 +377,22 @@ bool element_get(struct collection *c, const struct element_key *key, struct kv_
     struct element_key copy;
     struct store_row row = {.class = STORE_ELEMENTS, .key = row_key_of(c, key, &copy)};
     struct kv_slice found;
-    if (!find_row(c, &row) || !unseal(c->x, &row, &found)) return false;
+    if (!find_row(c, &row, is_passing) || !unseal(c->x, &row, &found)) return false;
     if (payload == NULL) return true;
     if (!check_shape(c, row.key, found)) return false;
     if (key->long_name.size > 0) (void)take_long_name(&found);
     *payload = found;
     return true;
+}
+
+bool element_get(struct collection *c, const struct element_key *key, struct kv_slice *payload)
+{
+    return get(c, key, payload, payload == NULL);
+}
+
+bool element_peek(struct collection *c, const struct element_key *key, struct kv_slice *payload)
+{
+    return get(c, key, payload, true);
 }
 
 /* No sign of damage: a coordinator finds no row that it has not fetched yet. */

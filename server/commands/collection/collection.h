@@ -27,6 +27,7 @@ enum { COLLECTION_FLAG_LARGE = 4 };
 struct stream_state {  /* of one command (stream.h) */
     uint8_t *memory;   /* of the open block, once it is changed */
     bool is_overtaken; /* by an entry with a row of its own, so the open block must be sealed */
+    bool is_passing;   /* a lookup's row is valid only until the next one */
     bool has_found;    /* the last lookup: `found` is the first row from `sought` on */
     struct stream_id sought;
     struct stream_row found;
@@ -102,6 +103,8 @@ void collection_read_own_writes(struct collection *c);
 
 /* `payload` may be NULL. */
 bool element_get(struct collection *c, const struct element_key *key, struct kv_slice *payload);
+/* The same, but the payload is valid only until the next lookup, and so counts as no memory. */
+bool element_peek(struct collection *c, const struct element_key *key, struct kv_slice *payload);
 /* Refuses the command because a row that the head promises is missing. Always returns false. */
 bool element_missing(struct collection *c);
 /* Likewise because what it has read is not of the collection's type. */

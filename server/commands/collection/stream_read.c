@@ -28,6 +28,7 @@ static bool read_row_from(struct collection *c, struct stream_id id, struct stre
     struct element e;
     element_key_of(c, TAG_ENTRY, &start);
     element_cursor_open(&cursor, c, &start, false, 1);
+    cursor.is_passing = c->stream.is_passing;
     stream_id_add_to_key(&cursor.from, id);
     if (!element_next(&cursor, &e)) return false;
     *out = stream_row_of(e);

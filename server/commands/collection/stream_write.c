@@ -133,6 +133,7 @@ static struct stream_id first_kept(struct collection *c, const struct stream_id 
     struct stream_cursor cursor;
     if (bsearch(&c->head.first_id, ids, count, sizeof *ids, id_order) == NULL) return c->head.first_id;
     stream_cursor_open(&cursor, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, count + 1);
+    cursor.rows.is_passing = true;
     for (struct stream_entry e; stream_next(&cursor, &e);)
         if (bsearch(&e.id, ids, count, sizeof *ids, id_order) == NULL) return e.id;
     return STREAM_ID_MIN;
@@ -171,6 +172,7 @@ void stream_delete(struct collection *c, struct stream_id *ids, size_t count)
     qsort(ids, count, sizeof *ids, id_order);
     struct stream_id first = first_kept(c, ids, count);
     struct stream_row row;
+    c->stream.is_passing = true;
     for (size_t i = 0; i < count && collection_work(c->x);) {
         struct stream_removal r = {.first = c->head.first_id, .ids = ids + i, .id_count = count - i};
         struct stream_id id = ids[i++];
@@ -179,6 +181,7 @@ void stream_delete(struct collection *c, struct stream_id *ids, size_t count)
         count_removed(c, &r);
         while (i < count && stream_id_cmp(ids[i], row.last) <= 0) i++;
     }
+    c->stream.is_passing = c->stream.has_found = false;
     struct stream_removal r = {.first = c->head.first_id, .ids = ids, .id_count = count};
     if (c->tail.size > 0 && stream_is_beyond_rows(c, ids[count - 1])) remove_from_open_block(c, &r);
     count_removed(c, &r);

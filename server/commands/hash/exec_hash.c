@@ -7,19 +7,31 @@
 
 /* Hashes: members whose payload is a sequence number and the field's value. */
 
-void field_load(struct collection *c, struct kv_slice name, struct field *f)
+static void load(struct collection *c, struct kv_slice name, struct field *f, bool needs_value)
 {
     member_key(c, name, &f->key);
     f->name = name;
-    f->exists = f->is_stored = element_get(c, &f->key, &f->payload);
+    f->exists = f->is_stored = (needs_value ? element_get : element_peek)(c, &f->key, &f->payload);
+    f->sequence = f->is_stored ? le32_get(f->payload.data) : 0;
+    if (!needs_value) f->payload = kv_slice(NULL, 0);
     f->stored_ms = f->is_stored && fields_have_deadlines(c) ? field_deadline_get(c, name) : 0;
     if (f->stored_ms != 0) f->exists = !field_is_due(c, f->stored_ms);
+}
+
+void field_load(struct collection *c, struct kv_slice name, struct field *f)
+{
+    load(c, name, f, true);
+}
+
+void field_find(struct collection *c, struct kv_slice name, struct field *f)
+{
+    load(c, name, f, false);
 }
 
 void field_put(struct collection *c, const struct field *f, struct kv_slice value, uint64_t deadline_ms)
 {
     uint8_t sequence[MEMBER_SEQUENCE_BYTES];
-    le32_put(sequence, f->exists ? le32_get(f->payload.data) : (uint32_t)c->head.next_sequence++);
+    le32_put(sequence, f->exists ? f->sequence : (uint32_t)c->head.next_sequence++);
     element_put(c, &f->key, kv_slice(sequence, sizeof sequence), value);
     c->head.count += !f->is_stored;
     member_weigh(c, f->name, value);
@@ -51,7 +63,7 @@ static int64_t set_fields(struct exec *x, const struct kv_slice *a, uint32_t n, 
     int64_t added = 0;
     for (uint32_t i = 1; i < n; i += 2) {
         struct field f;
-        field_load(&c, a[i], &f);
+        field_find(&c, a[i], &f);
         field_put(&c, &f, a[i + 1], 0);
         added += !f.exists;
     }

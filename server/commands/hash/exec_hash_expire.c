@@ -90,7 +90,7 @@ static void expire(struct exec *x, const struct kv_slice *a, uint32_t n, const c
     resp_put_array(x->reply, names.count);
     for (uint32_t i = 0; i < names.count; i++) {
         struct field f;
-        field_load(&c, names.at[i], &f);
+        field_find(&c, names.at[i], &f);
         bool is_set = f.exists && args_conditions_hold(conditions, f.stored_ms, (int64_t)ms);
         if (is_set) field_expire(&c, &f, ms);
         int outcome = has_passed(ms) ? REPLY_EXPIRED : REPLY_DONE;
@@ -128,7 +128,7 @@ void exec_hpersist(struct exec *x, const struct kv_slice *a, uint32_t n)
     resp_put_array(x->reply, names.count);
     for (uint32_t i = 0; i < names.count; i++) {
         struct field f;
-        field_load(&c, names.at[i], &f);
+        field_find(&c, names.at[i], &f);
         if (f.exists) field_expire(&c, &f, 0);
         resp_put_integer(x->reply, !f.exists ? REPLY_MISSING : f.stored_ms == 0 ? REPLY_NO_DEADLINE : REPLY_DONE);
     }
@@ -146,7 +146,7 @@ static void time_left(struct exec *x, const struct kv_slice *a, uint32_t n, enum
     resp_put_array(x->reply, names.count);
     for (uint32_t i = 0; i < names.count; i++) {
         struct field f;
-        field_load(&c, names.at[i], &f);
+        field_find(&c, names.at[i], &f);
         resp_put_integer(x->reply, f.exists ? args_time_reply(form, f.stored_ms, exec_now(x)) : REPLY_MISSING);
     }
 }
@@ -234,7 +234,7 @@ void exec_hsetex(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (is_set && (o.if_fields_absent || o.if_fields_present)) is_set = all_fields(&c, names, o.if_fields_present);
     for (size_t i = 0; i < names.count && is_set; i++) {
         struct field f;
-        field_load(&c, names.at[2 * i], &f);
+        field_find(&c, names.at[2 * i], &f);
         if (!has_passed(ms)) field_put(&c, &f, names.at[2 * i + 1], o.keeps_deadlines ? field_deadline(&f) : ms);
         else if (f.exists) field_remove(&c, &f);
     }

@@ -200,7 +200,7 @@ void exec_txprepare(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 static void apply_changes(struct exec *x, struct kv_slice effects)
 {
-    for (struct store_op op; txn_change_next(&effects, &op);) exec_emit(x, &op);
+    for (struct store_op op; txn_change_next(&effects, &op); x->work++) exec_emit(x, &op);
     events_take_trailer(x, effects);
 }
 

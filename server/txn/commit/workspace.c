@@ -1,5 +1,6 @@
 #include "server/txn/commit/workspace.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/endian.h"
@@ -138,6 +139,9 @@ static enum kv_err data_attach(struct txn_workspace *s, bool may_divide)
     s->data_bytes = s->step_bytes = key_bytes + data_bytes;
     s->needs_prepare = may_divide && (data_bytes > server_limits.txn_commit_bytes || s->data_bytes > COMMIT_BYTES_MAX);
     if (s->needs_prepare) s->step_bytes = key_bytes > item_bytes_max ? key_bytes : item_bytes_max;
+    if (item_bytes_max > COMMIT_BYTES_MAX)
+        (void)snprintf(s->plan.error, sizeof s->plan.error, "transaction writes more than %s to one key",
+                       limit_text(server_limits_default.txn_write_bytes).text);
     return s->step_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
 }
 

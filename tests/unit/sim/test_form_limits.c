@@ -170,6 +170,38 @@ START_TEST(without_room_to_spill_a_command_keeps_no_more_than_its_working_memory
 }
 END_TEST
 
+START_TEST(a_write_keeps_no_value_that_it_only_replaces_or_deletes)
+{
+    enum { ELEMENTS = 6 };
+    static uint8_t bytes[100000];
+    static const char *const writes[][2] = {{"HPEXPIRE h 90000 FIELDS 6 1 2 3 4 5 6", "*6\r\n:1\r\n"},
+                                            {"HPERSIST h FIELDS 6 1 2 3 4 5 6", "*6\r\n:1\r\n"},
+                                            {"HSET h 1 a 2 b 3 c 4 d 5 e 6 f", ":0\r\n"},
+                                            {"HDEL g 1 2 3 4 5 6", ":6\r\n"},
+                                            {"HSETEX i FIELDS 5 1 a 2 b 3 c 4 d 5 e", ":1\r\n"},
+                                            {"XDEL x 1-0 2-0 3-0 4-0 5-0 6-0", ":6\r\n"}};
+    struct kv_slice value = {bytes, sizeof bytes};
+    server_limits.command_scratch_bytes = 3 * sizeof bytes;
+    start((struct cluster_options){.nodes = 1});
+    for (uint32_t i = 0; i < ELEMENTS; i++) {
+        struct kv_slice name = kv_slice(&"123456"[i], 1);
+        for (const char *key = "ghi"; *key != '\0'; key++)
+            ask_args(1, KV_OP_HSET, (struct kv_slice[]){kv_slice(key, 1), name, value}, 3);
+        ask_args(1, KV_OP_XADD, (struct kv_slice[]){kv_str("x"), name, name, value}, 4);
+    }
+    ask(1, "XADD x 7 a b");
+    store_checkpoint(cluster_worker(cluster, 1)->store, NULL);
+    run_for(KV_SECONDS(1));
+    for (size_t i = 0; i < sizeof writes / sizeof *writes; i++) {
+        const char *reply = ask(1, writes[i][0]);
+        ck_assert_msg(strncmp(reply, writes[i][1], strlen(writes[i][1])) == 0, "%s: %s", writes[i][0], reply);
+    }
+    ck_assert_str_eq(ask(1, "HGET h 6"), "$1\r\nf\r\n");
+    finish();
+    server_limits = server_limits_default;
+}
+END_TEST
+
 static bool is_scanned;
 
 static void scanned(struct store_scan *scan, enum kv_err err)
@@ -229,5 +261,6 @@ END_TEST
 
 UNIT_MAIN("form limits", packs_do_not_count_as_values_of_a_transaction, a_search_keeps_no_decompressed_rows,
           the_upkeep_of_packs_and_blocks_does_not_count_as_writes,
+          a_write_keeps_no_value_that_it_only_replaces_or_deletes,
           without_room_to_spill_a_command_keeps_no_more_than_its_working_memory,
           a_listing_finds_each_flipped_bit_of_a_short_header)
