@@ -3,7 +3,8 @@
 set -u
 cd "$(dirname "$0")/.." || exit 1
 # Subfolders from the top down: each may include itself and those after it.
-server="migrate worker http backup admin gateway control feed eviction expiry txn script pubsub quorum reshape snapshot"
+server="migrate worker http backup admin gateway control archive feed eviction expiry txn script pubsub quorum"
+server="$server reshape snapshot"
 server="$server group quarantine access request cluster net commands core rdb"
 storage="offline store checkpoint memtable log disk format"
 below() { # FILE ORDER: its subfolder and the later ones, as alternatives; nothing for an unlisted subfolder
@@ -25,7 +26,7 @@ allow() {
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/gateway/resp/gate_resp(_unsupported)?.h' ;;
     tools/kvctl/resp/*) echo 'client/|tools/kvctl/|server/gateway/resp/gate_resp(_unsupported)?.h' ;;
-    tools/*)       echo 'client/|storage/|server/rdb/|server/(migrate/worker_record|admin/survey|backup/(ap_catalog|ap_merge|restore_plan|state_classes)|quarantine/(suspects|voids)|core/(passwd|users|config|access_table|keys)|commands/(entry|keyed_records|catalog/exec_scripts|clock_step|entry_rules|transitions|types/pieces|collection/(backup_form|element_key|element_shape)|flush|txn/txn_batch|txn/txn_plan|txn/txn_step|exec|exec_setup|catalog/exec_directory))\.h|tools/' ;;
+    tools/*)       echo 'client/|storage/|server/rdb/|server/archive/(client/|protocol.h)|server/(migrate/worker_record|admin/survey|backup/(ap_catalog|ap_merge|restore_plan|state_classes)|quarantine/(suspects|voids)|core/(archive/hold|passwd|users|config|access_table|keys)|commands/(entry|keyed_records|catalog/exec_scripts|clock_step|entry_rules|transitions|types/pieces|collection/(backup_form|element_key|element_shape)|flush|txn/txn_batch|txn/txn_plan|txn/txn_step|exec|exec_setup|catalog/exec_(access|directory)))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }

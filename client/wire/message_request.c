@@ -4,6 +4,8 @@
  * (3) A decoded receipt has no more hints than nodes, and its nodes fit their array. */
 #include <assert.h>
 
+#include "client/base/proto_wire.h"
+#include "client/wire/message_clock.h"
 #include "client/wire/message_impl.h"
 
 static_assert(sizeof(uint32_t) == sizeof(((Kv__Wire__Request *)0)->op), "op travels as uint32");
@@ -74,11 +76,18 @@ void kv_request_encode(const struct kv_request *r, struct kv_buf *out)
 
 enum kv_err kv_request_decode(struct kv_slice bytes, struct kv_arena *arena, struct kv_request *out)
 {
+    return kv_request_decode_clock(bytes, arena, out, &(uint64_t){0});
+}
+
+enum kv_err kv_request_decode_clock(struct kv_slice bytes, struct kv_arena *arena, struct kv_request *out,
+                                    uint64_t *clock)
+{
     enum { OTHER_FIELDS_MAX = 64 }; /* room for fields that a later version may add */
     enum kv_err err;
     const Kv__Wire__Request *m = (const Kv__Wire__Request *)message_unpack(&kv__wire__request__descriptor, bytes,
                                                                            KV_ARGS_MAX + OTHER_FIELDS_MAX, arena, &err);
     if (m == NULL) return err;
+    *clock = m->archive_clock;
     if (m->n_args > KV_ARGS_MAX) return KV_TOO_BIG;
     if (kv_op_info(m->op) == NULL || m->level > KV_LEVEL_ANY) return KV_BAD_ARGUMENT;
     if (m->has_client ? m->client.len != KV_CLIENT_BYTES : m->sequence != 0) return KV_MALFORMED;
@@ -186,11 +195,17 @@ void kv_reply_encode(const struct kv_reply *r, struct kv_buf *out)
 
 enum kv_err kv_reply_decode(struct kv_slice bytes, struct kv_arena *arena, struct kv_reply *out)
 {
+    return kv_reply_decode_clock(bytes, arena, out, &(uint64_t){0});
+}
+
+enum kv_err kv_reply_decode_clock(struct kv_slice bytes, struct kv_arena *arena, struct kv_reply *out, uint64_t *clock)
+{
     enum { FIELDS_MAX = 128 };
     enum kv_err err;
     const Kv__Wire__Reply *m =
         (const Kv__Wire__Reply *)message_unpack(&kv__wire__reply__descriptor, bytes, FIELDS_MAX, arena, &err);
     if (m == NULL) return err;
+    *clock = m->archive_clock;
     if (!message_err_known(m->err) || m->applied > KV_APPLIED_YES) return KV_BAD_ARGUMENT;
     if (m->phase > KV_PHASE_FORWARD || m->level > KV_LEVEL_ANY) return KV_BAD_ARGUMENT;
     *out = (struct kv_reply){
@@ -213,4 +228,16 @@ enum kv_err kv_reply_decode(struct kv_slice bytes, struct kv_arena *arena, struc
     };
     if (m->receipt != NULL && m->receipt->unsure && out->level == KV_LEVEL_ANY) out->stale_ms = KV_STALE_UNSURE;
     return m->receipt == NULL ? KV_OK : receipt_read(m->receipt, &out->quorum);
+}
+
+/* A protobuf message may be extended by appending a field. */
+void kv_frame_add_clock(struct kv_buf *frame, uint64_t clock)
+{
+    enum { REQUEST_FIELD = 15, REPLY_FIELD = 18, BYTES_MAX = 10 };
+    uint8_t *at = kv_buf_reserve(frame, BYTES_MAX);
+    if (at == NULL) return;
+    bool is_request = kv_buf_slice(frame).data[0] == KV_FRAME_REQUEST;
+    uint8_t *end = kv_varint_put(at, (uint64_t)(is_request ? REQUEST_FIELD : REPLY_FIELD) << 3 | KV_WIRE_FIXED64);
+    le64_put(end, clock);
+    kv_buf_commit(frame, (size_t)(end - at) + sizeof clock);
 }

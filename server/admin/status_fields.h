@@ -60,6 +60,8 @@
     X(struct key_census, census, HIDDEN, node_census(w)) \
     X(struct process_usage, process, HIDDEN, process_usage()) \
     X(double, cpu_seconds, put_seconds, s->process.user_seconds + s->process.system_seconds) \
+    X(uint64_t, archive_ms, put_or_null, monitor_moment_ms(w, ARCHIVE_NOTE_ARCHIVER)) \
+    X(uint64_t, standby_ms, put_or_null, monitor_moment_ms(w, ARCHIVE_NOTE_STANDBY)) \
     X(uint64_t, backup_ms, put_or_null, monitor_backup_ms(w)) \
     X(uint64_t, certificate_expiry_s, HIDDEN, tls_expiry_s(w->o.tls)) \
     X(struct host_stats, clients, HIDDEN, host_stats(w->host)) \

@@ -1,5 +1,6 @@
 #include "server/backup/state_classes.h"
 
+#include "server/archive/protocol.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_jobs.h"
@@ -36,6 +37,9 @@ static const struct catalog_class {
     {"a/merge", STATE_LEFT_OUT},
     {EXEC_ROW_OWNERS_PREFIX, STATE_LEFT_OUT},
     {EXEC_ROW_ADOPTED, STATE_LEFT_OUT},
+    {ARCHIVE_NOTE_ARCHIVER, STATE_LEFT_OUT},
+    {ARCHIVE_NOTE_STANDBY, STATE_LEFT_OUT},
+    {ARCHIVE_NOTE_REPLAYS, STATE_LEFT_OUT},
     {EXEC_ROW_ACCESS, STATE_ACCESS},
     {EXEC_ROW_JOBS, STATE_LEFT_OUT},
     {"j/on/", STATE_LEFT_OUT},

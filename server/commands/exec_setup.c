@@ -37,5 +37,5 @@ void exec_init(struct exec *x, const struct exec_setup *setup)
     x->read_version = (struct kv_version){0};
     x->expire_ms = 0;
     x->needs_clock = x->is_oversized = false;
-    x->err = x->failed = KV_OK;
+    x->err = x->failed = x->refused = KV_OK;
 }

@@ -20,6 +20,8 @@ static void keep_all_but_members(const struct descriptor *now, struct descriptor
     next->feature = now->feature;
     next->feed_ms = now->feed_ms;
     next->feed_version = now->feed_version;
+    next->archive_clock = now->archive_clock;
+    next->hold = now->hold;
 }
 
 bool transition_describe(const struct descriptor *now, const struct command *c, struct descriptor *next)
@@ -177,6 +179,7 @@ enum kv_err transition_absorb(const struct descriptor *now, const struct command
     next->to_epoch = right->to_epoch;
     next->merge_done = merge;
     next->merge_index = index;
+    if (right->hold > next->hold) next->hold = right->hold;
     if (right->feature > next->feature) next->feature = right->feature;
     return KV_OK;
 }

@@ -109,6 +109,11 @@
       "comma-separated origins of other web pages that may call the HTTP API")                                         \
     X(slowlog_threshold, "slowlog.threshold", DURATION, "100ms", 0, 3600000000000,                                     \
       "duration from which a client request is recorded in SLOWLOG")                                                   \
+    X(archive_backlog, "archive.backlog", SIZE, "4GiB", 65536, 1125899906842624,                                       \
+      "changes that a node keeps for kvctl backup follow; beyond that, or half of its free disk, the archive has a "   \
+      "gap")                                                                                                           \
+    X(doctor_archive_age, "doctor.archive_age", DURATION, "1m", 0, 31536000000000000,                                  \
+      "age of the newest archived moment, or of a standby's, above which kvctl doctor warns; 0 turns the check off")   \
     X(doctor_backup_age, "doctor.backup_age", DURATION, "2d", 0, 31536000000000000,                                    \
       "age of the last backup above which kvctl doctor warns; 0 turns the check off")                                  \
     X(doctor_certificate, "doctor.certificate", DURATION, "14d", 0, 31536000000000000,                                 \

@@ -41,6 +41,9 @@ struct worker {
     uint64_t checkpoint_ms; /* wall time at which its store last ended a checkpoint, or else at which it started */
     struct clock clock; /* how far env's wall clock is to be believed (R14) */
 
+    uint64_t archive_clock;    /* archive/clock.h */
+    uint64_t archive_check_ns; /* archive/: when the backlog is measured next */
+
     struct kv_map groups;                            /* partition id -> struct group */
     bool awaits_bootstrap; /* whether it will found the cluster is not decided yet (cluster/bootstrap.h) */
     struct group_line dirty;              /* with something to pump this turn */

@@ -66,7 +66,7 @@ static bool event_of(const struct applying *a, struct kv_map *latest, const stru
     e->type = KV_EVENT_PUT;
     e->version = (struct kv_version){v.version_epoch, v.version_index};
     e->expire_ms = value_own_expire_ms(&v);
-    e->has_value = v.type == VALUE_STRING;
+    e->has_value = v.type == VALUE_STRING && !value_is_string_head(&v); /* a replay of an archive puts such heads */
     e->key = value_user_key(g->rule.kind, op->row.key, &v);
     e->value = v.payload;
     return true;
@@ -198,7 +198,8 @@ static void turn_off(struct group *g, struct exec *x)
 {
     struct kv_range all = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     struct segment s;
-    exec_emit(x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_FEED, .range = all});
+    if (g->descriptor.archive_clock != 0) segment_delete_all(g, x, false);
+    else exec_emit(x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_FEED, .range = all});
     if (!open_current(&s, g, x)) return;
     s.head++;
     s.floor = s.head;

@@ -41,6 +41,11 @@ static bool header_read(struct segment *s, struct kv_slice key, struct kv_slice 
     s->next_epoch = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
     s->next_from = kv_feed_get_bytes(&in, KV_KEY_BYTES_MAX);
     s->split_at = kv_feed_get_bytes(&in, KV_KEY_BYTES_MAX);
+    if (s->is_of_archive) {
+        s->archive_clock = kv_feed_get_number(&in, UINT64_MAX);
+        s->origin = (uint8_t)kv_feed_get_number(&in, UINT8_MAX);
+        s->first_to = kv_feed_get_bytes(&in, KV_KEY_BYTES_MAX);
+    }
     return (!in.failed && s->floor <= s->head) || fail(s, KV_CORRUPT);
 }
 
@@ -50,6 +55,7 @@ bool segment_open(struct segment *s, struct group *g, struct exec *x, struct kv_
     if (g->descriptor.kind != DESCRIPTOR_HASH) size += ANCHOR_USER_BYTES;
     if (size < from.size) size = from.size;
     *s = (struct segment){.store = g->w->store, .x = x, .name_size = size + EPOCH_BYTES};
+    s->is_of_archive = (epoch & SEGMENT_OF_ARCHIVE) != 0;
     if (s->name_size + PLACE_BYTES > sizeof s->name) return false;
     memcpy(s->name, from.data, from.size);
     be32_put(s->name + size, epoch);
@@ -66,13 +72,15 @@ bool segment_next(struct segment *s, const struct group *g)
 {
     struct segment_key key;
     struct kv_range range = range_of(g);
-    if (s->name_size > 0) range.from = key_at(s, END_PLACE, &key);
     struct store_row row;
-    enum kv_err err = store_first(s->store, STORE_FEED, range, STORE_ASCENDING, &row);
-    if (err != KV_OK) return err != KV_NOT_FOUND && fail(s, err);
-    if (row.key.size <= EPOCH_BYTES + PLACE_BYTES) return fail(s, KV_CORRUPT);
-    s->name_size = row.key.size - PLACE_BYTES;
-    memcpy(s->name, row.key.data, s->name_size);
+    do {
+        if (s->name_size > 0) range.from = key_at(s, END_PLACE, &key);
+        enum kv_err err = store_first(s->store, STORE_FEED, range, STORE_ASCENDING, &row);
+        if (err != KV_OK) return err != KV_NOT_FOUND && fail(s, err);
+        if (row.key.size <= EPOCH_BYTES + PLACE_BYTES) return fail(s, KV_CORRUPT);
+        s->name_size = row.key.size - PLACE_BYTES;
+        memcpy(s->name, row.key.data, s->name_size);
+    } while (((be32_get(s->name + s->name_size - EPOCH_BYTES) & SEGMENT_OF_ARCHIVE) != 0) != s->is_of_archive);
     return header_read(s, row.key, row.value);
 }
 
@@ -102,6 +110,11 @@ void segment_save(const struct segment *s)
     kv_feed_put_number(&header, s->next_epoch);
     kv_feed_put_bytes(&header, s->next_from);
     kv_feed_put_bytes(&header, s->split_at);
+    if (s->is_of_archive) {
+        kv_feed_put_number(&header, s->archive_clock);
+        kv_feed_put_number(&header, s->origin);
+        kv_feed_put_bytes(&header, s->first_to);
+    }
     if (header.failed) s->x->failed = KV_IO;
     put(s, HEADER_PLACE, kv_buf_slice(&header));
     kv_buf_free(&header);
@@ -132,6 +145,12 @@ void segment_trim(struct segment *s, uint64_t floor)
 void segment_delete(const struct segment *s)
 {
     delete_places(s, HEADER_PLACE, END_PLACE);
+}
+
+void segment_delete_all(struct group *g, struct exec *x, bool is_of_archive)
+{
+    struct segment s = {.store = g->w->store, .x = x, .is_of_archive = is_of_archive};
+    while (x->failed == KV_OK && segment_next(&s, g)) segment_delete(&s);
 }
 
 struct kv_range segment_range(const struct segment *s, uint64_t offset, struct segment_key keys[2])

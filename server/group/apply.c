@@ -43,8 +43,8 @@ void apply_refuse(struct applying *a, enum kv_err err, const char *why)
 
 const struct store_op *apply_earlier_change(const struct applying *a, struct kv_map *latest, const struct store_op *op)
 {
-    bool may_repeat =
-        a->command->op == KV_OP_TXBATCH || (txn_is_step(a->command->op) && entry_has(a->x, ENTRY_BATCHES));
+    bool may_repeat = a->command->op == KV_OP_TXBATCH || a->is_replay ||
+                      (txn_is_step(a->command->op) && entry_has(a->x, ENTRY_BATCHES));
     if (!may_repeat || op->kind == STORE_DELETE_RANGE) return NULL;
     uint64_t place = kv_hash64(op->row.key, 0);
     const struct store_op *earlier;
@@ -121,6 +121,12 @@ static enum outcome decide(struct applying *a, const struct apply_ahead *ahead)
     bool misrouted = is_misrouted(g, ahead);
     if (kv_op_has(c->op, KV_CMD_RESHAPES)) g->w->hooks->locks.park(g);
     if (misrouted) return OUTCOME_MISROUTED;
+    if (g->descriptor.archive_clock != 0 && kv_op_has(c->op, KV_CMD_RESHAPES)) g->w->hooks->before_reshape(a);
+    if (group_hold_refuses(g, c->op)) {
+        apply_refuse(a, KV_DENIED, HOLD_READ_ONLY_WHY);
+        a->reply.value.size = 0;
+        return OUTCOME_EXECUTED;
+    }
 
     struct entry e = entry_of(a);
     e.is_voided = ahead->is_voided;
@@ -172,7 +178,9 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
                          kv_op_is_directory(a->command->op) && !kv_op_has(a->command->op, KV_CMD_OF_SCRIPTS) &&
                          x->op_count > 0;
     w->hooks->observe(a);
-    pieces_split(a->x, (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)});
+    if (!a->is_replay)
+        pieces_split(a->x, (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)});
+    if ((a->command->archive_clock | g->descriptor.archive_clock) != 0 && is_sound(a)) w->hooks->archive(a);
     if (!is_sound(a)) return false;
     store_apply(w->store, g->id, a->index, term, g->clock_ms, x->ops, x->op_count);
     assert(g->descriptor.range_epoch >= a->range_epoch_before);

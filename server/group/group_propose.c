@@ -5,6 +5,7 @@
 #include "server/cluster/owners.h"
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/core/archive/clock.h"
 #include "server/core/feature.h"
 #include "server/group/read/poll.h"
 #include "server/group/rest.h"
@@ -114,6 +115,16 @@ static void unstage(struct group *g)
     g->staged = NULL;
 }
 
+/* A partition that knows of the archive's end needs no clock in its entries. */
+static uint64_t archive_stamp(struct group *g)
+{
+    uint64_t *clock = &g->w->archive_clock;
+    archive_clock_raise(clock, g->descriptor.archive_clock);
+    if (!archive_is_on(*clock)) return *clock > g->descriptor.archive_clock ? *clock : 0;
+    archive_clock_raise(clock, archive_clock_make(archive_generation(*clock), known_time_ms(g->w)));
+    return *clock;
+}
+
 /* Completes the command, which is the caller's. */
 static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uint64_t *index)
 {
@@ -125,6 +136,7 @@ static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uin
     c->stamp_ms = may_be_set_back(g) ? known_time_ms(w) : stamp_now(g, &g->stamp);
     c->feature = feature_level(w);
     c->latest_ms = c->feature >= ENTRY_CLOCK_DOUBT ? peer_clock_latest_ms(w) : 0;
+    if ((w->archive_clock | g->descriptor.archive_clock) != 0) c->archive_clock = archive_stamp(g);
     if (g->staged == NULL) g->staged = staged_make(w);
     struct group_staged *staged = g->staged;
     command_encode(c, &staged->bytes);
@@ -239,7 +251,8 @@ void group_write(struct group *g, struct request *r)
 {
     r->phase = KV_PHASE_PROPOSE;
     const struct group_op *own = &g->w->group_ops[r->body.op];
-    if (own->write != NULL) own->write(g, r);
+    if (group_hold_refuses(g, r->body.op) && group_has_caught_up(g)) request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
+    else if (own->write != NULL) own->write(g, r);
     else if (r->body.is_poll && poll_may_be_read(r)) group_read(g, r);
     else if (g->is_unlocked && group_has_caught_up(g)) (void)group_propose_write(g, r);
     else g->w->hooks->locks.queue_write(g, r);

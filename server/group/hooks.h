@@ -72,6 +72,10 @@ struct group_hooks {
     void (*derive)(struct applying *a);
     void (*observe)(const struct applying *a);
     void (*applied)(struct group *g);
+    /* Only while the entry or the partition has an archive clock: before a split or a step of a merge is executed, and
+     * when the effects of any entry are final. */
+    void (*before_reshape)(struct applying *a);
+    void (*archive)(struct applying *a);
 
     bool (*wants_member_change)(const struct group *g);             /* a leader has work on members or leadership */
     void (*members_reset)(struct group *g);                         /* what a leader knew of its members is outdated */

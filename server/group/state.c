@@ -91,6 +91,7 @@ void replicas_free(struct worker *w)
     kv_buf_free(&w->replicas->ranking.wanted.key);
     kv_buf_free(&w->replicas->exec_reply);
     kv_buf_free(&w->replicas->exec_rows);
+    kv_buf_free(&w->replicas->archive_record);
     kv_arena_free(&w->replicas->arena);
     free(w->replicas->foresight);
     kv_slab_free(&w->replicas->appends);

@@ -27,6 +27,7 @@ struct group_state {
     struct exec_place place; /* of partition 0's commands */
     struct exec_state exec_state;
     struct kv_buf exec_reply, exec_rows;
+    struct kv_buf archive_record; /* being encoded (archive/stream.c) */
     struct kv_arena arena;       /* of the commands being applied */
     struct foresight *foresight; /* decoded into it (group_apply.c) */
     struct quarantine *quarantine;

@@ -248,6 +248,10 @@ static void write_findings(struct page *p, const struct worker *w, const struct 
     for (int i = 0; i < FINDING_CHECK_COUNT; i++)
         kv_buf_printf(&p->text, "%s{check=\"%s\",severity=\"%s\"} %u\n", p->family, finding_checks[i].name,
                       finding_checks[i].severity, counts[i]);
+    if (s->archive_ms != STATUS_UNKNOWN)
+        single(p, "kvd_archive_timestamp_seconds", (double)s->archive_ms / 1000, "The newest restorable moment.");
+    if (s->standby_ms != STATUS_UNKNOWN)
+        single(p, "kvd_standby_timestamp_seconds", (double)s->standby_ms / 1000, "The moment that a standby holds.");
     if (s->backup_ms != STATUS_UNKNOWN)
         single(p, "kvd_backup_timestamp_seconds", (double)s->backup_ms / 1000, "When the last backup was complete.");
     if (s->certificate_expiry_s != 0)

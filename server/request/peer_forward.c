@@ -1,6 +1,8 @@
 #include <stdlib.h>
 
+#include "client/wire/message_clock.h"
 #include "server/cluster/map.h"
+#include "server/core/archive/clock.h"
 #include "server/net/peer_impl.h"
 #include "server/request/lines.h"
 #include "server/request/request.h"
@@ -70,10 +72,12 @@ static void take_reply(struct peer *peer, struct kv_slice body, struct kv_arena 
 {
     struct worker *w = peer->p->w;
     struct kv_reply reply;
-    if (kv_reply_decode(body, arena, &reply) != KV_OK) {
+    uint64_t clock;
+    if (kv_reply_decode_clock(body, arena, &reply, &clock) != KV_OK) {
         link_drop(peer, "a reply that does not parse");
         return;
     }
+    if (!MUTANT(archive_clock_stays_home)) archive_clock_raise(&w->archive_clock, clock);
     struct request *r = kv_map_remove(&peer->forwards, reply.id);
     if (r == NULL) return; /* its deadline passed */
     if (request_is_anywhere(r)) {
@@ -121,6 +125,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     body.deadline_ms = (uint32_t)(left_ns / KV_MS(1) + 1);
     kv_buf_clear(&peer->encode);
     kv_request_encode(&body, &peer->encode);
+    if (p->w->archive_clock != 0) kv_frame_add_clock(&peer->encode, p->w->archive_clock);
     struct kv_slice frame = kv_buf_slice(&peer->encode);
     if (peer->encode.failed || frame.size > CHANNEL_FRAME_BYTES_MAX || !kv_map_put(&peer->forwards, body.id, r))
         return KV_UNAVAILABLE;

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/archive/archive.h"
 #include "server/cluster/ownership.h"
 #include "server/control/merge.h"
 #include "server/control/registry.h"
@@ -66,6 +67,12 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
 
     [KV_OP_FEEDSYNC] = {.apply = apply_nothing}, /* its effects are derived */
     [KV_OP_FEEDREAD] = {.answer = feed_log_read},
+
+    [KV_OP_ARCHIVESYNC] = {.apply = archive_sync},
+    [KV_OP_ARCHIVEREAD] = {.answer = archive_read},
+    [KV_OP_ARCHIVESCAN] = {.scan = archive_scan},
+    [KV_OP_ARCHIVELOAD] = {.apply = archive_load},
+    [KV_OP_ARCHIVENOTE] = {.apply = archive_note_apply},
 };
 
 static bool replica_open(struct group *g)
@@ -131,6 +138,8 @@ static const struct group_hooks hooks = {
     .derive = feed_log_apply,
     .observe = observe,
     .applied = scrub_applied,
+    .before_reshape = archive_before_reshape,
+    .archive = archive_record,
     .wants_member_change = member_wants,
     .members_reset = member_forget,
     .member_refused = member_refused,

@@ -6,6 +6,7 @@
 #include "server/admin/quarantine_command.h"
 #include "server/admin/request_here.h"
 #include "server/admin/status.h"
+#include "server/archive/archive.h"
 #include "server/backup/ap_load.h"
 #include "server/backup/backup.h"
 #include "server/cluster/bootstrap.h"
@@ -81,6 +82,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVWATCH] = {.start = feed_poll_start},
     [KV_OP_FEEDREAD] = {.route = feed_route},
     [KV_OP_FEEDSYNC] = {.route = feed_route},
+    [KV_OP_ARCHIVESYNC] = {.before_propose = archive_before_sync},
     [KV_OP_KEYWAIT] = {.route = feed_route_key_wait},
     [KV_OP_KVPUBLISH] = {.start = pubsub_publish_start},
     [KV_OP_KVPUBSUB] = {.start = pubsub_query_start},

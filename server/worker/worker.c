@@ -10,6 +10,7 @@
 #include "server/admin/compact.h"
 #include "server/admin/health.h"
 #include "server/admin/monitor/monitor.h"
+#include "server/archive/archive.h"
 #include "server/backup/backup.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
@@ -316,6 +317,7 @@ static void tick(struct env_timer *t)
     host_tick(w->host, now);
     merge_tick_all(w, now);
     feed_tick(w, now);
+    archive_tick(w, now);
     blocking_tick(w, now);
     txn_tick(w, now);
     quorum_tick(w, now);

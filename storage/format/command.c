@@ -67,6 +67,10 @@ void descriptor_encode(const struct descriptor *d, struct kv_buf *out)
     m.feed_ms = d->feed_ms;
     m.has_feed_version = d->feed_version != 0;
     m.feed_version = d->feed_version;
+    m.has_archive_clock = d->archive_clock != 0;
+    m.archive_clock = d->archive_clock;
+    m.has_hold = d->hold != 0;
+    m.hold = d->hold;
     size_t size = kv__store__descriptor__get_packed_size(&m);
     uint8_t *into = kv_buf_reserve(out, size);
     if (into == NULL) return;
@@ -112,6 +116,8 @@ static enum kv_err descriptor_from(const Kv__Store__Descriptor *m, struct descri
         .demoted = m->demoted,
         .feed_ms = m->feed_ms,
         .feed_version = m->feed_version,
+        .archive_clock = m->archive_clock,
+        .hold = m->hold,
     };
     for (uint32_t i = 0; i < out->replica_count; i++) {
         const Kv__Store__Replica *r = m->replicas[i];

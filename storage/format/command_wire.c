@@ -19,7 +19,8 @@ enum field {
     FIELD_FEATURE = 7,
     FIELD_CLIENT = 8,
     FIELD_SEQUENCE = 9,
-    FIELD_LATEST_MS = 10
+    FIELD_LATEST_MS = 10,
+    FIELD_ARCHIVE_CLOCK = 11
 };
 
 /* ---- packing ---- */
@@ -37,7 +38,8 @@ void command_encode(const struct command *c, struct kv_buf *out)
     size_t size = 1 + kv_varint_size((uint64_t)c->op) + kv_wire_number_size(c->keyspace) +
                   kv_wire_number_size(c->range_epoch) + kv_wire_fixed_size(c->stamp_ms) + kv_wire_fixed_size(c->seed) +
                   kv_wire_number_size(c->feature) + kv_wire_number_size(c->sequence) +
-                  kv_wire_fixed_size(c->latest_ms) + (has_key ? kv_wire_bytes_size(sizeof c->client) : 0);
+                  kv_wire_fixed_size(c->latest_ms) + kv_wire_fixed_size(c->archive_clock) +
+                  (has_key ? kv_wire_bytes_size(sizeof c->client) : 0);
     for (uint32_t i = 0; i < c->arg_count; i++) size += kv_wire_bytes_size(c->args[i].size);
     uint8_t *into = kv_buf_reserve(out, size);
     if (into == NULL) return;
@@ -52,6 +54,7 @@ void command_encode(const struct command *c, struct kv_buf *out)
     if (has_key) p = kv_wire_bytes_put(p, FIELD_CLIENT, kv_slice(c->client, sizeof c->client));
     p = kv_wire_number_put(p, FIELD_SEQUENCE, c->sequence);
     p = kv_wire_fixed_put(p, FIELD_LATEST_MS, c->latest_ms);
+    p = kv_wire_fixed_put(p, FIELD_ARCHIVE_CLOCK, c->archive_clock);
     assert(p == into + size);
     kv_buf_commit(out, size);
 }
@@ -146,6 +149,10 @@ enum kv_err command_decode(struct kv_slice bytes, struct kv_arena *arena, struct
         case FIELD_LATEST_MS:
             fits &= kv_wire_number_is(&i, KV_WIRE_FIXED64, UINT64_MAX);
             out->latest_ms = i.number;
+            break;
+        case FIELD_ARCHIVE_CLOCK:
+            fits &= kv_wire_number_is(&i, KV_WIRE_FIXED64, UINT64_MAX);
+            out->archive_clock = i.number;
             break;
         default: break; /* of a later version */
         }

@@ -6,6 +6,7 @@
 # A command of the page is a line `MACHINE$ COMMAND`. It must exit 0, and its output is in $T/out and $T/err.
 #   export ..   sets variables for the later commands of that machine
 #   kvd ..      starts that machine's node in the background; one that runs there is stopped first
+#   .. &        runs in the background, until the test ends
 #   TOKEN       stands for the token that kvctl printed last
 # A test may define these again:
 runbook_fill() { printf '%s\n' "$1"; } # COMMAND: prints it with the test's own placeholders filled in
@@ -29,6 +30,11 @@ runbook_run() { # MACHINE COMMAND
     'export '*) printf '%s ' "${runbook_line#export }" >>"$T/$1.exports" ;;
     'kvd --check'* | 'kvd --make'* | 'kvd --show'*) runbook_wait "$1" "$runbook_line" ;;
     kvd | 'kvd '*) node_stop "$1" && node_start "$1" "$runbook_line" ;;
+    *' &')
+        become "$1" env "$(cat "$T/$1.exports" 2>/dev/null)" "${runbook_line% &}" \
+            >>"$T/background.log" 2>&1 </dev/null &
+        started="$started $!"
+        ;;
     *) runbook_wait "$1" "$runbook_line" ;;
     esac
     runbook_after "$1" "$2"

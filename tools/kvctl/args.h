@@ -69,7 +69,7 @@
     X("replicas", 0, "N", "copies of each partition (default 3, or fewer until nodes join)")                           \
     X("delimiter", 0, "C", "CSV: the character between cells")                                                         \
     X("default", 0, "GROUP", "list: where labels go that no group lists (default: refused)")                           \
-    X("at", 0, "KEY", "where the new partition begins")                                                                \
+    X("at", 0, "WHERE", "the key at which the new partition begins; restore: RFC 3339, or as '10m ago'")               \
     X("user", 0, "NAME", "whose requests to limit")                                                                    \
     X("password", 0, "", "ask for a password, or read it from stdin")                                                  \
     X("add-password", 0, "", "like --password, but the present one stays valid too")                                   \
@@ -89,6 +89,9 @@
     X("as", 0, "NAME", "restore the keyspace under this name")                                                         \
     X("key-file", 0, "FILE", "encrypt or decrypt the backup with the 64 hex digits in FILE")                           \
     X("users", 0, "", "restore users although the cluster has had some; removed ones come back")                       \
+    X("keep", 0, "DURATION", "how far back the archive reaches (default 7d)")                                          \
+    X("base-every", 0, "DURATION", "how often it takes a new base (default 1d, or half of --keep)")                    \
+    X("follow", 0, "", "keep restoring as the archive grows, as a read-only standby")                                  \
     X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "the keyspace's name once more, instead of typing it")
 

@@ -3,7 +3,7 @@
 
 #include "client/base/text.h"
 #include "client/base/version.h"
-#include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/quarantine.h"
 #include "tools/kvctl/kvctl.h"
@@ -62,8 +62,16 @@ const struct command commands[] = {
     {"backup verify", "DEST", "read a backup and compare its checksums; exits 4 if it is damaged", "key-file",
      "kvctl backup verify /backups/monday", 1, 1, backup_verify_run, false},
     {"backup restore", "DEST", "verify a backup, then load it, or one --keyspace, into a cluster of any size",
-     "force as users no-users key-file zones",
+     "force as users no-users key-file zones at follow",
      "kvctl backup restore /backups/monday --keyspace orders --as orders-monday", 1, 1, backup_restore_run, true},
+    {"backup follow", "DEST", "archive every change, so that any moment can be restored; runs until it is stopped",
+     "keep base-every key-file", "kvctl backup follow s3://backups/kvd --keep 7d", 1, 1, archive_follow_run, true},
+    {"backup unfollow", "", "stop the archiver, and keep no more changes for it", "", "kvctl backup unfollow", 0, 0,
+     archive_unfollow_run, true},
+    {"backup list", "DEST", "show the moments that an archive can restore, and its flushes and drops", "key-file",
+     "kvctl backup list s3://backups/kvd", 1, 1, archive_list_run, false},
+    {"backup promote", "DEST", "bring a standby to the newest moment of its archive, and let it take writes",
+     "force users no-users key-file zones", "kvctl backup promote s3://backups/kvd", 1, 1, archive_promote_run, true},
     {"backup rebuild", "DATA.. DIR", "save the data directories of stopped survivors as backup DIR, and restore that",
      "force as users no-users zones", "kvctl backup rebuild /var/lib/kvd /backups/survivor", 2, 1 + KV_NODES_MAX,
      backup_rebuild_run, true},

@@ -213,6 +213,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired. Run kvctl doctor."
+      - alert: KvdArchiveBehind
+        expr: kvd_findings{check="archive_behind"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest moment that the archive can restore is old. Run kvctl doctor."
+          runbook: docs/guide/runbook.md#keep-an-archive
+      - alert: KvdStandbyBehind
+        expr: kvd_findings{check="standby_behind"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby of {{ $labels.instance }} has fallen behind. Run kvctl doctor."
+          runbook: docs/guide/runbook.md#lose-a-site
       - alert: KvdBackupOld
         expr: kvd_findings{check="backup_old"} > 0
         for: 5m

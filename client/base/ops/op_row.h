@@ -116,6 +116,7 @@ enum kv_cmd_route {
 #define KV_CMD_NODES KV_CMD_BIT(20)        /* the native gateway refuses it from a client */
 #define KV_CMD_PLACES KV_CMD_BIT(21)       /* moves a replica or the leadership: any node takes it from a client */
 #define KV_CMD_FROZEN KV_CMD_BIT(23)       /* in a partition that is frozen for a merge */
+#define KV_CMD_HELD KV_CMD_BIT(57)         /* in a partition that a restore holds, like all UPKEEP and UNLOCKS */
 #define KV_CMD_LEADER KV_CMD_BIT(24)       /* a read that only the leader answers, at any read level */
 #define KV_CMD_UNQUEUED KV_CMD_BIT(25)     /* gateway command: runs at once inside MULTI */
 #define KV_CMD_SUBSCRIBED KV_CMD_BIT(26)   /* gateway command: allowed on a subscribed RESP2 connection */

@@ -24,7 +24,7 @@
     /* [encoded key]: deletes every key of its partition, and says where that ends. In entries of level 1 */ \
     X(KVFLUSH, 70, W, 0, 1, 0, 0, 0, none, NONE, 1, WRITE_BY_KEY, ENCODED, FLUSH, NO_RESEND, AUDIT) \
     /* from, to (encoded keys): live keys of one partition */ \
-    X(KVCOUNT, 71, R, 2, 2, 0, 0, 0, none, NONE, 1, READ_BY_KEY, ENCODED, AP, RANGE) \
+    X(KVCOUNT, 71, R, 2, 2, 0, 0, 0, none, NONE, 1, READ_BY_KEY, ENCODED, AP, RANGE, HELD) \
     /* replicas, wait ms, [partition, index].. : how many followers hold them */ \
     X(KVAWAIT, 72, R, 2, -1, 0, 0, 0, none, NONE, 1, USER, AWAIT, LEADER, FROZEN)
 
@@ -177,9 +177,9 @@
 /* Setting time back (server/expiry/clock_reset.h). */
 #define KV_TABLE_CLOCK(X) \
     /* partition, [RESET]; how many ms its clock is ahead, or 0 */ \
-    X(KVCLOCK, 147, R, 1, 2, 0, 0, 0, none, NONE, 3, ADMIN, OWN, SAMPLED) \
+    X(KVCLOCK, 147, R, 1, 2, 0, 0, 0, none, NONE, 3, ADMIN, OWN, SAMPLED, HELD) \
     /* in the log only: server/commands/clock_step.h */ \
-    X(CLOCKSTEP, 148, W, 2, -1, 0, 0, 0, none, NONE, 3, ADMIN, OWN, ADDS, NO_VOID, SAMPLED)
+    X(CLOCKSTEP, 148, W, 2, -1, 0, 0, 0, none, NONE, 3, ADMIN, OWN, ADDS, NO_VOID, SAMPLED, HELD)
 
 /* Transactions. server/commands/txn/txn_step.h describes the steps, TXLOCK to TXSTAGE: nodes only. */
 #define KV_TABLE_TXN(X) \
@@ -202,7 +202,7 @@
     X(TXPREPARE, 141, W, 2, 2, 0, 0, 0, txprepare, NONE, 5, ADMIN, STEP, ADDS, SAMPLED) \
     X(TXSTAGE, 179, W, 2, 2, 0, 0, 0, txstage, NONE, 3, ADMIN, STEP, ADDS, SAMPLED) \
     /* a transaction to its home (txn/commit/message.h); the entry of a one-phase batch; its read instead */ \
-    X(TXRUN, 185, W, 5, -1, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES) \
+    X(TXRUN, 185, W, 5, -1, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES, HELD) \
     X(TXBATCH, 186, W, 4, 4, 0, 0, 0, txbatch, NONE, 3, NODE, OWN, ADDS, NODES) \
     X(TXCONFIRM, 187, R, 0, 0, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES, LEADER) \
     /* SCRIPT, for this node alone */ \
@@ -219,7 +219,7 @@
     /* nodes only: two encoded keys, query (server/feed/feed_log.h) */ \
     X(FEEDREAD, 209, R, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, RANGE, SAMPLED) \
     /* nodes only: encoded key, version and retention ms of the feed; trims it */ \
-    X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, SAMPLED)
+    X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, SAMPLED, HELD)
 
 /* Pub/sub (server/pubsub/pubsub.h), never in the log. */
 #define KV_TABLE_PUBSUB(X) \
@@ -286,9 +286,18 @@
     /* nodes only: key, group; 0 if it has been given every entry of the stream, else an estimate of the others */ \
     X(KVBACKLOG, 215, R, 2, 2, 1, 1, 1, kvbacklog, NONE, 4, ADMIN, KEYS, ELEMENTS, NODES)
 
+/* The archive. server/archive/protocol.h has the arguments and replies. */
+#define KV_TABLE_ARCHIVE(X) \
+    X(ARCHIVESYNC, 188, W, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, SAMPLED) \
+    X(ARCHIVEREAD, 189, R, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAMPLED) \
+    X(ARCHIVESCAN, 190, R, 3, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAMPLED) \
+    X(ARCHIVELOAD, 191, W, 4, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, ADDS, SAMPLED, HELD) \
+    X(ARCHIVENOTE, 192, W, 1, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, SAMPLED)
+
 #define KV_TABLE_NATIVE(X) \
     KV_TABLE_DATA(X) KV_TABLE_KEYSPACES(X) KV_TABLE_NODES(X) KV_TABLE_JOBS(X) KV_TABLE_LOG(X) KV_TABLE_ADMIN(X) \
     KV_TABLE_STORAGE(X) KV_TABLE_QUORUM(X) KV_TABLE_CLOCK(X) KV_TABLE_TXN(X) KV_TABLE_FEED(X) KV_TABLE_PUBSUB(X) \
+    KV_TABLE_ARCHIVE(X) \
     KV_TABLE_ACCESS(X) KV_TABLE_CLEAR(X) KV_TABLE_MONITOR(X) KV_TABLE_UPGRADE(X) KV_TABLE_FAULT(X) \
     KV_TABLE_DATABASES(X) KV_TABLE_WAIT(X) KV_TABLE_OWNERS(X)
 /* clang-format on */

@@ -6,6 +6,7 @@
 
 #include "client/wire/saga.h"
 #include "server/admin/monitor/state.h"
+#include "server/archive/archive.h"
 #include "server/cluster/keyspaces.h"
 #include "server/control/jobs.h"
 #include "server/net/peer_impl.h"
@@ -334,13 +335,39 @@ static void check_versions(const struct examination *e)
     finding_report(e, &f, "Once you need no rollback, enable the new features", "kvctl upgrade finalize");
 }
 
+/* A first base, or a standby's first load, is no finding while its process reports. */
+static bool is_behind(const struct examination *e, const char *name, const char *what, struct finding *f)
+{
+    struct archive_note note;
+    uint64_t allowed_ms = e->status->config->doctor_archive_age / KV_MS(1), now_ms = monitor_time_ms(e->w);
+    if (allowed_ms == 0 || !archive_note_find(e->w, name, &note)) return false;
+    if (now_ms <= (note.moment_ms != 0 ? note.moment_ms : note.heard_ms) + allowed_ms) return false;
+    if (note.moment_ms == 0) finding_append(f->text, "%s holds no moment yet", what);
+    else
+        finding_append(f->text, "the newest moment of %s is %s old", what,
+                       finding_duration(now_ms - note.moment_ms).text);
+    return true;
+}
+
+static void check_archive(const struct examination *e)
+{
+    struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
+    if (is_behind(e, ARCHIVE_NOTE_ARCHIVER, "the archive", &f))
+        finding_report(e, &f, "Read the archiver's messages, end it with kvctl backup unfollow, or start it",
+                       "kvctl backup follow DEST");
+    f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
+    if (is_behind(e, ARCHIVE_NOTE_STANDBY, "this standby", &f))
+        finding_report(e, &f, "Check that the archive grows, and that this is running",
+                       "kvctl backup restore DEST --follow");
+}
+
 /* A cluster that was never backed up has as long for its first backup as for any other, once it holds anything. */
 static void check_backup(const struct examination *e)
 {
     const struct node_status *s = e->status;
     uint64_t allowed_ms = s->config->doctor_backup_age / KV_MS(1), now_ms = monitor_time_ms(e->w), directory;
     uint32_t keyspaces;
-    if (allowed_ms == 0) return;
+    if (allowed_ms == 0 || s->archive_ms != STATUS_UNKNOWN || s->standby_ms != STATUS_UNKNOWN) return;
     struct finding f = finding_of(FINDING_BACKUP_OLD, NULL, 0);
     if (s->backup_ms == STATUS_UNKNOWN) {
         (void)keyspaces_all(e->w, &keyspaces, &directory);
@@ -408,5 +435,6 @@ void findings_each(const struct examination *e)
     check_purge(e);
     check_unowned_rows(e);
     check_versions(e);
+    check_archive(e);
     check_backup(e);
 }

@@ -40,6 +40,8 @@
     X(MIXED_VERSIONS, "mixed_versions", "warning")             \
     X(UPGRADE_UNFINISHED, "upgrade_unfinished", "warning")     \
     X(CERTIFICATE_EXPIRING, "certificate_expiring", "warning") \
+    X(ARCHIVE_BEHIND, "archive_behind", "warning")             \
+    X(STANDBY_BEHIND, "standby_behind", "warning")             \
     X(BACKUP_OLD, "backup_old", "warning")
 
 enum finding_check {

@@ -5,6 +5,7 @@
 #include "client/base/text.h"
 #include "server/admin/monitor/state.h"
 #include "server/admin/node_command.h"
+#include "server/archive/archive.h"
 #include "server/net/peer_impl.h"
 #include "server/request/state.h"
 
@@ -75,6 +76,12 @@ bool monitor_has_refused(const struct worker *w)
 bool monitor_has_evicted(const struct worker *w)
 {
     return counter_has_risen(w, w->monitor->evicted, evictions_of(w));
+}
+
+uint64_t monitor_moment_ms(const struct worker *w, const char *note)
+{
+    struct archive_note n;
+    return archive_note_find(w, note, &n) ? n.moment_ms : STATUS_UNKNOWN;
 }
 
 uint64_t monitor_backup_ms(const struct worker *w)
@@ -151,6 +158,10 @@ static void doctor_json(const struct request *r, const struct node_status *s, st
     kv_json_u64(j, "node", w->node_id);
     if (s->backup_ms == STATUS_UNKNOWN) kv_json_null(j, "backup_age_ms");
     else kv_json_u64(j, "backup_age_ms", now_ms > s->backup_ms ? now_ms - s->backup_ms : 0);
+    if (s->archive_ms != STATUS_UNKNOWN && s->archive_ms != 0)
+        kv_json_u64(j, "archive_age_ms", now_ms > s->archive_ms ? now_ms - s->archive_ms : 0);
+    if (s->standby_ms != STATUS_UNKNOWN && s->standby_ms != 0)
+        kv_json_u64(j, "standby_age_ms", now_ms > s->standby_ms ? now_ms - s->standby_ms : 0);
     kv_json_u64(j, "wall_ms", env_wall_ms(w->env));
     kv_json_array(j, "findings");
     findings_each(e);

@@ -1,5 +1,6 @@
 #ifndef SERVER_ADMIN_MONITOR_MONITOR_H
 #define SERVER_ADMIN_MONITOR_MONITOR_H
+#include "server/archive/protocol.h"
 #include "server/core/node.h"
 
 /* What a node remembers and concludes about its own health (docs/guide/monitoring.md).
@@ -18,6 +19,8 @@ void monitor_watch_directory(struct worker *w);       /* blocking; once the work
 void monitor_free(struct worker *w);                  /* after the disk is drained */
 void monitor_tick(struct worker *w, uint64_t now_ns);
 void monitor_fill_beat(const struct worker *w, struct peer_beat *beat);
+/* The moment in that note of the archive (archive/protocol.h). 0: none yet; UINT64_MAX: this node knows of no note. */
+uint64_t monitor_moment_ms(const struct worker *w, const char *note);
 uint64_t monitor_backup_ms(const struct worker *w); /* UINT64_MAX: no backup is recorded */
 
 void monitor_doctor_start(struct request *r);    /* KVDOCTOR */

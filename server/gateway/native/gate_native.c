@@ -6,11 +6,12 @@
 #include "client/wire/channel.h"
 #include "client/wire/hello.h"
 #include "client/wire/join_token.h"
-#include "client/wire/message.h"
+#include "client/wire/message_clock.h"
 #include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_nodes.h"
+#include "server/core/archive/clock.h"
 #include "server/gateway/gate.h"
 #include "server/gateway/host.h"
 #include "server/gateway/native/splice.h"
@@ -241,6 +242,8 @@ static void native_reply(struct gate *g, const struct kv_reply *reply)
     }
     kv_buf_clear(&n->frame);
     kv_reply_encode(reply, &n->frame);
+    if (n->node != 0 && host_worker(g)->archive_clock != 0)
+        kv_frame_add_clock(&n->frame, host_worker(g)->archive_clock);
     if (n->frame.size > CHANNEL_FRAME_BYTES_MAX && n->role != HELLO_NODE) replace_large_reply(g, reply);
     if (n->frame.failed) g->closing = true;
     else if (n->role == HELLO_NODE) send_reply_in_flow(g, kv_buf_slice(&n->frame));
@@ -348,7 +351,9 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
     case KV_FRAME_REQUEST: {
         struct kv_request r;
         kv_arena_reset(&n->arena);
-        enum kv_err err = kv_request_decode(body, &n->arena, &r);
+        uint64_t clock = 0;
+        enum kv_err err = kv_request_decode_clock(body, &n->arena, &r, &clock);
+        if (clock != 0 && n->node != 0) archive_clock_raise(&host_worker(g)->archive_clock, clock);
         if (err == KV_BAD_ARGUMENT) { /* the frame is whole, the operation is unknown here */
             struct kv_reply reply = {.id = r.id, .err = err, .detail = kv_str("no such operation or level")};
             native_reply(g, &reply);

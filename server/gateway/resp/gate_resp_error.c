@@ -1,6 +1,7 @@
 #include "server/gateway/resp/gate_resp.h"
 
 #include "server/commands/evict.h"
+#include "server/core/archive/hold.h"
 
 /* kvd's errors as Redis errors. The first word is what client libraries look at; every
  * word but UNCERTAIN means that nothing was applied, and a write says so in its text. */
@@ -25,7 +26,7 @@ static const char *word_of(const struct kv_reply *r)
     case KV_BUSY: return "BUSY";
     case KV_THROTTLED: return "THROTTLED";
     case KV_CROSS_SHARD: return "CROSSSLOT";
-    case KV_DENIED: return "NOPERM";
+    case KV_DENIED: return kv_slice_eq(r->detail, kv_str(HOLD_READ_ONLY_WHY)) ? "READONLY" : "NOPERM";
     case KV_WRONG_TYPE: return "WRONGTYPE";
     case KV_QUARANTINED: return "QUARANTINED";
     case KV_VOIDED:

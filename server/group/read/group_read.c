@@ -108,6 +108,11 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
         request_redirect(r);
         return true;
     }
+    if (group_hides_rows(g) && group_hold_refuses(g, r->body.op)) {
+        if (r->is_write) request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
+        else request_fail(r, KV_LOADING, "the keyspace is being restored");
+        return true;
+    }
     if (!g->is_unlocked && meets_lock(g, r, proof)) {
         if (!proof_holds(g, r, proof, &stale_ms)) return false;
         r->asked_ns = env_now_ns(g->w->env) - KV_MS(stale_ms);
@@ -182,7 +187,7 @@ void group_read(struct group *g, struct request *r)
 
 void group_read_warm(struct group *g, struct request *r)
 {
-    if (r->is_write && !poll_looks_empty(g, r)) {
+    if (r->is_write && (group_hold_refuses(g, r->body.op) || !poll_looks_empty(g, r))) {
         poll_write(g, r);
         return;
     }

@@ -16,7 +16,8 @@
  *     ap?: {hints: number, counting_hints?: boolean}}} Status
  * @typedef {{check: string, severity: string, subject: string, text: string, advice: string, command: string,
  *     partitions?: number[]}} Finding
- * @typedef {{wall_ms: number, backup_age_ms: ?number, findings: Finding[],
+ * @typedef {{wall_ms: number, backup_age_ms: ?number, archive_age_ms?: number, standby_age_ms?: number,
+ *     findings: Finding[],
  *     events: {age_ms: number, severity: string, topic: string, text: string}[]}} Report
  * @typedef {{cluster: Cluster, statuses: Map<number, Status>, reports: Map<number, Report>}} Snapshot
  *     A node that did not answer, or that this user may not ask, has no status and no report.

@@ -43,7 +43,11 @@ export function drawFindings(snapshot) {
   if (rows.length === 0) rows.push(html('p', 'good', 'Nothing is wrong.'));
   replaceIfChanged(find('#findings'), ...rows);
   const backup = ages.length > 0 ? `${age(Math.min(...ages))} ago` : 'none recorded';
-  find('#backup').textContent = snapshot.reports.size > 0 ? `last backup: ${backup}` : '';
+  const archived = [...snapshot.reports.values()].flatMap((report) => report.archive_age_ms ?? []);
+  const held = [...snapshot.reports.values()].flatMap((report) => report.standby_age_ms ?? []);
+  const archive = archived.length > 0 ? `archived up to ${age(Math.min(...archived))} ago; ` : '';
+  const standby = held.length > 0 ? `a standby, ${age(Math.min(...held))} behind; ` : '';
+  find('#backup').textContent = snapshot.reports.size > 0 ? `${archive}${standby}last backup: ${backup}` : '';
 }
 
 find('#findings').onclick = ({target}) => {

@@ -100,7 +100,7 @@ static struct station *station_of(struct pass *p, const struct transaction *t)
     struct txn_scheduler *s = p->s;
     struct station *x = kv_map_get(&s->station_of_group, t->group);
     struct group *g = x != NULL && x->g != NULL ? x->g : t->group == 0 ? NULL : one_phase_group(s->w, t->group);
-    if (g == NULL || g->descriptor.range_epoch != t->range_epoch) return NULL;
+    if (g == NULL || g->descriptor.range_epoch != t->range_epoch || group_hides_rows(g)) return NULL;
     if (x != NULL && x->g != NULL) return x;
     if (turns_open(g, &s->w->txn->has_news) == NULL) return NULL;
     if (x == NULL) x = calloc(1, sizeof *x);

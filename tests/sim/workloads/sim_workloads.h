@@ -26,5 +26,6 @@
     X(order, 20, "pipelines that arrive slowly, beside splits, merges and large commands; writes stay in order")       \
     X(databases, 20, "a numbered database: SETs pipelined behind FLUSHDB survive it; SELECT on starting nodes")        \
     X(budgets, 20, "changing budgets and policies; a key is evicted only if its keyspace asked for it")                \
+    X(archive, 15, "archivers that crash and compete; a restore to any moment holds each transfer whole or not")       \
     /* end of table */
 #endif

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 /* The plug-in workloads of one seed, as the swarm drives them. workload_plugin.h describes the phases. */
-enum { WORKLOAD_SET_MAX = 24 };
+enum { WORKLOAD_SET_MAX = 31 };
 struct swarm;
 struct workload_set;
 

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/output.h"
 
 static int exit_code(const struct dest *dest, enum kv_err err)
@@ -137,8 +138,11 @@ int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *
     struct progress clock;
     progress_start(&clock, false, "", 0);
     int code = backup_dest_open(k, a, words[0], false, &dest);
-    if (code == EXIT_OK) code = backup_dir_open(&d, &dest, "") ? backup_check(k, &d, NULL) : backup_fail(k, &d);
-    if (code == EXIT_OK) backup_report(k, &d, backup_totals_of(&d), "intact:", progress_seconds(&clock));
+    bool is_archive = false;
+    if (code == EXIT_OK) code = archive_detect(k, &dest, &is_archive);
+    if (code == EXIT_OK && is_archive) code = archive_verify(k, &dest);
+    else if (code == EXIT_OK) code = backup_dir_open(&d, &dest, "") ? backup_check(k, &d, NULL) : backup_fail(k, &d);
+    if (code == EXIT_OK && !is_archive) backup_report(k, &d, backup_totals_of(&d), "intact:", progress_seconds(&clock));
     backup_dir_close(&d);
     dest_close(&dest);
     return code;

@@ -109,6 +109,10 @@ struct restore {
     /* Optional: brings keys from elsewhere, once every keyspace is emptied and has the backup's records. */
     int (*replay)(struct restore *r, struct backup_totals *sent);
     void *context;
+    bool replays_cp;   /* `replay` empties the CP keyspaces itself */
+    bool is_promotion; /* and they may have keys */
+    bool is_silent;    /* no totals on stdout */
+    bool omits_users;
 
     const char *only, *as, *zones; /* NULL: not given */
     bool replaces, has_users;

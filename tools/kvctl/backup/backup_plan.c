@@ -5,6 +5,7 @@
 #include "client/wire/zone.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
+#include "server/core/archive/hold.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/keyspace/zones.h"
 
@@ -46,7 +47,8 @@ static int value_probe(struct kvctl *k, struct kv_slice key, size_t size, bool *
         (void)kv_command(k->kv, KV_OP_KVRESTORE, (struct kv_slice[]){key, record.data, key, kv_str("")}, 4, &result);
     kv_buf_free(&bytes);
     free(zeros);
-    *fits = result.err == KV_BAD_ARGUMENT;
+    *fits =
+        result.err == KV_BAD_ARGUMENT || (result.err == KV_DENIED && strstr(result.text, HOLD_READ_ONLY_WHY) != NULL);
     return *fits || result.err == KV_TOO_BIG ? EXIT_OK : kvctl_fail(k, &result);
 }
 
@@ -101,7 +103,7 @@ static int present_check(const struct restore *r, struct restore_item *item)
     if (item->present->mode != item->saved.mode || item->present->conflict != item->saved.conflict)
         return refuse(r, item, "exists with another mode or conflict rule; next: drop it, or restore with --as");
     bool is_ap = item->saved.mode == KV_MODE_AP;
-    if (is_ap && r->replaces) return EXIT_OK;
+    if (is_ap ? r->replaces : r->is_promotion) return EXIT_OK;
     int code = backup_use(k, item->wanted.name);
     if (code != EXIT_OK) return code;
     if (is_ap) kv_set_quorums(k->kv, KV_QUORUM_ALL, KV_QUORUM_DEFAULT);

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "server/backup/restore_plan.h"
-#include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/layout.h"
@@ -64,6 +64,7 @@ static int keyspace_empty(struct restore *r, const struct restore_item *item)
     enum restore_step step = restore_step_for(item->present);
     int code = backup_use(k, step == RESTORE_RECREATE ? kv_str("default") : item->wanted.name);
     if (code != EXIT_OK || step == RESTORE_CREATE) return code;
+    if (r->replays_cp && step == RESTORE_KEEP) return EXIT_OK;
     if (step == RESTORE_KEEP) code = restore_keyed_clear(r); /* first: it would delete the dedup records of the flush */
     if (code != EXIT_OK || item->present->is_protected) return code; /* the plan found that one empty */
     if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
@@ -156,14 +157,14 @@ int restore_run(struct restore *r, const struct args *a)
     r->as = args_get(a, "as");
     r->zones = args_get(a, "zones");
     r->replaces = args_get(a, "force") != NULL;
-    r->has_users = r->only == NULL && r->as == NULL && args_get(a, "no-users") == NULL;
+    r->has_users = !r->omits_users && r->only == NULL && r->as == NULL && args_get(a, "no-users") == NULL;
     r->adds_users = args_get(a, "users") != NULL;
     progress_start(&bar, k->progress, "restore", 0);
     int code = r->adds_users && !r->has_users ? kvctl_usage(k, "--users excludes --no-users, --keyspace and --as")
                                               : restore_plan(r);
     struct backup_totals sent = {.keyspaces = r->item_count};
     if (code == EXIT_OK) code = carry_out(r, &bar, &sent);
-    if (code == EXIT_OK) backup_report(k, &r->dir, sent, "restored", progress_seconds(&bar));
+    if (code == EXIT_OK && !r->is_silent) backup_report(k, &r->dir, sent, "restored", progress_seconds(&bar));
     backup_dir_close(&r->dir);
     kv_arena_free(&r->arena);
     k->level = level;
@@ -175,7 +176,10 @@ static int restore(struct kvctl *k, const struct args *a, const char *location)
     struct dest dest;
     struct restore r = {.k = k};
     int code = backup_dest_open(k, a, location, false, &dest);
-    if (code == EXIT_OK) code = backup_dir_open(&r.dir, &dest, "") ? restore_run(&r, a) : backup_fail(k, &r.dir);
+    bool is_archive = args_get(a, "at") != NULL || args_get(a, "follow") != NULL;
+    if (code == EXIT_OK && !is_archive) code = archive_detect(k, &dest, &is_archive);
+    if (code == EXIT_OK && is_archive) code = archive_restore(k, a, &dest);
+    else if (code == EXIT_OK) code = backup_dir_open(&r.dir, &dest, "") ? restore_run(&r, a) : backup_fail(k, &r.dir);
     backup_dir_close(&r.dir);
     dest_close(&dest);
     return code;

@@ -34,6 +34,7 @@ static int saved_read(struct restore *r, struct catalog *out)
 static int protection_check(const struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *present = item->present;
+    if (r->is_promotion && restore_step_for(present) == RESTORE_KEEP) return EXIT_OK;
     if (present != NULL && present->is_protected && (!item->is_empty || restore_step_for(present) != RESTORE_KEEP)) {
         kvctl_say(r->k,
                   "nothing is restored: keyspace %.*s is protected; next: restore it --as another name, or kvctl "

@@ -12,9 +12,16 @@ enum { PAUSE_MS = 100, PAUSES_MAX = 50 /* longer than the nodes' grace */, CLOCK
 struct diagnosis {
     json_t *findings;      /* by check and subject, in the order they came */
     json_t *backup_age_ms; /* borrowed: the lowest that a node reports; NULL: none does */
+    json_t *archive_age_ms, *standby_age_ms; /* likewise: of the newest moment that each holds */
     uint32_t answered;
     bool is_failed; /* out of memory */
 };
+
+static void age_lower(json_t **lowest, json_t *age)
+{
+    if (json_is_integer(age) && (*lowest == NULL || json_integer_value(age) < json_integer_value(*lowest)))
+        *lowest = age;
+}
 
 static bool is_critical(json_t *finding)
 {
@@ -109,11 +116,11 @@ static void clocks_arbitrate(struct diagnosis *d, const struct node *nodes, uint
 static void diagnosis_collect(struct diagnosis *d, const struct node *nodes, uint32_t count)
 {
     for (const struct node *n = nodes; n < nodes + count; n++) {
-        json_t *age = json_object_get(n->json, "backup_age_ms"), *findings = json_object_get(n->json, "findings");
+        json_t *findings = json_object_get(n->json, "findings");
         d->answered += n->json != NULL;
-        if (json_is_integer(age) &&
-            (d->backup_age_ms == NULL || json_integer_value(age) < json_integer_value(d->backup_age_ms)))
-            d->backup_age_ms = age;
+        age_lower(&d->backup_age_ms, json_object_get(n->json, "backup_age_ms"));
+        age_lower(&d->archive_age_ms, json_object_get(n->json, "archive_age_ms"));
+        age_lower(&d->standby_age_ms, json_object_get(n->json, "standby_age_ms"));
         for (size_t i = 0; i < json_array_size(findings); i++) finding_add(d, json_array_get(findings, i), n->id);
     }
     for (const struct node *n = nodes; n < nodes + count; n++)
@@ -165,7 +172,12 @@ static int diagnosis_print(const struct kvctl *k, const struct diagnosis *d, jso
     for (size_t i = 0; i < count; i++) finding_print(&out, json_array_get(list, i), d->answered);
     if (count == 0) kv_buf_append_text(&out, "nothing is wrong");
     else kv_buf_printf(&out, "%zu finding%s", count, count == 1 ? "" : "s");
-    kv_buf_printf(&out, "; %u of %u nodes examined; last backup: ", d->answered, node_count);
+    kv_buf_printf(&out, "; %u of %u nodes examined; ", d->answered, node_count);
+    if (d->archive_age_ms != NULL)
+        kv_buf_printf(&out, "archived up to %lld s ago; ", json_integer_value(d->archive_age_ms) / 1000);
+    if (d->standby_age_ms != NULL)
+        kv_buf_printf(&out, "a standby, %lld s behind; ", json_integer_value(d->standby_age_ms) / 1000);
+    kv_buf_append_text(&out, "last backup: ");
     if (d->backup_age_ms == NULL) kv_buf_append_text(&out, "none recorded\n");
     else if (minutes < 120) kv_buf_printf(&out, "%lld min ago\n", minutes);
     else kv_buf_printf(&out, "%lld hours ago\n", minutes / 60);
@@ -221,6 +233,8 @@ static int diagnose(struct kvctl *k, const struct node *nodes, uint32_t count)
         kv_json_u64(&json, "nodes", count);
         kv_json_u64(&json, "examined", d.answered);
         nodes_json_put(&json, "backup_age_ms", d.backup_age_ms != NULL ? d.backup_age_ms : json_null());
+        if (d.archive_age_ms != NULL) nodes_json_put(&json, "archive_age_ms", d.archive_age_ms);
+        if (d.standby_age_ms != NULL) nodes_json_put(&json, "standby_age_ms", d.standby_age_ms);
         nodes_json_put(&json, "findings", list);
         code = nodes_record_print(k, &json);
     } else {

@@ -1,0 +1,60 @@
+#include "server/archive/archive.h"
+#include "server/commands/exec_impl.h"
+
+static bool is_note(struct kv_slice key)
+{
+    static const char *const names[] = {ARCHIVE_NOTE_ARCHIVER, ARCHIVE_NOTE_STANDBY, ARCHIVE_NOTE_REPLAYS};
+    struct kv_key own;
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        archive_note_key(names[i], &own);
+        if (kv_slice_eq(key, kv_key_slice(&own))) return true;
+    }
+    return false;
+}
+
+static void note_put(const struct applying *a, struct kv_slice key, struct kv_slice note)
+{
+    struct value v = {.type = VALUE_STRING, .version_epoch = a->g->descriptor.range_epoch, .payload = note};
+    v.version_index = a->index;
+    if (note.size == 0) {
+        exec_emit(a->x, &(struct store_op){.kind = STORE_DELETE, .row = {.class = STORE_DATA, .key = key}});
+        return;
+    }
+    uint8_t *row = exec_add_change(a->x, STORE_PUT, STORE_DATA, key, VALUE_HEADER_BYTES + note.size);
+    if (row == NULL) return;
+    value_header_write(key, &v, row);
+    memcpy(row + VALUE_HEADER_BYTES, note.data, note.size);
+}
+
+void archive_note_apply(struct applying *a)
+{
+    const struct command *c = a->command;
+    struct exec *x = a->x;
+    struct value v = {0};
+    bool sets = c->arg_count == 3;
+    if ((!sets && c->arg_count != 1) || !is_note(c->args[0]) || (sets && c->args[2].size > ARCHIVE_NOTE_BYTES_MAX)) {
+        apply_refuse(a, KV_BAD_ARGUMENT, "ARCHIVENOTE key [old new]");
+        return;
+    }
+    struct store_row row = {.class = STORE_DATA, .key = c->args[0]};
+    if (exec_get_row(x, &row) && value_read(row.key, row.value, &v) != KV_OK) x->failed = KV_CORRUPT;
+    sets = sets && kv_slice_eq(v.payload, c->args[1]);
+    if (sets) note_put(a, row.key, c->args[2]);
+    exec_seal(x);
+    resp_put_bulk(x->reply, sets ? c->args[2] : v.payload);
+    a->reply.value = kv_buf_slice(x->reply);
+}
+
+bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out)
+{
+    const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
+    struct kv_key key;
+    struct kv_slice row;
+    struct value v;
+    if (g == NULL || g->dead || g->installing || g->rowless || w->poisoned) return false;
+    archive_note_key(name, &key);
+    bool is_found = store_get(w->store, STORE_DATA, kv_key_slice(&key), kv_slice(NULL, 0), &row) == KV_OK &&
+                    value_read(kv_key_slice(&key), row, &v) == KV_OK && archive_note_decode(v.payload, out);
+    out->rest = kv_slice(NULL, 0);
+    return is_found;
+}

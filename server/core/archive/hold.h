@@ -1,0 +1,14 @@
+#ifndef SERVER_CORE_ARCHIVE_HOLD_H
+#define SERVER_CORE_ARCHIVE_HOLD_H
+
+/* A partition into which an archive is replayed is *held*: nothing else changes its rows, so no key expires or is
+ * evicted. descriptor.hold is the fencing token of the last ARCHIVELOAD, times HOLD_STATES, plus the state it left. */
+enum hold_state {
+    HOLD_RELEASED,
+    HOLD_READABLE, /* each key is whole */
+    HOLD_LOADING,  /* a key may lack its elements, which a command would take for damage */
+};
+enum { HOLD_STATES = 4 };
+#define HOLD_READ_ONLY_WHY                                                                                             \
+    "the keyspace is a standby, or is being restored; next: kvctl backup promote, or end the restore"
+#endif

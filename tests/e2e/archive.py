@@ -1,0 +1,297 @@
+"""archive.py BUILD DIRECTORY PORT NODES: run by archive.sh. The second site is at PORT + 5."""
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+import urllib.request
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+import redis
+import s3_mock
+
+BUILD, ROOT, PORT, NODES = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3]), int(sys.argv[4])
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
+ENVIRONMENT |= s3_mock.Store().variables()
+DEST = str(ROOT / "archive")
+running = []
+
+
+def command(site, words):
+    return [BUILD / "kvctl", "--cluster", ROOT / site / "cluster.json", *map(str, words)]
+
+
+def kvctl(*words, site="c", code=0, says=""):
+    done = subprocess.run(command(site, words), env=ENVIRONMENT, capture_output=True, text=True, timeout=120)
+    assert done.returncode == code and says in done.stdout + done.stderr, (words, done)
+    return done.stdout
+
+
+def start(*words, site="c"):
+    with open(ROOT / f"{words[1]}.log", "a") as log:
+        running.append(subprocess.Popen(command(site, words), env=ENVIRONMENT, stderr=log))
+    return running[-1]
+
+
+def kill(process):
+    process.kill()
+    process.wait()
+
+
+def until(what, condition):
+    end = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < end, what
+        time.sleep(0.2)
+
+
+def connect(keyspace="default", site="c"):
+    return redis.Redis(port=PORT if site == "c" else PORT + 5, db=0 if keyspace == "default" else keyspace)
+
+
+def now():
+    """A moment between two writes."""
+    time.sleep(0.005)
+    moment = datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    time.sleep(0.005)
+    return moment
+
+
+def listing(dest=DEST, *options):
+    done = subprocess.run([BUILD / "kvctl", "backup", "list", dest, "-o", "json", *options], env=ENVIRONMENT,
+                          capture_output=True)
+    return json.loads(done.stdout) if done.returncode == 0 else {"ranges": []}
+
+
+def archived(*where):
+    moment = now()
+    until("the archive reaches the present", lambda: any(r["to"] >= moment for r in listing(*where)["ranges"]))
+    return moment
+
+
+def contents(r):
+    readers = {b"string": r.get, b"hash": r.hgetall, b"set": r.smembers, b"stream": r.xrange,
+               b"list": lambda key: r.lrange(key, 0, -1), b"zset": lambda key: r.zrange(key, 0, -1, withscores=True)}
+    return {key: (readers[r.type(key)](key), r.execute_command("PEXPIRETIME", key)) for key in r.scan_iter(count=999)}
+
+
+def fill(r, mark, label="eu"):
+    """Small and large values of every type."""
+    p = r.pipeline(transaction=False)
+    for size in (3, 300):
+        key, items = f"{label}/{size}", [f"{mark}{i}" for i in range(size)]
+        p.hset(key + "hash", mapping=dict(zip(items, items))).sadd(key + "set", *items).rpush(key + "list", *items)
+        p.zadd(key + "zset", {item: len(item) for item in items}).append(key + "string", mark * size * 100)
+        p.xadd(key + "stream", {"of": mark * size}).lpop(key + "list").set(key + mark + "k" * 600, mark, ex=9999)
+    p.execute()
+    r.pipeline().incr(f"{label}/debit").decr(f"{label}/credit").execute()
+
+
+def findings(site="c"):
+    done = subprocess.run(command(site, ["doctor", "-o", "json"]), capture_output=True)
+    return json.loads(done.stdout)
+
+
+def mistakes_are_named():
+    kvctl("backup", "follow", ROOT / "c", code=2, says="neither empty nor an archive")
+    kvctl("backup", "follow", DEST, "--keep", "soon", code=2, says="--keep soon")
+    kvctl("backup", "follow", ROOT / "second", code=4, says="being archived to another place")
+    for text in ("14:02", "2027-01-05T14:02:00", "2027-02-30T14:02:00Z", "10 ago", ""):
+        kvctl("backup", "restore", DEST, "--at", text, code=2, says="not a time")
+    kvctl("backup", "restore", DEST, "--at", "1h ago", code=4, says=listing()["ranges"][0]["from"])
+    kvctl("backup", "restore", DEST, "--at", "2099-01-01 00:00:00+02:00", code=4, says="cover 2098-12-31T22:00:00.000Z")
+    kvctl("backup", "restore", DEST, code=4, says="is not empty")
+    kvctl("backup", "restore", DEST, "--keyspace", "nothing", code=3, says="there was no keyspace nothing")
+    kvctl("backup", "restore", DEST, "--follow", code=2, says="the archived cluster itself")
+    kvctl("backup", "promote", DEST, site="far", code=4, says="no standby")
+
+
+def a_moment_comes_back():
+    """Through a crash of the archiver, a rival, a split, a merge, a new label and a flush."""
+    live, regions = connect(), connect("regions")
+    fill(live, "b")
+    fill(regions, "b", "us")
+    kill(running.pop())
+    kvctl("keyspace", "split", "default", "--at", "eu/debit")
+    kvctl("keyspace", "alter", "regions", "--group", "west=ca")
+    fill(regions, "c", "ca")
+    fill(live, "c")
+    kvctl("keyspace", "merge", "default", "--at", "eu/debit")
+    rivals = [start("backup", "follow", DEST) for _ in range(2)]
+    if NODES > 1:
+        subprocess.run(["tools/cluster", "kill", "2", "--dir", ROOT / "c"], check=True)
+    fill(live, "d")
+    wanted, moment = (contents(live), contents(regions)), now()
+    live.flushdb()
+    regions.delete("us/300zset")
+    fill(live, "e")
+    if NODES > 1:
+        subprocess.run(["tools/cluster", "start", "2", "--dir", ROOT / "c"], env={**os.environ, "BUILD": str(BUILD)},
+                       check=True)
+    archived()
+    until("one rival waits", lambda: "another process is writing" in (ROOT / "follow.log").read_text())
+    assert all(rival.poll() is None for rival in rivals) and len(listing()["ranges"]) == 1
+    (flush,) = listing()["events"]
+    assert (flush["event"], flush["keyspace"]) == ("flush", "default") and flush["before"] >= moment
+    newest = contents(live)
+    kvctl("backup", "restore", DEST, "--at", flush["before"], "--keyspace", "default", "--as", "before")
+    kvctl("backup", "restore", DEST, "--at", moment, "--keyspace", "regions", "--force", says=moment)
+    assert (contents(connect("before")), contents(regions)) == wanted and contents(live) == newest
+    assert kvctl("--keyspace", "before", "incr", "paid-early", "--idempotency-key", "order-0") == "1\n"
+    fill(connect("before"), "f")
+    kvctl("backup", "restore", DEST, "--at", moment, "--keyspace", "carts", "--as", "carts2", says="bases only")
+    assert connect("carts2").get("cart") == b"full"
+
+
+def a_dropped_keyspace_comes_back():
+    wanted = contents(connect("before"))
+    archived()
+    kvctl("keyspace", "drop", "before", "--yes", "before")
+    archived()
+    (drop,) = [event for event in listing()["events"] if event["event"] == "drop"]
+    kvctl("backup", "restore", DEST, "--at", drop["before"], "--keyspace", "before")
+    assert contents(connect("before")) == wanted
+
+
+def is_mirrored(*keyspaces):
+    try:
+        return all(contents(connect(name, "far")) == contents(connect(name)) for name in keyspaces)
+    except (redis.RedisError, KeyError):
+        return False
+
+
+def a_standby_follows():
+    follower = start("backup", "restore", DEST, "--follow", site="far")
+    until("the standby catches up", lambda: is_mirrored("default", "regions", "before"))
+    far = connect(site="far")
+    writes = (lambda: far.set("k", 1), lambda: far.mset({"a": 1, "b": 2}), far.flushdb, lambda: far.lpop("eu/3list"),
+              lambda: far.eval("return redis.call('incr', KEYS[1])", 1, "k"))
+    for write in writes:
+        try:
+            write()
+        except redis.ReadOnlyError:
+            continue
+        raise AssertionError("a standby took a write")
+    assert findings("far")["standby_age_ms"] < 60000
+    connect().hset("lasting", mapping={str(i): "x" * 50 for i in range(200)})
+    connect().pexpire("lasting", 4000)
+    until("the key with a deadline", lambda: far.pttl("lasting") > 0)
+    kill(follower)
+    assert connect().persist("lasting")
+    kvctl("keyspace", "drop", "before", "--yes", "before")
+    kvctl("keyspace", "create", "before", "--partition", "range:m")
+    fill(connect("before"), "g")
+    until("the deadline passes on the standby", lambda: not far.exists("lasting"))
+    follower = start("backup", "restore", DEST, "--follow", site="far")
+    until("the standby resumes", lambda: is_mirrored("default", "before"))
+    moment = archived()
+    fill(connect(), "undone")
+    kvctl("backup", "restore", DEST, "--at", moment, "--keyspace", "default", "--force")
+    until("the standby goes back too", lambda: archived() and is_mirrored("default"))
+    during = datetime.fromisoformat(listing()["events"][-1]["before"][:-1] + "+00:00") + timedelta(milliseconds=1)
+    kvctl("backup", "restore", DEST, "--at", during.isoformat(), "--force", code=4, says="itself being restored")
+    return follower
+
+
+def a_gap_is_named():
+    for process in running:
+        if "follow" in process.args:
+            kill(process)
+    for i in range(30):
+        connect().set("bulk", os.urandom(100000))
+    until("the node gives up", lambda: "archive-gap" in (ROOT / "c/node-1/log").read_text())
+    lost = now()
+    until("doctor", lambda: "archive_behind" in [finding["check"] for finding in findings()["findings"]])
+    start("backup", "follow", DEST)
+    archived()
+    assert len(listing()["ranges"]) == 2
+    kvctl("backup", "restore", DEST, "--at", lost, code=4, says=", and ")
+    until("doctor is content", lambda: findings()["archive_age_ms"] < 4000)
+    with urllib.request.urlopen(f"http://127.0.0.1:{PORT + 3}/metrics") as metrics:
+        assert b"\nkvd_archive_timestamp_seconds 1" in metrics.read()
+    until("the standby loads the new base", lambda: is_mirrored("default"))
+
+
+def a_promotion_ends_it(follower):
+    kvctl("user", "add", "shop", "write", "regions", "--new-key", ROOT / "shop.key")
+    fill(connect(), "h")
+    script = connect().script_load("return 7")
+    kvctl("incr", "paid", "--idempotency-key", "order-1")
+    moment = archived()
+    assert json.loads(kvctl("backup", "promote", DEST, "-o", "json", site="far"))["promoted"] >= moment
+    assert follower.wait(60) == 4 and is_mirrored("default", "regions", "before")
+    assert connect("carts", "far").get("cart") == b"full" and "shop" in kvctl("user", "list", site="far")
+    assert kvctl("incr", "paid", "--idempotency-key", "order-1", site="far") == "1\n"
+    assert connect(site="far").evalsha(script, 0) == 7
+    fill(connect(site="far"), "i")
+    assert findings("far").get("standby_age_ms") is None
+    kvctl("backup", "follow", DEST, site="far", code=2, says="another cluster")
+    kvctl("backup", "unfollow")
+    assert running[-1].wait(60) == 4 and findings().get("archive_age_ms") is None
+
+
+def damage_is_found():
+    kvctl("backup", "verify", DEST, says="intact")
+    root = Path(DEST)
+    chunks = sorted(root.glob("log/*"))
+    others = root / "head", max(root.glob("events/*flush.default")), next(root.glob("ap/*/*.rows"))
+    for path in (chunks[3], chunks[-2], *others):
+        saved = path.read_bytes()
+        middle = len(saved) // 2
+        for damaged in (saved[:-1], saved[:middle] + bytes([saved[middle] ^ 1]) + saved[middle + 1:], None):
+            path.unlink() if damaged is None else path.write_bytes(damaged)
+            kvctl("backup", "verify", DEST, code=4)
+        path.write_bytes(saved)
+    shutil.copy(chunks[2], chunks[3])
+    before = contents(connect())
+    kvctl("backup", "restore", DEST, "--at", listing()["ranges"][0]["to"], "--force", code=4, says=chunks[3].name)
+    assert contents(connect()) == before
+
+
+def old_bases_go():
+    """In S3, and encrypted."""
+    key = ROOT / "archive.key"
+    key.touch(0o600)
+    key.write_text("5a" * 32)
+    where = "s3://bucket/site", "--key-file", key
+    start("backup", "follow", *where, "--keep", "2s", site="far")
+    archived(*where)
+    first = listing(*where)["ranges"][0]["from"]
+    until("the first base goes", lambda: listing(*where)["ranges"][0]["from"] > first)
+    kill(running.pop())
+    kvctl("backup", "verify", *where, says="intact")
+    kvctl("backup", "list", where[0], code=5)
+    kvctl("backup", "restore", *where, "--keyspace", "default", "--as", "far")
+    assert contents(connect("far")) == contents(connect(site="far"))
+
+
+def step(function, *arguments):
+    result = function(*arguments)
+    print("ok:", function.__name__.replace("_", " "), flush=True)
+    return result
+
+
+try:
+    kvctl("keyspace", "alter", "default", "--layout", "pinned")
+    kvctl("keyspace", "create", "regions", "--partition", "list:west=us,east=eu|asia", "--delimiter", "/")
+    kvctl("keyspace", "create", "carts", "--partition", "hash:1", "--mode", "ap")
+    connect("carts").set("cart", "full")
+    fill(connect(), "a")
+    kvctl("incr", "paid-early", "--idempotency-key", "order-0")
+    fill(connect("regions"), "a")
+    start("backup", "follow", DEST)
+    archived()
+    until("the AP keyspaces are saved", lambda: list(Path(DEST).glob("ap/*/manifest.json")))
+    step(mistakes_are_named)
+    step(a_moment_comes_back)
+    step(a_dropped_keyspace_comes_back)
+    standby = step(a_standby_follows)
+    step(a_gap_is_named)
+    step(a_promotion_ends_it, standby)
+    step(damage_is_found)
+    step(old_bases_go)
+finally:
+    for process in running:
+        kill(process)

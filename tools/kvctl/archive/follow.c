@@ -1,0 +1,164 @@
+#include <stdlib.h>
+
+#include "client/base/text.h"
+#include "server/archive/client/archiver.h"
+#include "tools/kvctl/archive/archive.h"
+
+/* The archiver keeps nothing in memory that it needs, so a signal simply ends the process. */
+enum { DAY_MS = 24 * 3600 * 1000, KEEP_MS_DEFAULT = 7 * DAY_MS, RETRY_MS = 2000 };
+
+struct follower {
+    struct session *session;
+    const struct args *args;
+    struct archiver archiver;
+    struct ap_saver *saver;
+    uint64_t oldest_ms, announced_ms; /* the start of the oldest base, and of the newest, as last seen */
+};
+
+static int duration_get(struct kvctl *k, const struct args *a, const char *name, uint64_t *ms)
+{
+    const char *text = args_get(a, name);
+    uint64_t ns;
+    if (text == NULL) return EXIT_OK;
+    if (!kv_parse_duration(text, &ns) || ns < KV_SECONDS(1))
+        return kvctl_usage(k, "--%s %s: not a duration of at least 1s, such as 12h or 7d", name, text);
+    *ms = ns / KV_MS(1);
+    return EXIT_OK;
+}
+
+static int options_read(struct kvctl *k, const struct args *a, struct archiver *out)
+{
+    enum { BASES_MAX = ARCHIVE_BASES_MAX / 2 };
+    if (args_get(a, "keyspace") != NULL) return kvctl_usage(k, "an archive holds all keyspaces: leave out --keyspace");
+    out->keep_ms = KEEP_MS_DEFAULT;
+    int code = duration_get(k, a, "keep", &out->keep_ms);
+    out->base_every_ms = out->keep_ms / 2 < DAY_MS ? out->keep_ms / 2 : DAY_MS;
+    if (out->base_every_ms < out->keep_ms / BASES_MAX) out->base_every_ms = out->keep_ms / BASES_MAX;
+    if (code == EXIT_OK) code = duration_get(k, a, "base-every", &out->base_every_ms);
+    if (code != EXIT_OK || out->keep_ms / out->base_every_ms <= BASES_MAX) return code;
+    return kvctl_usage(k, "--keep may be at most %d times --base-every", BASES_MAX);
+}
+
+static bool object_found(void *context, const struct dest_object *object)
+{
+    (void)object;
+    *(bool *)context = true;
+    return false;
+}
+
+static int place_check(struct session *s)
+{
+    bool is_archive, has_objects = false;
+    enum kv_err err = dest_list(s->dest, &(struct dest_listing){.each = object_found, .context = &has_objects});
+    int code = err == KV_OK ? archive_detect(s->k, s->dest, &is_archive) : backup_dest_fail(s->k, s->dest, err);
+    if (code != EXIT_OK || is_archive || !has_objects) return code;
+    return kvctl_usage(s->k, "%s is neither empty nor an archive; next: name a new directory", s->dest->location);
+}
+
+static void event_prune(void *argument, const char *name)
+{
+    const struct follower *f = argument;
+    struct archive_event e;
+    if (archive_event_parse(name, &e) && e.time_ms + 1 < f->oldest_ms) (void)dest_delete(f->session->dest, name);
+}
+
+/* What fails to be deleted is tried again with the next base. */
+static void bases_note(struct follower *f)
+{
+    const struct archive_state *state = &f->archiver.chunk.state;
+    const struct archive_base *newest = archive_base_newest(state);
+    struct session *s = f->session;
+    if (newest == NULL) return;
+    if (newest->from_ms != f->announced_ms && newest->generation == state->generation && !s->k->quiet)
+        kvctl_say(s->k, "archiving to %s; its newest base is of %s", s->dest->location,
+                  moment_text(newest->from_ms).text);
+    f->announced_ms = newest->from_ms;
+    if (state->bases[0].from_ms == f->oldest_ms) return;
+    f->oldest_ms = state->bases[0].from_ms;
+    (void)s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_prune, f);
+    (void)ap_backups_prune(s, f->oldest_ms);
+}
+
+/* Returns KV_CLOSED after a signal. */
+static enum kv_err rounds_run(struct follower *f)
+{
+    struct archiver *a = &f->archiver;
+    struct session *s = f->session;
+    enum kv_err err = KV_OK;
+    while (err == KV_OK) {
+        uint64_t began_ms = kvctl_now_ms(), wall_ms = kv_client_wall_ms(s->link.client);
+        err = archiver_round(a);
+        if (err != KV_OK) break;
+        if (a->has_gap) kvctl_say(s->k, "the archive has a gap, and a new base begins: %s", a->trouble);
+        else session_warn(s, a->trouble);
+        bases_note(f);
+        if (a->chunk.state.sequence > 0 &&
+            ap_saver_tick(&f->saver, s, f->args, a->ap_keyspace, wall_ms, a->base_every_ms) != EXIT_OK)
+            return KV_CLOSED;
+        uint64_t took_ms = kvctl_now_ms() - began_ms;
+        if (!a->has_more && took_ms < ARCHIVER_ROUND_MS)
+            err = archive_pause(&s->link, (uint32_t)(ARCHIVER_ROUND_MS - took_ms));
+    }
+    return err;
+}
+
+/* A first start fails at once, for whoever typed it. Later, an absent store or cluster is waited for. */
+static int archive(struct follower *f)
+{
+    struct session *s = f->session;
+    for (bool has_run = false;;) {
+        randombytes_buf(f->archiver.new_id, sizeof f->archiver.new_id);
+        f->archiver.has_had_note = has_run;
+        enum kv_err err = archiver_open(&f->archiver);
+        has_run |= err == KV_OK;
+        if (err == KV_OK) err = rounds_run(f);
+        archiver_close(&f->archiver);
+        if (err == KV_CONFLICT)
+            kvctl_say(s->k, "another process is writing this archive; this one takes over if it stops");
+        if (err == KV_CONFLICT && (err = archiver_await_turn(&s->link)) == KV_OK) continue;
+        if (err == KV_CLOSED) return EXIT_INTERRUPTED;
+        if (!has_run || !archive_is_transient(err)) return session_fail(s, err);
+        session_warn(s, s->link.why);
+        (void)archive_pause(&s->link, RETRY_MS);
+    }
+}
+
+static int follow(struct session *s, const struct args *a)
+{
+    struct follower *f = calloc(1, sizeof *f);
+    if (f == NULL) return EXIT_INTERNAL;
+    f->session = s;
+    f->args = a;
+    f->archiver.link = &s->link;
+    int code = options_read(s->k, a, &f->archiver);
+    if (code == EXIT_OK) code = place_check(s);
+    if (code == EXIT_OK) code = session_connect(s);
+    if (code == EXIT_OK) code = archive(f);
+    ap_saver_free(f->saver);
+    free(f);
+    return code;
+}
+
+int archive_follow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)count;
+    return session_run(k, a, words[0], true, follow);
+}
+
+static int unfollow(struct kvctl *k, const struct args *a, const char *path)
+{
+    (void)a, (void)path;
+    struct session s;
+    session_init(&s, k, NULL);
+    int code = session_connect(&s);
+    enum kv_err err = code == EXIT_OK ? archiver_retire(&s.link) : KV_OK;
+    if (err != KV_OK) return session_fail(&s, err);
+    if (code == EXIT_OK && k->format != FORMAT_JSON) puts("the cluster is not archived any more");
+    return code;
+}
+
+int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)words, (void)count;
+    return backup_in_default(k, a, NULL, unfollow);
+}

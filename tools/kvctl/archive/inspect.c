@@ -1,0 +1,214 @@
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "tools/kvctl/archive/archive.h"
+#include "tools/kvctl/output.h"
+
+/* ---- list ---- */
+
+enum { SAME_FLUSH_MS = 1000 }; /* the partitions of one flush may be archived in two chunks */
+
+struct listing {
+    const struct archive_state *state;
+    struct kv_buf text;
+    struct kv_json json;
+    bool is_json;
+    struct archive_event last;
+};
+
+static void event_print(void *argument, const char *name)
+{
+    struct listing *l = argument;
+    struct archive_event e;
+    if (!archive_event_parse(name, &e) || l->state->base_count == 0 || e.time_ms < l->state->bases[0].from_ms) return;
+    if (!e.is_drop && !l->last.is_drop && strcmp(e.keyspace, l->last.keyspace) == 0 &&
+        e.time_ms < l->last.time_ms + SAME_FLUSH_MS)
+        return;
+    l->last = e;
+    const char *what = e.is_drop ? "drop" : "flush";
+    if (!l->is_json) {
+        kv_buf_printf(&l->text, "%-11s %s  is the last moment before a %s of %s\n", what, moment_text(e.time_ms).text,
+                      what, e.keyspace);
+        return;
+    }
+    kv_json_object(&l->json, NULL);
+    kv_json_bytes(&l->json, "event", kv_str(what));
+    kv_json_bytes(&l->json, "keyspace", kv_str(e.keyspace));
+    kv_json_bytes(&l->json, "before", kv_str(moment_text(e.time_ms).text));
+    kv_json_object_end(&l->json);
+}
+
+static void ranges_print(struct listing *l)
+{
+    uint64_t from_ms, to_ms, last_ms = 0;
+    for (uint32_t at = 0; moment_range_next(l->state, &at, &from_ms, &to_ms); last_ms = to_ms) {
+        if (l->is_json) {
+            kv_json_object(&l->json, NULL);
+            kv_json_bytes(&l->json, "from", kv_str(moment_text(from_ms).text));
+            kv_json_bytes(&l->json, "to", kv_str(moment_text(to_ms).text));
+            kv_json_object_end(&l->json);
+            continue;
+        }
+        if (last_ms != 0)
+            kv_buf_printf(&l->text, "gap         %s  to %s\n", moment_text(last_ms).text, moment_text(from_ms).text);
+        kv_buf_printf(&l->text, "restorable  %s  to %s\n", moment_text(from_ms).text, moment_text(to_ms).text);
+    }
+    if (last_ms == 0 && !l->is_json)
+        kv_buf_append_text(&l->text, "no moment is restorable yet: the first base is not complete\n");
+}
+
+static int list(struct session *s, const struct args *a)
+{
+    (void)a;
+    struct archive_chunk *newest = calloc(1, sizeof *newest);
+    if (newest == NULL) return EXIT_INTERNAL;
+    struct listing l = {.state = &newest->state, .is_json = s->k->format == FORMAT_JSON};
+    enum kv_err err = archive_chunk_read_newest(&s->link, newest);
+    if (l.is_json) l.json = output_record(&l.text);
+    if (l.is_json) kv_json_array(&l.json, "ranges");
+    if (err == KV_OK) ranges_print(&l);
+    if (l.is_json) kv_json_array_end(&l.json);
+    if (l.is_json) kv_json_array(&l.json, "events");
+    if (err == KV_OK) err = s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_print, &l);
+    if (l.is_json) kv_json_array_end(&l.json);
+    if (l.is_json) output_record_end(&l.json);
+    int code = err == KV_OK ? kvctl_print(s->k, &l.text) : session_fail(s, err);
+    kv_buf_free(&l.text);
+    kv_buf_free(&newest->bytes);
+    free(newest);
+    return code;
+}
+
+int archive_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)count;
+    return session_run(k, a, words[0], false, list);
+}
+
+/* ---- verify ---- */
+
+struct check {
+    struct session session;
+    struct archive_chunk chunk;
+    struct archive_state newest;
+    struct kv_map events; /* the times that an event names, plus one */
+    uint64_t bytes;
+    int code;
+};
+
+/* Damage is told and the check goes on. False: the store has failed. */
+static bool passes(struct check *c, enum kv_err err)
+{
+    bool is_damage = err == KV_CORRUPT || err == KV_NOT_FOUND;
+    if (err != KV_OK) c->code = session_fail(&c->session, is_damage ? KV_CORRUPT : err);
+    return err == KV_OK || is_damage;
+}
+
+static void event_check(void *argument, const char *name)
+{
+    struct check *c = argument;
+    struct archive_link *l = &c->session.link;
+    struct archive_event e;
+    struct kv_buf bytes = {0};
+    bool is_event = archive_event_parse(name, &e);
+    enum kv_err err = is_event ? l->store->get(l->context, name, &bytes) : KV_NOT_FOUND;
+    if (err == KV_OK && !kv_slice_eq(kv_buf_slice(&bytes), kv_str("\n")))
+        err = archive_fail(l, KV_CORRUPT, "%s is cut short or altered", name);
+    if (is_event && !kv_map_put(&c->events, e.time_ms + 1, c)) err = archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (err != KV_NOT_FOUND) (void)passes(c, err);
+    kv_buf_free(&bytes);
+}
+
+/* The chunk's first flush, and each of its drops, has an event. */
+static enum kv_err frames_check(struct check *c)
+{
+    struct kv_slice frames = c->chunk.frames;
+    uint64_t flush_ms = UINT64_MAX, missing_ms = 0,
+             oldest_ms = c->newest.base_count > 0 ? c->newest.bases[0].from_ms : 0;
+    for (struct archive_frame f; archive_frame_next(&frames, &f);)
+        for (struct archive_record r; archive_record_next(&f.records, &r);) {
+            if (r.flushes && r.time_ms < flush_ms) flush_ms = r.time_ms;
+            if (f.kind == ARCHIVE_FRAME_DROPPED && kv_map_get(&c->events, r.time_ms + 1) == NULL)
+                missing_ms = r.time_ms;
+        }
+    if (flush_ms != UINT64_MAX && kv_map_get(&c->events, flush_ms) == NULL) missing_ms = flush_ms - 1;
+    if (missing_ms <= oldest_ms) return KV_OK;
+    return archive_fail(&c->session.link, KV_CORRUPT, "the object in " ARCHIVE_EVENTS " for %s is missing",
+                        moment_text(missing_ms).text);
+}
+
+static void ap_check(void *context, const struct ap_backup *b)
+{
+    struct check *c = context;
+    struct kvctl *k = c->session.k;
+    struct backup_dir d = {0};
+    int code = backup_dir_open(&d, c->session.dest, b->prefix) ? backup_check(k, &d, NULL) : backup_fail(k, &d);
+    if (code != EXIT_OK) c->code = code;
+    backup_dir_close(&d);
+}
+
+/* A running archiver may have deleted it meanwhile. */
+static bool has_expired(struct check *c, uint64_t sequence)
+{
+    char why[ARCHIVE_WHY_BYTES];
+    memcpy(why, c->session.link.why, sizeof why);
+    bool is_read = archive_chunk_read_newest(&c->session.link, &c->chunk) == KV_OK;
+    memcpy(c->session.link.why, why, sizeof why);
+    return is_read && c->chunk.state.base_count > 0 && c->chunk.state.bases[0].first > sequence;
+}
+
+static void chunks_check(struct check *c, uint64_t newest)
+{
+    struct archive_link *l = &c->session.link;
+    struct progress bar;
+    uint64_t first = c->newest.base_count > 0 ? c->newest.bases[0].first : c->newest.oldest;
+    progress_start(&bar, c->session.k->progress, "verify", 0);
+    for (uint64_t n = first; n <= newest; n++) {
+        enum kv_err err = archive_chunk_read(l, n, &c->chunk);
+        if (err == KV_NOT_FOUND && has_expired(c, n)) continue;
+        if (err == KV_OK) err = frames_check(c);
+        c->bytes += c->chunk.bytes.size;
+        if (!passes(c, err)) break;
+        progress_show(&bar, (double)(n - first) / (double)(newest - first + 1), n - first);
+    }
+    progress_end(&bar);
+}
+
+static int report(const struct check *c)
+{
+    const struct archive_base *base = archive_base_newest(&c->newest);
+    struct kv_buf text = {0};
+    char size[24];
+    nodes_size_text(c->bytes, size);
+    if (c->session.k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&text);
+        kv_json_u64(&json, "bytes", c->bytes);
+        if (base != NULL) kv_json_bytes(&json, "newest", kv_str(moment_text(base->to_ms).text));
+        return nodes_record_print(c->session.k, &json);
+    }
+    printf("intact: %s; the newest restorable moment is %s\n", size,
+           base != NULL ? moment_text(base->to_ms).text : "none");
+    return EXIT_OK;
+}
+
+int archive_verify(struct kvctl *k, struct dest *dest)
+{
+    struct check *c = calloc(1, sizeof *c);
+    if (c == NULL) return EXIT_INTERNAL;
+    struct archive_link *l = &c->session.link;
+    uint64_t head = 0, newest = 0;
+    session_init(&c->session, k, dest);
+    enum kv_err err = archive_head_read(l, &head);
+    if (passes(c, err)) err = archive_newest_find(l, &newest);
+    if (err == KV_OK) err = archive_chunk_read(l, newest, &c->chunk);
+    c->newest = c->chunk.state;
+    if (err == KV_OK) err = l->store->list(l->context, ARCHIVE_EVENTS, NULL, event_check, c);
+    if (err == KV_OK) chunks_check(c, head > newest ? head : newest);
+    if (err == KV_OK) err = ap_backups_list(&c->session, ap_check, c);
+    if (c->code == EXIT_OK || c->code == EXIT_CONDITION) (void)passes(c, err);
+    int code = c->code == EXIT_OK ? report(c) : c->code;
+    kv_map_free(&c->events);
+    kv_buf_free(&c->chunk.bytes);
+    free(c);
+    return code;
+}
