@@ -59,6 +59,8 @@ struct quota {
     int64_t room_bytes;   /* what this node may still propose; may be negative */
     uint64_t surveyed_in; /* worker.turns */
 
+    /* Of the latest writes that were applied here: their arguments, and what they added. */
+    uint64_t argument_bytes, added_bytes;
     int64_t growth[2];    /* of the partitions led here, since the last tick and in the one before */
     uint64_t whole_ns;    /* when the sizes of all partitions were last known, or else the first survey */
     bool was_whole;       /* they have been */
@@ -225,6 +227,7 @@ static void measure(struct quota *q, struct share *s, struct group *g, uint64_t 
     store_meter(g->w->store, g->id, true);
     s->local = store_usage_take(g->w->store, g->id);
     q->held_keys += s->local.live.keys;
+    q->added_bytes += s->local.added;
     if (!leads) return;
     note_applied(s, g);
     if (!s->local.is_known) return;
@@ -238,6 +241,20 @@ static void measure(struct quota *q, struct share *s, struct group *g, uint64_t 
     if (can_evict && may_propose && s->victims != NULL) s->usage.worth = victims_worth(s->victims);
 }
 
+/* Commands such as SETBIT and COPY add far more than their arguments. */
+static int64_t expected_bytes(const struct quota *q, uint64_t argument_bytes)
+{
+    if (q->added_bytes <= q->argument_bytes || q->argument_bytes == 0) return (int64_t)argument_bytes;
+    return (int64_t)((double)argument_bytes * (double)q->added_bytes / (double)q->argument_bytes);
+}
+
+static uint64_t argument_bytes_of(const struct kv_slice *args, uint32_t count)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) bytes += args[i].size + ARGUMENT_BYTES;
+    return bytes;
+}
+
 static void set_room(struct worker *w, struct quota *q, uint64_t unapplied_bytes)
 {
     uint64_t max_bytes = q->status.max_bytes;
@@ -248,7 +265,7 @@ static void set_room(struct worker *w, struct quota *q, uint64_t unapplied_bytes
     int64_t room = (int64_t)(q->level_bytes - q->used_bytes) + (int64_t)(max_bytes / SLACK_SHARE);
     int64_t unreported = q->growth[0] + (q->growth[1] > 0 ? q->growth[1] : 0); /* other nodes may have grown alike */
     if (unreported > 0 && nodes > 1) room -= unreported * (nodes - 1);
-    q->room_bytes = room / (nodes > 0 ? nodes : 1) - (int64_t)unapplied_bytes;
+    q->room_bytes = room / (nodes > 0 ? nodes : 1) - expected_bytes(q, unapplied_bytes);
 }
 
 static void survey(struct worker *w, struct quota *q, uint64_t now_ns)
@@ -281,6 +298,10 @@ static void survey(struct worker *w, struct quota *q, uint64_t now_ns)
         q->can_evict |= s->usage.can_evict;
     }
     q->can_evict = q->status.policy == KV_EVICTION_TTL ? q->can_evict || !is_whole : counts_uses(q);
+    while (q->added_bytes > q->status.max_bytes / SLACK_SHARE && q->argument_bytes > 2 * ARGUMENT_BYTES) {
+        q->added_bytes /= 2;
+        q->argument_bytes /= 2;
+    }
     q->growth[0] += growth;
     if (is_whole || q->whole_ns == 0) q->whole_ns = now_ns;
     int64_t carried = (int64_t)before_bytes + growth; /* (3) */
@@ -443,7 +464,7 @@ enum kv_err quota_admit(struct group *g, const struct request *r)
     struct quota *q = quota_of(g->w, g->descriptor.keyspace);
     if (q == NULL) return KV_OK;
     enum write_source source = command_source(b->op);
-    bool adds = source != WRITE_OF_UPKEEP && command_adds_data(b->op, b->args, b->arg_count);
+    bool adds = source != WRITE_OF_UPKEEP && command_needs_budget(b->op, b->args, b->arg_count);
     if (adds) {
         look_again(g->w, q);
         if (is_spent(q) && source == WRITE_OF_CLIENT) return KV_OVER_BUDGET;
@@ -451,10 +472,10 @@ enum kv_err quota_admit(struct group *g, const struct request *r)
         if (!is_spent(q) && q->room_bytes <= 0 && has_time) return KV_THROTTLED;
     }
     struct share *s = adds || source == WRITE_OF_TXN ? kv_map_get(&q->shares, g->id) : NULL;
-    for (uint32_t i = 0; s != NULL && i < b->arg_count; i++) {
-        s->admitted_bytes += b->args[i].size + ARGUMENT_BYTES;
-        q->room_bytes -= (int64_t)(b->args[i].size + ARGUMENT_BYTES);
-    }
+    if (s == NULL) return KV_OK;
+    uint64_t bytes = argument_bytes_of(b->args, b->arg_count);
+    s->admitted_bytes += bytes;
+    q->room_bytes -= expected_bytes(q, bytes);
     return KV_OK;
 }
 
@@ -471,6 +492,8 @@ void quota_observe(const struct applying *a)
     struct worker *w = a->g->w;
     struct quota *q = quota_of(w, a->g->descriptor.keyspace);
     if (q == NULL) return;
+    if (kv_op_has(a->command->op, KV_CMD_ADDS) && a->x->op_count > 0)
+        q->argument_bytes += argument_bytes_of(a->command->args, a->command->arg_count);
     for (const struct store_op *op = a->x->ops; op < a->x->ops + a->x->op_count; op++) {
         if (op->row.class != STORE_DATA) continue;
         if (op->kind == STORE_PUT && !a->is_upkeep) quota_note_use(w, op->row.key);
@@ -509,6 +532,7 @@ bool quota_status(const struct worker *w, uint32_t keyspace, struct quota_status
     out->name = k->name;
     out->max_bytes = k->max_bytes;
     out->policy = k->eviction;
+    out->is_spent = q != NULL && is_spent(q);
     out->used_bytes = q != NULL ? q->used_bytes : 0;
     return true;
 }

@@ -19,6 +19,7 @@ struct quota_status {
     struct kv_slice name;
     enum kv_eviction policy;
     uint64_t max_bytes, used_bytes; /* of the whole keyspace */
+    bool is_spent;                  /* it refuses growth */
     /* Since this node started. */
     uint64_t hits, misses; /* of its clients */
     uint64_t evicted_keys; /* by its leaders */

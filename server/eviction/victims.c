@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "client/wire/resp.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/evict.h"
@@ -117,7 +118,8 @@ static double worth_of(const struct victims *v, const struct group *g, struct kv
     value_peek(row, &value);
     bool is_placeholder = (value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
     if (is_placeholder && (value.type != VALUE_STRING || v->policy == KV_EVICTION_TTL)) return 0;
-    if (v->policy == KV_EVICTION_TTL && !has_own_deadline(v, key, &value)) return 0;
+    if (v->policy == KV_EVICTION_TTL && !has_own_deadline(v, key, &value) && !MUTANT(eviction_ignores_deadline))
+        return 0;
     if (v->policy == KV_EVICTION_TTL) {
         uint64_t now_ms = worker_event_wall_ms(v->w);
         return 1 + (value.expire_ms > now_ms ? (double)(value.expire_ms - now_ms) : 0);

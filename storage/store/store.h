@@ -225,11 +225,12 @@ bool store_tally_is_known(const struct store *s, uint32_t group); /* not just af
  * on reads all of those once, as does a change of its range. A restart turns it off. */
 void store_meter(struct store *s, uint32_t group, bool is_on);
 struct store_usage {
-    bool is_known;           /* else only `growth` is of use */
+    bool is_known;           /* else only the last two are of use */
     bool is_overstated;      /* by a large deletion, until `scans` rises */
     uint32_t scans;          /* of its elements */
     struct store_tally live; /* its bytes include the elements */
     int64_t growth;          /* in bytes, since the last call */
+    uint64_t added;          /* likewise, but only by rows that are new or have grown */
 };
 struct store_usage store_usage_take(struct store *s, uint32_t group);
 

@@ -37,6 +37,7 @@ void store_refuse(struct store *s, struct disk_request *io,
 struct meter { /* of a group (store_size.c) */
     bool is_known;
     int64_t element_bytes, growth;
+    uint64_t added;
     uint64_t uncounted;  /* deleted ranges that element_bytes still includes */
     uint64_t generation; /* changes when a scan under way becomes worthless */
     uint32_t scans;
@@ -305,6 +306,7 @@ void tally_checkpointed(struct store *s, struct group *g, const struct tally_cut
 
 /* store_size.c */
 void meter_applying(struct store *s, struct group *g, const struct store_op *op, bool is_first); /* of its entry */
+void meter_note(struct group *g, int64_t bytes);     /* a change has added so many */
 void meter_forget(struct store *s, struct group *g); /* its range changed, or its rows did by other means */
 void meter_step(struct store *s);
 

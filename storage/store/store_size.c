@@ -10,10 +10,16 @@
  * group has been scanned again. One group is scanned at a time, in one instant. */
 enum { ENTRY_ROWS_MAX = 8192, ENTRY_BYTES_MAX = 16 << 20 };
 
+void meter_note(struct group *g, int64_t bytes)
+{
+    g->meter.growth += bytes;
+    if (bytes > 0) g->meter.added += (uint64_t)bytes;
+}
+
 static void add(struct group *g, int64_t bytes)
 {
     g->meter.element_bytes += bytes;
-    g->meter.growth += bytes;
+    meter_note(g, bytes);
 }
 
 void meter_forget(struct store *s, struct group *g)
@@ -39,9 +45,11 @@ struct store_usage store_usage_take(struct store *s, uint32_t group)
                             .is_overstated = g->meter.uncounted > 0,
                             .scans = g->meter.scans,
                             .live = store_tally(s, group),
-                            .growth = g->meter.growth};
+                            .growth = g->meter.growth,
+                            .added = g->meter.added};
     if (g->meter.element_bytes > 0) u.live.bytes += (uint64_t)g->meter.element_bytes;
     g->meter.growth = 0;
+    g->meter.added = 0;
     return u;
 }
 
@@ -88,8 +96,9 @@ void meter_applying(struct store *s, struct group *g, const struct store_op *op,
         return;
     }
     struct store_row old = op->row;
-    if (store_get_passing(s, &old) == KV_OK) add(g, -(int64_t)(old.key.size + old.value.size));
-    if (op->kind == STORE_PUT) add(g, (int64_t)(op->row.key.size + op->row.value.size));
+    size_t before = store_get_passing(s, &old) == KV_OK ? old.key.size + old.value.size : 0;
+    size_t after = op->kind == STORE_PUT ? op->row.key.size + op->row.value.size : 0;
+    add(g, (int64_t)after - (int64_t)before);
 }
 
 /* ---- scanning ---- */

@@ -37,7 +37,7 @@ static void range_deleted(struct store *s, struct group *g, struct kv_range rang
     forget(s, g);
     if (!ends_later || kv_slice_cmp(range.from, own.from) > 0) return;
     s->budget.deleted_bytes += store_tally(s, g->group).bytes;
-    g->meter.growth -= g->is_metered ? (int64_t)store_tally(s, g->group).bytes : 0;
+    if (g->is_metered) meter_note(g, -(int64_t)store_tally(s, g->group).bytes);
     g->tally.sum = (struct store_tally){0};
     g->tally.is_known = g->tally.is_exact = true;
 }
@@ -79,7 +79,7 @@ void tally_applying(struct store *s, struct group *g, const struct store_op *op)
     else s->budget.deleted_bytes += before.tally.bytes * (uint64_t)weight;
     tally_add(&g->tally.sum, &before.tally, -weight);
     tally_add(&g->tally.sum, &after.tally, weight);
-    if (g->is_metered) g->meter.growth += (int64_t)after.tally.bytes - (int64_t)before.tally.bytes;
+    if (g->is_metered) meter_note(g, (int64_t)after.tally.bytes - (int64_t)before.tally.bytes);
 }
 
 static uint64_t at_least_zero(uint64_t estimated)

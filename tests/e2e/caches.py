@@ -15,7 +15,7 @@ KIB = 1024
 def kvctl(*words, code=0):
     done = subprocess.run([f"{B}/kvctl", "--cluster", f"{T}/c/cluster.json", "--timeout", "30s", *words],
                           capture_output=True, text=True)
-    assert done.returncode == code, (words, done)
+    assert code in (None, done.returncode), (words, done)
     return done.stdout + (done.stderr if code else "")
 
 
@@ -64,6 +64,8 @@ def refusals():
     assert r("EVAL", "return redis.call('incr', KEYS[1])", 1, "n").startswith(b"-" + OOM)
     assert r("MSET", "a", 1, "b", 2, "c", 3) == b"-" + OOM
     assert "used up its budget" in kvctl("put", "n", "1", "--keyspace", "full", code=4)
+    assert [r("WATCH", "n"), r("MULTI"), r("GETEX", "k0", "EX", 900), len(r("EXEC"))] == [b"OK", b"OK", b"QUEUED", 1]
+    assert "kvctl keyspace alter full --max-bytes" in kvctl("doctor", code=None)
     assert other("SET", "n", 1) == b"OK" and r("FLUSHDB") == b"OK"
     until(lambda: r("SET", "n", 1) == b"OK")
 

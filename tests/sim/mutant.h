@@ -10,6 +10,7 @@
  * used in the code and not listed here does not compile.
  * X(name, what its author forgot) */
 #define MUTANTS(X)                                                                                                     \
+    X(eviction_ignores_deadline, "the policy ttl also evicts keys without a deadline")                                 \
     X(job_takes_late_reply, "a job takes a reply of an earlier term for that of its current step")                     \
     X(flush_overtaken, "writes that are pipelined behind a flush do not wait for it")                                  \
     X(select_unknown_is_absent, "a node that has not heard from its cluster calls a database out of range")            \

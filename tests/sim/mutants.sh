@@ -18,6 +18,7 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     batch_*) echo --workloads batches ;;
     bulk_* | filter_misses_*) echo --workloads commands ;;
     gap_hides_put | shadow_spans_row | rank_cut_misses_own) echo --workloads agreement ;;
+    eviction_*) echo --workloads budgets ;;
     poll_overtaken) echo --workloads blocking ;;
     txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked | txn_reply_before_commit)
         echo --workloads bank,append

@@ -56,6 +56,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses work at a limit. Run kvctl doctor."
+      - alert: KvdBudgetSpent
+        expr: kvd_findings{check="budget_spent"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A keyspace has used up its budget, and refuses growth. Run kvctl doctor."
       - alert: KvdNodeStopping
         expr: kvd_findings{check="node_stopping"} > 0
         for: 5m

@@ -9,6 +9,7 @@
 #include "server/archive/archive.h"
 #include "server/cluster/keyspaces.h"
 #include "server/control/jobs.h"
+#include "server/eviction/quota.h"
 #include "server/net/peer_impl.h"
 
 /* The checks of a node's resources, of background work and of upkeep. A text goes to anybody who may monitor the
@@ -417,6 +418,19 @@ static void check_distance(const struct examination *e)
                    (unsigned long long)((trip_ms * TRIPS_ADVISED + ROUNDED_MS / 2) / ROUNDED_MS * ROUNDED_MS));
 }
 
+static void check_budgets(const struct examination *e)
+{
+    struct quota_status q;
+    for (uint32_t cursor = 0; quota_status_next(e->w, &cursor, &q);) {
+        if (!q.is_spent) continue;
+        struct finding f = finding_of(FINDING_BUDGET_SPENT, "keyspace", q.keyspace);
+        finding_append(f.text, "keyspace %.*s has used up its budget, and refuses growth", (int)q.name.size,
+                       (const char *)q.name.data);
+        finding_report(e, &f, "Delete keys, or raise the budget", "kvctl keyspace alter %.*s --max-bytes %" PRIu64,
+                       (int)q.name.size, (const char *)q.name.data, 2 * q.used_bytes);
+    }
+}
+
 void findings_each(const struct examination *e)
 {
     uint32_t job_count;
@@ -427,6 +441,7 @@ void findings_each(const struct examination *e)
     check_service(e);
     check_set_aside(e);
     check_disk_space(e);
+    check_budgets(e);
     check_disk_stall(e);
     check_clocks(e);
     check_certificate(e);

@@ -263,7 +263,7 @@ bool txn_execution_declare_writes(struct txn_execution *r, bool allows_oom, stru
 static bool fits_budget(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
 {
     if (!r->plan->is_over_budget || r->script == NULL || r->script_may_grow || !kv_op_writes(c->op)) return true;
-    return txn_execution_declare_writes(r, !command_adds_data(c->op, c->args, c->arg_count), reply);
+    return txn_execution_declare_writes(r, !command_needs_budget(c->op, c->args, c->arg_count), reply);
 }
 
 bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c, struct kv_buf *reply)
@@ -349,10 +349,17 @@ static void run_commands(struct txn_execution *r)
     }
 }
 
+static bool needs_budget(const struct kv_txn_body *t)
+{
+    for (const struct kv_txn_command *c = t->commands; c < t->commands + t->command_count; c++)
+        if (command_needs_budget(c->op, c->args, c->arg_count)) return true;
+    return false;
+}
+
 /* False: a condition failed, or the budget refuses it. */
 static bool run_body(struct txn_execution *r)
 {
-    if (r->plan->is_over_budget && r->plan->adds_data) {
+    if (r->plan->is_over_budget && needs_budget(&r->plan->body)) {
         resp_put_error(roll_back(r, KV_OVER_BUDGET), "OOM " OVER_BUDGET_TEXT);
         return false;
     }

@@ -1,6 +1,7 @@
 #include "server/commands/evict.h"
 #include "server/eviction/quota.h"
 #include "server/group/group_impl.h"
+#include "server/net/peer_impl.h"
 #include "storage/store/store_iterator.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -127,6 +128,9 @@ START_TEST(without_a_policy_growth_is_refused_and_nothing_is_lost)
         ck_assert_int_eq(last.err, KV_OVER_BUDGET);
     }
     ck_assert_str_eq(ask_txn(2, "LPOP queue;EXISTS a000000"), "*2\r\n$1\r\n1\r\n:1\r\n");
+    ck_assert_str_eq(ask(1, "TXMARK missing"), ":0\r\n"); /* WATCH */
+    ck_assert_str_eq(ask(1, "GETEX missing EX 9"), "_\r\n");
+    ck_assert_str_eq(ask_txn(3, "RENAME queue b;PERSIST b;RENAMENX b queue"), "*3\r\n+OK\r\n:0\r\n:1\r\n");
     ck_assert_str_eq(ask(1, "LPOP queue"), "$1\r\n2\r\n");
 
     ck_assert_str_eq(ask(1, "EVAL return(redis.pcall('set','b',1).err) 0"), "$55\r\nOOM " OVER_BUDGET_TEXT "\r\n");
@@ -191,6 +195,26 @@ START_TEST(elements_count_and_go_with_their_keys)
     ck_assert_uint_eq(write_keys((struct writes){.initials = "ahp", .count = 3 * FITTING, .are_elements = true}), 0);
     ck_assert_uint_le(peak_bytes, BUDGET + BUDGET / 10);
     ck_assert_uint_ge(stored_bytes(1), BUDGET * 2 / 3); /* a list is a tenth of it */
+    end();
+}
+END_TEST
+
+START_TEST(short_commands_that_add_much_are_paced_too)
+{
+    static struct answer answers[WINDOW];
+    begin("lru");
+    ask(1, "SETRANGE a 2000 x");
+    run_ms(20);
+    for (uint32_t first = 0; first < 4 * WINDOW; first += WINDOW) {
+        for (uint32_t i = 0; i < WINDOW; i++)
+            send_args(1, KV_OP_SETRANGE,
+                      (struct kv_slice[]){kv_str(key_of("a", first + i)), kv_str("2000"), kv_str("x")}, 3, &answers[i]);
+        for (struct answer *a = answers; a < answers + WINDOW; a++) {
+            ck_assert_str_eq(wait_for(a), ":2001\r\n");
+            ck_assert_uint_le(stored_bytes(1), BUDGET + BUDGET / 10);
+            kv_buf_free(&a->text);
+        }
+    }
     end();
 }
 END_TEST
@@ -283,6 +307,27 @@ START_TEST(an_eviction_spares_a_key_that_has_changed)
 }
 END_TEST
 
+/* Such a node may not have heard that eviction was turned off. */
+START_TEST(a_node_with_an_outdated_list_evicts_nothing)
+{
+    begin("none");
+    write_keys((struct writes){.initials = "a", .count = FITTING * 3 / 4});
+    struct worker *w = cluster_worker(cluster, leader_of("a"));
+    set_budget(1, BUDGET, "lru");
+    uint64_t before = stored_bytes(w->node_id);
+    struct kv_keyspace *listed = (struct kv_keyspace *)keyspaces_find(w, defaults.keyspace);
+    listed->max_bytes = BUDGET / 2;
+    for (uint32_t step = 0; step < 50000; step++) { /* half a second, in which each real beat is overwritten */
+        peer_find(w->peers, w->node_id % 3 + 1)->beat.directory = UINT64_MAX;
+        peer_find(w->peers, (w->node_id + 1) % 3 + 1)->beat.directory = UINT64_MAX;
+        sim_run_until(sim, sim_now_ns(sim) + KV_MS(1) / 100);
+    }
+    ck_assert_uint_eq(stored_bytes(w->node_id), before);
+    RUN_UNTIL(stored_bytes(w->node_id) <= BUDGET / 2)
+    finish();
+}
+END_TEST
+
 START_TEST(mistakes_are_refused)
 {
     start_partitioned();
@@ -310,10 +355,12 @@ int main(void)
     tcase_add_loop_test(tc, keys_in_use_stay_wherever_they_are, 0, 2);
     tcase_add_test(tc, the_policy_ttl_takes_only_keys_with_deadlines_and_the_nearest_first);
     tcase_add_test(tc, elements_count_and_go_with_their_keys);
+    tcase_add_test(tc, short_commands_that_add_much_are_paced_too);
     tcase_add_test(tc, a_very_large_victim_is_the_only_one);
     tcase_add_test(tc, it_holds_through_a_split_a_merge_and_a_failover);
     tcase_add_test(tc, a_lowered_budget_is_reached_under_traffic);
     tcase_add_test(tc, an_eviction_spares_a_key_that_has_changed);
+    tcase_add_test(tc, a_node_with_an_outdated_list_evicts_nothing);
     tcase_add_test(tc, mistakes_are_refused);
     suite_add_tcase(s, tc);
     return unit_finish(s);
