@@ -29,7 +29,7 @@ static inline bool kv_keyspace_has_settings_of(const struct kv_keyspace *a, cons
 {
     return a->database == b->database && a->former_database == b->former_database &&
            a->is_protected == b->is_protected && a->allows_flushall == b->allows_flushall &&
-           a->max_bytes == b->max_bytes && a->eviction == b->eviction;
+           kv_keyspace_budget(a) == kv_keyspace_budget(b) && a->eviction == b->eviction;
 }
 
 uint32_t kv_database_of(const struct kv_keyspace *k, const struct kv_keyspace *list, uint32_t count);

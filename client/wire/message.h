@@ -193,10 +193,12 @@ struct kv_keyspace {
     uint32_t former_database;             /* a number that it has given up and is not yet free (database.h); 0: none */
     struct kv_slice *splits;              /* kind RANGE: user keys; partitions - 1 of them */
     uint32_t split_count;
+    uint32_t budget_low;           /* kv_keyspace_budget() */
     struct kv_label_group *groups; /* kind LIST */
     uint32_t group_count;
     bool is_protected;             /* against flushes and drops */
     bool allows_flushall;          /* of `default`: FLUSHALL empties it and db1 to db15 together */
+    uint8_t eviction;              /* enum kv_eviction; NONE without a budget */
     struct kv_slice default_group; /* empty: labels that nobody listed are refused */
     uint8_t delimiter;
     bool is_target_implied; /* nobody chose `target`, so a cluster that is too small for it has no fault */
@@ -208,6 +210,7 @@ struct kv_keyspace {
     uint32_t nodes[KV_REPLICAS_MAX], node_count; /* those there were at creation */
     struct kv_slice zones[KV_ZONES_MAX];         /* where its replicas may be; none: anywhere */
     uint32_t zone_count;
+    uint32_t budget_high;
     uint64_t stores[KV_REPLICAS_MAX]; /* has_stores: birthmarks of their directories; they were chosen among all nodes */
     bool has_stores;
     uint8_t former_replicas; /* in a logged KSALTER: the number that cancelling it declares; 0: as in the old row */
@@ -224,10 +227,19 @@ struct kv_keyspace {
     uint8_t first_replicas;            /* that its partitions began with; 0: not recorded */
     uint8_t layout;                    /* enum kv_layout */
     bool alters_layout;                /* in KSALTER: layout is taken, and nothing else */
-    uint64_t max_bytes;                /* the budget of a CP keyspace; 0: none */
-    enum kv_eviction eviction;         /* NONE without a budget */
     struct kv_key_rule rule; /* made of the above by the decoder and by kv_keyspace_rule() */
 };
+/* The most bytes that a CP keyspace should hold; 0: no limit. The halves lie where the struct had padding, since its
+ * size is part of libkv's ABI. */
+static inline uint64_t kv_keyspace_budget(const struct kv_keyspace *k)
+{
+    return (uint64_t)k->budget_high << 32 | k->budget_low;
+}
+static inline void kv_keyspace_set_budget(struct kv_keyspace *k, uint64_t max_bytes)
+{
+    k->budget_high = (uint32_t)(max_bytes >> 32);
+    k->budget_low = (uint32_t)max_bytes;
+}
 static inline bool kv_keyspace_may_adapt(const struct kv_keyspace *k)
 {
     return k->kind == KV_KEY_HASH && k->mode == KV_MODE_CP;

@@ -11,6 +11,7 @@
 
 enum { KIND_NEW_AP = 16 }; /* see Keyspace.kind */
 
+static_assert(sizeof(void *) != 8 || sizeof(struct kv_keyspace) == 656, "libkv's ABI");
 static_assert(sizeof((struct kv_keyspace *)0)->nodes == KV_REPLICAS_MAX * sizeof(uint32_t), "(3)");
 static_assert(sizeof((struct kv_keyspace *)0)->stores == KV_REPLICAS_MAX * sizeof(uint64_t), "(3)");
 static_assert(sizeof((struct kv_keyspace *)0)->zones == KV_ZONES_MAX * sizeof(struct kv_slice), "(3)");
@@ -68,8 +69,8 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->former_database = k->former_database;
     m->has_is_protected = m->is_protected = k->is_protected;
     m->has_allows_flushall = m->allows_flushall = k->allows_flushall;
-    m->has_max_bytes = k->max_bytes != 0;
-    m->max_bytes = k->max_bytes;
+    m->has_max_bytes = kv_keyspace_budget(k) != 0;
+    m->max_bytes = kv_keyspace_budget(k);
     m->has_eviction = k->eviction != KV_EVICTION_NONE;
     m->eviction = k->eviction;
     m->has_based_on = k->based_on != 0;
@@ -209,8 +210,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .former_database = m->former_database,
                                 .is_protected = m->is_protected,
                                 .allows_flushall = m->allows_flushall,
-                                .max_bytes = m->max_bytes,
-                                .eviction = (enum kv_eviction)m->eviction,
+                                .eviction = (uint8_t)m->eviction,
                                 .based_on = m->based_on,
                                 .former_replicas = (uint8_t)m->former_replicas,
                                 .partitions = m->partitions,
@@ -224,6 +224,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .value_bytes_max = m->value_bytes_max,
                                 .idempotency_retention_ms = m->idempotency_retention_ms,
                                 .dedup_retention_ms = m->dedup_retention_ms};
+    kv_keyspace_set_budget(out, m->max_bytes);
     if (m->target_replicas != 0 && m->target_replicas <= KV_REPLICAS_MAX)
         out->target = (struct kv_replication){(uint8_t)m->target_replicas, (uint8_t)m->target_read_quorum,
                                               (uint8_t)m->target_write_quorum};

@@ -154,7 +154,7 @@ bool databases_refuse_create(struct request *r)
     struct kv_arena arena = {0};
     struct kv_keyspace k;
     bool has_settings = kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK &&
-                        (k.database != 0 || k.is_protected || k.max_bytes != 0);
+                        (k.database != 0 || k.is_protected || kv_keyspace_budget(&k) != 0);
     kv_arena_free(&arena);
     return has_settings && request_needs_feature(r, ENTRY_KEYSPACE_SETTINGS);
 }

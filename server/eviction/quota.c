@@ -148,12 +148,12 @@ static void adopt(struct worker *w, const struct kv_keyspace *k)
             return;
         }
     }
-    if (q->status.max_bytes == k->max_bytes && q->status.policy == k->eviction) return;
-    JOURNAL(w->journal, main, INFO, "budget", "keyspace=%u max_bytes=%" PRIu64 " eviction=%d", k->id, k->max_bytes,
-            (int)k->eviction);
+    if (q->status.max_bytes == kv_keyspace_budget(k) && q->status.policy == k->eviction) return;
+    JOURNAL(w->journal, main, INFO, "budget", "keyspace=%u max_bytes=%" PRIu64 " eviction=%d", k->id,
+            kv_keyspace_budget(k), (int)k->eviction);
     for (uint32_t cursor = 0; share_next(q, &cursor, &s);) end_victims(s);
     q->status.keyspace = k->id;
-    q->status.max_bytes = k->max_bytes;
+    q->status.max_bytes = kv_keyspace_budget(k);
     q->status.policy = q->recency.policy = k->eviction;
     q->level_bytes = UINT64_MAX;
     if (!counts_uses(q)) recency_free(&q->recency);
@@ -173,10 +173,10 @@ static void follow_catalog(struct worker *w)
     void *q;
     const struct kv_keyspace *all = keyspaces_all(w, &count, &id);
     for (const struct kv_keyspace *k = all; k < all + count; k++)
-        if (k->max_bytes != 0) adopt(w, k);
+        if (kv_keyspace_budget(k) != 0) adopt(w, k);
     for (uint32_t cursor = 0; kv_map_next(&w->quotas->by_keyspace, &cursor, &id, &q);) {
         const struct kv_keyspace *k = keyspaces_find(w, (uint32_t)id);
-        if (k != NULL && k->max_bytes != 0) continue;
+        if (k != NULL && kv_keyspace_budget(k) != 0) continue;
         end(w, q);
         cursor = 0;
     }
@@ -298,7 +298,8 @@ static void survey(struct worker *w, struct quota *q, uint64_t now_ns)
         q->can_evict |= s->usage.can_evict;
     }
     q->can_evict = q->status.policy == KV_EVICTION_TTL ? q->can_evict || !is_whole : counts_uses(q);
-    while (q->added_bytes > q->status.max_bytes / SLACK_SHARE && q->argument_bytes > 2 * ARGUMENT_BYTES) {
+    while (q->added_bytes + q->argument_bytes > q->status.max_bytes / SLACK_SHARE &&
+           q->argument_bytes / 2 > ARGUMENT_BYTES) {
         q->added_bytes /= 2;
         q->argument_bytes /= 2;
     }
@@ -527,10 +528,10 @@ bool quota_status(const struct worker *w, uint32_t keyspace, struct quota_status
 {
     const struct kv_keyspace *k = keyspaces_find(w, keyspace);
     const struct quota *q = quota_of(w, keyspace);
-    if (k == NULL || k->max_bytes == 0) return false;
+    if (k == NULL || kv_keyspace_budget(k) == 0) return false;
     *out = q != NULL ? q->status : (struct quota_status){.keyspace = keyspace};
     out->name = k->name;
-    out->max_bytes = k->max_bytes;
+    out->max_bytes = kv_keyspace_budget(k);
     out->policy = k->eviction;
     out->is_spent = q != NULL && is_spent(q);
     out->used_bytes = q != NULL ? q->used_bytes : 0;
@@ -543,7 +544,7 @@ bool quota_status_next(const struct worker *w, uint32_t *cursor, struct quota_st
     uint64_t version;
     const struct kv_keyspace *all = keyspaces_all(w, &count, &version);
     while (*cursor < count)
-        if (all[(*cursor)++].max_bytes != 0) return quota_status(w, all[*cursor - 1].id, out);
+        if (kv_keyspace_budget(&all[(*cursor)++]) != 0) return quota_status(w, all[*cursor - 1].id, out);
     return false;
 }
 

@@ -47,6 +47,7 @@ def mistakes():
                          ("--max-bytes 1MB --mode ap", "only a CP keyspace")):
         assert why in kvctl("keyspace", "create", "wrong", *options.split(), code=2)
     assert "two commands" in kvctl("keyspace", "alter", "default", "--max-bytes", "1GB", "--protect", code=2)
+    assert "budget: 5.0 GiB" in kvctl("keyspace", "alter", "default", "--max-bytes", "5GiB")
     assert b"--max-bytes" in Redis()("CONFIG", "SET", "maxmemory", "1000000")
     assert Redis()("KVEVICT", "k", "v").startswith(b"-ERR unknown command")
 
@@ -55,7 +56,7 @@ def refusals():
     kvctl("keyspace", "create", "full", "--max-bytes", "64KiB", "--database", "3", "--partition", "hash:2")
     r, other = connect(3, 2), Redis(2)
     assert r("CONFIG", "GET", "maxmemory*") == [b"maxmemory", b"65536", b"maxmemory-policy", b"noeviction"]
-    assert other("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"0"]
+    assert other("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"%d" % (5 << 30)]
     replies = fill(r, 0, 200)
     assert set(replies) == {b"OK", b"-" + OOM} and r("DBSIZE") == replies.count(b"OK") <= 70, replies
     until(lambda: all(connect(3, node).info("used_memory") > 64 * KIB for node in (1, 2, 3)))

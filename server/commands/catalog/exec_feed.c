@@ -37,7 +37,7 @@ bool exec_feed_keep(struct exec *x, struct kv_slice current, struct kv_slice row
         next.former_database = now.former_database;
         next.is_protected = now.is_protected;
         next.allows_flushall = now.allows_flushall;
-        next.max_bytes = now.max_bytes;
+        kv_keyspace_set_budget(&next, kv_keyspace_budget(&now));
         next.eviction = now.eviction;
         kv_keyspace_encode(&next, out);
     }

@@ -79,16 +79,15 @@ static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_
 
 static bool check_budget(struct exec *x, const struct kv_keyspace *k)
 {
-    const uint64_t bytes_max = UINT64_C(1) << 60;
-    if (k->max_bytes != 0 && k->mode != KV_MODE_CP)
-        return exec_deny(x, KV_BAD_ARGUMENT, "only a CP keyspace has a budget");
-    if (k->max_bytes == 0 && k->eviction != KV_EVICTION_NONE)
+    const uint64_t budget = kv_keyspace_budget(k), budget_max = UINT64_C(1) << 60;
+    if (budget != 0 && k->mode != KV_MODE_CP) return exec_deny(x, KV_BAD_ARGUMENT, "only a CP keyspace has a budget");
+    if (budget == 0 && k->eviction != KV_EVICTION_NONE)
         return exec_deny(x, KV_BAD_ARGUMENT, "--eviction %s needs a budget; next: add --max-bytes SIZE",
                          kv_eviction_text(k->eviction));
-    if (k->max_bytes != 0 && (k->max_bytes < KV_BUDGET_BYTES_MIN || k->max_bytes > bytes_max))
+    if (budget != 0 && (budget < KV_BUDGET_BYTES_MIN || budget > budget_max))
         return exec_deny(x, KV_BAD_ARGUMENT,
                          "a budget is from 4KiB to 1EiB, not %llu bytes; next: a size such as 512MiB",
-                         (unsigned long long)k->max_bytes);
+                         (unsigned long long)budget);
     return true;
 }
 
@@ -99,7 +98,7 @@ bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_are
     if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS)) {
         k->database = 0;
         k->is_protected = false;
-        k->max_bytes = 0;
+        kv_keyspace_set_budget(k, 0);
         k->eviction = KV_EVICTION_NONE;
         return true;
     }
@@ -166,11 +165,14 @@ static bool set_budget(struct exec *x, struct kv_keyspace *k, struct kv_slice te
     if (comma == NULL) return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not BYTES,POLICY", SHOWN(text));
     struct kv_slice bytes = kv_slice(text.data, (size_t)(comma - text.data));
     struct kv_slice policy = kv_slice(comma + 1, text.size - bytes.size - 1);
-    if (bytes.size > 0 && !kv_parse_u64(bytes, &k->max_bytes))
+    uint64_t budget = kv_keyspace_budget(k);
+    if (bytes.size > 0 && !kv_parse_u64(bytes, &budget))
         return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no number of bytes", SHOWN(bytes));
-    if (k->max_bytes == 0) k->eviction = KV_EVICTION_NONE;
-    if (policy.size > 0 && !kv_eviction_parse(policy, &k->eviction))
+    enum kv_eviction eviction = budget == 0 ? KV_EVICTION_NONE : k->eviction;
+    if (policy.size > 0 && !kv_eviction_parse(policy, &eviction))
         return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not none, lru, lfu or ttl", SHOWN(policy));
+    kv_keyspace_set_budget(k, budget);
+    k->eviction = (uint8_t)eviction;
     return check_budget(x, k);
 }
 

@@ -48,7 +48,7 @@ static const struct kv_keyspace *selected_settings(struct gate *g)
 
 static void put_maxmemory(struct gate *g, char out[256])
 {
-    snprintf(out, 256, "%" PRIu64, selected_settings(g)->max_bytes);
+    snprintf(out, 256, "%" PRIu64, kv_keyspace_budget(selected_settings(g)));
 }
 
 static void put_maxmemory_policy(struct gate *g, char out[256])

@@ -158,7 +158,7 @@ static void alter(struct budgets *b)
     enum kv_eviction policy;
     do policy = (enum kv_eviction)workload_below(b->x, KV_EVICTION_TTL + 1);
     while ((b->policies & 1U << policy) == 0);
-    uint32_t max_bytes = workload_below(b->x, 8) == 0 ? 0 : KV_BUDGET_BYTES_MIN << workload_below(b->x, 4);
+    uint32_t max_bytes = workload_below(b->x, 8) == 0 ? 0 : (uint32_t)KV_BUDGET_BYTES_MIN << workload_below(b->x, 4);
     (void)snprintf(text, sizeof text, "%u,%s", max_bytes, max_bytes == 0 ? "" : kv_eviction_text(policy));
     workload_ask(b->x, KV_OP_KSSET, (struct kv_slice[]){kv_str("budgeted"), kv_str("BUDGET"), kv_str(text)}, 3);
 }

@@ -316,7 +316,7 @@ START_TEST(a_node_with_an_outdated_list_evicts_nothing)
     set_budget(1, BUDGET, "lru");
     uint64_t before = stored_bytes(w->node_id);
     struct kv_keyspace *listed = (struct kv_keyspace *)keyspaces_find(w, defaults.keyspace);
-    listed->max_bytes = BUDGET / 2;
+    kv_keyspace_set_budget(listed, BUDGET / 2);
     for (uint32_t step = 0; step < 50000; step++) { /* half a second, in which each real beat is overwritten */
         peer_find(w->peers, w->node_id % 3 + 1)->beat.directory = UINT64_MAX;
         peer_find(w->peers, (w->node_id + 1) % 3 + 1)->beat.directory = UINT64_MAX;

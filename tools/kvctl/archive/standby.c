@@ -34,7 +34,8 @@ static enum kv_err keyspaces_create(struct standby *s, const struct kv_keyspace 
     for (uint32_t i = 0; plain != NULL && i < count; i++) {
         plain[i] = list[i];
         plain[i].is_protected = false;
-        plain[i].feed_ms = plain[i].max_bytes = 0;
+        plain[i].feed_ms = 0;
+        kv_keyspace_set_budget(&plain[i], 0);
     }
     int code = plain == NULL ? EXIT_INTERNAL : archive_describe(j->session, &s->replay, &r, plain, count, NULL);
     if (code == EXIT_OK) code = restore_run(&r, j->args);

@@ -93,7 +93,7 @@ static int level_check(const struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *s = &item->saved;
     bool has_number = s->database != 0 && s->database != KV_DATABASE_NONE && !kv_is_plain_database(s);
-    bool has_settings = s->max_bytes != 0 || (has_own_name(item) && (has_number || s->is_protected));
+    bool has_settings = kv_keyspace_budget(s) != 0 || (has_own_name(item) && (has_number || s->is_protected));
     if (r->has_settings || !has_settings) return EXIT_OK;
     kvctl_say(r->k,
               "nothing is restored: keyspace %.*s has a database number or a budget, or is protected; next: kvctl "
@@ -137,8 +137,8 @@ int restore_settings_before_load(struct restore *r, const struct restore_item *i
 
 int restore_budget_lift(struct restore *r, const struct restore_item *item)
 {
-    if (item->present == NULL || item->present->max_bytes == 0) return EXIT_OK;
-    if (item->saved.max_bytes == 0)
+    if (item->present == NULL || kv_keyspace_budget(item->present) == 0) return EXIT_OK;
+    if (kv_keyspace_budget(&item->saved) == 0)
         kvctl_say(r->k, "keyspace %.*s loses its budget, since the saved one had none", NAME(&item->wanted));
     return budget_set(r->k, item->wanted.name, 0, KV_EVICTION_NONE);
 }
@@ -146,7 +146,8 @@ int restore_budget_lift(struct restore *r, const struct restore_item *item)
 int restore_settings_after_load(struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *s = &item->saved;
-    int code = s->max_bytes == 0 ? EXIT_OK : budget_set(r->k, item->wanted.name, s->max_bytes, s->eviction);
+    int code =
+        kv_keyspace_budget(s) == 0 ? EXIT_OK : budget_set(r->k, item->wanted.name, kv_keyspace_budget(s), s->eviction);
     if (code != EXIT_OK || !s->is_protected || !has_own_name(item)) return code;
     return settings_set(r->k, item->wanted.name, "PROTECT", "ON");
 }

@@ -16,13 +16,19 @@ bool budget_is_given(const struct args *a)
 bool budget_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted)
 {
     const char *size = args_get(a, "max-bytes"), *policy = args_get(a, "eviction");
-    if (size != NULL && strcmp(size, "none") != 0 && !kv_parse_size(size, &wanted->max_bytes)) {
+    uint64_t max_bytes = 0;
+    enum kv_eviction eviction = KV_EVICTION_NONE;
+    if (size != NULL && strcmp(size, "none") != 0 && !kv_parse_size(size, &max_bytes)) {
         kvctl_say(k, "--max-bytes %s: not a size such as 512MiB, or none", size);
         return false;
     }
-    if (policy == NULL || kv_eviction_parse(kv_str(policy), &wanted->eviction)) return true;
-    kvctl_say(k, "--eviction %s: not none, lru, lfu or ttl", policy);
-    return false;
+    if (policy != NULL && !kv_eviction_parse(kv_str(policy), &eviction)) {
+        kvctl_say(k, "--eviction %s: not none, lru, lfu or ttl", policy);
+        return false;
+    }
+    kv_keyspace_set_budget(wanted, max_bytes);
+    wanted->eviction = (uint8_t)eviction;
+    return true;
 }
 
 int budget_set(struct kvctl *k, struct kv_slice name, uint64_t max_bytes, enum kv_eviction policy)
@@ -34,14 +40,14 @@ int budget_set(struct kvctl *k, struct kv_slice name, uint64_t max_bytes, enum k
 
 void budget_json(struct kv_json *json, const struct kv_keyspace *s)
 {
-    output_json_nonzero(json, "max_bytes", s->max_bytes);
+    output_json_nonzero(json, "max_bytes", kv_keyspace_budget(s));
     kv_json_str(json, "eviction", kv_eviction_text(s->eviction));
 }
 
 static void budget_line(struct kv_buf *out, const struct kv_keyspace *s)
 {
     char size[24] = "none";
-    if (s->max_bytes != 0) nodes_size_text(s->max_bytes, size);
+    if (kv_keyspace_budget(s) != 0) nodes_size_text(kv_keyspace_budget(s), size);
     kv_buf_printf(out, "budget: %s, eviction: %s\n", size, kv_eviction_text(s->eviction));
 }
 
@@ -64,7 +70,7 @@ int budget_alter(struct kvctl *k, const struct args *a, const char *name)
     const char *policy = args_get(a, "eviction");
     char bytes[24] = "", value[32];
     if (!budget_parse(k, a, &wanted)) return EXIT_USAGE;
-    if (args_get(a, "max-bytes") != NULL) (void)snprintf(bytes, sizeof bytes, "%" PRIu64, wanted.max_bytes);
+    if (args_get(a, "max-bytes") != NULL) (void)snprintf(bytes, sizeof bytes, "%" PRIu64, kv_keyspace_budget(&wanted));
     (void)snprintf(value, sizeof value, "%s,%s", bytes, policy != NULL ? policy : "");
     struct kv_arena arena = {0};
     uint32_t count = 0;
@@ -100,7 +106,7 @@ static struct use use_of(const struct kv_keyspace *s, const struct node *nodes, 
 
 void budget_use_json(struct kv_json *json, const struct kv_keyspace *s, const struct node *nodes, uint32_t count)
 {
-    if (s->max_bytes == 0) return;
+    if (kv_keyspace_budget(s) == 0) return;
     struct use use = use_of(s, nodes, count);
     kv_json_u64(json, "used_bytes", use.bytes);
     kv_json_u64(json, "hits", use.hits);
@@ -110,11 +116,11 @@ void budget_use_json(struct kv_json *json, const struct kv_keyspace *s, const st
 
 void budget_describe(struct kv_buf *out, const struct kv_keyspace *s, const struct node *nodes, uint32_t count)
 {
-    if (s->max_bytes == 0) return;
+    if (kv_keyspace_budget(s) == 0) return;
     struct use use = use_of(s, nodes, count);
     char size[24];
     nodes_size_text(use.bytes, size);
     budget_line(out, s);
     kv_buf_printf(out, "used: %s (%.0f%%), hits: %" PRIu64 ", misses: %" PRIu64 ", evicted keys: %" PRIu64 "\n", size,
-                  100 * (double)use.bytes / (double)s->max_bytes, use.hits, use.misses, use.evicted_keys);
+                  100 * (double)use.bytes / (double)kv_keyspace_budget(s), use.hits, use.misses, use.evicted_keys);
 }

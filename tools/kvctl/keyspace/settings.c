@@ -24,7 +24,7 @@ bool settings_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *w
 int settings_confirm(struct kvctl *k, const struct kv_keyspace *wanted, const struct kv_keyspace *made)
 {
     if (made->is_protected == wanted->is_protected && (wanted->database == 0 || made->database == wanted->database) &&
-        made->max_bytes == wanted->max_bytes)
+        kv_keyspace_budget(made) == kv_keyspace_budget(wanted))
         return EXIT_OK;
     kvctl_say(k, "it is created, but without --database, --protect and --max-bytes; next: kvctl upgrade finalize, "
                  "then kvctl keyspace alter");
