@@ -100,11 +100,29 @@ static void tell_observers(struct request *r, struct kv_reply *reply)
     }
 }
 
+/* The parts of a transaction or a fan-out time out while this process is paused. If that left no effect, the request
+ * begins again, unless a later one of its connection may have overtaken it. */
+static bool restarts_after_pause(struct request *r, const struct kv_reply *reply)
+{
+    enum { RESTART_MS = 20 };
+    struct worker *w = r->w;
+    uint64_t now_ns = env_now_ns(w->env), resumed_ns = w->routing->resumed_ns, patience_ns = request_patience_ns(r);
+    if (resumed_ns <= r->trace.started_ns || now_ns > resumed_ns + patience_ns / 2) return false;
+    if (reply->applied != KV_APPLIED_NO || (r->is_write && r->maybe) || r->is_large || r->is_admitted) return false;
+    if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A || w->handlers[r->body.op].start != NULL) return false;
+    if ((r->memory == NULL && r->body.arg_count > 0) || w->routing->owner_has_others(r) || peers_shun(w->peers))
+        return false;
+    r->deadline_ns = now_ns + patience_ns;
+    request_park(r, KV_MS(RESTART_MS));
+    return true;
+}
+
 void request_finish(struct request *r, struct kv_reply *reply)
 {
     struct worker *w = r->w;
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
+    if (reply->err == KV_UNAVAILABLE && r->outlasts_elections && restarts_after_pause(r, reply)) return;
     /* Its sender then asks another node. */
     if (reply->err == KV_POISONED && reply->applied == KV_APPLIED_NO && w->poisoned && r->body.hops > 0)
         reply->err = KV_NOT_LEADER;

@@ -82,7 +82,9 @@ void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct tx
 {
     struct worker *w = r->w;
     bool may_be_sent = plan->finds_keys || worker_event_now_ns(w) < w->txn->contended_until_ns;
-    if (may_be_sent && !request_own(r)) {
+    bool is_homebound = !may_be_sent && r->memory == NULL;
+    bool may_restart = r->outlasts_elections && !w->is_alone; /* after a pause (request.c) */
+    if ((may_be_sent || may_restart) && !request_own(r)) {
         txn_plan_free(plan);
         return;
     }
@@ -95,7 +97,7 @@ void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct tx
         transaction_free(t);
         return;
     }
-    t->is_homebound = r->memory == NULL;
+    t->is_homebound = is_homebound;
     bool may_be_in_one_partition = m->plan.finds_keys || r->body.is_pipelined;
     m->needs_two_phases = !may_be_in_one_partition;
     m->before = last_open(q);

@@ -63,6 +63,36 @@ START_TEST(a_deposed_leader_routes_its_clients_writes_again)
 }
 END_TEST
 
+static const struct {
+    const char *commands, *replies;
+} kinds[] = {
+    {"MULTI\nINCR a\nINCR {a}b\nEXEC\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n:1\r\n"},
+    {"MULTI\nINCR a\nINCR b\nINCR c\nEXEC\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n:1\r\n:1\r\n:1\r\n"},
+    {"EVAL \"return redis.call('incr',KEYS[1])\" 1 a\n", ":1\r\n"},
+    {"MSET a 1 b 2 c 3\n", "+OK\r\n"},
+    {"DEL a b c\n", ":0\r\n"},
+    {"MGET a b c\n", "*3\r\n$-1\r\n$-1\r\n$-1\r\n"},
+    {"DBSIZE\n", ":0\r\n"},
+    {"GET a\n", "$-1\r\n"}};
+enum { KINDS_OF_COMMANDS = sizeof kinds / sizeof kinds[0] };
+
+/* The leader is paused with the command in hand: that of its own client, or one that it was forwarded. */
+START_TEST(no_kind_of_command_fails_for_a_paused_leader)
+{
+    begin(NULL);
+    uint32_t leader = leader_of("a");
+    struct client *c = connect_to(_i < KINDS_OF_COMMANDS ? leader : leader % 3 + 1);
+    hold_links(leader, true);
+    say(c, kinds[_i % KINDS_OF_COMMANDS].commands);
+    run_ms(5);
+    sim_host_pause(cluster_host(cluster, leader), KV_SECONDS(_i < KINDS_OF_COMMANDS ? 20 : 2));
+    run_ms(_i < KINDS_OF_COMMANDS ? 19995 : 1995);
+    hold_links(leader, false);
+    expect(c, kinds[_i % KINDS_OF_COMMANDS].replies);
+    end();
+}
+END_TEST
+
 /* Each command comes before the node is cut off, and would wait beyond that. */
 START_TEST(a_node_that_is_cut_off_refuses_what_it_has_not_sent)
 {
@@ -163,6 +193,7 @@ int main(void)
     tcase_set_timeout(t, 60);
     tcase_add_loop_test(t, a_command_waits_out_an_election, 0, 4);
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
+    tcase_add_loop_test(t, no_kind_of_command_fails_for_a_paused_leader, 0, 2 * KINDS_OF_COMMANDS);
     tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
