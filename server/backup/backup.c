@@ -19,8 +19,8 @@
  * to resolve transactions. No transaction commits under a fence, and every earlier one had lost its commit record, so
  * it was resolved by T.
  *
- * Partition 0 is not fenced, but is listed on the same condition. Its leader runs the sagas, and records the outcome of a
- * step before it sends the next. So the view shows each saga at most one committed step behind the data. */
+ * Partition 0 is not fenced, but is listed on the same condition. Its leader runs the sagas, and records the outcome of
+ * a step before it sends the next. So the view shows each saga at most one committed step behind the data. */
 enum { FENCE_MS = 800, CONFIRM_MS = 2000, DEFER_MS = 2000, SILENCE_MS = 30000, UNPINNED_SILENCE_MS = 3000 };
 
 struct led {

@@ -17,8 +17,8 @@ bool keyed_rows_are_of_one_use(struct kv_slice digest, struct kv_slice value);
 
 /* Begins a BACKUP_KEYED record. Add each row with backup_put_element(sub, value), then call backup_record_end(). */
 size_t keyed_record_begin(struct kv_buf *out, enum kv_key_kind kind, struct kv_slice encoded_key);
-/* Where its rows belong in a keyspace. KV_MALFORMED; KV_NOT_FOUND: a list keyspace has kept only a hash of the key, which
- * another kind cannot use. */
+/* Where its rows belong in a keyspace. KV_MALFORMED; KV_NOT_FOUND: a list keyspace has kept only a hash of the key,
+ * which another kind cannot use. */
 enum kv_err keyed_record_place(const struct backup_record *record, const struct kv_key_rule *rule, struct kv_key *key,
                                struct kv_slice *rows);
 #endif

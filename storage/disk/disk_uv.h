@@ -10,8 +10,8 @@
 struct disk_uv;
 enum kv_err disk_uv_create(const char *directory, void (*wake)(void *context), void *context,
                            struct disk_uv **out);
-/* The same for a reader, also of a read-only mount: it creates nothing, and opens files for reading only. It keeps a node
- * out, unless the directory has no `LOCK`. */
+/* The same for a reader, also of a read-only mount: it creates nothing, and opens files for reading only. It keeps a
+ * node out, unless the directory has no `LOCK`. */
 enum kv_err disk_uv_open_read_only(const char *directory, void (*wake)(void *context), void *context,
                                    struct disk_uv **out);
 const char *disk_uv_failure(enum kv_err err); /* why disk_uv_create() has just failed */

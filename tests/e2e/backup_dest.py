@@ -8,6 +8,7 @@ import struct
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 
 import s3_mock
@@ -128,6 +129,20 @@ def test_a_slow_or_absent_store():
         kvctl("backup", "create", "s3://bucket/absent", code=7, says=endpoint, AWS_ENDPOINT_URL=endpoint)
 
 
+def test_nodes_keep_their_views_while_the_store_is_busy():
+    """A node gives a backup up after 30 s of silence."""
+    until = time.monotonic() + (0.3 if os.environ.get("TEST_MODE", "quick") == "quick" else 35)
+
+    def is_busy(request):
+        if request.command != "PUT" or time.monotonic() > until:
+            return False
+        request.refuse(503, "SlowDown")
+        return True
+    store.fault = is_busy
+    kvctl("backup", "create", "s3://bucket/busy", "--timeout", "60s", says="of 2 keyspaces")
+    assert not json.loads(store.objects["busy/manifest.json"])["warnings"]
+
+
 def test_mistakes_are_named():
     def create(place, code, says, **variables):
         kvctl("backup", "create", place, code=code, says=says, **variables)
@@ -151,6 +166,15 @@ def test_mistakes_are_named():
     create("s3://bucket/x", 1, "AWS_REGION")
 
 
+def test_a_certificate_is_checked():
+    pem = ROOT / "store.pem"
+    run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=store", "-keyout", pem, "-out", pem,
+         "-addext", "subjectAltName=IP:127.0.0.1"])
+    variables = s3_mock.Store(pem).variables()
+    kvctl("backup", "create", "s3://bucket/tls", code=1, says="certificate", **variables)
+    kvctl("backup", "create", "s3://bucket/tls", AWS_CA_BUNDLE=str(pem), **variables)
+
+
 def test_encryption():
     place = "s3://bucket/secret"
     kvctl("backup", "create", place, "--key-file", KEY)
@@ -171,7 +195,8 @@ def test_encryption():
     restores(copy, "--key-file", KEY)
     first, second = (copy / "000001.rows").read_bytes(), (copy / "000002.rows").read_bytes()
     flipped = first[:50] + bytes([first[50] ^ 1]) + first[51:]
-    for damaged in flipped, first[:-1], first[:20], b"", first + b"x", second, (ROOT / "plain/000001.rows").read_bytes():
+    plain = (ROOT / "plain/000001.rows").read_bytes()
+    for damaged in flipped, first[:-1], first[:20], b"", first + b"x", second, plain:
         (copy / "000001.rows").write_bytes(damaged)
         kvctl("backup", "verify", copy, "--key-file", KEY, code=4, says="000001.rows: damaged")
 
@@ -201,7 +226,8 @@ def test_files_have_a_bounded_size():
     lines.write_text("".join(f"key{i}\t{chr(65 + i) * 900_000}\n" for i in range(21)))
     kvctl("import", lines, "--keyspace", "carts")
     kvctl("backup", "create", "s3://bucket/pieces", "--keyspace", "carts")
-    assert [file.get("continues") for file in json.loads(store.objects["pieces/manifest.json"])["files"]] == [None, True]
+    files = json.loads(store.objects["pieces/manifest.json"])["files"]
+    assert [file.get("continues") for file in files] == [None, True]
     kvctl("backup", "restore", "s3://bucket/pieces", "--as", "copy", says="restored 22 keys")
     for i in range(21):
         assert kvctl("get", f"key{i}", "--keyspace", "copy", "-o", "raw").strip() == chr(65 + i) * 900_000

@@ -1,8 +1,9 @@
-"""A small S3 server on loopback, for one bucket. It checks signatures, lists two objects a page, and fails on demand."""
+"""A small S3 server on loopback, for one bucket. It checks signatures, has short pages, and fails on demand."""
 import base64
 import hashlib
 import hmac
 import re
+import ssl
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, quote, urlsplit
@@ -102,8 +103,13 @@ class Handler(BaseHTTPRequestHandler):
 class Store(ThreadingHTTPServer):
     """`fault` gets each request first, and returns whether it has dealt with it."""
 
-    def __init__(self):
+    def __init__(self, certificate=None):
         super().__init__(("127.0.0.1", 0), Handler)
+        self.scheme = "https" if certificate else "http"
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certificate)
+            self.socket = context.wrap_socket(self.socket, server_side=True)
         self.objects, self.requests, self.token, self.lock = {}, 0, None, threading.Lock()
         self.fault = lambda request: False
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -112,5 +118,5 @@ class Store(ThreadingHTTPServer):
         pass
 
     def variables(self):
-        return {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.server_port}", "AWS_ACCESS_KEY_ID": KEY,
+        return {"AWS_ENDPOINT_URL": f"{self.scheme}://127.0.0.1:{self.server_port}", "AWS_ACCESS_KEY_ID": KEY,
                 "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": REGION, "no_proxy": "*"}

@@ -2,8 +2,8 @@
 #include "storage/checkpoint/lmdb_runs.h"
 #include "tools/kvlog/salvage.h"
 
-/* The dedup records of callers' idempotency keys. The state has them in runs, not in order, and among many others. So one
- * pass finds the keys that have a digest, and a second collects the rows of those keys in memory. */
+/* The dedup records of callers' idempotency keys. The state has them in runs, not in order, and among many others. So
+ * one pass finds the keys that have a digest, and a second collects the rows of those keys in memory. */
 enum { TABLE_BYTES = 1 << 20 }; /* a hint; the table grows */
 
 struct collecting {

@@ -713,7 +713,7 @@ static void forgotten(struct rounds *r)
         give_up(r);
         return;
     }
-    assert(e->value.size <= sizeof r->forgot.bytes);
+    assert(e->value.data != NULL && e->value.size <= sizeof r->forgot.bytes);
     r->forgot.size = (uint16_t)e->value.size;
     memcpy(r->forgot.bytes, kv_buf_slice(&e->value).data, e->value.size);
     (kv_slice_eq(kv_key_slice(&r->forgot), e->args[1]) ? flush_send : forget_send)(r);

@@ -6,7 +6,8 @@
 #include "client/base/text.h"
 
 enum { FORMAT = 2, HASH_BYTES = 32, HASH_TEXT_BYTES = 2 * HASH_BYTES + 1 };
-/* A file ends once it has FILE_BYTES. Earlier releases had no limit, so a larger file is read in ranges of that size. */
+/* A file ends once it has FILE_BYTES. Earlier releases had no limit, so a larger file is read in ranges of that
+ * size. */
 enum { FILE_BYTES = 16 << 20, WHOLE_FILE_BYTES_MAX = FILE_BYTES + 3 * BACKUP_RECORD_BYTES_MAX };
 
 static bool dest_failed(struct backup_dir *d, enum kv_err err)

@@ -79,7 +79,8 @@ struct keyspaces { /* of the cluster, after the restore */
     uint32_t count;
 };
 
-/* Gives the steps the ids that their keyspaces have here. Returns how many have one. *touched: any is restored at all. */
+/* Gives the steps the ids that their keyspaces have here, and returns how many have one. Sets *is_touched if any of the
+ * keyspaces is restored, under whatever name. */
 static uint32_t steps_translate(const struct restore *r, struct keyspaces now, struct kv_saga *saga, bool *is_touched)
 {
     uint32_t translated = 0;

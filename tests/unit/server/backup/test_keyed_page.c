@@ -5,8 +5,8 @@
 #include "server/commands/keyed_records.h"
 #include "tests/unit/unit.h"
 
-/* A view in which key N, of four zero bytes and N, has counts[N] rows. Those of a key with a reply are the records of resent writes.
- * Of any other key, rows 2i and 2i + 1 are a digest and its reply. */
+/* A view in which key N, of four zero bytes and N, has counts[N] rows. Those of a key with a reply are the records of
+ * resent writes. Of any other key, rows 2i and 2i + 1 are a digest and its reply. */
 static const struct {
     uint32_t count;
     const char *reply;

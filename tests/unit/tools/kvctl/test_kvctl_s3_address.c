@@ -1,0 +1,38 @@
+/* Which URL a location and the AWS variables give. Nothing here can send a request. */
+#include "tests/unit/unit.h"
+#include "tools/kvctl/dest/dest.c"
+#include "tools/kvctl/dest/s3_address.c"
+
+static const char *url_of(const char *location)
+{
+    static char url[S3_URL_BYTES + DEST_NAME_BYTES + 2];
+    static struct dest d;
+    struct s3_address address;
+    d = (struct dest){.location = location};
+    if (s3_address_read(&d, &address) != KV_OK) return d.why;
+    (void)snprintf(url, sizeof url, "%s/%s", address.bucket_url, address.prefix);
+    return url;
+}
+
+START_TEST(variables_have_the_precedence_of_aws)
+{
+    ck_assert_int_eq(clearenv(), 0);
+    ck_assert_ptr_nonnull(strstr(url_of("s3://b"), "set AWS_ACCESS_KEY_ID"));
+    setenv("AWS_ACCESS_KEY_ID", "key", 1);
+    setenv("AWS_SECRET_ACCESS_KEY", "secret", 1);
+    ck_assert_str_eq(url_of("s3://b"), "https://b.s3.us-east-1.amazonaws.com/");
+    setenv("AWS_DEFAULT_REGION", "cn-north-1", 1);
+    ck_assert_str_eq(url_of("S3://b/x/y//"), "https://b.s3.cn-north-1.amazonaws.com.cn/x/y/");
+    setenv("AWS_REGION", "eu-west-1", 1);
+    ck_assert_str_eq(url_of("s3://a.b/x"), "https://s3.eu-west-1.amazonaws.com/a.b/x/");
+    setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:9000/", 1);
+    setenv("AWS_ENDPOINT_URL_S3", "", 1);
+    ck_assert_str_eq(url_of("s3://b/x"), "http://127.0.0.1:9000/b/x/");
+    setenv("AWS_ENDPOINT_URL_S3", "https://127.0.0.2/s3", 1);
+    ck_assert_str_eq(url_of("s3://b/x"), "https://127.0.0.2/s3/b/x/");
+    setenv("AWS_REGION", "example.org/", 1);
+    ck_assert_ptr_nonnull(strstr(url_of("s3://b"), "AWS_REGION must be"));
+}
+END_TEST
+
+UNIT_MAIN("kvctl_s3_address", variables_have_the_precedence_of_aws)
