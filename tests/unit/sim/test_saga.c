@@ -209,5 +209,27 @@ START_TEST(a_reply_of_an_earlier_term_decides_no_later_step)
 }
 END_TEST
 
+/* A backup may have a row that is behind the data. Here the data has all later steps. */
+START_TEST(a_restored_saga_repeats_no_step)
+{
+    start_partitioned();
+    for (int fails = 0; fails <= 1; fails++) {
+        uint64_t id = open_saga(fails);
+        struct kv_buf row = {0};
+        struct resp_value v;
+        ck_assert_int_lt(ask_job("JOBSHOW", id, "").state, KV_JOB_DONE);
+        ck_assert_int_eq(resp_next(&(struct kv_slice){last.text.data, last.text.size}, SIZE_MAX, &v), KV_OK);
+        kv_buf_append_slice(&row, v.text);
+        enum kv_job_state end = await_end(id).state;
+        ask_args(1, KV_OP_SAGARESTORE, (struct kv_slice[]){kv_str("add"), kv_buf_slice(&row)}, 2);
+        ck_assert_uint_eq(job_answered().id, id + 1);
+        ck_assert_int_eq(await_end(id + 1).state, end);
+        expect_journals(fails ? "abBA" : "abc");
+        kv_buf_free(&row);
+    }
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("saga", all_steps_are_done_once, done_steps_are_compensated_once, a_cancellation_races_each_step,
-          a_reply_of_an_earlier_term_decides_no_later_step)
+          a_reply_of_an_earlier_term_decides_no_later_step, a_restored_saga_repeats_no_step)
