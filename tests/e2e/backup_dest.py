@@ -215,10 +215,15 @@ def test_a_large_file_of_an_earlier_release():
     rows = (struct.pack("<II", 1, len(value)) + b"k" + value) * 70
     manifest = json.loads((place / "manifest.json").read_text())
     manifest["files"][0] |= {"bytes": len(rows), "blake2b": hashlib.blake2b(rows, digest_size=32).hexdigest()}
-    manifest_write(place, manifest)
-    for content, code in (rows, 0), (rows[:-1], 4), (rows[:-1] + b"x", 4):
+    del manifest["catalog"]
+    manifest_write(place, manifest | {"format": 1})
+    for content in rows[:-1], rows[:-1] + b"x":
         (place / "000001.rows").write_bytes(content)
-        kvctl("backup", "verify", place, code=code)
+        kvctl("backup", "verify", place, code=4)
+    (place / "000001.rows").write_bytes(rows)
+    kvctl("backup", "verify", place)
+    manifest_write(place, manifest | {"format": 1, "files": [], "blake2b": ""})
+    kvctl("backup", "restore", place, "--as", "earlier", says="no idempotency keys")
 
 
 def test_files_have_a_bounded_size():
