@@ -1,7 +1,7 @@
 /* Which URL a location and the AWS variables give. Nothing here can send a request. */
 #include "tests/unit/unit.h"
-#include "tools/kvctl/dest/dest.c"
-#include "tools/kvctl/dest/s3_address.c"
+#include "tools/kvctl/dest/dest.c"       /* NOLINT(bugprone-suspicious-include) */
+#include "tools/kvctl/dest/s3_address.c" /* NOLINT(bugprone-suspicious-include) */
 
 static const char *url_of(const char *location)
 {
