@@ -89,6 +89,9 @@ bool access_is_current(const struct worker *w, const struct access_caller *calle
 
 /* These two only look: they log nothing and count nothing. */
 bool access_allows(const struct worker *w, struct access_caller *caller, uint32_t keyspace, enum access_right right);
+/* The right that an operation needs with these arguments, and whether on all keyspaces instead of its own. */
+struct kv_request;
+enum access_right access_right_needed(const struct kv_request *q, bool *is_on_cluster);
 /* Status and jobs, as far as access_view_begin() shows them: for callers that read all keyspaces or administer one. */
 bool access_may_monitor(const struct worker *w, struct access_caller *caller);
 /* Reduces the reply of `r` to what concerns the keyspaces that the caller may read. access_start() does this itself.

@@ -136,6 +136,10 @@ static void admit(struct request *r, struct audit_actor actor, bool counts)
         return;
     }
     if (r->body.op == KV_OP_FLUSHALL || r->body.op == KV_OP_KVDATABASE) note_database_rights(r, actor.caller);
+    if (kv_op_route(r->body.op) == KV_CMD_ROUTE_TXN) { /* the caller's last lookup was of its keyspace */
+        r->rights.keyspace = (uint8_t)actor.caller->right;
+        r->rights.cluster = (uint8_t)caller_right_named(r->w, actor.caller, ACCESS_ALL);
+    }
     if (!access_view_begin(r, actor.caller)) return;
     if (need.audit != AUDIT_NEVER && !audit_request(r, actor, need.audit)) return;
     if (r->body.op == KV_OP_TXN) owner_start(r, actor.caller);

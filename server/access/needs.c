@@ -74,12 +74,21 @@ static bool concerns_cluster(const struct kv_request *q)
     return takes_number;
 }
 
+/* A function runs with the rights of whoever calls it, in any keyspace. */
+static bool changes_libraries(const struct kv_request *q)
+{
+    return q->op == KV_OP_FUNCTION &&
+           (begins_with(q, "load") || begins_with(q, "restore") || begins_with(q, "delete") || begins_with(q, "flush"));
+}
+
 struct need need_of(const struct kv_request *q)
 {
     if (q->op == KV_OP_JOBOPEN && q->arg_count == 2 && begins_with(q, kv_job_kind_text(KV_JOB_SAGA)))
         return (struct need){.scope = NEED_SAGA};
     if (q->op == KV_OP_JOBLIST && q->arg_count > 0) return need_on(q, RIGHT_READ, ACCESS_CLUSTER);
     if (q->op == KV_OP_SCRIPT && begins_with(q, "flush")) return need_data(q, RIGHT_WRITE);
+    if (changes_libraries(q))
+        return (struct need){NEED_KEYSPACE, RIGHT_WRITE, .keyspace = ACCESS_CLUSTER, .audit = AUDIT_ALWAYS};
     if (q->op == KV_OP_KVDATABASE && q->arg_count == 2) return (struct need){.scope = NEED_NOTHING}; /* r->denied */
     if (kv_op_is_of_keyspaces(q->op) && concerns_cluster(q)) return need_on(q, RIGHT_ADMIN, ACCESS_CLUSTER);
     enum kv_cmd_right right = kv_op_right(q->op);
@@ -104,6 +113,13 @@ struct need need_of(const struct kv_request *q)
     case KV_CMD_RIGHT_NONE: break;
     }
     return need_on(q, RIGHT_ADMIN, ACCESS_CLUSTER);
+}
+
+enum access_right access_right_needed(const struct kv_request *q, bool *is_on_cluster)
+{
+    struct need need = need_of(q);
+    *is_on_cluster = need.scope != NEED_DATA;
+    return need.right;
 }
 
 bool need_is_read_only(const struct kv_request *q)

@@ -18,11 +18,16 @@
 struct info {
     const struct worker *w;
     const struct node_status *s;
-    struct access_caller *caller;
+    struct access_caller *caller; /* NULL: a script, whose client is known to read only `keyspace` */
     uint32_t keyspace; /* of the connection */
     bool on_cluster_face;
     struct kv_buf *out;
 };
+
+static bool may_read(const struct info *i, uint32_t keyspace)
+{
+    return i->caller == NULL ? keyspace == i->keyspace : access_allows(i->w, i->caller, keyspace, RIGHT_READ);
+}
 
 static void number(const struct info *i, const char *name, uint64_t value)
 {
@@ -53,7 +58,7 @@ static void run_id(const struct info *i)
 static void info_server(const struct info *i)
 {
     uint64_t uptime = i->s->uptime_ms / 1000;
-    text(i, "redis_version", "7.0.15");
+    text(i, "redis_version", resp_version(i->w));
     text(i, "kvd_version", i->s->version);
     text(i, "redis_mode", i->on_cluster_face ? "cluster" : "standalone");
     struct utsname os;
@@ -82,7 +87,7 @@ static void info_budgets(const struct info *i)
 {
     struct quota_status q;
     for (uint32_t cursor = 0; quota_status_next(i->w, &cursor, &q);)
-        if (access_allows(i->w, i->caller, q.keyspace, RIGHT_READ))
+        if (may_read(i, q.keyspace))
             kv_buf_printf(i->out,
                           "kvd_budget_%.*s:max_bytes=%" PRIu64 ",used_bytes=%" PRIu64 ",eviction=%s,hits=%" PRIu64
                           ",misses=%" PRIu64 ",evicted_keys=%" PRIu64 "\r\n",
@@ -94,7 +99,7 @@ static void info_budgets(const struct info *i)
 static void info_memory(const struct info *i)
 {
     struct quota_status budget = {.used_bytes = i->s->process.own_bytes};
-    if (access_allows(i->w, i->caller, i->keyspace, RIGHT_READ)) (void)quota_status(i->w, i->keyspace, &budget);
+    if (may_read(i, i->keyspace)) (void)quota_status(i->w, i->keyspace, &budget);
     size(i, "used_memory", budget.used_bytes);
     size(i, "used_memory_rss", i->s->process.resident_bytes);
     size(i, "total_system_memory", (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE));
@@ -220,7 +225,7 @@ static void info_keyspace(const struct info *i)
     for (uint32_t db = 0; db <= (i->on_cluster_face ? 0 : KV_DATABASE_MAX); db++) {
         struct key_count count = i->on_cluster_face ? i->s->census.led : i->s->census.held[db];
         const struct kv_keyspace *k = keyspaces_of_database(i->w, db);
-        if (count.keys > 0 && k != NULL && access_allows(i->w, i->caller, k->id, RIGHT_READ))
+        if (count.keys > 0 && k != NULL && may_read(i, k->id))
             kv_buf_printf(i->out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", db, count.keys,
                           count.expiring);
     }
@@ -266,4 +271,29 @@ void status_info_reset(void *node, struct traffic *t)
     for (size_t k = 0; k < TRAFFIC_INFO_STATS; k++) t->at_reset.stats[k] = now.at[k].count;
     memcpy(t->at_reset.commands, t->commands, sizeof t->commands);
     memcpy(t->at_reset.local_commands, t->local_commands, sizeof t->local_commands);
+}
+
+void status_script_info(struct worker *w, uint32_t keyspace, const char *section, struct kv_buf *out)
+{
+    status_info(w, NULL, keyspace, false, section, out);
+}
+
+/* Redis's other fields describe a data set in memory, or its allocator. */
+void status_memory_stats(void *node, struct kv_buf *out)
+{
+    struct node_status s;
+    status_collect(node, (struct status_groups){0}, &s);
+    const struct {
+        const char *name;
+        uint64_t bytes;
+    } fields[] = {{"total.allocated", s.process.own_bytes},
+                  {"clients.normal", s.client_memory_bytes},
+                  {"kvd.resident", s.process.resident_bytes},
+                  {"kvd.memtable", s.memtable_bytes},
+                  {"kvd.row-cache", s.row_cache_bytes}};
+    resp_put_map(out, sizeof fields / sizeof fields[0]);
+    for (size_t i = 0; i < sizeof fields / sizeof fields[0]; i++) {
+        resp_put_bulk(out, kv_str(fields[i].name));
+        resp_put_integer(out, (int64_t)fields[i].bytes);
+    }
 }

@@ -88,6 +88,8 @@ void status_json(const struct node_status *s, struct kv_buf *out);
 struct access_caller;
 void status_info(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
                  struct kv_buf *out);
+void status_memory_stats(void *node, struct kv_buf *out);
+void status_script_info(struct worker *w, uint32_t keyspace, const char *section, struct kv_buf *out);
 /* The sections Stats and Commandstats of INFO count from now on. /metrics and KVSTATUS are not affected. */
 void status_info_reset(void *node, struct traffic *t);
 struct request;

@@ -48,6 +48,7 @@ static const struct catalog_class {
     {EXEC_ROW_SCRIPTS "/q/", STATE_LEFT_OUT},
     {EXEC_ROW_SCRIPTS "/s/", STATE_SCRIPT},
     {EXEC_ROW_SCRIPTS "/t/", STATE_SCRIPT_TICKET},
+    {EXEC_ROW_FUNCTIONS, STATE_LIBRARIES},
 };
 
 enum state_saving state_of_catalog_row(struct kv_slice user_key)

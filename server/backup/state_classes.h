@@ -17,6 +17,7 @@ enum state_saving {
     STATE_JOB,      /* a saga is kept while it is open, or has an idempotency key */
     STATE_SCRIPT,   /* a source, which is kept unless its ticket shows that only EVAL has cached it */
     STATE_SCRIPT_TICKET,
+    STATE_LIBRARIES, /* of functions */
 };
 
 enum state_saving state_of_class(enum store_class class);

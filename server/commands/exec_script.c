@@ -9,3 +9,9 @@ void exec_eval(struct exec *x, const struct kv_slice *a, uint32_t n)
     else if (key_count > n - 2)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR Number of keys can't be greater than number of args");
 }
+
+void exec_fcall(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    if (kv_parse_i64(a[1], &(int64_t){0})) exec_eval(x, a, n);
+    else exec_refuse(x, KV_BAD_ARGUMENT, "ERR Bad number of keys provided");
+}

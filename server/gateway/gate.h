@@ -106,6 +106,7 @@ struct gate_services {
     void (*info_reset)(void *node, struct traffic *t); /* CONFIG RESETSTAT; `t` is `traffic` below */
     bool (*config_next)(void *node, uint32_t *cursor, const char **name, char value[256]);
     enum kv_err (*config_set)(void *node, struct kv_slice name, struct kv_slice value, const char **why);
+    void (*memory_stats)(void *node, struct kv_buf *out); /* the reply to MEMORY STATS */
     /* Every open connection of gates with this name; `each` returns false to stop. */
     void (*connections)(void *node, const char *gate_name, bool (*each)(void *context, struct gate *g), void *context);
     void (*kill)(void *node, struct gate *g); /* closes another connection after its output */

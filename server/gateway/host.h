@@ -11,6 +11,7 @@ struct request;
 struct host_events {
     void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
                  struct kv_buf *out); /* INFO */
+    void (*memory_stats)(void *node, struct kv_buf *out);
     void (*info_reset)(void *node, struct traffic *t);
     void (*took)(struct worker *w, size_t bytes); /* input was consumed; may end the turn and close the connection */
 };

@@ -128,6 +128,7 @@ void host_services_init(struct host *h)
                                          .node = w,
                                          .submit = host_submit,
                                          .info = w->host_events->info,
+                                         .memory_stats = w->host_events->memory_stats,
                                          .info_reset = w->host_events->info_reset,
                                          .config_next = config_next_visible,
                                          .config_set = config_change,

@@ -48,6 +48,7 @@ struct traffic {
     uint64_t hits, misses;
     uint64_t failures; /* reads and writes that the cluster could not serve, through no fault of the client */
     uint64_t slow_count, slow_cleared; /* entry i is slowlog[i % SLOWLOG_ENTRIES]; those below slow_cleared are gone */
+    uint64_t latency_cleared;          /* likewise for LATENCY */
     struct slowlog_entry slowlog[SLOWLOG_ENTRIES];
     struct {
         struct traffic_command commands[KV_OP_CODE_MAX + 1], local_commands[TRAFFIC_LOCAL_COMMANDS];

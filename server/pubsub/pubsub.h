@@ -129,6 +129,14 @@ void pubsub_publish_start(struct request *r);
 void pubsub_query_start(struct request *r);
 void pubsub_relay_start(struct request *r);
 void pubsub_tick(struct worker *w);
+struct pubsub_query { /* the arguments of KVPUBSUB, which point into it and into those of PUBSUB */
+    struct kv_slice *args; /* the caller frees them */
+    uint32_t arg_count;
+    char scope[21];
+};
+/* Of PUBSUB's arguments. False: there is nothing to ask, and its reply is appended to `out`. */
+bool pubsub_query_parse(struct pubsub_query *q, uint32_t scope, const struct kv_slice *a, uint32_t n,
+                        struct kv_buf *out);
 /* The reply that KVPUBSUB would give if this node were the only one. */
 void pubsub_query_here(struct worker *w, const struct kv_slice *args, uint32_t arg_count, struct kv_buf *out);
 #endif

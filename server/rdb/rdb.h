@@ -34,7 +34,7 @@ enum rdb_unsupported {
     RDB_ARRAY_VALUE,
     RDB_OVERSIZED,   /* over a limit of the reader */
     RDB_MODULE_DATA, /* between keys; `name` is the module's type */
-    RDB_FUNCTIONS    /* between keys; `name` is the first line of the library */
+    RDB_FUNCTIONS    /* between keys; `value` is a library, or empty if it is too large; `name` is its first line */
 };
 
 struct rdb_id {

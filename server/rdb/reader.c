@@ -52,8 +52,9 @@ static void functions_read(struct rdb_reader *r)
     struct kv_slice source;
     (void)input_string_if_small(r, &r->value, &source);
     const uint8_t *line_end = memchr(source.data, '\n', source.size);
-    if (line_end != NULL) source.size = (size_t)(line_end - source.data);
-    input_pass_over(r, RDB_FUNCTIONS, source);
+    struct rdb_item item = {.kind = RDB_UNSUPPORTED, .name = source, .value = source, .unsupported = RDB_FUNCTIONS};
+    if (line_end != NULL) item.name.size = (size_t)(line_end - source.data);
+    input_emit(r, &item);
 }
 
 /* A time that is not positive has passed. */
@@ -129,16 +130,33 @@ bool rdb_payload_is_intact(struct kv_slice payload)
            le64_get(footer + 2) == rdb_checksum(0, kv_slice(payload.data, payload.size - 8));
 }
 
-enum kv_err rdb_read_payload(struct rdb_reader *r)
+/* Takes the footer off the input. False: it is wrong. */
+static bool payload_open(struct rdb_reader *r)
 {
     assert(r->bytes_max <= UINT_MAX && r->offset == 0 && r->fill == NULL);
     if (!rdb_payload_is_intact(r->input)) {
         input_fail(r, KV_CORRUPT, "the version or the checksum is wrong");
-        return reader_end(r);
+        return false;
     }
     r->input.size -= FORMAT_FOOTER_BYTES;
     r->version = le16_get(r->input.data + r->input.size);
     r->has_checksum = true;
+    return true;
+}
+
+enum kv_err rdb_read_libraries(struct rdb_reader *r)
+{
+    if (!payload_open(r)) return reader_end(r);
+    while (input_ok(r) && r->input.size > 0) {
+        if (input_byte(r) == CODE_FUNCTIONS) functions_read(r);
+        else input_malformed(r, "it holds something other than function libraries");
+    }
+    return reader_end(r);
+}
+
+enum kv_err rdb_read_payload(struct rdb_reader *r)
+{
+    if (!payload_open(r)) return reader_end(r);
     key_read(r, input_byte(r), &(struct rdb_item){.kind = RDB_KEY, .name = kv_str("")}, false);
     if (r->input.size > 0) input_malformed(r, "there are bytes behind the value");
     return reader_end(r);

@@ -55,6 +55,7 @@ bool rdb_has_signature(struct kv_slice bytes);
 enum kv_err rdb_read_file(struct rdb_reader *r); /* stops behind the checksum */
 /* `input` is the payload of a DUMP. It gives one key without a name, and only after it has checked the footer. */
 enum kv_err rdb_read_payload(struct rdb_reader *r);
+enum kv_err rdb_read_libraries(struct rdb_reader *r); /* likewise of FUNCTION DUMP: it gives RDB_FUNCTIONS items */
 /* Whether the footer of a payload has a known version and the right checksum. */
 bool rdb_payload_is_intact(struct kv_slice payload);
 bool rdb_payload_has_field_deadlines(struct kv_slice payload); /* by its first byte */

@@ -317,6 +317,12 @@ void rdb_writer_free(struct rdb_writer *w)
     for (size_t i = 0; i < sizeof buffers / sizeof buffers[0]; i++) kv_buf_free(buffers[i]);
 }
 
+void rdb_write_library(struct kv_buf *out, struct kv_slice code)
+{
+    kv_buf_append_u8(out, CODE_FUNCTIONS);
+    put_string(out, code);
+}
+
 static const uint8_t versions[] = {[RDB_REDIS_7_0] = FORMAT_VERSION_WRITTEN,
                                    [RDB_REDIS_7_4] = FORMAT_VERSION_FIELDS,
                                    [RDB_VALKEY_9] = FORMAT_VERSION_VALKEY};

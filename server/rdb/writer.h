@@ -45,6 +45,7 @@ struct rdb_writer {
 void rdb_write(struct rdb_writer *w, const struct rdb_item *item);
 void rdb_writer_free(struct rdb_writer *w); /* not `out` */
 
+void rdb_write_library(struct kv_buf *out, struct kv_slice code); /* between keys, or for FUNCTION DUMP */
 void rdb_write_payload_end(struct kv_buf *out, enum rdb_dialect dialect); /* which holds the payload and nothing else */
 void rdb_write_file_begin(struct kv_buf *out, enum rdb_dialect dialect);  /* always the same number of bytes */
 void rdb_write_database(struct kv_buf *out, uint32_t number);

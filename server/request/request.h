@@ -91,6 +91,9 @@ struct request {
         uint16_t op;
         uint8_t key[38];
     } trace;
+    struct {          /* of its client, if it may run a script: enum access_right */
+        uint8_t keyspace, cluster;
+    } rights;
     enum kv_op flush; /* that a transaction has reached, for the audit log; KV_OP_NONE: none */
 };
 /* Thousands are open at a time, so each is met in memory again, not in the processor's cache. */

@@ -5,14 +5,10 @@
 #include "server/commands/exec_impl.h"
 #include "server/commands/help.h"
 #include "server/core/feature.h"
-#include "server/pubsub/pubsub.h"
 #include "server/request/copy_db.h"
 #include "server/script/script_impl.h"
 
 /* The library `redis`. Commands run under a shield and touch no Lua value, so nothing can jump out of them. */
-#define WRONG_ARITY "ERR Wrong number of args calling Redis command from script"
-#define NOT_ALLOWED "ERR This Redis command is not allowed from script"
-#define READ_ONLY   "ERR Write commands are not allowed from read-only scripts."
 
 static struct script_run *run_of(lua_State *L)
 {
@@ -21,57 +17,18 @@ static struct script_run *run_of(lua_State *L)
 
 /* ---- commands ---- */
 
-static void put_time(const struct script_run *r, struct kv_buf *reply)
-{
-    uint64_t now_ms = txn_execution_context(r->execution)->clock_ms;
-    char digits[21];
-    resp_put_array(reply, 2);
-    resp_put_bulk(reply, kv_slice(digits, kv_format_i64((int64_t)(now_ms / 1000), digits)));
-    resp_put_bulk(reply, kv_slice(digits, kv_format_i64((int64_t)(now_ms % 1000 * 1000), digits)));
-}
-
-static bool queue_message(struct script_run *r, const struct kv_slice *words, struct kv_buf *reply)
-{
-    struct kv_buf *queue = &r->session->runner.messages;
-    struct pubsub_message m = {r->session->keyspace, exec_word(words[0], "SPUBLISH"), words[1], words[2]};
-    resp_put_integer(queue, m.is_sharded);
-    resp_put_bulk(queue, m.channel);
-    resp_put_bulk(queue, m.payload);
-    const struct kv_slice *audience = r->session->audience;
-    resp_put_integer(reply,
-                     audience != NULL ? pubsub_audience_count(*audience, &m) : pubsub_receivers(r->scripts->w, &m));
-    if (queue->failed || queue->size > server_limits.txn_reply_bytes) r->limit = "publishes more than 15 MiB";
-    return r->limit == NULL;
-}
-
-/* The commands that name no key. False: the script must halt. */
-static bool run_keyless(struct script_run *r, const struct kv_slice *words, uint32_t count, struct kv_buf *reply)
-{
-    bool publishes = exec_word(words[0], "PUBLISH") || exec_word(words[0], "SPUBLISH");
-    bool pings = exec_word(words[0], "PING"), echoes = exec_word(words[0], "ECHO"), times = exec_word(words[0], "TIME");
-    if (publishes && count == 3 && !r->is_read_only) return queue_message(r, words, reply);
-    if (publishes && count == 3) resp_put_error(reply, READ_ONLY);
-    else if (pings && count == 1) resp_put_status(reply, "PONG");
-    else if ((pings || echoes) && count == 2) resp_put_bulk(reply, words[1]);
-    else if (times && count == 1) put_time(r, reply);
-    else if (publishes || pings || echoes || times) resp_put_error(reply, WRONG_ARITY);
-    else if (kv_op_is_redis(kv_op_find(words[0]))) resp_put_error(reply, NOT_ALLOWED);
-    else resp_put_error(reply, "ERR Unknown Redis command called from script");
-    return true;
-}
-
 static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t count, struct kv_buf *reply)
 {
     struct kv_txn_command c = {kv_op_find(words[0]), words + 1, count - 1};
-    if (!kv_op_has(c.op, KV_CMD_LUA)) return run_keyless(r, words, count, reply);
+    if (!kv_op_has(c.op, KV_CMD_LUA)) return script_run_keyless(r, words, count, reply);
     if (help_answer(c.op, c.args, c.arg_count, reply)) return true;
     const struct kv_op_info *info = kv_op_info(c.op);
     const char *error = NULL;
     bool has_arity =
         c.arg_count >= (uint32_t)info->arity_min && (info->arity_max < 0 || c.arg_count <= (uint32_t)info->arity_max);
-    if (!has_arity) error = WRONG_ARITY;
+    if (!has_arity) error = SCRIPT_WRONG_ARITY;
     else if (kv_op_feature(c.op) > feature_level(r->scripts->w)) error = "ERR " FEATURE_REFUSAL;
-    else if (r->is_read_only && info->kind == KV_OP_KIND_W) error = READ_ONLY;
+    else if (r->is_read_only && info->kind == KV_OP_KIND_W) error = SCRIPT_READ_ONLY;
     else if (kv_op_has(c.op, KV_CMD_NAMES_DB) &&
              !copy_db_resolve(r->scripts->w, r->session->keyspace, words + 1, &c.arg_count))
         error = "ERR " COPY_DB_REFUSAL " (applied: no)";
@@ -117,7 +74,9 @@ static bool push_reply(lua_State *L)
 {
     struct script_run *r = run_of(L);
     struct kv_slice reply;
-    if (lua_gettop(L) == 0) {
+    if (r->is_registering) {
+        reply = kv_str("-ERR the top level of a library cannot call commands\r\n");
+    } else if (lua_gettop(L) == 0) {
         reply = kv_str("-ERR Please specify at least one argument for this redis lib call\r\n");
     } else if (!spell_arguments(L)) {
         reply = kv_str("-ERR Lua redis lib command arguments must be strings or integers\r\n");
@@ -143,6 +102,33 @@ static int call(lua_State *L)
 static int protected_call(lua_State *L)
 {
     (void)push_reply(L);
+    return 1;
+}
+
+/* ---- rights ---- */
+
+/* To run at all, it needed the right to read its keyspace, or to write it. */
+bool script_client_has(struct script_run *r, bool is_on_cluster, enum access_right right)
+{
+    struct script_session *s = r->session;
+    enum access_right proven = kv_op_writes(r->eval->op) ? RIGHT_WRITE : RIGHT_READ;
+    if (right <= (is_on_cluster ? RIGHT_NONE : proven)) return true;
+    s->needs_origin |= s->is_guest;
+    return right <= (is_on_cluster ? s->cluster_right : s->right);
+}
+
+static int acl_check_cmd(lua_State *L)
+{
+    struct script_run *r = run_of(L);
+    struct kv_slice words[] = {convert_text(L, 1), convert_text(L, 2)};
+    struct script_need need;
+    if (r->is_registering) return luaL_error(L, "the top level of a library has no user");
+    if (lua_gettop(L) == 0) return luaL_error(L, "Please specify at least one argument for this redis lib call");
+    if (!r->scripts->host->need_of(words, lua_gettop(L) > 1 ? 2 : 1, &need)) {
+        convert_push_field(L, "err", kv_str("ERR Invalid command passed to redis.acl_check_cmd()"));
+        return lua_error(L);
+    }
+    lua_pushboolean(L, script_client_has(r, need.is_on_cluster, need.right));
     return 1;
 }
 
@@ -213,6 +199,8 @@ int script_open_redis(lua_State *L)
                                          {"sha1hex", sha1hex},
                                          {"setresp", setresp},
                                          {"replicate_commands", replicate_commands},
+                                         {"acl_check_cmd", acl_check_cmd},
+                                         {"register_function", function_register},
                                          {"set_repl", do_nothing},
                                          {"log", do_nothing},
                                          {NULL, NULL}};
@@ -221,15 +209,17 @@ int script_open_redis(lua_State *L)
         int value;
     } constants[] = {
         {"LOG_DEBUG", 0}, {"LOG_VERBOSE", 1}, {"LOG_NOTICE", 2},   {"LOG_WARNING", 3}, {"REPL_NONE", 0},
-        {"REPL_AOF", 1},  {"REPL_SLAVE", 2},  {"REPL_REPLICA", 2}, {"REPL_ALL", 3},    {"REDIS_VERSION_NUM", 0x70000}};
+        {"REPL_AOF", 1},  {"REPL_SLAVE", 2},  {"REPL_REPLICA", 2}, {"REPL_ALL", 3},    {"REDIS_VERSION_NUM", 0x70400}};
     lua_newtable(L);
     luaL_register(L, NULL, functions);
     for (size_t i = 0; i < sizeof constants / sizeof constants[0]; i++) {
         lua_pushinteger(L, constants[i].value);
         lua_setfield(L, -2, constants[i].name);
     }
-    lua_pushliteral(L, "7.0.0");
+    lua_pushliteral(L, "7.4.0");
     lua_setfield(L, -2, "REDIS_VERSION");
+    lua_pushvalue(L, -1);
     sandbox_add_library(L, "redis");
+    sandbox_add_library(L, "server"); /* as Valkey calls it */
     return 0;
 }

@@ -6,19 +6,11 @@
 #include "server/core/members.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
-#include "server/script/script_impl.h"
+#include "server/script/call.h"
 
 /* SCRIPT. LOAD, FLUSH and EXISTS go to the catalog (store.c), and a flush is relayed to the caches of the other nodes
  * as FLUSHED with the new generation. */
 enum { RELAY_MS = 500 };
-
-struct call {
-    struct worker_job job;
-    struct script_errand errand;
-    struct request *request; /* NULL: answered */
-    uint32_t open;
-    struct kv_buf value;
-};
 
 static void put_help(struct kv_buf *out)
 {
@@ -39,19 +31,21 @@ static void put_help(struct kv_buf *out)
 
 static void discard(struct worker_job *job)
 {
-    struct call *c = container_of(job, struct call, job);
+    struct script_call *c = container_of(job, struct script_call, job);
     script_errand_free(&c->errand);
+    libraries_free(&c->change.added);
     kv_buf_free(&c->value);
     free(c);
 }
 
 static void abandon(struct request *r, void *holder)
 {
-    ((struct call *)holder)->request = NULL;
-    r->maybe = !exec_word(r->body.args[0], "EXISTS"); /* the others that wait are LOAD and FLUSH */
+    struct script_call *c = holder;
+    c->request = NULL;
+    r->maybe = c->may_change;
 }
 
-static void release(struct call *c)
+void script_call_release(struct script_call *c)
 {
     if (--c->open > 0) return;
     struct request *r = c->request;
@@ -62,7 +56,7 @@ static void release(struct call *c)
     discard(&c->job);
 }
 
-static void fail(struct call *c, const struct kv_reply *failure)
+void script_call_fail(struct script_call *c, const struct kv_reply *failure)
 {
     struct request *r = c->request;
     struct kv_reply reply = *failure;
@@ -75,10 +69,10 @@ static void fail(struct call *c, const struct kv_reply *failure)
 static void relayed(struct request *r, const struct kv_reply *reply)
 {
     (void)reply;
-    release(r->owner);
+    script_call_release(r->owner);
 }
 
-static void relay(struct call *c, const struct kv_slice *args, uint32_t count)
+void script_call_relay(struct script_call *c, const struct kv_slice *args, uint32_t count)
 {
     struct worker *w = c->errand.scripts->w;
     const struct nodes_entry *n;
@@ -95,7 +89,7 @@ static void relay(struct call *c, const struct kv_slice *args, uint32_t count)
     }
 }
 
-static bool is_relayed(const struct call *c)
+static bool is_relayed(const struct script_call *c)
 {
     return kv_op_route(c->request->body.op) == KV_CMD_ROUTE_NODE;
 }
@@ -104,18 +98,19 @@ static bool is_relayed(const struct call *c)
 
 static void loaded(struct script_errand *e, const struct kv_reply *reply)
 {
-    struct call *c = container_of(e, struct call, errand);
-    if (reply->err != KV_OK) fail(c, reply);
+    struct script_call *c = container_of(e, struct script_call, errand);
+    if (reply->err != KV_OK) script_call_fail(c, reply);
     else if (c->request != NULL) script_store_keep(e, c->request->body.args[1]);
-    release(c);
+    script_call_release(c);
 }
 
-static void run_load(struct call *c, const struct kv_slice *a)
+static void run_load(struct script_call *c, const struct kv_slice *a)
 {
     if (!script_load(c->errand.scripts, a[1], &c->errand.sha, &c->value)) return;
     resp_put_bulk(&c->value, kv_str(c->errand.sha.text));
     struct kv_slice args[] = {kv_str(c->errand.sha.text), kv_str(EXEC_SCRIPTS_LOAD), a[1]};
     c->errand.answered = loaded;
+    c->may_change = true;
     c->open++;
     script_store_ask(&c->errand, &(struct kv_txn_command){KV_OP_SCRIPTSTORE, args, 3}, false);
 }
@@ -124,25 +119,26 @@ static void run_load(struct call *c, const struct kv_slice *a)
 
 static void flushed(struct script_errand *e, const struct kv_reply *reply)
 {
-    struct call *c = container_of(e, struct call, errand);
+    struct script_call *c = container_of(e, struct script_call, errand);
     char digits[21];
     struct kv_slice args[] = {kv_str("FLUSHED"),
                               {(void *)digits, kv_format_i64((int64_t)e->scripts->generation, digits)}};
-    if (reply->err == KV_OK) relay(c, args, 2);
-    else fail(c, reply);
-    release(c);
+    if (reply->err == KV_OK) script_call_relay(c, args, 2);
+    else script_call_fail(c, reply);
+    script_call_release(c);
 }
 
-static void run_flush(struct call *c)
+static void run_flush(struct script_call *c)
 {
     resp_put_status(&c->value, "OK");
     struct kv_slice row = kv_str(EXEC_ROW_SCRIPTS);
     c->errand.answered = flushed;
+    c->may_change = true;
     c->open++;
     script_store_ask(&c->errand, &(struct kv_txn_command){KV_OP_SCRIPTCLEAR, &row, 1}, false);
 }
 
-static void take_generation(struct call *c, struct kv_slice text)
+static void take_generation(struct script_call *c, struct kv_slice text)
 {
     struct scripts *s = c->errand.scripts;
     uint64_t generation;
@@ -150,10 +146,17 @@ static void take_generation(struct call *c, struct kv_slice text)
     resp_put_status(&c->value, "OK");
 }
 
+static void take_version(struct script_call *c, struct kv_slice text)
+{
+    uint64_t version;
+    if (kv_parse_u64(text, &version)) function_store_notice(c->errand.scripts, version);
+    resp_put_status(&c->value, "OK");
+}
+
 /* ---- EXISTS ---- */
 
 /* `stored` has the catalog's answer for each name, or is empty. Returns how many are unknown. */
-static uint32_t put_existence(struct call *c, struct kv_slice stored)
+static uint32_t put_existence(struct script_call *c, struct kv_slice stored)
 {
     const struct kv_request *q = &c->request->body;
     uint32_t unknown = 0;
@@ -175,14 +178,14 @@ static uint32_t put_existence(struct call *c, struct kv_slice stored)
 /* Without the catalog, only what is all in the cache has a sure answer. */
 static void looked_up(struct script_errand *e, const struct kv_reply *reply)
 {
-    struct call *c = container_of(e, struct call, errand);
+    struct script_call *c = container_of(e, struct script_call, errand);
     bool is_answered = reply->err == KV_OK;
     if (c->request != NULL && put_existence(c, is_answered ? reply->value : kv_str("")) > 0 && !is_answered)
-        fail(c, reply);
-    release(c);
+        script_call_fail(c, reply);
+    script_call_release(c);
 }
 
-static void run_exists(struct call *c, const struct kv_slice *a, uint32_t n)
+static void run_exists(struct script_call *c, const struct kv_slice *a, uint32_t n)
 {
     if (n - 1 > EXEC_SCRIPTS_ASKED_MAX) {
         resp_put_error(&c->value, "ERR SCRIPT EXISTS takes at most %d scripts", EXEC_SCRIPTS_ASKED_MAX);
@@ -208,7 +211,7 @@ static void run_exists(struct call *c, const struct kv_slice *a, uint32_t n)
 
 /* ---- SCRIPT ---- */
 
-static void run(struct call *c, const struct kv_slice *a, uint32_t n)
+static void run(struct script_call *c, const struct kv_slice *a, uint32_t n)
 {
     struct kv_buf *out = &c->value;
     bool has_mode = n == 2 && (exec_word(a[1], "SYNC") || exec_word(a[1], "ASYNC"));
@@ -216,6 +219,7 @@ static void run(struct call *c, const struct kv_slice *a, uint32_t n)
     else if (exec_word(a[0], "FLUSH") && (n == 1 || has_mode)) run_flush(c);
     else if (exec_word(a[0], "FLUSH")) resp_put_error(out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
     else if (exec_word(a[0], "FLUSHED") && n == 2 && is_relayed(c)) take_generation(c, a[1]);
+    else if (exec_word(a[0], SCRIPT_RELAY_FUNCTIONS) && n == 2 && is_relayed(c)) take_version(c, a[1]);
     else if (exec_word(a[0], "EXISTS") && n > 1) run_exists(c, a, n);
     else if (exec_word(a[0], "KILL") && n == 1) resp_put_error(out, "NOTBUSY No scripts in execution right now.");
     else if (exec_word(a[0], "HELP") && n == 1) put_help(out);
@@ -224,18 +228,28 @@ static void run(struct call *c, const struct kv_slice *a, uint32_t n)
                        (int)(a[0].size < 128 ? a[0].size : 128), a[0].size == 0 ? "" : (const char *)a[0].data);
 }
 
-void script_command_start(struct scripts *s, struct request *r)
+static void start(struct scripts *s, struct request *r, script_subcommand *subcommand)
 {
     if (!request_own(r)) return;
-    struct call *c = calloc(1, sizeof *c);
+    struct script_call *c = calloc(1, sizeof *c);
     if (c == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
         return;
     }
-    *c = (struct call){.job.discard = discard, .errand.scripts = s, .request = r, .open = 1};
+    *c = (struct script_call){.job.discard = discard, .errand.scripts = s, .request = r, .open = 1};
     worker_job_begin(r->w, &c->job);
     request_suspend(r, c, abandon);
     r->deadline_ns += 2 * peers_allow_distance(r->w, KV_MS(RELAY_MS));
-    run(c, r->body.args, r->body.arg_count);
-    release(c);
+    subcommand(c, r->body.args, r->body.arg_count);
+    script_call_release(c);
+}
+
+void script_command_start(struct scripts *s, struct request *r)
+{
+    start(s, r, run);
+}
+
+void function_command_start(struct scripts *s, struct request *r)
+{
+    start(s, r, function_command_run);
 }

@@ -9,8 +9,7 @@
 #include "server/request/request.h"
 #include "server/script/script_impl.h"
 
-/* EVAL and its relatives. A compiled script is kept in Lua's registry under its SHA-1. */
-static const char CHUNK_NAME[] = "@user_script";
+/* EVAL, FCALL and their relatives. A compiled script or library is kept in Lua's registry under its SHA-1. */
 enum {
     RUN_MS_MAX = 2000, /* one execution holds the loop */
     MOOT_SHARE = 5     /* of the time that is left, for an execution that goes on after a miss */
@@ -21,10 +20,10 @@ uint64_t script_run_limit_ns(const struct worker *w)
     return w->config->script_time < KV_MS(RUN_MS_MAX) ? w->config->script_time : KV_MS(RUN_MS_MAX);
 }
 
-struct scripts *scripts_create(struct worker *w)
+struct scripts *scripts_create(struct worker *w, const struct script_host *host)
 {
     struct scripts *s = calloc(1, sizeof *s);
-    if (s != NULL) s->w = w;
+    if (s != NULL) s->w = w, s->host = host;
     return s;
 }
 
@@ -33,17 +32,23 @@ void scripts_destroy(struct scripts *s)
     if (s == NULL) return;
     if (s->has_sandbox) sandbox_free(&s->sandbox);
     script_sources_clear(&s->sources);
+    libraries_free(&s->functions.libraries);
     kv_buf_free(&s->args);
     kv_buf_free(&s->reply);
     free(s);
 }
 
-static struct watchdog_budget time_from_now(const struct scripts *s)
+struct watchdog_budget script_time_from_now(const struct scripts *s)
 {
     return (struct watchdog_budget){.limit_ns = script_run_limit_ns(s->w), .began_ns = env_now_ns(s->w->env)};
 }
 
 /* ---- inside the sandbox ---- */
+
+static const char *chunk_name(const struct script_run *r)
+{
+    return r->is_library ? "@user_function" : "@user_script";
+}
 
 /* Replies with the text on top, as an error. */
 static void reply_error(lua_State *L, struct script_run *r)
@@ -67,19 +72,20 @@ static int describe_error(lua_State *L)
     lua_Debug frame = {.currentline = 0};
     for (int level = 1; frame.currentline <= 0 && lua_getstack(L, level, &frame) != 0; level++)
         lua_getinfo(L, "l", &frame);
+    struct kv_slice name = r->function != NULL ? r->function->name : kv_str(r->sha.text);
+    lua_pushlstring(L, (const char *)name.data, name.size);
     lua_pushfstring(L, "%s%s script: %s, on %s:%d.", has_code && text != NULL ? "" : "ERR ",
-                    text != NULL ? text : "unknown error", r->sha.text, CHUNK_NAME, frame.currentline);
+                    text != NULL ? text : "unknown error", lua_tostring(L, -1), chunk_name(r), frame.currentline);
     return 1;
 }
 
-static void set_arguments(lua_State *L, const char *name, const struct kv_slice *args, uint32_t count)
+static void push_arguments(lua_State *L, const struct kv_slice *args, uint32_t count)
 {
     lua_createtable(L, (int)count, 0);
     for (uint32_t i = 0; i < count; i++) {
         lua_pushlstring(L, (const char *)args[i].data, args[i].size);
         lua_rawseti(L, -2, (int)i + 1);
     }
-    sandbox_set_global(L, name);
 }
 
 static bool push_compiled(lua_State *L, struct script_run *r)
@@ -87,8 +93,9 @@ static bool push_compiled(lua_State *L, struct script_run *r)
     lua_getfield(L, LUA_REGISTRYINDEX, r->sha.text);
     if (!lua_isnil(L, -1)) return true;
     lua_pop(L, 1);
-    if (sandbox_load(L, r->source, CHUNK_NAME) != 0) {
-        lua_pushfstring(L, "ERR Error compiling script (new function): %s", lua_tostring(L, -1));
+    if (sandbox_load(L, r->source, chunk_name(r)) != 0) {
+        lua_pushfstring(L, "ERR Error compiling %s: %s", r->is_library ? "function" : "script (new function)",
+                        lua_tostring(L, -1));
         reply_error(L, r);
         return false;
     }
@@ -97,18 +104,36 @@ static bool push_compiled(lua_State *L, struct script_run *r)
     return true;
 }
 
+/* Pops the two tables into the globals that hold them. */
+static void set_arguments(lua_State *L)
+{
+    sandbox_set_global(L, "ARGV");
+    sandbox_set_global(L, "KEYS");
+}
+
+static bool open_library(lua_State *L, struct script_run *r)
+{
+    lua_pushnil(L); /* or it would see those of the last script */
+    lua_pushnil(L);
+    set_arguments(L);
+    if (function_run_top_level(L, r)) return true;
+    reply_error(L, r);
+    return false;
+}
+
 static int compile_and_call(lua_State *L)
 {
     struct sandbox *box = sandbox_of(L);
     struct script_run *r = box->context;
     lua_pushcfunction(L, describe_error);
     r->is_compiled = push_compiled(L, r);
-    if (!r->is_compiled || r->session == NULL) return 0;
+    if (!r->is_compiled || (r->is_library && !open_library(L, r)) || r->session == NULL) return 0;
     const struct kv_txn_command *c = r->eval;
     uint32_t key_count = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count).count;
-    set_arguments(L, "KEYS", c->args + 2, key_count);
-    set_arguments(L, "ARGV", c->args + 2 + key_count, c->arg_count - 2 - key_count);
-    if (lua_pcall(L, 0, 1, 1) != 0) {
+    push_arguments(L, c->args + 2, key_count);
+    push_arguments(L, c->args + 2 + key_count, c->arg_count - 2 - key_count);
+    if (!r->is_library) set_arguments(L);
+    if (lua_pcall(L, r->is_library ? 2 : 0, 1, 1) != 0) {
         reply_error(L, r);
         return 0;
     }
@@ -122,8 +147,7 @@ static int compile_and_call(lua_State *L)
 
 /* ---- running ---- */
 
-/* Takes the text up to the first of the delimiters off `rest`, and that delimiter too. */
-static struct kv_slice take_word(struct kv_slice *rest, const char *delimiters)
+struct kv_slice script_take_word(struct kv_slice *rest, const char *delimiters)
 {
     struct kv_slice word = kv_slice(rest->data, 0);
     while (word.size < rest->size && memchr(delimiters, rest->data[word.size], strlen(delimiters)) == NULL) word.size++;
@@ -132,7 +156,7 @@ static struct kv_slice take_word(struct kv_slice *rest, const char *delimiters)
     return word;
 }
 
-static bool refuse_shebang(struct kv_buf *out, const char *why, struct kv_slice word)
+bool script_refuse(struct kv_buf *out, const char *why, struct kv_slice word)
 {
     struct kv_buf text = {0};
     kv_buf_append_text(&text, why);
@@ -142,17 +166,18 @@ static bool refuse_shebang(struct kv_buf *out, const char *why, struct kv_slice 
     return false;
 }
 
+static void heed_flags(struct script_run *r, uint32_t flags)
+{
+    r->is_read_only |= (flags & SCRIPT_NO_WRITES) != 0;
+    r->allows_oom |= (flags & SCRIPT_ALLOW_OOM) != 0;
+}
+
 static bool take_flags(struct script_run *r, struct kv_slice flags, struct kv_buf *out)
 {
-    static const char *const known[] = {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"};
     while (flags.size > 0) {
-        struct kv_slice flag = take_word(&flags, ",");
-        size_t i = 0;
-        while (i < sizeof known / sizeof known[0] && !kv_slice_eq(flag, kv_str(known[i]))) i++;
-        if (i == sizeof known / sizeof known[0])
-            return refuse_shebang(out, "ERR Unexpected flag in script shebang: ", flag);
-        if (i == 0) r->is_read_only = true;
-        if (i == 1) r->allows_oom = true;
+        struct kv_slice name = script_take_word(&flags, ",");
+        if (script_flag_of(name) == 0) return script_refuse(out, "ERR Unexpected flag in script shebang: ", name);
+        heed_flags(r, script_flag_of(name));
     }
     return true;
 }
@@ -161,22 +186,22 @@ static bool take_flags(struct script_run *r, struct kv_slice flags, struct kv_bu
  * False: an error is appended to `out`. */
 static bool take_shebang(struct script_run *r, struct kv_buf *out)
 {
-    static const char spaces[] = " \t\r";
     struct kv_slice s = r->source;
     if (s.size < 2 || memcmp(s.data, "#!", 2) != 0) return true;
     const uint8_t *end = memchr(s.data, '\n', s.size);
-    if (end == NULL) return refuse_shebang(out, "ERR Invalid script shebang", kv_str(""));
-    struct kv_slice line = kv_slice(s.data, (size_t)(end - s.data)), engine = take_word(&line, spaces);
+    if (end == NULL) return script_refuse(out, "ERR Invalid script shebang", kv_str(""));
+    r->source = kv_slice(end, s.size - (size_t)(end - s.data));
+    if (r->is_library) return true; /* function_inspect() has checked that line */
+    struct kv_slice line = kv_slice(s.data, (size_t)(end - s.data)), engine = script_take_word(&line, SCRIPT_SPACES);
     if (!kv_slice_eq(engine, kv_str("#!lua")))
-        return refuse_shebang(out, "ERR Unexpected engine in script shebang: ", engine);
+        return script_refuse(out, "ERR Unexpected engine in script shebang: ", engine);
     while (line.size > 0) {
-        struct kv_slice option = take_word(&line, spaces), flags = option;
+        struct kv_slice option = script_take_word(&line, SCRIPT_SPACES), flags = option;
         if (option.size == 0) continue;
-        if (!kv_slice_eq(take_word(&flags, "="), kv_str("flags")) || option.size == strlen("flags"))
-            return refuse_shebang(out, "ERR Unknown lua shebang option: ", option);
+        if (!kv_slice_eq(script_take_word(&flags, "="), kv_str("flags")) || option.size == strlen("flags"))
+            return script_refuse(out, "ERR Unknown lua shebang option: ", option);
         if (!take_flags(r, flags, out)) return false;
     }
-    r->source = kv_slice(end, s.size - (size_t)(end - s.data));
     return true;
 }
 
@@ -198,7 +223,8 @@ static void refuse_late(const struct script_run *r, struct kv_buf *out)
 static uint64_t call_hash(const struct script_run *r)
 {
     uint64_t hash = kv_hash64(kv_str(r->sha.text), r->session != NULL ? r->session->keyspace : 0);
-    for (uint32_t i = 1; r->eval != NULL && i < r->eval->arg_count; i++) hash = kv_hash64(r->eval->args[i], hash);
+    for (uint32_t i = !r->is_library; r->eval != NULL && i < r->eval->arg_count; i++)
+        hash = kv_hash64(r->eval->args[i], hash);
     return hash | 1;
 }
 
@@ -229,8 +255,7 @@ static enum kv_err refuse_crashed(const struct script_run *r, struct kv_buf *out
     return KV_TOO_BIG;
 }
 
-/* Appends the script's reply. KV_TOO_BIG: that names a limit. KV_CLOSED: the execution has ended, and there is none. */
-static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchdog_budget *time, struct kv_buf *out)
+enum kv_err script_run_source(struct script_run *r, uint64_t seed, struct watchdog_budget *time, struct kv_buf *out)
 {
     struct scripts *s = r->scripts;
     struct kv_slice whole = r->source;
@@ -251,7 +276,8 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchd
         JOURNAL(s->w->journal, client, ERROR, "script-crashed", "sha=%s action=\"the node stops\"", r->sha.text);
         return refuse_crashed(r, out);
     }
-    if (r->is_compiled && !script_sources_add(&s->sources, &r->sha, whole)) outcome = SANDBOX_NODE_FULL;
+    if (r->is_compiled && !r->is_library && !script_sources_add(&s->sources, &r->sha, whole))
+        outcome = SANDBOX_NODE_FULL;
     if (outcome == SANDBOX_RETURNED && !s->reply.failed) kv_buf_append_slice(out, kv_buf_slice(&s->reply));
     else if (outcome == SANDBOX_NO_TIME) refuse_late(r, out);
     else if (outcome == SANDBOX_NO_MEMORY)
@@ -271,9 +297,23 @@ static enum kv_err run_source(struct script_run *r, uint64_t seed, struct watchd
 bool script_load(struct scripts *s, struct kv_slice source, struct script_sha *sha, struct kv_buf *out)
 {
     struct script_run r = {.scripts = s, .sha = script_sha_of(source), .source = source};
-    struct watchdog_budget time = time_from_now(s);
+    struct watchdog_budget time = script_time_from_now(s);
     *sha = r.sha;
-    return run_source(&r, 0, &time, out) == KV_OK && r.is_compiled;
+    return script_run_source(&r, 0, &time, out) == KV_OK && r.is_compiled;
+}
+
+/* False: an error is appended to `out`. */
+static bool find_function(struct script_run *r, struct kv_buf *out)
+{
+    r->function = function_store_find(r->scripts, r->eval->args[0], out);
+    if (r->function == NULL) return false;
+    if (r->is_read_only && (r->function->flags & SCRIPT_NO_WRITES) == 0)
+        return script_refuse(out, "ERR Can not execute a script with write flag using *_ro command.", kv_str(""));
+    heed_flags(r, r->function->flags);
+    r->is_library = true;
+    r->source = r->function->library->code;
+    r->sha = r->function->library->sha;
+    return true;
 }
 
 static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e, const struct kv_txn_command *eval,
@@ -287,7 +327,9 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
                            .source = eval->args[0],
                            .is_read_only = kv_op_info(eval->op)->kind == KV_OP_KIND_R,
                            .protocol = 2};
-    if (!kv_op_has(eval->op, KV_CMD_BY_SHA)) {
+    if (kv_op_has(eval->op, KV_CMD_BY_NAME)) {
+        if (!find_function(&r, reply)) return KV_OK;
+    } else if (!kv_op_has(eval->op, KV_CMD_BY_SHA)) {
         r.sha = script_sources_sha_of(&r.scripts->sources, r.source);
     } else if (!script_sha_parse(eval->args[0], &r.sha) ||
                !script_sources_find(&r.scripts->sources, &r.sha, &r.source)) {
@@ -300,7 +342,7 @@ static enum kv_err evaluate(struct txn_scripts *runner, struct txn_execution *e,
     session->time.is_moot = session->miss_count;
     uint64_t seed =
         kv_hash64(kv_slice(&session->script_count, sizeof session->script_count), txn_execution_context(e)->seed);
-    return run_source(&r, seed, &session->time, reply);
+    return script_run_source(&r, seed, &session->time, reply);
 }
 
 /* ---- sessions ---- */

@@ -8,14 +8,19 @@
  * carries its generation, and a new one empties the cache. A node that has missed the relay of a SCRIPT
  * FLUSH thus notices it at its next check. A script that is cached runs whether or not the catalog answers. */
 enum {
-    CHECK_MS = 1000,
     OPTIONAL_MS = 500,       /* how long a script waits for a request that it can do without */
-    REST_MS = 5000,          /* no such request is sent after one has failed */
     EVAL_BYTES_MAX = 1 << 20 /* a longer source is stored only by SCRIPT LOAD */
 };
 static_assert((int)SCRIPT_SHA_BYTES == (int)EXEC_SCRIPTS_SHA_BYTES, "the catalog names scripts as nodes do");
 
-enum errand_kind { ERRAND_NONE, ERRAND_CHECK, ERRAND_FETCH, ERRAND_STORE };
+enum errand_kind {
+    ERRAND_NONE,
+    ERRAND_CHECK,
+    ERRAND_FETCH,
+    ERRAND_STORE,
+    ERRAND_CHECK_LIBRARIES,
+    ERRAND_FETCH_LIBRARIES
+};
 
 void script_store_learn(struct scripts *s, uint64_t generation)
 {
@@ -43,10 +48,10 @@ static void answered(struct request *r, const struct kv_reply *answer)
     if (reply.err == KV_OK) {
         e->is_outdated = s->generation != e->generation && (uint64_t)generation.number < s->generation;
         if (!e->is_outdated) script_store_learn(s, (uint64_t)generation.number);
-        s->check_ns = now_ns + KV_MS(CHECK_MS);
+        s->check_ns = now_ns + KV_MS(SCRIPT_CHECK_MS);
         s->rest_ns = s->unsure_ns = 0;
     } else {
-        s->check_ns = s->rest_ns = s->unsure_ns = now_ns + KV_MS(REST_MS);
+        s->check_ns = s->rest_ns = s->unsure_ns = now_ns + KV_MS(SCRIPT_REST_MS);
     }
     e->answered(e, &reply);
 }
@@ -56,12 +61,12 @@ void script_store_ask(struct script_errand *e, const struct kv_txn_command *comm
     struct scripts *s = e->scripts;
     struct request *r = request_make(s->w);
     if (r == NULL) {
-        s->unsure_ns = worker_event_now_ns(s->w) + KV_MS(REST_MS);
+        s->unsure_ns = worker_event_now_ns(s->w) + KV_MS(SCRIPT_REST_MS);
         e->answered(e, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
         return;
     }
     e->generation = s->generation;
-    s->check_ns = worker_event_now_ns(s->w) + KV_MS(CHECK_MS);
+    s->check_ns = worker_event_now_ns(s->w) + KV_MS(SCRIPT_CHECK_MS);
     r->body = (struct kv_request){.op = command->op, .args = command->args, .arg_count = command->arg_count};
     r->body.deadline_ms = is_optional ? (uint32_t)(peers_allow_distance(s->w, KV_MS(OPTIONAL_MS)) / KV_MS(1)) : 0;
     r->internal = true;
@@ -76,6 +81,10 @@ static enum errand_kind errand_for(struct scripts *s, const struct kv_txn_comman
                                    struct kv_slice *source)
 {
     if (!kv_op_is_script(eval->op)) return ERRAND_NONE;
+    if (kv_op_has(eval->op, KV_CMD_BY_NAME)) {
+        if (function_store_lacks(s, eval->args[0])) return ERRAND_FETCH_LIBRARIES;
+        return worker_event_now_ns(s->w) >= s->functions.check_ns ? ERRAND_CHECK_LIBRARIES : ERRAND_NONE;
+    }
     bool is_by_sha = kv_op_has(eval->op, KV_CMD_BY_SHA);
     *source = eval->args[0];
     if (is_by_sha && !script_sha_parse(eval->args[0], sha)) return ERRAND_NONE;
@@ -155,6 +164,8 @@ void script_errand_start(struct script_errand *e, struct scripts *s, const struc
         script_store_ask(e, &(struct kv_txn_command){KV_OP_SCRIPTFETCH, fetch, 2}, false);
         break;
     case ERRAND_STORE: store(e, source); break;
+    case ERRAND_CHECK_LIBRARIES: function_store_fetch(e, checked, true); break;
+    case ERRAND_FETCH_LIBRARIES: function_store_fetch(e, checked, false); break;
     }
 }
 

@@ -110,6 +110,11 @@ enum route_choice txn_route_run(struct request *r, const struct kv_key_rule *rul
     return ROUTE_TO;
 }
 
+void txn_function_start(struct request *r)
+{
+    function_command_start(r->w->txn->scripts, r);
+}
+
 void txn_script_start(struct request *r)
 {
     script_command_start(r->w->txn->scripts, r);

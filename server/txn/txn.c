@@ -8,7 +8,7 @@
 
 enum { PASSES_MAX = 4 }; /* of the scheduler in one call; then the event loop goes on */
 
-bool txn_init(struct worker *w)
+bool txn_init(struct worker *w, const struct script_host *host)
 {
     struct txn_state *s = w->txn = calloc(1, sizeof *w->txn);
     if (s == NULL) return false;
@@ -18,7 +18,7 @@ bool txn_init(struct worker *w)
     kv_list_init(&s->logging);
     kv_list_init(&s->logged);
     txn_pacing_init(&s->pacing);
-    s->scripts = scripts_create(w);
+    s->scripts = scripts_create(w, host);
     s->scheduler = scheduler_create(w);
     return s->scripts != NULL && s->scheduler != NULL;
 }

@@ -9,7 +9,8 @@
  *   schedule/  where, when and with whom a transaction runs
  *   commit/    how a batch or a large command executes and commits; recovery
  *   locks/     a replica's locks, and the requests that wait for them */
-bool txn_init(struct worker *w); /* false: out of memory */
+struct script_host;
+bool txn_init(struct worker *w, const struct script_host *host); /* false: out of memory */
 void txn_free(struct worker *w); /* answers nobody */
 
 /* Sends the next steps of transactions whose replies have come. Never call it while an entry is being applied. */
@@ -28,6 +29,7 @@ enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *ru
 enum route_choice txn_route_run(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_list(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 void txn_watch_start(struct request *r); /* op_handler.start of TXWATCH */
+void txn_function_start(struct request *r);
 void txn_script_start(struct request *r); /* of SCRIPT and SCRIPTRELAY */
 bool txn_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXN */
 bool txn_before_mark(struct group *g, struct request *r, struct kv_buf *argument);    /* of TXMARK */

@@ -25,6 +25,7 @@
 #include "server/gateway/blocking_probe.h"
 #include "server/gateway/host.h"
 #include "server/gateway/nodes/client_list.h"
+#include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/sentinel/sentinel.h"
 #include "server/group/rest.h"
 #include "server/net/peer_impl.h"
@@ -36,6 +37,7 @@
 #include "server/reshape/birth.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/split.h"
+#include "server/script/script.h"
 #include "server/txn/commit/batch.h"
 #include "server/txn/commit/large.h"
 #include "server/txn/locks/locks.h"
@@ -110,6 +112,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXCONFIRM] = {.start = one_phase_refuse},
     [KV_OP_TXSTAGE] = {.route = txn_route_step},
     [KV_OP_SCRIPT] = {.start = txn_script_start},
+    [KV_OP_FUNCTION] = {.start = txn_function_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
     [KV_OP_KSNODE] = {.refuse = removal_refuse, .before_propose = removal_before_propose},
     [KV_OP_OWNERSET] = {.before_propose = registry_before_propose},
@@ -195,6 +198,7 @@ static const struct partition_observer observer = {
 
 static const struct host_events host_events = {
     .info = status_info,
+    .memory_stats = status_memory_stats,
     .info_reset = status_info_reset,
     .took = worker_took,
 };
@@ -207,3 +211,5 @@ void worker_wire(struct worker *w)
     w->observer = &observer;
     w->host_events = &host_events;
 }
+
+const struct script_host wiring_script_host = {.info = status_script_info, .need_of = resp_rights_of_command};

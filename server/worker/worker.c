@@ -133,8 +133,9 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
     w->control = calloc(1, sizeof *w->control);
     w->started_ns = env_now_ns(w->env);
     w->checkpoint_ms = env_wall_ms(w->env);
-    if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) || !txn_init(w) || !feed_init(w) ||
-        !changes_init(w) || !replicas_init(w) || !ownership_init(w) || !worker_wire_groups(w)) {
+    if (w->loop == NULL || w->control == NULL || !map_init(w) || !routing_init(w) ||
+        !txn_init(w, &wiring_script_host) || !feed_init(w) || !changes_init(w) ||
+        !replicas_init(w) || !ownership_init(w) || !worker_wire_groups(w)) {
         snprintf(why, why_size, "out of memory");
         free_state(w);
         return KV_NO_SPACE;

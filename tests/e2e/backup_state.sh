@@ -29,6 +29,10 @@ must put long short
 for order in a1 order-1 z1; do pay bank $order >/dev/null; done
 pay regions order-1 de/balance >/dev/null
 sha=$(redis script load 'return "loaded"')
+for name in f g; do
+    redis function load "#!lua name=$name
+redis.register_function('$name', function() return '$name' end)" >/dev/null
+done
 redis eval 'return 1' 0 >/dev/null
 redis config set notify-keyspace-events Ex >/dev/null
 must user add robot read default --new-key "$T/robot.key"
@@ -55,6 +59,7 @@ expect "retries get their first replies" "-30 -60 -90 -30" \
 expect "also a long one" "$long" "$(read_long)"
 must saga run "$T/once" --idempotency-key early
 expect "and change nothing" "-90 1" "$(kvctl get balance --keyspace bank -o raw) $(kvctl get runs -o raw)"
+expect "functions are back" "f g" "$(redis fcall f 0) $(redis fcall g 0)"
 expect "scripts and settings are back" "loaded xE" \
     "$(redis evalsha "$sha" 0) $(redis config get notify-keyspace-events | tail -n 1)"
 expect "a new cluster gets the users" 1 "$(kvctl user list | grep -c robot)"

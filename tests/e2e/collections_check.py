@@ -83,7 +83,7 @@ def limits_change_nothing():
     assert r.llen('big') == 17 and not r.exists('{big}copy') and r.delete('big')
     r.sadd('one', 'm')
     refused('more than', 'SRANDMEMBER', 'one', -10 ** 15)
-    for command in 'FUNCTION', 'MODULE', 'JSON.GET':
+    for command in 'DEBUG', 'MODULE', 'JSON.GET':
         refused('kvd does not support', command, 'k')
 
 

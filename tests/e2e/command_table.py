@@ -60,4 +60,33 @@ for line in ("WATCH a b", "SPUBLISH c m", "ECHO a", "XGROUP DESTROY s g", "OBJEC
              "GEORADIUS a 0 0 1 m", "GEORADIUS a 0 0 1 m STOREDIST c", "GEORADIUSBYMEMBER a STORE 1 m STORE b"):
     compare(f"keys of {line}", *(ask(server, "COMMAND", "GETKEYS", *line.split()) for server in (kvd, reference)))
 
+
+def sample(name, arity):
+    """A line of that command whose keys are all found."""
+    words = name.split("|")
+    rest = {"xread": "STREAMS a 0", "xreadgroup": "GROUP g c STREAMS a >", "blmpop": "0 1 a LEFT", "sort": "a STORE b",
+            "bzmpop": "0 1 a MIN", "georadius": "a 0 0 1 m STORE b", "georadiusbymember": "a x 1 m STORE b",
+            "bitfield": "a GET u8 0", "zrank": "a m", "zrevrank": "a m"}.get(name)
+    return words + (rest.split() if rest else ["1"] * (abs(arity) - len(words) + 2 * (arity < 0)))
+
+
+for row in infos.values():
+    for name, arity, flags, first_key, *_ in row[SUBCOMMANDS] or [row]:
+        if first_key or "movablekeys" in flags:
+            words = ["COMMAND", "GETKEYSANDFLAGS", *sample(name, arity)]
+            compare(" ".join(words), ask(kvd, *words), ask(reference, *words))
+for category in "bitmap", "GEO", "hash", "list", "none":
+    compare(f"@{category}", *(sorted(ask(server, "COMMAND", "LIST", "FILTERBY", "ACLCAT", category))
+                              for server in (kvd, reference)))
+
+# Whatever kvd lacks, it says so. SCRIPT and FUNCTION have one error for a wrong name and a wrong number of arguments.
+for name in sorted(ask(reference, "COMMAND", "LIST")):
+    words = name.upper().split("|")
+    if name in infos or (words[1:] == ["HELP"] and words[0].lower() in infos):
+        continue
+    reply, manual = str(ask(kvd, *words, *["x"] * 9)), ask(kvd, words[0], "HELP")
+    is_listed = isinstance(manual, list) and any(line.split()[:1] == words[-1:] for line in manual)
+    if "unknown" in reply and "kvd does not support" not in reply and not is_listed:
+        differences.append(f"{name} gets: {reply}")
+
 sys.exit("\n".join(differences) or None)

@@ -25,8 +25,8 @@ import threading
 import time
 
 import http_lib
-from cross_path_clients import (NODES, SCRIPTS, T, UNSEEN, Client, ClusterPort, Command, Connection, Error, Failed,
-                                Http, Kvctl, Libkv, Outage, RedisPort, WebSocket, Wrong, counts, generated)
+from cross_path_clients import (LIBRARY, NODES, SCRIPTS, T, UNSEEN, Client, ClusterPort, Command, Connection, Error,
+                                Failed, Http, Kvctl, Libkv, Outage, RedisPort, WebSocket, Wrong, counts, generated)
 from cross_path_observers import LARGE, Cache, Feed, Notifications, rows, rows_difference
 
 REFERENCE = 8  # a single node that gets plain commands only
@@ -333,6 +333,7 @@ def prepare():
     for node in 1, REFERENCE, Notifications.REDIS:
         with contextlib.closing(Connection(node, 1)) as connection:
             assert connection.ask("CONFIG", "SET", "notify-keyspace-events", EVENTS) == b"OK"
+            assert connection.ask("FUNCTION", "LOAD", LIBRARY) == b"paths"
     node_commands()
 
 

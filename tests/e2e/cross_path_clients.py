@@ -436,11 +436,12 @@ while at <= #ARGV do
   at = at + ARGV[at] + 1
 end
 return replies"""
-SCRIPTS = (None, None, "a script each", "one script", "one script with undeclared keys")
+LIBRARY = b"#!lua name=paths\nredis.register_function('call', function(_, ARGV) %s end)" % CALL_ONE
+SCRIPTS = (None, None, "a function each", "a script each", "one script", "one script with undeclared keys")
 
 
-def script(source, keys, arguments):
-    return Command([b"EVAL", source, b"%d" % len(keys), *keys, *arguments], keys, frozenset(["writes"]))
+def script(source, keys, arguments, name=b"EVAL"):
+    return Command([name, source, b"%d" % len(keys), *keys, *arguments], keys, frozenset(["writes"]))
 
 
 class Path:
@@ -462,6 +463,9 @@ class Path:
             return self.send(commands)
         if self.scripts == "a script each":
             return self.send([script(CALL_ONE, command.keys or [self.anchor], command.words) for command in commands])
+        if self.scripts == "a function each":
+            return self.send([script(b"call", command.keys or [self.anchor], command.words, b"FCALL")
+                              for command in commands])
         keys = [key for command in commands for key in command.keys] if self.scripts == "one script" else []
         words = [word for command in commands for word in (b"%d" % len(command.words), *command.words)]
         replies, = self.send([script(CALL_ALL, keys or [self.anchor], words)])

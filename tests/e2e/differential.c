@@ -824,6 +824,12 @@ static void run_arity(struct run *r)
 
 static void run_all_generated(struct run *r, uint64_t generated, uint64_t seed)
 {
+    static struct grammar_command load; /* the library that generated calls need */
+    grammar_expand(&(struct grammar){.is_repeatable = true}, KV_OP_FUNCTION, "LOAD REPLACE <library>", &load);
+    struct command *c = run_next(r);
+    command_word(c, kv_str("FUNCTION"));
+    for (uint32_t i = 0; i < load.arg_count; i++) command_word(c, load.args[i]);
+    kv_buf_free(&load.bytes);
     run_grammar(r, generated * 2 / 5, seed << 2 | (uint64_t)r->protocol);
     run_line(r, "FLUSHALL");
     run_arity(r);

@@ -55,7 +55,7 @@ ctl object help | grep -q ENCODING || die "OBJECT HELP"
 gives 0 PONG ctl ping
 gives 0 'a b' ctl echo 'a b'
 gives 0 "$(cli memory usage h)" ctl memory usage h
-ctl info server | grep -qx 'redis_version:7.0.15' || die "INFO"
+ctl info server | grep -qx 'redis_version:7.4.0' || die "INFO"
 ctl info server -o json | jq -r .result | head -n 1 | grep -q '^# Server' || die "INFO as JSON"
 gives 0 'databases=16' ctl config get databases
 gives 0 OK ctl config set log.level debug

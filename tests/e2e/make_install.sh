@@ -33,7 +33,7 @@ echo 'its notice' >"$T/unknown.c.txt"
 NOTICE_DIR=$T sh tools/package/notices "$T/unknown.c" | grep -qx 'its notice' || die "NOTICE_DIR"
 
 installed_cluster_works "$prefix/bin"
-expect "INFO's versions" "redis_version:7.0.15 kvd_version:$version" \
+expect "INFO's versions" "redis_version:7.4.0 kvd_version:$version" \
     "$(redis-cli -h 127.0.0.2 -p "$P" info server | tr -d '\r' | grep _version: | xargs)"
 expect "HTTP's version" "$version" "$(curl -s --noproxy '*' "http://127.0.0.2:$((P + 3))/v1/status" | jq -r .version)"
 

@@ -2,6 +2,7 @@
 # WAITAOF, ROLE, LASTSAVE and CONFIG RESETSTAT on three nodes, a blocked XREAD +, and the errors for missing features.
 # test: quick
 . "$(dirname "$0")/lib.sh"
+export KVD_SLOWLOG_THRESHOLD=1ms
 command -v redis-cli >/dev/null || { echo "skipped: no redis-cli here"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "cluster up"
 ask() { redis-cli -p "$P" "$@" | tr -d '\r' | xargs -0 printf %s | tr '\n' ' ' | sed 's/ *$//'; }
@@ -33,7 +34,7 @@ ask GET a >/dev/null
 expect "hits and misses" "1 0" "$(field stats keyspace_hits) $(field stats keyspace_misses)"
 expect "one call of GET" calls=1 "$(field commandstats cmdstat_get | cut -d, -f1)"
 
-expect "Redis's names of settings" "maxclients $(field clients maxclients) port $P slowlog-log-slower-than 100000" \
+expect "Redis's names of settings" "maxclients $(field clients maxclients) port $P slowlog-log-slower-than 1000" \
     "$(ask CONFIG GET maxclients port slowlog-log-slower-than)"
 field server run_id | grep -qxE '[0-9a-f]{40}' || die "run_id is '$(field server run_id)'"
 redis-cli -h 127.0.0.2 -p "$P" INFO server | grep -q "$(field server run_id)" && die "two nodes have one run_id"
@@ -55,7 +56,12 @@ expect "XREAD +" "events 5-1 f v" "$(cat "$T/read")"
 
 refused "kvctl keyspace alter NAME --max-bytes" CONFIG SET maxmemory-policy allkeys-lru
 refused "kvctl keyspace alter NAME --max-bytes" CONFIG SET maxmemory 1gb
-refused "does not support functions" FUNCTION LIST
+refused "does not support Redis replication" REPLICAOF NO ONE
+refused "does not support Redis's ACL" ACL SETUSER eve
+[ "$(ask MEMORY STATS | cut -d ' ' -f 2)" -gt 1000000 ] || die "MEMORY STATS"
+ask EVAL 'for i = 1, 3e6 do end' 0 >/dev/null
+expect "LATENCY has the slow request" command "$(ask LATENCY LATEST | cut -d ' ' -f 1)"
+expect "until it is reset" 1 "$(ask LATENCY RESET)"
 refused "does not support modules" MODULE LOAD x
 
 cluster kill 3 >/dev/null || die "cluster kill"

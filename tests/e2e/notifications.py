@@ -249,10 +249,39 @@ def tracking():
     raise AssertionError("clients of a healthy cluster are told to flush")
 
 
+def redirect(writer):
+    def heard(listener):
+        *head, keys = listener.push()
+        if keys is None:
+            raise Flushed
+        return head + keys
+
+    for hello, head in ("HELLO 2", [b"message", b"__redis__:invalidate"]), ("HELLO 3", [b"invalidate"]):
+        listener = Client(2, hello=hello)
+        target = listener("CLIENT", "ID")
+        listener.listen("SUBSCRIBE", "__redis__:invalidate")
+        reader = Client(2, f"CLIENT TRACKING ON REDIRECT {target}", "GET {r}a", "GET {r}b", hello=hello)
+        assert reader("CLIENT", "GETREDIR") == target
+        writer("SET", "{r}a", 1)
+        assert heard(listener) == head + [b"{r}a"]
+        assert reader("PING") == b"PONG" and not reader.pushes
+    assert b"does not exist" in reader("CLIENT", "TRACKING", "ON", "REDIRECT", target + 10**6)
+    assert reader("CLIENT", "KILL", "ID", target) == 1
+    writer("SET", "{r}b", 1)
+    assert reader.push() == [b"tracking-redir-broken", target]
+
+    own = Client(2).listen("SUBSCRIBE", "own")
+    for data in [], ["GET a"]:
+        for line in "MULTI", "PUBLISH own hello", *data:
+            own(*line.split())
+        assert own("EXEC")[0] == 1 and not own.pushes, "a message to itself follows the reply"
+        assert own.push() == [b"message", b"own", b"hello"]
+
+
 def track_keys():
     writer = Client(1, "FLUSHALL")
     assert b"RESP3" in Redis(2)("CLIENT", "TRACKING", "ON")
-    assert b"REDIRECT" in writer("CLIENT", "TRACKING", "ON", "REDIRECT", 1)
+    redirect(writer)
 
     reader = Client(2, "CLIENT TRACKING ON", "GET {t}a", "MGET {t}b {t}end", "MULTI", "HGETALL {t}h", "EXEC")
     for line in "SET {t}a 1", "SET {t}a 2", "SET {t}unread 1", "MSET {t}b 1 other 1", "HSET {t}h f 1", "SET {t}end 1":
@@ -380,6 +409,23 @@ def rights():
     kvctl("--keyspace", "wages", "put", "boss", "2")
     reader.socket.settimeout(20)
     assert reader.invalidated(may_flush=True) is None, "another user cannot hear of what it has cached"
+
+    boss, shop = (Client(2, hello=f"HELLO 3 AUTH {name} secret") for name in ("boss", "shop"))
+    assert b"another user's" in shop("CLIENT", "TRACKING", "ON", "REDIRECT", boss("CLIENT", "ID"))
+    library = """#!lua name=rights
+        redis.register_function('write', function(keys) return redis.call('set', keys[1], 1) end)
+        redis.register_function{function_name = 'may', flags = {'no-writes'}, callback = function(_, words)
+            return redis.acl_check_cmd(unpack(words)) and 1 or 0 end}"""
+    for words in ("LOAD", library), ("FLUSH",), ("DELETE", "rights"), ("RESTORE", "x"):
+        assert shop("FUNCTION", *words).startswith(b"-NOPERM"), "others would run its code with their rights"
+    assert boss("FUNCTION", "LOAD", library) == b"rights" and shop("FCALL", "write", 1, "a") == b"OK"
+    kvctl("user", "add", "guest", "read", "default", text="secret\n")
+    for node in 1, 2, 3:
+        users = [Client(node, hello=f"HELLO 3 AUTH {name} secret") for name in ("guest", "shop", "boss")]
+        assert users[0]("FCALL", "write", 1, "a").startswith(b"-NOPERM")
+        for words, allowed in ("GET a", [1, 1, 1]), ("SET a 1", [0, 1, 1]), ("FUNCTION FLUSH", [0, 0, 1]), \
+                ("CONFIG SET save x", [0, 0, 0]):
+            assert [user("FCALL_RO", "may", 1, "a", *words.split()) for user in users] == allowed, words
 
     refused = Client(2, "SELECT wages", "CLIENT TRACKING ON", hello="HELLO 3 AUTH shop secret")
     assert refused("GET", "boss").startswith(b"-NOPERM")

@@ -54,6 +54,9 @@ return {redis.sha1hex(''), redis.call('ping'), redis.call('echo', 'e')}
 redis.log(redis.LOG_DEBUG, 'text') redis.set_repl(redis.REPL_ALL) return redis.replicate_commands()
 math.randomseed(7) local first = math.random() math.randomseed(7) return first == math.random()
 return redis.pcall('xread', 'noack', 'streams', 's', '0').err
+return {redis.call('select', 0), redis.call('pubsub', 'numsub', 'c'), redis.call('info', 'cluster'):match('%w+:0')}
+return {redis.acl_check_cmd('get', 'a'), redis.acl_check_cmd('config', 'set', 'save', '')}
+return redis.acl_check_cmd('nosuch')
 return {#redis.call('time'), redis.call('publish', 'c', 1)}
 return {cjson.encode({1, 'a/b', {k = 1.5}, {}}), cjson.decode('{"a":[1,null]}').a[2] == cjson.null}
 return (pcall(cjson.decode, '{'))
@@ -111,6 +114,22 @@ local function f(...) return arg.n end return {f(1, 2), 'a\-b', math.mod(5, 3), 
 local function f() return (('a'):gsub('.', f)) end return {pcall(f)}
 """
 
+# Each is the code of a library, after which its function f is called.
+LIBRARIES = r"""
+redis.register_function('f', function(keys, args) return {keys, args, redis.call('set', keys[1], 1)} end)
+redis.register_function('f', function() error('broken') end)
+redis.register_function('f', function() return KEYS end)
+redis.register_function{function_name = 'f', flags = {'no-writes'}, callback = function() redis.call('del', 'a') end}
+redis.register_function{function_name = 'f', flags = {'none'}, callback = function() end}
+redis.register_function{function_name = 'f', callback = function() end, name = 1}
+redis.register_function{function_name = 'f'}
+redis.register_function{callback = 1}
+redis.register_function('f')
+redis.register_function('f', 1)
+redis.register_function('f', function() end, 1)
+return (
+"""
+
 # Pieces of JSON, good and bad, to be joined at random.
 JSON_PIECES = r"""{ } [ ] [ ] : , , "k": "k": "a" "" 1 -0.5e3 0x1F +1 - 1e 01 true false null nul Inf nan x " \ "\q"
 "\n\/\"" "\u00e9\u20AC\u0000" "\ud83d\ude00" "\ud83d" "\ude00" "\u12" "é" {"a":[1,{"b":null}],"c":2}""".split()
@@ -155,7 +174,8 @@ REFUSED = [
     "return assert(loadstring(('('):rep(1e5)))", "local function f() coroutine.wrap(f)() end f()",
     "return jit", "return ffi", "return 1LL",
     r"return cmsgpack.unpack('\221\255\255\255\255')", "local function f() return 1 + f() end f()",
-    "return redis.call('randomkey')", "return redis.call('script', 'flush')", "return redis.call('select', 1)",
+    "return redis.call('config', 'get', 'save')", "return redis.call('script', 'flush')",
+    "return redis.call('select', 1)", "redis.register_function('f', function() end)",
 ]
 
 
@@ -191,6 +211,57 @@ class Scripts(unittest.TestCase):
         for command in commands:
             with self.subTest(command):
                 self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
+
+    def test_functions_answer_as_in_redis(self):
+        for code in LIBRARIES.strip().split("\n"):
+            for command in (("FUNCTION", "FLUSH"), ("FUNCTION", "LOAD", f"#!lua name=lib\n{code}"),
+                            ("FCALL", "f", 1, "a", "x"), ("FCALL_RO", "f", 0)):
+                with self.subTest((code, command)):
+                    self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
+
+    def test_libraries_travel_between_kvd_and_redis(self):
+        real = redis.Redis(port=REDIS_PORT)
+        code = "#!lua name=%s\nredis.register_function('%s', function() return '" + "compressible " * 20 + "' end)"
+        for server, name in (self.client, "ours"), (real, "theirs"):
+            server.function_flush()
+            server.function_load(code % (name, name))
+        ours, theirs = self.client.function_dump(), real.function_dump()
+        self.assertTrue(real.function_restore(ours) and self.other.function_restore(theirs))
+        self.assertEqual(self.client.fcall("theirs", 0), real.fcall("ours", 0))
+        self.assertRaisesRegex(redis.ResponseError, "already exists", self.client.function_restore, theirs)
+        self.assertRaisesRegex(redis.ResponseError, "checksum", self.client.function_restore, theirs[:-1], "FLUSH")
+        self.assertEqual(len(self.client.function_list()), 2)
+        self.assertTrue(self.client.function_restore(theirs, "FLUSH"))
+        self.assertRaisesRegex(redis.ResponseError, "not found", self.other.fcall, "ours", 0)
+
+    def test_a_function_sees_nothing_of_an_earlier_call(self):
+        self.client.function_load("#!lua name=state\nlocal n, seen = 0, pcall(function() return ARGV end) "
+                                  "redis.register_function('count', function() n = n + 1 return {n, seen} end)", True)
+        for _ in range(2):
+            self.client.eval("return 1", 0, "secret")
+            self.assertEqual(self.client.fcall("count", 0), [1, None])
+
+    def test_a_library_is_held_to_the_limits_of_a_script(self):
+        for code, error in [("redis.call('set', 'a', 1)", "cannot call commands"),
+                            ("for i = 1, 2e4 do redis.register_function('f' .. i, type) end", "10,000 functions"),
+                            ("redis.register_function('a-b', type)", "can only contain"),
+                            ("redis.register_function('f', type) redis.register_function('F', type)", "exists")]:
+            self.assertRaisesRegex(redis.ResponseError, error, self.client.function_load, "#!lua name=bad\n" + code)
+        if not IS_TSAN:
+            self.assertRaisesRegex(redis.ResponseError, "ran for more", self.hasty.function_load,
+                                   "#!lua name=bad\nwhile true do end")
+        self.assertEqual(self.client.function_list("bad"), [])
+
+    def test_a_script_counts_the_subscribers_of_all_nodes(self):
+        with self.other.pubsub() as first, self.hasty.pubsub() as second:
+            for listener in first, second:
+                listener.subscribe("room")
+                listener.get_message(timeout=30)
+            script = """return {redis.call('incr', KEYS[1]), redis.call('pubsub', 'numsub', 'room', 'empty'),
+                                redis.call('pubsub', 'channels', 'ro*')}"""
+            for number in range(3):
+                self.assertEqual(connect(number).eval(script, 1, "n"),
+                                 [number + 1, [b"room", 2, b"empty", 0], [b"room"]])
 
     def test_nan_has_no_sign(self):
         reply = raw_reply(PORT, "EVAL", "return {{double = 0 / 0}, {double = -(0 / 0)}}", 0)

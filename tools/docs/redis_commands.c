@@ -1,4 +1,5 @@
-/* Prints one Markdown table row for each Redis command that a node accepts or refuses by name. Used by tools/docs/generate. */
+/* Prints one Markdown table row for each Redis command that a node accepts, or with an argument for each that it
+ * refuses by name. Used by tools/docs/generate. */
 #include <assert.h>
 #include <stdio.h>
 
@@ -30,8 +31,21 @@ static void print_row(const char *name, int arity_min, int arity_max, const stru
            yes_if(row, KV_CMD_AP));
 }
 
-int main(void)
+static int print_unsupported(void)
 {
+#define X(name, feature) printf("| `%s` | %s |\n", name, feature);
+    RESP_UNSUPPORTED_COMMANDS(X)
+#undef X
+#define X(command, names, feature) printf("| `%s` with %s | %s |\n", command, names, feature);
+    RESP_UNSUPPORTED_SUBCOMMANDS(X)
+#undef X
+    return fflush(stdout) != 0;
+}
+
+int main(int argc, char **argv)
+{
+    (void)argv;
+    if (argc > 1) return print_unsupported();
     for (enum kv_op op = KV_OP_NONE; op <= KV_OP_CODE_MAX; op++) {
         const struct kv_op_info *info = kv_op_info(op);
         if (kv_op_is_redis(op)) print_row(info->name, info->arity_min, info->arity_max, kv_op_row(op));
@@ -41,9 +55,6 @@ int main(void)
               &(struct kv_op_row){                                                                                     \
                   .flags = KV_CMD_FLAGS(__VA_ARGS__), .group = KV_CMD_GROUP_##GROUP, .right = KV_CMD_RIGHT_##RIGHT});
     RESP_LOCAL_COMMANDS(X)
-#undef X
-#define X(name, feature) printf("| `%s` | | not supported: %s | | | | |\n", name, feature);
-    RESP_UNSUPPORTED_COMMANDS(X)
 #undef X
     return fflush(stdout) != 0;
 }

@@ -101,6 +101,7 @@ enum kv_cmd_route {
 #define KV_CMD_PATTERNS KV_CMD_BIT(10)     /* may reach keys that it does not name, through BY and GET */
 #define KV_CMD_EVALS KV_CMD_BIT(11)        /* runs a script */
 #define KV_CMD_BY_SHA KV_CMD_BIT(12)       /* names its script by digest */
+#define KV_CMD_BY_NAME KV_CMD_BIT(62)      /* its script is a function of a library */
 #define KV_CMD_NAMES_DB KV_CMD_BIT(13)     /* may name a database (request/copy_db.h) */
 #define KV_CMD_VARIES KV_CMD_BIT(14)       /* its reply depends on the clock or on random choices */
 #define KV_CMD_FLUSH KV_CMD_BIT(15)        /* deletes a whole keyspace, partition or range */

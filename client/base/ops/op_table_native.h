@@ -210,7 +210,9 @@
     /* nodes only: the cluster's scripts (server/commands/catalog/exec_scripts.h) */ \
     X(SCRIPTSTORE, 173, W, 3, 3, 1, 1, 1, scriptstore, NONE, 3, ADMIN, CATALOG, ADDS, NODES, OF_SCRIPTS, SAMPLED) \
     X(SCRIPTFETCH, 174, R, 1, -1, 0, 0, 0, scriptfetch, NONE, 3, ADMIN, CATALOG, NODES, OF_SCRIPTS) \
-    X(SCRIPTCLEAR, 175, W, 1, 1, 1, 1, 1, scriptclear, NONE, 3, ADMIN, CATALOG, NODES, OF_SCRIPTS, SAMPLED)
+    X(SCRIPTCLEAR, 175, W, 1, 1, 1, 1, 1, scriptclear, NONE, 3, ADMIN, CATALOG, NODES, OF_SCRIPTS, SAMPLED) \
+    X(FUNCTIONSTORE, 228, W, 3, 3, 1, 1, 1, functionstore, NONE, 5, ADMIN, CATALOG, ADDS, NODES, OF_SCRIPTS, SAMPLED) \
+    X(FUNCTIONFETCH, 229, R, 1, 1, 0, 0, 0, functionfetch, NONE, 5, ADMIN, CATALOG, NODES, OF_SCRIPTS)
 
 /* Change feeds. */
 #define KV_TABLE_FEED(X) \

@@ -192,3 +192,41 @@ void exec_scriptclear(struct exec *x, const struct kv_slice *a, uint32_t n)
     head_save(x, &h);
     reply_head(x, &h, 0);
 }
+
+/* ---- function libraries ---- */
+
+/* Begins the reply, which has `more` values behind the generation. False: the command has ended. */
+static bool load_libraries(struct exec *x, struct kv_slice known, size_t more, struct exec_entry *e, bool *is_known)
+{
+    struct head h;
+    int64_t version;
+    if (!exec_integer(x, known, &version) || !head_load(x, &h) || !exec_load(x, kv_str(EXEC_ROW_FUNCTIONS), e))
+        return false;
+    if (!e->live) e->value = (struct value){0};
+    *is_known = (uint64_t)version == e->value.version_index;
+    reply_head(x, &h, more);
+    return true;
+}
+
+void exec_functionfetch(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct exec_entry e;
+    bool is_known;
+    if (!load_libraries(x, a[0], 2, &e, &is_known)) return;
+    resp_put_integer(x->reply, (int64_t)e.value.version_index);
+    if (is_known) resp_put_null(x->reply);
+    else if (e.live) exec_reply_value(x, &e);
+    else resp_put_bulk(x->reply, kv_str(""));
+}
+
+void exec_functionstore(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct exec_entry e;
+    bool is_known;
+    struct value unbounded = {.type = VALUE_STRING, .payload = a[2]}; /* by limit.value */
+    if (!load_libraries(x, a[1], 1, &e, &is_known)) return;
+    if (!is_known || exec_put_row(x, &e.key, &unbounded))
+        resp_put_integer(x->reply, is_known ? (int64_t)x->version.index : 0);
+}

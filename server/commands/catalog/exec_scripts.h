@@ -9,7 +9,10 @@
  *   SCRIPTFETCH source SHA             then the source, or null
  *   SCRIPTFETCH exists [SHA..]         then 1 or 0 for each
  *   SCRIPTCLEAR lua                    forgets all; the argument gives the dedup record a key
+ *   FUNCTIONFETCH VERSION              then the libraries' version, and their encoding, or null if it is that version
+ *   FUNCTIONSTORE fn VERSION ENCODING  replaces them if they are of that version; then the new one, or else 0
  *
+ * All function libraries are one row (script/library.h). Its version is the index of its entry, or 0 without a row.
  * Scripts of SCRIPT LOAD and of EVAL stand in separate queues, so that generated EVALs cannot push out loaded scripts.
  * Each queue is bounded by script_store_count and script_store_bytes (core/limits.h), and drops its oldest. */
 #define EXEC_SCRIPTS_LOAD   "load"
@@ -17,6 +20,7 @@
 #define EXEC_SCRIPTS_SOURCE "source"
 #define EXEC_SCRIPTS_EXISTS "exists"
 #define EXEC_ROW_SCRIPTS    "lua"
+#define EXEC_ROW_FUNCTIONS  "fn"
 enum { EXEC_SCRIPTS_SHA_BYTES = 40, EXEC_SCRIPTS_ASKED_MAX = 100000 };
 bool exec_scripts_is_loaded(struct kv_slice ticket); /* the payload of a row lua/t/SHA is one of SCRIPT LOAD */
 #endif

@@ -22,6 +22,7 @@ enum {
 };
 
 struct txn_execution {
+    uint32_t sample_count; /* of RANDOMKEY */
     const struct txn_plan *plan;
     struct txn_result *result;
     struct exec x; /* reads through the effects, and replies into result->value */
@@ -204,7 +205,9 @@ static void delete_all(struct txn_execution *r, struct kv_slice keys)
 static bool run_listing(struct txn_execution *r, const struct kv_txn_command *c)
 {
     struct txn_listing_run run = {.plan = r->plan, .x = &r->x, .effects = &r->result->effects};
+    run.sample_number = r->sample_count;
     bool fits = txn_listing_run(&run, c);
+    r->sample_count = run.sample_number;
     r->result->has_flushed |= kv_op_has(c->op, KV_CMD_FLUSH) && r->x.refused == KV_OK;
     if (fits) delete_all(r, kv_buf_slice(&run.doomed));
     else
@@ -286,6 +289,12 @@ bool txn_execution_call(struct txn_execution *r, const struct kv_txn_command *c,
     }
     x->reply = &r->result->value;
     return fits && is_within_limits(r);
+}
+
+bool txn_execution_ask(struct txn_execution *r, const struct kv_txn_command *question, struct kv_slice *answer)
+{
+    struct txn_listing_run run = {.plan = r->plan, .x = &r->x, .effects = &r->result->effects};
+    return txn_listing_ask(&run, question, answer);
 }
 
 const struct exec *txn_execution_context(const struct txn_execution *r)

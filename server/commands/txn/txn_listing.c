@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "client/base/hash.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/scan_position.h"
 #include "server/commands/txn/txn_plan.h"
@@ -47,6 +48,16 @@ static int name_order(const void *a, const void *b)
     return kv_slice_cmp(x->key, y->key);
 }
 
+static enum kv_err fill_answer(struct txn_listings *l, struct txn_listing *listing, struct kv_slice reply)
+{
+    l->size_bytes += reply.size;
+    if (l->size_bytes > server_limits.txn_read_bytes) return KV_TOO_BIG;
+    if (reply.size == 0) return KV_MALFORMED;
+    listing->answer = kv_arena_copy(&l->memory, reply);
+    l->fetched_count += listing->answer.data != NULL;
+    return listing->answer.data != NULL ? KV_OK : KV_IO;
+}
+
 enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply)
 {
     struct txn_listing *listing = listing_at(l, l->fetched_count);
@@ -56,6 +67,7 @@ enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply)
         return KV_OK;
     }
     assert(listing != NULL);
+    if (listing->question.op != KV_OP_NONE) return fill_answer(l, listing, reply);
     if (resp_next(&reply, SIZE_MAX, &v) != KV_OK || v.type != (listing->is_count ? RESP_INTEGER : RESP_ARRAY))
         return KV_MALFORMED;
     listing->count = (uint64_t)v.number;
@@ -82,6 +94,18 @@ void txn_listings_free(struct txn_listings *l)
     *l = (struct txn_listings){.miss_count = l->miss_count};
 }
 
+/* False: out of memory. */
+static bool keep_question(struct txn_listings *l, struct kv_txn_command *q)
+{
+    struct kv_slice *args = kv_arena_alloc(&l->memory, (q->arg_count + 1) * sizeof *args);
+    for (uint32_t i = 0; i < q->arg_count && args != NULL; i++) {
+        args[i] = kv_arena_copy(&l->memory, q->args[i]);
+        if (args[i].data == NULL) return false;
+    }
+    q->args = args;
+    return args != NULL;
+}
+
 /* Returns the fetched listing. Otherwise it notes a miss and returns an empty one; NULL: that is over the limit. */
 static const struct txn_listing *need(struct txn_listing_run *run, struct txn_listing wanted)
 {
@@ -90,18 +114,32 @@ static const struct txn_listing *need(struct txn_listing_run *run, struct txn_li
     const struct txn_listing *known;
     uint32_t i = 0;
     while ((known = listing_at(l, i)) != NULL &&
-           (known->is_count != wanted.is_count || !kv_slice_eq(known->pattern, wanted.pattern)))
+           (known->is_count != wanted.is_count || known->question.op != wanted.question.op ||
+            !kv_slice_eq(known->pattern, wanted.pattern)))
         i++;
     if (i < l->fetched_count) return known;
     if (known == NULL) {
         l->size_bytes += wanted.pattern.size;
         if (i >= server_limits.txn_listings || l->size_bytes > server_limits.txn_read_bytes) return NULL;
         wanted.pattern = kv_arena_copy(&l->memory, wanted.pattern);
-        if (wanted.pattern.data != NULL) kv_buf_append(&l->all, &wanted, sizeof wanted);
-        if (wanted.pattern.data == NULL || l->all.failed) run->x->failed = KV_IO;
+        bool is_kept = wanted.pattern.data != NULL && keep_question(l, &wanted.question);
+        if (is_kept) kv_buf_append(&l->all, &wanted, sizeof wanted);
+        if (!is_kept || l->all.failed) run->x->failed = KV_IO;
     }
     ++*l->miss_count;
     return &empty;
+}
+
+bool txn_listing_ask(struct txn_listing_run *run, const struct kv_txn_command *question, struct kv_slice *answer)
+{
+    struct kv_buf name = {0};
+    for (uint32_t i = 0; i < question->arg_count; i++) resp_put_bulk(&name, question->args[i]);
+    run->effects->touched_bytes += VISIT_COST_BYTES + name.size;
+    struct txn_listing wanted = {.pattern = kv_buf_slice(&name), .question = *question};
+    const struct txn_listing *listing = name.failed ? NULL : need(run, wanted);
+    kv_buf_free(&name);
+    if (listing != NULL) *answer = listing->answer;
+    return listing != NULL;
 }
 
 /* ---- keys ---- */
@@ -265,6 +303,49 @@ static bool run_dbsize(struct txn_listing_run *run)
     return true;
 }
 
+/* False: the sample is of no use, because the keyspace was empty or the transaction has deleted that key. */
+static bool put_sample(struct txn_listing_run *run, struct kv_slice answer)
+{
+    struct exec *x = run->x;
+    struct resp_value name;
+    struct kv_key key;
+    struct value v;
+    if (resp_next(&answer, SIZE_MAX, &name) != KV_OK) {
+        resp_put_null(x->reply); /* a miss */
+        return true;
+    }
+    if (name.type != RESP_BULK || name.is_null || kv_key_encode(x->rule, name.text, &key) != KV_OK) return false;
+    if (txn_plan_find(run->plan, kv_key_slice(&key)) != NULL && !read_live(x, x->state, kv_key_slice(&key), &v))
+        return false;
+    resp_put_bulk(x->reply, name.text);
+    return true;
+}
+
+/* Each call takes a sample of its own. If that fails, or there have been many, it chooses among all names. */
+static bool run_randomkey(struct txn_listing_run *run)
+{
+    struct txn_listings *l = run->plan->listings;
+    uint64_t dice = kv_random_next(&run->x->seed);
+    if (!has_all_names(l) && run->sample_number < server_limits.txn_listings / 2) {
+        struct txn_listing wanted = {.pattern = kv_slice(&run->sample_number, sizeof run->sample_number),
+                                     .question.op = KV_OP_RANDOMKEY};
+        const struct txn_listing *sample = need(run, wanted);
+        run->sample_number++;
+        if (sample != NULL && put_sample(run, sample->answer)) return true;
+    }
+    struct query q = query_all(EVERY_KEY);
+    bool fits = collect(run, &q);
+    struct kv_slice rest = kv_buf_slice(&q.keys);
+    struct kv_slice chosen = {0};
+    uint64_t lowest = UINT64_MAX; /* by hash, so that the next execution chooses the same from another order */
+    for (struct resp_value name; resp_next(&rest, SIZE_MAX, &name) == KV_OK;)
+        if (kv_hash64(name.text, dice) <= lowest) lowest = kv_hash64(chosen = name.text, dice);
+    if (chosen.data == NULL) resp_put_null(run->x->reply);
+    else resp_put_bulk(run->x->reply, chosen);
+    kv_buf_free(&q.keys);
+    return fits;
+}
+
 /* The permission for FLUSHALL includes that for FLUSHDB. */
 static void need_permit(struct txn_listings *l, enum kv_op flush)
 {
@@ -300,6 +381,7 @@ bool txn_listing_run(struct txn_listing_run *run, const struct kv_txn_command *c
     if (kv_op_has(c->op, KV_CMD_FLUSH)) fits = run_flush(run, c->op);
     else if (c->op == KV_OP_KEYS) fits = run_keys(run, c->args[0]);
     else if (c->op == KV_OP_SCAN) fits = run_scan(run, c->args, c->arg_count);
+    else if (c->op == KV_OP_RANDOMKEY) fits = run_randomkey(run);
     else fits = run_dbsize(run);
     if (x->refused != KV_OK) x->reply->size = x->reply_end;
     return fits;

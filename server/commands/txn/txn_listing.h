@@ -3,13 +3,16 @@
 #include "client/wire/txn.h"
 #include "server/commands/exec.h"
 
-/* KEYS, SCAN, DBSIZE and the flushes as commands of a transaction. They run over listings, which a coordinator fetches
+/* KEYS, SCAN, DBSIZE, RANDOMKEY and the flushes in a transaction. They run over listings, which a coordinator fetches
  * while it holds no lock and keeps for all executions. A listing speaks only for the keys outside the plan. Those in it
  * are judged by their rows, so the transaction sees its own writes. */
 struct txn_listing {
     struct kv_slice pattern;
     bool is_count;    /* it has only the number of all keys */
     enum kv_op flush; /* unless KV_OP_NONE, it is only the permission for that flush (request/flush_guard.h) */
+    /* Unless its op is KV_OP_NONE, it is only the reply to this request, and `pattern` tells it from others. */
+    struct kv_txn_command question;
+    struct kv_slice answer;
     uint64_t count;
     struct txn_name *names; /* private: in the order of SCAN */
 };
@@ -42,9 +45,12 @@ struct txn_listing_run {
     const struct txn_plan *plan;
     struct exec *x;          /* reads through `effects` */
     struct overlay *effects; /* is charged for the work */
+    uint32_t sample_number;  /* in and out: of the next RANDOMKEY in this execution */
     struct kv_buf doomed;    /* out: the keys that a flush has to delete, as RESP bulk strings; the caller frees it */
 };
 /* Appends the reply of a command that txn_lists_keys(), and ends like exec_run(). It changes no row itself.
  * False: the transaction needs more than txn_listings listings. */
 bool txn_listing_run(struct txn_listing_run *run, const struct kv_txn_command *c);
+/* Finds the reply to a request that changes nothing. Empty: it is a miss. False: as above. */
+bool txn_listing_ask(struct txn_listing_run *run, const struct kv_txn_command *question, struct kv_slice *answer);
 #endif

@@ -104,5 +104,7 @@ enum txn_message_mark {
 bool txn_execution_call(struct txn_execution *e, const struct kv_txn_command *command, struct kv_buf *reply);
 /* For a script whose flags let it write, before it runs. False: its keyspace's budget refuses it, as `reply` says. */
 bool txn_execution_declare_writes(struct txn_execution *e, bool allows_oom, struct kv_buf *reply);
+/* For what a script needs of the cluster besides keys; see txn_listing_ask(). */
+bool txn_execution_ask(struct txn_execution *e, const struct kv_txn_command *question, struct kv_slice *answer);
 const struct exec *txn_execution_context(const struct txn_execution *e); /* its clock, seed and keyspace */
 #endif

@@ -44,15 +44,15 @@ void resp_client_describe(struct gate *g, struct kv_buf *out)
     kv_buf_printf(out,
                   "id=%llu addr=%s laddr=%s name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u ssub=%u "
                   "multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 tot-mem=0 "
-                  "omem=%zu pending=%u cmd=%s user=%s redir=%d resp=%u lib-name=%s "
+                  "omem=%zu pending=%u cmd=%s user=%s redir=%lld resp=%u lib-name=%s "
                   "lib-ver=%s\n",
                   (unsigned long long)g->id, peer, local, c->name,
                   (unsigned long long)((now - g->opened_ns) / KV_SECONDS(1)),
                   (unsigned long long)((now > c->active_ns ? now - c->active_ns : 0) / KV_SECONDS(1)), flags_of(g),
                   resp_database_shown(g, resp_selection(c)), resp_pubsub_count(c, PUBSUB_CHANNEL),
                   resp_pubsub_count(c, PUBSUB_PATTERN), resp_pubsub_count(c, PUBSUB_SHARD_CHANNEL),
-                  host_queued_bytes(g) + c->held_bytes, g->pending, command, c->user, resp_is_tracking(c) ? 0 : -1,
-                  c->protocol, c->lib_name, c->lib_version);
+                  host_queued_bytes(g) + c->held_bytes, g->pending, command, c->user,
+                  (long long)resp_tracking_redirect(c), c->protocol, c->lib_name, c->lib_version);
 }
 
 /* ---- filters of LIST and KILL ---- */

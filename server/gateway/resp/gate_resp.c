@@ -28,6 +28,7 @@ static enum kv_err resp_open(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
     c->protocol = 2;
+    kv_list_init(&c->redirected);
     resp_user_leave(g);
     g->is_stranger = resp_needs_login(g);
     c->active_ns = g->opened_ns;
@@ -58,6 +59,8 @@ static void resp_close(struct gate *g)
     resp_pubsub_reset(c);
     resp_listener_reset(c);
     sentinel_unsubscribe_all(g);
+    resp_tracking_target_closed(c);
+    kv_buf_free(&c->own_messages);
     resp_slots_free(c);
     resp_parser_free(&c->parser);
     kv_buf_free(&c->scratch);
@@ -209,6 +212,7 @@ static enum kv_err answer(struct gate *g, const struct kv_buf *value)
     }
     if (c->is_pushing) resp_slot(c, id)->is_silent = c->is_pushing = false;
     resp_slot_answer(g, id, kv_buf_slice(value));
+    if (c->own_messages.size > 0) resp_pubsub_send_own(g);
     return KV_OK;
 }
 
@@ -336,6 +340,12 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     }
     if (!c->is_authenticated && (local == NULL || local->row.right != KV_CMD_RIGHT_NONE)) {
         resp_put_error(&c->scratch, "NOAUTH Authentication required.");
+        return answer(g, &c->scratch);
+    }
+    bool has_subcommands = local != NULL ? resp_command_has(local, KV_CMD_SUBCOMMANDS)
+                                         : info->key_first == 0 && kv_op_has(op, KV_CMD_SUBCOMMANDS);
+    if (has_subcommands && resp_refuse_unsupported_subcommand(name, args[1], &c->scratch)) {
+        resp_multi_fail(c);
         return answer(g, &c->scratch);
     }
     c->command = name;

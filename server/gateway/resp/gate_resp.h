@@ -1,6 +1,7 @@
 #ifndef SERVER_GATE_RESP_H
 #define SERVER_GATE_RESP_H
 #include "client/base/key.h"
+#include "client/base/list.h"
 #include "client/base/op.h"
 #include "client/wire/resp.h"
 #include "server/commands/help.h"
@@ -133,6 +134,8 @@ struct resp_conn { /* gate->state */
     struct resp_subscriber *subscriber; /* gate_resp_pubsub.h; NULL: it has no subscription */
     struct resp_listener *listener;     /* gate_resp_listener.h; NULL: it has not listened to changes */
     struct sentinel_topics *sentinel_topics; /* gateway/sentinel/events.c; NULL: none */
+    struct kv_buf own_messages;         /* that its EXEC has published to itself; they follow the reply */
+    struct kv_list redirected;          /* the connections whose invalidations it gets (gate_resp_tracking.c) */
     uint64_t publish_end;               /* the id behind that of the latest PUBLISH */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
     uint64_t waitaof_end;     /* the id behind that of the latest WAITAOF that was submitted */
@@ -240,7 +243,7 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
       FAST, NOSCRIPT, LOADING, STALE, BUSY) \
     X("ACL", acl, 1, -1, 0, 0, 0, SERVER, USER, "6.0.0", "Who a connection is", SUBCOMMANDS) \
     X("SELECT", select, 1, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Change the selected database", \
-      MULTI, FAST, LOADING, STALE) \
+      MULTI, LUA, FAST, LOADING, STALE) \
     X("KV.QUORUM", quorum, 0, 2, 0, 0, 0, CONNECTION, USER, "1.0.0", "Set or show R and W in an AP keyspace", FAST) \
     X("QUIT", quit, 0, -1, 0, 0, 0, CONNECTION, NONE, "1.0.0", "Close the connection", \
       UNQUEUED, SUBSCRIBED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
@@ -273,13 +276,13 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
     X("SPUBLISH", spublish, 2, 2, 1, 1, 1, PUBSUB, WRITE, "7.0.0", "Send a message to a shard channel", \
       MULTI, LUA, FAST, LOADING, STALE) \
     X("PUBSUB", pubsub, 1, -1, 0, 0, 0, PUBSUB, READ, "2.8.0", "Channels and subscribers of the cluster", \
-      MULTI, SUBCOMMANDS) \
+      MULTI, LUA, SUBCOMMANDS) \
     X("CLIENT", client, 1, -1, 0, 0, 0, CONNECTION, ADMIN, "2.4.0", "Inspect and control connections", \
       MULTI, SUBCOMMANDS) \
     X("COMMAND", command, 0, -1, 0, 0, 0, SERVER, USER, "2.8.13", "Details of the commands", \
       LOADING, STALE, CONNECTION) \
     X("INFO", info, 0, -1, 0, 0, 0, SERVER, USER, "1.0.0", "Information and statistics of the node", \
-      MULTI, LOADING, STALE, DANGEROUS) \
+      MULTI, LUA, LOADING, STALE, DANGEROUS) \
     X("CONFIG", config, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.0.0", "Get or set the node's configuration", \
       MULTI, SUBCOMMANDS) \
     X("BGSAVE", bgsave, 0, 1, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Begins a checkpoint of this node", \
@@ -290,9 +293,10 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
       MULTI, FAST, NOSCRIPT, LOADING, STALE, ADMIN, DANGEROUS) \
     X("SLOWLOG", slowlog, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.2.12", "The slowest recent requests to this node", \
       SUBCOMMANDS) \
+    X("LATENCY", latency, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.8.13", "The slow log, as latency events", SUBCOMMANDS) \
     X("MONITOR", monitor, 0, 0, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Show the commands that reach any node", \
       NOSCRIPT, LOADING, STALE, DANGEROUS) \
-    X("MEMORY", memory, 1, -1, 0, 0, 0, SERVER, USER, "4.0.0", "The stored size of a key", SUBCOMMANDS) \
+    X("MEMORY", memory, 1, -1, 0, 0, 0, SERVER, USER, "4.0.0", "Sizes of a key, or the node", SUBCOMMANDS) \
     X("TIME", time, 0, 0, 0, 0, 0, SERVER, USER, "2.6.0", "The node's wall clock", MULTI, LUA, FAST, LOADING, STALE) \
     X("WAIT", wait, 2, 2, 0, 0, 0, GENERIC, USER, "3.0.0", "Followers that hold the writes so far", \
       NOSCRIPT, CONNECTION) \
@@ -326,6 +330,7 @@ extern const struct resp_command resp_commands[];
 extern const uint32_t resp_command_count;
 const struct resp_command *resp_command_find(struct kv_slice name); /* NULL: none */
 
+const char *resp_version(const struct worker *w); /* of Redis, as far as commands go. `w` may be NULL */
 bool resp_has_passwords(struct gate *g);
 bool resp_needs_login(struct gate *g); /* before any command but those that log in or leave */
 /* Answers WAITAOF; `followers` is the reply that WAIT would give. */
@@ -333,6 +338,7 @@ void resp_waitaof_answer(struct gate *g, uint64_t id, struct kv_slice followers)
 
 /* What several of them need. */
 bool resp_word(struct kv_slice text, const char *upper);                              /* case-insensitive equality */
+bool resp_list_has(const char *list, struct kv_slice word); /* likewise, among words between blanks */
 bool resp_integer(struct kv_slice text, int64_t *out, struct kv_buf *out_error);      /* else a Redis error */
 void resp_bad_arity(struct kv_buf *out, const char *command, const char *subcommand); /* upper case; NULL: none */
 void resp_unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n);

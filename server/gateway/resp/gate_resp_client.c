@@ -54,7 +54,7 @@ static void client_reply(struct resp_conn *c, struct kv_slice word, struct kv_bu
 static const char *const help[] = {"CACHING (YES|NO)",
                                    "    Track the keys of the next command in OPTIN mode, or not in OPTOUT mode.",
                                    "GETREDIR",
-                                   "    Return 0 if tracking is on, else -1.",
+                                   "    Return the id of REDIRECT, 0 without one, or -1 if tracking is off.",
                                    "GETNAME",
                                    "    Return the name of the current connection.",
                                    "ID",
@@ -77,8 +77,9 @@ static const char *const help[] = {"CACHING (YES|NO)",
                                    "    Tell which library is at the other end.",
                                    "SETNAME <name>",
                                    "    Assign the name <name> to the current connection.",
-                                   "TRACKING (ON|OFF) [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
-                                   "    Send this RESP3 connection invalidations for its cache.",
+                                   "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] "
+                                   "[NOLOOP]",
+                                   "    Send invalidations to this RESP3 connection, or to another one.",
                                    "TRACKINGINFO",
                                    "    Return how this connection tracks keys.",
                                    "UNBLOCK <client-id> [TIMEOUT|ERROR]",
@@ -171,7 +172,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
     case TRACKING: return resp_tracking_run(g, a, n - 1, out);
     case TRACKINGINFO: resp_tracking_info(g, out); break;
     case CACHING: resp_tracking_caching(g, a[0], out); break;
-    case GETREDIR: resp_put_integer(out, resp_is_tracking(c) ? 0 : -1); break;
+    case GETREDIR: resp_put_integer(out, resp_tracking_redirect(c)); break;
     case HELP: resp_help(out, "CLIENT", help); break;
     case SUBS: break;
     }

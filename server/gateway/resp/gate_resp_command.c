@@ -1,7 +1,11 @@
+#include "client/base/text.h"
+#include "server/core/limits.h"
 #include "server/gateway/resp/gate_resp.h"
+#include "server/gateway/resp/key_flags.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
+#include <strings.h>
 
 /* COMMAND: what clients and redis-cli learn about the commands, from the two tables that
  * are in force: the operations of op.h and the commands answered by the gate. */
@@ -51,8 +55,8 @@ static bool entry_of_op(uint32_t code, struct entry *out)
     *out = (struct entry){.info = *info,
                           .row = *kv_op_row(op),
                           .since = "1.0.0",
-                          .summary = kv_op_writes(op) ? "Changes keys; arguments as in Redis 7.0"
-                                                      : "Reads keys; arguments as in Redis 7.0"};
+                          .summary = kv_op_writes(op) ? "Changes keys; arguments as in Redis"
+                                                      : "Reads keys; arguments as in Redis"};
     return true;
 }
 
@@ -254,7 +258,7 @@ static void docs(const struct kv_slice *names, uint32_t n, struct kv_buf *out)
         put_doc(&e, out);
 }
 
-static void get_keys(const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+static void get_keys(const struct kv_slice *a, uint32_t n, bool with_flags, struct kv_buf *out)
 {
     struct entry e;
     if (!entry_find(a[0], &e)) {
@@ -270,13 +274,60 @@ static void get_keys(const struct kv_slice *a, uint32_t n, struct kv_buf *out)
     struct kv_keys keys = kv_op_key_args(&e.info, a + 1, n - 1);
     if (e.info.key_first == 0 || e.row.group == KV_CMD_GROUP_PUBSUB) /* a shard channel is no key */
         resp_put_error(out, "ERR The command has no key arguments");
-    else if (!fits || keys.count == 0)
+    else if (!fits || (keys.count == 0 && !has(&e, KV_CMD_EVALS)))
         resp_put_error(out, "ERR Invalid number of arguments specified for command");
     else {
         resp_put_array(out, keys.count);
-        for (uint32_t i = 0; i < keys.count; i++)
+        for (uint32_t i = 0; i < keys.count; i++) {
+            if (with_flags) resp_put_array(out, 2);
             resp_put_bulk(out, kv_keys_at(&keys, i));
+            if (with_flags) resp_put_key_flags(e.info.name, e.info.kind == KV_OP_KIND_W, a + 1, n - 1, i, out);
+        }
     }
+}
+
+static bool is_in_category(const struct entry *e, struct kv_slice name)
+{
+    struct kv_buf categories = {0};
+    bool is_found = false;
+    if (!has(e, KV_CMD_SUBCOMMANDS)) put_categories(e, &categories);
+    struct kv_slice rest = kv_buf_slice(&categories);
+    for (struct resp_value v; resp_next(&rest, SIZE_MAX, &v) == KV_OK;)
+        is_found |= v.text.size == name.size + 1 &&
+                    strncasecmp((const char *)v.text.data + 1, (const char *)name.data, name.size) == 0;
+    kv_buf_free(&categories);
+    return is_found;
+}
+
+/* `filter` is NULL, or a kind and its value. No command is of a module. */
+static bool passes(const struct entry *e, const struct kv_slice *filter, uint64_t *steps)
+{
+    if (filter == NULL) return true;
+    if (resp_word(filter[0], "ACLCAT")) return is_in_category(e, filter[1]);
+    if (!resp_word(filter[0], "PATTERN")) return false;
+    return kv_glob_try(filter[1], kv_str(e->info.name), true, steps) == KV_GLOB_MATCHES;
+}
+
+static void list(const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+{
+    if (n > 0 && (n != 3 || !resp_word(a[0], "FILTERBY") || !resp_list_has("MODULE ACLCAT PATTERN", a[1]))) {
+        resp_put_error(out, "ERR syntax error");
+        return;
+    }
+    const struct kv_slice *filter = n > 0 ? a + 1 : NULL;
+    uint64_t steps = server_limits.glob_steps;
+    size_t start = out->size, count = 0;
+    struct entry e;
+    for (uint32_t cursor = 0; entry_next(&cursor, &e);)
+        if (passes(&e, filter, &steps)) put_name(e.info.name, out), count++;
+    for (const struct entry *s = subcommands_with_keys; s < subcommands_with_keys + SUBCOMMAND_COUNT; s++)
+        if (passes(s, filter, &steps)) put_name(s->info.name, out), count++;
+    if (steps > 0) {
+        resp_insert_header(out, start, RESP_SHAPE_ARRAY, count);
+        return;
+    }
+    out->size = start;
+    resp_put_error(out, "ERR " LIMIT_GLOB_FORMAT, server_limits.glob_steps);
 }
 
 static const char *const help[] = {
@@ -284,7 +335,7 @@ static const char *const help[] = {
     "    Return details about all commands.",
     "COUNT",
     "    Return the total number of commands in this server.",
-    "LIST",
+    "LIST [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]",
     "    Return a list of all commands in this server.",
     "INFO [<command-name> ...]",
     "    Return details about multiple commands.",
@@ -296,6 +347,8 @@ static const char *const help[] = {
     "    commands are returned.",
     "GETKEYS <full-command>",
     "    Return the keys from a full command.",
+    "GETKEYSANDFLAGS <full-command>",
+    "    The same, and how it uses each.",
     NULL};
 
 enum resp_ran resp_run_command(struct gate *g, const struct kv_slice *a, uint32_t n,
@@ -303,7 +356,6 @@ enum resp_ran resp_run_command(struct gate *g, const struct kv_slice *a, uint32_
 {
     (void)g;
     struct entry e;
-    uint32_t cursor = 0;
     if (n == 0) {
         info_all(out);
     } else if (resp_word(a[0], "COUNT")) {
@@ -312,12 +364,7 @@ enum resp_ran resp_run_command(struct gate *g, const struct kv_slice *a, uint32_
         else
             resp_put_integer(out, entry_count());
     } else if (resp_word(a[0], "LIST")) {
-        if (n != 1) {
-            resp_put_error(out, "ERR syntax error");
-            return RESP_RAN;
-        }
-        resp_put_array(out, entry_count());
-        while (entry_next(&cursor, &e)) put_name(e.info.name, out);
+        list(a + 1, n - 1, out);
     } else if (resp_word(a[0], "INFO")) {
         if (n == 1)
             info_all(out);
@@ -331,11 +378,10 @@ enum resp_ran resp_run_command(struct gate *g, const struct kv_slice *a, uint32_
         }
     } else if (resp_word(a[0], "DOCS")) {
         docs(a + 1, n - 1, out);
-    } else if (resp_word(a[0], "GETKEYS")) {
-        if (n < 3)
-            resp_bad_arity(out, "COMMAND", "GETKEYS");
-        else
-            get_keys(a + 1, n - 1, out);
+    } else if (resp_list_has("GETKEYS GETKEYSANDFLAGS", a[0])) {
+        bool with_flags = resp_word(a[0], "GETKEYSANDFLAGS");
+        if (n < 2) resp_bad_arity(out, "COMMAND", with_flags ? "GETKEYSANDFLAGS" : "GETKEYS");
+        else get_keys(a + 1, n - 1, with_flags, out);
     } else if (resp_word(a[0], "HELP")) {
         if (n != 1)
             resp_bad_arity(out, "COMMAND", "HELP");

@@ -46,6 +46,8 @@ enum resp_ran resp_notify_prepare(struct gate *g, enum pubsub_kind kind, const s
 enum resp_ran resp_tracking_run(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out);
 void resp_tracking_caching(struct gate *g, struct kv_slice word, struct kv_buf *out);
 void resp_tracking_info(struct gate *g, struct kv_buf *out);
+int64_t resp_tracking_redirect(const struct resp_conn *c); /* -1: it does not track; 0: without REDIRECT */
+void resp_tracking_target_closed(struct resp_conn *c);     /* of any connection */
 static inline bool resp_is_tracking(const struct resp_conn *c)
 {
     return c->listener != NULL && c->listener->tracking != NULL;

@@ -7,6 +7,7 @@
 #include "server/core/limits.h"
 #include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_database.h"
+#include "server/gateway/resp/gate_resp_pubsub.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/request/copy_db.h"
@@ -336,6 +337,7 @@ bool resp_multi_reply(struct gate *g, const struct kv_reply *reply)
     }
     if (out.failed) g->closing = true;
     resp_slot_answer(g, reply->id, kv_buf_slice(&out));
+    resp_pubsub_send_own(g);
     kv_buf_free(&out);
     return true;
 }

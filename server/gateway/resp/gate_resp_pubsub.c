@@ -48,7 +48,8 @@ static void put_push(const struct resp_conn *c, struct kv_buf *out, int count, c
 
 bool resp_pubsub_drop_if_slow(struct gate *g)
 {
-    if (host_queued_bytes(g) <= g->services->output_bytes_max / 2) return false; /* as much again may be on its way */
+    size_t unsent_bytes = host_queued_bytes(g) + resp_conn(g)->own_messages.size;
+    if (unsent_bytes <= g->services->output_bytes_max / 2) return false; /* as much again may be on its way */
     JOURNAL(host_worker(g)->journal, client, WARN, "slow-subscriber", "peer=%s:%u unread=%zu reason=limit.output",
             g->peer.host, g->peer.port, host_queued_bytes(g));
     host_drop(g);
@@ -60,22 +61,36 @@ static void deliver(struct subscriber *s, const struct pubsub_message *m, const 
 {
     struct resp_subscriber *self = container_of(s, struct resp_subscriber, base);
     struct gate *g = self->gate;
+    struct resp_conn *c = resp_conn(g);
     self->is_dropped = resp_pubsub_drop_if_slow(g);
     if (self->is_dropped) return;
+    struct kv_buf *out = c->in_exec ? &c->own_messages : g->out;
     if (pattern != NULL) {
-        put_push(resp_conn(g), g->out, 4, "pmessage");
-        resp_put_bulk(g->out, *pattern);
+        put_push(c, out, 4, "pmessage");
+        resp_put_bulk(out, *pattern);
     } else {
-        put_push(resp_conn(g), g->out, 3, m->is_sharded ? "smessage" : "message");
+        put_push(c, out, 3, m->is_sharded ? "smessage" : "message");
     }
-    resp_put_bulk(g->out, m->channel);
+    resp_put_bulk(out, m->channel);
+    if (c->in_exec) {
+        resp_put_bulk(out, m->payload);
+        if (out->failed) g->closing = true;
+        return;
+    }
     char size[21];
-    kv_buf_append_u8(g->out, RESP_BULK);
-    kv_buf_append(g->out, size, kv_format_i64((int64_t)m->payload.size, size));
-    kv_buf_append(g->out, "\r\n", 2);
+    kv_buf_append_u8(out, RESP_BULK);
+    kv_buf_append(out, size, kv_format_i64((int64_t)m->payload.size, size));
+    kv_buf_append(out, "\r\n", 2);
     host_put_shared(g, m->payload, copy);
-    kv_buf_append(g->out, "\r\n", 2);
+    kv_buf_append(out, "\r\n", 2);
     host_touch(g);
+}
+
+void resp_pubsub_send_own(struct gate *g)
+{
+    struct kv_buf *own = &resp_conn(g)->own_messages;
+    if (!own->failed) kv_buf_append_slice(g->out, kv_buf_slice(own));
+    kv_buf_free(own);
 }
 
 static void drop(struct subscriber *s, const char *event)
@@ -269,62 +284,15 @@ enum resp_ran resp_run_spublish(struct gate *g, const struct kv_slice *a, uint32
 
 /* ---- PUBSUB ---- */
 
-static const struct subcommand {
-    const char *name, *form;
-    enum pubsub_kind kind;
-    uint32_t args_max;
-} subcommands[] = {{"CHANNELS", PUBSUB_FORM_NAMES, PUBSUB_CHANNEL, 1},
-                   {"SHARDCHANNELS", PUBSUB_FORM_NAMES, PUBSUB_SHARD_CHANNEL, 1},
-                   {"NUMPAT", PUBSUB_FORM_UNIQUE, PUBSUB_PATTERN, 0},
-                   {"NUMSUB", PUBSUB_FORM_COUNTS, PUBSUB_CHANNEL, UINT32_MAX},
-                   {"SHARDNUMSUB", PUBSUB_FORM_COUNTS, PUBSUB_SHARD_CHANNEL, UINT32_MAX}};
-
-static const char *const help[] = {"CHANNELS [<pattern>]",
-                                   "    List the channels that have a subscriber: on any node, or on the cluster "
-                                   "port on this one.",
-                                   "NUMPAT",
-                                   "    Count the distinct patterns.",
-                                   "NUMSUB [<channel> ...]",
-                                   "    Count the subscribers of each channel, without those by pattern.",
-                                   "SHARDCHANNELS [<pattern>]",
-                                   "    As CHANNELS, for shard channels.",
-                                   "SHARDNUMSUB [<shardchannel> ...]",
-                                   "    As NUMSUB, for shard channels.",
-                                   NULL};
-
-static enum resp_ran query(struct gate *g, const struct subcommand *sub, const struct kv_slice *words, uint32_t count,
-                           struct kv_buf *out)
+enum resp_ran resp_run_pubsub(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
     struct resp_conn *c = resp_conn(g);
     bool sees_all = access_allows(g->services->node, &g->caller, ACCESS_CLUSTER, RIGHT_READ);
-    char scope[21];
-    struct kv_slice *args = malloc((count + 4) * sizeof *args);
-    if (args == NULL) {
-        resp_put_error(out, "BUSY out of memory");
-        return RESP_RAN;
-    }
-    args[0] = kv_str(sub->form);
-    args[1] = kv_str(kinds[sub->kind].digit);
-    args[2] = kv_slice(scope, kv_format_i64(sees_all ? 0 : c->keyspace, scope));
-    args[3] = kv_str("*");
-    memcpy(args + 3, words, count * sizeof *args);
-    uint32_t arg_count = sub->args_max == UINT32_MAX ? 3 + count : 4;
+    struct pubsub_query q;
+    if (!pubsub_query_parse(&q, sees_all ? 0 : c->keyspace, a, n, out)) return RESP_RAN;
     enum resp_ran ran = RESP_RAN;
-    if (c->in_exec || c->is_face) pubsub_query_here(g->services->node, args, arg_count, out);
-    else ran = submit(g, KV_OP_KVPUBSUB, args, arg_count);
-    free(args);
+    if (c->in_exec || c->is_face) pubsub_query_here(g->services->node, q.args, q.arg_count, out);
+    else ran = submit(g, KV_OP_KVPUBSUB, q.args, q.arg_count);
+    free(q.args);
     return ran;
-}
-
-enum resp_ran resp_run_pubsub(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
-{
-    for (size_t i = 0; i < sizeof subcommands / sizeof subcommands[0]; i++) {
-        if (!resp_word(a[0], subcommands[i].name)) continue;
-        if (n - 1 <= subcommands[i].args_max) return query(g, &subcommands[i], a + 1, n - 1, out);
-        resp_bad_arity(out, "PUBSUB", subcommands[i].name);
-        return RESP_RAN;
-    }
-    if (resp_word(a[0], "HELP")) resp_help(out, "PUBSUB", help);
-    else resp_bad_subcommand(out, "PUBSUB", a[0]);
-    return RESP_RAN;
 }

@@ -13,4 +13,5 @@ bool resp_pubsub_drop_if_slow(struct gate *g); /* true: it has too much unread o
 void resp_pubsub_reset(struct resp_conn *c); /* ends all subscriptions */
 uint32_t resp_pubsub_count(const struct resp_conn *c, enum pubsub_kind kind);
 size_t resp_pubsub_bytes(const struct resp_subscriber *s);
+void resp_pubsub_send_own(struct gate *g); /* after the reply of EXEC */
 #endif

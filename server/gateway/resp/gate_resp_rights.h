@@ -14,4 +14,6 @@ bool resp_rights_admit(struct gate *g, const struct access_demand *demands, uint
  * wait and try again: the request that it submits does, or its EXEC. False: the error is appended to `out`. */
 bool resp_rights_allow(struct gate *g, const struct resp_command *command, const struct kv_slice *words, uint32_t count,
                        struct kv_buf *out);
+struct script_need;
+bool resp_rights_of_command(const struct kv_slice *words, uint32_t count, struct script_need *out); /* script_host */
 #endif

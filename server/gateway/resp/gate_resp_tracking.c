@@ -1,10 +1,12 @@
 #include <stdlib.h>
 
+#include "client/base/text.h"
 #include "client/wire/txn.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_listener.h"
+#include "server/gateway/resp/gate_resp_pubsub.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 
 /* CLIENT TRACKING. A tracked key or prefix is a subscription. Replies and changes reach this node by different ways:
@@ -22,6 +24,7 @@ enum { PREFIXES_MAX = 1024, QUEUE_BYTES_MAX = 4 << 20, KEPT_BYTES = 4 << 10, OWN
 
 struct tracking_options {
     bool is_broadcast, is_opt_in, is_opt_out, is_no_loop;
+    int64_t redirect; /* the id of the connection that gets the invalidations; 0: this one */
 };
 
 struct entry_id { /* index 0: none */
@@ -40,6 +43,8 @@ struct resp_tracking {
     struct subscriber base;
     struct resp_listener *listener;
     struct tracking_options options;
+    struct gate *target;      /* of options.redirect; NULL: none, or it has closed */
+    struct kv_list in_target; /* resp_conn.redirected */
     uint64_t caching_id; /* of the command that CLIENT CACHING was given for; 0: none */
     uint32_t keyspace;   /* of the tracked keys */
     bool has_keyspaces;  /* they are of several */
@@ -90,9 +95,46 @@ static bool is_own_write(const struct resp_tracking *t, struct entry_id entry)
     return false;
 }
 
+/* Another user's connection must not learn which keys this one reads. */
+static bool is_same_user(struct gate *a, struct gate *b)
+{
+    const struct resp_conn *x = resp_conn(a), *y = resp_conn(b);
+    return x->is_authenticated && y->is_authenticated && strcmp(x->user, y->user) == 0 && x->bound == y->bound;
+}
+
+static void put_keys(struct gate *to, const struct invalidation *head, struct kv_slice key)
+{
+    if (head->is_flush) {
+        kv_buf_append_text(to->out, resp_conn(to)->protocol == 3 ? "_\r\n" : "$-1\r\n");
+        return;
+    }
+    resp_put_array(to->out, 1);
+    resp_put_bulk(to->out, key);
+}
+
+#define MESSAGE_INVALIDATE "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"
+#define PUSH_INVALIDATE    ">2\r\n$10\r\ninvalidate\r\n"
+
+/* As in Redis, a RESP2 connection gets it only while it is subscribed, and as a message. */
+static void redirect_one(struct resp_tracking *t, const struct invalidation *head, struct kv_slice key)
+{
+    struct gate *g = t->listener->gate, *to = t->target;
+    if (to == NULL || to->closing) {
+        if (resp_conn(g)->protocol != 3) return;
+        kv_buf_append_text(g->out, ">2\r\n$21\r\ntracking-redir-broken\r\n");
+        resp_put_integer(g->out, t->options.redirect);
+    } else if (!is_same_user(g, to)) { /* one of them has logged in again; the cache must be given up */
+        g->services->kill(g->services->node, to);
+    } else if ((resp_conn(to)->protocol == 3 || resp_conn(to)->subscriber != NULL) && !resp_pubsub_drop_if_slow(to)) {
+        bool pushes = resp_conn(to)->protocol == 3;
+        kv_buf_append_text(to->out, pushes ? PUSH_INVALIDATE : MESSAGE_INVALIDATE);
+        put_keys(to, head, key);
+        host_touch(to);
+    }
+}
+
 static void send_one(struct resp_tracking *t, const struct invalidation *head, struct kv_slice key)
 {
-    static const char push[] = ">2\r\n$10\r\ninvalidate\r\n";
     struct gate *g = t->listener->gate;
     if (head->is_flush) {
         subscriber_truncate(&t->base, PUBSUB_KEY, 0);
@@ -103,17 +145,14 @@ static void send_one(struct resp_tracking *t, const struct invalidation *head, s
         if (!subscriber_has(&t->base, PUBSUB_KEY, key)) return; /* it has been told already */
         subscriber_remove(&t->base, PUBSUB_KEY, key);
     }
-    if (resp_conn(g)->protocol != 3) { /* HELLO 2 left no way to tell it */
+    if (t->options.redirect != 0) {
+        redirect_one(t, head, key);
+    } else if (resp_conn(g)->protocol != 3) { /* HELLO 2 left no way to tell it */
         g->closing = true;
-        return;
+    } else {
+        kv_buf_append_text(g->out, PUSH_INVALIDATE);
+        put_keys(g, head, key);
     }
-    kv_buf_append_text(g->out, push);
-    if (head->is_flush) {
-        resp_put_null(g->out);
-        return;
-    }
-    resp_put_array(g->out, 1);
-    resp_put_bulk(g->out, key);
 }
 
 void resp_tracking_send(struct gate *g)
@@ -287,12 +326,55 @@ size_t resp_tracking_bytes(const struct resp_tracking *t)
 void resp_tracking_end(struct resp_listener *l)
 {
     if (l->tracking == NULL) return;
+    kv_list_remove(&l->tracking->in_target);
     subscriber_free(&l->tracking->base);
     kv_buf_free(&l->tracking->queue);
     kv_buf_free(&l->tracking->after_blocked);
     free(l->tracking);
     l->tracking = NULL;
 }
+
+void resp_tracking_target_closed(struct resp_conn *c)
+{
+    for (struct kv_list *at; (at = kv_list_pop(&c->redirected)) != NULL;)
+        container_of(at, struct resp_tracking, in_target)->target = NULL;
+}
+
+int64_t resp_tracking_redirect(const struct resp_conn *c)
+{
+    return resp_is_tracking(c) ? c->listener->tracking->options.redirect : -1;
+}
+
+struct search {
+    uint64_t id;
+    struct gate *found;
+};
+
+static bool search_visit(void *context, struct gate *g)
+{
+    struct search *s = context;
+    if (g->id == s->id && !g->closing) s->found = g;
+    return s->found == NULL;
+}
+
+static struct gate *find_target(struct gate *g, int64_t id)
+{
+    struct search s = {.id = (uint64_t)id};
+    if (id != 0) g->services->connections(g->services->node, "resp", search_visit, &s);
+    return s.found != NULL && is_same_user(g, s.found) ? s.found : NULL;
+}
+
+static void set_options(struct resp_tracking *t, struct tracking_options options)
+{
+    t->options = options;
+    t->target = find_target(t->listener->gate, options.redirect);
+    kv_list_remove(&t->in_target);
+    if (t->target != NULL) kv_list_append(&resp_conn(t->target)->redirected, &t->in_target);
+}
+
+#define NO_TARGET                                                                                                      \
+    "The client ID you want redirect to does not exist on this node, or is another user's; next: open both "           \
+    "connections to one node"
 
 /* Returns NULL, or the error. */
 static const char *options_parse(const struct kv_slice *a, uint32_t n, struct tracking_options *out, uint32_t *prefixes)
@@ -302,10 +384,11 @@ static const char *options_parse(const struct kv_slice *a, uint32_t n, struct tr
         else if (resp_word(a[i], "OPTIN")) out->is_opt_in = true;
         else if (resp_word(a[i], "OPTOUT")) out->is_opt_out = true;
         else if (resp_word(a[i], "NOLOOP")) out->is_no_loop = true;
-        else if (resp_word(a[i], "REDIRECT") && i + 1 < n)
-            return "kvd does not support REDIRECT; next: HELLO 3, and read invalidations on this connection";
-        else if (resp_word(a[i], "PREFIX") && ++i < n) ++*prefixes;
-        else return "syntax error";
+        else if (resp_word(a[i], "PREFIX") && i + 1 < n) i++, ++*prefixes;
+        else if (!resp_word(a[i], "REDIRECT") || ++i == n) return "syntax error";
+        else if (out->redirect != 0) return "A client can only redirect to a single other client";
+        else if (!kv_parse_i64(a[i], &out->redirect)) return "value is not an integer or out of range";
+        else if (out->redirect == 0) return NO_TARGET;
     }
     return resp_word(a[0], "ON") || resp_word(a[0], "OFF") ? NULL : "syntax error";
 }
@@ -324,7 +407,8 @@ static const char *options_check(struct gate *g, struct tracking_options o, uint
                "with a different mode.";
     if (prefixes + (t == NULL ? 0 : t->base.counts[PUBSUB_PREFIX]) > PREFIXES_MAX)
         return "a connection tracks at most 1024 prefixes";
-    if (resp_conn(g)->protocol != 3) return "client tracking needs RESP3; next: HELLO 3";
+    if (o.redirect != 0 && find_target(g, o.redirect) == NULL) return NO_TARGET;
+    if (o.redirect == 0 && resp_conn(g)->protocol != 3) return "client tracking needs RESP3 or REDIRECT; next: HELLO 3";
     return resp_ap_keyspace(g) == NULL ? NULL : "an AP keyspace has no order of changes, and cannot be tracked";
 }
 
@@ -405,7 +489,7 @@ enum resp_ran resp_tracking_run(struct gate *g, const struct kv_slice *a, uint32
             if (!was_on) resp_tracking_end(l);
             return RESP_RAN;
         }
-        l->tracking->options = options;
+        set_options(l->tracking, options);
     } else if (was_on) {
         resp_tracking_end(c->listener);
     }
@@ -449,7 +533,8 @@ void resp_tracking_info(struct gate *g, struct kv_buf *out)
                  {"caching-yes", o.is_opt_in && is_named},
                  {"optout", o.is_opt_out},
                  {"caching-no", o.is_opt_out && is_named},
-                 {"noloop", o.is_no_loop}};
+                 {"noloop", o.is_no_loop},
+                 {"broken_redirect", o.redirect != 0 && t->target == NULL}};
     size_t count = 0;
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) count += flags[i].is_set;
     resp_put_map(out, 3);
@@ -458,7 +543,7 @@ void resp_tracking_info(struct gate *g, struct kv_buf *out)
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++)
         if (flags[i].is_set) resp_put_bulk(out, kv_str(flags[i].name));
     resp_put_bulk(out, kv_str("redirect"));
-    resp_put_integer(out, t == NULL ? -1 : 0);
+    resp_put_integer(out, resp_tracking_redirect(resp_conn(g)));
     resp_put_bulk(out, kv_str("prefixes"));
     resp_put_array(out, t == NULL ? 0 : t->base.counts[PUBSUB_PREFIX]);
     if (t != NULL) subscriber_names(&t->base, PUBSUB_PREFIX, out);

@@ -221,7 +221,7 @@ static enum resp_ran run_info(struct gate *g, const struct kv_slice *a, uint32_t
     uint32_t count = master != NULL ? s->configured_count : 0;
     struct kv_buf text = {0};
     if (is_asked_for("SERVER", a, n))
-        kv_buf_printf(&text, "# Server\r\nredis_version:7.0.15\r\nredis_mode:sentinel\r\ntcp_port:%u\r\n\r\n", s->port);
+        kv_buf_printf(&text, "# Server\r\nredis_version:7.4.0\r\nredis_mode:sentinel\r\ntcp_port:%u\r\n\r\n", s->port);
     if (is_asked_for("SENTINEL", a, n)) {
         kv_buf_printf(&text, "# Sentinel\r\nsentinel_masters:%u\r\nsentinel_tilt:0\r\n", count);
         for (uint32_t i = 0; i < count; i++)

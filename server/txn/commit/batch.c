@@ -16,6 +16,9 @@ void txn_batch_add(struct txn_batch *b, struct txn_member *m)
     kv_buf_free(&m->found);
     script_session_free(&m->scripts);
     script_session_init(&m->scripts, m->w->txn->scripts, m->request->body.keyspace);
+    m->scripts.right = m->request->rights.keyspace;
+    m->scripts.cluster_right = m->request->rights.cluster;
+    m->scripts.is_guest = m->guest.is_guest;
     if (m->guest.is_guest) m->scripts.audience = &m->guest.header.audience;
 }
 

@@ -134,7 +134,7 @@ void txn_member_end_wait(struct txn_member *m)
 static bool has_sources(const struct txn_member *m)
 {
     struct scripts *scripts = m->w->txn->scripts;
-    script_borrow(scripts, m->request->body.args[TXN_RUN_SOURCES]);
+    if (!script_borrow(scripts, m->request->body.args[TXN_RUN_SOURCES])) return false;
     for (uint32_t i = 0; i < m->plan.body.command_count; i++)
         if (!script_is_at_hand(scripts, &m->plan.body.commands[i])) return false;
     return true;
@@ -184,6 +184,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     if (m->is_unrecorded) overlay_clear(&m->result.effects);
     m->has_effects = m->result.effects.first != NULL;
     if (m->scripts.has_crashed) txn_member_refuse(m, KV_BAD_ARGUMENT, SCRIPT_CRASHED);
+    else if (m->scripts.needs_origin) m->guest.verdict = TXN_GIVEN_UP;
     else if (m->guest.is_guest && !m->guest.header.has_audience && script_session_messages(&m->scripts).size > 0)
         m->guest.verdict = TXN_NO_AUDIENCE;
     return err;

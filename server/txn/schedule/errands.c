@@ -26,7 +26,7 @@ bool errands_prepare_scripts(struct transaction *t)
     if (t->errands.is_open) return false;
     while (plan->finds_keys && t->errands.command < plan->body.command_count) {
         const struct kv_txn_command *c = &plan->body.commands[t->errands.command++];
-        bool is_allowed = t->errands.count < EVAL_ERRANDS_MAX || kv_op_has(c->op, KV_CMD_BY_SHA);
+        bool is_allowed = t->errands.count < EVAL_ERRANDS_MAX || kv_op_has(c->op, KV_CMD_BY_SHA | KV_CMD_BY_NAME);
         if (!is_allowed || !script_needs_errand(scripts, c)) continue;
         t->errands.count++;
         t->errands.is_open = true;
@@ -88,6 +88,11 @@ bool errands_list_keys(struct transaction *t)
                                   .arg_count = r->is_trial || wanted->is_count ? 0 : 1,
                                   .keyspace = m->request->body.keyspace,
                                   .roams = m->request->body.roams};
+    if (wanted->question.op != KV_OP_NONE) {
+        r->body.op = wanted->question.op;
+        r->body.args = wanted->question.args;
+        r->body.arg_count = wanted->question.arg_count;
+    }
     r->done = listed;
     r->owner = t;
     t->errands.is_open = true;

@@ -109,12 +109,15 @@ static bool gather_sources(struct transaction *t, struct kv_buf *out)
 {
     const struct txn_member *m = &t->member;
     struct scripts *scripts = m->w->txn->scripts;
+    bool calls_function = false;
     for (uint32_t i = 0; i < m->plan.body.command_count && m->request_bytes + out->size <= SENT_BYTES_MAX; i++) {
         const struct kv_txn_command *c = &m->plan.body.commands[i];
         script_learn(scripts, c);
         if (!script_is_at_hand(scripts, c)) return false;
         if (t->sending.lends) script_lend(scripts, c, out);
+        calls_function |= kv_op_has(c->op, KV_CMD_BY_NAME);
     }
+    if (calls_function) script_lend_libraries(scripts, t->sending.lends, out);
     return !out->failed && m->request_bytes + out->size <= SENT_BYTES_MAX;
 }
 

@@ -12,6 +12,10 @@
  * In the words of a class, '' is the empty word, %HH a byte, and a final ^N repeats the word N times. */
 
 /* clang-format off */
+#define GRAMMAR_LIBRARY "#!lua%20name=generated%0a" \
+    "redis.register_function('push',function(k)return(redis.pcall('rpushx',k[1],1))end)" \
+    "redis.register_function{function_name='type_of',flags={'no-writes'}," \
+    "callback=function(k)return(redis.call('type',k[1]))end}"
 const struct grammar_class grammar_classes[] = {
     {"i", "0 0 1 1 2 3 5 -1 -1 -2 -3 70 100 -100", "9223372036854775807 -9223372036854775808"},
     {"n", "0 1 1 2 3 10 100 -1", "5000 9223372036854775807"},
@@ -49,6 +53,8 @@ const struct grammar_class grammar_classes[] = {
     {"get", "# <base>v* <base>h*->t <base>h*-> <base>w*->n plain", NULL},
     {"script", "return(1) return(redis.call('type',KEYS[1])) return(redis.call('exists',KEYS[1],KEYS[1]))",
      "error('no') return(redis.call('del',KEYS[1])) redis.call('rpush',KEYS[1],1)error('no')"},
+    {"function", "type_of type_of TYPE_OF push absent", NULL},
+    {"library", GRAMMAR_LIBRARY, "#!lua%20name=generated%0aerror() #!lua%20name=other%0areturn"},
     {"lon", "13.<digits> 13.<digits> 13.<digits> 14.<digits> -<digits2>.<digits> 179.9<digits> -179.9<digits>",
      "180 -180 0 181"},
     {"lat", "38.<digits> 38.<digits> 38.<digits> 37.<digits> -<digits2>.<digits> 84.<digits>", "85.05112878 0 -86"},
@@ -161,6 +167,9 @@ const struct grammar_rule grammar_rules[] = {
     RULE(EVALSHA, ANY, 1, "!<sha> <counted>"),
     RULE(EVALSHA_RO, ANY, 1, "!<sha> <counted>"),
     RULE(SCRIPT, ANY, 1, "?LOAD <script>; ?EXISTS {<sha>}"),
+    RULE(FCALL, ANY, 1, "!<function> <counted> [<v>]; ?<function> 0"),
+    RULE(FCALL_RO, ANY, 1, "!<function> <counted>"),
+    RULE(FUNCTION, ANY, 1, "?LOAD [REPLACE] <library>; ?LIST [WITHCODE]; ?STATS|DUMP; ?DELETE generated"),
     RULE(KVGET, ANY, 1, "?<k>"),
     RULE(KVPUT, ANY, 1, "?<k> <text> 0|<at_ms> [NX]; ?<k> <text> +<ms> [NX]"),
     RULE(KVCAS, ANY, 1, "?<k> <text> VERSION <version>; ?<k> <text> OLD <text>"),

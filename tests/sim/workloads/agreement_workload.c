@@ -2,8 +2,9 @@
 #include <stdlib.h>
 
 #include "server/commands/txn/txn_plan.h"
-#include "tests/sim/workloads/command_batch.h"
+#include "server/core/node.h"
 #include "tests/sim/commands/model.h"
+#include "tests/sim/workloads/command_batch.h"
 #include "tests/sim/workloads/txn_locks.h"
 
 /* One client runs generated commands plainly, in MULTI, in scripts and in sagas, while its keyspace splits and merges.
@@ -12,7 +13,8 @@
  * (1) Every reply is the model's. So the ways to run a command agree, and a refusal changes nothing.
  * (2) After a refusal, and after the final restart, the keys hold what the model holds.
  * (3) The rows pass row_check.h, and no lock is left.
- * Commands whose outcome is unknown may take effect at any time, so the client then goes on with new keys. */
+ * Commands whose outcome is unknown may take effect at any time, so the client then goes on with new keys. It
+ * does so too if replies differ after an upgrade, since partitions reach the new feature level one by one. */
 enum { THINK_MS_MAX = 60, SAGAS_MAX = 12, SAGA_POLLS = 20, SAGA_POLL_MS = 50, TAG_BYTES = 16 };
 
 struct agreement {
@@ -47,6 +49,15 @@ static void take_new_keys(struct agreement *a)
     model_clear(&a->model);
 }
 
+static bool is_upgraded(struct agreement *a)
+{
+    for (uint32_t node = 1; node <= cluster_size(a->x->cluster); node++) {
+        const struct worker *w = cluster_worker(a->x->cluster, node);
+        if (w != NULL && w->feature_level > a->model.feature) a->model.feature = w->feature_level;
+    }
+    return a->model.feature > workload_first_level(a->x);
+}
+
 /* ---- replies ---- */
 
 static bool is_unknown(struct kv_slice reply)
@@ -72,8 +83,13 @@ static void follow_commands(struct agreement *a, struct kv_slice replies)
     for (uint32_t i = 0; i < a->batch.count; i++) {
         struct kv_slice reply = reply_take(&replies);
         const struct grammar_command *c = &a->batch.commands[i];
-        if (timed_out_in_outage(a, c->op, reply)) a->audits_left = a->pool.count;
-        else if (!model_follow(&a->model, c, reply)) workload_fail(a->x, "%s", a->model.why);
+        if (timed_out_in_outage(a, c->op, reply)) {
+            a->audits_left = a->pool.count;
+        } else if (!model_follow(&a->model, c, reply)) {
+            if (is_upgraded(a)) take_new_keys(a);
+            else workload_fail(a->x, "%s", a->model.why);
+            return;
+        }
         if (reply_is_error_with(reply, "(applied: no)")) a->audits_left = a->pool.count;
         a->x->checked++;
     }
@@ -102,7 +118,8 @@ static void follow_saga(struct agreement *a, struct kv_slice marker_reply)
     struct kv_buf reply = {0};
     for (const struct grammar_command *c = a->batch.commands; is_done && c < a->batch.commands + a->batch.count; c++) {
         kv_buf_clear(&reply);
-        if (!model_run_unlimited(&a->model, c, &reply) || reply_is_error_with(kv_buf_slice(&reply), ""))
+        bool fails = !model_run_unlimited(&a->model, c, &reply) || reply_is_error_with(kv_buf_slice(&reply), "");
+        if (fails && !is_upgraded(a))
             workload_fail(a->x, "a saga is done although its %s fails", kv_op_info(c->op)->name);
     }
     kv_buf_free(&reply);
@@ -170,6 +187,17 @@ static bool has_own_keys(const struct agreement *a, const struct grammar_command
     return true;
 }
 
+/* Arguments are checked by the rules of the highest level on some ways, and by those of the entry on others. */
+static bool suits_level(const struct agreement *a, const struct grammar_command *c)
+{
+    struct kv_buf error = {0};
+    bool suits = a->model.feature == COMMAND_FEATURE ||
+                 (kv_op_feature(c->op) <= a->model.feature &&
+                  exec_check(c->op, c->args, c->arg_count, UINT32_MAX, &error) == KV_OK);
+    kv_buf_free(&error);
+    return suits;
+}
+
 /* Adds and removes runs of one sorted set's members and reads it in between, so that reads skip deleted rows. */
 static void plan_churn(struct agreement *a)
 {
@@ -203,7 +231,7 @@ static void plan_commands(struct agreement *a)
     }
     for (struct grammar_command *c = b->commands; c < b->commands + b->count; c++) {
         do grammar_next(&a->grammar, c);
-        while (!has_own_keys(a, c));
+        while (!has_own_keys(a, c) || !suits_level(a, c));
     }
 }
 
@@ -261,6 +289,7 @@ static void *agreement_start(struct workload_context *x)
                                   .is_repeatable = true,
                                   .accepts = is_modelled};
     model_init(&a->model, a->wanted.kind);
+    a->model.feature = workload_first_level(x);
     take_new_keys(a);
     pause_client(a, 100);
     return a;

@@ -11,12 +11,13 @@
  * (1) KEYS and SCAN, in MULTI and in a script, return the keys written before, with the transaction's own changes.
  * (2) Behind FLUSHDB a transaction finds no key, and the round's keys are gone afterwards.
  * (3) A script that was loaded exists on every node, and runs there.
- * (4) No lock is left at the end. */
+ * (4) So does a function, in the place of the last round's.
+ * (5) No lock is left at the end. */
 enum { TEXT_BYTES = 512 };
 
 /* '#' stands for the round, and '@' for its script's SHA-1. The partitions meet at "m". */
 #define SCRIPT "redis.call('del','a#.')return(redis.call('scan',0,'match','?#.')[2])"
-enum step { FILL, LIST, LOAD, EXISTS, RUN, FLUSH, READ, STEPS };
+enum step { FILL, LIST, LOAD, EXISTS, RUN, FLUSH, READ, LIBRARY, CALL, STEPS };
 static const struct {
     const char *commands, *reply; /* what the replies end in */
 } steps[STEPS] = {
@@ -28,6 +29,10 @@ static const struct {
     [RUN] = {"EVALSHA @ 0\n", "*1\r\n$%\r\nz#.\r\n"},
     [FLUSH] = {"MULTI\nSET b#. 1\nFLUSHDB\nDBSIZE\nKEYS *\nEXEC\n", "*4\r\n+OK\r\n+OK\r\n:0\r\n*0\r\n"},
     [READ] = {"EXISTS b#. z#.\n", ":0\r\n"},
+    [LIBRARY] = {"FUNCTION LOAD REPLACE \"~!lua name=lister\\nredis.register_function('f#', function() "
+                 "return redis.call('incr', 'a') > 0 and # end)\"\n",
+                 "$6\r\nlister\r\n"},
+    [CALL] = {"FCALL f# 1 a\n", ":#\r\n"},
 };
 
 struct lister {
@@ -38,16 +43,18 @@ struct lister {
     enum step step;
     struct script_sha sha;
     bool may_flush_late; /* a flush had an unknown outcome, and may delete the keys of a later round */
+    bool may_load_late;  /* likewise, a library that may replace a later one */
     bool is_stopped;
 };
 
-/* '%' stands for the length of a key. */
+/* '%' stands for the length of a key, and '~' for a '#'. */
 static struct kv_slice expand(const struct lister *l, const char *pattern, char out[TEXT_BYTES])
 {
     size_t size = 0;
     for (; *pattern != '\0'; pattern++) {
         char *at = out + size;
         if (*pattern == '#') size += (size_t)snprintf(at, TEXT_BYTES - size, "%u", l->round);
+        else if (*pattern == '~') out[size++] = '#';
         else if (*pattern == '@') size += (size_t)snprintf(at, TEXT_BYTES - size, "%s", l->sha.text);
         else if (*pattern == '%')
             size += (size_t)snprintf(at, TEXT_BYTES - size, "%d", 2 + snprintf(NULL, 0, "%u", l->round));
@@ -73,6 +80,7 @@ static bool may_differ(const struct lister *l, struct kv_slice replies)
 {
     if (contains(replies, "-NOSCRIPT No matching script. ") || l->step == EXISTS)
         return !keeps_all_scripts() || (l->step == EXISTS && replies.data[0] == '-');
+    if (contains(replies, "-ERR Function not found")) return l->may_load_late;
     return replies.data[0] == '-' || contains(replies, "\n-") ||
            (l->may_flush_late && (l->step == LIST || l->step == RUN));
 }
@@ -88,6 +96,7 @@ static void replied(void *context, enum sim_redis_outcome outcome, struct kv_sli
         workload_fail(l->x, "round %u, step %d: %.*s", l->round, l->step, (int)replies.size,
                       (const char *)replies.data);
     if (l->step == FLUSH && (outcome == SIM_REDIS_UNKNOWN || contains(replies, "-UNCERTAIN"))) l->may_flush_late = true;
+    if (l->step == LIBRARY && !is_right) l->may_load_late = true;
     l->x->checked += is_right;
     l->step = is_right ? (enum step)((l->step + 1) % STEPS) : FILL;
     sim_after(l->x->sim, l->x->host, &l->next, KV_MS(1 + workload_below(l->x, 100)));

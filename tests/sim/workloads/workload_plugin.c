@@ -6,6 +6,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/commands/types/pieces.h"
+#include "server/core/feature.h"
 #include "server/core/limits.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
@@ -41,6 +42,11 @@ bool workload_mget_is_atomic(void)
 uint64_t workload_attempts_put_off(const struct workload_context *x)
 {
     return x->swarm->attempts_put_off;
+}
+
+uint32_t workload_first_level(const struct workload_context *x)
+{
+    return x->swarm->plan.is_unfinalized ? FEATURE_LEVEL_OLDEST : COMMAND_FEATURE;
 }
 
 /* NULL: the node that was drawn is down. */

@@ -44,6 +44,7 @@ bool workload_mget_is_atomic(void);
 /* How often an outage or overload has kept a node from trying a blocking command. That may then time out with a null
  * reply, whatever its keys hold. */
 uint64_t workload_attempts_put_off(const struct workload_context *x);
+uint32_t workload_first_level(const struct workload_context *x); /* the feature level at which the cluster begins */
 /* Returns the id of the keyspace with that name. If a random node does not know it, asks that node to create it and
  * returns 0: call again after 200 ms or so. `replicas` 0 means as many as `default` has. */
 uint32_t workload_keyspace(struct workload_context *x, const struct kv_keyspace *wanted);

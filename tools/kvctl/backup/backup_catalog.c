@@ -75,6 +75,7 @@ bool backup_catalog_add(struct backup_dir *d, uint32_t only, struct kv_slice use
     case STATE_KEYSPACE: return true;
     case STATE_ACCESS: return only != 0 || settings_add(d, user_key, payload);
     case STATE_JOB: return job_add(d, only, user_key, payload);
+    case STATE_LIBRARIES:
     case STATE_SCRIPT: return only != 0 || row_keep(d, user_key, payload);
     case STATE_SCRIPT_TICKET: script_drop_if_only_cached(d, user_key, payload); return true;
     case STATE_UNKNOWN:

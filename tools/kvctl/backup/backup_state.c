@@ -146,6 +146,42 @@ static int script_restore(struct kvctl *k, struct kv_slice source)
     return EXIT_CONDITION;
 }
 
+static int library_restore(struct restore *r, struct kv_slice name, struct kv_slice code)
+{
+    struct kv_slice args[] = {kv_str("LOAD"), r->replaces ? kv_str("REPLACE") : code, code};
+    struct kv_result result;
+    if (kv_command(r->k->kv, KV_OP_FUNCTION, args, r->replaces ? 3 : 2, &result) != KV_OK)
+        return kvctl_fail_at(r->k, "a function library: ", &result);
+    if (result.value.size > 0 && result.value.data[0] != RESP_ERROR) return EXIT_OK;
+    bool is_there = !r->replaces && kv_glob_match(kv_str("-ERR Library * already exists*"), result.value, false);
+    struct kv_buf text = {0};
+    output_name(&text, name);
+    kv_buf_append_text(&text, " is not restored: ");
+    if (is_there) kv_buf_append_text(&text, "one of that name is here; --force replaces it");
+    else output_name(&text, result.value);
+    kvctl_say(r->k, "library %.*s", (int)text.size, text.size > 0 ? (const char *)text.data : "");
+    kv_buf_free(&text);
+    return is_there ? EXIT_OK : EXIT_CONDITION;
+}
+
+/* `encoded` is as server/script/library.h describes. Loading a library finds its functions anew. */
+static int libraries_restore(struct restore *r, struct kv_slice encoded)
+{
+    enum { FUNCTION_VALUES = 4 };
+    struct resp_value all, name, code, functions, skipped;
+    bool parses = resp_next(&encoded, SIZE_MAX, &all) == KV_OK;
+    for (int64_t left = parses ? all.number : 0; left > 0 && parses; left--) {
+        parses = resp_next(&encoded, SIZE_MAX, &skipped) == KV_OK && resp_next(&encoded, SIZE_MAX, &name) == KV_OK &&
+                 resp_next(&encoded, SIZE_MAX, &code) == KV_OK && resp_next(&encoded, SIZE_MAX, &functions) == KV_OK;
+        for (int64_t i = 0; parses && i / FUNCTION_VALUES < functions.number; i++)
+            parses = resp_next(&encoded, SIZE_MAX, &skipped) == KV_OK;
+        int exit_code = parses ? library_restore(r, name.text, code.text) : EXIT_OK;
+        if (exit_code != EXIT_OK) return exit_code;
+    }
+    if (!parses) kvctl_say(r->k, "the function libraries of the backup do not parse");
+    return parses ? EXIT_OK : EXIT_CONDITION;
+}
+
 /* Like a rate limit, a setting that the cluster has already is replaced only with --force. */
 static int settings_restore(struct restore *r, struct kv_slice text)
 {
@@ -199,6 +235,7 @@ int restore_state(struct restore *r, enum restore_state_part part)
         enum state_saving saving = state_of_catalog_row(row->key);
         if (saving == STATE_JOB && has_sagas) code = saga_restore(r, now, row->payload);
         if (saving == STATE_SCRIPT && is_whole) code = script_restore(r->k, row->payload);
+        if (saving == STATE_LIBRARIES && is_whole) code = libraries_restore(r, row->payload);
         if (saving == STATE_ACCESS && is_whole) code = settings_restore(r, row->payload);
     }
     return code;

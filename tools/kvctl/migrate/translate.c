@@ -282,7 +282,7 @@ static const char *translate_function(const struct write *w, uint64_t wall_ms, s
 {
     (void)wall_ms, (void)out;
     bool removes = w->count > 0 && (word_is(w->args[0], "FLUSH") || word_is(w->args[0], "DELETE"));
-    return removes ? NULL : "kvd has no functions";
+    return removes ? NULL : "function libraries are not migrated; load them into kvd first";
 }
 
 /* Writes that kvd does not take as they are. A row without a function has no effect on what kvd stores, or else says

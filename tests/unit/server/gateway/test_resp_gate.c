@@ -293,12 +293,12 @@ END_TEST
 
 START_TEST(errors_of_the_caller)
 {
-    fake_say(&f, "GET\r\nget a b\r\nNOSUCH a\r\nKVGET k\r\nSWAPDB\r\nSELECT -1\r\nCONFIG FOO\r\n");
+    fake_say(&f, "GET\r\nget a b\r\nNOSUCH a\r\nKVGET k\r\nLOLWUT\r\nSELECT -1\r\nCONFIG FOO\r\n");
     HEARD("-ERR wrong number of arguments for 'get' command\r\n"
           "-ERR wrong number of arguments for 'get' command\r\n"
           "-ERR unknown command 'NOSUCH', with args beginning with: 'a' \r\n"
           "-ERR unknown command 'KVGET', with args beginning with: 'k' \r\n"
-          "-ERR unknown command 'SWAPDB', with args beginning with: \r\n"
+          "-ERR unknown command 'LOLWUT': kvd does not support computer art: it has none; next: INFO server\r\n"
           "-ERR DB index is out of range\r\n"
           "-ERR unknown subcommand 'FOO'. Try CONFIG HELP.\r\n");
     ck_assert_int_eq(f.count, 0);

@@ -478,6 +478,7 @@ static void try_operations(void)
         struct trial t = {op, kv_op_row(op)->flags, need_of_row(kv_op_row(op)), {kv_str(kv_op_info(op)->name)}, 1};
         if (op == KV_OP_KEYWAIT) continue; /* its handler refuses every client that is admitted */
         if (kv_op_has(op, KV_CMD_NODES)) t.need = (struct need){OF_ALL, RIGHT_ADMIN};
+        if (op == KV_OP_FUNCTION) t.need = (struct need){OF_ALL, RIGHT_WRITE}; /* the grammar begins with LOAD */
         if (!arguments_from_grammar(&t, &generated)) arguments_from_row(&t);
         try_all_paths(&t);
     }
@@ -497,6 +498,8 @@ static const struct {
              {{"CLIENT", "ID"}, {OF_NOBODY, RIGHT_NONE}},
              {{"CONFIG", "SET", "log.level", "info"}, {OF_ALL, RIGHT_ADMIN}},
              {{"CONFIG", "GET", "log.level"}, {OF_NOBODY, RIGHT_NONE}},
+             {{"LATENCY", "LATEST"}, {OF_ALL, RIGHT_READ}},
+             {{"LATENCY", "RESET"}, {OF_ALL, RIGHT_ADMIN}},
              {{"SLOWLOG", "GET"}, {OF_ALL, RIGHT_READ}},
              {{"SLOWLOG", "RESET"}, {OF_ALL, RIGHT_ADMIN}}};
 
