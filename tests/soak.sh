@@ -2,7 +2,7 @@
 # `make soak`: the long tests, with a fresh seed unless SEED is set. usage: soak.sh [PART..]
 set -u
 cd "$(dirname "$0")/.." || exit 1
-parts=(tests clang lint sanitize tsan paths seeds mutants jepsen fuzz compat mixed)
+parts=(tests clang lint sanitize tsan paths seeds model mutants jepsen fuzz compat mixed)
 [ $# -gt 0 ] || set -- "${parts[@]}"
 for name; do
     [[ " ${parts[*]} " == *" $name "* ]] && continue
@@ -30,6 +30,7 @@ for name; do
         part seeds 10800 make -s sim SEEDS="$seed..$((seed + 4999))"
         part long-seeds 1800 make -s sim SEEDS="$((seed + 5000))..$((seed + 5299))" SIM_SECONDS=60
         ;;
+    model) part model 300 bash tests/model/check.sh ;;
     mutants) part mutants 7200 make -s mutants ;;
     jepsen) part jepsen 7200 make -s jepsen MATRIX=full JOBS=4 SEED="$seed" ;;
     fuzz) part fuzz 1800 make -s fuzz ;;
