@@ -2,8 +2,11 @@
 #include "client/base/text.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/ownership.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/control/jobs.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
+#include "server/request/ownership_ask.h"
 #include "tests/unit/sim/commands.h"
 
 enum { NODES = 7, REPLICAS = 3, ABSENT = 1, OLD = 4, NEW = 6, PARTNER = 5 };
@@ -11,11 +14,13 @@ enum absence { RESTARTED, CUT_OFF, PAUSED_AS_LEADER, PAUSED_AND_TOLD, PAUSED_TWI
 
 static uint32_t partition;
 static struct kv_keyspace keyspace;
+static bool is_unfinalized;
 
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
+    if (is_unfinalized) c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
 }
 
 static void until_accepted(uint32_t node, const char *verb, uint32_t id, uint32_t first, const char *rest)
@@ -343,6 +348,81 @@ START_TEST(a_restarted_node_hears_of_a_partition_without_a_leader)
 }
 END_TEST
 
+/* The token was made while the partition could do without node OLD. In the second run it was forced. */
+START_TEST(a_replacement_is_guarded_when_its_token_is_used)
+{
+    const char *hash = "0123456789abcdef0123456789abcdef";
+    char command[80];
+    uint8_t key[32] = {1};
+    struct kv_buf machine = {0};
+    place(OLD, PARTNER);
+    move(0, NEW);
+    cluster_crash(cluster, OLD, SIM_KILL);
+    run_ms(3000);
+    (void)snprintf(command, sizeof command, "KSREPLACE %s 60000 %d%s", hash, OLD, _i == 1 ? " FORCE" : "");
+    expect_success(2, command);
+    cluster_crash(cluster, NEW, SIM_KILL);
+    run_ms(3000);
+    kv_node_encode(
+        &(struct kv_node_info){.id = OLD, .host = kv_str("10.0.9.9"), .port = 7401, .key = kv_slice(key, sizeof key)},
+        &machine);
+    const char *reply = ask_args(2, KV_OP_KSJOIN, (struct kv_slice[]){kv_str(hash), kv_buf_slice(&machine)}, 2);
+    if (_i == 0) ck_assert_msg(last.err == KV_CONDITION && strstr(reply, "no majority without") != NULL, "%s", reply);
+    else ck_assert_msg(last.err == KV_OK, "%s", reply);
+    kv_buf_free(&machine);
+    finish();
+}
+END_TEST
+
+/* In the second run the partition has no leader at the upgrade, so any node may hold it. */
+START_TEST(an_upgraded_cluster_gets_its_rows_from_its_leaders)
+{
+    is_unfinalized = true;
+    place(OLD, PARTNER);
+    is_unfinalized = false;
+    if (_i == 1) group_corrupt(worker_group(cluster_worker(cluster, PARTNER), partition), "a test says so", 1);
+    run_ms(3000);
+    ck_assert(!is_listed(OLD));
+    expect_refusal("KSNODE 7 removed", "is not known until kvctl upgrade finalize");
+    expect_success(1, "KVFINALIZE");
+    run_ms(15000);
+    const struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
+    ck_assert(ownership_is_adopted(w) && ownership_covers(w, keyspaces_find(w, KV_KEYSPACE_DEFAULT)));
+    ck_assert(is_listed(OLD) == (_i == 0));
+    struct descriptor first;
+    exec_partition(keyspaces_find(w, keyspace.id), 0, &first);
+    ck_assert(!ownership_may_begin(w, &first));
+    if (_i == 0) expect_success(1, "KSNODE 7 removed");
+    else expect_refusal("KSNODE 7 removed", "keyspace k is not known until all its partitions have a leader");
+    finish();
+}
+END_TEST
+
+static enum kv_err recover(const struct descriptor *d, uint32_t node, uint32_t before)
+{
+    struct ownership_ask question = {OWNERSHIP_RECOVER, d, node, before, .done = keep_answer, .owner = &last};
+    last.done = false;
+    worker_clock_forget(cluster_worker(cluster, node));
+    ck_assert(ownership_ask(cluster_worker(cluster, node), &question));
+    (void)wait_for(&last);
+    return last.err;
+}
+
+START_TEST(one_node_wins_a_recovery_and_only_from_the_newest_descriptor)
+{
+    place_as(KV_MODE_AP, OLD, PARTNER);
+    struct descriptor d = *known_to(OLD);
+    ck_assert_int_eq(recover(&d, OLD, 0), KV_OK);
+    ck_assert_int_eq(recover(&d, PARTNER, 0), KV_OK);
+    ck_assert_str_eq((const char *)last.text.data, ":4\r\n");
+    ck_assert_int_eq(recover(&d, PARTNER, OLD), KV_OK);
+    ck_assert_str_eq((const char *)last.text.data, ":5\r\n");
+    move(0, NEW);
+    ck_assert_int_eq(recover(&d, OLD, 0), KV_CONFLICT);
+    finish();
+}
+END_TEST
+
 START_TEST(an_alteration_waits_for_a_partition_that_nobody_tells_of)
 {
     struct kv_buf bytes = {0};
@@ -407,6 +487,9 @@ int main(void)
     tcase_add_test(tc, a_change_of_coordinator_alone_holds_up_no_removal);
     tcase_add_loop_test(tc, a_partition_without_a_leader_holds_up_only_its_own_nodes, 0, 2);
     tcase_add_test(tc, a_restarted_node_hears_of_a_partition_without_a_leader);
+    tcase_add_loop_test(tc, a_replacement_is_guarded_when_its_token_is_used, 0, 2);
+    tcase_add_loop_test(tc, an_upgraded_cluster_gets_its_rows_from_its_leaders, 0, 2);
+    tcase_add_test(tc, one_node_wins_a_recovery_and_only_from_the_newest_descriptor);
     tcase_add_test(tc, an_alteration_waits_for_a_partition_that_nobody_tells_of);
     tcase_add_loop_test(tc, a_move_waits_for_a_partition_that_nobody_tells_of, 0, 2);
     suite_add_tcase(suite, tc);
