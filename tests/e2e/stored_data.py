@@ -76,7 +76,7 @@ def heal(cluster):
 
     cluster.serve(cluster.nodes, "--coordinator-dead-after", "2s", "--coordinator-settle", "1s")
     until("the dead node loses its replicas", lambda: replicas_left() == [0], 120)
-    until("it is removed", lambda: cluster.kvctl("node", "remove", 4) is not None)
+    until("it is removed", lambda: cluster.kvctl("node", "remove", 4, "--force") is not None)
 
 
 def write_and_finalize(cluster, facts):
