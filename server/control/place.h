@@ -5,8 +5,8 @@
 /* Where the partitions of a new keyspace begin. If the nodes that hold partition 0 have the role storage and are as
  * many as its replicas, they are born there, by the entry itself (birth.h). Else partition 0's leader chooses among all
  * nodes with that role, as it proposes the entry (R7), and has the nodes make their replicas: each is told what is its
- * own until its ownership row says that it has begun (cluster/ownership.h). The keyspace's row says which nodes were chosen, and
- * the birthmarks of their directories, so that none which lost its disk since begins one anew (R4).
+ * own until its ownership row says that it has begun (cluster/ownership.h). The keyspace's row says which nodes were
+ * chosen, and the birthmarks of their directories, so that none which lost its disk since begins one anew (R4).
  * A partition is only ever told with its first members. If their number is not known, nobody is told. */
 
 /* Writes into `out` what is to stand in the entry instead of KSCREATE's description, or leaves it empty: as it is.

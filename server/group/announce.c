@@ -40,7 +40,7 @@ static void tell(struct group *g, struct kv_buf *bytes)
     ownership_hear(g->w, &d);
 }
 
-/* It leads, or has stepped down and knows of no successor. The previous release would mistake the second for the first. */
+/* It leads, or has stepped down and knows of no successor. The previous release would take that for leading. */
 static bool has_news(const struct group *g)
 {
     if (group_leads(g)) return true;

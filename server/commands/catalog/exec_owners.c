@@ -99,7 +99,7 @@ static bool row_confirm(struct exec *x, struct kv_slice bytes, struct owner_row 
 
 static void confirm(struct exec *x, const struct kv_slice *descriptors, uint32_t count)
 {
-    struct owner_row row;
+    struct owner_row row = {0};
     enum age age = AGE_OLDER;
     for (uint32_t i = 0; i < count; i++)
         if (!row_confirm(x, descriptors[i], &row, &age) || (age == AGE_NEWER && !row_put(x, &row))) return;
@@ -133,7 +133,7 @@ static bool claim(struct exec *x, const struct kv_slice *a, struct owner_row *ro
 
 static void list(struct exec *x, const struct kv_slice *a)
 {
-    struct owner_row row;
+    struct owner_row row = {0};
     uint32_t node = 0;
     if (!claim(x, a, &row, &node)) return;
     if (!owner_row_lists(&row, node)) {
@@ -148,7 +148,7 @@ static void list(struct exec *x, const struct kv_slice *a)
 
 static void recover(struct exec *x, const struct kv_slice *a)
 {
-    struct owner_row row;
+    struct owner_row row = {0};
     uint32_t node = 0, before = 0;
     if (!parse_node(x, a[2], &before) || !claim(x, a, &row, &node)) return;
     if (row.recoverer == before) row.recoverer = node;

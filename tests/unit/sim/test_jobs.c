@@ -290,7 +290,7 @@ START_TEST(a_move_between_configurations_is_not_taken_back)
 }
 END_TEST
 
-/* It was removed in the moment in which a replica set out for it, asked for without a job. Partition 0 orders the two. */
+/* It is removed just as a replica is to set out for it, without a job. Partition 0 orders the two. */
 START_TEST(no_replica_sets_out_for_a_node_that_is_being_removed)
 {
     char why[256];

@@ -266,7 +266,7 @@ END_TEST
 
 enum copy_age { BEFORE_CREATION, BEFORE_CREATION_AND_TOLD, BEFORE_MOVE, COPY_AGES };
 
-/* The copy has forgotten that a partition began there, or that it left. After a restart no node knows a leader of it. */
+/* The copy has forgotten that a partition began there, or that it left. After a restart it has no leader. */
 static void begins_nothing_again(bool is_merged, enum copy_age age)
 {
     char command[64];
