@@ -133,7 +133,8 @@ static void hold_append(struct segment *s, const struct group *g)
     struct kv_key end = g->descriptor.to;
     if (end.size == 0) kv_key_end(g->rule.kind, g->descriptor.keyspace, &end);
     kv_buf_append(&bytes, blank, sizeof blank);
-    archive_hold_encode(&(struct archive_hold){group_is_held(g), {range_of(g).from, kv_key_slice(&end)}}, &bytes);
+    archive_hold_encode(&(struct archive_hold){hold_is_on(g->descriptor.hold), {range_of(g).from, kv_key_slice(&end)}},
+                        &bytes);
     if (bytes.failed) s->x->failed = KV_IO;
     else append(s, &bytes, (struct archive_record){.is_hold = true});
     kv_buf_free(&bytes);

@@ -7,6 +7,7 @@
 #include "server/commands/flush.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/core/archive/hold.h"
 
 /* The range is a cold part of the descriptor, which only transactions and collections outside hash keyspaces need. */
 static bool needs_range(const struct kv_key_rule *rule, enum kv_op op)
@@ -113,6 +114,13 @@ static void refuse_voided(const struct entry *e)
         txn_record_refusal(e->x, &(struct kv_txn_command){c->op, c->args, c->arg_count}, e->reply);
 }
 
+static void refuse_held(const struct entry *e)
+{
+    e->reply->err = KV_DENIED;
+    e->reply->applied = KV_APPLIED_NO;
+    e->reply->detail = kv_str(HOLD_READ_ONLY_WHY);
+}
+
 static void remember(const struct entry *e)
 {
     struct exec *x = e->x;
@@ -128,6 +136,7 @@ enum entry_outcome entry_decide(const struct entry *e, void (*run)(const struct 
     if (has_dedup) e->x->dedup_retention_ms = e->descriptor->dedup_retention_ms;
     if (has_dedup && !MUTANT(dedup_not_asked) && dedup_find(e->x, e->dedup, e->reply)) return ENTRY_REPEATED;
     if (e->is_voided) refuse_voided(e);
+    else if (hold_refuses(e->descriptor->hold, e->command->op)) refuse_held(e);
     else run(e);
     if (has_dedup && e->reply->applied == KV_APPLIED_YES) remember(e);
     return e->is_voided ? ENTRY_VOIDED : ENTRY_EXECUTED;

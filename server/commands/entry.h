@@ -36,7 +36,8 @@ struct entry {
     void *context;
 };
 enum entry_outcome { ENTRY_REPEATED, ENTRY_VOIDED, ENTRY_EXECUTED };
-/* Answers a repeat from its dedup record. Otherwise it refuses a voided entry or calls `run`, and adds the record. */
+/* Answers a repeat from its dedup record. Otherwise it refuses a voided or held entry or calls `run`, and adds the
+ * record. */
 enum entry_outcome entry_decide(const struct entry *e, void (*run)(const struct entry *e));
 
 /* For `run`. Call the first two around exec_run() or its like. */

@@ -122,11 +122,6 @@ static enum outcome decide(struct applying *a, const struct apply_ahead *ahead)
     if (kv_op_has(c->op, KV_CMD_RESHAPES)) g->w->hooks->locks.park(g);
     if (misrouted) return OUTCOME_MISROUTED;
     if (g->descriptor.archive_clock != 0 && kv_op_has(c->op, KV_CMD_RESHAPES)) g->w->hooks->before_reshape(a);
-    if (group_hold_refuses(g, c->op)) {
-        apply_refuse(a, KV_DENIED, HOLD_READ_ONLY_WHY);
-        a->reply.value.size = 0;
-        return OUTCOME_EXECUTED;
-    }
 
     struct entry e = entry_of(a);
     e.is_voided = ahead->is_voided;

@@ -188,19 +188,10 @@ static inline bool group_holds_back(const struct group *g, enum kv_op op)
 {
     return group_is_frozen_for(g, op) && (group_leads(g) || kv_op_info(op)->kind == KV_OP_KIND_R);
 }
-/* By a restore or a standby (core/archive/hold.h). */
-static inline bool group_is_held(const struct group *g)
-{
-    return g->descriptor.hold % HOLD_STATES != HOLD_RELEASED;
-}
+/* A restore is loading it (core/archive/hold.h). */
 static inline bool group_hides_rows(const struct group *g)
 {
     return g->descriptor.hold % HOLD_STATES == HOLD_LOADING;
-}
-/* For a write, and for a read while it hides its rows. It has no locks, so steps that unlock do nothing. */
-static inline bool group_hold_refuses(const struct group *g, enum kv_op op)
-{
-    return group_is_held(g) && !kv_op_has(op, KV_CMD_HELD | KV_CMD_UPKEEP | KV_CMD_UNLOCKS);
 }
 /* The descriptor that it has applied is in a checkpoint. */
 static inline bool group_descriptor_is_checkpointed(const struct group *g)

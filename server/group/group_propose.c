@@ -251,7 +251,8 @@ void group_write(struct group *g, struct request *r)
 {
     r->phase = KV_PHASE_PROPOSE;
     const struct group_op *own = &g->w->group_ops[r->body.op];
-    if (group_hold_refuses(g, r->body.op) && group_has_caught_up(g)) request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
+    if (hold_refuses(g->descriptor.hold, r->body.op) && group_has_caught_up(g))
+        request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
     else if (own->write != NULL) own->write(g, r);
     else if (r->body.is_poll && poll_may_be_read(r)) group_read(g, r);
     else if (g->is_unlocked && group_has_caught_up(g)) (void)group_propose_write(g, r);

@@ -115,7 +115,7 @@ def a_moment_comes_back():
     fill(regions, "b", "us")
     kill(running.pop())
     kvctl("keyspace", "split", "default", "--at", "eu/debit")
-    kvctl("keyspace", "alter", "regions", "--group", "west=ca")
+    kvctl("keyspace", "alter", "regions", "--group", "west=ca", "--timeout", "1m")
     fill(regions, "c", "ca")
     fill(live, "c")
     kvctl("keyspace", "merge", "default", "--at", "eu/debit")
@@ -175,6 +175,7 @@ def a_standby_follows():
             continue
         raise AssertionError("a standby took a write")
     assert findings("far")["standby_age_ms"] < 60000
+    kvctl("ready", site="far")
     connect().hset("lasting", mapping={str(i): "x" * 50 for i in range(200)})
     connect().pexpire("lasting", 4000)
     until("the key with a deadline", lambda: far.pttl("lasting") > 0)
@@ -201,7 +202,7 @@ def a_gap_is_named():
             kill(process)
     for i in range(30):
         connect().set("bulk", os.urandom(100000))
-    until("the node gives up", lambda: "archive-gap" in (ROOT / "c/node-1/log").read_text())
+    until("a node gives up", lambda: any("archive-gap" in log.read_text() for log in ROOT.glob("c/node-*/log")))
     lost = now()
     until("doctor", lambda: "archive_behind" in [finding["check"] for finding in findings()["findings"]])
     start("backup", "follow", DEST)
@@ -267,6 +268,17 @@ def old_bases_go():
     assert contents(connect("far")) == contents(connect(site="far"))
 
 
+def a_survivor_has_what_was_replayed():
+    """The rows are in its log, and in no checkpoint yet."""
+    wanted = contents(connect("far"))
+    kvctl("backup", "restore", "s3://bucket/site", "--key-file", ROOT / "archive.key", "--keyspace", "default", "--as",
+          "replayed")
+    subprocess.run(["tools/cluster", "kill", "all", "--dir", ROOT / "c"], check=True)
+    subprocess.run([BUILD / "kvlog", "backup", *sorted(ROOT.glob("c/node-*/data")), ROOT / "salvaged"], check=True)
+    kvctl("backup", "restore", ROOT / "salvaged", "--keyspace", "replayed", site="far")
+    assert contents(connect("replayed", "far")) == wanted
+
+
 def step(function, *arguments):
     result = function(*arguments)
     print("ok:", function.__name__.replace("_", " "), flush=True)
@@ -292,6 +304,7 @@ try:
     step(a_promotion_ends_it, standby)
     step(damage_is_found)
     step(old_bases_go)
+    step(a_survivor_has_what_was_replayed)
 finally:
     for process in running:
         kill(process)

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/commands/bulk/archive_load.h"
 #include "server/commands/clock_step.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/entry.h"
@@ -148,6 +149,9 @@ static void run(const struct entry *e)
         salvage_reshape(r->s, r->group, e->index, c);
     } else if (kv_op_has(c->op, KV_CMD_FLUSH) && kv_op_route(c->op) == KV_CMD_ROUTE_ENCODED) {
         entry_flush(e);
+    } else if (c->op == KV_OP_ARCHIVELOAD) { /* if locks kept it out, it came again */
+        uint64_t hold;
+        if (archive_load_run(e, false, &hold)) r->group->descriptor.hold = hold;
     } else if (steps_clock || exec_runs(c->op)) {
         entry_execute_begin(e);
         entry_execute_end(e, steps_clock ? clock_step_run(e->x, c, &r->group->mark.clock_ms)
@@ -196,7 +200,8 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
                       index, why);
         r->s->lost++;
     }
-    if (e.x->failed == KV_OK) pieces_split(e.x, (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)});
+    if (e.x->failed == KV_OK && c->op != KV_OP_ARCHIVELOAD)
+        pieces_split(e.x, (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)});
     bool is_doubted = r->is_doubted && !exec_overwrites(c->op, c->args, c->arg_count);
     return e.x->failed == KV_OK && salvage_apply(r->s, e.x->ops, e.x->op_count, is_doubted);
 }

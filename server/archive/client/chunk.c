@@ -161,7 +161,7 @@ enum kv_err archive_chunk_read(struct archive_link *l, uint64_t sequence, struct
     c->bytes = bytes;
     err = chunk_decode(l, name, c);
     if (err == KV_OK &&
-        (c->state.sequence != sequence || (follows && memcmp(before, c->state.previous, sizeof before))))
+        (c->state.sequence != sequence || (follows && memcmp(before, c->state.previous, sizeof before) != 0)))
         err = archive_fail(l, KV_CORRUPT, "%s does not follow the chunk before it", name);
     if (err != KV_OK) c->state.sequence = 0;
     return err;

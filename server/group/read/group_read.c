@@ -108,7 +108,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
         request_redirect(r);
         return true;
     }
-    if (group_hides_rows(g) && group_hold_refuses(g, r->body.op)) {
+    if (group_hides_rows(g) && hold_refuses(g->descriptor.hold, r->body.op)) {
         if (r->is_write) request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
         else request_fail(r, KV_LOADING, "the keyspace is being restored");
         return true;
@@ -187,7 +187,7 @@ void group_read(struct group *g, struct request *r)
 
 void group_read_warm(struct group *g, struct request *r)
 {
-    if (r->is_write && (group_hold_refuses(g, r->body.op) || !poll_looks_empty(g, r))) {
+    if (r->is_write && (hold_refuses(g->descriptor.hold, r->body.op) || !poll_looks_empty(g, r))) {
         poll_write(g, r);
         return;
     }

@@ -48,7 +48,7 @@ static bool object_found(void *context, const struct dest_object *object)
 
 static int place_check(struct session *s)
 {
-    bool is_archive, has_objects = false;
+    bool is_archive = false, has_objects = false;
     enum kv_err err = dest_list(s->dest, &(struct dest_listing){.each = object_found, .context = &has_objects});
     int code = err == KV_OK ? archive_detect(s->k, s->dest, &is_archive) : backup_dest_fail(s->k, s->dest, err);
     if (code != EXIT_OK || is_archive || !has_objects) return code;

@@ -9,6 +9,7 @@
 #include "client/base/text.h"
 #include "client/kv_client.h"
 #include "server/admin/survey.h"
+#include "server/core/archive/hold.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/wrong_port.h"
 
@@ -77,7 +78,9 @@ static void probe_done(struct kv_call *call)
 {
     struct probe *p = container_of(call, struct probe, call);
     const struct kv_result *r = &call->result;
-    if (r->err != KV_OK) {
+    if (r->err == KV_DENIED && strstr(r->text, HOLD_READ_ONLY_WHY) != NULL) {
+        p->step = STEP_DONE; /* only a leader that has caught up says so */
+    } else if (r->err != KV_OK) {
         p->check->is_denied |= r->err == KV_DENIED && p->check->why[0] == '\0';
         fail(p->check, "partition %" PRIu32 ": %s", p->partition, r->text);
     } else if (p->step == STEP_GET && !kv_slice_eq(r->value, p->args[2])) {

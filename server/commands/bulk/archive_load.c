@@ -1,0 +1,118 @@
+#include "server/commands/bulk/archive_load.h"
+
+#include "client/base/text.h"
+#include "server/commands/bulk/staging.h"
+#include "server/commands/collection/element_key.h"
+#include "server/commands/exec_impl.h"
+#include "server/commands/txn/txn_step.h"
+#include "server/core/archive/hold.h"
+
+/* ARCHIVELOAD. The sender has put this cluster's keyspace id into the keys, so the rows are sealed again, and they get
+ * this entry's version. Sending an entry twice changes nothing, and its token refuses it once a later one has come. */
+
+/* Removes what lies outside `range` from a change. False: nothing is left. */
+static bool clip(struct store_op *op, struct kv_range range)
+{
+    if (op->kind != STORE_DELETE_RANGE) return kv_range_has(range, op->row.key);
+    if (kv_slice_cmp(op->range.from, range.from) < 0) op->range.from = range.from;
+    if (op->range.to.size == 0 || kv_slice_cmp(op->range.to, range.to) > 0) op->range.to = range.to;
+    return kv_slice_cmp(op->range.from, op->range.to) < 0;
+}
+
+static bool is_well_formed(const struct entry *e, const struct store_op *op)
+{
+    const struct store_row *row = &op->row;
+    struct value v;
+    if (row->class >= STORE_FEED || (row->class == STORE_LOCKS && op->kind != STORE_DELETE)) return false;
+    size_t key_bytes_max = row_classes[row->class].key_bytes_max;
+    if (op->kind == STORE_DELETE_RANGE)
+        return op->range.from.size <= STORE_KEY_BYTES_MAX && op->range.to.size <= STORE_KEY_BYTES_MAX;
+    if (row->key.size > key_bytes_max || row->sub.size != (row->class == STORE_DEDUP ? STORE_SUB_BYTES : 0))
+        return false;
+    if (e->x->rule->kind != KV_KEY_RANGE && row->key.size < KV_KEY_PREFIX_BYTES_MAX) return false;
+    if (op->kind == STORE_DELETE) return row->value.size == 0;
+    if (row->class == STORE_DEDUP)
+        return row->value.size >= sizeof(uint64_t) && row->value.size <= STORE_DEDUP_VALUE_BYTES_MAX;
+    if (row->class == STORE_ELEMENTS) return row->value.size >= ROW_CHECKSUM_BYTES;
+    if (row->value.size < VALUE_HEADER_BYTES || value_payload_offset(row->value) > row->value.size) return false;
+    value_peek(row->value, &v);
+    return value_type_name(v.type) != NULL;
+}
+
+static bool is_cut(const struct entry *e, const struct store_op *op)
+{
+    struct kv_range own = {kv_key_slice(&e->descriptor->from), kv_key_slice(&e->descriptor->to)};
+    struct value v;
+    if (op->kind != STORE_PUT || op->row.class != STORE_DATA) return false;
+    value_peek(op->row.value, &v);
+    return value_may_have_elements(&v) && element_range_cuts(e->x->rule->kind, own, op->row.key);
+}
+
+/* NULL: all are good. */
+static const char *changes_refusal(const struct entry *e, struct kv_slice changes, struct kv_range range)
+{
+    for (struct store_op op; txn_change_next(&changes, &op);) {
+        if (!clip(&op, range)) continue;
+        if (!is_well_formed(e, &op)) return "a row of the archive is malformed";
+        if (is_cut(e, &op)) return "a partition boundary would divide a collection; next: kvctl keyspace merge";
+    }
+    return changes.size == 0 ? NULL : "a row of the archive is malformed";
+}
+
+static void change_apply(const struct entry *e, const struct store_op *op)
+{
+    struct exec *x = e->x;
+    const struct store_row *row = &op->row;
+    struct value v;
+    if (row->class == STORE_LOCKS) {
+        staging_abort(x, row->key);
+        return;
+    }
+    if (op->kind != STORE_PUT || row->class == STORE_DEDUP) {
+        exec_emit(x, op);
+        return;
+    }
+    uint8_t *copy = exec_add_change(x, STORE_PUT, row->class, row->key, row->value.size);
+    if (copy == NULL) return;
+    memcpy(copy, row->value.data, row->value.size);
+    if (row->class == STORE_ELEMENTS) {
+        row_seal(row->key, copy, row->value.size);
+        return;
+    }
+    value_peek(row->value, &v);
+    v.version_epoch = e->descriptor->range_epoch;
+    v.version_index = e->index;
+    value_header_write(row->key, &v, copy);
+}
+
+bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
+{
+    const struct descriptor *d = e->descriptor;
+    const struct kv_slice *args = e->command->args;
+    struct kv_range own = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
+    if (e->command->arg_count != 4 || !kv_parse_u64(args[2], hold) || *hold % HOLD_STATES > HOLD_LOADING ||
+        d->id == KV_PARTITION_SYSTEM || args[0].size > KV_KEY_BYTES_MAX || kv_slice_cmp(args[0], args[1]) >= 0) {
+        entry_refuse(e, KV_BAD_ARGUMENT, "ARCHIVELOAD from to hold changes");
+        return false;
+    }
+    struct kv_range range = {args[0], own.to.size != 0 && kv_slice_cmp(own.to, args[1]) < 0 ? own.to : args[1]};
+    const char *why = changes_refusal(e, args[3], range);
+    if (!kv_range_has(own, range.from)) {
+        entry_refuse(e, KV_BUSY, "the partition has been split");
+    } else if (*hold < d->hold) {
+        entry_refuse(e, KV_CONDITION, "another restore or a promotion has taken the keyspace over");
+    } else if (why != NULL || (!hold_is_on(*hold) && args[3].size > 0)) {
+        entry_refuse(e, KV_BAD_ARGUMENT, why != NULL ? why : "a release carries no rows");
+    } else if (!hold_is_on(d->hold) && hold_is_on(*hold) && has_locks) {
+        entry_refuse(e, KV_BUSY, "a transaction holds locks");
+    } else {
+        struct kv_slice changes = args[3];
+        for (struct store_op op; e->x->failed == KV_OK && txn_change_next(&changes, &op);)
+            if (clip(&op, range)) change_apply(e, &op);
+        exec_seal(e->x);
+        resp_put_bulk(e->x->reply, range.to);
+        e->reply->value = kv_buf_slice(e->x->reply);
+        return true;
+    }
+    return false;
+}
