@@ -6,8 +6,6 @@
 #include "server/cluster/nodes.h"
 #include "server/net/peer.h"
 
-enum { ONE_OWNER = 1 };
-
 bool owners_is_linked(const struct worker *w, uint32_t node)
 {
     return node == w->node_id || peer_connected(w->peers, node);
@@ -59,32 +57,5 @@ struct verdict owners_verdict_without_emptied(const struct worker *w, const stru
     struct roster r = owners_roster(w, d);
     for (uint32_t i = 0; !map_is_led_lately(w, p) && i < r.count; i++)
         if (owners_has_other_directory(w, &d->replicas[i])) roster_lower(&r.at[i], STANDING_LOST);
-    return verdict_of(&r, ONE_OWNER);
-}
-
-bool owners_is_stranded(const struct worker *w, const struct partition *p, uint32_t node)
-{
-    const struct descriptor *d = map_newest_descriptor(p);
-    if (owners_is_linked(w, node) || !keyspaces_is_ap(w, d->keyspace)) return false;
-    struct roster r = owners_roster(w, d);
-    bool is_member = false, has_intact = false;
-    for (uint32_t i = 0; i < r.count; i++) {
-        is_member |= r.at[i].node == node;
-        has_intact |= r.at[i].role != DESCRIPTOR_LEARNER && r.at[i].standing < STANDING_AWAY &&
-                      !owners_has_other_directory(w, &d->replicas[i]);
-    }
-    struct verdict v = has_intact ? owners_verdict_without_emptied(w, p) : verdict_of(&r, ONE_OWNER);
-    return is_member && (has_intact || v.serves) && !v.has_quorum;
-}
-
-uint32_t owners_stranded_on(const struct worker *w, uint32_t node)
-{
-    const struct partition *p;
-    uint32_t count = 0;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_newest_descriptor(p);
-        for (uint32_t k = 0; k < d->replica_count; k++)
-            count += d->replicas[k].node == node && owners_is_stranded(w, p, node);
-    }
-    return count;
+    return verdict_of(&r, 0);
 }

@@ -11,16 +11,10 @@ bool owners_is_linked(const struct worker *w, uint32_t node); /* it is this node
 struct roster owners_roster(const struct worker *w, const struct descriptor *d);
 struct verdict owners_verdict(const struct worker *w, const struct descriptor *d);
 /* A node that came back empty still has its voters in the descriptor, until a leader gives them successors. Here they
- * are lost while there is no leader, and one owner is enough to serve. */
+ * are lost while there is no leader. */
 struct verdict owners_verdict_without_emptied(const struct worker *w, const struct partition *p);
 /* Its node runs on another directory than it was given to. That alone proves no loss: damage changes a birthmark. */
 bool owners_has_other_directory(const struct worker *w, const struct descriptor_replica *r);
 /* The node is connected, and its disk takes rows. */
 bool owners_takes_copy(const struct worker *w, uint32_t node);
-/* That node is disconnected, and its replica cannot be moved: the partition is AP and has no majority, but another
- * owner is connected. If that one is only coming or going, it must have kept its directory. Beside an owner that has,
- * emptied ones give no majority. */
-bool owners_is_stranded(const struct worker *w, const struct partition *p, uint32_t node);
-/* Those of its replicas. A forced removal gives them up (server/quorum/recovery.c). */
-uint32_t owners_stranded_on(const struct worker *w, uint32_t node);
 #endif

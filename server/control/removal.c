@@ -11,6 +11,7 @@
 #include "server/control/jobs_impl.h"
 #include "server/control/registry.h"
 #include "server/core/feature.h"
+#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 
 /* A node is removed only when nothing is lost with it.
@@ -112,7 +113,7 @@ bool removal_refuse(struct request *r)
     uint32_t node;
     bool is_forced;
     if (!parse_removal(r, &node, &is_forced)) return jobs_refuse_drain(r);
-    uint32_t count = nodes_replicas(r->w, node), stranded = owners_stranded_on(r->w, node);
+    uint32_t count = nodes_replicas(r->w, node), stranded = quorum_stranded_on(r->w, node);
     if (is_forced) count -= stranded;
     if (count == 0) return !is_forced && refuse_for_hints(r, node);
     refuse_for_replicas(r, node, count, !is_forced && count == stranded);
@@ -145,21 +146,66 @@ static bool refuse_for_life(struct request *r, uint32_t node)
     return true;
 }
 
-/* Only a majority can give a lost replica a successor, and the old machine could not come back to help. An AP
- * partition begins again from any owner (quorum/recovery.c). */
+static bool votes_in(const struct descriptor *d, uint32_t node)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node == node && d->replicas[i].role != DESCRIPTOR_LEARNER) return true;
+    return false;
+}
+
+/* Only a majority can give a lost replica a successor, and the old machine could not come back to help. An AP partition
+ * begins again from any intact owner (quorum/recovery.c), or once it is given up, which needs ownership rows. */
 static const struct partition *partition_needing(const struct worker *w, uint32_t node)
 {
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_newest_descriptor(p);
-        bool votes = false;
-        for (uint32_t k = 0; k < d->replica_count; k++)
-            votes = votes || (d->replicas[k].node == node && d->replicas[k].role != DESCRIPTOR_LEARNER);
-        if (!votes) continue;
-        struct verdict v = owners_verdict_without_emptied(w, p);
-        if (!v.is_firm && !(keyspaces_is_ap(w, d->keyspace) && v.serves)) return p;
+        if (!votes_in(d, node) || owners_verdict_without_emptied(w, p).is_firm) continue;
+        if (!keyspaces_is_ap(w, d->keyspace)) return p;
+        if (feature_level(w) < ENTRY_OWNER_ROWS && quorum_best_copy(w, d, node) != AP_COPY_INTACT) return p;
     }
     return NULL;
+}
+
+/* The old machine may have the last intact copy of AP partitions. Even with FORCE, the operator must name them. */
+static enum kv_err check_last_copies(const struct worker *w, uint32_t node, char *why, size_t why_size)
+{
+    enum { NAMED_MAX = 8 };
+    char ids[NAMED_MAX * 12] = "";
+    const struct partition *p, *untold = NULL;
+    if (feature_level(w) < ENTRY_OWNER_ROWS) return KV_OK;
+    for (uint32_t i = 0, named = 0; named < NAMED_MAX && (p = map_at(w, i)) != NULL; i++) {
+        const struct descriptor *d = map_newest_descriptor(p);
+        enum ap_copy best =
+            votes_in(d, node) && keyspaces_is_ap(w, d->keyspace) ? quorum_best_copy(w, d, node) : AP_COPY_INTACT;
+        if (best == AP_COPY_UNTOLD) untold = p;
+        if (best <= AP_COPY_UNTOLD || quorum_is_given_up(w, d)) continue;
+        (void)snprintf(ids + strlen(ids), sizeof ids - strlen(ids), " %u", p->id);
+        named++;
+    }
+    if (ids[0] != '\0') {
+        (void)snprintf(why, why_size, "no other node in reach has the rows of AP partition%s", ids);
+        return KV_CONDITION;
+    }
+    if (untold != NULL) (void)snprintf(why, why_size, "the owners of partition %u have yet to report", untold->id);
+    return untold != NULL ? KV_UNAVAILABLE : KV_OK;
+}
+
+/* Only the leader of partition 0 is sure to know what was given up. */
+static bool refuse_for_last_copies(struct request *r, uint32_t node)
+{
+    const struct group *g = worker_group(r->w, KV_PARTITION_SYSTEM);
+    char why[200] = "partition 0 has a new leader", text[sizeof why + 160];
+    if (g == NULL || !group_leads(g)) return false;
+    enum kv_err err = group_has_caught_up(g) ? check_last_copies(r->w, node, why, sizeof why) : KV_UNAVAILABLE;
+    if (err == KV_UNAVAILABLE) wait_or_refuse(r, err, why);
+    if (err != KV_CONDITION) return err != KV_OK;
+    (void)snprintf(text, sizeof text,
+                   "%s; next: start node %u or another owner; if their data is gone, kvctl partition give-up with "
+                   "those ids, or drop the keyspace",
+                   why, node);
+    request_fail(r, err, text);
+    return true;
 }
 
 /* A row lists the node for keys whose members the map may not have: the partition has lost its leader in a move to that
@@ -178,7 +224,7 @@ static const struct owner_row *row_ahead_of_map(const struct worker *w, uint32_t
     return NULL;
 }
 
-enum kv_err removal_check_replace(const struct worker *w, uint32_t node, char *why, size_t why_size)
+static enum kv_err check_majorities(const struct worker *w, uint32_t node, char *why, size_t why_size)
 {
     const struct partition *p = partition_needing(w, node);
     const struct owner_row *row = p == NULL ? row_ahead_of_map(w, node) : NULL;
@@ -188,6 +234,12 @@ enum kv_err removal_check_replace(const struct worker *w, uint32_t node, char *w
     return row != NULL || has_unlisted(w, node, true, why, why_size) ? KV_UNAVAILABLE : KV_OK;
 }
 
+enum kv_err removal_check_replace(const struct worker *w, uint32_t node, char *why, size_t why_size)
+{
+    enum kv_err err = check_majorities(w, node, why, why_size);
+    return err == KV_OK ? check_last_copies(w, node, why, why_size) : err;
+}
+
 /* Any node refuses what it knows to be wrong. What is not known is left to the leader of partition 0. */
 static bool refuse_for_majority(struct request *r, uint32_t node)
 {
@@ -195,7 +247,7 @@ static bool refuse_for_majority(struct request *r, uint32_t node)
     bool decides = g != NULL && group_leads(g);
     char why[200] = "partition 0 has a new leader", text[sizeof why + 160];
     enum kv_err err = KV_UNAVAILABLE;
-    if (!decides || group_has_caught_up(g)) err = removal_check_replace(r->w, node, why, sizeof why);
+    if (!decides || group_has_caught_up(g)) err = check_majorities(r->w, node, why, sizeof why);
     if (err == KV_OK || (err == KV_UNAVAILABLE && !decides)) return false;
     (void)snprintf(text, sizeof text,
                    "%s, so a new machine %s not get its data; next: start its other nodes, or see "
@@ -206,17 +258,22 @@ static bool refuse_for_majority(struct request *r, uint32_t node)
     return true;
 }
 
+static bool refuse_replacement(struct request *r, uint32_t node, bool is_forced)
+{
+    return refuse_for_life(r, node) || (!is_forced && refuse_for_majority(r, node)) || refuse_for_last_copies(r, node);
+}
+
 bool removal_refuse_replace(struct request *r)
 {
     uint64_t id;
     assert(r->body.arg_count >= 3); /* request_start() checks the arity */
     if (!kv_parse_u64(r->body.args[2], &id) || id > UINT32_MAX) return false;
-    return refuse_for_life(r, (uint32_t)id) || (r->body.arg_count == 3 && refuse_for_majority(r, (uint32_t)id));
+    return refuse_replacement(r, (uint32_t)id, r->body.arg_count > 3);
 }
 
 bool removal_refuse_join(struct request *r)
 {
     bool is_guarded = false;
     uint32_t node = nodes_replaced_by(r->w, r->body.args[0], &is_guarded);
-    return node != 0 && (refuse_for_life(r, node) || (is_guarded && refuse_for_majority(r, node)));
+    return node != 0 && refuse_replacement(r, node, !is_guarded);
 }

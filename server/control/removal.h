@@ -12,7 +12,8 @@ bool removal_is_listed(const struct worker *w, uint32_t node, bool is_forced, ch
 /* Whether the partitions of that dead node could give a new machine its data. KV_CONDITION: one could not;
  * KV_UNAVAILABLE: that is not known here. Both set `why`. */
 enum kv_err removal_check_replace(const struct worker *w, uint32_t node, char *why, size_t why_size);
-/* For KSREPLACE: the node runs, or, without FORCE, one of its partitions has no majority without it. */
+/* For KSREPLACE: the node runs, or may have the last copy of an AP partition; or, without FORCE, one of its partitions
+ * has no majority without it. */
 bool removal_refuse_replace(struct request *r);
 /* For KSJOIN: the same holds, by now, for the node that the token replaces. */
 bool removal_refuse_join(struct request *r);

@@ -1,5 +1,6 @@
 #ifndef SERVER_QUORUM_AP_H
 #define SERVER_QUORUM_AP_H
+#include "server/cluster/verdict.h"
 #include "server/quorum/layout.h"
 #include "server/quorum/message.h"
 #include "server/quorum/quorum.h"
@@ -22,6 +23,10 @@ struct ap_peer { /* another node, as of its last AP_STATUS */
     uint64_t saved_ns;     /* when saved_round last changed */
     uint64_t drained_ns;   /* when `hints` last fell, or it could first hand them to this node */
     uint64_t described_ns; /* when it last had the same layout, or was sent ours */
+    bool is_greeted;       /* it was sent an AP_STATUS on this link */
+    uint64_t horizon;      /* of its directory; UINT64_MAX: its release has none */
+    struct kv_map lacks;   /* its report (copies.c) */
+    uint64_t agreed_serial; /* of our layout, when it last had the same on this link */
 };
 
 struct ap_gossip { /* gossip.c */
@@ -39,11 +44,27 @@ struct ap_gossip { /* gossip.c */
     uint64_t probe_index, probe_round, probe_ns; /* a checkpoint of that index raises saved_round to that round */
 };
 
+struct ap_horizon {         /* horizon.c */
+    uint64_t own;           /* of this directory */
+    uint64_t heard, purged; /* the highest that any node has told */
+    uint32_t outdatings;    /* how often this process has marked rows as stale */
+    bool is_dirty;          /* the table is behind */
+};
+
+struct ap_claim { /* recovery.c: the question that is under way to partition 0 */
+    bool is_open;
+    struct kv_key from;
+    uint64_t digest; /* of the shard that began there */
+};
+
 struct ap {
     struct worker *w;
     struct ap_table table;
     struct ap_layout layout;
     struct ap_gossip gossip;
+    struct ap_horizon horizon;
+    struct ap_claim claim;
+    uint64_t given_up_look_ns;
     bool is_loaded; /* the stored layout has been read: the node serves */
     bool has_lost;  /* its log was damaged, and not all shards are filled again */
     bool has_caught_up; /* since `apart_ns` (sync.c) */
@@ -66,6 +87,7 @@ uint64_t ap_now_ms(struct ap *ap);
 uint64_t ap_stamp(struct ap *ap); /* higher at every call */
 uint64_t ap_write_stamp(struct ap *ap); /* likewise, unless the clock was set back */
 bool ap_reaches(const struct ap *ap, uint32_t node);
+bool ap_is_removed(const struct ap *ap, uint32_t node);
 /* False: it was dropped. A message to this node itself must be a reply. */
 bool ap_send(struct ap *ap, uint32_t node, const struct ap_message *m);
 /* Sends it once everything in the table is durable; to this node itself never inside the call. */
@@ -110,9 +132,12 @@ void ap_hints_tick(struct ap *ap); /* counts some more, and holds up the purge w
 /* ---- sync.c: which replicas need rows, and which have all ---- */
 void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool was_behind);
 void ap_sync_want(struct ap *ap, struct ap_shard *s); /* this node may lack rows of it, or should hand its hints over */
+bool ap_sync_has_rows(const struct ap *ap,
+                      const struct ap_shard *s); /* it is a member, and has every completed write */
 bool ap_sync_is_complete(const struct ap *ap, const struct ap_shard *s); /* its reads count as an owner's */
 void ap_sync_receive(struct ap *ap, struct ap_shard *s, uint32_t node, const struct ap_message *m);
-void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish); /* a pass has reached it */
+/* A pass has reached that member. `is_all`: this node had all rows when it began. */
+void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish, bool is_all);
 void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns);
 void ap_sync_follow_return(struct ap *ap, uint64_t now_ns);
 uint32_t ap_sync_reachable(const struct ap *ap, const struct ap_shard *s, uint32_t members);
@@ -137,10 +162,31 @@ void ap_settle_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns);
 void ap_settle_served(struct ap_shard *s, uint32_t member, uint64_t wish);   /* it has sent all its rows */
 void ap_settle_forget(struct ap *ap, struct ap_shard *s, uint64_t pause_ns); /* a row here may be out of date */
 
-/* ---- recovery.c: a partition whose majority was removed ---- */
-void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns);
+/* ---- copies.c: which voters have the rows, and which their votes ---- */
+void ap_copies_report(const struct ap *ap, struct kv_buf *out);
+void ap_copies_hear(struct ap *ap, struct ap_peer *p, struct kv_slice report);
+enum ap_copy ap_copy_of(const struct ap *ap, const struct ap_shard *s, const struct ap_member *m);
+enum ap_copy ap_copies_best(const struct ap *ap, const struct ap_shard *s, uint32_t without); /* a node, or 0 */
+struct verdict ap_copies_verdict(const struct ap *ap, const struct ap_shard *s);              /* on its Raft group */
+void ap_copies_accept(struct ap *ap, struct ap_shard *s);                                     /* AP_ACCEPT */
+void ap_copies_tick(struct ap *ap, uint64_t now_ns);
+
+/* ---- horizon.c: directories that have missed a purge ---- */
+void ap_horizon_hear(struct ap *ap, uint64_t horizon, uint64_t purged);
+bool ap_horizon_distrusts(const struct ap *ap, const struct ap_peer *p);
+uint64_t ap_horizon_raise(struct ap *ap);                      /* for tombstones that were just confirmed */
+bool ap_horizon_admits_purge(struct ap *ap, uint64_t horizon); /* of those. False: it cannot be recorded now */
+void ap_horizon_tick(struct ap *ap, struct ap_shard *s);
+
+/* ---- recovery.c: a partition whose Raft group has lost its majority ---- */
+void ap_recovery_consider(struct ap *ap, struct ap_shard *s);
 
 /* ---- gossip.c ---- */
+struct ap_peer *ap_gossip_peer(const struct ap *ap, uint32_t node); /* NULL: it is no other node of the cluster */
+bool ap_gossip_greet(struct ap *ap, uint32_t node); /* sends an AP_STATUS if this link has had none. False: dropped */
+void ap_gossip_greet_again(struct ap *ap);          /* ahead of the next message to each node */
+void ap_gossip_link_ended(struct ap *ap, uint32_t node);
+void ap_gossip_free(struct ap *ap);
 bool ap_gossip_is_agreed(const struct ap *ap);           /* all nodes are in reach, and have this node's layout */
 void ap_gossip_hinted(struct ap *ap, uint32_t keyspace); /* this node holds a hint of it */
 void ap_gossip_tick(struct ap *ap, uint64_t now_ns);

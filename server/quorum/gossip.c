@@ -21,12 +21,13 @@
  * the loss of its log would bring the old row back. A node that is down may hold any old row, so it
  * stops the rounds until it is removed from the cluster. */
 enum { STATUS_MS = 200, DESCRIBE_MS = 1000, ROUNDS_TO_PURGE = 5 };
-/* The body: a u64 each. */
+/* The body: a u64 each, and then the report of copies.c. That of the previous release ends before HORIZON. */
 enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, HINTED_ROUNDS };
-enum { STATUS_FIELDS = HINTED_ROUNDS + AP_KEYSPACE_CLASSES };
+enum { HORIZON = HINTED_ROUNDS + AP_KEYSPACE_CLASSES, PURGED, STATUS_FIELDS };
 
-static struct ap_peer *gossip_peer(const struct ap_gossip *g, uint32_t node)
+struct ap_peer *ap_gossip_peer(const struct ap *ap, uint32_t node)
 {
+    const struct ap_gossip *g = &ap->gossip;
     for (uint32_t i = 0; i < g->peer_count; i++)
         if (g->peers[i].node == node) return (struct ap_peer *)&g->peers[i];
     return NULL;
@@ -52,20 +53,36 @@ static void peers_follow(struct ap *ap)
     for (uint32_t i = g->peer_count; i-- > 0;) {
         if (is_peer(ap->w, nodes_find(ap->w, g->peers[i].node))) continue;
         want_all(ap, g->peers[i].node);
+        kv_map_free(&g->peers[i].lacks);
         g->peers[i] = g->peers[--g->peer_count];
     }
     for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL && g->peer_count < KV_NODES_MAX; i++)
-        if (is_peer(ap->w, n) && gossip_peer(g, n->id) == NULL)
+        if (is_peer(ap->w, n) && ap_gossip_peer(ap, n->id) == NULL)
             g->peers[g->peer_count++] =
                 (struct ap_peer){.node = n->id, .has_missed = true, .saved_ns = env_now_ns(ap->w->env)};
 }
 
 void ap_gossip_missed(struct ap *ap, uint32_t node)
 {
-    struct ap_peer *p = gossip_peer(&ap->gossip, node);
+    struct ap_peer *p = ap_gossip_peer(ap, node);
     if (p == NULL) return;
     p->has_missed = true;
     p->digest = 0; /* it may come back empty */
+}
+
+void ap_gossip_link_ended(struct ap *ap, uint32_t node)
+{
+    struct ap_peer *p = ap_gossip_peer(ap, node);
+    if (p == NULL) return;
+    ap_gossip_missed(ap, node);
+    ap_copies_hear(ap, p, kv_slice(NULL, 0));
+    p->agreed_serial = 0;
+    p->is_greeted = false;
+}
+
+void ap_gossip_free(struct ap *ap)
+{
+    for (uint32_t i = 0; i < ap->gossip.peer_count; i++) kv_map_free(&ap->gossip.peers[i].lacks);
 }
 
 void ap_gossip_unsettle(struct ap *ap)
@@ -132,7 +149,7 @@ static void advance(struct ap_gossip *g)
 static void follow_checkpoints(struct ap *ap, uint64_t now_ns)
 {
     struct ap_gossip *g = &ap->gossip;
-    if (ap->table.checkpointed >= g->probe_index) {
+    if (ap->table.checkpointed >= g->probe_index && !ap->horizon.is_dirty) {
         g->saved_round = g->probe_round;
         g->saved_ns = now_ns;
         g->probe_index = ap->table.applied;
@@ -158,7 +175,7 @@ bool ap_gossip_is_agreed(const struct ap *ap)
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL; i++) {
         if (!is_peer(ap->w, n)) continue;
-        const struct ap_peer *p = gossip_peer(&ap->gossip, n->id);
+        const struct ap_peer *p = ap_gossip_peer(ap, n->id);
         if (p == NULL || !ap_reaches(ap, n->id) || p->digest != ap->layout.digest) return false;
     }
     return true;
@@ -226,6 +243,50 @@ static void note_hold(struct ap *ap, uint64_t now_ns)
 
 /* ---- status messages ---- */
 
+static void status_encode(const struct ap *ap, struct kv_buf *body)
+{
+    const struct ap_gossip *g = &ap->gossip;
+    uint64_t fields[STATUS_FIELDS] = {[ROUND] = g->round,
+                                      [UNSETTLED_ROUND] = g->unsettled_round,
+                                      [SAVED_ROUND] = g->saved_round,
+                                      [DIGEST] = ap->layout.digest,
+                                      [HINTS] = ap->stats.hints + ap->stats.is_counting,
+                                      [HORIZON] = ap->horizon.own,
+                                      [PURGED] = ap->horizon.purged};
+    memcpy(fields + HINTED_ROUNDS, g->hinted_rounds, sizeof g->hinted_rounds);
+    uint8_t bytes[sizeof fields];
+    for (size_t i = 0; i < STATUS_FIELDS; i++) le64_put(bytes + i * sizeof fields[0], fields[i]);
+    kv_buf_append(body, bytes, sizeof bytes);
+    ap_copies_report(ap, body);
+}
+
+static bool status_send(struct ap *ap, struct ap_peer *p, const struct kv_buf *body)
+{
+    struct ap_message m = {
+        .kind = AP_STATUS, .flag = p->has_missed, .number = ap_now_ms(ap), .body = kv_buf_slice(body)};
+    bool is_sent = !body->failed && ap_send(ap, p->node, &m);
+    p->is_greeted |= is_sent;
+    return is_sent;
+}
+
+/* It comes amid other work, so it leaves the list of peers and `has_missed` to the tick. */
+bool ap_gossip_greet(struct ap *ap, uint32_t node)
+{
+    struct ap_peer unlisted = {.node = node, .has_missed = true}, *p = ap_gossip_peer(ap, node);
+    struct kv_buf body = {0};
+    if (p != NULL && p->is_greeted) return true;
+    if (!peer_connected(ap->w->peers, node)) return false;
+    status_encode(ap, &body);
+    bool is_sent = status_send(ap, p != NULL ? p : &unlisted, &body);
+    kv_buf_free(&body);
+    return is_sent;
+}
+
+void ap_gossip_greet_again(struct ap *ap)
+{
+    for (uint32_t i = 0; i < ap->gossip.peer_count; i++) ap->gossip.peers[i].is_greeted = false;
+}
+
 void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
 {
     struct ap_gossip *g = &ap->gossip;
@@ -238,33 +299,27 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
     follow_clocks(ap);
     follow_checkpoints(ap, now_ns);
     note_hold(ap, now_ns);
-    uint64_t fields[STATUS_FIELDS] = {[ROUND] = g->round,
-                                      [UNSETTLED_ROUND] = g->unsettled_round,
-                                      [SAVED_ROUND] = g->saved_round,
-                                      [DIGEST] = ap->layout.digest,
-                                      [HINTS] = ap->stats.hints + ap->stats.is_counting};
-    memcpy(fields + HINTED_ROUNDS, g->hinted_rounds, sizeof g->hinted_rounds);
-    uint8_t body[sizeof fields];
-    for (size_t i = 0; i < STATUS_FIELDS; i++) le64_put(body + i * sizeof fields[0], fields[i]);
+    struct kv_buf body = {0};
+    status_encode(ap, &body);
     for (uint32_t i = 0; i < g->peer_count; i++) {
         struct ap_peer *p = &g->peers[i];
-        struct ap_message m = {
-            .kind = AP_STATUS, .flag = p->has_missed, .number = ap_now_ms(ap), .body = kv_slice(body, sizeof body)};
-        if (!ap_reaches(ap, p->node) || !ap_send(ap, p->node, &m)) continue;
+        if (!ap_reaches(ap, p->node) || !status_send(ap, p, &body)) continue;
         if (p->has_missed) ap_repair_repeat(ap, p->node);
         p->has_missed = false;
         describe_all(ap, p, now_ns);
     }
+    kv_buf_free(&body);
 }
 
 void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
     struct ap_gossip *g = &ap->gossip;
-    uint64_t fields[STATUS_FIELDS] = {0};
-    if (gossip_peer(g, node) == NULL) peers_follow(ap);
-    struct ap_peer *p = gossip_peer(g, node);
-    if (p == NULL || m->body.size < sizeof fields) return;
-    for (size_t i = 0; i < STATUS_FIELDS; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
+    uint64_t fields[STATUS_FIELDS] = {[HORIZON] = UINT64_MAX};
+    if (ap_gossip_peer(ap, node) == NULL) peers_follow(ap);
+    struct ap_peer *p = ap_gossip_peer(ap, node);
+    size_t count = m->body.size >= sizeof fields ? STATUS_FIELDS : HORIZON;
+    if (p == NULL || m->body.size < count * sizeof fields[0]) return;
+    for (size_t i = 0; i < count; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
     for (size_t i = 0; i < AP_KEYSPACE_CLASSES; i++)
         if (fields[HINTED_ROUNDS + i] > g->hinted_rounds[i]) g->hinted_rounds[i] = fields[HINTED_ROUNDS + i];
     if (p->saved_round != fields[SAVED_ROUND]) p->saved_ns = env_now_ns(ap->w->env);
@@ -274,6 +329,11 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     p->digest = fields[DIGEST];
     p->hints = fields[HINTS];
     p->clock_ms = m->number;
+    p->horizon = fields[HORIZON];
+    if (count == STATUS_FIELDS) {
+        ap_horizon_hear(ap, fields[HORIZON], fields[PURGED]);
+        ap_copies_hear(ap, p, kv_slice(m->body.data + sizeof fields, m->body.size - sizeof fields));
+    }
     if (fields[UNSETTLED_ROUND] > g->unsettled_round) g->unsettled_round = fields[UNSETTLED_ROUND];
     bool is_new = p->round > g->round + 1; /* this node has started, or joined, since the others began to count */
     if (is_new) g->round = p->round - 1;
@@ -285,6 +345,6 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 uint64_t quorum_hints_on(const struct worker *w, uint32_t node)
 {
     if (w->ap->layout.count == 0) return 0;
-    const struct ap_peer *p = gossip_peer(&w->ap->gossip, node);
+    const struct ap_peer *p = ap_gossip_peer(w->ap, node);
     return node == w->node_id ? w->ap->stats.hints : p != NULL ? p->hints : 0;
 }

@@ -3,6 +3,7 @@
 #include "client/base/hash.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/net/peer.h"
 #include "server/quorum/ap.h"
 
 /* Spans are sorted, neighbours refer to different shards, and the last refers to none. Running out of memory here ends
@@ -54,19 +55,30 @@ static void member_add(struct ap_shard *s, const struct descriptor_replica *r)
     m->node = r->node;
     m->is_next |= stays;
     m->is_learner |= r->role == DESCRIPTOR_LEARNER;
-    if (r->role != DESCRIPTOR_VOTER && r->role != DESCRIPTOR_VOTER_OUTGOING) return;
+    if (r->role == DESCRIPTOR_LEARNER || (r->role == DESCRIPTOR_VOTER_INCOMING && m->is_current)) return;
+    m->replica = r->id;
+    m->store = r->store;
+    if (r->role == DESCRIPTOR_VOTER_INCOMING) return;
     s->owner_count += !m->is_current;
     m->is_current = true;
-    m->store = r->store;
 }
 
-static struct ap_shard *shard_make(const struct ap *ap, const struct descriptor *d)
+void ap_shard_set_rows(struct ap_layout *l, struct ap_shard *s, enum ap_rows rows)
+{
+    if (s->rows == rows) return;
+    s->rows = rows;
+    s->is_saved = false;
+    l->is_dirty = true;
+}
+
+static struct ap_shard *shard_make(struct ap *ap, const struct descriptor *d)
 {
     struct ap_shard *s = calloc(1, sizeof *s);
     if (s == NULL) abort();
     s->descriptor = *d;
     s->descriptor.list = kv_slice(NULL, 0);
     s->epoch = ap_epoch(d);
+    s->serial = ++ap->layout.serial;
     for (uint32_t i = 0; i < d->replica_count; i++) member_add(s, &d->replicas[i]);
     for (uint32_t i = 0; i < s->member_count; i++) s->is_changing |= s->members[i].is_current != s->members[i].is_next;
     s->self = ap_shard_member(s, ap->w->node_id);
@@ -131,7 +143,7 @@ static uint32_t cut(struct ap_layout *l, const struct kv_key *key)
     return at;
 }
 
-static uint64_t shard_digest(const struct ap_shard *s)
+uint64_t ap_shard_digest(const struct ap_shard *s)
 {
     uint64_t state = s->epoch;
     state = kv_random_next(&state) + s->descriptor.id;
@@ -143,14 +155,14 @@ static void span_set(struct ap *ap, struct ap_span *span, struct ap_shard *s)
     struct ap_layout *l = &ap->layout;
     struct ap_shard *old = span->shard;
     span->shard = s;
-    if (s != NULL && s->spans++ == 0) l->digest ^= shard_digest(s);
+    if (s != NULL && s->spans++ == 0) l->digest ^= ap_shard_digest(s);
     l->is_dirty = true;
     ap_gossip_unsettle(ap);
     if (old == NULL) return;
     ap_repair_cancel(ap, old);
     ap_hints_recount(ap, old);
     if (--old->spans > 0) return;
-    l->digest ^= shard_digest(old);
+    l->digest ^= ap_shard_digest(old);
     old->next = l->retired;
     l->retired = old;
 }
@@ -190,6 +202,14 @@ static bool has_new_owner(const struct ap_shard *s, const struct ap_shard *old)
     return false;
 }
 
+/* This node's voter has meanwhile been given to a directory that was mounted in place of this one. */
+static bool is_for_other_directory(const struct ap *ap, const struct ap_shard *s, const struct ap_shard *old)
+{
+    uint64_t store = s->self < 0 ? 0 : s->members[s->self].store;
+    return store != 0 && store != old->members[old->self].store &&
+           store != peer_birthmark(ap->w->peers, ap->w->node_id);
+}
+
 void ap_layout_learn(struct ap *ap, const struct descriptor *d)
 {
     struct ap_layout *l = &ap->layout;
@@ -200,7 +220,8 @@ void ap_layout_learn(struct ap *ap, const struct descriptor *d)
     for (uint32_t i = first; i < end; i++) {
         const struct ap_shard *old = l->spans[i].shard;
         if (old != NULL && old->epoch >= s->epoch) continue;
-        is_complete = is_complete && old != NULL && ap_sync_is_complete(ap, old);
+        is_complete = is_complete && old != NULL && ap_sync_has_rows(ap, old) && !is_for_other_directory(ap, s, old);
+        if (old != NULL && old->rows > s->rows && (old->rows == AP_ROWS_STALE || s->self >= 0)) s->rows = old->rows;
         is_behind = is_behind || old == NULL || old->self < 0 || old->needs != 0 || has_new_owner(s, old);
         if (old != NULL && (s->periodic_ns == 0 || old->periodic_ns < s->periodic_ns))
             s->periodic_ns = old->periodic_ns;

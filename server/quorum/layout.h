@@ -12,8 +12,16 @@ struct ap_member { /* a node with a replica of the partition. Masks in a shard h
     bool is_current, is_next; /* an owner before, and after, the change of members that is under way */
     bool is_learner;
     uint32_t predecessor;     /* the node whose place a learner takes; 0: none */
-    uint64_t store;           /* birthmark of the directory that a current owner's replica was given to; 0: unknown */
+    uint32_t replica;         /* its voter, of two the current one; 0: it has none */
+    uint64_t store;           /* birthmark of the directory that this voter was given to; 0: unknown */
     uint64_t wish, wish_done; /* its latest AP_WANT, and the latest that was served */
+    bool was_served_all;      /* this node had all rows when that pass began */
+};
+
+enum ap_rows {                  /* what this node's rows of a shard are worth; stored with its descriptor */
+               AP_ROWS_KEPT,    /* as far as its directory goes (sync.c) */
+               AP_ROWS_MISSING, /* stale ones were deleted, and it is not filled again */
+               AP_ROWS_STALE    /* they are of an outdated directory (horizon.c) */
 };
 
 struct ap_settlement {       /* settle.c */
@@ -36,6 +44,8 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     int self;                           /* index of this node; -1: rows here are hints */
     bool is_changing;                   /* some member is not both current and next */
     bool is_saved;
+    enum ap_rows rows;
+    uint64_t serial;       /* of the layout, as it learned this shard */
     uint32_t spans;        /* of the layout that refer to it */
     struct ap_shard *next; /* among the retired */
 
@@ -47,6 +57,7 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     /* sync.c */
     uint32_t needs;     /* members that may have rows that this node lacks */
     uint32_t filled_by; /* members that have sent all their rows since `first_wish` */
+    uint32_t filled_by_intact; /* those of them that had all */
     uint32_t ready;     /* members that a change need not wait for */
     uint64_t wish, first_wish, wished_ns;
     uint64_t rotten_found; /* of the table's summary, when last looked at */
@@ -62,11 +73,12 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     /* All members had every row that was here at that stamp, in that gossip round. 0: not known. */
     uint64_t confirmed_stamp, confirmed_round;
     uint64_t confirmed_ms; /* all clocks had passed it then */
+    uint64_t confirmed_horizon; /* raised then (horizon.c) */
     uint64_t purged_ns;    /* when a tombstone was last purged here; 0: never */
 
     struct ap_settlement settlement;
 
-    uint64_t recover_ns; /* recovery.c: its group begins again no earlier; 0: there is no need */
+    uint32_t recoverer; /* recovery.c: as partition 0 last said; 0: it has not */
 };
 
 struct ap_span { /* keys from `from` up to the next span's */
@@ -78,6 +90,7 @@ struct ap_layout {
     struct ap_span *spans;
     uint32_t count, capacity;
     uint64_t digest;          /* equal on nodes that know the same descriptors */
+    uint64_t serial;          /* counts the shards that it has learned */
     struct ap_shard *retired; /* still to be deleted from the table */
     bool is_dirty;            /* the table is behind */
     uint64_t catalog_saved;   /* version of the list of keyspaces in the table */
@@ -93,6 +106,8 @@ void ap_layout_free(struct ap_layout *l);
 int ap_shard_member(const struct ap_shard *s, uint32_t node); /* -1: none */
 uint32_t ap_shard_others(const struct ap_shard *s);           /* all members but this node */
 uint32_t ap_shard_other_owners(const struct ap_shard *s);
+uint64_t ap_shard_digest(const struct ap_shard *s); /* of its id and epoch */
+void ap_shard_set_rows(struct ap_layout *l, struct ap_shard *s, enum ap_rows rows);
 bool ap_shard_is_whole(const struct ap_layout *l, const struct ap_shard *s); /* no newer one has a part of its range */
 static inline struct kv_range ap_shard_range(const struct ap_shard *s)
 {

@@ -16,9 +16,9 @@ enum ap_kind {
     AP_PUT_ALL, /* [key, to), body: pairs of key and row. Likewise */
     AP_COMPARE, /* [key, to), number: the sum of the sender's row hashes. Reply: flag if equal, else the row hashes */
     /* Notices about the shard of `key`, as of `epoch`. */
-    AP_PURGE, /* [key, to), body: pairs of key and row hash; delete the rows that still have it */
+    AP_PURGE, /* [key, to), body: pairs of key and row hash; delete the rows that still have it. number: horizon */
     AP_WANT,  /* send me what I lack; number names this wish */
-    AP_DONE,  /* you have all that I had after wish `number`; flag: I am complete */
+    AP_DONE,  /* you have all that I had after wish `number`; flag: that was all */
     AP_READY, /* the change of members need not wait for me any more */
     /* Others. */
     AP_REPLY,
@@ -29,6 +29,7 @@ enum ap_kind {
     /* [key, to), body: pairs of a range's end and its hash, if known; number: the bits of
      * those boundaries (summary.h). Reply: a byte for each range, 1 if it is equal here; number: this node's bits. */
     AP_SUMMARY,
+    AP_ACCEPT, /* a notice: the operator has given up the rows that its owners lack */
     AP_KINDS
 };
 

@@ -195,6 +195,10 @@ static void advance(struct ap_operation *op, bool is_late)
         request_fail(r, KV_NO_KEYSPACE, "it was dropped");
         return;
     }
+    if (op->outdatings != op->ap->horizon.outdatings) { /* it may hold a stale row */
+        finish(op, s, k, &(struct kv_reply){.err = KV_BUSY, .retry_after_ms = 20});
+        return;
+    }
     if (s->epoch != op->epoch) phase_begin(op, s, k, op->targets.is_write);
     enum ap_count count = phase_run(op, s, k);
     if (count == AP_REACHED && r->is_write && !op->targets.is_write) {
@@ -244,6 +248,7 @@ void ap_operation_start(struct ap *ap, struct request *r, const struct kv_keyspa
     }
     memset(op, 0, offsetof(struct ap_operation, targets.list));
     op->ap = ap;
+    op->outdatings = ap->horizon.outdatings;
     op->request = r;
     op->scan = scan;
     op->ticket = ap_gossip_enter(ap);

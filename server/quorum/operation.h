@@ -32,6 +32,7 @@ struct ap_targets {
 
 struct ap_operation {
     struct ap *ap;
+    uint32_t outdatings; /* of ap.horizon, when it began */
     struct request *request;
     uint64_t id, epoch; /* of this phase's messages */
     uint64_t retry_ns;

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/core/feature.h"
+#include "server/core/members.h"
 #include "server/net/peer.h"
 #include "server/quorum/operation.h"
 
@@ -46,6 +47,12 @@ bool ap_reaches(const struct ap *ap, uint32_t node)
     return node == ap->w->node_id || peer_is_heard(ap->w->peers, node);
 }
 
+bool ap_is_removed(const struct ap *ap, uint32_t node)
+{
+    const struct nodes_entry *n = nodes_find(ap->w, node);
+    return n != NULL && n->state == KV_NODE_REMOVED;
+}
+
 static void reply_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
     if (!ap_operation_reply(ap, node, m)) ap_repair_reply(ap, node, m);
@@ -58,6 +65,7 @@ bool ap_send(struct ap *ap, uint32_t node, const struct ap_message *m)
         reply_receive(ap, node, m);
         return true;
     }
+    if (m->kind != AP_STATUS && ap->is_loaded && !ap_gossip_greet(ap, node)) return false;
     uint8_t header[AP_MESSAGE_HEADER_BYTES];
     struct kv_slice parts[AP_MESSAGE_PARTS];
     ap_message_parts(m, header, parts);
@@ -133,10 +141,11 @@ static void stale_receive(struct ap *ap, uint32_t node, const struct ap_message 
 
 void ap_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
-    if (m->kind == AP_REPLY) reply_receive(ap, node, m);
-    else if (m->kind == AP_STALE) stale_receive(ap, node, m);
+    if (m->kind == AP_STALE) stale_receive(ap, node, m);
     else if (m->kind == AP_DESCRIBE) learn(ap, m->body);
     else if (m->kind == AP_STATUS) ap_gossip_receive(ap, node, m);
+    else if (ap_horizon_distrusts(ap, ap_gossip_peer(ap, node))) ap_gossip_missed(ap, node); /* so it repeats it */
+    else if (m->kind == AP_REPLY) reply_receive(ap, node, m);
     else ap_replica_receive(ap, node, m);
 }
 
@@ -150,7 +159,7 @@ void quorum_receive(struct worker *w, uint32_t node, struct kv_slice message)
 
 void ap_link_ended(struct ap *ap, uint32_t node)
 {
-    ap_gossip_missed(ap, node);
+    ap_gossip_link_ended(ap, node);
     ap_operations_forget(ap, node);
 }
 
@@ -181,6 +190,7 @@ static void load(struct ap *ap)
     ap->is_loaded = true;
     ap->apart_ns = env_now_ns(ap->w->env);
     for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) ap_sync_begin(ap, s, false, true);
+    ap_horizon_hear(ap, 0, 0); /* others may have told before the rows were here */
 }
 
 void quorum_tick(struct worker *w, uint64_t now_ns)
@@ -202,10 +212,13 @@ void quorum_tick(struct worker *w, uint64_t now_ns)
     ap_repair_tick(ap, now_ns);
     uint32_t cursor = 0;
     for (struct ap_shard *s; !w->stopping && (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
+        ap_horizon_tick(ap, s);
+        if (s->rows == AP_ROWS_STALE) continue;
         ap_settle_tick(ap, s, now_ns);
         ap_sync_tick(ap, s, now_ns);
         ap_repair_consider(ap, s, now_ns);
     }
+    ap_copies_tick(ap, now_ns);
     ap_gossip_tick(ap, now_ns);
 }
 
@@ -215,6 +228,7 @@ void quorum_free(struct worker *w)
     if (ap == NULL) return;
     ap_operations_free(ap);
     ap_repair_free(ap);
+    ap_gossip_free(ap);
     ap_layout_free(&ap->layout);
     ap_table_close(&ap->table);
     kv_arena_free(&ap->scratch);

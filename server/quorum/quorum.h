@@ -12,7 +12,8 @@
  *   layout.h                    who owns which keys
  *   sync.c, repair.c, hints.c   anti-entropy, hinted handoff, moves
  *   summary.h                   hashes of key ranges, which repair compares first
- *   recovery.c                  partitions whose majority was removed
+ *   copies.c, recovery.c        which owners are intact; partitions that have lost their majority, or all rows
+ *   horizon.c                   data directories that have missed a purge
  *   gossip.c, settle.c          when a tombstone may go, and when an expired entry */
 
 bool quorum_init(struct worker *w); /* once the store is open. False: out of memory */
@@ -33,6 +34,19 @@ bool quorum_lacks_rows(const struct worker *w, const struct descriptor *d);
 /* Likewise, but only after its own start, isolation or loss of data. When another node returns, all compare rows. */
 bool quorum_is_catching_up(const struct worker *w, const struct descriptor *d);
 uint64_t quorum_hints_on(const struct worker *w, uint32_t node); /* as it last said */
+
+enum ap_copy {                 /* of a partition's rows, on one voter; from the best to the worst */
+               AP_COPY_INTACT, /* it is in reach, and says that it has them all */
+               AP_COPY_UNTOLD, /* it is in reach, and has yet to say */
+               AP_COPY_AWAY,
+               AP_COPY_NONE /* it says that it lacks some, or was removed. If that is the best, the partition is lost */
+};
+/* Among the voters of an AP partition, other than the one on node `without`. */
+enum ap_copy quorum_best_copy(const struct worker *w, const struct descriptor *d, uint32_t without);
+/* That node is down. How many of its replicas have no majority to move them, but an intact voter to restart them? */
+uint32_t quorum_stranded_on(const struct worker *w, uint32_t node);
+bool quorum_is_given_up(const struct worker *w, const struct descriptor *d); /* by the local replica of partition 0 */
+bool quorum_before_give_up(struct group *g, struct request *r, struct kv_buf *argument); /* KSGIVEUP's before_propose */
 
 struct quorum_stats {
     uint64_t hints, hint_bytes; /* rows that wait here for their owners */

@@ -1,23 +1,27 @@
+#include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/owners.h"
+#include "server/commands/entry_rules.h"
+#include "server/core/feature.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
+#include "server/request/ownership_ask.h"
 #include "server/reshape/leave.h"
-#include "server/reshape/standings.h"
 #include "server/reshape/state.h"
 
 /* Recovery of a partition whose Raft group has lost its majority to lost or damaged disks, or to `kvctl node remove
- * --force`. The group holds only the descriptor, so the first surviving owner ends its replica and starts the group
+ * --force`. The group holds only the descriptor, so an intact voter (copies.c) ends its replica and starts the group
  * again as its only voter. Its rows stay. Those of other survivors become hints, and the coordinator adds replicas.
  *
  * (1) The old group decides nothing any more: a removed node is never admitted again, and a replica never begins again
  *     in another directory.
- * (2) One node recovers it, from the newest descriptor: all remaining nodes have had the same layout for SETTLE_MS.
+ * (2) One node recovers it: the one whose compare-and-set on the ownership row succeeds. Another takes its place only
+ *     once it is removed, or says that it has lost its rows.
  * (3) Replica id, conf epoch and term leap past any that the old group can have used. Its other replicas therefore take
  *     the new descriptor for their removal, and every map prefers the new leader.
- * (4) Each step follows from the layout and the store, so it goes on after a restart.
+ * (4) Each step follows from the row, the layout and the store, so it goes on after a restart.
  * (5) It first has the rows of all other survivors, because from then on it is a read quorum by itself. */
-enum { SETTLE_MS = 2000, EPOCH_LEAP = 1024, TERM_LEAP = 1 << 24 };
+enum { EPOCH_LEAP = 1024, TERM_LEAP = 1 << 24 };
 
 /* Ends the old replica, and those that have yet to apply their merge into it. True: none is left. */
 static bool end_old_replicas(struct worker *w, const struct descriptor *d)
@@ -67,70 +71,61 @@ static void start_group(struct worker *w, const struct descriptor *old, const st
     kv_buf_free(&labels);
 }
 
-static bool has_ended_own(const struct worker *w, const struct descriptor *d)
+static void claimed(struct request *r, const struct kv_reply *reply)
+{
+    struct ap *ap = r->w->ap;
+    struct ap_shard *s = ap_layout_find(&ap->layout, kv_key_slice(&ap->claim.from), NULL);
+    struct kv_slice value = reply->value;
+    struct resp_value v;
+    ap->claim.is_open = false;
+    if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &v) != KV_OK || v.type != RESP_INTEGER) return;
+    if (s != NULL && ap_shard_digest(s) == ap->claim.digest) s->recoverer = (uint32_t)v.number;
+}
+
+static void claim(struct ap *ap, const struct ap_shard *s)
+{
+    int earlier = ap_shard_member(s, s->recoverer);
+    if (ap->claim.is_open || (earlier >= 0 && ap_copy_of(ap, s, &s->members[earlier]) != AP_COPY_NONE)) return;
+    ap->claim = (struct ap_claim){.is_open = true, .from = s->descriptor.from, .digest = ap_shard_digest(s)};
+    struct ownership_ask ask = {.verb = OWNERSHIP_RECOVER,
+                                .descriptor = &s->descriptor,
+                                .node = ap->w->node_id,
+                                .before = s->recoverer,
+                                .done = claimed};
+    if (!ownership_ask(ap->w, &ask)) ap->claim.is_open = false;
+}
+
+/* Lower is better. A voter that was to leave would only have to hand the partition on. One that has copied its rows
+ * into another directory forgets in a restart that it has them all. */
+static uint32_t rank_of(const struct ap *ap, const struct ap_member *m)
+{
+    bool was_refilled =
+        owners_has_other_directory(ap->w, &(struct descriptor_replica){.node = m->node, .store = m->store});
+    return 2u * was_refilled + !m->is_next;
+}
+
+static bool gives_way(const struct ap *ap, const struct ap_shard *s)
 {
     struct store_group stored;
-    if (!store_group_get(w->store, d->id, &stored) || stored.state != CHECKPOINT_GROUP_TOMBSTONE) return false;
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].id == stored.replica) return stored.absorbed == 0;
+    if (store_group_get(ap->w->store, s->descriptor.id, &stored) && stored.state == CHECKPOINT_GROUP_TOMBSTONE)
+        return false; /* it may have won before a restart */
+    for (const struct ap_member *m = s->members; m < s->members + s->member_count; m++)
+        if (rank_of(ap, m) < rank_of(ap, &s->members[s->self]) && ap_copy_of(ap, s, m) <= AP_COPY_UNTOLD) return true;
     return false;
 }
 
-/* Marks the members of `d` that this node knows to be lost with their directories. Its replica hears of them when it
- * asks for votes. It may have missed descriptors, but ids are never reused. */
-static void mark_emptied(const struct worker *w, const struct descriptor *d, struct roster *r)
-{
-    const struct group *g = worker_group(w, d->id);
-    if (g != NULL && g->leaderless_ns != 0 && ap_epoch(&g->descriptor) <= ap_epoch(d)) {
-        struct raft_status s;
-        raft_status(g->raft, env_now_ns(w->env), &s);
-        struct roster heard = standings_of(g, &s);
-        for (const struct roster_member *h = heard.at; h < heard.at + heard.count; h++)
-            for (struct roster_member *m = r->at; m < r->at + r->count; m++)
-                if (m->id == h->id && h->standing == STANDING_LOST) m->standing = STANDING_LOST;
-    } else if (has_ended_own(w, d)) { /* and with it what that had heard: (4) */
-        for (uint32_t i = 0; i < r->count; i++)
-            if (r->at[i].node != w->node_id && owners_has_other_directory(w, &d->replicas[i]))
-                r->at[i].standing = STANDING_LOST;
-    }
-}
-
-/* The lowest recovers the group. An emptied owner would copy the rows of other owners, but not those of an incoming
- * voter. A demoted one asks for no votes, so it does not hear of lost disks. */
-static uint32_t rank_of(const struct worker *w, const struct descriptor *d, const struct descriptor_replica *r)
-{
-    enum { INTACT, MAYBE_EMPTIED, DEMOTED };
-    if (r->id == d->demoted) return DEMOTED;
-    return owners_has_other_directory(w, r) ? MAYBE_EMPTIED : INTACT;
-}
-
-/* The group can never have a majority again, and this node has the first of the voters that are left.
- *
- * If removals alone have ended the majority, an emptied owner sees that too, and counts itself as left. So must the
- * others then, for (2). */
-static bool is_to_recover(const struct worker *w, const struct descriptor *d)
-{
-    struct roster r = owners_roster(w, d);
-    if (!verdict_of(&r, 0).is_lost) mark_emptied(w, d, &r);
-    if (!verdict_of(&r, 0).is_lost) return false;
-    const struct descriptor_replica *first = NULL;
-    for (uint32_t i = 0; i < r.count; i++) {
-        if (r.at[i].role == DESCRIPTOR_LEARNER || r.at[i].standing == STANDING_LOST) continue;
-        if (first == NULL || rank_of(w, d, &d->replicas[i]) < rank_of(w, d, first)) first = &d->replicas[i];
-    }
-    return first != NULL && first->node == w->node_id;
-}
-
-void ap_recovery_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
+void ap_recovery_consider(struct ap *ap, struct ap_shard *s)
 {
     struct worker *w = ap->w;
     const struct descriptor *d = &s->descriptor;
-    if (s->self < 0 || !is_to_recover(w, d)) return;
-    if (s->recover_ns == 0 || !ap_gossip_is_agreed(ap)) s->recover_ns = now_ns + KV_MS(SETTLE_MS);
+    if (s->self < 0 || !ap_copies_verdict(ap, s).is_lost || feature_level(w) < ENTRY_OWNER_ROWS) return;
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
-    if (now_ns < s->recover_ns || k == NULL || !s->is_saved || !ap_shard_is_whole(&ap->layout, s)) return;
-    if (ap_sync_reachable(ap, s, s->needs) != 0) return;
-    if (!store_group_is_coming(w->store, d->id) && end_old_replicas(w, d) &&
-        store_overlap(w->store, ap_shard_range(s), 0, d->id) == UINT32_MAX)
+    if (k == NULL || !s->is_saved || !ap_shard_is_whole(&ap->layout, s) || !ap_gossip_is_agreed(ap)) return;
+    if (ap_copy_of(ap, s, &s->members[s->self]) != AP_COPY_INTACT || ap_sync_reachable(ap, s, s->needs) != 0) return;
+    if (s->recoverer != w->node_id) {
+        if (!gives_way(ap, s)) claim(ap, s);
+    } else if (!store_group_is_coming(w->store, d->id) && end_old_replicas(w, d) &&
+               store_overlap(w->store, ap_shard_range(s), 0, d->id) == UINT32_MAX) {
         start_group(w, d, k);
+    }
 }

@@ -36,6 +36,7 @@ struct ap_pass {
     uint64_t wishes[DESCRIPTOR_REPLICAS_MAX];
     uint64_t id, page_ns, stamp;
     bool is_periodic;
+    bool has_all;            /* this node had every row when it began */
     bool is_routine;         /* nobody waits for it: one page a tick */
     bool is_open;            /* a page is under way */
     bool purges, is_partial; /* is_partial: a row was too large for a member */
@@ -97,7 +98,7 @@ static void pass_finish(struct ap *ap, struct ap_pass *p)
     struct ap_shard *s = p->shard;
     drop_members(p, p->full);
     for (uint32_t i = 0; i < s->member_count; i++)
-        if ((p->members >> i & 1) != 0) ap_sync_served(ap, s, i, p->wishes[i]);
+        if ((p->members >> i & 1) != 0) ap_sync_served(ap, s, i, p->wishes[i], p->has_all);
     int refuser = ap_shard_member(s, s->refused_by);
     if (p->refusal != KV_OK || (refuser >= 0 && (p->members >> refuser & 1) != 0)) {
         s->refusal = p->refusal;
@@ -112,6 +113,7 @@ static void pass_finish(struct ap *ap, struct ap_pass *p)
             s->confirmed_stamp = p->stamp;
             s->confirmed_round = ap->gossip.round;
             s->confirmed_ms = ap->gossip.passed_ms;
+            if (s->self == 0) s->confirmed_horizon = ap_horizon_raise(ap);
         }
     }
     if (s->self >= 0 && ap_sync_reachable(ap, s, s->due) == 0) s->wished_ns = 0; /* it may be ready now */
@@ -132,7 +134,8 @@ static bool purge_row(struct ap *ap, struct ap_shard *s, struct kv_slice key, st
     if (ap_table_get(&ap->table, key, &stored) != KV_OK) return false;
     /* A stamp beyond this process's is from an earlier one, whose clock was ahead. */
     if (stored.stamp > s->confirmed_stamp && stored.stamp <= ap->stamp && !MUTANT(ap_purge_unconfirmed)) return false;
-    return ap_replica_delete(ap, s, key, ap_row_hash(key, bytes), true);
+    return ap_horizon_admits_purge(ap, s->confirmed_horizon) &&
+           ap_replica_delete(ap, s, key, ap_row_hash(key, bytes), true);
 }
 
 /* Nobody answers. What a member misses of it, a later pass mends. */
@@ -140,6 +143,7 @@ static void tell_members(struct ap *ap, const struct ap_pass *p, enum ap_kind ki
 {
     struct ap_message m = page_message(p, kind);
     m.id = 0;
+    m.number = p->shard->confirmed_horizon;
     m.body = kv_buf_slice(pairs);
     for (uint32_t i = 0; m.body.size > 0 && !pairs->failed && i < p->shard->member_count; i++)
         if ((p->members >> i & 1) != 0) (void)ap_send(ap, p->shard->members[i].node, &m);
@@ -463,6 +467,7 @@ void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
                           .members = is_full || s->self < 0 ? reachable : s->due & reachable,
                           .stamp = ap_stamp(ap),
                           .is_periodic = is_periodic,
+                          .has_all = ap_sync_has_rows(ap, s),
                           .is_routine = !is_urgent,
                           .is_quick = is_quick,
                           .from = s->descriptor.from,

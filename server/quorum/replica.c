@@ -60,6 +60,7 @@ enum kv_err ap_replica_merge(struct ap *ap, struct ap_shard *s, struct kv_slice 
 {
     struct ap_stored old;
     if (row.size == 0) return KV_MALFORMED;
+    if (s->rows == AP_ROWS_STALE) return KV_BUSY;
     if (ap_table_get(&ap->table, key, &old) == KV_IO) return KV_IO; /* a rotten row is replaced */
     kv_arena_reset(&ap->scratch);
     kv_buf_clear(&ap->merged);
@@ -97,6 +98,10 @@ void ap_replica_read(struct ap *ap, const struct ap_shard *s, const struct ap_me
                      struct ap_message *reply)
 {
     *reply = (struct ap_message){.kind = AP_REPLY, .id = m->id, .flag = ap_sync_is_complete(ap, s)};
+    if (s->rows == AP_ROWS_STALE) {
+        reply->status = KV_BUSY;
+        return;
+    }
     store_rows_release(ap->w->store);
     if (m->kind == AP_SCAN) {
         page->rows_max = (uint32_t)(m->number >> 32);
@@ -181,9 +186,10 @@ static void serve_compare(struct ap *ap, uint32_t node, const struct ap_message 
 /* A row that stays here goes back to the first member, which has deleted it. */
 static void serve_purge(struct ap *ap, struct ap_shard *s, const struct ap_message *m)
 {
+    bool is_admitted = ap_horizon_admits_purge(ap, m->number);
     for (struct kv_slice pairs = m->body, key, hash; ap_pair_next(&pairs, &key, &hash);) {
         if (hash.size != sizeof(uint64_t) || !kv_range_has((struct kv_range){m->key, m->to}, key)) return;
-        if (ap_replica_delete(ap, s, key, le64_get(hash.data), true)) ap->stats.purged++;
+        if (is_admitted && ap_replica_delete(ap, s, key, le64_get(hash.data), true)) ap->stats.purged++;
         else s->due |= 1 & ap_shard_others(s);
     }
 }
@@ -215,7 +221,9 @@ void ap_replica_receive(struct ap *ap, uint32_t node, const struct ap_message *m
         send_stale(ap, node, m, m->key);
     } else if (is_range && kv_slice_cmp(m->to, end) > 0) {
         send_stale(ap, node, m, end);
-    } else if (!ap->is_loaded) {
+    } else if (m->kind == AP_ACCEPT) {
+        ap_copies_accept(ap, s);
+    } else if (!ap->is_loaded || s->rows == AP_ROWS_STALE) {
         (void)ap_send(ap, node, &(struct ap_message){.kind = AP_REPLY, .id = m->id, .status = KV_BUSY});
     } else if (m->kind == AP_GET || m->kind == AP_SCAN) {
         serve_read(ap, s, node, m);

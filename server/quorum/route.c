@@ -1,3 +1,4 @@
+#include <stdio.h>
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
@@ -81,6 +82,19 @@ uint32_t ap_route_elsewhere(struct ap *ap, const struct request *r, const struct
     return node == ap->w->node_id ? 0 : node;
 }
 
+/* Stand-ins and emptied owners would say that its keys are absent. */
+static bool refuse_lost(const struct ap *ap, struct request *r, const struct ap_shard *s)
+{
+    char text[200];
+    if (ap_sync_is_complete(ap, s) || ap_copies_best(ap, s, 0) != AP_COPY_NONE) return false;
+    (void)snprintf(text, sizeof text,
+                   "partition %u is lost: none of its owners has its rows; next: bring back an owner's data, restore "
+                   "the keyspace, or kvctl partition give-up %u",
+                   s->descriptor.id, s->descriptor.id);
+    request_fail(r, KV_UNAVAILABLE, text);
+    return true;
+}
+
 static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k, enum work work)
 {
     struct kv_key key;
@@ -94,6 +108,7 @@ static void route(struct ap *ap, struct request *r, const struct kv_keyspace *k,
         request_park(r, KV_MS(WAIT_MS));
         return;
     }
+    if (refuse_lost(ap, r, s)) return;
     uint32_t node = ap_route_elsewhere(ap, r, s, k);
     if (node != 0) {
         r->partition = UINT32_MAX;

@@ -24,6 +24,7 @@ struct progress {
 static const char *failure_of(const struct ap *ap, const struct ap_shard *s, uint32_t *node)
 {
     *node = s->refusal != KV_OK ? s->refused_by : ap->w->node_id;
+    if (ap_copies_best(ap, s, 0) == AP_COPY_NONE) return "knows of a partition that is lost";
     if (s->refusal == KV_TOO_BIG) return "cannot merge a row that would be too large";
     if (s->refusal == KV_NO_SPACE) return "has a full disk";
     if (s->refusal != KV_OK) return "cannot store rows";

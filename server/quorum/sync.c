@@ -10,8 +10,8 @@
  * a repair pass. The passes run under one epoch. A sender has therefore stopped acknowledging writes of coordinators
  * that do not know the member, and the others send it their writes themselves.
  *
- * A member is *filled* once enough owners are done. A learner is promoted only then, and an owner whose directory lost
- * data counts for no strict read until then. */
+ * A member is *filled* once enough owners are done, and one of them had all rows. A learner is promoted only then, and
+ * an owner whose directory lost data counts for no strict read until then. */
 enum {
     REPEAT_MS = 250,
     RETURN_MS = 1000, /* for the other links and the shard map of a node that returns */
@@ -25,11 +25,25 @@ uint32_t ap_sync_reachable(const struct ap *ap, const struct ap_shard *s, uint32
     return members;
 }
 
+/* Damage changes a directory's birthmark, but if it has hurt AP rows, `has_lost` says so. */
+static bool has_own_directory(const struct ap *ap, const struct ap_shard *s)
+{
+    const struct ap_member *self = &s->members[s->self];
+    struct store_group stored;
+    if (self->store == 0 || self->store == peer_birthmark(ap->w->peers, ap->w->node_id)) return true;
+    return store_group_get(ap->w->store, s->descriptor.id, &stored) && stored.replica == self->replica;
+}
+
+bool ap_sync_has_rows(const struct ap *ap, const struct ap_shard *s)
+{
+    if (s->self < 0 || s->rows == AP_ROWS_STALE) return false;
+    if (s->is_filled) return true;
+    return s->members[s->self].replica != 0 && s->rows == AP_ROWS_KEPT && !ap->has_lost && has_own_directory(ap, s);
+}
+
 bool ap_sync_is_complete(const struct ap *ap, const struct ap_shard *s)
 {
-    if (s->self < 0 || !s->members[s->self].is_current) return false;
-    uint64_t store = s->members[s->self].store;
-    return s->is_filled || (!ap->has_lost && (store == 0 || store == peer_birthmark(ap->w->peers, ap->w->node_id)));
+    return s->self >= 0 && s->members[s->self].is_current && ap_sync_has_rows(ap, s);
 }
 
 void ap_sync_want(struct ap *ap, struct ap_shard *s)
@@ -45,7 +59,7 @@ void ap_sync_want(struct ap *ap, struct ap_shard *s)
 void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool was_behind)
 {
     bool is_owner = s->self >= 0 && s->members[s->self].is_current;
-    s->is_filled = is_owner && was_complete;
+    s->is_filled = s->self >= 0 && s->members[s->self].replica != 0 && was_complete;
     s->first_wish = ap->id_next;
     if (was_behind || s->self < 0 || s->members[s->self].is_learner || (is_owner && !ap_sync_is_complete(ap, s)))
         ap_sync_want(ap, s);
@@ -70,13 +84,34 @@ static uint32_t sources_needed(const struct ap *ap, const struct ap_shard *s, ui
     return needed < count ? needed : count;
 }
 
-void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish)
+/* An owner that lacks rows stands in for a missing source only if no owner in reach is left to ask. */
+static bool has_enough_sources(const struct ap *ap, const struct ap_shard *s, uint64_t now_ns)
+{
+    uint32_t owners = ap_shard_other_owners(s);
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if (ap_is_removed(ap, s->members[i].node)) owners &= ~(1u << i);
+    int needed = (int)sources_needed(ap, s, owners, now_ns), intact = __builtin_popcount(s->filled_by_intact);
+    if (intact == 0 && !ap_sync_has_rows(ap, s) && !MUTANT(ap_emptied_is_survivor)) return false;
+    if (intact >= needed) return true;
+    return __builtin_popcount(s->filled_by) >= needed && ap_sync_reachable(ap, s, owners & ~s->filled_by) == 0;
+}
+
+/* A source that lacked rows when it answered may have got them since. */
+static void follow_filling(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
+{
+    s->is_filled = s->is_filled || has_enough_sources(ap, s, now_ns);
+    if (s->is_filled) ap_shard_set_rows(&ap->layout, s, AP_ROWS_KEPT);
+    if (ap_sync_has_rows(ap, s) || s->filled_by_intact != 0 || ap_sync_reachable(ap, s, s->needs) != 0) return;
+    if (ap_copies_best(ap, s, ap->w->node_id) == AP_COPY_INTACT) ap_sync_want(ap, s);
+}
+
+void ap_sync_served(struct ap *ap, struct ap_shard *s, uint32_t member, uint64_t wish, bool is_all)
 {
     struct ap_member *m = &s->members[member];
     struct ap_message done = ap_notice(AP_DONE, s);
     if (wish == 0 || !s->is_saved) return;
     m->wish_done = done.number = wish;
-    done.flag = ap_sync_is_complete(ap, s);
+    m->was_served_all = done.flag = is_all;
     ap_send_synced(ap, m->node, &done); /* so the epoch is durable too */
 }
 
@@ -92,13 +127,14 @@ void ap_sync_receive(struct ap *ap, struct ap_shard *s, uint32_t node, const str
     if (m->kind == AP_READY) {
         s->ready |= bit;
     } else if (m->kind == AP_WANT && m->number == s->members[member].wish_done) {
-        ap_sync_served(ap, s, member, m->number);
+        ap_sync_served(ap, s, member, m->number, s->members[member].was_served_all);
     } else if (m->kind == AP_WANT && !ap_repair_serves(s, member, m->number)) {
         s->members[member].wish = m->number;
         s->due |= bit;
     } else if (m->kind == AP_DONE && m->number > s->first_wish && m->number <= s->wish) {
         if (m->number == s->wish) s->needs &= ~bit;
         s->filled_by |= bit;
+        if (m->flag) s->filled_by_intact |= bit;
         ap_settle_served(s, member, m->number);
         s->is_filled |= m->flag && node == s->members[s->self].predecessor;
         s->wished_ns = 0;
@@ -139,11 +175,9 @@ static void replace_rotten_rows(struct ap *ap, struct ap_shard *s)
 void ap_sync_tick(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
 {
     if (s->self < 0 || (s->wished_ns != 0 && now_ns - s->wished_ns < KV_MS(REPEAT_MS))) return;
-    if (!s->is_filled &&
-        (uint32_t)__builtin_popcount(s->filled_by) >= sources_needed(ap, s, ap_shard_other_owners(s), now_ns))
-        s->is_filled = true;
+    follow_filling(ap, s, now_ns);
     s->wished_ns = now_ns;
-    ap_recovery_consider(ap, s, now_ns);
+    ap_recovery_consider(ap, s);
     replace_rotten_rows(ap, s);
     if (s->needs != 0 && ap_table_room(&ap->table, false) == KV_OK && !ap_repair_awaits_summary(ap, now_ns)) {
         struct ap_message want = ap_notice(AP_WANT, s);
@@ -199,7 +233,7 @@ static bool lacks_rows(const struct ap *ap, const struct ap_shard *s)
         bool is_unheard = p->digest == 0; /* it may be about to say that writes were missed */
         if ((is_needed || is_unheard || may_hand_off(ap, p)) && owners_takes_copy(ap->w, p->node)) return true;
     }
-    return !ap_sync_is_complete(ap, s);
+    return !ap_sync_is_complete(ap, s) && ap_copies_best(ap, s, 0) != AP_COPY_NONE; /* else no wait would help */
 }
 
 void ap_sync_follow_return(struct ap *ap, uint64_t now_ns)

@@ -14,6 +14,10 @@ bool ownership_ask(struct worker *w, const struct ownership_ask *ask)
                               kv_slice(before, kv_format_i64(ask->before, before))};
     struct kv_request body = {.op = KV_OP_OWNERSET, .args = args, .arg_count = 4};
     if (ask->verb == OWNERSHIP_LIST) body.arg_count = 3;
+    if (ask->verb == OWNERSHIP_KEEP) {
+        args[0] = kv_str("KEEP");
+        body.arg_count = 2;
+    }
     if (ask->verb == OWNERSHIP_MAY_BEGIN || ask->verb == OWNERSHIP_GET)
         body = (struct kv_request){
             .op = ask->verb == OWNERSHIP_GET ? KV_OP_OWNERGET : KV_OP_MAYBEGIN, .args = args + 1, .arg_count = 1};

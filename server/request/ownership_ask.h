@@ -3,7 +3,7 @@
 #include "server/request/request.h"
 
 /* A node's question to partition 0 about one partition (commands/catalog/exec_owners.h). */
-enum ownership_verb { OWNERSHIP_LIST, OWNERSHIP_RECOVER, OWNERSHIP_MAY_BEGIN, OWNERSHIP_GET };
+enum ownership_verb { OWNERSHIP_LIST, OWNERSHIP_RECOVER, OWNERSHIP_KEEP, OWNERSHIP_MAY_BEGIN, OWNERSHIP_GET };
 struct ownership_ask {
     enum ownership_verb verb;
     const struct descriptor *descriptor; /* copied */

@@ -115,6 +115,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_FUNCTION] = {.start = txn_function_start},
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
     [KV_OP_KSNODE] = {.refuse = removal_refuse, .before_propose = removal_before_propose},
+    [KV_OP_KSGIVEUP] = {.before_propose = quorum_before_give_up},
     [KV_OP_OWNERSET] = {.before_propose = registry_before_propose},
     [KV_OP_KSREPLACE] = {.refuse = removal_refuse_replace},
     [KV_OP_KSJOIN] = {.refuse = removal_refuse_join},

@@ -15,6 +15,8 @@
     X(flush_overtaken, "writes that are pipelined behind a flush do not wait for it")                                  \
     X(select_unknown_is_absent, "a node that has not heard from its cluster calls a database out of range")            \
     X(link_never_tunnels, "a broken link is not carried by a third node")                                              \
+    X(ap_emptied_is_survivor, "an emptied AP owner counts as filled without an intact source")                         \
+    X(ap_outdated_unnoticed, "a directory that has missed a purge serves its AP rows")                                 \
     X(copy_is_admitted, "a second process with the key of a node displaces its live link")                             \
     X(added_unlisted, "a leader adds a replica on a node that partition 0 does not list")                              \
     X(birth_forgets_commit, "the log does not say that the entry of a birth is committed")                             \

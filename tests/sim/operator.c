@@ -118,6 +118,11 @@ static void slip_lead(struct swarm *w, uint32_t contact)
     askf(w, contact, KV_OP_KVLEAD, "%u %u", partition, any_node(w));
 }
 
+static void slip_give_up(struct swarm *w, uint32_t contact)
+{
+    askf(w, contact, KV_OP_KSGIVEUP, "%u -", any_partition(w, contact));
+}
+
 static void slip_node_state(struct swarm *w, uint32_t contact)
 {
     static const char *const states[] = {
@@ -198,9 +203,9 @@ static void slip_finalize(struct swarm *w, uint32_t contact)
 }
 
 static void (*const slips[])(struct swarm *w, uint32_t contact) = {
-    slip_replace,  slip_replace,    slip_replace,    slip_replace, slip_replace, slip_move,
-    slip_move,     slip_node_state, slip_node_state, slip_remove,  slip_add,     slip_keyspace,
-    slip_keyspace, slip_reshape,    slip_job,        slip_job,     slip_lead,    slip_finalize};
+    slip_replace,    slip_replace,    slip_replace, slip_replace,  slip_replace,  slip_move,     slip_move,
+    slip_node_state, slip_node_state, slip_remove,  slip_add,      slip_keyspace, slip_keyspace, slip_reshape,
+    slip_job,        slip_job,        slip_lead,    slip_finalize, slip_give_up};
 
 /* ---- the run ---- */
 

@@ -103,6 +103,8 @@ const struct command commands[] = {
      "no-wait", "kvctl partition move 4 2 5 --timeout 1m", 3, 3, partition_move_run, true},
     {"partition lead", "ID NODE", "make that node the preferred leader of a partition", "", "kvctl partition lead 4 5",
      2, 2, partition_lead_run, true},
+    {"partition give-up", "ID..", "let AP partitions without an intact owner go on with the rows that are left", "",
+     "kvctl partition give-up 9 12", 1, KV_KEYSPACE_PARTITIONS_MAX, partition_give_up_run, true},
     {"partition quarantine", "", "list the replicas that stopped applying before an entry that is fatal to their node",
      "", "kvctl partition quarantine", 0, 0, partition_quarantine_run, true},
     {"partition retry", "ID [NODE]", "let quarantined replicas apply their entry again, one node after the other", "",

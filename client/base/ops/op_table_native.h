@@ -61,6 +61,8 @@
 #define KV_TABLE_OWNERS(X) \
     /* verb, its arguments */ \
     X(OWNERSET, 55, W, 1, -1, 0, 0, 0, ownerset, NONE, 5, NODE, CATALOG, NODES, NO_VOID) \
+    /* id of an AP partition, an empty argument: its owners may go on without the rows that they lack */ \
+    X(KSGIVEUP, 104, W, 2, 2, 0, 0, 0, ksgiveup, NONE, 5, ADMIN, CATALOG, NO_VOID, AUDIT) \
     /* the first descriptor of a partition; 1 if it has not begun */ \
     X(MAYBEGIN, 56, R, 1, 1, 0, 0, 0, none, NONE, 5, NODE, CATALOG, NODES, LEADER) \
     /* a descriptor; its id, and the newest descriptor that holds its first key, or "" */ \

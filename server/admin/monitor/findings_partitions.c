@@ -9,10 +9,11 @@
 #include "server/control/regrow.h"
 #include "server/core/members.h"
 #include "server/quorum/needs.h"
+#include "server/quorum/quorum.h"
 
 /* The checks of partitions. Every node judges all of them by its map, so the last survivor still knows what is missing.
  * The node of a replica knows more, and uses that. */
-enum { KEYSPACES_NAMED = 3, UNKNOWN_GRACE_MS = 10000 };
+enum { KEYSPACES_NAMED = 3, PARTITIONS_NAMED = 8, UNKNOWN_GRACE_MS = 10000 };
 
 enum partition_health { PARTITION_WHOLE, PARTITION_MISPLACED, PARTITION_SHORT, PARTITION_LEADERLESS, PARTITION_LOST };
 
@@ -116,6 +117,11 @@ static bool is_silence_final(const struct examination *e)
     return monitor_ms_since(e->w, e->w->monitor->leaderless_ns) >= UNKNOWN_GRACE_MS && are_all_linked(e->status);
 }
 
+static bool has_no_copy(const struct worker *w, const struct descriptor *d)
+{
+    return keyspaces_is_ap(w, d->keyspace) && quorum_best_copy(w, d, 0) == AP_COPY_NONE;
+}
+
 static enum partition_health health_of(const struct examination *e, const struct partition *p, struct roster *r)
 {
     const struct descriptor *d = map_newest_descriptor(p);
@@ -124,7 +130,7 @@ static enum partition_health health_of(const struct examination *e, const struct
     *r = roster_of(e, d);
     if (verdict_copies(k) == 0) discount_replaced(e, p, r);
     struct verdict v = verdict_of(r, verdict_copies(k));
-    if (!v.serves || lacks_stand_ins(e, k, r)) return PARTITION_LOST;
+    if (!v.serves || lacks_stand_ins(e, k, r) || has_no_copy(e->w, d)) return PARTITION_LOST;
     if (verdict_copies(k) == 0 && map_is_silent(p) && is_silence_final(e)) return PARTITION_LOST;
     /* An AP partition serves without a leader, but cannot heal. */
     if (v.has_quorum && !map_is_led(e->w, p) && !(MUTANT(lost_owner_unnoticed) && verdict_copies(k) != 0))
@@ -213,6 +219,8 @@ struct tally {
     bool needs_cluster;               /* one is of a keyspace that cannot be dropped */
     const struct kv_keyspace *gone;   /* one that no surviving replica can bring back */
     char names[FINDING_TEXT_BYTES];
+    uint32_t copyless;                     /* AP partitions of which no owner has the rows */
+    char copyless_ids[FINDING_TEXT_BYTES]; /* of the first ones */
 };
 
 /* The map is in key order, so the partitions of a keyspace come together. */
@@ -253,6 +261,7 @@ static void tally_add(struct tally *t, const struct worker *w, const struct desc
         if (*node == 0) *node = m->node;
     }
     t->partitions++;
+    if (has_no_copy(w, d) && t->copyless++ < PARTITIONS_NAMED) finding_append(t->copyless_ids, " %u", d->id);
     t->lacks_place = t->lacks_place || (!descriptor_is_changing(d) && !coordinator_has_place(w, d));
     if (t->awaited_node == 0 && !descriptor_is_changing(d)) t->awaited_node = awaited_node(w, d, r, health);
     if (!keyspaces_is_ap(w, d->keyspace) || !verdict_of(r, 1).serves) t->gone = keyspaces_find(w, d->keyspace);
@@ -270,12 +279,19 @@ static struct finding finding_of_tally(enum finding_check check, const struct ta
 
 static void report_lost(const struct examination *e, const struct tally *t)
 {
-    struct finding f = finding_of_tally(FINDING_MAJORITY_LOST, t, "no majority of replicas in reach");
+    const char *what =
+        t->copyless == t->partitions + t->unknown ? "no intact owner" : "no majority of replicas in reach";
+    struct finding f = finding_of_tally(FINDING_MAJORITY_LOST, t, what);
     if (t->needs_cluster || !findings_catalog_serves(e)) {
         finding_report(e, &f,
                        "Start or reconnect the unreachable nodes. Only if they are lost for good, follow \"A lost "
                        "majority\" in the runbook: stop the survivors, start a new cluster, and run",
                        "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR");
+    } else if (t->copyless > 0) {
+        finding_report(e, &f,
+                       "Start an owner on its former data directory, or restore the keyspace from a backup. Otherwise "
+                       "give up the rows that are missing",
+                       "kvctl partition give-up%s", t->copyless_ids);
     } else if (t->gone != NULL) {
         int size = (int)t->gone->name.size;
         const char *name = (const char *)t->gone->name.data;

@@ -12,6 +12,7 @@
 #include "server/control/removal.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
+#include "server/quorum/quorum.h"
 
 /* The checks of nodes and of their replicas. */
 
@@ -44,7 +45,7 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
     uint32_t replicas = nodes_replicas(e->w, node);
     const char *force = feature_level(e->w) < ENTRY_OWNER_ROWS ? " --force" : ""; /* there are no rows to ask yet */
     if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u%s", node, force);
-    else if (is_draining && replicas == owners_stranded_on(e->w, node))
+    else if (is_draining && replicas == quorum_stranded_on(e->w, node))
         finding_report(e, f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
     else if (is_draining && jobs_drain_can_end(e->w, node))
         finding_report(e, f, "wait for its drain", "kvctl job list");

@@ -7,7 +7,7 @@
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/commands/exec_impl.h"
 
-enum { HEADER_BYTES = 6 };
+enum { HEADER_BYTES = 6, HAS_BEGUN = 1, IS_GIVEN_UP = 2 };
 static_assert(KV_NODES_MAX <= UINT8_MAX, "the number of incoming nodes is one byte");
 
 struct kv_slice owner_row_name(const struct descriptor *d, char out[EXEC_ROW_OWNER_BYTES_MAX])
@@ -20,7 +20,8 @@ struct kv_slice owner_row_name(const struct descriptor *d, char out[EXEC_ROW_OWN
 bool owner_row_decode(struct kv_slice bytes, struct owner_row *out)
 {
     if (bytes.size < HEADER_BYTES || bytes.data[1] > KV_NODES_MAX) return false;
-    out->has_begun = bytes.data[0] != 0;
+    out->has_begun = (bytes.data[0] & HAS_BEGUN) != 0;
+    out->is_given_up = (bytes.data[0] & IS_GIVEN_UP) != 0;
     out->incoming_count = bytes.data[1];
     out->recoverer = le32_get(bytes.data + 2);
     size_t at = HEADER_BYTES;
@@ -42,7 +43,8 @@ bool owner_row_lists(const struct owner_row *row, uint32_t node)
 static bool row_put(struct exec *x, struct owner_row *row)
 {
     char name[EXEC_ROW_OWNER_BYTES_MAX];
-    uint8_t head[HEADER_BYTES + sizeof row->incoming] = {row->has_begun, (uint8_t)row->incoming_count};
+    uint8_t flags = (uint8_t)((row->has_begun ? HAS_BEGUN : 0) | (row->is_given_up ? IS_GIVEN_UP : 0));
+    uint8_t head[HEADER_BYTES + sizeof row->incoming] = {flags, (uint8_t)row->incoming_count};
     struct kv_buf bytes = {0};
     struct kv_key key;
     le32_put(head + 2, row->recoverer);
@@ -65,7 +67,8 @@ bool exec_owner_plan(struct exec *x, const struct descriptor *first, bool has_be
 
 static bool refuse_syntax(struct exec *x)
 {
-    return exec_deny(x, KV_BAD_ARGUMENT, "OWNERSET CONFIRM | LIST | RECOVER | FORGET | ADOPT, with its arguments");
+    return exec_deny(x, KV_BAD_ARGUMENT,
+                     "OWNERSET CONFIRM | LIST | RECOVER | KEEP | FORGET | ADOPT, with its arguments");
 }
 
 static bool load(struct exec *x, struct kv_slice name, struct exec_entry *e)
@@ -155,6 +158,24 @@ static void recover(struct exec *x, const struct kv_slice *a)
     if (row_put(x, &row)) resp_put_integer(x->reply, row.recoverer);
 }
 
+static void set_given_up(struct exec *x, struct kv_slice descriptor, bool is_given_up)
+{
+    struct owner_row row;
+    enum age age = AGE_OLDER;
+    if (!row_confirm(x, descriptor, &row, &age)) return;
+    row.is_given_up = is_given_up;
+    if (age == AGE_OLDER) exec_deny(x, KV_CONFLICT, "its replicas have changed since; ask again");
+    else if (row_put(x, &row)) exec_reply_ok(x);
+}
+
+void exec_ksgiveup(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct exec_entry e;
+    /* exec_check() stops at the first read. It runs before the leader fills in the descriptor. */
+    if (load(x, kv_str(EXEC_ROW_ADOPTED), &e)) set_given_up(x, a[1], true);
+}
+
 static void forget(struct exec *x, const struct kv_slice *names, uint32_t count)
 {
     struct kv_range rows = {kv_str(EXEC_ROW_OWNERS_PREFIX), kv_str(EXEC_ROW_OWNERS_END)};
@@ -183,6 +204,7 @@ void exec_ownerset(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (exec_word(a[0], "CONFIRM")) confirm(x, a + 1, n - 1);
     else if (exec_word(a[0], "LIST") && n == 3) list(x, a + 1);
     else if (exec_word(a[0], "RECOVER") && n == 4) recover(x, a + 1);
+    else if (exec_word(a[0], "KEEP") && n == 2) set_given_up(x, a[1], false);
     else if (exec_word(a[0], "FORGET")) forget(x, a + 1, n - 1);
     else if (exec_word(a[0], "ADOPT") && n == 1) adopt(x);
     else refuse_syntax(x);

@@ -6,7 +6,7 @@
 /* What partition 0 knows of the nodes that may hold each partition (docs/design/ownership.md), by user key:
  *
  *   p/ID/EPOCH   a partition at one range epoch; little-endian:
- *                 0  u8   1 if it has begun
+ *                 0  u8   1 if it has begun, plus 2 if it is given up
  *                 1  u8   number of incoming nodes
  *                 2  u32  recoverer
  *                 6  ..   u32 for each incoming node, then the encoded descriptor without its labels
@@ -17,9 +17,11 @@
  *   CONFIRM descriptor..            each replaces a row with a lower conf epoch, and marks the partition as begun
  *   LIST descriptor node            likewise; then that node may be added on top of these epochs
  *   RECOVER descriptor node before  likewise; then that node is the recoverer, if `before` was. Replies with who is
+ *   KEEP descriptor                 likewise; then the partition is not given up
  *   FORGET row..                    deletes rows of dropped keyspaces, and those that later range epochs cover
  *   ADOPT                           partitions without a row count as begun from now on
  *
+ * KSGIVEUP id descriptor is the operator's opposite of KEEP. The leader fills in the descriptor.
  * LIST and RECOVER fail with KV_CONFLICT if the row has a higher conf epoch, and with KV_CONDITION for a removed node. */
 #define EXEC_ROW_OWNERS_PREFIX "p/"
 #define EXEC_ROW_OWNERS_END    "p0"
@@ -29,6 +31,7 @@ enum { EXEC_ROW_OWNER_BYTES_MAX = 24 };
 struct owner_row {
     struct descriptor descriptor; /* the newest that is known to be committed; or the first, until it has begun */
     bool has_begun;
+    bool is_given_up;   /* AP: its voters may go on without the rows that they lack (quorum/copies.c) */
     uint32_t recoverer; /* AP: the node that may restart the group from `descriptor`; 0: none */
     uint32_t incoming_count, incoming[KV_NODES_MAX]; /* nodes that the next conf epoch may add */
 };

@@ -1,5 +1,6 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "tests/sim/cluster_copy.h"
 #include "tests/unit/sim/ap_cluster.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -331,7 +332,9 @@ START_TEST(a_majority_of_emptied_owners_does_not_let_the_only_copy_go)
     ask(2, "KSNODE 5 removed FORCE");
     assert_refused(KV_CONDITION, "still holds 1 replica");
     askf(2, "KSREPLACE %032d 1000 5", 0);
-    assert_refused(KV_CONDITION, "has no majority without node 5");
+    assert_refused(KV_CONDITION, "no other node in reach has the rows");
+    askf(2, "KSREPLACE %032d 1000 5 FORCE", 0);
+    assert_refused(KV_CONDITION, "kvctl partition give-up");
     defaults.keyspace = keyspace;
     ck_assert(cluster_start(cluster, 5));
     RUN_UNTIL(strcmp(ask(2, "DBSIZE"), ":40\r\n") == 0)
@@ -350,16 +353,184 @@ static void remove_by_force(uint32_t node)
     defaults.keyspace = keyspace;
 }
 
-/* Nothing else gives up one partition without its keyspace. */
-START_TEST(a_lone_emptied_owner_begins_again_once_the_others_are_removed)
+static void give_up(uint32_t id)
+{
+    uint32_t keyspace = defaults.keyspace;
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    askf(2, "KSGIVEUP %u -", id);
+    defaults.keyspace = keyspace;
+}
+
+/* The loop varies whether the last copy turns up after all. Giving up deletes nothing. */
+START_TEST(a_lone_emptied_owner_begins_again_only_once_it_is_given_up)
 {
     leave_only_copy_down();
     struct descriptor d = shard_at(2)->descriptor;
+    for (uint32_t node = 4; node <= 5; node++) {
+        remove_node(node, " FORCE");
+        assert_refused(KV_CONDITION, "still holds 1 replica");
+    }
+    give_up(d.id);
+    ck_assert_int_eq(last.err, KV_OK);
+    run_ms(1000);
     remove_by_force(4);
-    remove_by_force(5);
+    if (_i == 0) remove_by_force(5);
+    else ck_assert(cluster_start(cluster, 5));
     ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
-    ck_assert_str_eq(ask(2, "DBSIZE"), ":0\r\n");
+    ck_assert_str_eq(ask(2, "DBSIZE"), _i == 0 ? ":0\r\n" : ":40\r\n");
     ck_assert_str_eq(ask(2, "SET k v"), "+OK\r\n");
+    finish();
+}
+END_TEST
+
+static void assert_lost(void)
+{
+    static const char *const commands[] = {"GET k1", "DBSIZE", "SCAN 0", "SET k1 v"};
+    for (uint32_t node = 1; node <= cluster_size(cluster); node++) {
+        for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+            ask(node, commands[i]);
+            assert_refused(KV_UNAVAILABLE, "is lost");
+        }
+        ck_assert(!ap_sync_is_complete(ap_at(node), shard_at(node))); /* by which a backup goes */
+    }
+    ck_assert_ptr_nonnull(strstr(ask(2, "KVDOCTOR"), "kvctl partition give-up"));
+}
+
+/* The loop varies whether one disk comes back, or the operator gives up. */
+START_TEST(emptied_owners_do_not_fill_each_other)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH);
+    lead_catalog(2);
+    struct descriptor d = shard_at(2)->descriptor;
+    give_up(d.id);
+    assert_refused(KV_CONDITION, "has its rows");
+    give_up(1);
+    assert_refused(KV_NOT_FOUND, "no AP keyspace");
+    struct cluster_copy *disk = cluster_copy_take(cluster, 5);
+    static const uint32_t owners[] = {1, 4, 5};
+    for (uint32_t i = 0; i < 3; i++) lose_disk(owners[i]);
+    for (uint32_t i = 0; i < 3; i++) ck_assert(cluster_start(cluster, owners[i]));
+    run_ms(10000);
+    assert_lost();
+    if (_i == 0) {
+        cluster_crash(cluster, 5, SIM_KILL);
+        cluster_copy_restore(cluster, disk);
+        ck_assert(cluster_start(cluster, 5));
+    } else {
+        give_up(d.id);
+    }
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert_str_eq(ask(2, "DBSIZE"), _i == 0 ? ":40\r\n" : ":0\r\n");
+    cluster_copy_free(disk);
+    finish();
+}
+END_TEST
+
+START_TEST(giving_up_lapses_when_an_owner_returns)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH);
+    lead_catalog(2);
+    const struct descriptor d = shard_at(2)->descriptor;
+    cut_off(NODES_1_4_5);
+    run_ms(2000);
+    give_up(d.id);
+    ck_assert(last.err == KV_OK && quorum_is_given_up(cluster_worker(cluster, 2), &d));
+    cut_off(0);
+    RUN_UNTIL(!quorum_is_given_up(cluster_worker(cluster, 2), &d))
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
+/* Both survivors may recover, and ask at once. The winner is then lost before it has begun. */
+START_TEST(one_survivor_recovers_and_another_only_after_its_loss)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH);
+    reshape("KVMOVE", "0 2");
+    RUN_UNTIL(shard_at(1)->owner_count == 4 && !descriptor_is_changing(&shard_at(1)->descriptor))
+    lead_catalog(3);
+    struct descriptor d = shard_at(1)->descriptor;
+    lose_disk(4);
+    lose_disk(5);
+    ck_assert(cluster_start(cluster, 4) && cluster_start(cluster, 5));
+    RUN_UNTIL((shard_at(1)->recoverer | shard_at(2)->recoverer) != 0)
+    uint32_t winner = shard_at(1)->recoverer | shard_at(2)->recoverer;
+    ck_assert(winner == 1 || winner == 2);
+    if (_i == 1) {
+        lose_disk(winner);
+        ck_assert(cluster_start(cluster, winner));
+    }
+    ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
+    ck_assert(_i == 1 || shard_at(3)->descriptor.replicas[0].node == winner);
+    ck_assert_str_eq(ask(3, "DBSIZE"), ":40\r\n");
+    finish();
+}
+END_TEST
+
+static void delete_and_purge(uint32_t keys)
+{
+    for (uint32_t i = 0; i < keys; i++) ck_assert_str_eq(askf(2, "DEL k%u", i), ":1\r\n");
+    RUN_UNTIL(ap_at(1)->stats.purged == keys && ap_at(4)->stats.purged == keys)
+}
+
+static void restore_and_start(uint32_t node, const struct cluster_copy *copy)
+{
+    cluster_crash(cluster, node, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    ck_assert(cluster_start(cluster, node));
+}
+
+/* The loop varies whether node 5 ran without its volume meanwhile or is rolled back, and whether it loses power as
+ * it finds that out. */
+START_TEST(a_directory_that_missed_a_purge_revives_no_key)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH);
+    struct cluster_copy *volume = cluster_copy_take(cluster, 5);
+    if (_i % 2 == 0) {
+        lose_disk(5);
+        ck_assert(cluster_start(cluster, 5));
+    }
+    delete_and_purge(KEYS / 2);
+    ck_assert_str_eq(ask(2, "SET later 1"), "+OK\r\n");
+    restore_and_start(5, volume);
+    if (_i >= 2) {
+        RUN_UNTIL(ap_at(5)->horizon.outdatings > 0)
+        run_ms(2);
+        cluster_crash(cluster, 5, SIM_POWER);
+        ck_assert(cluster_start(cluster, 5));
+    }
+    for (uint32_t ms = 0; ms < 5000; ms += 50) {
+        const char *reply = ask(5, "GET k1");
+        ck_assert_msg(last.err != KV_OK || strstr(reply, "v1") == NULL, "a deleted key is back");
+        run_ms(50);
+    }
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":21\r\n");
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_crash(cluster, 4, SIM_KILL);
+    defaults.read_quorum = 1;
+    run_ms(1000);
+    ck_assert_str_eq(ask(5, "DBSIZE"), ":21\r\n");
+    cluster_copy_free(volume);
+    finish();
+}
+END_TEST
+
+START_TEST(outdated_rows_stay_while_they_may_be_the_last_ones)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH);
+    lead_catalog(2);
+    struct cluster_copy *volume = cluster_copy_take(cluster, 5);
+    delete_and_purge(1);
+    run_ms(1000);
+    lose_disk(1);
+    lose_disk(4);
+    restore_and_start(5, volume);
+    ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 4));
+    run_ms(10000);
+    assert_lost();
+    give_up(shard_at(2)->descriptor.id);
+    RUN_UNTIL(strcmp(ask(2, "DBSIZE"), ":40\r\n") == 0)
+    cluster_copy_free(volume);
     finish();
 }
 END_TEST
@@ -482,9 +653,9 @@ START_TEST(partitions_recover_from_an_owner_that_missed_a_merge)
     ck_assert(cluster_start(cluster, 1));
     run_ms(3000);
     uint32_t right = partition_of(1, "k2")->id, slow = map_leader(partition_of(1, "k2")) == 4 ? 5 : 4;
-    disk_sim_hang(cluster_disk(cluster, slow), true, true);
     send_reshape(2, KV_OP_KVMERGE, "k2", &merged);
     RUN_UNTIL(map_descriptor(partition_of(1, "k2"))->frozen_merge != 0)
+    disk_sim_hang(cluster_disk(cluster, slow), true, true);
     run_ms(300);
     cut_off(1 << 1);
     disk_sim_hang(cluster_disk(cluster, slow), false, false);
@@ -628,7 +799,12 @@ int main(void)
     tcase_add_test(tc, an_emptied_outgoing_owner_is_no_survivor);
     tcase_add_loop_test(tc, a_dead_owner_can_be_removed_beside_an_emptied_one, 0, 6);
     tcase_add_test(tc, a_majority_of_emptied_owners_does_not_let_the_only_copy_go);
-    tcase_add_test(tc, a_lone_emptied_owner_begins_again_once_the_others_are_removed);
+    tcase_add_loop_test(tc, a_lone_emptied_owner_begins_again_only_once_it_is_given_up, 0, 2);
+    tcase_add_loop_test(tc, emptied_owners_do_not_fill_each_other, 0, 2);
+    tcase_add_test(tc, giving_up_lapses_when_an_owner_returns);
+    tcase_add_loop_test(tc, one_survivor_recovers_and_another_only_after_its_loss, 0, 2);
+    tcase_add_loop_test(tc, a_directory_that_missed_a_purge_revives_no_key, 0, 4);
+    tcase_add_test(tc, outdated_rows_stay_while_they_may_be_the_last_ones);
     tcase_add_test(tc, a_lone_damaged_owner_recovers_its_rows);
     tcase_add_test(tc, a_leader_is_believed_while_it_announces_itself);
     tcase_add_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover);

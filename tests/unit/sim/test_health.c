@@ -631,23 +631,27 @@ START_TEST(an_ap_partition_of_two_heals_after_a_lost_disk)
 }
 END_TEST
 
-START_TEST(an_ap_partition_of_two_heals_after_damage)
+/* The loop varies the replicas. A sole owner cannot get back what the damage took, and must restart its own group. */
+START_TEST(an_ap_partition_heals_after_damage)
 {
-    struct kv_keyspace k = {
-        .name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .replicas = 2, .mode = KV_MODE_AP, .sloppy = true};
+    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .partitions = 6, .mode = KV_MODE_AP};
+    k.replicas = (uint32_t)_i;
+    k.sloppy = true;
     start((struct cluster_options){.nodes = 3});
     define_keyspace(KV_OP_KSCREATE, &k);
-    write_rows("k", 30);
+    write_rows("k", _i == 1 ? 150 : 30); /* its log goes on behind the damage */
     cluster_crash(cluster, 3, SIM_KILL);
     struct disk_mem *disk = disk_sim_mem(cluster_disk(cluster, 3));
     disk_sim_restart(cluster_disk(cluster, 3));
     for (uint64_t offset = 8192; offset < 65536; offset += 64)
         ck_assert(disk_mem_flip(disk, "log-0000000000000001", offset, 1));
     ck_assert(cluster_start(cluster, 3));
-    ck_assert_uint_lt(cluster_worker(cluster, 3)->groups.count, PARTITIONS);
+    ck_assert_ptr_nonnull(store_damage(cluster_worker(cluster, 3)->store));
     run_ms(2000);
+    for (uint32_t id = PARTITIONS; _i == 1 && id < PARTITIONS + k.partitions; id++) askf(1, "KSGIVEUP %u -", id);
     await_health();
-    ck_assert_str_eq(ask(3, "DBSIZE"), ":30\r\n");
+    const char *count = ask(3, "DBSIZE");
+    ck_assert_msg(_i == 1 ? last.err == KV_OK : strcmp(count, ":30\r\n") == 0, "%s", count);
     finish();
 }
 END_TEST
@@ -1019,7 +1023,7 @@ int main(void)
     tcase_add_loop_test(tc, the_only_node_that_can_carry_a_broken_link_may_not_stop, 3, 5);
     tcase_add_loop_test(tc, an_ap_partition_of_two_heals_after_a_lost_disk, 0, 3);
     tcase_add_test(tc, an_ap_partition_of_two_heals_when_the_lost_disk_is_back);
-    tcase_add_test(tc, an_ap_partition_of_two_heals_after_damage);
+    tcase_add_loop_test(tc, an_ap_partition_heals_after_damage, 1, 3);
     tcase_add_loop_test(tc, a_lost_keyspace_is_no_reason_to_rebuild_the_cluster, 0, 2);
     tcase_add_loop_test(tc, a_new_keyspace_does_not_depend_on_a_dead_node, 1, 4);
     tcase_add_loop_test(tc, an_ap_owner_that_lacks_rows_passes_no_check, 0, 2);

@@ -162,18 +162,42 @@ static void owned_ranges_add(const struct cut *c, const struct node_call *n, str
             range_add(ranges, arena, kv_key_slice(&from), kv_key_slice(&to));
 }
 
-uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded)
+static uint32_t owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded,
+                           struct kv_key *where)
 {
     struct kv_buf ranges = {0};
     struct kv_arena arena = {0};
-    struct kv_key where;
     for (uint32_t i = 0; i < c->node_count; i++)
         if (is_excluded == NULL || !is_excluded[i]) owned_ranges_add(c, &c->nodes[i], &ranges, &arena);
     uint32_t fewest = backup_copies_min(k, (const struct kv_range *)(const void *)ranges.data,
-                                        (uint32_t)(ranges.size / sizeof(struct kv_range)), &where);
+                                        (uint32_t)(ranges.size / sizeof(struct kv_range)), where);
     kv_arena_free(&arena);
     kv_buf_free(&ranges);
     return fewest;
+}
+
+uint32_t cut_owners_min(const struct cut *c, const struct kv_keyspace *k, const bool *is_excluded)
+{
+    struct kv_key where;
+    return owners_min(c, k, is_excluded, &where);
+}
+
+/* False: `why` names a partition of the keyspace that could not be saved. */
+static bool has_sources(const struct cut *c, const struct kv_keyspace *k, char why[WHY_BYTES])
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(c->k->kv));
+    bool is_ap = k->mode == KV_MODE_AP;
+    struct kv_key where;
+    char which[32] = "a partition";
+    if (is_ap ? owners_min(c, k, NULL, &where) > 0 : is_covered(c, k)) return true;
+    for (uint32_t i = 0; is_ap && map != NULL && i < map->partition_count; i++) {
+        const struct kv_partition_info *p = &map->partitions[i];
+        if (p->keyspace == k->id && kv_range_has((struct kv_range){p->from, p->to}, kv_key_slice(&where)))
+            (void)snprintf(which, sizeof which, "partition %u", p->id);
+    }
+    (void)snprintf(why, WHY_BYTES, "%s of keyspace %.*s has no %s", which, (int)k->name.size,
+                   (const char *)k->name.data, is_ap ? "owner that answers and has all its rows" : "steady leader");
+    return false;
 }
 
 static int keyspaces_choose(struct cut *c)
@@ -281,13 +305,8 @@ static int attempt(struct cut *c, char why[WHY_BYTES])
     if (code != EXIT_OK) return code;
     ranges_collect(c);
     c->renewed = now(c);
-    for (const struct kv_keyspace *k = c->keyspaces; k < c->keyspaces + c->keyspace_count; k++) {
-        if (k->mode == KV_MODE_AP ? cut_owners_min(c, k, NULL) > 0 : is_covered(c, k)) continue;
-        (void)snprintf(why, WHY_BYTES, "a partition of keyspace %.*s has no %s", (int)k->name.size,
-                       (const char *)k->name.data,
-                       k->mode == KV_MODE_AP ? "owner that answers and has all its rows" : "steady leader");
-        return AGAIN;
-    }
+    for (const struct kv_keyspace *k = c->keyspaces; k < c->keyspaces + c->keyspace_count; k++)
+        if (!has_sources(c, k, why)) return AGAIN;
     if (!c->has_state || c->only_ap || (c->range_count > 0 && c->ranges[0].partition == KV_PARTITION_SYSTEM))
         return EXIT_OK;
     (void)snprintf(why, WHY_BYTES, "partition %d has no steady leader", KV_PARTITION_SYSTEM);

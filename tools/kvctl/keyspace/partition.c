@@ -6,7 +6,7 @@
 #include "tools/kvctl/keyspace/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
 
-/* kvctl keyspace split, merge; kvctl partition move, lead. */
+/* kvctl keyspace split, merge; kvctl partition move, lead, give-up. */
 
 static bool number(struct kvctl *k, const char *word, const char *what, uint64_t least, uint32_t *out)
 {
@@ -219,4 +219,31 @@ int partition_lead_run(struct kvctl *k, const struct args *a, const char *const 
     }
     printf("node %u is to lead partition %u, and does when it can\n", node, id);
     return EXIT_OK;
+}
+
+static int give_up(struct kvctl *k, const char *word, uint32_t id)
+{
+    struct kv_result r;
+    struct kv_slice argv[2] = {kv_str(word), kv_str("")};
+    if (kv_command(k->kv, KV_OP_KSGIVEUP, argv, 2, &r) != KV_OK) return kvctl_fail(k, &r);
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "partition", id);
+        return nodes_record_print(k, &json);
+    }
+    if (!k->quiet) printf("partition %u is given up, and serves again once one of its owners runs\n", id);
+    return EXIT_OK;
+}
+
+int partition_give_up_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+{
+    (void)a;
+    uint32_t id;
+    for (uint32_t i = 0; i < count; i++)
+        if (!number(k, words[i], "partition", 1, &id)) return EXIT_USAGE;
+    int code = kvctl_open(k);
+    for (uint32_t i = 0; code == EXIT_OK && i < count && number(k, words[i], "partition", 1, &id); i++)
+        code = give_up(k, words[i], id);
+    return code;
 }

@@ -1,0 +1,90 @@
+#include "server/commands/entry_rules.h"
+#include "server/core/feature.h"
+#include "server/quorum/ap.h"
+
+/* Keeps an older copy of a data directory from bringing back rows whose tombstones have been purged since.
+ *
+ * The *horizon* is a counter that only grows. A pass that confirms tombstones raises it, every node stores the highest
+ * that it has heard, and the barrier of gossip.c ends only when all have checkpointed that. The purge then records its
+ * horizon as *purged*, which spreads and is stored in the same way. So a directory whose horizon is below the cluster's
+ * `purged` took no part in that purge, and is outdated.
+ *
+ * (1) The first AP message on every link is an AP_STATUS, which has both numbers.
+ * (2) A node takes nothing from one that is outdated.
+ * (3) An outdated node marks its shards that have rows as stale, durably, before it takes the cluster's horizon. It
+ *     neither serves nor sends stale rows.
+ * (4) Stale rows are deleted only while another voter is intact (copies.c). A sole owner keeps them, since nobody else
+ *     can have purged any. Otherwise the partition is lost, and giving it up keeps them. */
+
+static bool has_rows(struct ap *ap, const struct ap_shard *s)
+{
+    struct ap_page page = {.rows_max = 1};
+    bool has = ap_page_read(ap, ap_shard_range(s), &page) != KV_OK || page.pairs.size > 0;
+    kv_buf_free(&page.pairs);
+    return has;
+}
+
+static void mark_stale(struct ap *ap)
+{
+    uint32_t cursor = 0, count = 0;
+    for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
+        if (!has_rows(ap, s)) continue;
+        ap_repair_cancel(ap, s);
+        ap_shard_set_rows(&ap->layout, s, AP_ROWS_STALE);
+        s->is_filled = false;
+        count++;
+    }
+    ap_gossip_greet_again(ap);
+    if (count == 0) return;
+    ap->horizon.outdatings++;
+    JOURNAL(ap->w->journal, store, ERROR, "ap-rows-outdated", "partitions=%u why=\"%s\" action=\"%s\"", count,
+            "this directory is an older copy", "its AP rows are replaced by those of the other owners");
+}
+
+void ap_horizon_hear(struct ap *ap, uint64_t horizon, uint64_t purged)
+{
+    struct ap_horizon *h = &ap->horizon;
+    h->is_dirty |= horizon > h->heard || purged > h->purged;
+    if (horizon > h->heard) h->heard = horizon;
+    if (purged > h->purged) h->purged = purged;
+    if (!ap->is_loaded || !h->is_dirty) return;
+    if (h->own < h->purged && !MUTANT(ap_outdated_unnoticed)) mark_stale(ap);
+    h->own = h->heard;
+    ap_layout_save(ap); /* ahead of the rows that follow on the link */
+}
+
+bool ap_horizon_distrusts(const struct ap *ap, const struct ap_peer *p)
+{
+    return p != NULL && p->horizon < ap->horizon.purged;
+}
+
+/* The previous release stores no horizon, and would look outdated. */
+uint64_t ap_horizon_raise(struct ap *ap)
+{
+    if (feature_level(ap->w) < ENTRY_OWNER_ROWS) return 0;
+    ap_horizon_hear(ap, ap->horizon.heard + 1, 0);
+    return ap->horizon.own;
+}
+
+bool ap_horizon_admits_purge(struct ap *ap, uint64_t horizon)
+{
+    ap_horizon_hear(ap, horizon, horizon);
+    return !ap->horizon.is_dirty;
+}
+
+void ap_horizon_tick(struct ap *ap, struct ap_shard *s)
+{
+    if (s->rows != AP_ROWS_STALE || !ap_shard_is_whole(&ap->layout, s)) return;
+    bool is_sole_owner = s->self >= 0 && s->member_count == 1;
+    if (is_sole_owner && ap_gossip_is_agreed(ap)) {
+        ap_shard_set_rows(&ap->layout, s, AP_ROWS_KEPT);
+    } else if (ap_copies_best(ap, s, ap->w->node_id) == AP_COPY_INTACT && !ap->layout.is_dirty &&
+               ap_table_room(&ap->table, true) == KV_OK &&
+               ap_table_delete_range(&ap->table, ap_shard_range(s)) == KV_OK) {
+        ap_shard_set_rows(&ap->layout, s, s->self >= 0 ? AP_ROWS_MISSING : AP_ROWS_KEPT);
+        ap_layout_save(ap);
+        ap_hints_recount(ap, s);
+        s->filled_by = s->filled_by_intact = 0;
+        ap_sync_begin(ap, s, false, true);
+    }
+}
