@@ -126,7 +126,7 @@ bool function_run_top_level(lua_State *L, struct script_run *r)
 
 /* ---- loading ---- */
 
-/* "#!lua name=NAME" on the first line. */
+/* "#!lua name=NAME" on the first line. `name` is zeroed at first. */
 static bool parse_metadata(struct kv_slice code, struct kv_slice *name, struct kv_buf *out)
 {
     if (code.size < 2 || memcmp(code.data, "#!", 2) != 0)
@@ -135,7 +135,6 @@ static bool parse_metadata(struct kv_slice code, struct kv_slice *name, struct k
     if (end == NULL) return script_refuse(out, "ERR Invalid library metadata", kv_str(""));
     struct kv_slice line = kv_slice(code.data + 2, (size_t)(end - code.data) - 2);
     struct kv_slice engine = script_take_word(&line, SCRIPT_SPACES);
-    *name = (struct kv_slice){0};
     while (line.size > 0) {
         struct kv_slice option = script_take_word(&line, SCRIPT_SPACES), value = option;
         if (option.size == 0) continue;
@@ -157,7 +156,7 @@ static bool parse_metadata(struct kv_slice code, struct kv_slice *name, struct k
 bool function_inspect(struct scripts *s, struct kv_slice code, struct watchdog_budget *time, struct kv_buf *library,
                       struct kv_buf *out)
 {
-    struct kv_slice name;
+    struct kv_slice name = {0};
     if (!parse_metadata(code, &name, out)) return false;
     struct kv_buf functions = {0};
     struct script_run r = {

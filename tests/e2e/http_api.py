@@ -159,7 +159,8 @@ def transactions():
     assert one("POST", "/v1/txn", {"commands": [["INCR", "deep"], nest]}).json["results"] == [1, deep]
     assert json.loads(kvctl("-o", "json", *nest))["result"] == deep
     for body, says in [({}, "at least one"), ({"comands": []}, "unknown member"), ({"commands": [[]]}, "commands[0]"),
-                       ({"commands": [["RANDOMKEY"]]}, "not allowed"), ({"commands": [["KSDROP", "x"]]}, "not a data"),
+                       ({"commands": [["SCRIPT", "KILL"]]}, "not allowed"),
+                       ({"commands": [["KSDROP", "x"]]}, "not a data"),
                        ({"commands": [["GET"]]}, "wrong number"), ({"commands": [["GET", None]]}, "commands[0][1]"),
                        ({"if": [{"key": "a"}], "commands": [["GET", "a"]]}, "if[0]"), ("[1]", "object"),
                        ('{"commands":', "line 1"), ("", "bad JSON"), (b'{"\xff":1}', "bad JSON")]:

@@ -41,7 +41,7 @@ gives 4 '' ctl lpush h x && says WRONGTYPE
 gives 2 '' ctl hset h && says 'at least 3'
 gives 2 '' ctl rpush l a --tiemout 1s && says 'unknown option'
 gives 0 1 ctl rpush l -- --quiet
-gives 2 '' ctl fcall f 0 && says functions
+gives 2 '' ctl module list && says modules
 
 gives 0 5 ctl incr n 5
 gives 2 '' ctl INCR n 5

@@ -140,7 +140,7 @@ class Transactions(unittest.TestCase):
     def test_refused_commands(self) -> None:
         pipe = self.client.pipeline()
         self.assert_refused(pipe.set("foo", 1).execute_command("SELECT", "other").set("bar", 1), "one keyspace")
-        self.assert_refused(pipe.set("foo", 1).randomkey(), "RANDOMKEY is not allowed")
+        self.assert_refused(pipe.set("foo", 1).script_kill(), "SCRIPT is not allowed")
         self.assert_refused(pipe.set("foo", 1).execute_command("NOSUCH"), "unknown command")
 
     def test_a_vanished_client_blocks_nobody(self) -> None:

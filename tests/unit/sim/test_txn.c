@@ -230,8 +230,8 @@ END_TEST
 START_TEST(bad_transactions_change_nothing)
 {
     start_partitioned();
-    ck_assert_str_eq(ask_txn(1, "SET a 1;RANDOMKEY"),
-                     "-ERR command 2: RANDOMKEY is not allowed in a transaction (applied: no)\r\n");
+    ck_assert_str_eq(ask_txn(1, "SET a 1;SCRIPT KILL"),
+                     "-ERR command 2: SCRIPT is not allowed in a transaction (applied: no)\r\n");
     ck_assert_str_eq(ask_txn(1, "SET a 1;SET z"),
                      "-ERR command 2: wrong number of arguments for SET (applied: no)\r\n");
     ck_assert_str_eq(ask(1, "TXN a garbage"), "-ERR transaction does not parse (applied: no)\r\n");

@@ -80,6 +80,7 @@ static inline void fake_answer(struct fake *f, uint32_t i)
     kv_buf_init(&value, 0);
     resp_put_bulk(&value, kv_str(f->requests[i].text));
     kv_buf_append_u8(&value, '\0');
+    assert(kv_buf_slice(&value).data != NULL);
     fake_answer_value(f, i, (const char *)kv_buf_slice(&value).data);
     kv_buf_free(&value);
 }
