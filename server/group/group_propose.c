@@ -121,8 +121,9 @@ static uint64_t archive_stamp(struct group *g)
     uint64_t *clock = &g->w->archive_clock;
     archive_clock_raise(clock, g->descriptor.archive_clock);
     if (!archive_is_on(*clock)) return *clock > g->descriptor.archive_clock ? *clock : 0;
-    archive_clock_raise(clock, archive_clock_make(archive_generation(*clock), known_time_ms(g->w)));
-    return *clock;
+    uint64_t now = archive_clock_make(archive_generation(*clock), known_time_ms(g->w));
+    archive_clock_raise(clock, now);
+    return MUTANT(archive_by_wall_clock) ? now : *clock;
 }
 
 /* Completes the command, which is the caller's. */

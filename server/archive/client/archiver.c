@@ -2,8 +2,6 @@
 
 #include <stdio.h>
 
-#include "client/base/mutant.h"
-
 enum {
     CHUNK_BYTES = 8 << 20,
     SPARE_MS = 5000,
@@ -190,7 +188,7 @@ static void complete_advance(struct archiver *a, uint64_t catalog_ms)
     uint64_t clock_ms = catalog_ms;
     for (uint32_t i = 0; i < a->cursors.count; i++) {
         uint64_t own_ms = archive_keyspace_clock_ms(&a->cursors.keyspaces[i]);
-        if (own_ms < clock_ms && !MUTANT(archive_complete_early)) clock_ms = own_ms;
+        if (own_ms < clock_ms) clock_ms = own_ms;
     }
     if (clock_ms <= s->complete_ms || clock_ms <= a->cursors.resume_ms) return;
     s->complete_ms = clock_ms - 1;

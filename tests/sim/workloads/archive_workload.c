@@ -8,6 +8,7 @@
 #include "server/archive/client/archiver.h"
 #include "server/archive/client/replay.h"
 #include "server/core/feature.h"
+#include "tests/sim/swarm_impl.h"
 #include "tests/sim/workloads/fiber.h"
 
 /* Archivers that crash, compete and meet a failing store, and restores to random moments, all under the faults.
@@ -433,11 +434,23 @@ static void process_start(struct archiving *a, struct process *p, void (*run)(st
     fiber_start(&p->fiber);
 }
 
+/* Sane clocks agree, and other workloads may count on that. */
+static void clocks_skew(struct workload_context *x)
+{
+    enum { ERROR_MS_MAX = 25 };
+    const char *workloads = x->swarm->o.workloads;
+    if (x->wall_is_sane && (workloads == NULL || strcmp(workloads, x->name) != 0)) return;
+    for (uint32_t node = 1; node <= cluster_size(x->cluster); node++)
+        sim_host_wall_jump(cluster_host(x->cluster, node),
+                           (int64_t)workload_below(x, 2 * KV_MS(ERROR_MS_MAX)) - (int64_t)KV_MS(ERROR_MS_MAX));
+}
+
 static void *archive_start(struct workload_context *x)
 {
     struct archiving *a = calloc(1, sizeof *a);
     assert(a != NULL);
     a->x = x;
+    clocks_skew(x);
     a->admin = client_make(a, KV_KEYSPACE_DEFAULT);
     for (struct teller *t = a->tellers; t < a->tellers + TELLERS; t++) {
         *t = (struct teller){.all = a, .next.fire = teller_next};
