@@ -354,7 +354,8 @@ const struct grammar_rule grammar_rules[] = {
     RULE(XTRIM, STREAM, 1, "<k> MAXLEN|MINID [=] <int>"),
     RULE(XSETID, STREAM, 1, "<k> <id> [ENTRIESADDED <n>] [MAXDELETEDID <id>]"),
     RULE(XREAD, STREAM, 1, "[COUNT <n>] STREAMS <k> <k> <id> 0|$; ?BLOCK 1|50 STREAMS <k> <id>|$"),
-    RULE(XREAD, STREAM, 1, "[COUNT <n>] STREAMS <k> <k> + +|<id>; ?BLOCK 1|50 STREAMS <k> +"),
+    /* With +, Valkey misses the last entry if the stream's last id is a later one. */
+    RULE(XREAD, STREAM, 1, "?[COUNT <n>] STREAMS <k> <k> + +|<id>; ?BLOCK 1|50 STREAMS <k> +"),
     RULE(XGROUP, STREAM, 6, "CREATE <k> <group> 0|0|$|3 [MKSTREAM] [ENTRIESREAD <n>]; CREATE <k> g1 0 MKSTREAM; "
                             "CREATE <k> g1 0 MKSTREAM; SETID <k> <group> 0|$|3 [ENTRIESREAD <n>]; "
                             "CREATECONSUMER|DELCONSUMER <k> <group> <who>; DESTROY <k> g1|g2|g2|g3"),
