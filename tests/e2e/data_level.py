@@ -54,7 +54,7 @@ def kvlog_reads_format_1(cluster, facts, data):
     rows = cluster.run("kvlog", "salvage", data, "default").splitlines()
     same("salvaged keys", sum(key.startswith("default ") for key in facts["keys"]),
          sum("/brief" not in row for row in rows))  # whether those have expired depends on the date
-    same("the state format", 2, state_format(data))
+    same("the state format", 1, state_format(data))
     check_refused(cluster, 1)
 
 
