@@ -118,6 +118,17 @@ def backups():
     assert r("DBSIZE") == keys > 30
 
 
+def restores_into_existing_keyspaces():
+    for name, options, budget in (("plain", "", 0), ("roomy", "--max-bytes 1GiB", 1 << 30)):
+        kvctl("keyspace", "create", name, "--partition", "hash:1", *options.split())
+        kvctl("backup", "restore", f"{T}/saved", "--keyspace", "db4", "--as", name)
+        assert (show(name).get("max_bytes") or 0, show(name)["eviction"]) == (budget, "none"), show(name)
+    assert connect(4)("FLUSHDB") == b"OK"
+    kvctl("keyspace", "alter", "db4", "--max-bytes", "1MiB", "--eviction", "none")
+    kvctl("backup", "restore", f"{T}/saved", "--keyspace", "db4")
+    assert (show("db4")["max_bytes"], show("db4")["eviction"]) == (KIB * KIB, "none")
+
+
 def full_speed():
     budget = (2 if QUICK else 32) * KIB * KIB
     kvctl("keyspace", "create", "fast", "--max-bytes", str(budget), "--eviction", "lfu")
@@ -128,6 +139,6 @@ def full_speed():
     assert r("DBSIZE") * 1040 > budget * 0.9
 
 
-for part in mistakes, refusals, observers, backups, full_speed:
+for part in mistakes, refusals, observers, backups, restores_into_existing_keyspaces, full_speed:
     part()
     print("ok:", part.__name__, flush=True)

@@ -1,3 +1,4 @@
+#include "client/wire/eviction.h"
 #include "server/backup/restore_plan.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/keyspace/budget.h"
@@ -5,8 +6,8 @@
 
 /* A restore changes neither what SELECT finds nor what FLUSHALL deletes. Under its own name a keyspace gets its saved
  * number, unless it exists with a number or with keys, and its saved protection. Protection comes after its keys, so
- * that an interrupted restore can be repeated. Under any name it gets its saved budget, also after its keys, so that
- * none is refused or evicted on the way. */
+ * that an interrupted restore can be repeated. Its budget comes after its keys too, so that none is refused or evicted
+ * on the way. */
 
 #define NAME(s) (int)(s)->name.size, (const char *)(s)->name.data
 
@@ -135,19 +136,36 @@ int restore_settings_before_load(struct restore *r, const struct restore_item *i
     return settings_set(r->k, kv_str("default"), "FLUSHALL", "OFF");
 }
 
+/* The definition whose budget the keyspace ends with. One that exists never takes that of another name. */
+static const struct kv_keyspace *budget_model(const struct restore *r, const struct restore_item *item)
+{
+    if (item->present == NULL) return &item->saved;
+    bool keeps_own = !has_own_name(item) || (kv_keyspace_budget(item->present) != 0 && !r->replaces);
+    return keeps_own ? item->present : &item->saved;
+}
+
 int restore_budget_lift(struct restore *r, const struct restore_item *item)
 {
     if (item->present == NULL || kv_keyspace_budget(item->present) == 0) return EXIT_OK;
-    if (kv_keyspace_budget(&item->saved) == 0)
+    if (kv_keyspace_budget(budget_model(r, item)) == 0)
         kvctl_say(r->k, "keyspace %.*s loses its budget, since the saved one had none", NAME(&item->wanted));
+    else if (!r->k->quiet) kvctl_say(r->k, "keyspace %.*s has no budget until it is loaded", NAME(&item->wanted));
     return budget_set(r->k, item->wanted.name, 0, KV_EVICTION_NONE);
+}
+
+static int budget_restore(struct restore *r, const struct restore_item *item)
+{
+    const struct kv_keyspace *model = budget_model(r, item);
+    if (kv_keyspace_budget(model) == 0) return EXIT_OK;
+    if (item->present != NULL && model->eviction != item->present->eviction)
+        kvctl_say(r->k, "keyspace %.*s gets its saved budget, with --eviction %s", NAME(&item->wanted),
+                  kv_eviction_text(model->eviction));
+    return budget_set(r->k, item->wanted.name, kv_keyspace_budget(model), model->eviction);
 }
 
 int restore_settings_after_load(struct restore *r, const struct restore_item *item)
 {
-    const struct kv_keyspace *s = &item->saved;
-    int code =
-        kv_keyspace_budget(s) == 0 ? EXIT_OK : budget_set(r->k, item->wanted.name, kv_keyspace_budget(s), s->eviction);
-    if (code != EXIT_OK || !s->is_protected || !has_own_name(item)) return code;
+    int code = budget_restore(r, item);
+    if (code != EXIT_OK || !item->saved.is_protected || !has_own_name(item)) return code;
     return settings_set(r->k, item->wanted.name, "PROTECT", "ON");
 }
