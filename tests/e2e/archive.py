@@ -219,13 +219,15 @@ def a_promotion_ends_it(follower):
     kvctl("user", "add", "shop", "write", "regions", "--new-key", ROOT / "shop.key")
     fill(connect(), "h")
     script = connect().script_load("return 7")
+    for client, reply in (connect(), 8), (connect(site="far"), 0):
+        client.function_load(f"#!lua name=l\nredis.register_function('f', function() return {reply} end)")
     kvctl("incr", "paid", "--idempotency-key", "order-1")
     moment = archived()
     assert json.loads(kvctl("backup", "promote", DEST, "-o", "json", site="far"))["promoted"] >= moment
     assert follower.wait(60) == 4 and is_mirrored("default", "regions", "before")
     assert connect("carts", "far").get("cart") == b"full" and "shop" in kvctl("user", "list", site="far")
     assert kvctl("incr", "paid", "--idempotency-key", "order-1", site="far") == "1\n"
-    assert connect(site="far").evalsha(script, 0) == 7
+    assert connect(site="far").evalsha(script, 0) == 7 and connect(site="far").fcall("f", 0) == 8
     fill(connect(site="far"), "i")
     assert findings("far").get("standby_age_ms") is None
     kvctl("backup", "follow", DEST, site="far", code=2, says="another cluster")

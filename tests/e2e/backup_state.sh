@@ -51,7 +51,10 @@ must backup create "$T/no-users" --no-users
 jq -r '.catalog["a/access"] | @base64d' "$T/no-users/manifest.json" | grep -q robot && die "--no-users saves a user"
 
 renew
+redis function load "#!lua name=f
+redis.register_function('f', function() return 'newer' end)" >/dev/null
 must backup restore "$T/all"
+said 'library f is not restored'
 until_ok 60 sagas_rest || die "the sagas do not go on"
 expect "each step of the sagas takes effect once" "-300 300" "$(accounts)"
 expect "retries get their first replies" "-30 -60 -90 -30" \
@@ -59,7 +62,7 @@ expect "retries get their first replies" "-30 -60 -90 -30" \
 expect "also a long one" "$long" "$(read_long)"
 must saga run "$T/once" --idempotency-key early
 expect "and change nothing" "-90 1" "$(kvctl get balance --keyspace bank -o raw) $(kvctl get runs -o raw)"
-expect "functions are back" "f g" "$(redis fcall f 0) $(redis fcall g 0)"
+expect "missing functions are back" "newer g" "$(redis fcall f 0) $(redis fcall g 0)"
 expect "scripts and settings are back" "loaded xE" \
     "$(redis evalsha "$sha" 0) $(redis config get notify-keyspace-events | tail -n 1)"
 expect "a new cluster gets the users" 1 "$(kvctl user list | grep -c robot)"
@@ -81,6 +84,7 @@ redis config set notify-keyspace-events KA >/dev/null
 must backup restore "$T/all" --force
 said "user 'robot' is not restored"
 expect "a removed user stays away" 0 "$(kvctl user list | grep -c robot)"
+expect "--force replaces a library" f "$(redis fcall f 0)"
 expect "--force replaces a setting" xE "$(redis config get notify-keyspace-events | tail -n 1)"
 until_ok 60 sagas_rest || die "the sagas do not go on"
 must saga run "$T/once" --idempotency-key late

@@ -146,22 +146,21 @@ static int script_restore(struct kvctl *k, struct kv_slice source)
     return EXIT_CONDITION;
 }
 
+/* A promoted standby gets the code that wrote its keys, whatever was loaded into it. */
 static int library_restore(struct restore *r, struct kv_slice name, struct kv_slice code)
 {
-    struct kv_slice args[] = {kv_str("LOAD"), r->replaces ? kv_str("REPLACE") : code, code};
+    bool replaces = r->replaces || r->is_promotion;
+    struct kv_slice args[] = {kv_str("LOAD"), replaces ? kv_str("REPLACE") : code, code};
     struct kv_result result;
-    if (kv_command(r->k->kv, KV_OP_FUNCTION, args, r->replaces ? 3 : 2, &result) != KV_OK)
+    if (kv_command(r->k->kv, KV_OP_FUNCTION, args, replaces ? 3 : 2, &result) == KV_OK) return EXIT_OK;
+    if (!kv_glob_match(kv_str("Library '*' already exists*"), kv_str(result.text), false))
         return kvctl_fail_at(r->k, "a function library: ", &result);
-    if (result.value.size > 0 && result.value.data[0] != RESP_ERROR) return EXIT_OK;
-    bool is_there = !r->replaces && kv_glob_match(kv_str("-ERR Library * already exists*"), result.value, false);
     struct kv_buf text = {0};
     output_name(&text, name);
-    kv_buf_append_text(&text, " is not restored: ");
-    if (is_there) kv_buf_append_text(&text, "one of that name is here; --force replaces it");
-    else output_name(&text, result.value);
-    kvctl_say(r->k, "library %.*s", (int)text.size, text.size > 0 ? (const char *)text.data : "");
+    kvctl_say(r->k, "library %.*s is not restored: one of that name is here; --force replaces it", (int)text.size,
+              text.size > 0 ? (const char *)text.data : "");
     kv_buf_free(&text);
-    return is_there ? EXIT_OK : EXIT_CONDITION;
+    return EXIT_OK;
 }
 
 /* `encoded` is as server/script/library.h describes. Loading a library finds its functions anew. */
