@@ -129,6 +129,20 @@ def restores_into_existing_keyspaces():
     assert (show("db4")["max_bytes"], show("db4")["eviction"]) == (KIB * KIB, "none")
 
 
+def loads():
+    """The rest of a key that was evicted half way would pass for the whole."""
+    kvctl("keyspace", "create", "evicting", "--max-bytes", "1MiB", "--eviction", "lfu", "--partition", "hash:1")
+    source, target = connect("plain"), connect("evicting")
+    for form in "jsonl", "rdb":
+        assert source("FLUSHDB") == source("SET", "string", 1) == b"OK"
+        kvctl("export", f"{T}/strings.{form}", "--keyspace", "plain")
+        kvctl("import", f"{T}/strings.{form}", "--keyspace", "evicting")
+        assert source("HSET", "hash", "f", 1) == 1
+        kvctl("export", f"{T}/hashes.{form}", "--keyspace", "plain")
+        assert "--max-bytes none" in kvctl("import", f"{T}/hashes.{form}", "--keyspace", "evicting", code=4)
+        assert target("KEYS", "*") == [b"string"] and target("FLUSHDB") == b"OK"
+
+
 def full_speed():
     budget = (2 if QUICK else 32) * KIB * KIB
     kvctl("keyspace", "create", "fast", "--max-bytes", str(budget), "--eviction", "lfu")
@@ -139,6 +153,6 @@ def full_speed():
     assert r("DBSIZE") * 1040 > budget * 0.9
 
 
-for part in mistakes, refusals, observers, backups, restores_into_existing_keyspaces, full_speed:
+for part in mistakes, refusals, observers, backups, restores_into_existing_keyspaces, loads, full_speed:
     part()
     print("ok:", part.__name__, flush=True)

@@ -38,6 +38,15 @@ int budget_set(struct kvctl *k, struct kv_slice name, uint64_t max_bytes, enum k
     return settings_set(k, name, "BUDGET", value);
 }
 
+int budget_refuse_load(struct kvctl *k, const char *name)
+{
+    kvctl_say(k,
+              "keyspace %s evicts, which could leave keys incomplete; next: kvctl keyspace alter %s --max-bytes none, "
+              "and set its budget again afterwards",
+              name, name);
+    return EXIT_CONDITION;
+}
+
 void budget_json(struct kv_json *json, const struct kv_keyspace *s)
 {
     output_json_nonzero(json, "max_bytes", kv_keyspace_budget(s));

@@ -160,6 +160,7 @@ static int destination_open(struct migration *m, struct destination *d, uint32_t
     if (limits.is_ap) return kvctl_usage(m->k, "database %u: a migration needs a CP keyspace", number);
     d->number = number;
     d->is_protected = limits.is_protected;
+    d->evicts = limits.evicts;
     code = databases_handle(&m->databases, number, &d->kv);
     if (code != EXIT_OK) return code;
     kv_set_timeout(d->kv, migration_timeout_ms(m));

@@ -4,6 +4,7 @@
 #include <sodium.h>
 #include <stdlib.h>
 
+#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/migrate/migration.h"
 #include "tools/kvctl/output.h"
 
@@ -103,6 +104,15 @@ int migration_catch_up(struct migration *m, bool is_strict)
 
 /* ---- migrate ---- */
 
+/* The source goes on changing a key that kvd has evicted, and would make a wrong one of it. */
+static int eviction_check(struct migration *m)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    for (const struct destination *d = m->destinations; d <= m->destinations + KV_DATABASE_MAX; d++)
+        if (d->evicts && databases_name(&m->databases, d->number, name)) return budget_refuse_load(m->k, name);
+    return EXIT_OK;
+}
+
 static int follow(struct migration *m, const struct args *a)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
@@ -113,6 +123,7 @@ static int follow(struct migration *m, const struct args *a)
     if (c->phase == PHASE_FINISH) return refuse(m, "the cut-over has begun; next: kvctl migrate finish");
     bool must_be_empty = c->phase == PHASE_NONE && args_get(a, "force") == NULL;
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
+    code = eviction_check(m);
     if (code == EXIT_OK && resumes) code = layout_check(m);
     if (code == EXIT_OK && c->phase != PHASE_NONE) code = claim(m);
     if (code == EXIT_OK && !resumes) code = migration_copy(m, must_be_empty);

@@ -42,7 +42,7 @@ struct checkpoint {
 
 struct destination {
     uint32_t number; /* of its database */
-    bool is_protected;
+    bool is_protected, evicts;
     struct kv *kv;   /* NULL: it is not in use */
     struct kv_buf stored;
     struct checkpoint checkpoint; /* as in `stored`; changed just before a commit */

@@ -16,7 +16,7 @@ struct databases {
 
 struct database_limits {
     bool exists;
-    bool is_ap, is_protected;
+    bool is_ap, is_protected, evicts;
     bool is_multivalue; /* AP: a put adds a sibling or a member */
     bool has_field_deadlines; /* the cluster's feature level has */
     uint32_t value_bytes_max;

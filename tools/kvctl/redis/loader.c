@@ -6,6 +6,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "storage/format/backup_record.h"
+#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/load/load.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/redis/piece.h"
@@ -160,6 +161,14 @@ static void key_drop(struct run *run, enum loader_obstacle obstacle, struct kv_s
     piece_send(run, false);
 }
 
+static void key_refuse_eviction(struct run *run)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    (void)databases_name(run->l->databases, run->key.database, name);
+    run->is_dropped = true;
+    if (run->load.code == EXIT_OK) run->load.code = budget_refuse_load(run->k, name);
+}
+
 static void database_enter(struct run *run, uint32_t database)
 {
     load_drain(&run->load);
@@ -202,6 +211,7 @@ static void key_begin(struct run *run, const struct rdb_item *key)
     if (key->name.size > KV_USER_KEY_BYTES_MAX || is_listed_as_oversized(run))
         key_drop(run, OBSTACLE_oversized, kv_str(""));
     else if (key->type != RDB_STRING && run->limits.is_ap) key_drop(run, OBSTACLE_ap_collections, kv_str(""));
+    else if (key->type != RDB_STRING && run->limits.evicts) key_refuse_eviction(run);
     else if (key->type != RDB_STRING) piece_begin(&run->piece, key->name, key->type);
 }
 

@@ -9,6 +9,7 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "tools/kvctl/data/quorum.h"
+#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/redis/rdb_file.h"
 #include "tools/kvctl/transfer/collection_rows.h"
@@ -86,8 +87,10 @@ void import_send(struct import *m, const struct import_row *r)
                              .bytes = r->bytes,
                              .ends_key = true,
                              .expires = r->expire_ms != 0};
+    const char *keyspace = m->k->keyspace[0] != '\0' ? m->k->keyspace : "default";
     m->marks[item.position % m->load.window] = r->mark;
     if (import_has_expired(m, row)) m->expired++;
+    else if (row->type[0] != '\0' && m->evicts) m->load.code = budget_refuse_load(m->k, keyspace);
     else if (row->type[0] != '\0') collection_send(m, row, item);
     else import_put(m, row, item);
     m->sequence += m->load.code == EXIT_OK;

@@ -37,6 +37,7 @@ struct import {
     struct lines_row parked_row;
     bool is_parked, at_end;
     bool is_multivalue; /* AP: a row is one of its key's siblings or members */
+    bool evicts;        /* the keyspace does */
     enum kv_conflict conflict;
     struct kv_buf values; /* a struct import_row for each such row of the last key that is not sent yet */
     struct kv_arena values_memory;

@@ -197,6 +197,7 @@ static int journey_target(struct import *m, struct journey *j)
     bool is_ap = k != NULL && k->mode == KV_MODE_AP;
     m->load.idempotency_client = is_ap ? NULL : m->journey.client;
     m->load.may_repeat = is_ap && (k->conflict == KV_CONFLICT_LWW || k->conflict == KV_CONFLICT_SET);
+    m->evicts = k != NULL && k->eviction != KV_EVICTION_NONE;
     m->conflict = is_ap ? k->conflict : KV_CONFLICT_LWW;
     m->is_multivalue = m->conflict == KV_CONFLICT_SIBLINGS || m->conflict == KV_CONFLICT_SET;
     (void)kv_client_cluster(kv_client_of(m->k->kv), j->cluster);
