@@ -3,6 +3,7 @@
 #include "client/wire/job.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/entry_rules.h"
 #include "server/control/jobs.h"
 #include "server/core/feature.h"
 #include "tests/sim/cluster_impl.h"
@@ -332,11 +333,11 @@ static bool are_all_up(struct swarm *w)
     return true;
 }
 
-/* Half of the voters of an AP partition of two are no majority. */
+/* Half of the voters of an AP partition of two are no majority. Their recovery waits for finalizing. */
 static void lose_one_of_two_owners(struct swarm *w)
 {
     uint32_t victim = w->plan.nodes - w->plan.late;
-    if (!are_all_up(w)) return;
+    if (!are_all_up(w) || feature_level(cluster_worker(w->cluster, 1)) < ENTRY_OWNER_ROWS) return;
     if (w->out->faults[SWARM_REPLACE] > 0 || !cluster_has_role(w->cluster, victim, KV_NODE_STORAGE)) return;
     struct kv_keyspace k = {.name = kv_str("pairs"),
                             .kind = KV_KEY_HASH,

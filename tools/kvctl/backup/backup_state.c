@@ -215,7 +215,7 @@ int restore_state_check(struct restore *r)
         kvctl_say(r->k, "nothing is restored: the backup has state that this version of kvd does not know");
         return EXIT_CONDITION;
     }
-    if (json_object_get(r->dir.manifest, "catalog") == NULL && !r->k->quiet)
+    if (json_object_get(r->dir.manifest, "catalog") == NULL && !r->replays_cp && !r->k->quiet)
         kvctl_say(r->k, "this backup is of an earlier release, so it has no idempotency keys, sagas or scripts");
     return present_walk(r, false);
 }
