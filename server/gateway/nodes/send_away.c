@@ -36,11 +36,16 @@ bool resp_away_refuses(struct gate *g, enum kv_op op, const struct resp_command 
     return true;
 }
 
-bool resp_away_withholds(struct gate *g, const struct kv_reply *failure)
+bool resp_away_has_lost_touch(struct gate *g)
 {
     const struct worker *w = resp_worker(g);
-    if (w == NULL || failure->applied != KV_APPLIED_MAYBE || !resp_is_outage(failure->err)) return false;
-    if (reach_state(w) == REACH_IN_TOUCH || reach_serves(w, resp_conn(g)->keyspace)) return false;
+    return w != NULL && reach_state(w) != REACH_IN_TOUCH && !reach_serves(w, resp_conn(g)->keyspace);
+}
+
+bool resp_away_withholds(struct gate *g, const struct kv_reply *failure)
+{
+    if (failure->applied != KV_APPLIED_MAYBE || !resp_is_outage(failure->err)) return false;
+    if (!resp_away_has_lost_touch(g)) return false;
     g->closing = true;
     return true;
 }

@@ -2,6 +2,7 @@
 
 #include "server/commands/evict.h"
 #include "server/core/archive/hold.h"
+#include "server/gateway/nodes/send_away.h"
 
 /* kvd's errors as Redis errors. The first word is what client libraries look at; every
  * word but UNCERTAIN means that nothing was applied, and a write says so in its text. */
@@ -68,7 +69,8 @@ bool resp_is_outage(enum kv_err err)
            err == KV_WRONG_SHARD || err == KV_LOADING;
 }
 
-void resp_error_of(const struct gate *g, const struct kv_reply *r, bool is_write, struct kv_buf *out)
+static void put_error(const struct gate *g, const struct kv_reply *r, bool is_write, bool may_repeat,
+                      struct kv_buf *out)
 {
     bool on_face = ((const struct resp_conn *)g->state)->is_face;
     if (r->err == KV_OK) { /* a retry found it done, but not the reply: R10 keeps short ones only */
@@ -79,7 +81,8 @@ void resp_error_of(const struct gate *g, const struct kv_reply *r, bool is_write
     bool is_maybe = is_write && r->applied != KV_APPLIED_NO;
     const char *word = is_maybe ? "UNCERTAIN" : word_of(r);
     if (on_face && (strcmp(word, "NOLEADER") == 0 || strcmp(word, "NOQUORUM") == 0)) word = "CLUSTERDOWN";
-    if (g->services->has_retryable_errors && !on_face && !is_maybe && resp_is_outage(r->err)) word = "LOADING";
+    if (g->services->has_retryable_errors && !on_face && !is_maybe && resp_is_outage(r->err))
+        word = may_repeat ? "LOADING" : "NOQUORUM";
     kv_buf_printf(out, "-%s ", word);
     if (r->err == KV_OVER_BUDGET && !is_maybe) {
         kv_buf_append_text(out, OVER_BUDGET_TEXT "\r\n");
@@ -105,4 +108,19 @@ void resp_error_of(const struct gate *g, const struct kv_reply *r, bool is_write
     if (r->retry_after_ms != 0) kv_buf_printf(out, ", retry after %u ms", r->retry_after_ms);
     if (is_write) kv_buf_printf(out, " (applied: %s)", is_maybe ? "maybe" : "no");
     kv_buf_append_text(out, "\r\n");
+}
+
+void resp_error_of(const struct gate *g, const struct kv_reply *r, bool is_write, struct kv_buf *out)
+{
+    put_error(g, r, is_write, true, out);
+}
+
+/* After LOADING, libraries send the whole pipeline again, so its other writes would take effect with every attempt. Not
+ * so on a node that has lost touch: no write succeeds there, and the client must move to another. */
+void resp_error_of_slot(struct gate *g, const struct kv_reply *r, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
+    bool is_write = resp_slot(c, r->id)->is_write;
+    bool has_other_writes = c->pipeline.writes > is_write || c->pipeline.has_input || c->pipeline.may_continue;
+    put_error(g, r, is_write, !has_other_writes || resp_away_has_lost_touch(g), out);
 }

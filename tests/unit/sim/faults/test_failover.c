@@ -119,6 +119,50 @@ START_TEST(a_node_that_is_cut_off_refuses_what_it_has_not_sent)
 }
 END_TEST
 
+static char key_led_by(uint32_t node)
+{
+    char key[] = "a";
+    while (key[0] < 'z' && leader_of(key) != node) key[0]++;
+    ck_assert_uint_eq(leader_of(key), node);
+    return key[0];
+}
+
+/* The partition of key ? is lost, and that of # is not. After LOADING, a library repeats its whole pipeline. */
+START_TEST(a_pipeline_with_other_writes_is_not_told_to_repeat)
+{
+    static const struct {
+        const char *commands, *error;
+    } cases[] = {{"INCR ?\n", "-LOADING"},
+                 {"GET #\nINCR ?\n", "-LOADING"},
+                 {"MULTI\nINCR #\nINCR ?\nEXEC\n", "-LOADING"},
+                 {"INCR #\nGET ?\n", "-NOQUORUM"},
+                 {"DBSIZE\nINCR #\n", "-NOQUORUM"},
+                 {"PUBLISH c m\nINCR ?\n", "-NOQUORUM"},
+                 {"INCR ?\nINCR #\n", "-NOQUORUM"},
+                 {"INCR #\nINCR ?\n", "-NOQUORUM"},
+                 {"INCR ?\n", "-NOQUORUM"}, /* this could be the rest of that pipeline */
+                 {"INCR ?\n", "-LOADING"}};
+    start((struct cluster_options){.nodes = 3, .replicas = 1, .seed = 1});
+    cluster_coordinate(cluster, false);
+    clients_begin();
+    char good = key_led_by(1), lost = key_led_by(3), commands[64];
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_ms(1000);
+    struct client *c = connect_to(1);
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        (void)snprintf(commands, sizeof commands, "%s", cases[i].commands);
+        for (char *at = commands; (at = strpbrk(at, "#?")) != NULL;) *at = (char)(*at == '#' ? good : lost);
+        say(c, commands);
+        RUN_UNTIL(has(c, ", node "))
+        run_ms(100);
+        ck_assert_msg(has(c, cases[i].error), "case %zu: %.*s", i, (int)c->in.size, kv_buf_slice(&c->in).data);
+    }
+    ck_assert(cluster_start(cluster, 3));
+    settle();
+    end();
+}
+END_TEST
+
 /* The reply is lost after the script has committed. */
 START_TEST(a_resent_script_publishes_once)
 {
@@ -195,6 +239,7 @@ int main(void)
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
     tcase_add_loop_test(t, no_kind_of_command_fails_for_a_paused_leader, 0, 2 * KINDS_OF_COMMANDS);
     tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
+    tcase_add_test(t, a_pipeline_with_other_writes_is_not_told_to_repeat);
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
     suite_add_tcase(suite, t);
