@@ -149,6 +149,12 @@ def test_cut():
     blocked.send("BLPOP", "jobs", 0)
     subscriber("SUBSCRIBE", "news")
     assert cart("SELECT", "carts") == cart("KV.QUORUM", 1, 1) == b"OK"
+    replica_reads = [Redis(lost, port=PORT + 2) for _ in range(4)]  # some libraries send READONLY on every connection
+    assert all(c("READONLY") == b"OK" for c in replica_reads)
+    reader, poller, waiter, listener = replica_reads
+    queue = next(key for key in map(str, range(200)) if leader_of(key) == lost)
+    waiter.send("BLPOP", queue, 0)
+    listener("SUBSCRIBE", "news")
     cluster("partition", lost, ",".join(map(str, rest)))
     writer.send("SET", "k", 2)
     master = agreed_master(rest)
@@ -164,6 +170,9 @@ def test_cut():
     except (EOFError, ConnectionResetError):  # its outcome is unknown
         pass
     assert all(map(is_closed, (idle, blocked, subscriber, writer, watchers[lost])))
+    assert reader("GET", queue) is None and reader("PING") == b"PONG"
+    assert (poller("BRPOP", queue, 1) or b"").startswith(b"-CLUSTERDOWN"), "no job, says a node that cannot know"
+    assert all(map(is_closed, (poller, waiter, listener)))
     for words in ("PING", "ROLE", "GET k", "BRPOP jobs 1", "SUBSCRIBE news", "PUBLISH news x"):
         c = Redis(lost)
         assert c(*words.split()).startswith(b"-LOADING") and is_closed(c), words

@@ -3,16 +3,18 @@
 #include "server/gateway/host.h"
 #include "server/request/reach.h"
 
-static bool is_served(struct gate *g)
+/* Some libraries send READONLY on every connection, also on those that write, wait or subscribe. */
+static bool is_served(struct gate *g, bool only_reads)
 {
     const struct worker *w = resp_worker(g);
     const struct resp_conn *c = resp_conn(g);
-    return !w->poisoned && (c->is_readonly || reach_serves(w, c->keyspace));
+    return !w->poisoned && ((c->is_readonly && only_reads) || reach_serves(w, c->keyspace));
 }
 
 void resp_send_away(struct gate *g)
 {
-    if (is_served(g)) return;
+    const struct resp_conn *c = resp_conn(g);
+    if (is_served(g, c->blocked == NULL && c->subscriber == NULL)) return;
     g->closing = true;
     host_touch(g);
 }
@@ -26,7 +28,8 @@ static bool needs_cluster(const struct resp_command *local)
 bool resp_away_refuses(struct gate *g, enum kv_op op, const struct resp_command *local, struct kv_buf *out)
 {
     const struct worker *w = resp_worker(g);
-    if (!needs_cluster(local) || is_served(g)) return false;
+    bool only_reads = local == NULL ? !kv_op_writes(op) : local->run == resp_run_ping || local->run == resp_run_role;
+    if (!needs_cluster(local) || is_served(g, only_reads)) return false;
     struct kv_reply refusal = {.err = w->poisoned ? KV_POISONED : KV_UNAVAILABLE,
                                .applied = KV_APPLIED_NO,
                                .node = w->node_id,

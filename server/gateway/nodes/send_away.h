@@ -5,8 +5,8 @@
 /* A node that is cut off (request/reach.h), or whose disk has failed, sends its Redis clients to another. A Redis
  * library looks for another node only when its connection ends, so every refusal here also closes it.
  *
- * Connections that the node can still serve are left alone: those in an AP keyspace, and those that read at level any.
- * A new connection may log in, select such a keyspace and ask about the node. */
+ * Connections that the node can still serve are left alone: those in an AP keyspace, and those that read at level any,
+ * as long as they do nothing else. A new connection may log in, select such a keyspace and ask about the node. */
 
 void resp_send_away(struct gate *g); /* gate_ops.send_away */
 /* While gate_services.sends_away is set. `local` is NULL for a data command. True: the command is refused in `out`. */
