@@ -99,6 +99,7 @@ def test_clients_of_all_nodes():
     ids = [worker("CLIENT", "ID") for worker in workers if worker("CLIENT", "SETNAME", "worker") == b"OK"]
     assert len(set(ids)) == 3 and Redis(1)("CLIENT", "LIST").count(b"name=worker") == 3
     assert Redis(1, port=PORT + 2)("CLIENT", "LIST").count(b"name=worker") == 1
+    assert [Redis(1)("CLIENT", "KILL", word, "") for word in ("USER", "ADDR", "LADDR")] == [0] * 3
     assert Redis(1)("CLIENT", "KILL", "ID", ids[2]) == 1 and is_closed(workers[2]) and workers[0]("PING") == b"PONG"
     assert Redis(1)("CLUSTER", "SLOTS").endswith(b"cluster clients use port %d" % (PORT + 2))
 

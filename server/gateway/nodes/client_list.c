@@ -155,10 +155,13 @@ static bool kill_filters(struct filter *f, const struct kv_slice *a, uint32_t n,
             if (!filter_type(f, value, out)) return false;
         } else if (resp_word(a[i], "ADDR")) {
             f->addr = value;
+            f->none = f->none || value.size == 0;
         } else if (resp_word(a[i], "LADDR")) {
             f->laddr = value;
+            f->none = f->none || value.size == 0;
         } else if (resp_word(a[i], "USER")) {
             f->user = value;
+            f->none = f->none || value.size == 0;
         } else if (resp_word(a[i], "SKIPME") && (resp_word(value, "YES") || resp_word(value, "NO"))) {
             f->skips_self = resp_word(value, "YES");
         } else {
