@@ -119,6 +119,28 @@ START_TEST(a_node_that_is_cut_off_refuses_what_it_has_not_sent)
 }
 END_TEST
 
+/* The node is paused while its script runs on the leader, and until after the sending would have timed out. */
+START_TEST(a_paused_node_learns_the_outcome_of_a_script_that_it_forwarded)
+{
+    static const char script[] = "EVAL \"return redis.call('incr',KEYS[1])\" 1 a\n";
+    begin(NULL);
+    uint32_t gateway = leader_of("a") % 3 + 1;
+    struct client *c = connect_to(gateway);
+    say(c, script); /* the leader learns the source */
+    expect(c, ":1\r\n");
+    run_ms(100);
+    hold_links(gateway, _i == 0);
+    sim_link_block(sim, cluster_host(cluster, leader_of("a")), cluster_host(cluster, gateway));
+    say(c, script);
+    run_ms(20);
+    sim_host_pause(cluster_host(cluster, gateway), KV_SECONDS(20));
+    run_ms(19990);
+    hold_links(gateway, false);
+    expect(c, ":2\r\n");
+    end();
+}
+END_TEST
+
 static char key_led_by(uint32_t node)
 {
     char key[] = "a";
@@ -239,6 +261,7 @@ int main(void)
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
     tcase_add_loop_test(t, no_kind_of_command_fails_for_a_paused_leader, 0, 2 * KINDS_OF_COMMANDS);
     tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
+    tcase_add_loop_test(t, a_paused_node_learns_the_outcome_of_a_script_that_it_forwarded, 0, 2);
     tcase_add_test(t, a_pipeline_with_other_writes_is_not_told_to_repeat);
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
