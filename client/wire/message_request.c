@@ -235,8 +235,9 @@ void kv_frame_add_clock(struct kv_buf *frame, uint64_t clock)
 {
     enum { REQUEST_FIELD = 15, REPLY_FIELD = 18, BYTES_MAX = 10 };
     uint8_t *at = kv_buf_reserve(frame, BYTES_MAX);
-    if (at == NULL) return;
-    bool is_request = kv_buf_slice(frame).data[0] == KV_FRAME_REQUEST;
+    struct kv_slice bytes = kv_buf_slice(frame);
+    if (at == NULL || bytes.data == NULL) return;
+    bool is_request = bytes.data[0] == KV_FRAME_REQUEST;
     uint8_t *end = kv_varint_put(at, (uint64_t)(is_request ? REQUEST_FIELD : REPLY_FIELD) << 3 | KV_WIRE_FIXED64);
     le64_put(end, clock);
     kv_buf_commit(frame, (size_t)(end - at) + sizeof clock);

@@ -284,7 +284,7 @@ bool blocking_probe(struct request *r)
         if (was_probed || !r->body.expects_empty || !pop_spans_partitions(r)) return false;
         return kv_op_group(r->body.op) == KV_CMD_GROUP_STREAM ? probe_start(r) : empty_poll_start(r);
     }
-    if (!was_probed && !gate_of(r)->skips_probe && probe_start(r)) return true;
+    if (!was_probed && probe_start(r)) return true;
     if (request_is_orphan(r)) {
         request_fail(r, KV_CLOSED, "the connection is closing");
         return true;

@@ -82,7 +82,6 @@ struct gate {
     bool is_resending; /* set by the gate: that command's write may have been applied, so it is sent in any case */
     bool needs_all_keys; /* set by the gate: that command's next attempt is not narrowed (blocking_probe.h) */
     uint32_t pop_keys;   /* set by the probe: the last pop was narrowed to so many keys; 0: it was not */
-    bool skips_probe;    /* set by the gate: the next attempt runs even if there is nothing to take */
     struct probe *probe; /* kept by blocking_probe.c */
 };
 

@@ -33,7 +33,8 @@ static void finding_note(void *context, const struct finding *f)
 {
     struct opinion *o = context;
     if (f->check == FINDING_DISK_FILLING || f->check == FINDING_CLOCK_WRONG || f->check == FINDING_PARTITION_CLOCK ||
-        f->check == FINDING_OVERLOADED || f->check == FINDING_UPGRADE_UNFINISHED || !o->is_content)
+        f->check == FINDING_OVERLOADED || f->check == FINDING_UPGRADE_UNFINISHED || f->check == FINDING_BUDGET_SPENT ||
+        !o->is_content)
         return;
     o->is_content = false;
     (void)snprintf(o->why, o->why_size, "%s", f->text);

@@ -34,6 +34,7 @@ struct resp_blocked {
     bool is_in_doubt;
     bool is_immediate; /* it never waits, and has no null reply that could stand for a timeout */
     bool owes_attempt; /* a narrowed pop found nothing, so some keys have not been tried */
+    bool owes_visit, is_visiting; /* visit_group() */
     const char *unblock_reply; /* of a CLIENT UNBLOCK that came during an attempt */
     uint64_t unblocker;        /* the connection that waits to hear whether that took effect; 0: none */
     uint8_t sent_type; /* the first byte of the reply, if it was sent ahead */
@@ -159,6 +160,27 @@ static void finish_uncertain(struct resp_blocked *b, struct kv_reply failure)
     kv_buf_free(&line);
 }
 
+/* Lets the group note a consumer that has found nothing. It reads the consumer's history from the end on, so however
+ * late it runs, it takes no entry for a client that has gone. */
+static void visit_group(struct resp_blocked *b)
+{
+    struct kv_request visit = b->request;
+    struct kv_slice *args = kv_arena_alloc(&b->memory, visit.arg_count * sizeof *args);
+    b->owes_visit = false;
+    b->is_visiting = true;
+    if (args == NULL) {
+        finish(b, OUT_OF_MEMORY);
+        return;
+    }
+    memcpy(args, b->args, visit.arg_count * sizeof *args);
+    for (uint32_t i = 0; i < b->keys.count; i++) args[stream_id(b, i) - b->args] = kv_str("18446744073709551615-0");
+    visit.args = args;
+    visit.is_poll = false;
+    visit.sequence = 0;
+    blocked_try(&b->base);
+    submit(b, &visit);
+}
+
 /* "$" means the last entry at the time of the command, so it is looked up once before the first attempt. */
 static void attempt(struct resp_blocked *b)
 {
@@ -195,9 +217,10 @@ static void retry(struct blocked *base)
     struct resp_blocked *b = container_of(base, struct resp_blocked, base);
     bool is_late = !b->is_resolving && base->until_ns != 0 && base->until_ns <= env_now_ns(base->w->env);
     bool owes_attempt = b->owes_attempt;
-    b->owes_attempt = b->gate->skips_probe = false;
+    b->owes_attempt = owes_attempt && b->owes_visit;
     b->gate->needs_all_keys = is_late; /* so that this attempt is the last */
-    if ((is_late && !owes_attempt) || b->gate->closing) expire(base);
+    if (b->owes_visit && !b->is_in_doubt && !b->gate->closing && !base->w->stopping) visit_group(b);
+    else if ((is_late && !owes_attempt) || b->gate->closing) expire(base);
     else if (b->is_in_doubt && !may_resend(b)) finish_uncertain(b, (struct kv_reply){.err = KV_TIMEOUT});
     else attempt(b);
 }
@@ -300,7 +323,7 @@ static void unblock(struct resp_blocked *b, const char *reply)
 
 static bool has_taken_nothing(const struct resp_blocked *b, const struct kv_reply *reply)
 {
-    if (!kv_op_writes(b->request.op)) return true;
+    if (!kv_op_writes(b->request.op) || b->is_visiting) return true;
     return reply->err == KV_OK ? is_null(reply->value) : reply->applied == KV_APPLIED_NO;
 }
 
@@ -310,7 +333,7 @@ static void found_nothing(struct resp_blocked *b)
     set_in_doubt(b, false);
     b->owes_attempt = b->gate->pop_keys != 0 && !may_be_old;
     if (!is_registered(b)) finish(b, OUT_OF_MEMORY);
-    else if (b->owes_attempt) blocked_hurry(&b->base);
+    else if (b->owes_attempt || b->owes_visit) blocked_hurry(&b->base);
     else blocked_rest(&b->base, may_be_old);
 }
 
@@ -324,6 +347,11 @@ bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
     tell_unblocker(b, false);
     if (reply->err == KV_CLOSED && reply->applied == KV_APPLIED_NO) { /* request_is_orphan() */
         if (!ask_for_receipt(b)) cancel(b);
+        return true;
+    }
+    if (b->is_visiting) { /* the next attempt meets whatever made it fail */
+        b->is_visiting = false;
+        blocked_hurry(&b->base);
         return true;
     }
     if (b->sent_type != 0) {
@@ -374,7 +402,7 @@ static struct resp_blocked *blocked_make(struct gate *g, const struct kv_request
     return b;
 }
 
-/* A probe does not tell a group that its consumer is there. So now and then XREADGROUP itself is sent first. */
+/* A probe does not tell a group that its consumer is there. So now and then visit_group() does. */
 static bool is_consumer_due(struct gate *g, const struct blocking_command *command, const struct kv_request *request)
 {
     if (command->want.type != VALUE_STREAM || !command->want.consumes) return false;
@@ -408,7 +436,7 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
     c->blocked = b;
     g->is_parked = true;
     g->needs_all_keys = false;
-    g->skips_probe = is_consumer_due(g, &command, request);
+    b->owes_visit = is_consumer_due(g, &command, request);
     attempt(b);
     return KV_OK;
 }

@@ -145,6 +145,28 @@ START_TEST(each_group_and_each_reader_gets_an_entry)
 }
 END_TEST
 
+/* Whatever its node sends for the consumer reaches the leader after the consumer has closed and the job has come. */
+START_TEST(a_group_notes_a_consumer_and_gives_it_nothing_once_it_has_closed)
+{
+    begin(3);
+    ask(1, "XGROUP CREATE s g 0 MKSTREAM");
+    uint32_t leader = leader_of("s"), node = follower_of("s");
+    struct client *idle = dial(node), *gone = dial(node);
+    say(idle, "XREADGROUP GROUP g idle BLOCK 20 STREAMS s >\n");
+    expect(idle, NIL);
+    ck_assert_ptr_nonnull(strstr(ask(1, "XINFO CONSUMERS s g"), "name\r\n$4\r\nidle"));
+    sim_link_delay(sim, cluster_host(cluster, node), cluster_host(cluster, leader), KV_MS(50));
+    say(gone, "XREADGROUP GROUP g gone BLOCK 0 NOACK STREAMS s >\n");
+    run_us(5000 + 50000 * (uint64_t)_i);
+    env->ops->close(env, &gone->conn);
+    run_us(5000);
+    ask(leader, "XADD s * f job");
+    run_us(300000);
+    ck_assert_ptr_nonnull(strstr(ask(leader, "XREADGROUP GROUP g next STREAMS s >"), "job"));
+    end();
+}
+END_TEST
+
 START_TEST(waiters_outlast_a_pause_beyond_their_probes_deadlines)
 {
     begin(1);
@@ -535,6 +557,7 @@ int main(void)
     tcase_add_test(t, idle_workers_log_nothing);
     tcase_add_test(t, arrivals_send_one_pop_for_one_element);
     tcase_add_loop_test(t, one_element_wakes_one_waiter, 0, sizeof herds / sizeof herds[0]);
+    tcase_add_loop_test(t, a_group_notes_a_consumer_and_gives_it_nothing_once_it_has_closed, 0, 3);
     tcase_add_test(t, each_group_and_each_reader_gets_an_entry);
     tcase_add_test(t, waiters_outlast_a_pause_beyond_their_probes_deadlines);
     tcase_add_test(t, empty_polls_log_nothing);
