@@ -161,7 +161,10 @@ onClick('#cap-start', async () => {
   if (isNew) await start();
   isRunning = isNew || !isRunning;
 });
-onClick('#cap-cut', () => api('v1/faults/partition', 'PUT', {groups: minority(experiments[0].sides[1].node).join()}));
+onClick('#cap-cut', async () => {
+  cluster = await api('v1/cluster'); // the last poll may be older than the keyspace
+  await api('v1/faults/partition', 'PUT', {groups: minority(experiments[0].sides[1].node).join()});
+});
 onClick('#cap-heal', () => api('v1/faults', 'DELETE'));
 
 /** @param {import('./common.js').Snapshot} snapshot */
