@@ -19,8 +19,8 @@
  * has it in a checkpoint, ABSORB. Whatever goes wrong behind the FREEZE, VOID says how it stands, and UNFREEZE follows
  * where nothing can happen any more. A driver that dies leaves that to whoever leads the right side.
  *
- * Clients of the right side wait from FREEZE to ABSORB, and so for the slowest replica. Two rules keep that within their
- * deadline:
+ * Clients of the right side wait from FREEZE to ABSORB, and so for the slowest replica. Two rules keep that within
+ * their deadline:
  * (1) The wait is rehearsed with an entry that changes nothing, which also leaves little for the real checkpoint to
  *     write. FREEZE follows only a rehearsal that took at most half of freeze_limit_ns().
  * (2) A freeze is given up after freeze_limit_ns(). That is safe at any time, see merge.h. */

@@ -41,7 +41,8 @@ static bool load_consumers(struct group_rewrite *r, const struct group_change *c
     if (!chunks_go_on(x) || deletes) return chunks_go_on(x);
     r->is_new_consumer = *slot_of(r, change->consumer) == NULL;
     if (r->is_new_consumer)
-        consumer_add(r, (struct stream_consumer){change->consumer, r->group.next_consumer++, .active_ms = STREAM_NEVER});
+        consumer_add(r,
+                     (struct stream_consumer){change->consumer, r->group.next_consumer++, .active_ms = STREAM_NEVER});
     if (!chunks_go_on(x)) return false;
     struct stream_consumer *reader = *slot_of(r, change->consumer);
     reader->seen_ms = x->clock_ms;

@@ -22,7 +22,8 @@
  *   ADOPT                           partitions without a row count as begun from now on
  *
  * KSGIVEUP id descriptor is the operator's opposite of KEEP. The leader fills in the descriptor.
- * LIST and RECOVER fail with KV_CONFLICT if the row has a higher conf epoch, and with KV_CONDITION for a removed node. */
+ * LIST and RECOVER fail with KV_CONFLICT if the row has a higher conf epoch, and with KV_CONDITION for a removed
+ * node. */
 #define EXEC_ROW_OWNERS_PREFIX "p/"
 #define EXEC_ROW_OWNERS_END    "p0"
 #define EXEC_ROW_ADOPTED       "a/owners"
