@@ -68,17 +68,16 @@ $(BUILD)/obj/raft/%.o $(BUILD)/obj/storage/%.o $(BUILD)/obj/server/%.o: CFLAGS +
     -fprofile-instr-generate -fcoverage-mapping -mllvm -runtime-counter-relocation
 LDFLAGS += -fprofile-instr-generate
 endif
-bench: ## ratios against redis and etcd, then bench-bounds; ROW=name ROUNDS=n for one row
+bench: ## ratios against Valkey and etcd, then bench-bounds; ROW=name ROUNDS=n for one row
 	@$(MAKE) --no-print-directory -s deps-dev
 	@$(MAKE) --no-print-directory -s -j$(JOBS) all $(BUILD)/splits
-	@status=0; sh tools/bench $(ROW) || status=$$?; $(if $(ROW),,$(submake) bench-bounds &&) exit $$status
-bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about 50 minutes; SECTIONS="apps ap" selects
+	@status=0; BUILD=$(BUILD) tools/bench/bench.py $(ROW) || status=$$?; \
+	    $(if $(ROW),,$(submake) bench-bounds &&) exit $$status
+bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about an hour; SECTIONS="apps ap" selects
 	@$(MAKE) --no-print-directory -s -j$(JOBS) e2e-built
-	@BUILD=$(BUILD) tools/bench-all $(SECTIONS)
+	@BUILD=$(BUILD) tools/bench/bench.py all $(SECTIONS)
 bench-failover: deps-test all ## an application's pause and losses at a kill, a pause and a cut, beside Valkey; ROUNDS=n
-	@mkdir -p $(BUILD)/apps && cp tests/apps/package*.json $(BUILD)/apps
-	@cd $(BUILD)/apps && npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >/dev/null
-	@BUILD=$(BUILD) NODE_PATH=$(abspath $(BUILD))/apps/node_modules tests/apps/bench_failover.sh $(ROUNDS)
+	@BUILD=$(BUILD) tools/bench/bench.py failover
 bench-bounds: deps-test ## the tests that bound a rate or a latency, one at a time; T=name runs one
 	+@$(call run_tests,bench,$(T))
 lint: $(gen) ## the linters; clang-tidy only on files changed since the last release

@@ -26,6 +26,8 @@ native="--protocol native --addr 127.0.0.3:$N --key $T/c/client.key"
     expect 'a command writes its keys' 0 "$(field missing)"
     bench $resp --ops 100 --depth 4 -- eval 'return {1, {2, {}}, {err = "NO"}}' 0 && die "a nested error is missed"
     expect 'each nested reply counts once' 100 "$(field errors)"
+    bench $resp --ops 100 --depth 4 -- incr several ';' mget @key @key ';' incr several || die "$(cat "$T/out")"
+    expect 'several commands are one operation' 200 "$(redis-cli -p "$P" get several)"
     # All clients of a node share its one link to the leader; together they may have more open than one client.
     leader=$(kvctl status -o json | jq '.groups[-1].leader')
     bench --addr "127.0.0.$((leader % 3 + 1)):$P" --prefix '{a}' --clients 50 --depth 60 --ops 20000 --mix write=100 ||

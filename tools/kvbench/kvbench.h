@@ -66,7 +66,7 @@ struct options {
     bool fill;         /* write each key once, in random order, and end; a refusal is no end */
     bool pairs;        /* a write is a transaction over two keys */
     const char *command[COMMAND_WORDS_MAX]; /* RESP: sent instead of SET; `@key` and `@value` are filled in */
-    uint32_t command_words;
+    uint32_t command_words, command_count;
     double rate;       /* operations per second; 0: closed loop */
     bool poisson;      /* exponential gaps between arrivals, else even ones */
     uint64_t warmup_ns, run_ns, timeout_ns;

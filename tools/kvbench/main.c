@@ -44,6 +44,7 @@ static const char help[] =
     "  --seed N                      of everything random, default 1\n"
     "  --json                        one JSON object instead of text\n"
     "A COMMAND is sent over RESP instead of SET. Each word @key becomes a key, and each @value a value.\n"
+    "A word ; separates several commands, which count as one operation.\n"
     "A Redis password comes from KVBENCH_PASSWORD.\n"
     "example: kvbench --clients 64 --mix read=90,write=10 --zipf 0.99 --seconds 10\n";
 
@@ -269,7 +270,11 @@ int options_parse(struct options *o, int argc, char **argv)
         if (strcmp(argv[i], "--") == 0) {
             if (i + 1 == argc || argc - i - 1 > COMMAND_WORDS_MAX)
                 return usage("%s%s", "a command has 1 to 256 words", "");
-            while (++i < argc) o->command[o->command_words++] = argv[i];
+            for (bool is_first = true; ++i < argc; is_first = strcmp(argv[i], ";") == 0) {
+                if (is_first && strcmp(argv[i], ";") == 0) return usage("%s%s", "a command is empty", "");
+                o->command_count += is_first;
+                o->command[o->command_words++] = argv[i];
+            }
             break;
         }
         const char *word = argv[i];

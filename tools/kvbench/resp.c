@@ -79,14 +79,23 @@ static enum kv_err put_command(struct lane *l, const struct op *op)
     return KV_OK;
 }
 
+static bool is_separator(const struct options *o, uint32_t word)
+{
+    return word == o->command_words || strcmp(o->command[word], ";") == 0;
+}
+
 /* A value belongs to the key before it, so that a later GET can check it. */
 static enum kv_err put_given_command(struct lane *l, const struct op *op)
 {
     const struct options *o = &l->bench->options;
     struct op current = *op;
     bool has_key = false;
-    resp_put_array(&l->out, o->command_words);
-    for (uint32_t i = 0; i < o->command_words; i++) {
+    for (uint32_t i = 0, end = 0; i < o->command_words; i++) {
+        if (is_separator(o, i)) continue;
+        if (i >= end) {
+            for (end = i; !is_separator(o, end);) end++;
+            resp_put_array(&l->out, end - i);
+        }
         if (strcmp(o->command[i], "@key") == 0) {
             char key[KEY_BYTES_MAX];
             if (has_key) current.key = work_choose_key(l->bench);
@@ -130,11 +139,11 @@ static bool ends_pair(struct resp_lane *r, const struct resp_value *v)
     return true;
 }
 
-/* After the last value of the reply, `v` becomes its first error, or else a status. */
-static bool ends_command(struct resp_lane *r, struct resp_value *v)
+/* After the last value of the replies, `v` becomes their first error, or else a status. */
+static bool ends_command(const struct options *o, struct resp_lane *r, struct resp_value *v)
 {
     if (r->values_due == 0) {
-        r->values_due = 1;
+        r->values_due = o->command_count;
         r->error[0] = '\0';
     }
     if (v->type == RESP_ERROR && r->error[0] == '\0')
@@ -176,7 +185,7 @@ static enum kv_err take_replies(struct lane *l, struct kv_slice *in)
         if (r->count == 0) return KV_MALFORMED; /* an answer that nobody asked for */
         struct op *op = r->ring[r->first];
         if (op->writes && l->bench->options.pairs && !ends_pair(r, &v)) continue;
-        if (op->writes && l->bench->options.command_words > 0 && !ends_command(r, &v)) continue;
+        if (op->writes && l->bench->options.command_words > 0 && !ends_command(&l->bench->options, r, &v)) continue;
         r->first = (r->first + 1) % l->bench->options.depth;
         r->count--;
         answer(op, &v);

@@ -1,0 +1,198 @@
+"""Rates and latencies of kvd beside its peers, under kvbench or a job queue's own library (tests/apps).
+
+The contenders of a row take turns within each of ROUNDS rounds, so that what the machine does meanwhile meets all of
+them. Ratios are paired within a round, then the median is taken. CPU and disk bytes count from the start of a cell
+until the system is idle again. Each cell also goes to BUILD/bench.jsonl.
+"""
+import contextlib
+import hashlib
+import itertools
+import json
+import os
+import shutil
+import statistics
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from typing import Any, Callable
+
+from systems import BUILD, ROOT, Etcd, Failure, Kvd, Kvrocks, System, Valkey, fill, kvbench, run, setting, table
+
+LIMITER = "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 600) end return n"
+LIMIT = f"evalsha {hashlib.sha1(LIMITER.encode()).hexdigest()} 1 @key"
+RANKED = 60000
+IS_PINNED = os.environ.get("LAYOUT") == "pinned"
+Cell = dict[str, Any]
+
+
+def kvd(nodes: int, **settings: Any) -> Kvd:
+    return Kvd(nodes, cluster_partitions=8, **settings) if IS_PINNED else Kvd(nodes, **settings)
+
+
+# A contender is one of these, perhaps followed by + and how it is used:
+#   libkv, mux      many callers share few connections; otherwise each has its own, to any kvd node or etcd's leader
+#   WAITAOF, WAIT   follows each write or pipeline, for one replica
+# A replica answers the primary's request for an acknowledgement before it syncs, and so reports an old synced offset.
+# WAITAOF then stalls until another client blocks, or for up to a second. WAIT does not, and with `appendfsync always`
+# that answer leaves only after the sync. So WAIT makes the same promise, and is the fair peer wherever it is faster.
+SYSTEMS: dict[str, Callable[[], System]] = {
+    "kvd1": lambda: kvd(1), "kvd3": lambda: kvd(3), "valkey": Valkey, "valkey3": lambda: Valkey(replicas=2),
+    "kvd1-workers1": lambda: kvd(1, workers=1), "kvd1-workers3": lambda: kvd(1, workers=3),
+    "etcd": Etcd, "kvrocks": Kvrocks}
+WAITS = {"WAITAOF": "WAITAOF 1 1 0", "WAIT": "WAIT 1 0"}
+
+
+@dataclass(frozen=True)
+class Row:
+    pairs: str  # ours/theirs, or ours alone
+    options: str = ""  # of kvbench
+    command: str = ""
+    clients: int = 50
+    depth: int = 1
+    kind: str = "write"  # whose latency is shown
+    queue: str = ""  # a program of tests/apps instead of kvbench
+    keys: int = int(setting("KEYS", 1000000))  # are written first, except into etcd, where that takes minutes
+    adapts: bool = False  # it has its own cluster, whose partitions get WARMUP seconds of its load
+
+    def contenders(self) -> list[str]:
+        return list(dict.fromkeys(self.pairs.replace("/", " ").split()))
+
+    def systems(self) -> list[str]:
+        return sorted({contender.partition("+")[0] for contender in self.contenders()})
+
+
+ONE = Row("kvd1/valkey" + (" kvrocks/valkey" if shutil.which("kvrocks") else ""))
+READ = replace(ONE, options="--mix read=100", kind="read")
+APP = Row("kvd3/valkey", keys=int(setting("KEYS", 100000)), adapts=True)
+REPLICATED = replace(APP, pairs="kvd3/valkey3 kvd3/valkey3+WAITAOF kvd3/valkey3+WAIT")
+MSET, MGET, TEN_MILLION = "mset" + " @key @value" * 5, "mget" + " @key" * 10, int(setting("KEYS", 1000000)) * 10
+SINGLE = ("incr @key", "hset h @key @value", "lpush l @value", "lpop l", "sadd s @key", "zadd z INCR 7 @key",
+          "xadd x * f @value")
+APPS = {
+    "plain": APP,
+    "limit1": replace(APP, options="--prefix limit: --keys 1", command=LIMIT, keys=0),
+    "limitN": replace(APP, options="--prefix limit: --keys 100000", command=LIMIT, keys=0),
+    "mset": replace(APP, command=MSET), "mget": replace(APP, command=MGET),
+    **{name: replace(APP, queue=f"node jobs_bench.js {name}", keys=0) for name in "bullmq-tag bullmq bull bee".split()},
+    **{name: replace(APP, queue=f"/usr/bin/python3 jobs_bench.py {name}", keys=0) for name in ("celery", "rq")},
+    "sidekiq": replace(APP, queue="ruby jobs_bench.rb", keys=0)}
+ROWS = {
+    "put1": Row("kvd3/etcd kvd3+libkv/etcd", clients=1),
+    **{f"put{n}": Row("kvd3/etcd kvd3+libkv/etcd+mux", clients=n) for n in (64, 256, 1000)},
+    **{f"get{n}": replace(READ, pairs="kvd3 kvd3+libkv", clients=n) for n in (64, 256)},
+    **{f"ycsb{x}": Row("kvd3+libkv", f"--ycsb {x}", clients=64, kind="scan" if x == "E" else "read") for x in "ABCDEF"},
+    **{f"set{n}": replace(ONE, depth=n) for n in (1, 16, 64)},
+    **{f"rget{n}": replace(READ, depth=n) for n in (1, 16, 64)},
+    "zipf16": replace(READ, options="--mix read=100 --zipf 0.99", depth=16),
+    "mixed": replace(READ, options="--writers 25"),
+    "rank": replace(ONE, options=f"--keys {RANKED}", command="zrank ranks @key"),
+    "mset1": replace(ONE, command=MSET), "mget1": replace(ONE, command=MGET),
+    **{f"{command.split()[0]}{depth}": replace(ONE, options="--prefix e: --value 3", command=command, depth=depth)
+       for depth in (1, 16) for command in SINGLE},
+    "set16-10m": replace(ONE, depth=16, keys=TEN_MILLION), "rget16-10m": replace(READ, depth=16, keys=TEN_MILLION),
+    "zipf16-10m": replace(READ, options="--mix read=100 --zipf 0.99", depth=16, keys=TEN_MILLION),
+    "threads": replace(READ, pairs="kvd1-workers3/kvd1-workers1", keys=APP.keys),
+    "replicated": REPLICATED, "replicated16": replace(REPLICATED, depth=16),
+    "replicated-lone": replace(REPLICATED, clients=1),
+    "replicated-script": replace(APPS["limitN"], pairs=REPLICATED.pairs),
+    **APPS}
+
+
+def load(row: Row, contender: str, system: System, seconds: float, seed: int, is_warm_up: bool = False) -> Any:
+    if row.queue:  # a queue that has grown during a whole warm-up would take minutes to empty
+        report = json.loads(run(*row.queue.split(), f"127.0.0.1:{system.port}", seconds, *[200] * is_warm_up,
+                                cwd=BUILD / "apps"))
+        return report | {"failed": report["errors"]}
+    way, clients, depth, command, batch = contender.partition("+")[2], row.clients, row.depth, row.command, 1
+    if way == "mux":
+        clients, depth = clients // 8, 8
+    if way in WAITS:
+        command, depth, batch = " ; ".join([command or "set @key @value"] * depth + [WAITS[way]]), 1, depth
+    report = kvbench(*(system.native() if way == "libkv" and isinstance(system, Kvd) else system.target()),
+                     "--keys", max(row.keys, 1), "--clients", clients, "--depth", depth, "--seconds", seconds,
+                     "--warmup", 0.3, "--seed", seed, *row.options.split(), *(["--", *command.split()] * bool(command)))
+    return report | {"batch": batch}
+
+
+def cell(name: str, turn: int, contender: str, system: System, seconds: float) -> Cell:
+    row = ROWS[name]
+    system.settle()
+    before = system.counters()
+    with ThreadPoolExecutor() as pool:
+        if os.environ.get("PROFILE") and isinstance(system, Kvd):
+            pool.submit(run, ROOT / "tools/profile", ",".join(map(str, system.pids)), seconds).add_done_callback(
+                lambda profile: print(f"{name}, {contender}:\n{profile.result()}"))
+        report = load(row, contender, system, seconds, turn + 1)
+    system.settle()
+    used = {counter: value - before[counter] for counter, value in system.counters().items()}
+    kinds, batch = report["kinds"], report.get("batch", 1)
+    answered = max(report["answered"] * batch, 1)
+    writes = sum(kinds[kind]["ops"] for kind in ("write", "insert", "modify") if kind in kinds)
+    latency = kinds.get(row.kind, {}).get("latency_us", {})
+    result = {"row": name, "round": turn, "system": contender, "errors": report["failed"],
+              "rate": batch * float(sum(kinds[kind]["rate"] for kind in (["read"] if name == "mixed" else kinds))),
+              "p50": latency.get("p50", 0) / 1000, "p99": latency.get("p99", 0) / 1000,
+              "cpu": 1e6 * used["cpu"] / answered, "main_cpu": 1e6 * used["main_cpu"] / answered,
+              "disk": used["disk"] * report["ops"] / writes / answered if writes else 0.0,
+              "checkpoints": used.get("checkpoints", 0), "elections": used.get("elections", 0),
+              "partitions": len(system.show("keyspace", "show", "default")["ranges"]) if isinstance(system, Kvd) else 0}
+    with open(BUILD / "bench.jsonl", "a") as results:
+        print(json.dumps(result), file=results)
+    return result
+
+
+def prepare(name: str, system: System, rows: list[str]) -> None:
+    if isinstance(system, Etcd):
+        return
+    if isinstance(system, Kvd) and IS_PINNED:
+        system.kvctl("keyspace", "alter", "default", "--layout", "pinned")
+    system.call("SCRIPT", "LOAD", LIMITER)
+    if keys := ROWS[rows[0]].keys:
+        print(f"{name}: wrote {keys:,} keys, {fill(system, keys):,.0f} a second", file=sys.stderr)
+    for first in range(0, RANKED if "rank" in rows else 0, 1000):
+        system.connect().zadd("ranks", {f"key:{i:012}": i * 7919 % RANKED for i in range(first, first + 1000)})
+
+
+def install_apps() -> None:
+    shutil.copytree(ROOT / "tests/apps", BUILD / "apps", dirs_exist_ok=True)
+    run("npm", "ci", "--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts", cwd=BUILD / "apps")
+
+
+def ratio(cells: list[Cell], name: str, pair: str, figure: str = "rate") -> float:
+    ours, theirs = ([c[figure] for c in cells if (c["row"], c["system"]) == (name, side)] for side in pair.split("/"))
+    return float(statistics.median(a / b if b else float("inf") for a, b in zip(ours, theirs)))
+
+
+def line(cells: list[Cell], name: str, pair: str) -> list[object]:
+    sides = [[c for c in cells if (c["row"], c["system"]) == (name, side)] for side in pair.split("/")]
+
+    def each(figure: str, summary: Callable[[list[float]], float] = statistics.median) -> tuple[float, ...]:
+        return tuple(summary([c[figure] for c in side]) for side in sides)
+    return [f"`{name}`", pair, each("rate"), f"{ratio(cells, name, pair):.2f}x" if "/" in pair else "",
+            each("cpu", statistics.mean), each("p50"), each("p99"), each("disk", statistics.mean),
+            each("checkpoints", sum)[0], each("elections", sum)[0], each("partitions", max)[0], each("errors", sum)]
+
+
+def measure(names: list[str], seconds: float = 3, warm_up: float = 3 if IS_PINNED else 30) -> list[Cell]:
+    """Prints the table of these rows. Neighbours that need the same systems share them."""
+    seconds, warm_up, cells = setting("SECONDS_PER_CELL", seconds), setting("WARMUP", warm_up), []
+    if any(ROWS[name].queue for name in names):
+        install_apps()
+    for _, group in itertools.groupby(names, lambda n: n if ROWS[n].adapts else (ROWS[n].systems(), ROWS[n].keys)):
+        with contextlib.ExitStack() as stack:
+            rows = list(group)
+            systems = {name: stack.enter_context(SYSTEMS[name]()) for name in ROWS[rows[0]].systems()}
+            for name, system in systems.items():
+                prepare(name, system, rows)
+            for name in rows:
+                print(f"row {name}", file=sys.stderr)
+                if ROWS[name].adapts and load(ROWS[name], "kvd3", systems["kvd3"], warm_up, 1, True)["failed"]:
+                    raise Failure(f"{name}: kvd failed operations while it warmed up")
+                for turn in range(int(setting("ROUNDS", 3))):
+                    cells += [cell(name, turn, contender, systems[contender.partition("+")[0]], seconds)
+                              for contender in ROWS[name].contenders()[::-1 if turn % 2 else 1]]
+    table("row|systems|ops/s|ratio|CPU us/op|p50 ms|p99 ms|disk B/write|checkpoints|elections|partitions|errors",
+          (line(cells, name, pair) for name in names for pair in ROWS[name].pairs.split()))
+    if any(c["errors"] for c in cells if c["system"].startswith("kvd")):
+        raise Failure("kvd failed operations")
+    return cells

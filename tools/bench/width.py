@@ -1,0 +1,285 @@
+"""The row `width`: the CPU time of one kvd node and of Valkey, for every shape of shapes.txt and every entrance.
+
+A shape is timed on fresh keys, and on keys that a checkpoint has written. Up to CLIENTS clients send CLIENTS * DEPTH
+of it at a time, or fewer if it is slow. A cell ends once the server has used CELL_SECONDS of CPU. The checkpoint
+that follows is not counted. SHAPE=regex selects by name, as in SHAPE='^ZADD.*large' or SHAPE=entrance.
+"""
+import contextlib
+import hashlib
+import itertools
+import os
+import random
+import re
+import socket
+import ssl
+import statistics
+import sys
+import tempfile
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Callable, Iterable, Iterator, Sequence
+
+from systems import Failure, Kvd, System, Valkey, fill, kvbench, run, setting, table, wrk
+
+CLIENTS, DEPTH, CELL_SECONDS = 16, 16, setting("CELL_SECONDS", 0.04)
+SCRIPTS = {"sha": "return redis.call('incr', KEYS[1])", "sha_ro": "return redis.call('get', KEYS[1])"}
+LIBRARY = """#!lua name=bench
+redis.register_function('count', function(keys) return redis.call('incr', keys[1]) end)
+redis.register_function{function_name='peek', flags={'no-writes'},
+                        callback=function(keys) return redis.call('get', keys[1]) end}"""
+KEY = re.compile(r"\{(string|bitmap|hash|timed|list|set|zset|lex|stream|geo|hll|keys)2?\}")
+Command = Sequence[object]
+Result = tuple[str, float, float]  # a name, and the microseconds of kvd and of Valkey
+
+
+@dataclass
+class Size:
+    name: str
+    keys: int
+    elements: int
+    value: bytes
+    bitmap_bytes: int
+    keyspace: int
+
+
+def text(size: int) -> bytes:
+    return random.Random(1).randbytes(size // 2).hex().encode()
+
+
+SIZES = Size("small", 256, 10, text(100), 1000, 1000), Size("large", 2, 5000, text(256 << 10), 1 << 20, 100000)
+
+
+def element(size: Size, key: int, position: int) -> str:
+    """Neighbouring keys share half of their elements."""
+    return f"element:{position + (size.elements if key % 2 and position % 2 else 0)}"
+
+
+def creation(kind: str, size: Size, key: int) -> list[Command]:
+    name, chance = f"{kind}:{key}", random.Random(key)
+    names = [element(size, key, position) for position in range(size.elements)]
+
+    def each(words: Callable[[int, str], Command]) -> Command:
+        return [word for position, member in enumerate(names) for word in words(position, member)]
+    makers: dict[str, Callable[[], list[Command]]] = {
+        "string": lambda: [["SET", name, size.value]],
+        "bitmap": lambda: [["SET", name, text(size.bitmap_bytes)]],
+        "hash": lambda: [["HSET", name, *each(lambda i, e: [e, i])]],
+        "timed": lambda: [*makers["hash"](), ["HEXPIRE", name, 1000, "FIELDS", len(names), *names]],
+        "list": lambda: [["RPUSH", name, *names]],
+        "set": lambda: [["SADD", name, *names]],
+        "zset": lambda: [["ZADD", name, *each(lambda i, e: [f"{i}.37", e])]],
+        "lex": lambda: [["ZADD", name, *each(lambda i, e: [0, e])]],
+        "geo": lambda: [["GEOADD", name, *each(lambda i, e: [13 + chance.random(), 38 + chance.random(), e])]],
+        "hll": lambda: [["PFADD", name, *names]],
+        "stream": lambda: [*[["XADD", name, f"{i}-1", "field", e] for i, e in enumerate(names)],
+                           ["XGROUP", "CREATE", name, "group", 0],
+                           ["XREADGROUP", "GROUP", "group", "reader", "STREAMS", name, ">"]],
+        "keys": lambda: [["MSET", *(word for i in range(first, first + 500) for word in (f"key:{i}", "value"))]
+                         for first in range(0, size.keyspace if key == 0 else 0, 500)]}
+    return makers[kind]()
+
+
+def encode(commands: Iterable[Command]) -> bytes:
+    parts = []
+    for command in commands:
+        words = [word if isinstance(word, bytes) else str(word).encode() for word in command]
+        parts += [b"*%d\r\n" % len(words), *(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)]
+    return b"".join(parts)
+
+
+class Clients:
+    """Sends pipelines without parsing their replies: an ECHO marks the end of each."""
+    END = b"end of the pipeline"
+
+    def __init__(self, system: System) -> None:
+        self.system = system
+        self.sockets = [socket.create_connection(("127.0.0.1", system.port), 120) for _ in range(CLIENTS)]
+        for connection in self.sockets:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if system.tls:
+            context = ssl.create_default_context(cafile=system.tls[0])
+            self.sockets = [context.wrap_socket(plain, server_hostname="localhost") for plain in self.sockets]
+
+    def close(self) -> None:
+        for connection in self.sockets:
+            connection.close()
+
+    def send(self, pipelines: list[bytes]) -> None:
+        for connection, pipeline in zip(self.sockets, pipelines):
+            connection.sendall(pipeline + encode([["ECHO", self.END]]))
+        for connection in self.sockets[:len(pipelines)]:
+            tail = b"\r\n"
+            while not tail.endswith(self.END + b"\r\n"):
+                if not (received := connection.recv(1 << 20)):
+                    raise Failure(f"{self.system.name} closed a connection")
+                tail = tail[-64:] + received
+                if error := re.search(rb"\r\n-[A-Z]{3,} [^\r]*", tail):
+                    raise Failure(f"{self.system.name}: {error[0].strip().decode(errors='replace')}")
+
+    def cell(self, operation: Callable[[int], bytes], keys: int, largest: int) -> float:
+        """Microseconds for each operation. Rounds grow while they are short. A key belongs to one client."""
+        width = min(CLIENTS, keys)
+        self.system.settle(0.005)
+        count, done, rounds = 1, 0, list[tuple[int, float]]()
+        end = time.monotonic() + 50 * CELL_SECONDS
+        while sum(seconds for _, seconds in rounds) < CELL_SECONDS and time.monotonic() < end:
+            operations = [operation(n) for n in range(done, done + count)]
+            pipelines = [b"".join(operations[client::width]) for client in range(min(width, count))]
+            before = self.system.cpu_seconds()
+            self.send(pipelines)
+            rounds.append((count, self.system.cpu_seconds() - before))
+            done += count
+            if rounds[-1][1] < CELL_SECONDS / 8:
+                count = min(count * 4, largest)
+        full = [seconds for size, seconds in rounds if size == rounds[-1][0]]
+        return 1e6 * statistics.mean(full) / rounds[-1][0]
+
+
+def operation_of(form: str, size: Size, system: System) -> Callable[[int], bytes]:
+    kind = (KEY.findall(form) or ["string"])[0]
+    whole: dict[str, Command] = {"{keys}": [], "{value}": [size.value]}
+    whole |= {f"{{{name}}}": [hashlib.sha1(script.encode()).hexdigest()] for name, script in SCRIPTS.items()}
+    if "{dump}" in form:
+        whole["{dump}"] = [system.call("DUMP", f"{kind}:0")]
+    commands = [command.split() for command in form.split(" ; ")]
+    made: dict[int, bytes] = {}
+
+    def operation(n: int) -> bytes:
+        n = n if "{n}" in form else n % 1024
+        if n not in made:
+            key, position = n % size.keys, (n * 7919 + n // size.keys) % size.elements
+            parts = {"key": f"{kind}:{key}", kind: f"{kind}:{key}", f"{kind}2": f"{kind}:{key ^ 1}", "n": n,
+                     "new": f"new:{key}", "i": position, "e": element(size, key, position)}
+            if "{ten}" in form:
+                whole["{ten}"] = [element(size, key, (position + 491 * i) % size.elements) for i in range(10)]
+            made[n] = encode([word for pattern in command for word in (
+                whole[pattern] if pattern in whole else
+                [re.sub(r"\{(\w+)\}", lambda m: str(parts[m[1]]), pattern) if "{" in pattern else pattern])]
+                for command in commands)
+        return made[n]
+    return operation
+
+
+def read_shapes() -> tuple[list[str], set[str]]:
+    """The shapes, and all commands that the file accounts for."""
+    lines = [line.split() for line in Path(__file__).with_name("shapes.txt").read_text().splitlines()
+             if line and line[0] != "#"]
+    forms = [" ".join(words) for line in lines if line[0] != "untimed"
+             for words in itertools.product(*(word.split("|") for word in line))]
+    named = {command.split()[0] for form in forms for command in form.split(" ; ")}
+    return forms, named.union(*(line[1:] for line in lines if line[0] == "untimed"))
+
+
+def commands(kvd: Kvd, valkey: Valkey, wanted: Callable[[str], object]) -> Iterator[Result]:
+    forms, named = read_shapes()
+    if missing := {name.decode().upper() for name in kvd.call("COMMAND", "LIST") if b"|" not in name} - named:
+        raise Failure(f"shapes.txt has no shape for {', '.join(sorted(missing))}")
+    created: dict[str, bytes] = {}
+
+    def measure(system: System, form: str, size: Size, is_checkpointed: bool = False) -> float:
+        kind = "".join(KEY.findall(form)[:1])
+        if kind + size.name not in created:
+            created[kind + size.name] = encode(
+                command for key in range(size.keys if kind else 0) for command in creation(kind, size, key))
+        with contextlib.closing(Clients(system)) as clients:
+            clients.send([encode([["FLUSHDB", "SYNC"]])])
+            clients.send([created[kind + size.name]])
+            if is_checkpointed:
+                kvd.checkpoint()
+            is_bulky = size.name == "large" and re.search(r"\{(value|dump)\}", form)
+            return clients.cell(operation_of(form, size, system), size.keys, CLIENTS * (1 if is_bulky else DEPTH))
+
+    for system in kvd, valkey:
+        system.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
+        for script in SCRIPTS.values():
+            system.call("SCRIPT", "LOAD", script)
+    for form in forms:
+        for size in SIZES if KEY.search(form) else SIZES[:1]:
+            states = [f", {size.name}, fresh", f", {size.name}, checkpointed"] if KEY.search(form) else [""]
+            if names := [form[:70] + state for state in states if wanted(form + state)]:
+                try:
+                    theirs = measure(valkey, form, size)
+                    for name in names:
+                        yield name, measure(kvd, form, size, name.endswith("checkpointed")), theirs
+                except Failure as failure:
+                    raise Failure(f"{names[0]}: {failure}") from None
+
+
+def entrances(kvd: Kvd, valkey: Valkey, wanted: Callable[[str], object]) -> Iterator[Result]:
+    """Each beside the nearest thing that Valkey has. A work returns how many operations or keys it handled."""
+    keys, url = int(setting("KEYS", 100000)), f"http://127.0.0.1:{kvd.port + 3}/v1/kv/default/key:000000000000"
+    (kvd.dir / "put.lua").write_text('wrk.method = "PUT"; wrk.body = string.rep("x", 100)')
+
+    def load(target: list[object], mix: str) -> Callable[[], int]:
+        return lambda: int(kvbench(*target, "--keys", keys, "--mix", mix, "--warmup", 0, "--seconds", 1)["answered"])
+
+    def times(count: int, *words: object) -> Callable[[], int]:
+        return lambda: len([run(*words) for _ in range(count)])
+
+    def bulk(*words: object) -> Callable[[], int]:
+        return lambda: keys * times(1, *words)()
+    cli, ctl = ["redis-cli", "-p", valkey.port], kvd.kvctl_words
+    file, backup = kvd.dir / "keys.tsv", kvd.dir / "backup"
+    get, put = load(valkey.target(), "read=100"), load(valkey.target(), "write=100")
+    pairs = {"Redis GET": (load(kvd.target(), "read=100"), get), "Redis SET": (load(kvd.target(), "write=100"), put),
+             "libkv get": (load(kvd.native(), "read=100"), get), "libkv put": (load(kvd.native(), "write=100"), put),
+             "HTTP GET": (lambda: wrk(1, url), get), "HTTP PUT": (lambda: wrk(1, "-s", kvd.dir / "put.lua", url), put),
+             "kvctl put": (times(30, *ctl("put", "k", "v")), times(30, *cli, "SET", "k", "v")),
+             "kvctl get": (times(30, *ctl("get", "key:000000000000")), times(30, *cli, "GET", "key:000000000000")),
+             "export; import": (bulk(*ctl("export", file)), bulk(*cli, "SAVE")),
+             "import": (bulk(*ctl("import", file)), lambda: keys if fill(valkey, keys) else 0),
+             "backup; restore": (bulk(*ctl("backup", "create", backup)), bulk(*cli, "SAVE")),
+             "restore": (bulk(*ctl("backup", "restore", backup, "--keyspace", "default", "--as", "copy")),
+                         bulk(*cli, "DEBUG", "RELOAD", "NOSAVE"))}
+
+    def cost(system: System, work: Callable[[], int]) -> float:
+        system.settle()
+        before, count = system.cpu_seconds(), work()
+        system.settle(0.05)
+        return 1e6 * (system.cpu_seconds() - before) / count
+    if chosen := [name for name in pairs if wanted(f"entrance {name}")]:  # "a; b" also runs for b, which needs it
+        for system in kvd, valkey:
+            system.call("FLUSHDB", "SYNC")
+            fill(system, keys)
+        for name in chosen:
+            yield f"entrance {name.split(';')[0]}", cost(kvd, pairs[name][0]), cost(valkey, pairs[name][1])
+
+
+def tls(directory: Path, wanted: Callable[[str], object]) -> Iterator[Result]:
+    files = [directory / "cert.pem", directory / "key.pem"]
+    if not wanted("entrance TLS"):
+        return
+    run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", 30,
+        "-subj", "/CN=localhost", "-out", files[0], "-keyout", files[1])
+
+    def costs(system: System) -> Iterator[float]:
+        before = system.cpu_seconds()
+        with contextlib.closing(Clients(system)) as clients:
+            yield 1e6 * (system.cpu_seconds() - before) / CLIENTS
+            for size, form in itertools.product(SIZES, ("SET {string} {value}", "GET {string}")):
+                yield clients.cell(operation_of(form, size, system), size.keys, CLIENTS)
+    with Kvd(tls=files) as kvd, Valkey(tls=files) as valkey:
+        names = "handshake", "SET, small", "GET, small", "SET, large", "GET, large"
+        yield from zip((f"entrance TLS {name}" for name in names), list(costs(kvd)), list(costs(valkey)))
+
+
+def width() -> tuple[float, float]:
+    """Prints the table. Returns the geometric mean of the ratios, and the worst."""
+    wanted, results = re.compile(os.environ.get("SHAPE", ""), re.IGNORECASE).search, []
+
+    def collect(measured: Iterable[Result]) -> None:
+        for name, ours, theirs in measured:
+            results.append((ours / theirs, name, ours, theirs))
+            print(f"{ours / theirs:7.2f} {ours:9.1f} {theirs:9.1f}  {name}", file=sys.stderr)
+    with Kvd() as kvd, Valkey("--enable-debug-command", "local") as valkey:
+        collect(itertools.chain(commands(kvd, valkey, wanted), entrances(kvd, valkey, wanted)))
+    with tempfile.TemporaryDirectory() as directory:
+        collect(tls(Path(directory), wanted))
+    if not results:
+        raise Failure("SHAPE matches no shape")
+    results.sort(reverse=True)
+    table("ratio|shape|kvd, us|Valkey, us", results)
+    mean = statistics.geometric_mean(result[0] for result in results)
+    print(f"{len(results)} shapes: geometric mean {mean:.2f}, worst {results[0][0]:.1f}")
+    return mean, results[0][0]
