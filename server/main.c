@@ -332,6 +332,7 @@ static enum kv_err fit_resources(struct process *p, char *why, size_t why_size)
     struct config *c = &p->config;
     struct resources granted = resources_detect();
     uint64_t connections = c->connections_max;
+    resources_fit_workers(c, granted);
     resources_fit_memory(c, granted.memory_bytes);
     enum kv_err err = resources_fit_files(c, granted.files, why, why_size);
     if (c->connections_max < connections)
@@ -376,6 +377,15 @@ static void run_worker(struct process *p)
     if (getrlimit(RLIMIT_STACK, &stack) == 0 && stack.rlim_cur >= ENV_UV_STACK_BYTES) env_uv_run(p->uv);
     else if (env_uv_spawn(p->uv) == KV_OK) env_uv_join(p->uv);
     else abandon_start("cannot start the worker's thread; next: raise ulimit -v or ulimit -u");
+}
+
+static void start_io_threads(struct process *p)
+{
+    uint64_t wanted = p->config.workers;
+    p->config.workers = 1 + env_uv_start_threads(p->uv, (uint32_t)wanted - 1);
+    if (p->config.workers < wanted)
+        JOURNAL(&p->journal, main, WARN, "workers-limited", "workers=%llu wanted=%llu next=\"%s\"",
+                (unsigned long long)p->config.workers, (unsigned long long)wanted, "raise ulimit -v, -u or -n");
 }
 
 static int run(struct process *p)
@@ -441,6 +451,7 @@ static int run(struct process *p)
     if (err != KV_OK) JOURNAL(&p->journal, main, WARN, "tls-mark-unsaved", "err=%s", kv_err_name(err));
     if (!keepalive_thread_start(&p->keepalive, c, &p->identity))
         abandon_start("cannot start the keepalive's thread; next: raise ulimit -v or ulimit -u");
+    start_io_threads(p);
     struct worker_options o = {.config = c,
                                .env = env,
                                .disk = disk_uv_disk(p->disk),

@@ -4,6 +4,7 @@
 #include "client/base/slice.h"
 
 struct env;
+struct env_filter;
 
 struct env_timer { /* embed it; zeroed before first use */
     void (*fire)(struct env_timer *t);
@@ -30,12 +31,13 @@ struct env_addr {
 };
 
 struct env_conn { /* embed it; memory is yours again inside on_close */
-    void (*on_open)(struct env_conn *c, enum kv_err err); /* dialled only; on error on_close follows */
+    void (*on_open)(struct env_conn *c, enum kv_err err);        /* dialled or filtered; on error on_close follows */
     void (*on_bytes)(struct env_conn *c, struct kv_slice bytes); /* valid for the call */
     void (*on_close)(struct env_conn *c, enum kv_err err);       /* exactly once, last */
     struct env_addr peer; /* set before on_open or inside accept */
     void *impl;
     const char *why; /* static: the cause of a failed dial, such as "connection refused"; may be NULL */
+    struct env_filter *filter; /* set inside accept: see filter.h. NULL: none, as always in the simulator */
 };
 #define ENV_UNKNOWN_NAME "the host name does not resolve"
 
@@ -43,6 +45,7 @@ struct env_write { /* embed it; bytes stay borrowed until done */
     void (*done)(struct env_write *w, enum kv_err err);
     const struct kv_slice *parts;
     uint32_t part_count;
+    bool is_last; /* a filter ends its stream behind these bytes, which may be none */
     void *impl;
 };
 
@@ -54,6 +57,9 @@ struct env_listener {
     /* When a peer closes its sending side, on_bytes comes once with no bytes, and writing goes on.
      * Reading must not be turned on again. False: the connection is closed. */
     bool allows_half_close;
+    /* Its connections may be read and written by I/O threads. Calls and callbacks stay on the env's thread, but what
+     * was read before reading is turned off still comes, and acked_bytes() tells what held at the call before. */
+    bool allows_threads;
     void *impl;
     const char *refusal; /* sent, best effort, to a peer that accept() refuses; NULL: nothing */
 };

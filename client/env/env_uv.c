@@ -4,7 +4,8 @@
  *     timers and before the loop sleeps. Each takes the queue as it finds it; what a
  *     task posts waits for the next of the two, and the loop does not sleep meanwhile.
  * (2) `clock` is set in prepare alone, from the earliest timer, after the tasks.
- * (3) No callback of the owner runs inside a call of the owner. */
+ * (3) No callback of the owner runs inside a call of the owner.
+ * (4) I/O threads get the owner's calls after each task, and before the loop sleeps. */
 #include "client/env/env_uv_impl.h"
 
 #include <assert.h>
@@ -151,6 +152,7 @@ void env_uv_unpost(struct env_uv *e, struct env_task *t)
 static void tasks_run(struct env_uv *e)
 {
     assert(e->running.first == NULL);
+    if (e->has_orders) env_uv_threads_flush(e);
     if (e->posted.first == NULL) return;
     e->ran = true;
     e->running.first = e->posted.first;
@@ -163,6 +165,7 @@ static void tasks_run(struct env_uv *e)
         t->next = NULL;
         t->queued = false;
         t->run(t); /* may free itself, and may post itself anew */
+        if (e->has_orders) env_uv_threads_flush(e);
     }
 }
 
@@ -322,6 +325,7 @@ static void on_wake_fd(uv_poll_t *poll, int status, int events)
     e->ran = true;
     works_finish(e);
     if (e->env.on_wake != NULL) e->env.on_wake(&e->env);
+    env_uv_threads_deliver(e);
 }
 
 static void env_uv_wake(struct env *env)
@@ -476,6 +480,8 @@ enum kv_err env_uv_create(struct env_uv **out)
     uv_check_start(&e->check, on_check);
     tasks_init(&e->posted);
     tasks_init(&e->running);
+    kv_list_init(&e->filters);
+    kv_list_init(&e->relays);
     e->env.ops = &env_uv_ops;
     ignore_sigpipe();
     *out = e;
@@ -544,7 +550,9 @@ void env_uv_abandon(struct env_uv *e)
     for (struct uv_watch *x = e->watches; x != NULL; x = x->next) x->fire = NULL;
     while (e->timer_count > 0) env_uv_timer_stop(&e->env, e->timers[1]);
     while (e->posted.first != NULL) env_uv_unpost(e, e->posted.first);
+    env_uv_threads_stop(e);
     env_uv_net_abandon(e);
+    env_uv_filters_abandon(e);
 }
 
 void env_uv_destroy(struct env_uv *e)
@@ -552,10 +560,12 @@ void env_uv_destroy(struct env_uv *e)
     while (e->timer_count > 0) env_uv_timer_stop(&e->env, e->timers[1]);
     e->env.on_wake = NULL;
     /* on_close may dial anew; whatever it opens is closed in the next round. */
-    while (env_uv_net_close(e), e->conns != NULL || e->servers != NULL || e->works > 0) {
+    while (env_uv_net_close(e),
+           e->conns != NULL || e->servers != NULL || !kv_list_is_empty(&e->relays) || e->works > 0) {
         env_uv_run_once(e);
         while (e->timer_count > 0) env_uv_timer_stop(&e->env, e->timers[1]);
     }
+    env_uv_threads_stop(e);
     while (e->watches != NULL) {
         struct uv_watch *x = e->watches;
         e->watches = x->next;
@@ -571,6 +581,7 @@ void env_uv_destroy(struct env_uv *e)
     int failed = uv_loop_close(&e->loop);
     assert(failed == 0);
     env_uv_names_free(e);
+    kv_buf_free(&e->plain);
     free(e->timers);
     free(e);
 }

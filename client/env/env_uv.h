@@ -20,6 +20,9 @@ void env_uv_run_once(struct env_uv *e); /* one turn; blocks until something happ
 /* For env_uv_run(): while things keep coming within `ns` of the loop having nothing to do, it waits for
  * that long awake, yielding, before it sleeps. 0, the default, never does. */
 void env_uv_linger(struct env_uv *e, uint64_t ns);
+/* Starts I/O threads for listeners that allow them, once and after env_uv_linger(). Returns how many have started:
+ * fewer than `count` for lack of threads, descriptors or memory. They end with env_uv_abandon() or env_uv_destroy(). */
+uint32_t env_uv_start_threads(struct env_uv *e, uint32_t count);
 void env_uv_stop(struct env_uv *e); /* from a callback on the loop */
 /* Calls `fire` on the loop for every `signum` from now on; not SIGKILL or SIGSTOP. */
 void env_uv_signal(struct env_uv *e, int signum, void (*fire)(void *context, int signum),

@@ -1,9 +1,13 @@
 #ifndef KV_ENV_UV_IMPL_H
 #define KV_ENV_UV_IMPL_H
 /* Private to env_uv*.c. env_uv.c: the loop's turn, tasks, timers, work, signals;
- * env_uv_net.c: listeners and connections; env_uv_dns.c: host names. */
+ * env_uv_net.c: listeners and sockets; env_uv_dns.c: host names; env_uv_filter.c: filters, such as TLS;
+ * env_uv_threads.c: I/O threads. */
+#include "client/base/buf.h"
+#include "client/base/list.h"
 #include "client/env/env_uv.h"
 
+#include <pthread.h>
 #include <uv.h>
 
 enum { ENV_UV_READ_BYTES = 64 << 10,
@@ -13,6 +17,33 @@ struct env_uv_tasks { /* first in, first out */
     struct env_task *first, **last;
 };
 
+/* A socket's descriptor, for questions from any thread. It is closed only after `fd` has become -1. */
+struct uv_descriptor {
+    pthread_mutex_t lock;
+    int fd;
+};
+
+/* What env_conn.impl points to. A connection is a stack of layers, each of which keeps the promises of env.h to the
+ * one above it:
+ *
+ *   owner -> [relay to an I/O thread ->] [filter ->] socket */
+struct uv_layer {
+    const struct uv_layer_ops *ops;
+    struct uv_descriptor *descriptor;
+};
+struct uv_layer_ops {
+    void (*write)(struct uv_layer *l, struct env_write *w);
+    void (*read)(struct uv_layer *l, bool on);
+    void (*close)(struct uv_layer *l);
+    uint64_t (*acked_bytes)(struct uv_layer *l);
+};
+
+struct uv_accepted { /* what a listener wants for its connections */
+    uint32_t silence_ms;
+    bool allows_half_close;
+};
+
+struct io_thread;
 struct uv_conn;
 struct uv_name;
 struct uv_server;
@@ -47,6 +78,12 @@ struct env_uv {
     struct uv_watch *watches;
     struct uv_name *names;
     struct uv_work *running_works;
+    struct kv_list filters; /* of connections on this loop */
+    struct kv_buf plain;    /* what a filter has made of one read */
+    struct io_thread *io_threads;
+    uint32_t io_thread_count;
+    struct kv_list relays; /* connections on those threads */
+    bool has_orders;       /* for them, and env_uv_threads_flush() is due */
     bool is_abandoned;
     char read_buffer[ENV_UV_READ_BYTES]; /* on_bytes never nests: one is enough */
 };
@@ -75,6 +112,18 @@ uint64_t env_uv_acked_bytes(struct env *e, struct env_conn *c);
 void env_uv_limit_unsent(struct env *e, struct env_conn *c);
 void env_uv_net_close(struct env_uv *e); /* starts closing every listener and connection */
 void env_uv_net_abandon(struct env_uv *e); /* likewise, and their owners hear nothing more */
+/* Makes an accepted socket a connection of this loop, and takes `descriptor->fd`, which it closes. */
+void env_uv_adopt(struct env_uv *e, struct env_conn *c, struct uv_descriptor *descriptor, struct uv_accepted options);
+
+/* Puts c->filter below `c`. Returns the connection that a socket must serve in its place. */
+struct env_conn *env_uv_filter_insert(struct env_uv *e, struct env_conn *c, struct uv_descriptor *descriptor);
+void env_uv_filters_abandon(struct env_uv *e); /* after their sockets */
+
+void env_uv_threads_take(struct env_uv *e, struct env_conn *c, int fd, struct uv_accepted options); /* owns `fd` */
+void env_uv_threads_flush(struct env_uv *e);   /* hands them the calls made so far */
+void env_uv_threads_deliver(struct env_uv *e); /* runs the callbacks for what they have done */
+void env_uv_threads_close(struct env_uv *e);   /* starts closing their connections */
+void env_uv_threads_stop(struct env_uv *e);    /* waits for them; the owners of connections hear nothing more */
 
 /* An address of the name, without a port; `family` may be AF_UNSPEC. Returns 0, UV_EAI_NONAME, or UV_EALREADY: ask
  * again when env_uv_resolved() is called. */

@@ -7,6 +7,7 @@
 #include "client/env/env_uv_impl.h"
 
 #include <assert.h>
+#include <fcntl.h>
 #include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -15,6 +16,7 @@
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "client/base/host.h"
 #include "client/env/streams.h"
@@ -22,6 +24,8 @@
 enum { BACKLOG = 1024, KEEPALIVE_SECONDS = 60, PARTS_ON_STACK = 64 };
 
 struct uv_conn {
+    struct uv_layer layer;
+    struct uv_descriptor descriptor; /* that of `layer`, unless the socket came from another loop */
     uv_tcp_t tcp;
     uv_connect_t connecting;
     uv_write_t writing;
@@ -76,9 +80,20 @@ static void addr_format(const struct sockaddr_storage *from, struct env_addr *ou
 
 /* --- connections --- */
 
+static const struct uv_layer_ops socket_ops;
+
+static void descriptor_set(struct uv_descriptor *d, int fd)
+{
+    pthread_mutex_lock(&d->lock);
+    d->fd = fd;
+    pthread_mutex_unlock(&d->lock);
+}
+
 static struct uv_conn *conn_new(struct env_uv *e)
 {
     struct uv_conn *x = env_uv_alloc(sizeof *x);
+    x->descriptor = (struct uv_descriptor){.lock = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
+    x->layer = (struct uv_layer){.ops = &socket_ops, .descriptor = &x->descriptor};
     x->e = e;
     x->next = e->conns;
     if (x->next != NULL) x->next->previous = x;
@@ -132,6 +147,7 @@ static void conn_close(struct uv_conn *x, enum kv_err err)
     x->err = err;
     if (x->c != NULL && !x->open && !x->resolving) env_uv_dial_missed(x->e, x->c->peer.host);
     env_uv_unpost(x->e, &x->failed);
+    descriptor_set(x->layer.descriptor, -1);
     /* In the middle of a write the stream is cut: a reset says so, and does not wait for a reader who never reads. */
     bool cut = x->write != NULL && !x->written.queued;
     if (!cut || uv_tcp_close_reset(&x->tcp, on_conn_closed) != 0) uv_close((uv_handle_t *)&x->tcp, on_conn_closed);
@@ -184,6 +200,8 @@ static void conn_bound_silence(struct uv_conn *x, uint32_t silence_ms)
 
 static void conn_opened(struct uv_conn *x, uint32_t silence_ms)
 {
+    uv_os_fd_t fd;
+    if (uv_fileno((uv_handle_t *)&x->tcp, &fd) == 0) descriptor_set(x->layer.descriptor, fd);
     x->open = true;
     uv_tcp_nodelay(&x->tcp, 1);
     uv_tcp_keepalive(&x->tcp, 1, KEEPALIVE_SECONDS);
@@ -274,7 +292,7 @@ void env_uv_connect(struct env *env, struct env_conn *c, const struct env_addr *
     struct env_addr any_port = from == NULL ? (struct env_addr){.port = 0} : *from;
     any_port.port = 0;
     x->c = c;
-    c->impl = x;
+    c->impl = &x->layer;
     c->peer = *to;
     c->why = NULL;
     kv_streams_reserve(); /* the program may have closed one since the loop was made */
@@ -311,11 +329,10 @@ static void conn_write_result(struct uv_conn *x, enum kv_err err)
     if (err != KV_OK) conn_close(x, err);
 }
 
-void env_uv_write(struct env *env, struct env_conn *c, struct env_write *w)
+static void socket_write(struct uv_layer *l, struct env_write *w)
 {
-    (void)env;
-    struct uv_conn *x = c->impl;
-    assert(x != NULL && x->write == NULL);
+    struct uv_conn *x = container_of(l, struct uv_conn, layer);
+    assert(x->write == NULL);
     x->write = w;
     w->impl = x;
     if (x->closing) return; /* done(CLOSED) comes before on_close */
@@ -347,11 +364,10 @@ void env_uv_write(struct env *env, struct env_conn *c, struct env_write *w)
     if (bufs != few) free(bufs);
 }
 
-void env_uv_read(struct env *env, struct env_conn *c, bool on)
+static void socket_read(struct uv_layer *l, bool on)
 {
-    (void)env;
-    struct uv_conn *x = c->impl;
-    if (x == NULL || x->closing || x->paused == !on) return;
+    struct uv_conn *x = container_of(l, struct uv_conn, layer);
+    if (x->closing || x->paused == !on) return;
     x->paused = !on;
     if (!x->open) return;
     if (on) {
@@ -361,52 +377,97 @@ void env_uv_read(struct env *env, struct env_conn *c, bool on)
     }
 }
 
+static void socket_close(struct uv_layer *l)
+{
+    conn_close(container_of(l, struct uv_conn, layer), KV_CLOSED);
+}
+
+static uint64_t socket_acked_bytes(struct uv_layer *l)
+{
+    struct uv_conn *x = container_of(l, struct uv_conn, layer);
+    uv_os_fd_t fd;
+    int in_kernel = 0;
+    if (x->closing || uv_fileno((uv_handle_t *)&x->tcp, &fd) != 0 || ioctl(fd, SIOCOUTQ, &in_kernel) != 0) return 0;
+    uint64_t waiting = (uint64_t)in_kernel + uv_stream_get_write_queue_size((uv_stream_t *)&x->tcp);
+    return waiting < x->written_bytes ? x->written_bytes - waiting : 0;
+}
+
+static const struct uv_layer_ops socket_ops = {
+    .write = socket_write, .read = socket_read, .close = socket_close, .acked_bytes = socket_acked_bytes};
+
+/* --- calls on a connection, whatever its layers --- */
+
+void env_uv_write(struct env *env, struct env_conn *c, struct env_write *w)
+{
+    (void)env;
+    struct uv_layer *l = c->impl;
+    assert(l != NULL);
+    l->ops->write(l, w);
+}
+
+void env_uv_read(struct env *env, struct env_conn *c, bool on)
+{
+    (void)env;
+    struct uv_layer *l = c->impl;
+    if (l != NULL) l->ops->read(l, on);
+}
+
 void env_uv_close(struct env *env, struct env_conn *c)
 {
     (void)env;
-    struct uv_conn *x = c->impl;
-    if (x != NULL) conn_close(x, KV_CLOSED);
-}
-
-bool env_uv_is_hung_up(struct env *env, struct env_conn *c)
-{
-    (void)env;
-    struct uv_conn *x = c->impl;
-    struct pollfd p = {.events = POLLRDHUP};
-    if (x == NULL || x->closing) return true;
-    return uv_fileno((uv_handle_t *)&x->tcp, &p.fd) == 0 && poll(&p, 1, 0) > 0;
+    struct uv_layer *l = c->impl;
+    if (l != NULL) l->ops->close(l);
 }
 
 uint64_t env_uv_acked_bytes(struct env *env, struct env_conn *c)
 {
     (void)env;
-    struct uv_conn *x = c->impl;
-    uv_os_fd_t fd;
-    int in_kernel = 0;
-    if (x == NULL || x->closing || uv_fileno((uv_handle_t *)&x->tcp, &fd) != 0 || ioctl(fd, SIOCOUTQ, &in_kernel) != 0)
-        return 0;
-    uint64_t waiting = (uint64_t)in_kernel + uv_stream_get_write_queue_size((uv_stream_t *)&x->tcp);
-    return waiting < x->written_bytes ? x->written_bytes - waiting : 0;
+    struct uv_layer *l = c->impl;
+    return l == NULL ? 0 : l->ops->acked_bytes(l);
+}
+
+/* The socket stays open until descriptor_release(). -1: it is not open. */
+static int descriptor_hold(const struct env_conn *c)
+{
+    const struct uv_layer *l = c->impl;
+    if (l == NULL) return -1;
+    pthread_mutex_lock(&l->descriptor->lock);
+    return l->descriptor->fd;
+}
+
+static void descriptor_release(const struct env_conn *c)
+{
+    const struct uv_layer *l = c->impl;
+    if (l != NULL) pthread_mutex_unlock(&l->descriptor->lock);
+}
+
+/* It asks the kernel, because an I/O thread may not have seen the close yet. */
+bool env_uv_is_hung_up(struct env *env, struct env_conn *c)
+{
+    (void)env;
+    struct pollfd p = {.fd = descriptor_hold(c), .events = POLLRDHUP};
+    bool is_hung_up = p.fd < 0 || poll(&p, 1, 0) > 0;
+    descriptor_release(c);
+    return is_hung_up;
 }
 
 void env_uv_limit_unsent(struct env *env, struct env_conn *c)
 {
     (void)env;
-    struct uv_conn *x = c->impl;
-    uv_os_fd_t fd;
-    int bytes = 128 << 10;
-    if (x != NULL && uv_fileno((uv_handle_t *)&x->tcp, &fd) == 0)
-        (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
+    int fd = descriptor_hold(c), bytes = 128 << 10;
+    if (fd >= 0) (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof bytes);
+    descriptor_release(c);
 }
 
 bool env_uv_local_address(const struct env_conn *c, struct env_addr *out)
 {
-    const struct uv_conn *x = c->impl;
     struct sockaddr_storage local = {0};
-    int size = sizeof local;
-    if (x == NULL || x->closing || uv_tcp_getsockname(&x->tcp, (struct sockaddr *)&local, &size) != 0) return false;
-    addr_format(&local, out);
-    return true;
+    socklen_t size = sizeof local;
+    int fd = descriptor_hold(c);
+    bool is_known = fd >= 0 && getsockname(fd, (struct sockaddr *)&local, &size) == 0;
+    descriptor_release(c);
+    if (is_known) addr_format(&local, out);
+    return is_known;
 }
 
 /* --- listeners --- */
@@ -430,6 +491,47 @@ static void server_close(struct uv_server *s)
     if (!uv_is_closing((uv_handle_t *)&s->tcp)) uv_close((uv_handle_t *)&s->tcp, on_server_closed);
 }
 
+static void conn_attach(struct uv_conn *x, struct env_conn *c)
+{
+    x->c = c->filter == NULL ? c : env_uv_filter_insert(x->e, c, x->layer.descriptor);
+    x->c->impl = &x->layer;
+}
+
+static void conn_accepted(struct uv_conn *x, struct uv_accepted options)
+{
+    x->allows_half_close = options.allows_half_close;
+    conn_opened(x, options.silence_ms);
+}
+
+void env_uv_adopt(struct env_uv *e, struct env_conn *c, struct uv_descriptor *descriptor, struct uv_accepted options)
+{
+    struct uv_conn *x = conn_new(e);
+    int fd = descriptor->fd; /* only this thread changes it */
+    uv_tcp_init(&e->loop, &x->tcp);
+    x->tcp.data = x;
+    x->layer.descriptor = descriptor;
+    conn_attach(x, c);
+    int failed = uv_tcp_open(&x->tcp, fd);
+    if (failed == 0) {
+        conn_accepted(x, options);
+    } else {
+        conn_close(x, env_uv_err(failed));
+        close(fd);
+    }
+}
+
+/* A handle cannot change its loop, so the thread gets a duplicate. False: there is no thread, or no descriptor. */
+static bool conn_hand_over(struct uv_conn *x, struct env_conn *c, struct uv_accepted options)
+{
+    uv_os_fd_t fd;
+    if (x->e->io_thread_count == 0 || uv_fileno((uv_handle_t *)&x->tcp, &fd) != 0) return false;
+    fd = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    if (fd < 0) return false;
+    conn_close(x, KV_CLOSED);
+    env_uv_threads_take(x->e, c, fd, options);
+    return true;
+}
+
 static void on_connection(uv_stream_t *stream, int status)
 {
     struct uv_server *s = stream->data;
@@ -448,8 +550,8 @@ static void on_connection(uv_stream_t *stream, int status)
     }
     struct env_addr peer;
     addr_format(&from, &peer);
-    uint32_t silence_ms = s->l->silence_ms;
-    x->allows_half_close = s->l->allows_half_close;
+    struct uv_accepted options = {.silence_ms = s->l->silence_ms, .allows_half_close = s->l->allows_half_close};
+    bool allows_threads = s->l->allows_threads;
     struct env_conn *c = s->l->accept(s->l, &peer);
     if (c == NULL) {
         if (s->l != NULL && s->l->refusal != NULL) {
@@ -459,10 +561,10 @@ static void on_connection(uv_stream_t *stream, int status)
         conn_close(x, KV_CLOSED);
         return;
     }
-    x->c = c;
-    c->impl = x;
     c->peer = peer;
-    conn_opened(x, silence_ms);
+    if (allows_threads && conn_hand_over(x, c, options)) return;
+    conn_attach(x, c);
+    conn_accepted(x, options);
 }
 
 static int server_bind(struct uv_server *s, const struct env_addr *a, const char *any)
@@ -516,6 +618,7 @@ void env_uv_net_close(struct env_uv *e)
 {
     for (struct uv_server *s = e->servers; s != NULL; s = s->next) server_close(s);
     for (struct uv_conn *x = e->conns; x != NULL; x = x->next) conn_close(x, KV_CLOSED);
+    env_uv_threads_close(e);
 }
 
 void env_uv_net_abandon(struct env_uv *e)

@@ -49,7 +49,9 @@
       "single-use token that admits this node to the cluster, from `kvctl node token`; also --token")                  \
     X(cluster_join_time, "cluster.join_time", DURATION, "60s", 100000000, 3600000000000,                               \
       "how long a node tries to join before it gives up")                                                              \
-    X(workers, "workers", NUMBER, "1", 1, 16, "has no effect: one thread serves all partitions")                       \
+    X(workers, "workers", NUMBER, "0", 0, 16,                                                                          \
+      "number of threads that serve clients: one keeps all state, and the others do socket I/O and TLS; 0 means 1 "    \
+      "below four cores, else 3/4 of the cores that the process may use, at most 8")                                   \
     X(node_id, "node.id", NUMBER, "1", 1, 4294967279,                                                                  \
       "id of this node; never reuse an id; a joining node gets its id from the cluster")                               \
     X(node_zone, "node.zone", TEXT, "", 0, 64,                                                                         \

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 #include <limits.h>
+#include <sched.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -13,7 +14,13 @@ enum {
     FILES_PER_PROCESS = 48,   /* standard streams, listeners, key files, connections on probation */
     FILES_PER_STORE = 40,     /* event loop, LMDB, snapshots, spare log segments */
     FILES_PER_PEER = 5,       /* a link and a keepalive each way, and one that is being replaced */
+    FILES_PER_THREAD = 6,     /* the event loop of an I/O thread */
     MEMORY_DEFAULT_SHARE = 4, /* a quarter; the page cache needs the rest */
+};
+enum {
+    THREADS_CORES_MIN = 4, /* with fewer, checkpoints and the kernel need the rest */
+    THREADS_FILES_MIN = 1024,
+    WORKERS_DEFAULT_MAX = 8, /* by then the state thread is the limit */
 };
 #define MIB(n)             ((uint64_t)(n) << 20)
 #define MEMORY_MIN         MIB(32)
@@ -25,50 +32,87 @@ static uint64_t smaller(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-static uint64_t limit_in_file(const char *path)
+/* The number that is word `index` of a file of a cgroup. UINT64_MAX: none, as for "max" or "-1". */
+static uint64_t number_in_file(const char *directory, const char *name, uint32_t index)
 {
-    char text[32];
-    uint64_t limit = 0;
+    char path[PATH_MAX + 32], text[64] = "", *rest = text, *word = NULL;
+    uint64_t number = 0;
+    (void)snprintf(path, sizeof path, "%s/%s", directory, name);
     FILE *f = fopen(path, "re");
     if (f == NULL) return UINT64_MAX;
-    bool is_number = fgets(text, sizeof text, f) != NULL && kv_parse_u64(kv_slice(text, strcspn(text, "\n")), &limit);
+    if (fgets(text, sizeof text, f) == NULL) rest = NULL;
     fclose(f);
-    return is_number ? limit : UINT64_MAX;
+    for (uint32_t i = 0; i <= index; i++) word = strsep(&rest, " \n");
+    return word != NULL && kv_parse_u64(kv_str(word), &number) ? number : UINT64_MAX;
 }
 
-/* Shortens `group` on the way up. */
-static uint64_t limit_of_ancestors(const char *mount, char *group, bool is_version_2)
+typedef uint64_t cgroup_limit(const char *directory, bool is_version_2);
+
+static uint64_t memory_limit(const char *directory, bool is_version_2)
+{
+    return number_in_file(directory, is_version_2 ? "memory.max" : "memory.limit_in_bytes", 0);
+}
+
+static uint64_t cores_limit(const char *directory, bool is_version_2)
+{
+    uint64_t quota_us = number_in_file(directory, is_version_2 ? "cpu.max" : "cpu.cfs_quota_us", 0);
+    uint64_t period_us = number_in_file(directory, is_version_2 ? "cpu.max" : "cpu.cfs_period_us", is_version_2);
+    if (quota_us == UINT64_MAX || period_us == UINT64_MAX || period_us == 0) return UINT64_MAX;
+    return quota_us < period_us ? 1 : quota_us / period_us;
+}
+
+/* `controllers` is a list such as "cpu,cpuacct". */
+static bool has_controller(char *controllers, const char *wanted)
+{
+    while (controllers != NULL)
+        if (strcmp(strsep(&controllers, ","), wanted) == 0) return true;
+    return false;
+}
+
+/* The lowest limit of the process's cgroups and their ancestors. */
+static uint64_t cgroup_least(const char *membership, const char *mount, const char *controller, cgroup_limit *limit_of)
 {
     uint64_t limit = UINT64_MAX;
-    for (char *end = group + strcspn(group, "\n"); end != NULL; end = strrchr(group, '/')) {
-        char path[PATH_MAX];
-        *end = '\0';
-        int size = snprintf(path, sizeof path, is_version_2 ? "%s%s/memory.max" : "%s/memory%s/memory.limit_in_bytes",
-                            mount, group);
-        if (size > 0 && (size_t)size < sizeof path) limit = smaller(limit, limit_in_file(path));
+    char line[PATH_MAX], directory[PATH_MAX]; /* id:controllers:path */
+    FILE *f = fopen(membership, "re");
+    if (f == NULL) return limit;
+    while (fgets(line, sizeof line, f) != NULL) {
+        char *group = line;
+        bool is_version_2 = strcmp(strsep(&group, ":"), "0") == 0;
+        char *controllers = strsep(&group, ":");
+        if (group == NULL || !(is_version_2 || has_controller(controllers, controller))) continue;
+        for (char *end = group + strcspn(group, "\n"); end != NULL; end = strrchr(group, '/')) {
+            *end = '\0';
+            int size = snprintf(directory, sizeof directory, "%s/%s%s", mount, is_version_2 ? "" : controller, group);
+            if (size > 0 && (size_t)size < sizeof directory) limit = smaller(limit, limit_of(directory, is_version_2));
+        }
     }
+    fclose(f);
     return limit;
 }
 
 uint64_t resources_cgroup_memory(const char *membership, const char *mount)
 {
-    uint64_t limit = UINT64_MAX;
-    char line[PATH_MAX]; /* id:controllers:path */
-    FILE *f = fopen(membership, "re");
-    if (f == NULL) return limit;
-    while (fgets(line, sizeof line, f) != NULL) {
-        char *group = strchr(line, '/');
-        bool is_version_2 = strncmp(line, "0::", 3) == 0;
-        if (group != NULL && (is_version_2 || strstr(line, ":memory:") != NULL))
-            limit = smaller(limit, limit_of_ancestors(mount, group, is_version_2));
-    }
-    fclose(f);
-    return limit;
+    return cgroup_least(membership, mount, "memory", memory_limit);
+}
+
+uint64_t resources_cgroup_cores(const char *membership, const char *mount)
+{
+    return cgroup_least(membership, mount, "cpu", cores_limit);
+}
+
+/* libuv counts a cgroup's quota only from 1.49 on. */
+static uint64_t cores_detect(void)
+{
+    cpu_set_t allowed;
+    long count = sched_getaffinity(0, sizeof allowed, &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
+    return smaller((uint64_t)count, resources_cgroup_cores("/proc/self/cgroup", "/sys/fs/cgroup"));
 }
 
 struct resources resources_detect(void)
 {
     struct resources r = {.files = UINT64_MAX,
+                          .cores = cores_detect(),
                           .memory_bytes = resources_cgroup_memory("/proc/self/cgroup", "/sys/fs/cgroup")};
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
@@ -82,9 +126,16 @@ struct resources resources_detect(void)
     return r;
 }
 
+void resources_fit_workers(struct config *c, struct resources granted)
+{
+    if (c->workers != 0) return;
+    bool has_room = granted.cores >= THREADS_CORES_MIN && granted.files >= THREADS_FILES_MIN;
+    c->workers = has_room ? smaller(granted.cores * 3 / 4, WORKERS_DEFAULT_MAX) : 1;
+}
+
 enum kv_err resources_fit_files(struct config *c, uint64_t files, char *why, size_t why_size)
 {
-    uint64_t needed = FILES_PER_PROCESS + FILES_PER_STORE;
+    uint64_t needed = FILES_PER_PROCESS + FILES_PER_STORE + (c->workers > 1 ? c->workers - 1 : 0) * FILES_PER_THREAD;
     if (files < 2 * needed) {
         snprintf(why, why_size,
                  "the limit on open files is %" PRIu64 ", and kvd needs at least %" PRIu64

@@ -6,6 +6,7 @@
 struct resources {
     uint64_t files;        /* open file descriptors */
     uint64_t memory_bytes; /* the least of physical memory, cgroup limits and RLIMIT_DATA */
+    uint64_t cores;        /* the lesser of its affinity mask and its cgroups' quotas */
 };
 
 /* Also raises the soft limit on open files to the hard one. */
@@ -13,7 +14,9 @@ struct resources resources_detect(void);
 /* The lowest memory limit of the cgroups named in `membership` (as /proc/self/cgroup) and of their ancestors, in a
  * version 1 or 2 hierarchy mounted under `mount`. UINT64_MAX: none. */
 uint64_t resources_cgroup_memory(const char *membership, const char *mount);
+uint64_t resources_cgroup_cores(const char *membership, const char *mount); /* likewise; whole cores, at least 1 */
 
+void resources_fit_workers(struct config *c, struct resources granted); /* resolves `workers: 0`; call it first */
 /* Lowers limit.connections until clients cannot take the descriptors that storage and peers need.
  * KV_NO_FILES, explained in `why`: there are too few to run at all. */
 enum kv_err resources_fit_files(struct config *c, uint64_t files, char *why, size_t why_size);

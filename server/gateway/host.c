@@ -158,7 +158,5 @@ void host_destroy(struct host *h)
     for (struct conn *c = h->conns; c != NULL; c = c->next) c->is_evicted = true; /* none is charged any more */
     while (h->conns != NULL) host_conn_destroy(h->conns);
     assert(h->count == 0 && h->probation_count == 0 && h->window_bytes == 0);
-    kv_buf_free(&h->plain);
-    kv_buf_free(&h->step);
     free(h);
 }

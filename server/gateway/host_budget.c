@@ -2,7 +2,6 @@
 #include <inttypes.h>
 
 #include "server/gateway/host_impl.h"
-#include "server/gateway/tls.h"
 
 /* A connection's part in limit.client_memory (core/budget.h). As the budget fills, pipelines are paused earlier and
  * spare buffers are freed, so that only a client which does not read, or holds much, is closed.
@@ -19,8 +18,9 @@ static size_t held_bytes(const struct conn *c)
 {
     const struct gate *g = &c->gate;
     if (c->dead || c->is_evicted || g->is_node) return 0;
+    size_t encrypted_bytes = g->is_tls && c->writing ? c->part.size : 0; /* the filter's copy */
     size_t bytes = budget_buffer_bytes(&c->in) + budget_buffer_bytes(&c->out) + budget_buffer_bytes(&c->sending) +
-                   c->shared.held_bytes + g->ops->held_bytes(g) + (c->tls != NULL ? tls_pending(c->tls) : 0);
+                   c->shared.held_bytes + g->ops->held_bytes(g) + encrypted_bytes;
     bool may_be_node = g->ops->serves_nodes && g->is_stranger && bytes <= HANDSHAKE_BYTES;
     return may_be_node ? 0 : bytes;
 }

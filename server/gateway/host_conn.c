@@ -39,7 +39,7 @@ static void conn_free(struct conn *c)
     h->commands += c->gate.commands;
     buffers_free(c);
     kv_map_free(&c->lines);
-    tls_session_free(c->tls);
+    tls_session_free(c->socket.filter);
     kv_colored_free(c);
 }
 
@@ -94,6 +94,12 @@ static uint64_t first_id(const struct worker *w)
     return (w->node_id - 1) % RANGES * UINT64_C(1000000000000);
 }
 
+static void on_handshake(struct env_conn *s, enum kv_err err)
+{
+    assert(err == KV_OK);
+    container_of(s, struct conn, socket)->awaits_handshake = false;
+}
+
 struct conn *host_conn_make(const struct front *front, const struct env_addr *peer)
 {
     struct host *h = front->h;
@@ -102,6 +108,7 @@ struct conn *host_conn_make(const struct front *front, const struct env_addr *pe
     if (c == NULL) return NULL;
     c->h = h;
     c->open = c->reading = true;
+    c->socket.on_open = on_handshake;
     c->socket.on_bytes = host_io_on_bytes;
     c->socket.on_close = on_close;
     c->out.size_max = 0;
@@ -127,8 +134,9 @@ bool host_conn_open(struct conn *c)
 {
     struct tls *tls = c->h->w->o.tls;
     c->gate.is_tls = tls != NULL && !c->gate.ops->is_encrypted;
-    if (c->gate.is_tls) c->tls = tls_accept(tls);
-    if ((c->gate.is_tls && c->tls == NULL) || c->gate.ops->open(&c->gate) != KV_OK) {
+    c->awaits_handshake = c->owes_alert = c->gate.is_tls;
+    if (c->gate.is_tls) c->socket.filter = tls_accept(tls);
+    if ((c->gate.is_tls && c->socket.filter == NULL) || c->gate.ops->open(&c->gate) != KV_OK) {
         c->dead = true;
         conn_free(c);
         return false;
@@ -142,7 +150,7 @@ bool host_conn_open(struct conn *c)
 /* limit.handshake. One whose password is being checked has said who it is: the check, and its queue, is ours. */
 static bool is_late_stranger(const struct conn *c, uint64_t now_ns)
 {
-    bool is_stranger = c->gate.is_stranger || (c->tls != NULL && !tls_is_established(c->tls));
+    bool is_stranger = c->gate.is_stranger || c->awaits_handshake;
     return is_stranger && c->gate.pending == 0 && now_ns - c->gate.opened_ns > c->h->w->config->handshake_seconds;
 }
 

@@ -26,7 +26,8 @@
  *     when the connection becomes dead, and is not called afterwards.
  * (2) At most one write is under way, from `sending`; what comes meanwhile collects in `out`.
  * (3) `in` holds an unfinished command, or what the gate refuses to take. In the second case reading is off, so a peer
- *     can make us hold one read buffer and one unfinished command. The exception: reads_ahead().
+ *     can make us hold one read buffer and one unfinished command. The exceptions: reads_ahead(), and what an I/O
+ *     thread has read by then, which is about one more buffer.
  * (4) host.window_bytes is the sum over the connections, and a connection with nothing pending has none.
  * (5) A connection counts as a client, as a node or as on probation: node_count + probation_count <= count.
  * (6) is_dirty is set exactly while it is in host.dirty, or in the part of it that host_flush() has yet to visit. */
@@ -43,8 +44,10 @@ struct conn {
 
     struct env_conn socket;
     struct conn *prev, *next;       /* all connections */
-    struct kv_buf in, out, sending; /* with TLS only `sending` is encrypted */
-    struct tls_session *tls;        /* NULL: none */
+    struct kv_buf in, out, sending; /* never encrypted: TLS is socket.filter */
+    bool awaits_handshake;          /* of TLS */
+    bool owes_alert;                /* the one that closes a TLS stream has not been written */
+    bool is_sending_last;           /* no output follows `sending` */
     size_t window_bytes;            /* of its requests in flight */
     size_t excused_bytes;           /* see host_excuse_reply() */
     uint64_t written_bytes;         /* handed to the socket so far */
@@ -97,8 +100,6 @@ struct host {
     uint64_t surplus_ns;                         /* when a connection last came beyond the limit; 0: never */
     size_t window_bytes; /* of all connections */
     uint32_t busy_count; /* connections with requests or output under way, at the last tick */
-    struct kv_buf plain; /* what one read of a TLS connection held */
-    struct kv_buf step;  /* of shared output, before it is encrypted */
     uint32_t sharing_count; /* connections that have shared output to send */
     uint64_t next_id;
     uint64_t access_serial; /* that the connections were last checked against */

@@ -1,10 +1,10 @@
 #include <assert.h>
 
 #include "server/gateway/host_impl.h"
-#include "server/gateway/tls.h"
 
-/* Output leaves in steps of WRITE_BYTES_MAX: a peer that takes one now and then is slow, not stuck. */
-enum { WRITE_BYTES_MAX = 1 << 20, STALL_MS = 100, STALL_TIGHT_MS = 1000 };
+/* Output leaves in steps of WRITE_BYTES_MAX: a peer that takes one now and then is slow, not stuck.
+ * TLS holds a copy of the step under way, so its steps are smaller. */
+enum { WRITE_BYTES_MAX = 1 << 20, WRITE_TLS_BYTES_MAX = 256 << 10, STALL_MS = 100, STALL_TIGHT_MS = 1000 };
 
 /* ---- input ---- */
 
@@ -62,20 +62,17 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
     host_budget_charge(c);
 }
 
-static void feed_encrypted(struct conn *c, struct kv_slice bytes)
+static void input_ended(struct conn *c)
 {
-    struct kv_buf *plain = &c->h->plain;
-    const char *why = NULL;
-    if (c->dead || c->gate.closing) return;
-    enum kv_err err = tls_open(c->tls, bytes, plain, &why);
-    conn_feed(c, kv_buf_slice(plain));
-    kv_buf_clear(plain);
-    if (err == KV_MALFORMED)
+    if (c->socket.why == NULL) {
+        c->has_input_ended = true;
+    } else if (!c->gate.closing) {
         JOURNAL(c->h->w->journal, client, WARN, "tls-refused", "peer=%s:%u why=\"%s\"", c->gate.peer.host,
-                c->gate.peer.port, why);
-    if (err == KV_CLOSED) c->has_input_ended = true;
-    else if (err != KV_OK) c->gate.closing = true;
-    host_io_update_reading(c);
+                c->gate.peer.port, c->socket.why);
+        c->gate.closing = true;
+    }
+    host_io_stop_reading(c);
+    conn_set_dirty(c);
 }
 
 void host_io_on_bytes(struct env_conn *s, struct kv_slice bytes)
@@ -83,15 +80,13 @@ void host_io_on_bytes(struct env_conn *s, struct kv_slice bytes)
     struct conn *c = container_of(s, struct conn, socket);
     struct worker *w = c->h->w;
     if (bytes.size == 0) {
-        c->has_input_ended = true;
-        host_io_stop_reading(c);
-        conn_set_dirty(c);
+        input_ended(c);
         return;
     }
+    if (conn_is_leaving(c)) return; /* an I/O thread had read it; the last reply may be on its way */
     if (!c->gate.is_node) c->h->input_bytes += bytes.size;
     if (c->blocked) c->heard_ns = env_now_ns(w->env);
-    if (c->tls != NULL) feed_encrypted(c, bytes);
-    else conn_feed(c, bytes);
+    conn_feed(c, bytes);
     w->host_events->took(w, bytes.size);
 }
 
@@ -101,10 +96,13 @@ static void write_done(struct env_write *write, enum kv_err err);
 
 static void write_next(struct conn *c)
 {
-    assert(!c->writing && c->sent < c->sending.size);
-    struct kv_slice rest = kv_slice(kv_buf_slice(&c->sending).data + c->sent, c->sending.size - c->sent);
-    c->part = kv_slice(rest.data, rest.size < WRITE_BYTES_MAX ? rest.size : WRITE_BYTES_MAX);
-    c->write = (struct env_write){.done = write_done, .parts = &c->part, .part_count = 1};
+    assert(!c->writing && (c->sent < c->sending.size || c->owes_alert));
+    size_t rest = c->sending.size - c->sent, step = c->gate.is_tls ? WRITE_TLS_BYTES_MAX : WRITE_BYTES_MAX;
+    c->part =
+        rest == 0 ? kv_slice(NULL, 0) : kv_slice(kv_buf_slice(&c->sending).data + c->sent, rest < step ? rest : step);
+    c->write = (struct env_write){
+        .done = write_done, .parts = &c->part, .part_count = 1, .is_last = c->is_sending_last && rest <= step};
+    if (c->write.is_last) c->owes_alert = false;
     c->writing = true;
     c->written_bytes += c->part.size;
     if (!c->gate.is_node) c->h->output_bytes += c->part.size;
@@ -127,44 +125,29 @@ static void write_done(struct env_write *write, enum kv_err err)
     host_budget_trim(c);
     /* Without any of these a turn would find nothing to do. */
     bool more = c->out.size > 0 || c->blocked || c->gate.closing || conn_is_leaving(c);
-    if (c->tls != NULL && tls_pending(c->tls) > 0) more = true;
     if (err != KV_OK) host_conn_close(c);
     else if (!c->dead && more) host_touch(&c->gate);
 }
 
-static void take_shared(struct conn *c, bool is_last)
-{
-    struct kv_buf *step = c->tls != NULL ? &c->h->step : &c->sending;
-    host_shared_take(c, step);
-    if (c->tls == NULL) return;
-    if (step->failed) c->sending.failed = true;
-    else tls_seal(c->tls, kv_buf_slice(step), is_last && c->out.size == 0 && !c->out.failed, &c->sending);
-    kv_buf_clear(step);
-    kv_buf_shrink(step, WRITE_BYTES_MAX);
-}
-
-static void write_begin(struct conn *c, bool is_last)
+static void write_begin(struct conn *c, bool is_finished)
 {
     assert(!c->writing && c->sending.size == 0);
     if (c->gate.shared_bytes > 0) {
-        take_shared(c, is_last);
-    } else if (c->tls != NULL && !c->out.failed) {
-        tls_seal(c->tls, kv_buf_slice(&c->out), is_last, &c->sending);
-        kv_buf_clear(&c->out);
-    } else if (c->tls == NULL && c->out.size > 0) {
+        host_shared_take(c, &c->sending);
+    } else if (c->out.size > 0) {
         struct kv_buf swap = c->sending;
         c->sending = c->out;
         c->out = swap;
     }
     c->sent = 0;
-    if (c->sending.size > 0) write_next(c);
+    c->is_sending_last = is_finished && c->out.size == 0 && !c->out.failed && !c->sending.failed;
+    if (c->sending.size > 0 || (c->is_sending_last && c->owes_alert)) write_next(c);
 }
 
 size_t host_io_unsent_bytes(const struct conn *c)
 {
-    assert(!c->writing || c->sent < c->sending.size);
-    size_t bytes = c->out.size + c->gate.shared_bytes + (c->writing ? c->sending.size - c->sent : 0);
-    return c->tls != NULL ? bytes + tls_pending(c->tls) : bytes;
+    assert(!c->writing || c->sent <= c->sending.size);
+    return c->out.size + c->gate.shared_bytes + (c->writing ? c->sending.size - c->sent : 0);
 }
 
 /* ---- the end of a turn ---- */

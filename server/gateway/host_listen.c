@@ -122,6 +122,7 @@ static enum kv_err front_listen(struct host *h, struct front *front, const struc
     *front = (struct front){
         .h = h, .ops = ops, .listener = {.accept = accept_conn, .silence_ms = silence_ms, .refusal = ops->refusal}};
     front->listener.allows_half_close = ops->input_ended != NULL;
+    front->listener.allows_threads = !ops->serves_nodes; /* a second thread would delay each round of Raft */
     addr_set(&front->addr, host, port);
     enum kv_err err = listen_on(h->w->env, &front->listener, &front->addr, why, why_size);
     front->listening = err == KV_OK;

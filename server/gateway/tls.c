@@ -17,6 +17,7 @@ struct tls {
 };
 
 struct tls_session {
+    struct env_filter filter;
     SSL *ssl;
     const char *refusal; /* for a client that does not speak TLS, in its own protocol; NULL: none, or sent */
     bool has_input, has_failed;
@@ -147,33 +148,14 @@ uint64_t tls_expiry_s(const struct tls *t)
     return first_s;
 }
 
-struct tls_session *tls_accept(struct tls *t)
+static struct tls_session *session_of(struct env_filter *f)
 {
-    struct tls_session *s = calloc(1, sizeof *s);
-    SSL *ssl = SSL_new(t->context);
-    BIO *in = BIO_new(BIO_s_mem()), *out = BIO_new(BIO_s_mem());
-    if (s == NULL || ssl == NULL || in == NULL || out == NULL) {
-        BIO_free(in);
-        BIO_free(out);
-        SSL_free(ssl);
-        free(s);
-        return NULL;
-    }
-    SSL_set_bio(ssl, in, out);
-    SSL_set_accept_state(ssl);
-    s->ssl = ssl;
-    return s;
+    return container_of(f, struct tls_session, filter);
 }
 
-void tls_session_free(struct tls_session *s)
+static bool tls_is_established(struct env_filter *f)
 {
-    if (s != NULL) SSL_free(s->ssl);
-    free(s);
-}
-
-bool tls_is_established(const struct tls_session *s)
-{
-    return SSL_is_init_finished(s->ssl) == 1;
+    return SSL_is_init_finished(session_of(f)->ssl) == 1;
 }
 
 static const char *refusal_for(struct kv_slice bytes)
@@ -185,8 +167,9 @@ static const char *refusal_for(struct kv_slice bytes)
     return "-ERR this port requires TLS; use redis-cli --tls, or rediss://\r\n";
 }
 
-enum kv_err tls_open(struct tls_session *s, struct kv_slice bytes, struct kv_buf *plain, const char **why)
+static enum kv_err tls_open(struct env_filter *f, struct kv_slice bytes, struct kv_buf *plain, const char **why)
 {
+    struct tls_session *s = session_of(f);
     size_t size;
     if (bytes.size == 0) return KV_OK;
     if (!s->has_input && bytes.data[0] != RECORD_HANDSHAKE) {
@@ -221,13 +204,15 @@ static void drain(struct tls_session *s, struct kv_buf *out)
     if (room != NULL && BIO_read_ex(bio, room, size, &size) == 1) kv_buf_commit(out, size);
 }
 
-size_t tls_pending(const struct tls_session *s)
+static size_t tls_pending(struct env_filter *f)
 {
+    const struct tls_session *s = session_of(f);
     return BIO_ctrl_pending(SSL_get_wbio(s->ssl));
 }
 
-void tls_seal(struct tls_session *s, struct kv_slice plain, bool is_last, struct kv_buf *out)
+static void tls_seal(struct env_filter *f, struct kv_slice plain, bool is_last, struct kv_buf *out)
 {
+    struct tls_session *s = session_of(f);
     if (s->refusal != NULL) kv_buf_append_text(out, s->refusal);
     s->refusal = NULL;
     ERR_clear_error();
@@ -236,7 +221,36 @@ void tls_seal(struct tls_session *s, struct kv_slice plain, bool is_last, struct
         if (SSL_write_ex(s->ssl, plain.data + at, size, &size) != 1) s->has_failed = out->failed = true;
         drain(s, out);
     }
-    if (is_last && !s->has_failed && tls_is_established(s) && (SSL_get_shutdown(s->ssl) & SSL_SENT_SHUTDOWN) == 0)
+    if (is_last && !s->has_failed && tls_is_established(f) && (SSL_get_shutdown(s->ssl) & SSL_SENT_SHUTDOWN) == 0)
         (void)SSL_shutdown(s->ssl);
     drain(s, out);
+}
+
+static const struct env_filter_ops session_ops = {
+    .open = tls_open, .seal = tls_seal, .pending_bytes = tls_pending, .is_established = tls_is_established};
+
+struct env_filter *tls_accept(struct tls *t)
+{
+    struct tls_session *s = calloc(1, sizeof *s);
+    SSL *ssl = SSL_new(t->context);
+    BIO *in = BIO_new(BIO_s_mem()), *out = BIO_new(BIO_s_mem());
+    if (s == NULL || ssl == NULL || in == NULL || out == NULL) {
+        BIO_free(in);
+        BIO_free(out);
+        SSL_free(ssl);
+        free(s);
+        return NULL;
+    }
+    SSL_set_bio(ssl, in, out);
+    SSL_set_accept_state(ssl);
+    s->ssl = ssl;
+    s->filter.ops = &session_ops;
+    return &s->filter;
+}
+
+void tls_session_free(struct env_filter *session)
+{
+    if (session == NULL) return;
+    SSL_free(session_of(session)->ssl);
+    free(session_of(session));
 }

@@ -1,9 +1,8 @@
 #ifndef SERVER_GATEWAY_TLS_H
 #define SERVER_GATEWAY_TLS_H
-#include "client/base/buf.h"
-#include "client/base/err.h"
+#include "client/env/filter.h"
 
-/* The server side of TLS 1.2 and 1.3 through OpenSSL, between buffers: the host keeps the sockets. */
+/* The server side of TLS 1.2 and 1.3 through OpenSSL, as a filter of connections. */
 
 struct tls; /* a certificate chain and its key */
 /* Blocking; the paths must outlive it. KV_BAD_ARGUMENT: `why` names the file and what is wrong with it. */
@@ -16,15 +15,7 @@ void tls_free(struct tls *t); /* NULL is fine */
 /* When the first certificate of the chain in use expires, in seconds since 1970. 0: `t` is NULL. */
 uint64_t tls_expiry_s(const struct tls *t);
 
-struct tls_session;
-struct tls_session *tls_accept(struct tls *t); /* NULL: out of memory */
-void tls_session_free(struct tls_session *s);  /* NULL is fine */
-bool tls_is_established(const struct tls_session *s);
-size_t tls_pending(const struct tls_session *s); /* bytes of handshake messages that wait for tls_seal() */
-/* Appends to `plain` what these bytes of the peer complete. KV_CLOSED: the peer has finished; KV_MALFORMED, with a
- * static `why`. After either, send what tls_seal() gives and close. */
-enum kv_err tls_open(struct tls_session *s, struct kv_slice bytes, struct kv_buf *plain, const char **why);
-/* Appends to `out` the pending handshake messages and `plain`, encrypted; if `is_last`, also the closing alert, once.
- * Sets out->failed on an error. */
-void tls_seal(struct tls_session *s, struct kv_slice plain, bool is_last, struct kv_buf *out);
+/* A session with the certificate now in use. It may run on another thread than `t`. NULL: out of memory. */
+struct env_filter *tls_accept(struct tls *t);
+void tls_session_free(struct env_filter *session); /* NULL is fine */
 #endif

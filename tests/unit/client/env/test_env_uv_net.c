@@ -3,6 +3,7 @@
 #include "tests/unit/client/env/env_uv_loop.h"
 
 #include <arpa/inet.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -108,7 +109,7 @@ static struct env_conn *take(struct env_listener *l, const struct env_addr *peer
 static void pairs(struct env_listener *l, struct end *dialled, struct end *taken, int n)
 {
     struct env_addr to = addr("127.0.0.1", free_port());
-    *l = (struct env_listener){.accept = take};
+    *l = (struct env_listener){.accept = take, .allows_threads = true};
     accepted = 0;
     ck_assert_int_eq(env->ops->listen(env, l, &to), KV_OK);
     for (int i = 0; i < n; i++) {
@@ -121,6 +122,15 @@ static void pairs(struct env_listener *l, struct end *dialled, struct end *taken
     }
 }
 
+/* With this fixture, the accepted ends are on I/O threads. */
+static size_t late_bytes_max; /* that come after reading was turned off */
+static void setup_threads(void)
+{
+    setup();
+    ck_assert_uint_eq(env_uv_start_threads(uv, 2), 2);
+    late_bytes_max = 80 << 10;
+}
+
 static int timers_fired;
 static void on_time(struct env_timer *t)
 {
@@ -130,7 +140,7 @@ static void on_time(struct env_timer *t)
 
 START_TEST(bytes_travel_both_ways_from_a_chosen_address)
 {
-    static struct env_listener l = {.accept = take};
+    static struct env_listener l = {.accept = take, .allows_threads = true};
     struct env_addr to = addr("127.0.0.1", free_port()), from = addr("127.0.0.9", 0);
     static struct end a, b;
     end_init(&a);
@@ -193,7 +203,7 @@ START_TEST(a_reader_that_pauses_holds_the_writer)
     timers_fired = 0;
     env->ops->timer_start(env, &wait, KV_MS(50));
     while (timers_fired == 0) env_uv_run_once(uv);
-    ck_assert_uint_eq(b.got_size, 0);
+    ck_assert_uint_le(b.got_size, late_bytes_max);
     ck_assert_int_eq(a.writes_done, 0);
     env->ops->read(env, &b.conn, true);
     while (b.got_size < SIZE || a.writes_done == 0) env_uv_run_once(uv);
@@ -208,7 +218,7 @@ START_TEST(closing_finishes_the_open_write_first)
 {
     static struct env_listener l;
     static struct end a, b;
-    pairs(&l, &a, &b, 1);
+    pairs(&l, _i ? &b : &a, _i ? &a : &b, 1);
     env->ops->read(env, &b.conn, false);
     size_t size = 16 << 20;
     uint8_t *big = calloc(1, size);
@@ -229,7 +239,7 @@ START_TEST(what_was_taken_at_once_still_arrives_after_close)
 {
     static struct env_listener l;
     static struct end a, b;
-    pairs(&l, &a, &b, 1);
+    pairs(&l, _i ? &b : &a, _i ? &a : &b, 1);
     end_send(&a, "bye", 3);
     env->ops->close(env, &a.conn);
     while (b.closed == 0 || a.closed == 0) env_uv_run_once(uv);
@@ -242,7 +252,7 @@ START_TEST(a_write_into_a_dead_connection_is_told)
 {
     static struct env_listener l;
     static struct end a, b;
-    pairs(&l, &a, &b, 1);
+    pairs(&l, _i ? &b : &a, _i ? &a : &b, 1);
     env->ops->read(env, &a.conn, false); /* so that only the write can notice */
     env->ops->close(env, &b.conn);
     while (b.closed == 0) env_uv_run_once(uv);
@@ -394,23 +404,107 @@ START_TEST(destroy_closes_what_is_left)
     free(big);
 }
 END_TEST
+
+/* The peer is a plain socket, so the loop need not run for it. */
+static int plain_peer(struct env_listener *l, struct end *taken)
+{
+    struct env_addr to = addr("127.0.0.1", free_port());
+    struct sockaddr_in a = {
+        .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(to.port)};
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    *l = (struct env_listener){.accept = take, .allows_threads = true};
+    end_init(taken);
+    accepting[0] = taken;
+    accepted = 0;
+    ck_assert_int_eq(env->ops->listen(env, l, &to), KV_OK);
+    ck_assert_int_eq(connect(fd, (struct sockaddr *)&a, sizeof a), 0);
+    while (accepted == 0) env_uv_run_once(uv);
+    env->ops->unlisten(env, l);
+    return fd;
+}
+
+START_TEST(a_hang_up_is_known_without_running_the_loop)
+{
+    static struct env_listener l;
+    static struct end b;
+    struct env_addr local;
+    int fd = plain_peer(&l, &b);
+    ck_assert(env_uv_local_address(&b.conn, &local) && strcmp(local.host, "127.0.0.1") == 0);
+    ck_assert(!env->ops->is_hung_up(env, &b.conn));
+    close(fd);
+    for (int i = 0; i < 1000 && !env->ops->is_hung_up(env, &b.conn); i++) usleep(1000);
+    ck_assert(env->ops->is_hung_up(env, &b.conn) && b.closed == 0);
+    while (b.closed == 0) env_uv_run_once(uv);
+}
+END_TEST
+
+START_TEST(acknowledged_bytes_reach_what_was_written)
+{
+    static struct env_listener l;
+    static struct end b;
+    struct env_timer wait = {.fire = on_time};
+    int fd = plain_peer(&l, &b);
+    end_send(&b, "hello", 5);
+    while (b.writes_done == 0 || env->ops->acked_bytes(env, &b.conn) < 5) {
+        env->ops->timer_start(env, &wait, KV_MS(1));
+        env_uv_run_once(uv);
+    }
+    env->ops->timer_stop(env, &wait);
+    ck_assert_uint_eq(env->ops->acked_bytes(env, &b.conn), 5);
+    close(fd);
+}
+END_TEST
+
+/* So many peers send that the threads wait for the loop, which never runs again. */
+START_TEST(abandoning_ends_waiting_threads_and_sends_the_last_write)
+{
+    enum { PEERS = 40 };
+    static struct env_listener l;
+    static struct end taken[PEERS];
+    static uint8_t bytes[32 << 10];
+    int fds[PEERS];
+    for (int i = 0; i < PEERS; i++) fds[i] = plain_peer(&l, &taken[i]);
+    for (int i = 1; i < PEERS; i++) ck_assert_int_gt(send(fds[i], bytes, sizeof bytes, MSG_DONTWAIT), 0);
+    (void)poll(NULL, 0, 20);
+    end_send(&taken[0], "bye", 3);
+    env_uv_abandon(uv);
+    ck_assert_int_eq(recv(fds[0], bytes, 4, MSG_WAITALL), 3);
+    for (int i = 0; i < PEERS; i++) {
+        ck_assert(taken[i].conn.impl == NULL && taken[i].closed == 0 && taken[i].got_size == 0);
+        close(fds[i]);
+    }
+}
+END_TEST
+
+static void add_connection_tests(TCase *t)
+{
+    tcase_set_timeout(t, 20);
+    tcase_add_test(t, bytes_travel_both_ways_from_a_chosen_address);
+    tcase_add_test(t, a_reader_that_pauses_holds_the_writer);
+    tcase_add_loop_test(t, closing_finishes_the_open_write_first, 0, 2);
+    tcase_add_loop_test(t, what_was_taken_at_once_still_arrives_after_close, 0, 2);
+    tcase_add_loop_test(t, a_write_into_a_dead_connection_is_told, 0, 2);
+    tcase_add_test(t, destroy_closes_what_is_left);
+    tcase_add_test(t, a_hang_up_is_known_without_running_the_loop);
+    tcase_add_test(t, acknowledged_bytes_reach_what_was_written);
+    tcase_add_test(t, abandoning_ends_waiting_threads_and_sends_the_last_write);
+}
+
 int main(void)
 {
     Suite *s = suite_create("env_uv_net");
     TCase *t = tcase_create("env_uv_net");
     tcase_add_checked_fixture(t, setup, teardown);
-    tcase_set_timeout(t, 20);
-    tcase_add_test(t, bytes_travel_both_ways_from_a_chosen_address);
-    tcase_add_test(t, a_reader_that_pauses_holds_the_writer);
-    tcase_add_test(t, closing_finishes_the_open_write_first);
-    tcase_add_test(t, what_was_taken_at_once_still_arrives_after_close);
-    tcase_add_test(t, a_write_into_a_dead_connection_is_told);
+    add_connection_tests(t);
     tcase_add_test(t, tasks_posted_by_io_run_behind_all_ready_io);
     tcase_add_test(t, a_dial_that_fails_says_why_and_closes);
     tcase_add_test(t, a_dial_may_be_given_up);
     tcase_add_test(t, listening_refuses_with_a_reason);
     tcase_add_test(t, any_address_serves_ipv4_and_names_the_peer_plainly);
-    tcase_add_test(t, destroy_closes_what_is_left);
+    suite_add_tcase(s, t);
+    t = tcase_create("threads");
+    tcase_add_checked_fixture(t, setup_threads, teardown);
+    add_connection_tests(t);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }

@@ -33,6 +33,45 @@ START_TEST(the_limit_of_an_ancestor_cgroup_counts)
 }
 END_TEST
 
+START_TEST(a_cgroup_quota_counts_in_whole_cores)
+{
+    char directory[256];
+    unit_temporary(directory, sizeof directory, "kvd-cgroup");
+    ck_assert(mkdtemp(directory) != NULL && chdir(directory) == 0 && mkdir("cpu", 0700) == 0);
+    file_write("self", "0::/cpu\n");
+    file_write("cpu/cpu.max", "max 100000\n");
+    ck_assert_uint_eq(resources_cgroup_cores("self", "."), UINT64_MAX);
+    file_write("cpu.max", "450000 100000\n");
+    ck_assert_uint_eq(resources_cgroup_cores("self", "."), 4);
+    file_write("cpu/cpu.max", "20000 100000\n");
+    ck_assert_uint_eq(resources_cgroup_cores("self", "."), 1);
+    file_write("cpu/cpu.cfs_quota_us", "-1\n");
+    file_write("cpu/cpu.cfs_period_us", "50000\n");
+    file_write("self", "4:cpu,cpuacct:/\n");
+    ck_assert_uint_eq(resources_cgroup_cores("self", "."), UINT64_MAX);
+    file_write("cpu/cpu.cfs_quota_us", "300000\n");
+    ck_assert_uint_eq(resources_cgroup_cores("self", "."), 6);
+    file_write("self", "4:cpuset:/\n");
+    ck_assert_uint_eq(resources_cgroup_cores("self", "."), UINT64_MAX);
+    const char *made[] = {"self", "cpu.max", "cpu/cpu.max", "cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us",
+                          "cpu",  directory};
+    for (size_t i = 0; i < sizeof made / sizeof *made; i++) ck_assert_int_eq(remove(made[i]), 0);
+}
+END_TEST
+
+START_TEST(workers_follow_the_cores_unless_they_are_given)
+{
+    const uint64_t cases[][4] = {/* given, cores, files, result */
+                                 {0, 1, 4096, 1},  {0, 3, 4096, 1}, {0, 4, 1024, 3},  {0, 8, 4096, 6},
+                                 {0, 96, 4096, 8}, {0, 96, 256, 1}, {1, 96, 4096, 1}, {16, 2, 4096, 16}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        config.workers = cases[i][0];
+        resources_fit_workers(&config, (struct resources){.cores = cases[i][1], .files = cases[i][2]});
+        ck_assert_uint_eq(config.workers, cases[i][3]);
+    }
+}
+END_TEST
+
 START_TEST(the_budget_sizes_only_what_was_not_given)
 {
     config_defaults(&config);
@@ -75,4 +114,5 @@ START_TEST(connections_are_limited_only_when_files_are_scarce)
 END_TEST
 
 UNIT_MAIN("resources", the_limit_of_an_ancestor_cgroup_counts, the_budget_sizes_only_what_was_not_given,
+          a_cgroup_quota_counts_in_whole_cores, workers_follow_the_cores_unless_they_are_given,
           the_row_cache_gets_what_is_left, connections_are_limited_only_when_files_are_scarce)
