@@ -62,7 +62,8 @@ static void write_config(FILE *out, const struct nodes *n, const struct node *no
         fprintf(out, "cluster: {join: \"127.0.0.%u:%d\", token: %s, join_time: 10m}\n", 1 + node->id % r->options.nodes, NODES_NATIVE_PORT, token);
         fprintf(out, "node: {data: %s/data, key: %s/node.key}\n", node->dir, node->dir);
     } else {
-        fprintf(out, "cluster:\n  name: jepsen\n  id: %032llx\n  nodes:\n", (unsigned long long)r->options.seed | 1u);
+        fprintf(out, "cluster:\n  name: jepsen\n  id: %032llx\n  partitions: %d\n  nodes:\n",
+                (unsigned long long)r->options.seed | 1u, KV_PARTITIONS_DEFAULT);
         for (uint32_t i = 0; i < n->count; i++)
             fprintf(out, "    - {id: %u, host: 127.0.0.%u, native: %d, resp: %d, key: %s}\n", i + 1, i + 1, NODES_NATIVE_PORT,
                     NODES_RESP_PORT, keys[i]);

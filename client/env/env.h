@@ -94,6 +94,8 @@ struct env_ops {
     uint64_t (*acked_bytes)(struct env *e, struct env_conn *c);
     /* From now on a write is done only when little of it is unsent, so later bytes wait behind few. May be NULL. */
     void (*limit_unsent)(struct env *e, struct env_conn *c);
+    /* How long the machine's cores have been idle, summed; 0: not known. May be NULL. */
+    uint64_t (*machine_idle_ns)(struct env *e);
 };
 struct env {
     const struct env_ops *ops;

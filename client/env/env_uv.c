@@ -94,6 +94,19 @@ static uint64_t env_uv_wall_ns(struct env *e)
     return clock_ns(CLOCK_REALTIME);
 }
 
+static uint64_t env_uv_machine_idle_ns(struct env *e)
+{
+    (void)e;
+    char line[64], *idle = line;
+    FILE *f = fopen("/proc/uptime", "re"); /* seconds since the boot, then idle seconds: proc(5) */
+    if (f == NULL) return 0;
+    bool is_read = fgets(line, sizeof line, f) != NULL;
+    (void)fclose(f);
+    if (!is_read) return 0;
+    (void)strtod(line, &idle);
+    return (uint64_t)(strtod(idle, NULL) * 1e9);
+}
+
 static uint64_t env_uv_random(struct env *env)
 {
     struct env_uv *e = env_uv_of(env);
@@ -447,6 +460,7 @@ static const struct env_ops env_uv_ops = {
     .is_hung_up = env_uv_is_hung_up,
     .acked_bytes = env_uv_acked_bytes,
     .limit_unsent = env_uv_limit_unsent,
+    .machine_idle_ns = env_uv_machine_idle_ns,
 };
 
 /* libuv writes without MSG_NOSIGNAL. Whoever has a handler of his own keeps it. */

@@ -6,6 +6,7 @@
 #include "server/cluster/lineage.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/upgrade.h"
+#include "server/commands/entry_rules.h"
 
 enum { SILENT_PEER_MS = 3000 }; /* how long a majority waits for a peer that is connected but sends no heartbeat */
 static const uint64_t store_unknown = UINT64_MAX; /* in a heartbeat: "you may have founded before I took notes" */
@@ -30,6 +31,47 @@ void bootstrap_open(struct worker *w)
     JOURNAL(w->journal, main, INFO, "bootstrap-waiting", "for=\"%s\"", "a majority of cluster.nodes");
 }
 
+/* ---- the number of partitions ---- */
+
+static uint32_t partitions_of(uint32_t field)
+{
+    return field == 0 ? KV_PARTITIONS_DEFAULT : field;
+}
+
+static bool has_decided(const struct worker *w)
+{
+    const struct lineage_record *r = &w->lineage->now;
+    return r->partitions != 0 || r->founder_count > 0 || (is_original(w) && !nodes_are_one(w));
+}
+
+/* The lowest level that a candidate asks for. */
+static uint32_t lowest_level(const struct worker *w)
+{
+    uint32_t level = (uint32_t)w->config->cluster_feature_level;
+    for (uint32_t i = 0; i < w->peers->count; i++) {
+        uint32_t wanted = w->peers->list[i]->beat.bootstrap;
+        if (wanted >= FEATURE_LEVEL_OLDEST && wanted < level) level = wanted;
+    }
+    return level;
+}
+
+uint32_t bootstrap_partitions(const struct worker *w)
+{
+    if (has_decided(w)) return partitions_of(w->lineage->now.partitions);
+    uint32_t level = feature_is_known(w) ? feature_level(w) : lowest_level(w);
+    return level < ENTRY_ONE_PARTITION ? KV_PARTITIONS_DEFAULT : (uint32_t)w->config->cluster_partitions;
+}
+
+static void decide(struct worker *w, uint32_t partitions)
+{
+    if (!has_decided(w) && partitions != KV_PARTITIONS_DEFAULT) w->lineage->now.partitions = partitions;
+}
+
+static bool is_alike(const struct worker *w, const struct peer *peer)
+{
+    return partitions_of(peer->beat.partitions) == bootstrap_partitions(w);
+}
+
 /* ---- answering ---- */
 
 /* Whether "I have no record of that node" means that this node never met it as a founder. */
@@ -43,8 +85,10 @@ static void record_founders(struct worker *w)
     struct lineage_record *r = &w->lineage->now;
     for (uint32_t i = 0; i < w->peers->count && r->founder_count < KV_NODES_MAX; i++) {
         const struct peer *peer = w->peers->list[i];
-        bool founds = peer->beat.birthmark == STORE_ORIGINAL || (peer->beat.bootstrap != 0 && has_full_record(w));
+        bool asks = peer->beat.bootstrap != 0 && has_full_record(w) && is_alike(w, peer);
+        bool founds = peer->beat.birthmark == STORE_ORIGINAL || asks;
         if (!founds || peer->store == 0 || lineage_founder(r, peer->node.id) != 0) continue;
+        decide(w, partitions_of(peer->beat.partitions));
         r->founders[r->founder_count].node = peer->node.id;
         r->founders[r->founder_count++].store = peer->store;
     }
@@ -54,6 +98,7 @@ void bootstrap_fill_beat(const struct peer *to, struct peer_beat *beat)
 {
     const struct worker *w = to->p->w;
     if (w->awaits_bootstrap) beat->bootstrap = (uint32_t)w->config->cluster_feature_level;
+    if (bootstrap_partitions(w) != KV_PARTITIONS_DEFAULT) beat->partitions = bootstrap_partitions(w);
     beat->founded_as = lineage_founder(&w->lineage->durable, to->node.id);
     if (beat->founded_as == 0 && !has_full_record(w)) beat->founded_as = store_unknown;
 }
@@ -77,6 +122,10 @@ const char *bootstrap_advice(const struct worker *w)
                                      "start the other nodes of cluster.nodes with --bootstrap"
                                    : "no contact with any other node, and this one is empty; next: start the others, "
                                      "or, if the cluster is new, start every node once with --bootstrap";
+    for (uint32_t i = 0; w->awaits_bootstrap && i < w->peers->count; i++)
+        if (w->peers->list[i]->beat.sequence != 0 && !is_alike(w, w->peers->list[i]))
+            return "the cluster is not bootstrapped, as its nodes differ in cluster.partitions; next: give all the "
+                   "same number";
     if (w->awaits_bootstrap)
         return "the cluster is not bootstrapped yet; next: start a majority of cluster.nodes with --bootstrap";
     return "the cluster was never bootstrapped: this node and those it reaches are empty; next: if the cluster is "
@@ -90,8 +139,9 @@ enum answer { ANSWER_AWAITED, ANSWER_NONE, ANSWER_AGREES, ANSWER_OBJECTS };
 static enum answer answer_of(const struct worker *w, const struct peer *peer)
 {
     if (peer->beat.sequence == 0) return peer->reported && peer->inbound == NULL ? ANSWER_NONE : ANSWER_AWAITED;
-    if (peer->beat.founded_as == 0) return ANSWER_NONE;
-    return peer->beat.founded_as == store_id(w->store) ? ANSWER_AGREES : ANSWER_OBJECTS;
+    if (peer->beat.founded_as != 0 && peer->beat.founded_as != store_id(w->store)) return ANSWER_OBJECTS;
+    if (!is_alike(w, peer)) return peer->beat.birthmark == STORE_ORIGINAL ? ANSWER_OBJECTS : ANSWER_NONE;
+    return peer->beat.founded_as == 0 ? ANSWER_NONE : ANSWER_AGREES;
 }
 
 static bool holds_replicas(uint32_t roles)
@@ -128,20 +178,16 @@ static bool may_found(struct worker *w, uint64_t now_ns)
     return l->majority_ns != 0 && (awaited == 0 || now_ns - l->majority_ns > KV_MS(SILENT_PEER_MS));
 }
 
-/* The lowest level that a candidate asks for, unless a peer has founded already. */
+/* Unless a peer has founded already. Level 4 knows only one number of partitions. */
 static void choose_level(struct worker *w)
 {
-    uint32_t level = (uint32_t)w->config->cluster_feature_level;
-    for (uint32_t i = 0; i < w->peers->count; i++) {
-        uint32_t wanted = w->peers->list[i]->beat.bootstrap;
-        if (wanted >= FEATURE_LEVEL_OLDEST && wanted < level) level = wanted;
-    }
-    if (!feature_is_known(w)) feature_learn(w, level);
+    bool is_usual = bootstrap_partitions(w) == KV_PARTITIONS_DEFAULT;
+    if (!feature_is_known(w)) feature_learn(w, is_usual ? lowest_level(w) : ENTRY_ONE_PARTITION);
 }
 
 static bool is_creating_replicas(const struct worker *w)
 {
-    for (uint32_t partition = 0; partition <= KV_PARTITIONS_DEFAULT; partition++)
+    for (uint32_t partition = 0; partition <= bootstrap_partitions(w); partition++)
         if (store_group_is_coming(w->store, partition)) return true;
     return false;
 }
@@ -156,12 +202,15 @@ bool bootstrap_tick(struct worker *w, uint64_t now_ns)
     if (!w->awaits_bootstrap) return false;
     if (!l->is_marking) {
         if ((w->outdated_level != 0 && !feature_is_known(w)) || !may_found(w, now_ns)) return false;
+        decide(w, bootstrap_partitions(w));
+        if (l->durable.partitions != l->now.partitions) return false;
         choose_level(w);
         l->is_marking = store_mark_original(w->store);
         return false;
     }
     if (!is_original(w)) return false;
-    JOURNAL(w->journal, main, INFO, "bootstrap", "feature_level=%u", feature_level(w));
+    JOURNAL(w->journal, main, INFO, "bootstrap", "feature_level=%u partitions=%u", feature_level(w),
+            bootstrap_partitions(w));
     w->awaits_bootstrap = false;
     peers_beat_soon(w->peers);
     return true;

@@ -9,10 +9,13 @@
  * (1) Every node durably records the first store id under which each peer asked to found, and repeats it in heartbeats.
  * (2) A candidate founds once a majority, itself included, has recorded its store id and no reachable peer objects.
  * (3) After one objection it goes on as if started without the flag, and its replicas are rebuilt under new ids.
- * (4) A node refuses links to a peer that founded a second time while nobody could object. */
+ * (4) A node refuses links to a peer that founded a second time while nobody could object.
+ * (5) Founders must describe the partitions alike. A node decides on their number, durably, as it first records a
+ *     founder or founds, and records only candidates that ask for the same. Any two majorities share such a node. */
 
 void bootstrap_open(struct worker *w);                  /* blocking, after lineage_open(); sets w->awaits_bootstrap */
 bool bootstrap_tick(struct worker *w, uint64_t now_ns); /* true, once: create the first replicas now */
+uint32_t bootstrap_partitions(const struct worker *w);  /* of `default`, by (5) */
 void bootstrap_fill_beat(const struct peer *to, struct peer_beat *beat);
 /* Why an empty node that knows no partition cannot serve, and what to do about it. Static. */
 const char *bootstrap_advice(const struct worker *w);

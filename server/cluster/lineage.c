@@ -27,7 +27,8 @@ static enum kv_err record_write(struct disk *d, const struct lineage_record *r)
     memcpy(bytes, magic, sizeof magic);
     le32_put(bytes + 8, FORMAT);
     le32_put(bytes + 12, r->feature_level);
-    le32_put(bytes + 16, r->role);
+    le16_put(bytes + 16, (uint16_t)r->role);
+    le16_put(bytes + 18, (uint16_t)r->partitions);
     le32_put(bytes + 20, r->founder_count);
     for (uint32_t i = 0; i < r->founder_count; i++, size += FOUNDER_BYTES) {
         le32_put(bytes + size, r->founders[i].node);
@@ -42,11 +43,12 @@ static enum kv_err record_decode(const uint8_t *p, size_t size, struct lineage_r
     if (size < HEADER_BYTES + SUM_BYTES || memcmp(p, magic, sizeof magic) != 0) return KV_CORRUPT;
     size -= SUM_BYTES;
     if (le64_get(p + size) != kv_hash64(kv_slice(p, size), 0)) return KV_CORRUPT;
-    uint32_t level = le32_get(p + 12), role = le32_get(p + 16), count = le32_get(p + 20);
+    uint32_t level = le32_get(p + 12), role = le16_get(p + 16), count = le32_get(p + 20);
     if (le32_get(p + 8) > FORMAT || level > FEATURE_LEVEL_TOP) return KV_VERSION;
     if (role > LINEAGE_FOUNDER || count > KV_NODES_MAX || size != HEADER_BYTES + (size_t)count * FOUNDER_BYTES)
         return KV_CORRUPT;
     *out = (struct lineage_record){.feature_level = level, .role = (enum lineage_role)role, .founder_count = count};
+    out->partitions = le16_get(p + 18);
     p += HEADER_BYTES;
     for (uint32_t i = 0; i < count; i++, p += FOUNDER_BYTES) {
         out->founders[i].node = le32_get(p);
@@ -114,7 +116,7 @@ static void save_done(struct disk_request *q, enum kv_err err)
 void lineage_save(struct lineage *l)
 {
     bool is_saved = l->now.feature_level == l->durable.feature_level && l->now.role == l->durable.role &&
-                    l->now.founder_count == l->durable.founder_count;
+                    l->now.partitions == l->durable.partitions && l->now.founder_count == l->durable.founder_count;
     if (is_saved || l->is_saving || l->w->poisoned || env_now_ns(l->w->env) < l->retry_ns) return;
     l->saving = l->now;
     l->is_saving = true;

@@ -8,7 +8,8 @@
  *    0  8 B  magic "kvlinea\n"
  *    8  u32  format
  *   12  u32  feature level; 0: unknown
- *   16  u32  enum lineage_role
+ *   16  u16  enum lineage_role
+ *   18  u16  partitions that `default` is founded with; 0: eight, or not decided (bootstrap.h)
  *   20  u32  number of founders
  *   24  ..   for each: u32 node id, u64 store id
  *       u64  XXH3-64 over all before
@@ -23,6 +24,7 @@ enum lineage_role {
 struct lineage_record {
     uint32_t feature_level;
     enum lineage_role role;
+    uint32_t partitions;
     uint32_t founder_count;
     struct {
         uint32_t node;

@@ -56,6 +56,7 @@ enum entry_rule {
     ENTRY_KEY_OWNERS = 5,           /* each user has its own idempotency keys */
     ENTRY_VALKEY_REPLIES = 5,       /* options, errors and the spelling of scores follow Valkey 9.1, not Redis 7.0 */
     ENTRY_GROUP_PROGRESS = 5,       /* a group's count of entries read survives trims; consumers have an active time */
+    ENTRY_ONE_PARTITION = 5,        /* an adaptive keyspace starts with one partition */
     ENTRY_REMOVED_USERS = 5,        /* the access table records that it has had a user */
 };
 /* clang-format on */

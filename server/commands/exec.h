@@ -66,6 +66,7 @@ struct exec_state { /* where rows are read; implemented over store_get(), or by 
 struct exec_place { /* where new partitions may live: what partition 0's descriptor says */
     uint32_t nodes[DESCRIPTOR_REPLICAS_MAX], node_count;
     uint64_t stores[DESCRIPTOR_REPLICAS_MAX]; /* birthmarks of their directories */
+    uint32_t first_partitions, reserved_ids;
     uint64_t dedup_retention_ms;
 };
 

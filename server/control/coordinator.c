@@ -251,7 +251,7 @@ static void ask_shape(struct worker *w, const struct shape *shape, const struct 
 static bool weighs(struct worker *w, const struct shape *s, uint32_t nodes)
 {
     uint64_t least = nodes * w->config->coordinator_balance_load;
-    w->replicas->loads.weighs = s->load_all >= (w->replicas->loads.weighs ? least / 2 : least);
+    w->replicas->loads.weighs = s->is_saturated || s->load_all >= (w->replicas->loads.weighs ? least / 2 : least);
     return w->replicas->loads.weighs;
 }
 
@@ -259,19 +259,22 @@ static bool weighs(struct worker *w, const struct shape *s, uint32_t nodes)
 static void look(struct worker *w, uint64_t now_ns, bool in_between)
 {
     uint32_t busy = 0, nodes = 0, takers = 0;
+    bool has_room = false;
     uint32_t left[PLACEMENT_ROLES] = {[PLACEMENT_STORAGE] = nodes_left(w, KV_NODE_STORAGE), [PLACEMENT_COORDINATOR] = nodes_left(w, KV_NODE_COORDINATOR)};
     if (w->map->is_stale) map_settle(w); /* places in it are good for all of this */
     while (nodes_at(w, nodes) != NULL) nodes++;
     struct placement_node *n = calloc(nodes + 1, sizeof *n);
     for (uint32_t i = 0; n != NULL && i < nodes; i++) {
         node_see(w, nodes_at(w, i), i, now_ns, &n[i]);
-        takers += n[i].may_take && (n[i].lacks >> PLACEMENT_STORAGE & 1) == 0;
+        bool takes = n[i].may_take && (n[i].lacks >> PLACEMENT_STORAGE & 1) == 0;
+        takers += takes;
+        has_room = has_room || (takes && saturation_has_room(w, n[i].id));
     }
     struct shape s;
     struct shaping_step shapes[SHAPING_STEPS_MAX];
     struct placement_step places[STEPS_MAX];
     struct placement_partition *p = NULL;
-    if (n == NULL || !shape_see(w, takers, now_ns, &s)) goto out; /* no memory, next time */
+    if (n == NULL || !shape_see(w, takers, has_room, now_ns, &s)) goto out; /* no memory, next time */
     p = calloc(s.count + 1, sizeof *p);
     if (p == NULL) goto seen;
     bool is_quiet = !weighs(w, &s, takers);

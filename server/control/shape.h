@@ -10,9 +10,10 @@ struct shape { /* zero: nothing seen */
     uint32_t count, known;                /* known: of how many the leaders have told */
     uint64_t load_all;
     bool is_partial; /* much is not known: it all looks smaller than it is */
+    bool is_saturated; /* the leader of some partition is */
 };
-/* `nodes`: so many may lead something. False: out of memory. */
-bool shape_see(struct worker *w, uint32_t nodes, uint64_t now_ns, struct shape *out);
+/* `nodes`: so many may lead something, and one of them `has_room`. False: out of memory. */
+bool shape_see(struct worker *w, uint32_t nodes, bool has_room, uint64_t now_ns, struct shape *out);
 /* What should be split or merged now; it counts as asked for. Those partitions are busy from here on. */
 uint32_t shape_plan(struct worker *w, struct shape *s, uint64_t now_ns, struct shaping_step *steps, uint32_t steps_max);
 /* Where a step's partitions part or meet: an encoded key, valid until the loop's next turn. */

@@ -31,7 +31,7 @@ bool shaping_is_cold(const struct shaping_limits *limits, uint64_t load, uint64_
 static double load_max(const struct shaping_limits *limits, uint64_t load_all)
 {
     double share = (double)load_all / (limits->nodes == 0 ? 1 : limits->nodes) * SHAPING_SHARE_PERCENT / 100;
-    return share > (double)limits->split_load ? share : (double)limits->split_load;
+    return limits->is_by_saturation || share > (double)limits->split_load ? share : (double)limits->split_load;
 }
 
 bool shaping_is_hot(const struct shaping_limits *limits, uint64_t load, uint64_t load_all)
@@ -135,6 +135,7 @@ static bool is_bound(const struct shaping_partition *p)
 
 static bool gains_by_split(const struct plan *x, const struct shaping_partition *p)
 {
+    if (x->limits->is_by_saturation && !x->limits->has_room) return false;
     if (p->is_held || is_bound(p) || (p + 1 < x->p + x->count && is_bound(p + 1))) return false;
     return p->would_cross * (SPLIT_LOCAL_MIN + 1) <= p->local;
 }

@@ -27,6 +27,9 @@ struct shaping_limits {
     uint64_t split_bytes, split_load; /* requests a second */
     uint32_t partitions_max;          /* of a keyspace */
     uint32_t nodes;                   /* that the load can be spread over */
+    /* Saturation takes the place of `split_load` for splits: only a saturated leader says where to halve its load, and
+     * that is done only while a node has room. */
+    bool is_by_saturation, has_room;
 };
 struct shaping_partition {
     uint32_t id, keyspace;

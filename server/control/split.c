@@ -3,9 +3,10 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/reshape/birth.h"
-#include "server/request/request.h"
+#include "server/cluster/map.h"
 #include "server/control/state.h"
+#include "server/request/request.h"
+#include "server/reshape/birth.h"
 
 /* KVSPLIT, at the node that was asked: an id from partition 0's allocator, then SPLIT in the partition
  * that holds the key. An id that nobody uses in the end costs nothing. A split that was repeated after a
@@ -82,12 +83,19 @@ static void id_done(struct request *r, const struct kv_reply *reply)
         finish(s, reply);
         return;
     }
+    const struct partition *system = map_get(s->w, KV_PARTITION_SYSTEM);
+    const struct descriptor *catalog = system == NULL ? NULL : map_descriptor(system);
+    if (catalog == NULL) {
+        finish(s, &(struct kv_reply){.err = KV_NO_LEADER, .applied = KV_APPLIED_NO, .node = s->w->node_id});
+        return;
+    }
+    int64_t reserved = descriptor_reserved_ids(catalog);
     if (resp_next(&value, SIZE_MAX, &v) != KV_OK || v.type != RESP_INTEGER || v.number < 1 ||
-        v.number > INT32_MAX - KV_PARTITIONS_DEFAULT) {
+        v.number > INT32_MAX - reserved) {
         finish(s, &(struct kv_reply){.err = KV_TOO_BIG, .node = s->w->node_id, .detail = kv_str("no partition ids are left")});
         return;
     }
-    int n = snprintf(s->id, sizeof s->id, "%lld", (long long)v.number + KV_PARTITIONS_DEFAULT);
+    int n = snprintf(s->id, sizeof s->id, "%lld", (long long)(v.number + reserved));
     s->args[0] = kv_key_slice(&s->key);
     s->args[1] = kv_slice(s->id, (size_t)n);
     step(s, KV_OP_SPLIT, s->key.size < 4 ? 0 : kv_key_keyspace(kv_key_slice(&s->key)), s->range_epoch != 0, split_done);

@@ -563,6 +563,10 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->raft_election < c->raft_lease)
         (void)refuse_at(c, CONFIG_ROW_raft_election, CONFIG_ROW_raft_lease, why, why_size,
                          "raft.election: at least raft.lease");
+    bool has_partitions = c->places[CONFIG_ROW_cluster_partitions] != CONFIG_PLACE_DEFAULT;
+    if (c->cluster_feature_level == 4 && has_partitions && c->cluster_partitions != KV_PARTITIONS_DEFAULT)
+        (void)refuse_at(c, CONFIG_ROW_cluster_partitions, CONFIG_ROW_cluster_feature_level, why, why_size,
+                        "cluster.partitions: a cluster of cluster.feature_level 4 starts with 8");
     if (c->storage_segment_max < c->storage_segment)
         (void)refuse_at(c, CONFIG_ROW_storage_segment_max, CONFIG_ROW_storage_segment, why, why_size,
                          "storage.segment_max: at least storage.segment");

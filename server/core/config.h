@@ -17,6 +17,8 @@
       "32 hex digits shared by all nodes; if empty, a single node generates them on its first start")                  \
     X(cluster_replicas, "cluster.replicas", NUMBER, "3", 1, 16,                                                        \
       "replicas of each initial partition of a new cluster, if it has that many nodes")                                \
+    X(cluster_partitions, "cluster.partitions", NUMBER, "1", 1, 256,                                                   \
+      "partitions that the keyspace `default` of a new cluster starts with; the same on all its first nodes")          \
     X(cluster_feature_level, "cluster.feature_level", NUMBER, "5", 4, 5,                                               \
       "feature level of a new cluster; 4 lets nodes of 0.3.0 join (see Upgrading in the manual)")                      \
     X(cluster_upgrade_data, "cluster.upgrade_data", BOOL, "false", 0, 1,                                               \
@@ -30,12 +32,12 @@
       "how many partitions may be moving replicas at the same time")                                                   \
     X(coordinator_split_bytes, "coordinator.split.bytes", SIZE, "4GiB", 16777216, 1125899906842624,                    \
       "size of keys and values above which a partition is split into halves of equal size")                            \
-    X(coordinator_split_load, "coordinator.split.load", NUMBER, "1000", 10, 1000000000,                                \
+    X(coordinator_split_load, "coordinator.split.load", NUMBER, "0", 0, 1000000000,                                    \
       "requests per second above which a partition is split into halves of equal load, if it also serves over 40% "    \
-      "of an average node's load")                                                                                     \
+      "of an average node's load; 0: when its leader is saturated and another node has room")                          \
     X(coordinator_merge_after, "coordinator.merge.after", DURATION, "10m", 0, 31536000000000000,                       \
-      "how long two adjacent partitions must together stay within 1/8 of split.load and 1/4 of split.bytes before "    \
-      "they are merged; 0 turns merging off")                                                                          \
+      "how long two adjacent partitions must together stay within 1/8 of split.load (of 1000 if that is 0) and 1/4 "   \
+      "of split.bytes before they are merged; 0 turns merging off")                                                    \
     X(coordinator_settle, "coordinator.settle", DURATION, "5s", 100000000, 3600000000000,                              \
       "how long a new coordinator collects load reports before it rebalances, and a new leader measures its load "     \
       "before it reports")                                                                                             \

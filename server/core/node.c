@@ -55,6 +55,7 @@ static void clock_look(struct worker *w)
     if (w->event_now_ns != 0) return;
     w->event_now_ns = env_now_ns(w->env);
     w->event_wall_ms = env_wall_ms(w->env);
+    worker_end_idle(w, w->event_now_ns);
     worker_turn(w); /* its end forgets them */
 }
 

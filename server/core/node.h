@@ -36,6 +36,8 @@ struct worker {
     uint32_t outdated_level; /* cluster/upgrade.h: of a cluster that this empty node stays out of; 0: none was met */
     uint8_t cluster_id[16];
     uint64_t started_ns;
+    uint64_t idle_ns;       /* ever spent between the end of a turn and the next event */
+    uint64_t idle_since_ns; /* 0: it is at work */
     uint64_t listened_ns;   /* a clock that ticks advance, and that stands still while the loop is stalled */
     uint64_t tick_ns;       /* the last tick; 0: none yet */
     uint64_t checkpoint_ms; /* wall time at which its store last ended a checkpoint, or else at which it started */
@@ -126,6 +128,11 @@ uint64_t worker_event_wall_ms(struct worker *w);
 static inline void worker_clock_forget(struct worker *w)
 {
     w->event_now_ns = 0;
+}
+static inline void worker_end_idle(struct worker *w, uint64_t now_ns)
+{
+    if (w->idle_since_ns != 0) w->idle_ns += now_ns - w->idle_since_ns;
+    w->idle_since_ns = 0;
 }
 struct group *worker_group(const struct worker *w, uint32_t partition);
 uint64_t worker_random(struct worker *w);

@@ -59,6 +59,9 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.bootstrap = beat->bootstrap;
     p.has_founded_as = beat->founded_as != 0;
     p.founded_as = beat->founded_as;
+    p.has_partitions = beat->partitions != 0;
+    p.partitions = beat->partitions;
+    p.has_has_room = p.has_room = beat->has_room;
     p.has_compacting = p.compacting = beat->compacting;
     p.has_confirmed_ms = beat->confirmed_ms != 0;
     p.confirmed_ms = beat->confirmed_ms;
@@ -360,6 +363,8 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
                                  .has_sentinel_subscribers = b->has_sentinel_subscribers,
                                  .master = b->master,
                                  .sentinel_port = b->sentinel_port,
+                                 .partitions = b->partitions,
+                                 .has_room = b->has_room,
                                  .walks = b->walks,
                                  .master_epoch = b->master_epoch};
         reader->beat(reader->context, &beat);

@@ -21,6 +21,8 @@ struct peer_beat {
     bool serves_redis, has_sentinel_subscribers;
     uint32_t master, sentinel_port, walks;
     uint64_t master_epoch;
+    uint32_t partitions;
+    bool has_room;
 };
 enum { PEER_FIELD_RAFT = 1, PEER_FIELD_SNAPSHOT = 4, PEER_FIELD_QUORUM = 100 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

@@ -1,9 +1,10 @@
 #include "server/reshape/founding.h"
 
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/nodes.h"
 #include "server/group/group.h"
 
-static void describe(const struct worker *w, uint32_t partition, struct descriptor *d)
+static void describe(const struct worker *w, uint32_t partition, uint32_t count, struct descriptor *d)
 {
     const struct config *c = w->config;
     *d = (struct descriptor){.id = partition,
@@ -14,14 +15,14 @@ static void describe(const struct worker *w, uint32_t partition, struct descript
     if (partition == KV_PARTITION_SYSTEM) {
         d->keyspace = KV_KEYSPACE_SYSTEM;
         d->kind = DESCRIPTOR_RANGE;
+        if (count != KV_PARTITIONS_DEFAULT) d->first_partitions = count;
         kv_key_range(KV_KEYSPACE_SYSTEM, kv_slice(NULL, 0), &d->from);
         kv_key_range(KV_KEYSPACE_SYSTEM + 1, kv_slice(NULL, 0), &d->to);
     } else {
-        uint32_t width = KV_SLOTS / KV_PARTITIONS_DEFAULT, k = partition - 1;
         d->keyspace = KV_KEYSPACE_DEFAULT;
         d->kind = DESCRIPTOR_HASH;
-        kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)(k * width), &d->from);
-        kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)((k + 1) * width), &d->to);
+        kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)((partition - 1) * KV_SLOTS / count), &d->from);
+        kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)(partition * KV_SLOTS / count), &d->to);
     }
     /* Rotated, so that the first voters, who lead by preference, spread over the nodes. */
     uint32_t nodes = c->node_count == 0 ? 1 : c->node_count, fit[CONFIG_NODES_MAX] = {0}, fits = 0;
@@ -51,9 +52,12 @@ static void create(struct worker *w, const struct descriptor *d, raft_id replica
 
 void founding_begin(struct worker *w)
 {
-    for (uint32_t p = 0; p <= KV_PARTITIONS_DEFAULT; p++) {
+    const struct group *system = worker_group(w, KV_PARTITION_SYSTEM); /* it is created first */
+    if (system == NULL ? !store_is_unused(w->store) : system->descriptor.conf_epoch > 1) return;
+    uint32_t count = system != NULL ? descriptor_first_partitions(&system->descriptor) : bootstrap_partitions(w);
+    for (uint32_t p = 0; p <= count; p++) {
         struct descriptor d;
-        describe(w, p, &d);
+        describe(w, p, count, &d);
         const struct descriptor_replica *own = own_replica(w, &d);
         if (own != NULL) create(w, &d, own->id);
     }

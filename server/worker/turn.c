@@ -120,6 +120,7 @@ static bool inline_ok(const struct worker *w)
 
 static void turn_run(struct worker *w, bool may_sync)
 {
+    if (w->idle_since_ns != 0) worker_end_idle(w, env_now_ns(w->env));
     w->in_turn = true;
     w->loop->looks = false;
     w->loop->taken_before = 0;
@@ -154,6 +155,7 @@ static void turn_run(struct worker *w, bool may_sync)
     host_flush(w->host);
     peers_flush(w->peers);
     w->in_turn = false;
+    w->idle_since_ns = env_now_ns(w->env);
     worker_clock_forget(w);
     if (feed_has_work(w) || blocking_has_work(w)) worker_turn(w);
     if (txn_has_work(w)) worker_turn(w);

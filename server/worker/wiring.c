@@ -165,6 +165,7 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
     compact_fill_beat(to->p->w, beat);
     monitor_fill_beat(to->p->w, beat);
     numbers_fill_beat(to->p->w, beat);
+    beat->has_room = saturation_has_room(to->p->w, to->p->w->node_id);
     sentinel_fill_beat(to->p->w, beat);
     beat->walks = led_slots_walks(to->p->w);
 }

@@ -284,6 +284,7 @@ static void tick(struct env_timer *t)
     struct worker *w = container_of(t, struct loop, tick)->w;
     worker_clock_forget(w);
     uint64_t now = env_now_ns(w->env);
+    worker_end_idle(w, now);
     w->env->ops->timer_start(w->env, &w->loop->tick, KV_MS(NODE_TICK_MS));
     w->is_beat = now + KV_MS(NODE_TICK_MS) / 2 - w->loop->beat_ns >= w->config->raft_heartbeat;
     if (w->is_beat) w->loop->beat_ns = now;

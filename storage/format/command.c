@@ -63,6 +63,8 @@ void descriptor_encode(const struct descriptor *d, struct kv_buf *out)
     m.to_epoch = d->to_epoch;
     m.has_demoted = d->demoted != 0;
     m.demoted = d->demoted;
+    m.has_first_partitions = d->first_partitions != 0;
+    m.first_partitions = d->first_partitions;
     m.has_feed_ms = d->feed_ms != 0;
     m.feed_ms = d->feed_ms;
     m.has_feed_version = d->feed_version != 0;
@@ -114,6 +116,7 @@ static enum kv_err descriptor_from(const Kv__Store__Descriptor *m, struct descri
         .feature = m->feature,
         .to_epoch = m->to_epoch,
         .demoted = m->demoted,
+        .first_partitions = m->first_partitions,
         .feed_ms = m->feed_ms,
         .feed_version = m->feed_version,
         .archive_clock = m->archive_clock,

@@ -64,6 +64,7 @@ struct descriptor {         /* what each write looks at comes last: what its own
     uint32_t conf_epoch, replica_next;
     uint32_t demoted; /* the id of the outgoing voter, once it is demoted (descriptor_has_demoted()) */
     uint32_t feature; /* the highest level of any entry applied; 0 means 1: descriptor_feature() */
+    uint32_t first_partitions; /* of partition 0; 0 means KV_PARTITIONS_DEFAULT: descriptor_first_partitions() */
     struct descriptor_replica replicas[DESCRIPTOR_REPLICAS_MAX];
 
     uint64_t archive_clock;         /* the generation of its archive stream, and the time at which its segment began */
@@ -77,6 +78,16 @@ struct descriptor {         /* what each write looks at comes last: what its own
 static_assert((int)DESCRIPTOR_RANGE == KV_KEY_RANGE && (int)DESCRIPTOR_HASH == KV_KEY_HASH &&
                   (int)DESCRIPTOR_LIST == KV_KEY_LIST,
               "one numbering");
+/* Of partition 0: `default` was founded with the partitions from 1 to this. */
+static inline uint32_t descriptor_first_partitions(const struct descriptor *d)
+{
+    return d->first_partitions == 0 ? KV_PARTITIONS_DEFAULT : d->first_partitions;
+}
+/* Of partition 0: the ids that it gives out are above this. */
+static inline uint32_t descriptor_reserved_ids(const struct descriptor *d)
+{
+    return d->first_partitions > KV_PARTITIONS_DEFAULT ? d->first_partitions : KV_PARTITIONS_DEFAULT;
+}
 void descriptor_encode(const struct descriptor *d, struct kv_buf *out);
 enum kv_err descriptor_decode(struct kv_slice bytes, struct descriptor *out); /* KV_MALFORMED, KV_TOO_BIG */
 /* How the partition's user keys are encoded. Its labels lie in the arena. KV_MALFORMED, KV_TOO_BIG. */

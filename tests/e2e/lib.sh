@@ -7,6 +7,8 @@ T=$(mktemp -d "${TMPDIR:-/tmp}/kvd-test.XXXXXX") || exit 1
 started='' port_lock='' why=''
 # A bug that would only fail one reply stops the node, so that no test overlooks it.
 export KV_ABORT_ON_BUG=1
+# Most tests are about a cluster that has grown. The others unset this, and start with one partition as users do.
+export KVD_CLUSTER_PARTITIONS=8
 export ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" # tests preload libraries of their own
 kill_family() { # PID and what it started: a loop in a subshell, say
     family=$(cat /proc/"$1"/task/*/children 2>/dev/null)

@@ -1,4 +1,5 @@
 # Sourced behind lib.sh: the programs of the last release are in $old. They are built from git history if need be.
+unset KVD_CLUSTER_PARTITIONS # the release has no such setting
 release=$(sed -n 's/^LAST_RELEASE *= *//p' tests/targets.mk)
 old=$(realpath -m "${RELEASE_BUILDS:-$B/release}/$release")
 [ -x "$old/kvd" ] || git cat-file -e "$release" 2>/dev/null || { echo "skipped: the git history is missing"; exit 0; }

@@ -16,6 +16,7 @@ struct cluster_options {
     const uint32_t *roles_of; /* NULL, or by node, from 1: bits of enum kv_node_role; 0: all */
     bool has_capacities;      /* 50, 100 and 200 by their ids, and every fourth node is told none */
     uint32_t late;            /* so many of them, the last, join when they are started, by a token (cluster_invite()) */
+    uint32_t partitions;      /* that `default` starts with; 0: eight, as in a cluster that has grown */
     uint64_t seed;
     void (*tune)(void *context, struct config *c); /* NULL, or changes every node's configuration */
     void *context;

@@ -215,7 +215,7 @@ static void plan_draw(struct swarm *w)
         if ((w->o.faults >> f & 1) != 0 && is_drawn(w, (enum swarm_fault)f))
             p->faults[p->fault_kinds++] = (enum swarm_fault)f;
     bool is_eager = sim_chance(s, 600000); /* the coordinator's limits are within what a handful of clients does */
-    p->split_load = is_eager ? power(s, 2, 7) : 1000;
+    p->split_load = is_eager ? power(s, 2, 7) : 0;
     p->split_bytes = is_eager ? power(s, 9, 14) : UINT64_C(4) << 30;
     p->merge_after_ns = is_eager ? power(s, 29, 32) : KV_SECONDS(600);
     p->settle_ns = is_eager ? power(s, 27, 32) : KV_SECONDS(5);
@@ -234,6 +234,13 @@ static void plan_draw(struct swarm *w)
     p->service_rate = w->o.seed % 8 == 7 ? (uint64_t)100 << (w->o.seed / 8 % 5) : 0;
 }
 
+/* Most clusters are as if they had grown. The others start as by default, or with more than the ids reserved. */
+static uint32_t first_partitions(const struct swarm *w)
+{
+    static const uint32_t drawn[] = {1, 1, 3, 11, 8, 8, 8, 8, 8, 8};
+    return drawn[kv_hash64(kv_str("partitions"), w->o.seed) % (sizeof drawn / sizeof *drawn)];
+}
+
 static bool world_make(struct swarm *w)
 {
     struct sim *s = w->sim;
@@ -242,6 +249,7 @@ static bool world_make(struct swarm *w)
                                                           .nodes = p->nodes,
                                                           .replicas = p->replicas,
                                                           .late = p->late,
+                                                          .partitions = first_partitions(w),
                                                           .roles_of = p->roles,
                                                           .has_capacities = w->o.seed % 4 == 2,
                                                           .seed = sim_random(s),

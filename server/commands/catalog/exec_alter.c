@@ -250,6 +250,7 @@ bool exec_keyspace_found(struct exec *x)
     if (ok && (k.layout == KV_LAYOUT_UNSET || allows_flushall)) {
         if (k.layout == KV_LAYOUT_UNSET) k.layout = KV_LAYOUT_ADAPTIVE;
         k.allows_flushall = allows_flushall;
+        k.partitions = x->place->first_partitions;
         ok = put_row(x, &e.key, &k);
     }
     kv_arena_free(&arena);

@@ -57,7 +57,8 @@ bool directory_check_name(struct exec *x, const char *what, struct kv_slice name
 static bool check_hash(struct exec *x, struct kv_keyspace *k)
 {
     if (k->layout == KV_LAYOUT_UNSET) k->layout = k->partitions == 0 ? KV_LAYOUT_ADAPTIVE : KV_LAYOUT_PINNED;
-    if (k->partitions == 0) k->partitions = KV_PARTITIONS_DEFAULT;
+    bool adapts = k->layout == KV_LAYOUT_ADAPTIVE && kv_keyspace_may_adapt(k) && entry_has(x, ENTRY_ONE_PARTITION);
+    if (k->partitions == 0) k->partitions = adapts ? 1 : KV_PARTITIONS_DEFAULT;
     if (k->split_count + k->group_count > 0)
         return exec_deny(x, KV_BAD_ARGUMENT, "a hash keyspace has a number of partitions, no keys and no groups");
     if (k->partitions > KV_KEYSPACE_PARTITIONS_MAX)
@@ -405,7 +406,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     }
     if (e.live && !retire(x, &old, true, true, arena)) return;
     k.first_replicas = entry_has(x, ENTRY_AP_QUORUM_RULES) && k.has_stores ? (uint8_t)k.replicas : 0;
-    k.first_partition = given + KV_PARTITIONS_DEFAULT + 1;
+    k.first_partition = given + x->place->reserved_ids + 1;
     if (!number_buckets(x, &k, arena) || (!k.has_stores && !bear(x, &k))) return; /* place.c */
     if (!list_owners(x, &k)) return;
     struct kv_buf bytes = {0};
@@ -444,6 +445,8 @@ uint32_t exec_births_max(enum kv_op op, const struct kv_slice *args, uint32_t ar
 const struct exec_place *exec_place_read(const struct descriptor *d, struct exec_place *out)
 {
     out->node_count = 0;
+    out->first_partitions = descriptor_first_partitions(d);
+    out->reserved_ids = descriptor_reserved_ids(d);
     out->dedup_retention_ms = d->dedup_retention_ms;
     for (uint32_t i = 0; i < d->replica_count; i++)
         if (descriptor_will_vote(&d->replicas[i])) {

@@ -174,6 +174,7 @@ void load_tick(struct worker *w, uint64_t now_ns)
 {
     struct loads *l = &w->replicas->loads;
     uint64_t served = l->served[LOAD_READ] + l->served[LOAD_WRITE];
+    saturation_tick(w, now_ns);
     if (l->tick_ns == 0) l->tick_ns = now_ns;
     if (now_ns - l->tick_ns < KV_SECONDS(1)) return;
     double seconds = (double)(now_ns - l->tick_ns) / 1e9;

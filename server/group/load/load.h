@@ -2,6 +2,7 @@
 #define SERVER_LOAD_H
 #include "client/base/key.h"
 #include "server/core/sketch.h"
+#include "server/group/load/saturation.h"
 
 /* What partitions are asked for, and how large they are.
  *
@@ -66,6 +67,7 @@ struct loads { /* a worker's */
     bool weighs;         /* leaders are spread by load at present (coordinator.c), */
     bool is_calm;        /* and there is hardly any */
     uint32_t told_node;  /* who led partition 0 when all was told last */
+    struct saturation saturation;
     bool is_sizing;
     bool has_coordinated; /* since the last tick (load_cross.c) */
 };

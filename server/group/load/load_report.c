@@ -34,7 +34,9 @@ static void report_of(const struct group *g, struct peer_load *out)
     double rate = load_rate(l);
     *out = (struct peer_load){.group = g->id, .range_epoch = d->range_epoch, .rate = (uint64_t)(rate + 0.999), .has_bytes = load_is_sized(g)};
     if (out->has_bytes) out->bytes = load_bytes(g);
-    if (rate >= (double)c->coordinator_split_load && l->hot != NULL && l->hot->sample.count > 0) {
+    uint64_t split_load = c->coordinator_split_load;
+    bool is_hot = split_load == 0 ? saturation_is_reached(g->w) : rate >= (double)split_load;
+    if (is_hot && l->hot != NULL && l->hot->sample.count > 0) {
         struct kv_range range = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
         double lighter = sample_median(&l->hot->sample, range, border_bytes(d), &out->median);
         out->is_lone = lighter < lighter_side_min;

@@ -78,7 +78,7 @@ static bool asks(struct worker *w)
     struct shaping_step steps[SHAPING_STEPS_MAX];
     uint64_t now_ns = env_now_ns(w->env);
     tell_loads(w);
-    ck_assert(shape_see(w, NODES, now_ns, &s));
+    ck_assert(shape_see(w, NODES, true, now_ns, &s));
     uint32_t count = shape_plan(w, &s, now_ns, steps, SHAPING_STEPS_MAX);
     for (uint32_t i = 0; i < count; i++) ck_assert_int_eq(steps[i].reason, SHAPING_SPLIT_LOAD);
     shape_free(&s);
@@ -113,7 +113,7 @@ START_TEST(what_was_told_a_moment_later_is_known)
     struct worker *w = coordinator();
     uint64_t now_ns = env_now_ns(w->env) - 1;
     tell_loads(w);
-    ck_assert(shape_see(w, NODES, now_ns, &s));
+    ck_assert(shape_see(w, NODES, true, now_ns, &s));
     ck_assert_uint_eq(s.known, s.count - 1); /* all but partition 0, of which nobody tells */
     shape_free(&s);
 }
@@ -171,7 +171,7 @@ static uint32_t merges_planned(struct worker *w)
 {
     struct shape s;
     struct shaping_step steps[SHAPING_STEPS_MAX];
-    ck_assert(shape_see(w, NODES, env_now_ns(w->env), &s));
+    ck_assert(shape_see(w, NODES, true, env_now_ns(w->env), &s));
     for (uint32_t i = 0; i < s.count; i++) s.partitions[i].is_known = s.partitions[i].is_cold = true;
     uint32_t count = shaping_plan(&s.limits, s.partitions, s.count, steps, SHAPING_STEPS_MAX);
     for (uint32_t i = 0; i < count; i++) ck_assert_int_eq(steps[i].reason, SHAPING_MERGE);
