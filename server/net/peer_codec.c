@@ -62,6 +62,9 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.has_partitions = beat->partitions != 0;
     p.partitions = beat->partitions;
     p.has_has_room = p.has_room = beat->has_room;
+    p.has_session = p.has_session_floor = beat->session_floor != 0;
+    p.session = kv_proto_bytes(kv_slice(beat->session, sizeof beat->session));
+    p.session_floor = beat->session_floor;
     p.has_compacting = p.compacting = beat->compacting;
     p.has_confirmed_ms = beat->confirmed_ms != 0;
     p.confirmed_ms = beat->confirmed_ms;
@@ -367,6 +370,10 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
                                  .has_room = b->has_room,
                                  .walks = b->walks,
                                  .master_epoch = b->master_epoch};
+        if (b->session.len == sizeof beat.session) {
+            memcpy(beat.session, b->session.data, sizeof beat.session);
+            beat.session_floor = b->session_floor;
+        }
         reader->beat(reader->context, &beat);
     }
     for (size_t i = 0; i < batch->n_lost; i++)

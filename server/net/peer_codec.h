@@ -23,6 +23,8 @@ struct peer_beat {
     uint64_t master_epoch;
     uint32_t partitions;
     bool has_room;
+    uint8_t session[KV_CLIENT_BYTES];
+    uint64_t session_floor; /* 0: no session */
 };
 enum { PEER_FIELD_RAFT = 1, PEER_FIELD_SNAPSHOT = 4, PEER_FIELD_QUORUM = 100 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

@@ -21,6 +21,7 @@ void peer_forwards_park(struct peer *peer)
     while (kv_map_next(&old, &cursor, &id, &v)) {
         struct request *r = v;
         if (r->is_write) r->maybe = true;
+        session_settle(r, false);
         if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
         if (r->is_in_line && !MUTANT(resend_outlives_timeout)) {
             if (r->resend_ns < r->deadline_ns) r->deadline_ns = r->resend_ns;
@@ -51,6 +52,7 @@ static void leader_doubted(const struct worker *w, uint32_t node, uint32_t parti
 static void answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply)
 {
     bool refuses = peer_refuses(reply);
+    session_settle(r, reply->applied != KV_APPLIED_MAYBE);
     r->wants_leader = r->wants_leader || (refuses && request_is_anywhere(r));
     request_returned(r, refuses);
     if (refuses) leader_doubted(w, node, r->partition);
@@ -151,6 +153,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
 void peer_forget(struct peers *p, struct request *r)
 {
     struct peer *peer = peer_find(p, r->forward_node);
+    session_settle(r, false);
     if (peer == NULL || kv_map_remove(&peer->forwards, r->context) == NULL) return;
     if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
 }

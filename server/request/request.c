@@ -357,7 +357,9 @@ void request_tick(struct worker *w, uint64_t now_ns)
     w->routing->walk++;
     w->routing->open.is_walked = true;
     uint64_t place = 0, end = w->routing->open.tail; /* what is added meanwhile waits for the next tick */
+    uint64_t floor = w->routing->sequence + 1;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL && place <= end;) {
+        floor = session_floor_with(r, floor);
         if (is_link_slow) allow_for_slow_link(r, (uint16_t)passed_ms, now_ns);
         if (r->outlasts_elections) allow_for_election(r, now_ns);
         if (r->deadline_ns <= now_ns && r->done != NULL && r->state != REQUEST_PACED) {
@@ -376,6 +378,7 @@ void request_tick(struct worker *w, uint64_t now_ns)
         }
     }
     w->routing->open.is_walked = false;
+    session_raise_floor(w, floor);
     lines_clear(w);
 }
 

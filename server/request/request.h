@@ -44,7 +44,7 @@ struct request {
     bool is_write, stands; /* stands: in its partition's line of writes */
     bool maybe;            /* bytes of it left and no answer proved it unapplied */
     bool doubted;          /* PROPOSED, FORWARDED: it was so already before this attempt */
-    bool stamped;          /* the idempotency key is our own */
+    bool stamped;          /* its key is of a session, and its one sending is under way (session.h) */
     bool internal;         /* asked by the node itself: may use the system keyspace and what only nodes may write */
     bool is_in_line;       /* FORWARDED: a write, counted in its partition's line */
     bool wants_leader : 1; /* a read at a level that any replica serves, and the one asked could not */

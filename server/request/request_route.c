@@ -77,12 +77,8 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
     assert(node != 0);
     assert(!r->is_in_line); /* it is counted in a line once, until request_returned() */
     w->reads_sent += request_is_anywhere(r);
-    if (r->is_write && r->body.sequence == 0) { /* so that a repeat is harmless */
-        memcpy(r->body.client, w->routing->client_id, sizeof r->body.client);
-        r->body.sequence = ++w->routing->sequence;
-        r->stamped = true;
-    }
     if (!request_own(r)) return;
+    if (r->is_write && r->body.sequence == 0) session_stamp(r); /* so that a repeat is harmless */
     r->phase = KV_PHASE_FORWARD;
     uint32_t senders_line = r->body.line, senders_round = r->body.round; /* a refusal must name that line */
     if (sent != NULL) {
@@ -94,6 +90,7 @@ static void send_to(struct request *r, struct partition *p, uint32_t node)
     r->body.line = senders_line;
     r->body.round = senders_round;
     if (err != KV_OK) {
+        session_settle(r, true);
         request_park(r, KV_MS(20));
     } else if (sent != NULL) {
         r->is_in_line = true;

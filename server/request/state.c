@@ -14,6 +14,7 @@ bool routing_init(struct worker *w)
         uint64_t r = worker_random(w);
         memcpy(w->routing->client_id + i, &r, 8);
     }
+    session_begin(w);
     return true;
 }
 

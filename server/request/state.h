@@ -5,6 +5,7 @@
 #include "server/request/catalog_check.h"
 #include "server/request/pace.h"
 #include "server/request/reach.h"
+#include "server/request/session.h"
 
 /* The state of request/: worker.routing. */
 struct partition_line {
@@ -30,6 +31,7 @@ struct routing {
     bool woken;             /* parked requests are due now */
     uint8_t client_id[KV_CLIENT_BYTES]; /* of this process, for the writes it forwards */
     uint64_t sequence;                  /* of those writes */
+    struct session_state session;
     struct backpressure backpressure;
     struct catalog_check catalog;
     struct node_reach reach;

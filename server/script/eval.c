@@ -377,7 +377,8 @@ void script_session_publish(struct script_session *s, const struct request *requ
         for (int i = 0; i < 3; i++) (void)resp_next(&rest, SIZE_MAX, &v[i]);
         if (v[0].number == TXN_MESSAGES_LOST) pubsub_report_lost(w, UINT64_MAX);
         else if (v[0].number == TXN_MESSAGES_RECORDED)
-            is_doubtful = request == NULL || memcmp(request->body.client, w->routing->client_id, KV_CLIENT_BYTES) != 0;
+            is_doubtful =
+                request == NULL || memcmp(request->body.client, w->routing->client_id, SESSION_PROCESS_BYTES) != 0;
         else if (is_doubtful) pubsub_report_lost(w, pubsub_channel_bit(v[1].text));
         else (void)pubsub_publish(w, &(struct pubsub_message){s->keyspace, v[0].number != 0, v[1].text, v[2].text});
     }

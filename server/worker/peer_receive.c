@@ -43,6 +43,8 @@ static void got_beat(void *context, const struct peer_beat *beat)
     if (peer == NULL) return;
     peer->beat = *beat;
     if (beat->lost_channels != 0) pubsub_drop_subscribers(v->p->w, beat->lost_channels);
+    if (beat->session_floor != 0)
+        store_release_records(v->p->w->store, peer->node.id, beat->session, beat->session_floor);
     peer->is_full = beat->full;
     peer->is_stopping = beat->stopping;
     peer->birthmark = beat->birthmark;

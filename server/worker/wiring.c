@@ -166,6 +166,8 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
     monitor_fill_beat(to->p->w, beat);
     numbers_fill_beat(to->p->w, beat);
     beat->has_room = saturation_has_room(to->p->w, to->p->w->node_id);
+    memcpy(beat->session, to->p->w->routing->session.id, sizeof beat->session);
+    beat->session_floor = to->p->w->routing->session.floor;
     sentinel_fill_beat(to->p->w, beat);
     beat->walks = led_slots_walks(to->p->w);
 }

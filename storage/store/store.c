@@ -279,6 +279,7 @@ void store_close(struct store *s)
     row_cache_destroy(s->cache);
     seen_free(&s->records);
     seen_free(&s->heads);
+    sessions_free(s);
     cold_free(&s->cold);
     plain_free(s);
     if (s->view != NULL) s->o.checkpoint->ops->view_close(s->view);
@@ -391,6 +392,12 @@ void store_prefetch(const struct store *s, uint32_t group)
     log_prefetch_group(s->log, group);
 }
 
+bool store_table_put(struct store *s, const struct store_row *row)
+{
+    if (seen_takes(row)) seen_add(seen_for(s, row->class), memtable_hash(row->class, row->key, row->sub));
+    return memtable_put(s->active, row);
+}
+
 void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term, uint64_t clock_ms,
                  const struct store_op *ops, uint32_t op_count)
 {
@@ -401,15 +408,14 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     uint64_t bytes_before = memtable_bytes(s->active);
     for (uint32_t i = 0; i < op_count && ok; i++) {
         const struct store_op *op = &ops[i];
-        uint64_t rows_before = memtable_rows(s->active, op->row.class);
         if (op->row.class == STORE_DATA) tally_applying(s, g, op);
         if (g->is_metered) meter_applying(s, g, op, i == 0);
+        if (op->row.class == STORE_DEDUP && sessions_take(s, op)) continue;
+        uint64_t rows_before = memtable_rows(s->active, op->row.class);
         cache_applying(s, op);
         switch (op->kind) {
         case STORE_PUT:
-            ok = memtable_put(s->active, &op->row) && (op->row.class != STORE_DATA || expiry_applied(s, &op->row));
-            if (seen_takes(&op->row))
-                seen_add(seen_for(s, op->row.class), memtable_hash(op->row.class, op->row.key, op->row.sub));
+            ok = store_table_put(s, &op->row) && (op->row.class != STORE_DATA || expiry_applied(s, &op->row));
             break;
         case STORE_DELETE: ok = memtable_delete(s->active, &op->row); break;
         case STORE_DELETE_RANGE:
@@ -435,7 +441,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
 
 bool store_wipe(struct store *s, struct kv_range range)
 {
-    bool ok = true;
+    bool ok = sessions_spill(s);
     cache_forget(s, range);
     for (int k = 0; k < STORE_REPLICATED_CLASSES && ok; k++)
         ok = memtable_delete_range(s->active, (enum store_class)k, range);

@@ -118,6 +118,11 @@ void store_evict(struct store *s, struct kv_range range, uint32_t range_epoch, u
 uint32_t store_owner(const struct store *s, struct kv_slice key, struct kv_slice *until);
 /* Deletes the replicated rows of the range that have no owner, durably with the next checkpoint. Errors poison. */
 void store_wipe_unowned(struct store *s, struct kv_range range);
+/* Nobody will ask again for the idempotency records of that session whose sequence is below `floor`, so they may be
+ * dropped, also when they are applied later. Their `sub` is the id, then the sequence, big-endian. An origin has one
+ * session at a time; the records of its earlier ones stay. */
+enum { STORE_SESSION_BYTES = STORE_SUB_BYTES - 8 };
+void store_release_records(struct store *s, uint32_t origin, const uint8_t id[STORE_SESSION_BYTES], uint64_t floor);
 /* Tombstones the replica durably and deletes its rows and those of `range`, with the next checkpoint;
  * done on the loop. The rows are gone at once. KV_NOT_FOUND: no such group. */
 struct store_destroy {

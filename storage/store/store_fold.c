@@ -391,7 +391,7 @@ static bool parts_copy(struct fold *f, const struct store *s)
 /* Short of memory nothing changes, and the next flush tries again. */
 void fold_cut(struct store *s)
 {
-    struct fold *f = calloc(1, sizeof *f);
+    struct fold *f = sessions_spill(s) ? calloc(1, sizeof *f) : NULL;
     if (f == NULL) return;
     struct memtable *fresh = NULL;
     bool has_table = !memtable_is_empty(s->active);

@@ -139,6 +139,7 @@ void plain_free(struct store *s)
 enum memtable_found store_tables_get(const struct store *s, enum store_class class, struct kv_slice key,
                                      struct kv_slice sub, struct kv_slice *value)
 {
+    if (class == STORE_DEDUP && sessions_get(s, key, sub, value)) return MEMTABLE_VALUE;
     if (class == STORE_DEDUP && seen_never(&s->records, memtable_hash(class, key, sub))) return MEMTABLE_DELETED;
     enum memtable_found found = memtable_get(s->active, class, key, sub, value);
     return found != MEMTABLE_NOTHING || s->frozen == NULL ? found : memtable_get(s->frozen, class, key, sub, value);

@@ -225,6 +225,8 @@ struct store {
     uint32_t job_count;
     struct record_place sweep; /* where the next dedup sweep goes on */
     struct seen records, heads;
+    struct session *sessions; /* store_sessions.c */
+    size_t session_bytes;     /* of the records that wait in them */
     struct budget budget;
     struct cold cold;
     struct tallies tallies;
@@ -251,6 +253,7 @@ void store_damage_set(struct store *s, const char *format, ...)
 
 /* Calls destroy(memory), off the loop if unmapping so many bytes would take milliseconds. */
 void store_free_memory(struct store *s, void (*destroy)(void *memory), void *memory, size_t bytes);
+bool store_table_put(struct store *s, const struct store_row *row); /* into the active memtable; false: no memory */
 bool store_wipe(struct store *s, struct kv_range range); /* deletes its replicated rows; false: no memory */
 enum { SHADOW_STEPS_DEFAULT = 16 };
 static inline uint32_t shadow_steps(const struct store *s)
@@ -278,6 +281,12 @@ bool plain_decode(struct store *s, enum store_class class, struct kv_slice key, 
                   enum plain_use use);
 void plain_pass(struct store *s); /* ends the rows of PLAIN_PASSING */
 void plain_free(struct store *s);
+
+/* store_sessions.c. They poison the store if memory runs out. */
+bool sessions_take(struct store *s, const struct store_op *op); /* of STORE_DEDUP; false: the memtable is to take it */
+bool sessions_get(const struct store *s, struct kv_slice key, struct kv_slice sub, struct kv_slice *value);
+bool sessions_spill(struct store *s); /* into the memtable; false: no memory */
+void sessions_free(struct store *s);
 
 /* store_pin.c */
 bool checkpoints_are_deferred(const struct store *s);

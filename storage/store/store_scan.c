@@ -445,6 +445,7 @@ void store_scan(struct store *store, struct store_scan *user)
     user->more = false;
     user->next = kv_slice(NULL, 0);
     user->memory = NULL;
+    if (user->class == STORE_DEDUP) (void)sessions_spill(store);
     struct scan *s = calloc(1, sizeof *s);
     if (s == NULL) {
         store_refuse(store, &user->io, scan_refused);

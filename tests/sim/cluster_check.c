@@ -4,6 +4,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/request/session.h"
 #include "server/reshape/heirs.h"
 #include "server/reshape/leave.h"
 #include "server/worker/loop.h"
@@ -444,12 +445,19 @@ static void note_found(struct rows *r, uint32_t keyspace, struct kv_slice key)
     f->keys |= (uint8_t)(1u << digit);
 }
 
+/* Each replica drops such a record when it hears that it may. */
+static bool is_of_session(struct kv_slice sub)
+{
+    return memcmp(sub.data + SESSION_PROCESS_BYTES, SESSION_TAG, strlen(SESSION_TAG)) == 0;
+}
+
 static void rows_done(struct store_scan *s, enum kv_err err)
 {
     struct rows *r = container_of(s, struct rows, scan);
     for (uint32_t i = 0; err == KV_OK && i < s->row_count; i++) {
         const struct store_row *row = &s->rows[i];
         if (s->class == STORE_DEDUP && (row->value.size < 8 || le64_get(row->value.data) < r->stamp_least_ms)) continue;
+        if (s->class == STORE_DEDUP && is_of_session(row->sub)) continue;
         const struct partition *p = map_find(r->w, row->key);
         if (p == NULL || p->replica == NULL || p->id >= GROUPS_MAX) continue;
         if (s->class == STORE_DATA) note_found(r, map_descriptor(p)->keyspace, row->key);

@@ -69,6 +69,8 @@
     X(commit_old_term, "entries of an earlier term are committed by counting (figure 8)")                              \
     X(conf_half_applied, "a descriptor is applied and the core not told of its members")                               \
     X(credit_across_truncation, "a sync that is late counts for entries put in place since (ABA)")                     \
+    X(session_outlives_doubt, "the record of a forwarded write is released although it is sent again")                 \
+    X(waiting_records_lost, "records that wait for their release miss the checkpoint")                                 \
     X(dedup_not_asked, "a retried write is executed once more")                                                        \
     X(feed_read_past_lock, "a feed reader says it has caught up while a committed transaction is unresolved")          \
     X(feed_span_ignored, "after a merge, both spans of a cursor report the events of the whole segment")               \
