@@ -12,6 +12,7 @@ static inline void system_setup(const struct exec_place *at)
 {
     mem_init(&m);
     place = *at;
+    place.first_partitions = place.reserved_ids = KV_PARTITIONS_DEFAULT;
     m.exec.rule = &kv_key_rule_system;
     m.exec.place = &place;
     arena = (struct kv_arena){0};
