@@ -99,8 +99,7 @@
       "how long a Redis request may wait for a quorum, and a node without one keeps its Redis clients; elections and " \
       "very many arguments add to it")                                                                                 \
     X(resp_retryable_errors, "resp.retryable_errors", BOOL, "true", 0, 1,                                              \
-      "on resp.port, begin the error of a command that an outage kept from running with LOADING, which common "        \
-      "clients retry")                                                                                                 \
+      "on resp.port, use errors that libraries retry, such as LOADING, when this node has failed, and only then")      \
     X(resp_standalone, "resp.standalone", BOOL, "true", 0, 1,                                                          \
       "on resp.port, refuse CLUSTER, READONLY and READWRITE as a standalone Redis does, for clients that detect a "    \
       "cluster by asking")                                                                                             \

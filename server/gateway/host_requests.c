@@ -56,6 +56,7 @@ void host_expire_closing(struct host *h)
         if (r->done != request_done || !((const struct conn *)r->owner)->gate.closing) continue;
         r->deadline_ns = env_now_ns(h->w->env);
         r->outlasts_elections = false;
+        r->patient_ns = 0;
     }
 }
 
@@ -137,6 +138,7 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
     r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
     r->is_probed = g->is_resending;
     r->outlasts_elections = g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0;
+    if (r->outlasts_elections) r->patient_ns = worker_event_now_ns(w);
     if (body->led_only) note_connected(c, r);
     g->pending++;
     c->window_bytes += cost;

@@ -202,7 +202,8 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
         request_fail(r, KV_CLOSED, "the connection is closing");
         return WRITE_FAILED;
     }
-    if (r->outlasts_elections && !g->w->is_alone && !request_own(r)) return WRITE_FAILED; /* deposed.h */
+    if (r->patient_ns != 0 && r->body.hops == 0 && !g->w->is_alone && !request_own(r))
+        return WRITE_FAILED; /* deposed.h */
     c.args = r->body.args;
     uint64_t index = 0;
     struct kv_buf chosen = {0};

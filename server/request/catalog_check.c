@@ -2,6 +2,7 @@
 
 #include "client/wire/database.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
 #include "server/request/request.h"
 
 #define FLUSH_DOUBT "a flush needs the current list of keyspaces, which this node could not get from partition 0"
@@ -60,6 +61,9 @@ bool catalog_await(struct request *r)
     struct worker *w = r->w;
     if (!r->lacks_keyspace || !keyspaces_are_known(w)) r->asked_ns = env_now_ns(w->env);
     r->lacks_keyspace = true;
+    if (env_now_ns(w->env) >= r->asked_ns + KV_MS(CATALOG_WAIT_MS) &&
+        patience_lasts(w, map_get(w, KV_PARTITION_SYSTEM), r->patient_ns))
+        r->asked_ns = env_now_ns(w->env);
     switch (catalog_check(w, r->asked_ns)) {
     case CATALOG_CURRENT: /* an error from here on is not about this wait */
         r->phase = KV_PHASE_ROUTE;

@@ -120,6 +120,7 @@ static void part_done(struct request *r, const struct kv_reply *reply)
     if (again) {
         uint64_t until = f->patience_ns == 0 ? 0 : env_now_ns(f->w->env) + f->patience_ns;
         if (f->parent->deadline_ns < until) f->parent->deadline_ns = until;
+        if (f->parent->patient_ns != 0 && !f->parent->is_write) f->parent->patient_ns = env_now_ns(f->w->env);
         part_send(p);
         return;
     }
@@ -144,6 +145,7 @@ static void part_send(struct fan_part *p)
     r->done = part_done;
     r->owner = p;
     r->is_guarded = f->parent->is_guarded;
+    if (f->op != KV_OP_KVAWAIT) r->patient_ns = f->parent->patient_ns;
     struct kv_request *b = &r->body;
     uint64_t now = env_now_ns(f->w->env), deadline = f->parent->deadline_ns;
     uint64_t left = deadline > now ? deadline - now : 1;

@@ -109,6 +109,7 @@ static void part_send(struct flush_all *f, enum kv_op op, uint32_t keyspace)
     part->done = part_done;
     part->owner = f;
     part->is_guarded = true;
+    part->patient_ns = parent->patient_ns;
     f->open++;
     request_start(part);
 }

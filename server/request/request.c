@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
@@ -100,19 +101,30 @@ static void tell_observers(struct request *r, struct kv_reply *reply)
     }
 }
 
-/* The parts of a transaction or a fan-out time out while this process is paused. If that left no effect, the request
- * begins again, unless a later one of its connection may have overtaken it. */
-static bool restarts_after_pause(struct request *r, const struct kv_reply *reply)
+/* An AP keyspace has neither elections nor locks. */
+bool request_is_patient_still(const struct request *r)
+{
+    if (keyspaces_is_ap(r->w, r->body.keyspace)) return patience_was_paused(r->w, r->patient_ns);
+    bool is_at_partition = r->state != REQUEST_SUSPENDED && r->state != REQUEST_NEW;
+    const struct partition *p = is_at_partition ? map_get(r->w, r->partition) : NULL;
+    return patience_lasts(r->w, p != NULL && !p->has_ended ? p : NULL, r->patient_ns);
+}
+
+/* A patient request may time out where its deadline cannot be moved: on another node, or in a subrequest. If that left
+ * no effect, it is routed again, unless it is a write that a later one of its connection may have overtaken. */
+static bool restarts(struct request *r, const struct kv_reply *reply)
 {
     enum { RESTART_MS = 20 };
     struct worker *w = r->w;
-    uint64_t now_ns = env_now_ns(w->env), resumed_ns = w->routing->resumed_ns, patience_ns = request_patience_ns(r);
-    if (resumed_ns <= r->trace.started_ns || now_ns > resumed_ns + patience_ns / 2) return false;
-    if (reply->applied != KV_APPLIED_NO || (r->is_write && r->maybe) || r->is_large || r->is_admitted) return false;
+    uint64_t now_ns = env_now_ns(w->env), half_ns = w->config->resp_deadline / 2;
+    bool is_timeout = reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY;
+    if (!is_timeout || now_ns < r->patient_ns + half_ns || reply->applied != KV_APPLIED_NO) return false;
+    if (r->is_write && (r->maybe || !r->outlasts_elections || w->routing->owner_has_others(r))) return false;
+    if (r->is_large || r->is_admitted || r->body.hops > 0 || (r->memory == NULL && r->body.arg_count > 0)) return false;
     if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A || w->handlers[r->body.op].start != NULL) return false;
-    if ((r->memory == NULL && r->body.arg_count > 0) || w->routing->owner_has_others(r) || peers_shun(w->peers))
-        return false;
-    r->deadline_ns = now_ns + patience_ns;
+    bool has_failed_in_parts = r->state == REQUEST_NEW; /* which have had their own patience */
+    if (has_failed_in_parts ? !patience_was_paused(w, r->patient_ns) : !request_is_patient_still(r)) return false;
+    r->deadline_ns = now_ns + 2 * half_ns;
     request_park(r, KV_MS(RESTART_MS));
     return true;
 }
@@ -122,7 +134,7 @@ void request_finish(struct request *r, struct kv_reply *reply)
     struct worker *w = r->w;
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
-    if (reply->err == KV_UNAVAILABLE && r->outlasts_elections && restarts_after_pause(r, reply)) return;
+    if (reply->err != KV_OK && r->patient_ns != 0 && restarts(r, reply)) return;
     /* Its sender then asks another node. */
     if (reply->err == KV_POISONED && reply->applied == KV_APPLIED_NO && w->poisoned && r->body.hops > 0)
         reply->err = KV_NOT_LEADER;
@@ -320,38 +332,24 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     r->deadline_ns += KV_MS(passed_ms);
 }
 
-static bool awaits_election(const struct request *r)
+/* A write that is resent late could fall behind a later one of its connection (lines.h), so it must be the only one. */
+static void allow_for_failure(struct request *r, uint64_t now_ns)
 {
-    const struct partition *p = map_get(r->w, r->partition);
-    if (!reach_has_majority(r->w, p)) return false;
-    if (r->state == REQUEST_PARKED) return !map_is_led(r->w, p);
-    return r->state == REQUEST_PROPOSED && p->replica != NULL && !p->replica->ops->leads(p->replica);
-}
-
-/* An election, or a pause of this process, leaves a request half of its patience for afterwards. A write that is resent
- * late could fall behind a later one of its connection (lines.h), so it must be the only one. */
-static void allow_for_election(struct request *r, uint64_t now_ns)
-{
-    enum { PATIENCES_MAX = 5 };
-    const struct routing *routing = r->w->routing;
-    uint64_t patience_ns = request_patience_ns(r), until_ns = now_ns + patience_ns / 2;
-    if (r->deadline_ns >= until_ns || until_ns > r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX)) return;
-    if (r->has_lost_link && routing->owner_has_others(r)) return;
-    bool was_paused = routing->resumed_ns > r->trace.started_ns;
-    uint64_t waited_ns = now_ns - (was_paused ? routing->resumed_ns : r->trace.started_ns);
-    if (waited_ns > PATIENCES_MAX * patience_ns) return;
-    if ((was_paused && waited_ns < patience_ns / 2) || awaits_election(r)) r->deadline_ns = until_ns;
+    uint64_t until_ns = now_ns + r->w->config->resp_deadline / 2;
+    if (r->deadline_ns >= until_ns || r->deadline_ns == 0) return;
+    if (r->has_lost_link && r->outlasts_elections && r->w->routing->owner_has_others(r)) return;
+    if (request_is_patient_still(r)) r->deadline_ns = until_ns;
 }
 
 void request_tick(struct worker *w, uint64_t now_ns)
 {
     led_slots_tick(w, now_ns);
     request_lift_fences(w);
+    patience_tick(w, now_ns);
     if (!w->routing->has_parked && now_ns < w->routing->deadlines_ns) return;
     uint64_t passed_ms =
         now_ns / KV_MS(1) + REQUEST_DEADLINES_MS - w->routing->deadlines_ns / KV_MS(1); /* since the last walk */
     bool is_link_slow = passed_ms <= INT16_MAX / 2 && peers_any_slow(w->peers);
-    if (now_ns > w->routing->deadlines_ns + w->config->raft_election) w->routing->resumed_ns = now_ns;
     w->routing->has_parked = false;
     w->routing->deadlines_ns = now_ns + KV_MS(REQUEST_DEADLINES_MS);
     w->routing->walk++;
@@ -361,7 +359,7 @@ void request_tick(struct worker *w, uint64_t now_ns)
     for (struct request *r; (r = request_open_next(w, &place)) != NULL && place <= end;) {
         floor = session_floor_with(r, floor);
         if (is_link_slow) allow_for_slow_link(r, (uint16_t)passed_ms, now_ns);
-        if (r->outlasts_elections) allow_for_election(r, now_ns);
+        if (r->patient_ns != 0) allow_for_failure(r, now_ns);
         if (r->deadline_ns <= now_ns && r->done != NULL && r->state != REQUEST_PACED) {
             enum request_state state = r->state;
             unqueue(r);

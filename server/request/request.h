@@ -95,6 +95,7 @@ struct request {
         uint8_t keyspace, cluster;
     } rights;
     enum kv_op flush; /* that a transaction has reached, for the audit log; KV_OP_NONE: none */
+    uint64_t patient_ns; /* since when it, or the request that it serves, is patient (patience.h); 0: it is not */
 };
 /* Thousands are open at a time, so each is met in memory again, not in the processor's cache. */
 enum { REQUEST_LINE_BYTES = 64,
@@ -160,6 +161,7 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
 void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
 uint64_t request_patience_ns(const struct request *r);   /* from its start to its deadline */
+bool request_is_patient_still(const struct request *r);  /* patience_lasts(), where it waits now */
 /* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False:
  * it was forwarded, and must be sent back, so that its sender does the same and then asks again. */
 bool request_prolong(struct request *r);

@@ -4,6 +4,7 @@
 #include "server/request/backpressure.h"
 #include "server/request/catalog_check.h"
 #include "server/request/pace.h"
+#include "server/request/patience.h"
 #include "server/request/reach.h"
 #include "server/request/session.h"
 
@@ -35,7 +36,7 @@ struct routing {
     struct backpressure backpressure;
     struct catalog_check catalog;
     struct node_reach reach;
-    uint64_t resumed_ns; /* when the requests were last walked after the loop had stood still */
+    struct node_patience patience;
     uint64_t refused; /* requests, at limit.queue or limit.service_rate */
     struct pace pace; /* limit.service_rate */
     struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */

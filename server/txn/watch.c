@@ -95,6 +95,7 @@ static void ask(struct watch *watch, enum kv_op op, uint32_t key)
                                   .keyspace = parent->keyspace,
                                   .deadline_ms = parent->deadline_ms,
                                   .roams = parent->roams};
+    r->patient_ns = watch->request->patient_ns;
     r->done = answered;
     r->owner = watch;
     r->owner_id = key;

@@ -10,6 +10,7 @@ enum hold_state {
     HOLD_LOADING,  /* a key may lack its elements, which a command would take for damage */
 };
 enum { HOLD_STATES = 4 };
+#define HOLD_LOADING_WHY "the keyspace is being restored"
 #define HOLD_READ_ONLY_WHY                                                                                             \
     "the keyspace is a standby, or is being restored; next: kvctl backup promote, or end the restore"
 

@@ -39,16 +39,15 @@ bool resp_away_refuses(struct gate *g, enum kv_op op, const struct resp_command 
     return true;
 }
 
-bool resp_away_has_lost_touch(struct gate *g)
+bool resp_away_if_out_of_touch(struct gate *g)
 {
     const struct worker *w = resp_worker(g);
-    return w != NULL && reach_state(w) != REACH_IN_TOUCH && !reach_serves(w, resp_conn(g)->keyspace);
+    if (w == NULL || reach_state(w) == REACH_IN_TOUCH || reach_serves(w, resp_conn(g)->keyspace)) return false;
+    g->closing = true;
+    return true;
 }
 
 bool resp_away_withholds(struct gate *g, const struct kv_reply *failure)
 {
-    if (failure->applied != KV_APPLIED_MAYBE || !resp_is_outage(failure->err)) return false;
-    if (!resp_away_has_lost_touch(g)) return false;
-    g->closing = true;
-    return true;
+    return failure->applied == KV_APPLIED_MAYBE && resp_is_outage(failure->err) && resp_away_if_out_of_touch(g);
 }

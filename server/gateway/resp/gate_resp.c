@@ -116,7 +116,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
     }
     struct kv_buf line;
     kv_buf_init(&line, 0);
-    resp_error_of_slot(g, reply, &line);
+    resp_error_of(g, reply, resp_slot(c, reply->id)->is_write, &line);
     resp_slot_answer(g, reply->id, kv_buf_slice(&line));
     kv_buf_free(&line);
 }
@@ -409,7 +409,6 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         case RESP_MORE: return KV_OK;
         case RESP_NOTHING: break;
         case RESP_PARSED:
-            c->pipeline.has_input = *consumed + p->at < in.size;
             err = c->is_sentinel ? dispatch_sentinel(g, p->args, p->count) : dispatch_traced(g, p->args, p->count);
             if (err == KV_MALFORMED) *consumed = in.size;
             if (c->lookup.is_open) c->lookup.covered_bytes = in.size - *consumed;
@@ -444,11 +443,8 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
 static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consumed)
 {
     struct resp_conn *c = resp_conn(g);
-    if (in.size > 0 && c->head == c->tail && !c->pipeline.has_input)
-        c->pipeline = (struct resp_pipeline){.may_continue = c->pipeline.writes > 1};
     if (c->multi != NULL) resp_multi_input_begins(c);
     enum kv_err err = feed_commands(g, in, consumed);
-    c->pipeline.has_input = *consumed < in.size;
     if (c->multi != NULL) resp_multi_input_ends(c, *consumed < in.size);
     return err;
 }

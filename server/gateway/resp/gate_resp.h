@@ -118,11 +118,6 @@ struct resp_conn { /* gate->state */
     uint8_t read_quorum, write_quorum; /* KV.QUORUM */
     uint32_t bound;    /* the keyspace that the user is bound to, 0: none; it is `keyspace` then */
     enum resp_reply_mode mode;
-    struct resp_pipeline { /* the commands that have come since all before them were answered */
-        uint64_t writes;
-        bool has_input;    /* some of it is not taken yet */
-        bool may_continue; /* the one before had several writes, and this could be its rest */
-    } pipeline;
     bool is_authenticated;
     bool in_refused_multi; /* nothing runs until EXEC, DISCARD or RESET */
     bool in_multi, awaits_multi;
@@ -203,10 +198,8 @@ size_t resp_held_bytes(const struct gate *g);       /* gate_ops.held_bytes */
 void resp_trim(struct gate *g, size_t spare_bytes); /* gate_ops.trim */
 
 /* Appends the reply's error as one Redis error line. On the cluster face whoever waited in vain for a leader or a
- * quorum is told what its clients know. */
-void resp_error_of(const struct gate *g, const struct kv_reply *reply, bool is_write, struct kv_buf *out);
-/* The same for the request of a slot, which is not told to try again if its pipeline has other writes. */
-void resp_error_of_slot(struct gate *g, const struct kv_reply *reply, struct kv_buf *out);
+ * quorum is told what its clients know. After LOADING the connection closes. */
+void resp_error_of(struct gate *g, const struct kv_reply *reply, bool is_write, struct kv_buf *out);
 bool resp_is_outage(enum kv_err err); /* no leader or majority could be reached; a later attempt may succeed */
 
 /* Submits a command about keys in its turn; request->id is set here. KV_BUSY: not now, try again later. */

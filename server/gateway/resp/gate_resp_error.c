@@ -69,8 +69,16 @@ bool resp_is_outage(enum kv_err err)
            err == KV_WRONG_SHARD || err == KV_LOADING;
 }
 
-static void put_error(const struct gate *g, const struct kv_reply *r, bool is_write, bool may_repeat,
-                      struct kv_buf *out)
+/* After LOADING or READONLY, libraries send a whole pipeline again, and no node can tell where one began. So only a
+ * node that has failed says them, and closes the connection; or a keyspace that takes no writes at all. */
+static const char *word_for_libraries(struct gate *g, const struct kv_reply *r, const char *word)
+{
+    if (r->err == KV_NO_SPACE || r->err == KV_MAP_FULL) return "MISCONF READONLY";
+    if (!resp_is_outage(r->err) || kv_slice_eq(r->detail, kv_str(HOLD_LOADING_WHY))) return word;
+    return resp_away_if_out_of_touch(g) ? "LOADING" : "NOQUORUM";
+}
+
+void resp_error_of(struct gate *g, const struct kv_reply *r, bool is_write, struct kv_buf *out)
 {
     bool on_face = ((const struct resp_conn *)g->state)->is_face;
     if (r->err == KV_OK) { /* a retry found it done, but not the reply: R10 keeps short ones only */
@@ -81,8 +89,7 @@ static void put_error(const struct gate *g, const struct kv_reply *r, bool is_wr
     bool is_maybe = is_write && r->applied != KV_APPLIED_NO;
     const char *word = is_maybe ? "UNCERTAIN" : word_of(r);
     if (on_face && (strcmp(word, "NOLEADER") == 0 || strcmp(word, "NOQUORUM") == 0)) word = "CLUSTERDOWN";
-    if (g->services->has_retryable_errors && !on_face && !is_maybe && resp_is_outage(r->err))
-        word = may_repeat ? "LOADING" : "NOQUORUM";
+    if (g->services->has_retryable_errors && !on_face && !is_maybe) word = word_for_libraries(g, r, word);
     kv_buf_printf(out, "-%s ", word);
     if (r->err == KV_OVER_BUDGET && !is_maybe) {
         kv_buf_append_text(out, OVER_BUDGET_TEXT "\r\n");
@@ -108,19 +115,4 @@ static void put_error(const struct gate *g, const struct kv_reply *r, bool is_wr
     if (r->retry_after_ms != 0) kv_buf_printf(out, ", retry after %u ms", r->retry_after_ms);
     if (is_write) kv_buf_printf(out, " (applied: %s)", is_maybe ? "maybe" : "no");
     kv_buf_append_text(out, "\r\n");
-}
-
-void resp_error_of(const struct gate *g, const struct kv_reply *r, bool is_write, struct kv_buf *out)
-{
-    put_error(g, r, is_write, true, out);
-}
-
-/* After LOADING, libraries send the whole pipeline again, so its other writes would take effect with every attempt. Not
- * so on a node that has lost touch: no write succeeds there, and the client must move to another. */
-void resp_error_of_slot(struct gate *g, const struct kv_reply *r, struct kv_buf *out)
-{
-    struct resp_conn *c = resp_conn(g);
-    bool is_write = resp_slot(c, r->id)->is_write;
-    bool has_other_writes = c->pipeline.writes > is_write || c->pipeline.has_input || c->pipeline.may_continue;
-    put_error(g, r, is_write, !has_other_writes || resp_away_has_lost_touch(g), out);
 }

@@ -43,7 +43,6 @@ enum kv_err resp_slot_open(struct resp_conn *c, bool is_write, uint64_t *id)
     struct resp_slot *s = resp_slot(c, *id);
     s->is_done = false;
     s->is_write = is_write;
-    c->pipeline.writes += is_write;
     s->is_silent = c->mode != RESP_REPLY_ON;
     s->protocol = c->protocol;
     s->track = RESP_TRACK_NONE;
@@ -54,7 +53,6 @@ enum kv_err resp_slot_open(struct resp_conn *c, bool is_write, uint64_t *id)
 void resp_slot_cancel(struct resp_conn *c, uint64_t id)
 {
     assert(id + 1 == c->tail && !resp_slot(c, id)->is_done);
-    c->pipeline.writes -= resp_slot(c, id)->is_write;
     c->tail--;
 }
 

@@ -110,7 +110,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     }
     if (group_hides_rows(g) && hold_refuses(g->descriptor.hold, r->body.op)) {
         if (r->is_write) request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
-        else request_fail(r, KV_LOADING, "the keyspace is being restored");
+        else request_fail(r, KV_LOADING, HOLD_LOADING_WHY);
         return true;
     }
     if (!g->is_unlocked && meets_lock(g, r, proof)) {

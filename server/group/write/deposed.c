@@ -4,10 +4,15 @@
 
 enum { HOLD_ELECTIONS = 3 };
 
+static bool is_covered(const struct request *r)
+{
+    return r->patient_ns != 0 && r->body.hops == 0;
+}
+
 void deposed_begin(struct group *g)
 {
     const struct request *r = g->waiting_head;
-    while (r != NULL && !r->outlasts_elections) r = r->queue_next;
+    while (r != NULL && !is_covered(r)) r = r->queue_next;
     g->deposed_term = r != NULL ? g->lead_term : 0;
     g->deposed_ns = 0;
 }
@@ -25,5 +30,5 @@ bool deposed_holds_writes(struct group *g)
 
 bool deposed_may_resend(const struct group *g, const struct request *r)
 {
-    return r->outlasts_elections && r->term == g->deposed_term && (r->memory != NULL || r->body.arg_count == 0);
+    return is_covered(r) && r->term == g->deposed_term && (r->memory != NULL || r->body.arg_count == 0);
 }

@@ -16,6 +16,7 @@ struct txn_batch {
     uint32_t member_count;  /* of all that have joined */
     uint32_t group;         /* one phase: its partition; 0: two phases */
     bool is_started, is_committing;
+    uint64_t patient_ns;   /* of its commit: the earliest of its members (request/patience.h) */
     bool has_lost_effects; /* (3): a settled member has left, so the others must execute again */
 
     /* Two phases. The scheduler sets them from the members. */

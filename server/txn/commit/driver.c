@@ -136,6 +136,16 @@ bool txn_error_is_transient(enum kv_err err)
            err == KV_UNAVAILABLE || err == KV_TIMEOUT || err == KV_THROTTLED || err == KV_LOADING;
 }
 
+/* Only the commit is prolonged here. Before it a batch can give up, and its members wait in the scheduler. */
+static bool has_time_at(struct txn_driver *d, uint64_t at_ns)
+{
+    if (at_ns < d->deadline_ns) return true;
+    if (d->phase != TXN_COMMIT || !patience_lasts(d->w, request_partition(d->w, d->slots[0].item.key), d->patient_ns))
+        return false;
+    d->deadline_ns = at_ns + d->w->config->resp_deadline / 4; /* before its members' requests end */
+    return true;
+}
+
 static void step_failed(struct txn_driver *d, const struct kv_reply *reply)
 {
     if (reply->applied == KV_APPLIED_MAYBE) d->is_in_doubt = true;
@@ -149,7 +159,7 @@ static void step_failed(struct txn_driver *d, const struct kv_reply *reply)
     d->retry_ns = env_now_ns(d->w->env) + KV_MS(RETRY_MS);
     bool may_retry = txn_error_is_transient(reply->err) && !(reply->err == KV_NO_LEADER && d->roams);
     /* A retry just before the deadline could only replace this error by a vaguer one. */
-    if (!may_retry || d->retry_ns + KV_MS(5 * RETRY_MS) >= d->deadline_ns) d->err = reply->err;
+    if (!may_retry || !has_time_at(d, d->retry_ns + KV_MS(5 * RETRY_MS))) d->err = reply->err;
 }
 
 static void step_done(struct request *r, const struct kv_reply *reply)
@@ -264,7 +274,7 @@ static void advance(struct txn_driver *d)
     bool waits = (d->header.flags & (TXN_STEP_NO_WAIT | TXN_STEP_TRY)) == 0;
     bool is_serial = d->phase == TXN_PREPARE || (d->phase == TXN_LOCK && (waits || d->header.id.grant.index == 0));
     while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (!is_serial || d->open == 0)) {
-        if (now_ns >= d->deadline_ns) d->err = d->failure.err;
+        if (!has_time_at(d, now_ns)) d->err = d->failure.err;
         else send_next(d, now_ns);
     }
     if (d->open == 0 && !d->is_ready && (d->err != KV_OK || !has_due(d))) d->ops->phase_ended(d, d->err);

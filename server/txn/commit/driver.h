@@ -48,6 +48,7 @@ struct txn_driver {
     struct txn_slot *slots; /* in the order of locking; the first is the primary */
     uint32_t slot_count;
     uint64_t deadline_ns; /* of the phase; may be moved at any time */
+    uint64_t patient_ns;  /* of TXN_COMMIT, as in a request */
     bool roams;           /* give up at once when this node is cut off */
     bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
     bool renews;          /* keep the primary lock from expiring */

@@ -44,6 +44,7 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     if (!is_patient) m->deadline_ns = r->deadline_ns;
     if (!m->guest.is_guest) r->deadline_ns += KV_MS(TXN_GRACE_MS);
     m->expiry_ns = r->deadline_ns;
+    m->patient_ns = m->guest.is_guest && is_patient && !r->body.roams ? worker_event_now_ns(r->w) : r->patient_ns;
     txn_member_begin_wait(m);
     return hash_keys(m);
 }
@@ -113,7 +114,8 @@ void txn_member_begin_wait(struct txn_member *m)
 
 bool txn_member_has_time(const struct txn_member *m)
 {
-    return worker_event_now_ns(m->w) + KV_MS(LAST_WAIT_MS) < m->wait_end_ns;
+    return worker_event_now_ns(m->w) + KV_MS(LAST_WAIT_MS) < m->wait_end_ns ||
+           (!m->guest.is_guest && patience_lasts(m->w, NULL, m->patient_ns));
 }
 
 void txn_member_end_wait(struct txn_member *m)

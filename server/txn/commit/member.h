@@ -37,6 +37,7 @@ struct txn_member {
     uint64_t wait_end_ns; /* it waits no longer, but an attempt under way goes on */
     uint64_t deadline_ns; /* that its client chose; 0: resp.deadline bounds each step instead */
     uint64_t expiry_ns;   /* the deadline of its request, except during a commit */
+    uint64_t patient_ns;  /* as in a request; a guest's request has it only during a commit */
 
     /* The nearest unanswered ones of its connection. It executes behind `before` in one batch, or after its reply. */
     struct txn_member *before, *after;

@@ -226,6 +226,7 @@ static void commit(struct execution *e)
     r->owner = o;
     r->done = entry_ended;
     r->deadline_ns = txn_batch_begin_commit(&o->batch, txn_attempt_ns(w));
+    r->patient_ns = o->batch.patient_ns;
     kv_list_each(at, &o->batch.members) r->body.wants_receipt |= txn_member_at(at)->request->body.wants_receipt;
     o->reply_bytes = e->reply_bytes;
     charge(w, w->txn->reply_bytes + o->reply_bytes);

@@ -105,6 +105,7 @@ void coordinator_extend_deadline(struct coordinator *c)
 void coordinator_extend_commit(struct coordinator *c)
 {
     c->driver.deadline_ns = txn_batch_begin_commit(&c->batch, step_ns(c));
+    c->driver.patient_ns = c->batch.patient_ns;
 }
 
 /* ---- ends ---- */

@@ -1,4 +1,5 @@
 #include "client/base/hash.h"
+#include "server/cluster/map.h"
 #include "server/txn/commit/two_phase.h"
 
 /* A batch that fails before its commit has had no effect. Its members go back to the scheduler with what it has shown:
@@ -120,7 +121,8 @@ static void wait_for_partition(struct coordinator *c, struct txn_member *m, uint
 {
     struct txn_state *s = c->driver.w->txn;
     bool is_cut_off = c->driver.roams && err == KV_NO_LEADER;
-    bool has_waited = c->batch.wait.kind != TXN_WAIT_NONE || !is_shared(c);
+    bool has_waited = (c->batch.wait.kind != TXN_WAIT_NONE || !is_shared(c)) &&
+                      !patience_lasts(m->w, map_get(m->w, partition), m->patient_ns);
     if (err == KV_UNAVAILABLE || err == KV_NO_LEADER) {
         (void)kv_map_put(&s->stalled, partition, s);
         s->stalled_until_ns = worker_event_now_ns(m->w) + KV_MS(STALL_MS);
@@ -138,7 +140,8 @@ static bool may_go_on_without_adding(const struct coordinator *c, const struct t
 void regroup_after_error(struct coordinator *c, enum kv_err err)
 {
     const struct txn_driver *d = &c->driver;
-    bool is_stall = txn_error_is_transient(err) && !c->is_evicted && (d->phase == TXN_READ || d->phase == TXN_LOCK);
+    bool is_transient = txn_error_is_transient(err) && !c->is_evicted;
+    bool is_stall = is_transient && (d->phase == TXN_READ || d->phase == TXN_LOCK);
     bool has_culprit = false;
     kv_list_each(at, &c->batch.members)
     {
@@ -156,6 +159,6 @@ void regroup_after_error(struct coordinator *c, enum kv_err err)
         else if (has_culprit) continue;
         else if (is_shared(c)) m->share_max = c->batch.member_count / 2;
         else if (may_go_on_without_adding(c, m, err)) m->has_met_full_disk = true;
-        else regroup_fail(c, m, err);
+        else if (!is_transient || !patience_lasts(m->w, NULL, m->patient_ns)) regroup_fail(c, m, err);
     }
 }

@@ -598,6 +598,18 @@ static void prolong_waiters(struct group *g, uint64_t now_ns)
     }
 }
 
+/* The lock may be that of a node that has failed. For a forwarded write, the sender decides how long it waits. */
+static bool outlasts_failure(struct lock_waiter *w, uint64_t now_ns)
+{
+    struct request *r = w->request;
+    if (w->access != ACCESS_WRITE || r->body.roams || r->internal) return false;
+    if (!patience_lasts(r->w, NULL, r->body.hops > 0 ? now_ns : r->patient_ns)) return false;
+    if (request_prolong(r)) return true;
+    w->g->locks->has_changed = true;
+    request_send_back_to_wait(detach(w));
+    return true;
+}
+
 /* (8) */
 static bool must_yield(const struct lock_waiter *w)
 {
@@ -618,6 +630,7 @@ void locks_tick(struct group *g, uint64_t now_ns)
         }
         if (w->request != NULL && must_yield(w)) fail_waiter(w, KV_CONFLICT);
         if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(LINES_TIMEOUT_MS)) continue;
+        if (outlasts_failure(w, now_ns)) continue;
         if (w->access == ACCESS_LOCK && !w->tries && !w->never_waits) {
             w->kept_ns = now_ns + KV_MS(KEEP_MS);
             l->kept_count++;

@@ -93,6 +93,7 @@ bool errands_list_keys(struct transaction *t)
         r->body.args = wanted->question.args;
         r->body.arg_count = wanted->question.arg_count;
     }
+    r->patient_ns = m->patient_ns;
     r->done = listed;
     r->owner = t;
     t->errands.is_open = true;

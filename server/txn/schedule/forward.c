@@ -89,27 +89,18 @@ void forward_note_routing(struct request *r)
     txn_run_header_put(&header, (uint8_t *)r->memory + offset);
 }
 
-/* Its answer may be on the way, or in the record at its home. So a pause of this process does not count. */
-static void allow_for_pause(struct transaction *t, uint64_t pause_ns)
-{
-    struct request *sent = t->sending.request;
-    uint64_t until_ns = sent->deadline_ns + pause_ns, last_ns = t->member.expiry_ns - KV_MS(TXN_GRACE_MS);
-    if (until_ns < last_ns) sent->deadline_ns = until_ns;
-}
-
 void forward_tick(struct txn_scheduler *s, uint64_t now_ns)
 {
-    uint64_t elapsed_ns = now_ns - s->ticked_ns;
-    uint64_t passed_ns = elapsed_ns < KV_MS(10 * NODE_TICK_MS) ? elapsed_ns : KV_MS(NODE_TICK_MS);
+    uint64_t passed_ns = now_ns - s->ticked_ns < KV_MS(10 * NODE_TICK_MS) ? now_ns - s->ticked_ns : KV_MS(NODE_TICK_MS);
     s->ticked_ns = now_ns;
     kv_list_each(at, &s->away)
     {
         struct transaction *t = transaction_at(at);
-        if (t->member.deadline_ns != 0) continue;
-        allow_for_pause(t, elapsed_ns - passed_ns);
-        if (t->sending.request->state != REQUEST_PARKED) continue;
+        struct request *sent = t->sending.request;
+        if (sent->state != REQUEST_PARKED || t->member.deadline_ns != 0) continue;
         t->sending.leaderless_ns += passed_ns;
-        if (t->sending.leaderless_ns >= txn_attempt_ns(s->w)) t->sending.request->deadline_ns = now_ns; /* (3) */
+        if (t->sending.leaderless_ns >= txn_attempt_ns(s->w) && !request_is_patient_still(sent))
+            sent->deadline_ns = now_ns; /* (3) */
     }
 }
 
@@ -174,6 +165,7 @@ static void start_sending(struct transaction *t, struct request *sent, const str
                                      .roams = body->roams};
     memcpy(sent->body.client, body->client, sizeof sent->body.client);
     sent->deadline_ns = deadline_of(&t->member);
+    sent->patient_ns = t->member.patient_ns;
     sent->is_write = sent->internal = true;
     sent->phase = KV_PHASE_ROUTE;
     sent->done = answered;

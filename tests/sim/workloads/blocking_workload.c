@@ -124,7 +124,7 @@ static void consumer_done(void *context, enum sim_redis_outcome outcome, struct 
     struct pair *p = context;
     if (outcome != SIM_REDIS_REPLIED) p->fate = outcome == SIM_REDIS_NOT_SENT ? FATE_LEFT : FATE_UNKNOWN;
     else if (p->pop->order != BLOCKS) polled(p, reply);
-    else if (contains(p, reply, "-LOADING") && contains(p, reply, ", phase wait")) /* not a node that sends it away */
+    else if (contains(p, reply, "-NOQUORUM") && contains(p, reply, ", phase wait"))
         workload_fail(p->all->x, "round %u: did not wait: %.*s", p->round, (int)reply.size, (const char *)reply.data);
     else if (contains(p, reply, "job#.")) p->fate = FATE_TAKEN;
     else if (kv_slice_eq(reply, kv_str("*-1\r\n")) || contains(p, reply, "(applied: no)")) p->fate = FATE_LEFT;

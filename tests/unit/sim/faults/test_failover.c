@@ -149,38 +149,119 @@ static char key_led_by(uint32_t node)
     return key[0];
 }
 
-/* The partition of key ? is lost, and that of # is not. After LOADING, a library repeats its whole pipeline. */
-START_TEST(a_pipeline_with_other_writes_is_not_told_to_repeat)
+/* The partition of key ? is lost, and that of # is not. Libraries repeat a whole pipeline after LOADING, and a node
+ * cannot tell where one begins. The commands come at once, or each after the reply to the one before. */
+START_TEST(a_connection_that_stays_is_not_told_to_repeat)
 {
-    static const struct {
-        const char *commands, *error;
-    } cases[] = {{"INCR ?\n", "-LOADING"},
-                 {"GET #\nINCR ?\n", "-LOADING"},
-                 {"MULTI\nINCR #\nINCR ?\nEXEC\n", "-LOADING"},
-                 {"INCR #\nGET ?\n", "-NOQUORUM"},
-                 {"DBSIZE\nINCR #\n", "-NOQUORUM"},
-                 {"PUBLISH c m\nINCR ?\n", "-NOQUORUM"},
-                 {"INCR ?\nINCR #\n", "-NOQUORUM"},
-                 {"INCR #\nINCR ?\n", "-NOQUORUM"},
-                 {"INCR ?\n", "-NOQUORUM"}, /* this could be the rest of that pipeline */
-                 {"INCR ?\n", "-LOADING"}};
+    static const char *const pipelines[] = {"INCR #\nINCR ?\n", "INCR #\nGET ?\n", "INCR ?\nINCR #\n",
+                                            "DBSIZE\nINCR #\n", "PUBLISH c m\nMSET # 1 ? 1\n"};
     start((struct cluster_options){.nodes = 3, .replicas = 1, .seed = 1});
     cluster_coordinate(cluster, false);
     clients_begin();
     char good = key_led_by(1), lost = key_led_by(3), commands[64];
     cluster_crash(cluster, 3, SIM_KILL);
     run_ms(1000);
-    struct client *c = connect_to(1);
-    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        (void)snprintf(commands, sizeof commands, "%s", cases[i].commands);
+    for (size_t i = 0; i < 2 * sizeof pipelines / sizeof pipelines[0]; i++) {
+        (void)snprintf(commands, sizeof commands, "%s", pipelines[i / 2]);
         for (char *at = commands; (at = strpbrk(at, "#?")) != NULL;) *at = (char)(*at == '#' ? good : lost);
-        say(c, commands);
+        struct client *c = connect_to(1);
+        char *second = strchr(commands, '\n') + 1;
+        char first[sizeof commands] = "";
+        say(c, i % 2 == 0 ? commands : memcpy(first, commands, (size_t)(second - commands)));
+        if (i % 2 == 1) {
+            RUN_UNTIL(c->in.size > 0)
+            if (!has(c, ", node ")) say(c, second);
+        }
         RUN_UNTIL(has(c, ", node "))
-        run_ms(100);
-        ck_assert_msg(has(c, cases[i].error), "case %zu: %.*s", i, (int)c->in.size, kv_buf_slice(&c->in).data);
+        ck_assert_msg(has(c, "-NOQUORUM") && c->is_open, "case %zu: %.*s", i, (int)c->in.size,
+                      kv_buf_slice(&c->in).data);
     }
     ck_assert(cluster_start(cluster, 3));
     settle();
+    end();
+}
+END_TEST
+
+/* Each ends in a PING. # is a key that only this client uses, and x, y and z are common to all. */
+static const char *const crowd[] = {"MULTI\nINCR #\nINCR x\nINCR y\nINCR z\nEXEC\nPING\n",
+                                    "MULTI\nINCR #\nINCR #1\nINCR #2\nINCR #3\nEXEC\nPING\n",
+                                    "EVAL \"redis.call('incr',KEYS[2]) redis.call('incr',KEYS[1])\" 2 # x\nPING\n",
+                                    "EVAL \"redis.call('incr',KEYS[1])\" 1 #\nPING\n",
+                                    "WATCH #4 #5 #6\nMULTI\nINCR #\nDBSIZE\nEXEC\nPING\n",
+                                    "MSET #1 1 #2 2 #3 3\nINCR #\nPING\n",
+                                    "INCR y\nPING\n",
+                                    "GET x\nGET y\nGET z\nPING\n",
+                                    "MGET x y z\nPING\n",
+                                    "KEYS *\nPING\n",
+                                    "DBSIZE\nPING\n",
+                                    "INCR #1\nINCR #1\nINCR x\nINCR #2\nINCR #\nPING\n"};
+enum { CROWD_KINDS = sizeof crowd / sizeof crowd[0], CROWD = 3 * CROWD_KINDS };
+static uint32_t crowd_sent[CROWD];
+
+/* Client i is connected to node i % 3 + 1, and its key is a capital and a digit. */
+static void crowd_key(uint32_t i, char key[3])
+{
+    (void)snprintf(key, 3, "%c%u", 'A' + i / 3, i % 3);
+}
+
+/* Pipelined writes that were on their way to a failed leader outlast only an election within resp.deadline. */
+static bool crowd_takes_part(uint32_t i)
+{
+    return i / 3 != CROWD_KINDS - 1 || cluster_config(cluster, 1)->resp_deadline >= KV_SECONDS(2);
+}
+
+static bool crowd_is_answered(uint32_t i)
+{
+    const struct client *c = &clients[i];
+    const char *in = (const char *)kv_buf_slice(&c->in).data;
+    ck_assert_msg(c->is_open && !has(c, ", node "), "node %u, %s: %.*s", i % 3 + 1, crowd[i / 3], (int)c->in.size, in);
+    return crowd_sent[i] == 0 || has(c, "+PONG");
+}
+
+static void crowd_run(uint32_t us, uint32_t absent)
+{
+    for (uint32_t at_us = 0; at_us < us; at_us += 200, run_us(200))
+        for (uint32_t i = 0; i < CROWD; i++) {
+            if (i % 3 + 1 == absent || !crowd_is_answered(i) || !crowd_takes_part(i)) continue;
+            char key[3], commands[128] = "";
+            crowd_key(i, key);
+            for (const char *at = crowd[i / 3]; *at != '\0'; at++)
+                strncat(commands, *at == '#' ? key : at, *at == '#' ? 2 : 1);
+            say(&clients[i], commands);
+            crowd_sent[i]++;
+        }
+}
+
+static void crowd_audit(uint32_t absent)
+{
+    for (uint32_t i = 0; i < CROWD; i++) {
+        if (i % 3 + 1 == absent) continue;
+        RUN_UNTIL(crowd_is_answered(i))
+        if (strchr(crowd[i / 3], '#') == NULL) continue;
+        char key[3], command[32], count[32];
+        crowd_key(i, key);
+        (void)snprintf(command, sizeof command, "INCRBY %s 0", key);
+        (void)snprintf(count, sizeof count, ":%u\r\n", crowd_sent[i]);
+        ck_assert_str_eq(ask(i % 3 + 1, command), count);
+    }
+}
+
+/* The node fails with transactions in every phase. For the impatient, an election takes longer than resp.deadline. */
+START_TEST(one_failure_gives_no_error_and_repeats_nothing)
+{
+    enum { KILL, CUT, PAUSE, KINDS };
+    uint32_t kind = (uint32_t)_i % KINDS, round = (uint32_t)_i / KINDS, victim = round % 3 + 1;
+    begin(round % 2 == 1 ? impatient : NULL);
+    memset(crowd_sent, 0, sizeof crowd_sent);
+    for (uint32_t i = 0; i < CROWD; i++) (void)connect_to(i % 3 + 1);
+    crowd_run(20000 + round * 1400, 0);
+    if (kind == KILL) cluster_crash(cluster, victim, SIM_KILL);
+    else if (kind == CUT) hold_links(victim, true);
+    else sim_host_pause(cluster_host(cluster, victim), KV_SECONDS(round % 4 < 2 ? 12 : 3));
+    crowd_run(10000, victim);
+    crowd_audit(kind == PAUSE ? 0 : victim);
+    if (kind == KILL) ck_assert(cluster_start(cluster, victim));
+    hold_links(victim, false);
     end();
 }
 END_TEST
@@ -262,7 +343,8 @@ int main(void)
     tcase_add_loop_test(t, no_kind_of_command_fails_for_a_paused_leader, 0, 2 * KINDS_OF_COMMANDS);
     tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
     tcase_add_loop_test(t, a_paused_node_learns_the_outcome_of_a_script_that_it_forwarded, 0, 2);
-    tcase_add_test(t, a_pipeline_with_other_writes_is_not_told_to_repeat);
+    tcase_add_test(t, a_connection_that_stays_is_not_told_to_repeat);
+    tcase_add_loop_test(t, one_failure_gives_no_error_and_repeats_nothing, 0, unit_sized(9, 72));
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
     suite_add_tcase(suite, t);

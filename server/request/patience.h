@@ -1,0 +1,27 @@
+#ifndef SERVER_REQUEST_PATIENCE_H
+#define SERVER_REQUEST_PATIENCE_H
+#include "server/core/node.h"
+
+/* When a deadline does not count. A Redis client can neither choose a deadline nor repeat a write safely, so its
+ * request is *patient*, and so are the subrequests, transaction and commit that serve it. They go on waiting
+ *
+ *   (1) after a pause of this process, as if they had begun when it resumed;
+ *   (2) while this node is out of touch, until it is back or cut off (reach.h);
+ *   (3) while their partition has a majority within reach, but no leader;
+ *   (4) for a few seconds after that, or after a link was lost, until the failed node's locks are recovered.
+ *
+ * They do not wait for a partition that has lost its majority, nor longer than a few times resp.deadline, nor until a
+ * write's dedup record may be gone. */
+struct partition;
+
+struct node_patience { /* routing.patience */
+    uint64_t looked_ns, resumed_ns;
+    uint64_t disturbed_ns; /* the last election or lost link; 0: none */
+    uint32_t link_count;
+};
+
+void patience_tick(struct worker *w, uint64_t now_ns);
+/* For what has been patient since that time; 0: it is not. `p` is the partition that it waits for; NULL: not known. */
+bool patience_lasts(struct worker *w, const struct partition *p, uint64_t since_ns);
+bool patience_was_paused(struct worker *w, uint64_t since_ns); /* (1) alone */
+#endif
