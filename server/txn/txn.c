@@ -51,6 +51,11 @@ bool txn_has_work(const struct worker *w)
     return w->txn->ready != NULL || scheduler_has_work(w->txn->scheduler);
 }
 
+bool txn_is_driving(const struct worker *w)
+{
+    return w->txn->all != NULL;
+}
+
 void txn_tick(struct worker *w, uint64_t now_ns)
 {
     txn_drivers_tick(w, now_ns);

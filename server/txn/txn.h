@@ -16,6 +16,7 @@ void txn_free(struct worker *w); /* answers nobody */
 /* Sends the next steps of transactions whose replies have come. Never call it while an entry is being applied. */
 void txn_run(struct worker *w);
 bool txn_has_work(const struct worker *w);        /* for txn_run() */
+bool txn_is_driving(const struct worker *w);      /* it has steps to send, if only to unlock */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
 
 /* Whether a Redis connection may submit this request although `open_count` earlier ones are unanswered, because it will

@@ -251,8 +251,8 @@ static void stop_step(struct worker *w, uint64_t now_ns)
         w->loop->host_stopped = true;
         host_stop(w->host);
     }
-    if (w->routing->open.count > 0 && !late) return;
     if (w->loop->closing) {
+        request_drop_all(w); /* begun since; without links they could only time out */
         if (!host_is_empty(w->host) && !late) return;
         w->env->ops->timer_stop(w->env, &w->loop->tick);
         void (*stopped)(void *) = w->loop->stopped;
@@ -260,6 +260,7 @@ static void stop_step(struct worker *w, uint64_t now_ns)
         if (stopped != NULL) stopped(w->loop->stopped_context);
         return;
     }
+    if ((w->routing->open.count > 0 || txn_is_driving(w)) && !late) return;
     w->loop->closing = true;
     request_drop_all(w);
     host_flush(w->host);

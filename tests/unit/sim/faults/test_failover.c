@@ -266,6 +266,25 @@ START_TEST(one_failure_gives_no_error_and_repeats_nothing)
 }
 END_TEST
 
+/* Transactions end on the node until it closes its links. What they still had to send must not hold it up. */
+START_TEST(a_planned_stop_waits_for_no_deadline)
+{
+    uint32_t victim = (uint32_t)_i % 3 + 1;
+    begin(NULL);
+    memset(crowd_sent, 0, sizeof crowd_sent);
+    for (uint32_t i = 0; i < CROWD; i++) (void)connect_to(i % 3 + 1);
+    crowd_run(20000 + (uint32_t)_i * 1400, 0);
+    cluster_stop(cluster, victim);
+    crowd_run(10000, victim);
+    uint64_t began_ns = sim_now_ns(sim);
+    RUN_UNTIL((cluster_reap(cluster), !cluster_up(cluster, victim)))
+    crowd_audit(victim);
+    ck_assert_uint_lt(sim_now_ns(sim) - began_ns, KV_SECONDS(1)); /* nor do its locks wait for recovery */
+    ck_assert(cluster_start(cluster, victim));
+    end();
+}
+END_TEST
+
 /* The reply is lost after the script has committed. */
 START_TEST(a_resent_script_publishes_once)
 {
@@ -345,6 +364,7 @@ int main(void)
     tcase_add_loop_test(t, a_paused_node_learns_the_outcome_of_a_script_that_it_forwarded, 0, 2);
     tcase_add_test(t, a_connection_that_stays_is_not_told_to_repeat);
     tcase_add_loop_test(t, one_failure_gives_no_error_and_repeats_nothing, 0, unit_sized(9, 72));
+    tcase_add_loop_test(t, a_planned_stop_waits_for_no_deadline, unit_sized(9, 0), 12);
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
     suite_add_tcase(suite, t);
