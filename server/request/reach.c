@@ -26,6 +26,28 @@ bool reach_serves(const struct worker *w, uint32_t keyspace)
     return false;
 }
 
+static bool serves_all_of_default(const struct worker *w)
+{
+    const struct partition *p;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
+        if (p->keyspace == KV_KEYSPACE_DEFAULT && !reach_has_majority(w, p)) return false;
+    return true;
+}
+
+static bool is_main_side(const struct worker *w)
+{
+    const struct nodes_entry *n;
+    uint32_t here = 0, elsewhere = 0;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (n->id == w->node_id || peer_connected(w->peers, n->id)) here++;
+        else if (n->state != KV_NODE_REMOVED) elsewhere++;
+    }
+    if (elsewhere == 0) return true;
+    if (!reach_serves(w, KV_KEYSPACE_DEFAULT)) return false;
+    if (here > elsewhere || serves_all_of_default(w)) return true;
+    return here == elsewhere && reach_has_majority(w, map_get(w, KV_PARTITION_SYSTEM));
+}
+
 void reach_tick(struct worker *w, uint64_t now_ns)
 {
     struct node_reach *r = &w->routing->reach;
@@ -33,7 +55,7 @@ void reach_tick(struct worker *w, uint64_t now_ns)
     if (nodes_are_one(w) || reach_has_majority(w, map_get(w, KV_PARTITION_SYSTEM)) ||
         reach_serves(w, KV_KEYSPACE_DEFAULT)) {
         if (r->state == REACH_CUT_OFF) JOURNAL(w->journal, peer, INFO, "in-touch", "action=\"serving Redis clients\"");
-        *r = (struct node_reach){.state = REACH_IN_TOUCH};
+        *r = (struct node_reach){.state = REACH_IN_TOUCH, .is_main_side = is_main_side(w)};
         return;
     }
     if (r->lost_ns == 0) *r = (struct node_reach){.state = REACH_OUT_OF_TOUCH, .lost_ns = now_ns};
@@ -46,6 +68,11 @@ void reach_tick(struct worker *w, uint64_t now_ns)
 enum reach_state reach_state(const struct worker *w)
 {
     return w->routing->reach.state;
+}
+
+bool reach_is_main_side(const struct worker *w)
+{
+    return w->routing->reach.is_main_side;
 }
 
 const char *reach_why_not(const struct worker *w)

@@ -18,6 +18,7 @@ enum reach_state { REACH_OUT_OF_TOUCH, REACH_CUT_OFF, REACH_IN_TOUCH };
 struct node_reach { /* routing.reach */
     enum reach_state state;
     uint64_t lost_ns; /* since when it is not in touch; 0: it is, or it has not looked yet */
+    bool is_main_side;
 };
 
 void reach_tick(struct worker *w, uint64_t now_ns);
@@ -25,5 +26,8 @@ enum reach_state reach_state(const struct worker *w); /* as of the last tick */
 bool reach_has_majority(const struct worker *w, const struct partition *p);
 /* It is an AP keyspace, or this node reaches a majority of one of its partitions. */
 bool reach_serves(const struct worker *w, uint32_t keyspace);
+/* Both sides of a split may be in touch, but at most one is the main side: that with a majority of every partition of
+ * `default`, or else of some and of the nodes. Partition 0 breaks a tie of nodes. */
+bool reach_is_main_side(const struct worker *w);   /* as of the last tick */
 const char *reach_why_not(const struct worker *w); /* for the error of a node that is not in touch */
 #endif

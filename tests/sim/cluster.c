@@ -3,6 +3,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/gateway/sentinel/sentinel.h"
 #include "server/group/group.h"
 #include "server/net/keepalive.h"
 #include "server/request/request.h"
@@ -207,7 +208,8 @@ enum kv_err node_start(struct node *n)
                                .context = n,
                                .keeps_history = true};
     enum kv_err err = worker_create(&o, &n->worker, n->why, sizeof n->why);
-    return err == KV_OK ? worker_start(n->worker, n->why, sizeof n->why) : err;
+    if (err == KV_OK) err = worker_start(n->worker, n->why, sizeof n->why);
+    return err == KV_OK ? sentinel_listen(n->worker, n->why, sizeof n->why) : err;
 }
 
 bool cluster_start(struct cluster *c, uint32_t node)

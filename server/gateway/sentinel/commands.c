@@ -7,8 +7,8 @@
 #include "server/net/peer.h"
 #include "server/request/reach.h"
 
-/* The commands of the Sentinel port. A node that is out of touch knows no master. Each command says so in the way that
- * makes the libraries which send it ask their next Sentinel. */
+/* The commands of the Sentinel port. Only the main side (reach.h) knows a master. Elsewhere each command answers in the
+ * way that makes the libraries which send it ask their next Sentinel. */
 
 static struct sentinel *sentinel_of(struct gate *g)
 {

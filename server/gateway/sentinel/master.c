@@ -16,7 +16,7 @@ bool master_can_serve(const struct worker *w, uint32_t node)
         const struct peer_beat *beat = peer_latest_beat(w->peers, node);
         return beat != NULL && beat->serves_redis;
     }
-    return nodes_takes_clients(w) && reach_state(w) == REACH_IN_TOUCH && !w->stopping && !w->poisoned &&
+    return nodes_takes_clients(w) && reach_is_main_side(w) && !w->stopping && !w->poisoned &&
            w->replicas->stall.state == STALL_NONE;
 }
 
@@ -97,6 +97,6 @@ void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribe
 
 const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m)
 {
-    if (reach_state(w) != REACH_IN_TOUCH) return NULL;
+    if (!reach_is_main_side(w)) return NULL;
     return nodes_find(w, master_can_serve(w, m->node) ? m->node : best_node(w));
 }

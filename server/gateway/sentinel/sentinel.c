@@ -205,7 +205,7 @@ void sentinel_tick(struct worker *w, uint64_t now_ns)
     if (s->master.node != before) JOURNAL(w->journal, client, INFO, "sentinel-master", "node=%u", s->master.node);
     if (s->port == 0 || awaits_stop(w, now_ns)) return;
     const struct nodes_entry *announced = nodes_find(w, s->announced);
-    if (reach_state(w) != REACH_IN_TOUCH) { /* they would hear nothing here, and the news later would be old */
+    if (!reach_is_main_side(w)) { /* they would hear nothing here, and the news later would be old */
         if (s->subscriber_count > 0) host_each(w->host, gate_sentinel.name, drop_subscriber, NULL);
     } else {
         publish_failures(w, announced);

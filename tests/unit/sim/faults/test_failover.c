@@ -352,6 +352,31 @@ START_TEST(the_master_changes_only_when_it_fails)
 }
 END_TEST
 
+/* Nodes 1 to 5 are split into a pair and the rest. The pair has a majority of some partitions. */
+START_TEST(only_one_side_of_a_split_names_a_master)
+{
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .seed = 1});
+    cluster_coordinate(cluster, false);
+    const struct descriptor *d = map_descriptor(map_slot(cluster_worker(cluster, 1), 0));
+    uint32_t pair = 1U << d->replicas[0].node | 1U << d->replicas[1].node, master = 0;
+    for (uint32_t a = 1; a <= 5; a++)
+        for (uint32_t b = 1; b <= 5; b++)
+            if ((pair >> a & 1) != (pair >> b & 1))
+                sim_link_block(sim, cluster_host(cluster, a), cluster_host(cluster, b));
+    run_ms(3000);
+    for (uint32_t node = 1; node <= 5; node++) {
+        const struct worker *w = cluster_worker(cluster, node);
+        const struct nodes_entry *named = master_address(w, &w->sentinel->master);
+        ck_assert_int_eq(reach_state(w), REACH_IN_TOUCH);
+        ck_assert_msg((named == NULL) == (pair >> node & 1), "node %u", node);
+        if (named == NULL) continue;
+        ck_assert((pair >> named->id & 1) == 0 && (master == 0 || master == named->id));
+        master = named->id;
+    }
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("failover");
@@ -367,6 +392,7 @@ int main(void)
     tcase_add_loop_test(t, a_planned_stop_waits_for_no_deadline, unit_sized(9, 0), 12);
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
+    tcase_add_test(t, only_one_side_of_a_split_names_a_master);
     suite_add_tcase(suite, t);
     return unit_finish(suite);
 }
