@@ -78,6 +78,7 @@ expect "node 1 runs" "$(realpath "$B/kvd")" "$(readlink "/proc/$(cat "$T/c/node-
 until_ok 20 doctor_finds kvctl mixed_versions systemctl || die "doctor says: $(kvctl doctor)"
 kvctl upgrade finalize 2>"$T/err" && die "a cluster with old nodes is finalized"
 grep -q 'node [23]' "$T/err" || die "the old node is not named: $(cat "$T/err")"
+redis-cli -p "$P" CLIENT KILL USER nobody | grep -q 'not upgraded yet' || die "CLIENT KILL hides the old nodes"
 fill one
 stays_equal 1
 works one-upgraded

@@ -201,7 +201,7 @@ static void put_reply(const struct filter *f, struct kv_buf *out)
 
 /* ---- the other nodes ---- */
 
-enum { ANSWER_MS = 1000 }; /* a node that takes longer is left out */
+enum { ANSWER_MS = 1000 }; /* by then the link to a node that has failed is down */
 
 /* Its answer is the number of matches, then their lines as one string. */
 void resp_clients_relay_start(struct request *r)
@@ -228,6 +228,8 @@ struct survey { /* counts as one pending request of its connection, which keeps 
     struct kv_buf lines;
     uint64_t slot;
     uint32_t open;
+    uint32_t omitted; /* a node that is within reach, but did not do it; 0: none */
+    enum kv_err why;
 };
 
 static void survey_discard(struct worker_job *job)
@@ -237,19 +239,40 @@ static void survey_discard(struct worker_job *job)
     free(s);
 }
 
+static void put_outcome(const struct survey *s, struct kv_buf *out)
+{
+    const struct filter *f = &s->filter;
+    bool has_found_all =
+        f->id_count > 0 ? f->matched == f->id_count : f->matched > 0 && (f->has_id || f->is_by_address);
+    if (s->omitted == 0 || has_found_all) {
+        put_reply(f, out);
+        return;
+    }
+    resp_put_error(out, "ERR node %u did not %s its clients: %s; next: ask each cluster port", s->omitted,
+                   f->kills ? "kill" : "list", s->why == KV_DENIED ? "it is not upgraded yet" : kv_err_text(s->why));
+}
+
 static void survey_step(struct survey *s)
 {
     struct gate *g = s->filter.self;
     if (--s->open > 0) return;
     if (host_answered(g)) {
         struct kv_buf reply = {0};
-        put_reply(&s->filter, &reply);
+        put_outcome(s, &reply);
         if (!reply.failed) resp_slot_answer(g, s->slot, kv_buf_slice(&reply));
         g->closing = g->closing || reply.failed;
         kv_buf_free(&reply);
     }
     worker_job_end(&s->job);
     survey_discard(&s->job);
+}
+
+static void note_omitted(struct survey *s, uint32_t node, enum kv_err why)
+{
+    const struct peers *peers = host_worker(s->filter.self)->peers;
+    if (!peer_is_heard(peers, node) || peer_is_stopping(peers, node)) return;
+    s->omitted = node;
+    s->why = why;
 }
 
 static void node_answered(struct request *r, const struct kv_reply *reply)
@@ -261,6 +284,8 @@ static void node_answered(struct request *r, const struct kv_reply *reply)
         resp_next(&value, SIZE_MAX, &lines) == KV_OK) {
         s->filter.matched += matched.number;
         kv_buf_append_slice(&s->lines, lines.text);
+    } else {
+        note_omitted(s, (uint32_t)r->owner_id, reply->err);
     }
     survey_step(s);
 }
@@ -269,7 +294,10 @@ static void node_answered(struct request *r, const struct kv_reply *reply)
 static void ask_node(struct worker *w, struct survey *s, uint32_t node, const struct kv_slice *args, uint32_t count)
 {
     struct request *r = request_make(w);
-    if (r == NULL) return;
+    if (r == NULL) {
+        note_omitted(s, node, KV_BUSY);
+        return;
+    }
     r->body =
         (struct kv_request){.op = KV_OP_KVRELAY, .args = args, .arg_count = count, .keyspace = KV_KEYSPACE_DEFAULT};
     r->partition = UINT32_MAX;
@@ -277,6 +305,7 @@ static void ask_node(struct worker *w, struct survey *s, uint32_t node, const st
     r->is_unrepeatable = true;
     r->done = node_answered;
     r->owner = s;
+    r->owner_id = node;
     s->open++;
     if (peer_forward(w->peers, node, r) == KV_OK) r->body.arg_count = 0;
     else request_fail(r, KV_UNAVAILABLE, NULL);

@@ -377,6 +377,28 @@ START_TEST(only_one_side_of_a_split_names_a_master)
 }
 END_TEST
 
+/* Node 2 refuses the question, as one of an earlier release does. Node 3 fails, and its clients with it. */
+START_TEST(client_list_and_kill_leave_out_only_a_failed_node)
+{
+    begin(NULL);
+    struct client *c = connect_to(1), *other = connect_to(2);
+    struct config *config = (struct config *)cluster_worker(cluster, 2)->config;
+    uint64_t usual = config->queue_max;
+    config->queue_max = 0;
+    for (int kills = 0; kills < 2; kills++) {
+        say(c, kills ? "CLIENT KILL TYPE normal\n" : "CLIENT LIST\n");
+        RUN_UNTIL(c->in.size > 0)
+        ck_assert(has(c, "-ERR node 2 "));
+    }
+    config->queue_max = usual;
+    sim_host_pause(cluster_host(cluster, 3), KV_SECONDS(2));
+    say(c, "CLIENT KILL TYPE normal\n");
+    expect(c, ":1\r\n");
+    ck_assert(!other->is_open);
+    end();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("failover");
@@ -393,6 +415,7 @@ int main(void)
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
     tcase_add_test(t, only_one_side_of_a_split_names_a_master);
+    tcase_add_test(t, client_list_and_kill_leave_out_only_a_failed_node);
     suite_add_tcase(suite, t);
     return unit_finish(suite);
 }
