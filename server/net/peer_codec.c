@@ -91,6 +91,9 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.sentinel_port = beat->sentinel_port;
     p.has_walks = beat->walks != 0;
     p.walks = beat->walks;
+    p.has_slot_maps = p.has_mapped_masters = beat->slot_maps != 0;
+    p.slot_maps = beat->slot_maps;
+    p.mapped_masters = beat->mapped_masters;
     put_field(b, FIELD_BEAT, &p.base);
 }
 
@@ -369,6 +372,8 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
                                  .partitions = b->partitions,
                                  .has_room = b->has_room,
                                  .walks = b->walks,
+                                 .slot_maps = b->slot_maps,
+                                 .mapped_masters = b->mapped_masters,
                                  .master_epoch = b->master_epoch};
         if (b->session.len == sizeof beat.session) {
             memcpy(beat.session, b->session.data, sizeof beat.session);

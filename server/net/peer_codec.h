@@ -19,8 +19,8 @@ struct peer_beat {
     uint64_t reaches, lost_channels;
     uint64_t floor_ms, directory;
     bool serves_redis, has_sentinel_subscribers;
-    uint32_t master, sentinel_port, walks;
-    uint64_t master_epoch;
+    uint32_t master, sentinel_port, walks, slot_maps;
+    uint64_t master_epoch, mapped_masters;
     uint32_t partitions;
     bool has_room;
     uint8_t session[KV_CLIENT_BYTES];

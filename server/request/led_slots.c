@@ -26,6 +26,8 @@ struct led_slots {
     uint64_t walked_ns;                  /* when a walk last began, here or by another node's word */
     uint64_t torn_ns;                    /* the last change here that may have fallen into a round */
     uint32_t walks, heard[KV_NODES_MAX]; /* heard: the others' counts, by their places in the list of nodes */
+    uint32_t maps, heard_maps[KV_NODES_MAX]; /* likewise of the slot maps that clients were given */
+    uint64_t own_mapped, mapped;             /* `masters` in the latest map of this node; of any node; 0: none */
     uint64_t until_ns[KV_SLOTS]; /* 0: never led */
 };
 
@@ -89,9 +91,11 @@ static void look(struct worker *w, struct led_slots *s, uint64_t now_ns)
     look_at_all(w, s, now_ns);
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         const struct peer_beat *beat = peer_latest_beat(w->peers, n->id);
-        if (beat == NULL || beat->walks == s->heard[i]) continue;
+        if (beat == NULL) continue;
+        if (beat->walks != 0 && beat->walks != s->heard[i]) s->walked_ns = now_ns;
+        if (beat->slot_maps != 0 && beat->slot_maps != s->heard_maps[i]) s->mapped = beat->mapped_masters;
         s->heard[i] = beat->walks;
-        if (beat->walks != 0) s->walked_ns = now_ns;
+        s->heard_maps[i] = beat->slot_maps;
     }
     bool is_settling = now_ns < s->own_changed_ns + KV_MS(SETTLE_MS) && !nodes_are_one(w);
     if (is_settling && s->walked_ns != 0 && s->walked_ns + KV_MS(ROUND_MS) > s->own_changed_ns)
@@ -137,9 +141,23 @@ bool led_slots_cover(const struct worker *w, const struct partition *p, uint64_t
     return s != NULL && first < end && (s->until_ns[first] > since_ns || s->until_ns[end - 1] > since_ns);
 }
 
-uint32_t led_slots_walks(const struct worker *w)
+void led_slots_note_map(struct worker *w)
 {
-    return w->routing->led_slots != NULL ? w->routing->led_slots->walks : 0;
+    struct led_slots *s = w->routing->led_slots;
+    if (s == NULL) return;
+    look(w, s, env_now_ns(w->env));
+    s->maps++;
+    s->mapped = s->own_mapped = s->masters;
+    peers_beat_soon(w->peers);
+}
+
+void led_slots_fill_beat(const struct worker *w, struct peer_beat *beat)
+{
+    const struct led_slots *s = w->routing->led_slots;
+    if (s == NULL) return;
+    beat->walks = s->walks;
+    beat->slot_maps = s->maps;
+    beat->mapped_masters = s->own_mapped;
 }
 
 static bool leads_any(const struct worker *w)
@@ -149,18 +167,24 @@ static bool leads_any(const struct worker *w)
     return false;
 }
 
-/* The client may not know of the node that has taken over slots from this one, and so would not ask it. */
+static bool is_map_outdated(const struct led_slots *s)
+{
+    return s->mapped != 0 && (s->masters & ~s->mapped) != 0;
+}
+
+/* The client may not know of a node that has taken over slots, and so would not ask it. */
 static bool may_lack_a_master(const struct request *r, const struct led_slots *s, uint64_t now_ns)
 {
-    if (s->left_ns <= earlier_by(now_ns, LINGER_MS)) return false;
-    return !leads_any(r->w) || (s->left_ns > r->connected_ns && s->new_master_ns > r->connected_ns);
+    if (is_map_outdated(s) || (s->left_ns > earlier_by(now_ns, LINGER_MS) && !leads_any(r->w))) return true;
+    return s->new_master_ns > r->connected_ns && (s->mapped != 0 || s->left_ns > r->connected_ns);
 }
 
 static bool intercept_walk(struct request *r, struct led_slots *s)
 {
     uint64_t now_ns = env_now_ns(r->w->env);
     look(r->w, s, now_ns);
-    if (now_ns < s->changed_ns + KV_MS(SETTLE_MS) && !nodes_are_one(r->w)) {
+    bool awaits_map = r->is_write && is_map_outdated(s) && now_ns < r->trace.started_ns + KV_MS(SETTLE_MS);
+    if ((now_ns < s->changed_ns + KV_MS(SETTLE_MS) || awaits_map) && !nodes_are_one(r->w)) {
         request_absent(r);
         return true;
     }

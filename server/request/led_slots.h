@@ -7,9 +7,13 @@
  *
  * SCAN may repeat keys, so a node goes on covering the slots that it has led recently. KEYS and the flushes, the
  * *walks*, may do neither. They cover what the node leads now, and fail if its slots changed while a round may have
- * been under way. Nodes tell each other of walks by their heartbeats, so a walk waits briefly after any change. */
+ * been under way. Nodes tell each other of walks by their heartbeats, so a walk waits briefly after any change.
+ *
+ * A client would not ask a master that is newer than its slot map. So a flush also fails while the latest map that any
+ * node has given out lacks a master, and once on each connection that is older than a master. */
 struct led_slots;
 struct partition;
+struct peer_beat;
 struct request;
 
 void led_slots_tick(struct worker *w, uint64_t now_ns);
@@ -21,5 +25,6 @@ bool led_slots_cover(const struct worker *w, const struct partition *p, uint64_t
 /* True: the request has been parked or refused. It waits while a slot has no reachable leader, since no node might
  * answer for that. */
 bool led_slots_intercept(struct request *r);
-uint32_t led_slots_walks(const struct worker *w); /* begun here; for the heartbeat */
+void led_slots_note_map(struct worker *w); /* a client is being told the masters */
+void led_slots_fill_beat(const struct worker *w, struct peer_beat *beat);
 #endif

@@ -169,7 +169,7 @@ static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
     memcpy(beat->session, to->p->w->routing->session.id, sizeof beat->session);
     beat->session_floor = to->p->w->routing->session.floor;
     sentinel_fill_beat(to->p->w, beat);
-    beat->walks = led_slots_walks(to->p->w);
+    led_slots_fill_beat(to->p->w, beat);
 }
 
 static const struct link_events link_events = {

@@ -131,6 +131,24 @@ def test_shares_of_the_cluster_port():
     assert writer("CONFIG", "SET", "notify-keyspace-events", "") == b"OK"
 
 
+def test_flush_with_an_outdated_list_of_masters():
+    def masters():
+        return {node_of(slots[2][0]) for slots in Redis(2, port=PORT + 2)("CLUSTER", "SLOTS")}
+
+    def flush(nodes):
+        return {Redis(node, port=PORT + 2)("FLUSHALL") for node in nodes}
+    for partition in range(1, 9):
+        kvctl("partition", "lead", partition, partition % 2 + 1)
+    until("node 3 is no master", lambda: masters() == {1, 2})
+    kvctl("partition", "lead", 2, 3)
+    until("node 3 leads", lambda: 3 in {leader_of(f"k{number}") for number in range(40)})
+    for _ in range(2):
+        assert any(b"changed their master" in reply for reply in flush((1, 2)))
+    assert Redis(1)("MSET", *(f"k{number // 2}" for number in range(80))) == b"OK"
+    until("a flush with the current list", lambda: masters() == set(NODES) and flush(NODES) == {b"OK"} or time.sleep(1))
+    assert Redis(1)("DBSIZE") == 0
+
+
 def test_wait_after_a_drop():
     kvctl("keyspace", "create", "brief")
     c = Redis(1)
@@ -225,6 +243,6 @@ def test_login():
 
 
 for test in (test_discovery, test_clients_of_all_nodes, test_shares_of_the_cluster_port, test_wait_after_a_drop,
-             test_cut, test_paused_leader, test_login):
+             test_flush_with_an_outdated_list_of_masters, test_cut, test_paused_leader, test_login):
     test()
     print("ok:", test.__name__, flush=True)

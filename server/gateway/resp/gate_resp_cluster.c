@@ -5,6 +5,7 @@
 #include "client/base/text.h"
 #include "server/gateway/own_address.h"
 #include "server/gateway/resp/gate_resp.h"
+#include "server/request/led_slots.h"
 
 /* The cluster face (R19): what a Redis Cluster's clients and tools ask, in the formats of Redis 7.0.
  * (1) A command there is about one slot. Led here it runs here; led elsewhere it is moved; with no leader that
@@ -476,6 +477,7 @@ enum resp_ran resp_run_cluster(struct gate *g, const struct kv_slice *a, uint32_
         else resp_put_error(out, "%s on this port; cluster clients use port %u", no_cluster, g->services->cluster_port);
         return RESP_RAN;
     }
+    if ((sub == NODES || sub == SHARDS || sub == SLOTS) && resp_worker(g) != NULL) led_slots_note_map(resp_worker(g));
     switch ((enum sub)sub) {
     case COUNT: return count_keys(g, a + 1, out);
     case GET: return get_keys(g, a + 1, out);
