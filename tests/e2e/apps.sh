@@ -24,6 +24,7 @@ app ioredis node ioredis_app.js
 app node-redis node node_redis_app.js
 app BullMQ node bullmq_app.js
 app "BullMQ empties long queues" node bullmq_drain.js
+app Socket.IO node socket_io_app.js
 app "Flask-Limiter and Channels" /usr/bin/python3 keys_in_scripts_app.py
 for library in bullmq-tag bullmq bull bee; do
     app "$library under load" node jobs_bench.js $library "127.0.0.1:$P" 1
@@ -93,5 +94,12 @@ outage() { # NAME [busy]: on a new cluster
     app "$title" "${CELERY_PYTHON:-/usr/bin/python3}" celery_outage.py "$@" "$tool kill --dir c 2 3" \
         "$tool start --dir c 2 3"
 }
+if command -v haproxy >/dev/null; then
+    cluster wipe all >/dev/null && cluster up --nodes 3 --base-port "$P" >/dev/null || die "a new cluster"
+    BUILD=$B timeout 150 /usr/bin/python3 -B tests/apps/haproxy_app.py "$T" "$P" || die "HAProxy"
+    echo "ok: HAProxy's redis-check and httpchk"
+else
+    echo "skipped: no HAProxy here"
+fi
 outage "an idle Celery worker without a majority"
 outage "a busy one" busy
