@@ -20,6 +20,8 @@ struct request;
 /* (3): a failure this close to the deadline is a timeout. It comes early so that its reply reaches the sender. */
 enum { LINES_TIMEOUT_MS = 40 };
 
+#define LINES_LOCKED_WHY "a key stayed locked by a transaction; next: kvctl txn list"
+
 struct line_round {
     const void *link;      /* the owner of its requests */
     uint32_t line, number; /* number 0: none */

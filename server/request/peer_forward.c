@@ -49,6 +49,14 @@ static void leader_doubted(const struct worker *w, uint32_t node, uint32_t parti
     if (replica != NULL && replica->ops->leader(replica) == node) replica->ops->wake(replica);
 }
 
+/* A sending just before a deadline that its client chose would only leave the outcome in doubt. */
+static void wait_for_lock(struct request *r)
+{
+    if (!request_prolong(r)) request_send_back_to_wait(r);
+    else if (r->deadline_ns > env_now_ns(r->w->env) + KV_MS(2 * LINES_TIMEOUT_MS)) request_park(r, KV_MS(5));
+    else request_fail(r, KV_BUSY, LINES_LOCKED_WHY);
+}
+
 static void answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply)
 {
     bool refuses = peer_refuses(reply);
@@ -60,7 +68,7 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
     bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* who named the partition asks again by itself */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
-        if (reply_says_to_wait(reply) && !request_prolong(r)) request_send_back_to_wait(r);
+        if (reply_says_to_wait(reply)) wait_for_lock(r);
         else request_park(r, KV_MS(5));
         worker_turn(w);
         return;

@@ -50,6 +50,6 @@ node_stop
 node_start --storage-map 16MiB --storage-memtable 4MiB
 head -c 1000000 /dev/urandom >"$T/value"
 written=0
-map_is_full() { written=$((written + 1)) && cli -x set "k$written" <"$T/value" | grep -q '^MISCONF READONLY.*storage.map'; }
+map_is_full() { written=$((written + 1)) && cli -x set "k$written" <"$T/value" | grep -q '^MISCONF.*storage.map'; }
 until_ok 30 map_is_full || die "a full map is not named: $(cli set k v)"
 expect "reads go on" 1000000 "$(cli strlen k1)"

@@ -380,7 +380,7 @@ struct txn_awaited txn_awaited_of(const struct kv_reply *failure)
 
 static void fail_waiter(struct lock_waiter *w, enum kv_err err)
 {
-    static const char why[] = "a key stayed locked by a transaction; next: kvctl txn list";
+    static const char why[] = LINES_LOCKED_WHY;
     struct request *r = detach(w);
     w->g->locks->has_changed = true;
     if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || r->maybe) {
