@@ -111,7 +111,7 @@ bool request_is_patient_still(const struct request *r)
 }
 
 /* A patient request may time out where its deadline cannot be moved: on another node, or in a subrequest. If that left
- * no effect, it is routed again, unless it is a write that a later one of its connection may have overtaken. */
+ * no effect, it is routed again, unless a later write of its connection may have overtaken it. */
 static bool restarts(struct request *r, const struct kv_reply *reply)
 {
     enum { RESTART_MS = 20 };
@@ -119,7 +119,8 @@ static bool restarts(struct request *r, const struct kv_reply *reply)
     uint64_t now_ns = env_now_ns(w->env), half_ns = w->config->resp_deadline / 2;
     bool is_timeout = reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY;
     if (!is_timeout || now_ns < r->patient_ns + half_ns || reply->applied != KV_APPLIED_NO) return false;
-    if (r->is_write && (r->maybe || !r->outlasts_elections || w->routing->owner_has_others(r))) return false;
+    bool keeps_order = r->is_write || r->body.is_pipelined;
+    if (keeps_order && (r->maybe || !r->outlasts_elections || w->routing->owner_has_others(r))) return false;
     if (r->is_large || r->is_admitted || r->body.hops > 0 || (r->memory == NULL && r->body.arg_count > 0)) return false;
     if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A || w->handlers[r->body.op].start != NULL) return false;
     bool has_failed_in_parts = r->state == REQUEST_NEW; /* which have had their own patience */

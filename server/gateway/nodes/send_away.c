@@ -39,15 +39,17 @@ bool resp_away_refuses(struct gate *g, enum kv_op op, const struct resp_command 
     return true;
 }
 
-bool resp_away_if_out_of_touch(struct gate *g)
+bool resp_away_if_unserved(struct gate *g)
 {
     const struct worker *w = resp_worker(g);
-    if (w == NULL || reach_state(w) == REACH_IN_TOUCH || reach_serves(w, resp_conn(g)->keyspace)) return false;
+    if (w == NULL || reach_serves(w, resp_conn(g)->keyspace)) return false;
     g->closing = true;
     return true;
 }
 
 bool resp_away_withholds(struct gate *g, const struct kv_reply *failure)
 {
-    return failure->applied == KV_APPLIED_MAYBE && resp_is_outage(failure->err) && resp_away_if_out_of_touch(g);
+    const struct worker *w = resp_worker(g);
+    if (w == NULL || failure->applied != KV_APPLIED_MAYBE || !resp_is_outage(failure->err)) return false;
+    return reach_state(w) != REACH_IN_TOUCH && resp_away_if_unserved(g);
 }

@@ -11,7 +11,8 @@
 void resp_send_away(struct gate *g); /* gate_ops.send_away */
 /* While gate_services.sends_away is set. `local` is NULL for a data command. True: the command is refused in `out`. */
 bool resp_away_refuses(struct gate *g, enum kv_op op, const struct resp_command *local, struct kv_buf *out);
-bool resp_away_if_out_of_touch(struct gate *g); /* with its keyspace. True: the connection is closing */
+/* True: this node can serve no partition of the connection's keyspace, so the connection is closing. */
+bool resp_away_if_unserved(struct gate *g);
 /* For a request that has failed. True: its outcome is unknown because this node has lost touch. The connection then
  * ends without a reply, as if the node had died, since libraries treat any error that they do not know as fatal. */
 bool resp_away_withholds(struct gate *g, const struct kv_reply *failure);

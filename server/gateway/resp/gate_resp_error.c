@@ -69,13 +69,13 @@ bool resp_is_outage(enum kv_err err)
            err == KV_WRONG_SHARD || err == KV_LOADING;
 }
 
-/* After LOADING or READONLY, libraries send a whole pipeline again, and no node can tell where one began. So only a
- * node that has failed says them, and closes the connection; or a keyspace that takes no writes at all. */
+/* After LOADING or READONLY, libraries send a whole pipeline again, and no node can tell where one began. So it says
+ * them only if it can take no write of that keyspace. After an outage that may change, so the connection ends. */
 static const char *word_for_libraries(struct gate *g, const struct kv_reply *r, const char *word)
 {
     if (r->err == KV_NO_SPACE || r->err == KV_MAP_FULL) return "MISCONF READONLY";
     if (!resp_is_outage(r->err) || kv_slice_eq(r->detail, kv_str(HOLD_LOADING_WHY))) return word;
-    return resp_away_if_out_of_touch(g) ? "LOADING" : "NOQUORUM";
+    return resp_away_if_unserved(g) ? "LOADING" : "NOQUORUM";
 }
 
 void resp_error_of(struct gate *g, const struct kv_reply *r, bool is_write, struct kv_buf *out)
