@@ -8,7 +8,7 @@
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
 #include "server/net/peer.h"
-#include "server/request/led_slots.h"
+#include "server/request/slots/led_slots.h"
 #include "server/request/lines.h"
 #include "server/request/pace.h"
 

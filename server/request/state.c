@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "server/request/led_slots.h"
+#include "server/request/slots/led_slots.h"
 #include "server/request/request.h"
 
 bool routing_init(struct worker *w)

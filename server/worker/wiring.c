@@ -32,7 +32,7 @@
 #include "server/pubsub/pubsub.h"
 #include "server/quorum/quorum.h"
 #include "server/request/flush_guard.h"
-#include "server/request/led_slots.h"
+#include "server/request/slots/led_slots.h"
 #include "server/request/request.h"
 #include "server/reshape/birth.h"
 #include "server/reshape/leave.h"

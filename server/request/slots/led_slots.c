@@ -1,4 +1,4 @@
-#include "server/request/led_slots.h"
+#include "server/request/slots/led_slots.h"
 
 #include <stdlib.h>
 
