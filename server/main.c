@@ -61,7 +61,7 @@ struct process {
     struct keepalive_thread keepalive;
     bool has_others; /* the directory knows of other nodes */
     bool has_old_data; /* it is below FEATURE_LEVEL_OLDEST, and may be raised */
-    bool made_key, is_marked_member;
+    bool made_key, is_marked_member, is_memory_given;
     struct join *join;
     enum kv_err join_err;
     bool stopping, failed, was_refused;
@@ -332,6 +332,7 @@ static enum kv_err fit_resources(struct process *p, char *why, size_t why_size)
     struct config *c = &p->config;
     struct resources granted = resources_detect();
     uint64_t connections = c->connections_max;
+    p->is_memory_given = c->memory != 0;
     resources_fit_workers(c, granted);
     resources_fit_memory(c, granted.memory_bytes);
     enum kv_err err = resources_fit_files(c, granted.files, why, why_size);
@@ -464,6 +465,8 @@ static int run(struct process *p)
                                .journal = &p->journal,
                                .keepalive = p->keepalive.keepalive,
                                .local_address = env_uv_local_address,
+                               .spare_bytes = resources_spare_bytes,
+                               .may_borrow = !p->is_memory_given,
                                .stop_wanted = stop_wanted,
                                .context = p};
     err = worker_create(&o, &p->worker, why, sizeof why);

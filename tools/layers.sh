@@ -49,7 +49,7 @@ done
 # Time, randomness, threads and the loop come only through the seams (R24). The simulator does not run LMDB.
 # The scripts' watchdog times a run, during which the simulator's clock stands still.
 if grep -nwE 'clock_gettime|gettimeofday|getrandom|randombytes_[a-z]+|rand|random\(\)|pthread_[a-z_]+|uv_[a-z_]+|time\(NULL\)' \
-    raft/*.[ch] client/base/*.[ch] client/wire/*.[ch] client/*.[ch] storage/*/*.[ch] server/*.[ch] server/*/*.[ch] server/*/*/*.[ch] 2>/dev/null |
+    raft/*.[ch] client/base/*.[ch] client/wire/*.[ch] client/*.[ch] storage/*/*.[ch] storage/*/*/*.[ch] server/*.[ch] server/*/*.[ch] server/*/*/*.[ch] 2>/dev/null |
     grep -vE '^storage/checkpoint/[a-z_]*lmdb[a-z_]*\.[ch]:.*pthread_mutex_' |
     grep -vE '^server/script/watchdog\.c:.*clock_gettime' |
     grep -vE '^(client/env/env_uv|storage/disk/disk_uv|server/main|server/core/passwd|client/kv_sync)[a-z_]*\.[ch]:' | grep -vE ':[0-9]+: *(/\*|\*)'; then

@@ -152,7 +152,7 @@
       "how much log is kept for slow followers; one that falls further behind needs a snapshot")                       \
     X(memory, "memory", SIZE, "0", 0, 34359738368,                                                                     \
       "budget for memtables, checkpoints and caches, at least 32MiB; 0 uses a quarter of the machine's or cgroup's "   \
-      "memory, up to 2GiB")                                                                                            \
+      "memory, up to 2GiB, and lets the row cache borrow more while it is spare")                                      \
     X(storage_memtable, "storage.memtable", SIZE, "64MiB", 1048576, 17179869184,                                       \
       "memory for rows that are not yet checkpointed; if not set, 3/8 of `memory`")                                    \
     X(storage_log_cache, "storage.log_cache", SIZE, "16MiB", 65536, 17179869184, "memory for recent log entries")      \

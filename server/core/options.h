@@ -26,6 +26,8 @@ struct worker_options { /* all outlive the worker */
     struct journal *journal;
     struct keepalive *keepalive;                                           /* NULL: lag excuses nothing */
     bool (*local_address)(const struct env_conn *c, struct env_addr *out); /* of `env`; may be NULL */
+    uint64_t (*spare_bytes)(void);                                         /* these two as in store_options */
+    bool may_borrow;
     void (*stop_wanted)(void *context); /* poisoned or told to stop: call worker_stop() */
     void *context;
     bool keeps_history; /* for worker_group_next(): a hash over every applied entry costs as much as its checksum */

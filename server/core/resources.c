@@ -16,6 +16,7 @@ enum {
     FILES_PER_PEER = 5,       /* a link and a keepalive each way, and one that is being replaced */
     FILES_PER_THREAD = 6,     /* the event loop of an I/O thread */
     MEMORY_DEFAULT_SHARE = 4, /* a quarter; the page cache needs the rest */
+    MEMORY_RESERVE_SHARE = 8, /* is never counted as spare */
 };
 enum {
     THREADS_CORES_MIN = 4, /* with fewer, checkpoints and the kernel need the rest */
@@ -61,6 +62,42 @@ static uint64_t cores_limit(const char *directory, bool is_version_2)
     return quota_us < period_us ? 1 : quota_us / period_us;
 }
 
+/* The number behind `name` at the start of a line. 0: none. */
+static uint64_t field_in_file(const char *directory, const char *file, const char *name)
+{
+    char path[PATH_MAX + 32], line[128];
+    uint64_t number = 0;
+    (void)snprintf(path, sizeof path, "%s/%s", directory, file);
+    FILE *f = fopen(path, "re");
+    if (f == NULL) return 0;
+    while (fgets(line, sizeof line, f) != NULL) {
+        char *rest = line;
+        if (strcmp(strsep(&rest, " "), name) != 0 || rest == NULL) continue;
+        rest += strspn(rest, " ");
+        if (!kv_parse_u64(kv_slice(rest, strcspn(rest, " \n")), &number)) number = 0;
+        break;
+    }
+    fclose(f);
+    return number;
+}
+
+static uint64_t spare_of(uint64_t total_bytes, uint64_t available_bytes)
+{
+    return available_bytes - smaller(total_bytes / MEMORY_RESERVE_SHARE, available_bytes);
+}
+
+/* The kernel takes cached files back when it needs their memory. It throttles a cgroup above memory.high. */
+static uint64_t spare_limit(const char *directory, bool is_version_2)
+{
+    uint64_t limit = memory_limit(directory, is_version_2);
+    if (is_version_2) limit = smaller(limit, number_in_file(directory, "memory.high", 0));
+    if (limit >= UINT64_MAX / 4) return UINT64_MAX; /* version 1 has no word for that */
+    uint64_t used = number_in_file(directory, is_version_2 ? "memory.current" : "memory.usage_in_bytes", 0);
+    uint64_t files = field_in_file(directory, "memory.stat", is_version_2 ? "active_file" : "total_active_file") +
+                     field_in_file(directory, "memory.stat", is_version_2 ? "inactive_file" : "total_inactive_file");
+    return spare_of(limit, limit - smaller(used - smaller(files, used), limit));
+}
+
 /* `controllers` is a list such as "cpu,cpuacct". */
 static bool has_controller(char *controllers, const char *wanted)
 {
@@ -99,6 +136,21 @@ uint64_t resources_cgroup_memory(const char *membership, const char *mount)
 uint64_t resources_cgroup_cores(const char *membership, const char *mount)
 {
     return cgroup_least(membership, mount, "cpu", cores_limit);
+}
+
+uint64_t resources_spare_in(const char *proc, const char *membership, const char *mount)
+{
+    uint64_t machine = spare_of(field_in_file(proc, "meminfo", "MemTotal:") << 10,
+                                field_in_file(proc, "meminfo", "MemAvailable:") << 10);
+    return smaller(machine, cgroup_least(membership, mount, "memory", spare_limit));
+}
+
+uint64_t resources_spare_bytes(void)
+{
+    struct rlimit data, space;
+    bool is_unlimited = getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur == RLIM_INFINITY &&
+                        getrlimit(RLIMIT_AS, &space) == 0 && space.rlim_cur == RLIM_INFINITY;
+    return is_unlimited ? resources_spare_in("/proc", "/proc/self/cgroup", "/sys/fs/cgroup") : 0;
 }
 
 /* libuv counts a cgroup's quota only from 1.49 on. */

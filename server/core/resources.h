@@ -15,6 +15,10 @@ struct resources resources_detect(void);
  * version 1 or 2 hierarchy mounted under `mount`. UINT64_MAX: none. */
 uint64_t resources_cgroup_memory(const char *membership, const char *mount);
 uint64_t resources_cgroup_cores(const char *membership, const char *mount); /* likewise; whole cores, at least 1 */
+/* The memory that the machine and the process's cgroups could give now, cached files included, less an eighth of their
+ * size. 0 if that is unknown, or under a limit of `ulimit -d` or `-v`. */
+uint64_t resources_spare_bytes(void);
+uint64_t resources_spare_in(const char *proc, const char *membership, const char *mount); /* from other files */
 
 void resources_fit_workers(struct config *c, struct resources granted); /* resolves `workers: 0`; call it first */
 /* Lowers limit.connections until clients cannot take the descriptors that storage and peers need.

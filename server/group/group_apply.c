@@ -83,6 +83,12 @@ static void fetch_rows(const struct worker *w)
     const struct foresight *f = w->replicas->foresight;
     for (uint32_t i = 0; i < f->hint_count; i++) store_hint_row(w->store, f->hints[i]);
     for (uint32_t i = 0; i < f->hint_count; i++) store_hint_next(w->store, f->hints[i]);
+    struct kv_slice keys[APPLY_AHEAD_MAX]; /* whose rows are read, perhaps from the checkpoint */
+    uint32_t count = 0;
+    for (const struct apply_ahead *a = f->ahead; a < f->ahead + f->count; a++)
+        if (a->has_key && !exec_overwrites(a->command.op, a->command.args, a->command.arg_count))
+            keys[count++] = kv_key_slice(&a->key);
+    if (count > 1) store_hint_reads(w->store, keys, count);
 }
 
 static bool can_apply(const struct group *g)

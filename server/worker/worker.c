@@ -151,6 +151,8 @@ enum kv_err worker_create(const struct worker_options *o, struct worker **out, c
                                .now_ns = store_now,
                                .poisoned = store_poisoned,
                                .context = w,
+                               .spare_bytes = o->spare_bytes,
+                               .may_borrow = o->may_borrow,
                                .memtable_bytes_max = o->config->storage_memtable,
                                .cache_bytes_max = resources_row_cache_bytes(o->config),
                                .transaction_bytes_max = resources_transaction_bytes(o->config),

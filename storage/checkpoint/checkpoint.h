@@ -16,6 +16,7 @@ enum { STORE_SUB_BYTES = 24,
        STORE_DEDUP_VALUE_BYTES_MAX = 8 + 400 };
 
 enum { CHECKPOINT_PAGE_BYTES = 4096 }; /* of the file, whatever the kernel's pages are */
+enum { CHECKPOINT_PREFETCH_KEYS_MAX = 16 };
 
 /* Beside the classes a checkpoint has one table of derived rows (store/key_index.h), addressed like a class. */
 #define STORE_INDEX STORE_CLASSES
@@ -145,6 +146,12 @@ struct checkpoint_ops {
     void (*read_ahead)(struct checkpoint_view *v, const struct checkpoint_ahead *rows);
     /* The same for all rows of a short range, with their values. It waits for the leaves. */
     void (*read_range_ahead)(struct checkpoint_view *v, enum store_class class, struct kv_range range);
+    /* Reads so many bytes of the file into memory, and waits for them. False: that was its end, or it is larger than
+     * `file_bytes_max`. Off the loop. NULL: there is no file. */
+    bool (*read_file_ahead)(struct checkpoint_view *v, uint64_t offset, uint64_t bytes, uint64_t file_bytes_max);
+    /* Brings what get() will read for these keys of STORE_DATA into the processor's cache. Like get(), it may wait for
+     * the disk. It changes no result. NULL: there is no file. */
+    void (*prefetch)(struct checkpoint_view *v, const struct kv_slice *keys, uint32_t count);
     void (*touch)(struct kv_slice value);          /* of a row that was read: waits until all of it is in memory */
     uint64_t (*faults)(struct checkpoint_view *v); /* how often the calling thread has waited for a page so far */
     uint64_t (*rows)(struct checkpoint_view *v, enum store_class class); /* how many */

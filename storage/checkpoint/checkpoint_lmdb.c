@@ -9,6 +9,7 @@
 #include "client/base/buf.h"
 #include "client/base/endian.h"
 #include "storage/checkpoint/lmdb_ahead.h"
+#include "storage/checkpoint/lmdb_prefetch.h"
 #include "storage/checkpoint/lmdb_sync.h"
 #include "storage/disk/disk.h"
 #include "storage/disk/mark.h"
@@ -32,7 +33,8 @@ struct checkpoint_view {
     MDB_txn *txn;      /* the reader's */
     MDB_cursor *dedup; /* NULL until a record is asked for */
     struct lmdb_runs runs;
-    bool knows_runs;
+    bool knows_runs, knows_data;
+    struct lmdb_tree data; /* of STORE_DATA */
 };
 struct checkpoint_cursor {
     struct checkpoint_view *view;
@@ -478,6 +480,18 @@ static void lmdb_read_range_ahead(struct checkpoint_view *v, enum store_class cl
     lmdb_ahead_range(v->txn, v->owner->classes[class], row_classes[class].name, range);
 }
 
+static bool lmdb_read_file_ahead(struct checkpoint_view *v, uint64_t offset, uint64_t bytes, uint64_t file_bytes_max)
+{
+    return lmdb_ahead_file(v->txn, offset, bytes, file_bytes_max);
+}
+
+static void lmdb_prefetch(struct checkpoint_view *v, const struct kv_slice *keys, uint32_t count)
+{
+    if (!v->knows_data) v->data = lmdb_tree_find(v->txn, row_classes[STORE_DATA].name);
+    v->knows_data = true;
+    (void)lmdb_tree_prefetch(&v->data, keys, count);
+}
+
 static void lmdb_touch(struct kv_slice value)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE), skew = (uintptr_t)value.data % page;
@@ -563,6 +577,8 @@ const struct checkpoint_ops lmdb_ops = {
     .next = lmdb_next,
     .close = lmdb_close,
     .read_ahead = lmdb_read_ahead,
+    .read_file_ahead = lmdb_read_file_ahead,
+    .prefetch = lmdb_prefetch,
     .touch = lmdb_touch,
     .read_range_ahead = lmdb_read_range_ahead,
     .faults = lmdb_faults,

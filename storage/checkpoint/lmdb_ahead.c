@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "client/base/endian.h"
@@ -154,4 +155,18 @@ void lmdb_ahead_range(MDB_txn *txn, MDB_dbi dbi, const char *database, struct kv
     }
     lmdb_ahead_value(run);
     mdb_cursor_close(cursor);
+}
+
+bool lmdb_ahead_file(MDB_txn *txn, uint64_t offset, uint64_t bytes, uint64_t file_bytes_max)
+{
+    struct stat file;
+    uint8_t last;
+    int fd;
+    if (mdb_env_get_fd(mdb_txn_env(txn), &fd) != 0 || fstat(fd, &file) != 0) return false;
+    uint64_t size = (uint64_t)file.st_size, end = offset + bytes < size ? offset + bytes : size;
+    if (size > file_bytes_max || offset >= end) return false;
+    for (uint64_t at = offset; at < end; at += RUN_BYTES_MAX)
+        (void)posix_fadvise(fd, (off_t)at, (off_t)(end - at < RUN_BYTES_MAX ? end - at : RUN_BYTES_MAX),
+                            POSIX_FADV_WILLNEED);
+    return pread(fd, &last, 1, (off_t)(end - 1)) == 1 && end < size;
 }

@@ -10,4 +10,6 @@ void lmdb_ahead(MDB_txn *txn, const char *database, const struct checkpoint_ahea
 void lmdb_ahead_value(struct kv_slice value);
 /* checkpoint_ops.read_range_ahead. `dbi` is the handle of the named database. */
 void lmdb_ahead_range(MDB_txn *txn, MDB_dbi dbi, const char *database, struct kv_range range);
+/* checkpoint_ops.read_file_ahead */
+bool lmdb_ahead_file(MDB_txn *txn, uint64_t offset, uint64_t bytes, uint64_t file_bytes_max);
 #endif

@@ -110,10 +110,15 @@ static struct row *row_find(const struct memtable *t, uint32_t hash, enum store_
     return NULL;
 }
 
+void memtable_hint_chain(const struct memtable *t, uint32_t hint)
+{
+    kv_prefetch(&t->chains[hint & t->chain_mask]);
+}
+
 uint32_t memtable_hint(const struct memtable *t, enum store_class class, struct kv_slice key, struct kv_slice sub)
 {
     uint32_t hash = memtable_hash(class, key, sub);
-    kv_prefetch(&t->chains[hash & t->chain_mask]);
+    memtable_hint_chain(t, hash);
     return hash;
 }
 
@@ -132,6 +137,13 @@ void memtable_hint_next(const struct memtable *t, uint32_t hint)
 {
     const struct row *r = t->chains[hint & t->chain_mask];
     if (r != NULL && r->hash != hint) row_prefetch(r->chain);
+}
+
+bool memtable_may_have(const struct memtable *t, uint32_t hint)
+{
+    const struct row *r = t->chains[hint & t->chain_mask];
+    while (r != NULL && r->hash != hint) r = r->chain;
+    return r != NULL;
 }
 
 struct row *memtable_row_alloc(struct memtable *t, const struct store_row *from)

@@ -53,6 +53,8 @@ uint32_t memtable_hash(enum store_class class, struct kv_slice key, struct kv_sl
 uint32_t memtable_hint(const struct memtable *t, enum store_class class, struct kv_slice key, struct kv_slice sub);
 void memtable_hint_row(const struct memtable *t, uint32_t hint);
 void memtable_hint_next(const struct memtable *t, uint32_t hint);
+void memtable_hint_chain(const struct memtable *t, uint32_t hint); /* memtable_hint() for a hash that is known */
+bool memtable_may_have(const struct memtable *t, uint32_t hint);   /* a row has this hash */
 
 /* Rows of one class in order of (key, sub), deleted ones included. Any write makes a
  * cursor invalid. Slices are valid as long as those of memtable_get(). The writer's thread alone

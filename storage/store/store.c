@@ -352,6 +352,7 @@ void store_flush(struct store *s, bool inline_ok)
     store_rows_release(s);
     cold_step(s);
     cache_step(s);
+    cache_fill_step(s, false);
     budget_step(s);
     fold_step(s);
     if (s->o.now_ns != NULL) space_step(s);
@@ -364,7 +365,8 @@ void store_upkeep(struct store *s)
     tally_step(s);
     meter_step(s);
     seen_step(s);
-    cache_preload(s);
+    cache_step(s);
+    cache_fill_step(s, true);
     expiry_step(s);
     garbage_step(s);
     compaction_step(s);
@@ -479,7 +481,7 @@ void store_stats(const struct store *s, struct store_stats *out)
     out->memtable_bytes = memtable_bytes(s->active);
     out->frozen_bytes = s->frozen == NULL ? 0 : memtable_bytes(s->frozen);
     out->cache_bytes = s->cache == NULL ? 0 : row_cache_bytes_used(s->cache);
-    out->cache_bytes_max = s->o.cache_bytes_max;
+    out->cache_bytes_max = s->cache_bytes_asked > s->o.cache_bytes_max ? s->cache_bytes_asked : s->o.cache_bytes_max;
     out->checkpoint_bytes = s->o.checkpoint->ops->bytes(s->o.checkpoint);
     out->log_bytes = log_bytes(s->log);
     out->free_bytes = s->space.free_bytes;

@@ -21,6 +21,8 @@ struct store_options {
     uint64_t (*now_ns)(void *context); /* env time, for the rate of checkpoints and sync times */
     void (*poisoned)(void *context, enum kv_err err);
     void *context;
+    uint64_t (*spare_bytes)(void);  /* of memory that the machine could give now, page cache included; NULL: none */
+    bool may_borrow;                /* the row cache may grow into that, beyond cache_bytes_max */
     uint64_t memtable_bytes_max;    /* active and frozen together; 0 = 64 MiB; a checkpoint starts at half or before */
     uint64_t cache_bytes_max;       /* of the row cache; 0 = an eighth of memtable_bytes_max */
     uint64_t transaction_bytes_max; /* dirty pages that a checkpoint should stay within; 0 = no limit */
@@ -162,7 +164,8 @@ void store_prefetch(const struct store *s, uint32_t group);
 uint32_t store_hint(const struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub);
 void store_hint_row(const struct store *s, uint32_t hint);
 void store_hint_next(const struct store *s, uint32_t hint);
-void store_hint_reads(const struct store *s, const uint32_t *hints, uint32_t count); /* both, for rows that are read */
+/* All of that for rows of STORE_DATA that are read soon, and the checkpoint's search for those that are in no table. */
+void store_hint_reads(const struct store *s, const struct kv_slice *keys, uint32_t count);
 void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term, uint64_t clock_ms,
                  const struct store_op *ops, uint32_t op_count);
 void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor); /* part of the entry being applied */

@@ -11,7 +11,10 @@
  * threads fetch their rows first, and read them on the loop afterwards. It is warm again when the debt is paid.
  *
  * A fetched row joins the row cache. It is still current if no memtable has it now, and none has been dropped since it
- * was asked for: whatever was written meanwhile would be in one of them. */
+ * was asked for: whatever was written meanwhile would be in one of them.
+ *
+ * If the machine has memory for the whole file, a cold store also reads it once in order, which costs far less for each
+ * page than a fault does. */
 enum {
     CHECK_EVERY_READS = 8,
     HAND_OVER_NS = 4000,
@@ -21,7 +24,10 @@ enum {
     DEBT_NS_MAX = 20 * 1000 * 1000,
     BATCHES_MAX = 16, /* under way, as many as DISK_LANE_READ has threads */
     BATCH_ROWS_MAX = 16,
+    FILE_STEP_BYTES = 1 << 20, /* one at a time, so that a sync of the log waits behind no more */
+    FILE_REST_FACTOR = 10,
 };
+#define FILE_REST_NS_MIN UINT64_C(60000000000)
 
 struct warm_row {
     struct warm_row *next;
@@ -156,9 +162,61 @@ static void batch_done(struct job *j)
     batch_discard(j);
 }
 
+struct file_ahead {
+    struct job job;
+    struct checkpoint *checkpoint;
+    uint64_t offset, file_bytes_max, started_ns;
+    bool has_more;
+};
+
+static void file_ahead_run(struct job *j)
+{
+    struct file_ahead *a = container_of(j, struct file_ahead, job);
+    const struct checkpoint_ops *ops = a->checkpoint->ops;
+    struct checkpoint_view *view;
+    if (ops->view_open(a->checkpoint, &view) != KV_OK) return;
+    a->has_more = ops->read_file_ahead(view, a->offset, FILE_STEP_BYTES, a->file_bytes_max);
+    ops->view_close(view);
+}
+
+static void file_ahead_discard(struct job *j)
+{
+    free(container_of(j, struct file_ahead, job));
+}
+
+static void file_ahead_done(struct job *j)
+{
+    struct file_ahead *a = container_of(j, struct file_ahead, job);
+    struct store *s = j->store;
+    if (a->has_more && !s->poisoned) {
+        a->has_more = false;
+        a->offset += FILE_STEP_BYTES;
+        job_work_in(j, DISK_LANE_READ);
+        return;
+    }
+    s->cold.file_ahead_ns = store_now(s) + FILE_REST_NS_MIN + (store_now(s) - a->started_ns) * FILE_REST_FACTOR;
+    job_end(j);
+    file_ahead_discard(j);
+}
+
+static void file_ahead_begin(struct store *s)
+{
+    if (s->o.spare_bytes == NULL || s->o.checkpoint->ops->read_file_ahead == NULL || s->poisoned) return;
+    struct file_ahead *a = store_now(s) < s->cold.file_ahead_ns ? NULL : malloc(sizeof *a);
+    if (a == NULL) return;
+    *a = (struct file_ahead){.job = {.run = file_ahead_run, .done = file_ahead_done, .discard = file_ahead_discard},
+                             .checkpoint = s->o.checkpoint,
+                             .file_bytes_max = s->o.spare_bytes(),
+                             .started_ns = store_now(s)};
+    s->cold.file_ahead_ns = UINT64_MAX;
+    job_begin(s, &a->job);
+    job_work_in(&a->job, DISK_LANE_READ);
+}
+
 void cold_step(struct store *s)
 {
     struct cold *c = &s->cold;
+    if (c->is_cold) file_ahead_begin(s);
     c->checked_ns = 0; /* the loop may sleep before the next check */
     while (c->waiting_count > 0 && c->batches < BATCHES_MAX) {
         struct warm_batch *b = malloc(sizeof *b);

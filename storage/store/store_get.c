@@ -4,45 +4,15 @@
  * (1) The cache holds rows as of now, so it is asked first. Checkpoints, compactions, splits and merges change no row,
  *     and do not concern it.
  * (2) Whatever changes a row tells it: store_apply(), store_wipe(), and an install.
- * (3) Only rows of the checkpoint fill it, when they are read or in a pause. Writes alone pay nothing for it.
+ * (3) Only rows of the checkpoint fill it, when they are read or ahead of that. Writes alone pay nothing for it.
  * (4) It evicts only in store_flush() and store_upkeep(), so one command may hold any number of its rows. */
 enum { PEEKED_BYTES_MAX = 4096 }; /* a copy of a longer plain row, such as a piece of a string, would save nothing */
-enum { CACHE_BYTES_MIN = 1 << 20, PRELOAD_ROWS = 8192, PRELOAD_BYTES = 2 << 20, PRELOAD_SHARE = 32 };
+enum { PREFETCH_STATE_BYTES_MIN = 4 << 20 };
 
 /* Records have their filter, locks are short-lived, and feed events are read in order. */
 static bool is_cached(const struct store *s, enum store_class class)
 {
     return s->cache != NULL && (class == STORE_DATA || class == STORE_ELEMENTS || class == STORE_AP);
-}
-
-static void cache_destroy(void *cache)
-{
-    row_cache_destroy(cache);
-}
-
-/* The cache holds plain rows, so it needs room for what the state expands to, judging by the rows read so far. */
-static uint64_t state_plain_bytes(const struct store *s)
-{
-    double ratio = (double)(s->read_plain_bytes + CACHE_BYTES_MIN) / (double)(s->read_stored_bytes + CACHE_BYTES_MIN);
-    return (uint64_t)((double)s->budget.state_bytes * ratio);
-}
-
-/* A small store stays small. The size moves in large steps, because a new cache is empty. */
-static void cache_resize(struct store *s)
-{
-    uint64_t wanted = CACHE_BYTES_MIN, state_bytes = state_plain_bytes(s);
-    while (wanted < state_bytes + state_bytes / 2) wanted *= 2;
-    if (wanted > s->o.cache_bytes_max) wanted = s->o.cache_bytes_max;
-    if (wanted <= s->cache_bytes_asked && wanted > s->cache_bytes_asked / 8) return;
-    if (s->cache != NULL) store_free_memory(s, cache_destroy, s->cache, row_cache_bytes_used(s->cache));
-    s->cache_bytes_asked = wanted;
-    s->cache = row_cache_create(wanted); /* without memory the store does without */
-}
-
-void cache_step(struct store *s)
-{
-    cache_resize(s);
-    if (s->cache != NULL) row_cache_evict(s->cache);
 }
 
 void cache_applying(struct store *s, const struct store_op *op)
@@ -189,6 +159,7 @@ static enum kv_err get(struct store *s, enum store_class class, struct kv_slice 
     *plain_bytes = use == PLAIN_HEADER ? stored_row_plain_bytes(class, stored, stored.size) : value->size;
     if (!caches || *plain_bytes != value->size) return KV_OK;
     if (use == PLAIN_PEEKED && value->data == stored.data && value->size > PEEKED_BYTES_MAX) return KV_OK;
+    s->fill.misses += class == STORE_DATA && value->size <= ROW_CACHE_VALUE_BYTES_MAX;
     s->read_stored_bytes += key.size + stored.size;
     s->read_plain_bytes += key.size + value->size;
     row_cache_add(s->cache, hash, class, key, value);
@@ -222,22 +193,6 @@ bool cache_offer(struct store *s, const struct store_row *row, bool exists)
     row_cache_add(s->cache, memtable_hash(row->class, row->key, row->sub), row->class, row->key,
                   exists ? &row->value : NULL);
     return true;
-}
-
-/* After a burst of writes, the keys of the last checkpoint move into room that the cache has never used. They are the
- * checkpoint's rows still: the next one takes the spare table away, and an install begins with one. */
-void cache_preload(struct store *s)
-{
-    if (s->spare == NULL || s->spare_row == NULL || !s->budget.is_idle) return;
-    if (memtable_bytes(s->spare) < s->o.cache_bytes_max / PRELOAD_SHARE) return; /* few rows are soon read again */
-    cache_step(s);
-    if (s->cache == NULL || row_cache_bytes_used(s->cache) > row_cache_bytes(s->cache) / 4 * 3) return;
-    size_t bytes = 0, bytes_max = row_cache_bytes(s->cache) / PRELOAD_SHARE;
-    if (bytes_max > PRELOAD_BYTES) bytes_max = PRELOAD_BYTES;
-    struct store_row row;
-    bool deleted;
-    for (uint32_t i = 0; i < PRELOAD_ROWS && bytes < bytes_max && memtable_older(&s->spare_row, &row, &deleted); i++)
-        if (!deleted && cache_offer(s, &row, true)) bytes += row.key.size + row.value.size;
 }
 
 bool store_may_have(const struct store *s, enum store_class class)
@@ -275,13 +230,42 @@ void store_hint_next(const struct store *s, uint32_t hint)
     memtable_hint_next(s->active, hint);
 }
 
-void store_hint_reads(const struct store *s, const uint32_t *hints, uint32_t count)
+/* Of the searches whose hints are given, keeps those for which the table has no row. Returns how many. */
+static uint32_t table_sift(const struct memtable *t, struct kv_slice *keys, uint32_t *hints, uint32_t count)
 {
-    bool has_uncached = false;
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < count; i++) memtable_hint_row(t, hints[i]);
+    for (uint32_t i = 0; i < count; i++) memtable_hint_next(t, hints[i]);
     for (uint32_t i = 0; i < count; i++) {
-        if (s->cache != NULL && row_cache_hint_row(s->cache, hints[i])) continue;
-        memtable_hint_row(s->active, hints[i]);
-        has_uncached = true;
+        keys[kept] = keys[i];
+        hints[kept] = hints[i];
+        kept += !memtable_may_have(t, hints[i]);
     }
-    for (uint32_t i = 0; i < count && has_uncached; i++) memtable_hint_next(s->active, hints[i]);
+    return kept;
+}
+
+/* Follows get() through the layers, with all keys at each step. */
+static void reads_hint(const struct store *s, const struct kv_slice *all, uint32_t all_count)
+{
+    const struct checkpoint_ops *ops = s->o.checkpoint->ops;
+    struct kv_slice keys[CHECKPOINT_PREFETCH_KEYS_MAX];
+    uint32_t hints[CHECKPOINT_PREFETCH_KEYS_MAX], count = 0;
+    for (uint32_t i = 0; i < all_count; i++) hints[i] = store_hint(s, STORE_DATA, all[i], kv_slice(NULL, 0));
+    for (uint32_t i = 0; i < all_count; i++) {
+        if (s->cache != NULL && row_cache_hint_row(s->cache, hints[i])) continue;
+        if (s->frozen != NULL) memtable_hint_chain(s->frozen, hints[i]);
+        keys[count] = all[i];
+        hints[count++] = hints[i];
+    }
+    count = table_sift(s->active, keys, hints, count);
+    if (s->frozen != NULL) count = table_sift(s->frozen, keys, hints, count);
+    /* A cold store must not wait for the disk here, and a small one is in the processor's cache. */
+    bool gains = count > 1 && !s->cold.is_cold && s->budget.state_bytes >= PREFETCH_STATE_BYTES_MIN;
+    if (gains && s->view != NULL && ops->prefetch != NULL) ops->prefetch(s->view, keys, count);
+}
+
+void store_hint_reads(const struct store *s, const struct kv_slice *keys, uint32_t count)
+{
+    enum { BATCH = CHECKPOINT_PREFETCH_KEYS_MAX };
+    for (uint32_t at = 0; at < count; at += BATCH) reads_hint(s, keys + at, count - at < BATCH ? count - at : BATCH);
 }

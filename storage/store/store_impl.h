@@ -6,8 +6,8 @@
 #include "storage/disk/identity.h"
 #include "storage/format/stored_row.h"
 #include "storage/memtable/memtable.h"
+#include "storage/store/cache/row_cache.h"
 #include "storage/store/key_index.h"
-#include "storage/store/row_cache.h"
 #include "storage/store/store.h"
 
 /* What the files of the store share. Reading order: store.c (open, apply, flush), store_get.c,
@@ -162,6 +162,19 @@ struct cold { /* store_cold.c */
     uint32_t waiting_count, batches;
     uint64_t reads_unchecked, loop_faults;
     struct warm_row *waiting, *waiting_last;
+    uint64_t file_ahead_ns; /* the file is not read ahead before; UINT64_MAX: it is being read */
+};
+
+enum { CACHE_BYTES_MIN = 1 << 20 };
+struct cache_loan { /* cache/cache_size.c */
+    uint64_t bytes_max;
+    uint64_t look_ns, grow_ns; /* not before */
+};
+
+struct cache_fill { /* cache/cache_fill.c */
+    bool is_running;
+    uint64_t misses; /* of rows that it would have cached, since its last step */
+    struct row_key next;
 };
 
 struct plain {               /* store_get.c */
@@ -207,6 +220,8 @@ struct store {
     uint64_t layering;               /* changes whenever the rows beneath `active` may change */
     struct row_cache *cache;         /* NULL: none */
     uint64_t cache_bytes_asked;
+    struct cache_loan loan;
+    struct cache_fill fill;
     struct plain plain;
     uint64_t read_stored_bytes, read_plain_bytes; /* of the rows that store_get() took from the checkpoint */
     struct kv_map groups;            /* -> struct group */
@@ -271,7 +286,8 @@ enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct
 void cache_applying(struct store *s, const struct store_op *op);
 void cache_forget(struct store *s, struct kv_range range); /* its replicated rows have changed by other means */
 bool cache_offer(struct store *s, const struct store_row *row, bool exists); /* of the checkpoint; false: not needed */
-void cache_preload(struct store *s);
+void cache_fill_step(struct store *s, bool is_tick);                         /* after cache_step() */
+uint64_t cache_state_bytes(const struct store *s);
 void cache_step(struct store *s);
 
 /* Decodes a row of the checkpoint for store_get(), store_get_header() or store_get_passing(). False: out

@@ -30,23 +30,28 @@ static bool bulk_take(struct kv_slice *in, struct kv_slice *bulk)
     return true;
 }
 
-static bool reads_first_argument(struct kv_slice name)
+/* How many of its arguments, from the first on, are keys that it reads. */
+static size_t read_keys_max(struct kv_slice name)
 {
     const struct kv_op_info *info = kv_op_info(kv_op_find(name));
-    return info != NULL && info->kind == KV_OP_KIND_R && info->key_first == 1;
+    if (info == NULL || info->kind != KV_OP_KIND_R || info->key_first != 1) return 0;
+    return info->key_last == -1 && info->key_step == 1 ? SIZE_MAX : 1;
 }
 
 uint32_t resp_read_keys_take(struct kv_slice *in, struct kv_slice keys[RESP_PREFETCH_READS_MAX])
 {
-    struct kv_slice rest = *in, name, known = {0}, skipped;
+    struct kv_slice rest = *in, name, known = {0}, argument;
     uint32_t count = 0;
-    for (size_t words; count < RESP_PREFETCH_READS_MAX; count++, *in = rest) {
+    for (size_t words, keys_max = 0; count < RESP_PREFETCH_READS_MAX; *in = rest) {
         if (!number_take(&rest, '*', &words) || words < 2 || !bulk_take(&rest, &name)) break;
-        if (!bulk_take(&rest, &keys[count])) break;
-        while (words > 2 && bulk_take(&rest, &skipped)) words--;
-        if (words > 2 || (count == 0 && rest.size == 0)) break; /* a read on its own gains nothing */
-        if ((count == 0 || !kv_slice_eq(name, known)) && !reads_first_argument(name)) break;
+        uint32_t found = 0, room = RESP_PREFETCH_READS_MAX - count;
+        for (; words > 1 && bulk_take(&rest, &argument); words--)
+            if (found < room) keys[count + found++] = argument;
+        if (words > 1 || (count == 0 && rest.size == 0 && found == 1)) break; /* one key on its own gains nothing */
+        if (count == 0 || !kv_slice_eq(name, known)) keys_max = read_keys_max(name);
+        if (keys_max == 0 || (keys_max > 1 && count > 0 && found == room)) break; /* the next batch has more room */
         known = name;
+        count += keys_max == 1 ? 1 : found;
     }
     return count;
 }
@@ -60,12 +65,15 @@ size_t resp_prefetch(struct gate *g, struct kv_slice in)
     uint32_t count = w == NULL || !c->is_authenticated || c->in_multi ? 0 : resp_read_keys_take(&rest, keys);
     if (count < 2) return WINDOW_BYTES;
     const struct kv_keyspace *k = c->keyspace == KV_KEYSPACE_DEFAULT ? NULL : keyspaces_find(w, c->keyspace);
-    uint32_t hints[RESP_PREFETCH_READS_MAX], hint_count = 0;
-    struct kv_key encoded;
-    for (uint32_t i = 0; i < count; i++)
-        if (keys[i].size <= KV_SHORT_KEY_BYTES_MAX &&
-            kv_key_encode(k == NULL ? &kv_key_rule_default : &k->rule, keys[i], &encoded) == KV_OK)
-            hints[hint_count++] = store_hint(w->store, STORE_DATA, kv_key_slice(&encoded), kv_slice(NULL, 0));
-    store_hint_reads(w->store, hints, hint_count);
+    struct kv_key encoded[RESP_PREFETCH_READS_MAX];
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (keys[i].size > KV_SHORT_KEY_BYTES_MAX ||
+            kv_key_encode(k == NULL ? &kv_key_rule_default : &k->rule, keys[i], &encoded[kept]) != KV_OK)
+            continue;
+        keys[kept] = kv_key_slice(&encoded[kept]);
+        kept++;
+    }
+    store_hint_reads(w->store, keys, kept);
     return (size_t)(rest.data - in.data);
 }

@@ -237,13 +237,13 @@ enum kv_err locks_execute_list(struct group *g, const struct command *c, struct 
 static void prefetch_rows(const struct group *g, const struct command *c)
 {
     enum { PREFETCH_ROWS = 32 };
-    uint32_t hints[PREFETCH_ROWS], count = 0;
+    struct kv_slice keys[PREFETCH_ROWS];
+    uint32_t count = 0;
     struct txn_step step;
     if (!txn_step_parse(c->args[1], &step)) return;
     if ((step.flags & (TXN_STEP_TRY | TXN_STEP_NO_ROWS)) != TXN_STEP_TRY || step.id.grant.index != 0) return;
-    for (struct txn_item item; count < PREFETCH_ROWS && txn_item_next(&step.items, &item);)
-        hints[count++] = store_hint(g->w->store, STORE_DATA, item.key, kv_slice(NULL, 0));
-    store_hint_reads(g->w->store, hints, count);
+    for (struct txn_item item; count < PREFETCH_ROWS && txn_item_next(&step.items, &item);) keys[count++] = item.key;
+    store_hint_reads(g->w->store, keys, count);
 }
 
 enum kv_err locks_execute_read(struct group *g, const struct command *c, struct exec *x)

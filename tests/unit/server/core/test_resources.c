@@ -59,6 +59,28 @@ START_TEST(a_cgroup_quota_counts_in_whole_cores)
 }
 END_TEST
 
+START_TEST(spare_memory_is_the_least_of_machine_and_cgroup)
+{
+    char directory[256];
+    unit_temporary(directory, sizeof directory, "kvd-cgroup");
+    ck_assert(mkdtemp(directory) != NULL && chdir(directory) == 0);
+    ck_assert_uint_eq(resources_spare_in(".", "self", "."), 0);
+    file_write("meminfo", "MemTotal:       800 kB\nMemFree:  1 kB\nMemAvailable:   500 kB\n");
+    file_write("self", "0::/\n");
+    file_write("memory.max", "max\n");
+    ck_assert_uint_eq(resources_spare_in(".", "self", "."), 400 << 10);
+    file_write("memory.max", "8000\n");
+    ck_assert_uint_eq(resources_spare_in(".", "self", "."), 0); /* its use is unknown */
+    file_write("memory.current", "7000\n");
+    file_write("memory.stat", "anon 4000\nfile 3000\ninactive_file 1000\nactive_file 1500\n");
+    ck_assert_uint_eq(resources_spare_in(".", "self", "."), 2500);
+    file_write("memory.high", "4800\n");
+    ck_assert_uint_eq(resources_spare_in(".", "self", "."), 0);
+    const char *made[] = {"self", "meminfo", "memory.max", "memory.current", "memory.stat", "memory.high", directory};
+    for (size_t i = 0; i < sizeof made / sizeof *made; i++) ck_assert_int_eq(remove(made[i]), 0);
+}
+END_TEST
+
 START_TEST(workers_follow_the_cores_unless_they_are_given)
 {
     const uint64_t cases[][4] = {/* given, cores, files, result */
@@ -114,5 +136,6 @@ START_TEST(connections_are_limited_only_when_files_are_scarce)
 END_TEST
 
 UNIT_MAIN("resources", the_limit_of_an_ancestor_cgroup_counts, the_budget_sizes_only_what_was_not_given,
-          a_cgroup_quota_counts_in_whole_cores, workers_follow_the_cores_unless_they_are_given,
-          the_row_cache_gets_what_is_left, connections_are_limited_only_when_files_are_scarce)
+          spare_memory_is_the_least_of_machine_and_cgroup, a_cgroup_quota_counts_in_whole_cores,
+          workers_follow_the_cores_unless_they_are_given, the_row_cache_gets_what_is_left,
+          connections_are_limited_only_when_files_are_scarce)

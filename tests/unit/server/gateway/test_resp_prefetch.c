@@ -44,6 +44,19 @@ START_TEST(finds_the_keys_of_reads)
 }
 END_TEST
 
+START_TEST(finds_all_keys_of_mget)
+{
+#define KEYS_4  "$1\r\nw\r\n$1\r\nx\r\n$1\r\ny\r\n$1\r\nz\r\n"
+#define MGET_4  "*5\r\n$4\r\nMGET\r\n" KEYS_4
+#define MGET_20 "*21\r\n$4\r\nMGET\r\n" KEYS_4 KEYS_4 KEYS_4 KEYS_4 KEYS_4
+    ck_assert_uint_eq(scan(kv_str(MGET_4)), 4);
+    ck_assert_uint_eq(scan(kv_str(HGET MGET_4 GET_A)), 6);
+    ck_assert(kv_slice_eq(keys[1], kv_str("w")) && kv_slice_eq(keys[4], kv_str("z")));
+    ck_assert_uint_eq(scan(kv_str(MGET_20 GET_A)), RESP_PREFETCH_READS_MAX);
+    ck_assert_uint_eq(scan(kv_str(GET_A MGET_20)), 1);
+}
+END_TEST
+
 START_TEST(stops_at_anything_else)
 {
     static const char *const inputs[] = {GET_A,
@@ -86,5 +99,5 @@ START_TEST(stays_inside_damaged_input)
 }
 END_TEST
 
-UNIT_MAIN("resp_prefetch", finds_the_keys_of_reads, stops_at_anything_else, takes_only_whole_commands,
-          stays_inside_damaged_input)
+UNIT_MAIN("resp_prefetch", finds_the_keys_of_reads, finds_all_keys_of_mget, stops_at_anything_else,
+          takes_only_whole_commands, stays_inside_damaged_input)

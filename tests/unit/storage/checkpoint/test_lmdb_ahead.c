@@ -1,9 +1,13 @@
 #include <fcntl.h>
+#include <sys/mman.h>
 
 #include "client/base/endian.h"
+#include "client/base/hash.h"
+#include "storage/checkpoint/lmdb_impl.h"
+#include "storage/checkpoint/lmdb_prefetch.h"
 #include "tests/unit/storage/checkpoint/checkpoint_fixture.h"
 
-/* Which pages a read-ahead asks the kernel for. */
+/* Which pages a read-ahead asks the kernel for, and where a prefetch looks. */
 enum { ROWS = 60000, KEY_BYTES = 40, PAGES_MAX = 1 << 16 };
 
 static struct fixture fixture;
@@ -94,4 +98,72 @@ START_TEST(it_asks_for_the_leaves_of_its_keys)
 }
 END_TEST
 
-UNIT_MAIN("lmdb ahead", it_asks_for_the_leaves_of_its_keys)
+START_TEST(the_file_is_read_in_steps_if_it_fits)
+{
+    enum { STEP = 1 << 20 };
+    begin();
+    const struct checkpoint_ops *ops = fixture.c->ops;
+    memset(is_asked, 0, sizeof is_asked);
+    requests = 0;
+    ck_assert(!ops->read_file_ahead(view, 0, STEP, 2 * STEP) && requests == 0);
+    for (uint64_t offset = 0; ops->read_file_ahead(view, offset, STEP, UINT64_MAX);) offset += STEP;
+    for (uint32_t i = 0; i < ROWS; i += 7) ck_assert(row_is_asked(2 * i + 1));
+    ops->view_close(view);
+    fixture_free(&fixture);
+}
+END_TEST
+
+START_TEST(a_prefetch_meets_exactly_the_keys_that_exist)
+{
+    struct kv_slice keys[CHECKPOINT_PREFETCH_KEYS_MAX];
+    MDB_txn *txn;
+    begin();
+    ck_assert_int_eq(mdb_txn_begin(lmdb(fixture.c)->env, NULL, MDB_RDONLY, &txn), 0);
+    struct lmdb_tree tree = lmdb_tree_find(txn, row_classes[STORE_DATA].name);
+    ck_assert(tree.map != NULL && tree.depth >= 3);
+    ck_assert_ptr_null(lmdb_tree_find(txn, row_classes[STORE_ELEMENTS].name).map);
+    uint64_t seed = 1;
+    for (uint32_t round = 0; round < 2000; round++) {
+        uint32_t count = round % (CHECKPOINT_PREFETCH_KEYS_MAX + 1), existing = 0;
+        for (uint32_t i = 0; i < count; i++) {
+            uint32_t k = (uint32_t)(kv_random_next(&seed) % (2 * ROWS + 1));
+            keys[i] = key_of(k);
+            existing += k % 2;
+        }
+        if (lmdb_tree_prefetch(&tree, keys, count) != existing) ck_abort_msg("round %u", round);
+    }
+    mdb_txn_abort(txn);
+    fixture.c->ops->view_close(view);
+    fixture_free(&fixture);
+}
+END_TEST
+
+/* The pages are noise, with many small numbers in it, between two that cannot be read. */
+START_TEST(a_prefetch_stays_inside_pages_of_nonsense)
+{
+    enum { PAGES = 2, PAGE = 4096 };
+    size_t guard = page_bytes(), size = (PAGES * PAGE + guard - 1) / guard * guard;
+    uint8_t *all = mmap(NULL, size + 2 * guard, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    ck_assert(all != MAP_FAILED && mprotect(all + guard, size, PROT_READ | PROT_WRITE) == 0);
+    uint8_t *map = all + guard + size - PAGES * PAGE;
+    static const uint8_t zeros[STORE_KEY_BYTES_MAX];
+    struct kv_slice keys[] = {kv_slice(zeros, sizeof zeros), kv_slice(NULL, 0), key_of(1), key_of(70000)};
+    uint64_t seed = 1, met = 0;
+    for (uint32_t round = 0; round < 1500; round++) {
+        for (size_t at = 0; at < PAGES * PAGE; at += 2) {
+            uint64_t r = kv_random_next(&seed);
+            const uint16_t kinds[] = {
+                0, 0, 0, 1, (uint16_t)(PAGE - (r >> 8) % 24), (r >> 8) % PAGE, (uint16_t)(r >> 8)};
+            le16_put(map + at, kinds[r % 7]);
+        }
+        struct lmdb_tree tree = {
+            .map = map, .root = round % PAGES, .page_count = PAGES, .page_bytes = PAGE, .depth = 1 + round % 3};
+        met += lmdb_tree_prefetch(&tree, keys, 4);
+    }
+    ck_assert_uint_gt(met, 0);
+    ck_assert_int_eq(munmap(all, size + 2 * guard), 0);
+}
+END_TEST
+
+UNIT_MAIN("lmdb ahead", it_asks_for_the_leaves_of_its_keys, the_file_is_read_in_steps_if_it_fits,
+          a_prefetch_meets_exactly_the_keys_that_exist, a_prefetch_stays_inside_pages_of_nonsense)

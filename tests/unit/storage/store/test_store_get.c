@@ -111,10 +111,10 @@ static void write_any(uint32_t i)
 
 START_TEST(reads_and_the_filter_follow_the_model)
 {
-    for (uint64_t seed = 0; seed < 3; seed++) {
+    for (uint64_t seed = 0; seed < 4; seed++) {
         uint32_t ruled_out = 0, hits = 0;
         struct store_stats stats;
-        begin(seed, UINT64_C(8192) << 2 * seed);
+        begin(seed, UINT64_C(8192) << (seed == 3 ? 10 : 2 * seed));
         for (uint32_t step = 0; step < 4000; step++) {
             for (uint32_t k = draw(6); k > 0; k--) write_any(draw(draw(2) ? 60 : KEYS));
             for (uint32_t k = 0; k < 10; k++) ruled_out += check(draw(draw(2) ? 60 : KEYS));
@@ -187,6 +187,116 @@ START_TEST(a_pause_moves_the_last_checkpoint_into_the_cache)
 }
 END_TEST
 
+static void ticks(uint32_t count, uint64_t each_ns)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        n.now_ns += each_ns;
+        store_upkeep(n.store);
+        node_settle(&n);
+    }
+}
+
+START_TEST(misses_make_the_cache_take_all_rows)
+{
+    begin(1, 16 << 20);
+    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+    restart();
+    ticks(5, 1000);
+    for (uint32_t i = 0; i < 300; i++) write_any(draw(KEYS));
+    checkpoint_gets = 0;
+    for (uint32_t i = 0; i < KEYS; i += 20) check(i);
+    ck_assert_uint_gt(checkpoint_gets, 100); /* nothing was read ahead without a reason */
+    ticks(1, 1000);
+    for (uint32_t i = 0; i < 300; i++) put(draw(KEYS), VALUE_HASH);
+    ticks(10, 1000);
+    checkpoint_gets = 0;
+    for (uint32_t i = 0; i < KEYS; i++) check(i);
+    ck_assert_uint_eq(checkpoint_gets, 0);
+    checkpoint();
+    for (uint32_t i = 0; i < KEYS; i++) check(i);
+    node_free(&n);
+}
+END_TEST
+
+static uint64_t spare;
+static uint64_t spare_bytes(void)
+{
+    return spare;
+}
+
+static uint64_t cache_bytes_after_reads(void)
+{
+    struct store_stats stats;
+    for (uint32_t i = 0; i < KEYS; i++) {
+        check(i);
+        store_flush(n.store, false);
+    }
+    store_stats(n.store, &stats);
+    return stats.cache_bytes;
+}
+
+START_TEST(the_cache_borrows_spare_memory_and_gives_it_back)
+{
+    enum { OWN = 64 << 10 };
+    const uint64_t second = 1000000000;
+    begin(1, OWN);
+    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+    n.options.spare_bytes = spare_bytes;
+    spare = 1 << 30;
+    restart();
+    ticks(2, second);
+    ck_assert_uint_le(cache_bytes_after_reads(), OWN);
+    n.options.may_borrow = true;
+    restart();
+    ticks(2, second);
+    ck_assert_uint_gt(cache_bytes_after_reads(), 2 * OWN);
+    spare = 0;
+    ticks(1, second);
+    ck_assert_uint_le(cache_bytes_after_reads(), OWN);
+    spare = 1 << 30;
+    ticks(5, second);
+    ck_assert_uint_le(cache_bytes_after_reads(), OWN);
+    ticks(6, 10 * second);
+    ck_assert_uint_gt(cache_bytes_after_reads(), 2 * OWN);
+    node_free(&n);
+}
+END_TEST
+
+static uint64_t file_read_bytes;
+static bool read_file_counted(struct checkpoint_view *v, uint64_t offset, uint64_t bytes, uint64_t file_bytes_max)
+{
+    enum { FILE_BYTES = 5 << 20 };
+    (void)v;
+    if (FILE_BYTES > file_bytes_max) return false;
+    ck_assert_uint_eq(offset, file_read_bytes);
+    file_read_bytes += bytes;
+    return file_read_bytes < FILE_BYTES;
+}
+
+START_TEST(a_cold_store_reads_its_file_once_if_it_fits)
+{
+    for (spare = 4 << 20; spare <= 8 << 20; spare *= 2) {
+        begin(1, 1 << 20);
+        stingy.ops.read_file_ahead = read_file_counted;
+        n.options.spare_bytes = spare_bytes;
+        for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+        restart();
+        store_flush(n.store, false);
+        node_settle(&n);
+        ck_assert_uint_eq(file_read_bytes, 0);
+        checkpoint_mem_chill(n.checkpoint, 1);
+        for (uint32_t i = 0; i < 200; i++) {
+            check(i);
+            store_flush(n.store, false);
+            node_settle(&n);
+        }
+        ck_assert(store_is_cold(n.store));
+        ck_assert_uint_eq(file_read_bytes, spare == 4 << 20 ? 0 : 5 << 20);
+        node_free(&n);
+    }
+}
+END_TEST
+
 static void warmed(struct store_warm *w)
 {
     w->done = NULL;
@@ -255,4 +365,6 @@ END_TEST
 
 UNIT_MAIN("store get", reads_and_the_filter_follow_the_model, the_filter_is_built_once_it_is_asked,
           writes_to_a_cold_store_read_nothing, a_fetched_row_is_cached_unless_it_has_changed,
-          a_pause_moves_the_last_checkpoint_into_the_cache, reads_follow_a_busy_node)
+          misses_make_the_cache_take_all_rows, the_cache_borrows_spare_memory_and_gives_it_back,
+          a_cold_store_reads_its_file_once_if_it_fits, a_pause_moves_the_last_checkpoint_into_the_cache,
+          reads_follow_a_busy_node)

@@ -1,4 +1,4 @@
-#include "storage/store/row_cache.h"
+#include "storage/store/cache/row_cache.h"
 
 #include <assert.h>
 #include <stdlib.h>
