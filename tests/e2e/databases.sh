@@ -111,6 +111,7 @@ wait $client
 expect "an open connection does not fall back to it" 1 "$(kvctl dbsize --keyspace sixth -o raw)"
 k keyspace drop sixth --yes sixth
 says "new settings wait" "upgrade finalize" "$(kvctl keyspace alter orders --protect 2>&1)"
+says "so do zones" "upgrade finalize" "$(kvctl keyspace create late --zones eu 2>&1)"
 says "also at creation" "upgrade finalize" "$(kvctl keyspace create late --database 9 2>&1)"
 k backup create "$T/old"
 k upgrade finalize

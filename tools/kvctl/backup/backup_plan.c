@@ -128,10 +128,17 @@ static uint32_t default_replicas(const struct plan *p)
 }
 
 /* Nobody creates `default`, so it gets the saved settings unless it was altered here. */
-static bool takes_settings(const struct restore_item *item)
+static bool takes_settings(const struct restore_item *item, bool gets_zones)
 {
     return item->present != NULL && item->present->id == KV_KEYSPACE_DEFAULT && item->present->replicas == 0 &&
-           item->saved.id == KV_KEYSPACE_DEFAULT && item->saved.replicas != 0;
+           item->saved.id == KV_KEYSPACE_DEFAULT && (item->saved.replicas != 0 || gets_zones);
+}
+
+static bool is_within_zones(const struct kv_keyspace *k, const struct kv_keyspace *asked)
+{
+    for (uint32_t i = 0; i < k->zone_count; i++)
+        if (!kv_zone_is_allowed(asked, k->zones[i])) return false;
+    return k->zone_count > 0 || asked->zone_count == 0;
 }
 
 static int settings_take(const struct plan *p, struct restore_item *item, struct kv_keyspace fitted)
@@ -151,14 +158,25 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
     struct restore *r = p->r;
     struct kv_slice name = item->wanted.name;
     bool fits = true;
-    item->is_altered = takes_settings(item);
+    struct kv_keyspace asked = {0};
+    if (!zones_parse(r->k, r->zones, &asked)) return EXIT_USAGE;
+    item->is_altered = takes_settings(item, asked.zone_count > 0);
     bool keeps_settings = item->present != NULL && !item->is_altered;
     if (keeps_settings && restore_step_for(item->present) == RESTORE_KEEP) {
         item->wanted = *item->present;
-        return EXIT_OK;
+        if (is_within_zones(item->present, &asked)) return EXIT_OK;
+        return refuse(r, item, "exists, and may be outside these zones; next: kvctl keyspace alter --zones");
     }
     struct kv_keyspace model = keeps_settings && !r->replaces ? *item->present : item->saved;
-    if (model.zone_count > 0 && !zones_parse(r->k, r->zones, &model)) return EXIT_USAGE;
+    if (keeps_settings && item->present->zone_count > 0) { /* also if it is created again */
+        model.zone_count = item->present->zone_count;
+        memcpy(model.zones, item->present->zones, sizeof model.zones);
+    }
+    (void)zones_parse(r->k, r->zones, &model);
+    int code = item->is_altered ? EXIT_OK : zones_check_create(r->k, &model);
+    if (code != EXIT_OK) return code;
+    if (model.zone_count == 0 && storage_nodes(p, &model) == 0)
+        return refuse(r, item, "has no node that may take replicas; next: kvctl node list");
     if (storage_nodes(p, &model) == 0)
         return refuse(r, item, "has no node in its zones, such as %.*s; next: start one with --zone, or give --zones",
                       (int)model.zones[0].size, (const char *)model.zones[0].data);
@@ -166,7 +184,7 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
     if (item->is_altered) return settings_take(p, item, item->wanted);
     item->wanted.name = name;
     if (kv_slice_eq(name, kv_str("system"))) return refuse(r, item, "is a reserved name; next: choose another");
-    int code = model.value_bytes_max == 0 ? EXIT_OK : value_probe(r->k, kv_str("key"), model.value_bytes_max, &fits);
+    code = model.value_bytes_max == 0 ? EXIT_OK : value_probe(r->k, kv_str("key"), model.value_bytes_max, &fits);
     if (!fits) item->wanted.value_bytes_max = 0; /* the cluster's lower limit, which the values may still meet */
     return code;
 }
