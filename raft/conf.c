@@ -159,6 +159,7 @@ static void keep_or_add(struct raft *r, const struct peer *old, uint32_t old_cou
 
 void conf_install(struct raft *r, const struct raft_conf *c)
 {
+    r->stood_down = r->stood_down && conf_is_sole(c, r->o.id);
     assert(raft_conf_is_valid(c));
     struct peer old[RAFT_MEMBERS_MAX];
     uint32_t old_count = r->peer_count;

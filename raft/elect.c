@@ -35,6 +35,7 @@ void elect_timer(struct raft *r)
 
 static bool may_campaign(const struct raft *r)
 {
+    if (r->stood_down) return false;
     return conf_is_voter(&r->conf, r->o.id) && !r->yielded && r->owed_index == 0 &&
            r->term < RAFT_LIMIT - 1 && runs_conf_last(&r->log, r->applied, r->commit) == 0;
 }
@@ -363,6 +364,16 @@ void raft_yield(struct raft *r, uint64_t now_ns)
     if (r->role == RAFT_FOLLOWER) return;
     if (r->role == RAFT_LEADER) elect_hand_over(r);
     elect_follow(r, r->term, 0);
+}
+
+bool raft_stand_down(struct raft *r, uint64_t now_ns)
+{
+    raft_at(r, now_ns);
+    if (!conf_is_sole(&r->conf, r->o.id) || runs_conf_last(&r->log, r->applied, r->log.last) != 0) return false;
+    quiet_end(r, true);
+    r->stood_down = true;
+    elect_follow(r, r->term, 0);
+    return true;
 }
 
 /* The k-th of the remaining voters waits k x stagger, after its promise if it gave one (R13), so that

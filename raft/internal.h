@@ -152,6 +152,7 @@ struct raft {
     uint64_t bound_until;    /* no vote before: that promise, or longer while the leader seems alive */
     raft_term deferred_term; /* a TIMEOUT_NOW that waits for a configuration to be applied */
     bool yielded;
+    bool stood_down;       /* raft_stand_down() */
     uint8_t campaigns;     /* since it last knew a leader */
     uint16_t spared;       /* a leader's; bits, by place in `peers`: the last batch of reads did not need them */
     raft_index verified;   /* follower: equal to the leader's log up to here, in memory */

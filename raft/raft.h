@@ -259,6 +259,9 @@ void raft_snapshot_done(struct raft *r, raft_id peer, bool ok); /* streaming end
  * TIMEOUT_NOW. A shutting-down caller goes on for a moment, so that its vote helps; a poisoned
  * one makes nothing durable any more, so nothing that waits for that leaves. */
 void raft_yield(struct raft *r, uint64_t now_ns);
+/* For a sole voter that knows of a later configuration: it only follows and votes until it has applied one with other
+ * voters. False, and no change: its own log has one. */
+bool raft_stand_down(struct raft *r, uint64_t now_ns);
 
 struct raft_peer_status {
     raft_id id;

@@ -24,6 +24,13 @@ bool descriptor_excludes(const struct descriptor *d, raft_id replica)
     return replica < d->replica_next;
 }
 
+bool descriptor_votes_only_on(const struct descriptor *d, uint32_t node)
+{
+    for (uint32_t i = 0; i < d->replica_count; i++)
+        if (d->replicas[i].node != node && d->replicas[i].role != DESCRIPTOR_LEARNER) return false;
+    return true;
+}
+
 static struct replica_life become(struct replica_life life, enum replica_state state)
 {
     assert(state == life.state || (successors[life.state] >> state & 1) != 0);
@@ -67,7 +74,10 @@ struct replica_life replica_next(struct replica_life now, const struct evidence 
     case EVIDENCE_OFFER: /* it votes at once, so the directory must prove that it never has */
         return is_new && now.incarnation != 0 && e->incarnation == now.incarnation ? begin(now, e->replica) : now;
     case EVIDENCE_SNAPSHOT: return e->replica > now.id && !is_foreign ? begin(now, e->replica) : now;
-    case EVIDENCE_DESCRIPTOR: return descriptor_excludes(e->descriptor, now.id) ? leave(now) : now;
+    case EVIDENCE_RECOVERY: return e->replica > now.id && now.state >= REPLICA_TOMBSTONE ? begin(now, e->replica) : now;
+    case EVIDENCE_DESCRIPTOR: /* RECLAIM overrides those of earlier range epochs */
+        if (now.is_only_voter && e->descriptor->range_epoch < now.range_epoch) return now;
+        return descriptor_excludes(e->descriptor, now.id) ? leave(now) : now;
     case EVIDENCE_REMOVAL: return e->replica == now.id ? leave(now) : now;
     case EVIDENCE_LATER_OWNER: return merge(now, e);
     case EVIDENCE_ORPHAN: return now.state == REPLICA_UNBORN ? become(now, REPLICA_TOMBSTONE) : now;

@@ -35,6 +35,7 @@ enum evidence_kind {
     EVIDENCE_BIRTH,       /* an entry applied here, or the bootstrap, gives this node `replica` */
     EVIDENCE_OFFER,       /* a member, or partition 0, says that `replica` was given to `incarnation` */
     EVIDENCE_SNAPSHOT,    /* the leader sends one for `replica`, which was given to `incarnation` */
+    EVIDENCE_RECOVERY,    /* its row lets this node restart the AP group, as `replica` */
     EVIDENCE_DESCRIPTOR,  /* the partition has committed `descriptor` */
     EVIDENCE_REMOVAL,     /* it has committed the removal of `replica` */
     EVIDENCE_LATER_OWNER, /* another partition holds its first key at `range_epoch` */
@@ -59,4 +60,5 @@ bool replica_is_open(enum replica_state state);
 /* Ids are never reused and a descriptor is applied only when committed. So an id below `replica_next` that a descriptor
  * does not hold will never be a member again. */
 bool descriptor_excludes(const struct descriptor *d, raft_id replica);
+bool descriptor_votes_only_on(const struct descriptor *d, uint32_t node);
 #endif

@@ -436,7 +436,7 @@ void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, ui
 {
     struct partition *p = map_make(w, d->id);
     if (p == NULL || keyspaces_is_gone(w, d->keyspace)) return;
-    if (term >= p->term) {
+    if (term >= p->term || (p->told != NULL && d->range_epoch > p->told->range_epoch)) { /* RECLAIM sets terms back */
         p->term = term;
         p->leader = leader;
         p->announced_ns = env_now_ns(w->env);

@@ -236,17 +236,19 @@ const struct owner_row *ownership_next_obsolete(const struct worker *w, uint32_t
     return next(w, cursor, true);
 }
 
-const struct owner_row *ownership_find(const struct worker *w, const struct kv_key *key)
+const struct owner_row *ownership_last_later(const struct worker *w, const struct descriptor *d)
 {
     const struct ownership *o = indexed(w);
-    const struct owner_row *newest = NULL;
-    for (uint32_t i = first_reaching(o, key); i < o->entries.count; i++) {
+    const struct owner_row *last = NULL;
+    for (uint32_t i = first_reaching(o, &d->from); i < o->entries.count; i++) {
         const struct owner_row *row = &o->index[i].entry->row;
-        if (kv_slice_cmp(kv_key_slice(&row->descriptor.from), kv_key_slice(key)) > 0) break;
-        bool is_later = newest == NULL || row->descriptor.range_epoch > newest->descriptor.range_epoch;
-        if (is_later && is_before_end(kv_key_slice(key), &row->descriptor.to)) newest = row;
+        const struct descriptor *other = &row->descriptor;
+        if (!is_before_end(kv_key_slice(&other->from), &d->to)) break;
+        bool is_later =
+            other->id == d->id ? descriptor_epochs(other) > descriptor_epochs(d) : other->range_epoch > d->range_epoch;
+        if (is_later && !o->index[i].is_covered && is_before_end(kv_key_slice(&d->from), &other->to)) last = row;
     }
-    return newest;
+    return last;
 }
 
 uint64_t ownership_changed_ns(const struct owner_row *row)

@@ -20,8 +20,9 @@ void ownership_observe(struct worker *w, const struct store_op *ops, uint32_t co
 
 const struct owner_row *ownership_next(const struct worker *w, uint32_t *cursor); /* the current rows, in key order */
 const struct owner_row *ownership_next_obsolete(const struct worker *w, uint32_t *cursor);
-const struct owner_row *ownership_find(const struct worker *w, const struct kv_key *key); /* by (1); NULL: by (3) */
-uint64_t ownership_changed_ns(const struct owner_row *row);                               /* when this node read it */
+/* Of the current rows that have keys of `d` and are later than it, the last in key order; NULL: none. */
+const struct owner_row *ownership_last_later(const struct worker *w, const struct descriptor *d);
+uint64_t ownership_changed_ns(const struct owner_row *row); /* when this node read it */
 bool ownership_is_adopted(const struct worker *w); /* OWNERSET ADOPT has been applied */
 /* The keyspaces with keys by (3), if that node may hold them. */
 const struct kv_keyspace *ownership_next_unlisted(const struct worker *w, uint32_t node, uint32_t *cursor);

@@ -72,9 +72,32 @@ static enum kv_err split_of(const struct descriptor *whole, struct kv_slice key,
     return KV_OK;
 }
 
+static enum kv_err reclaim(const struct descriptor *now, const struct command *c, struct descriptor *left,
+                           struct descriptor *right, const char **why)
+{
+    enum { ID = 1, EPOCH, NEXT, ARGS };
+    uint64_t n[ARGS] = {0};
+    bool ok = c->arg_count == ARGS;
+    for (uint32_t i = ID; ok && i < ARGS; i++) ok = kv_parse_u64(c->args[i], &n[i]) && n[i] <= UINT32_MAX;
+    bool is_whole = ok && kv_slice_eq(c->args[0], kv_key_slice(&now->from));
+    *why = "RECLAIM key id range_epoch replica_next";
+    if (!ok || (n[EPOCH] <= now->range_epoch && (is_whole || n[EPOCH] != 0))) return KV_BAD_ARGUMENT;
+    *left = *now;
+    *right = (struct descriptor){0};
+    enum kv_err err = is_whole ? KV_OK : split_of(now, c->args[0], (uint32_t)n[ID], left, right, why);
+    left->range_epoch = now->range_epoch;
+    left->to_epoch = now->to_epoch;
+    struct descriptor *named = is_whole ? left : right;
+    named->range_epoch = (uint32_t)n[EPOCH];
+    if (n[NEXT] > named->replica_next) named->replica_next = (uint32_t)n[NEXT];
+    if (n[EPOCH] == 0) right->replica_count = 0;
+    return err;
+}
+
 enum kv_err transition_split(const struct descriptor *now, const struct command *c, struct descriptor *left,
                              struct descriptor *right, const char **why)
 {
+    if (c->op == KV_OP_RECLAIM) return reclaim(now, c, left, right, why);
     uint64_t id = 0;
     *why = "SPLIT key id";
     if (c->arg_count != 2 || !kv_parse_u64(c->args[1], &id) || id > INT32_MAX) return KV_BAD_ARGUMENT;

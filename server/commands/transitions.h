@@ -8,7 +8,10 @@
 /* False: a DESCRIBE does not follow from `now`, as one of before a split, and does nothing. */
 bool transition_describe(const struct descriptor *now, const struct command *c, struct descriptor *next);
 /* The left side keeps the id, the log and the learners. The right side begins with the voters, by the same ids, and
- * finds out by itself which of them are not there. */
+ * finds out by itself which of them are not there.
+ *
+ * RECLAIM (reshape/recheck.h) leaves the left side's range epoch as it is, and names that of the right side. With 0 the
+ * right side has no replicas. At the first key there is no right side, whose id is then 0: the whole gets that epoch. */
 enum kv_err transition_split(const struct descriptor *now, const struct command *c, struct descriptor *left,
                              struct descriptor *right, const char **why);
 

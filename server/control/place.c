@@ -184,15 +184,26 @@ static void tell(struct worker *w, const struct descriptor *d)
     kv_buf_free(&bytes);
 }
 
-/* It has begun. A coordinator of an older release may have given it other members. */
-static bool has_other_members(const struct descriptor *known, const struct descriptor *first)
+/* A coordinator of an older release may have given it other members. */
+static bool map_shows_begun(const struct worker *w, const struct descriptor *first)
 {
-    return known != NULL && (known->conf_epoch > first->conf_epoch || known->replica_count != first->replica_count);
+    const struct partition *p = map_find(w, kv_key_slice(&first->from));
+    const struct descriptor *known = p == NULL ? NULL : map_newest_descriptor(p);
+    return known != NULL && (map_leader(p) != 0 || descriptor_epochs(known) > descriptor_epochs(first) ||
+                             known->replica_count != first->replica_count);
 }
 
-/* Offers the partitions that have not begun, and returns their number. Until an upgrade is finalized there are no rows,
- * and only the map tells. */
-static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t room)
+/* Until an upgrade is finalized only the map tells what has begun. It lacks the partitions of a node that has been away
+ * since before this term, and their first nodes may be older copies by now. */
+static bool may_offer(const struct worker *w, const struct kv_keyspace *k, uint64_t now_ns)
+{
+    const struct control *c = w->control;
+    return ownership_is_adopted(w) || k->id >= c->first_own_keyspace ||
+           now_ns - c->unlinked_ns > w->config->coordinator_settle;
+}
+
+/* Offers the partitions that have not begun, and returns their number. */
+static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t room, uint64_t now_ns)
 {
     uint32_t missing = 0;
     /* Other members than the first ones could be an empty majority beside those that hold the rows. */
@@ -203,11 +214,9 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
         struct descriptor d;
         struct kv_buf list = {0};
         exec_partition(&first, i, &d);
-        if (!ownership_may_begin(w, &d)) continue;
-        const struct partition *p = ownership_is_adopted(w) ? NULL : map_find(w, kv_key_slice(&d.from));
-        if (p != NULL && (map_leader(p) != 0 || has_other_members(map_newest_descriptor(p), &d))) continue;
+        if (!ownership_may_begin(w, &d) || (!ownership_is_adopted(w) && map_shows_begun(w, &d))) continue;
         missing++;
-        if (exec_partition_list(k, i, &list)) {
+        if (may_offer(w, k, now_ns) && exec_partition_list(k, i, &list)) {
             d.list = kv_buf_slice(&list);
             tell(w, &d);
         }
@@ -229,14 +238,24 @@ void place_tick(struct worker *w, uint64_t now_ns)
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     uint32_t count, missing = 0;
     uint64_t directory;
-    if (g == NULL || !group_leads(g) || g->lead_index == 0 || g->applied < g->lead_index) {
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
+    const struct nodes_entry *n;
+    if (g == NULL || !group_has_caught_up(g)) {
         w->control->placed = 0; /* whoever leads next looks at all */
+        w->control->first_own_keyspace = 0;
         return;
     }
-    const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
+    if (w->control->first_own_keyspace == 0) {
+        for (uint32_t i = 0; i < count; i++)
+            if (all[i].id >= w->control->first_own_keyspace) w->control->first_own_keyspace = all[i].id + 1;
+        w->control->unlinked_ns = now_ns;
+    }
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
+        if (n->state != KV_NODE_REMOVED && !owners_is_linked(w, n->id)) w->control->unlinked_ns = now_ns;
     if (w->control->placed == directory || now_ns < w->control->place_ns || w->poisoned) return;
     w->control->place_ns = now_ns + KV_MS(LOOK_MS);
-    for (uint32_t i = 0; i < count && missing < BIRTHS_MAX; i++) missing += begin(w, &all[i], BIRTHS_MAX - missing);
+    for (uint32_t i = count; i-- > 0 && missing < BIRTHS_MAX;)
+        missing += begin(w, &all[i], BIRTHS_MAX - missing, now_ns);
     if (missing == 0) w->control->placed = directory;
 }
 

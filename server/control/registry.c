@@ -192,17 +192,28 @@ bool registry_before_propose(struct group *g, struct request *r, struct kv_buf *
     return true;
 }
 
+/* Some of the keys that `d` shares with the row have a still later one. */
+static bool is_partly_superseded(const struct worker *w, const struct descriptor *d, const struct owner_row *row)
+{
+    struct descriptor shared = *d;
+    if (kv_slice_cmp(kv_key_slice(&row->descriptor.from), kv_key_slice(&d->from)) > 0)
+        shared.from = row->descriptor.from;
+    shared.range_epoch = row->descriptor.range_epoch;
+    return ownership_is_superseded(w, &shared);
+}
+
 void registry_get(struct group *g, struct exec *x, const struct kv_slice *args, struct kv_reply *reply)
 {
-    struct descriptor d = {0};
+    struct descriptor d;
     struct kv_buf bytes = {0};
-    const struct owner_row *row = descriptor_decode(args[0], &d) == KV_OK ? ownership_find(g->w, &d.from) : NULL;
-    if (row != NULL && row->has_begun) descriptor_encode(&row->descriptor, &bytes);
+    enum kv_err err = descriptor_decode(args[0], &d);
+    const struct owner_row *row = err == KV_OK ? ownership_last_later(g->w, &d) : NULL;
+    if (row != NULL) descriptor_encode(&row->descriptor, &bytes);
+    if (bytes.failed || (row != NULL && is_partly_superseded(g->w, &d, row))) err = KV_BUSY;
     resp_put_array(x->reply, 2);
-    resp_put_integer(x->reply, d.id);
+    resp_put_bulk(x->reply, args[0]);
     resp_put_bulk(x->reply, kv_buf_slice(&bytes));
-    *reply = (struct kv_reply){
-        .err = bytes.failed ? KV_BUSY : KV_OK, .value = kv_buf_slice(x->reply), .phase = KV_PHASE_READ};
+    *reply = (struct kv_reply){.err = err, .value = kv_buf_slice(x->reply), .phase = KV_PHASE_READ};
     kv_buf_free(&bytes);
 }
 

@@ -91,6 +91,7 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     struct worker *w = g->w;
     if (w->poisoned) return KV_POISONED;
     if (g->stalled != NULL) return KV_THROTTLED;
+    if (g->lead_index == 0 && op != KV_OP_NOOP && op != KV_OP_RECLAIM && w->hooks->holds_leader(g)) return KV_THROTTLED;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
     if (peer_clock_is_awaited(w) || may_be_set_back(g) || is_fenced_out(g, op)) return KV_THROTTLED;
     bool pauses = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM;

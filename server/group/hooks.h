@@ -63,7 +63,7 @@ struct group_hooks {
     void (*tick)(struct group *g, uint64_t now_ns);
     void (*leader_beat)(struct group *g, uint64_t now_ns); /* a leader's heartbeat, unless it is quiescent */
     bool (*is_busy)(const struct group *g);                /* it must not become quiescent */
-    bool (*holds_leader)(const struct group *g);           /* a new leader must not serve yet */
+    bool (*holds_leader)(const struct group *g);           /* it must not serve or be announced yet */
 
     /* Where the entry of that term, which is about to be executed, leaves its events; NULL: nowhere. */
     struct exec_events *(*events)(struct group *g, uint64_t term);

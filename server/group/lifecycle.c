@@ -9,9 +9,7 @@
 static void life_describe(struct replica_life *life, const struct descriptor *d, uint32_t node)
 {
     life->range_epoch = d->range_epoch;
-    life->is_only_voter = true;
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node != node && d->replicas[i].role != DESCRIPTOR_LEARNER) life->is_only_voter = false;
+    life->is_only_voter = descriptor_votes_only_on(d, node);
 }
 
 struct replica_life worker_life(const struct worker *w, uint32_t partition)
@@ -132,5 +130,6 @@ bool worker_create_replica(struct worker *w, const struct descriptor *d, uint32_
 
 bool worker_restart_group(struct worker *w, const struct descriptor *d, uint32_t replica, uint64_t term)
 {
-    return create(w, d, replica, 0, 0, term);
+    struct evidence won = {.kind = EVIDENCE_RECOVERY, .replica = replica};
+    return worker_may_begin(w, d->id, &won) && create(w, d, replica, 0, 0, term);
 }

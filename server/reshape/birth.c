@@ -104,6 +104,7 @@ void birth_apply(struct group *parent, const struct descriptor *child)
     }
     uint64_t now = env_now_ns(w->env);
     g->reshape->born_ns = now;
+    g->reshape->is_rechecked = is_side && group_has_caught_up(parent);
     /* Of a split the parent's leader knows that the replicas are there; of a new keyspace each partition's first is
      * to lead, so that they spread from the start. */
     g->reshape->is_to_lead = is_side ? group_leads(parent) : child->replicas[0].node == w->node_id;

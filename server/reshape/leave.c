@@ -7,6 +7,7 @@
 #include "server/net/peer.h"
 #include "server/net/peer_codec.h"
 #include "server/reshape/heirs.h"
+#include "server/reshape/recheck.h"
 #include "server/reshape/state.h"
 #include "server/snapshot/transfer.h"
 
@@ -153,6 +154,8 @@ void leave_learn(struct worker *w, uint32_t partition, const struct evidence *e)
     struct descriptor own;
     assert(next.id == now.id);
     if (next.state == now.state || (g != NULL && g->dead)) return;
+    if (g != NULL && g->state == REPLICA_MEMBER && !g->rowless && !g->is_quarantined && recheck_holds(g))
+        return; /* it may have the last copy of some keys, which the rows tell */
     if (g != NULL) {
         step_open(g, next.state, e);
         return;
@@ -190,11 +193,6 @@ static void review(struct worker *w, uint32_t partition, bool looks_for_merge)
                 &(struct evidence){.kind = EVIDENCE_LATER_OWNER,
                                    .range_epoch = owner->range_epoch,
                                    .leaves_gap = !map_has_later_owners(w, range, own.range_epoch)});
-}
-
-void leave_review(struct worker *w, uint32_t partition)
-{
-    review(w, partition, true);
 }
 
 void leave_look_again(struct worker *w)

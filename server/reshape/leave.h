@@ -12,7 +12,6 @@ void leave_begin(struct worker *w, const struct descriptor *d);    /* its group 
 /* Goes through what the map and the list of keyspaces hold against the replicas here. A learner or a damaged replica
  * asks nobody for a vote, and a voter's former peers may have left. */
 void leave_tick(struct worker *w, uint64_t now_ns);
-void leave_review(struct worker *w, uint32_t partition); /* that one, now */
 void leave_look_again(struct worker *w); /* a keyspace may have been dropped, or a group of one opened */
 void leave_drop(struct worker *w);       /* the store is closed: frees what it never answered */
 

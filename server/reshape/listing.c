@@ -7,14 +7,17 @@
 #include "server/request/ownership_ask.h"
 #include "server/reshape/state.h"
 
+enum { ASK_MS = 1000 };
+
 struct listing {
     struct worker_job job;
-    struct request *asker; /* NULL: it gave up waiting */
+    struct request *asker; /* NULL: none, or it gave up waiting */
     uint32_t partition, node;
     uint64_t epochs;
 };
 
-/* The floor rises on all nodes before the level does on any, so no node is added unlisted once there are rows. */
+/* A node that was left out of finalizing may apply an entry of that level before it hears of it. Either raises its
+ * floor, and only descriptors of that level get rows. So no node is added unlisted to a partition that has one. */
 bool listing_allows(const struct group *g, uint32_t node)
 {
     if (g->id == KV_PARTITION_SYSTEM || g->w->feature_floor < ENTRY_OWNER_ROWS || MUTANT(added_unlisted)) return true;
@@ -56,28 +59,35 @@ static void answered(struct request *r, const struct kv_reply *reply)
     finish(l, reply->err);
 }
 
+/* False: out of memory. */
+static bool ask(struct group *g, struct request *asker, uint32_t node, uint64_t deadline_ms)
+{
+    struct listing *l = malloc(sizeof *l);
+    if (l == NULL) return false;
+    *l = (struct listing){{.discard = discard}, asker, g->id, node, descriptor_epochs(&g->descriptor)};
+    struct ownership_ask question = {OWNERSHIP_LIST, &g->descriptor, node, 0, (uint32_t)deadline_ms, answered, l};
+    worker_job_begin(g->w, &l->job);
+    if (asker != NULL) request_suspend(asker, l, abandon);
+    if (!ownership_ask(g->w, &question)) finish(l, KV_NO_MEMORY);
+    return true;
+}
+
 void listing_await(struct group *g, struct request *r, uint32_t node)
 {
-    struct worker *w = g->w;
-    if (!group_descriptor_is_durable(g)) { /* the row would publish it */
-        request_park(r, KV_MS(NODE_TICK_MS));
-        return;
-    }
-    if (!request_own(r)) return;
-    struct listing *l = malloc(sizeof *l);
-    if (l == NULL) {
+    uint64_t now_ns = env_now_ns(g->w->env);
+    uint64_t left_ms = r->deadline_ns > now_ns ? (r->deadline_ns - now_ns) / KV_MS(1) : 0;
+    if (!group_descriptor_is_durable(g)) request_park(r, KV_MS(NODE_TICK_MS)); /* the row would publish it */
+    else if (request_own(r) && !ask(g, r, node, left_ms - left_ms / 4 + 1))    /* to report a failure in time */
         request_fail(r, KV_BUSY, "out of memory");
-        return;
+}
+
+bool listing_is_current(struct group *g)
+{
+    uint64_t now_ns = env_now_ns(g->w->env);
+    if (!listing_allows(g, g->w->node_id) && group_descriptor_is_durable(g) && now_ns >= g->reshape->ask_ns) {
+        g->reshape->ask_ns = now_ns + KV_MS(ASK_MS);
+        (void)ask(g, NULL, g->w->node_id, ASK_MS);
+        return false;
     }
-    *l = (struct listing){{.discard = discard}, r, g->id, node, descriptor_epochs(&g->descriptor)};
-    uint64_t now_ns = env_now_ns(w->env), left_ms = r->deadline_ns > now_ns ? (r->deadline_ns - now_ns) / KV_MS(1) : 0;
-    struct ownership_ask ask = {.verb = OWNERSHIP_LIST,
-                                .descriptor = &g->descriptor,
-                                .node = node,
-                                .deadline_ms = (uint32_t)(left_ms - left_ms / 4 + 1), /* to report a failure in time */
-                                .done = answered,
-                                .owner = l};
-    worker_job_begin(w, &l->job);
-    request_suspend(r, l, abandon);
-    if (!ownership_ask(w, &ask)) finish(l, KV_NO_MEMORY);
+    return listing_allows(g, g->w->node_id);
 }

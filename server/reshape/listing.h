@@ -7,4 +7,6 @@
 bool listing_allows(const struct group *g, uint32_t node);
 /* Takes the request, asks for that listing, and then routes the request again or fails it. */
 void listing_await(struct group *g, struct request *r, uint32_t node);
+/* Whether its row has the leader's descriptor. If not, it asks for that. */
+bool listing_is_current(struct group *g);
 #endif

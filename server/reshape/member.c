@@ -144,7 +144,8 @@ static void leave_joint(struct group *g, const struct raft_status *s)
         hand_over_to_only_voter(g, s);
         return;
     }
-    if (demote_outgoing(g)) return;
+    bool needs_row = s->conf.voter_count == 1 && !descriptor_has_demoted(&g->descriptor); /* recheck.h */
+    if ((needs_row && !listing_is_current(g)) || demote_outgoing(g)) return;
     struct descriptor d = g->descriptor;
     uint32_t kept = 0;
     d.demoted = 0;

@@ -7,6 +7,7 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/transitions.h"
+#include "server/group/rollback.h"
 #include "server/reshape/birth.h"
 #include "storage/store/store_iterator.h"
 
@@ -57,20 +58,25 @@ void split_apply(struct applying *a)
     struct descriptor left, right;
     const char *why = NULL;
     enum kv_err err = transition_split(&g->descriptor, c, &left, &right, &why);
-    if (err == KV_OK) err = check_collections(g, c->args[0], entry_has(a->x, ENTRY_CUT_COLLECTIONS), &why);
+    bool is_split = c->op == KV_OP_SPLIT, cuts = err == KV_OK && right.id != 0;
+    if (cuts) err = check_collections(g, c->args[0], entry_has(a->x, ENTRY_CUT_COLLECTIONS), &why);
     if (err != KV_OK) {
         apply_refuse(a, err, why);
         return;
     }
-    assert(left.range_epoch == a->range_epoch_before + 1 && right.range_epoch == left.range_epoch);
-    assert(kv_slice_eq(kv_key_slice(&left.to), kv_key_slice(&right.from)));
+    assert(!is_split || (left.range_epoch == a->range_epoch_before + 1 && right.range_epoch == left.range_epoch));
+    assert(!cuts || kv_slice_eq(kv_key_slice(&left.to), kv_key_slice(&right.from)));
     g->descriptor = left;
     if (MUTANT(split_keeps_right)) g->descriptor.to = right.to;
     apply_store_descriptor(g, &left);
     birth_apply(g, &right); /* if none is born here, the store deletes the rows of the right side */
     map_settle(g->w);
     map_tell(g);
-    JOURNAL(g->w->journal, raft, INFO, "split", "group=%u range_epoch=%u right=%u", g->id, left.range_epoch, right.id);
+    if (is_split)
+        JOURNAL(g->w->journal, raft, INFO, "split", "group=%u range_epoch=%u right=%u", g->id, left.range_epoch,
+                right.id);
+    else
+        rollback_report(g, "partition 0 has a later row of its keys", "those that have not moved go on from this copy");
     resp_put_integer(a->x->reply, right.id);
     a->reply.value = kv_buf_slice(a->x->reply);
 }

@@ -11,9 +11,9 @@ struct group_reshape { /* of one replica: group.reshape */
     uint64_t merged_ns;    /* since when */
     uint32_t merged_epoch; /* the range epoch of the partition that has its keys */
 
-    /* recheck.c */
+    /* recheck.c and listing.c */
     bool is_rechecked;
-    uint64_t recheck_ns; /* no question before this */
+    uint64_t ask_ns; /* no question to partition 0 before this */
 
     /* absorb.c and control/merge.c */
     uint64_t frozen_ns;  /* when FREEZE was applied here */

@@ -118,6 +118,13 @@ inline raise(p)
 #define ROW_EXCLUDES(n, p, range) \
     (ROW(p, range).keys != 0 && !HAS(ROW(p, range).members, n) && IS_AFTER((range) * 8 + ROW(p, range).conf, n, p))
 
+#ifdef FAULT_last_voter_before_row
+#define MAY_SHRINK(p) true
+#else
+#define MAY_SHRINK(p) (MEMBERS(p) > 2 || ROW(p, log[p].range).keys != 0 && ROW(p, log[p].range).conf == log[p].conf)
+#endif
+#define NEEDS_FIRST_NODE(p) (log[p].keys == 0 || HAS(log[p].members, 0) && MEMBERS(p) <= 2)
+
 #define REPLICA_STEPS(n, p) \
     :: d_step { MAY_CHANGE(p) && !HAS(log[p].members, n) && !HAS(removed, n) -> /* LIST */ \
                 confirm(p, log[p]); ROW(p, log[p].range).incoming = ROW(p, log[p].range).incoming | BIT(n); \
@@ -125,7 +132,7 @@ inline raise(p)
     :: d_step { MAY_CHANGE(p) && !HAS(log[p].members, n) && IS_GRANTED(n, p) -> /* added, with its snapshot */ \
                 raise(p); log[p].members = log[p].members | BIT(n); has_left = true; \
                 replica[AT(n, p)] = LIVE; added[AT(n, p)] = EPOCH(log[p]) } \
-    :: d_step { MAY_CHANGE(p) && HAS(log[p].members, n) && HOLDERS(p) - HOLDS(n, p) > 0 -> \
+    :: d_step { MAY_CHANGE(p) && HAS(log[p].members, n) && HOLDERS(p) - HOLDS(n, p) > 0 && MAY_SHRINK(p) -> \
                 raise(p); log[p].members = log[p].members & ~BIT(n) } \
     :: d_step { replica[AT(n, p)] == LIVE && told.keys != 0 && told_of == p && !HAS(told.members, n) && \
                 EPOCH(told) >= added[AT(n, p)] -> end(n, p) } \
@@ -202,6 +209,9 @@ active proctype cluster()
                 replica[0] = ABSENT; replica[1] = ABSENT; added[0] = 0; added[1] = 0 }
     :: d_step { !had_accident && replica[0] != ABSENT -> had_accident = true; was_restored = true; may_begin = false;
                 replica[0] = LIVE; replica[1] = ABSENT; added[0] = 0; added[1] = 0 }
+
+    /* That copy is an only voter. It serves if there is no later row, so then nothing was decided without it. */
+    :: d_step { ROW(0, 0).conf == 0 && LATER(0) == 0 -> assert(NEEDS_FIRST_NODE(0) && NEEDS_FIRST_NODE(1)) }
 
     /* Checked in every state: the list is never too short, no member's node is removed, and a key has one owner. */
     :: d_step { assert(((log[0].members | (log[0].range < 2 -> log[1].members : 0)) & ~LISTED) == 0);

@@ -65,7 +65,7 @@
     X(KSGIVEUP, 104, W, 2, 2, 0, 0, 0, ksgiveup, NONE, 5, ADMIN, CATALOG, NO_VOID, AUDIT) \
     /* the first descriptor of a partition; 1 if it has not begun */ \
     X(MAYBEGIN, 56, R, 1, 1, 0, 0, 0, none, NONE, 5, NODE, CATALOG, NODES, LEADER) \
-    /* a descriptor; its id, and the newest descriptor that holds its first key, or "" */ \
+    /* a descriptor; the same, and the last row that is later than it and has some of its keys, or "" */ \
     X(OWNERGET, 58, R, 1, 1, 0, 0, 0, none, NONE, 5, NODE, CATALOG, NODES, LEADER) \
     /* partition, descriptor_epochs(): raises its conf epoch if it has these */ \
     X(KVFENCE, 57, R, 2, 2, 0, 0, 0, none, NONE, 5, NODE, BY_ID, NODES, UPKEEP, LEADER)
@@ -97,6 +97,8 @@
     X(DESCRIBE, 98, W, 1, 1, 0, 0, 0, none, NONE, 1, ADMIN, LOG, ADDS, UPKEEP, DESCRIBES, NO_VOID, SAMPLED) \
     /* encoded key, partition id: from that key on it is a partition of its own */ \
     X(SPLIT, 99, W, 2, 2, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, UPKEEP, RESHAPES, BIRTHS, NO_VOID, SAMPLED) \
+    /* encoded key, partition id, range epoch or 0, next replica id: server/commands/transitions.h */ \
+    X(RECLAIM, 59, W, 4, 4, 0, 0, 0, none, NONE, 5, NODE, LOG, UPKEEP, RESHAPES, BIRTHS, NO_VOID) \
     /* encoded key, merge id, left id, left range_epoch: serves nothing (R9) */ \
     X(FREEZE, 100, W, 4, 4, 0, 0, 0, none, NONE, 1, ADMIN, ENCODED, ADDS, UPKEEP, RESHAPES, MERGES, FROZEN, \
       NO_VOID, SAMPLED) \
@@ -267,8 +269,8 @@
 
 /* Upgrades. */
 #define KV_TABLE_UPGRADE(X) \
-    /* begins to raise the cluster to the highest feature level */ \
-    X(KVFINALIZE, 128, A, 0, 0, 0, 0, 0, none, NONE, 2, ADMIN, NODE, AUDIT)
+    /* the ids of dead nodes to leave out; begins to raise the cluster to the highest feature level */ \
+    X(KVFINALIZE, 128, A, 0, -1, 0, 0, 0, none, NONE, 2, ADMIN, NODE, AUDIT)
 
 /* Fault injection. */
 #define KV_TABLE_FAULT(X) \

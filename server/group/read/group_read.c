@@ -203,7 +203,8 @@ void group_read_warm(struct group *g, struct request *r)
         else if (request_own(r)) read_queue(g, r, 0);
         return;
     }
-    if (peer_clock_is_awaited(g->w)) { /* a key may have expired while the cluster was down */
+    /* A key may have expired while the cluster was down. */
+    if (peer_clock_is_awaited(g->w) || (g->lead_index == 0 && g->w->hooks->holds_leader(g))) {
         request_park(r, KV_MS(5));
         return;
     }

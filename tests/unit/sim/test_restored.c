@@ -1,4 +1,5 @@
 #include "server/admin/health.h"
+#include "server/core/feature.h"
 #include "server/group/group.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/state.h"
@@ -163,9 +164,12 @@ static void place_without(uint16_t slot, uint32_t spare)
     wait_seconds(2);
 }
 
+static bool is_unfinalized;
+
 static void keep_placement(void *context, struct config *c)
 {
     (void)context;
+    if (is_unfinalized) c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
     c->coordinator_enabled = false;
 }
 
@@ -317,6 +321,15 @@ START_TEST(a_restored_node_does_not_begin_a_moved_partition_again)
 }
 END_TEST
 
+START_TEST(a_restored_node_does_not_begin_a_moved_partition_again_before_finalizing)
+{
+    is_unfinalized = true;
+    begins_nothing_again(false, BEFORE_CREATION);
+    begins_nothing_again(true, BEFORE_CREATION_AND_TOLD);
+    is_unfinalized = false;
+}
+END_TEST
+
 START_TEST(a_restored_node_does_not_begin_a_merged_partition_again)
 {
     for (enum copy_age age = BEFORE_CREATION; age < COPY_AGES; age++) begins_nothing_again(true, age);
@@ -434,8 +447,9 @@ static void keeps_only_copy(bool is_damaged)
     if (is_damaged) group_corrupt(worker_group(w, right), "a test says so", 1);
     wait_seconds(30);
     ck_assert_uint_eq(map_slot(cluster_worker(cluster, 2), BOUNDARY)->id, descriptor_at(0)->id);
-    ck_assert(!has_ended(w, right));
-    ck_assert(worker_group(w, right) == NULL && store_damage(w->store) != NULL); /* it is no second owner */
+    ck_assert_ptr_null(worker_group(w, right)); /* it is no second owner */
+    if (is_damaged) ck_assert(!has_ended(w, right) && store_damage(w->store) != NULL);
+    else ck_assert(group_has_caught_up(worker_group(w, descriptor_at(MIDDLE)->id)) && reports_rollback(2));
     finish();
 }
 
@@ -560,6 +574,7 @@ END_TEST
 
 UNIT_MAIN(
     "restored", a_replica_whose_log_went_backwards_is_rebuilt, a_restored_node_does_not_begin_a_moved_partition_again,
+    a_restored_node_does_not_begin_a_moved_partition_again_before_finalizing,
     a_restored_node_does_not_begin_a_merged_partition_again, the_history_of_the_majority_replaces_a_contradicting_one,
     a_minority_with_later_terms_does_not_replace_the_majority, a_node_restored_to_before_a_merge_and_a_split_catches_up,
     a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
