@@ -83,7 +83,7 @@ void health_fill_beat(const struct worker *w, struct peer_beat *beat)
 void health_finalize_start(struct request *r)
 {
     char why[128];
-    enum kv_err err = upgrade_finalize(r->w, why, sizeof why);
+    enum kv_err err = upgrade_finalize(r->w, r->body.args, r->body.arg_count, why, sizeof why);
     struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_str("$2\r\nOK\r\n")};
     if (err == KV_OK) request_finish(r, &reply);
     else request_fail(r, err, why);

@@ -38,6 +38,7 @@ struct lineage { /* worker.lineage */
     bool is_marking;      /* bootstrap.c: store_mark_original() was called */
     bool is_first_start, is_suspect;       /* accident.c */
     uint64_t disputed_until_ns, report_ns; /* accident.c */
+    uint32_t left_out_count, left_out[KV_NODES_MAX]; /* upgrade.c: by the latest request to finalize */
     /* private */
     struct worker *w;
     struct lineage_record saving;

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "client/base/text.h"
 #include "server/cluster/lineage.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
@@ -42,12 +43,20 @@ static bool is_other_member(const struct worker *w, const struct nodes_entry *n)
     return n->id != w->node_id && n->state != KV_NODE_REMOVED;
 }
 
+static bool is_left_out(const struct worker *w, uint32_t node)
+{
+    for (uint32_t i = 0; i < w->lineage->left_out_count; i++)
+        if (w->lineage->left_out[i] == node) return true;
+    return false;
+}
+
 static bool all_are_prepared(const struct worker *w)
 {
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         const struct peer *peer = peer_find(w->peers, n->id);
-        if (is_other_member(w, n) && (peer == NULL || peer->beat.prepared < w->feature_floor)) return false;
+        if (!is_other_member(w, n) || is_left_out(w, n->id)) continue;
+        if (peer == NULL || peer->beat.prepared < w->feature_floor) return false;
     }
     return prepared_here(w) >= w->feature_floor;
 }
@@ -128,25 +137,52 @@ bool upgrade_is_awaited(const struct worker *w, uint32_t node)
     return peer != NULL && peer->supported_level != 0 && peer->supported_level < FEATURE_LEVEL_TOP;
 }
 
-/* Why that node prevents finalizing; NULL: it does not. */
-static const char *obstacle(const struct worker *w, uint32_t node)
+bool upgrade_is_pending_at(const struct worker *w, uint32_t node)
 {
-    if (!peer_is_heard(w->peers, node)) return "is unreachable; next: start it, or kvctl node replace";
-    if (upgrade_is_awaited(w, node)) return "runs an older kvd; next: upgrade it";
-    return NULL;
+    const struct peer *peer = peer_find(w->peers, node);
+    if (node == w->node_id) return feature_level(w) == FEATURE_LEVEL_OLDEST;
+    return peer != NULL && peer->beat.level == FEATURE_LEVEL_OLDEST;
 }
 
-enum kv_err upgrade_finalize(struct worker *w, char *why, size_t why_size)
+/* False, with `why`: that node prevents finalizing. */
+static bool check_node(const struct worker *w, uint32_t node, char *why, size_t why_size)
 {
+    bool is_heard = node == w->node_id || peer_is_heard(w->peers, node);
+    if (is_left_out(w, node) && is_heard)
+        (void)snprintf(why, why_size, "node %u is running, and only a dead node is left out", node);
+    else if (is_left_out(w, node) || w->feature_floor == FEATURE_LEVEL_TOP) return true;
+    else if (!is_heard)
+        (void)snprintf(why, why_size, "node %u is unreachable; next: start it, or kvctl upgrade finalize --without %u",
+                       node, node);
+    else if (upgrade_is_awaited(w, node))
+        (void)snprintf(why, why_size, "node %u runs an older kvd; next: upgrade it", node);
+    else return true;
+    return false;
+}
+
+enum kv_err upgrade_finalize(struct worker *w, const struct kv_slice *left_out, uint32_t count, char *why,
+                             size_t why_size)
+{
+    struct lineage *l = w->lineage;
     const struct nodes_entry *n;
-    if (w->feature_floor == FEATURE_LEVEL_TOP) return KV_OK;
+    uint64_t id;
+    if (feature_level(w) == FEATURE_LEVEL_TOP) return KV_OK;
+    l->left_out_count = 0;
+    (void)snprintf(why, why_size, "the cluster has no such node to leave out; next: kvctl node list");
+    if (count > KV_NODES_MAX) return KV_NOT_FOUND;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!kv_parse_u64(left_out[i], &id) || id > UINT32_MAX || nodes_find(w, (uint32_t)id) == NULL)
+            return KV_NOT_FOUND;
+        l->left_out[i] = (uint32_t)id;
+    }
+    l->left_out_count = count;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        const char *reason = is_other_member(w, n) ? obstacle(w, n->id) : NULL;
-        if (reason == NULL) continue;
-        (void)snprintf(why, why_size, "node %u %s", n->id, reason);
+        if (n->state == KV_NODE_REMOVED || check_node(w, n->id, why, why_size)) continue;
+        l->left_out_count = 0;
         return KV_CONDITION;
     }
-    JOURNAL(w->journal, main, INFO, "upgrade-finalizing", "feature_level=%d", FEATURE_LEVEL_TOP);
+    if (w->feature_floor < FEATURE_LEVEL_TOP)
+        JOURNAL(w->journal, main, INFO, "upgrade-finalizing", "feature_level=%d left_out=%u", FEATURE_LEVEL_TOP, count);
     w->feature_floor = FEATURE_LEVEL_TOP;
     return KV_OK;
 }

@@ -11,7 +11,8 @@
  *   level      what it may write; sent in heartbeats
  *
  * (1) A node raises its floor to what any peer has prepared.
- * (2) A node raises its level once every node that is not removed has prepared it, or a peer has reached it.
+ * (2) A node raises its level once a peer has reached it, or all nodes have prepared it but the removed ones and those
+ *     that the operator leaves out. Nobody admits these until they support it.
  * Both conditions stay true once they hold. So they need no consensus, and an interrupted upgrade finishes by itself.
  *
  * (3) An empty node assumes no level, since its peers would adopt it and lose their rollback. Until it has heard one it
@@ -30,6 +31,9 @@ void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat);
 /* KV_VERSION, with `why`: a node, or one that asks to join, supports less than the floor. */
 enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES]);
 bool upgrade_is_awaited(const struct worker *w, uint32_t node); /* it ran an older kvd when it last connected */
-/* Begins to finalize; idempotent. KV_CONDITION, with `why` and no change: a node is unreachable or too old. */
-enum kv_err upgrade_finalize(struct worker *w, char *why, size_t why_size);
+bool upgrade_is_pending_at(const struct worker *w, uint32_t node); /* it has said so since this process began */
+/* Begins to finalize without the nodes of these ids; idempotent. KV_CONDITION: one of them runs, or another node is
+ * unreachable or too old. KV_NOT_FOUND: an id is no node's. Both set `why`. */
+enum kv_err upgrade_finalize(struct worker *w, const struct kv_slice *left_out, uint32_t count, char *why,
+                             size_t why_size);
 #endif

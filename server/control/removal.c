@@ -60,9 +60,8 @@ static bool has_unlisted(const struct worker *w, uint32_t node, bool is_forced, 
         if (is_forced && (k->mode == KV_MODE_AP || map_is_whole(w, k))) continue;
         (void)snprintf(why, why_size, "whether node %u holds a replica of keyspace %.*s is not known until %s", node,
                        (int)k->name.size, (const char *)k->name.data,
-                       feature_level(w) < ENTRY_OWNER_ROWS && map_is_whole(w, k)
-                           ? "kvctl upgrade finalize; node remove --force goes on"
-                           : "all its partitions have a leader");
+                       feature_level(w) < ENTRY_OWNER_ROWS && map_is_whole(w, k) ? "kvctl upgrade finalize"
+                                                                                 : "all its partitions have a leader");
         return true;
     }
     return false;
@@ -128,6 +127,12 @@ bool removal_before_propose(struct group *g, struct request *r, struct kv_buf *a
     bool is_forced;
     const struct nodes_entry *n = parse_removal(r, &node, &is_forced) ? nodes_find(g->w, node) : NULL;
     if (n == NULL || n->state == KV_NODE_REMOVED) return true; /* the entry answers that */
+    if (g->w->feature_floor < ENTRY_OWNER_ROWS) {
+        (void)snprintf(text, sizeof text, "a node is removed only after finalizing; next: kvctl upgrade finalize%s%.0u",
+                       owners_is_linked(g->w, node) ? "" : " --without ", owners_is_linked(g->w, node) ? 0 : node);
+        request_fail(r, KV_VERSION, text);
+        return false;
+    }
     if (registry_is_settled(g) && !removal_is_listed(g->w, node, is_forced, why, sizeof why)) return true;
     (void)snprintf(text, sizeof text, "%s; next: kvctl status, or see docs/guide/runbook.md", why);
     wait_or_refuse(r, KV_UNAVAILABLE, text);

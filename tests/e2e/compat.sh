@@ -101,8 +101,9 @@ replace_node cluster 1
 replace_node cluster 2
 stop_node 3
 kvctl upgrade finalize 2>/dev/null && die "finalized although node 3 is down"
+until_ok 20 kvctl upgrade finalize --without 3 || die "finalize: $(kvctl upgrade finalize --without 3 2>&1)"
 cluster start 3 >/dev/null || die "start"
-until_ok 20 kvctl upgrade finalize || die "finalize: $(kvctl upgrade finalize 2>&1)"
+until_ok 20 kvctl upgrade finalize || die "node 3 does not follow: $(kvctl upgrade finalize 2>&1)"
 expect "the level" 5 "$(level)"
 fill finalized
 works finalized

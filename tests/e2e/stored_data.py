@@ -76,14 +76,16 @@ def heal(cluster):
 
     cluster.serve(cluster.nodes, "--coordinator-dead-after", "2s", "--coordinator-settle", "1s")
     until("the dead node loses its replicas", lambda: replicas_left() == [0], 120)
-    until("it is removed", lambda: cluster.kvctl("node", "remove", 4, "--force") is not None)
 
 
 def write_and_finalize(cluster, facts):
     keyspaces = facts["keyspaces"]
     fixture.fill(cluster, "upgraded", keyspaces, 4)
     same("the level", 4, cluster.ask("upgrade", "status")[0]["level"])
-    until("finalizing", lambda: cluster.kvctl("upgrade", "finalize") is not None)
+    dead = ["--without", 4] if "stuck" in facts["states"] else []
+    until("finalizing", lambda: cluster.kvctl("upgrade", "finalize", *dead) is not None)
+    if dead:
+        until("the dead node is removed", lambda: cluster.kvctl("node", "remove", 4) is not None)
     same("the level after finalizing", LEVEL_TOP, cluster.ask("upgrade", "status")[0]["level"])
     cluster.connect()("SET", "finalized", "yes")
     keys = fixture.read_keys(cluster, keyspaces, 4)

@@ -3,7 +3,6 @@
 #include "client/wire/job.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
-#include "server/commands/entry_rules.h"
 #include "server/control/jobs.h"
 #include "server/core/feature.h"
 #include "tests/sim/cluster_impl.h"
@@ -200,7 +199,9 @@ static void slip_job(struct swarm *w, uint32_t contact)
 
 static void slip_finalize(struct swarm *w, uint32_t contact)
 {
-    askf(w, contact, KV_OP_KVFINALIZE, " ");
+    uint32_t dead = any_node(w);
+    if (dead > w->plan.nodes || cluster_up(w->cluster, dead)) askf(w, contact, KV_OP_KVFINALIZE, " ");
+    else askf(w, contact, KV_OP_KVFINALIZE, "%u", dead);
 }
 
 static void (*const slips[])(struct swarm *w, uint32_t contact) = {
@@ -337,7 +338,7 @@ static bool are_all_up(struct swarm *w)
 static void lose_one_of_two_owners(struct swarm *w)
 {
     uint32_t victim = w->plan.nodes - w->plan.late;
-    if (!are_all_up(w) || feature_level(cluster_worker(w->cluster, 1)) < ENTRY_OWNER_ROWS) return;
+    if (!are_all_up(w)) return;
     if (w->out->faults[SWARM_REPLACE] > 0 || !cluster_has_role(w->cluster, victim, KV_NODE_STORAGE)) return;
     struct kv_keyspace k = {.name = kv_str("pairs"),
                             .kind = KV_KEY_HASH,
@@ -351,6 +352,10 @@ static void lose_one_of_two_owners(struct swarm *w)
     cluster_crash(w->cluster, victim, SIM_POWER);
     swarm_wipe(w, victim);
     swarm_start_node(w, victim);
+    for (int i = 0; i < 10 && feature_level(cluster_worker(w->cluster, 1)) < FEATURE_LEVEL_TOP; i++) {
+        pass(w, 1000);
+        slip_finalize(w, 1);
+    }
     (void)await_content(w, "after a lost disk");
 }
 

@@ -85,6 +85,7 @@
     X("group", 0, "NAME=L|L", "labels that a group of a list keyspace gains; or a new group")                          \
     X("no-wait", 0, "", "return as soon as the job has begun")                                                         \
     X("force", 0, "", "proceed although it would be refused")                                                          \
+    X("without", 0, "ID,..", "dead nodes to leave out; they can come back only upgraded")                              \
     X("full", 0, "", "read every row, which also finds corrupt ones")                                                  \
     X("as", 0, "NAME", "restore the keyspace under this name")                                                         \
     X("key-file", 0, "FILE", "encrypt or decrypt the backup with the 64 hex digits in FILE")                           \

@@ -43,9 +43,11 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
     }
     finding_append(f->advice, "Start or reconnect node %u. If its machine or its data is lost, ", node);
     uint32_t replicas = nodes_replicas(e->w, node);
-    const char *force = feature_level(e->w) < ENTRY_OWNER_ROWS ? " --force" : ""; /* there are no rows to ask yet */
-    if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u%s", node, force);
-    else if (is_draining && replicas == quorum_stranded_on(e->w, node))
+    bool may_go = replicas == 0 || (is_draining && replicas == quorum_stranded_on(e->w, node));
+    if (may_go && feature_level(e->w) < ENTRY_OWNER_ROWS)
+        finding_report(e, f, "finalize the upgrade, and then remove it", "kvctl upgrade finalize --without %u", node);
+    else if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
+    else if (may_go)
         finding_report(e, f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
     else if (is_draining && jobs_drain_can_end(e->w, node))
         finding_report(e, f, "wait for its drain", "kvctl job list");

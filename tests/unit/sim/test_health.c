@@ -3,6 +3,7 @@
 #include "server/admin/survey.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
+#include "server/core/feature.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/unit/sim/ap_cluster.h"
 
@@ -397,7 +398,7 @@ START_TEST(strict_partitions_that_wait_do_not_stop_a_drain)
 }
 END_TEST
 
-START_TEST(a_node_that_dies_before_finalize_is_drained_and_removed)
+START_TEST(a_node_that_dies_before_finalize_is_left_out_and_removed)
 {
     start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = stay_unfinalized});
     cluster_crash(cluster, 3, SIM_POWER);
@@ -409,12 +410,35 @@ START_TEST(a_node_that_dies_before_finalize_is_drained_and_removed)
     ask(1, "KSNODE 3 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     RUN_UNTIL(held_by(3) == 0)
-    ck_assert_str_eq(advice("node_unreachable"), "kvctl node remove 3 --force");
-    ck_assert_ptr_nonnull(strstr(ask(1, "KSNODE 3 removed"), "is not known until kvctl upgrade finalize"));
-    ask(1, "KSNODE 3 removed FORCE");
-    RUN_UNTIL(strcmp(advice("upgrade_unfinished"), "kvctl upgrade finalize") == 0)
-    ask(1, "KVFINALIZE");
+    ck_assert_str_eq(advice("node_unreachable"), "kvctl upgrade finalize --without 3");
+    ck_assert_ptr_nonnull(strstr(ask(1, "KSNODE 3 removed FORCE"), "next: kvctl upgrade finalize --without 3"));
+    ask(1, "KVFINALIZE 3");
+    RUN_UNTIL(strcmp(advice("node_unreachable"), "kvctl node remove 3") == 0)
+    RUN_UNTIL((ask(1, "KSNODE 3 removed"), last.err == KV_OK))
     await_health();
+    finish();
+}
+END_TEST
+
+/* In the second run it dies after finalizing has begun. */
+START_TEST(a_node_that_was_left_out_of_finalizing_catches_up)
+{
+    char why[256];
+    start((struct cluster_options){.nodes = 3, .tune = stay_unfinalized});
+    ck_assert_ptr_nonnull(strstr(ask(1, "KVFINALIZE 3"), "node 3 is running"));
+    ck_assert_ptr_nonnull(strstr(ask(1, "KVFINALIZE 9"), "no such node"));
+    if (_i == 1) ask(1, "KVFINALIZE");
+    cluster_crash(cluster, 3, SIM_POWER);
+    run_ms(3000);
+    ck_assert_uint_eq(feature_level(cluster_worker(cluster, 1)), FEATURE_LEVEL_OLDEST);
+    ask(2, "KVFINALIZE 3");
+    RUN_UNTIL(feature_level(cluster_worker(cluster, 1)) == FEATURE_LEVEL_TOP)
+    for (uint32_t i = 0; i < 30; i++) ck_assert_str_eq(askf(1, "HSET k%u field value", i), ":1\r\n");
+    ck_assert(cluster_start(cluster, 3));
+    await_health();
+    settle();
+    ck_assert_uint_eq(store_format(cluster_worker(cluster, 3)->store), STORE_FORMAT_LATEST);
+    ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
     finish();
 }
 END_TEST
@@ -774,6 +798,7 @@ static bool follow_advice(void)
                                               {"kvctl node remove 3", "KSNODE 3 removed"},
                                               {"kvctl node remove 3 --force", "KSNODE 3 removed FORCE"},
                                               {"kvctl keyspace drop a --yes a --force", "KSDROP a FORCE"},
+                                              {"kvctl upgrade finalize --without 3", "KVFINALIZE 3"},
                                               {"kvctl upgrade finalize", "KVFINALIZE"}};
     const char *command = advice("node_unreachable")[0] != '\0' ? advice("node_unreachable") : advice(NULL);
     if (strcmp(command, "kvctl node add") == 0) (void)cluster_join(cluster, 1);
@@ -1013,7 +1038,8 @@ int main(void)
     tcase_add_test(tc, a_move_to_a_hung_disk_gives_way_to_a_drain_unless_that_is_paused);
     tcase_add_test(tc, healing_outlasts_a_short_absence_of_its_target);
     tcase_add_test(tc, strict_partitions_that_wait_do_not_stop_a_drain);
-    tcase_add_test(tc, a_node_that_dies_before_finalize_is_drained_and_removed);
+    tcase_add_test(tc, a_node_that_dies_before_finalize_is_left_out_and_removed);
+    tcase_add_loop_test(tc, a_node_that_was_left_out_of_finalizing_catches_up, 0, 2);
     tcase_add_test(tc, a_drain_has_a_place_while_the_new_node_is_being_filled);
     tcase_add_test(tc, replicas_outside_their_zones_are_found_until_they_have_moved);
     tcase_add_loop_test(tc, a_node_without_a_zone_is_found_if_others_have_one, 0, 2);

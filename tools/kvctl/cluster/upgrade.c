@@ -8,10 +8,17 @@
 
 enum { POLL_MS = 50, FINALIZE_MS = 30000 };
 
+struct left_out { /* by --without */
+    uint32_t count, ids[KV_NODES_MAX];
+    char digits[KV_NODES_MAX][16];
+    struct kv_slice args[KV_NODES_MAX];
+};
+
 struct survey {
+    const struct left_out *left_out; /* NULL: none */
     struct node *nodes;
     uint32_t count;
-    uint32_t down, oldest, newest; /* node ids; down is 0 if all answered */
+    uint32_t down, oldest, newest; /* node ids; down is 0 if all answered that are not left out */
     uint32_t with_workers;         /* a node that has several; 0: none */
     uint32_t level_min, level_max, floor_max, supported_min, supported_max;
 };
@@ -39,20 +46,27 @@ static void survey_add(struct survey *s, const struct node *n)
     }
 }
 
+static bool is_left_out(const struct survey *s, uint32_t node)
+{
+    for (uint32_t i = 0; s->left_out != NULL && i < s->left_out->count; i++)
+        if (s->left_out->ids[i] == node) return true;
+    return false;
+}
+
 /* Asks every node, replacing the earlier survey in `s`. Returns an exit code. */
 static int survey_take(struct kvctl *k, struct survey *s)
 {
     int code;
     nodes_free(s->nodes, s->count);
-    *s = (struct survey){.level_min = UINT32_MAX, .supported_min = UINT32_MAX};
+    *s = (struct survey){.left_out = s->left_out, .level_min = UINT32_MAX, .supported_min = UINT32_MAX};
     s->nodes = nodes_read(k, &s->count, &code);
     if (s->nodes == NULL) return code;
     nodes_ask(k, s->nodes, s->count, KV_OP_KVSTATUS, NULL, 0, 0);
     code = nodes_check_right(k, s->nodes, s->count);
     if (code != EXIT_OK) return code;
     for (uint32_t i = 0; i < s->count; i++) {
-        if (s->nodes[i].json == NULL) s->down = s->nodes[i].id;
-        else survey_add(s, &s->nodes[i]);
+        if (s->nodes[i].json != NULL) survey_add(s, &s->nodes[i]);
+        else if (!is_left_out(s, s->nodes[i].id)) s->down = s->nodes[i].id;
     }
     if (s->newest != 0) return EXIT_OK;
     kvctl_say(k, "no node answers; next: kvctl status");
@@ -76,13 +90,14 @@ static const char *survey_state(const struct survey *s, char *advice, size_t siz
         (void)snprintf(advice, size, "all features are available");
         return "finalized";
     }
-    if (s->floor_max > s->level_min) {
+    if (s->floor_max > s->level_min && s->down == 0) {
         (void)snprintf(advice, size, "rollback is no longer possible; it completes once every node runs the new kvd");
         return "finalizing";
     }
     if (s->down != 0) {
-        (void)snprintf(advice, size, "node %u is unreachable; next: start it, or kvctl node replace", s->down);
-        return "blocked";
+        (void)snprintf(advice, size, "node %u is unreachable; next: start it, or kvctl upgrade finalize --without %u",
+                       s->down, s->down);
+        return s->floor_max > s->level_min ? "finalizing" : "blocked";
     }
     if (s->supported_min < s->supported_max) {
         (void)snprintf(advice, size, "node %u runs an older kvd; next: upgrade it", s->oldest);
@@ -170,7 +185,7 @@ static int finalize(struct kvctl *k, struct survey *s)
             return EXIT_CONDITION;
         }
         /* KV_CONDITION may pass: links to a node that has just restarted take a moment. */
-        enum kv_err err = kv_admin(k->kv, s->newest, KV_OP_KVFINALIZE, NULL, 0, &r);
+        enum kv_err err = kv_admin(k->kv, s->newest, KV_OP_KVFINALIZE, s->left_out->args, s->left_out->count, &r);
         if (err != KV_OK && (err != KV_CONDITION || kvctl_now_ms() + 2 * POLL_MS >= deadline_ms))
             return kvctl_fail(k, &r);
         nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
@@ -179,10 +194,29 @@ static int finalize(struct kvctl *k, struct survey *s)
     return EXIT_TIMEOUT;
 }
 
+/* False: said why. */
+static bool left_out_parse(struct kvctl *k, const char *list, struct left_out *out)
+{
+    for (const char *at = list; at != NULL; out->count++) {
+        size_t size = strcspn(at, ",");
+        if (out->count == KV_NODES_MAX || size >= sizeof out->digits[0]) {
+            kvctl_say(k, "--without takes the ids of at most %d nodes, with commas between", KV_NODES_MAX);
+            return false;
+        }
+        char *digits = memcpy(out->digits[out->count], at, size);
+        if (!nodes_id(k, digits, &out->ids[out->count])) return false;
+        out->args[out->count] = kv_str(digits);
+        at = at[size] == ',' ? at + size + 1 : NULL;
+    }
+    return true;
+}
+
 int upgrade_finalize_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a, (void)words, (void)count;
-    struct survey s = {0};
+    (void)words, (void)count;
+    struct left_out left_out = {0};
+    struct survey s = {.left_out = &left_out};
+    if (!left_out_parse(k, args_get(a, "without"), &left_out)) return EXIT_USAGE;
     int code = finalize(k, &s);
     if (code == EXIT_OK) code = survey_print(k, &s);
     nodes_free(s.nodes, s.count);

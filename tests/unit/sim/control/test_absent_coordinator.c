@@ -383,7 +383,7 @@ START_TEST(an_upgraded_cluster_gets_its_rows_from_its_leaders)
     if (_i == 1) group_corrupt(worker_group(cluster_worker(cluster, PARTNER), partition), "a test says so", 1);
     run_ms(3000);
     ck_assert(!is_listed(OLD));
-    expect_refusal("KSNODE 7 removed", "is not known until kvctl upgrade finalize");
+    expect_refusal("KSNODE 7 removed", "next: kvctl upgrade finalize");
     expect_success(1, "KVFINALIZE");
     run_ms(15000);
     const struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
