@@ -44,7 +44,7 @@ static inline void kv_buf_clear(struct kv_buf *b) /* keeps memory, clears `faile
 static inline uint8_t *kv_buf_reserve(struct kv_buf *b, size_t size) /* room for `size` bytes, NULL if failed */
 {
     bool fits = b->data != NULL && size <= b->capacity - b->start - b->size;
-    if (!fits || b->size_max != 0 || b->failed) return kv_buf_reserve_slowly(b, size);
+    if (!fits || (b->size_max != 0 && b->size + size > b->size_max) || b->failed) return kv_buf_reserve_slowly(b, size);
     return b->data + b->start + b->size;
 }
 

@@ -36,15 +36,18 @@ bool kv_parse_i64(struct kv_slice text, int64_t *out)
 
 size_t kv_format_i64(int64_t value, char out[21])
 {
-    char digits[20];
-    size_t n = 0, size = 0;
     uint64_t v = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
-    do {
-        digits[n++] = (char)('0' + v % 10);
-        v /= 10;
-    } while (v > 0);
-    if (value < 0) out[size++] = '-';
-    while (n > 0) out[size++] = digits[--n];
+    size_t size = value < 0 ? 2 : 1;
+    for (uint64_t power = 10; v >= power; power *= 10) size++; /* v < 10^19, so it does not overflow */
+    out[0] = '-';
+    char *at = out + size;
+    for (; v >= 100; v /= 100) {
+        unsigned pair = (unsigned)(v % 100);
+        *--at = (char)('0' + pair % 10);
+        *--at = (char)('0' + pair / 10);
+    }
+    *--at = (char)('0' + v % 10);
+    if (v >= 10) *--at = (char)('0' + v / 10);
     return size;
 }
 
