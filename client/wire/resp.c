@@ -199,10 +199,8 @@ enum kv_err resp_next(struct kv_slice *in, size_t bulk_bytes_max, struct resp_va
 /* "<type><number>\r\n" into `p`, which has room for NUMBER_BYTES_MAX + 3. */
 static size_t resp_header(uint8_t *p, enum resp_type type, int64_t number)
 {
-    char digits[21];
-    size_t size = kv_format_i64(number, digits);
+    size_t size = kv_format_i64(number, (char *)p + 1);
     p[0] = (uint8_t)type;
-    memcpy(p + 1, digits, size);
     p[size + 1] = '\r';
     p[size + 2] = '\n';
     return size + 3;
@@ -304,10 +302,42 @@ static bool reads_as(struct decimal d, double v)
     return strtod(text, NULL) == v;
 }
 
-/* Of a positive number: the first of 15, 16 and 17 digits that reads back as it, without trailing zeros. */
-static struct decimal decimal_of(double v)
+__extension__ typedef unsigned __int128 wide;
+
+/* A positive number, rounded to 17 digits. If `gap` is not 0, the number is exactly scaled / 2^shift in units of the
+ * last digit, and the next double lies gap / 2^shift above it. */
+struct rounded {
+    struct decimal d;
+    wide scaled, gap;
+    int shift;
+};
+
+/* False: 128 bits do not hold it. */
+static bool round_in_integers(double v, struct rounded *out)
 {
-    enum { HALF_GAP_MAX = 12 }; /* between neighbouring doubles, in units of the 17th digit */
+    const uint64_t hidden_bit = UINT64_C(1) << 52, digits_end = UINT64_C(100000000000000000);
+    if (v < 1e-12 || v >= 1e15) return false;
+    uint64_t bits;
+    memcpy(&bits, &v, sizeof bits);
+    uint64_t mantissa = bits % hidden_bit + hidden_bit;
+    int binary = (int)(bits >> 52) - 1023;
+    /* 1233 / 4096 is about log10(2), so this many decimals give 17 or 18 digits. */
+    for (int decimals = 16 - (binary + 4096) * 1233 / 4096 + 1233;; decimals--) {
+        wide gap = 1;
+        for (uint64_t rest = (uint64_t)decimals, square = 5; rest > 0; rest /= 2, square *= square)
+            if (rest % 2 == 1) gap *= square;
+        int shift = 52 - binary - decimals;
+        wide scaled = mantissa * gap, half = (wide)1 << (shift - 1);
+        uint64_t digits = (uint64_t)(scaled >> shift);
+        if (digits >= digits_end) continue;
+        digits += (scaled & (2 * half - 1)) + digits % 2 > half; /* ties to even */
+        *out = (struct rounded){{(int64_t)digits, -decimals}, scaled, gap, shift};
+        return true;
+    }
+}
+
+static struct rounded round_by_printf(double v)
+{
     char text[RESP_DOUBLE_BYTES];
     (void)snprintf(text, sizeof text, "%.16e", v);
     struct decimal d = {0};
@@ -315,35 +345,55 @@ static struct decimal decimal_of(double v)
     for (; *at != 'e'; at++)
         if (*at >= '0' && *at <= '9') d.digits = d.digits * 10 + (*at - '0');
     d.exponent = (int)strtol(at + 1, NULL, 10) - 16;
-    for (int unit = 100, dropped = 2; dropped > 0; unit /= 10, dropped--) {
-        struct decimal shorter = {(d.digits + unit / 2) / unit, d.exponent + dropped};
-        if (llabs(shorter.digits * unit - d.digits) > HALF_GAP_MAX || !reads_as(shorter, v)) continue;
-        d = shorter;
+    return (struct rounded){.d = d};
+}
+
+/* Whether other digits in the same places read back as the number. */
+static bool is_as_good(const struct rounded *r, int64_t digits, double v)
+{
+    if (r->gap == 0) return reads_as((struct decimal){digits, r->d.exponent}, v);
+    wide other = (wide)digits << r->shift;
+    if (other >= r->scaled) return 2 * (other - r->scaled) < r->gap; /* a gap is odd, so there is no tie */
+    bool is_power_of_two = r->scaled == r->gap << 52;                /* the gap below it is half as wide */
+    return (is_power_of_two ? 4 : 2) * (r->scaled - other) < r->gap;
+}
+
+/* Of a positive number: the first of 15, 16 and 17 digits that reads back as it, without trailing zeros. */
+static struct decimal decimal_of(double v)
+{
+    enum { HALF_GAP_MAX = 12 }; /* between neighbouring doubles, in units of the 17th digit */
+    struct rounded r;
+    if (!round_in_integers(v, &r)) r = round_by_printf(v);
+    struct decimal d = r.d;
+    const int64_t shorter[] = {(d.digits + 50) / 100 * 100, (d.digits + 5) / 10 * 10};
+    for (size_t i = 0; i < 2; i++) {
+        if (llabs(shorter[i] - d.digits) > HALF_GAP_MAX || !is_as_good(&r, shorter[i], v)) continue;
+        d.digits = shorter[i];
         break;
     }
+    for (; d.digits % 10000 == 0; d.digits /= 10000) d.exponent += 4;
     for (; d.digits % 10 == 0; d.digits /= 10) d.exponent++;
     return d;
 }
 
 struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES])
 {
-    static const char zeros[] = "0000000";
     if (v == 0) return kv_str(signbit(v) ? "-0" : "0");
     if (fabs(v) <= 0x1p62 && v == (double)(int64_t)v) return kv_slice(text, kv_format_i64((int64_t)v, text));
     if (isinf(v)) return kv_str(v > 0 ? "inf" : "-inf");
     if (isnan(v)) return kv_str("nan");
     struct decimal d = decimal_of(fabs(v));
-    char digits[21];
-    int count = (int)kv_format_i64(d.digits, digits), whole = count + d.exponent, size;
-    const char *sign = v < 0 ? "-" : "";
-    digits[count] = '\0';
-    if (d.exponent >= 8 || (d.exponent <= -7 && abs(whole - 1) >= 4))
-        size = snprintf(text, RESP_DOUBLE_BYTES, "%s%c%s%se%+d", sign, digits[0], count > 1 ? "." : "", digits + 1,
-                        whole - 1);
-    else if (d.exponent >= 0) size = snprintf(text, RESP_DOUBLE_BYTES, "%s%s%.*s", sign, digits, d.exponent, zeros);
-    else if (whole <= 0) size = snprintf(text, RESP_DOUBLE_BYTES, "%s0.%.*s%s", sign, -whole, zeros, digits);
-    else size = snprintf(text, RESP_DOUBLE_BYTES, "%s%.*s.%s", sign, whole, digits, digits + whole);
-    return kv_slice(text, (size_t)size);
+    char digits[21], *at = text;
+    int count = (int)kv_format_i64(d.digits, digits), whole = count + d.exponent;
+    bool is_scientific = d.exponent >= 8 || (d.exponent <= -7 && abs(whole - 1) >= 4);
+    int point = is_scientific ? 1 : whole; /* digits before it; zeros fill the places outside `digits` */
+    if (v < 0) *at++ = '-';
+    for (int i = point > 0 ? 0 : point - 1; i < count || i < point; i++) {
+        if (i == point) *at++ = '.';
+        *at++ = (char)(i >= 0 && i < count ? digits[i] : '0');
+    }
+    if (is_scientific) at += snprintf(at, sizeof "e+308", "e%+d", (whole - 1) % 1000);
+    return kv_slice(text, (size_t)(at - text));
 }
 
 void resp_put_double(struct kv_buf *b, double v)
@@ -447,11 +497,30 @@ static void resp_put_as_resp2(struct kv_buf *b, const struct resp_value *v, stru
     }
 }
 
+/* Most of a long reply is bulk strings, which both protocols spell alike. Takes up to `count_max` off the front, and
+ * returns how many. */
+static uint64_t resp_skip_bulks(struct kv_slice *in, uint64_t count_max)
+{
+    struct kv_slice rest = *in;
+    uint64_t count = 0;
+    int64_t size;
+    for (size_t end; count < count_max && rest.size > 0 && rest.data[0] == RESP_BULK; count++) {
+        if (!resp_number_short(rest, &size, &end) || (end += (size_t)size + 2) > rest.size) break;
+        if (rest.data[end - 2] != '\r' || rest.data[end - 1] != '\n') break;
+        rest = kv_slice(rest.data + end, rest.size - end);
+    }
+    *in = rest;
+    return count;
+}
+
 void resp_to_resp3(struct kv_slice value, struct kv_buf *out)
 {
     struct kv_slice plain = value; /* begins at what has not been appended */
     struct resp_value v;
-    for (struct kv_slice before = value; resp_next(&value, SIZE_MAX, &v) == KV_OK; before = value) {
+    for (;;) {
+        (void)resp_skip_bulks(&value, UINT64_MAX);
+        struct kv_slice before = value;
+        if (resp_next(&value, SIZE_MAX, &v) != KV_OK) break;
         if (!resp_is_reshaped(&v, before) && !(v.type == RESP_ARRAY && v.is_null)) continue;
         kv_buf_append(out, plain.data, plain.size - before.size);
         if (v.is_null) resp_put_null(out);
@@ -493,6 +562,13 @@ void resp_to_resp2(struct kv_slice value, struct kv_buf *out)
     struct resp_pairs pairs = {0};
     while (value.size > 0) {
         struct kv_slice before = value;
+        bool is_in_pairs = pairs.values_left > 0 || pairs.pairs_left > 0;
+        uint64_t bulks = skip > 0 ? 0 : resp_skip_bulks(&value, is_in_pairs ? pairs.values_left : UINT64_MAX);
+        if (bulks > 0) {
+            if (is_in_pairs) pairs.values_left -= bulks;
+            kv_buf_append(out, before.data, before.size - value.size);
+            continue;
+        }
         struct resp_value v;
         if (resp_next(&value, SIZE_MAX, &v) != KV_OK) {
             out->failed = true; /* half a reply is out: only closing is left */

@@ -27,10 +27,31 @@ bool args_choice(struct exec *x, struct kv_slice text, const char *first, const 
     return *is_second || exec_word(text, first) || exec_refuse_syntax(x);
 }
 
+/* A number such as -12.5, of at most 15 digits. Its digits and its power of ten are exact doubles, so their quotient is
+ * rounded as by strtod() (Clinger, "How to read floating point numbers accurately", 1990). */
+static bool parse_short_decimal(struct kv_slice text, double *out)
+{
+    enum { DIGITS_MAX = 15 };
+    bool is_negative = text.size > 0 && text.data[0] == '-', has_point = false;
+    int64_t digits = 0, divisor = 1, count = 0;
+    for (size_t i = is_negative; i < text.size; i++) {
+        if (text.data[i] == '.' && !has_point) {
+            has_point = true;
+            continue;
+        }
+        if (text.data[i] < '0' || text.data[i] > '9' || ++count > DIGITS_MAX) return false;
+        digits = digits * 10 + (text.data[i] - '0');
+        if (has_point) divisor *= 10;
+    }
+    *out = (double)digits / (double)(is_negative ? -divisor : divisor);
+    return count > 0;
+}
+
 bool args_parse_double(struct kv_slice text, bool is_strict, double *out)
 {
     enum { TEXT_BYTES_MAX = 5 * 1024 };
     char copy[TEXT_BYTES_MAX], *end;
+    if (parse_short_decimal(text, out)) return true;
     if (text.size >= sizeof copy || (is_strict && (text.size == 0 || isspace(text.data[0])))) return false;
     if (text.size > 0) memcpy(copy, text.data, text.size);
     copy[text.size] = '\0';

@@ -9,6 +9,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/text.h"
+
+enum { DECIMALS_MAX = 17 };
+
 #if LDBL_MANT_DIG == 64 /* x86: `long double` is the format itself */
 
 static long double convert(const char *text, char **end)
@@ -98,11 +102,35 @@ bool float80_parse(struct kv_slice text, long double *out)
     return true;
 }
 
+size_t float80_format_fixed(long double value, int decimals, char out[FLOAT80_TEXT_BYTES])
+{
+    __extension__ typedef unsigned __int128 wide;
+    assert(decimals > 0 && decimals <= DECIMALS_MAX);
+    int exponent;
+    long double fraction = frexpl(fabsl(value), &exponent);
+    if (exponent <= -64 || exponent >= 63) { /* beyond the integers below */
+        int printed = snprintf(out, FLOAT80_TEXT_BYTES, "%.*Lf", decimals, value);
+        assert(printed > 0 && printed < FLOAT80_TEXT_BYTES);
+        return (size_t)printed;
+    }
+    int shift = 64 - exponent;
+    int64_t one = 1;
+    for (int i = 0; i < decimals; i++) one *= 10;
+    wide mantissa = (uint64_t)(fraction * 0x1p64L), mask = ((wide)1 << shift) - 1;
+    wide scaled = (mantissa & mask) * (uint64_t)one;
+    int64_t part = (int64_t)(scaled >> shift);
+    part += (scaled & mask) + (uint64_t)part % 2 > mask / 2 + 1; /* ties to even */
+    size_t size = 0;
+    if (signbit(value)) out[size++] = '-';
+    size += kv_format_i64((int64_t)(mantissa >> shift) + (part == one), out + size);
+    (void)kv_format_i64(one + part, out + size); /* its first digit keeps the leading zeros */
+    out[size] = '.';
+    return size + 1 + (size_t)decimals;
+}
+
 size_t float80_format(long double value, char out[FLOAT80_TEXT_BYTES])
 {
-    int printed = snprintf(out, FLOAT80_TEXT_BYTES, "%.17Lf", value);
-    assert(printed > 0 && printed < FLOAT80_TEXT_BYTES);
-    size_t size = (size_t)printed;
+    size_t size = float80_format_fixed(value, DECIMALS_MAX, out);
     while (out[size - 1] == '0') size--;
     if (out[size - 1] == '.') size--;
     if (size == 2 && out[0] == '-' && out[1] == '0') {

@@ -14,6 +14,8 @@ bool float80_parse(struct kv_slice text, long double *out);
 /* The sum, rounded to nearest, ties to even. It may be infinite or NaN. */
 long double float80_add(long double a, long double b);
 
+/* Writes a finite value as "%.*Lf" does, with 1 to 17 decimals. Returns the length. */
+size_t float80_format_fixed(long double value, int decimals, char out[FLOAT80_TEXT_BYTES]);
 /* Writes a finite value with up to 17 decimals, without trailing zeros and never as "-0". Returns the length. */
 size_t float80_format(long double value, char out[FLOAT80_TEXT_BYTES]);
 #endif

@@ -93,7 +93,10 @@ void string_reply(struct exec *x, const struct exec_entry *e, size_t offset, siz
         return;
     }
     string_expect(x, e, offset, size); /* also if the reply has no room, as in a rehearsal */
-    kv_buf_printf(x->reply, "$%zu\r\n", size);
+    char digits[21];
+    kv_buf_append_u8(x->reply, RESP_BULK);
+    kv_buf_append(x->reply, digits, kv_format_i64((int64_t)size, digits));
+    kv_buf_append(x->reply, "\r\n", 2);
     uint8_t *to = kv_buf_reserve(x->reply, size + 2);
     if (to == NULL || !string_read(x, e, offset, size, to)) return;
     to[size] = '\r';

@@ -32,7 +32,7 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
         if (x->failed != KV_OK) execute_fault(g, "read-failed", g->applied, x->failed);
         return true;
     }
-    /* One value always fits, and a buffer with a limit is slower. What a transaction fetches has its own limit. */
+    /* One value always fits. What a transaction fetches has its own limit. */
     bool is_limited = !kv_op_has(c.op, KV_CMD_POINT | KV_CMD_FETCHES) && g->id != KV_PARTITION_SYSTEM;
     x->reply->size_max = is_limited ? g->w->config->output_max : 0;
     enum kv_err err = execute_run(g, &c, x);
