@@ -18,6 +18,7 @@ struct group_state {
     bool has_full;       /* some node's disk is, this one's included, as of the last tick */
     bool has_budgets;    /* some keyspace has, likewise */
     bool is_inspecting;  /* the running command has the flag NO_TOUCH */
+    uint8_t scan_depth;  /* calls of scan_start() on the stack */
     struct kv_slab appends;             /* on their way to the disk (group_log.c) */
     struct group_staged *staged_spares; /* kept for the next (group_staged.c) */
     uint32_t staged_spare_count;

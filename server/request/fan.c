@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/request/slots/led_slots.h"
@@ -180,18 +181,14 @@ static void part_send(struct fan_part *p)
         b->args = p->args_page;
         b->arg_count = 2;
     } else {
-        static const char *const zero = "0", *const one = "1", *const page = "1000";
+        int64_t rows = f->op == KV_OP_SCAN ? (int64_t)f->page_rows : f->op == KV_OP_RANDOMKEY ? 1 : PAGE_ROWS;
         p->args_page[0] = kv_key_slice(&p->from);
         p->args_page[1] = kv_key_slice(&p->to);
-        p->args_page[2] = kv_str(f->op == KV_OP_RANDOMKEY ? one : page);
-        p->args_page[3] = kv_str(zero);
+        p->args_page[2] = kv_slice(p->rows_text, kv_format_i64(rows, p->rows_text));
+        p->args_page[3] = kv_str("0");
         b->op = f->op == KV_OP_DBSIZE ? KV_OP_KVCOUNT : KV_OP_KVSCAN;
         b->args = p->args_page;
         b->arg_count = b->op == KV_OP_KVCOUNT ? 2 : 4;
-        if (f->op == KV_OP_SCAN && f->page_rows < PAGE_ROWS) {
-            int n = snprintf(p->rows_text, sizeof p->rows_text, "%llu", (unsigned long long)f->page_rows);
-            p->args_page[2] = kv_slice(p->rows_text, (size_t)n);
-        }
     }
     request_start(r);
 }

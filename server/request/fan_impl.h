@@ -59,6 +59,7 @@ struct fan {
     uint32_t keys_max;    /* KEYS: 0 for all */
     uint32_t wrapped;
     uint64_t page_rows;     /* SCAN: of the next KVSCAN */
+    uint64_t seen_count;    /* keys looked at */
     struct slot_scan slots; /* SCAN of a hash keyspace */
     uint32_t part_count, open;
     struct fan_part parts[];

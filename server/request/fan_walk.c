@@ -15,9 +15,13 @@
  *
  * The SCAN cursor of a hash keyspace is stateless (slot_scan.h). In a range or list keyspace it is a handle into a
  * bounded table of this node (R19); an evicted one is an error. */
-enum { CURSORS = 4096,
-       SCAN_PAGES_MAX = 64, /* of one SCAN that finds too few keys */
-       SCAN_COUNT_MAX = 1000 };
+enum {
+    CURSORS = 4096,
+    SCAN_PAGES_MAX = 64, /* of one SCAN that finds too few keys */
+    SCAN_SEEN_MIN = 256, /* keys that such a SCAN looks at, unless its COUNT is higher */
+    SCAN_SLACK_MAX = 64, /* rows beyond COUNT, to see the last slot end */
+    SCAN_COUNT_MAX = 1000
+};
 
 struct scan_cursors {
     struct scan_cursor {
@@ -102,6 +106,7 @@ static bool key_matches(struct fan *f, struct kv_slice key)
 /* In a page, the value of a collection is a status that names its type. */
 static bool row_matches(struct fan *f, struct kv_slice key, const struct resp_value *value)
 {
+    f->seen_count++;
     struct kv_slice type = value->type == RESP_STATUS ? value->text : kv_str("string");
     if (f->has_type &&
         (type.size != f->type.size || strncasecmp((const char *)type.data, (const char *)f->type.data, type.size) != 0))
@@ -153,11 +158,15 @@ malformed:
     return false;
 }
 
+static bool scan_goes_on(const struct fan *f, uint64_t found)
+{
+    return found < f->want && (f->seen_count < f->want || f->seen_count < SCAN_SEEN_MIN) && f->wrapped < SCAN_PAGES_MAX;
+}
+
 /* False: the reply ends before that slot. */
 static bool enter_slot(struct fan *f, uint32_t slot)
 {
-    return slot_scan_advance(&f->slots, slot) && slot < KV_SLOTS && f->slots.key_count < f->want &&
-           f->wrapped < SCAN_PAGES_MAX;
+    return slot_scan_advance(&f->slots, slot) && slot < KV_SLOTS && scan_goes_on(f, f->slots.key_count);
 }
 
 /* A page of KVSCAN in a hash keyspace; true: another is needed. */
@@ -182,7 +191,8 @@ static bool slots_take(struct fan_part *p, struct kv_slice value)
     if (p->from.size == 0) return enter_slot(f, KV_SLOTS);
     if (p->from.size < KV_KEY_PREFIX_BYTES_MAX) return true;
     uint32_t slot = kv_key_slot(kv_key_slice(&p->from));
-    if (slot == first_slot && f->page_rows < SCAN_COUNT_MAX) f->page_rows *= 4; /* a slot larger than a page */
+    if (slot == first_slot) /* a slot larger than a page */
+        f->page_rows = 4 * f->page_rows < SCAN_COUNT_MAX ? 4 * f->page_rows : SCAN_COUNT_MAX;
     return slot == f->slots.slot || enter_slot(f, slot);
 malformed:
     f->err = KV_MALFORMED;
@@ -213,7 +223,8 @@ bool fan_scan_take(struct fan_part *p, struct kv_slice value)
     struct fan *f = p->fan;
     if (f->kind == KV_KEY_HASH) return slots_take(p, value);
     if (!fan_page_take(p, value) && f->err == KV_OK) advance(f, p);
-    return p->from.size > 0 && f->row_count < f->want && f->wrapped++ < SCAN_PAGES_MAX;
+    f->wrapped++;
+    return p->from.size > 0 && scan_goes_on(f, f->row_count);
 }
 
 bool fan_random_take(struct fan_part *p, struct kv_slice value)
@@ -416,7 +427,8 @@ void fan_scan(struct request *r, const struct kv_key_rule *rule)
     struct fan *f = fan_make(r, rule, 1);
     if (f == NULL) return;
     f->want = count < SCAN_COUNT_MAX ? (uint64_t)count : SCAN_COUNT_MAX;
-    f->page_rows = rule->kind == KV_KEY_HASH ? 2 * f->want : f->want; /* far enough to see the last slot end */
+    f->page_rows = f->want;
+    if (rule->kind == KV_KEY_HASH) f->page_rows += f->want < SCAN_SLACK_MAX ? f->want : SCAN_SLACK_MAX;
     f->slots = slots;
     f->pattern = pattern;
     f->has_pattern = has_pattern;

@@ -255,6 +255,9 @@ struct store_count {
     struct row_key next; /* where the next page begins; empty: this was the last */
 };
 enum kv_err store_count(struct store *s, struct store_count *n); /* an error is told at once, and done not called */
+/* The same for a group's whole range, in constant time. False: its tally is an estimate, or a key may have expired by
+ * `now_ms`. An estimate that has stopped changing is then corrected at once, for the next call. */
+bool store_count_at_once(struct store *s, uint32_t group, struct kv_range range, uint64_t now_ms, uint64_t *keys);
 
 /* Reports the next page of keys whose rows may be removed at `now_ms`, later and on the loop. It does nothing while a
  * page is being read, or if nothing is due. A key is reported again about every 100 ms until its row is gone, and may
@@ -275,6 +278,7 @@ struct store_scan {
     /* STORE_DATA: the page also ends after so many deleted rows, even without a row. 0: no limit. */
     uint32_t deletions_max;
     bool only_measures; /* it returns no rows, but `bytes`; give it no budgets */
+    bool may_end_at_once; /* a short page of keys may be read on the loop, and `done` called before it returns */
     /* out, owned by the scan until store_scan_free() */
     uint64_t bytes; /* of the rows */
     struct store_row *rows;

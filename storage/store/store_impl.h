@@ -63,6 +63,7 @@ struct group {
         struct store_tally sum; /* an estimate may fall below zero, modulo 2^64 */
         uint64_t generation;    /* changes when a count under way becomes worthless */
         uint64_t estimates;     /* how often it has missed a write */
+        uint64_t asked_at;      /* `estimates` at the last store_count_at_once() */
     } tally;
     uint64_t checkpointed, released;
     uint64_t owed_index, owed_term; /* INSTALLING: the snapshot's, of which the mark says them too */

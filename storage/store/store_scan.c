@@ -15,6 +15,7 @@
  * A long run of deleted keys becomes a shadowed range of the active table (store_iterator.c), unless other rows have
  * come to lie beneath that table meanwhile. Later scans copy such a range as one gap, and seek past it. */
 enum { SHORT_KEY_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX };
+enum { LOOP_ROWS_MAX = 128 }; /* handing so few to a thread costs more than reading them */
 
 struct scan_row {
     struct store_row row;
@@ -465,7 +466,13 @@ void store_scan(struct store *store, struct store_scan *user)
     kv_arena_init(&s->copies, 0);
     job_begin(store, &s->job);
     s->refused = scan_prepare(s, store);
-    job_work_in(&s->job, DISK_LANE_READ);
+    if (!user->may_end_at_once || !s->keys_only || s->rows_max > LOOP_ROWS_MAX || store_is_cold(store)) {
+        job_work_in(&s->job, DISK_LANE_READ);
+        return;
+    }
+    scan_run(&s->job);
+    cold_note_read(store, 0, COLD_SEARCH_STEPS + s->rows_max);
+    scan_done(&s->job);
 }
 
 void store_scan_free(struct store_scan *user)

@@ -220,6 +220,17 @@ static void recount_next(struct store *s)
     else t->rest_until_ns = store_now(s) + ROUND_REST_NS;
 }
 
+bool store_count_at_once(struct store *s, uint32_t group, struct kv_range range, uint64_t now_ms, uint64_t *keys)
+{
+    struct group *g = group_find(s, group);
+    if (g == NULL || !g->has_range || !kv_slice_eq(range.from, g->from) || !kv_slice_eq(range.to, g->to)) return false;
+    if (needs_recount(g) && g->tally.asked_at == g->tally.estimates && !s->tallies.is_counting && !s->poisoned)
+        recount_begin(s, g);
+    g->tally.asked_at = g->tally.estimates;
+    *keys = g->tally.sum.keys;
+    return g->tally.is_exact && (g->tally.sum.expiring == 0 || now_ms < s->expiry.floor_ms);
+}
+
 void tally_step(struct store *s)
 {
     struct tallies *t = &s->tallies;

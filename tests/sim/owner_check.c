@@ -98,11 +98,41 @@ uint64_t owner_count_orphans(const struct worker *w)
     return orphans;
 }
 
+/* DBSIZE answers from a tally that the store calls exact, whatever splits, merges and snapshots came before. */
+static bool tally_is_true(const struct group *g)
+{
+    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct store_iterator it;
+    uint64_t keys;
+    if (g->installing || g->rowless || !store_count_at_once(g->w->store, g->id, range, g->clock_ms, &keys)) return true;
+    store_iterator_open(&it, g->w->store, STORE_DATA, range, STORE_ASCENDING);
+    for (struct store_row row; store_iterator_next(&it, &row) == KV_OK;) {
+        struct value v;
+        value_peek(row.value, &v);
+        keys -= (v.flags & VALUE_FLAG_PLACEHOLDER) == 0 && (v.expire_ms == 0 || v.expire_ms > g->clock_ms);
+    }
+    store_iterator_close(&it);
+    return keys == 0;
+}
+
+static bool check_tallies(const struct node *d, char *why, size_t why_size)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    for (void *g; kv_map_next(&d->worker->groups, &cursor, &id, &g);) {
+        if (tally_is_true(g)) continue;
+        (void)snprintf(why, why_size, "node %u miscounts the keys of partition %llu", d->id, (unsigned long long)id);
+        return false;
+    }
+    return true;
+}
+
 bool owner_check_rows(const struct cluster *c, char *why, size_t why_size)
 {
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
         const struct node *d = node_of(c, i);
         if (d->worker == NULL || !cluster_is_member(c, d->id)) continue;
+        if (!check_tallies(d, why, why_size)) return false;
         uint64_t strays = owner_count_strays(d->worker);
         uint64_t orphans = owner_count_orphans(d->worker);
         if (strays == 0 && orphans == 0) continue;

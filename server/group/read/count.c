@@ -92,6 +92,12 @@ void count_start(struct group *g, struct request *r, uint32_t stale_ms)
                              .range = {row_key_slice(&n->from), row_key_slice(&n->to)},
                              .clock_ms = r->body.level == KV_LEVEL_ANY && wall_ms > g->clock_ms ? wall_ms : g->clock_ms,
                              .wall_ms = r->scan_wall_ms};
+    uint64_t latest_ms = n->io.clock_ms > n->io.wall_ms ? n->io.clock_ms : n->io.wall_ms;
+    if (store_count_at_once(g->w->store, g->id, n->io.range, latest_ms, &n->io.live.keys)) {
+        reply_page(n);
+        free(n);
+        return;
+    }
     enum kv_err err = store_count(g->w->store, &n->io);
     if (err != KV_OK) {
         free(n);

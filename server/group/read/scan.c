@@ -1,4 +1,3 @@
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/text.h"
@@ -16,6 +15,7 @@
  * is read again behind a CLOCK entry. The wall clock is that of the first attempt: otherwise a steady stream of expiring
  * keys would keep the page from ever being answered. */
 enum { ROWS_MAX = 4096, PAGE_BYTES_MAX = 4 << 20 };
+enum { NESTED_PAGES_MAX = 4 }; /* the reply to a page may start the next one, which deepens the stack */
 
 struct scan {
     struct worker_job job;
@@ -53,11 +53,13 @@ static void key_advance(struct kv_key *k)
 static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_row *row, const struct value *v)
 {
     char version[48];
-    int n = snprintf(version, sizeof version, "%u:%llu", v->version_epoch, (unsigned long long)v->version_index);
+    size_t size = kv_format_i64(v->version_epoch, version);
+    version[size++] = ':';
+    size += kv_format_i64((int64_t)v->version_index, version + size);
     resp_put_bulk(b, value_user_key(kind, row->key, v));
     if (v->type == VALUE_STRING) resp_put_bulk(b, v->payload);
     else resp_put_status(b, value_type_name(v->type));
-    resp_put_bulk(b, kv_slice(version, (size_t)n));
+    resp_put_bulk(b, kv_slice(version, size));
     resp_put_integer(b, (int64_t)value_own_expire_ms(v));
 }
 
@@ -264,5 +266,7 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
     s->job.discard = discard;
     worker_job_begin(w, &s->job);
     request_suspend(r, s, abandon);
+    s->io.may_end_at_once = w->replicas->scan_depth++ < NESTED_PAGES_MAX;
     store_scan(w->store, &s->io);
+    w->replicas->scan_depth--;
 }

@@ -25,6 +25,20 @@ START_TEST(a_transaction_lists_its_own_writes)
 }
 END_TEST
 
+START_TEST(a_scan_looks_at_about_count_keys_however_few_match)
+{
+    start_partitioned();
+    char line[32];
+    for (int i = 0; i < 400; i++) {
+        (void)snprintf(line, sizeof line, "SET %c%d 1", 'a' + i % 26, i);
+        ck_assert_str_eq(ask(1, line), OK);
+    }
+    ck_assert_str_eq(ask(1, "SCAN 0 MATCH none COUNT 1000"), "*2\r\n$1\r\n0\r\n*0\r\n");
+    ck_assert_str_ne(ask(1, "SCAN 0 MATCH none COUNT 100"), "*2\r\n$1\r\n0\r\n*0\r\n");
+    end();
+}
+END_TEST
+
 START_TEST(listings_are_bounded)
 {
     start_partitioned();
@@ -271,6 +285,7 @@ int main(void)
     TCase *t = tcase_create("listings");
     tcase_set_timeout(t, 60);
     tcase_add_test(t, a_transaction_lists_its_own_writes);
+    tcase_add_test(t, a_scan_looks_at_about_count_keys_however_few_match);
     tcase_add_test(t, listings_are_bounded);
     tcase_add_test(t, a_flush_fails_only_the_watch_of_a_key_that_it_deletes);
     tcase_add_test(t, scripts_outlive_restarts_until_they_are_flushed);

@@ -1,3 +1,4 @@
+#include "storage/format/command.h"
 #include "storage/format/stored_row.h"
 #include "storage/store/key_index.h"
 #include "tests/unit/storage/checkpoint/checkpoint_fixture.h"
@@ -101,6 +102,20 @@ static void counted(struct store_count *c, enum kv_err err)
 {
     ck_assert_int_eq(err, KV_OK);
     c->done = NULL;
+}
+
+/* Returns whether the tally alone has answered. */
+static bool check_count_at_once(uint64_t clock_ms)
+{
+    struct store_group g;
+    struct descriptor d;
+    uint64_t keys;
+    ck_assert(store_group_get(n.store, 0, &g));
+    ck_assert_int_eq(descriptor_decode(g.descriptor, &d), KV_OK);
+    struct kv_range range = {kv_key_slice(&d.from), kv_key_slice(&d.to)};
+    bool has_answered = store_count_at_once(n.store, 0, range, clock_ms, &keys);
+    if (has_answered) ck_assert_uint_eq(keys, model_tally(0, KEYS, clock_ms).keys);
+    return has_answered;
 }
 
 static void check_count(uint32_t from, uint32_t to, uint64_t clock_ms)
@@ -272,6 +287,37 @@ START_TEST(a_tally_is_exact_under_light_load_and_close_under_heavy_load)
 }
 END_TEST
 
+START_TEST(a_whole_group_is_counted_at_once_unless_in_doubt)
+{
+    begin(MEM);
+    store_format_raise(n.store, STORE_INDEX_FORMAT, NULL);
+    upkeep(3);
+    for (uint32_t i = 0; i < 1000; i++) put(i, 0, i % 10 == 0);
+    ck_assert(check_count_at_once(100));
+    for (uint32_t i = 0; i < 2 * KEYS; i++) put(i % KEYS, 0, false);
+    ck_assert(!check_count_at_once(100));
+    ck_assert(!check_count_at_once(100)); /* the estimate has not changed since, so it is corrected */
+    node_settle(&n);
+    ck_assert(check_count_at_once(100));
+    upkeep(2);
+    put(0, 500, false);
+    check_expiry(1);
+    put(1, 400, false);
+    (void)check_count_at_once(399);
+    ck_assert(!check_count_at_once(400));
+    for (uint32_t round = 0; round < 20; round++) {
+        churn(draw(2) == 0 ? 50 : 9000);
+        for (uint32_t i = 0; i < 3; i++) {
+            (void)check_count_at_once(draw(2) * draw(DEADLINE_MAX));
+            churn(draw(3));
+            if (draw(2) == 0) node_settle(&n);
+        }
+        upkeep(draw(2));
+    }
+    end();
+}
+END_TEST
+
 START_TEST(an_index_is_built_in_steps_beside_writes)
 {
     begin(LMDB);
@@ -354,4 +400,4 @@ END_TEST
 UNIT_MAIN("key index", a_damaged_run_of_deadlines_is_built_again, a_checkpoint_corrects_an_estimate,
           the_index_follows_the_model_in_memory, the_index_follows_the_model_in_lmdb,
           a_tally_is_exact_under_light_load_and_close_under_heavy_load, an_index_is_built_in_steps_beside_writes,
-          a_damaged_block_is_not_believed_and_is_built_again)
+          a_whole_group_is_counted_at_once_unless_in_doubt, a_damaged_block_is_not_believed_and_is_built_again)
