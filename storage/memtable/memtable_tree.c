@@ -15,6 +15,7 @@
  * Deleting a row does not touch the tree. The first tree_step_live() that meets the row clears its bit, and later ones
  * pass any run of such rows in logarithmic time. */
 enum { FANOUT = 32, DEPTH_MAX = 16 };
+enum { STEPS_AHEAD = 3 }; /* a walk prefetches the row so far ahead: neighbours are rarely close in memory */
 enum { SHARED_STEP = 8 }; /* `shared` is a multiple of it, since each change reads all rows of the node */
 
 /* Keyspace and slot take four bytes, and keys tend to begin alike, so eight would rarely tell two rows apart. */
@@ -192,12 +193,51 @@ static void split_narrow(struct tree_node *const *path, const uint32_t *at, uint
     node_narrow(right, right->rows[0], high);
 }
 
+static uint32_t slot_in_parent(const struct tree_node *n)
+{
+    struct tree_node **children = node_children(n->parent);
+    uint32_t slot = 0;
+    while (children[slot] != n) slot++;
+    assert(slot < n->parent->count);
+    return slot;
+}
+
+/* Keeps (4) for a leaf that is about to get a set bit. */
+static void live_announce(struct tree_node *n)
+{
+    for (bool was_clear = n->live == 0; was_clear && n->parent != NULL; n = n->parent) {
+        was_clear = n->parent->live == 0;
+        n->parent->live |= bit(slot_in_parent(n));
+    }
+}
+
+/* By (3), the first row of each leaf but the first is its separator. */
+static bool leaf_covers(const struct tree_node *n, const struct row *row)
+{
+    struct kv_slice key = row_key(row);
+    return n != NULL && kv_slice_cmp(key, row_key(n->rows[0])) > 0 &&
+           (n->next == NULL || kv_slice_cmp(key, row_key(n->next->rows[0])) < 0);
+}
+
+/* Random rows do not try the finger, which would cost them two cache misses. */
+static void finger_move(struct row_tree *tree, struct tree_node *leaf)
+{
+    const struct tree_node *last = tree->finger;
+    tree->is_in_order = last != NULL && (leaf == last || leaf->previous == last || leaf->next == last);
+    tree->finger = leaf;
+}
+
 /* All nodes a split needs are allocated before anything changes. */
 bool tree_insert(struct row_tree *tree, struct memtable_arena *arena, struct row *row)
 {
     struct target target = target_of(row_key(row), row_sub(row));
     struct tree_node *path[DEPTH_MAX], *spare[DEPTH_MAX + 1];
     uint32_t at[DEPTH_MAX], depth = 0, splits = 0;
+    if (tree->is_in_order && tree->finger->count < FANOUT && leaf_covers(tree->finger, row)) {
+        live_announce(tree->finger);
+        node_insert(tree->finger, node_upper(tree->finger, 0, &target), row, NULL);
+        return true;
+    }
     if (tree->root == NULL) {
         tree->root = leaf_create(arena);
         if (tree->root == NULL) return false;
@@ -220,6 +260,7 @@ bool tree_insert(struct row_tree *tree, struct memtable_arena *arena, struct row
     if (grows && (spare[splits] = inner_create(arena)) == NULL) return false;
 
     for (uint32_t i = 0; i < depth; i++) path[i]->live |= bit(at[i] - 1);
+    finger_move(tree, path[depth]);
     struct tree_node *child = NULL; /* to be entered at this level together with `row` */
     for (uint32_t i = 0; i < splits; i++) {
         struct tree_node *n = path[depth - i], *right = spare[i];
@@ -292,15 +333,6 @@ struct row *tree_step(struct memtable_cursor *i, bool is_descending)
 
 /* ---- skipping deleted rows ---- */
 
-static uint32_t slot_in_parent(const struct tree_node *n)
-{
-    struct tree_node **children = node_children(n->parent);
-    uint32_t slot = 0;
-    while (children[slot] != n) slot++;
-    assert(slot < n->parent->count);
-    return slot;
-}
-
 static void live_clear(struct row_tree *tree, struct tree_node *n, uint32_t slot)
 {
     tree->has_skipped = true;
@@ -312,10 +344,13 @@ void tree_revive(struct row_tree *tree, const struct row *row)
 {
     if (!tree->has_skipped) return;
     struct target target = target_of(row_key(row), row_sub(row));
-    struct memtable_cursor i = seek_after(tree, &target);
+    bool is_near = tree->is_in_order && leaf_covers(tree->finger, row);
+    struct memtable_cursor i =
+        is_near ? cursor_at(tree, tree->finger, node_upper(tree->finger, 0, &target)) : seek_after(tree, &target);
     if (i.slot == 0 || i.leaf->rows[i.slot - 1] != row) return;
+    finger_move(tree, i.leaf);
+    live_announce(i.leaf);
     i.leaf->live |= bit(i.slot - 1);
-    for (struct tree_node *n = i.leaf; n->parent != NULL; n = n->parent) n->parent->live |= bit(slot_in_parent(n));
 }
 
 struct row *tree_step_live(struct memtable_cursor *i, bool is_descending)
@@ -340,6 +375,8 @@ struct row *tree_step_live(struct memtable_cursor *i, bool is_descending)
             live_clear(i->tree, n, slot);
             ahead &= ~bit(slot);
         } else {
+            uint32_t soon = is_descending ? slot - STEPS_AHEAD : slot + STEPS_AHEAD;
+            if (soon < n->count) kv_prefetch(n->rows[soon]->bytes);
             i->leaf = n;
             i->slot = is_descending ? slot : slot + 1;
             return n->rows[slot];

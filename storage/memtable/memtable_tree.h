@@ -24,8 +24,10 @@ static inline struct kv_slice row_sub(const struct row *r)
 }
 
 struct row_tree {
-    struct tree_node *root; /* NULL: empty */
-    bool has_skipped;  /* some deleted row is no longer visited, so tree_revive() has work to do */
+    struct tree_node *root;   /* NULL: empty */
+    struct tree_node *finger; /* the leaf that the last search for a change reached */
+    bool is_in_order;         /* the one before reached it or a neighbour, so the next row may belong there */
+    bool has_skipped;         /* some deleted row is no longer visited, so tree_revive() has work to do */
 };
 
 /* The tree holds no equal row. False: no memory; nothing has changed. */

@@ -400,6 +400,19 @@ bool store_table_put(struct store *s, const struct store_row *row)
     return memtable_put(s->active, row);
 }
 
+/* The rows of a large entry would each wait for memory alone. */
+static void hint_ahead(const struct store *s, const struct store_op *ops, uint32_t op_count, uint32_t at)
+{
+    enum { BATCH = 16 };
+    if (at % BATCH != 0 || op_count - at < BATCH) return;
+    uint32_t hints[BATCH];
+    for (uint32_t i = 0; i < BATCH; i++) {
+        const struct store_row *row = &ops[at + i].row;
+        hints[i] = memtable_hint(s->active, row->class, row->key, row->sub);
+    }
+    for (uint32_t i = 0; i < BATCH; i++) memtable_hint_row(s->active, hints[i]);
+}
+
 void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term, uint64_t clock_ms,
                  const struct store_op *ops, uint32_t op_count)
 {
@@ -410,6 +423,7 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
     uint64_t bytes_before = memtable_bytes(s->active);
     for (uint32_t i = 0; i < op_count && ok; i++) {
         const struct store_op *op = &ops[i];
+        hint_ahead(s, ops, op_count, i);
         if (op->row.class == STORE_DATA) tally_applying(s, g, op);
         if (g->is_metered) meter_applying(s, g, op, i == 0);
         if (op->row.class == STORE_DEDUP && sessions_take(s, op)) continue;

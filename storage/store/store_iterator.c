@@ -18,6 +18,13 @@ static void fail(struct store_iterator *it, enum kv_err err)
     if (err == KV_CORRUPT || err == KV_IO) store_poison(it->store, err);
 }
 
+/* A layer begins inside the range, so only the bound ahead of it can end it. */
+static bool is_before_end(const struct store_iterator *it, struct kv_slice key)
+{
+    if (it->order == STORE_DESCENDING) return kv_slice_cmp(key, it->range.from) >= 0;
+    return it->range.to.size == 0 || kv_slice_cmp(key, it->range.to) < 0;
+}
+
 static void layer_step(struct store_iterator *it, struct store_layer *l)
 {
     if (l->table == NULL) {
@@ -31,7 +38,7 @@ static void layer_step(struct store_iterator *it, struct store_layer *l)
         it->visits += l->position.visits;
         l->position.visits = 0;
     }
-    l->has_row = l->has_row && kv_range_has(it->range, l->row.key);
+    l->has_row = l->has_row && is_before_end(it, l->row.key);
 }
 
 static bool table_has_any_row(const struct store_iterator *it, struct memtable_cursor position)
@@ -39,7 +46,7 @@ static bool table_has_any_row(const struct store_iterator *it, struct memtable_c
     struct store_row row;
     bool deleted;
     return (it->order == STORE_ASCENDING ? memtable_next : memtable_previous)(&position, &row, &deleted) &&
-           kv_range_has(it->range, row.key);
+           is_before_end(it, row.key);
 }
 
 /* Ascending, moves to the first row at or after `bound`; descending, to the last row before it. */
@@ -147,7 +154,7 @@ enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row
         enum plain_use use = it->is_passing ? PLAIN_PASSING : PLAIN_WHOLE;
         if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, use)) fail(it, KV_BUSY);
         for (struct store_layer *l = front; l != it->layers + it->layer_count; l++)
-            if (l->has_row && kv_slice_eq(l->row.key, key)) layer_step(it, l);
+            if (l == front || (l->has_row && kv_slice_eq(l->row.key, key))) layer_step(it, l);
         break;
     }
     return it->err;
