@@ -44,6 +44,7 @@ enum entry_rule {
     ENTRY_ALTERED_STRICTNESS = 5,   /* an AP keyspace may change between sloppy and strict quorums */
     ENTRY_KEYSPACE_SETTINGS = 5,    /* a keyspace records its database number, its protection and its budget */
     ENTRY_STRING_PIECES = 5,        /* a long string is stored in pieces */
+    ENTRY_UNCHANGED_BITS = 5,       /* a SETBIT that changes nothing writes nothing */
     ENTRY_PACKS = 5,                /* a new small hash, set, list or sorted set is one row */
     ENTRY_FIELD_DEADLINES = 5,      /* the fields of a hash may have deadlines */
     ENTRY_STREAM_BLOCKS = 5,        /* new stream entries are stored in blocks */

@@ -97,6 +97,11 @@ static inline uint64_t exec_now(const struct exec *x)
 {
     return x->wall_ms > x->clock_ms ? x->wall_ms : x->clock_ms;
 }
+/* A read outside the log: only this replica runs it, so others need not be able to repeat its result. */
+static inline bool exec_is_unlogged(const struct exec *x)
+{
+    return x->wall_ms != 0;
+}
 
 void exec_reply_value(struct exec *x, const struct exec_entry *e); /* bulk, or null if not live */
 static inline void exec_reply_ok(struct exec *x)

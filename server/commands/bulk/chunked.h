@@ -57,10 +57,12 @@ struct merged_member {
     } * at; /* the sources that have it, in their order */
     uint32_t count;
 };
-/* The members of sets and sorted sets. It is the command's state. Add all sources in every run, in order. */
+/* The members of sets and sorted sets. It is the command's state. Only the first run opens and adds the sources. */
 struct member_merge;
-struct member_merge *member_merge_begin(struct exec *x, uint32_t source_count);
-void member_merge_add(struct member_merge *m, struct collection *c, uint32_t source);
+struct member_merge *member_merge_begin(struct exec *x, uint32_t source_count, void *context);
+void member_merge_add(struct member_merge *m, struct collection *c);
+struct member_merge *member_merge_resume(struct exec *x); /* NULL: no earlier run has begun one */
+void *member_merge_context(const struct member_merge *m);
 struct zset_builder *member_merge_builder(struct member_merge *m); /* room for one in the same state */
 bool member_merge_next(struct exec *x, struct member_merge *m, struct merged_member *out);
 

@@ -78,7 +78,7 @@ bool merge_next(struct exec *x, struct merge *m, struct element *out)
 struct member_merge {
     struct merge merge;
     struct zset_builder builder;
-    uint32_t added;
+    void *context;
     uint64_t elements;
     struct member_source sources[];
 };
@@ -88,18 +88,28 @@ static int subkey_order(const struct element *a, const struct element *b)
     return kv_slice_cmp(a->subkey, b->subkey);
 }
 
-struct member_merge *member_merge_begin(struct exec *x, uint32_t source_count)
+struct member_merge *member_merge_begin(struct exec *x, uint32_t source_count, void *context)
 {
     struct member_merge *m = chunks_state(x, sizeof *m + source_count * sizeof m->sources[0]);
-    if (m == NULL || (m->merge.readers == NULL && !merge_init(x, &m->merge, source_count))) return NULL;
+    if (m == NULL || !merge_init(x, &m->merge, source_count)) return NULL;
     m->merge.compare = subkey_order;
+    m->context = context;
     return m;
 }
 
-void member_merge_add(struct member_merge *m, struct collection *c, uint32_t source)
+struct member_merge *member_merge_resume(struct exec *x)
 {
-    if (m == NULL || source < m->added) return;
-    m->added++;
+    return x->chunks != NULL && x->chunks->progress != NULL && chunks_divide(x) ? x->chunks->progress : NULL;
+}
+
+void *member_merge_context(const struct member_merge *m)
+{
+    return m->context;
+}
+
+void member_merge_add(struct member_merge *m, struct collection *c)
+{
+    if (m == NULL) return;
     m->elements += c->head.count;
     if (chunks_expect(c->x, m->elements)) merge_add(&m->merge, chunk_reader_of_tag(c, TAG_MEMBER));
 }

@@ -4,6 +4,7 @@
 #include <sodium.h>
 
 #include "client/base/endian.h"
+#include "client/base/hash.h"
 #include "server/commands/collection/collection.h"
 
 static_assert(ELEMENT_PREFIX_BYTES_MAX + 32 + ELEMENT_NAME_BYTES + ELEMENT_DIGEST_BYTES < STORE_KEY_BYTES_MAX,
@@ -26,9 +27,28 @@ static uint8_t *grow(struct element_key *k, size_t size)
     return k->bytes + k->size - size;
 }
 
+/* Every command on a collection needs the digest of its key, so each thread remembers the recent ones. */
+enum { RECENT_DIGESTS = 256, RECENT_TEXT_BYTES_MAX = 79 };
+static _Thread_local struct recent_digest {
+    uint8_t digest[ELEMENT_DIGEST_BYTES];
+    uint8_t size; /* 0: unused */
+    uint8_t text[RECENT_TEXT_BYTES_MAX];
+} recent_digests[RECENT_DIGESTS];
+
 static void add_digest(struct element_key *k, struct kv_slice text)
 {
-    crypto_generichash(grow(k, ELEMENT_DIGEST_BYTES), ELEMENT_DIGEST_BYTES, text.data, text.size, NULL, 0);
+    uint8_t *to = grow(k, ELEMENT_DIGEST_BYTES);
+    if (text.size == 0 || text.size > RECENT_TEXT_BYTES_MAX) {
+        crypto_generichash(to, ELEMENT_DIGEST_BYTES, text.data, text.size, NULL, 0);
+        return;
+    }
+    struct recent_digest *r = &recent_digests[kv_hash32(text, 0) % RECENT_DIGESTS];
+    if (!kv_slice_eq(kv_slice(r->text, r->size), text)) {
+        crypto_generichash(r->digest, sizeof r->digest, text.data, text.size, NULL, 0);
+        r->size = (uint8_t)text.size;
+        memcpy(r->text, text.data, text.size);
+    }
+    memcpy(to, r->digest, sizeof r->digest);
 }
 
 static void set_anchor(struct element_key *k, enum kv_key_kind kind, struct kv_slice encoded_key)

@@ -193,6 +193,34 @@ struct members members_all(struct collection *c)
     return all;
 }
 
+/* Only outside the log, and at sizes far below the limits of a command: it reads other rows than lookups do. */
+void member_finder_open(struct member_finder *f, struct collection *c, const struct collection *source)
+{
+    enum { WALKED_MAX = 1 << 18 };
+    f->c = c;
+    f->is_walking = exec_is_unlogged(c->x) && (source->flags & COLLECTION_FLAG_LARGE) != 0 && !c->was_packed &&
+                    c->head.count <= 3 * source->head.count && c->head.count <= WALKED_MAX;
+    if (!f->is_walking) return;
+    open_at(&f->cursor, c, 0, c->head.count);
+    f->cursor.is_passing = true;
+    f->has_ahead = element_next(&f->cursor, &f->ahead);
+}
+
+bool member_finder_get(struct member_finder *f, struct kv_slice name, struct kv_slice *payload)
+{
+    if (!f->is_walking || name.size > ELEMENT_NAME_BYTES) return member_get(f->c, name, payload);
+    uint32_t hash = kv_hash32(name, 0);
+    for (; f->has_ahead; f->has_ahead = element_next(&f->cursor, &f->ahead)) {
+        struct kv_slice subkey = f->ahead.subkey;
+        if (be32_get(subkey.data) < hash) continue;
+        if (be32_get(subkey.data) > hash) break;
+        int order = kv_slice_cmp(kv_slice(subkey.data + HASH_BYTES, subkey.size - HASH_BYTES), name);
+        if (order == 0 && payload != NULL) *payload = f->ahead.payload;
+        if (order >= 0) return order == 0;
+    }
+    return false;
+}
+
 uint64_t members_count_common(struct collection *const *sets, uint32_t count, uint64_t limit)
 {
     struct element_cursor cursor;
@@ -326,7 +354,7 @@ struct scan {
 static bool scan_options(struct exec *x, const struct kv_slice *a, uint32_t n, struct scan *s)
 {
     /* A read outside the log takes them at any level, so a client need not wait until this node has heard of it. */
-    bool knows_deadlines = s->c.type == VALUE_HASH && (entry_has(x, ENTRY_FIELD_DEADLINES) || x->wall_ms != 0);
+    bool knows_deadlines = s->c.type == VALUE_HASH && (entry_has(x, ENTRY_FIELD_DEADLINES) || exec_is_unlogged(x));
     for (uint32_t i = 0; i < n; i++) {
         if (knows_deadlines && exec_word(a[i], "WITHDEADLINES")) {
             s->adds_deadlines = true;

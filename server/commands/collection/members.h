@@ -33,6 +33,19 @@ double member_score(struct kv_slice payload);          /* of a sorted set */
 
 struct member member_of_element(struct element e); /* of a row with TAG_MEMBER */
 struct members members_all(struct collection *c);
+
+/* Looks up the members of one set or sorted set in another. Large ones are stored in the same order, so where both are
+ * of about one size it walks the other, which is several times as fast as member_get(). */
+struct member_finder {
+    struct collection *c;
+    bool is_walking, has_ahead;
+    struct element ahead;
+    struct element_cursor cursor;
+};
+void member_finder_open(struct member_finder *f, struct collection *c, const struct collection *source);
+/* The names must come in the order of members_all() of the source. The payload is valid until the next call. */
+bool member_finder_get(struct member_finder *f, struct kv_slice name, struct kv_slice *payload);
+
 /* How many members of sets[0] are in all of the others. It stops reading at `limit`. */
 uint64_t members_count_common(struct collection *const *sets, uint32_t count, uint64_t limit);
 /* Random members: at most `count` distinct ones, or exactly -count that may repeat. */

@@ -32,8 +32,10 @@ void exec_setbit(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!string_open(x, a[0], &e) || !string_read(x, &e, offset >> 3, 1, &byte)) return;
     bool was_set = (byte & mask) != 0, has_grown = offset >> 3 >= string_size(&e);
     byte = (uint8_t)(bit == 1 ? byte | mask : byte & ~mask);
-    if (!string_write(x, &e, offset >> 3, kv_slice(&byte, 1), VALUE_FLAG_RAW)) return;
-    if (!has_grown && was_set == (bit == 1)) events_mark(x, &e.key, EVENT_MARK_UNCHANGED);
+    bool is_same = !has_grown && was_set == (bit == 1);
+    bool is_spared = is_same && (e.value.flags & VALUE_FLAG_RAW) != 0 && entry_has(x, ENTRY_UNCHANGED_BITS);
+    if (!is_spared && !string_write(x, &e, offset >> 3, kv_slice(&byte, 1), VALUE_FLAG_RAW)) return;
+    if (is_same) events_mark(x, &e.key, EVENT_MARK_UNCHANGED);
     resp_put_integer(x->reply, was_set);
 }
 
@@ -94,13 +96,63 @@ static bool span_next(struct exec *x, const struct exec_entry *e, struct span *r
     return true;
 }
 
+/* Two words that the compiler handles with the vector instructions which every supported processor has. */
+typedef uint64_t block __attribute__((vector_size(16)));
+
+static block block_get(const uint8_t *bytes)
+{
+    block b;
+    memcpy(&b, bytes, sizeof b);
+    return b;
+}
+
+/* Adds three bits in each position: *low takes the sums, and the carries are returned. */
+static block block_add(block *low, block a, block b)
+{
+    block odd = *low ^ a, carries = (*low & a) | (odd & b);
+    *low = odd ^ b;
+    return carries;
+}
+
+/* Adds four blocks to two counters, and returns the carries, which count four times. */
+static inline block block_add_four(block *ones, block *twos, const uint8_t *bytes)
+{
+    block first = block_add(ones, block_get(bytes), block_get(bytes + sizeof(block)));
+    return block_add(twos, first,
+                     block_add(ones, block_get(bytes + 2 * sizeof(block)), block_get(bytes + 3 * sizeof(block))));
+}
+
+static int64_t block_count(block b)
+{
+    b -= b >> 1 & 0x5555555555555555;
+    b = (b & 0x3333333333333333) + (b >> 2 & 0x3333333333333333);
+    b = (b + (b >> 4)) & 0x0f0f0f0f0f0f0f0f;
+    return (int64_t)((b[0] + b[1]) * 0x0101010101010101 >> 56);
+}
+
+/* Harley and Seal's method: carry-save adders leave one block in 16 to be counted. */
+enum { RUN_BYTES = 16 * sizeof(block) };
+static int64_t runs_count(const uint8_t *bytes, int64_t runs)
+{
+    block ones = {0}, twos = {0}, fours = {0}, eights = {0}, carries[2];
+    int64_t sixteens = 0;
+    for (; runs > 0; runs--) {
+        for (int half = 0; half < 2; half++, bytes += RUN_BYTES / 2) {
+            block first = block_add_four(&ones, &twos, bytes);
+            carries[half] = block_add(&fours, first, block_add_four(&ones, &twos, bytes + RUN_BYTES / 4));
+        }
+        sixteens += block_count(block_add(&eights, carries[0], carries[1]));
+    }
+    return 16 * sixteens + 8 * block_count(eights) + 4 * block_count(fours) + 2 * block_count(twos) + block_count(ones);
+}
+
 static int64_t bits_count(const uint8_t *bytes, struct span s)
 {
-    int64_t count = 0;
     if (s.first > s.last) return 0;
-    int64_t first = s.first >> 3, last = s.last >> 3, i = first;
-    for (; i + 8 <= last + 1; i += 8)
-        count += __builtin_popcountll(le64_get(bytes + i));
+    int64_t first = s.first >> 3, last = s.last >> 3, runs = (last + 1 - first) / RUN_BYTES;
+    int64_t count = runs_count(bytes + first, runs), i = first + runs * RUN_BYTES;
+    for (; i + (int64_t)sizeof(block) <= last + 1; i += (int64_t)sizeof(block))
+        count += block_count(block_get(bytes + i));
     for (; i <= last; i++)
         count += __builtin_popcount(bytes[i]);
     count -= __builtin_popcount(bytes[first] & ~(0xFFu >> (s.first & 7)) & 0xFF);
@@ -145,10 +197,9 @@ void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
 /* The first bit of that value in the span, or -1. */
 static int64_t bits_find(const uint8_t *bytes, struct span s, bool wanted)
 {
-    const uint8_t skipped = wanted ? 0x00 : 0xFF; /* a byte without the wanted bit */
+    const uint64_t skipped = wanted ? 0 : UINT64_MAX; /* a word without the wanted bit */
     for (int64_t i = s.first; i <= s.last;) {
-        if ((i & 7) == 0 && i + 7 <= s.last && bytes[i >> 3] == skipped)
-            i += 8;
+        if ((i & 7) == 0 && i + 63 <= s.last && le64_get(bytes + (i >> 3)) == skipped) i += 64;
         else if (((bytes[i >> 3] & (0x80u >> (i & 7))) != 0) == wanted)
             return i;
         else
@@ -191,17 +242,25 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 enum bitop { BITOP_AND, BITOP_OR, BITOP_XOR, BITOP_NOT };
 
-static void bits_combine(uint8_t *into, const struct kv_slice *s, enum bitop op, size_t size)
+static inline block block_combine(block so_far, block next, enum bitop op)
 {
-    for (size_t i = 0; i < size; i++) {
-        uint8_t byte = i < s->size ? s->data[i] : 0;
-        switch (op) {
-        case BITOP_AND: into[i] &= byte; break;
-        case BITOP_OR: into[i] |= byte; break;
-        case BITOP_XOR: into[i] ^= byte; break;
-        case BITOP_NOT: into[i] = (uint8_t)~byte; break;
-        }
+    switch (op) {
+    case BITOP_AND: return so_far & next;
+    case BITOP_OR: return so_far | next;
+    case BITOP_XOR: return so_far ^ next;
+    case BITOP_NOT: break;
     }
+    return ~next;
+}
+
+static void bits_combine(uint8_t *into, struct kv_slice s, enum bitop op)
+{
+    size_t i = 0;
+    for (; i + sizeof(block) <= s.size; i += sizeof(block)) {
+        block b = block_combine(block_get(into + i), block_get(s.data + i), op);
+        memcpy(into + i, &b, sizeof b);
+    }
+    for (; i < s.size; i++) into[i] = (uint8_t)block_combine((block){into[i]}, (block){s.data[i]}, op)[0];
 }
 
 void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -237,15 +296,15 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (payload == NULL) return;
     for (uint32_t i = 2; i < n; i++) {
         if (!string_open(x, a[i], &e)) return;
-        if (i == 2 && op != BITOP_NOT) memset(payload, 0, size);
-        enum bitop step = i == 2 && op != BITOP_NOT ? BITOP_OR : (enum bitop)op;
+        bool is_copied = i == 2 && op != BITOP_NOT;
         size_t at = 0;
         string_expect(x, &e, 0, string_size(&e));
         for (struct kv_slice part; at < string_size(&e); at += part.size) {
             if (!string_part(x, &e, at, &part)) return;
-            bits_combine(payload + at, &part, step, part.size);
+            if (is_copied) memcpy(payload + at, part.data, part.size);
+            else bits_combine(payload + at, part, (enum bitop)op);
         }
-        bits_combine(payload + at, &(struct kv_slice){0}, step, size - at);
+        if (is_copied || op == BITOP_AND) memset(payload + at, 0, size - at);
     }
     exec_put_end(x, &target, VALUE_FLAG_RAW, 0);
     resp_put_integer(x->reply, (int64_t)size);

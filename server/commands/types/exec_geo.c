@@ -1,7 +1,5 @@
 #include "server/commands/types/exec_geo.h"
 
-#include <stdio.h>
-
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/zset.h"
 #include "server/commands/types/float80.h"
@@ -41,7 +39,9 @@ static void reply_degrees(struct exec *x, double degrees)
 {
     char text[FLOAT80_TEXT_BYTES];
     size_t size = float80_format(degrees, text);
-    kv_buf_printf(x->reply, "%c%.*s\r\n", RESP_DOUBLE, (int)size, text);
+    kv_buf_append_u8(x->reply, RESP_DOUBLE);
+    kv_buf_append(x->reply, text, size);
+    kv_buf_append(x->reply, "\r\n", 2);
 }
 
 void geo_reply_point(struct exec *x, struct geo_point p)
@@ -53,10 +53,8 @@ void geo_reply_point(struct exec *x, struct geo_point p)
 
 void geo_reply_distance(struct exec *x, double distance)
 {
-    char text[32];
-    int size = snprintf(text, sizeof text, "%.4f", distance);
-    assert(size > 0 && size < (int)sizeof text); /* at most half the equator, in feet */
-    resp_put_bulk(x->reply, kv_slice(text, (size_t)size));
+    char text[FLOAT80_TEXT_BYTES];
+    resp_put_bulk(x->reply, kv_slice(text, float80_format_fixed(distance, 4, text)));
 }
 
 struct add_options {
@@ -137,6 +135,6 @@ void exec_geodist(struct exec *x, const struct kv_slice *a, uint32_t n)
     else if (n == 4) geo_parse_unit(x, a[3], &unit_m);
     if (!collection_open(x, a[0], VALUE_ZSET, &c)) return;
     if (geo_member_point(&c, a[1], &from) && geo_member_point(&c, a[2], &to))
-        geo_reply_distance(x, geo_distance_m(from, to) / unit_m);
+        geo_reply_distance(x, geo_distance_m(geo_math_of(x), from, to) / unit_m);
     else resp_put_null(x->reply);
 }

@@ -160,7 +160,7 @@ static bool search_range(struct search *s, struct geo_range range, struct places
         struct place p = {.name = m.name, .score = member_score(m.payload)};
         for (int i = 1; i < PLACE_WORK; i++)
             if (!collection_work(x)) return false;
-        if (!geo_contains(&s->shape, geo_point_of(p.score), &p.distance_m)) continue;
+        if (!geo_contains(geo_math_of(x), &s->shape, geo_point_of(p.score), &p.distance_m)) continue;
         if (!places_append(x, found, p) || (s->takes_any && found->count == (uint64_t)s->count)) return false;
     }
     return exec_is_running(x);
@@ -249,7 +249,7 @@ static void find_in_chunks(struct search *s, struct chunked_search *p, struct co
         p->is_walking = true;
         if (!zset_walk_next(x, &p->walk, &m)) {
             p->is_walking = !chunks_go_on(x);
-        } else if (geo_contains(&s->shape, geo_point_of(member_score(m.payload)), &distance_m)) {
+        } else if (geo_contains(geo_math_of(x), &s->shape, geo_point_of(member_score(m.payload)), &distance_m)) {
             double score = s->stores_distance ? distance_m / s->shape.unit_m : member_score(m.payload);
             struct sort_record record = {zset_sortable(distance_m), p->found++, score, m.name};
             if (s->order == FARTHEST_FIRST) record.key = ~record.key; /* ties stay in the order of farthest_first() */

@@ -1,7 +1,9 @@
+#include "client/base/hash.h"
 #include "server/commands/collection/collection.h"
 #include "server/commands/types/hll.h"
 
-/* PFADD, PFCOUNT and PFMERGE. PFCOUNT is a read, so it uses a cached count but never stores one. */
+/* PFADD, PFCOUNT and PFMERGE. PFCOUNT is a read, so it uses a value's cached count but never stores one.
+ * Instead each thread remembers recent counts. */
 
 enum { BYTES_PER_ELEMENT = 128 }; /* merging so many takes about as long as reading an element of a collection */
 enum { RUNS_PER_ELEMENT = 32 };   /* and so does searching so many runs of a sparse value */
@@ -51,19 +53,45 @@ void exec_pfadd(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!is_changed || save(x, &e, &h)) resp_put_integer(x->reply, is_changed);
 }
 
+enum { RECENT_COUNTS = 1024 };
+static _Thread_local struct recent_count {
+    uint64_t hash; /* of a key and its value */
+    int64_t count;
+} recent_counts[RECENT_COUNTS];
+
+/* NULL in the log, where no result and no amount of work may depend on what a replica remembers. */
+static struct recent_count *recent_count_of(const struct exec *x, const struct exec_entry *e, uint64_t *hash)
+{
+    if (!exec_is_unlogged(x)) return NULL;
+    *hash = kv_hash64(e->value.payload, kv_hash64(kv_key_slice(&e->key), 0)) | 1;
+    return &recent_counts[(*hash >> 1) % RECENT_COUNTS];
+}
+
+static int64_t count_one(struct exec *x, const struct exec_entry *e)
+{
+    int64_t count = 0;
+    uint64_t hash = 0;
+    if (!e->live || hll_cached_count(e->value.payload, &count)) return count;
+    struct recent_count *recent = recent_count_of(x, e, &hash);
+    if (recent != NULL && recent->hash == hash) return recent->count;
+    struct hll_registers registers = {0};
+    if (!merge_one(x, e, &registers)) return 0;
+    x->work += PASS_WORK;
+    count = hll_estimate(&registers);
+    if (recent != NULL) *recent = (struct recent_count){hash, count};
+    return count;
+}
+
 void exec_pfcount(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    struct hll_registers all = {0};
-    for (uint32_t i = 0; i < n; i++) {
-        struct exec_entry e;
-        int64_t count = 0;
-        if (!load(x, a[i], &e)) return;
-        if (n == 1 && (!e.live || hll_cached_count(e.value.payload, &count))) {
-            resp_put_integer(x->reply, count);
-            return;
-        }
-        if (!merge_one(x, &e, &all)) return;
+    struct exec_entry e;
+    if (n == 1) {
+        if (load(x, a[0], &e)) resp_put_integer(x->reply, count_one(x, &e));
+        return;
     }
+    struct hll_registers all = {0};
+    for (uint32_t i = 0; i < n; i++)
+        if (!load(x, a[i], &e) || !merge_one(x, &e, &all)) return;
     x->work += PASS_WORK;
     resp_put_integer(x->reply, hll_estimate(&all));
 }
@@ -80,7 +108,5 @@ void exec_pfmerge(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     x->work += PASS_WORK;
     if (!open_target(x, a[0], &e, &h) || (has_dense && !require_intact(x, hll_make_dense(&h)))) return;
-    for (uint32_t i = 0; i < HLL_REGISTERS; i++)
-        if (all.at[i] > 0 && !require_intact(x, hll_raise(&h, i, all.at[i]))) return;
-    if (save(x, &e, &h)) exec_reply_ok(x);
+    if (require_intact(x, hll_raise_all(&h, &all)) && save(x, &e, &h)) exec_reply_ok(x);
 }

@@ -142,9 +142,13 @@ static bool sets_open(struct exec *x, const struct kv_slice *keys, uint32_t coun
 static struct members filter(struct exec *x, struct sets sets, uint32_t base, bool in_all, size_t limit)
 {
     struct members all = members_all(&sets.at[base]);
+    struct member_finder finder;
     size_t kept = 0;
+    uint32_t next = base == 0 ? 1 : 0; /* the only set in which every member is looked up */
+    if (next < sets.count) member_finder_open(&finder, &sets.at[next], &sets.at[base]);
     for (size_t i = 0; i < all.count && kept < limit && exec_is_running(x); i++) {
-        uint32_t k = 0;
+        if (next < sets.count && member_finder_get(&finder, all.at[i].name, NULL) != in_all) continue;
+        uint32_t k = next < sets.count ? next + 1 : next;
         while (k < sets.count && (k == base || member_get(&sets.at[k], all.at[i].name, NULL) == in_all)) k++;
         if (k == sets.count) all.at[kept++] = all.at[i];
     }
@@ -201,15 +205,14 @@ static void put_distinct(struct collection *c, struct kv_slice name)
     put_new(c, &key, name);
 }
 
-static void store_in_chunks(struct exec *x, struct kv_slice key, struct sets sets, set_operation *operation)
+static void store_in_chunks(struct exec *x, struct kv_slice key, struct member_merge *merge, uint32_t source_count,
+                            set_operation *operation)
 {
     struct collection target;
-    struct member_merge *merge = member_merge_begin(x, sets.count);
-    for (uint32_t i = 0; i < sets.count; i++) member_merge_add(merge, &sets.at[i], i);
     if (!chunks_target_open(x, key, VALUE_SET, &target)) return;
     for (struct merged_member m; member_merge_next(x, merge, &m);) {
         bool is_only_in_first = m.count == 1 && m.at[0].source == 0;
-        if (operation == unite || (operation == intersect ? m.count == sets.count : is_only_in_first))
+        if (operation == unite || (operation == intersect ? m.count == source_count : is_only_in_first))
             put_distinct(&target, m.name);
     }
     chunks_target_store(&target);
@@ -217,11 +220,16 @@ static void store_in_chunks(struct exec *x, struct kv_slice key, struct sets set
 
 static void store_result(struct exec *x, const struct kv_slice *a, uint32_t n, set_operation *operation)
 {
-    struct sets sets;
+    struct sets sets = {0};
     struct collection target;
-    if (!sets_open(x, a + 1, n - 1, &sets)) return;
-    if (chunks_divide(x)) {
-        store_in_chunks(x, a[0], sets, operation);
+    struct member_merge *merge = member_merge_resume(x);
+    if (merge == NULL && !sets_open(x, a + 1, n - 1, &sets)) return;
+    if (merge == NULL && chunks_divide(x)) {
+        merge = member_merge_begin(x, sets.count, NULL);
+        for (uint32_t i = 0; i < sets.count; i++) member_merge_add(merge, &sets.at[i]);
+    }
+    if (x->chunks != NULL) {
+        store_in_chunks(x, a[0], merge, n - 1, operation);
         return;
     }
     struct members result = operation(x, sets);

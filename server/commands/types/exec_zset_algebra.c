@@ -12,9 +12,14 @@ enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum output { OUTPUT_REPLY, OUTPUT_STORE, OUTPUT_COUNT };
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
 
+struct term { /* how a source's scores count */
+    double weight;
+    bool is_set;
+};
+
 struct source {
     struct collection c;
-    double weight;
+    struct term term;
     uint32_t position;
 };
 
@@ -52,7 +57,7 @@ static bool open_sources(struct algebra *z, const struct kv_slice *a, uint32_t n
         struct source *s = &z->sources[i];
         if (!collection_open_any(x, a[1 + i], VALUE_ZSET, &s->c)) return false;
         if (s->c.type != VALUE_ZSET && s->c.type != VALUE_SET) return exec_refuse_type(x);
-        s->weight = 1;
+        s->term = (struct term){1, s->c.type == VALUE_SET};
         s->position = i;
     }
     return z->sources != NULL;
@@ -73,7 +78,7 @@ static bool parse_options(struct algebra *z, const struct kv_slice *a, uint32_t 
     for (uint32_t i = 0; i < n; i++) {
         if (combines && n - i > z->source_count && exec_word(a[i], "WEIGHTS")) {
             for (uint32_t k = 0; k < z->source_count; k++)
-                if (!args_parse_double(a[++i], true, &z->sources[k].weight))
+                if (!args_parse_double(a[++i], true, &z->sources[k].term.weight))
                     return args_refuse(z->x, "weight value is not a float");
         } else if (combines && i + 1 < n && exec_word(a[i], "AGGREGATE")) {
             if (!parse_aggregate(z, a[++i])) return false;
@@ -88,9 +93,9 @@ static bool parse_options(struct algebra *z, const struct kv_slice *a, uint32_t 
     return true;
 }
 
-static double weighted(const struct source *s, struct kv_slice payload)
+static double weighted(struct term t, struct kv_slice payload)
 {
-    return s->weight * (s->c.type == VALUE_SET ? 1 : member_score(payload));
+    return t.weight * (t.is_set ? 1 : member_score(payload));
 }
 
 static double zero_if_nan(double score)
@@ -109,13 +114,19 @@ static void filter(struct algebra *z)
 {
     bool in_all = z->operation == INTERSECTION;
     struct members first = members_all(&z->sources[0].c);
+    struct member_finder finder;
     z->result = collection_alloc(z->x, first.count, sizeof *z->result);
+    if (z->source_count > 1) member_finder_open(&finder, &z->sources[1].c, &z->sources[0].c);
     for (size_t i = 0; i < first.count && z->result != NULL && exec_is_running(z->x); i++) {
-        struct scored m = {first.at[i].name, zero_if_nan(weighted(&z->sources[0], first.at[i].payload)), 0};
+        struct scored m = {first.at[i].name, zero_if_nan(weighted(z->sources[0].term, first.at[i].payload)), 0};
         struct kv_slice payload = {0};
         uint32_t k = 1;
-        for (; k < z->source_count && member_get(&z->sources[k].c, m.name, &payload) == in_all; k++)
-            if (in_all) m.score = combine(z->aggregate, m.score, weighted(&z->sources[k], payload));
+        for (; k < z->source_count; k++) {
+            struct collection *c = &z->sources[k].c;
+            if ((k == 1 ? member_finder_get(&finder, m.name, &payload) : member_get(c, m.name, &payload)) != in_all)
+                break;
+            if (in_all) m.score = combine(z->aggregate, m.score, weighted(z->sources[k].term, payload));
+        }
         if (k == z->source_count) z->result[z->result_count++] = m;
         if (z->limit > 0 && z->result_count == (size_t)z->limit) return;
     }
@@ -136,8 +147,9 @@ static void unite(struct algebra *z)
     if (all == NULL) return;
     for (uint32_t i = 0; i < z->source_count; i++) {
         struct members own = members_all(&z->sources[i].c);
+        struct term term = z->sources[i].term;
         for (size_t k = 0; k < own.count; k++)
-            all[count++] = (struct scored){own.at[k].name, zero_if_nan(weighted(&z->sources[i], own.at[k].payload)), i};
+            all[count++] = (struct scored){own.at[k].name, zero_if_nan(weighted(term, own.at[k].payload)), i};
     }
     qsort(all, count, sizeof *all, name_order);
     for (size_t i = 0; i < count; i++) {
@@ -183,26 +195,44 @@ static void store(struct algebra *z, struct kv_slice key)
     collection_save(&target);
 }
 
-static double merged_score(const struct algebra *z, const struct merged_member *m)
+struct formula { /* what later runs in chunks need of the arguments and the sources */
+    enum aggregate aggregate;
+    uint32_t count;
+    struct term terms[];
+};
+
+static struct member_merge *merge_begin(const struct algebra *z)
 {
-    double score = zero_if_nan(weighted(&z->sources[m->at[0].source], m->at[0].payload));
+    struct formula *f = chunks_alloc(z->x, sizeof *f + z->source_count * sizeof f->terms[0]);
+    struct member_merge *merge = member_merge_begin(z->x, z->source_count, f);
+    if (f == NULL) return NULL;
+    f->aggregate = z->aggregate;
+    for (; f->count < z->source_count; f->count++) {
+        f->terms[f->count] = z->sources[f->count].term;
+        member_merge_add(merge, &z->sources[f->count].c);
+    }
+    return merge;
+}
+
+static double merged_score(enum operation operation, const struct formula *f, const struct merged_member *m)
+{
+    double score = zero_if_nan(weighted(f->terms[m->at[0].source], m->at[0].payload));
     for (uint32_t i = 1; i < m->count; i++) {
-        double next = weighted(&z->sources[m->at[i].source], m->at[i].payload);
-        score = combine(z->aggregate, score, z->operation == UNION ? zero_if_nan(next) : next);
+        double next = weighted(f->terms[m->at[i].source], m->at[i].payload);
+        score = combine(f->aggregate, score, operation == UNION ? zero_if_nan(next) : next);
     }
     return score;
 }
 
-static void store_in_chunks(struct algebra *z, struct kv_slice key)
+static void store_in_chunks(const struct algebra *z, struct kv_slice key, struct member_merge *merge)
 {
     struct collection target;
-    struct member_merge *merge = member_merge_begin(z->x, z->source_count);
-    for (uint32_t i = 0; i < z->source_count; i++) member_merge_add(merge, &z->sources[i].c, i);
     if (merge == NULL || !chunks_target_open(z->x, key, VALUE_ZSET, &target)) return;
+    const struct formula *f = member_merge_context(merge);
     for (struct merged_member m; member_merge_next(z->x, merge, &m);) {
         bool is_only_in_first = m.count == 1 && m.at[0].source == 0;
-        if (z->operation == UNION || (z->operation == INTERSECTION ? m.count == z->source_count : is_only_in_first))
-            zset_builder_add(member_merge_builder(merge), &target, m.name, merged_score(z, &m));
+        if (z->operation == UNION || (z->operation == INTERSECTION ? m.count == f->count : is_only_in_first))
+            zset_builder_add(member_merge_builder(merge), &target, m.name, merged_score(z->operation, f, &m));
     }
     zset_builder_end(member_merge_builder(merge), &target);
     chunks_target_store(&target);
@@ -219,6 +249,11 @@ static void reply_count_to_limit(struct algebra *z)
 static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
 {
     uint32_t at = z.output == OUTPUT_STORE;
+    struct member_merge *merge = z.output == OUTPUT_STORE ? member_merge_resume(z.x) : NULL;
+    if (merge != NULL) {
+        store_in_chunks(&z, a[0], merge);
+        return;
+    }
     if (!open_sources(&z, a + at, n - at)) return;
     assert(z.sources != NULL);
     at += 1 + z.source_count;
@@ -226,7 +261,7 @@ static void run(struct algebra z, const struct kv_slice *a, uint32_t n)
     /* The smallest first is faster, and it is the order in which Redis adds scores. */
     if (z.operation != DIFFERENCE) qsort(z.sources, z.source_count, sizeof *z.sources, size_order);
     if (z.output == OUTPUT_STORE && chunks_divide(z.x)) {
-        store_in_chunks(&z, a[0]);
+        store_in_chunks(&z, a[0], merge_begin(&z));
         return;
     }
     if (z.limit > 0 &&

@@ -45,18 +45,26 @@ static struct area area_of(struct cell c)
                          degrees_of(c.row, LATITUDE_MAX, c.bits), degrees_of(c.row + 1.0, LATITUDE_MAX, c.bits)};
 }
 
+/* Step i of spreading a number over the even bits of a word keeps these. */
+static const uint64_t spread_masks[] = {0xffffffff,         0x0000ffff0000ffff, 0x00ff00ff00ff00ff,
+                                        0x0f0f0f0f0f0f0f0f, 0x3333333333333333, 0x5555555555555555};
+
+static uint64_t spread(uint64_t bits)
+{
+    for (int i = 1; i <= 5; i++) bits = (bits | bits << (32 >> i)) & spread_masks[i];
+    return bits;
+}
+
 static uint64_t hash_of(struct cell c)
 {
-    uint64_t hash = 0;
-    for (int bit = c.bits; bit >= 0; bit--) hash = hash << 2 | (c.column >> bit & 1) << 1 | (c.row >> bit & 1);
-    return hash;
+    return spread(c.column) << 1 | spread(c.row);
 }
 
 static uint32_t even_bits(uint64_t hash)
 {
-    uint32_t bits = 0;
-    for (int bit = 0; bit < 32; bit++) bits |= (uint32_t)(hash >> 2 * bit & 1) << bit;
-    return bits;
+    hash &= spread_masks[5];
+    for (int i = 5; i >= 1; i--) hash = (hash | hash >> (32 >> i)) & spread_masks[i - 1];
+    return (uint32_t)hash;
 }
 
 static double middle(double low, double high, double limit)
@@ -105,26 +113,29 @@ static double meridian_distance_m(struct geo_point a, struct geo_point b)
     return EARTH_RADIUS_M * fabs(radians(b.latitude) - radians(a.latitude));
 }
 
+const struct geo_math geo_portable_math = {portable_sin, portable_cos, portable_asin};
+const struct geo_math geo_local_math = {sin, cos, asin};
+
 /* The haversine formula. */
-double geo_distance_m(struct geo_point a, struct geo_point b)
+double geo_distance_m(const struct geo_math *m, struct geo_point a, struct geo_point b)
 {
-    double across = portable_sin((radians(b.longitude) - radians(a.longitude)) / 2);
+    double across = m->sin((radians(b.longitude) - radians(a.longitude)) / 2);
     if (across == 0) return meridian_distance_m(a, b);
-    double from = radians(a.latitude), to = radians(b.latitude), along = portable_sin((to - from) / 2);
-    double haversine = along * along + portable_cos(from) * portable_cos(to) * across * across;
-    return 2 * EARTH_RADIUS_M * portable_asin(haversine < 1 ? sqrt(haversine) : 1);
+    double from = radians(a.latitude), to = radians(b.latitude), along = m->sin((to - from) / 2);
+    double haversine = along * along + m->cos(from) * m->cos(to) * across * across;
+    return 2 * EARTH_RADIUS_M * m->asin(haversine < 1 ? sqrt(haversine) : 1);
 }
 
-bool geo_contains(const struct geo_shape *s, struct geo_point p, double *distance_m)
+bool geo_contains(const struct geo_math *m, const struct geo_shape *s, struct geo_point p, double *distance_m)
 {
     if (s->is_box) {
         struct geo_point abreast = {s->center.longitude, p.latitude};
         if (meridian_distance_m(p, s->center) > s->height * s->unit_m / 2) return false;
-        if (geo_distance_m(p, abreast) > s->width * s->unit_m / 2) return false;
+        if (geo_distance_m(m, p, abreast) > s->width * s->unit_m / 2) return false;
     } else if (meridian_distance_m(p, s->center) > s->radius * s->unit_m + 1) {
         return false; /* a shortcut; the added metre exceeds any rounding error */
     }
-    *distance_m = geo_distance_m(s->center, p);
+    *distance_m = geo_distance_m(m, s->center, p);
     return s->is_box || *distance_m <= s->radius * s->unit_m;
 }
 

@@ -67,6 +67,41 @@ static void dense_put(uint8_t *value, uint32_t index, uint8_t rank)
     for (int i = 0; i < 3; i++) at[i] = (uint8_t)(group >> 8 * i);
 }
 
+/* Eight registers go between six bytes and a word with one in each byte. */
+enum { WORD_REGISTERS = 8, WORD_PACKED_BYTES = 6 };
+
+static uint64_t word_unpack(const uint8_t *at)
+{
+    uint64_t w = le64_get(at - 2) >> 16; /* the header precedes the first */
+    w = (w & 0xffffff) | w >> 24 << 32;
+    w = (w & 0x00000fff00000fff) | (w & 0x00fff00000fff000) << 4;
+    return (w & 0x003f003f003f003f) | (w & 0x0fc00fc00fc00fc0) << 2;
+}
+
+static void dense_merge(struct hll_registers *into, const uint8_t *value)
+{
+    const uint64_t tops = 0x8080808080808080;
+    const uint8_t *at = value + HLL_HEADER_BYTES;
+    for (uint32_t i = 0; i < HLL_REGISTERS; i += WORD_REGISTERS, at += WORD_PACKED_BYTES) {
+        uint64_t a = word_unpack(at), b = le64_get(into->at + i);
+        uint64_t is_greater = ((a | tops) - b) & tops, mask = is_greater - (is_greater >> 7);
+        le64_put(into->at + i, b ^ ((a ^ b) & mask));
+    }
+}
+
+static void dense_fill(uint8_t *value, const struct hll_registers *from)
+{
+    uint8_t *at = value + HLL_HEADER_BYTES;
+    for (uint32_t i = 0; i < HLL_REGISTERS; i += WORD_REGISTERS, at += WORD_PACKED_BYTES) {
+        uint64_t w = le64_get(from->at + i);
+        w = (w & 0x003f003f003f003f) | (w & 0x3f003f003f003f00) >> 2;
+        w = (w & 0x00000fff00000fff) | (w & 0x0fff00000fff0000) >> 4;
+        w = (w & 0xffffff) | w >> 32 << 24;
+        le32_put(at, (uint32_t)w);
+        le16_put(at + 4, (uint16_t)(w >> 32));
+    }
+}
+
 /* ---- sparse ---- */
 
 struct run {
@@ -194,9 +229,7 @@ bool hll_make_dense(struct hll *h)
 {
     if (h->is_dense) return true;
     if (!h->is_whole) return false;
-    memset(h->bytes + HLL_HEADER_BYTES, 0, HLL_DENSE_BYTES - HLL_HEADER_BYTES);
-    for (uint32_t i = 0; i < HLL_REGISTERS; i++)
-        if (h->registers.at[i] > 0) dense_put(h->bytes, i, h->registers.at[i]);
+    dense_fill(h->bytes, &h->registers);
     h->bytes[ENCODING_AT] = DENSE;
     h->size = HLL_DENSE_BYTES;
     h->is_dense = true;
@@ -211,6 +244,17 @@ bool hll_raise(struct hll *h, uint32_t index, uint8_t rank)
     if (!h->is_dense && sparse_put(h, index, rank)) return true;
     if (!hll_make_dense(h)) return false;
     dense_put(h->bytes, index, rank);
+    return true;
+}
+
+bool hll_raise_all(struct hll *h, const struct hll_registers *ranks)
+{
+    for (uint32_t i = 0; i < HLL_REGISTERS && !h->is_dense; i += WORD_REGISTERS) {
+        if (le64_get(ranks->at + i) == 0) continue;
+        for (uint32_t k = i; k < i + WORD_REGISTERS; k++)
+            if (!hll_raise(h, k, ranks->at[k])) return false;
+    }
+    if (h->is_dense) dense_fill(h->bytes, ranks);
     return true;
 }
 
@@ -253,13 +297,7 @@ bool hll_merge(struct hll_registers *into, struct kv_slice value)
 {
     assert(hll_has_header(value));
     if (!hll_is_dense(value)) return sparse_merge(into, value);
-    for (uint32_t i = 0; i < HLL_REGISTERS; i += 4) {
-        uint32_t group = group_get(value.data, i);
-        for (uint32_t k = i; k < i + 4; k++, group >>= REGISTER_BITS) {
-            uint8_t rank = group & REGISTER_MASK;
-            into->at[k] = rank > into->at[k] ? rank : into->at[k];
-        }
-    }
+    dense_merge(into, value.data);
     return true;
 }
 
@@ -290,11 +328,33 @@ static double tau(double x)
     return sum / 3;
 }
 
+/* Neighbours count in different tables, since they are often equal and would wait for each other. */
+static void count_ranks(const struct hll_registers *registers, uint32_t counts[REGISTER_MASK + 1])
+{
+    uint16_t tables[4][REGISTER_MASK + 1] = {{0}};
+    uint32_t zeros = 0;
+    for (const uint8_t *at = registers->at; at < registers->at + HLL_REGISTERS; at += 16) {
+        if ((le64_get(at) | le64_get(at + 8)) == 0) {
+            zeros += 16;
+            continue;
+        }
+        for (const uint8_t *four = at; four < at + 16; four += 4) {
+            tables[0][four[0]]++;
+            tables[1][four[1]]++;
+            tables[2][four[2]]++;
+            tables[3][four[3]]++;
+        }
+    }
+    for (int rank = 0; rank <= REGISTER_MASK; rank++)
+        counts[rank] = (uint32_t)(tables[0][rank] + tables[1][rank] + tables[2][rank] + tables[3][rank]);
+    counts[0] += zeros;
+}
+
 int64_t hll_estimate(const struct hll_registers *registers)
 {
     const double m = HLL_REGISTERS, alpha = 0.5 / M_LN2;
-    uint32_t counts[REGISTER_MASK + 1] = {0};
-    for (uint32_t i = 0; i < HLL_REGISTERS; i++) counts[registers->at[i]]++;
+    uint32_t counts[REGISTER_MASK + 1];
+    count_ranks(registers, counts);
     if (counts[0] == HLL_REGISTERS) return 0;
     double z = m * tau((m - counts[RANK_MAX]) / m);
     for (int rank = RANK_MAX - 1; rank > 0; rank--) z = (z + counts[rank]) / 2;

@@ -50,6 +50,7 @@ struct hll {
 bool hll_open(struct hll *h, const struct kv_slice *value);
 bool hll_add(struct hll *h, struct kv_slice element);
 bool hll_raise(struct hll *h, uint32_t index, uint8_t rank);
+bool hll_raise_all(struct hll *h, const struct hll_registers *ranks); /* none is below that of `h` */
 bool hll_make_dense(struct hll *h);
 /* The value, with its cached count marked as stale. It points into `h`. */
 struct kv_slice hll_finish(struct hll *h);

@@ -137,6 +137,36 @@ START_TEST(bitfields)
 }
 END_TEST
 
+/* Strings are counted and combined in blocks, so every length and offset must give the sum of their bytes. */
+START_TEST(long_bitmaps)
+{
+    enum { BYTES = 900 };
+    char line[BYTES + 64] = "SET a ", *text = line + 6, want[32];
+    int64_t ones[BYTES + 1] = {0};
+    struct mem m;
+    mem_init(&m);
+    for (int i = 0; i < BYTES; i++) {
+        text[i] = (char)('0' + i * i % 73);
+        if (text[i] == '\\') text[i] = '~';
+        ones[i + 1] = ones[i] + __builtin_popcount((unsigned)text[i]);
+    }
+    ck_assert_str_eq(mem_line(&m, line), "+OK\r\n");
+    (void)mem_line(&m, "BITOP NOT inverse a");
+    (void)mem_line(&m, "BITOP XOR all a inverse");
+    ck_assert_str_eq(mem_line(&m, "BITCOUNT all"), ":7200\r\n");
+    ck_assert_str_eq(mem_line(&m, "BITPOS all 0"), ":7200\r\n");
+    m.exec.feature = ENTRY_UNCHANGED_BITS;
+    ck_assert_str_eq(mem_line(&m, "SETBIT all 9 1"), ":1\r\n");
+    ck_assert_uint_eq(m.exec.op_count, 0);
+    for (int last = 0; last < BYTES; last++) {
+        (void)snprintf(line, sizeof line, "BITCOUNT a %d %d", last % 19, last);
+        (void)snprintf(want, sizeof want, ":%d\r\n", (int)(ones[last + 1] - ones[last % 19]));
+        ck_assert_str_eq(mem_line(&m, line), want);
+    }
+    mem_free(&m);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("exec_number");
@@ -146,6 +176,7 @@ int main(void)
     tcase_add_test(t, expire);
     tcase_add_test(t, reads_ask_for_the_clock);
     tcase_add_test(t, bits);
+    tcase_add_test(t, long_bitmaps);
     tcase_add_test(t, bitfields);
     suite_add_tcase(s, t);
     return unit_finish(s);

@@ -46,7 +46,7 @@ START_TEST(distances_never_change)
     for (int i = 0; i < 20000; i++) {
         struct geo_point a = geo_point_of(geo_score(any_point(&random))), b = any_point(&random);
         if (i % 2 == 0) b = (struct geo_point){a.longitude * 0.999, a.latitude * 0.9999};
-        double distance_m = geo_distance_m(a, b);
+        double distance_m = geo_distance_m(&geo_portable_math, a, b);
         memcpy(&bits, &distance_m, sizeof bits);
         digest = digest * 31 + bits;
     }
@@ -70,7 +70,7 @@ START_TEST(extreme_shapes_give_disjoint_ranges)
             for (uint32_t b = 0; b < a; b++)
                 if (r[a].high > r[b].low && r[b].high > r[a].low) ck_abort_msg("shape %d: ranges overlap", i);
         double distance_m = 0;
-        (void)geo_contains(&s, geo_point_of(scores[i % 10]), &distance_m);
+        (void)geo_contains(&geo_portable_math, &s, geo_point_of(scores[i % 10]), &distance_m);
         ck_assert(distance_m >= 0 && distance_m < 2.003e7);
     }
 }
