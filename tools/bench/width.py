@@ -29,6 +29,7 @@ redis.register_function('count', function(keys) return redis.call('incr', keys[1
 redis.register_function{function_name='peek', flags={'no-writes'},
                         callback=function(keys) return redis.call('get', keys[1]) end}"""
 KEY = re.compile(r"\{(string|bitmap|hash|timed|list|set|zset|lex|stream|geo|hll|keys)2?\}")
+BLOCKING = re.compile(r"B[LRZ]")  # no client pipelines these
 Command = Sequence[object]
 Result = tuple[str, float, float]  # a name, and the microseconds of kvd and of Valkey
 
@@ -118,12 +119,12 @@ class Clients:
                     raise Failure(f"{self.system.name}: {error[0].strip().decode(errors='replace')}")
 
     def cell(self, operation: Callable[[int], bytes], keys: int, largest: int) -> float:
-        """Microseconds for each operation. Rounds grow while they are short. A key belongs to one client."""
-        width = min(CLIENTS, keys)
+        """Microseconds for each operation. Rounds grow while they are short, and the first two only warm up."""
+        width = min(CLIENTS, keys)  # a key belongs to one client
         self.system.settle(0.005)
         count, done, rounds = 1, 0, list[tuple[int, float]]()
         end = time.monotonic() + 50 * CELL_SECONDS
-        while sum(seconds for _, seconds in rounds) < CELL_SECONDS and time.monotonic() < end:
+        while len(rounds) < 3 or (sum(seconds for _, seconds in rounds[2:]) < CELL_SECONDS and time.monotonic() < end):
             operations = [operation(n) for n in range(done, done + count)]
             pipelines = [b"".join(operations[client::width]) for client in range(min(width, count))]
             before = self.system.cpu_seconds()
@@ -132,7 +133,7 @@ class Clients:
             done += count
             if rounds[-1][1] < CELL_SECONDS / 8:
                 count = min(count * 4, largest)
-        full = [seconds for size, seconds in rounds if size == rounds[-1][0]]
+        full = [seconds for size, seconds in rounds[2:] if size == rounds[-1][0]]
         return 1e6 * statistics.mean(full) / rounds[-1][0]
 
 
@@ -184,11 +185,14 @@ def commands(kvd: Kvd, valkey: Valkey, wanted: Callable[[str], object]) -> Itera
                 command for key in range(size.keys if kind else 0) for command in creation(kind, size, key))
         with contextlib.closing(Clients(system)) as clients:
             clients.send([encode([["FLUSHDB", "SYNC"]])])
+            if system is kvd:  # or the deleted rows of the last shape would slow this one
+                kvd.checkpoint()
             clients.send([created[kind + size.name]])
             if is_checkpointed:
                 kvd.checkpoint()
             is_bulky = size.name == "large" and re.search(r"\{(value|dump)\}", form)
-            return clients.cell(operation_of(form, size, system), size.keys, CLIENTS * (1 if is_bulky else DEPTH))
+            largest = min(CLIENTS, size.keys) if BLOCKING.match(form) else CLIENTS * (1 if is_bulky else DEPTH)
+            return clients.cell(operation_of(form, size, system), size.keys, largest)
 
     for system in kvd, valkey:
         system.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
@@ -254,6 +258,7 @@ def tls(directory: Path, wanted: Callable[[str], object]) -> Iterator[Result]:
         "-subj", "/CN=localhost", "-out", files[0], "-keyout", files[1])
 
     def costs(system: System) -> Iterator[float]:
+        system.settle()
         before = system.cpu_seconds()
         with contextlib.closing(Clients(system)) as clients:
             yield 1e6 * (system.cpu_seconds() - before) / CLIENTS
