@@ -322,7 +322,8 @@ void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
             continue;
         }
         if (!value_get(x, &row, &v)) {
-            answer_item(x, (struct txn_item){.grant = {0, deletions_token(x->deletions, item.key)}}, &rows);
+            uint64_t earlier = (p.step.flags & TXN_STEP_NO_ROWS) != 0 && item.grant.epoch == 0 ? item.grant.index : 0;
+            answer_item(x, (struct txn_item){.grant = {0, deletions_token(x->deletions, item.key, earlier)}}, &rows);
             continue;
         }
         bool is_live = v.expire_ms == 0 || v.expire_ms > x->clock_ms;

@@ -1,6 +1,7 @@
 #include "server/txn/commit/driver.h"
 
 #include "server/cluster/map.h"
+#include "server/group/group.h"
 
 /* A reply only records its result and marks the driver ready. txn_drivers_run() does the rest, because replies arrive
  * in the middle of applying an entry. */
@@ -73,6 +74,7 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
     d->err = KV_OK;
     d->retry_ns = 0;
     d->is_in_doubt = false;
+    d->is_instant = true;
     d->awaited = (struct txn_awaited){0};
     d->failure = (struct kv_reply){.err = KV_TIMEOUT};
     mark_due(d, first, end, true);
@@ -232,6 +234,15 @@ static uint32_t run_end(const struct txn_driver *d)
     return end;
 }
 
+/* Its leader would have to be asked, or to ask a majority, and the replica here is likely to have the same rows. */
+static bool is_worth_guessing(struct worker *w, struct kv_slice key)
+{
+    const struct partition *p = request_partition(w, key);
+    const struct group *g = p != NULL && map_serves(p) ? worker_group(w, p->id) : NULL;
+    if (g == NULL || g->leader == 0 || g->applied != g->apply_to || !g->is_unlocked) return false;
+    return g->role != RAFT_LEADER || !raft_may_hold_lease(g->raft);
+}
+
 static void send_next(struct txn_driver *d, uint64_t now_ns)
 {
     uint32_t first = d->first, end = run_end(d);
@@ -250,6 +261,10 @@ static void send_next(struct txn_driver *d, uint64_t now_ns)
     }
     uint64_t left_ms = (d->deadline_ns - now_ns) / KV_MS(1) + 1;
     r->body.deadline_ms = left_ms < STEP_MS_MAX ? (uint32_t)left_ms : STEP_MS_MAX;
+    if (d->phase == TXN_READ && d->may_guess && is_worth_guessing(d->w, args[0])) {
+        r->body.level = KV_LEVEL_ANY;
+        d->has_guessed = true;
+    }
     r->done = step_done;
     r->owner = d;
     r->owner_id = (uint64_t)first << 32 | end;
@@ -277,6 +292,7 @@ static void advance(struct txn_driver *d)
         if (!has_time_at(d, now_ns)) d->err = d->failure.err;
         else send_next(d, now_ns);
     }
+    d->is_instant &= d->open == 0 && !has_due(d) && !d->has_guessed;
     if (d->open == 0 && !d->is_ready && (d->err != KV_OK || !has_due(d))) d->ops->phase_ended(d, d->err);
 }
 

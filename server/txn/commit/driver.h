@@ -51,11 +51,15 @@ struct txn_driver {
     uint64_t patient_ns;  /* of TXN_COMMIT, as in a request */
     bool roams;           /* give up at once when this node is cut off */
     bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
+    bool may_guess;       /* TXN_READ may use a replica here unconfirmed, since TXN_VALIDATE will check its rows */
     bool renews;          /* keep the primary lock from expiring */
+
+    bool has_guessed; /* in any phase so far */
 
     /* Of the current phase. */
     enum txn_phase phase;
     uint32_t sent_end;       /* no key from here on has been sent */
+    bool is_instant;         /* all steps were confirmed and answered at once, so nothing was applied in between */
     bool is_in_doubt;        /* a failed step may have been applied */
     struct kv_reply failure; /* the last one; only `detail` of its slices is set */
     struct txn_awaited awaited; /* by that step */

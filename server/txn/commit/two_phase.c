@@ -270,7 +270,9 @@ static enum kv_err go_on_with_rows(struct coordinator *c)
     if (!coordinator_charge(c)) return KV_BUSY;
     coordinator_extend_deadline(c);
     /* If every key is unlocked and unchanged in a second round, the first saw the state between the two. */
-    txn_driver_begin(d, TXN_VALIDATE, 0, c->answer_count > 1 ? d->slot_count : 0);
+    bool is_snapshot = c->execution_count == 1 && d->phase == TXN_READ && d->is_instant;
+    c->validates = d->has_guessed || (c->answer_count > 1 && !is_snapshot);
+    txn_driver_begin(d, TXN_VALIDATE, 0, c->validates ? d->slot_count : 0);
     return KV_OK;
 }
 
@@ -362,7 +364,7 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
     struct coordinator *c = coordinator_of(d);
     uint64_t now_ns = env_now_ns(d->w->env);
     bool is_gathering = d->phase <= TXN_LOCK || d->phase == TXN_FETCH;
-    if (d->phase != TXN_VALIDATE || c->answer_count > 1) c->phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
+    if (d->phase != TXN_VALIDATE || c->validates) c->phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
     c->phase_started_ns = now_ns;
     if (is_gathering) gathering_ended(c, err);
     else if (d->phase == TXN_PREPARE) prepare_ended(c, err);
@@ -496,6 +498,12 @@ static enum kv_err begin_reading(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
     d->header.flags = is_shared(c) && c->batch.wait.kind == TXN_WAIT_NONE ? TXN_STEP_TRY : 0;
+    d->may_guess = count_partitions(c) > 1;
+    kv_list_each(at, &c->batch.members)
+    {
+        const struct txn_member *m = txn_member_at(at); /* others may use the clock, which no token checks */
+        d->may_guess &= kv_op_route(m->op) == KV_CMD_ROUTE_KEYS && m->conflict_count == 0;
+    }
     enum kv_err err = txn_workspace_make_slots(&c->space, 0, false);
     if (err == KV_OK) txn_driver_begin(d, TXN_READ, 0, d->slot_count);
     return err;

@@ -21,6 +21,7 @@ struct coordinator {
     size_t reply_bytes;
 
     bool is_locking;
+    bool validates;       /* its readers need a second round */
     bool has_clock;       /* an execution has used clock_ms */
     bool has_passed_over; /* a step of this phase has left out a key, or found it changed */
     uint32_t execution_count;

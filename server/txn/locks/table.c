@@ -75,9 +75,7 @@ static void table_add(struct group *g, const struct store_row *row)
 static void table_load(struct group *g)
 {
     struct group_locks *l = g->locks;
-    const uint64_t moment[] = {g->life, g->applied};
-    uint64_t process = kv_hash64(kv_slice(g->w->routing->client_id, KV_CLIENT_BYTES), 0);
-    l->deletions.base = kv_hash64(kv_slice(moment, sizeof moment), process);
+    l->deletions.floor = deletions_moment(g->descriptor.range_epoch, g->applied);
     l->is_loaded = l->has_changed = true;
 
     struct store_iterator rows;
@@ -133,7 +131,8 @@ static void observe(struct group *g, const struct store_op *op)
 {
     struct group_locks *l = g->locks;
     if (l == NULL || !l->is_loaded) return;
-    if (op->row.class == STORE_DATA && op->kind != STORE_PUT) deletions_count(&l->deletions, op);
+    if (op->row.class == STORE_DATA && op->kind != STORE_PUT)
+        deletions_note(&l->deletions, op, deletions_moment(g->descriptor.range_epoch, g->applied + 1));
     if (op->row.class != STORE_LOCKS) return;
     l->has_changed = true;
     if (op->kind == STORE_DELETE_RANGE) locks_reload(g);
@@ -250,6 +249,7 @@ enum kv_err locks_execute_read(struct group *g, const struct command *c, struct 
 {
     struct group_locks *l = locks_of(g);
     prefetch_rows(g, c);
+    l->deletions.now = deletions_moment(g->descriptor.range_epoch, g->applied);
     l->deletions.has_locks = l->table.count > 0;
     x->deletions = &l->deletions;
     return exec_run(x, c->op, c->args, c->arg_count);
