@@ -87,7 +87,8 @@ struct kv_request {
     bool pinned : 1;        /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
     bool is_poll : 1;       /* a pop, sent for the first time, and alone on its connection until it ends */
     bool expects_empty : 1; /* not on the wire: such a pop, and the one before it found nothing */
-    bool is_pipelined : 1;  /* not on the wire: an MSET or DEL that joins a batch even in one partition */
+    bool is_pipelined : 1;  /* not on the wire: it joins its connection's sequence, even in one partition */
+    bool is_logged : 1;     /* not on the wire: a read that keeps its place among writes, as if it were one */
     bool follows_failure : 1;          /* not on the wire: an earlier write of its round has failed */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint8_t stream; /* hash of the client connection, whose writes keep their order behind a lock; 0: none */

@@ -4,6 +4,7 @@
 #include "server/commands/events.h"
 #include "server/commands/exec_impl.h"
 #include "server/commands/exec_setup.h"
+#include "server/commands/logged_read.h"
 #include "server/core/sketch.h"
 #include "storage/format/stored_row.h"
 #include <assert.h>
@@ -126,6 +127,35 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     if (x->is_oversized && x->failed == KV_OK) staging_refuse_oversized(x, op, args, arg_count);
     exec_seal(x);
     return x->failed;
+}
+
+/* What the dedup record of a logged read holds. The read is metered as if it had nearly reached its limit. */
+void exec_kvread(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct kv_txn_command read;
+    struct exec_events *events = x->events;
+    struct exec_entry e;
+    if (!logged_read_parse(a, n, &read)) exec_refuse_syntax(x);
+    x->events = NULL;
+    if (exec_load_header(x, a[LOGGED_READ_KEY], &e)) {
+        struct kv_version version = x->read_version;
+        x->plain_key = NULL;
+        x->is_write = false;
+        x->is_metered = true;
+        x->read_bytes = server_limits.command_read_bytes - LOGGED_READ_ROW_BYTES_MAX;
+        x->reply->size_max = x->reply_start + 2 * (size_t)LOGGED_READ_ROW_BYTES_MAX;
+        commands[read.op](x, read.args, read.arg_count);
+        x->reply->size_max = 0;
+        x->is_write = true;
+        bool is_long = x->reply->is_over_limit || x->reply->size - x->reply_start > LOGGED_READ_REPLY_BYTES_MAX;
+        if (x->reply->is_over_limit) x->reply->failed = x->reply->is_over_limit = false;
+        bool depends_on_room = x->kept_bytes > server_limits.command_scratch_bytes / 4; /* exec_keep() */
+        if (is_long || depends_on_room || x->refused == KV_TOO_BIG) x->reply->size = x->reply_end = x->reply_start;
+        x->is_oversized = false;
+        x->read_version = version;
+        x->err = KV_OK;
+    }
+    x->events = events;
 }
 
 void exec_seal(struct exec *x)

@@ -69,6 +69,7 @@ static void on_close(struct env_conn *s, enum kv_err err)
     c->open = false;
     c->dead = true;
     c->gate.ops->close(&c->gate);
+    host_reads_drop(c);
     buffers_free(c);
     host_conn_reap(c);
 }
@@ -78,6 +79,7 @@ void host_conn_destroy(struct conn *c)
     bool was_dead = c->dead;
     c->dead = true;
     if (!was_dead) c->gate.ops->close(&c->gate);
+    host_reads_drop(c);
     c->is_dirty = false;
     c->gate.pending = 0;
     c->h->window_bytes -= c->window_bytes;

@@ -13,6 +13,7 @@
  *   host_shared.c    output that it has in common with others
  *   host_budget.c    its part in limit.client_memory
  *   host_requests.c  its requests in flight, and their flow control
+ *   host_reads.c     its logged reads that have failed
  *   host_stall.c     whether its peer still reads
  *   host_services.c  what a gate may ask of the node
  *
@@ -67,6 +68,13 @@ struct conn {
         size_t held_bytes;
     } shared;
     struct kv_map lines; /* of the writes that a node forwards (request/lines.h) */
+    struct {             /* host_reads.c. An `end` is the id behind that of a request */
+        struct failed_read *failed; /* the latest first; they count as pending */
+        uint32_t count, failed_count;
+        uint64_t end, doubted_end;
+        uint64_t written_end; /* of the latest write that may have taken effect */
+        bool is_repeating;
+    } logged;
     struct budget_account account;
     size_t charged_out_bytes;                     /* out.size when it was last charged */
     bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */
@@ -167,7 +175,15 @@ void host_budget_evict(struct budget_account *a, size_t bytes);
 enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */
 void host_expire_closing(struct host *h); /* the requests of closing connections reach their deadlines now */
 bool host_owner_is_gone(const struct request *r);
+void host_resubmit(struct gate *g, const struct kv_request *body); /* past the flow control */
+void host_uncount(struct conn *c);                                 /* one pending request less */
+
+/* host_reads.c */
 bool host_owner_has_others(const struct request *r);
+/* A logged read has ended. True: it has failed, and the gate hears of it later. */
+bool host_reads_keep(struct conn *c, struct request *r, const struct kv_reply *reply);
+void host_reads_repeat(struct conn *c); /* at the end of a turn, if some have failed */
+void host_reads_drop(struct conn *c);
 
 /* host_services.c */
 void host_services_init(struct host *h);

@@ -9,9 +9,9 @@
  * send them in order keeps that queue itself. */
 enum { WINDOW_BYTES = 4 << 20, WINDOW_SMALL_BYTES = 256 }; /* of requests in flight, over all connections */
 
-bool host_answered(struct gate *g)
+void host_uncount(struct conn *c)
 {
-    struct conn *c = conn_of(g);
+    struct gate *g = &c->gate;
     assert(g->pending > 0 && c->window_bytes <= c->h->window_bytes);
     if (c->h->window_bytes > 0) { /* an average request's worth; the last reply settles the rest */
         size_t bytes = c->window_bytes / g->pending;
@@ -20,6 +20,12 @@ bool host_answered(struct gate *g)
     }
     g->pending--;
     assert(g->pending > 0 || c->window_bytes == 0);
+}
+
+bool host_answered(struct gate *g)
+{
+    struct conn *c = conn_of(g);
+    host_uncount(c);
     conn_set_dirty(c);
     return !c->dead;
 }
@@ -37,6 +43,10 @@ static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
     if (r->needs_client) c->is_listening = false;
+    if (r->body.is_logged && host_reads_keep(c, r, reply)) return;
+    if (c->logged.count > 0 && r->is_write && !r->body.is_logged && reply->applied != KV_APPLIED_NO &&
+        reply->id >= c->logged.written_end)
+        c->logged.written_end = reply->id + 1;
     if (c->gate.is_node) lines_note_reply(&c->lines, &r->body, reply);
     else traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
@@ -67,14 +77,9 @@ bool host_owner_is_gone(const struct request *r)
     return !c->is_listening && (c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket));
 }
 
-bool host_owner_has_others(const struct request *r)
+bool host_takes_in_order(struct gate *g, const struct kv_request *request, bool is_reader)
 {
-    return ((const struct conn *)r->owner)->gate.pending > 1;
-}
-
-bool host_takes_in_order(struct gate *g, const struct kv_request *request)
-{
-    return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), g->pending, request);
+    return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), g->pending, request, is_reader);
 }
 
 bool host_confirm_listener(struct gate *g)
@@ -112,13 +117,10 @@ static void note_connected(struct conn *c, struct request *r)
     if (is_flush) c->flushed_ns = env_now_ns(r->w->env);
 }
 
-static enum kv_err submit(struct gate *g, const struct kv_request *body)
+static void start(struct gate *g, const struct kv_request *body, size_t cost)
 {
     struct conn *c = conn_of(g);
     struct worker *w = c->h->w;
-    if (!g->is_node && g->pending >= w->config->requests_max) return KV_BUSY;
-    size_t cost = g->ops->ordered ? window_cost(body) : 0;
-    if (is_beyond_window(c, cost)) return KV_BUSY;
     struct request *r = request_make(w);
     if (r == NULL) {
         struct kv_reply reply = {.id = body->id,
@@ -128,7 +130,7 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
                                  .detail = kv_str("the node is over limit.queue")};
         lines_note_reply(&c->lines, body, &reply);
         g->ops->reply(g, &reply);
-        return KV_OK;
+        return;
     }
     r->body = *body;
     if (!g->is_node) r->body.stream = (uint8_t)(1 + (g->id + (uint64_t)w->node_id * 97) % UINT8_MAX);
@@ -140,12 +142,32 @@ static enum kv_err submit(struct gate *g, const struct kv_request *body)
     r->outlasts_elections = g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0;
     if (r->outlasts_elections) r->patient_ns = worker_event_now_ns(w);
     if (body->led_only) note_connected(c, r);
+    if (body->is_logged) {
+        c->logged.count++;
+        c->logged.end = body->id + 1;
+    }
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;
     if (!g->is_node) traffic_begin(r);
     if (g->is_node) request_start(r);
     else access_start(r, &g->caller, &g->peer);
+}
+
+void host_resubmit(struct gate *g, const struct kv_request *body)
+{
+    start(g, body, 0);
+}
+
+static enum kv_err submit(struct gate *g, const struct kv_request *body)
+{
+    struct conn *c = conn_of(g);
+    if (!g->is_node && g->pending >= c->h->w->config->requests_max) return KV_BUSY;
+    c->logged.is_repeating &= g->pending > 0;
+    if (c->logged.is_repeating) return KV_BUSY;
+    size_t cost = g->ops->ordered ? window_cost(body) : 0;
+    if (is_beyond_window(c, cost)) return KV_BUSY;
+    start(g, body, cost);
     return KV_OK;
 }
 

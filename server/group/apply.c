@@ -10,6 +10,7 @@
 #include "server/commands/types/pieces.h"
 #include "server/core/feature.h"
 #include "server/group/execute.h"
+#include "server/group/read/logged.h"
 #include "server/group/witnesses.h"
 #include "server/group/write/deposed.h"
 #include "server/request/request.h"
@@ -212,8 +213,9 @@ static void answer(struct applying *a, const struct apply_ahead *ahead, struct r
     struct kv_reply *reply = &a->reply;
     const struct command *c = a->command;
     bool is_of_key = ahead->has_key && !kv_op_has(c->op, KV_CMD_FLUSH);
-    if (is_of_key && load_count(&g->w->replicas->loads, &g->load, LOAD_WRITE))
-        load_sample_command(g, LOAD_WRITE, &(struct kv_txn_command){c->op, c->args, c->arg_count});
+    enum load_kind kind = c->op == KV_OP_KVREAD ? LOAD_READ : LOAD_WRITE;
+    if (is_of_key && load_count(&g->w->replicas->loads, &g->load, kind))
+        load_sample_command(g, kind, &(struct kv_txn_command){c->op, c->args, c->arg_count});
     if (reply->err == KV_VOIDED) reply->applied = KV_APPLIED_NO; /* also where a record said so */
     if (reply->err == KV_TOO_BIG && waiting->memory == NULL) waiting->body.args = a->command->args; /* for bulk/ */
     reply->partition = g->id;
@@ -261,9 +263,11 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
         return false;
     }
     bool reserves = a.x->is_oversized; /* then too the writes behind it have no effect (commands/bulk/staging.h) */
+    bool reads = waiting != NULL && ahead->command.op == KV_OP_KVREAD && outcome != OUTCOME_MISROUTED;
+    if (reads) logged_read_answer(&a, outcome == OUTCOME_REPEATED);
     if (waiting != NULL && outcome == OUTCOME_MISROUTED) route_again(&a, waiting);
     else if (waiting != NULL) answer(&a, ahead, waiting);
     if (g->descriptor.range_epoch != a.range_epoch_before || g->descriptor.frozen_merge != frozen_before || reserves)
         range_changed(g);
-    return true;
+    return !reads || !g->dead; /* the read may have met a damaged row */
 }

@@ -46,4 +46,6 @@ void apply_describe(struct applying *a); /* DESCRIBE */
 
 /* Runs a read on the applied state; false: it has to wait for a CLOCK entry first (R14). */
 bool apply_read(struct group *g, struct request *r, struct kv_reply *reply);
+/* The same for a read whose own entry was applied last. */
+void apply_read_in_log(struct group *g, const struct command *c, struct kv_reply *reply);
 #endif

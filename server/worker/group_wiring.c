@@ -9,6 +9,7 @@
 #include "server/feed/feed.h"
 #include "server/feed/feed_log.h"
 #include "server/feed/wakeups.h"
+#include "server/group/read/logged.h"
 #include "server/pubsub/changes.h"
 #include "server/reshape/absorb.h"
 #include "server/reshape/birth.h"
@@ -36,6 +37,7 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KVFLUSH] = {.apply = apply_flush},
     [KV_OP_KVCLEAR] = {.apply = apply_flush},
     [KV_OP_KVAWAIT] = {.serve = acks_await},
+    [KV_OP_KVREAD] = {.execute = logged_read_execute},
     [KV_OP_KVSCAN] = {.scan = scan_start},
     [KV_OP_KVCOUNT] = {.scan = count_start},
 

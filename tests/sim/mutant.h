@@ -115,6 +115,9 @@
     X(fence_ignores_leader, "writes go to a new partition before its parent's leader has applied the split")           \
     X(resend_outlives_timeout, "a write is sent again although its first sending may have timed out")                  \
     X(poll_resent_unlogged, "a pop that is sent again is answered as a read, without its dedup record")                \
+    X(logged_read_overtaken, "a logged read that failed is repeated although a later write has run")                   \
+    X(logged_read_runs_late, "a resent read without a recorded reply sees the writes behind it")                       \
+    X(logged_read_unrecorded, "a read among a pipeline's transactions leaves no record for its repeat")                \
     X(poll_overtaken, "a connection goes on behind a pop that may leave no dedup record")                              \
     X(range_delete_repeated, "a checkpoint repeats a range delete over the rows written after it")                     \
     X(rank_cut_misses_own, "a leaf of a rank tree is cut without the members that the command itself adds")            \

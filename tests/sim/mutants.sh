@@ -19,6 +19,7 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     bulk_* | filter_misses_*) echo --workloads commands ;;
     gap_hides_put | shadow_spans_row | rank_cut_misses_own) echo --workloads agreement ;;
     eviction_*) echo --workloads budgets ;;
+    logged_read_*) echo --workloads pipelines --nodes 3 --keep-limits --faults cut,kill,lag ;;
     poll_overtaken) echo --workloads blocking ;;
     txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked | txn_reply_before_commit)
         echo --workloads bank,append

@@ -206,9 +206,11 @@
     X(TXPREPARE, 141, W, 2, 2, 0, 0, 0, txprepare, NONE, 5, ADMIN, STEP, ADDS, SAMPLED) \
     X(TXSTAGE, 179, W, 2, 2, 0, 0, 0, txstage, NONE, 3, ADMIN, STEP, ADDS, SAMPLED) \
     /* a transaction to its home (txn/commit/message.h); the entry of a one-phase batch; its read instead */ \
-    X(TXRUN, 185, W, 5, -1, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES, HELD) \
+    X(TXRUN, 185, W, 4, -1, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES, HELD) \
     X(TXBATCH, 186, W, 4, 4, 0, 0, 0, txbatch, NONE, 3, NODE, OWN, ADDS, NODES) \
     X(TXCONFIRM, 187, R, 0, 0, 0, 0, 0, none, NONE, 3, NODE, OWN, NODES, LEADER) \
+    /* a read among the writes of its pipeline (server/commands/logged_read.h) */ \
+    X(KVREAD, 183, W, 3, -1, 1, 1, 1, kvread, NONE, 5, NODE, KEYS, NODES) \
     /* SCRIPT, for this node alone */ \
     X(SCRIPTRELAY, 172, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED) \
     /* nodes only: the cluster's scripts (server/commands/catalog/exec_scripts.h) */ \

@@ -27,7 +27,7 @@ static inline void deletions_note(struct deletions *d, const struct store_op *de
     else d->last[kv_hash64(deletion->row.key, 0) % DELETIONS_BUCKETS] = moment;
 }
 
-/* Of a missing key. `earlier` is the token of an earlier read, or 0. It is returned if it still holds, and else never. */
+/* Of a missing key. `earlier` is the token of an earlier read, or 0. It is returned only if it still holds. */
 static inline uint64_t deletions_token(const struct deletions *d, struct kv_slice key, uint64_t earlier)
 {
     if (earlier == 0) return d->now;

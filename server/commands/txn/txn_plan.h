@@ -23,6 +23,7 @@ struct txn_plan {
     struct kv_slice idempotency_key; /* encoded; holds the records of the caller's key. Empty: none */
     uint32_t feature;                /* the highest feature level among its commands */
     bool is_read_only;               /* needs neither a lock nor a log entry */
+    bool is_logged_read;             /* it writes nothing, but runs among writers, and has a record as they do */
     bool adds_data;                  /* apart from its scripts (full_disk.h) */
     bool script_may_add_data;        /* txn_result.script_added_data tells whether it did */
     /* Set for a batch. As in Redis, it is then refused if it adds data, and so is a script's command that would add

@@ -1,11 +1,11 @@
 #include "server/gateway/resp/gate_resp.h"
-#include "client/base/hash.h"
 #include "server/gateway/nodes/send_away.h"
+#include "server/gateway/order/order.h"
+#include "server/gateway/order/poll.h"
 #include "server/gateway/resp/gate_resp_blocking.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_listener.h"
 #include "server/gateway/resp/gate_resp_multi.h"
-#include "server/gateway/resp/gate_resp_poll.h"
 #include "server/gateway/resp/gate_resp_prefetch.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
 #include "server/gateway/resp/gate_resp_rights.h"
@@ -19,9 +19,8 @@
 
 /* The Redis front door: RESP2 and RESP3, pipelined or typed by hand. Invariants:
  * (1) Replies leave in the order of the commands.
- * (2) Of two commands of one connection on one key, a read never overtakes a write, nor a
- *     write a read: the later one is left unread until the earlier is answered. Writes
- *     may follow writes, since the log keeps their order; an AP keyspace has none, so there they wait too.
+ * (2) Of two commands of one connection on one key, neither overtakes the other, unless both are reads. The later one
+ *     is left unread until the earlier is answered, unless something else keeps their order (order/order.h).
  * (3) An unauthenticated peer can have one small command in memory. */
 
 static enum kv_err resp_open(struct gate *g)
@@ -54,7 +53,7 @@ static void resp_close(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
     resp_database_reset(c);
-    resp_multi_reset(c);
+    resp_multi_close(c);
     resp_blocking_reset(g);
     resp_pubsub_reset(c);
     resp_listener_reset(c);
@@ -103,6 +102,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
             resp_tracking_written(g, reply);
     }
     resp_poll_reply(c, reply);
+    if (resp_slot(c, reply->id)->is_exec && resp_exec_reply(g, reply)) return;
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
     if (c->blocked != NULL && resp_blocking_reply(g, reply)) return;
     if (reply->id + 1 == c->waitaof_end && reply->err == KV_OK) {
@@ -123,67 +123,20 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
 
 /* ---- one command ---- */
 
-static uint8_t bucket_of(struct kv_slice key)
-{
-    return (uint8_t)(kv_hash64(key, 0) % RESP_BUCKETS);
-}
-
-static inline bool is_blocked(const struct resp_pending *p, const struct kv_op_info *info,
-                              const struct kv_slice *args, uint32_t n)
-{
-    if (p->total == 0) return false;
-    struct kv_keys keys = kv_op_key_args(info, args, n);
-    return keys.count != 1 || p->all > 0 || p->buckets[bucket_of(args[keys.first])] > 0;
-}
-
-/* Only commands that were not answered at once are tracked: nearly no read is. */
-static inline void track(struct resp_conn *c, uint64_t id, const struct kv_op_info *info,
-                         const struct kv_slice *args, uint32_t n)
-{
-    struct resp_slot *s = resp_slot(c, id);
-    struct resp_pending *p = s->is_write ? &c->writes : &c->reads;
-    struct kv_keys keys = kv_op_key_args(info, args, n);
-    p->total++;
-    s->track = keys.count == 1 ? RESP_TRACK_BUCKET : RESP_TRACK_ALL;
-    if (keys.count != 1)
-        p->all++;
-    else
-        p->buckets[s->bucket = bucket_of(args[keys.first])]++;
-}
-
-/* A read that is answered at once slows its client down through the output buffer. One that is forwarded, or waits for
- * a ReadIndex, has no reply yet, so its expected size counts: a long pipeline would otherwise overrun limit.output. */
-static inline bool reads_fill_output(const struct gate *g, const struct resp_conn *c)
-{
-    enum { OPEN_READS_MIN = 4 };
-    uint64_t expected = c->reads.total * c->read_reply_bytes, share = g->services->output_share_bytes;
-    return (share != 0 && expected > share) ||
-           (c->reads.total >= OPEN_READS_MIN && expected > g->services->output_bytes_max / 4);
-}
-
 /* Nearly every command comes this way, so it costs no call of its own. */
-__attribute__((always_inline)) static inline enum kv_err start(struct gate *g, const struct kv_op_info *info, struct kv_request *request)
+__attribute__((always_inline)) static inline enum kv_err
+start(struct gate *g, const struct kv_op_info *info, struct kv_request *request, bool is_reader, bool is_exec)
 {
     struct resp_conn *c = resp_conn(g);
-    const struct kv_slice *args = request->args;
-    uint32_t n = request->arg_count;
     uint64_t id;
-    if (info->kind != KV_OP_KIND_W && reads_fill_output(g, c)) return KV_BUSY;
-    bool may_span = info->key_first != info->key_last || kv_op_has(request->op, KV_CMD_PATTERNS | KV_CMD_FLUSH) ||
-                    kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING;
-    bool is_barrier = may_span && resp_is_barrier(g, info, request);
-    request->is_pipelined = is_barrier && resp_is_pipelined(g, request);
-    is_barrier |= resp_poll_choose(c, request);
-    if (c->head < (is_barrier ? c->tail : c->barrier) && !(is_barrier && resp_follows_transaction(g, request)))
-        return KV_BUSY;
+    bool is_barrier;
+    if (!resp_order_admits(g, info, request, is_reader, &is_barrier)) return KV_BUSY;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
-        if (is_blocked(&c->writes, info, args, n)) return KV_BUSY;
         request->read_quorum = c->read_quorum;
         request->write_quorum = c->write_quorum;
     }
-    if (is_blocked(info->kind == KV_OP_KIND_W ? &c->reads : &c->writes, info, args, n) ||
-        resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK)
-        return KV_BUSY;
+    if (resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK) return KV_BUSY;
+    if (is_exec) resp_slot(c, id)->is_exec = true;
     request->id = id;
     resp_poll_begin(c, request);
     enum kv_err err = g->services->submit(g, request);
@@ -192,14 +145,19 @@ __attribute__((always_inline)) static inline enum kv_err start(struct gate *g, c
         return KV_BUSY;
     }
     if (is_barrier) c->barrier = id + 1;
-    if (id >= c->head && !resp_slot(c, id)->is_done) track(c, id, info, args, n);
+    if (id >= c->head && !resp_slot(c, id)->is_done) resp_order_track(c, info, request, is_reader);
     if (resp_is_tracking(c)) resp_tracking_submitted(g, request);
     return KV_OK;
 }
 
 enum kv_err resp_submit(struct gate *g, const struct kv_op_info *info, struct kv_request *request)
 {
-    return start(g, info, request);
+    return start(g, info, request, info->kind != KV_OP_KIND_W, false);
+}
+
+enum kv_err resp_submit_exec(struct gate *g, struct kv_request *request, bool is_reader)
+{
+    return start(g, kv_op_info(KV_OP_TXN), request, is_reader, true);
 }
 
 static enum kv_err answer(struct gate *g, const struct kv_buf *value)
@@ -223,7 +181,7 @@ static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info
     struct kv_request request = {.op = op, .args = args, .arg_count = n, .keyspace = c->keyspace};
     if (c->is_face && !resp_face_admits(g, info, &request)) return answer(g, &c->scratch);
     if (resp_is_tracking(c) && !resp_tracking_admits(g, &request, &c->scratch)) return answer(g, &c->scratch);
-    if (!kv_op_has(op, KV_CMD_BLOCKS)) return start(g, info, &request);
+    if (!kv_op_has(op, KV_CMD_BLOCKS)) return start(g, info, &request, info->kind != KV_OP_KIND_W, false);
     enum kv_err err = resp_blocking_start(g, &request);
     if (err == KV_OK && resp_is_tracking(c)) resp_tracking_submitted(g, &request);
     return err;
@@ -358,6 +316,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
         if (prepared != RESP_READY) return prepared == RESP_ANSWERED ? answer(g, &c->scratch) : KV_BUSY;
     }
     if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
+    if (local != NULL && c->publishers.first != NULL && !resp_multi_passes_publishers(local)) return KV_BUSY;
     if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return answer(g, &c->scratch);
     if (local != NULL) return run_local(g, local, args + 1, n - 1);
     if (!fits) {
@@ -409,6 +368,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         case RESP_MORE: return KV_OK;
         case RESP_NOTHING: break;
         case RESP_PARSED:
+            c->order.has_input = *consumed + p->at < in.size;
             err = c->is_sentinel ? dispatch_sentinel(g, p->args, p->count) : dispatch_traced(g, p->args, p->count);
             if (err == KV_MALFORMED) *consumed = in.size;
             if (c->lookup.is_open) c->lookup.covered_bytes = in.size - *consumed;
@@ -443,6 +403,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
 static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consumed)
 {
     struct resp_conn *c = resp_conn(g);
+    if (c->head == c->tail && !c->order.has_input) c->order = (struct resp_order){0};
     if (c->multi != NULL) resp_multi_input_begins(c);
     enum kv_err err = feed_commands(g, in, consumed);
     if (c->multi != NULL) resp_multi_input_ends(c, *consumed < in.size);

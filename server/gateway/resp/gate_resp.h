@@ -9,7 +9,8 @@
 
 /* What the files of the Redis front door share:
  *
- *   gate_resp.c          feed(), which command goes where, what may not overtake what
+ *   gate_resp.c          feed(), which command goes where
+ *   ../order/            what may not overtake what
  *   gate_resp_parse.c    bytes to arguments
  *   gate_resp_ring.c     replies in the order of the requests
  *   gate_resp_memory.c   what a connection holds, for limit.client_memory
@@ -73,7 +74,10 @@ enum resp_track { RESP_TRACK_NONE,
                   RESP_TRACK_BUCKET,
                   RESP_TRACK_ALL };
 struct resp_slot { /* one command not yet answered on the wire; small, since thousands are */
-    bool is_done, is_silent, is_write;
+    bool is_done, is_silent;
+    bool is_write : 1;
+    bool is_logged : 1; /* a read that is tracked as a write */
+    bool is_exec : 1;   /* its reply needs nothing of resp_conn.multi */
     uint8_t protocol; /* 2 or 3, as of the command */
     uint8_t track;    /* enum resp_track */
     uint8_t bucket;
@@ -109,6 +113,14 @@ struct resp_conn { /* gate->state */
 
     struct resp_parser parser;
     struct resp_pending reads, writes;
+    uint32_t logged_reads; /* of `writes` */
+    struct resp_order {    /* order/order.c: of the commands that have come since the connection was idle */
+        bool has_input;    /* behind the current one */
+        uint8_t reads_left, joins_left;
+        uint32_t logged_reads;
+        uint32_t value_bytes;      /* the largest last argument of a write */
+        uint64_t waits, waited_id; /* how many had to wait for others; the last of them */
+    } order;
     size_t held_capacity;    /* of all buffers in `held` */
     size_t read_reply_bytes; /* the expected size of a read's reply: a maximum that decays */
     struct kv_buf scratch; /* of a local reply */
@@ -138,10 +150,14 @@ struct resp_conn { /* gate->state */
     struct kv_list redirected;          /* the connections whose invalidations it gets (gate_resp_tracking.c) */
     uint64_t publish_end;               /* the id behind that of the latest PUBLISH */
     struct resp_multi *multi; /* gate_resp_multi.h; NULL: nothing is watched or queued */
+    struct resp_publishers {  /* there: the EXECs under way that will publish, oldest first */
+        struct resp_multi *first, *last;
+        size_t bytes;
+    } publishers;
     uint64_t waitaof_end;     /* the id behind that of the latest WAITAOF that was submitted */
     uint64_t barrier;         /* no request starts before the commands below this id are answered */
     bool pipelines_barriers;  /* a barrier has come before the reply to another */
-    struct resp_polls {       /* gate_resp_poll.h */
+    struct resp_polls {       /* order/poll.h */
         uint64_t end;         /* the id behind that of the latest pop */
         bool has_found;       /* that pop took something */
         bool is_pipelining;   /* commands have overlapped since that pop began */
@@ -205,6 +221,7 @@ bool resp_is_outage(enum kv_err err); /* no leader or majority could be reached;
 /* Submits a command about keys in its turn; request->id is set here. KV_BUSY: not now, try again later. */
 struct kv_op_info;
 enum kv_err resp_submit(struct gate *g, const struct kv_op_info *info, struct kv_request *request);
+enum kv_err resp_submit_exec(struct gate *g, struct kv_request *request, bool is_reader); /* likewise, a TXN */
 /* On the cluster face: true: submit it, at the level and with the scope set here; false: the answer
  * stands in the connection's scratch. */
 bool resp_face_admits(struct gate *g, const struct kv_op_info *info, struct kv_request *request);

@@ -21,6 +21,7 @@ size_t resp_held_bytes(const struct gate *g)
     size_t bytes = ring_bytes(c) + arguments_bytes(&c->parser) + budget_buffer_bytes(&c->parser.words) +
                    budget_buffer_bytes(&c->scratch);
     bytes += c->held_bytes > c->held_capacity / 2 ? c->held_bytes : c->held_capacity / 2;
+    bytes += c->publishers.bytes;
     if (c->multi != NULL) bytes += resp_multi_bytes(c->multi);
     if (c->subscriber != NULL) bytes += resp_pubsub_bytes(c->subscriber);
     if (c->listener != NULL) bytes += resp_listener_bytes(c->listener);

@@ -5,17 +5,16 @@
 
 #include "server/commands/txn/txn_plan.h"
 #include "server/core/limits.h"
-#include "server/gateway/host.h"
 #include "server/gateway/resp/gate_resp_database.h"
 #include "server/gateway/resp/gate_resp_pubsub.h"
 #include "server/gateway/resp/gate_resp_rights.h"
 #include "server/gateway/resp/gate_resp_subcommand.h"
 #include "server/request/copy_db.h"
-#include "server/request/path.h"
 
 enum {
     ARGUMENT_OVERHEAD_BYTES = 16, /* charged against the limit, for its slice here and its framing later */
-    WATCH_OVERHEAD_BYTES = 32
+    WATCH_OVERHEAD_BYTES = 32,
+    PUBLISHERS_BYTES_MAX = 4 << 20 /* of resp_conn.publishers and the next EXEC; beyond it that runs alone */
 };
 
 /* A command that the gateway answers itself. It runs after the commit, and its reply is spliced in. */
@@ -37,7 +36,11 @@ struct resp_multi {
     size_t size_bytes;
     uint32_t keyspace; /* of its keys; 0: it has none yet */
     struct resp_selection selected; /* after the SELECTs that are queued */
+    struct resp_multi *next;        /* in resp_conn.publishers */
+    uint64_t slot;                  /* likewise */
     bool has_failed;
+    bool is_admitted;   /* by admit_whole(), and EXEC then had to wait */
+    bool needs_gateway; /* for more than to publish */
     bool has_backlog;                /* the connection's last input has not been used up */
     const struct kv_slice *watching; /* the keys of the WATCH under way; NULL during EXEC */
     uint32_t watching_count;
@@ -47,45 +50,6 @@ bool resp_has_transactions(const struct gate *g)
 {
     const struct resp_conn *c = g->state;
     return g->services->has_transactions != NULL && g->services->has_transactions(g->services->node, c->keyspace);
-}
-
-bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request)
-{
-    if (kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING) return true; /* SCRIPT may wait for the catalog */
-    if (kv_op_has(request->op, KV_CMD_FLUSH)) return !MUTANT(flush_overtaken); /* after a split it has a second round */
-    if (exec_finds_keys(request->op, request->args, request->arg_count)) return true;
-    if (info->kind != KV_OP_KIND_W) return false;
-    struct kv_keys keys = kv_op_key_args(info, request->args, request->arg_count);
-    if (keys.count < 2 || !resp_has_transactions(g)) return false;
-    if (request->keyspace != KV_KEYSPACE_DEFAULT) return true;
-    uint16_t slot = kv_slot(kv_keys_at(&keys, 0)); /* no split divides a slot */
-    for (uint32_t i = 1; i < keys.count; i++)
-        if (kv_slot(kv_keys_at(&keys, i)) != slot) return true;
-    return false;
-}
-
-bool resp_is_pipelined(struct gate *g, const struct kv_request *request)
-{
-    struct resp_conn *c = resp_conn(g);
-    c->pipelines_barriers |= c->head < c->barrier;
-    if (!c->pipelines_barriers || !kv_op_has(request->op, KV_CMD_BLIND)) return false;
-    size_t bytes = 0; /* a large one shares no entry, and might exceed a transaction's limits */
-    for (uint32_t i = 0; i < request->arg_count; i++) bytes += request->args[i].size;
-    return bytes < server_limits.batch_bytes && request->arg_count <= PATH_ATOMIC_KEYS_MAX && resp_worker(g) != NULL;
-}
-
-static bool has_output_room(const struct gate *g)
-{
-    const struct resp_conn *c = g->state;
-    uint64_t expected = (c->tail - c->head) * c->read_reply_bytes, share = g->services->output_share_bytes;
-    return expected <= g->services->output_bytes_max / 4 && (share == 0 || expected <= share);
-}
-
-bool resp_follows_transaction(struct gate *g, const struct kv_request *request)
-{
-    const struct resp_conn *c = resp_conn(g);
-    if (resp_worker(g) == NULL || c->listener != NULL || !has_output_room(g)) return false;
-    return host_takes_in_order(g, request);
 }
 
 static void multi_free(struct resp_multi *m)
@@ -108,6 +72,40 @@ void resp_multi_reset(struct resp_conn *c)
     multi_free(c->multi);
     c->multi = NULL;
     c->in_multi = false;
+}
+
+/* NULL: that EXEC publishes nothing. */
+static struct resp_multi *take_publisher(struct resp_conn *c, uint64_t slot)
+{
+    struct resp_publishers *p = &c->publishers;
+    struct resp_multi *before = NULL, *m = p->first;
+    for (; m != NULL && m->slot < slot; m = m->next) before = m;
+    if (m == NULL || m->slot != slot) return NULL;
+    *(before == NULL ? &p->first : &before->next) = m->next;
+    if (p->last == m) p->last = before;
+    p->bytes -= resp_multi_bytes(m);
+    return m;
+}
+
+static void add_publisher(struct resp_conn *c, struct resp_multi *m, uint64_t slot)
+{
+    struct resp_publishers *p = &c->publishers;
+    m->slot = slot;
+    m->next = NULL;
+    *(p->last == NULL ? &p->first : &p->last->next) = m;
+    p->last = m;
+    p->bytes += resp_multi_bytes(m);
+}
+
+void resp_multi_close(struct resp_conn *c)
+{
+    resp_multi_reset(c);
+    while (c->publishers.first != NULL) multi_free(take_publisher(c, c->publishers.first->slot));
+}
+
+bool resp_multi_passes_publishers(const struct resp_command *command)
+{
+    return command->run == resp_run_multi || command->run == resp_run_exec || command->run == resp_run_ping;
 }
 
 void resp_multi_fail(struct resp_conn *c)
@@ -228,6 +226,7 @@ static bool queue_local(struct gate *g, struct local_command local, struct kv_bu
     for (uint32_t i = 0; i < local.arg_count && local.word_count < sizeof local.words / sizeof *local.words; i++)
         local.words[local.word_count++] = local.args[i];
     kv_buf_append(&m->locals, &local, sizeof local);
+    m->needs_gateway |= local.command->run != resp_run_publish && local.command->run != resp_run_spublish;
     return true;
 }
 
@@ -263,13 +262,18 @@ static void move_value(struct kv_slice *from, struct kv_buf *to)
     kv_buf_append(to, start, (size_t)(from->data - start));
 }
 
-/* Ends a transaction that has committed. `replies` is the array of its data commands. */
-static void finish_exec(struct gate *g, struct kv_slice replies, struct kv_buf *out)
+static struct resp_multi *take_multi(struct resp_conn *c)
 {
-    struct resp_conn *c = resp_conn(g);
     struct resp_multi *m = c->multi;
     c->multi = NULL;
     c->in_multi = false;
+    return m;
+}
+
+/* Ends a transaction that has committed, and frees it. `replies` is the array of its data commands. */
+static void finish_exec(struct gate *g, struct resp_multi *m, struct kv_slice replies, struct kv_buf *out)
+{
+    struct resp_conn *c = resp_conn(g);
     const struct local_command *locals = (const void *)m->locals.data;
     size_t local_count = m->locals.size / sizeof *locals;
     struct resp_value header = {0};
@@ -320,25 +324,43 @@ static bool finish_watch(struct resp_multi *m, const struct kv_reply *reply, str
     return true;
 }
 
+static void answer(struct gate *g, uint64_t id, struct kv_buf *out)
+{
+    if (out->failed) g->closing = true;
+    resp_slot_answer(g, id, kv_buf_slice(out));
+    resp_pubsub_send_own(g);
+    kv_buf_free(out);
+}
+
+/* Frees `m`, which may be NULL if it had no command of the gateway. */
+static bool answer_exec(struct gate *g, struct resp_multi *m, const struct kv_reply *reply)
+{
+    struct kv_buf out = {0};
+    if (m != NULL && reply->err == KV_OK && reply->value.size > 0 && reply->value.data[0] == RESP_ARRAY) {
+        finish_exec(g, m, reply->value, &out);
+    } else {
+        multi_free(m);
+        if (reply->err == KV_CONDITION) resp_put_null_array(&out);
+        else if (reply->err != KV_OVER_BUDGET || reply->applied == KV_APPLIED_MAYBE) return false;
+        else resp_put_error(&out, "EXECABORT Transaction discarded because of: OOM " OVER_BUDGET_TEXT);
+    }
+    answer(g, reply->id, &out);
+    return true;
+}
+
+bool resp_exec_reply(struct gate *g, const struct kv_reply *reply)
+{
+    return answer_exec(g, take_publisher(resp_conn(g), reply->id), reply);
+}
+
 bool resp_multi_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_conn *c = resp_conn(g);
     struct kv_buf out = {0};
     c->awaits_multi = false;
-    if (c->multi->watching != NULL) {
-        if (!finish_watch(c->multi, reply, &out)) return false;
-    } else if (reply->err == KV_OK && reply->value.size > 0 && reply->value.data[0] == RESP_ARRAY) {
-        finish_exec(g, reply->value, &out);
-    } else {
-        resp_multi_reset(c);
-        if (reply->err == KV_CONDITION) resp_put_null_array(&out);
-        else if (reply->err != KV_OVER_BUDGET || reply->applied == KV_APPLIED_MAYBE) return false;
-        else resp_put_error(&out, "EXECABORT Transaction discarded because of: OOM " OVER_BUDGET_TEXT);
-    }
-    if (out.failed) g->closing = true;
-    resp_slot_answer(g, reply->id, kv_buf_slice(&out));
-    resp_pubsub_send_own(g);
-    kv_buf_free(&out);
+    if (c->multi->watching == NULL) return answer_exec(g, take_multi(c), reply);
+    if (!finish_watch(c->multi, reply, &out)) return false;
+    answer(g, reply->id, &out);
     return true;
 }
 
@@ -374,6 +396,30 @@ enum resp_ran resp_run_multi(struct gate *g, const struct kv_slice *a, uint32_t 
     return say(out, "+OK");
 }
 
+static bool has_writes(const struct kv_txn_body *body)
+{
+    for (uint32_t i = 0; i < body->command_count; i++)
+        if (kv_op_writes(body->commands[i].op)) return true;
+    return false;
+}
+
+/* The connection goes on behind it. The reply may come inside the call. */
+static enum resp_ran submit_pipelined(struct gate *g, const struct kv_slice args[2], bool is_reader)
+{
+    struct resp_conn *c = resp_conn(g);
+    struct kv_request request = {.op = KV_OP_TXN, .args = args, .arg_count = 2, .keyspace = c->multi->keyspace};
+    struct resp_multi *m = take_multi(c);
+    bool publishes = m->locals.size > 0;
+    if (publishes) add_publisher(c, m, c->tail);
+    if (resp_submit_exec(g, &request, is_reader) != KV_OK) {
+        c->multi = publishes ? take_publisher(c, c->tail) : m;
+        c->in_multi = true;
+        return RESP_WAITS;
+    }
+    if (!publishes) multi_free(m);
+    return RESP_LATER;
+}
+
 /* A transaction with commands of the gateway is admitted whole, as one request in each of its keyspaces. */
 static bool admit_whole(struct gate *g, const struct kv_txn_body *body, struct kv_buf *out)
 {
@@ -398,34 +444,44 @@ static bool admit_whole(struct gate *g, const struct kv_txn_body *body, struct k
     return is_admitted;
 }
 
+/* Its reply needs nothing of the connection's state. Messages keep their order only among writers (host_reads.c). */
+static bool may_pipeline(const struct resp_conn *c, const struct resp_multi *m, bool is_reader)
+{
+    if (m->keyspace == 0 || m->conditions.size > 0 || m->needs_gateway || c->listener != NULL) return false;
+    if (m->locals.size > 0 && (is_reader || c->subscriber != NULL)) return false;
+    return c->publishers.bytes + m->size_bytes < PUBLISHERS_BYTES_MAX;
+}
+
 enum resp_ran resp_run_exec(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
     (void)a, (void)n;
     struct resp_conn *c = resp_conn(g);
-    const struct resp_multi *m = c->multi;
+    struct resp_multi *m = c->multi;
     if (!c->in_multi) return say(out, "-ERR EXEC without MULTI");
-    if (c->head != c->tail) return RESP_WAITS;
     struct kv_txn_body body = {.conditions = (const void *)m->conditions.data,
                                .condition_count = (uint32_t)(m->conditions.size / sizeof *body.conditions),
                                .commands = (const void *)m->commands.data,
                                .command_count = (uint32_t)(m->commands.size / sizeof *body.commands)};
+    bool is_reader = !has_writes(&body), is_pipelined = may_pipeline(c, m, is_reader);
+    if (c->head != c->tail && !is_pipelined) return RESP_WAITS;
     struct kv_buf bytes = {0};
     enum resp_ran ran = RESP_RAN;
     kv_txn_encode(&body, &bytes);
     if (m->has_failed || m->conditions.failed || m->commands.failed || m->locals.failed || bytes.failed) {
         resp_multi_reset(c);
         say(out, "-EXECABORT Transaction discarded because of previous errors.");
-    } else if (m->locals.size > 0 && !admit_whole(g, &body, out)) {
+    } else if (m->locals.size > 0 && !m->is_admitted && !admit_whole(g, &body, out)) {
         resp_multi_reset(c);
     } else if (m->keyspace == 0) {
-        finish_exec(g, kv_str("*0\r\n"), out);
+        finish_exec(g, take_multi(c), kv_str("*0\r\n"), out);
     } else {
         /* The reply may come inside the call and free the queue, so the key is copied too. */
         size_t body_bytes = bytes.size;
         kv_buf_append_slice(&bytes, kv_txn_first_key(&body));
         struct kv_slice args[] = {{bytes.data + body_bytes, bytes.size - body_bytes}, {bytes.data, body_bytes}};
-        g->caller.is_counted = m->locals.size > 0;
-        ran = submit(g, &(struct kv_txn_command){KV_OP_TXN, args, 2}, out);
+        g->caller.is_counted = m->is_admitted = m->locals.size > 0;
+        ran = is_pipelined ? submit_pipelined(g, args, is_reader)
+                           : submit(g, &(struct kv_txn_command){KV_OP_TXN, args, 2}, out);
         g->caller.is_counted = false;
     }
     kv_buf_free(&bytes);

@@ -3,8 +3,8 @@
 #include "server/gateway/resp/gate_resp.h"
 
 /* MULTI, EXEC, DISCARD, WATCH and UNWATCH. Until EXEC a transaction exists only in its connection, so a client that
- * vanishes leaves nothing behind. While WATCH or EXEC is under way (resp_conn.awaits_multi), the connection takes
- * no other command. */
+ * vanishes leaves nothing behind. While WATCH is under way, or an EXEC with watched keys or with commands
+ * of the gateway other than PUBLISH (resp_conn.awaits_multi), the connection takes no other command. */
 
 bool resp_has_transactions(const struct gate *g); /* in the selected keyspace, at the cluster's feature level */
 /* Inside MULTI: queues a command, or refuses it. `local` is NULL for the operation `op`. True: the answer is in the
@@ -16,16 +16,12 @@ void resp_multi_fail_watch(struct gate *g, struct kv_buf *out);   /* likewise fo
 struct resp_selection *resp_multi_selection(struct resp_conn *c); /* inside MULTI: after the SELECTs that are queued */
 /* Takes the reply to WATCH or EXEC. False: it is an error, which the caller sends like any other. */
 bool resp_multi_reply(struct gate *g, const struct kv_reply *reply);
+bool resp_exec_reply(struct gate *g, const struct kv_reply *reply); /* likewise for resp_slot.is_exec */
 void resp_multi_reset(struct resp_conn *c); /* forgets commands and watches, and frees their memory */
+void resp_multi_close(struct resp_conn *c); /* also those of the EXECs under way */
+/* Whether a command of the gateway may run before those have published: it changes nothing that they depend on. */
+bool resp_multi_passes_publishers(const struct resp_command *command);
 size_t resp_multi_bytes(const struct resp_multi *m);
-/* Whether it finds its keys as it runs, or is a write that may span partitions: no single log keeps its place in a
- * pipeline. */
-bool resp_is_barrier(const struct gate *g, const struct kv_op_info *info, const struct kv_request *request);
-/* kv_request.is_pipelined of a barrier. As a log entry of its own it would be cheaper, but all behind it would wait. */
-bool resp_is_pipelined(struct gate *g, const struct kv_request *request);
-/* Such a barrier need not wait for the transactions before it, because the sequencer (txn/schedule/) keeps their
- * order. */
-bool resp_follows_transaction(struct gate *g, const struct kv_request *request);
 /* Around each piece of input, if c->multi is set. `has_backlog`: some of it is left for later. */
 void resp_multi_input_begins(struct resp_conn *c);
 void resp_multi_input_ends(struct resp_conn *c, bool has_backlog);

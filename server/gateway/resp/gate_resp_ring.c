@@ -43,6 +43,7 @@ enum kv_err resp_slot_open(struct resp_conn *c, bool is_write, uint64_t *id)
     struct resp_slot *s = resp_slot(c, *id);
     s->is_done = false;
     s->is_write = is_write;
+    s->is_logged = s->is_exec = false;
     s->is_silent = c->mode != RESP_REPLY_ON;
     s->protocol = c->protocol;
     s->track = RESP_TRACK_NONE;
@@ -58,7 +59,7 @@ void resp_slot_cancel(struct resp_conn *c, uint64_t id)
 
 static void untrack(struct resp_conn *c, struct resp_slot *s)
 {
-    struct resp_pending *p = s->is_write ? &c->writes : &c->reads;
+    struct resp_pending *p = s->is_write || s->is_logged ? &c->writes : &c->reads;
     switch ((enum resp_track)s->track) {
     case RESP_TRACK_NONE: return;
     case RESP_TRACK_BUCKET:
@@ -68,6 +69,7 @@ static void untrack(struct resp_conn *c, struct resp_slot *s)
     case RESP_TRACK_ALL: p->all--; break;
     }
     p->total--;
+    c->logged_reads -= s->is_logged;
     s->track = RESP_TRACK_NONE;
 }
 

@@ -64,7 +64,8 @@ static bool proof_holds(const struct group *g, const struct request *r, enum pro
 
 void read_account(const struct request *r, uint32_t stale_ms, struct kv_reply *reply)
 {
-    r->w->replicas->reads[r->body.op == KV_OP_TXREAD ? KV_LEVEL_LINEARIZABLE : r->body.level]++; /* it is validated */
+    bool is_validated = kv_op_route(r->body.op) == KV_CMD_ROUTE_STEP; /* by its transaction's next step */
+    r->w->replicas->reads[is_validated ? KV_LEVEL_LINEARIZABLE : r->body.level]++;
     if (r->body.wants_receipt) witnesses_of_read(worker_group(r->w, r->partition), &reply->quorum);
     reply->level = r->body.level;
     reply->stale_ms = reply->level == KV_LEVEL_LEASE || reply->level == KV_LEVEL_BOUNDED ? stale_ms : 0;

@@ -34,7 +34,9 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     m->plan.listings = &m->listings;
     m->habit = txn_habit_name(plan);
     m->seed = worker_random(r->w);
-    m->is_reader = plan->is_read_only;
+    m->plan.is_logged_read = m->guest.is_guest ? m->guest.header.is_logged : r->body.is_logged;
+    m->plan.is_read_only &= !m->plan.is_logged_read;
+    m->is_reader = m->plan.is_read_only;
     m->share_max = server_limits.txn_batch_requests;
     for (uint32_t i = 0; i < r->body.arg_count; i++) m->request_bytes += sizeof *r->body.args + r->body.args[i].size;
 
@@ -166,6 +168,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     uint8_t sub[STORE_SUB_BYTES];
     const uint8_t *record = txn_member_record(m, sub);
     assert(m->before == NULL || m->before->batch == m->batch || MUTANT(txn_pipeline_unordered));
+    if (MUTANT(logged_read_unrecorded) && m->plan.is_logged_read) record = NULL;
     if (MUTANT(batch_without_record) && !m->needs_two_phases) record = NULL;
     context->seed = m->seed;
     txn_result_free(&m->result);

@@ -52,6 +52,7 @@ struct txn_member {
 
     /* What its attempts have shown. */
     bool needs_two_phases;
+    bool reads_alone; /* a logged read that no batch can run */
     bool is_reader;         /* it runs without locks, and validates what it read */
     bool has_met_full_disk; /* it locks as one that adds no data, and commits only if its scripts add none */
     uint32_t attempt_count, conflict_count, yield_count;
@@ -89,6 +90,11 @@ enum txn_lane txn_member_lane(const struct txn_member *m);
 static inline bool txn_member_may_read_in_parts(const struct txn_member *m)
 {
     return kv_op_has(m->op, KV_CMD_PER_KEY) && !kv_op_has(m->op, KV_CMD_BLIND) && !m->guest.is_guest;
+}
+/* Its execution has broken a limit of transactions, which it would not have had outside its pipeline. */
+static inline bool txn_member_is_oversized_read(const struct txn_member *m)
+{
+    return m->plan.is_logged_read && kv_op_route(m->op) == KV_CMD_ROUTE_KEYS && m->result.reply.err == KV_TOO_BIG;
 }
 /* The subkey of its record for retries, written to `sub`. NULL: it has none. */
 const uint8_t *txn_member_record(const struct txn_member *m, uint8_t sub[STORE_SUB_BYTES]);

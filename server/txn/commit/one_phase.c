@@ -270,7 +270,8 @@ static bool settle(struct execution *e, struct txn_member *m)
     if (entry_bytes(e) + events.size <= ENTRY_BYTES_MAX) kv_buf_append_slice(&e->events, events);
     e->reply_bytes = reply_bytes;
     e->adds_data |= adds_data(m);
-    bool is_pipelined = kv_op_has(m->op, KV_CMD_BLIND); /* so its client speaks RESP, which has no versions */
+    /* So its client speaks RESP, which has no versions. 0.3.0 does not say so in TXRUN. */
+    bool is_pipelined = m->request->body.is_pipelined || m->guest.header.is_pipelined || kv_op_has(m->op, KV_CMD_BLIND);
     e->shows_versions |= txn_series_shows_versions(&m->plan) && !is_pipelined && !MUTANT(batch_shares_version);
     e->is_closed |= e->effects.failed;
     m->is_settled = e->has_settled = true;
@@ -310,6 +311,8 @@ static void judge(struct execution *e, struct txn_member *m, enum kv_err err)
         e->is_closed = true;
         execute_fault(e->g, "read-failed", e->g->applied, err);
         txn_member_fail(m, (struct kv_reply){.err = err});
+    } else if (txn_member_is_oversized_read(m)) {
+        m->reads_alone = true;
     } else if (!settle(e, m)) {
         e->is_closed = true;
         if (!e->has_settled && e->is_contested) note_conflict(m, e->g->locks->turns);

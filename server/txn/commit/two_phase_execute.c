@@ -176,6 +176,8 @@ static bool judge(struct coordinator *c, struct txn_member *m, enum kv_err err, 
         txn_member_learn(m, kv_buf_slice(&m->found));
     } else if (err != KV_OK && (is_final || err == KV_IO)) {
         regroup_fail(c, m, err);
+    } else if (is_final && txn_member_is_oversized_read(m)) {
+        m->reads_alone = true;
     } else if (is_final && m->result.reply.err == KV_TOO_BIG && txn_member_may_read_in_parts(m)) {
         regroup_fail(c, m, KV_TOO_BIG);
     } else if (is_final && m->has_met_full_disk && m->result.script_added_data) {

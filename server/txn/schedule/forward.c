@@ -137,6 +137,8 @@ static bool make_header(struct transaction *t, const struct transaction *before,
                                         before == NULL || MUTANT(batch_pipeline_unordered) ? 0 : before->sending.token,
                                     .is_across = t->sending.home.is_across,
                                     .is_patient = m->deadline_ns == 0,
+                                    .is_pipelined = body->is_pipelined,
+                                    .is_logged = body->is_logged,
                                     .takes_flags = true};
     kv_buf_append(out, (uint8_t[TXN_RUN_HEADER_BYTES]){0}, TXN_RUN_HEADER_BYTES);
     header.has_audience = pubsub_audience(m->w, body->keyspace, audience_max, out);

@@ -110,7 +110,8 @@ void transaction_wake(struct transaction *t); /* its stage looks at it again */
 /* Takes the request and its plan, as transaction_make() does, and finishes the request sooner or later. */
 void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan);
 /* Whether a connection with so many open requests may add this one, because all of them will keep their order. */
-bool sequencer_admits(struct worker *w, const void *connection, uint32_t open_count, const struct kv_request *request);
+bool sequencer_admits(struct worker *w, const void *connection, uint32_t open_count, const struct kv_request *request,
+                      bool is_reader);
 void sequencer_return(struct transaction *t); /* from another stage, with nothing applied, or answered */
 void sequencer_wake(struct sequence *q);
 void sequencer_run(struct txn_scheduler *s);
@@ -140,6 +141,7 @@ void batcher_free(struct txn_scheduler *s);
 
 bool errands_prepare_scripts(struct transaction *t);
 bool errands_list_keys(struct transaction *t);
+bool errands_read_alone(struct transaction *t); /* answers it, if member.reads_alone */
 void errands_warm(struct transaction *t); /* errands.warming is set until its rows are in memory */
 void errands_free(struct transaction *t);
 #endif

@@ -9,14 +9,18 @@
  * (1) A connection adds one only if all its open requests are in the sequence. The gateway holds back the rest.
  * (2) A transaction starts only if all before it have started, and at their home. There they keep their order.
  * (3) Once one is returned from its home, none starts until all are back.
+ * (4) Each change of partition costs a commit. So if there are many, the transactions share two-phase batches.
  *
  * The home is the leader of its partition if one phase may do, else the leader of its contended key, else this
  * worker. */
+enum { SCATTER_STEP = 4, SCATTER_TWO_PHASES = 4 * SCATTER_STEP, SCATTER_MAX = 2 * SCATTER_TWO_PHASES };
+
 struct sequence {
     struct kv_list link, transactions;
     struct txn_scheduler *s;
     const void *connection; /* NULL: it has a single transaction */
     uint32_t open_count, away_count;
+    uint32_t last_partition, scatter; /* (4): it rises with each change, and otherwise falls by one */
     bool is_draining; /* (3) */
 };
 
@@ -33,10 +37,32 @@ void sequencer_wake(struct sequence *q)
 
 /* ---- coming ---- */
 
-/* Scripts, and writes such as MSET: whatever they meet, their reply comes from a batch. */
-static bool is_sequenced(enum kv_op op)
+/* Scripts, writes such as MSET, and what is pipelined: whatever they meet, their reply comes from a batch. */
+static bool is_sequenced(const struct kv_request *request)
 {
-    return kv_op_is_script(op) || (kv_op_writes(op) && txn_allows(op) && kv_op_has(op, KV_CMD_BLIND));
+    enum kv_op op = request->op;
+    return request->is_pipelined || kv_op_is_script(op) ||
+           (kv_op_writes(op) && txn_allows(op) && kv_op_has(op, KV_CMD_BLIND));
+}
+
+/* NULL: several, or not known. */
+static const struct partition *only_partition(const struct txn_member *m)
+{
+    const struct txn_plan *plan = &m->plan;
+    if (plan->key_count == 0) return NULL;
+    const struct partition *p = request_partition(m->w, plan->keys[0].key); /* a partition is a range of sorted keys */
+    return plan->key_count == 1 || p == request_partition(m->w, plan->keys[plan->key_count - 1].key) ? p : NULL;
+}
+
+/* (4) */
+static void note_partition(struct sequence *q, const struct txn_member *m)
+{
+    const struct partition *p = only_partition(m);
+    uint32_t id = p == NULL ? 0 : p->id;
+    if (m->before == NULL) q->scatter = 0;
+    else if (id != q->last_partition) q->scatter += q->scatter < SCATTER_MAX ? SCATTER_STEP : 0;
+    else q->scatter -= q->scatter > 0;
+    q->last_partition = id;
 }
 
 /* The last that is not answered; NULL: none. */
@@ -47,13 +73,14 @@ static struct txn_member *last_open(const struct sequence *q)
     return NULL;
 }
 
-bool sequencer_admits(struct worker *w, const void *connection, uint32_t open_count, const struct kv_request *request)
+bool sequencer_admits(struct worker *w, const void *connection, uint32_t open_count, const struct kv_request *request,
+                      bool is_reader)
 {
     const struct sequence *q = kv_map_get(&w->txn->scheduler->sequences, (uintptr_t)connection);
-    if (q == NULL || q->open_count != open_count || open_count == 0 || !is_sequenced(request->op)) return false;
-    const struct request *last = last_open(q)->request;
+    if (q == NULL || q->open_count != open_count || open_count == 0 || !is_sequenced(request)) return false;
+    const struct txn_member *last = last_open(q);
     /* A reader leaves no record, so if it were sent again it might see what a later writer has done. */
-    if (last->body.keyspace != request->keyspace || last->is_write != kv_op_writes(request->op)) return false;
+    if (last->request->body.keyspace != request->keyspace || last->plan.is_read_only != is_reader) return false;
     if (open_count >= server_limits.batch_members) return false;
     if (kv_op_is_script(request->op) || request->is_pipelined) return true;
     const struct kv_key_rule *rule = txn_rule(w, request->keyspace);
@@ -65,7 +92,7 @@ bool sequencer_admits(struct worker *w, const void *connection, uint32_t open_co
 static struct sequence *sequence_for(struct txn_scheduler *s, const struct request *r)
 {
     bool is_of_redis = r->body.stream != 0 && !r->body.roams && r->body.hops == 0 && !r->internal;
-    const void *connection = is_of_redis && is_sequenced(r->body.op) ? r->owner : NULL;
+    const void *connection = is_of_redis && is_sequenced(&r->body) ? r->owner : NULL;
     struct sequence *q = connection == NULL ? NULL : kv_map_get(&s->sequences, (uintptr_t)connection);
     if (q != NULL) return q;
     q = malloc(sizeof *q);
@@ -81,7 +108,7 @@ static struct sequence *sequence_for(struct txn_scheduler *s, const struct reque
 void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
     struct worker *w = r->w;
-    bool may_be_sent = plan->finds_keys || worker_event_now_ns(w) < w->txn->contended_until_ns;
+    bool may_be_sent = plan->finds_keys || r->body.is_pipelined || worker_event_now_ns(w) < w->txn->contended_until_ns;
     bool is_homebound = !may_be_sent && r->memory == NULL;
     bool may_restart = r->outlasts_elections && !w->is_alone; /* after a pause (request.c) */
     if ((may_be_sent || may_restart) && !request_own(r)) {
@@ -102,6 +129,7 @@ void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct tx
     m->needs_two_phases = !may_be_in_one_partition;
     m->before = last_open(q);
     if (m->before != NULL) m->before->after = m;
+    if (q->connection != NULL) note_partition(q, m);
     m->open_count = &q->open_count;
     q->open_count++;
     kv_list_append(&q->transactions, &t->in_sequence);
@@ -121,22 +149,13 @@ void sequencer_return(struct transaction *t)
 
 /* ---- homes ---- */
 
-/* NULL: several, or not known. */
-static const struct partition *only_partition(const struct txn_member *m)
-{
-    const struct txn_plan *plan = &m->plan;
-    if (plan->key_count == 0) return NULL;
-    const struct partition *p = request_partition(m->w, plan->keys[0].key); /* a partition is a range of sorted keys */
-    return plan->key_count == 1 || p == request_partition(m->w, plan->keys[plan->key_count - 1].key) ? p : NULL;
-}
-
 /* Other Redis commands stay: they may turn out to be large, or belong to a blocked client. */
 static bool may_go_across(const struct transaction *t)
 {
     const struct txn_member *m = &t->member;
     const struct request *r = m->request;
     if (t->is_homebound || m->is_reader || m->hash_count == 0 || m->share_max == 1 || r->internal) return false;
-    return is_sequenced(m->op) || !kv_op_is_redis(m->op);
+    return is_sequenced(&r->body) || !kv_op_is_redis(m->op);
 }
 
 /* The batches of several nodes would take turns at its lock. At one node they are a single batch. */
@@ -160,6 +179,7 @@ static struct txn_home contended_home(const struct transaction *t)
 static bool start(struct transaction *t, const struct transaction *before)
 {
     struct txn_member *m = &t->member;
+    m->needs_two_phases |= t->sequence->scatter >= SCATTER_TWO_PHASES; /* (4) */
     const struct partition *p = m->needs_two_phases ? NULL : only_partition(m);
     struct group *g = p == NULL ? NULL : one_phase_group(m->w, p->id);
     struct txn_home home = {0};

@@ -260,7 +260,7 @@ START_TEST(a_pipeline_joins_a_batch_and_keeps_its_order)
         socket_flush(&s);
         RUN_UNTIL(s.in.size >= expected.size)
         ck_assert(kv_slice_eq(kv_buf_slice(&s.in), kv_buf_slice(&expected)));
-        if (round == 0) ck_assert_uint_eq(applied_at("a") - before, 2);
+        if (round == 0) ck_assert_uint_eq(applied_at("a") - before, 1);
     }
     kv_buf_free(&expected);
     socket_close(&s);

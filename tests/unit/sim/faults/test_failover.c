@@ -232,7 +232,8 @@ static void crowd_run(uint32_t us, uint32_t absent)
         }
 }
 
-static void crowd_audit(uint32_t absent)
+/* `paused` is asked nothing, since its client may have had its reply before the pause. */
+static void crowd_audit(uint32_t absent, uint32_t paused)
 {
     for (uint32_t i = 0; i < CROWD; i++) {
         if (i % 3 + 1 == absent) continue;
@@ -242,7 +243,7 @@ static void crowd_audit(uint32_t absent)
         crowd_key(i, key);
         (void)snprintf(command, sizeof command, "INCRBY %s 0", key);
         (void)snprintf(count, sizeof count, ":%u\r\n", crowd_sent[i]);
-        ck_assert_str_eq(ask(i % 3 + 1, command), count);
+        ck_assert_str_eq(ask(i % 3 + 1 == paused ? paused % 3 + 1 : i % 3 + 1, command), count);
     }
 }
 
@@ -259,7 +260,7 @@ START_TEST(one_failure_gives_no_error_and_repeats_nothing)
     else if (kind == CUT) hold_links(victim, true);
     else sim_host_pause(cluster_host(cluster, victim), KV_SECONDS(round % 4 < 2 ? 12 : 3));
     crowd_run(10000, victim);
-    crowd_audit(kind == PAUSE ? 0 : victim);
+    crowd_audit(kind == PAUSE ? 0 : victim, kind == PAUSE ? victim : 0);
     if (kind == KILL) ck_assert(cluster_start(cluster, victim));
     hold_links(victim, false);
     end();
@@ -278,7 +279,7 @@ START_TEST(a_planned_stop_waits_for_no_deadline)
     crowd_run(10000, victim);
     uint64_t began_ns = sim_now_ns(sim);
     RUN_UNTIL((cluster_reap(cluster), !cluster_up(cluster, victim)))
-    crowd_audit(victim);
+    crowd_audit(victim, 0);
     ck_assert_uint_lt(sim_now_ns(sim) - began_ns, KV_SECONDS(1)); /* nor do its locks wait for recovery */
     ck_assert(cluster_start(cluster, victim));
     end();

@@ -1,5 +1,5 @@
-#ifndef SERVER_GATE_RESP_POLL_H
-#define SERVER_GATE_RESP_POLL_H
+#ifndef SERVER_GATEWAY_ORDER_POLL_H
+#define SERVER_GATEWAY_ORDER_POLL_H
 #include "client/base/mutant.h"
 #include "server/gateway/resp/gate_resp.h"
 
