@@ -84,7 +84,9 @@ static bool tree_catch_up(struct memtable *t, struct table_class *tc)
 /* Gives the row that is about to be the newest to the backlog, which is contiguous, or else to the tree. */
 static bool order_add(struct memtable *t, struct table_class *tc, struct row *r)
 {
-    bool has_room = tc->backlog_rows == 0 || (tc->backlog_rows < BACKLOG_ROWS_MAX && tc->backlog == tc->newest);
+    /* Its part of the tree is not counted yet, so a small table has a small backlog. */
+    uint32_t rows_max = t->chain_mask < BACKLOG_ROWS_MAX ? t->chain_mask : BACKLOG_ROWS_MAX;
+    bool has_room = tc->backlog_rows == 0 || (tc->backlog_rows < rows_max && tc->backlog == tc->newest);
     if (tc->eager || !has_room) return tree_insert(&tc->order, &t->arena, r);
     tc->backlog = r;
     tc->backlog_rows++;

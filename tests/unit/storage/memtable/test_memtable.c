@@ -254,6 +254,20 @@ START_TEST(overwriting_reuses_memory)
 }
 END_TEST
 
+/* The budget is asked before an entry is applied, so little may be added to the count later. */
+START_TEST(a_seek_adds_little_to_a_small_table)
+{
+    struct memtable *t = memtable_create(32 << 10);
+    for (uint32_t i = 0; i < 50000; i++)
+        ck_assert(memtable_put(t, &(struct store_row){.class = STORE_DATA, .key = kv_slice(&i, sizeof i)}));
+    size_t before = memtable_bytes(t);
+    struct memtable_cursor at;
+    ck_assert(memtable_seek(t, STORE_DATA, kv_slice(NULL, 0), &at));
+    ck_assert_uint_lt(memtable_bytes(t) - before, 64 << 10);
+    memtable_destroy(t);
+}
+END_TEST
+
 START_TEST(values_of_every_size)
 {
     struct memtable *t = memtable_create(1 << 16);
@@ -328,6 +342,7 @@ int main(void)
     tcase_add_loop_test(tc, keys_alike, 0, 4);
     tcase_add_loop_test(tc, ordered_inserts, 0, 3);
     tcase_add_test(tc, overwriting_reuses_memory);
+    tcase_add_test(tc, a_seek_adds_little_to_a_small_table);
     tcase_add_test(tc, values_of_every_size);
     tcase_set_timeout(tc, 20);
     return unit_finish(suite);
