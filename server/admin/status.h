@@ -38,6 +38,7 @@ struct status_links { /* to the other nodes that are not removed */
     struct status_link {
         uint32_t node;
         uint32_t via; /* the node that carries it; 0: none does */
+        uint32_t sole_relay; /* it is not direct, and only this node can carry it; 0: none, or several */
         bool is_up;
     } at[KV_NODES_MAX];
 };

@@ -183,8 +183,12 @@ static struct status_links links_of(const struct worker *w)
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         if (n->id == w->node_id || n->state == KV_NODE_REMOVED) continue;
         assert(links.count < KV_NODES_MAX);
-        links.at[links.count++] = (struct status_link){
+        struct status_link *link = &links.at[links.count++];
+        *link = (struct status_link){
             .node = n->id, .via = peer_via(w->peers, n->id), .is_up = peer_connected(w->peers, n->id)};
+        if (link->is_up && link->via == 0) continue;
+        uint32_t relays[2], count = peer_relays(w->peers, n->id, relays, 2);
+        link->sole_relay = count == 0 ? link->via : count == 1 ? relays[0] : 0;
     }
     return links;
 }

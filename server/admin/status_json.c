@@ -164,6 +164,7 @@ static void put_links(struct kv_json *j, const char *name, struct status_links l
         kv_json_u64(j, "node", links.at[i].node);
         kv_json_bool(j, "up", links.at[i].is_up);
         if (links.at[i].via != 0) kv_json_u64(j, "via", links.at[i].via);
+        if (links.at[i].sole_relay != 0) kv_json_u64(j, "sole_relay", links.at[i].sole_relay);
         kv_json_object_end(j);
     }
     kv_json_array_end(j);

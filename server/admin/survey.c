@@ -19,7 +19,10 @@ struct survey {
     struct survey_node {
         uint32_t id;
         bool is_impaired; /* its disk is full or does not answer */
-        uint32_t direct[KV_NODES_MAX], direct_count; /* the nodes that it has a link to, without a tunnel */
+        struct survey_link {
+            uint32_t to, relay;
+        } relayed[KV_NODES_MAX]; /* its links that only one node can carry, as it says itself (peer_relays()) */
+        uint32_t relayed_count;
     } answered[KV_NODES_MAX];
     uint32_t answered_count;
     struct kv_map partitions; /* id -> struct survey_partition, owned */
@@ -123,10 +126,10 @@ static bool is_joint(const json_t *group)
 
 static void links_add(struct survey_node *n, const json_t *links)
 {
-    for (size_t i = 0; i < json_array_size(links) && n->direct_count < KV_NODES_MAX; i++) {
+    for (size_t i = 0; i < json_array_size(links) && n->relayed_count < KV_NODES_MAX; i++) {
         const json_t *link = json_array_get(links, i);
-        if (json_is_true(json_object_get(link, "up")) && number_of(link, "via") == 0)
-            n->direct[n->direct_count++] = (uint32_t)number_of(link, "node");
+        struct survey_link l = {(uint32_t)number_of(link, "node"), (uint32_t)number_of(link, "sole_relay")};
+        if (l.relay != 0) n->relayed[n->relayed_count++] = l;
     }
 }
 
@@ -289,31 +292,14 @@ static bool needs_node(const struct survey *s, const struct survey_partition *p,
     return true;
 }
 
-static bool is_direct(const struct survey_node *from, uint32_t to)
-{
-    for (uint32_t i = 0; i < from->direct_count; i++)
-        if (from->direct[i] == to) return true;
-    return false;
-}
-
-/* Directly, or by a tunnel through any node but `without`. A tunnel has one hop (net/tunnel.h). */
-static bool reaches(const struct survey *s, const struct survey_node *from, uint32_t to, uint32_t without)
-{
-    if (is_direct(from, to)) return true;
-    for (const struct survey_node *via = s->answered; via < s->answered + s->answered_count; via++)
-        if (via->id != without && is_direct(from, via->id) && is_direct(via, from->id) && is_direct(via, to))
-            return true;
-    return false;
-}
-
-static bool is_only_relay(const struct survey *s, const struct survey_node *n, char why[SURVEY_WHY_BYTES])
+static bool is_only_relay(const struct survey *s, uint32_t node, char why[SURVEY_WHY_BYTES])
 {
     for (const struct survey_node *from = s->answered; from < s->answered + s->answered_count; from++)
-        for (const uint32_t *to = n->direct; from != n && to < n->direct + n->direct_count; to++) {
-            if (*to == from->id || reaches(s, from, *to, n->id) || !reaches(s, from, *to, 0)) continue;
+        for (uint32_t i = 0; i < from->relayed_count; i++) {
+            if (from->relayed[i].relay != node) continue;
             (void)snprintf(why, SURVEY_WHY_BYTES,
                            "the link from node %u to node %u is broken, and no other node can carry its traffic",
-                           from->id, *to);
+                           from->id, from->relayed[i].to);
             return true;
         }
     return false;
@@ -332,7 +318,7 @@ struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, cons
         const struct survey_partition *p = v;
         if (id < lowest && needs_node(s, p, catalog, node, a.why)) lowest = id;
     }
-    a.is_yes = lowest == UINT64_MAX && !is_only_relay(s, node_find(s, node), a.why);
+    a.is_yes = lowest == UINT64_MAX && !is_only_relay(s, node, a.why);
     return a;
 }
 

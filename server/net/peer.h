@@ -129,6 +129,9 @@ void peer_doubt_messages(struct peers *p, uint32_t node, uint64_t channel_bits);
 uint64_t peer_round_trip_ns(const struct peers *p, uint32_t node); /* about the shortest of late; 0: never reached */
 uint32_t peer_via(const struct peers *p, uint32_t node); /* the node that carries our link to it; 0: none does */
 
+/* The first `max` nodes that could carry that link now, as a dial would choose them (tunnel.h). Returns how many. */
+uint32_t peer_relays(const struct peers *p, uint32_t node, uint32_t *out, uint32_t max);
+
 /* How the flows at either end of a link are set up, but for a limit. */
 struct flows_options peer_flows_options(const struct worker *w, struct channel *channel);
 void peer_inbound_slow(struct peers *p, uint32_t node, uint64_t now_ns); /* flows_is_slow() of our replies to it */

@@ -41,13 +41,25 @@ bool tunnel_target(const struct peers *p, struct kv_slice frame, struct env_addr
 
 /* ---- opening one ---- */
 
+static bool can_relay(const struct peer *via, uint32_t target)
+{
+    return is_direct(via) && via->inbound != NULL && (via->beat.reaches & offer_bit(target)) != 0;
+}
+
+uint32_t peer_relays(const struct peers *p, uint32_t node, uint32_t *out, uint32_t max)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < p->count && count < max; i++)
+        if (can_relay(p->list[i], node)) out[count++] = p->list[i]->node.id;
+    return count;
+}
+
 static const struct peer *next_offer(const struct peer *peer)
 {
     const struct peers *p = peer->p;
     for (uint32_t i = 0; i < p->count; i++) {
         const struct peer *other = p->list[(peer->tunnel.choices + i) % p->count];
-        if (is_direct(other) && other->inbound != NULL && (other->beat.reaches & offer_bit(peer->node.id)) != 0)
-            return other;
+        if (can_relay(other, peer->node.id)) return other;
     }
     return NULL;
 }
