@@ -259,6 +259,7 @@ void cluster_wipe(struct cluster *c, uint32_t node)
     bool made = node_media_make(c, n, sim_random(c->o.sim));
     assert(made);
     n->config.bootstrap = false;
+    n->ap_held.count = 0;
     sim_note(c->o.sim, n->host, "wiped");
 }
 

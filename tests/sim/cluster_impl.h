@@ -39,6 +39,11 @@ struct node { /* what outlives a process */
         bool is_deleted; /* in this step */
         struct kv_key from, to;
     } held[GROUPS_MAX];
+    struct ap_holdings { /* ap_holder_check.c; in place of `replica`, the partition */
+        uint64_t digest, since_ns;
+        uint32_t count;
+        struct held at[GROUPS_MAX];
+    } ap_held;
 };
 
 enum {
@@ -91,6 +96,7 @@ struct cluster {
     } jobs[JOBS_SEEN];
     uint64_t checks;
     uint64_t catalog_applied, catalog_checked; /* indexes of partition 0 (holder_check.c) */
+    struct ap_holdings ap_given_up;            /* at any time */
     uint64_t nodes_seen; /* version of the newest list of nodes that was looked at */
     uint32_t busy_node;  /* whose leader counted an entry last; 0: none yet */
     struct written {     /* into other keyspaces than the clients', and acknowledged */
@@ -132,6 +138,8 @@ const struct descriptor *descriptor_newest(const struct cluster *c, uint32_t gro
 uint64_t owner_count_strays(const struct worker *w);
 uint64_t owner_count_orphans(const struct worker *w);
 bool owner_check_rows(const struct cluster *c, char *why, size_t why_size);
+/* ap_holder_check.c. `catalog`, unless NULL, has the newest replica of partition 0, which has changed. */
+bool ap_holders_check(struct cluster *c, const struct worker *catalog, char *why, size_t why_size);
 /* cluster_memory.c */
 bool memory_check(const struct node *n, char *why, size_t why_size);
 bool client_memory_check(const struct node *n, char *why, size_t why_size);

@@ -7,7 +7,8 @@
 /* Where the copies of each partition are (docs/design/ownership.md), after every step:
  *   listed      the ownership rows name the node of every member, unless they know a newer descriptor
  *   last copy   when a node deletes an intact replica of a CP partition, another one holds its first key, or the
- *               keyspace was dropped. What a node held when it stopped counts as still there */
+ *               keyspace was dropped. What a node held when it stopped counts as still there. For AP partitions
+ *               see ap_holder_check.c */
 
 static struct kv_range range_of(const struct descriptor *d)
 {
@@ -119,6 +120,7 @@ bool holders_check(struct cluster *c, char *why, size_t why_size)
 {
     const struct group *catalog = newest_catalog(c);
     bool has_changed = catalog != NULL && catalog->applied != c->catalog_checked;
+    if (!ap_holders_check(c, has_changed ? catalog->w : NULL, why, why_size)) return false;
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
         struct node *n = node_of(c, i);
         uint64_t digest = n->worker == NULL ? n->held_digest : digest_of(n->worker);

@@ -131,23 +131,11 @@ static void slip_node_state(struct swarm *w, uint32_t contact)
     askf(w, contact, KV_OP_KSNODE, "%u %s", node, states[swarm_below(w, sizeof states / sizeof states[0])]);
 }
 
-/* A forced removal gives up AP writes, which a workload would miss. */
-static bool may_force(struct swarm *w, uint32_t contact)
-{
-    uint32_t count;
-    uint64_t version;
-    const struct kv_keyspace *all = keyspaces_all(cluster_worker(w->cluster, contact), &count, &version);
-    for (uint32_t i = 0; i < count; i++)
-        if (all[i].mode == KV_MODE_AP) return false;
-    return version != 0;
-}
-
 static void slip_remove(struct swarm *w, uint32_t contact)
 {
     uint32_t node = any_node(w);
     if (node > w->plan.nodes || cluster_let_go(w->cluster, contact, node))
-        askf(w, contact, KV_OP_KSNODE, "%u removed %s", node,
-             swarm_chance(w, 500000) && may_force(w, contact) ? "FORCE" : "");
+        askf(w, contact, KV_OP_KSNODE, "%u removed %s", node, swarm_chance(w, 500000) ? "FORCE" : "");
 }
 
 /* If no machine is waiting, the token is never used. */
