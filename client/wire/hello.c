@@ -30,7 +30,7 @@ enum kv_err hello_decode(struct kv_slice payload, struct hello *out)
     /* The version is read alone: later versions may look different behind it. */
     if (p[0] != HELLO_VERSION) return KV_VERSION;
     if (payload.size < HELLO_BYTES_MIN) return KV_MALFORMED;
-    if (p[1] < HELLO_CLIENT || p[1] > HELLO_TUNNEL) return KV_MALFORMED;
+    if (p[1] < HELLO_CLIENT || p[1] > HELLO_HANDOVER) return KV_MALFORMED;
     if (p[32] > HELLO_NAME_BYTES_MAX || payload.size != (size_t)HELLO_BYTES_MIN + p[32])
         return KV_MALFORMED;
     uint32_t node = le32_get(p + 20);

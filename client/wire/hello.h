@@ -9,12 +9,13 @@
  *   0  version    u8   HELLO_VERSION
  *   1  role       u8   1 client, 2 node, 3 one that wants to become a node: it may ask to join, and nothing else;
  *                      4 a node's keepalive;
- *                      5 a node that asks for a tunnel to a third one
+ *                      5 a node that asks for a tunnel to a third one;
+ *                      6 a node that was refused: if it was removed, it hands over its AP writes
  *   2  level      u8   the highest feature level that a node supports; 0 means 1
  *   3  flags      u8   1: the node founded the cluster with this store; other bits are ignored
  *   4  cluster id 16 B all zero: "any cluster" (a client), or not yet known
  *  20  node id    u32  0 from a client, and from who joins
- *  24  store id   u64  R4: identity of the data directory; 0 from a client
+ *  24  store id   u64  R4: identity of the data directory; 0 from a client; in role 6 the other node's seal
  *  32  name size  u8   at most HELLO_NAME_BYTES_MAX
  *  33  name       cluster name; empty from a client that does not care
  *
@@ -27,7 +28,7 @@ enum {
     HELLO_BYTES_MIN = 33,
     HELLO_BYTES_MAX = HELLO_BYTES_MIN + HELLO_NAME_BYTES_MAX
 };
-enum hello_role { HELLO_CLIENT = 1, HELLO_NODE = 2, HELLO_JOIN = 3, HELLO_KEEPALIVE = 4, HELLO_TUNNEL = 5 };
+enum hello_role { HELLO_CLIENT = 1, HELLO_NODE, HELLO_JOIN, HELLO_KEEPALIVE, HELLO_TUNNEL, HELLO_HANDOVER };
 
 struct hello {
     enum hello_role role;

@@ -41,8 +41,10 @@ void status_map(struct worker *w, const struct request *asker, struct kv_buf *ou
     struct kv_node_info nodes[KV_NODES_MAX];
     struct kv_map_info map = {.nodes = nodes};
     const struct nodes_entry *n;
+    bool is_copy = peers_is_copy(w->peers); /* its client is not to be sent to the original */
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        if (n->state == KV_NODE_REMOVED) continue;
+        if (n->state == KV_NODE_REMOVED || (is_copy && n->id != w->node_id)) continue;
+        n = peers_locate(w->peers, n);
         const char *host = asker == NULL ? n->host : own_address_for_request(asker, n->host);
         nodes[map.node_count++] = (struct kv_node_info){.id = n->id,
                                                         .host = kv_str(kv_host_name(host)),
@@ -55,7 +57,7 @@ void status_map(struct worker *w, const struct request *asker, struct kv_buf *ou
                                                         .capacity = n->capacity,
                                                         .state = n->state};
     }
-    map.nodes_version = nodes_version(w);
+    map.nodes_version = is_copy ? 0 : nodes_version(w);
     map.cluster = kv_slice(w->cluster_id, sizeof w->cluster_id);
     map.wall_ms = peer_clock_is_awaited(w) ? 0 : peer_clock_now_ms(w);
     map.feature_level = upgrade_level_in_reach(w);

@@ -23,12 +23,12 @@ void accident_open(struct worker *w)
     l->disputed_until_ns = env_now_ns(w->env) + KV_MS(DISPUTED_MS);
 }
 
-void accident_refused(struct worker *w, const char *refusal, const struct env_addr *from)
+static void called(struct worker *w, const struct env_addr *from, bool is_proven)
 {
     struct lineage *l = w->lineage;
-    if (!nodes_are_one(w) || w->stopping || strstr(refusal, PEER_MEMBER_EXPECTED) == NULL) return;
+    if (!nodes_are_one(w) || w->stopping) return;
     uint64_t now_ns = env_now_ns(w->env);
-    if (!l->is_suspect && l->is_first_start && now_ns - w->started_ns <= KV_MS(YOUNG_MS)) {
+    if (!l->is_suspect && (is_proven || (l->is_first_start && now_ns - w->started_ns <= KV_MS(YOUNG_MS)))) {
         l->is_suspect = true;
         enum kv_err err = disk_replace(w->o.disk, file_name, file_new, kv_str(from->host));
         if (err != KV_OK) JOURNAL(w->journal, main, WARN, "accident-unsaved", "err=%s", kv_err_name(err));
@@ -39,6 +39,16 @@ void accident_refused(struct worker *w, const char *refusal, const struct env_ad
     JOURNAL(w->journal, main, ERROR, "founded-by-accident", "data=\"%s\" peer=%s serving=%s why=\"%s\" next=\"%s\"",
             w->config->node_data, from->host, l->is_suspect ? "no" : "yes", ACCIDENT_TEXT,
             "move the directory away and run kvctl node replace, or remove this node from that cluster");
+}
+
+void accident_refused(struct worker *w, const char *refusal, const struct env_addr *from)
+{
+    if (strstr(refusal, PEER_MEMBER_EXPECTED) != NULL) called(w, from, false);
+}
+
+void accident_proven(struct worker *w, const struct env_addr *from)
+{
+    called(w, from, true);
 }
 
 bool accident_is_disputed(const struct worker *w)

@@ -15,6 +15,8 @@
 void accident_open(struct worker *w); /* after lineage_open(), before the first replicas are created */
 /* A handshake that `from` dialled has failed with this text. */
 void accident_refused(struct worker *w, const char *refusal, const struct env_addr *from);
+/* `from` has proved that it was a peer: this is a copy from before the cluster grew, and is suspect as in (3). */
+void accident_proven(struct worker *w, const struct env_addr *from);
 bool accident_is_disputed(const struct worker *w);
 const char *accident_doubt(const struct worker *w); /* why the node is not ready, static; NULL: no doubt */
 #endif

@@ -83,6 +83,7 @@ bool cluster_face_node_next(void *node, uint32_t *cursor, struct gate_node *out)
     do n = nodes_at(w, (*cursor)++);
     while (n != NULL && (n->state == KV_NODE_REMOVED || (n->resp_cluster == 0 && n->id != w->node_id)));
     if (n == NULL) return false;
+    n = peers_locate(w->peers, n);
     *out = (struct gate_node){.id = n->id, .host = n->host, .native = n->native, .cluster = n->resp_cluster};
     if (nodes_are_one(w) && c->native_advertise[0] == '\0') /* nobody else was told another */
         out->host = c->resp_host;                           /* gateway/own_address.h replaces a wildcard */

@@ -40,6 +40,8 @@ struct partition_observer {
     void (*before_remap)(struct worker *w);                        /* the lookup tables are about to change */
     /* Rows outside Raft: whether the learner, or the voter being removed, on `node` has finished copying them. */
     bool (*is_copied)(struct worker *w, const struct descriptor *d, uint32_t node);
+    /* Whether the voter on `node` may go without a successor. KV_BUSY: not known yet; KV_CONDITION: it may not. */
+    enum kv_err (*may_drop)(struct worker *w, const struct descriptor *d, uint32_t node);
     uint64_t (*hints_on)(const struct worker *w, uint32_t node); /* rows that it holds for other nodes */
 };
 #endif

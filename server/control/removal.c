@@ -112,7 +112,9 @@ bool removal_refuse(struct request *r)
     uint32_t node;
     bool is_forced;
     if (!parse_removal(r, &node, &is_forced)) return jobs_refuse_drain(r);
-    uint32_t count = nodes_replicas(r->w, node), stranded = quorum_stranded_on(r->w, node);
+    const struct group *catalog = worker_group(r->w, KV_PARTITION_SYSTEM);
+    uint32_t count = nodes_replicas(r->w, node);
+    uint32_t stranded = quorum_stranded_on(r->w, node, is_forced && (catalog == NULL || !group_leads(catalog)));
     if (is_forced) count -= stranded;
     if (count == 0) return !is_forced && refuse_for_hints(r, node);
     refuse_for_replicas(r, node, count, !is_forced && count == stranded);
@@ -179,7 +181,8 @@ static enum kv_err check_last_copies(const struct worker *w, uint32_t node, char
     char ids[NAMED_MAX * 12] = "";
     const struct partition *p, *untold = NULL;
     if (feature_level(w) < ENTRY_OWNER_ROWS) return KV_OK;
-    for (uint32_t i = 0, named = 0; named < NAMED_MAX && (p = map_at(w, i)) != NULL; i++) {
+    uint32_t named = 0;
+    for (uint32_t i = 0; named < NAMED_MAX && (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_newest_descriptor(p);
         enum ap_copy best =
             votes_in(d, node) && keyspaces_is_ap(w, d->keyspace) ? quorum_best_copy(w, d, node) : AP_COPY_INTACT;
@@ -189,7 +192,8 @@ static enum kv_err check_last_copies(const struct worker *w, uint32_t node, char
         named++;
     }
     if (ids[0] != '\0') {
-        (void)snprintf(why, why_size, "no other node in reach has the rows of AP partition%s", ids);
+        (void)snprintf(why, why_size, "no other node in reach has the rows of AP partition%s%s", ids,
+                       named == NAMED_MAX ? ", and perhaps more" : "");
         return KV_CONDITION;
     }
     if (untold != NULL) (void)snprintf(why, why_size, "the owners of partition %u have yet to report", untold->id);

@@ -16,6 +16,7 @@ static void nodes_json(const struct worker *w, struct gate *g, struct kv_json *j
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         char roles[KV_NODE_ROLES_TEXT_BYTES];
         if (n->state == KV_NODE_REMOVED) continue;
+        n = peers_locate(w->peers, n);
         kv_node_roles_text(n->roles, roles);
         kv_json_object(j, NULL);
         kv_json_u64(j, "id", n->id);

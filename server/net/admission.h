@@ -10,11 +10,21 @@
  * (2) A process is admitted if it is the one that this node's own dial has reached, or if ADMISSION_FAILURES dials in a
  *     row have reached none since it asked. Only then is the address that it tells ever dialled.
  * (3) A process is a copy if another one answers a heartbeat that was sent after it asked. A restart never looks so.
- * (4) A copy ends its links and makes none until it is restarted, so it cannot step in when the original stops.
+ * (4) It is also one if it lacks writes that the node made at another address (history.h). Each answer shows the
+ *     node's last mark, and the dialler judges itself. A mark in a dial is no evidence, since copies dial too.
+ * (5) An older directory at the node's own address is the node, but gets no link from one that cannot dial it.
+ * (6) A copy ends its links and makes none until it is restarted, so it cannot step in when the original stops.
  *
  * Behind the handshake the dialler sends a KV_FRAME_PROCESS, and the other end answers with one or two. Its body is a
- * u8 of enum admission_word, and the sender's id as u64, little-endian. Nodes below ADMISSION_LEVEL do without. */
-enum admission_word { ADMISSION_ASK, ADMISSION_WAIT, ADMISSION_GRANTED, ADMISSION_COPY };
+ * u8 of enum admission_word, the sender's id as u64, little-endian, and the receiver's mark. Nodes below
+ * ADMISSION_LEVEL do without. */
+enum admission_word {
+    ADMISSION_ASK,
+    ADMISSION_WAIT,
+    ADMISSION_GRANTED,
+    ADMISSION_UNREACHED, /* granted, although no dial has reached that process */
+    ADMISSION_COPY
+};
 enum { ADMISSION_LEVEL = 5 };
 enum { ADMISSION_FAILURES = 4 }; /* among so many is one through a tunnel, if another node offers one */
 
@@ -34,11 +44,13 @@ struct peer;
 struct peers;
 /* At the accepting end, for the first frame of a link. An error closes the connection. */
 enum kv_err admission_apply(struct peers *p, const struct hello *hello, struct gate *g, struct kv_slice body);
+/* For a dialler below ADMISSION_LEVEL. False: a later release still answers as that node, so this one is a copy. */
+bool admission_allows_old(const struct peers *p, uint32_t node);
 void admission_decide(struct peer *peer);      /* answers the applicant, if that is possible by now */
 void admission_dial_failed(struct peer *peer); /* a dial has ended without a link */
 
 /* At the dialling end. */
 void admission_ask(struct peer *peer);
-/* KV_MALFORMED, or what the other end says. After ADMISSION_COPY all links have been dropped. */
+/* KV_MALFORMED, or `word` is ADMISSION_WAIT, ADMISSION_GRANTED, or ADMISSION_COPY after the link was dropped. */
 enum kv_err admission_hear(struct peer *peer, struct kv_slice body, enum admission_word *word);
 #endif

@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/core/address.h"
 #include "server/net/distance.h"
 #include "server/net/fault.h"
 #include "server/net/peer_clock.h"
@@ -96,7 +97,8 @@ enum kv_err peers_create(struct worker *w, struct peers **out)
     p->w = w;
     p->process = worker_random(w) | 1;
     kv_arena_init(&p->arena, 4 * CHANNEL_FRAME_BYTES_MAX);
-    if (!peers_sync(p)) {
+    p->history = history_open(w, p->process);
+    if (p->history == NULL || !peers_sync(p)) {
         peers_destroy(p);
         return KV_NO_SPACE;
     }
@@ -114,6 +116,7 @@ void peers_stop(struct peers *p)
 {
     p->stopping = true;
     for (uint32_t i = 0; i < p->count; i++) link_drop(p->list[i], "this node is stopping");
+    history_stop(p->history);
 }
 
 void peers_destroy(struct peers *p)
@@ -125,6 +128,7 @@ void peers_destroy(struct peers *p)
         peer_free(peer);
     }
     kv_arena_free(&p->arena);
+    free(p->history);
     free(p->faults);
     free(p);
 }
@@ -135,6 +139,7 @@ void peers_tick(struct peers *p, uint64_t now_ns)
     (void)peers_sync(p); /* short of memory: again with the next tick */
     peer_clock_compare(p);
     fault_expire(p, now_ns);
+    if (p->count > 0) history_tick(p->history, now_ns);
     for (uint32_t i = 0; i < p->count; i++) link_tick(p->list[i], now_ns);
     if (p->w->o.keepalive != NULL && p->w->is_beat) links_tell_keepalive(p);
 }
@@ -204,11 +209,61 @@ uint32_t peer_connected_count(const struct peers *p)
     return count;
 }
 
+static const struct nodes_entry *relocate(struct nodes_entry *out, const struct nodes_entry *n,
+                                          const struct config_node *to)
+{
+    *out = *n;
+    memcpy(out->host, to->host, sizeof out->host);
+    out->native = to->native;
+    if (n->resp != 0 && to->resp != 0) out->resp = to->resp;
+    if (n->resp_cluster != 0 && to->resp_cluster != 0) out->resp_cluster = to->resp_cluster;
+    return out;
+}
+
+static bool is_at(const struct config_node *listed, const char *host, uint16_t port)
+{
+    return listed->native == port && strcmp(listed->host, host) == 0;
+}
+
+const struct nodes_entry *peers_locate(struct peers *p, const struct nodes_entry *n)
+{
+    const struct config *c = p->w->config;
+    struct env_addr now;
+    if (n->id == p->w->node_id && address_has_moved(p->w, &now)) {
+        struct config_node self = {
+            .native = now.port, .resp = (uint16_t)c->resp_port, .resp_cluster = (uint16_t)c->resp_cluster_port};
+        memcpy(self.host, now.host, sizeof self.host);
+        return relocate(&p->located, n, &self);
+    }
+    struct peer *peer = peer_find(p, n->id);
+    const struct config_node *listed = peer == NULL ? NULL : link_listing(peer);
+    if (listed == NULL || is_at(listed, n->host, n->native)) return n;
+    bool is_outdated = peer->told.port != 0 && !is_at(listed, peer->told.host, peer->told.port);
+    return is_outdated ? n : relocate(&peer->located, n, listed);
+}
+
+struct history *peers_history(const struct peers *p)
+{
+    return p->history;
+}
+
+bool peers_are_tried(const struct peers *p)
+{
+    for (uint32_t i = 0; i < p->count && !p->is_copy; i++)
+        if (!p->list[i]->is_tried) return false;
+    return true;
+}
+
 bool peers_shun(const struct peers *p)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < p->count; i++) count += p->list[i]->shuns;
     return p->is_copy || count > p->count / 2;
+}
+
+bool peers_is_copy(const struct peers *p)
+{
+    return p->is_copy;
 }
 
 bool peers_expel(const struct peers *p)

@@ -58,6 +58,9 @@ struct link_events {
     void (*answer_inbound)(struct gate *g, struct kv_slice frame);                     /* sends on such a connection */
     enum kv_err (*admit)(const struct worker *w, const struct hello *peer, char *why); /* as node_match() */
     void (*fill_beat)(const struct peer *to, struct peer_beat *beat);                  /* before it is sent */
+    void (*rolled_back)(struct worker *w); /* this directory is an older copy (history.h) */
+    /* A node that is refused dials again as HELLO_HANDOVER, in case it was removed (quorum/rejoin/handover.c). */
+    void (*handover)(struct worker *w, uint32_t node, struct kv_slice reply); /* empty: the handshake is done */
 };
 
 enum kv_err peers_create(struct worker *w, struct peers **out);
@@ -98,6 +101,16 @@ void peer_send_snapshot(struct peers *p, uint32_t node, const struct peer_snapsh
 void peer_send_merge(struct peers *p, uint32_t node, const struct peer_merge *m);
 /* One message of server/quorum/message.h, in parts. False: it was dropped. */
 bool peer_send_quorum(struct peers *p, uint32_t node, const struct kv_slice *parts, uint32_t count);
+/* One frame on the connection of link_events.handover, if that is still open. */
+void peer_send_handover(struct peers *p, uint32_t node, struct kv_slice header, struct kv_slice body);
+void peer_end_handover(struct peers *p, uint32_t node, const char *why);
+/* A node as clients are to dial it. Until its move is committed, that is where cluster.nodes says, as for links: so a
+ * copy of a cluster sends no client to the original. Valid until the next call for that node, or the next turn. */
+struct nodes_entry;
+const struct nodes_entry *peers_locate(struct peers *p, const struct nodes_entry *n);
+struct history *peers_history(const struct peers *p);
+/* Each node has answered a dial of this process, or failed to. So those in reach have shown their marks (history.h). */
+bool peers_are_tried(const struct peers *p);
 /* How fast it answers reads that any replica serves; NULL: no link. */
 const struct kv_choice *peer_choice(const struct peers *p, uint32_t node);
 struct peer_load;
@@ -108,6 +121,7 @@ uint32_t peer_connected_count(const struct peers *p);
 /* Most of the other nodes refuse this one, or it them, since a link was up last: it was removed, or its directory is of another
  * cluster. Or one of them has told it that it is a copy (admission.h). */
 bool peers_shun(const struct peers *p);
+bool peers_is_copy(const struct peers *p);
 bool peers_expel(const struct peers *p); /* likewise, but only refusals by nodes that this one accepts count */
 uint64_t peer_backlog(const struct peers *p, uint32_t node); /* bytes not yet taken by the socket */
 /* Within the last second, frames have waited for a working link between us and that node, or that node and another. */

@@ -51,6 +51,10 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.wall_ms = beat->wall_ms;
     p.has_birthmark = beat->birthmark != 0;
     p.birthmark = beat->birthmark;
+    uint8_t mark[HISTORY_MARK_BYTES];
+    history_mark_encode(&beat->mark, mark);
+    p.has_mark = beat->mark.run != 0;
+    p.mark = (ProtobufCBinaryData){sizeof mark, mark};
     p.has_level = beat->level != 0;
     p.level = beat->level;
     p.has_prepared = beat->prepared != 0;
@@ -374,6 +378,7 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
                                  .walks = b->walks,
                                  .slot_maps = b->slot_maps,
                                  .mapped_masters = b->mapped_masters,
+                                 .mark = history_mark_decode(kv_proto_slice(b->mark)),
                                  .master_epoch = b->master_epoch};
         if (b->session.len == sizeof beat.session) {
             memcpy(beat.session, b->session.data, sizeof beat.session);

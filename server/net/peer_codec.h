@@ -2,6 +2,7 @@
 #define SERVER_PEER_CODEC_H
 #include "client/base/arena.h"
 #include "client/base/buf.h"
+#include "server/net/history.h"
 #include "server/net/peer.h"
 
 /* The messages of peer.proto and their plain structs. A batch is the concatenation of its
@@ -25,6 +26,7 @@ struct peer_beat {
     bool has_room;
     uint8_t session[KV_CLIENT_BYTES];
     uint64_t session_floor; /* 0: no session */
+    struct history_mark mark;
 };
 enum { PEER_FIELD_RAFT = 1, PEER_FIELD_SNAPSHOT = 4, PEER_FIELD_QUORUM = 100 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

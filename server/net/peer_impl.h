@@ -19,12 +19,14 @@ enum {
 struct peer {
     struct peers *p;
     struct nodes_entry node; /* as of the list that peers_sync() saw last */
+    struct nodes_entry located; /* peers_locate() */
     enum {
         LINK_DOWN,
         LINK_DIALLING,
         LINK_TUNNEL, /* the node `via` is being asked for one */
         LINK_HANDSHAKE,
         LINK_ADMISSION, /* the other end is yet to admit this process */
+        LINK_HANDOVER,  /* no link: the other end refuses this node, but may take its AP writes */
         LINK_CUT,       /* by an injected partition: connected, but only for fault.c; down for all others */
         LINK_UP
     } state;
@@ -47,6 +49,8 @@ struct peer {
     struct tunnel tunnel;
     struct link_admission admission;
     bool asks_admission; /* on this dial, since the other end knows of it */
+    bool hands_over;     /* this dial, or the next, is for LINK_HANDOVER */
+    bool is_tried;       /* peers_are_tried() */
     struct link_delay delay;
     struct kv_map forwards; /* id -> struct request */
     uint64_t forward_next;
@@ -92,6 +96,8 @@ struct peers {
     uint32_t links;           /* how many have come up */
     uint32_t keepalive_count; /* of peers that the keepalive was last told of */
     uint64_t process;         /* the id of this one (admission.h) */
+    struct history *history;
+    struct nodes_entry located; /* this node (peers_locate()) */
     bool stopping, is_copy;
     struct faults *faults; /* fault.c; NULL until one is set */
     struct peer *list[KV_NODES_MAX];
@@ -104,6 +110,7 @@ struct peer *peer_of_member(struct peers *p, uint32_t node);    /* also of one t
 void peer_drop_inbound(struct peer *peer);                      /* and the connection that waits for admission */
 
 /* peer_link.c */
+const struct config_node *link_listing(const struct peer *peer); /* its entry of cluster.nodes; NULL: none */
 /* Ends the refusal of a dialled node that has founded a cluster (cluster/accident.h). */
 #define PEER_MEMBER_EXPECTED "; a member is expected here"
 void link_dial(struct peer *peer);

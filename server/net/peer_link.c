@@ -76,6 +76,9 @@ void link_drop(struct peer *peer, const char *why)
     bool was_up = peer->state == LINK_UP;
     if (was_up) peer->seen_ns = env_now_ns(w->env);
     else admission_dial_failed(peer);
+    if (was_up) history_save_soon(peer->p->history);
+    peer->is_tried = true;
+    peer->hands_over = false;
     l->peer = NULL;
     peer->socket = NULL;
     peer->state = LINK_DOWN;
@@ -186,7 +189,13 @@ static void handshake_begin(struct peer *peer)
 {
     struct worker *w = peer->p->w;
     uint8_t bytes[HELLO_BYTES_MAX];
-    struct channel_options o = node_channel(w, CHANNEL_DIAL, bytes);
+    struct hello h = self(w);
+    if (peer->hands_over) { /* either this node was removed, or that one has forgotten it (history_is_outgrown()) */
+        h.role = HELLO_HANDOVER;
+        h.is_founder = false;
+        h.store = history_mark_of(peer->p->history, peer->node.id).seal;
+    }
+    struct channel_options o = channel_saying(w, CHANNEL_DIAL, h, bytes);
     o.judge = judge;
     o.judge_context = peer;
     peer->channel = channel_init(peer->channel_memory, &o);
@@ -259,6 +268,7 @@ static void link_up(struct peer *peer)
 {
     struct worker *w = peer->p->w;
     peer->state = LINK_UP;
+    peer->is_tried = true;
     peer->reported = peer->refusal_reported = peer->shuns = peer->expels = false;
     peer->beat_ns = 0;
     peer->dials = 0;
@@ -296,9 +306,36 @@ static void handshake_done(struct peer *peer)
     flows_init(&peer->flows, &o);
     peer->round_trip_ns = peer->streamed_ns - peer->beat_ns;
     peer->beat_ns = peer->streamed_ns;
-    peer->state = LINK_ADMISSION;
-    if (peer->asks_admission) admission_ask(peer);
+    peer->state = peer->hands_over ? LINK_HANDOVER : LINK_ADMISSION;
+    if (peer->hands_over) peer->p->w->link_events->handover(peer->p->w, peer->node.id, kv_slice(NULL, 0));
+    else if (peer->asks_admission) admission_ask(peer);
     else link_admitted(peer);
+}
+
+void peer_send_handover(struct peers *p, uint32_t node, struct kv_slice header, struct kv_slice body)
+{
+    static const uint8_t kind = KV_FRAME_PEER;
+    struct peer *peer = peer_find(p, node);
+    if (peer == NULL || peer->state != LINK_HANDOVER) return;
+    (void)channel_send(peer->channel, (struct kv_slice[]){kv_slice(&kind, 1), header, body}, 3); /* or it times out */
+    channel_flush(peer->channel, &peer->out);
+    link_write(peer);
+}
+
+void peer_end_handover(struct peers *p, uint32_t node, const char *why)
+{
+    struct peer *peer = peer_find(p, node);
+    if (peer == NULL || peer->state != LINK_HANDOVER) return;
+    peer->stranger = true;
+    peer->reported = false;
+    link_drop(peer, why);
+}
+
+static enum kv_err take_handover(struct peer *peer, struct kv_slice frame)
+{
+    if (frame.size < 2 || frame.data[0] != KV_FRAME_PEER) return KV_MALFORMED;
+    peer->p->w->link_events->handover(peer->p->w, peer->node.id, kv_slice(frame.data + 1, frame.size - 1));
+    return KV_OK;
 }
 
 static enum kv_err take_admission(struct peer *peer, struct kv_slice frame)
@@ -313,6 +350,7 @@ static enum kv_err take_admission(struct peer *peer, struct kv_slice frame)
 static enum kv_err take_frame(struct peer *peer, struct kv_slice frame)
 {
     if (peer->state == LINK_ADMISSION) return take_admission(peer, frame);
+    if (peer->state == LINK_HANDOVER) return take_handover(peer, frame);
     enum kv_err err = flows_receive(&peer->flows, &frame, peer->streamed_ns);
     if (err != KV_OK || frame.size == 0) return err;
     struct kv_slice body = kv_slice(frame.data + 1, frame.size - 1);
@@ -353,18 +391,26 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
         bool is_news = peer->stranger && !peer->shuns;
         peer->shuns |= peer->stranger;
         peer->expels |= peer->stranger && peer->state != LINK_HANDSHAKE;
+        bool hands_over = err == KV_AUTH && peer->state == LINK_ADMISSION;
         link_drop(peer, why[0] != '\0' ? why : kv_err_text(err));
+        peer->hands_over = hands_over;
+        if (hands_over) peer->dial_ns = 0;
         if (is_news) w->link_events->refused(w); /* who waited for it need not any more */
     }
+}
+
+const struct config_node *link_listing(const struct peer *peer)
+{
+    const struct config_node *listed = config_node(peer->p->w->config, peer->node.id);
+    return listed != NULL && memcmp(listed->key, peer->node.key, CHANNEL_KEY_BYTES) == 0 ? listed : NULL; /* replaced */
 }
 
 /* cluster.nodes replaces the stored address. So all nodes can move at once, and a copy of a cluster never dials the
  * original. Every second attempt goes where the node itself has said. */
 struct env_addr link_address(const struct peer *peer)
 {
-    const struct config_node *listed = config_node(peer->p->w->config, peer->node.id);
+    const struct config_node *listed = link_listing(peer);
     if (peer->told.port != 0 && peer->dials % 2 == 0) return peer->told;
-    if (listed != NULL && memcmp(listed->key, peer->node.key, CHANNEL_KEY_BYTES) != 0) listed = NULL; /* replaced */
     struct env_addr to = {.port = listed != NULL ? listed->native : peer->node.native};
     memcpy(to.host, listed != NULL ? listed->host : peer->node.host, sizeof to.host);
     return to;
@@ -415,6 +461,7 @@ static void link_beat(struct peer *peer, uint64_t now_ns)
     struct peer_beat beat = {.sequence = peer->beat_sent,
                              .wall_ms = env_wall_ms(w->env),
                              .birthmark = peer_birthmark(peer->p, w->node_id),
+                             .mark = history_own_mark(peer->p->history),
                              .full = store_is_full(w->store),
                              .stopping = w->stopping,
                              .slow = has_queued(peer->p, now_ns),
@@ -510,6 +557,7 @@ static void excuse_congestion(struct peer *peer, uint64_t now_ns)
 
 void link_tick(struct peer *peer, uint64_t now_ns)
 {
+    enum { HANDOVER_SILENCE_S = 10 };
     const struct worker *w = peer->p->w;
     const struct config *c = w->config;
     note_slowness(peer, now_ns);
@@ -526,6 +574,9 @@ void link_tick(struct peer *peer, uint64_t now_ns)
     case LINK_HANDSHAKE:
     case LINK_ADMISSION:
         if (now_ns - peer->beat_ns > 2 * c->raft_election) link_drop(peer, "no answer to the handshake");
+        break;
+    case LINK_HANDOVER:
+        if (now_ns > peer->streamed_ns + KV_SECONDS(HANDOVER_SILENCE_S)) link_drop(peer, "no answer to the handover");
         break;
     case LINK_CUT:
         if (!fault_cuts(peer->p, peer->node.id)) link_up(peer);

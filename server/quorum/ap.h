@@ -15,6 +15,13 @@
  * (4) What has expired is hidden at once, and destroyed only when its deadline is settled (settle.c). */
 enum { AP_PASSES_MAX = 4, AP_KEYSPACE_CLASSES = 32 };
 
+struct ap_handover { /* handover.c: to one member */
+    enum { AP_HANDOVER_PROBE, AP_HANDOVER_PAGES, AP_HANDOVER_SYNC, AP_HANDOVER_DONE } step;
+    bool is_due;              /* the member was busy */
+    uint64_t index;           /* of its log, as it last answered */
+    struct kv_key from, next; /* of the page that is under way, and of the one after it */
+};
+
 struct ap_peer { /* another node, as of its last AP_STATUS */
     uint32_t node;
     bool has_missed; /* it is still to be told that it may lack writes */
@@ -27,6 +34,10 @@ struct ap_peer { /* another node, as of its last AP_STATUS */
     uint64_t horizon;      /* of its directory; UINT64_MAX: its release has none */
     struct kv_map lacks;   /* its report (copies.c) */
     uint64_t agreed_serial; /* of our layout, when it last had the same on this link */
+    bool has_reported;      /* on this link */
+    uint64_t report_stamps[2]; /* ap_stamp() at its latest AP_STATUS, and at the one before; 0: none */
+    uint8_t key[CHANNEL_KEY_BYTES];
+    struct ap_handover handover;
 };
 
 struct ap_gossip { /* gossip.c */
@@ -51,6 +62,11 @@ struct ap_horizon {         /* horizon.c */
     bool is_dirty;          /* the table is behind */
 };
 
+struct ap_apart {         /* apart.c; as it is in the table */
+    uint64_t floor;       /* 0: none */
+    uint32_t expelled_by; /* a member that has confirmed this node's removal; 0: none has */
+};
+
 struct ap_claim { /* recovery.c: the question that is under way to partition 0 */
     bool is_open;
     struct kv_key from;
@@ -63,10 +79,12 @@ struct ap {
     struct ap_layout layout;
     struct ap_gossip gossip;
     struct ap_horizon horizon;
+    struct ap_apart apart;
     struct ap_claim claim;
     uint64_t given_up_look_ns;
     bool is_loaded; /* the stored layout has been read: the node serves */
-    bool has_lost;  /* its log was damaged, and not all shards are filled again */
+    bool has_lost;  /* synced writes, perhaps also of shards that it has yet to learn (loss.c) */
+    uint64_t loss_index; /* of the table, when all such shards were marked */
     bool has_caught_up; /* since `apart_ns` (sync.c) */
     uint64_t apart_ns;  /* when it was loaded, or last reached less than half of the nodes */
     uint64_t followed_ns;
@@ -131,6 +149,8 @@ void ap_hints_tick(struct ap *ap); /* counts some more, and holds up the purge w
 
 /* ---- sync.c: which replicas need rows, and which have all ---- */
 void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool was_behind);
+void ap_sync_fill(struct ap *ap, struct ap_shard *s);   /* it has all rows from now on */
+void ap_sync_forget(struct ap *ap, struct ap_shard *s); /* it may lack any, and asks for them */
 void ap_sync_want(struct ap *ap, struct ap_shard *s); /* this node may lack rows of it, or should hand its hints over */
 bool ap_sync_has_rows(const struct ap *ap,
                       const struct ap_shard *s); /* it is a member, and has every completed write */
@@ -178,11 +198,26 @@ uint64_t ap_horizon_raise(struct ap *ap);                      /* for tombstones
 bool ap_horizon_admits_purge(struct ap *ap, uint64_t horizon); /* of those. False: it cannot be recorded now */
 void ap_horizon_tick(struct ap *ap, struct ap_shard *s);
 
+/* ---- loss.c: directories that have lost synced writes ---- */
+void ap_loss_begin(struct ap *ap);
+void ap_loss_tick(struct ap *ap); /* also before the layout is loaded */
+
+/* ---- apart.c, handover.c: writes that are taken while a node is out of reach ---- */
+/* Before a client's write is stored here. KV_BUSY, KV_NO_SPACE, KV_POISONED: it must not be. */
+enum kv_err ap_apart_admit_write(struct ap *ap);
+uint64_t ap_apart_floor(struct ap *ap); /* as stored, or as a write would store it now; UINT64_MAX: none */
+void ap_apart_tick(struct ap *ap);
+void ap_handover_expect(struct ap *ap, const uint8_t key[CHANNEL_KEY_BYTES]); /* its node has left the cluster */
+void ap_handover_tick(struct ap *ap);
+
 /* ---- recovery.c: a partition whose Raft group has lost its majority ---- */
 void ap_recovery_consider(struct ap *ap, struct ap_shard *s);
+bool ap_recovery_is_orphaned(const struct ap *ap, const struct ap_shard *s); /* all its voters are removed */
+void ap_recovery_adopt(struct ap *ap, struct ap_shard *s); /* one step; it is given up, and is to begin here */
 
 /* ---- gossip.c ---- */
 struct ap_peer *ap_gossip_peer(const struct ap *ap, uint32_t node); /* NULL: it is no other node of the cluster */
+void ap_gossip_follow_nodes(struct ap *ap);                         /* makes `peers` those of the list */
 bool ap_gossip_greet(struct ap *ap, uint32_t node); /* sends an AP_STATUS if this link has had none. False: dropped */
 void ap_gossip_greet_again(struct ap *ap);          /* ahead of the next message to each node */
 void ap_gossip_link_ended(struct ap *ap, uint32_t node);

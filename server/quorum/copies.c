@@ -2,10 +2,12 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
+#include "client/wire/zone.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
 #include "server/cluster/ownership.h"
+#include "server/core/members.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/quorum/ap.h"
@@ -17,7 +19,8 @@
  * A voter that has the rows is *intact*. A partition is *lost* if every voter is removed or says that it is not.
  * (1) A voter becomes intact only by copying from an intact one (sync.c), or because the operator gives up the rest.
  * (2) Only an intact voter restarts a group (recovery.c).
- * (3) A node is removed or replaced by force only while another voter is intact and in reach, or after giving up.
+ * (3) A voter goes without a successor, and a node is removed or replaced by force, only while another voter is intact
+ *     and in reach, or after giving up.
  * (4) Giving up is committed in the partition's ownership row, and lapses once a voter is intact.
  *
  * A report lists the shards of which its sender lacks something: a u64 ap_shard_digest(), and a u8 of enum lack. */
@@ -125,15 +128,27 @@ enum ap_copy quorum_best_copy(const struct worker *w, const struct descriptor *d
     return s == NULL ? AP_COPY_UNTOLD : ap_copies_best(w->ap, s, without);
 }
 
-uint32_t quorum_stranded_on(const struct worker *w, uint32_t node)
+enum kv_err quorum_may_drop(struct worker *w, const struct descriptor *d, uint32_t node)
+{
+    if (!keyspaces_is_ap(w, d->keyspace)) return KV_OK;
+    ap_layout_learn(w->ap, d);
+    const struct ap_shard *s = shard_of(w, d);
+    int member = s == NULL ? -1 : ap_shard_member(s, node);
+    enum ap_copy best = member < 0 ? AP_COPY_UNTOLD : ap_copies_best(w->ap, s, node);
+    if (best <= AP_COPY_UNTOLD) return best == AP_COPY_INTACT ? KV_OK : KV_BUSY;
+    return ap_is_removed(w->ap, node) ? KV_OK : KV_CONDITION; /* stale rows may be the last ones too */
+}
+
+uint32_t quorum_stranded_on(const struct worker *w, uint32_t node, bool assumes_given_up)
 {
     const struct partition *p;
     uint32_t count = 0;
     for (uint32_t i = 0; !owners_is_linked(w, node) && (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_newest_descriptor(p);
         const struct ap_shard *s = shard_of(w, d);
-        if (s == NULL || ap_copies_best(w->ap, s, node) != AP_COPY_INTACT || ap_copies_verdict(w->ap, s).has_quorum)
-            continue;
+        if (s == NULL || ap_copies_verdict(w->ap, s).has_quorum) continue;
+        bool is_given_up = assumes_given_up || quorum_is_given_up(w, d) || MUTANT(ap_last_copy_removed);
+        if (ap_copies_best(w->ap, s, node) != AP_COPY_INTACT && !is_given_up) continue;
         for (uint32_t r = 0; r < d->replica_count; r++) count += d->replicas[r].node == node;
     }
     return count;
@@ -180,11 +195,15 @@ bool quorum_before_give_up(struct group *g, struct request *r, struct kv_buf *ar
 
 void ap_copies_accept(struct ap *ap, struct ap_shard *s)
 {
+    if (ap_recovery_is_orphaned(ap, s)) {
+        ap_recovery_adopt(ap, s);
+        return;
+    }
     if (s->self < 0 || s->members[s->self].replica == 0 || ap_copies_best(ap, s, 0) <= AP_COPY_UNTOLD) return;
     JOURNAL(ap->w->journal, store, WARN, "ap-partition-given-up", "group=%u action=\"%s\"", s->descriptor.id,
             "it goes on with the rows that are left");
-    ap_shard_set_rows(&ap->layout, s, AP_ROWS_KEPT);
-    s->is_filled = true;
+    ap_sync_fill(ap, s);
+    s->is_stale = false;
 }
 
 static void taken_back(struct request *r, const struct kv_reply *reply)
@@ -192,7 +211,19 @@ static void taken_back(struct request *r, const struct kv_reply *reply)
     (void)r, (void)reply; /* the next look asks again if need be */
 }
 
-static void follow_given_up(struct ap *ap, struct ap_shard *s)
+/* The node that has claimed it, or else the first that may hold it; 0: none. */
+static uint32_t adopter_of(const struct ap *ap, const struct owner_row *row)
+{
+    const struct kv_keyspace *k = keyspaces_find(ap->w, row->descriptor.keyspace);
+    const struct nodes_entry *n;
+    if (row->recoverer != 0 && !ap_is_removed(ap, row->recoverer)) return row->recoverer;
+    for (uint32_t i = 0; k != NULL && (n = nodes_at(ap->w, i)) != NULL; i++)
+        if (n->state == KV_NODE_UP && kv_node_has(n->roles, KV_NODE_STORAGE) && kv_zone_is_allowed(k, kv_str(n->zone)))
+            return n->id;
+    return 0;
+}
+
+static void follow_given_up(struct ap *ap, struct ap_shard *s, const struct owner_row *row)
 {
     if (ap_copies_best(ap, s, 0) == AP_COPY_INTACT) {
         struct ownership_ask ask = {.verb = OWNERSHIP_KEEP, .descriptor = &s->descriptor, .done = taken_back};
@@ -200,7 +231,10 @@ static void follow_given_up(struct ap *ap, struct ap_shard *s)
         return;
     }
     struct ap_message accept = ap_notice(AP_ACCEPT, s);
-    for (uint32_t i = 0; i < s->member_count; i++)
+    uint32_t adopter = ap_recovery_is_orphaned(ap, s) ? adopter_of(ap, row) : 0;
+    if (adopter == ap->w->node_id) ap_copies_accept(ap, s);
+    else if (adopter != 0) (void)ap_send(ap, adopter, &accept);
+    for (uint32_t i = 0; adopter == 0 && i < s->member_count; i++)
         if ((int)i == s->self) ap_copies_accept(ap, s);
         else (void)ap_send(ap, s->members[i].node, &accept);
 }
@@ -215,6 +249,6 @@ void ap_copies_tick(struct ap *ap, uint64_t now_ns)
     for (uint32_t cursor = 0; (row = ownership_next(ap->w, &cursor)) != NULL;) {
         if (!row->is_given_up) continue;
         struct ap_shard *s = ap_layout_find(&ap->layout, kv_key_slice(&row->descriptor.from), NULL);
-        if (is_row_of(row, s)) follow_given_up(ap, s);
+        if (is_row_of(row, s)) follow_given_up(ap, s, row);
     }
 }

@@ -46,20 +46,29 @@ static void want_all(struct ap *ap, uint32_t node)
         if (s->self >= 0 || ap_shard_member(s, node) >= 0) ap_sync_want(ap, s);
 }
 
-static void peers_follow(struct ap *ap)
+void ap_gossip_follow_nodes(struct ap *ap)
 {
     struct ap_gossip *g = &ap->gossip;
     const struct nodes_entry *n;
     for (uint32_t i = g->peer_count; i-- > 0;) {
-        if (is_peer(ap->w, nodes_find(ap->w, g->peers[i].node))) continue;
+        uint8_t *key = g->peers[i].key;
+        n = nodes_find(ap->w, g->peers[i].node);
+        if (is_peer(ap->w, n) && memcmp(key, n->key, sizeof n->key) == 0) continue;
+        ap_handover_expect(ap, key);
+        if (is_peer(ap->w, n)) { /* it was replaced */
+            memcpy(key, n->key, sizeof n->key);
+            continue;
+        }
         want_all(ap, g->peers[i].node);
         kv_map_free(&g->peers[i].lacks);
         g->peers[i] = g->peers[--g->peer_count];
     }
-    for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL && g->peer_count < KV_NODES_MAX; i++)
-        if (is_peer(ap->w, n) && ap_gossip_peer(ap, n->id) == NULL)
-            g->peers[g->peer_count++] =
-                (struct ap_peer){.node = n->id, .has_missed = true, .saved_ns = env_now_ns(ap->w->env)};
+    for (uint32_t i = 0; (n = nodes_at(ap->w, i)) != NULL && g->peer_count < KV_NODES_MAX; i++) {
+        if (!is_peer(ap->w, n) || ap_gossip_peer(ap, n->id) != NULL) continue;
+        struct ap_peer *p = &g->peers[g->peer_count++];
+        *p = (struct ap_peer){.node = n->id, .has_missed = true, .saved_ns = env_now_ns(ap->w->env)};
+        memcpy(p->key, n->key, sizeof p->key);
+    }
 }
 
 void ap_gossip_missed(struct ap *ap, uint32_t node)
@@ -77,7 +86,7 @@ void ap_gossip_link_ended(struct ap *ap, uint32_t node)
     ap_gossip_missed(ap, node);
     ap_copies_hear(ap, p, kv_slice(NULL, 0));
     p->agreed_serial = 0;
-    p->is_greeted = false;
+    p->is_greeted = p->has_reported = false;
 }
 
 void ap_gossip_free(struct ap *ap)
@@ -188,7 +197,8 @@ static void follow_membership(struct ap *ap, uint64_t now_ns)
     struct ap_gossip *g = &ap->gossip;
     const struct nodes_entry *self = nodes_find(ap->w, ap->w->node_id);
     if (peers_expel(ap->w->peers)) g->shunned_until_ns = now_ns + KV_MS(SHUNNED_MS);
-    g->is_outcast = now_ns < g->shunned_until_ns || (self != NULL && self->state == KV_NODE_REMOVED);
+    bool is_removed = ap->apart.expelled_by != 0 || (self != NULL && self->state == KV_NODE_REMOVED);
+    g->is_outcast = now_ns < g->shunned_until_ns || is_removed;
 }
 
 /* ---- what holds up the purge, for the operator ---- */
@@ -294,7 +304,7 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
     if (ap->layout.count == 0 || now_ns - g->sent_ns < KV_MS(STATUS_MS)) return;
     if (g->sent_ns == 0) g->saved_ns = now_ns;
     g->sent_ns = now_ns;
-    peers_follow(ap);
+    ap_gossip_follow_nodes(ap);
     advance(g);
     follow_clocks(ap);
     follow_checkpoints(ap, now_ns);
@@ -315,7 +325,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
     struct ap_gossip *g = &ap->gossip;
     uint64_t fields[STATUS_FIELDS] = {[HORIZON] = UINT64_MAX};
-    if (ap_gossip_peer(ap, node) == NULL) peers_follow(ap);
+    if (ap_gossip_peer(ap, node) == NULL) ap_gossip_follow_nodes(ap);
     struct ap_peer *p = ap_gossip_peer(ap, node);
     size_t count = m->body.size >= sizeof fields ? STATUS_FIELDS : HORIZON;
     if (p == NULL || m->body.size < count * sizeof fields[0]) return;
@@ -330,6 +340,9 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     p->hints = fields[HINTS];
     p->clock_ms = m->number;
     p->horizon = fields[HORIZON];
+    p->has_reported = true;
+    p->report_stamps[1] = p->report_stamps[0];
+    p->report_stamps[0] = ap_stamp(ap);
     if (count == STATUS_FIELDS) {
         ap_horizon_hear(ap, fields[HORIZON], fields[PURGED]);
         ap_copies_hear(ap, p, kv_slice(m->body.data + sizeof fields, m->body.size - sizeof fields));

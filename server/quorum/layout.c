@@ -63,10 +63,8 @@ static void member_add(struct ap_shard *s, const struct descriptor_replica *r)
     m->is_current = true;
 }
 
-void ap_shard_set_rows(struct ap_layout *l, struct ap_shard *s, enum ap_rows rows)
+void ap_shard_changed(struct ap_layout *l, struct ap_shard *s)
 {
-    if (s->rows == rows) return;
-    s->rows = rows;
     s->is_saved = false;
     l->is_dirty = true;
 }
@@ -221,7 +219,8 @@ void ap_layout_learn(struct ap *ap, const struct descriptor *d)
         const struct ap_shard *old = l->spans[i].shard;
         if (old != NULL && old->epoch >= s->epoch) continue;
         is_complete = is_complete && old != NULL && ap_sync_has_rows(ap, old) && !is_for_other_directory(ap, s, old);
-        if (old != NULL && old->rows > s->rows && (old->rows == AP_ROWS_STALE || s->self >= 0)) s->rows = old->rows;
+        s->is_stale |= old != NULL && old->is_stale;
+        s->is_missing |= s->self >= 0 && (old != NULL && old->self >= 0 ? old->is_missing : ap->has_lost);
         is_behind = is_behind || old == NULL || old->self < 0 || old->needs != 0 || has_new_owner(s, old);
         if (old != NULL && (s->periodic_ns == 0 || old->periodic_ns < s->periodic_ns))
             s->periodic_ns = old->periodic_ns;
@@ -252,7 +251,7 @@ static void forget_dropped(struct ap *ap)
     if (has_changed) coalesce(l);
 }
 
-static bool has_ap_keyspaces(const struct worker *w)
+bool ap_has_keyspaces(const struct worker *w)
 {
     uint32_t count;
     uint64_t version;
@@ -264,7 +263,7 @@ static bool has_ap_keyspaces(const struct worker *w)
 void ap_layout_follow_map(struct ap *ap)
 {
     const struct partition *p;
-    bool has_any = has_ap_keyspaces(ap->w);
+    bool has_any = ap_has_keyspaces(ap->w);
     for (uint32_t i = 0; has_any && (p = map_at(ap->w, i)) != NULL; i++) {
         if (!keyspaces_is_ap(ap->w, p->keyspace)) continue;
         if (p->replica != NULL) ap_layout_learn(ap, p->replica->descriptor);

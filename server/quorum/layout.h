@@ -6,6 +6,7 @@
  * layout has, for every key, the descriptor with the highest epoch that this node ever saw. Unlike the shard map it is
  * durable and never goes back, so a node serves from it without a leader and after a restart. */
 struct ap;
+struct ap_apart;
 
 struct ap_member { /* a node with a replica of the partition. Masks in a shard have bit i for members[i] */
     uint32_t node;
@@ -16,12 +17,6 @@ struct ap_member { /* a node with a replica of the partition. Masks in a shard h
     uint64_t store;           /* birthmark of the directory that this voter was given to; 0: unknown */
     uint64_t wish, wish_done; /* its latest AP_WANT, and the latest that was served */
     bool was_served_all;      /* this node had all rows when that pass began */
-};
-
-enum ap_rows {                  /* what this node's rows of a shard are worth; stored with its descriptor */
-               AP_ROWS_KEPT,    /* as far as its directory goes (sync.c) */
-               AP_ROWS_MISSING, /* stale ones were deleted, and it is not filled again */
-               AP_ROWS_STALE    /* they are of an outdated directory (horizon.c) */
 };
 
 struct ap_settlement {       /* settle.c */
@@ -44,10 +39,14 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     int self;                           /* index of this node; -1: rows here are hints */
     bool is_changing;                   /* some member is not both current and next */
     bool is_saved;
-    enum ap_rows rows;
+    /* What this node's rows are worth. These two are stored with the descriptor, and so is `is_filled`. */
+    bool is_missing;       /* some were lost or deleted, and it is not filled again */
+    bool is_stale;         /* they are of an outdated directory (horizon.c) */
     uint64_t serial;       /* of the layout, as it learned this shard */
     uint32_t spans;        /* of the layout that refer to it */
     struct ap_shard *next; /* among the retired */
+
+    struct kv_key swept_to; /* horizon.c: stale rows before it are deleted; empty: none is */
 
     /* hints.c: rows below `counted_to` are counted */
     uint64_t hints, hint_bytes;
@@ -62,6 +61,7 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     uint64_t wish, first_wish, wished_ns;
     uint64_t rotten_found; /* of the table's summary, when last looked at */
     bool is_filled; /* it has every completed write, whatever its directory has lost */
+    bool was_filled; /* as stored by an earlier process */
 
     /* repair.c */
     uint32_t due; /* members that this node is to send its rows to */
@@ -79,6 +79,7 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     struct ap_settlement settlement;
 
     uint32_t recoverer; /* recovery.c: as partition 0 last said; 0: it has not */
+    bool has_asked;     /* and was answered */
 };
 
 struct ap_span { /* keys from `from` up to the next span's */
@@ -101,13 +102,14 @@ struct ap_shard *ap_layout_find(const struct ap_layout *l, struct kv_slice key, 
 struct ap_shard *ap_layout_next(const struct ap_layout *l, uint32_t *cursor); /* each once; *cursor from 0 */
 void ap_layout_learn(struct ap *ap, const struct descriptor *d);
 void ap_layout_follow_map(struct ap *ap); /* learns from the shard map, and forgets dropped keyspaces with their rows */
+bool ap_has_keyspaces(const struct worker *w);
 void ap_layout_free(struct ap_layout *l);
 
 int ap_shard_member(const struct ap_shard *s, uint32_t node); /* -1: none */
 uint32_t ap_shard_others(const struct ap_shard *s);           /* all members but this node */
 uint32_t ap_shard_other_owners(const struct ap_shard *s);
 uint64_t ap_shard_digest(const struct ap_shard *s); /* of its id and epoch */
-void ap_shard_set_rows(struct ap_layout *l, struct ap_shard *s, enum ap_rows rows);
+void ap_shard_changed(struct ap_layout *l, struct ap_shard *s);              /* it is to be stored again */
 bool ap_shard_is_whole(const struct ap_layout *l, const struct ap_shard *s); /* no newer one has a part of its range */
 static inline struct kv_range ap_shard_range(const struct ap_shard *s)
 {
@@ -121,6 +123,8 @@ static inline uint64_t ap_epoch(const struct descriptor *d)
 /* layout_store.c: the layout and the list of keyspaces as rows of the table, under keyspace 0. */
 void ap_layout_load(struct ap *ap); /* once the table is ready */
 void ap_layout_save(struct ap *ap); /* as far as the table takes it */
+bool ap_layout_save_generation(struct ap *ap); /* the losses of earlier ones are marked in the shards. False: later */
+enum kv_err ap_layout_save_apart(struct ap *ap, struct ap_apart apart); /* sets ap.apart, unless it fails */
 
 void ap_key_set(struct kv_key *k, struct kv_slice bytes); /* cut to the longest key */
 #endif

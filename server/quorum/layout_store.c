@@ -6,12 +6,16 @@
 
 /* Rows of the table under keyspace 0, where no user key lies:
  *
- *   'd', partition, range epoch, conf epoch   an encoded descriptor; in place of an actor, enum ap_rows
- *   'g'                                       u32: the last generation of the log whose losses were made up for
+ *   'a'                                       u64 floor, u32 the node that expelled this one (apart.c)
+ *   'd', partition, range epoch, conf epoch   an encoded descriptor; in place of an actor, enum worth
+ *   'g'                                       u32: the last generation of the log whose losses are marked (loss.c)
  *   'h'                                       u64 horizon, u64 purged (horizon.c)
  *   'k'                                       the list of keyspaces
- *   'o'                                       written at feature level 2, and never read */
-enum { TAG_KEY_BYTES = 5, DESCRIPTOR_KEY_BYTES = TAG_KEY_BYTES + 12 };
+ *   'o'                                       written at feature level 2, and never read
+ *   'r', a removed node's key                 u64: until when it may hand over its writes (handover.c) */
+enum worth { WORTH_MISSING = 1, WORTH_STALE = 2, WORTH_FILLED = 4 };
+enum { TAG_KEY_BYTES = 5, DESCRIPTOR_KEY_BYTES = TAG_KEY_BYTES + 12, APART_BYTES = 12 };
+static const uint8_t apart_key[TAG_KEY_BYTES] = {0, 0, 0, 0, 'a'};
 static const uint8_t descriptors_from[TAG_KEY_BYTES] = {0, 0, 0, 0, 'd'};
 static const uint8_t descriptors_to[TAG_KEY_BYTES] = {0, 0, 0, 0, 'e'};
 static const uint8_t generation_key[TAG_KEY_BYTES] = {0, 0, 0, 0, 'g'};
@@ -27,13 +31,29 @@ static struct kv_slice descriptor_key(const struct descriptor *d, uint8_t out[DE
     return kv_slice(out, DESCRIPTOR_KEY_BYTES);
 }
 
+static uint64_t worth_of(const struct ap_shard *s)
+{
+    return (s->is_missing ? WORTH_MISSING : 0u) | (s->is_stale ? WORTH_STALE : 0u) | (s->is_filled ? WORTH_FILLED : 0u);
+}
+
+/* The shard lies within `d`, and this node's voter has not been given to another directory since. */
+static bool continues(const struct ap_shard *s, const struct descriptor *d)
+{
+    if (s->self < 0 || kv_slice_cmp(kv_key_slice(&s->descriptor.from), kv_key_slice(&d->from)) < 0 ||
+        kv_slice_cmp(kv_key_slice(&s->descriptor.to), kv_key_slice(&d->to)) > 0)
+        return false;
+    return descriptor_store_of(d, s->members[s->self].replica) != 0;
+}
+
 /* The layout may have learned later descriptors already. */
-static void load_rows_state(struct ap_layout *l, const struct descriptor *d, uint64_t rows)
+static void load_worth(struct ap_layout *l, const struct descriptor *d, uint64_t worth)
 {
     for (struct kv_slice at = kv_key_slice(&d->from); kv_slice_cmp(at, kv_key_slice(&d->to)) < 0;) {
         struct ap_shard *s = ap_layout_find(l, at, &at);
         if (s == NULL) return;
-        if (rows > s->rows && rows <= AP_ROWS_STALE) ap_shard_set_rows(l, s, (enum ap_rows)rows);
+        s->is_missing |= (worth & WORTH_MISSING) != 0 && s->self >= 0;
+        s->is_stale |= (worth & WORTH_STALE) != 0;
+        s->was_filled |= (worth & WORTH_FILLED) != 0 && continues(s, d);
     }
 }
 
@@ -48,7 +68,7 @@ static void load_descriptors(struct ap *ap)
     while (ap_table_next(&ap->table, &it, &key, &stored) == KV_OK) {
         if (descriptor_decode(stored.row, &d) != KV_OK) continue;
         ap_layout_learn(ap, &d);
-        load_rows_state(&ap->layout, &d, stored.actor);
+        load_worth(&ap->layout, &d, stored.actor);
     }
     store_iterator_close(&it);
 }
@@ -71,8 +91,12 @@ static bool number_put(struct ap *ap, const uint8_t key[TAG_KEY_BYTES], uint32_t
 void ap_layout_load(struct ap *ap)
 {
     struct ap_stored stored;
-    ap->has_lost = number_get(ap, generation_key, 1) != ap->table.generation;
     load_descriptors(ap);
+    ap->has_lost = number_get(ap, generation_key, 1) != ap->table.generation;
+    (void)ap_table_get(&ap->table, kv_slice(apart_key, TAG_KEY_BYTES), &stored);
+    if (stored.row.size == APART_BYTES)
+        ap->apart = (struct ap_apart){le64_get(stored.row.data), le32_get(stored.row.data + sizeof(uint64_t))};
+    if (ap->apart.floor > ap->stamp) ap->stamp = ap->apart.floor;
     (void)ap_table_get(&ap->table, kv_slice(catalog_key, TAG_KEY_BYTES), &stored);
     if (stored.row.size > 0) keyspaces_recall(ap->w, stored.row);
     (void)ap_table_get(&ap->table, kv_slice(horizon_key, TAG_KEY_BYTES), &stored);
@@ -106,7 +130,7 @@ static bool save_descriptors(struct ap *ap, struct kv_buf *bytes)
         if (s->is_saved) continue;
         kv_buf_clear(bytes);
         descriptor_encode(&s->descriptor, bytes);
-        if (!put(ap, descriptor_key(&s->descriptor, key), bytes, s->rows)) return false;
+        if (!put(ap, descriptor_key(&s->descriptor, key), bytes, worth_of(s))) return false;
         s->is_saved = true;
     }
     for (struct ap_shard *s; (s = l->retired) != NULL; free(s)) {
@@ -116,12 +140,21 @@ static bool save_descriptors(struct ap *ap, struct kv_buf *bytes)
     return true;
 }
 
-static bool is_refilled(const struct ap_layout *l)
+bool ap_layout_save_generation(struct ap *ap)
 {
-    uint32_t cursor = 0;
-    for (const struct ap_shard *s; (s = ap_layout_next(l, &cursor)) != NULL;)
-        if (s->self >= 0 && !s->is_filled) return false;
-    return l->count > 0;
+    return ap_table_room(&ap->table, true) == KV_OK && number_put(ap, generation_key, ap->table.generation);
+}
+
+enum kv_err ap_layout_save_apart(struct ap *ap, struct ap_apart apart)
+{
+    uint8_t bytes[APART_BYTES];
+    le64_put(bytes, apart.floor);
+    le32_put(bytes + sizeof apart.floor, apart.expelled_by);
+    struct ap_stored stored = {.row = kv_slice(bytes, sizeof bytes)};
+    enum kv_err err = ap_table_room(&ap->table, true);
+    if (err == KV_OK) err = ap_table_put(&ap->table, kv_slice(apart_key, TAG_KEY_BYTES), &stored);
+    if (err == KV_OK) ap->apart = apart;
+    return err;
 }
 
 void ap_layout_save(struct ap *ap)
@@ -138,6 +171,5 @@ void ap_layout_save(struct ap *ap)
     }
     if (l->is_dirty) l->is_dirty = !save_descriptors(ap, &bytes);
     if (ap->horizon.is_dirty && !l->is_dirty) ap->horizon.is_dirty = !save_horizon(ap);
-    if (ap->has_lost && is_refilled(l)) ap->has_lost = !number_put(ap, generation_key, ap->table.generation);
     kv_buf_free(&bytes);
 }

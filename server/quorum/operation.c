@@ -134,7 +134,8 @@ static void ask_self(struct ap_operation *op, struct ap_shard *s, struct ap_targ
         kv_buf_free(&page.pairs);
         return;
     }
-    reply.status = ap_replica_merge(ap, s, m->key, m->body, 0);
+    reply.status = ap_apart_admit_write(ap);
+    if (reply.status == KV_OK) reply.status = ap_replica_merge(ap, s, m->key, m->body, 0);
     if (reply.status != KV_OK && s->self >= 0) ap_sync_want(ap, s);
     if (reply.status != KV_OK || ap->table.durable == ap->table.applied) absorb(op, target, &reply);
     else ap_send_synced(ap, ap->w->node_id, &reply);
@@ -185,6 +186,14 @@ static enum ap_count phase_run(struct ap_operation *op, struct ap_shard *s, cons
     return is_optional ? AP_WAITING : count;
 }
 
+/* Only emptied owners have answered. Whether another has the rows is not known yet, or route.c refuses the request. */
+static bool awaits_reports(const struct ap_operation *op, const struct ap_shard *s)
+{
+    if (!ap_targets_lack_rows(&op->targets)) return false;
+    enum ap_copy best = ap_copies_best(op->ap, s, 0);
+    return best == AP_COPY_UNTOLD || best == AP_COPY_NONE;
+}
+
 static void advance(struct ap_operation *op, bool is_late)
 {
     struct request *r = op->request;
@@ -201,6 +210,12 @@ static void advance(struct ap_operation *op, bool is_late)
     }
     if (s->epoch != op->epoch) phase_begin(op, s, k, op->targets.is_write);
     enum ap_count count = phase_run(op, s, k);
+    if (count == AP_REACHED && awaits_reports(op, s)) {
+        request_abandon(r, op);
+        r->partition = UINT32_MAX;
+        request_park(r, KV_MS(RETRY_MS));
+        return;
+    }
     if (count == AP_REACHED && r->is_write && !op->targets.is_write) {
         enum kv_err err = ap_outcome_write(op, s, k);
         if (err == KV_THROTTLED) {

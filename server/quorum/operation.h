@@ -83,6 +83,7 @@ uint32_t ap_targets_reachable(struct ap *ap, const struct ap_shard *s, const str
 uint32_t ap_targets_first(struct ap *ap, const struct ap_shard *s, const struct kv_keyspace *k);
 /* A read has counted nodes that may lack completed writes. */
 bool ap_targets_are_unsure(const struct ap_targets *t);
+bool ap_targets_lack_rows(const struct ap_targets *t); /* owners have answered a read, but none in full */
 void ap_targets_receipt(const struct ap_targets *t, const struct kv_keyspace *k, struct kv_quorum_receipt *out);
 
 /* ---- scan.c: KVSCAN and KVCOUNT ---- */

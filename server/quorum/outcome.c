@@ -91,7 +91,8 @@ enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const 
     op->row = written;
     if (written.failed || op->reply.failed) err = KV_NO_MEMORY;
     else if (written.size > AP_ROW_BYTES_MAX) err = KV_TOO_BIG;
-    else if (has_dots) err = ap_replica_merge(ap, s, c.key, kv_buf_slice(&written), dot.actor);
+    else if (has_dots) err = ap_apart_admit_write(ap);
+    if (err == KV_OK && has_dots) err = ap_replica_merge(ap, s, c.key, kv_buf_slice(&written), dot.actor);
     if (err != KV_OK) kv_buf_clear(&op->reply);
     if (err == KV_OK || err == KV_POISONED) op->request->maybe |= has_dots; /* a store can fail after it has logged */
     if (err == KV_TOO_BIG)

@@ -2,6 +2,7 @@
 
 #include "server/core/feature.h"
 #include "server/core/members.h"
+#include "server/net/history.h"
 #include "server/net/peer.h"
 #include "server/quorum/operation.h"
 
@@ -189,7 +190,10 @@ static void load(struct ap *ap)
     ap_layout_load(ap);
     ap->is_loaded = true;
     ap->apart_ns = env_now_ns(ap->w->env);
-    for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) ap_sync_begin(ap, s, false, true);
+    for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;)
+        ap_sync_begin(ap, s, s->was_filled && !s->is_missing && !s->is_stale, true);
+    if (ap->has_lost || history_is_rolled_back(peers_history(ap->w->peers))) ap_loss_begin(ap);
+    ap_gossip_follow_nodes(ap);
     ap_horizon_hear(ap, 0, 0); /* others may have told before the rows were here */
 }
 
@@ -203,7 +207,8 @@ void quorum_tick(struct worker *w, uint64_t now_ns)
         ap_sync_follow_return(ap, now_ns);
     }
     ap_table_tick(&ap->table, ap->layout.count > 0 && feature_is_known(w));
-    if (!ap->is_loaded && ap->table.state == AP_TABLE_READY) load(ap);
+    if (!ap->is_loaded && ap->table.state == AP_TABLE_READY && peers_are_tried(w->peers)) load(ap);
+    ap_loss_tick(ap);
     if (!ap->is_loaded) return;
     ap_layout_save(ap);
     release_held(&ap->table);
@@ -213,13 +218,15 @@ void quorum_tick(struct worker *w, uint64_t now_ns)
     uint32_t cursor = 0;
     for (struct ap_shard *s; !w->stopping && (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
         ap_horizon_tick(ap, s);
-        if (s->rows == AP_ROWS_STALE) continue;
+        if (s->is_stale) continue;
         ap_settle_tick(ap, s, now_ns);
         ap_sync_tick(ap, s, now_ns);
         ap_repair_consider(ap, s, now_ns);
     }
     ap_copies_tick(ap, now_ns);
     ap_gossip_tick(ap, now_ns);
+    ap_apart_tick(ap);
+    ap_handover_tick(ap);
 }
 
 void quorum_free(struct worker *w)

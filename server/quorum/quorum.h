@@ -1,5 +1,6 @@
 #ifndef SERVER_QUORUM_QUORUM_H
 #define SERVER_QUORUM_QUORUM_H
+#include "client/wire/channel.h"
 #include "server/request/handler.h"
 
 /* Leaderless (AP) keyspaces: docs/guide/ap-keyspaces.md.
@@ -13,7 +14,8 @@
  *   sync.c, repair.c, hints.c   anti-entropy, hinted handoff, moves
  *   summary.h                   hashes of key ranges, which repair compares first
  *   copies.c, recovery.c        which owners are intact; partitions that have lost their majority, or all rows
- *   horizon.c                   data directories that have missed a purge
+ *   rejoin/horizon.c, loss.c    data directories that have missed a purge, or lost synced writes
+ *   rejoin/apart.c, handover.c  writes that an outdated or removed node took while it was cut off
  *   gossip.c, settle.c          when a tombstone may go, and when an expired entry */
 
 bool quorum_init(struct worker *w); /* once the store is open. False: out of memory */
@@ -21,6 +23,14 @@ void quorum_free(struct worker *w); /* after the store is closed */
 void quorum_tick(struct worker *w, uint64_t now_ns);
 void quorum_receive(struct worker *w, uint32_t node, struct kv_slice message);
 void quorum_link_down(struct worker *w, uint32_t node);
+void quorum_rolled_back(struct worker *w); /* link_events.rolled_back */
+
+/* The writes of a removed node. At that node, as link_events.handover: */
+void quorum_handover_next(struct worker *w, uint32_t node, struct kv_slice reply);
+/* At a member, by the key that the connection has proved. An error closes it; otherwise `reply` is appended to. */
+bool quorum_expects_handover(struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES]);
+enum kv_err quorum_take_handover(struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES], struct kv_slice message,
+                                 struct kv_buf *reply);
 
 /* Takes every data request in an AP keyspace, and refuses in a CP keyspace those that only AP ones have. */
 void quorum_route(struct request *r, const struct kv_key_rule *rule);
@@ -43,8 +53,10 @@ enum ap_copy {                 /* of a partition's rows, on one voter; from the 
 };
 /* Among the voters of an AP partition, other than the one on node `without`. */
 enum ap_copy quorum_best_copy(const struct worker *w, const struct descriptor *d, uint32_t without);
-/* That node is down. How many of its replicas have no majority to move them, but an intact voter to restart them? */
-uint32_t quorum_stranded_on(const struct worker *w, uint32_t node);
+enum kv_err quorum_may_drop(struct worker *w, const struct descriptor *d, uint32_t node); /* partition_observer */
+/* That node is down. How many of its replicas have no majority to move them, but can be restarted: by an intact voter,
+ * or because they are given up? Only the leader of partition 0 is sure of that, so others may assume it. */
+uint32_t quorum_stranded_on(const struct worker *w, uint32_t node, bool assumes_given_up);
 bool quorum_is_given_up(const struct worker *w, const struct descriptor *d); /* by the local replica of partition 0 */
 bool quorum_before_give_up(struct group *g, struct request *r, struct kv_buf *argument); /* KSGIVEUP's before_propose */
 

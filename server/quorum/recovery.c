@@ -20,7 +20,8 @@
  * (3) Replica id, conf epoch and term leap past any that the old group can have used. Its other replicas therefore take
  *     the new descriptor for their removal, and every map prefers the new leader.
  * (4) Each step follows from the row, the layout and the store, so it goes on after a restart.
- * (5) It first has the rows of all other survivors, because from then on it is a read quorum by itself. */
+ * (5) It first has the rows of all other survivors, because from then on it is a read quorum by itself.
+ * (6) If all voters are removed and the partition is given up, the leader of partition 0 names a node for it. */
 enum { EPOCH_LEAP = 1024, TERM_LEAP = 1 << 24 };
 
 /* Ends the old replica, and those that have yet to apply their merge into it. True: none is left. */
@@ -79,24 +80,30 @@ static void claimed(struct request *r, const struct kv_reply *reply)
     struct resp_value v;
     ap->claim.is_open = false;
     if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &v) != KV_OK || v.type != RESP_INTEGER) return;
-    if (s != NULL && ap_shard_digest(s) == ap->claim.digest) s->recoverer = (uint32_t)v.number;
+    if (s == NULL || ap_shard_digest(s) != ap->claim.digest) return;
+    s->recoverer = (uint32_t)v.number;
+    s->has_asked = true;
 }
 
-static void claim(struct ap *ap, const struct ap_shard *s)
+/* If it `only_reads`, the comparison fails on purpose. */
+static void claim(struct ap *ap, const struct ap_shard *s, bool only_reads)
 {
     int earlier = ap_shard_member(s, s->recoverer);
-    if (ap->claim.is_open || (earlier >= 0 && ap_copy_of(ap, s, &s->members[earlier]) != AP_COPY_NONE)) return;
+    bool is_voter = earlier >= 0 && s->members[earlier].replica != 0;
+    bool is_free = is_voter ? ap_copy_of(ap, s, &s->members[earlier]) == AP_COPY_NONE
+                            : s->recoverer == 0 || ap_is_removed(ap, s->recoverer);
+    if (ap->claim.is_open || !is_free) return;
     ap->claim = (struct ap_claim){.is_open = true, .from = s->descriptor.from, .digest = ap_shard_digest(s)};
     struct ownership_ask ask = {.verb = OWNERSHIP_RECOVER,
                                 .descriptor = &s->descriptor,
                                 .node = ap->w->node_id,
-                                .before = s->recoverer,
+                                .before = only_reads ? UINT32_MAX : s->recoverer,
                                 .done = claimed};
     if (!ownership_ask(ap->w, &ask)) ap->claim.is_open = false;
 }
 
-/* Lower is better. A voter that was to leave would only have to hand the partition on. One that has copied its rows
- * into another directory forgets in a restart that it has them all. */
+/* Lower is better. A voter that was to leave would only have to hand the partition on. One in another directory
+ * has only a copy of the rows. */
 static uint32_t rank_of(const struct ap *ap, const struct ap_member *m)
 {
     bool was_refilled =
@@ -106,26 +113,43 @@ static uint32_t rank_of(const struct ap *ap, const struct ap_member *m)
 
 static bool gives_way(const struct ap *ap, const struct ap_shard *s)
 {
-    struct store_group stored;
-    if (store_group_get(ap->w->store, s->descriptor.id, &stored) && stored.state == CHECKPOINT_GROUP_TOMBSTONE)
-        return false; /* it may have won before a restart */
     for (const struct ap_member *m = s->members; m < s->members + s->member_count; m++)
         if (rank_of(ap, m) < rank_of(ap, &s->members[s->self]) && ap_copy_of(ap, s, m) <= AP_COPY_UNTOLD) return true;
     return false;
 }
 
-void ap_recovery_consider(struct ap *ap, struct ap_shard *s)
+static void recover(struct ap *ap, struct ap_shard *s)
 {
     struct worker *w = ap->w;
     const struct descriptor *d = &s->descriptor;
-    if (s->self < 0 || !ap_copies_verdict(ap, s).is_lost || feature_level(w) < ENTRY_OWNER_ROWS) return;
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     if (k == NULL || !s->is_saved || !ap_shard_is_whole(&ap->layout, s) || !ap_gossip_is_agreed(ap)) return;
-    if (ap_copy_of(ap, s, &s->members[s->self]) != AP_COPY_INTACT || ap_sync_reachable(ap, s, s->needs) != 0) return;
     if (s->recoverer != w->node_id) {
-        if (!gives_way(ap, s)) claim(ap, s);
+        bool defers = !ap_recovery_is_orphaned(ap, s) && gives_way(ap, s);
+        if (!defers || !s->has_asked) claim(ap, s, defers); /* it may have won before a restart, or a lost disk */
     } else if (!store_group_is_coming(w->store, d->id) && end_old_replicas(w, d) &&
                store_overlap(w->store, ap_shard_range(s), 0, d->id) == UINT32_MAX) {
         start_group(w, d, k);
     }
+}
+
+void ap_recovery_consider(struct ap *ap, struct ap_shard *s)
+{
+    if (s->self < 0 || !ap_copies_verdict(ap, s).is_lost || feature_level(ap->w) < ENTRY_OWNER_ROWS) return;
+    if (ap_copy_of(ap, s, &s->members[s->self]) == AP_COPY_INTACT && ap_sync_reachable(ap, s, s->needs) == 0)
+        recover(ap, s);
+}
+
+bool ap_recovery_is_orphaned(const struct ap *ap, const struct ap_shard *s)
+{
+    for (const struct ap_member *m = s->members; m < s->members + s->member_count; m++)
+        if (m->replica != 0 && !ap_is_removed(ap, m->node)) return false;
+    return true;
+}
+
+void ap_recovery_adopt(struct ap *ap, struct ap_shard *s)
+{
+    if (!ap->is_loaded || ap->has_lost) return;
+    if (s->self >= 0) ap_sync_fill(ap, s); /* a learner */
+    recover(ap, s);
 }

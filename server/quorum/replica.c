@@ -60,7 +60,7 @@ enum kv_err ap_replica_merge(struct ap *ap, struct ap_shard *s, struct kv_slice 
 {
     struct ap_stored old;
     if (row.size == 0) return KV_MALFORMED;
-    if (s->rows == AP_ROWS_STALE) return KV_BUSY;
+    if (s->is_stale) return KV_BUSY;
     if (ap_table_get(&ap->table, key, &old) == KV_IO) return KV_IO; /* a rotten row is replaced */
     kv_arena_reset(&ap->scratch);
     kv_buf_clear(&ap->merged);
@@ -98,7 +98,7 @@ void ap_replica_read(struct ap *ap, const struct ap_shard *s, const struct ap_me
                      struct ap_message *reply)
 {
     *reply = (struct ap_message){.kind = AP_REPLY, .id = m->id, .flag = ap_sync_is_complete(ap, s)};
-    if (s->rows == AP_ROWS_STALE) {
+    if (s->is_stale) {
         reply->status = KV_BUSY;
         return;
     }
@@ -134,7 +134,8 @@ static void serve_read(struct ap *ap, const struct ap_shard *s, uint32_t node, c
 
 static enum kv_err put(struct ap *ap, struct ap_shard *s, const struct ap_message *m)
 {
-    enum kv_err err = ap_replica_merge(ap, s, m->key, m->body, 0);
+    enum kv_err err = m->id == 0 ? KV_OK : ap_apart_admit_write(ap); /* read repair has no id */
+    if (err == KV_OK) err = ap_replica_merge(ap, s, m->key, m->body, 0);
     if (err != KV_OK && s->self >= 0) ap_sync_want(ap, s);
     return err;
 }
@@ -223,7 +224,7 @@ void ap_replica_receive(struct ap *ap, uint32_t node, const struct ap_message *m
         send_stale(ap, node, m, end);
     } else if (m->kind == AP_ACCEPT) {
         ap_copies_accept(ap, s);
-    } else if (!ap->is_loaded || s->rows == AP_ROWS_STALE) {
+    } else if (!ap->is_loaded || s->is_stale) {
         (void)ap_send(ap, node, &(struct ap_message){.kind = AP_REPLY, .id = m->id, .status = KV_BUSY});
     } else if (m->kind == AP_GET || m->kind == AP_SCAN) {
         serve_read(ap, s, node, m);

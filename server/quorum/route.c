@@ -88,8 +88,8 @@ static bool refuse_lost(const struct ap *ap, struct request *r, const struct ap_
     char text[200];
     if (ap_sync_is_complete(ap, s) || ap_copies_best(ap, s, 0) != AP_COPY_NONE) return false;
     (void)snprintf(text, sizeof text,
-                   "partition %u is lost: none of its owners has its rows; next: bring back an owner's data, restore "
-                   "the keyspace, or kvctl partition give-up %u",
+                   "partition %u is lost: no owner has its rows; next: bring one back, restore a backup, or kvctl "
+                   "partition give-up %u",
                    s->descriptor.id, s->descriptor.id);
     request_fail(r, KV_UNAVAILABLE, text);
     return true;

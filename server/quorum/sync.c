@@ -25,7 +25,7 @@ uint32_t ap_sync_reachable(const struct ap *ap, const struct ap_shard *s, uint32
     return members;
 }
 
-/* Damage changes a directory's birthmark, but if it has hurt AP rows, `has_lost` says so. */
+/* Damage changes a directory's birthmark, but if it has hurt AP rows, loss.c says so. */
 static bool has_own_directory(const struct ap *ap, const struct ap_shard *s)
 {
     const struct ap_member *self = &s->members[s->self];
@@ -36,9 +36,9 @@ static bool has_own_directory(const struct ap *ap, const struct ap_shard *s)
 
 bool ap_sync_has_rows(const struct ap *ap, const struct ap_shard *s)
 {
-    if (s->self < 0 || s->rows == AP_ROWS_STALE) return false;
+    if (s->self < 0 || s->is_stale) return false;
     if (s->is_filled) return true;
-    return s->members[s->self].replica != 0 && s->rows == AP_ROWS_KEPT && !ap->has_lost && has_own_directory(ap, s);
+    return s->members[s->self].replica != 0 && !s->is_missing && has_own_directory(ap, s);
 }
 
 bool ap_sync_is_complete(const struct ap *ap, const struct ap_shard *s)
@@ -64,6 +64,21 @@ void ap_sync_begin(struct ap *ap, struct ap_shard *s, bool was_complete, bool wa
     if (was_behind || s->self < 0 || s->members[s->self].is_learner || (is_owner && !ap_sync_is_complete(ap, s)))
         ap_sync_want(ap, s);
     if (is_owner && !s->members[s->self].is_next && descriptor_is_joint(&s->descriptor)) s->due = ap_shard_others(s);
+}
+
+void ap_sync_fill(struct ap *ap, struct ap_shard *s)
+{
+    if (!ap_sync_has_rows(ap, s)) ap_shard_changed(&ap->layout, s);
+    s->is_filled = true;
+    s->is_missing = false;
+}
+
+void ap_sync_forget(struct ap *ap, struct ap_shard *s)
+{
+    s->is_missing = s->self >= 0;
+    s->filled_by = s->filled_by_intact = 0;
+    ap_shard_changed(&ap->layout, s);
+    ap_sync_begin(ap, s, false, true);
 }
 
 /* How many other owners must be done: a majority of all. In a strict keyspace they must also meet every write quorum,
@@ -99,8 +114,7 @@ static bool has_enough_sources(const struct ap *ap, const struct ap_shard *s, ui
 /* A source that lacked rows when it answered may have got them since. */
 static void follow_filling(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
 {
-    s->is_filled = s->is_filled || has_enough_sources(ap, s, now_ns);
-    if (s->is_filled) ap_shard_set_rows(&ap->layout, s, AP_ROWS_KEPT);
+    if (!s->is_filled && has_enough_sources(ap, s, now_ns)) ap_sync_fill(ap, s);
     if (ap_sync_has_rows(ap, s) || s->filled_by_intact != 0 || ap_sync_reachable(ap, s, s->needs) != 0) return;
     if (ap_copies_best(ap, s, ap->w->node_id) == AP_COPY_INTACT) ap_sync_want(ap, s);
 }
@@ -136,7 +150,7 @@ void ap_sync_receive(struct ap *ap, struct ap_shard *s, uint32_t node, const str
         s->filled_by |= bit;
         if (m->flag) s->filled_by_intact |= bit;
         ap_settle_served(s, member, m->number);
-        s->is_filled |= m->flag && node == s->members[s->self].predecessor;
+        if (m->flag && node == s->members[s->self].predecessor) ap_sync_fill(ap, s);
         s->wished_ns = 0;
     }
 }

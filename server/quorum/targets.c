@@ -170,6 +170,12 @@ bool ap_targets_are_unsure(const struct ap_targets *t)
     return !t->is_write && tally_of(t).owners < t->quorum;
 }
 
+bool ap_targets_lack_rows(const struct ap_targets *t)
+{
+    struct tally n = tally_of(t);
+    return n.owners == 0 && n.incomplete > 0;
+}
+
 void ap_targets_receipt(const struct ap_targets *t, const struct kv_keyspace *k, struct kv_quorum_receipt *out)
 {
     out->replicas = (uint8_t)k->replicas;

@@ -389,6 +389,9 @@ static enum kv_err end_replica(struct group *g, const struct raft_status *s, uin
         lead_elsewhere(g);
         return KV_BUSY;
     }
+    *why = "no other owner in reach has all its rows; next: kvctl doctor";
+    enum kv_err err = g->w->observer->may_drop(g->w, &d, from);
+    if (err != KV_OK) return err;
     d.replicas[voter].role = DESCRIPTOR_VOTER_OUTGOING;
     propose(g, &d, "joint");
     return KV_OK;

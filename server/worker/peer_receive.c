@@ -48,6 +48,7 @@ static void got_beat(void *context, const struct peer_beat *beat)
     peer->is_full = beat->full;
     peer->is_stopping = beat->stopping;
     peer->birthmark = beat->birthmark;
+    if (peer_is_heard(v->p, v->node)) history_witness(v->p->history, v->node, &beat->mark);
     struct peer_beat answer = {.answers = beat->sequence};
     peer_clock_fill(v->p->w, &answer);
     kv_buf_append_u8(v->reply, KV_FRAME_PEER);

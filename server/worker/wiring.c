@@ -184,6 +184,8 @@ static const struct link_events link_events = {
     .answer_inbound = gate_native_send,
     .admit = link_admit,
     .fill_beat = link_fill_beat,
+    .rolled_back = quorum_rolled_back,
+    .handover = quorum_handover_next,
 };
 
 /* Collected writes were assigned to their partitions by the old map. */
@@ -197,6 +199,7 @@ static const struct partition_observer observer = {
     .catalog_changed = leave_look_again,
     .before_remap = route_collected,
     .is_copied = quorum_is_copied,
+    .may_drop = quorum_may_drop,
     .hints_on = quorum_hints_on,
 };
 

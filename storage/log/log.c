@@ -455,6 +455,11 @@ const struct log_damage *log_damage(const struct log *l)
     return l->has_damage ? &l->damage : NULL;
 }
 
+uint64_t log_position(const struct log *l)
+{
+    return l->durable;
+}
+
 uint64_t log_bytes_undurable(const struct log *l)
 {
     return l->bytes_undurable;

@@ -162,6 +162,7 @@ uint64_t log_index_in(const struct log *l, uint32_t group, uint64_t segment);
 uint64_t log_bytes(const struct log *l);      /* of all segments on disk */
 uint64_t log_bytes_live(const struct log *l); /* in segments that hold needed entries */
 uint64_t log_bytes_undurable(const struct log *l);
+uint64_t log_position(const struct log *l);                   /* number of the last durable batch; a restart keeps it */
 uint64_t log_bytes_appended(const struct log *l);             /* of entries, since log_create() */
 void log_prefetch_group(const struct log *l, uint32_t group); /* something is appended soon */
 bool log_is_poisoned(const struct log *l);

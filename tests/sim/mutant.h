@@ -17,6 +17,9 @@
     X(link_never_tunnels, "a broken link is not carried by a third node")                                              \
     X(ap_emptied_is_survivor, "an emptied AP owner counts as filled without an intact source")                         \
     X(ap_outdated_unnoticed, "a directory that has missed a purge serves its AP rows")                                 \
+    X(ap_apart_writes_dropped, "an outdated directory deletes the AP writes that it took while it was cut off")        \
+    X(ap_last_copy_removed, "FORCE removes a node that has the last intact copy of an AP partition")                   \
+    X(older_directory_unnoticed, "a directory counts as current although a peer has seen later writes of it")          \
     X(copy_is_admitted, "a second process with the key of a node displaces its live link")                             \
     X(added_unlisted, "a leader adds a replica on a node that partition 0 does not list")                              \
     X(birth_forgets_commit, "the log does not say that the entry of a birth is committed")                             \

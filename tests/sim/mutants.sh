@@ -46,7 +46,9 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     bulk_retry_runs_again | bulk_stages_unlocked) echo sim/test_large ;;
     install_leaves_rows | sweep_*) echo sim/test_unowned ;;
     ap_purge_undone_alone | ap_settles_without_rows | ap_increment_resets_unsettled) echo sim/test_ap_expiry ;;
-    ap_actor_reused | ap_ack_before_sync | ap_emptied_is_survivor | ap_outdated_unnoticed) echo sim/test_ap_owners ;;
+    ap_actor_reused | ap_ack_before_sync | ap_emptied_is_survivor) echo sim/test_ap_owners ;;
+    ap_outdated_unnoticed | ap_apart_writes_dropped | older_directory_unnoticed | \
+        ap_last_copy_removed) echo sim/test_ap_directories ;;
     news_during_attempt_lost | poll_resent_unlogged) echo sim/test_blocking ;;
     reply_overflow_sticks | element_unlimited) echo sim/test_refusals ;;
     pack_hides_own_writes | stream_row_overtakes_block) echo sim/test_packing ;;

@@ -43,7 +43,7 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
     }
     finding_append(f->advice, "Start or reconnect node %u. If its machine or its data is lost, ", node);
     uint32_t replicas = nodes_replicas(e->w, node);
-    bool may_go = replicas == 0 || (is_draining && replicas == quorum_stranded_on(e->w, node));
+    bool may_go = replicas == 0 || (is_draining && replicas == quorum_stranded_on(e->w, node, false));
     if (may_go && feature_level(e->w) < ENTRY_OWNER_ROWS)
         finding_report(e, f, "finalize the upgrade, and then remove it", "kvctl upgrade finalize --without %u", node);
     else if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);

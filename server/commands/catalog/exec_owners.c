@@ -37,7 +37,7 @@ bool owner_row_lists(const struct owner_row *row, uint32_t node)
         if (row->descriptor.replicas[i].node == node) return true;
     for (uint32_t i = 0; i < row->incoming_count; i++)
         if (row->incoming[i] == node) return true;
-    return false;
+    return row->recoverer != 0 && row->recoverer == node;
 }
 
 static bool row_put(struct exec *x, struct owner_row *row)

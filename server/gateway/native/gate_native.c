@@ -18,9 +18,11 @@
 #include "server/gateway/resp/gate_resp_detached.h"
 #include "server/net/admission.h"
 #include "server/net/fault.h"
+#include "server/net/history.h"
 #include "server/net/keepalive.h"
 #include "server/net/peer.h"
 #include "server/net/tunnel.h"
+#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 
 /* The native front door: frames over a Noise channel, for clients and for other nodes. Who
@@ -87,7 +89,14 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         *why = n->mismatch;
         return err;
     }
-    if (hello.role != HELLO_CLIENT && hello.role != HELLO_JOIN) {
+    if (hello.role == HELLO_HANDOVER) {
+        if (history_is_outgrown(peers_history(w->peers), hello.store)) accident_proven(w, &g->peer);
+        *why = "no handover is expected from that key";
+        if (!quorum_expects_handover(w, key)) return KV_AUTH;
+        n->node = hello.node;
+        g->is_node = true;
+        n->role = hello.role;
+    } else if (hello.role != HELLO_CLIENT && hello.role != HELLO_JOIN) {
         const struct nodes_entry *node = nodes_find(w, hello.node);
         if (node == NULL || memcmp(node->key, key, CHANNEL_KEY_BYTES) != 0) {
             (void)snprintf(
@@ -103,6 +112,10 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
                            "node %u was removed from this cluster; to come back it needs a fresh key and a new token", node->id);
             *why = n->mismatch;
             return KV_AUTH;
+        }
+        if (hello_level(&hello) < ADMISSION_LEVEL && !admission_allows_old(w->peers, hello.node)) {
+            *why = "another process, of a later release, still answers as this node";
+            return KV_BUSY;
         }
         n->node = hello.node;
         g->is_node = true;
@@ -329,11 +342,25 @@ static enum kv_err tunnel_take(struct gate *g, struct kv_slice frame)
     return KV_OK;
 }
 
+/* All that a removed node may send. */
+static enum kv_err handover_take(struct gate *g, struct kv_slice frame)
+{
+    struct native *n = g->state;
+    if (frame.data[0] != KV_FRAME_PEER) return KV_DENIED;
+    kv_buf_clear(&n->frame);
+    kv_buf_append_u8(&n->frame, KV_FRAME_PEER);
+    enum kv_err err = quorum_take_handover(host_worker(g), channel_peer_key(n->channel),
+                                           kv_slice(frame.data + 1, frame.size - 1), &n->frame);
+    if (err == KV_OK) send_frame(g, kv_buf_slice(&n->frame));
+    return err;
+}
+
 static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
 {
     struct native *n = g->state;
     if (frame.size == 0) return KV_MALFORMED;
     if (n->role == HELLO_TUNNEL) return tunnel_take(g, frame);
+    if (n->role == HELLO_HANDOVER) return handover_take(g, frame);
     if (n->role == HELLO_NODE && !peer_is_inbound(host_worker(g)->peers, n->node, g)) {
         if (frame.data[0] != KV_FRAME_PROCESS) return KV_CLOSED;
         return admission_apply(host_worker(g)->peers, &n->hello, g, kv_slice(frame.data + 1, frame.size - 1));

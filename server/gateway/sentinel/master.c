@@ -98,5 +98,6 @@ void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribe
 const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m)
 {
     if (!reach_is_main_side(w)) return NULL;
-    return nodes_find(w, master_can_serve(w, m->node) ? m->node : best_node(w));
+    const struct nodes_entry *n = nodes_find(w, master_can_serve(w, m->node) ? m->node : best_node(w));
+    return n == NULL ? NULL : peers_locate(w->peers, n);
 }

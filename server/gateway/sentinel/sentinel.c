@@ -45,7 +45,7 @@ const char *sentinel_host(struct gate *g, const struct nodes_entry *n)
 {
     const struct worker *w = host_worker(g);
     bool is_untold = nodes_are_one(w) && w->config->native_advertise[0] == '\0';
-    return own_address_for(g, is_untold ? w->config->resp_host : n->host);
+    return own_address_for(g, is_untold ? w->config->resp_host : peers_locate(w->peers, n)->host);
 }
 
 void sentinel_id(const struct nodes_entry *n, char id[SENTINEL_ID_BYTES])

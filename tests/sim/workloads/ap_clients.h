@@ -47,8 +47,8 @@ struct ap_write {
 struct ap_write ap_write_of(const struct ap_client *c, const struct kv_result *result);
 /* It was acknowledged, and at least one of the nodes that did so has kept its disk since. */
 bool ap_write_must_last(const struct ap_clients *all, const struct ap_write *write);
-/* A node came back from an older copy of its directory. Nothing tells it so: it answers stale reads until it is
- * repaired, and brings back rows whose tombstones were purged. */
+/* A node came back from an older copy of its directory. Until it meets a node that heard the original, it answers
+ * stale reads. It also keeps deleted content in the rows that it writes meanwhile. */
 bool ap_clients_saw_restore(const struct ap_clients *all);
 bool ap_clients_were_harmed(const struct ap_clients *all, uint64_t since_ns); /* any node's disk, or by a restore */
 uint64_t ap_clients_wall_ms(const struct ap_clients *all);

@@ -73,7 +73,7 @@ START_TEST(versions_and_roles_are_checked)
     ck_assert_int_eq(hello_decode(kv_buf_slice(&b), &out), KV_VERSION);
     ck_assert_int_eq(hello_decode(kv_slice(b.data + b.start, 1), &out), KV_VERSION); /* told before its shape */
     b.data[b.start] = 1;
-    b.data[b.start + 1] = HELLO_TUNNEL + 1;
+    b.data[b.start + 1] = HELLO_HANDOVER + 1;
     ck_assert_int_eq(hello_decode(kv_buf_slice(&b), &out), KV_MALFORMED);
     b.data[b.start + 1] = 0;
     ck_assert_int_eq(hello_decode(kv_buf_slice(&b), &out), KV_MALFORMED);

@@ -1,53 +1,9 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
-#include "tests/sim/cluster_copy.h"
-#include "tests/unit/sim/ap_cluster.h"
+#include "tests/unit/sim/ap_owners.h"
 #include "tests/unit/sim/transactions.h"
 
-/* AP keyspaces whose owners are away, empty or dead. Partition 0 and `default` are on nodes 1 to 3. */
-enum { KEYS = 40, NODES_1_2_3 = 0x0E, NODES_1_4_5 = 0x32, NODES_4_5 = 0x30 };
-
-static void tune(void *context, struct config *c)
-{
-    (void)context;
-    c->coordinator_enabled = false;
-    c->ap_repair = KV_SECONDS(2);
-}
-
-static void begin(uint32_t owners, enum kv_key_kind kind)
-{
-    static const uint32_t roles[] = {0, 0, 0, 0, KV_NODE_STORAGE | KV_NODE_GATEWAY, KV_NODE_STORAGE | KV_NODE_GATEWAY};
-    start((struct cluster_options){.nodes = 5, .replicas = 3, .roles_of = roles, .tune = tune});
-    for (uint32_t id = 1; id <= KV_PARTITIONS_DEFAULT; id++)
-        for (uint32_t from = 4; from <= 5; from++) {
-            const struct partition *p = map_get(cluster_worker(cluster, 1), id);
-            uint32_t held = 0, to = 1;
-            for (uint32_t i = 0; i < map_descriptor(p)->replica_count; i++)
-                held |= 1u << map_descriptor(p)->replicas[i].node;
-            if ((held >> from & 1) == 0) continue;
-            while ((held >> to & 1) != 0) to++;
-            RUN_UNTIL((askf(1, "KVMOVE %u %u %u", id, from, to), last.err == KV_OK))
-            run_ms(2000);
-        }
-    create_ap("a", kind);
-    place_on(owners);
-    fill(1, KEYS);
-}
-
-static void assert_refused(enum kv_err err, const char *cause)
-{
-    const char *text = (const char *)last.text.data;
-    ck_assert_msg(last.err == err && strstr(text, cause) != NULL, "%s: %s", kv_err_name(last.err), text);
-}
-
-static const char *remove_node(uint32_t node, const char *option)
-{
-    uint32_t keyspace = defaults.keyspace;
-    defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    const char *reply = askf(1, "KSNODE %u removed%s", node, option);
-    defaults.keyspace = keyspace;
-    return reply;
-}
+/* AP keyspaces whose owners are away, empty or dead. */
 
 START_TEST(a_scan_fails_without_owners)
 {
@@ -201,12 +157,6 @@ static void reshape(const char *command, const char *arguments)
     defaults.keyspace = keyspace;
 }
 
-static void lose_disk(uint32_t node)
-{
-    cluster_crash(cluster, node, SIM_POWER);
-    cluster_wipe(cluster, node);
-}
-
 /* Returns the number of nodes on which the group began again. */
 static uint32_t await_recovery(uint32_t id, uint32_t replica_next)
 {
@@ -281,15 +231,6 @@ START_TEST(an_emptied_outgoing_owner_is_no_survivor)
 }
 END_TEST
 
-static void lead_catalog(uint32_t node)
-{
-    uint32_t keyspace = defaults.keyspace;
-    defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    RUN_UNTIL((askf(2, "KVLEAD 0 %u", node), last.err == KV_OK))
-    defaults.keyspace = keyspace;
-    RUN_UNTIL(map_leader(map_get(cluster_worker(cluster, 2), KV_PARTITION_SYSTEM)) == node)
-}
-
 /* The emptied owner is connected, but gives the group no majority. The loop varies which owner led it, and whether
  * the leader of partition 0, which decides, is an owner. */
 START_TEST(a_dead_owner_can_be_removed_beside_an_emptied_one)
@@ -309,18 +250,6 @@ START_TEST(a_dead_owner_can_be_removed_beside_an_emptied_one)
     finish();
 }
 END_TEST
-
-/* Of the owners 1, 4 and 5, the last is down. The others have lost their disks, and node 1 is back. */
-static void leave_only_copy_down(void)
-{
-    begin(NODES_1_4_5, KV_KEY_HASH);
-    lead_catalog(2);
-    cluster_crash(cluster, 5, SIM_KILL);
-    lose_disk(1);
-    lose_disk(4);
-    ck_assert(cluster_start(cluster, 1));
-    run_ms(3 * MAP_TELL_AGAIN_S * 1000);
-}
 
 START_TEST(a_majority_of_emptied_owners_does_not_let_the_only_copy_go)
 {
@@ -353,14 +282,6 @@ static void remove_by_force(uint32_t node)
     defaults.keyspace = keyspace;
 }
 
-static void give_up(uint32_t id)
-{
-    uint32_t keyspace = defaults.keyspace;
-    defaults.keyspace = KV_KEYSPACE_DEFAULT;
-    askf(2, "KSGIVEUP %u -", id);
-    defaults.keyspace = keyspace;
-}
-
 /* The loop varies whether the last copy turns up after all. Giving up deletes nothing. */
 START_TEST(a_lone_emptied_owner_begins_again_only_once_it_is_given_up)
 {
@@ -382,19 +303,6 @@ START_TEST(a_lone_emptied_owner_begins_again_only_once_it_is_given_up)
     finish();
 }
 END_TEST
-
-static void assert_lost(void)
-{
-    static const char *const commands[] = {"GET k1", "DBSIZE", "SCAN 0", "SET k1 v"};
-    for (uint32_t node = 1; node <= cluster_size(cluster); node++) {
-        for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
-            ask(node, commands[i]);
-            assert_refused(KV_UNAVAILABLE, "is lost");
-        }
-        ck_assert(!ap_sync_is_complete(ap_at(node), shard_at(node))); /* by which a backup goes */
-    }
-    ck_assert_ptr_nonnull(strstr(ask(2, "KVDOCTOR"), "kvctl partition give-up"));
-}
 
 /* The loop varies whether one disk comes back, or the operator gives up. */
 START_TEST(emptied_owners_do_not_fill_each_other)
@@ -463,74 +371,6 @@ START_TEST(one_survivor_recovers_and_another_only_after_its_loss)
     ck_assert_uint_eq(await_recovery(d.id, d.replica_next), 1);
     ck_assert(_i == 1 || shard_at(3)->descriptor.replicas[0].node == winner);
     ck_assert_str_eq(ask(3, "DBSIZE"), ":40\r\n");
-    finish();
-}
-END_TEST
-
-static void delete_and_purge(uint32_t keys)
-{
-    for (uint32_t i = 0; i < keys; i++) ck_assert_str_eq(askf(2, "DEL k%u", i), ":1\r\n");
-    RUN_UNTIL(ap_at(1)->stats.purged == keys && ap_at(4)->stats.purged == keys)
-}
-
-static void restore_and_start(uint32_t node, const struct cluster_copy *copy)
-{
-    cluster_crash(cluster, node, SIM_KILL);
-    cluster_copy_restore(cluster, copy);
-    ck_assert(cluster_start(cluster, node));
-}
-
-/* The loop varies whether node 5 ran without its volume meanwhile or is rolled back, and whether it loses power as
- * it finds that out. */
-START_TEST(a_directory_that_missed_a_purge_revives_no_key)
-{
-    begin(NODES_1_4_5, KV_KEY_HASH);
-    struct cluster_copy *volume = cluster_copy_take(cluster, 5);
-    if (_i % 2 == 0) {
-        lose_disk(5);
-        ck_assert(cluster_start(cluster, 5));
-    }
-    delete_and_purge(KEYS / 2);
-    ck_assert_str_eq(ask(2, "SET later 1"), "+OK\r\n");
-    restore_and_start(5, volume);
-    if (_i >= 2) {
-        RUN_UNTIL(ap_at(5)->horizon.outdatings > 0)
-        run_ms(2);
-        cluster_crash(cluster, 5, SIM_POWER);
-        ck_assert(cluster_start(cluster, 5));
-    }
-    for (uint32_t ms = 0; ms < 5000; ms += 50) {
-        const char *reply = ask(5, "GET k1");
-        ck_assert_msg(last.err != KV_OK || strstr(reply, "v1") == NULL, "a deleted key is back");
-        run_ms(50);
-    }
-    ck_assert_str_eq(ask(2, "DBSIZE"), ":21\r\n");
-    cluster_crash(cluster, 1, SIM_KILL);
-    cluster_crash(cluster, 4, SIM_KILL);
-    defaults.read_quorum = 1;
-    run_ms(1000);
-    ck_assert_str_eq(ask(5, "DBSIZE"), ":21\r\n");
-    cluster_copy_free(volume);
-    finish();
-}
-END_TEST
-
-START_TEST(outdated_rows_stay_while_they_may_be_the_last_ones)
-{
-    begin(NODES_1_4_5, KV_KEY_HASH);
-    lead_catalog(2);
-    struct cluster_copy *volume = cluster_copy_take(cluster, 5);
-    delete_and_purge(1);
-    run_ms(1000);
-    lose_disk(1);
-    lose_disk(4);
-    restore_and_start(5, volume);
-    ck_assert(cluster_start(cluster, 1) && cluster_start(cluster, 4));
-    run_ms(10000);
-    assert_lost();
-    give_up(shard_at(2)->descriptor.id);
-    RUN_UNTIL(strcmp(ask(2, "DBSIZE"), ":40\r\n") == 0)
-    cluster_copy_free(volume);
     finish();
 }
 END_TEST
@@ -803,8 +643,6 @@ int main(void)
     tcase_add_loop_test(tc, emptied_owners_do_not_fill_each_other, 0, 2);
     tcase_add_test(tc, giving_up_lapses_when_an_owner_returns);
     tcase_add_loop_test(tc, one_survivor_recovers_and_another_only_after_its_loss, 0, 2);
-    tcase_add_loop_test(tc, a_directory_that_missed_a_purge_revives_no_key, 0, 4);
-    tcase_add_test(tc, outdated_rows_stay_while_they_may_be_the_last_ones);
     tcase_add_test(tc, a_lone_damaged_owner_recovers_its_rows);
     tcase_add_test(tc, a_leader_is_believed_while_it_announces_itself);
     tcase_add_test(tc, an_empty_owner_and_a_survivor_do_not_both_recover);

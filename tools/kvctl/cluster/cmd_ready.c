@@ -184,7 +184,8 @@ static void check_held(struct check *c, const struct kv_map_info *map, json_t *g
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         for (uint32_t n = 0; n < p->node_count; n++)
-            if (p->nodes[n] == c->node && !is_among(groups, p->id)) fail(c, "has its replica of partition %" PRIu32 " not open yet", p->id);
+            if (p->nodes[n] == c->node && !is_among(groups, p->id))
+                fail(c, "has no open replica of partition %" PRIu32 "; if that lasts, next: kvctl doctor", p->id);
     }
 }
 

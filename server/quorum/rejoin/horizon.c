@@ -12,9 +12,10 @@
  * (1) The first AP message on every link is an AP_STATUS, which has both numbers.
  * (2) A node takes nothing from one that is outdated.
  * (3) An outdated node marks its shards that have rows as stale, durably, before it takes the cluster's horizon. It
- *     neither serves nor sends stale rows.
+ *     neither serves nor sends stale rows. Its empty shards are not intact either.
  * (4) Stale rows are deleted only while another voter is intact (copies.c). A sole owner keeps them, since nobody else
- *     can have purged any. Otherwise the partition is lost, and giving it up keeps them. */
+ *     can have purged any. Otherwise the partition is lost, and giving it up keeps them.
+ * (5) Rows that it has written before it knew are never deleted (apart.c). */
 
 static bool has_rows(struct ap *ap, const struct ap_shard *s)
 {
@@ -28,10 +29,15 @@ static void mark_stale(struct ap *ap)
 {
     uint32_t cursor = 0, count = 0;
     for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
-        if (!has_rows(ap, s)) continue;
         ap_repair_cancel(ap, s);
-        ap_shard_set_rows(&ap->layout, s, AP_ROWS_STALE);
+        if (!has_rows(ap, s)) { /* a new directory has no horizon, and has missed nothing */
+            if (ap->horizon.own != 0 && s->self >= 0 && s->member_count > 1) ap_sync_forget(ap, s);
+            continue;
+        }
+        s->is_stale = true;
         s->is_filled = false;
+        s->swept_to.size = 0;
+        ap_shard_changed(&ap->layout, s);
         count++;
     }
     ap_gossip_greet_again(ap);
@@ -72,19 +78,46 @@ bool ap_horizon_admits_purge(struct ap *ap, uint64_t horizon)
     return !ap->horizon.is_dirty;
 }
 
+/* Deletes some more of the rows below the floor. True: none is left. */
+static bool sweep(struct ap *ap, struct ap_shard *s)
+{
+    enum { ROWS_PER_TICK = 512 };
+    struct store_iterator it;
+    struct kv_slice key, nothing;
+    struct ap_stored stored;
+    struct kv_buf keys = {0};
+    struct kv_key next;
+    struct kv_range range = ap_shard_range(s);
+    enum kv_err err;
+    if (ap->apart.floor == 0) return ap_table_delete_range(&ap->table, range) == KV_OK;
+    if (s->swept_to.size > 0) range.from = kv_key_slice(&s->swept_to);
+    store_iterator_open(&it, ap->w->store, STORE_AP, range, STORE_ASCENDING);
+    for (uint32_t rows = 0; (err = ap_table_next(&ap->table, &it, &key, &stored)) == KV_OK && rows < ROWS_PER_TICK;
+         rows++)
+        if (stored.stamp < ap->apart.floor) ap_pair_put(&keys, key, kv_slice(NULL, 0));
+    ap_key_set(&next, err == KV_OK ? key : range.to);
+    store_iterator_close(&it);
+    bool is_deleted = (err == KV_OK || err == KV_NOT_FOUND) && !keys.failed;
+    for (struct kv_slice pairs = kv_buf_slice(&keys); is_deleted && ap_pair_next(&pairs, &key, &nothing);)
+        is_deleted = ap_table_delete(&ap->table, key) == KV_OK;
+    kv_buf_free(&keys);
+    if (is_deleted) s->swept_to = next;
+    return is_deleted && err == KV_NOT_FOUND;
+}
+
 void ap_horizon_tick(struct ap *ap, struct ap_shard *s)
 {
-    if (s->rows != AP_ROWS_STALE || !ap_shard_is_whole(&ap->layout, s)) return;
+    if (!s->is_stale || !ap_shard_is_whole(&ap->layout, s)) return;
     bool is_sole_owner = s->self >= 0 && s->member_count == 1;
     if (is_sole_owner && ap_gossip_is_agreed(ap)) {
-        ap_shard_set_rows(&ap->layout, s, AP_ROWS_KEPT);
+        s->is_stale = false;
+        ap_shard_changed(&ap->layout, s);
     } else if (ap_copies_best(ap, s, ap->w->node_id) == AP_COPY_INTACT && !ap->layout.is_dirty &&
-               ap_table_room(&ap->table, true) == KV_OK &&
-               ap_table_delete_range(&ap->table, ap_shard_range(s)) == KV_OK) {
-        ap_shard_set_rows(&ap->layout, s, s->self >= 0 ? AP_ROWS_MISSING : AP_ROWS_KEPT);
+               ap_table_room(&ap->table, true) == KV_OK && sweep(ap, s)) {
+        s->is_stale = false;
+        ap_sync_forget(ap, s);
         ap_layout_save(ap);
         ap_hints_recount(ap, s);
-        s->filled_by = s->filled_by_intact = 0;
-        ap_sync_begin(ap, s, false, true);
+        s->due |= ap_shard_others(s); /* the rows that it has kept */
     }
 }
