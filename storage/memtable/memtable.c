@@ -7,7 +7,7 @@
 
 /* The memtable:
  * (1) Every row stands in one hash chain and in its class's list of rows by age, and never moves;
- *     all but at most BACKLOG_ROWS_MAX stand in the tree too. The tree catches up when somebody seeks.
+ *     all but a backlog and a batch stand in the tree too. The tree catches up when somebody seeks.
  * (2) No row is ever removed, so what the table hides of older layers stays hidden.
  * (3) A deleted or shadowed range says nothing about the rows of this table: they are newer.
  *
@@ -71,23 +71,41 @@ void memtable_succeed(struct memtable *t, const struct memtable *before)
     for (int c = 0; c < STORE_TABLES; c++) t->classes[c].eager = before->classes[c].sought;
 }
 
+/* Rows enter the tree together, so that their cache misses overlap. If memory runs out, the rest stays in the batch. */
+static bool batch_insert(struct memtable *t, struct table_class *tc)
+{
+    uint32_t done = 0;
+    if (tc->batch_rows == TREE_BATCH_ROWS) tree_prefetch(&tc->order, tc->batch, tc->batch_rows);
+    while (done < tc->batch_rows && tree_insert(&tc->order, &t->arena, tc->batch[done])) done++;
+    tc->batch_rows -= done;
+    for (uint32_t i = 0; i < tc->batch_rows; i++) tc->batch[i] = tc->batch[done + i];
+    return tc->batch_rows == 0;
+}
+
+static bool batch_add(struct memtable *t, struct table_class *tc, struct row *r)
+{
+    if (tc->batch_rows == TREE_BATCH_ROWS && !batch_insert(t, tc)) return false;
+    tc->batch[tc->batch_rows++] = r;
+    return true;
+}
+
 /* What has come since the last seek; if memory runs out on the way, the rest is still to come. */
 static bool tree_catch_up(struct memtable *t, struct table_class *tc)
 {
     for (; tc->backlog_rows > 0; tc->backlog_rows--) {
-        if (!tree_insert(&tc->order, &t->arena, tc->backlog)) return false;
+        if (!batch_add(t, tc, tc->backlog)) return false;
         tc->backlog = tc->backlog->older;
     }
-    return true;
+    return tc->batch_rows == 0 || batch_insert(t, tc);
 }
 
-/* Gives the row that is about to be the newest to the backlog, which is contiguous, or else to the tree. */
+/* Gives the row that is about to be the newest to the backlog, which is contiguous, or else to the batch. */
 static bool order_add(struct memtable *t, struct table_class *tc, struct row *r)
 {
     /* Its part of the tree is not counted yet, so a small table has a small backlog. */
     uint32_t rows_max = t->chain_mask < BACKLOG_ROWS_MAX ? t->chain_mask : BACKLOG_ROWS_MAX;
     bool has_room = tc->backlog_rows == 0 || (tc->backlog_rows < rows_max && tc->backlog == tc->newest);
-    if (tc->eager || !has_room) return tree_insert(&tc->order, &t->arena, r);
+    if (tc->eager || !has_room) return batch_add(t, tc, r);
     tc->backlog = r;
     tc->backlog_rows++;
     return true;

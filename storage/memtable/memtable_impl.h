@@ -12,11 +12,12 @@ struct memtable {
     struct table_class {
         struct row *newest;  /* all rows by `older` */
         struct row *backlog; /* from here on `backlog_rows` are not in the tree */
-        uint32_t backlog_rows;
+        uint32_t backlog_rows, batch_rows;
         bool sought, eager; /* in this table; in the one before: the tree keeps up */
         uint64_t rows;
         struct row_tree order;
         struct row_tree deleted, shadowed; /* ranges */
+        struct row *batch[TREE_BATCH_ROWS]; /* `batch_rows` more that are not in the tree */
     } classes[STORE_TABLES];
 };
 

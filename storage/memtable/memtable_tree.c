@@ -227,6 +227,24 @@ static void finger_move(struct row_tree *tree, struct tree_node *leaf)
     tree->finger = leaf;
 }
 
+void tree_prefetch(const struct row_tree *tree, struct row *const *rows, uint32_t count)
+{
+    struct target targets[TREE_BATCH_ROWS];
+    struct tree_node *nodes[TREE_BATCH_ROWS];
+    assert(count <= TREE_BATCH_ROWS);
+    if (tree->root == NULL || count == 0 || tree->is_in_order) return;
+    for (uint32_t i = 0; i < count; i++) {
+        targets[i] = target_of(row_key(rows[i]), row_sub(rows[i]));
+        nodes[i] = tree->root;
+    }
+    while (!nodes[0]->is_leaf) { /* all leaves are at one depth */
+        for (uint32_t i = 0; i < count; i++) {
+            nodes[i] = node_children(nodes[i])[node_upper(nodes[i], 1, &targets[i]) - 1];
+            for (size_t at = 0; at < sizeof *nodes[i]; at += 64) kv_prefetch((const uint8_t *)nodes[i] + at);
+        }
+    }
+}
+
 /* All nodes a split needs are allocated before anything changes. */
 bool tree_insert(struct row_tree *tree, struct memtable_arena *arena, struct row *row)
 {

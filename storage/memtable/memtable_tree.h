@@ -32,6 +32,9 @@ struct row_tree {
 
 /* The tree holds no equal row. False: no memory; nothing has changed. */
 bool tree_insert(struct row_tree *tree, struct memtable_arena *arena, struct row *row);
+enum { TREE_BATCH_ROWS = 16 };
+/* Prefetches the nodes that tree_insert() will visit for these rows, one level at a time for all of them. */
+void tree_prefetch(const struct row_tree *tree, struct row *const *rows, uint32_t count);
 /* Must be called when a deleted row gets a value again. The row need not be in the tree. */
 void tree_revive(struct row_tree *tree, const struct row *row);
 

@@ -120,6 +120,7 @@ struct budget {                    /* store_budget.c */
 
 struct tallies { /* store_tally.c */
     uint32_t lookups_spent, countdown;
+    uint64_t writes; /* since the last step */
     uint64_t refilled_ms, random, generation;
     bool has_work, is_counting;
     bool is_disturbed; /* some tally has become an estimate since the recount began */

@@ -6,6 +6,7 @@
  * that are in memory. The next checkpoint corrects the estimate from its key index. So does store_count(), with at
  * most 1 / REST_FACTOR of the time while writes go on. A metered group (store_size.c) looks up every write. */
 enum { LOOKUPS_PER_MS = 20, LOOKUPS_MAX = 8192, SAMPLE_GAP = 64, LARGE_VALUE_BYTES = 2048, REST_FACTOR = 50 };
+enum { FLOOD_FACTOR = 4 }; /* at so many times that rate, exact lookups would hardly improve the estimate */
 #define ROUND_REST_NS UINT64_C(1000000000)
 
 static void estimate(struct store *s, struct group *g)
@@ -47,6 +48,7 @@ static int64_t weight_of(struct store *s, struct group *g, const struct store_op
 {
     struct tallies *t = &s->tallies;
     if (op->row.value.size >= LARGE_VALUE_BYTES || g->is_metered) return 1;
+    t->writes++;
     if (t->lookups_spent < LOOKUPS_MAX) {
         t->lookups_spent++;
         return 1;
@@ -235,7 +237,10 @@ void tally_step(struct store *s)
 {
     struct tallies *t = &s->tallies;
     uint64_t now_ms = store_now(s) / 1000000, earned = (now_ms - t->refilled_ms) * LOOKUPS_PER_MS;
+    bool is_flooded = t->lookups_spent == LOOKUPS_MAX && t->writes > earned * FLOOD_FACTOR;
+    if (is_flooded) earned = 0;
     t->refilled_ms = now_ms;
+    t->writes = 0;
     t->lookups_spent -= earned < t->lookups_spent ? (uint32_t)earned : t->lookups_spent;
     recount_next(s);
 }

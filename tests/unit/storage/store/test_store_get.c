@@ -218,6 +218,29 @@ START_TEST(misses_make_the_cache_take_all_rows)
 }
 END_TEST
 
+/* After the first burst, 1 in 64 is looked up, and at a low rate all are again. */
+START_TEST(a_flood_of_writes_is_only_sampled)
+{
+    uint8_t key[KEY_BYTES];
+    begin(1, 1 << 20);
+    uint32_t next = KEYS;
+    const struct {
+        uint32_t writes, gets_min, gets_max; /* each millisecond; in all of 50 */
+    } phases[] = {{200, 8192, 10000}, {200, 50, 300}, {10, 480, 500}};
+    for (size_t p = 0; p < sizeof phases / sizeof *phases; p++) {
+        checkpoint_gets = 0;
+        for (uint32_t ms = 0; ms < 50; ms++) {
+            ticks(1, 1000000);
+            for (uint32_t i = 0; i < phases[p].writes; i++)
+                apply((struct store_op){.kind = STORE_DELETE, .row.key = key_of(next++, key)});
+        }
+        ck_assert_uint_ge(checkpoint_gets, phases[p].gets_min);
+        ck_assert_uint_le(checkpoint_gets, phases[p].gets_max);
+    }
+    node_free(&n);
+}
+END_TEST
+
 static uint64_t spare;
 static uint64_t spare_bytes(void)
 {
@@ -367,4 +390,4 @@ UNIT_MAIN("store get", reads_and_the_filter_follow_the_model, the_filter_is_buil
           writes_to_a_cold_store_read_nothing, a_fetched_row_is_cached_unless_it_has_changed,
           misses_make_the_cache_take_all_rows, the_cache_borrows_spare_memory_and_gives_it_back,
           a_cold_store_reads_its_file_once_if_it_fits, a_pause_moves_the_last_checkpoint_into_the_cache,
-          reads_follow_a_busy_node)
+          a_flood_of_writes_is_only_sampled, reads_follow_a_busy_node)
