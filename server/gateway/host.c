@@ -90,12 +90,15 @@ void host_tick(struct host *h, uint64_t now_ns)
     send_away_if_unable(h);
     if (h->access_serial != access_serial(h->w)) close_revoked(h);
     uint32_t busy_count = 0;
+    bool has_departed = false;
     for (struct conn *c = h->conns, *next; c != NULL; c = next) {
         next = c->next;
         busy_count += c->gate.pending > 0 || c->writing || c->blocked;
+        has_departed |= conn_has_departed(c);
         host_conn_tick(c, now_ns);
     }
     h->busy_count = busy_count;
+    if (has_departed) host_expire_departed(h, now_ns);
 }
 
 void host_stop(struct host *h)

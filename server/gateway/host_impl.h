@@ -174,6 +174,11 @@ void host_budget_evict(struct budget_account *a, size_t bytes);
 /* host_requests.c */
 enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */
 void host_expire_closing(struct host *h); /* the requests of closing connections reach their deadlines now */
+static inline bool conn_has_departed(const struct conn *c)
+{
+    return c->gate.pending > 0 && !c->gate.is_node && (c->dead || c->has_input_ended);
+}
+void host_expire_departed(struct host *h, uint64_t now_ns); /* their writes are patient no more (request/patience.h) */
 bool host_owner_is_gone(const struct request *r);
 void host_resubmit(struct gate *g, const struct kv_request *body); /* past the flow control */
 void host_uncount(struct conn *c);                                 /* one pending request less */

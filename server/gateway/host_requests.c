@@ -70,6 +70,18 @@ void host_expire_closing(struct host *h)
     }
 }
 
+/* A library that has timed out sends the write again on another connection. */
+void host_expire_departed(struct host *h, uint64_t now_ns)
+{
+    uint64_t place = 0;
+    for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
+        if (r->done != request_done || !r->is_write || r->is_large || !conn_has_departed(r->owner)) continue;
+        if (now_ns < r->patient_ns + request_patience_ns(r) || !request_is_patient_still(r)) continue;
+        r->deadline_ns = now_ns;
+        r->patient_ns = 0;
+    }
+}
+
 bool host_owner_is_gone(const struct request *r)
 {
     struct conn *c = r->owner;

@@ -11,7 +11,7 @@
  *   (4) for a few seconds after that, or after a link was lost, until the failed node's locks are recovered.
  *
  * They do not wait for a partition that has lost its majority, nor longer than a few times resp.deadline, nor until a
- * write's dedup record may be gone. */
+ * write's dedup record may be gone. Nor does a write whose client has left. */
 struct partition;
 
 struct node_patience { /* routing.patience */

@@ -41,6 +41,25 @@ static void hold_links(uint32_t node, bool holds)
     }
 }
 
+/* A library that times out closes its connection, and sends the write again on another. */
+START_TEST(a_write_does_not_outlast_both_its_deadline_and_its_client)
+{
+    begin(impatient);
+    uint32_t gateway = leader_of("a") % 3 + 1;
+    struct client *leaving = connect_to(gateway), *staying = connect_to(gateway);
+    hold_links(gateway, true);
+    RUN_UNTIL(reach_state(cluster_worker(cluster, gateway)) == REACH_OUT_OF_TOUCH)
+    say(leaving, "INCR a\n");
+    say(staying, "INCR a\n");
+    run_ms(500);
+    env->ops->close(env, &leaving->conn);
+    run_ms(60);
+    hold_links(gateway, false);
+    expect(staying, ":1\r\n");
+    end();
+}
+END_TEST
+
 /* The first writes enter its log and are overwritten there. The last comes at any time around its return. */
 START_TEST(a_deposed_leader_routes_its_clients_writes_again)
 {
@@ -406,6 +425,7 @@ int main(void)
     TCase *t = tcase_create("failover");
     tcase_set_timeout(t, 60);
     tcase_add_loop_test(t, a_command_waits_out_an_election, 0, 4);
+    tcase_add_test(t, a_write_does_not_outlast_both_its_deadline_and_its_client);
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
     tcase_add_loop_test(t, no_kind_of_command_fails_for_a_paused_leader, 0, 2 * KINDS_OF_COMMANDS);
     tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
