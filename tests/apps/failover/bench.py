@@ -1,9 +1,9 @@
 """usage: bench.py DIRECTORY PORT VALKEY ROUNDS, in a network namespace of its own.
 
 Three machines are 127.0.0.1 to 3. Each runs kvd, or Valkey and a Sentinel. redis-py and ioredis push 50 numbers a
-second, with the settings of the guide. Each round has a new cluster. Its master's machine is killed, paused, or cut
-off from the other two, for FAULT_SECONDS. The time runs from the fault to the first later write that is acknowledged
-and survives. Lost writes are those that were acknowledged and are missing at the end."""
+second, with the settings of the guide. Each round has a new cluster. Its master's machine is killed, or paused
+until both go on, or cut off from the other two for CUT_SECONDS. The time runs from the fault to the first later write
+that is acknowledged and survives. Lost writes are those that were acknowledged and are missing at the end."""
 import os
 import shutil
 import signal
@@ -20,7 +20,7 @@ from apps import App, await_success
 DIRECTORY, PORT, VALKEY, ROUNDS = Path(sys.argv[1]), int(sys.argv[2]), sys.argv[3], int(sys.argv[4])
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 LIBRARIES = ("redis-py", "ioredis")
-FAULT_SECONDS = 8
+CUT_SECONDS = 8
 
 
 def until(what, condition):
@@ -115,11 +115,14 @@ def measure(system, fault):
     """For each library: the seconds, and the lost writes."""
     apps = [App(name, DIRECTORY, PORT) for name in LIBRARIES]
     try:
-        await_success(apps, writes=100)
+        await_success(apps, writes=25)
         host = master(HOSTS)
         inject(system, fault, host, True)
         began, numbers = time.monotonic(), {app: app.last_number() + 1 for app in apps}  # the next may be under way
-        time.sleep(FAULT_SECONDS)
+        if fault == "cut":
+            time.sleep(CUT_SECONDS)
+        else:
+            await_success(apps, writes=10)
         inject(system, fault, host, False)
         live = [other for other in HOSTS if other != host or fault != "kill"]
         until("the cluster settles", lambda: system.has_settled(live))
