@@ -3,14 +3,15 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/nodes.h"
+#include "server/net/peer.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/workloads/workload_plugin.h"
 
 /* A client asks the Sentinel port of one node after the other for the master. Checked:
  * (1) The answer is null, or the Redis port of a node.
- * (2) No node goes on naming one that is down.
+ * (2) No node goes on naming one that is down, once it has lost the link. An answer may be older than that.
  * (3) After healing, all nodes come to name the same, which runs and takes Redis clients. */
-enum { SENTINEL_PORT = CLUSTER_RESP_PORT + 4, TIMEOUT_MS = 500, STALE_MS = 6000, STALE_ANSWERS = 20 };
+enum { SENTINEL_PORT = CLUSTER_RESP_PORT + 4, TIMEOUT_MS = 500, STALE_ANSWERS_MAX = 3 };
 
 struct question {
     struct env_conn conn;
@@ -29,7 +30,6 @@ struct sentinel_client {
     struct {
         uint32_t master;      /* in its latest answer; 0: none */
         uint32_t stale_count; /* answers in a row that named it while it was down */
-        uint64_t stale_ns;    /* the first of them */
     } nodes[CLUSTER_NODES_MAX + 1];
     bool is_stopped, awaits_agreement;
 };
@@ -50,11 +50,10 @@ static bool all_agree(const struct sentinel_client *s)
 
 static void judge(struct sentinel_client *s, uint32_t master)
 {
-    uint64_t now_ns = sim_now_ns(s->x->sim);
-    bool is_stale = master != 0 && !cluster_up(s->x->cluster, master);
+    const struct worker *w = cluster_worker(s->x->cluster, s->asked);
+    bool is_stale = master != 0 && w != NULL && !cluster_up(s->x->cluster, master) && !peer_is_heard(w->peers, master);
     if (!is_stale || master != s->nodes[s->asked].master) s->nodes[s->asked].stale_count = 0;
-    if (is_stale && s->nodes[s->asked].stale_count++ == 0) s->nodes[s->asked].stale_ns = now_ns;
-    if (s->nodes[s->asked].stale_count > STALE_ANSWERS && now_ns > s->nodes[s->asked].stale_ns + KV_MS(STALE_MS))
+    if (is_stale && ++s->nodes[s->asked].stale_count > STALE_ANSWERS_MAX)
         workload_fail(s->x, "node %u goes on naming node %u, which is down", s->asked, master);
     s->nodes[s->asked].master = master;
     s->x->checked++;

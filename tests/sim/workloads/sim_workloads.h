@@ -28,6 +28,6 @@
     X(databases, 20, "a numbered database: SETs pipelined behind FLUSHDB survive it; SELECT on starting nodes")        \
     X(budgets, 20, "changing budgets and policies; a key is evicted only if its keyspace asked for it")                \
     X(archive, 15, "archivers that crash and compete; a restore to any moment holds each transfer whole or not")       \
-    X(sentinel, 25, "the Sentinel port names no node that is long down, and after healing all name the same")          \
+    X(sentinel, 25, "the Sentinel port names no node that is down, and after healing all name the same")               \
     /* end of table */
 #endif
