@@ -59,7 +59,7 @@ def meet(fault, node, is_in_use):
     first = {app: app.last_number() for app in apps}
     began = time.monotonic()
     FAULTS[fault][0](node)
-    # Celery's worker has no timeout for its BRPOP, so it goes on only when that node does.
+    # Celery's worker has no timeout for its BRPOP, so it would stay on that node for minutes.
     waiting = [app for app in apps if app.name == "celery" and fault == "pause" and is_in_use]
     recovered = await_success([app for app in apps if app not in waiting], SECONDS, writes=10)
     FAULTS[fault][1](node)
