@@ -143,7 +143,8 @@ def test_flush_with_an_outdated_list_of_masters():
     kvctl("partition", "lead", 2, 3)
     until("node 3 leads", lambda: 3 in {leader_of(f"k{number}") for number in range(40)})
     for _ in range(2):
-        assert any(b"changed their master" in reply for reply in flush((1, 2)))
+        replies = flush((1, 2))
+        assert any(b"changed their master" in reply for reply in replies), replies
     assert Redis(1)("MSET", *(f"k{number // 2}" for number in range(80))) == b"OK"
     until("a flush with the current list", lambda: masters() == set(NODES) and flush(NODES) == {b"OK"} or time.sleep(1))
     assert Redis(1)("DBSIZE") == 0

@@ -66,8 +66,8 @@ static void look_at_own(const struct worker *w, struct led_slots *s, uint64_t no
     }
 }
 
-/* A slot without a leader says nothing about who is a master. */
-static void look_at_all(struct worker *w, struct led_slots *s, uint64_t now_ns)
+/* A slot without a leader says nothing about who is a master. Returns those that lead now, as in `masters`. */
+static uint64_t look_at_all(struct worker *w, struct led_slots *s, uint64_t now_ns)
 {
     uint64_t leaders = 0, masters = 0;
     bool is_whole = true;
@@ -82,13 +82,14 @@ static void look_at_all(struct worker *w, struct led_slots *s, uint64_t now_ns)
     s->leaders = leaders;
     if (is_whole && (masters & ~s->masters) != 0) s->new_master_ns = now_ns;
     if (is_whole) s->masters = masters;
+    return masters;
 }
 
 static void look(struct worker *w, struct led_slots *s, uint64_t now_ns)
 {
     const struct nodes_entry *n;
     look_at_own(w, s, now_ns);
-    look_at_all(w, s, now_ns);
+    (void)look_at_all(w, s, now_ns);
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         const struct peer_beat *beat = peer_latest_beat(w->peers, n->id);
         if (beat == NULL) continue;
@@ -147,7 +148,7 @@ void led_slots_note_map(struct worker *w)
     if (s == NULL) return;
     look(w, s, env_now_ns(w->env));
     s->maps++;
-    s->mapped = s->own_mapped = s->masters;
+    s->mapped = s->own_mapped = look_at_all(w, s, env_now_ns(w->env));
     peers_beat_soon(w->peers);
 }
 
