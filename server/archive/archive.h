@@ -14,8 +14,8 @@
  *   stream.c    apply: recording, trimming, generations
  *   read.c      ARCHIVEREAD and ARCHIVESCAN
  *   load.c      ARCHIVELOAD
- *   note.c      ARCHIVENOTE
- *   backlog.c   ends a generation that nobody fetches */
+ *   note.c      ARCHIVENOTE, and what a standby's note forbids
+ *   tick.c      ends a generation that nobody fetches, and reopens a keyspace that was not dropped after all */
 void archive_before_reshape(struct applying *a);
 void archive_record(struct applying *a);
 void archive_sync(struct applying *a);
@@ -30,6 +30,10 @@ void archive_load(struct applying *a);
 void archive_note_apply(struct applying *a);
 /* From this node's replica of partition 0. False: it has none, or there is no such note. `rest` is left empty. */
 bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out);
+/* op_handler.before_propose of the catalog's commands by which a client writes: refuses them on a standby. */
+bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument);
+bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument); /* of a database, by its use */
+bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument);    /* if it is a saga */
 
 void archive_tick(struct worker *w, uint64_t now_ns);
 #endif

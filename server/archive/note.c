@@ -1,5 +1,8 @@
+#include "client/wire/database.h"
+#include "client/wire/job.h"
 #include "server/archive/archive.h"
 #include "server/commands/exec_impl.h"
+#include "server/request/request.h"
 
 static bool is_note(struct kv_slice key)
 {
@@ -57,4 +60,35 @@ bool archive_note_find(const struct worker *w, const char *name, struct archive_
                     value_read(kv_key_slice(&key), row, &v) == KV_OK && archive_note_decode(v.payload, out);
     out->rest = kv_slice(NULL, 0);
     return is_found;
+}
+
+/* The first use of a database creates it without a number; a standby's own process gives one. */
+static bool creates_database_by_use(const struct kv_slice *args)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace k;
+    bool is_by_use =
+        kv_database_number(args[0]) != 0 && kv_keyspace_decode(args[1], &arena, &k) == KV_OK && k.database == 0;
+    kv_arena_free(&arena);
+    return is_by_use;
+}
+
+bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    (void)argument;
+    struct archive_note note;
+    if (!archive_note_find(g->w, ARCHIVE_NOTE_STANDBY, &note) || !note.is_read_only) return true;
+    request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
+    return false;
+}
+
+bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return !creates_database_by_use(r->body.args) || archive_before_catalog_write(g, r, argument);
+}
+
+bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return !kv_slice_eq(r->body.args[0], kv_str(kv_job_kind_text(KV_JOB_SAGA))) ||
+           archive_before_catalog_write(g, r, argument);
 }

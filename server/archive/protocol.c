@@ -89,6 +89,7 @@ void archive_note_encode(const struct archive_note *n, struct kv_buf *out)
     kv_feed_put_bytes(out, kv_slice(n->id, sizeof n->id));
     kv_feed_put_number(out, n->heard_ms);
     kv_feed_put_number(out, n->moment_ms);
+    kv_feed_put_number(out, n->is_read_only);
     kv_buf_append_slice(out, n->rest);
 }
 
@@ -98,6 +99,7 @@ bool archive_note_decode(struct kv_slice bytes, struct archive_note *out)
     struct kv_slice id = kv_feed_get_bytes(&in, sizeof out->id);
     out->heard_ms = kv_feed_get_number(&in, INT64_MAX);
     out->moment_ms = kv_feed_get_number(&in, INT64_MAX);
+    out->is_read_only = kv_feed_get_number(&in, 1) != 0;
     out->rest = in.rest;
     if (in.failed || id.size != sizeof out->id) return false;
     memcpy(out->id, id.data, id.size);

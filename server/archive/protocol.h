@@ -12,6 +12,7 @@
  *                                and deletes the stream before the position. No reply.
  *   ARCHIVEREAD key position     A page of the segment that begins at `key`. Epoch 0 asks for the header of the segment
  *                                with which the generation began there. KV_CURSOR_EXPIRED: the stream has a gap.
+ *                                Generation 0 asks for the partition's clock, its end, and in `epoch` its hold_state.
  *   ARCHIVESCAN from to position A page of one partition's rows, of the class `epoch`. Of the reply, `from` is where to
  *                                go on, `bytes` are changes, and `epoch` is 1 if the partition is held.
  *   ARCHIVELOAD from to hold changes
@@ -75,6 +76,7 @@ struct archive_note {
     uint8_t id[ARCHIVE_ID_BYTES]; /* of the archive */
     uint64_t heard_ms;            /* when the note was written */
     uint64_t moment_ms;           /* the newest moment that is restorable, or that a standby holds; 0: none yet */
+    bool is_read_only;            /* a standby that is not promoted yet */
     struct kv_slice rest;         /* its writer's own */
 };
 void archive_note_encode(const struct archive_note *n, struct kv_buf *out);

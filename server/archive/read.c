@@ -10,9 +10,7 @@
 
 /* Linearizable reads of the stream and of rows. Neither waits for locks, which are archived like any row. */
 enum { PAGE_BYTES = 512 << 10, SCAN_BYTES = 1 << 20, SCAN_ROWS = 32768 };
-#define NO_ROOM_WHY                                                                                                    \
-    "a partition boundary that ends in a zero byte, or is over 128 bytes, leaves no room for the stream; next: kvctl " \
-    "keyspace merge"
+#define NO_ROOM_WHY "a partition boundary with a zero byte leaves no room for the stream; next: kvctl keyspace merge"
 
 static void page_put(struct kv_buf *reply, const struct archive_page *page)
 {
@@ -85,7 +83,9 @@ static enum kv_err stream_read(struct group *g, struct exec *x, struct kv_slice 
     const struct descriptor *d = &g->descriptor;
     struct segment s;
     if (p.generation == 0) { /* which generation is it? */
-        page_put(x->reply, &(struct archive_page){.clock = d->archive_clock});
+        page_put(x->reply, &(struct archive_page){.clock = d->archive_clock,
+                                                  .epoch = (uint32_t)(d->hold % HOLD_STATES),
+                                                  .to = kv_key_slice(&d->to)});
         return KV_OK;
     }
     if (p.generation != archive_generation(d->archive_clock))
@@ -220,7 +220,7 @@ void archive_scan(struct group *g, struct request *r, uint32_t stale_ms)
     struct kv_slice to = r->body.args[1], end = kv_key_slice(&g->descriptor.to);
     *s = (struct scan){
         .job.discard = scan_discard, .w = g->w, .request = r, .group = g->id, .clock = current.archive_clock};
-    s->is_held = hold_is_on(g->descriptor.hold);
+    s->is_held = hold_is_of_replay(g->descriptor.hold);
     element_key_set(&s->from, r->body.args[0]);
     element_key_set(&s->to, end.size != 0 && kv_slice_cmp(end, to) < 0 ? end : to);
     s->io = (struct store_scan){.done = scan_done,

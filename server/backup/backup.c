@@ -26,6 +26,7 @@ enum { FENCE_MS = 800, CONFIRM_MS = 2000, DEFER_MS = 2000, SILENCE_MS = 30000, U
 struct led {
     uint32_t group, range_epoch;
     uint64_t term;
+    bool is_held;
 };
 
 struct backup {
@@ -120,7 +121,8 @@ static bool note_if_drained(struct worker *w, struct backup *b)
     b->led_count = 0;
     for (struct group *g; b->led != NULL && (g = led_next(w, &cursor)) != NULL;) {
         if (!is_followed(g) || (g->id != KV_PARTITION_SYSTEM && !is_drained(g))) return false;
-        b->led[b->led_count++] = (struct led){g->id, g->descriptor.range_epoch, raft_term_now(g->raft)};
+        b->led[b->led_count++] = (struct led){g->id, g->descriptor.range_epoch, raft_term_now(g->raft),
+                                              hold_is_of_replay(g->descriptor.hold)};
     }
     return b->led != NULL;
 }
@@ -194,6 +196,7 @@ static void ranges_list(const struct worker *w, struct backup *b)
         kv_json_u64(j, "partition", g->id);
         range_put(j, &g->descriptor.from, &g->descriptor.to);
         kv_json_u64(j, "bytes", load_bytes(g));
+        kv_json_bool(j, "is_held", l->is_held);
         kv_json_object_end(j);
     }
     kv_json_array_end(j);

@@ -53,7 +53,9 @@ bool segment_open(struct segment *s, struct group *g, struct exec *x, struct kv_
 {
     size_t size = g->descriptor.kind == DESCRIPTOR_RANGE ? sizeof(uint32_t) : KV_KEY_PREFIX_BYTES_MAX;
     if (g->descriptor.kind != DESCRIPTOR_HASH) size += ANCHOR_USER_BYTES;
-    if (size < from.size) size = from.size;
+    /* A zero byte keeps the name below a boundary that merely extends `from`. Feeds were stored without it. */
+    size_t from_bytes = from.size + (g->descriptor.kind != DESCRIPTOR_HASH && (epoch & SEGMENT_OF_ARCHIVE) != 0);
+    if (size < from_bytes) size = from_bytes;
     *s = (struct segment){.store = g->w->store, .x = x, .name_size = size + EPOCH_BYTES};
     s->is_of_archive = (epoch & SEGMENT_OF_ARCHIVE) != 0;
     if (s->name_size + PLACE_BYTES > sizeof s->name) return false;

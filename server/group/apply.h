@@ -26,7 +26,7 @@ struct applying {
     struct kv_reply reply;
     uint32_t range_epoch_before;
     bool is_upkeep;       /* it rewrites keys without changing them, so no client is told */
-    bool is_replay;       /* it loads rows of an archive, which are stored as they are */
+    bool is_replay;       /* it loads rows of an archive, or ends that */
     bool is_archive_sync; /* its effects are derived (archive/stream.c) */
     bool changes_catalog; /* known when its effects are observed */
 };

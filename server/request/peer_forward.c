@@ -87,7 +87,7 @@ static void take_reply(struct peer *peer, struct kv_slice body, struct kv_arena 
         link_drop(peer, "a reply that does not parse");
         return;
     }
-    archive_clock_raise(&w->archive_clock, clock);
+    if (!MUTANT(archive_clock_stays_home)) archive_clock_raise(&w->archive_clock, clock);
     struct request *r = kv_map_remove(&peer->forwards, reply.id);
     if (r == NULL) return; /* its deadline passed */
     if (request_is_anywhere(r)) {

@@ -51,6 +51,11 @@ static bool refuse_create(struct request *r)
     return txn_refuse_retention(r) || databases_refuse_create(r);
 }
 
+static bool before_create(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return archive_before_create(g, r, argument) && place_before_create(g, r, argument);
+}
+
 static void relay_start(struct request *r)
 {
     if (kv_slice_eq(r->body.args[0], kv_str(RESP_FORM_CLIENTS))) resp_clients_relay_start(r);
@@ -120,8 +125,9 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KSREPLACE] = {.refuse = removal_refuse_replace},
     [KV_OP_KSJOIN] = {.refuse = removal_refuse_join},
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
-    [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga},
-    [KV_OP_KSCREATE] = {.refuse = refuse_create, .before_propose = place_before_create},
+    [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga, .before_propose = archive_before_job},
+    [KV_OP_FUNCTIONSTORE] = {.before_propose = archive_before_catalog_write},
+    [KV_OP_KSCREATE] = {.refuse = refuse_create, .before_propose = before_create},
     [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
     [KV_OP_KSDROP] = {.before_propose = numbers_before_drop},
     [KV_OP_KSSET] = {.before_propose = numbers_before_set},

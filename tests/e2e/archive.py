@@ -1,4 +1,5 @@
 """archive.py BUILD DIRECTORY PORT NODES: run by archive.sh. The second site is at PORT + 5."""
+import contextlib
 import json
 import os
 import shutil
@@ -16,6 +17,8 @@ BUILD, ROOT, PORT, NODES = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3]
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
 ENVIRONMENT |= s3_mock.Store().variables()
 DEST = str(ROOT / "archive")
+RESTART_POINTS = "--keep", "1h", "--base-every", "32s"  # one every 4 s
+LIBRARY = "#!lua name=l\nredis.register_function('f', function() return 8 end)"
 running = []
 
 
@@ -113,7 +116,9 @@ def a_moment_comes_back():
     live, regions = connect(), connect("regions")
     fill(live, "b")
     fill(regions, "b", "us")
-    kill(running.pop())
+    while running:
+        kill(running.pop())
+    (ROOT / "follow.log").write_text("")
     kvctl("keyspace", "split", "default", "--at", "eu/debit")
     kvctl("keyspace", "alter", "regions", "--group", "west=ca", "--timeout", "1m")
     fill(regions, "c", "ca")
@@ -146,13 +151,85 @@ def a_moment_comes_back():
 
 
 def a_dropped_keyspace_comes_back():
-    wanted = contents(connect("before"))
-    archived()
-    kvctl("keyspace", "drop", "before", "--yes", "before")
+    """With the last write that was acknowledged."""
+    doomed, wanted = connect("before"), contents(connect("before"))
+    drop = start("keyspace", "drop", "before", "--yes", "before")
+    with contextlib.suppress(redis.ResponseError):
+        while True:
+            wanted[b"last"] = b"%d" % doomed.incr("last"), -1
+            time.sleep(0.01)
+    assert drop.wait(60) == 0
     archived()
     (drop,) = [event for event in listing()["events"] if event["event"] == "drop"]
     kvctl("backup", "restore", DEST, "--at", drop["before"], "--keyspace", "before")
     assert contents(connect("before")) == wanted
+
+
+def is_writable(r):
+    try:
+        return r.set("last", 0)
+    except redis.ReadOnlyError:
+        return False
+
+
+def a_drop_needs_the_archive():
+    for process in running:
+        kill(process)
+    kvctl("keyspace", "create", "brief", "--partition", "hash:1")
+    connect("brief").set("k", "v")
+    moment = now()
+    drop = start("keyspace", "drop", "before", "--yes", "before")
+    until("the drop stops the writes", lambda: not is_writable(connect("before")))
+    kill(drop)
+    kvctl("keyspace", "drop", "brief", "--yes", "brief", "--timeout", "1s", code=4, says="archive lacks its last")
+    kvctl("keyspace", "drop", "brief", "--yes", "brief", "--timeout", "1s", "--force", says="archive lacks its last")
+    start("backup", "follow", DEST)
+    archived()
+    kvctl("backup", "restore", DEST, "--at", moment, "--keyspace", "brief", code=4, says="was dropped before its")
+    until("the abandoned drop lapses", lambda: is_writable(connect("before")))
+
+
+def interrupt(*restore):
+    """Kills a restore into the keyspace `half` while both its partitions are loading."""
+    half = connect("half")
+
+    def is_loading():
+        return all(refuses(lambda: half.get(key), redis.BusyLoadingError) for key in "ab")
+
+    def attempt():
+        process = start(*restore, "--force")
+        while process.poll() is None and not is_loading():
+            pass
+        kill(process)
+        findings()  # a release that was on its way has arrived
+        return is_loading()
+    until("a restore is interrupted", attempt)
+
+
+def an_interrupted_restore_is_named():
+    archived()
+    kvctl("keyspace", "create", "half", "--partition", "hash:2")
+    words = "backup", "restore", DEST, "--keyspace", "default", "--as", "half"
+    half = connect("half")
+    interrupt(*words)
+    assert "restore_unfinished" in [finding["check"] for finding in findings()["findings"]]
+    assert refuses(lambda: half.eval_ro("return redis.call('get', KEYS[1])", 1, "a"), redis.BusyLoadingError)
+    kvctl("backup", "create", ROOT / "partial", code=6, says="keyspace half is left out")
+    kvctl("backup", "restore", ROOT / "partial", "--keyspace", "half", "--as", "none", code=3)
+    kvctl("backup", "create", ROOT / "nothing", "--keyspace", "half", code=4, says="nothing is saved")
+    kvctl(*words)
+    assert contents(half) == contents(connect())
+    kvctl(*words, code=4, says="is not empty")
+
+
+def refuses(command, error):
+    try:
+        command()
+    except error:
+        return True
+    except redis.ResponseError:
+        pass
+    return False
 
 
 def is_mirrored(*keyspaces):
@@ -167,13 +244,18 @@ def a_standby_follows():
     until("the standby catches up", lambda: is_mirrored("default", "regions", "before"))
     far = connect(site="far")
     writes = (lambda: far.set("k", 1), lambda: far.mset({"a": 1, "b": 2}), far.flushdb, lambda: far.lpop("eu/3list"),
-              lambda: far.eval("return redis.call('incr', KEYS[1])", 1, "k"))
-    for write in writes:
-        try:
-            write()
-        except redis.ReadOnlyError:
-            continue
-        raise AssertionError("a standby took a write")
+              lambda: far.eval("return redis.call('incr', KEYS[1])", 1, "k"),
+              lambda: far.function_load(LIBRARY), lambda: connect(5, "far").set("k", 1))
+    taken = [i for i, write in enumerate(writes) if not refuses(write, redis.ReadOnlyError)]
+    assert not taken, taken
+    (ROOT / "saga").write_text("saga s\nstep one\n    incr k 1\n")
+    kvctl("saga", "run", ROOT / "saga", "--no-wait", site="far", code=5, says="standby")
+    kvctl("backup", "restore", DEST, "--keyspace", "default", "--force", site="far", code=4, says="is a standby")
+    kvctl("backup", "create", ROOT / "of-standby", site="far", code=4, says="nothing is saved")
+    kvctl("keyspace", "alter", "regions", "--database", "none")
+    connect(3).set("which", "db3")
+    kvctl("keyspace", "alter", "regions", "--database", "4")
+    until("the standby follows the numbers", lambda: is_mirrored(3, 4))
     assert findings("far")["standby_age_ms"] < 60000
     kvctl("ready", site="far")
     connect().hset("lasting", mapping={str(i): "x" * 50 for i in range(200)})
@@ -205,7 +287,7 @@ def a_gap_is_named():
     until("a node gives up", lambda: any("archive-gap" in log.read_text() for log in ROOT.glob("c/node-*/log")))
     lost = now()
     until("doctor", lambda: "archive_behind" in [finding["check"] for finding in findings()["findings"]])
-    start("backup", "follow", DEST)
+    start("backup", "follow", DEST, *RESTART_POINTS)
     archived()
     assert len(listing()["ranges"]) == 2
     kvctl("backup", "restore", DEST, "--at", lost, code=4, says=", and ")
@@ -215,15 +297,30 @@ def a_gap_is_named():
     until("the standby loads the new base", lambda: is_mirrored("default"))
 
 
+def without_old_chunks():
+    """A copy of the archive in which no base is left, once the standby has passed a restart point."""
+    old = max(Path(DEST).glob("log/*")).name
+    passed = time.time() + 6
+    until("a restart point", lambda: time.time() - findings("far")["standby_age_ms"] / 1000 > passed)
+    copy = ROOT / "recent"
+    shutil.copytree(DEST, copy, ignore=lambda folder, names: [
+        name for name in names if name.startswith(".") or (folder.endswith("log") and name <= old)])
+    return copy
+
+
 def a_promotion_ends_it(follower):
     kvctl("user", "add", "shop", "write", "regions", "--new-key", ROOT / "shop.key")
     fill(connect(), "h")
     script = connect().script_load("return 7")
-    for client, reply in (connect(), 8), (connect(site="far"), 0):
-        client.function_load(f"#!lua name=l\nredis.register_function('f', function() return {reply} end)")
+    connect().function_load(LIBRARY)
+    kvctl("keyspace", "alter", "regions", "--idempotency-retention", "7d")
+    kvctl("keyspace", "alter", "default", "--flushall", "refuse")
     kvctl("incr", "paid", "--idempotency-key", "order-1")
     moment = archived()
-    assert json.loads(kvctl("backup", "promote", DEST, "-o", "json", site="far"))["promoted"] >= moment
+    assert json.loads(kvctl("backup", "promote", without_old_chunks(), "-o", "json", site="far"))["promoted"] >= moment
+    for name, setting in ("regions", "idempotency_retention_ms"), ("default", "flushall"):
+        here, there = (json.loads(kvctl("keyspace", "show", name, "-o", "json", site=site)) for site in ("c", "far"))
+        assert here[setting] == there[setting], (here, there)
     assert follower.wait(60) == 4 and is_mirrored("default", "regions", "before")
     assert connect("carts", "far").get("cart") == b"full" and "shop" in kvctl("user", "list", site="far")
     assert kvctl("incr", "paid", "--idempotency-key", "order-1", site="far") == "1\n"
@@ -273,10 +370,14 @@ def old_bases_go():
 def a_survivor_has_what_was_replayed():
     """The rows are in its log, and in no checkpoint yet."""
     wanted = contents(connect("far"))
-    kvctl("backup", "restore", "s3://bucket/site", "--key-file", ROOT / "archive.key", "--keyspace", "default", "--as",
-          "replayed")
+    words = "backup", "restore", "s3://bucket/site", "--key-file", ROOT / "archive.key", "--keyspace", "default", "--as"
+    kvctl(*words, "replayed")
+    interrupt(*words, "half")
     subprocess.run(["tools/cluster", "kill", "all", "--dir", ROOT / "c"], check=True)
-    subprocess.run([BUILD / "kvlog", "backup", *sorted(ROOT.glob("c/node-*/data")), ROOT / "salvaged"], check=True)
+    done = subprocess.run([BUILD / "kvlog", "backup", *sorted(ROOT.glob("c/node-*/data")), ROOT / "salvaged"],
+                          capture_output=True, text=True)
+    warnings = (ROOT / "salvaged/manifest.json").read_text()
+    assert done.returncode == 4 and "half was being restored" in warnings and "could not be used" not in warnings, done
     kvctl("backup", "restore", ROOT / "salvaged", "--keyspace", "replayed", site="far")
     assert contents(connect("replayed", "far")) == wanted
 
@@ -289,18 +390,23 @@ def step(function, *arguments):
 
 try:
     kvctl("keyspace", "alter", "default", "--layout", "pinned")
-    kvctl("keyspace", "create", "regions", "--partition", "list:west=us,east=eu|asia", "--delimiter", "/")
+    kvctl("keyspace", "create", "regions", "--partition", "list:west=us,east=eu|asia", "--delimiter", "/",
+          "--database", "3")
+    kvctl("keyspace", "create", "long", "--partition", f"range:{'k' * 200},{'k' * 201}")
     kvctl("keyspace", "create", "carts", "--partition", "hash:1", "--mode", "ap")
     connect("carts").set("cart", "full")
     fill(connect(), "a")
     kvctl("incr", "paid-early", "--idempotency-key", "order-0")
     fill(connect("regions"), "a")
-    start("backup", "follow", DEST)
+    twins = [start("backup", "follow", DEST) for _ in range(2)]
     archived()
+    assert [twin.poll() for twin in twins] == [None, None]
     until("the AP keyspaces are saved", lambda: list(Path(DEST).glob("ap/*/manifest.json")))
     step(mistakes_are_named)
     step(a_moment_comes_back)
     step(a_dropped_keyspace_comes_back)
+    step(a_drop_needs_the_archive)
+    step(an_interrupted_restore_is_named)
     standby = step(a_standby_follows)
     step(a_gap_is_named)
     step(a_promotion_ends_it, standby)

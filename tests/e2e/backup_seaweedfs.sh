@@ -40,3 +40,13 @@ expect "the keys are back" "$(sort "$T/before.tsv" | cksum)" "$(sort "$T/after.t
 s3 -X DELETE "$AWS_ENDPOINT_URL/bucket/monday/000002.rows" || die "delete"
 kvctl backup verify s3://bucket/monday --key-file "$T/key" 2>&1 | grep -q '000002.rows: damaged: it is missing' ||
     die "a missing file is not named"
+
+"$B/kvctl" --cluster "$T/c/cluster.json" backup follow s3://bucket/archive --key-file "$T/key" 2>"$T/follow.log" &
+started="$started $!"
+until_ok 60 grep -q 'its newest base' "$T/follow.log" || die "the archive has no base"
+kvctl put last word --keyspace copy >/dev/null || die "put"
+moment=$(sleep 0.01 && date -u +%FT%T.%3NZ)
+kvctl keyspace drop copy --yes copy >/dev/null || die "drop"
+kvctl backup restore s3://bucket/archive --key-file "$T/key" --at "$moment" --keyspace copy || die "restore a moment"
+expect "the last write before the drop is back" word "$(kvctl get last --keyspace copy)"
+kvctl backup verify s3://bucket/archive --key-file "$T/key" || die "verify the archive"

@@ -29,7 +29,7 @@ static const struct {
     {"keyspace alter", "partition", "cannot be changed"},
     {"keyspace alter", "mode", "cannot be changed"},
     {"keyspace alter", "conflict", "cannot be changed"},
-    {"keyspace drop", "force", "also end the keyspace's jobs"},
+    {"keyspace drop", "force", "also end the keyspace's jobs, and give up changes that are not archived"},
     {"keyspace merge", "at", "where the partition to merge begins"},
     {"clock reset", "dry-run", "only list the clocks that are ahead"},
     {"hot", "limit", "list so many keys (default 20)"},

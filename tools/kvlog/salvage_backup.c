@@ -12,6 +12,7 @@
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/keyed_records.h"
+#include "server/core/archive/hold.h"
 #include "tools/kvctl/backup/backup_catalog.h"
 #include "tools/kvlog/salvage.h"
 
@@ -229,6 +230,7 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
     struct kv_key at, end;
     uint64_t oldest_ms = UINT64_MAX;
     const struct salvage *store;
+    bool is_loading = false;
     if (k->mode == KV_MODE_AP)
         warn(x, "AP keyspace %.*s has only the writes that reached the survivor", (int)k->name.size,
              (const char *)k->name.data);
@@ -243,8 +245,12 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
         if (g == NULL) warn_of_gap(x, k, &at, &next);
         else if (g->mark.clock_ms < oldest_ms) oldest_ms = g->mark.clock_ms;
         if (g != NULL) warn_if_outdated(x, k, store, &g->descriptor);
+        is_loading |= g != NULL && g->descriptor.hold % HOLD_STATES == HOLD_LOADING;
         at = next.size == 0 ? end : next;
     }
+    if (is_loading)
+        warn(x, "keyspace %.*s was being restored, and is incomplete", (int)k->name.size, (const char *)k->name.data);
+    x->lost += is_loading;
     char when[32];
     struct tm utc;
     if (oldest_ms == UINT64_MAX || k->mode == KV_MODE_AP) return;

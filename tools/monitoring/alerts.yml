@@ -233,6 +233,13 @@ groups:
         annotations:
           summary: "The standby of {{ $labels.instance }} has fallen behind. Run kvctl doctor."
           runbook: docs/guide/runbook.md#lose-a-site
+      - alert: KvdRestoreUnfinished
+        expr: kvd_findings{check="restore_unfinished"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A keyspace refuses commands until its restore ends. Run kvctl doctor."
+          runbook: docs/guide/archive.md#restoring-a-moment
       - alert: KvdBackupOld
         expr: kvd_findings{check="backup_old"} > 0
         for: 5m

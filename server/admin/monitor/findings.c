@@ -362,6 +362,26 @@ static void check_archive(const struct examination *e)
                        "kvctl backup restore DEST --follow");
 }
 
+static void check_restores(const struct examination *e)
+{
+    struct archive_note note;
+    struct kv_map named = {0};
+    uint32_t cursor = 0;
+    uint64_t id;
+    if (archive_note_find(e->w, ARCHIVE_NOTE_STANDBY, &note)) return;
+    for (void *value; kv_map_next(&e->w->groups, &cursor, &id, &value);) {
+        const struct group *g = value;
+        const struct kv_keyspace *k = group_hides_rows(g) ? keyspaces_find(e->w, g->descriptor.keyspace) : NULL;
+        if (k == NULL || !group_leads(g) || kv_map_get(&named, k->id) != NULL) continue;
+        (void)kv_map_put(&named, k->id, value);
+        struct finding f = finding_of(FINDING_RESTORE_UNFINISHED, "keyspace", k->id);
+        finding_append(f.text, "keyspace %.*s refuses commands until its restore ends", (int)k->name.size,
+                       (const char *)k->name.data);
+        finding_report(e, &f, "If that was interrupted, repeat it", "kvctl backup restore DEST --at TIME");
+    }
+    kv_map_free(&named);
+}
+
 /* A cluster that was never backed up has as long for its first backup as for any other, once it holds anything. */
 static void check_backup(const struct examination *e)
 {
@@ -451,5 +471,6 @@ void findings_each(const struct examination *e)
     check_unowned_rows(e);
     check_versions(e);
     check_archive(e);
+    check_restores(e);
     check_backup(e);
 }

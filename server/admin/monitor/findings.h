@@ -43,6 +43,7 @@
     X(CERTIFICATE_EXPIRING, "certificate_expiring", "warning") \
     X(ARCHIVE_BEHIND, "archive_behind", "warning")             \
     X(STANDBY_BEHIND, "standby_behind", "warning")             \
+    X(RESTORE_UNFINISHED, "restore_unfinished", "warning")     \
     X(BACKUP_OLD, "backup_old", "warning")
 
 enum finding_check {

@@ -2,11 +2,15 @@
 
 #include <stdio.h>
 
+#include "client/base/mutant.h"
+
 enum {
     CHUNK_BYTES = 8 << 20,
     SPARE_MS = 5000,
     PAGES_MS = 700,        /* of a round */
     DELETIONS_MAX = 16,    /* of a round */
+    RESTART_MS = 300000,   /* between restart points, */
+    RESTARTS_MIN = 8,      /* unless that leaves fewer between two bases */
     CLOCK_AHEAD_MS = 60000 /* beyond it a new generation takes the time anew */
 };
 
@@ -57,13 +61,25 @@ enum kv_err archiver_write_if_full(struct archiver *a)
 
 /* ---- the note ---- */
 
+/* KV_CONDITION: the note is another archive's, and fresh. */
+static enum kv_err rival_check(struct archiver *a)
+{
+    struct archive_note other;
+    uint64_t now_ms = kv_client_wall_ms(a->link->client);
+    if (!archive_note_decode(kv_buf_slice(&a->note), &other) ||
+        memcmp(other.id, a->chunk.state.id, sizeof other.id) == 0 || other.heard_ms + ARCHIVER_SILENCE_MS <= now_ms ||
+        other.heard_ms >= now_ms + CLOCK_AHEAD_MS)
+        return KV_OK;
+    return archive_fail(a->link, KV_CONDITION,
+                        "the cluster is being archived to another place; next: kvctl backup unfollow");
+}
+
 /* Writes the note unless another archive's is fresh, or it has been removed since this one wrote it. */
 static enum kv_err note_write(struct archiver *a)
 {
     struct archive_link *l = a->link;
     const struct archive_base *newest = archive_base_newest(&a->chunk.state);
-    struct archive_note own = {.heard_ms = kv_client_wall_ms(l->client), .moment_ms = newest ? newest->to_ms : 0},
-                        other;
+    struct archive_note own = {.heard_ms = kv_client_wall_ms(l->client), .moment_ms = newest ? newest->to_ms : 0};
     struct kv_buf bytes = {0};
     memcpy(own.id, a->chunk.state.id, sizeof own.id);
     archive_note_encode(&own, &bytes);
@@ -75,11 +91,7 @@ static enum kv_err note_write(struct archiver *a)
         if (err != KV_OK || kv_slice_eq(kv_buf_slice(&a->note), wanted)) break;
         if (a->note.size == 0 && a->has_had_note)
             err = archive_fail(l, KV_CONDITION, "kvctl backup unfollow has ended it");
-        if (!archive_note_decode(kv_buf_slice(&a->note), &other) || memcmp(other.id, own.id, sizeof own.id) == 0)
-            continue;
-        if (other.heard_ms + ARCHIVER_SILENCE_MS > own.heard_ms && other.heard_ms < own.heard_ms + CLOCK_AHEAD_MS)
-            err = archive_fail(l, KV_CONDITION,
-                               "the cluster is being archived to another place; next: kvctl backup unfollow");
+        else err = rival_check(a);
     }
     a->has_had_note |= err == KV_OK;
     kv_buf_free(&bytes);
@@ -188,7 +200,7 @@ static void complete_advance(struct archiver *a, uint64_t catalog_ms)
     uint64_t clock_ms = catalog_ms;
     for (uint32_t i = 0; i < a->cursors.count; i++) {
         uint64_t own_ms = archive_keyspace_clock_ms(&a->cursors.keyspaces[i]);
-        if (own_ms < clock_ms) clock_ms = own_ms;
+        if (own_ms < clock_ms && !MUTANT(archive_complete_early)) clock_ms = own_ms;
     }
     if (clock_ms <= s->complete_ms || clock_ms <= a->cursors.resume_ms) return;
     s->complete_ms = clock_ms - 1;
@@ -198,23 +210,34 @@ static void complete_advance(struct archiver *a, uint64_t catalog_ms)
 
 /* ---- bases ---- */
 
+static bool is_restart_due(const struct archiver *a, const struct archive_base *current)
+{
+    const struct archive_state *s = &a->chunk.state;
+    uint64_t every_ms = a->base_every_ms / RESTARTS_MIN < RESTART_MS ? a->base_every_ms / RESTARTS_MIN : RESTART_MS;
+    return s->complete_ms >= (s->restart.first > current->first ? &s->restart : current)->from_ms + every_ms;
+}
+
 static enum kv_err base_advance(struct archiver *a)
 {
     struct archive_state *s = &a->chunk.state;
     const struct archive_base *current = base_current(a);
-    if (a->base_first == 0 && current != NULL && s->complete_ms < current->from_ms + a->base_every_ms) return KV_OK;
     if (a->base_first == 0) {
+        bool needs_base = current == NULL || s->complete_ms >= current->from_ms + a->base_every_ms;
+        if (!needs_base && !is_restart_due(a, current)) return KV_OK;
         a->base_first = s->sequence + 1;
         memset(&a->scan, 0, sizeof a->scan);
+        a->scan.is_restart = !needs_base;
     }
     enum kv_err err = KV_OK;
     for (uint64_t until_ms = archive_now_ms(a->link) + PAGES_MS; err == KV_OK && archive_now_ms(a->link) < until_ms;)
         if ((err = fetch_page(a)) == KV_OK) err = archiver_write_if_full(a);
     a->has_more |= err == KV_OK || err == KV_NOT_FOUND;
     if (err != KV_NOT_FOUND) return err;
-    if (s->base_count == ARCHIVE_BASES_MAX) memmove(s->bases, s->bases + 1, --s->base_count * sizeof *s->bases);
+    if (!a->scan.is_restart && s->base_count == ARCHIVE_BASES_MAX)
+        memmove(s->bases, s->bases + 1, --s->base_count * sizeof *s->bases);
     uint64_t from_ms = a->scan.latest_ms > s->complete_ms ? a->scan.latest_ms : s->complete_ms + 1;
-    s->bases[s->base_count++] = (struct archive_base){s->generation, a->base_first, s->sequence + 1, from_ms, 0};
+    struct archive_base *taken = a->scan.is_restart ? &s->restart : &s->bases[s->base_count++];
+    *taken = (struct archive_base){s->generation, a->base_first, s->sequence + 1, from_ms, 0};
     a->base_first = 0;
     return KV_OK;
 }
@@ -299,12 +322,15 @@ enum kv_err archiver_round(struct archiver *a)
     return err == KV_OK ? tolerate(a, note_write(a)) : err;
 }
 
+/* A new archive's first chunk comes before its note. So a note that was there before the place was found empty is that
+ * of another place, and of two processes that begin together, one becomes the spare. */
 enum kv_err archiver_open(struct archiver *a)
 {
     struct archive_link *l = a->link;
     struct archive_state *s = &a->chunk.state;
     uint8_t cluster[sizeof s->cluster] = {0};
     enum kv_err err = archive_map_refresh(l);
+    if (err == KV_OK) err = archive_note_swap(l, ARCHIVE_NOTE_ARCHIVER, kv_str(""), NULL, &a->note);
     if (err != KV_OK) return err;
     (void)kv_client_cluster(l->client, cluster);
     uint64_t newest;
@@ -313,13 +339,17 @@ enum kv_err archiver_open(struct archiver *a)
         *s = (struct archive_state){.oldest = 1};
         memcpy(s->id, a->new_id, sizeof s->id);
         memcpy(s->cluster, cluster, sizeof cluster);
-        return note_write(a);
+        err = rival_check(a);
+        if (err == KV_OK) err = chunk_write(a);
+        if (err == KV_OK) err = archive_head_write(l, s->sequence);
+        return err == KV_OK ? note_write(a) : err;
     }
     uint64_t head = 0;
     if (err == KV_OK && archive_head_read(l, &head) == KV_OK && head > newest &&
         (err = archive_newest_find(l, &newest)) == KV_OK && head > newest)
         return archive_fail(l, KV_CORRUPT, "the newest chunks are missing; next: archive to a new place");
     if (err == KV_OK) err = archive_chunk_read(l, newest, &a->chunk);
+    kv_buf_clear(&a->note); /* note_write() judges only a note that it has not expected */
     if (err != KV_OK) return err;
     if (memcmp(s->cluster, cluster, sizeof cluster) != 0)
         return archive_fail(l, KV_WRONG_CLUSTER, "the archive is of another cluster; next: choose a new place");

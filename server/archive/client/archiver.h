@@ -25,7 +25,7 @@ struct archiver {
     bool has_gap;                    /* this round has ended a generation */
     char trouble[ARCHIVE_WHY_BYTES]; /* why that is, or why a partition did not answer; "": none */
     uint32_t ap_keyspace;            /* the highest id of an AP keyspace, which this does not archive; 0: none */
-    uint64_t base_first;             /* of the base that is being taken; 0: none */
+    uint64_t base_first;             /* of the base or restart point that is being taken; 0: none */
     /* private */
     struct archive_cursors cursors;
     struct kv_buf frames, note;
@@ -34,6 +34,7 @@ struct archiver {
         uint32_t keyspace, class_index;
         struct element_key from; /* empty: the start of the keyspace */
         uint64_t latest_ms;
+        bool is_restart;
     } scan;
 };
 

@@ -64,6 +64,21 @@ void archive_chunk_name(uint64_t sequence, char out[ARCHIVE_NAME_BYTES])
     (void)snprintf(out, ARCHIVE_NAME_BYTES, ARCHIVE_LOG "%0*" PRIu64, SEQUENCE_DIGITS, sequence);
 }
 
+static void base_put(struct kv_buf *out, const struct archive_base *b)
+{
+    const uint64_t numbers[] = {b->generation, b->first, b->last, b->from_ms, b->to_ms};
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) kv_feed_put_number(out, numbers[i]);
+}
+
+static void base_get(struct kv_feed_input *in, uint64_t sequence, struct archive_base *b)
+{
+    b->generation = (uint32_t)kv_feed_get_number(in, ARCHIVE_GENERATION_MAX);
+    b->first = kv_feed_get_number(in, sequence);
+    b->last = kv_feed_get_number(in, sequence);
+    b->from_ms = kv_feed_get_number(in, ARCHIVE_TIME_MS_MAX);
+    b->to_ms = kv_feed_get_number(in, ARCHIVE_TIME_MS_MAX);
+}
+
 static void state_put(struct kv_buf *out, const struct archive_state *s)
 {
     kv_feed_put_bytes(out, kv_slice(s->id, sizeof s->id));
@@ -71,10 +86,8 @@ static void state_put(struct kv_buf *out, const struct archive_state *s)
     kv_feed_put_bytes(out, kv_slice(s->previous, sizeof s->previous));
     const uint64_t numbers[] = {s->sequence, s->generation, s->complete_ms, s->oldest, s->base_count};
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) kv_feed_put_number(out, numbers[i]);
-    for (const struct archive_base *b = s->bases; b < s->bases + s->base_count; b++) {
-        const uint64_t own[] = {b->generation, b->first, b->last, b->from_ms, b->to_ms};
-        for (size_t i = 0; i < sizeof own / sizeof own[0]; i++) kv_feed_put_number(out, own[i]);
-    }
+    for (const struct archive_base *b = s->bases; b < s->bases + s->base_count; b++) base_put(out, b);
+    base_put(out, &s->restart);
 }
 
 static void array_get(struct kv_feed_input *in, uint8_t *out, size_t size)
@@ -94,13 +107,8 @@ static void state_get(struct kv_feed_input *in, struct archive_state *s)
     s->complete_ms = kv_feed_get_number(in, ARCHIVE_TIME_MS_MAX);
     s->oldest = kv_feed_get_number(in, s->sequence);
     s->base_count = (uint32_t)kv_feed_get_number(in, ARCHIVE_BASES_MAX);
-    for (struct archive_base *b = s->bases; b < s->bases + s->base_count; b++) {
-        b->generation = (uint32_t)kv_feed_get_number(in, ARCHIVE_GENERATION_MAX);
-        b->first = kv_feed_get_number(in, s->sequence);
-        b->last = kv_feed_get_number(in, s->sequence);
-        b->from_ms = kv_feed_get_number(in, ARCHIVE_TIME_MS_MAX);
-        b->to_ms = kv_feed_get_number(in, ARCHIVE_TIME_MS_MAX);
-    }
+    for (struct archive_base *b = s->bases; b < s->bases + s->base_count; b++) base_get(in, s->sequence, b);
+    base_get(in, s->sequence, &s->restart);
 }
 
 static void hash_of(struct kv_slice bytes, uint8_t out[ARCHIVE_HASH_BYTES])

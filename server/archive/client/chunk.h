@@ -31,6 +31,9 @@ struct archive_state {
     uint64_t oldest; /* the chunks before it have been deleted */
     struct archive_base bases[ARCHIVE_BASES_MAX];
     uint32_t base_count;
+    /* The newest *restart point*: a base of only the catalog and the locks, which is all that a standby needs to go on
+     * with the rows that it has. `first` 0: none. */
+    struct archive_base restart;
 };
 /* The newest base that covers the moment; NULL: none. */
 const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms);

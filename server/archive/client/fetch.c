@@ -1,6 +1,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "server/archive/client/archiver.h"
 #include "server/commands/txn/txn_step.h"
 
@@ -23,6 +24,7 @@ static enum kv_err page_of(struct archive_link *l, const struct archive_call *c,
 {
     if (c->err == KV_CURSOR_EXPIRED)
         return archive_fail(l, c->err, "the cluster has not kept all changes since the last round (archive.backlog)");
+    if (c->err == KV_CONDITION) return KV_UNAVAILABLE; /* one partition keeps no stream, and the others go on */
     if (c->err != KV_OK || archive_page_decode(kv_buf_slice(&c->reply), out)) return c->err;
     return archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
 }
@@ -217,6 +219,8 @@ enum kv_err fetch_page(struct archiver *a)
     kv_key_end(k->kind, k->id, &end);
     if (a->scan.from.size == 0) element_key_set(&a->scan.from, kv_key_slice(&start));
     struct archive_position p = {.generation = a->chunk.state.generation, .epoch = classes[a->scan.class_index]};
+    uint32_t class_count = a->scan.is_restart ? 1 : sizeof classes / sizeof classes[0];
+    if (a->scan.is_restart && k->id != KV_KEYSPACE_SYSTEM) p.epoch = STORE_LOCKS;
     call_set(&c, KV_OP_ARCHIVESCAN, element_key_slice(&a->scan.from), p);
     c.args[2] = c.args[1];
     c.args[1] = kv_key_slice(&end);
@@ -227,6 +231,7 @@ enum kv_err fetch_page(struct archiver *a)
         err = archive_fail(a->link, KV_MALFORMED, "a node's reply does not parse");
     if (err == KV_OK) {
         if (page.epoch != 0) hold_put(a, k->id, (struct kv_range){c.args[0], page.from});
+        if (a->scan.is_restart && p.epoch == STORE_LOCKS && MUTANT(archive_restart_lacks_locks)) page.bytes.size = 0;
         if (page.bytes.size > 0)
             archive_frame_put_record(&a->frames, ARCHIVE_FRAME_PAGE, k->id,
                                      &(struct archive_record){.changes = page.bytes});
@@ -234,8 +239,8 @@ enum kv_err fetch_page(struct archiver *a)
         bool is_done = kv_slice_cmp(page.from, kv_key_slice(&end)) >= 0;
         element_key_set(&a->scan.from, is_done ? kv_slice(NULL, 0) : page.from);
         a->scan.class_index += is_done;
-        a->scan.keyspace += a->scan.class_index == sizeof classes / sizeof classes[0];
-        a->scan.class_index %= sizeof classes / sizeof classes[0];
+        a->scan.keyspace += a->scan.class_index == class_count;
+        a->scan.class_index %= class_count;
     }
     archive_call_free(&c);
     return err;

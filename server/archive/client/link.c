@@ -41,6 +41,7 @@ enum kv_err archive_calls_run(struct archive_link *l, struct archive_call *calls
     for (struct archive_call *c = calls; c < end; c++) {
         c->call = (struct kv_call){
             .op = c->op, .args = c->args, .arg_count = c->arg_count, .timeout_ms = c->timeout_ms, .done = call_done};
+        if (l->timeout_ms_max != 0 && c->timeout_ms > l->timeout_ms_max) c->call.timeout_ms = l->timeout_ms_max;
         c->link = l;
         c->is_open = !c->own.failed;
         if (c->is_open) kv_client_call(l->client, &c->call);

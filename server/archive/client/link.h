@@ -22,6 +22,7 @@ struct archive_link {
     bool (*turn)(void *context); /* waits for an event of the client's loop; false: stop */
     const struct archive_store *store;
     void *context;
+    uint32_t timeout_ms_max; /* of a call that sets its own; 0: none */
     char why[ARCHIVE_WHY_BYTES];
 };
 enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *format, ...)

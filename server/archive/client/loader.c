@@ -12,7 +12,6 @@ enum {
     RANGE_BYTES = 512 << 10, /* from which a round is sent, as from QUEUE_BYTES in all */
     QUEUE_BYTES = 8 << 20,
     RANGE_BYTES_MAX = 8 << 20, /* but for a single change */
-    ROUND_BITS = 36,
     RETRY_MS = 100,
     NO_BUCKET = UINT16_MAX
 };
@@ -40,7 +39,7 @@ enum kv_err loader_open(struct loader *l)
         le64_put(wanted, 1 + (note.size >= 8 ? le64_get(kv_buf_slice(&note).data) : 0));
         err = archive_note_swap(l->link, ARCHIVE_NOTE_REPLAYS, kv_buf_slice(&note), &bytes, &note);
     } while (err == KV_OK && !kv_slice_eq(kv_buf_slice(&note), bytes));
-    l->token = le64_get(wanted) << ROUND_BITS;
+    l->token = le64_get(wanted) << HOLD_ROUND_BITS;
     kv_buf_free(&note);
     return err;
 }
@@ -254,6 +253,35 @@ enum kv_err loader_announce(struct loader *l, enum hold_state state)
     enum kv_err err = state == HOLD_RELEASED ? loader_flush(l) : KV_OK;
     l->is_loading = state == HOLD_LOADING;
     return err == KV_OK ? round_run(l, state, true) : err;
+}
+
+enum kv_err loader_close_targets(struct loader *l)
+{
+    uint64_t lapse_s = kv_client_wall_ms(l->link->client) / 1000 + HOLD_CLOSED_SECONDS;
+    archive_clock_raise(&l->token, (l->token & ~HOLD_ROUND_MASK) | (lapse_s - 1));
+    return round_run(l, HOLD_CLOSED, true);
+}
+
+enum kv_err loader_find_unfinished(struct archive_link *link, const struct kv_keyspace *k, bool *is_unfinished)
+{
+    struct archive_call c = {.op = KV_OP_ARCHIVEREAD, .arg_count = 2};
+    struct archive_page page = {0};
+    struct kv_key key, end;
+    enum kv_err err = KV_OK;
+    kv_key_start(k->kind, k->id, &key);
+    kv_key_end(k->kind, k->id, &end);
+    archive_position_encode(&(struct archive_position){0}, &c.own);
+    do {
+        c.args[0] = kv_key_slice(&key);
+        c.args[1] = kv_buf_slice(&c.own);
+        err = archive_call_run(link, &c);
+        if (err == KV_OK && !archive_page_decode(kv_buf_slice(&c.reply), &page))
+            err = archive_fail(link, KV_MALFORMED, "a node's reply does not parse");
+        *is_unfinished = err == KV_OK && page.epoch == HOLD_LOADING;
+        if (*is_unfinished) archive_key_set(&key, page.to);
+    } while (*is_unfinished && key.size > 0 && kv_slice_cmp(kv_key_slice(&key), kv_key_slice(&end)) < 0);
+    archive_call_free(&c);
+    return err;
 }
 
 /* ---- changes ---- */

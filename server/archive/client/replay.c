@@ -2,6 +2,7 @@
 
 #include "client/base/mutant.h"
 #include "client/base/text.h"
+#include "server/archive/client/cursors.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_step.h"
@@ -32,6 +33,7 @@ static void forget(struct replay *r)
     kv_buf_free(&r->plan.later);
     kv_buf_free(&r->load.later);
     kv_buf_free(&r->dropped);
+    kv_buf_free(&r->followed);
 }
 
 void replay_begin(struct replay *r, const struct archive_base *base)
@@ -39,8 +41,23 @@ void replay_begin(struct replay *r, const struct archive_base *base)
     forget(r);
     r->base = *base;
     r->plan = r->load = (struct replay_pass){.next = base->first};
-    r->moment_ms = r->last = r->complete_ms = 0;
+    r->moment_ms = r->last = r->complete_ms = r->looked = r->sends_from = 0;
     r->keyspace_next = 0;
+}
+
+enum kv_err replay_resume(struct replay *r, struct archive_base base, uint64_t position, uint64_t moment_ms)
+{
+    for (uint64_t before = position; before > base.first;) {
+        enum kv_err err = archive_chunk_read(r->link, before - 1, &r->chunk);
+        if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
+        const struct archive_base *point = &r->chunk.state.restart;
+        before = point->first;
+        if (point->first > base.first && point->generation == base.generation && point->from_ms <= moment_ms)
+            base = *point;
+    }
+    replay_begin(r, &base);
+    r->sends_from = position;
+    return KV_OK;
 }
 
 void replay_close(struct replay *r)
@@ -179,15 +196,32 @@ bool replay_catalog_get(const struct replay *r, struct kv_slice key, struct kv_s
     return true;
 }
 
+static enum kv_err followed_note(struct replay *r)
+{
+    struct archive_cursors cursors = {0};
+    bool parses = archive_cursors_decode(r->chunk.cursors, &cursors);
+    kv_buf_clear(&r->followed);
+    for (uint32_t i = 0; i < cursors.count; i++)
+        kv_buf_append(&r->followed, &cursors.keyspaces[i].id, sizeof(uint32_t));
+    archive_cursors_free(&cursors);
+    return !parses ? malformed(r) : r->followed.failed ? out_of_memory(r) : KV_OK;
+}
+
+static bool is_planned(const struct replay *r)
+{
+    return r->last >= r->base.last && r->complete_ms >= r->moment_ms;
+}
+
 enum kv_err replay_plan(struct replay *r, uint64_t moment_ms)
 {
     assert(moment_ms >= r->moment_ms && moment_ms >= r->base.from_ms);
     r->moment_ms = moment_ms;
     enum kv_err err = later_run(r, &r->plan, catalog_take);
-    while (err == KV_OK && (r->last < r->base.last || r->complete_ms < moment_ms)) {
+    while (err == KV_OK && !is_planned(r)) {
         err = chunk_run(r, &r->plan, catalog_take);
         r->last = r->plan.next - 1;
         r->complete_ms = r->chunk.state.complete_ms;
+        if (err == KV_OK && is_planned(r)) err = followed_note(r);
     }
     struct kv_slice digits;
     uint64_t next = EXEC_KEYSPACE_FIRST;
@@ -201,12 +235,14 @@ enum kv_err replay_look_ahead(struct replay *r, uint64_t *moment_ms, bool *has_e
 {
     *moment_ms = r->complete_ms > r->moment_ms ? r->complete_ms : r->moment_ms;
     *has_ended = false;
-    for (uint64_t n = r->plan.next; n < r->plan.next + LOOK_AHEAD_CHUNKS || *moment_ms == r->moment_ms; n++) {
+    archive_clock_raise(&r->looked, r->plan.next);
+    for (uint64_t n = r->looked; n < r->looked + LOOK_AHEAD_CHUNKS; n++) {
         enum kv_err err = archive_chunk_read(r->link, n, &r->chunk);
         if (err != KV_OK) return err == KV_NOT_FOUND ? KV_OK : err;
         *has_ended = r->chunk.state.generation != r->base.generation;
         if (*has_ended) break;
         archive_clock_raise(moment_ms, r->chunk.state.complete_ms);
+        if (*moment_ms == r->moment_ms) r->looked = n + 1;
     }
     return KV_OK;
 }
@@ -243,9 +279,12 @@ bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms)
     for (size_t at = 0; at < r->dropped.size; at += sizeof drop) {
         memcpy(&drop, r->dropped.data + at, sizeof drop);
         *last_ms = drop.last_ms;
-        if (drop.keyspace == keyspace && drop.last_ms < r->moment_ms) return true;
+        if (drop.keyspace == keyspace) return drop.last_ms < r->moment_ms;
     }
-    return false;
+    *last_ms = 0;
+    for (size_t at = 0; at < r->followed.size; at += sizeof keyspace)
+        if (memcmp(r->followed.data + at, &keyspace, sizeof keyspace) == 0) return false;
+    return r->followed.size > 0; /* else that chunk ended the generation, and has no cursors */
 }
 
 /* ---- the load ---- */
@@ -260,6 +299,7 @@ static enum kv_err rows_take(struct replay *r, uint32_t keyspace, const struct a
     t->is_hidden |= record->is_hold;
     if (record->is_hold) return KV_OK;
     for (struct store_op op; err == KV_OK && txn_change_next(&changes, &op);) {
+        if (op.row.class == STORE_DEDUP && MUTANT(archive_forgets_steps)) continue;
         if (op.row.class == STORE_LOCKS) err = archive_rows_apply(&r->locks, &op) ? KV_OK : out_of_memory(r);
         else if (sequence >= r->sends_from) err = loader_put(&r->loader, t, &op);
     }

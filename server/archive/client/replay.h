@@ -34,14 +34,19 @@ struct replay {
     /* private */
     struct archive_chunk chunk;
     uint64_t last, complete_ms; /* the first chunk that completes the moment, and up to when it does */
+    uint64_t looked;            /* no chunk before it completes a later moment */
     struct replay_pass plan, load;
     struct archive_rows locks;
     struct archive_rows held; /* ranges, as key and value, into which the source was itself replaying an archive */
     struct kv_buf dropped;    /* struct replay_drop */
+    struct kv_buf followed;   /* the ids of the keyspaces whose streams the chunk `last` has */
     uint32_t keyspace_next;   /* no keyspace of the catalog has had this id or a higher one */
 };
 
 void replay_begin(struct replay *r, const struct archive_base *base); /* also to begin again */
+/* Begins for a cluster that has the changes before `position`, a replay_position() from that base, at the latest
+ * restart point from which the moment can be reached. */
+enum kv_err replay_resume(struct replay *r, struct archive_base base, uint64_t position, uint64_t moment_ms);
 void replay_close(struct replay *r);
 /* The base must cover the moment. KV_CORRUPT: a chunk is missing or damaged. */
 enum kv_err replay_plan(struct replay *r, uint64_t moment_ms);
@@ -52,7 +57,8 @@ enum kv_err replay_look_ahead(struct replay *r, uint64_t *moment_ms, bool *has_e
 bool replay_catalog_get(const struct replay *r, struct kv_slice key, struct kv_slice *value);
 /* The keyspaces at the moment, `default` first, in the arena. */
 enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count);
-/* True if the keyspace was dropped with only its changes up to *last_ms archived, which is before the moment. */
+/* True if the keyspace was dropped with only its changes up to *last_ms archived, which is before the moment.
+ * *last_ms is 0 if the archiver never saw it. */
 bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms);
 /* True if the keyspace was being restored at the moment, so that its rows make no sense. A load leaves it hidden. */
 bool replay_is_held(const struct replay *r, uint32_t keyspace);

@@ -1,5 +1,6 @@
 #include "server/archive/client/standby.h"
 
+#include "client/wire/database.h"
 #include "client/wire/feed.h"
 
 enum { RETRY_MS = 100, RECHECK_MS = 10000 /* an archive that stands still for so long may have lost a chunk */ };
@@ -9,6 +10,7 @@ enum { RETRY_MS = 100, RECHECK_MS = 10000 /* an archive that stands still for so
 static void note_encode(const struct standby *s, struct kv_buf *out)
 {
     struct archive_note note = {.heard_ms = kv_client_wall_ms(s->replay.link->client), .moment_ms = s->moment_ms};
+    note.is_read_only = s->phase != STANDBY_RELEASING;
     memcpy(note.id, s->id, sizeof note.id);
     archive_note_encode(&note, out);
     kv_feed_put_number(out, s->replay.loader.token); /* no other process writes the same */
@@ -124,6 +126,20 @@ static enum kv_err pairs_prune(struct standby *s, const struct catalogs *c, bool
     return err;
 }
 
+/* All give their old numbers up first, since they may have swapped them. */
+static enum kv_err pairs_renumber(struct standby *s, const struct catalogs *c)
+{
+    enum kv_err err = KV_OK;
+    for (uint32_t n = 0; err == KV_OK && n < 2 * s->pair_count; n++) {
+        const struct standby_pair *p = &s->pairs[n % s->pair_count];
+        const struct kv_keyspace *present = by_id(c->present, c->present_count, p->id);
+        uint32_t wanted = kv_database_of(by_id(c->sources, c->source_count, p->source), c->sources, c->source_count);
+        if (wanted != kv_database_of(present, c->present, c->present_count))
+            err = s->renumber(s, present, n < s->pair_count ? KV_DATABASE_NONE : wanted);
+    }
+    return err;
+}
+
 static enum kv_err pairs_add(struct standby *s, struct catalogs *c)
 {
     struct kv_keyspace *added = kv_arena_alloc(&c->arena, c->source_count * sizeof *added);
@@ -156,6 +172,7 @@ static enum kv_err keyspaces_match(struct standby *s, bool *needs_base, bool *ha
     enum kv_err err = replay_keyspaces(&s->replay, &c.arena, &c.sources, &c.source_count);
     if (err == KV_OK) err = present_read(s, &c);
     if (err == KV_OK) err = pairs_prune(s, &c, needs_base);
+    if (err == KV_OK && !*needs_base) err = pairs_renumber(s, &c);
     if (err == KV_OK && !*needs_base) err = pairs_add(s, &c);
     for (const struct standby_pair *p = s->pairs; err == KV_OK && !*needs_base && p < s->pairs + s->pair_count; p++) {
         const struct kv_keyspace *present = by_id(c.present, c.present_count, p->id);
@@ -196,11 +213,10 @@ static enum kv_err begin(struct standby *s, uint64_t *moment_ms)
     if (base == NULL) return err;
     *moment_ms = s->phase == STANDBY_FOLLOWING ? base->to_ms : s->moment_ms;
     s->generation = base->generation;
-    s->has_begun = true;
-    replay_begin(r, base);
-    r->sends_from = s->position;
     r->goes_on = true;
-    return KV_OK;
+    err = replay_resume(r, *base, s->position, *moment_ms);
+    s->has_begun = err == KV_OK;
+    return err;
 }
 
 /* Rows that are replayed again, or from a base, are in no state that a client may read until the load ends. */

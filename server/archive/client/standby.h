@@ -21,6 +21,7 @@ struct standby {
     /* Makes these keyspaces exist by their names, and checks that they may be emptied. */
     enum kv_err (*create)(struct standby *s, const struct kv_keyspace *list, uint32_t count);
     enum kv_err (*drop)(struct standby *s, const struct kv_keyspace *present);
+    enum kv_err (*renumber)(struct standby *s, const struct kv_keyspace *present, uint32_t database);
     /* out */
     enum standby_phase phase;
     uint64_t moment_ms; /* that the cluster holds; 0: it is being loaded */

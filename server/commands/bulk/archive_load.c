@@ -90,8 +90,8 @@ bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
     const struct descriptor *d = e->descriptor;
     const struct kv_slice *args = e->command->args;
     struct kv_range own = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
-    if (e->command->arg_count != 4 || !kv_parse_u64(args[2], hold) || *hold % HOLD_STATES > HOLD_LOADING ||
-        d->id == KV_PARTITION_SYSTEM || args[0].size > KV_KEY_BYTES_MAX || kv_slice_cmp(args[0], args[1]) >= 0) {
+    if (e->command->arg_count != 4 || !kv_parse_u64(args[2], hold) || d->id == KV_PARTITION_SYSTEM ||
+        args[0].size > KV_KEY_BYTES_MAX || kv_slice_cmp(args[0], args[1]) >= 0) {
         entry_refuse(e, KV_BAD_ARGUMENT, "ARCHIVELOAD from to hold changes");
         return false;
     }
@@ -101,12 +101,13 @@ bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
         entry_refuse(e, KV_BUSY, "the partition has been split");
     } else if (*hold < d->hold) {
         entry_refuse(e, KV_CONDITION, "another restore or a promotion has taken the keyspace over");
-    } else if (why != NULL || (!hold_is_on(*hold) && args[3].size > 0)) {
-        entry_refuse(e, KV_BAD_ARGUMENT, why != NULL ? why : "a release carries no rows");
+    } else if (why != NULL || (!hold_is_of_replay(*hold) && args[3].size > 0)) {
+        entry_refuse(e, KV_BAD_ARGUMENT, why != NULL ? why : "only a replay carries rows");
     } else if (!hold_is_on(d->hold) && hold_is_on(*hold) && has_locks) {
         entry_refuse(e, KV_BUSY, "a transaction holds locks");
     } else {
         struct kv_slice changes = args[3];
+        if (*hold % HOLD_STATES == HOLD_CLOSED && hold_is_of_replay(d->hold)) *hold = d->hold; /* must not lapse */
         for (struct store_op op; e->x->failed == KV_OK && txn_change_next(&changes, &op);)
             if (clip(&op, range)) change_apply(e, &op);
         exec_seal(e->x);

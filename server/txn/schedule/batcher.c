@@ -436,6 +436,9 @@ static bool place(struct pass *p, struct transaction *t)
     if (!m->needs_two_phases && (b == NULL || b->group != 0)) {
         struct station *x = station_of(p, t);
         if (x == NULL && b == NULL) {
+            const struct group *g = worker_group(p->s->w, t->group);
+            if (g != NULL && group_hides_rows(g))
+                txn_member_fail(m, (struct kv_reply){.err = KV_LOADING, .detail = kv_str(HOLD_LOADING_WHY)});
             leave(t);
             return false;
         }

@@ -7,7 +7,7 @@
  *
  *   session.c   joins that to kvctl's connection and to a dest
  *   moment.c    times as text
- *   follow.c    backup follow and unfollow
+ *   follow.c    backup follow and unfollow, and what a drop waits for
  *   ap.c        the backups of AP keyspaces that an archive holds
  *   inspect.c   backup list and verify
  *   restore.c   backup restore --at
@@ -18,6 +18,8 @@ int archive_follow_run(struct kvctl *k, const struct args *a, const char *const 
 int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int archive_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int archive_promote_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+/* Before a drop: see archive_drain(). With `force`, a failure is only told. */
+int archive_before_drop(struct kvctl *k, const struct kv_keyspace *keyspace, bool force);
 int archive_detect(const struct kvctl *k, struct dest *dest, bool *is_archive);
 int archive_verify(struct kvctl *k, struct dest *dest);
 int archive_restore(struct kvctl *k, const struct args *a, struct dest *dest); /* `k` is set to `default` */

@@ -2,10 +2,11 @@
 
 #include "client/base/text.h"
 #include "server/archive/client/archiver.h"
+#include "server/archive/client/drain.h"
 #include "tools/kvctl/archive/archive.h"
 
 /* The archiver keeps nothing in memory that it needs, so a signal simply ends the process. */
-enum { DAY_MS = 24 * 3600 * 1000, KEEP_MS_DEFAULT = 7 * DAY_MS, RETRY_MS = 2000 };
+enum { DAY_MS = 24 * 3600 * 1000, KEEP_MS_DEFAULT = 7 * DAY_MS, RETRY_MS = 2000, DRAIN_MS = 15000 };
 
 struct follower {
     struct session *session;
@@ -161,4 +162,16 @@ int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *cons
 {
     (void)words, (void)count;
     return backup_in_default(k, a, NULL, unfollow);
+}
+
+int archive_before_drop(struct kvctl *k, const struct kv_keyspace *keyspace, bool force)
+{
+    struct session s;
+    if (keyspace->mode != KV_MODE_CP || keyspace->is_protected || keyspace->id == KV_KEYSPACE_DEFAULT) return EXIT_OK;
+    session_init(&s, k, NULL);
+    s.link.client = kv_client_of(k->kv);
+    if (archive_drain(&s.link, keyspace, k->timeout_given ? k->timeout_ms : DRAIN_MS) == KV_OK) return EXIT_OK;
+    if (force) kvctl_say(k, "%s; dropping it all the same", s.link.why);
+    else kvctl_say(k, "nothing is dropped: %s; next: kvctl doctor, or --force to give them up", s.link.why);
+    return force ? EXIT_OK : EXIT_CONDITION;
 }

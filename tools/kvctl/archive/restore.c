@@ -154,6 +154,23 @@ static int keys_replay(struct restore *r, struct backup_totals *sent)
     return err == KV_OK ? keys_count(r, sent) : session_fail(s, err);
 }
 
+/* A restore would release a standby's keyspace to clients, and leave it unlike its source. */
+static int present_inspect(struct restore *r, struct restore_item *item)
+{
+    struct session *s = &((struct job *)r->context)->session;
+    struct kv_buf note = {0};
+    int code = session_connect(s);
+    if (code != EXIT_OK) return code;
+    enum kv_err err = archive_note_swap(&s->link, ARCHIVE_NOTE_STANDBY, kv_str(""), NULL, &note);
+    if (err == KV_OK && note.size > 0)
+        err = archive_fail(&s->link, KV_CONDITION,
+                           "nothing is restored: the cluster is a standby; next: restore one --keyspace --as a new "
+                           "name, or kvctl backup promote");
+    if (err == KV_OK) err = loader_find_unfinished(&s->link, item->present, &item->is_empty);
+    kv_buf_free(&note);
+    return err == KV_OK ? EXIT_OK : session_fail(s, err);
+}
+
 static int uncovered(const struct session *s, const struct archive_state *state, uint64_t moment_ms)
 {
     struct kv_buf text = {0};
@@ -216,10 +233,11 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
             return EXIT_CONDITION;
         }
         if (!replay_lacks(&j->replay, s->id, &last_ms)) continue;
-        kvctl_say(k,
-                  "nothing is restored: keyspace %.*s was dropped before its last changes were archived; it can be "
-                  "restored up to %s",
-                  NAME(s), moment_text(last_ms).text);
+        char why[128] = "changes were archived; next: choose another moment, or another --keyspace";
+        if (last_ms != 0)
+            (void)snprintf(why, sizeof why, "last changes were archived; it can be restored up to %s",
+                           moment_text(last_ms).text);
+        kvctl_say(k, "nothing is restored: keyspace %.*s was dropped before its %s", NAME(s), why);
         code = EXIT_CONDITION;
     }
     return code;
@@ -228,7 +246,8 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
 static int restore_at(struct job *j, const struct args *a)
 {
     struct session *s = &j->session;
-    struct restore r = {.k = s->k, .replay = keys_replay, .context = j, .only = args_get(a, "keyspace")};
+    struct restore r = {.k = s->k, .replay = keys_replay, .inspect = present_inspect, .context = j};
+    r.only = args_get(a, "keyspace");
     struct kv_arena arena = {0};
     struct kv_keyspace *list = NULL;
     struct ap_backup ap;

@@ -4,6 +4,7 @@
 
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/data/feed.h"
+#include "tools/kvctl/keyspace/settings.h"
 #include "tools/kvctl/output.h"
 
 enum { STEP_MS = 250, RETRY_MS = 2000, PATIENCE_MS = 60000 };
@@ -54,6 +55,16 @@ static enum kv_err keyspace_drop(struct standby *s, const struct kv_keyspace *pr
     return explained(j, keyspace_await_catalog(k, result.version.index + 1));
 }
 
+/* A number cannot change while a node is away, so any failure may pass. */
+static enum kv_err keyspace_renumber(struct standby *s, const struct kv_keyspace *present, uint32_t database)
+{
+    struct job *j = container_of(s, struct job, standby);
+    char number[16] = "none";
+    if (database != KV_DATABASE_NONE) (void)snprintf(number, sizeof number, "%u", database);
+    int code = settings_set(j->session->k, present->name, "DATABASE", number);
+    return explained(j, code == EXIT_CONDITION ? EXIT_NO_QUORUM : code);
+}
+
 static int run(struct session *s, const struct args *a, int (*work)(struct job *j))
 {
     if (args_get(a, "keyspace") != NULL || args_get(a, "as") != NULL || args_get(a, "at") != NULL)
@@ -65,6 +76,7 @@ static int run(struct session *s, const struct args *a, int (*work)(struct job *
     j->args = a;
     j->standby.create = keyspaces_create;
     j->standby.drop = keyspace_drop;
+    j->standby.renumber = keyspace_renumber;
     j->standby.replay.link = j->standby.replay.loader.link = &s->link;
     j->standby.replay.loader.patience_ms = PATIENCE_MS;
     int code = session_connect(s);

@@ -57,6 +57,7 @@ struct cut_range { /* a partition, and the node that has it pinned */
     struct kv_key from, to;
     uint32_t partition;
     uint64_t bytes;
+    bool is_held; /* by a replay, so its rows are no consistent state */
     struct node_call *source;
 };
 struct cut {
@@ -98,7 +99,7 @@ struct restore_item { /* one keyspace */
     const struct kv_keyspace *present; /* under the name that it is to have; NULL: none */
     struct kv_keyspace wanted;         /* that name, and the definition if it is to be created or altered */
     bool is_altered;                   /* it is `default`, and gets the saved settings */
-    bool is_empty;                     /* `present` was counted, and has no keys */
+    bool is_empty;                     /* `present` has no keys, or only those of an unfinished restore */
     uint32_t database;                 /* the number that it is to be given; 0: none, or it has it already */
     uint64_t bytes;                    /* of its records */
 };
@@ -108,6 +109,8 @@ struct restore {
     struct backup_dir dir; /* open; restore_run() closes it */
     /* Optional: brings keys from elsewhere, once every keyspace is emptied and has the backup's records. */
     int (*replay)(struct restore *r, struct backup_totals *sent);
+    /* Optional: may refuse a CP keyspace that exists, or set its `is_empty`. */
+    int (*inspect)(struct restore *r, struct restore_item *item);
     void *context;
     bool replays_cp;   /* `replay` empties the CP keyspaces itself */
     bool is_promotion; /* and they may have keys */

@@ -265,9 +265,22 @@ static int ap_save(struct creation *c, const struct kv_keyspace *keyspace)
 
 /* ---- the whole ---- */
 
+static bool is_held(const struct cut *cut, const struct kv_keyspace *keyspace)
+{
+    for (const struct cut_range *r = cut->ranges; r < cut->ranges + cut->range_count; r++)
+        if (r->is_held && kv_key_keyspace(kv_key_slice(&r->from)) == keyspace->id) return true;
+    return false;
+}
+
 static int keyspace_save(struct creation *c, const struct kv_keyspace *keyspace)
 {
     int code = EXIT_OK;
+    if (is_held(&c->cut, keyspace)) {
+        warn(c, "keyspace %.*s is left out: it is being restored, or is a standby", (int)keyspace->name.size,
+             (const char *)keyspace->name.data);
+        c->is_incomplete = true;
+        return EXIT_OK;
+    }
     backup_dir_add_keyspace(&c->dir, keyspace);
     if (keyspace->mode == KV_MODE_AP) return ap_save(c, keyspace);
     for (const struct cut_range *r = c->cut.ranges; code == EXIT_OK && r < c->cut.ranges + c->cut.range_count; r++) {
@@ -323,6 +336,10 @@ static int cut_save(struct creation *c, const struct backup_order *o)
     o->dest->context = &c->cut;
     for (uint32_t i = 0; code == EXIT_OK && i < c->cut.keyspace_count; i++)
         code = keyspace_save(c, &c->cut.keyspaces[i]);
+    if (code == EXIT_OK && c->is_incomplete && backup_dir_count(&c->dir, "keyspaces") == 0) {
+        kvctl_say(k, "nothing is saved; next: finish the restore, or back up the standby's source");
+        code = EXIT_CONDITION;
+    }
     o->dest->waiting = waiting;
     o->dest->context = context;
     progress_end(&c->bar);
@@ -373,7 +390,7 @@ static int create(struct kvctl *k, const struct args *a, const char *path)
     dest_close(&dest);
     if (code == EXIT_OK && !is_incomplete && o.only == NULL) completion_record(k);
     if (code != EXIT_OK || !is_incomplete) return code;
-    kvctl_say(k, "%s is kept, but is incomplete; next: start or remove those nodes, and back up again", path);
+    kvctl_say(k, "%s is kept, but is incomplete; next: kvctl doctor, and back up again", path);
     return EXIT_NO_QUORUM;
 }
 

@@ -109,6 +109,7 @@ static void ranges_collect(struct cut *c)
             r->source = n;
             r->partition = (uint32_t)nodes_number(range, "partition");
             r->bytes = nodes_number(range, "bytes");
+            r->is_held = json_is_true(json_object_get(range, "is_held"));
             c->range_count += key_of(range, "from", &r->from) && key_of(range, "to", &r->to);
         }
         json_decref(reply);

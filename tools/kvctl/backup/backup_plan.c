@@ -95,7 +95,7 @@ static int nodes_check(const struct plan *p, const struct restore_item *item)
 }
 
 /* Counting also shows that every partition has a leader, or all its owners. */
-static int present_check(const struct restore *r, struct restore_item *item)
+static int present_check(struct restore *r, struct restore_item *item)
 {
     struct kvctl *k = r->k;
     struct kv_result result;
@@ -104,7 +104,9 @@ static int present_check(const struct restore *r, struct restore_item *item)
         return refuse(r, item, "exists with another mode or conflict rule; next: drop it, or restore with --as");
     bool is_ap = item->saved.mode == KV_MODE_AP;
     if (is_ap ? r->replaces : r->is_promotion) return EXIT_OK;
-    int code = backup_use(k, item->wanted.name);
+    int code = !is_ap && r->inspect != NULL ? r->inspect(r, item) : EXIT_OK;
+    if (code != EXIT_OK || item->is_empty) return code;
+    code = backup_use(k, item->wanted.name);
     if (code != EXIT_OK) return code;
     if (is_ap) kv_set_quorums(k->kv, KV_QUORUM_ALL, KV_QUORUM_DEFAULT);
     if (kv_command(k->kv, KV_OP_DBSIZE, NULL, 0, &result) != KV_OK) return kvctl_fail(k, &result);

@@ -105,7 +105,20 @@ static int layout_restore(const struct restore *r, const struct restore_item *it
     struct kv_keyspace named = *current;
     named.name = item->wanted.name; /* the client's map may be replaced meanwhile */
     bool is_chosen = current->id != KV_KEYSPACE_DEFAULT || current->layout == KV_LAYOUT_PINNED;
-    return is_chosen ? EXIT_OK : layout_alter(r->k, &named, saved, false);
+    return is_chosen && !r->is_promotion ? EXIT_OK : layout_alter(r->k, &named, saved, false);
+}
+
+/* A standby has made its keyspaces as it first saw them. */
+static int retention_promote(const struct restore *r, const struct restore_item *item)
+{
+    const struct kv_keyspace *current = item->present;
+    uint64_t saved_ms = item->saved.idempotency_retention_ms;
+    if (current == NULL || item->is_altered || saved_ms == 0 || saved_ms == current->idempotency_retention_ms)
+        return EXIT_OK;
+    struct kv_keyspace wanted = *current;
+    wanted.based_on = kv_keyspace_digest(current);
+    wanted.idempotency_retention_ms = saved_ms;
+    return define(r->k, KV_OP_KSALTER, &wanted);
 }
 
 static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
@@ -133,6 +146,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
         code = keyspace_look_up(r->k, item->wanted.name);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
         if (code == EXIT_OK) code = layout_restore(r, item);
+        if (code == EXIT_OK && r->is_promotion) code = retention_promote(r, item);
         if (code == EXIT_OK) code = restore_settings_after_load(r, item);
     }
     progress_end(bar);

@@ -166,6 +166,8 @@ static int budget_restore(struct restore *r, const struct restore_item *item)
 int restore_settings_after_load(struct restore *r, const struct restore_item *item)
 {
     int code = budget_restore(r, item);
+    if (code == EXIT_OK && r->is_promotion && item->saved.id == KV_KEYSPACE_DEFAULT)
+        code = settings_set(r->k, item->wanted.name, "FLUSHALL", item->saved.allows_flushall ? "ON" : "OFF");
     if (code != EXIT_OK || !item->saved.is_protected || !has_own_name(item)) return code;
     return settings_set(r->k, item->wanted.name, "PROTECT", "ON");
 }

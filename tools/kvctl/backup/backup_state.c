@@ -193,7 +193,7 @@ static int settings_restore(struct restore *r, struct kv_slice text)
     for (const struct access_row *row = saved.rows; code == EXIT_OK && row < saved.rows + saved.count; row++) {
         const struct access_row *own = access_table_find(&present, ACCESS_ROW_SETTING, row->words[0], NULL);
         if (row->kind != ACCESS_ROW_SETTING || (own != NULL && strcmp(own->words[1], row->words[1]) == 0)) continue;
-        if (own != NULL && !r->replaces)
+        if (own != NULL && !r->replaces && !r->is_promotion)
             kvctl_say(r->k, "%s is not restored: it is set to %s here; --force replaces it", own->words[0],
                       own->words[1]);
         else code = restore_access_edit(r->k, (const char *const[]){"setting", row->words[0], row->words[1]}, 3);

@@ -4,6 +4,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/data/quorum.h"
@@ -473,12 +474,17 @@ int keyspace_drop_run(struct kvctl *k, const struct args *a, const char *const *
     int code = kvctl_open(k);
     if (code != EXIT_OK) return code;
     if (kv_command(k->kv, KV_OP_KSSHOW, &name, 1, &r) != KV_OK) return kvctl_fail(k, &r); /* before anybody types */
-    if (!is_confirmed(k, words[0], args_get(a, "yes"))) return EXIT_USAGE;
+    struct kv_arena arena = {0};
+    struct kv_keyspace was;
+    code = decode(k, r.value, &arena, &was);
+    if (code == EXIT_OK && !is_confirmed(k, words[0], args_get(a, "yes"))) code = EXIT_USAGE;
+    if (code == EXIT_OK) code = archive_before_drop(k, &was, args_get(a, "force") != NULL);
+    kv_arena_free(&arena);
+    if (code != EXIT_OK) return code;
     struct kv_slice argv[2] = {name, kv_str(args_get(a, "force") != NULL ? "FORCE" : "JOB")};
     if (kv_command(k->kv, KV_OP_KSDROP, argv, 2, &r) != KV_OK) return kvctl_fail(k, &r);
     uint64_t directory = r.version.index + 1;
-    struct kv_arena arena = {0};
-    struct kv_keyspace was;
+    arena = (struct kv_arena){0};
     struct kv_job j = {.id = 0};
     bool is_decoded = decode(k, r.value, &arena, &was) == EXIT_OK;
     bool may_watch = kv_command(k->kv, KV_OP_JOBLIST, NULL, 0, &r) != KV_DENIED; /* its rights have just ended */
