@@ -7,6 +7,7 @@
 #include "server/commands/flush.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/commands/types/pieces.h"
 #include "server/core/archive/hold.h"
 
 /* The range is a cold part of the descriptor, which only transactions and collections outside hash keyspaces need. */
@@ -140,4 +141,12 @@ enum entry_outcome entry_decide(const struct entry *e, void (*run)(const struct 
     else run(e);
     if (has_dedup && e->reply->applied == KV_APPLIED_YES) remember(e);
     return e->is_voided ? ENTRY_VOIDED : ENTRY_EXECUTED;
+}
+
+/* An archive's rows have that form already. */
+void entry_finish(const struct entry *e)
+{
+    const struct descriptor *d = e->descriptor;
+    if (e->x->failed == KV_OK && !hold_is_of_replay(d->hold))
+        pieces_split(e->x, (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)});
 }

@@ -39,6 +39,8 @@ enum entry_outcome { ENTRY_REPEATED, ENTRY_VOIDED, ENTRY_EXECUTED };
 /* Answers a repeat from its dedup record. Otherwise it refuses a voided or held entry or calls `run`, and adds the
  * record. */
 enum entry_outcome entry_decide(const struct entry *e, void (*run)(const struct entry *e));
+/* Brings the effects into the form in which they are stored. Whoever wants whole values looks at them before. */
+void entry_finish(const struct entry *e);
 
 /* For `run`. Call the first two around exec_run() or its like. */
 void entry_execute_begin(const struct entry *e);

@@ -7,7 +7,6 @@
 #include "client/wire/resp.h"
 #include "server/commands/entry.h"
 #include "server/commands/txn/txn_step.h"
-#include "server/commands/types/pieces.h"
 #include "server/core/feature.h"
 #include "server/group/execute.h"
 #include "server/group/read/logged.h"
@@ -174,8 +173,8 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
                          kv_op_is_directory(a->command->op) && !kv_op_has(a->command->op, KV_CMD_OF_SCRIPTS) &&
                          x->op_count > 0;
     w->hooks->observe(a);
-    if (!a->is_replay)
-        pieces_split(a->x, (struct kv_range){kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)});
+    struct entry e = entry_of(a);
+    entry_finish(&e);
     if ((a->command->archive_clock | g->descriptor.archive_clock) != 0 && is_sound(a)) w->hooks->archive(a);
     if (!is_sound(a)) return false;
     store_apply(w->store, g->id, a->index, term, g->clock_ms, x->ops, x->op_count);

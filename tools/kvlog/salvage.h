@@ -77,6 +77,7 @@ void salvage_bear(struct salvage *s, const struct salvage_group *parent, const s
 /* salvage_txn.c: notes the keys inside a transaction's entry. After all stores are replayed, applies what committed
  * transactions had not resolved yet (KV_BUSY: no memory). */
 void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const struct command *c);
+bool salvage_txn_has_lock(struct salvage *s, const struct salvage_group *g, uint32_t flags); /* with all of those */
 /* Whether the entry was proposed behind a reservation (server/commands/bulk/staging.h), and so had no effect. */
 bool salvage_txn_is_held_back(struct salvage *s, const struct salvage_group *g, const struct command *c);
 enum kv_err salvage_txn_complete(struct salvage *stores, uint32_t count);

@@ -6,7 +6,6 @@
 #include "server/commands/clock_step.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/entry.h"
-#include "server/commands/types/pieces.h"
 #include "server/quarantine/suspects.h"
 #include "server/quarantine/voids.h"
 #include "tools/kvlog/salvage.h"
@@ -149,9 +148,9 @@ static void run(const struct entry *e)
         salvage_reshape(r->s, r->group, e->index, c);
     } else if (kv_op_has(c->op, KV_CMD_FLUSH) && kv_op_route(c->op) == KV_CMD_ROUTE_ENCODED) {
         entry_flush(e);
-    } else if (c->op == KV_OP_ARCHIVELOAD) { /* if locks kept it out, it came again */
+    } else if (c->op == KV_OP_ARCHIVELOAD) {
         uint64_t hold;
-        if (archive_load_run(e, false, &hold)) r->group->descriptor.hold = hold;
+        if (archive_load_run(e, salvage_txn_has_lock(r->s, r->group, 0), &hold)) r->group->descriptor.hold = hold;
     } else if (steps_clock || exec_runs(c->op)) {
         entry_execute_begin(e);
         entry_execute_end(e, steps_clock ? clock_step_run(e->x, c, &r->group->mark.clock_ms)
@@ -200,8 +199,7 @@ static bool command_run(struct replay *r, struct salvage_group *g, uint64_t inde
                       index, why);
         r->s->lost++;
     }
-    if (e.x->failed == KV_OK && c->op != KV_OP_ARCHIVELOAD)
-        pieces_split(e.x, (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)});
+    entry_finish(&e);
     bool is_doubted = r->is_doubted && !exec_overwrites(c->op, c->args, c->arg_count);
     return e.x->failed == KV_OK && salvage_apply(r->s, e.x->ops, e.x->op_count, is_doubted);
 }

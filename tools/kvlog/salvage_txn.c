@@ -23,19 +23,24 @@ void salvage_txn_keys(struct salvage *s, const struct kv_key_rule *rule, const s
     txn_plan_free(&plan);
 }
 
-bool salvage_txn_is_held_back(struct salvage *s, const struct salvage_group *g, const struct command *c)
+bool salvage_txn_has_lock(struct salvage *s, const struct salvage_group *g, uint32_t flags)
 {
-    const struct kv_op_info *info = kv_op_info(c->op);
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     struct memtable_cursor cursor;
     struct store_row row;
     struct txn_lock lock;
     bool is_deleted;
-    if (info == NULL || (info->key_first == 0 && !kv_op_has(c->op, KV_CMD_FLUSH))) return false;
     if (!memtable_seek(s->newer, STORE_LOCKS, range.from, &cursor)) s->out_of_memory = true;
     while (!s->out_of_memory && memtable_next(&cursor, &row, &is_deleted) && kv_range_has(range, row.key))
-        if (!is_deleted && txn_lock_parse(&row, &lock) && (lock.step.flags & TXN_STEP_RESERVES) != 0) return true;
+        if (!is_deleted && txn_lock_parse(&row, &lock) && (lock.step.flags & flags) == flags) return true;
     return false;
+}
+
+bool salvage_txn_is_held_back(struct salvage *s, const struct salvage_group *g, const struct command *c)
+{
+    const struct kv_op_info *info = kv_op_info(c->op);
+    return info != NULL && (info->key_first != 0 || kv_op_has(c->op, KV_CMD_FLUSH)) &&
+           salvage_txn_has_lock(s, g, TXN_STEP_RESERVES);
 }
 
 static bool collect_committed(struct salvage *s, struct kv_buf *items)
