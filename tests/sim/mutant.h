@@ -143,6 +143,10 @@
     X(truncation_not_logged, "a truncation is done in memory and not written to the log")                              \
     X(ttl_by_local_clock, "a replica whose own clock is far ahead applies by that, not by the stamp")                  \
     X(archive_by_wall_clock, "an entry is archived under its leader's time, whatever caused it")                       \
+    X(archive_clock_stays_home, "a node does not raise its archive clock to those of replies")                         \
+    X(archive_complete_early, "an archiver calls a moment complete that only the catalog has reached")                 \
+    X(archive_forgets_steps, "a restore leaves out the idempotency records, by which a saga runs each step once")      \
+    X(archive_restart_lacks_locks, "a restart point holds no locks")                                                   \
     X(archive_commit_unsettled, "a restore does not finish the transactions that had committed at its moment")         \
     X(txn_abort_races_commit, "recovery aborts a lock while its transaction can still commit")                         \
     X(txn_batch_forgets_member, "a batch drops the elements that a member wrote, and hides its writes")                \

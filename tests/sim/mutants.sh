@@ -29,7 +29,9 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     ap_missed_ignored) echo --workloads ap_commands,ap_deadlines ;;
     fetch_unversioned) echo --workloads commands,agreement ;;
     ap_counter_set_adds | ap_expire_rewrites) echo --workloads quorum ;;
-    archive_by_wall_clock) echo --faults none --nodes 3 --workloads archive ;;
+    archive_by_wall_clock | archive_clock_stays_home | archive_forgets_steps)
+        echo --faults none --nodes 3 --workloads archive
+        ;;
     archive_*) echo --workloads archive ;;
     feed_*) echo --workloads feed ;;
     write_across_split) echo --faults divide --workloads feed ;;

@@ -9,6 +9,8 @@
 #include "server/archive/client/replay.h"
 #include "server/core/feature.h"
 #include "tests/sim/swarm_impl.h"
+#include "tests/sim/workloads/archive_chunks.h"
+#include "tests/sim/workloads/archive_sagas.h"
 #include "tests/sim/workloads/fiber.h"
 
 /* Archivers that crash, compete and meet a failing store, and restores to random moments, all under the faults.
@@ -18,7 +20,8 @@
  * (2) while clocks are sane, all that were acknowledged before the moment less the skew, and none that began after it
  *     plus the skew;
  * (3) rows that pass row_check.h, also for a keyspace of another workload, and for a restored one.
- * After healing, the archive must reach the present. */
+ * After healing, the archive must reach the present, and sagas that are restored midway must run each step once. */
+enum { SAGA_RESTORES = 3, SAGA_MS = 40, HASTY_MS = 20 /* such a round reads only some partitions */ };
 enum { ACCOUNTS = 6, TELLERS = 4, TRANSFERS_MAX = 2048, ARCHIVERS = 2, SKEW_MS = 100, TURN_MS = 3, COPIES = 3 };
 static const char *const names[ACCOUNTS + 1] = {"a", "c", "e", "g", "i", "k", "m"}; /* the last is the summary */
 
@@ -33,7 +36,7 @@ struct teller {
     struct kv_call call;
     struct kv_buf body;
     struct kv_slice args[ACCOUNTS + 1];
-    struct transfer *transfer; /* NULL: it sums up */
+    struct transfer *transfer; /* NULL: it sums up, or opens a saga */
     bool is_busy;
 };
 
@@ -56,11 +59,14 @@ struct archiving {
     struct teller tellers[TELLERS];
     struct transfer transfers[TRANSFERS_MAX];
     uint32_t transfer_count;
+    uint64_t sagas_ms[ARCHIVE_SAGAS_MAX]; /* when each was opened */
+    uint32_t saga_count;
     struct process archivers[ARCHIVERS], restorer;
     struct object *objects; /* by name */
     uint32_t object_count;
     uint64_t stopped_ms; /* 0: not yet */
     bool is_archived;    /* up to the stop */
+    uint32_t turns_per_crash; /* in most seeds an archiver outlasts a fault */
 };
 
 static uint64_t now_ms(const struct archiving *a)
@@ -115,6 +121,17 @@ static void transfer_plan(struct teller *t)
     t->call = (struct kv_call){.op = KV_OP_TXN, .args = t->args, .arg_count = 2};
 }
 
+static void saga_plan(struct teller *t)
+{
+    struct archiving *a = t->all;
+    a->sagas_ms[a->saga_count] = now_ms(a);
+    kv_buf_clear(&t->body);
+    archive_saga_encode(a->keyspace, a->saga_count++, &t->body);
+    t->args[0] = kv_str("saga");
+    t->args[1] = kv_buf_slice(&t->body);
+    t->call = (struct kv_call){.op = KV_OP_JOBOPEN, .args = t->args, .arg_count = 2};
+}
+
 static void teller_next(struct sim_event *event)
 {
     struct teller *t = container_of(event, struct teller, next);
@@ -134,7 +151,8 @@ static void teller_next(struct sim_event *event)
     t->args[1] = kv_str(names[workload_below(a->x, ACCOUNTS)]);
     t->args[2] = kv_str(names[workload_below(a->x, ACCOUNTS)]);
     t->call = (struct kv_call){.op = KV_OP_SUNIONSTORE, .args = t->args, .arg_count = 3};
-    if (t != a->tellers || workload_below(a->x, 4) != 0) transfer_plan(t);
+    if (a->saga_count < ARCHIVE_SAGAS_MAX && workload_below(a->x, 25) == 0) saga_plan(t);
+    else if (t != a->tellers || workload_below(a->x, 4) != 0) transfer_plan(t);
     t->call.done = teller_done;
     t->call.context = t;
     t->is_busy = true;
@@ -220,7 +238,7 @@ static enum kv_err objects_list(void *context, const char *prefix, const char *a
 static bool process_turn(void *context)
 {
     struct process *p = context;
-    return fiber_sleep(&p->fiber, KV_MS(TURN_MS)) && !strikes(p, 600);
+    return fiber_sleep(&p->fiber, KV_MS(TURN_MS)) && !strikes(p, p->all->turns_per_crash);
 }
 
 /* ---- archiving ---- */
@@ -252,12 +270,14 @@ static void archiver_run(struct fiber *f)
             if (r->trouble[0] != '\0') sim_note(a->x->sim, a->x->host, "archive: %s", r->trouble);
             a->is_archived |=
                 a->stopped_ms != 0 && b != NULL && (!a->x->wall_is_sane || b->to_ms > a->stopped_ms + SKEW_MS);
+            p->link.timeout_ms_max = strikes(p, 3) ? 1 + (uint32_t)workload_below(a->x, HASTY_MS) : 0;
             if (!fiber_sleep(f, KV_MS(r->has_more ? 10 : 100 + workload_below(a->x, 500)))) break;
         }
         if (err != KV_OK) sim_note(a->x->sim, a->x->host, "archive: the archiver ends: %s", p->link.why);
         if (err == KV_CORRUPT || err == KV_MALFORMED || err == KV_BAD_ARGUMENT || err == KV_CONDITION)
             workload_fail(a->x, "the archiver fails: %s", p->link.why);
         archiver_close(r);
+        p->link.timeout_ms_max = 0;
         if (err == KV_CONFLICT) (void)archiver_await_turn(&p->link);
     }
     free(r);
@@ -349,12 +369,8 @@ static enum kv_err replay_run(struct archiving *a, struct replay *r, uint64_t mo
     if (err == KV_OK) err = replay_load(r);
     while (err == KV_OK && r->moment_ms < moment_ms) {
         uint64_t next_ms = workload_below(a->x, 3) == 0 ? moment_ms : moment_draw(a, r->moment_ms, moment_ms);
-        if (workload_below(a->x, 4) == 0) {
-            r->sends_from = replay_position(r);
-            replay_begin(r,
-                         &(struct archive_base){r->base.generation, r->base.first, r->base.last, r->base.from_ms, 0});
-        }
-        err = replay_plan(r, next_ms);
+        if (workload_below(a->x, 2) == 0) err = replay_resume(r, r->base, replay_position(r), next_ms);
+        if (err == KV_OK) err = replay_plan(r, next_ms);
         if (err == KV_OK) err = replay_load(r);
     }
     if (err == KV_OK) err = replay_settle(r);
@@ -372,15 +388,22 @@ static const struct kv_keyspace *source_draw(struct archiving *a, const struct k
     return NULL;
 }
 
-static enum kv_err restore(struct process *p, struct replay *r, struct kv_arena *arena, bool is_last)
+enum purpose { AT_RANDOM, AT_THE_END, AMID_A_SAGA };
+
+static enum kv_err restore(struct process *p, struct replay *r, struct kv_arena *arena, enum purpose purpose)
 {
     struct archiving *a = p->all;
+    bool is_last = purpose != AT_RANDOM;
     enum kv_err err = archive_chunk_read_newest(&p->link, &r->chunk);
     const struct archive_state *s = &r->chunk.state;
     if (err != KV_OK || archive_base_newest(s) == NULL) return err == KV_NOT_FOUND ? KV_OK : err;
     struct archive_base base = s->bases[workload_below(a->x, s->base_count)];
     if (is_last || !archive_base_is_ready(&base)) base = *archive_base_newest(s);
     uint64_t moment_ms = is_last ? base.to_ms : moment_draw(a, base.from_ms, base.to_ms), last_ms;
+    if (purpose == AMID_A_SAGA && a->saga_count > 0) {
+        uint64_t amid_ms = a->sagas_ms[workload_below(a->x, a->saga_count)] + workload_below(a->x, SAGA_MS);
+        if (archive_base_at(s, amid_ms) != NULL) base = *archive_base_at(s, moment_ms = amid_ms);
+    }
     struct kv_keyspace *list, target;
     uint32_t count;
     bool is_ledger = is_last || workload_below(a->x, 4) != 0;
@@ -400,7 +423,13 @@ static enum kv_err restore(struct process *p, struct replay *r, struct kv_arena 
     if (is_ledger && a->copy == NULL) a->copy = client_make(a, target.id);
     if (is_ledger) ledger_check(p, moment_ms);
     workload_check_rows(a->x, target.id);
-    return KV_OK;
+    if (!is_last) return KV_OK;
+    struct archive_link link = p->link;
+    link.client = a->copy;
+    err = archive_sagas_check(a->x, &link, r, source->id, target.id);
+    if (err != KV_OK && err != KV_CLOSED) sim_note(a->x->sim, a->x->host, "archive: sagas: %s", link.why);
+    memcpy(p->link.why, link.why, sizeof link.why);
+    return archive_is_transient(err) ? KV_CLOSED : err;
 }
 
 static void restorer_run(struct fiber *f)
@@ -409,14 +438,16 @@ static void restorer_run(struct fiber *f)
     struct archiving *a = p->all;
     struct replay *r = calloc(1, sizeof *r);
     assert(r != NULL);
-    for (bool is_done = false; !is_done && fiber_sleep(f, KV_MS(200 + workload_below(a->x, 600)));) {
+    for (uint32_t late = 0; late <= SAGA_RESTORES && fiber_sleep(f, KV_MS(200 + workload_below(a->x, 600)));) {
         struct kv_arena arena = {0};
         bool is_last = a->is_archived;
         *r = (struct replay){.link = &p->link, .loader = {.link = &p->link, .patience_ms = UINT32_MAX}};
-        enum kv_err err = restore(p, r, &arena, is_last);
+        enum kv_err err = restore(p, r, &arena, !is_last ? AT_RANDOM : late == 0 ? AT_THE_END : AMID_A_SAGA);
         if (err != KV_OK && err != KV_CLOSED && err != KV_VERSION && !archive_is_transient(err))
             workload_fail(a->x, "a restore fails: %s", p->link.why);
-        is_done = is_last && err == KV_OK;
+        late += is_last && err == KV_OK;
+        if (is_last && err == KV_CLOSED) late = UINT32_MAX; /* a saga may still be running in the copy */
+        if (late == 1 && err == KV_OK) archive_chunks_check(a->x, &p->link, a->keyspace);
         replay_close(r);
         kv_arena_free(&arena);
     }
@@ -450,6 +481,7 @@ static void *archive_start(struct workload_context *x)
     struct archiving *a = calloc(1, sizeof *a);
     assert(a != NULL);
     a->x = x;
+    a->turns_per_crash = workload_below(x, 4) == 0 ? 600 : 10000;
     clocks_skew(x);
     a->admin = client_make(a, KV_KEYSPACE_DEFAULT);
     for (struct teller *t = a->tellers; t < a->tellers + TELLERS; t++) {
