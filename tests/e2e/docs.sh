@@ -11,6 +11,9 @@ for page in "$T"/reference/*; do
 done
 tools/docs/chart.py docs/dev/benchmarks.md | cmp -s - docs/benchmarks.svg ||
     die "the chart is out of date; run make docs"
+for command in $(awk -F '`' '/^## / { exit } /^\| `/ { print $2 }' docs/reference/redis-commands.md); do
+    grep -qE "^([^#]*[ |])?$command([ |]|\$)" tools/bench/shapes.txt || die "the benchmark has no shape of $command"
+done
 
 mkdir "$T/source"
 echo 'enum { A_BYTES = 3 << 20, /* B = 1, */ B = A_BYTES / 1024 - 1, C_MS = 90000 };' >"$T/source/a.c"

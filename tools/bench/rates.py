@@ -66,8 +66,8 @@ READ = replace(ONE, options="--mix read=100", kind="read")
 APP = Row("kvd3/valkey", keys=int(setting("KEYS", 100000)), adapts=True)
 REPLICATED = replace(APP, pairs="kvd3/valkey3 kvd3/valkey3+WAITAOF kvd3/valkey3+WAIT")
 MSET, MGET, TEN_MILLION = "mset" + " @key @value" * 5, "mget" + " @key" * 10, int(setting("KEYS", 1000000)) * 10
-SINGLE = ("incr @key", "hset h @key @value", "lpush l @value", "lpop l", "sadd s @key", "zadd z INCR 7 @key",
-          "xadd x * f @value")
+SINGLE = ("incr @key", "hset h @key @value", "lpush l @value", "lpop queue ; rpush queue @value", "sadd s @key",
+          "zadd z INCR 7 @key", "xadd x * f @value")
 APPS = {
     "plain": APP,
     "limit1": replace(APP, options="--prefix limit: --keys 1", command=LIMIT, keys=0),
@@ -90,7 +90,6 @@ ROWS = {
     **{f"{command.split()[0]}{depth}": replace(ONE, options="--prefix e: --value 3", command=command, depth=depth)
        for depth in (1, 16) for command in SINGLE},
     "set16-10m": replace(ONE, depth=16, keys=TEN_MILLION), "rget16-10m": replace(READ, depth=16, keys=TEN_MILLION),
-    "zipf16-10m": replace(READ, options="--mix read=100 --zipf 0.99", depth=16, keys=TEN_MILLION),
     "threads": replace(READ, pairs="kvd1-workers3/kvd1-workers1", keys=APP.keys),
     "replicated": REPLICATED, "replicated16": replace(REPLICATED, depth=16),
     "replicated-lone": replace(REPLICATED, clients=1),
@@ -149,6 +148,8 @@ def prepare(name: str, system: System, rows: list[str]) -> None:
     system.call("SCRIPT", "LOAD", LIMITER)
     if keys := ROWS[rows[0]].keys:
         print(f"{name}: wrote {keys:,} keys, {fill(system, keys):,.0f} a second", file=sys.stderr)
+    if any(row.startswith("lpop") for row in rows):
+        system.call("RPUSH", "queue", *range(10000))
     for first in range(0, RANKED if "rank" in rows else 0, 1000):
         system.connect().zadd("ranks", {f"key:{i:012}": i * 7919 % RANKED for i in range(first, first + 1000)})
 
