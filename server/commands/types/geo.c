@@ -126,14 +126,24 @@ double geo_distance_m(const struct geo_math *m, struct geo_point a, struct geo_p
     return 2 * EARTH_RADIUS_M * m->asin(haversine < 1 ? sqrt(haversine) : 1);
 }
 
+/* libm's error is far below the margin, even at the antipode, so no machine rules out a place that `m` would take. */
+static bool is_surely_farther(const struct geo_math *m, struct geo_point a, struct geo_point b, double limit_m)
+{
+    enum { MARGIN_M = 10 };
+    return m != &geo_local_math && geo_distance_m(&geo_local_math, a, b) > limit_m + MARGIN_M;
+}
+
 bool geo_contains(const struct geo_math *m, const struct geo_shape *s, struct geo_point p, double *distance_m)
 {
     if (s->is_box) {
         struct geo_point abreast = {s->center.longitude, p.latitude};
         if (meridian_distance_m(p, s->center) > s->height * s->unit_m / 2) return false;
+        if (is_surely_farther(m, p, abreast, s->width * s->unit_m / 2)) return false;
         if (geo_distance_m(m, p, abreast) > s->width * s->unit_m / 2) return false;
     } else if (meridian_distance_m(p, s->center) > s->radius * s->unit_m + 1) {
         return false; /* a shortcut; the added metre exceeds any rounding error */
+    } else if (is_surely_farther(m, s->center, p, s->radius * s->unit_m)) {
+        return false;
     }
     *distance_m = geo_distance_m(m, s->center, p);
     return s->is_box || *distance_m <= s->radius * s->unit_m;
