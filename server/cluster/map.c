@@ -457,12 +457,7 @@ void map_recall(struct worker *w, const struct descriptor *d)
 {
     struct partition *p = map_make(w, d->id);
     if (p != NULL) note_alive(p, d);
-    if (p == NULL || p->replica != NULL || p->has_ended || !is_newer(d, p->told)) return;
-    if (p->told == NULL) p->told = malloc(sizeof *p->told);
-    if (p->told == NULL) return;
-    *p->told = *d;
-    p->told->list = kv_slice(NULL, 0);
-    map_changed(w);
+    if (p != NULL && p->replica == NULL && !p->has_ended) (void)learn(w, p, d, false);
 }
 
 /* A hint has no term, and this node repeats it in its own refusals. So it never overrides what a replica here

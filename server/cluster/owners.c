@@ -51,11 +51,15 @@ struct verdict owners_verdict(const struct worker *w, const struct descriptor *d
     return verdict_of(&r, verdict_copies(keyspaces_find(w, d->keyspace)));
 }
 
-struct verdict owners_verdict_without_emptied(const struct worker *w, const struct partition *p)
+static bool is_open_here(const struct worker *w, const struct descriptor *d, const struct descriptor_replica *m)
 {
-    const struct descriptor *d = map_newest_descriptor(p);
-    struct roster r = owners_roster(w, d);
-    for (uint32_t i = 0; !map_is_led_lately(w, p) && i < r.count; i++)
-        if (owners_has_other_directory(w, &d->replicas[i])) roster_lower(&r.at[i], STANDING_LOST);
-    return verdict_of(&r, 0);
+    const struct replica *own = map_replica(w, d->id);
+    return own != NULL && own->ops->id(own) == m->id;
+}
+
+void owners_discount_emptied(const struct worker *w, const struct descriptor *d, struct roster *r)
+{
+    for (uint32_t i = 0; i < r->count; i++)
+        if (owners_has_other_directory(w, &d->replicas[i]) && !is_open_here(w, d, &d->replicas[i]))
+            roster_lower(&r->at[i], STANDING_LOST);
 }

@@ -5,6 +5,7 @@
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/core/feature.h"
 #include "storage/store/store_iterator.h"
 
 struct entry {
@@ -282,13 +283,16 @@ const struct kv_keyspace *ownership_next_unlisted(const struct worker *w, uint32
 
 bool ownership_is_superseded(const struct worker *w, const struct descriptor *d)
 {
-    const struct ownership *o = indexed(w);
-    for (uint32_t i = first_reaching(o, &d->from); i < o->entries.count; i++) {
-        const struct descriptor *other = &o->index[i].entry->row.descriptor;
-        if (!is_before_end(kv_key_slice(&other->from), &d->to)) break;
-        if (other->range_epoch > d->range_epoch && is_before_end(kv_key_slice(&d->from), &other->to)) return true;
-    }
-    return false;
+    struct descriptor latest = *d;
+    latest.conf_epoch = UINT32_MAX;
+    return ownership_last_later(w, &latest) != NULL;
+}
+
+bool ownership_confirms(const struct worker *w, const struct descriptor *d)
+{
+    const struct entry *e = kv_map_get(&w->ownership->entries, key_of(d->id, d->range_epoch));
+    if (d->id == KV_PARTITION_SYSTEM || feature_level(w) < ENTRY_OWNER_ROWS) return true;
+    return e != NULL && e->row.has_begun && e->row.descriptor.conf_epoch == d->conf_epoch && e->row.incoming_count == 0;
 }
 
 bool ownership_may_begin(const struct worker *w, const struct descriptor *first)

@@ -9,6 +9,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/cluster/ownership.h"
 #include "server/control/jobs.h"
 #include "server/control/placement.h"
 #include "server/control/shape.h"
@@ -139,7 +140,8 @@ static void partition_see(const struct worker *w, const struct partition *p, con
     const struct descriptor *d = map_newest_descriptor(p);
     const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
     enum placement_role role = p->id == KV_PARTITION_SYSTEM ? PLACEMENT_COORDINATOR : PLACEMENT_STORAGE;
-    bool changes = descriptor_is_changing(d) || d->frozen_merge != 0 || jobs_on(w, p->id) != NULL;
+    bool changes =
+        descriptor_is_changing(d) || d->frozen_merge != 0 || jobs_on(w, p->id) != NULL || !ownership_confirms(w, d);
     *out = (struct placement_partition){.id = p->id, .role = role, .is_busy = changes || !jobs_may_change(w, p)};
     for (uint32_t i = 0; i < d->replica_count; i++)
         if (descriptor_will_vote(&d->replicas[i])) out->nodes[out->count++] = d->replicas[i].node;

@@ -2,38 +2,29 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/ownership.h"
 #include "server/commands/collection/element_key.h"
-#include "server/control/coordinator.h"
 #include "server/control/jobs_impl.h"
-#include "server/control/removal.h"
 #include "server/group/group.h"
 #include "server/net/peer.h"
 #include "server/request/request.h"
 
-/* What each kind of job does next, from what descriptors show. The map may be behind, never ahead: what seems not done is asked for again,
- * and whoever is asked knows that it is done. What is asked for names an epoch, so it takes effect on that alone. */
-enum { POLL_MS = 1000,     /* how much of a copy is there */
-       SETTLED_S = 5,      /* a leader of partition 0 has heard of all partitions by then */
-       UNHEARD_S = 30,     /* what nobody tells of for so long is not there */
-       FRUITLESS_S = 60 }; /* then the coordinator gives its own move or split up, to plan another */
+/* Jobs about one partition: moves, splits and merges. Each does next what the descriptors lack. These may be behind,
+ * never ahead: what seems not done is asked for again, and whoever is asked knows that it is done. What is asked for
+ * names an epoch, so it takes effect on that alone. */
+enum {
+    POLL_MS = 1000, /* how much of a copy is there */
+    FRUITLESS_S = 60
+}; /* then the coordinator gives its own move or split up, to plan another */
 
 /* So long an earlier runner's request may still be on its way to where it takes effect. */
 static bool is_quiet(const struct run *run, uint64_t now_ns)
 {
     return run->fence == 1 || now_ns - run->claimed_ns > KV_MS(2 * JOBS_ASK_MS);
-}
-
-static bool has_led_for(const struct jobs *jobs, uint64_t now_ns, uint64_t seconds)
-{
-    const struct group *g = worker_group(jobs->w, KV_PARTITION_SYSTEM);
-    return g != NULL && now_ns - g->led_ns > KV_SECONDS(seconds);
 }
 
 static bool is_undone(const struct kv_job *j)
@@ -46,31 +37,19 @@ static bool may_have_begun(const struct run *run)
     return run->fence > 1 || (run->has_asked && run->was_led);
 }
 
-/* Nobody tells of a partition that has no leader, and the job may go on there later. So an operator's job that may have
- * begun waits for that. */
-static bool stops_waiting(const struct jobs *jobs, const struct run *run, const struct kv_job *j, uint64_t now_ns)
-{
-    bool is_awaited = (!j->automatic || j->state == KV_JOB_CANCELLING) && keyspaces_find(jobs->w, j->keyspace) != NULL;
-    return has_led_for(jobs, now_ns, UNHEARD_S) && !(is_awaited && may_have_begun(run));
-}
-
-/* Rows and announced partitions have every key of it between them: one that is not among these has none. */
-static bool others_have_all(const struct worker *w, uint32_t keyspace)
-{
-    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
-    return k != NULL && ownership_covers(w, k) && map_is_whole(w, k);
-}
-
-/* Its partition does not exist any more, or never did as far as anybody says. True: the job has ended, or waits to know. */
-static bool lacks_partition(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct partition *p, uint64_t now_ns)
+/* The map of partition 0's leader has every row. So a partition is gone if others have all keys of its keyspace, and
+ * never because nobody tells of it. True: the job has ended, or waits to know. */
+static bool lacks_partition(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct partition *p)
 {
     char note[JOBS_NOTE_BYTES];
-    bool is_gone = keyspaces_is_gone(jobs->w, j->keyspace) || map_has_ended(jobs->w, p != NULL ? p->id : j->partition);
+    const struct kv_keyspace *k = keyspaces_find(jobs->w, j->keyspace);
+    bool is_gone = keyspaces_is_gone(jobs->w, j->keyspace) || (p != NULL && map_has_ended(jobs->w, p->id));
     if (p != NULL && map_descriptor(p) != NULL && !is_gone) return false;
-    is_gone = is_gone || stops_waiting(jobs, run, j, now_ns) ||
-              (has_led_for(jobs, now_ns, SETTLED_S) && others_have_all(jobs->w, j->keyspace));
+    bool is_cancelled = j->state == KV_JOB_CANCELLING;
+    is_gone = is_gone || k == NULL || map_is_whole(jobs->w, k);
     (void)snprintf(note, sizeof note, is_gone ? "partition %u is not there any more" : "waiting to hear of partition %u", j->partition);
-    if (is_gone) jobs_end(jobs, run, j, j->automatic || j->state == KV_JOB_CANCELLING ? KV_JOB_CANCELLED : KV_JOB_FAILED, KV_NOT_FOUND, note);
+    if (is_gone || (is_cancelled && !may_have_begun(run)))
+        jobs_end(jobs, run, j, j->automatic || is_cancelled ? KV_JOB_CANCELLED : KV_JOB_FAILED, KV_NOT_FOUND, note);
     else jobs_step(jobs, run, j, j->done, j->total, "steps", note);
     return true;
 }
@@ -172,8 +151,7 @@ static void move_note(const struct worker *w, const struct run *run, const struc
     else if (!r->joint && run->err != KV_OK) (void)snprintf(note, JOBS_NOTE_BYTES, "%s", run->note);
 }
 
-/* Replaces the note if no replica of an AP partition can move. */
-static void quorum_note(const struct worker *w, const struct descriptor *d, char note[JOBS_NOTE_BYTES])
+void jobs_quorum_note(const struct worker *w, const struct descriptor *d, char note[JOBS_NOTE_BYTES])
 {
     if (!keyspaces_is_ap(w, d->keyspace) || owners_verdict(w, d).has_quorum) return;
     (void)snprintf(note, JOBS_NOTE_BYTES,
@@ -193,7 +171,7 @@ static void drive_move(struct jobs *jobs, struct run *run, const struct kv_job *
     struct worker *w = jobs->w;
     const struct partition *p = map_get(w, j->partition);
     char note[JOBS_NOTE_BYTES];
-    if (lacks_partition(jobs, run, j, p, now_ns)) return;
+    if (lacks_partition(jobs, run, j, p)) return;
     const struct descriptor *d = map_newest_descriptor(p);
     struct replicas r = replicas_of(d, j);
     /* Not by what an earlier epoch was like, which is all that a map behind the plan knows. */
@@ -231,7 +209,7 @@ static void drive_move(struct jobs *jobs, struct run *run, const struct kv_job *
         return;
     }
     move_note(w, run, j, &r, now_ns, note);
-    quorum_note(w, d, note);
+    jobs_quorum_note(w, d, note);
     if (run->total > 0) jobs_step(jobs, run, j, run->sent, run->total, "bytes", note);
     else jobs_step(jobs, run, j, r.joint ? 2 : r.learner, 3, "steps", note);
     if (!run->asks && !r.joint) ask_move(jobs, run, j, j->from, j->to, d->conf_epoch);
@@ -297,32 +275,18 @@ static void ask_at(struct jobs *jobs, struct run *run, enum kv_op op, struct kv_
     run->again_ns = env_now_ns(jobs->w->env) + KV_MS(JOBS_AGAIN_MS);
 }
 
-/* The map shows the place as it was before the split or merge was planned, so where partitions begin there says nothing. True: the job waits to hear
- * more, or, if nobody tells of it, has ended. */
-static bool is_behind(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct descriptor *d, uint64_t now_ns)
-{
-    char note[JOBS_NOTE_BYTES];
-    if (d->range_epoch >= j->range_epoch || is_undone(j)) return false;
-    bool gives_up = stops_waiting(jobs, run, j, now_ns) && now_ns - run->claimed_ns > KV_SECONDS(UNHEARD_S);
-    (void)snprintf(note, sizeof note, "%s the partition there as of range epoch %u", gives_up ? "nobody tells of" : "waiting to hear of", j->range_epoch);
-    if (gives_up) jobs_end(jobs, run, j, j->automatic ? KV_JOB_CANCELLED : KV_JOB_FAILED, KV_NOT_FOUND, note);
-    else jobs_step(jobs, run, j, j->done, j->total, "steps", note);
-    return true;
-}
-
-/* The partition that has the job's key. The map has a gap there between hearing of one side of a split or merge and of
- * the other. NULL: the job waits, or has ended. */
+/* The partition that has the job's key, no older than the job's plan. The map has a gap there between hearing of one
+ * side of a split or merge and of the other. NULL: the job waits, or has ended. */
 static const struct descriptor *find_at_key(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
+    const char *note = "waiting to hear of the partition at that key";
     const struct partition *p = map_find(jobs->w, j->key);
-    bool is_gap = (p == NULL || map_has_ended(jobs->w, p->id)) && !keyspaces_is_gone(jobs->w, j->keyspace);
-    if (!is_gap || run->found_ns == 0) run->found_ns = now_ns;
-    if (is_gap && now_ns - run->found_ns < KV_SECONDS(UNHEARD_S)) {
-        jobs_step(jobs, run, j, j->done, j->total, "steps", "waiting to hear of the partition at that key");
-        return NULL;
-    }
-    if (lacks_partition(jobs, run, j, p, now_ns) || is_behind(jobs, run, j, map_descriptor(p), now_ns)) return NULL;
-    return map_descriptor(p);
+    if (lacks_partition(jobs, run, j, p)) return NULL;
+    if (map_descriptor(p)->range_epoch >= j->range_epoch || is_undone(j)) return map_descriptor(p);
+    if (j->automatic && now_ns - run->claimed_ns > KV_SECONDS(FRUITLESS_S))
+        jobs_end(jobs, run, j, KV_JOB_CANCELLED, KV_NOT_FOUND, note);
+    else jobs_step(jobs, run, j, j->done, j->total, "steps", note);
+    return NULL;
 }
 
 /* A key that may divide a collection is refused for as long as that exists, so the job does not ask again. */
@@ -386,8 +350,7 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
     if (is_met || is_reshaped(run, d)) {
         jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
     } else if (!begins && d->range_epoch >= j->range_epoch) {
-        if (has_led_for(jobs, now_ns, UNHEARD_S) || (run->fence == 1 && !run->has_asked))
-            jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "no partition begins at that key");
+        jobs_end(jobs, run, j, KV_JOB_FAILED, KV_CONDITION, "no partition begins at that key");
     } else if (is_undone(j)) {
         if (d->frozen_merge == 0) cancel_at_rest(jobs, run, j, d, now_ns);
     } else if (is_final(run) || is_merge_refused(run, j, epochs, now_ns)) {
@@ -403,305 +366,15 @@ static void drive_merge(struct jobs *jobs, struct run *run, const struct kv_job 
     }
 }
 
-/* ---- what the coordinator's moves do in the end ---- */
-
-static bool holds(const struct descriptor *d, uint32_t node)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node == node) return true;
-    return false;
-}
-
-static bool is_in_zones(const struct kv_slice *zones, uint32_t zone_count, const struct nodes_entry *n)
-{
-    for (uint32_t i = 0; n != NULL && i < zone_count; i++)
-        if (kv_slice_eq(kv_str(n->zone), zones[i])) return true;
-    return zone_count == 0;
-}
-
-static bool may_take(const struct nodes_entry *n, uint32_t partition)
-{
-    return n->state == KV_NODE_UP && kv_node_has(n->roles, nodes_role_for(partition));
-}
-
-/* A replica that is on its way to a node without one, to succeed another. */
-static bool is_newcomer(const struct descriptor *d, const struct descriptor_replica *r)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (d->replicas[i].node == r->node && d->replicas[i].id != r->id) return false;
-    if (r->role == DESCRIPTOR_LEARNER) return r->succeeds != 0;
-    for (uint32_t i = 0; r->role == DESCRIPTOR_VOTER_INCOMING && i < d->replica_count; i++)
-        if (d->replicas[i].role == DESCRIPTOR_VOTER_OUTGOING) return true;
-    return false;
-}
-
-/* A move takes up two nodes for one replica, and frees one of them when it ends or is taken back. */
-static bool has_place(const struct worker *w, const struct descriptor *d)
-{
-    for (uint32_t i = 0; i < d->replica_count; i++)
-        if (is_newcomer(d, &d->replicas[i])) return true;
-    return coordinator_has_place(w, d);
-}
-
-bool jobs_drain_can_end(const struct worker *w, uint32_t node)
-{
-    const struct partition *p;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
-        if (holds(map_newest_descriptor(p), node) && !has_place(w, map_newest_descriptor(p))) return false;
-    return true;
-}
-
-/* By the map of the node that is asked, as for a removal. */
-bool jobs_refuse_drain(struct request *r)
-{
-    enum { NAMED = 6 };
-    const struct worker *w = r->w;
-    const struct partition *p;
-    const struct nodes_entry *n;
-    uint64_t id;
-    uint32_t stuck = 0;
-    char names[NAMED * 12 + 4] = "", text[320];
-    size_t size = 0;
-    if (r->body.arg_count != 3 || !kv_slice_eq(r->body.args[1], kv_str("draining")) ||
-        !kv_slice_eq(r->body.args[2], kv_str("JOB")) || !kv_parse_u64(r->body.args[0], &id) || id > UINT32_MAX)
-        return false;
-    n = nodes_find(w, (uint32_t)id);
-    if (n == NULL || n->state == KV_NODE_DRAINING || n->state == KV_NODE_REMOVED) return false;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_newest_descriptor(p);
-        if (!holds(d, (uint32_t)id) || has_place(w, d)) continue;
-        if (stuck++ < NAMED) size += (size_t)snprintf(names + size, sizeof names - size, "%s%u", stuck > 1 ? ", " : "", d->id);
-    }
-    if (stuck == 0) return false;
-    (void)snprintf(text, sizeof text, "%u partition%s of node %u ha%s no other node to go to (%s%s); next: add a node, or kvctl node drain %u --force waits for one", stuck,
-                   stuck == 1 ? "" : "s", (uint32_t)id, stuck == 1 ? "s" : "ve", names, stuck > NAMED ? " .." : "", (uint32_t)id);
-    if (!owners_is_linked(w, n->id))
-        (void)snprintf(text + strlen(text), sizeof text - strlen(text),
-                       "; if it is dead, kvctl node replace %u puts a new machine in its place", n->id);
-    request_fail(r, KV_CONDITION, text);
-    return true;
-}
-
-static bool is_zoned(const struct worker *w, const struct descriptor *d)
-{
-    const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
-    return k != NULL && k->zone_count > 0;
-}
-
-static void drive_drain(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
-{
-    struct worker *w = jobs->w;
-    const struct partition *p;
-    uint64_t left = 0, stuck = 0;
-    char note[JOBS_NOTE_BYTES] = "";
-    if (!has_led_for(jobs, now_ns, SETTLED_S) || j->state == KV_JOB_PAUSED) return;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_newest_descriptor(p);
-        if (!holds(d, j->from)) continue;
-        left++;
-        if (stuck == 0) quorum_note(w, d, note);
-        if (has_place(w, d)) continue;
-        if (stuck++ == 0) (void)snprintf(note, sizeof note, "partition %u has no other node %sto go to; next: add a node, or kvctl node uncordon another", d->id, is_zoned(w, d) ? "of its zones " : "");
-    }
-    uint64_t total = left > j->total ? left : j->total;
-    if (left == 0 && !removal_is_listed(w, j->from, false, note, sizeof note))
-        jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
-    else jobs_step(jobs, run, j, total - left, total, "replicas", note);
-}
-
-/* ---- labels that a list keyspace gains ---- */
-
-static const struct partition *last_of(const struct worker *w, uint32_t keyspace)
-{
-    struct kv_key end;
-    kv_key_end(KV_KEY_LIST, keyspace, &end);
-    const struct partition *p = map_ending(w, kv_key_slice(&end));
-    return p != NULL && map_descriptor(p)->keyspace == keyspace ? p : NULL;
-}
-
-static void labels_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
-{
-    (void)jobs;
-    struct kv_slice value = reply->value;
-    struct resp_value v;
-    if (reply->err == KV_OK && resp_next(&value, SIZE_MAX, &v) == KV_OK) run->has_listed = true;
-}
-
-/* First its partition knows them, then everybody. */
-static void teach(struct jobs *jobs, struct run *run, const struct kv_job *j, const struct kv_keyspace *after)
-{
-    const struct partition *p = last_of(jobs->w, j->keyspace);
-    if (run->has_listed) {
-        struct kv_job s = *j;
-        s.result = 1;
-        jobs_step(jobs, run, &s, j->done, j->total, "partitions", "its labels are listed");
-        return;
-    }
-    if (p == NULL || run->asks) return;
-    const struct descriptor *d = map_descriptor(p);
-    char id[16];
-    struct kv_buf list = {0};
-    uint32_t first = d->from.size < KV_KEY_PREFIX_BYTES_MAX ? 0 : kv_key_slot(kv_key_slice(&d->from));
-    descriptor_list_encode(&after->rule, first, UINT16_MAX + 1, &list);
-    struct kv_slice args[2] = {kv_slice(id, (size_t)snprintf(id, sizeof id, "%u", d->id)), kv_buf_slice(&list)};
-    struct jobs_ask ask = {
-        .op = KV_OP_KVLABELS, .args = args, .arg_count = 2, .keyspace = KV_KEYSPACE_DEFAULT, .take = labels_take};
-    if (!list.failed) jobs_ask(jobs, run, &ask);
-    kv_buf_free(&list);
-}
-
-/* Each run of a group's new labels becomes a partition of its own, one after the other. True: they all are. */
-static bool part(struct jobs *jobs, const struct kv_job *j, const struct kv_keyspace *before, const struct kv_keyspace *after, uint64_t now_ns)
-{
-    uint32_t old = before->rule.label_count + before->rule.has_rest;
-    for (uint32_t i = 0; i < after->group_count; i++)
-        for (uint32_t n = 0; n < after->groups[i].label_count; n++) {
-            struct kv_key key;
-            if (after->groups[i].labels[n].bucket < old) continue;
-            kv_key_bucket_start(j->keyspace, after->groups[i].labels[n].bucket, &key);
-            const struct partition *p = map_find(jobs->w, kv_key_slice(&key));
-            if (p == NULL) return false;
-            const struct descriptor *d = map_descriptor(p);
-            if (begins_at(d, kv_key_slice(&key))) break; /* the group's others stand behind it */
-            if (jobs_on(jobs->w, p->id) == NULL && now_ns - jobs->parted_ns > KV_SECONDS(1)) {
-                jobs->parted_ns = now_ns;
-                jobs_open(jobs->w, &(struct kv_job){.kind = KV_JOB_SPLIT, .partition = p->id, .keyspace = j->keyspace, .key = kv_key_slice(&key), .range_epoch = d->range_epoch, .reason = kv_str("labels")});
-            }
-            return false;
-        }
-    return true;
-}
-
-/* True: there were none to come, or they are there. */
-static bool has_labels(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
-{
-    struct kv_arena arena = {0};
-    struct kv_keyspace before, after;
-    bool has = j->after.size == 0;
-    if (!has && kv_keyspace_decode(j->before, &arena, &before) == KV_OK && kv_keyspace_decode(j->after, &arena, &after) == KV_OK) {
-        if (j->result == 0) teach(jobs, run, j, &after);
-        else has = part(jobs, j, &before, &after, now_ns);
-    }
-    kv_arena_free(&arena);
-    return has;
-}
-
-/* Nodes there that could have a replica now. */
-static uint32_t places(const struct worker *w, uint32_t partition, const struct kv_slice *zones, uint32_t zone_count)
-{
-    const struct nodes_entry *n;
-    uint32_t count = 0;
-    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        bool is_away = n->id != w->node_id && !peer_connected(w->peers, n->id);
-        count += may_take(n, partition) && !is_away && is_in_zones(zones, zone_count, n);
-    }
-    return count;
-}
-
-/* Why its replicas cannot be as they are wanted; "": there are nodes for them. */
-static void lack_note(const struct worker *w, const struct kv_keyspace *k, char note[JOBS_NOTE_BYTES])
-{
-    enum { ROOM = 50 }; /* for the last words */
-    uint32_t count = places(w, k->first_partition, k->zones, k->zone_count);
-    note[0] = '\0';
-    if (count >= k->replicas) return;
-    size_t size = (size_t)snprintf(note, JOBS_NOTE_BYTES, "%u replicas need as many nodes;", k->replicas);
-    if (k->zone_count == 0) size += (size_t)snprintf(note + size, JOBS_NOTE_BYTES - size, " %u may take one", count);
-    for (uint32_t i = 0; i < k->zone_count; i++) {
-        struct kv_slice zone = k->zones[i];
-        if (size + zone.size + ROOM > JOBS_NOTE_BYTES) break;
-        size += (size_t)snprintf(note + size, JOBS_NOTE_BYTES - size, "%s %.*s has %u", i == 0 ? " zone" : ",", (int)zone.size, (const char *)zone.data, places(w, k->first_partition, &zone, 1));
-    }
-    (void)snprintf(note + size, JOBS_NOTE_BYTES - size, "; next: add nodes, or alter it again");
-}
-
-/* The map may have missed moves. False, with a note: a row shows one, or a partition is not known. */
-static bool rows_agree_with_map(const struct worker *w, const struct kv_keyspace *k, char note[JOBS_NOTE_BYTES])
-{
-    const struct owner_row *row;
-    for (uint32_t cursor = 0; (row = ownership_next(w, &cursor)) != NULL;) {
-        if (row->descriptor.keyspace != k->id || row->incoming_count == 0) continue;
-        (void)snprintf(note, JOBS_NOTE_BYTES, "waiting for the leader of partition %u", row->descriptor.id);
-        return false;
-    }
-    if (ownership_is_adopted(w) ? ownership_covers(w, k) && map_is_whole(w, k) : map_is_whole(w, k)) return true;
-    (void)snprintf(note, JOBS_NOTE_BYTES, "waiting until all partitions of keyspace %.*s have had a leader",
-                   (int)k->name.size, (const char *)k->name.data);
-    return false;
-}
-
-static void drive_alter(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
-{
-    struct worker *w = jobs->w;
-    const struct kv_keyspace *k = keyspaces_find(w, j->keyspace);
-    const struct partition *p;
-    uint64_t total = 0, good = 0;
-    char note[JOBS_NOTE_BYTES] = "";
-    if (!has_led_for(jobs, now_ns, SETTLED_S) || k == NULL || j->state == KV_JOB_PAUSED) return;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
-        const struct descriptor *d = map_newest_descriptor(p);
-        if (d->keyspace != j->keyspace) continue;
-        bool is_good = d->replica_count == k->replicas;
-        for (uint32_t r = 0; is_good && r < d->replica_count; r++)
-            is_good = d->replicas[r].role == DESCRIPTOR_VOTER && is_in_zones(k->zones, k->zone_count, nodes_find(w, d->replicas[r].node));
-        total++;
-        good += is_good;
-    }
-    lack_note(w, k, note);
-    if (!w->config->coordinator_enabled) (void)snprintf(note, sizeof note, "waiting for a coordinator: coordinator.enabled is off on node %u", w->node_id);
-    if (!has_labels(jobs, run, j, now_ns)) return;
-    if (good == total && rows_agree_with_map(w, k, note)) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
-    else jobs_step(jobs, run, j, good, total, "partitions", note);
-}
-
-/* How many replicas a drop has left on the node that was asked. */
-static void left_take(struct jobs *jobs, struct run *run, const struct kv_reply *reply)
-{
-    (void)jobs;
-    struct kv_slice value = reply->value;
-    struct resp_value v;
-    uint64_t left;
-    if (reply->err != KV_OK || resp_next(&value, SIZE_MAX, &v) != KV_OK) return;
-    if (v.type != RESP_BULK || !kv_parse_u64(v.text, &left)) return;
-    run->sent += left;
-    run->cursor++;
-}
-
-/* Each node is asked in turn; over when a round found nothing. */
-static void drive_drop(struct jobs *jobs, struct run *run, const struct kv_job *j)
-{
-    struct worker *w = jobs->w;
-    char id[16], note[JOBS_NOTE_BYTES] = "";
-    const struct nodes_entry *n = nodes_at(w, run->cursor);
-    for (; n != NULL && n->state == KV_NODE_REMOVED; n = nodes_at(w, run->cursor)) run->cursor++;
-    uint64_t left = run->sent, total = left > j->total ? left : j->total;
-    if (n == NULL) {
-        run->cursor = 0;
-        run->sent = 0;
-        run->again_ns = env_now_ns(w->env) + KV_MS(JOBS_AGAIN_MS);
-        if (left == 0) jobs_end(jobs, run, j, KV_JOB_DONE, KV_OK, "");
-        else jobs_step(jobs, run, j, total - left, total, "replicas", "");
-        return;
-    }
-    if (n->id != w->node_id && !peer_connected(w->peers, n->id)) {
-        (void)snprintf(note, sizeof note, "waiting for node %u, which is not connected", n->id);
-        jobs_step(jobs, run, j, j->done, j->total, "replicas", note);
-        return;
-    }
-    struct kv_slice arg = kv_slice(id, (size_t)snprintf(id, sizeof id, "%u", j->keyspace));
-    struct jobs_ask ask = {.op = KV_OP_KVLEFT, .args = &arg, .arg_count = 1, .node = n->id, .take = left_take};
-    jobs_ask(jobs, run, &ask);
-}
-
 void jobs_drive(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns)
 {
     switch (j->kind) {
     case KV_JOB_MOVE: drive_move(jobs, run, j, now_ns); break;
     case KV_JOB_SPLIT: drive_split(jobs, run, j, now_ns); break;
     case KV_JOB_MERGE: drive_merge(jobs, run, j, now_ns); break;
-    case KV_JOB_DRAIN: drive_drain(jobs, run, j, now_ns); break;
-    case KV_JOB_DROP: drive_drop(jobs, run, j); break;
-    case KV_JOB_ALTER: drive_alter(jobs, run, j, now_ns); break;
+    case KV_JOB_DRAIN: jobs_drive_drain(jobs, run, j); break;
+    case KV_JOB_DROP: jobs_drive_drop(jobs, run, j); break;
+    case KV_JOB_ALTER: jobs_drive_alter(jobs, run, j, now_ns); break;
     case KV_JOB_SAGA: jobs_drive_saga(jobs, run, j, now_ns); break;
     }
 }

@@ -27,7 +27,6 @@ struct run {        /* what this node does about an open job; forgotten with its
     jobs_take_fn *take;  /* likewise */
     uint64_t claimed_ns, again_ns, stepped_ns;
     uint64_t unblocked_ns;      /* when it last waited neither for an operator nor for the node that it copies to */
-    uint64_t found_ns;          /* a split's or merge's: when the map last had a partition at its key */
     uint64_t asked_epochs;      /* a merge's: conf_epochs() as of its latest try */
     uint32_t asked_range_epoch; /* a split's or merge's: that of the partition which it last asked */
     uint32_t born;              /* a split's: the partition that it has made */
@@ -86,6 +85,12 @@ void jobs_end(struct jobs *jobs, struct run *run, const struct kv_job *j, enum k
 bool jobs_refuse_drain(struct request *r);
 /* jobs_drive.c: the next thing about a job that is claimed. */
 void jobs_drive(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns);
+/* Replaces the note if no replica of an AP partition can move. */
+void jobs_quorum_note(const struct worker *w, const struct descriptor *d, char note[JOBS_NOTE_BYTES]);
+/* jobs_await.c */
+void jobs_drive_drain(struct jobs *jobs, struct run *run, const struct kv_job *j);
+void jobs_drive_alter(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns);
+void jobs_drive_drop(struct jobs *jobs, struct run *run, const struct kv_job *j);
 /* jobs_saga.c */
 void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j, uint64_t now_ns);
 #endif

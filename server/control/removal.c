@@ -167,7 +167,9 @@ static const struct partition *partition_needing(const struct worker *w, uint32_
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_newest_descriptor(p);
-        if (!votes_in(d, node) || owners_verdict_without_emptied(w, p).is_firm) continue;
+        struct roster r = owners_roster(w, d);
+        if (!map_is_led_lately(w, p)) owners_discount_emptied(w, d, &r);
+        if (!votes_in(d, node) || verdict_of(&r, 0).is_firm) continue;
         if (!keyspaces_is_ap(w, d->keyspace)) return p;
         if (feature_level(w) < ENTRY_OWNER_ROWS && quorum_best_copy(w, d, node) != AP_COPY_INTACT) return p;
     }

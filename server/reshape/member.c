@@ -56,7 +56,6 @@ void member_forget(struct group *g)
 {
     memset(g->reshape->lost, 0, sizeof g->reshape->lost);
     memset(g->reshape->refused, 0, sizeof g->reshape->refused);
-    g->reshape->absent = 0;
     g->reshape->held_ns = 0;
 }
 

@@ -6,20 +6,6 @@
 #include "server/reshape/birth.h"
 #include "server/reshape/state.h"
 
-static_assert(DESCRIPTOR_REPLICAS_MAX <= 32, "group_reshape.absent has a bit for each");
-
-void standings_note_absent(struct group *g, raft_id replica)
-{
-    struct group_reshape *r = g->reshape;
-    if (g->leaderless_ns == 0 || MUTANT(lost_owner_unnoticed)) return;
-    if (r->absent_since_ns != g->leaderless_ns) r->absent = 0;
-    r->absent_since_ns = g->leaderless_ns;
-    for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
-        const struct descriptor_replica *m = &g->descriptor.replicas[i];
-        if (m->id == replica && owners_has_other_directory(g->w, m)) r->absent |= UINT32_C(1) << i;
-    }
-}
-
 static enum standing follower_standing(const struct group *g, const struct raft_status *s,
                                        const struct roster_member *m)
 {
@@ -36,7 +22,8 @@ struct roster standings_of(const struct group *g, const struct raft_status *s)
 {
     const struct group_reshape *known = g->reshape;
     struct roster r = owners_roster(g->w, &g->descriptor);
-    uint32_t absent = g->leaderless_ns != 0 && known->absent_since_ns == g->leaderless_ns ? known->absent : 0;
+    if (g->leader == 0 && group_is_out_of_touch(g, env_now_ns(g->w->env)) && !MUTANT(lost_owner_unnoticed))
+        owners_discount_emptied(g->w, &g->descriptor, &r);
     for (uint32_t i = 0; i < r.count; i++) {
         struct roster_member *m = &r.at[i];
         if (m->id == g->replica) {
@@ -46,8 +33,6 @@ struct roster standings_of(const struct group *g, const struct raft_status *s)
             roster_lower(m, follower_standing(g, s, m));
             if (quarantine_has_member(g, m->id)) roster_lower(m, STANDING_QUARANTINED);
             if (known->lost[i] && m->role != DESCRIPTOR_LEARNER) roster_lower(m, STANDING_LOST);
-        } else if ((absent >> i & 1) != 0) {
-            roster_lower(m, STANDING_LOST);
         }
     }
     return r;

@@ -6,6 +6,4 @@
 /* The members of a group as one replica knows them. A leader knows their progress, and which are lost or quarantined.
  * A replica without a leader knows which were lost with their directories. `s` is its raft_status(). */
 struct roster standings_of(const struct group *g, const struct raft_status *s);
-/* The node of `replica` has answered this leaderless one that it holds another directory than the replica's. */
-void standings_note_absent(struct group *g, raft_id replica);
 #endif

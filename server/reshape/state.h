@@ -25,10 +25,6 @@ struct group_reshape { /* of one replica: group.reshape */
     uint64_t held_ns;                      /* since when the quorum has needed a voter that is being rebuilt; 0: not */
     uint32_t listed_node;                  /* partition 0 has listed it */
     uint64_t listed_epochs;                /* for these descriptor_epochs() */
-
-    /* standings.c, without a leader */
-    uint32_t absent;          /* a bit for each replica that was lost with its directory */
-    uint64_t absent_since_ns; /* that holds while it is the group's leaderless_ns */
 };
 
 struct reshape_state {       /* worker.reshape */

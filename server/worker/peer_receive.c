@@ -17,7 +17,6 @@
 #include "server/reshape/birth.h"
 #include "server/reshape/leave.h"
 #include "server/reshape/member.h"
-#include "server/reshape/standings.h"
 #include "server/snapshot/scrub.h"
 #include "server/snapshot/transfer.h"
 #include "server/worker/loop.h"
@@ -64,7 +63,6 @@ static void got_lost(void *context, const struct peer_lost *l)
     if (l->quarantined != 0) quarantine_reported(g, l->replica, l->quarantined);
     else if (l->owed != 0) member_rowless(g, l->replica, l->owed);
     else if (l->unborn && birth_is_due(g, l->replica, peer_birthmark(v->p, v->node))) birth_send(g, l->replica);
-    else if (!group_leads(g)) standings_note_absent(g, l->replica);
     else member_lost(g, l->replica);
 }
 
@@ -84,15 +82,6 @@ static bool awaits_birth(const struct worker *w, uint32_t group, raft_id replica
 static bool is_being_made(const struct worker *w, uint32_t group)
 {
     return !takes_replicas(w) || store_group_is_coming(w->store, group);
-}
-
-/* The group is known here, but that replica will never vote. One that has ended in good order is not meant: it may be
- * about to begin the group again (quorum/recovery.c). */
-static bool has_lost_voter(const struct worker *w, uint32_t group, raft_id replica)
-{
-    struct store_group sg;
-    if (!store_group_get(w->store, group, &sg)) return false;
-    return sg.replica < replica || (sg.replica == replica && sg.state != CHECKPOINT_GROUP_TOMBSTONE && sg.log.damaged);
 }
 
 static void coming(void *context, uint32_t group)
@@ -126,7 +115,7 @@ static void got_raft(void *context, uint32_t group, const struct raft_msg *m, co
     bool asks = m->type == RAFT_PREVOTE || m->type == RAFT_VOTE;
     if (g == NULL ? !(wants || asks) || awaits_birth(v->p->w, group, m->to) : !wants || m->to < g->replica) return;
     struct peer_lost lost = {.group = group, .replica = m->to, .unborn = g == NULL && birth_is_unknown(v->p->w, group)};
-    if (wants || lost.unborn || has_lost_voter(v->p->w, group, m->to)) peer_send_lost(v->p, v->node, &lost);
+    if (wants || lost.unborn) peer_send_lost(v->p, v->node, &lost);
 }
 
 static void got_told(void *context, const struct peer_told *told)

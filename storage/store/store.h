@@ -98,8 +98,6 @@ enum kv_err store_group_birth(struct store *s, struct log_position cause, uint32
                               struct kv_slice descriptor, uint64_t clock_ms);
 /* Ends an unborn replica. It has no rows; a tombstone stays. */
 enum kv_err store_group_discard(struct store *s, uint32_t group);
-/* Leaves a tombstone of a group that the store does not know, and starts a checkpoint. False: nothing was done. */
-bool store_group_forbid(struct store *s, uint32_t group, uint32_t replica);
 bool store_has_room(const struct store *s, uint32_t groups); /* for so many births; else apply the entry later */
 /* One group takes over another that lives here, as part of applying an entry of its own which also describes it anew
  * (store_describe): `right` is a tombstone from now on, its rows stay. Both become durable with one checkpoint, then the log

@@ -223,17 +223,6 @@ enum kv_err store_group_discard(struct store *s, uint32_t group)
     return s->poisoned ? KV_POISONED : group_end(s, g, 0);
 }
 
-bool store_group_forbid(struct store *s, uint32_t group, uint32_t replica)
-{
-    assert(replica != 0);
-    struct group *g = s->poisoned || group_find(s, group) != NULL ? NULL : group_add(s, group);
-    if (g == NULL) return false;
-    g->dirty = true;
-    group_bury(g, replica);
-    store_checkpoint(s, NULL);
-    return true;
-}
-
 void store_group_gone(struct store *s, uint32_t group)
 {
     struct group *g = group_find(s, group);

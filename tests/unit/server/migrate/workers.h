@@ -227,9 +227,17 @@ static inline struct replica replica_make(struct replica r)
 #define REPLICA(k, g, r, range, ...)                                                                                   \
     replica_make((struct replica){.worker = (k), .group = (g), .id = (r), .keys = (range), .members = __VA_ARGS__})
 
+static inline void tombstone_made(struct store_destroy *d, enum kv_err err)
+{
+    (void)d;
+    ck_assert_int_eq(err, KV_OK);
+}
+
 static inline void tombstone_make(uint32_t worker, uint32_t group, uint32_t replica)
 {
-    ck_assert(store_group_forbid(dir.stores[worker], group, replica));
+    struct store_destroy d = {.done = tombstone_made, .group = group, .range = {kv_str("~"), kv_str("~~")}};
+    REPLICA(worker, group, replica, "}~", "1@1");
+    store_group_destroy(dir.stores[worker], &d);
     settle(worker);
 }
 
