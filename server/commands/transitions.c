@@ -72,8 +72,8 @@ static enum kv_err split_of(const struct descriptor *whole, struct kv_slice key,
     return KV_OK;
 }
 
-static enum kv_err reclaim(const struct descriptor *now, const struct command *c, struct descriptor *left,
-                           struct descriptor *right, const char **why)
+enum kv_err transition_reclaim(const struct descriptor *now, const struct command *c, struct descriptor *left,
+                               struct descriptor *right, const char **why)
 {
     enum { ID = 1, EPOCH, NEXT, ARGS };
     uint64_t n[ARGS] = {0};
@@ -97,7 +97,6 @@ static enum kv_err reclaim(const struct descriptor *now, const struct command *c
 enum kv_err transition_split(const struct descriptor *now, const struct command *c, struct descriptor *left,
                              struct descriptor *right, const char **why)
 {
-    if (c->op == KV_OP_RECLAIM) return reclaim(now, c, left, right, why);
     uint64_t id = 0;
     *why = "SPLIT key id";
     if (c->arg_count != 2 || !kv_parse_u64(c->args[1], &id) || id > INT32_MAX) return KV_BAD_ARGUMENT;

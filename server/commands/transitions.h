@@ -8,12 +8,13 @@
 /* False: a DESCRIBE does not follow from `now`, as one of before a split, and does nothing. */
 bool transition_describe(const struct descriptor *now, const struct command *c, struct descriptor *next);
 /* The left side keeps the id, the log and the learners. The right side begins with the voters, by the same ids, and
- * finds out by itself which of them are not there.
- *
- * RECLAIM (reshape/recheck.h) leaves the left side's range epoch as it is, and names that of the right side. With 0 the
- * right side has no replicas. At the first key there is no right side, whose id is then 0: the whole gets that epoch. */
+ * finds out by itself which of them are not there. */
 enum kv_err transition_split(const struct descriptor *now, const struct command *c, struct descriptor *left,
                              struct descriptor *right, const char **why);
+/* RECLAIM (reshape/recheck.h) is a split that leaves the left side's range epoch as it is, and names that of the right
+ * side. With 0 that side has no replicas. At the first key the whole gets that epoch, and the right side's id is 0. */
+enum kv_err transition_reclaim(const struct descriptor *now, const struct command *c, struct descriptor *left,
+                               struct descriptor *right, const char **why);
 
 /* What a merge is: its id, from partition 0; who is to absorb, as of which range epoch; and the right side's. */
 struct merge_name {

@@ -51,32 +51,47 @@ bool split_must_wait(const struct group *g, const struct command *c)
     return !birth_has_room(g, 1);
 }
 
+/* False: the entry is refused. */
+static bool divide(struct applying *a, const struct descriptor *left, const struct descriptor *right)
+{
+    struct group *g = a->g;
+    const char *why = NULL;
+    bool checks_cut_anchor = entry_has(a->x, ENTRY_CUT_COLLECTIONS);
+    assert(right->id == 0 || kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&right->from)));
+    if (right->id != 0 && check_collections(g, kv_key_slice(&right->from), checks_cut_anchor, &why) != KV_OK) {
+        apply_refuse(a, KV_CONDITION, why);
+        return false;
+    }
+    g->descriptor = *left;
+    if (MUTANT(split_keeps_right)) g->descriptor.to = right->to;
+    apply_store_descriptor(g, left);
+    birth_apply(g, right); /* if none is born here, the store deletes the rows of the right side */
+    map_settle(g->w);
+    map_tell(g);
+    resp_put_integer(a->x->reply, right->id);
+    a->reply.value = kv_buf_slice(a->x->reply);
+    return true;
+}
+
 void split_apply(struct applying *a)
 {
     struct group *g = a->g;
-    const struct command *c = a->command;
     struct descriptor left, right;
     const char *why = NULL;
-    enum kv_err err = transition_split(&g->descriptor, c, &left, &right, &why);
-    bool is_split = c->op == KV_OP_SPLIT, cuts = err == KV_OK && right.id != 0;
-    if (cuts) err = check_collections(g, c->args[0], entry_has(a->x, ENTRY_CUT_COLLECTIONS), &why);
-    if (err != KV_OK) {
-        apply_refuse(a, err, why);
-        return;
-    }
-    assert(!is_split || (left.range_epoch == a->range_epoch_before + 1 && right.range_epoch == left.range_epoch));
-    assert(!cuts || kv_slice_eq(kv_key_slice(&left.to), kv_key_slice(&right.from)));
-    g->descriptor = left;
-    if (MUTANT(split_keeps_right)) g->descriptor.to = right.to;
-    apply_store_descriptor(g, &left);
-    birth_apply(g, &right); /* if none is born here, the store deletes the rows of the right side */
-    map_settle(g->w);
-    map_tell(g);
-    if (is_split)
-        JOURNAL(g->w->journal, raft, INFO, "split", "group=%u range_epoch=%u right=%u", g->id, left.range_epoch,
-                right.id);
-    else
-        rollback_report(g, "partition 0 has a later row of its keys", "those that have not moved go on from this copy");
-    resp_put_integer(a->x->reply, right.id);
-    a->reply.value = kv_buf_slice(a->x->reply);
+    enum kv_err err = transition_split(&g->descriptor, a->command, &left, &right, &why);
+    assert(err != KV_OK || (left.range_epoch == a->range_epoch_before + 1 && right.range_epoch == left.range_epoch));
+    if (err != KV_OK) apply_refuse(a, err, why);
+    if (err != KV_OK || !divide(a, &left, &right)) return;
+    JOURNAL(g->w->journal, raft, INFO, "split", "group=%u range_epoch=%u right=%u", g->id, left.range_epoch, right.id);
+}
+
+void split_apply_reclaim(struct applying *a)
+{
+    struct descriptor left, right;
+    const char *why = NULL;
+    enum kv_err err = transition_reclaim(&a->g->descriptor, a->command, &left, &right, &why);
+    if (err != KV_OK) apply_refuse(a, err, why);
+    if (err != KV_OK || !divide(a, &left, &right)) return;
+    store_checkpoint(a->g->w->store, NULL); /* kvlog does not replay it */
+    rollback_report(a->g, "partition 0 has a later row of its keys", "those that have not moved go on from this copy");
 }

@@ -6,4 +6,5 @@
 
 bool split_must_wait(const struct group *g, const struct command *c); /* group_op.must_wait */
 void split_apply(struct applying *a);                                 /* group_op.apply */
+void split_apply_reclaim(struct applying *a);                         /* likewise */
 #endif

@@ -43,7 +43,7 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
 
     [KV_OP_KSCREATE] = {.must_wait = birth_keyspace_must_wait},
     [KV_OP_SPLIT] = {.must_wait = split_must_wait, .apply = split_apply},
-    [KV_OP_RECLAIM] = {.must_wait = split_must_wait, .apply = split_apply},
+    [KV_OP_RECLAIM] = {.must_wait = split_must_wait, .apply = split_apply_reclaim},
     [KV_OP_FREEZE] = {.apply = merge_apply_freeze},
     [KV_OP_ABSORB] = {.must_wait = merge_must_wait, .apply = merge_apply_absorb},
     [KV_OP_VOID] = {.apply = merge_apply_void},
