@@ -12,7 +12,7 @@
 #include "server/request/request.h"
 #include "storage/store/store_fold.h"
 
-enum { CACHE_LINE_BYTES = 64 };
+enum { CACHE_LINE_BYTES = 64, HINTED_KEYS_MAX = 8 /* of one command */ };
 /* No further group joins a look-ahead of this size. Decoding takes up to 8 times an entry's bytes from one arena, which
  * has room for these and for one group's GROUP_FETCH_BYTES or largest entry. */
 enum { SHARED_BYTES_MAX = 1 << 20 };
@@ -28,7 +28,7 @@ struct foreseen {
 struct foresight {
     struct log_entry entries[APPLY_AHEAD_MAX];
     struct apply_ahead ahead[APPLY_AHEAD_MAX];
-    uint32_t hints[2 * APPLY_AHEAD_MAX];
+    uint32_t hints[(HINTED_KEYS_MAX + 1) * APPLY_AHEAD_MAX];
     uint32_t count, hint_count;
     size_t bytes; /* of the entries */
     struct foreseen runs[APPLY_AHEAD_MAX]; /* of groups, in the order they are settled in */
@@ -60,6 +60,19 @@ static const struct request *prefetch_answer(const struct request *r)
     return next;
 }
 
+static void hint_further_keys(struct group *g, const struct command *c)
+{
+    struct foresight *f = g->w->replicas->foresight;
+    const struct kv_op_info *info = kv_op_info(c->op);
+    if (info->key_first == info->key_last) return;
+    struct kv_keys keys = kv_op_key_args(info, c->args, c->arg_count);
+    struct kv_key key;
+    for (uint32_t i = 1; i < keys.count && i < HINTED_KEYS_MAX; i++)
+        if (kv_keys_at(&keys, i).size <= KV_SHORT_KEY_BYTES_MAX &&
+            kv_key_encode(&g->rule, kv_keys_at(&keys, i), &key) == KV_OK)
+            f->hints[f->hint_count++] = store_hint(g->w->store, STORE_DATA, kv_key_slice(&key), kv_slice(NULL, 0));
+}
+
 static void decode(struct group *g, const struct log_entry *e, struct apply_ahead *to, uint32_t count)
 {
     struct worker *w = g->w;
@@ -72,6 +85,7 @@ static void decode(struct group *g, const struct log_entry *e, struct apply_ahea
         a->has_key = a->err == KV_OK && entry_first_key(&g->rule, &a->command, &a->user_key, &a->key);
         if (!a->has_key) continue;
         f->hints[f->hint_count++] = store_hint(w->store, STORE_DATA, kv_key_slice(&a->key), kv_slice(NULL, 0));
+        hint_further_keys(g, &a->command);
         if (a->command.sequence == 0) continue;
         command_sub(&a->command, a->sub);
         f->hints[f->hint_count++] = store_hint(w->store, STORE_DEDUP, kv_key_slice(&a->key), kv_slice(a->sub, sizeof a->sub));

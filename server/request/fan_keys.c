@@ -97,6 +97,7 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_va
     uint32_t n = r->body.arg_count;
     const struct partition *first = NULL;
     bool same = true;
+    if (request_has_one_partition(w, rule) && !is_too_large(r, rule)) return false;
     for (uint32_t i = 0; i < n; i++) {
         struct partition *p = NULL;
         if (request_partition_of(w, rule, r->body.args[i], &p) != KV_OK) return false;

@@ -30,6 +30,8 @@ enum path path_choose(const struct path_facts *f);
 struct worker;
 struct kv_request;
 struct kv_key_rule;
+/* Then no key needs to be located. Only `default` is looked at. */
+bool request_has_one_partition(const struct worker *w, const struct kv_key_rule *rule);
 /* False also if a key is invalid or has no known partition: request_locate() deals with that. */
 bool request_spans_partitions(const struct worker *w, const struct kv_request *body, const struct kv_key_rule *rule);
 #endif

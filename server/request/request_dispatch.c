@@ -36,8 +36,15 @@ static bool refuse_long_keys(struct request *r, const struct kv_op_info *info)
     return true;
 }
 
+bool request_has_one_partition(const struct worker *w, const struct kv_key_rule *rule)
+{
+    const struct partition *first = rule == &kv_key_rule_default ? map_slot(w, 0) : NULL;
+    return first != NULL && first == map_slot(w, KV_SLOTS - 1); /* a partition is a range of slots */
+}
+
 bool request_spans_partitions(const struct worker *w, const struct kv_request *body, const struct kv_key_rule *rule)
 {
+    if (request_has_one_partition(w, rule)) return false;
     struct kv_keys keys = kv_op_key_args(kv_op_info(body->op), body->args, body->arg_count);
     struct partition *previous = NULL, *p = NULL;
     for (uint32_t i = 0; i < keys.count; i++, previous = p) {

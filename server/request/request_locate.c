@@ -6,6 +6,7 @@
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/request/path.h"
 
 /* Finds the partition of a key, and of a request on the partition path (path.h). */
 
@@ -53,9 +54,10 @@ static enum kv_err one_partition(struct request *r, const struct kv_key_rule *ru
 {
     struct kv_keys keys = kv_op_key_args(info, r->body.args, r->body.arg_count);
     struct partition *p = NULL, *of = NULL;
-    bool differs = false;
+    bool differs = false, is_sole = keys.count > 1 && request_has_one_partition(r->w, rule);
     for (uint32_t i = 0; i < keys.count; i++) {
         *at = kv_keys_at(&keys, i);
+        if (is_sole && i > 0 && at->size <= KV_USER_KEY_BYTES_MAX) continue;
         enum kv_err err =
             r->is_write ? request_partition_of(r->w, rule, *at, &of) : partition_of_read(r->w, rule, *at, &of);
         if (err != KV_OK) return err;
