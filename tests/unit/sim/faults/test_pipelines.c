@@ -125,7 +125,8 @@ static uint64_t took_ms(struct client *c, const char *command, const char *reply
 /* Some of the keys are missing, and the leaders are on all nodes. */
 START_TEST(a_read_of_several_partitions_takes_as_long_as_one_of_a_single_key)
 {
-    static const char mget[] = "MGET a b c d e f\n", values[] = "*6\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n$-1\r\n$-1\r\n$-1\r\n";
+    static const char mget[] = "MGET a b c d e f\n";
+    static const char values[] = "*6\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n$-1\r\n$-1\r\n$-1\r\n";
     struct client *c = begin(NULL);
     ask(leader, "MSET a 1 b 2");
     run_ms(500);
