@@ -37,13 +37,15 @@ START_TEST(a_write_and_its_read_wait_out_an_election)
 }
 END_TEST
 
-/* The leader commits the whole pipeline, and dies with its replies. */
-static void lose_replies(struct client *c, const char *commands)
+/* The leader commits the whole pipeline, and dies with its replies. `probe` shows that the last write has run. */
+static void lose_replies(struct client *c, const char *commands, const char *probe, const char *result)
 {
     sim_link_block(sim, cluster_host(cluster, leader), cluster_host(cluster, follower));
     say(c, commands);
     run_ms(20);
+    ck_assert_str_eq(ask(leader, probe), result);
     ck_assert_uint_eq(c->in.size, 0);
+    (void)sim_cut_connections(sim, cluster_host(cluster, leader), cluster_host(cluster, follower));
     cluster_crash(cluster, leader, SIM_KILL);
     sim_link_open(sim, cluster_host(cluster, leader), cluster_host(cluster, follower));
 }
@@ -53,11 +55,9 @@ START_TEST(a_resent_read_gets_its_first_reply)
     struct client *c = begin(NULL);
     say(c, SCRIPT);
     expect(c, ":1\r\n");
-    if (_i == 0) {
-        lose_replies(c, "INCR {a}n\nGET {a}n\nINCR {a}n\nGET {a}n\nINCR {a}n\n");
-    } else {
-        lose_replies(c, SCRIPT "GET {a}n\nINCR {a}n\nGET {a}n\n" SCRIPT);
-    }
+    const char *plain = "INCR {a}n\nGET {a}n\nINCR {a}n\nGET {a}n\nINCR {a}n\n";
+    const char *scripted = SCRIPT "GET {a}n\nINCR {a}n\nGET {a}n\n" SCRIPT;
+    lose_replies(c, _i == 0 ? plain : scripted, "GET {a}n", "$1\r\n4\r\n");
     expect(c, ":2\r\n$1\r\n2\r\n:3\r\n$1\r\n3\r\n:4\r\n");
     ck_assert(cluster_start(cluster, leader));
     end();
@@ -68,7 +68,8 @@ END_TEST
 START_TEST(a_long_reply_is_never_a_later_one)
 {
     struct client *c = begin(NULL);
-    lose_replies(c, "SETRANGE a 999 x\nGET a\nSETRANGE {a}b 999 y\nGET {a}b\nAPPEND {a}b z\nPING\n");
+    lose_replies(c, "SETRANGE a 999 x\nGET a\nSETRANGE {a}b 999 y\nGET {a}b\nAPPEND {a}b z\nPING\n", "STRLEN {a}b",
+                 ":1001\r\n");
     RUN_UNTIL(has(c, "+PONG"))
     ck_assert(has(c, "x\r\n:1000\r\n-NOQUORUM") && has(c, "the reply was lost") && has(c, "\r\n:1001\r\n+PONG"));
     ck_assert(cluster_start(cluster, leader));
