@@ -462,7 +462,8 @@ void ap_repair_consider(struct ap *ap, struct ap_shard *s, uint64_t now_ns)
     if (is_quick && ap_repair_awaits_summary(ap, now_ns)) return;
     struct ap_pass **slot = free_slot(ap, !is_urgent), *p = slot == NULL ? NULL : calloc(1, sizeof *p);
     if (p == NULL) return;
-    if (is_periodic) s->periodic_ns = now_ns + interval_ns;
+    /* Two owners whose passes stayed in step would undo each purge. */
+    if (is_periodic) s->periodic_ns = now_ns + interval_ns - worker_random(ap->w) % (interval_ns / 8);
     *p = (struct ap_pass){.shard = s,
                           .members = is_full || s->self < 0 ? reachable : s->due & reachable,
                           .stamp = ap_stamp(ap),

@@ -14,6 +14,16 @@ static void set_quorums(uint8_t quorum)
     defaults.read_quorum = defaults.write_quorum = quorum;
 }
 
+static uint32_t rows_at(uint32_t node)
+{
+    struct ap_page page = {.rows_max = UINT32_MAX, .bytes_max = SIZE_MAX};
+    uint32_t count = 0;
+    (void)ap_page_read(ap_at(node), ap_shard_range(shard_at(1)), &page);
+    for (struct kv_slice pairs = kv_buf_slice(&page.pairs), key, row; ap_pair_next(&pairs, &key, &row);) count++;
+    kv_buf_free(&page.pairs);
+    return count;
+}
+
 /* The loop varies whether node 5 ran without its volume meanwhile or is rolled back, and whether it loses power as
  * it finds that out. */
 START_TEST(a_directory_that_missed_a_purge_revives_no_key)
@@ -25,7 +35,10 @@ START_TEST(a_directory_that_missed_a_purge_revives_no_key)
         ck_assert(cluster_start(cluster, 5));
     }
     delete_and_purge(KEYS / 2);
+    /* A repair that is under way may bring the tombstones back once, and they would hide the old rows. */
+    RUN_UNTIL((run_ms(300), rows_at(1) == KEYS / 2 && rows_at(4) == KEYS / 2 && rows_at(5) == KEYS / 2))
     ck_assert_str_eq(ask(2, "SET later 1"), "+OK\r\n");
+    ck_assert_uint_eq(rows_at(1), KEYS / 2 + 1);
     restore_and_start(5, volume);
     if (_i >= 2) {
         RUN_UNTIL(ap_at(5)->horizon.outdatings > 0)
@@ -371,13 +384,13 @@ int main(void)
     tcase_set_timeout(tc, 120);
     tcase_add_loop_test(tc, a_directory_that_missed_a_purge_revives_no_key, 0, 4);
     tcase_add_test(tc, outdated_rows_stay_while_they_may_be_the_last_ones);
-    tcase_add_loop_test(tc, an_outdated_directory_keeps_what_it_has_acknowledged, 0, 4);
-    tcase_add_loop_test(tc, removed_nodes_hand_over_what_they_have_acknowledged, 0, 4);
+    tcase_add_loop_test(tc, an_outdated_directory_keeps_what_it_has_acknowledged, unit_sized(2, 0), 4);
+    tcase_add_loop_test(tc, removed_nodes_hand_over_what_they_have_acknowledged, unit_sized(2, 0), 4);
     tcase_add_test(tc, a_replaced_machine_hands_over_what_it_has_acknowledged);
-    tcase_add_loop_test(tc, a_rolled_back_owner_is_no_survivor, 0, 4);
+    tcase_add_loop_test(tc, a_rolled_back_owner_is_no_survivor, unit_sized(2, 0), 4);
     tcase_add_test(tc, a_refilled_owner_stays_intact_in_a_restart);
     tcase_add_test(tc, a_partition_stays_given_up_in_a_restart);
-    tcase_add_loop_test(tc, no_read_says_absent_before_the_owners_have_reported, 0, 4);
+    tcase_add_loop_test(tc, no_read_says_absent_before_the_owners_have_reported, unit_sized(2, 0), 4);
     tcase_add_test(tc, an_outdated_directory_is_not_intact_where_it_is_empty);
     tcase_add_test(tc, the_last_owners_are_removed_only_once_they_are_given_up);
     tcase_add_loop_test(tc, the_checker_finds_a_last_copy_that_is_deleted, 0, 2);
