@@ -185,7 +185,7 @@ static bool admits(struct gate *g, const struct kv_op_info *info, struct kv_requ
                     kv_op_group(request->op) == KV_CMD_GROUP_SCRIPTING || is_exec(request->op);
     *is_barrier = may_span && needs_barrier(g, info, request);
     if (may_span || c->head < c->barrier) choose_sequence(g, info, request, is_reader, *is_barrier);
-    if (!request->is_pipelined) *is_barrier |= resp_poll_choose(c, request);
+    *is_barrier |= resp_poll_choose(c, request);
     if (*is_barrier || request->is_pipelined) {
         bool renews = *is_barrier || (may_span && is_reader);
         *is_barrier = true;

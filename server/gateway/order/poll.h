@@ -10,7 +10,7 @@
 static inline bool resp_poll_choose(struct resp_conn *c, struct kv_request *request)
 {
     c->polls.is_pipelining |= c->head != c->tail;
-    if (!kv_op_has(request->op, KV_CMD_POPS) || c->writes.total > 0) return false;
+    if (!kv_op_has(request->op, KV_CMD_POPS) || c->writes.total > 0 || request->is_pipelined) return false;
     request->expects_empty = !c->polls.has_found;
     request->is_poll = request->expects_empty || !c->polls.is_pipelining;
     return request->is_poll && !MUTANT(poll_overtaken);
