@@ -132,7 +132,7 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
 /* What the dedup record of a logged read holds. The read is metered as if it had nearly reached its limit. */
 void exec_kvread(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    struct kv_txn_command read;
+    struct kv_txn_command read = {0};
     struct exec_events *events = x->events;
     struct exec_entry e;
     if (!logged_read_parse(a, n, &read)) exec_refuse_syntax(x);
