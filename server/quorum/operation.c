@@ -318,6 +318,7 @@ static void retry(struct ap_operation *op, uint64_t now_ns)
     t->is_hedged = true;
     if (op->retries < RETRY_DOUBLINGS_MAX) op->retries++;
     op->retry_ns = now_ns + (KV_MS(RETRY_MS) << op->retries);
+    bool resends = false;
     for (uint32_t i = 0; i < t->count; i++) {
         struct ap_target *x = &t->list[i];
         bool is_silent = x->state == AP_TARGET_ASKED && op->retries > 2 && !peer_is_slow(op->ap->w->peers, x->node) &&
@@ -325,7 +326,11 @@ static void retry(struct ap_operation *op, uint64_t now_ns)
         if (is_silent || x->state == AP_TARGET_DOWN ||
             (x->state == AP_TARGET_INCOMPLETE && t->is_strict && x->is_current))
             x->state = AP_TARGET_IDLE;
+        resends |= t->is_write && x->state == AP_TARGET_IDLE && ap_reaches(op->ap, x->node);
     }
+    /* An owner that refused the write may have asked the others for their rows before they had it. */
+    for (struct ap_target *x = t->list; resends && x < t->list + t->count; x++)
+        if (x->state == AP_TARGET_REFUSED && x->is_current) x->state = AP_TARGET_IDLE;
 }
 
 void ap_operations_tick(struct ap *ap, uint64_t now_ns)
