@@ -53,11 +53,12 @@ runbook_follow() { # HEADING: the commands from there to the next heading of any
     while read -r runbook_at runbook_command <&4; do runbook_run "$runbook_at" "$runbook_command"; done 4<"$T/section"
 }
 
-# Three nodes are up, and each has three voters, and nothing else, in all PARTITIONS.
-runbook_is_whole() { # PARTITIONS
+# Three nodes are up, and each has three voters, and nothing else, in partition 0, in those that `default` has at first,
+# and in so many MORE.
+runbook_is_whole() { # MORE
     for runbook_node in 1 2 3; do
         admin node show $runbook_node |
-            jq -e "[.groups[].replicas[].role] | length == 3 * $1 and all(. == \"voter\")" ||
+            jq -e "[.groups[].replicas[].role] | length == 3 * (1 + $runbook_first + $1) and all(. == \"voter\")" ||
             return 1
     done
 }
@@ -80,10 +81,12 @@ runbook_form() { # OTHER..: with the programs in $machines_bin
     node_start db2 "$join_db2 --advertise db2"
     node_start db3 "$join_db3 --advertise db3"
     runbook_follow 'Before you need it'
-    until_ok 90 runbook_is_whole 9 || die "replicas do not reach the new nodes: $(admin status)"
+    runbook_first=$(on db1 kvctl keyspace show default -o json | jq .partitions)
+    until_ok 90 runbook_is_whole 0 || die "replicas do not reach the new nodes: $(admin status)"
 }
 
-# Known data: the rows of $T/rows.tsv in the keyspaces default, orders (CP) and carts (AP), which makes 13 partitions.
+# Known data: the rows of $T/rows.tsv in the keyspaces default, orders (CP) and carts (AP), which makes 4 more
+# partitions.
 runbook_load() {
     admin keyspace create orders --partition hash:2 --replicas 3 >/dev/null &&
         admin keyspace create carts --partition hash:2 --replicas 3 --mode ap >/dev/null || die "the keyspaces"
@@ -91,7 +94,7 @@ runbook_load() {
     for keyspace in default orders carts; do
         admin --keyspace $keyspace import -q - <"$T/rows.tsv" >/dev/null || die "import into $keyspace"
     done
-    until_ok 60 runbook_is_whole 13 || die "the keyspaces do not get their replicas: $(admin status)"
+    until_ok 60 runbook_is_whole 4 || die "the keyspaces do not get their replicas: $(admin status)"
 }
 runbook_has_rows() { # WHEN
     for keyspace in default orders carts; do

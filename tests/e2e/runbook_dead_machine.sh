@@ -11,15 +11,15 @@ seq -w 200 | sed 's/.*/row&\tvalue &/' >"$T/admin/rows.tsv"
 for keyspace in default carts; do admin --keyspace $keyspace import -q - <"$T/admin/rows.tsv" || die "import"; done
 cp "$T/db1/kvd-data/client.key" "$T/admin/first.key"
 
-until_ok 60 runbook_is_whole 11 && admin node may-stop 2 >/dev/null || die "not settled: $(admin status)"
+until_ok 60 runbook_is_whole 2 && admin node may-stop 2 >/dev/null || die "not settled: $(admin status)"
 admin node replace 2 -o json >"$T/out" 2>"$T/err" || die "a running node is not rebuilt: $(cat "$T/out" "$T/err")"
 jq -e 'has("token") | not' "$T/out" >/dev/null || die "a live node's place is offered"
-until_ok 60 runbook_is_whole 11 || die "node 2 does not get its new replicas: $(admin status)"
+until_ok 60 runbook_is_whole 2 || die "node 2 does not get its new replicas: $(admin status)"
 
 node_kill db1
 for verb in remove drain; do told "node $verb" 'kvctl node replace 1' "$(admin node $verb 1 2>&1)"; done
 runbook_follow 'Replace it'
-until_ok 60 runbook_is_whole 11 || die "db4 does not get its replicas: $(admin status)"
+until_ok 60 runbook_is_whole 2 || die "db4 does not get its replicas: $(admin status)"
 expect "the nodes" "1 db4 2 db2 3 db3" "$(admin node list -o json | jq -r '.id, .host' | xargs)"
 
 node_start db1 kvd
@@ -36,7 +36,7 @@ until_ok 20 grep -q 'founded-by-accident data="./kvd-data"' "$T/db3.log" || die 
 told "a write to it" 'another cluster expects' "$(on db3 kvctl --timeout 1s put k v 2>&1)"
 node_kill db3
 runbook_follow 'Use the same machine again'
-until_ok 60 runbook_is_whole 11 || die "db3 does not get its replicas: $(admin status)"
+until_ok 60 runbook_is_whole 2 || die "db3 does not get its replicas: $(admin status)"
 
 node_kill db2
 admin put last write >/dev/null || die "the new machines are no majority"
