@@ -598,15 +598,27 @@ static void prolong_waiters(struct group *g, uint64_t now_ns)
     }
 }
 
+/* Also its sendings over a link that has broken: if one timed out, the writes behind it would go on (lines.h). */
+static void send_back_all_sendings(struct lock_waiter *last)
+{
+    struct group_locks *l = last->g->locks;
+    const struct kv_request *body = &last->request->body;
+    l->has_changed = true;
+    for (struct lock_waiter *w = l->waiting; w != last; w = w->next) {
+        const struct kv_request *other = w->request != NULL ? &w->request->body : NULL;
+        if (other == NULL || other->hops == 0 || other->sequence != body->sequence) continue;
+        if (memcmp(other->client, body->client, sizeof body->client) == 0) request_send_back_to_wait(detach(w));
+    }
+    request_send_back_to_wait(detach(last));
+}
+
 /* The lock may be that of a node that has failed. For a forwarded write, the sender decides how long it waits. */
 static bool outlasts_failure(struct lock_waiter *w, uint64_t now_ns)
 {
     struct request *r = w->request;
     if (w->access != ACCESS_WRITE || r->body.roams || r->internal) return false;
     if (!patience_lasts(r->w, NULL, r->body.hops > 0 ? now_ns : r->patient_ns)) return false;
-    if (request_prolong(r)) return true;
-    w->g->locks->has_changed = true;
-    request_send_back_to_wait(detach(w));
+    if (!request_prolong(r)) send_back_all_sendings(w);
     return true;
 }
 

@@ -529,6 +529,42 @@ START_TEST(a_resent_write_may_still_wait_for_a_large_command)
 }
 END_TEST
 
+static void keep_count(struct request *r, const struct kv_reply *reply)
+{
+    ck_assert_int_eq(reply->err, KV_OK);
+    *(uint64_t *)r->owner = strtoull((const char *)reply->value.data + 1, NULL, 10);
+}
+
+static struct request *count_a(uint32_t node, uint32_t deadline_ms, uint64_t *count)
+{
+    struct outcome unused;
+    struct request *r = increment_a(node, deadline_ms, &unused);
+    r->done = keep_count;
+    r->owner = count;
+    return r;
+}
+
+/* The leader's patience ends between the deadlines of a write's second sending and of its first. */
+START_TEST(a_resent_write_that_is_told_to_wait_is_not_overtaken)
+{
+    uint64_t first = 0, second = 0;
+    uint32_t sender = start_locked(900);
+    struct node_patience *leaders = &cluster_worker(cluster, leader_of("a"))->routing->patience;
+    struct request *r = count_a(sender, 500, &first);
+    uint64_t deadline_ns = r->deadline_ns;
+    r->body.deadline_ms = 0;
+    r->trace.started_ns = env_now_ns(r->w->env);
+    count_a(sender, 10000, &second);
+    run_ms(20);
+    sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
+    RUN_UNTIL(r->deadline_ns > deadline_ns)
+    leaders->disturbed_ns = 0;
+    RUN_UNTIL(first != 0 && second != 0)
+    ck_assert_uint_lt(first, second);
+    finish_locked();
+}
+END_TEST
+
 /* Returns what the request's deadline gains in 200 ms during which its node sees a slow link. */
 static uint64_t gain_from_slow_link(const struct request *r, uint32_t node)
 {
@@ -561,4 +597,4 @@ UNIT_MAIN("write order", through_splits_and_merges, beside_a_large_command, thro
           through_a_split_that_the_leader_applies_last, a_full_disk_fails_a_mixed_pipeline_in_one_round,
           a_timeout_behind_a_lock_disturbs_no_other_write, a_refused_line_waits_for_no_lock_and_leaves_no_doubt,
           behind_a_lost_timeout, a_resent_write_may_still_wait_for_a_large_command,
-          a_slow_link_gives_a_resent_write_no_more_time)
+          a_resent_write_that_is_told_to_wait_is_not_overtaken, a_slow_link_gives_a_resent_write_no_more_time)
