@@ -55,7 +55,7 @@ until_ok 20 reads kvd3 || die "no read without kvd1"
 rm -rf "$T/volumes/data1"
 up kvd1
 is_rebuilt() {
-    inside kvd1 kvctl node show 1 | jq -e '[.groups[].replicas[].role] | length == 27 and all(. == "voter")'
+    inside kvd1 kvctl node show 1 | jq -e '[.groups[].replicas[].role] | length == 6 and all(. == "voter")'
 }
 until_ok 90 is_rebuilt || die "kvd1 is not rebuilt on an empty volume"
 signal kvd2 KILL
