@@ -7,8 +7,7 @@
  * until the archiver has stored them. It lies in segments like those of a change feed (feed/feed_log.h), so it is
  * replicated, and chained across splits and merges, in the same way.
  *
- * (1) While a partition's generation is odd, every effect outside STORE_FEED is in the stream, in the same entry,
- *     except the entry's own dedup record.
+ * (1) While a partition's generation is odd, every effect outside STORE_FEED is in the stream, in the same entry.
  * (2) The times of records never fall, within a segment or from a segment to its successors.
  * (3) A partition holds segments of its own generation only. So where a gap would be, a segment is missing.
  *

@@ -106,20 +106,11 @@ static void absorbed(const struct applying *a)
 
 static const uint8_t blank[ARCHIVE_RECORD_HEADER_BYTES]; /* append() fills it in */
 
-/* Such a record answers only a resending within seconds. Those of idempotency keys have other subs. */
-static bool is_record_of_sending(const struct store_op *op, const struct command *c)
-{
-    uint8_t sub[STORE_SUB_BYTES];
-    if (op->row.class != STORE_DEDUP || op->kind != STORE_PUT || c->sequence == 0) return false;
-    command_sub(c, sub);
-    return kv_slice_eq(op->row.sub, kv_slice(sub, sizeof sub));
-}
-
 /* Leaves `out` empty if the entry has no effects. */
-static void effects_encode(const struct applying *a, struct kv_buf *out, bool *flushes)
+static void effects_encode(const struct exec *x, struct kv_buf *out, bool *flushes)
 {
-    for (const struct store_op *op = a->x->ops; op < a->x->ops + a->x->op_count; op++) {
-        if (op->row.class == STORE_FEED || is_record_of_sending(op, a->command)) continue;
+    for (const struct store_op *op = x->ops; op < x->ops + x->op_count; op++) {
+        if (op->row.class == STORE_FEED) continue;
         if (out->size == 0) kv_buf_append(out, blank, sizeof blank);
         *flushes |= op->kind == STORE_DELETE_RANGE && op->row.class == STORE_DATA;
         txn_change_put(out, op);
@@ -173,7 +164,7 @@ static void record(const struct applying *a)
     bool begins = archive_generation(a->command->archive_clock) > archive_generation(g->descriptor.archive_clock);
     if (!begins && !archive_is_on(g->descriptor.archive_clock)) return;
     kv_buf_clear(bytes);
-    effects_encode(a, bytes, &flushes); /* first, since emitting moves the rows that x->ops point to */
+    effects_encode(x, bytes, &flushes); /* first, since emitting moves the rows that x->ops point to */
     if (bytes->failed) x->failed = KV_IO;
     if (begins ? !generation_begin(&s, g, x, a->command->archive_clock) : !archive_segment_current(&s, g, x)) return;
     if (x->failed != KV_OK) return;

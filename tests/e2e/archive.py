@@ -92,6 +92,12 @@ def fill(r, mark, label="eu"):
     r.pipeline().incr(f"{label}/debit").decr(f"{label}/credit").execute()
 
 
+def numbered_incr(site="c"):
+    """The same write of libkv each time."""
+    address = f"127.0.0.1:{PORT + (1 if site == 'c' else 6)}"
+    return int(subprocess.check_output([BUILD / "numbered_incr", address, ROOT / site / "client.key", "numbered"]))
+
+
 def findings(site="c"):
     done = subprocess.run(command(site, ["doctor", "-o", "json"]), capture_output=True)
     return json.loads(done.stdout)
@@ -316,6 +322,7 @@ def a_promotion_ends_it(follower):
     kvctl("keyspace", "alter", "regions", "--idempotency-retention", "7d")
     kvctl("keyspace", "alter", "default", "--flushall", "refuse")
     kvctl("incr", "paid", "--idempotency-key", "order-1")
+    assert numbered_incr() == numbered_incr() == 1
     moment = archived()
     assert json.loads(kvctl("backup", "promote", without_old_chunks(), "-o", "json", site="far"))["promoted"] >= moment
     for name, setting in ("regions", "idempotency_retention_ms"), ("default", "flushall"):
@@ -324,6 +331,7 @@ def a_promotion_ends_it(follower):
     assert follower.wait(60) == 4 and is_mirrored("default", "regions", "before")
     assert connect("carts", "far").get("cart") == b"full" and "shop" in kvctl("user", "list", site="far")
     assert kvctl("incr", "paid", "--idempotency-key", "order-1", site="far") == "1\n"
+    assert numbered_incr("far") == 1
     assert connect(site="far").evalsha(script, 0) == 7 and connect(site="far").fcall("f", 0) == 8
     fill(connect(site="far"), "i")
     assert findings("far").get("standby_age_ms") is None
