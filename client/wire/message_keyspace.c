@@ -67,6 +67,7 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->database = k->database;
     m->has_former_database = k->former_database != 0;
     m->former_database = k->former_database;
+    m->has_is_born_held = m->is_born_held = k->is_born_held;
     m->has_is_protected = m->is_protected = k->is_protected;
     m->has_allows_flushall = m->allows_flushall = k->allows_flushall;
     m->has_max_bytes = kv_keyspace_budget(k) != 0;
@@ -208,6 +209,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .alters_layout = m->alters_layout,
                                 .database = m->database,
                                 .former_database = m->former_database,
+                                .is_born_held = m->is_born_held,
                                 .is_protected = m->is_protected,
                                 .allows_flushall = m->allows_flushall,
                                 .eviction = (uint8_t)m->eviction,

@@ -30,7 +30,7 @@ struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t 
     k.has_stores = false;
     k.feed_ms = k.feed_version = 0;
     k.database = k.former_database = k.based_on = 0;
-    k.is_protected = k.allows_flushall = false;
+    k.is_protected = k.allows_flushall = k.is_born_held = false;
     kv_keyspace_set_budget(&k, 0); /* until its keys are loaded */
     k.eviction = KV_EVICTION_NONE;
     if (k.replicas == 0) k.replicas = KV_REPLICAS_DEFAULT;

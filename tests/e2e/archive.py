@@ -245,6 +245,16 @@ def is_mirrored(*keyspaces):
         return False
 
 
+def a_new_keyspace_takes_no_write():
+    far, end = connect(6, "far"), time.monotonic() + 30
+    connect(6).set("which", "db6")
+    replies = [None]
+    while replies[-1] != b"db6":
+        assert time.monotonic() < end, "the standby does not get db6"
+        replies = far.pipeline(transaction=False).set("k", 1).get("which").execute(raise_on_error=False)
+        assert replies[0] is not True, "the standby has acknowledged a write"
+
+
 def a_standby_follows():
     follower = start("backup", "restore", DEST, "--follow", site="far")
     until("the standby catches up", lambda: is_mirrored("default", "regions", "before"))
@@ -262,6 +272,7 @@ def a_standby_follows():
     connect(3).set("which", "db3")
     kvctl("keyspace", "alter", "regions", "--database", "4")
     until("the standby follows the numbers", lambda: is_mirrored(3, 4))
+    a_new_keyspace_takes_no_write()
     assert findings("far")["standby_age_ms"] < 60000
     kvctl("ready", site="far")
     connect().hset("lasting", mapping={str(i): "x" * 50 for i in range(200)})

@@ -30,7 +30,7 @@ static enum kv_err explained(struct job *j, int code)
 static enum kv_err keyspaces_create(struct standby *s, const struct kv_keyspace *list, uint32_t count)
 {
     struct job *j = container_of(s, struct job, standby);
-    struct restore r = {.k = j->session->k, .is_silent = true, .omits_users = true};
+    struct restore r = {.k = j->session->k, .is_silent = true, .omits_users = true, .holds_new = true};
     struct kv_keyspace *plain = kv_arena_alloc(&r.arena, count * sizeof *plain);
     for (uint32_t i = 0; plain != NULL && i < count; i++) {
         plain[i] = list[i];

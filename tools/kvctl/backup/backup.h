@@ -116,6 +116,7 @@ struct restore {
     bool is_promotion; /* and they may have keys */
     bool is_silent;    /* no totals on stdout */
     bool omits_users;
+    bool holds_new; /* the keyspaces that it creates take no write */
 
     const char *only, *as, *zones; /* NULL: not given */
     bool replaces, has_users;
