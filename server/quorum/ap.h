@@ -80,6 +80,7 @@ struct ap {
     struct ap_gossip gossip;
     struct ap_horizon horizon;
     struct ap_apart apart;
+    uint64_t unlogged_floor; /* apart.c; 0: none */
     struct ap_claim claim;
     uint64_t given_up_look_ns;
     bool is_loaded; /* the stored layout has been read: the node serves */
@@ -206,6 +207,8 @@ void ap_loss_tick(struct ap *ap); /* also before the layout is loaded */
 /* Before a client's write is stored here. KV_BUSY, KV_NO_SPACE, KV_POISONED: it must not be. */
 enum kv_err ap_apart_admit_write(struct ap *ap);
 uint64_t ap_apart_floor(struct ap *ap); /* as stored, or as a write would store it now; UINT64_MAX: none */
+uint64_t ap_apart_written_floor(const struct ap *ap); /* that writes have set; 0: none */
+void ap_apart_log_floor(struct ap *ap);               /* this directory has turned out to be outdated */
 void ap_apart_tick(struct ap *ap);
 void ap_handover_expect(struct ap *ap, const uint8_t key[CHANNEL_KEY_BYTES]); /* its node has left the cluster */
 void ap_handover_tick(struct ap *ap);

@@ -28,6 +28,7 @@ static bool has_rows(struct ap *ap, const struct ap_shard *s)
 static void mark_stale(struct ap *ap)
 {
     uint32_t cursor = 0, count = 0;
+    ap_apart_log_floor(ap);
     for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {
         ap_repair_cancel(ap, s);
         if (!has_rows(ap, s)) { /* a new directory has no horizon, and has missed nothing */
@@ -89,12 +90,13 @@ static bool sweep(struct ap *ap, struct ap_shard *s)
     struct kv_key next;
     struct kv_range range = ap_shard_range(s);
     enum kv_err err;
-    if (ap->apart.floor == 0) return ap_table_delete_range(&ap->table, range) == KV_OK;
+    uint64_t floor = ap_apart_written_floor(ap);
+    if (floor == 0) return ap_table_delete_range(&ap->table, range) == KV_OK;
     if (s->swept_to.size > 0) range.from = kv_key_slice(&s->swept_to);
     store_iterator_open(&it, ap->w->store, STORE_AP, range, STORE_ASCENDING);
     for (uint32_t rows = 0; (err = ap_table_next(&ap->table, &it, &key, &stored)) == KV_OK && rows < ROWS_PER_TICK;
          rows++)
-        if (stored.stamp < ap->apart.floor) ap_pair_put(&keys, key, kv_slice(NULL, 0));
+        if (stored.stamp < floor) ap_pair_put(&keys, key, kv_slice(NULL, 0));
     ap_key_set(&next, err == KV_OK ? key : range.to);
     store_iterator_close(&it);
     bool is_deleted = (err == KV_OK || err == KV_NOT_FOUND) && !keys.failed;

@@ -149,6 +149,77 @@ START_TEST(removed_nodes_hand_over_what_they_have_acknowledged)
 }
 END_TEST
 
+static void write_while_node_3_is_down(void)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH);
+    lead_catalog(2);
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_ms(2000);
+    for (uint32_t i = 0; i < KEYS; i++) ck_assert_str_eq(askf(5, "SET k%u again", i), "+OK\r\n");
+    run_ms(500);
+}
+
+static void delete_half_and_purge(void)
+{
+    for (uint32_t i = 0; i < KEYS / 2; i++) ck_assert_str_eq(askf(2, "DEL k%u", i), ":1\r\n");
+    RUN_UNTIL((run_ms(300), rows_at(1) == KEYS / 2 && rows_at(4) == KEYS / 2))
+    run_ms(2000);
+}
+
+START_TEST(a_copy_from_an_outage_revives_no_key)
+{
+    write_while_node_3_is_down();
+    struct cluster_copy *volume = cluster_copy_take(cluster, 5);
+    ck_assert(cluster_start(cluster, 3));
+    delete_half_and_purge();
+    restore_and_start(5, volume);
+    run_ms(8000);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":20\r\n");
+    cluster_copy_free(volume);
+    finish();
+}
+END_TEST
+
+/* The loop varies whether node 5 is down or only cut off while it is removed. */
+START_TEST(a_node_removed_after_an_outage_revives_no_key)
+{
+    write_while_node_3_is_down();
+    if (_i == 0) cluster_crash(cluster, 5, SIM_KILL);
+    else cut_off(1 << 5);
+    ck_assert(cluster_start(cluster, 3));
+    run_ms(3000);
+    place_on(1 << 1 | 1 << 2 | 1 << 4);
+    RUN_UNTIL((remove_node(5, " FORCE"), last.err == KV_OK))
+    delete_half_and_purge();
+    if (_i == 0) ck_assert(cluster_start(cluster, 5));
+    else cut_off(0);
+    run_ms(8000);
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":20\r\n");
+    finish();
+}
+END_TEST
+
+/* Nodes 3, 4 and 5 are a majority, so none of them is apart. */
+START_TEST(an_outdated_majority_keeps_what_it_has_acknowledged)
+{
+    begin(NODES_1_4_5, KV_KEY_HASH);
+    struct cluster_copy *volumes[6];
+    for (uint32_t node = 3; node <= 5; node++) volumes[node] = cluster_copy_take(cluster, node);
+    delete_half_and_purge();
+    cut_off(1 << 3 | NODES_4_5);
+    for (uint32_t node = 3; node <= 5; node++) cluster_crash(cluster, node, SIM_KILL);
+    for (uint32_t node = 3; node <= 5; node++) restore_and_start(node, volumes[node]);
+    run_ms(3000);
+    ck_assert_str_eq(ask(5, "SET later 1"), "+OK\r\n");
+    cut_off(0);
+    run_ms(8000);
+    ck_assert_str_eq(ask(2, "GET later"), "$1\r\n1\r\n");
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":21\r\n");
+    for (uint32_t node = 3; node <= 5; node++) cluster_copy_free(volumes[node]);
+    finish();
+}
+END_TEST
+
 START_TEST(a_replaced_machine_hands_over_what_it_has_acknowledged)
 {
     begin(NODES_1_4_5, KV_KEY_HASH);
@@ -386,6 +457,9 @@ int main(void)
     tcase_add_test(tc, outdated_rows_stay_while_they_may_be_the_last_ones);
     tcase_add_loop_test(tc, an_outdated_directory_keeps_what_it_has_acknowledged, unit_sized(2, 0), 4);
     tcase_add_loop_test(tc, removed_nodes_hand_over_what_they_have_acknowledged, unit_sized(2, 0), 4);
+    tcase_add_test(tc, a_copy_from_an_outage_revives_no_key);
+    tcase_add_loop_test(tc, a_node_removed_after_an_outage_revives_no_key, 0, 2);
+    tcase_add_test(tc, an_outdated_majority_keeps_what_it_has_acknowledged);
     tcase_add_test(tc, a_replaced_machine_hands_over_what_it_has_acknowledged);
     tcase_add_loop_test(tc, a_rolled_back_owner_is_no_survivor, unit_sized(2, 0), 4);
     tcase_add_test(tc, a_refilled_owner_stays_intact_in_a_restart);
