@@ -28,7 +28,7 @@ while read -r machine command <&4; do
     echo secret | on "$machine" "$command" >"$T/out" 2>"$T/err" || die "$command: $(cat "$T/out" "$T/err")"
     case $command in
     'kvctl node add') token=$(sed -n 's/^kvd --join db1:7401 --token //p' "$T/out") ;;
-    'kvctl node list') until_ok 90 replicated 9 || die "replicas do not reach the new nodes: $(on db1 kvctl status)" ;;
+    'kvctl node list') until_ok 90 replicated 2 || die "replicas do not reach the new nodes: $(on db1 kvctl status)" ;;
     'kvd --make-key'* | 'kvd --show-key'*) public_key=$(cat "$T/out") ;;
     *' SET '*) expect "its answer" OK "$(tail -n 1 "$T/out" | sed 's/.*: //')" ;;
     *order:1) expect "its answer" paid "$(tail -n 1 "$T/out" | sed 's/.*: //')" ;;

@@ -33,7 +33,7 @@ static const struct scenario {
     {PLAIN, .command = "KEYS *", .before = "MSET a 1 i 1 z 1"},
     {PLAIN, .command = "SCAN 0 MATCH a* TYPE string", .before = "MSET a 1 i 1 z 1"},
     {PLAIN, .command = "KVCOUNT @a @b", .before = "SET a 1"},
-    {PLAIN, .command = "KVSCAN @a @b 10 0", .before = "SET a 1"},
+    {PLAIN, .command = "KVSCAN @a @b 1000 0", .before = "SET a 1"},
     {PLAIN, .command = "TXWATCH a# z#"},
     {PLAIN, .command = "LMPOP 2 a z LEFT", .witness = "LLEN z", .before = "RPUSH z #"},
     {POLLING, .command = "LMPOP 2 b y LEFT"},

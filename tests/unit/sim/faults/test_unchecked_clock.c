@@ -18,11 +18,13 @@ static enum kv_err run(uint32_t node, const char *text)
 
 static void begin(void)
 {
-    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
+    start((struct cluster_options){.nodes = 3, .replicas = 1, .tune = keep_placement});
     struct kv_slice splits[] = {kv_str("h"), kv_str("p"), kv_str("t")};
     struct kv_keyspace k = {.name = kv_str("t"), .partitions = 4, .splits = splits, .split_count = 3, .replicas = 1};
     define_keyspace(KV_OP_KSCREATE, &k);
     home = leader_of("a");
+    /* After a start an only voter serves only on the word of partition 0. */
+    ck_assert_uint_eq(map_leader(map_get(cluster_worker(cluster, 1), KV_PARTITION_SYSTEM)), home);
     ck_assert_uint_eq(leader_of("z"), home);
 }
 
