@@ -254,6 +254,8 @@ START_TEST(a_write_into_a_dead_connection_is_told)
     static struct end a, b;
     pairs(&l, _i ? &b : &a, _i ? &a : &b, 1);
     env->ops->read(env, &a.conn, false); /* so that only the write can notice */
+    end_send(&a, "x", 1);                /* an I/O thread has stopped reading once this is done */
+    while (a.writes_done == 0) env_uv_run_once(uv);
     env->ops->close(env, &b.conn);
     while (b.closed == 0) env_uv_run_once(uv);
     while (a.closed == 0) {
