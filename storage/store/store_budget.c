@@ -12,6 +12,7 @@ enum {
     TABLE_BYTES_MIN = 32 << 20,
     LOG_BYTES_MIN = 128 << 20,
     EXHAUSTED_BYTES = 64 << 20, /* beyond twice the budget */
+    LMDB_DIRTY_PAGES = 1 << 17, /* MDB_IDL_UM_SIZE of its midl.h */
     BURST_SHARE = 4,            /* a quarter of the room may be used at once */
     IDLE_BYTES = 1 << 20,       /* applying less than this in IDLE_NS is idle */
 };
@@ -67,6 +68,13 @@ static uint64_t transaction_bytes(const struct store *s)
     return s->o.transaction_bytes_max / (s->compaction.is_running ? 2 : 1);
 }
 
+/* LMDB writes dirty pages out early once it has so many. Rows come in key order, so few of them are needed again. Within
+ * such a budget a group needs no limit, which would leave a large one a page for each row of every checkpoint. */
+static bool limits_groups(const struct store *s)
+{
+    return s->o.transaction_bytes_max != 0 && transaction_bytes(s) < (uint64_t)LMDB_DIRTY_PAGES * CHECKPOINT_PAGE_BYTES;
+}
+
 static bool rows_dirty_more_than(const struct store *s, uint64_t group_rows, uint64_t bytes)
 {
     if (s->o.transaction_bytes_max == 0 || group_rows == 0) return false;
@@ -81,7 +89,7 @@ bool budget_is_heavy(const struct store *s, const struct group *g)
 
 bool store_fills_transaction(const struct store *s, uint32_t group)
 {
-    if (!rows_dirty_more_than(s, s->budget.group_rows_max, transaction_bytes(s))) return false;
+    if (!limits_groups(s) || !rows_dirty_more_than(s, s->budget.group_rows_max, transaction_bytes(s))) return false;
     const struct group *g = group_find(s, group);
     if (g == NULL || store_is_full(s) || checkpoints_are_deferred(s)) return false;
     return rows_dirty_more_than(s, g->table_rows, transaction_bytes(s));
@@ -90,7 +98,7 @@ bool store_fills_transaction(const struct store *s, uint32_t group)
 /* The size of the active memtable at which its busiest group would fill a transaction. */
 static uint64_t table_bytes_for_transaction(const struct store *s)
 {
-    if (s->o.transaction_bytes_max == 0 || s->budget.rows == 0) return UINT64_MAX;
+    if (!limits_groups(s) || s->budget.rows == 0) return UINT64_MAX;
     struct dirty_estimate e = dirty_estimate(s, s->budget.group_rows_max);
     double max = (double)transaction_bytes(s);
     double by_rows = max / (e.row_pages_bytes + e.new_bytes), by_state = (max - e.state_bytes) / e.new_bytes;
