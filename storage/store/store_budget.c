@@ -68,8 +68,8 @@ static uint64_t transaction_bytes(const struct store *s)
     return s->o.transaction_bytes_max / (s->compaction.is_running ? 2 : 1);
 }
 
-/* LMDB writes dirty pages out early once it has so many. Rows come in key order, so few of them are needed again. Within
- * such a budget a group needs no limit, which would leave a large one a page for each row of every checkpoint. */
+/* LMDB writes dirty pages out early once it has so many. Rows come in key order, so few of them are needed again.
+ * Within such a budget a group needs no limit, which would make a large one write a page for each row. */
 static bool limits_groups(const struct store *s)
 {
     return s->o.transaction_bytes_max != 0 && transaction_bytes(s) < (uint64_t)LMDB_DIRTY_PAGES * CHECKPOINT_PAGE_BYTES;
