@@ -133,13 +133,34 @@ bool birth_is_due(const struct group *g, raft_id replica, uint64_t birthmark)
     return r != NULL && birthmark != 0 && r->store == birthmark;
 }
 
+/* As it was before the first entry, if no epoch has changed. Replay must not find what later entries have set. */
+static struct descriptor first_descriptor(const struct descriptor *now, const struct kv_keyspace *k)
+{
+    struct descriptor d = {.id = now->id,
+                           .keyspace = now->keyspace,
+                           .kind = now->kind,
+                           .from = now->from,
+                           .to = now->to,
+                           .list = now->list,
+                           .range_epoch = now->range_epoch,
+                           .conf_epoch = now->conf_epoch,
+                           .replica_next = now->replica_next,
+                           .replica_count = now->replica_count,
+                           .hold = k->is_born_held ? HOLD_READABLE : HOLD_RELEASED,
+                           .value_bytes_max = now->value_bytes_max,
+                           .dedup_retention_ms = now->dedup_retention_ms};
+    memcpy(d.replicas, now->replicas, sizeof d.replicas);
+    return d;
+}
+
 void birth_send(struct group *g, raft_id replica)
 {
     struct kv_buf bytes = {0};
     const struct kv_keyspace *k = keyspaces_find(g->w, g->descriptor.keyspace);
     /* Its fellows began with nothing, so it does: with a snapshot to come it would vote for none of them. */
     bool founds = k != NULL && k->has_stores && g->descriptor.range_epoch == 1 && g->descriptor.conf_epoch == 1;
-    descriptor_encode(&g->descriptor, &bytes);
+    struct descriptor d = founds ? first_descriptor(&g->descriptor, k) : g->descriptor;
+    descriptor_encode(&d, &bytes);
     struct peer_birth offer = {.descriptor = kv_buf_slice(&bytes), .replica = replica, .founds = founds};
     if (!bytes.failed) peer_send_birth(g->w->peers, group_node_of(g, replica), &offer);
     kv_buf_free(&bytes);
