@@ -3,6 +3,7 @@ import contextlib
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -15,7 +16,8 @@ import s3_mock
 
 BUILD, ROOT, PORT, NODES = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3]), int(sys.argv[4])
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
-ENVIRONMENT |= s3_mock.Store().variables()
+STORE = s3_mock.Store()
+ENVIRONMENT |= STORE.variables()
 DEST = str(ROOT / "archive")
 RESTART_POINTS = "--keep", "1h", "--base-every", "32s"  # one every 4 s
 LIBRARY = "#!lua name=l\nredis.register_function('f', function() return 8 end)"
@@ -65,7 +67,7 @@ def now():
 def listing(dest=DEST, *options):
     done = subprocess.run([BUILD / "kvctl", "backup", "list", dest, "-o", "json", *options], env=ENVIRONMENT,
                           capture_output=True)
-    return json.loads(done.stdout) if done.returncode == 0 else {"ranges": []}
+    return json.loads(done.stdout) if done.returncode == 0 else {"ranges": [], "error": done.stderr}
 
 
 def archived(*where):
@@ -143,7 +145,8 @@ def a_moment_comes_back():
                        check=True)
     archived()
     until("one rival waits", lambda: "another process is writing" in (ROOT / "follow.log").read_text())
-    assert all(rival.poll() is None for rival in rivals) and len(listing()["ranges"]) == 1
+    assert [rival.poll() for rival in rivals] == [None, None]
+    assert len(listing()["ranges"]) == 1, listing()
     (flush,) = listing()["events"]
     assert (flush["event"], flush["keyspace"]) == ("flush", "default") and flush["before"] >= moment
     newest = contents(live)
@@ -161,7 +164,7 @@ def a_dropped_keyspace_comes_back():
     doomed, wanted = connect("before"), contents(connect("before"))
     drop = start("keyspace", "drop", "before", "--yes", "before")
     with contextlib.suppress(redis.ResponseError):
-        while True:
+        for _ in range(6000):
             wanted[b"last"] = b"%d" % doomed.incr("last"), -1
             time.sleep(0.01)
     assert drop.wait(60) == 0
@@ -369,17 +372,31 @@ def damage_is_found():
     assert contents(connect()) == before
 
 
+def stored_chunks():
+    return sorted(int(name[len("site/log/"):]) for name in list(STORE.objects) if name.startswith("site/log/"))
+
+
 def old_bases_go():
-    """In S3, and encrypted."""
+    """In S3, and encrypted. An archiver that has stalled meanwhile finds the name of its next chunk free again."""
     key = ROOT / "archive.key"
     key.touch(0o600)
     key.write_text("5a" * 32)
     where = "s3://bucket/site", "--key-file", key
-    start("backup", "follow", *where, "--keep", "2s", site="far")
+    follow = "backup", "follow", *where, "--keep", "2s"
+    stalled = start(*follow, site="far")
     archived(*where)
-    first = listing(*where)["ranges"][0]["from"]
-    until("the first base goes", lambda: listing(*where)["ranges"][0]["from"] > first)
-    kill(running.pop())
+    stalled.send_signal(signal.SIGSTOP)
+    first, last = listing(*where)["ranges"][0]["from"], stored_chunks()[-1]
+    start(*follow, site="far")
+    until("the first base goes, and the stalled archiver's next chunk", lambda: stored_chunks()[0] > last + 2)
+    log = ROOT / "follow.log"
+    log.write_text("")
+    stalled.send_signal(signal.SIGCONT)
+    until("the stalled archiver gives way", lambda: "another process is writing" in log.read_text())
+    (covered,) = listing(*where)["ranges"]
+    assert covered["from"] > first and "gap" not in log.read_text() and stored_chunks()[0] > last + 2, log.read_text()
+    while running:
+        kill(running.pop())
     kvctl("backup", "verify", *where, says="intact")
     kvctl("backup", "list", where[0], code=5)
     kvctl("backup", "restore", *where, "--keyspace", "default", "--as", "far")

@@ -31,6 +31,7 @@ static enum kv_err event_write(struct archiver *a, const struct archive_keyspace
     return err == KV_CONFLICT ? KV_OK : err;
 }
 
+/* Between generations a chunk must prove that no other process has taken over, whose generation this one would end. */
 static enum kv_err chunk_write(struct archiver *a)
 {
     struct archive_chunk *c = &a->chunk;
@@ -46,6 +47,7 @@ static enum kv_err chunk_write(struct archiver *a)
     c->cursors = kv_buf_slice(&cursors);
     c->frames = kv_buf_slice(&a->frames);
     if (err == KV_OK) err = cursors.failed || a->frames.failed ? out_of_memory(a) : archive_chunk_write(a->link, c);
+    if (err == KV_OK && a->cursors.count == 0) err = archive_chunk_confirm(a->link, c);
     if (err == KV_OK) archive_cursors_mark_stored(&a->cursors);
     a->has_failed |= err != KV_OK;
     c->cursors = c->frames = kv_slice(NULL, 0);
@@ -100,7 +102,6 @@ static enum kv_err note_write(struct archiver *a)
 
 /* ---- generations and keyspaces ---- */
 
-/* The chunk comes first: it shows that no other process has taken over, whose generation this would end. */
 static enum kv_err generation_begin(struct archiver *a)
 {
     struct archive_state *s = &a->chunk.state;
@@ -314,7 +315,8 @@ enum kv_err archiver_round(struct archiver *a)
         err = note_write(a);
     }
     err = tolerate(a, err);
-    if (err != KV_OK || (a->frames.size == 0 && a->chunk.state.complete_ms == complete_ms && !a->has_more)) return err;
+    bool has_news = a->frames.size > 0 || a->chunk.state.complete_ms != complete_ms || a->has_more || a->has_gap;
+    if (err != KV_OK || !has_news) return err;
     bases_expire(a);
     err = chunk_write(a);
     if (err == KV_OK) err = tolerate(a, archive_head_write(a->link, a->chunk.state.sequence));

@@ -8,7 +8,8 @@
 #include "client/base/endian.h"
 #include "client/wire/feed.h"
 
-#define MAGIC "kvarchive\n"
+#define MAGIC     "kvarchive\n"
+#define RIVAL_WHY "another process is writing this archive"
 enum { FORMAT = 1, MAGIC_BYTES = sizeof MAGIC - 1, SEQUENCE_DIGITS = 12, TIME_DIGITS = 14 };
 
 const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms)
@@ -130,7 +131,7 @@ enum kv_err archive_chunk_write(struct archive_link *l, struct archive_chunk *c)
     if (c->bytes.failed) return archive_fail(l, KV_NO_MEMORY, "out of memory");
     archive_chunk_name(c->state.sequence, name);
     enum kv_err err = l->store->create(l->context, name, kv_buf_slice(&c->bytes));
-    return err == KV_CONFLICT ? archive_fail(l, err, "another process is writing this archive") : err;
+    return err == KV_CONFLICT ? archive_fail(l, err, RIVAL_WHY) : err;
 }
 
 static enum kv_err chunk_decode(struct archive_link *l, const char *name, struct archive_chunk *c)
@@ -231,6 +232,29 @@ enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chu
     uint64_t sequence;
     enum kv_err err = archive_newest_find(l, &sequence);
     return err == KV_OK ? archive_chunk_read(l, sequence, c) : err;
+}
+
+static void oldest_note(void *argument, const char *name)
+{
+    uint64_t *oldest = argument;
+    if (*oldest == 0) newest_note(oldest, name);
+}
+
+enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *c)
+{
+    char name[ARCHIVE_NAME_BYTES];
+    uint64_t own = c->state.sequence, newest, oldest = 0;
+    enum kv_err err = archive_newest_find(l, &newest);
+    if (err != KV_OK || newest == own) return err;
+    c->state.sequence = 0; /* the next one need not follow it */
+    err = archive_chunk_read(l, newest, c);
+    if (err == KV_OK) err = l->store->list(l->context, ARCHIVE_LOG, NULL, oldest_note, &oldest);
+    uint64_t needed = c->state.base_count > 0 ? c->state.bases[0].first : 0;
+    for (uint64_t stray = oldest; err == KV_OK && stray <= own && stray < needed; stray++) {
+        archive_chunk_name(stray, name);
+        err = l->store->remove(l->context, name);
+    }
+    return archive_fail(l, KV_CONFLICT, RIVAL_WHY);
 }
 
 /* ---- events ---- */

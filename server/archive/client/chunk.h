@@ -5,7 +5,8 @@
 /* An archive is a chain of *chunks*, the objects log/SEQUENCE. Each holds frames, and the archiver's whole state after
  * them, so the newest one describes the archive. Layout: docs/reference/storage-formats.md.
  *
- * (1) A chunk is created once and never replaced, and only after the one before it. That excludes a second writer.
+ * (1) A chunk is never replaced, and created only after the one before it. That excludes a second writer, unless it
+ *     is so far behind that its next chunk has been deleted again: see archive_chunk_confirm().
  * (2) The frames of one key stand in the order in which the cluster applied them.
  * (3) Every record of the generation up to `complete_ms` is in this chunk or an earlier one. */
 enum { ARCHIVE_BASES_MAX = 256, ARCHIVE_HASH_BYTES = 16, ARCHIVE_NAME_BYTES = 128 };
@@ -75,6 +76,9 @@ enum kv_err archive_head_read(struct archive_link *l, uint64_t *sequence); /* KV
 /* Of those that exist. KV_NOT_FOUND: there is no archive. */
 enum kv_err archive_newest_find(struct archive_link *l, uint64_t *sequence);
 enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chunk *c);
+/* Lists the archive, after `c` has been written. KV_CONFLICT: there is a later chunk, which `c` then holds. What its
+ * writer has created in the place of deleted chunks is removed again. */
+enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *c);
 
 /* Flushes and drops are also objects, events/TIME.KIND.KEYSPACE, so that they can be listed without the chunks. */
 #define ARCHIVE_EVENTS "events/"
