@@ -32,7 +32,7 @@ void archive_note_apply(struct applying *a);
 bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out);
 /* op_handler.before_propose of the catalog's commands by which a client writes: refuses them on a standby. */
 bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument);
-bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument); /* of a database, by its use */
+bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is born held */
 bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument);    /* if it is a saga */
 
 void archive_tick(struct worker *w, uint64_t now_ns);

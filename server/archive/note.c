@@ -1,4 +1,3 @@
-#include "client/wire/database.h"
 #include "client/wire/job.h"
 #include "server/archive/archive.h"
 #include "server/commands/exec_impl.h"
@@ -62,15 +61,13 @@ bool archive_note_find(const struct worker *w, const char *name, struct archive_
     return is_found;
 }
 
-/* The first use of a database creates it without a number; a standby's own process gives one. */
-static bool creates_database_by_use(const struct kv_slice *args)
+static bool is_born_held(struct kv_slice keyspace)
 {
     struct kv_arena arena = {0};
     struct kv_keyspace k;
-    bool is_by_use =
-        kv_database_number(args[0]) != 0 && kv_keyspace_decode(args[1], &arena, &k) == KV_OK && k.database == 0;
+    bool is_held = kv_keyspace_decode(keyspace, &arena, &k) == KV_OK && k.is_born_held && k.mode == KV_MODE_CP;
     kv_arena_free(&arena);
-    return is_by_use;
+    return is_held;
 }
 
 bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument)
@@ -84,7 +81,7 @@ bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_
 
 bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument)
 {
-    return !creates_database_by_use(r->body.args) || archive_before_catalog_write(g, r, argument);
+    return is_born_held(r->body.args[1]) || archive_before_catalog_write(g, r, argument);
 }
 
 bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument)

@@ -270,6 +270,8 @@ def a_standby_follows():
     (ROOT / "saga").write_text("saga s\nstep one\n    incr k 1\n")
     kvctl("saga", "run", ROOT / "saga", "--no-wait", site="far", code=5, says="standby")
     kvctl("backup", "restore", DEST, "--keyspace", "default", "--force", site="far", code=4, says="is a standby")
+    for mode in "cp", "ap":
+        kvctl("keyspace", "create", "own", "--mode", mode, site="far", code=5, says="standby")
     kvctl("backup", "create", ROOT / "of-standby", site="far", code=4, says="nothing is saved")
     kvctl("keyspace", "alter", "regions", "--database", "none")
     connect(3).set("which", "db3")
