@@ -288,6 +288,9 @@ static bool needs_node(const struct survey *s, const struct survey_partition *p,
     if (!votes || (may_stop && p->leader != 0)) return false;
     if (may_stop) (void)snprintf(why, SURVEY_WHY_BYTES, "partition %u has no leader", p->id);
     else if (weak != NULL) member_explain(p, weak, why);
+    else if (k != NULL && owners_needed(&r, k) >= owner_count(&r))
+        (void)snprintf(why, SURVEY_WHY_BYTES, "the quorums of keyspace %.*s need every owner of partition %u",
+                       (int)k->name.size, (const char *)k->name.data, p->id);
     else (void)snprintf(why, SURVEY_WHY_BYTES, "partition %u has too few replicas to do without one", p->id);
     return true;
 }

@@ -83,6 +83,8 @@ static void await_health(void)
     }
 }
 
+static struct survey_answer last_answer;
+
 static bool may_stop(uint32_t node)
 {
     uint64_t directory;
@@ -97,9 +99,9 @@ static bool may_stop(uint32_t node)
     catalog.keyspaces = keyspaces_all(cluster_worker(cluster, 1), &catalog.keyspace_count, &directory);
     for (const struct nodes_entry *n; (n = nodes_at(cluster_worker(cluster, 1), catalog.node_count)) != NULL;)
         nodes[catalog.node_count++] = nodes_info(n);
-    bool is_yes = survey_may_stop(s, node, &catalog).is_yes;
+    last_answer = survey_may_stop(s, node, &catalog);
     survey_destroy(s);
-    return is_yes;
+    return last_answer.is_yes;
 }
 
 /* As every released kvctl does it. Returns how many replicas are to get new ids. */
@@ -599,6 +601,7 @@ START_TEST(may_stop_knows_what_quorums_need)
                                                           .write_quorum = cases[_i].write});
     ck_assert(serves_all(1));
     bool said = may_stop(node);
+    ck_assert_msg(said || strstr(last_answer.why, " need") != NULL, "%s", last_answer.why);
     cluster_crash(cluster, node, SIM_KILL);
     run_ms(2000);
     ck_assert(said == cases[_i].may_stop && serves_all(1) == said);
