@@ -240,6 +240,8 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
         output_record_end(&json);
     } else if (k->format == FORMAT_RAW) {
         kv_buf_printf(&out, "%u\n", made.id);
+    } else if (made.partitions == 1) {
+        kv_buf_printf(&out, "keyspace %s has id %u and partition %u\n", words[0], made.id, made.first_partition);
     } else {
         kv_buf_printf(&out, "keyspace %s has id %u and partitions %u to %u\n", words[0], made.id, made.first_partition,
                       made.first_partition + made.partitions - 1);
