@@ -7,7 +7,7 @@ if [ -z "${MIXED_APPS:-}" ]; then # npm cannot reach its registry from the names
     MIXED_APPS=$(mktemp -d "${TMPDIR:-/tmp}/kvd-apps.XXXXXX") || exit 1
     export MIXED_APPS
     trap 'rm -rf "$MIXED_APPS"' EXIT
-    cp "$(dirname "$0")"/../apps/* "$MIXED_APPS" &&
+    cp -r "$(dirname "$0")"/../apps/* "$MIXED_APPS" &&
         (cd "$MIXED_APPS" && timeout 200 npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >/dev/null) &&
         sh "$0"
     exit
