@@ -1,5 +1,6 @@
 #!/bin/bash
 # `make soak`: the long tests, with a fresh seed unless SEED is set. usage: soak.sh [PART..]
+# They end within 90 minutes on two cores. With SIZE=full they take many hours.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 parts=(tests clang lint sanitize tsan paths seeds model mutants jepsen fuzz compat mixed)
@@ -9,33 +10,37 @@ for name; do
     echo "soak: no part named '$name'; there are: ${parts[*]}" >&2
     exit 2
 done
+size=${SIZE:-default}
+[[ $size =~ ^(default|full)$ ]] || { echo "soak: SIZE '$size' is neither default nor full" >&2 && exit 2; }
+sized() { if [ "$size" = full ]; then echo "$2"; else echo "$1"; fi; } # DEFAULT FULL
+threaded='io_threads archive backup scrub scripts large_values reclaim tls' # they give most work to other threads
 seed=${SEED:-$(($(od -An -N4 -tu4 /dev/urandom) % 1000000))}
 [[ $seed =~ ^[0-9]{1,9}$ ]] || { echo "soak: SEED '$seed' is not a number of up to 9 digits" >&2 && exit 2; }
 export TEST_SEED=$seed WERROR=1
 unset SEED MAKEFLAGS # `make sim` would take SEED for the only seed to run
-unset T E2E_SKIP NAMES LANGUAGES FUZZ_SECONDS MIXED_SECONDS CROSS_PATH_SECONDS SIM_SECONDS # each part runs in full
+unset T E2E_SKIP NAMES LANGUAGES FUZZ_SECONDS MIXED_SECONDS CROSS_PATH_SECONDS SIM_SECONDS # only SIZE chooses
 # shellcheck source=tests/parts.sh
 . tests/parts.sh
 echo "commit: $(git describe --always --dirty 2>/dev/null || echo unknown)"
-echo "seed: $seed (again: make soak SEED=$seed PARTS='$*')"
+echo "seed: $seed (again: make soak SEED=$seed SIZE=$size PARTS='$*')"
 for name; do
     case $name in
-    tests) part tests 10800 make -s test MODE=soak ;;
+    tests) E2E_SKIP=$(sized 'arm64 large_million' '') part tests 10800 make -s test MODE=soak ;;
     clang) part clang 1200 make -s check ;;
-    lint) part lint 1800 make -s tidy ;;
-    sanitize) part sanitize 7200 make -s sanitize ;;
-    tsan) part tsan 10800 make -s tsan ;;
-    paths) part paths 3600 make -s cross-path ;;
+    lint) part lint 1800 make -s "$(sized lint tidy)" ;;
+    sanitize) part sanitize 7200 make -s sanitize MODE="$(sized quick soak)" ;;
+    tsan) part tsan 10800 make -s tsan MODE="$(sized quick soak)" T="$(sized "$threaded" e2e)" ;;
+    paths) part paths 3600 make -s cross-path CROSS_PATH_SECONDS="$(sized 60 1200)" ;;
     seeds)
-        part seeds 10800 make -s sim SEEDS="$seed..$((seed + 4999))"
-        part long-seeds 1800 make -s sim SEEDS="$((seed + 5000))..$((seed + 5299))" SIM_SECONDS=60
+        part seeds 10800 make -s sim SEEDS="$seed..$((seed + $(sized 299 4999)))"
+        part long-seeds 1800 make -s sim SEEDS="$((seed + 5000))..$((seed + $(sized 5019 5299)))" SIM_SECONDS=60
         ;;
     model) part model 300 bash tests/model/check.sh ;;
-    mutants) part mutants 7200 make -s mutants ;;
-    jepsen) part jepsen 7200 make -s jepsen MATRIX=full JOBS=4 SEED="$seed" ;;
-    fuzz) part fuzz 1800 make -s fuzz ;;
+    mutants) part mutants 7200 make -s mutants EVERY="$(sized 8 1)" ;;
+    jepsen) part jepsen 7200 make -s jepsen MATRIX="$(sized sample full)" JOBS=4 SEED="$seed" ;;
+    fuzz) part fuzz 1800 make -s fuzz FUZZ_SECONDS="$(sized 10 60)" ;;
     compat) part compat 900 make -s compat ;;
-    mixed) part mixed 4500 make -s mixed ;;
+    mixed) part mixed 4500 make -s mixed MIXED_SECONDS="$(sized 180 3600)" ;;
     esac
 done
 report_parts

@@ -14,7 +14,7 @@ tests-built: e2e-built $(unit_bin)
 
 unit: ## all unit tests
 	+@$(call run_tests,soak,unit)
-soak: ## the long tests with fresh seeds; PARTS="seeds fuzz" selects
+soak: ## the long tests with fresh seeds, within 90 minutes; SIZE=full takes hours, PARTS="seeds fuzz" selects
 	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
 compat: deps-test ## a rolling upgrade from the last release, built from git history, with its clients
@@ -35,8 +35,8 @@ asan_test = SANITIZED=address RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=qua
             $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='-O1 -g1' test
 sanitize-quick: ## a few simulator seeds, and the unit tests of what they do not reach, under ASan and UBSan
 	+@$(asan_test) T='sim/seeds unit/client unit/server unit/storage/checkpoint'
-sanitize: ## unit tests, end-to-end tests and 40 seeds under ASan and UBSan
-	+@$(asan_test) MODE=soak
+sanitize: ## `make test` and 40 seeds under ASan and UBSan; MODE=soak adds the long tests
+	+@$(asan_test) MODE=$(MODE)
 	@seed=$$(($${TEST_SEED:-1} % 1000000)) && $(BUILD)/asan/kvsim --seconds 30 --seeds $$seed..$$((seed + 39)) --jobs $(JOBS)
 CROSS_PATH_SECONDS ?= 1200
 cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS
@@ -53,9 +53,9 @@ tsan_env = SANITIZED=thread RSS_SLACK_MB=1000 E2E_JOBS=$$((($(JOBS) + 1) / 2)) T
 ifeq ($(SANITIZE),thread)
 $(BUILD)/kvd: $(call obj,$(tsan_shim))
 endif
-tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one
+tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one, MODE=soak the long ones too
 	+@$(submake) BUILD=$(BUILD)/tsan SANITIZE=thread OPT='-O1 -g1' e2e-built
-	@BUILD=$(BUILD)/tsan $(tsan_env) bash tests/run.sh --mode soak $(or $(T),e2e)
+	@BUILD=$(BUILD)/tsan $(tsan_env) bash tests/run.sh --mode $(MODE) $(or $(T),e2e)
 coverage: ## what the tests reach of raft, storage and server; MODE=soak adds the long ones
 	@sh tools/deps dev
 	+@targets=$$($(runner) --mode $(MODE) --targets $(T)) && \

@@ -3,6 +3,7 @@
 # usage: mutants.sh BUILD [NAME..]   BUILD is made with -include tests/sim/mutant.h
 #        mutants.sh --targets BUILD  prints what must be made there
 # The swarm tries up to SEEDS (2000) seeds, from TEST_SEED (1) on. JOBS bugs are searched at a time.
+# EVERY=n searches for one bug in n, chosen by TEST_SEED.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 all=$(sed -n 's/^    X(\([a-z_0-9]*\), ".*/\1/p' tests/sim/mutant.h)
@@ -131,8 +132,8 @@ case ${1:-} in
     for mutant; do
         echo "$all" | grep -qxF -- "$mutant" || { echo "mutants.sh: no planted bug is named $mutant" >&2 && exit 2; }
     done
-    # shellcheck disable=SC2086 # a list of words
-    [ $# -gt 0 ] || set -- $all
+    # shellcheck disable=SC2046 # a list of words
+    [ $# -gt 0 ] || set -- $(echo "$all" | awk -v every="${EVERY:-1}" -v first=$first '(NR + first) % every == 0')
     printf '%s\n' "$@" | xargs -n 1 -P "${JOBS:-1}" nice sh tests/sim/mutants.sh --one "$build" | {
         passed=0
         while read -r line; do
