@@ -32,7 +32,10 @@ for victim in orders carts; do
     runbook_has_rows "after $victim is brought back"
 done
 expect "another keyspace" new "$(admin get untouched)"
-expect "the keyspace's user" 'value 1' "$(admin --addr db1:7401 --key shop.key --keyspace orders get order:1)"
+shop_reads() { admin --addr db1:7401 --key shop.key --keyspace orders get order:1; }
+shop_reads 2>/dev/null && die "a right has outlived the drop of its keyspace"
+admin user grant shop write orders >/dev/null || die "grant"
+expect "the keyspace's user" 'value 1' "$(shop_reads)"
 runbook_is_healthy
 
 node_kill db3
