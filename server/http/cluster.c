@@ -2,10 +2,15 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/owners.h"
+#include "server/core/archive/hold.h"
+#include "server/eviction/quota.h"
 #include "server/gateway/own_address.h"
+#include "server/group/group.h"
 #include "server/http/exchange.h"
 #include "server/net/fault.h"
 #include "server/net/peer.h"
+#include "server/quorum/needs.h"
 
 /* GET /v1/cluster: the cluster as this node sees it, and as far as the caller may read it. */
 
@@ -58,6 +63,30 @@ static void keyspaces_json(const struct worker *w, struct access_caller *caller,
     kv_json_array_end(j);
 }
 
+/* Enough replicas for a write are on nodes whose disks are not full. */
+static bool has_room(const struct worker *w, const struct descriptor *d)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, d->keyspace);
+    struct roster r = owners_roster(w, d);
+    for (struct roster_member *m = r.at; m < r.at + r.count; m++)
+        m->standing = peer_is_full(w->peers, m->node) ? STANDING_AWAY : STANDING_WHOLE;
+    uint32_t copies = verdict_copies(k);
+    if (copies > 1) copies = ap_quorum_among(k->write_quorum, r.count, k);
+    return verdict_of(&r, copies).serves;
+}
+
+/* What refuses requests even with a quorum; NULL: nothing that this node knows of. Only a node with a replica knows of
+ * a quarantine or a hold. */
+static const char *obstacle_of(const struct worker *w, const struct descriptor *d)
+{
+    const struct group *g = worker_group(w, d->id);
+    struct quota_status quota;
+    if (g != NULL && g->is_quarantined) return "quarantined";
+    if (g != NULL && hold_is_on(g->descriptor.hold)) return group_hides_rows(g) ? "restoring" : "read_only";
+    if (!has_room(w, d)) return "disk_full";
+    return quota_status(w, d->keyspace, &quota) && quota.is_spent ? "over_budget" : NULL;
+}
+
 static void partitions_json(struct worker *w, struct access_caller *caller, struct kv_json *j)
 {
     const struct partition *p;
@@ -72,6 +101,8 @@ static void partitions_json(struct worker *w, struct access_caller *caller, stru
         kv_json_u64(j, "keyspace", d->keyspace);
         kv_json_u64(j, "leader", map_leader(p));
         kv_json_str(j, "health", findings_partition_health(&(struct examination){.w = w, .status = &status}, p));
+        const char *obstacle = obstacle_of(w, d);
+        if (obstacle != NULL) kv_json_str(j, "obstacle", obstacle);
         kv_json_array(j, "nodes");
         for (uint32_t r = 0; r < d->replica_count; r++) kv_json_u64(j, NULL, d->replicas[r].node);
         kv_json_array_end(j);

@@ -6,7 +6,7 @@ import os
 import subprocess
 import time
 
-from http_lib import run, until
+from http_lib import HTTP, run, until
 
 
 class Browser:
@@ -65,6 +65,15 @@ class Browser:
     def click(self, selector):
         until(selector, lambda: self.evaluate(f"document.querySelector({selector!r})?.checkVisibility()"))
         self.evaluate(f"document.querySelector({selector!r}).click()")
+
+    def visit(self, fragment="", node=1, login=""):
+        self.call("Page.navigate", url="about:blank")
+        self.call("Page.navigate", url=f"http://{login}127.0.0.{node}:{HTTP}/{fragment}")
+        self.shows("#where", f"node {node}")
+
+    def cells(self, keyspace, kind=".cell"):
+        return self.evaluate(f"""[...document.querySelectorAll('#partitions h3')]
+            .find(e => e.firstChild.data === {keyspace!r})?.nextSibling.querySelectorAll({kind!r}).length""")
 
     def resize(self, width, height):
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)

@@ -8,7 +8,7 @@ import threading
 
 import redis
 from browser import Browser
-from http_lib import HTTP, PORT, Client, cluster, kvctl, until, url
+from http_lib import PORT, Client, cluster, kvctl, until, url
 
 LONG_NAME = "k" * 63
 # The least contrast of any visible text, or line of a chart, as a share of what WCAG AA asks.
@@ -28,19 +28,8 @@ CONTRAST = """(() => {
 })()"""
 
 
-def visit(fragment="", node=1, login=""):
-    browser.call("Page.navigate", url="about:blank")
-    browser.call("Page.navigate", url=f"http://{login}127.0.0.{node}:{HTTP}/{fragment}")
-    browser.shows("#where", f"node {node}")
-
-
 def is_visible(selector):
     return browser.evaluate(f"document.querySelector({selector!r}).checkVisibility()")
-
-
-def cells(keyspace, kind=".cell"):
-    return browser.evaluate(f"""[...document.querySelectorAll('#partitions h3')]
-        .find(e => e.firstChild.data === {keyspace!r})?.nextSibling.querySelectorAll({kind!r}).length""")
 
 
 def listed():
@@ -262,7 +251,7 @@ def a_user_with_one_keyspace():
     browser.shows("#key-list", "No keys")
     assert browser.evaluate("document.querySelector('#keyspace').value") == LONG_NAME
     browser.click('a[href="#overview"]')
-    browser.shows("#health.good", "serve")
+    browser.shows("#health.good", "in reach")
     browser.screenshot("tenant")
     cluster("kill", "2", "3")
     until("red cells", lambda: cells(LONG_NAME, ".leaderless") == 2)
@@ -273,6 +262,7 @@ def a_user_with_one_keyspace():
 
 
 browser = Browser()
+visit, cells = browser.visit, browser.cells
 browser.run(counts_agree_and_names_fit, a_busy_ap_key_is_hot, traffic_before_a_restart_is_a_gap,
             pages_follow_their_prefix, a_key_is_looked_up_and_followed, a_cut_has_the_findings_of_doctor,
             cap_says_what_is_in_its_way, a_removed_node_says_so, an_ap_keyspace_without_a_quorum_is_red,

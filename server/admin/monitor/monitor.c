@@ -144,6 +144,13 @@ static void finding_json(void *context, const struct finding *f)
     kv_json_object_end(j);
 }
 
+/* Absent if there is no archive or standby, and null until it holds a moment. */
+static void moment_age_json(struct kv_json *j, const char *name, uint64_t moment_ms, uint64_t now_ms)
+{
+    if (moment_ms == 0) kv_json_null(j, name);
+    else if (moment_ms != STATUS_UNKNOWN) kv_json_u64(j, name, now_ms > moment_ms ? now_ms - moment_ms : 0);
+}
+
 static void doctor_json(const struct request *r, const struct node_status *s, struct kv_buf *out)
 {
     const struct worker *w = r->w;
@@ -158,10 +165,8 @@ static void doctor_json(const struct request *r, const struct node_status *s, st
     kv_json_u64(j, "node", w->node_id);
     if (s->backup_ms == STATUS_UNKNOWN) kv_json_null(j, "backup_age_ms");
     else kv_json_u64(j, "backup_age_ms", now_ms > s->backup_ms ? now_ms - s->backup_ms : 0);
-    if (s->archive_ms != STATUS_UNKNOWN && s->archive_ms != 0)
-        kv_json_u64(j, "archive_age_ms", now_ms > s->archive_ms ? now_ms - s->archive_ms : 0);
-    if (s->standby_ms != STATUS_UNKNOWN && s->standby_ms != 0)
-        kv_json_u64(j, "standby_age_ms", now_ms > s->standby_ms ? now_ms - s->standby_ms : 0);
+    moment_age_json(j, "archive_age_ms", s->archive_ms, now_ms);
+    moment_age_json(j, "standby_age_ms", s->standby_ms, now_ms);
     kv_json_u64(j, "wall_ms", env_wall_ms(w->env));
     kv_json_array(j, "findings");
     findings_each(e);

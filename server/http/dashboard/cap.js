@@ -40,6 +40,7 @@ class Side {
     /** @type {?number} */
     this.value = null;
     this.obstacle = ''; // why its last read says nothing about the cut
+    this.refusal = ''; // why its last write was refused
   }
 
   /** @param {string} quorum as a query parameter, or empty */
@@ -49,9 +50,11 @@ class Side {
     try {
       await api(`${this.url}&incr=${this.step}${quorum}`, 'POST');
       this.accepted += this.step;
+      this.refusal = '';
     } catch (error) {
       outcome = error instanceof ApiError && error.status !== 504 ? 'bad' : 'warn';
       if (outcome === 'warn') this.uncertain += this.step;
+      else this.refusal = messageOf(error);
     }
     this.attempts = [...this.attempts.slice(1 - ATTEMPTS_SHOWN), outcome];
   }
@@ -105,9 +108,11 @@ class Experiment {
 
   render() {
     const [a, b] = this.sides, verdict = find(`#cap-${this.mode} .verdict`), uncertain = a.uncertain + b.uncertain;
+    const refusal = a.refusal || b.refusal;
     if (a.obstacle || b.obstacle) setBadge(verdict, 'warn', a.obstacle || b.obstacle);
     else if (a.value === null) setBadge(verdict, 'bad', 'the majority is refused');
     else if (b.value === null) setBadge(verdict, 'bad', 'the minority is refused');
+    else if (isRunning && refusal) setBadge(verdict, 'bad', `writes are refused: ${refusal}`);
     else if (a.value === b.value && a.value >= a.accepted + b.accepted) setBadge(verdict, 'good', 'both sides agree');
     else if (this.mode === 'cp') setBadge(verdict, 'good', 'both sides are served');
     else setBadge(verdict, 'warn', 'diverged: each side misses writes');

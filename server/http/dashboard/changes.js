@@ -1,6 +1,6 @@
 // Live changes of a keyspace, from its feed.
-import {absolute, bytesOf, find, html, printable, replaceIfChanged, shortened, table} from './common.js';
-import {titleOf} from './value.js';
+import {absolute, bytesOf, find, html, keyOf, keyParameter, keyTitle, printable, replaceIfChanged, shortened, table}
+  from './common.js';
 
 /** @typedef {{type: string, key?: string, key_base64?: string, value?: string, value_base64?: string,
  *     time_ms: number}} Change */
@@ -14,7 +14,7 @@ function rowOf(change) {
   const hasValue = change.value !== undefined || change.value_base64 !== undefined;
   const value = hasValue ? printable(bytesOf(change.value, change.value_base64)) : '';
   return [html('span', 'nowrap', new Date(change.time_ms).toLocaleTimeString()), change.type,
-    html('span', 'data', change.type === 'flush' ? '' : shortened(titleOf(change), SHOWN_CHARACTERS)),
+    html('span', 'data', change.type === 'flush' ? '' : keyTitle(keyOf(change), SHOWN_CHARACTERS)),
     html('span', 'data', shortened(value, SHOWN_CHARACTERS))];
 }
 
@@ -32,12 +32,12 @@ export function hideChanges() {
   find('#changes').replaceChildren();
 }
 
-/** @param {string} url @param {(changed: Set<string>) => void} onChanged */
+/** @param {string} url @param {(changed: Set<?string>) => void} onChanged */
 function follow(url, onChanged) {
   const source = new EventSource(absolute(url));
   /** @type {Change[]} newest first */
   let latest = [];
-  /** @type {Set<string>} since they were last drawn */
+  /** @type {Set<?string>} since they were last drawn */
   let changed = new Set();
   const draw = () => replaceIfChanged(find('#changes'),
     table(['When', 'Change', 'Key', 'Value'], latest.map(rowOf), 'Nothing has changed yet.'));
@@ -49,7 +49,7 @@ function follow(url, onChanged) {
   source.onmessage = ({data}) => {
     const change = JSON.parse(data);
     latest = [change, ...latest.slice(0, CHANGES_SHOWN - 1)];
-    changed.add(change.type === 'flush' ? FLUSHED : titleOf(change));
+    changed.add(change.type === 'flush' ? FLUSHED : keyOf(change));
   };
   source.onerror = (event) => { // the browser resumes from its cursor, unless the node refuses that
     const why = event instanceof MessageEvent ? `: ${JSON.parse(event.data).error.message}` : '';
@@ -65,13 +65,13 @@ function follow(url, onChanged) {
   return {url, source, timer};
 }
 
-/** Stands for every key among the titles of those that have changed. */
-export const FLUSHED = '';
+/** Stands for every key among those that have changed. */
+export const FLUSHED = null;
 
 /** @param {import('./common.js').Keyspace} keyspace @param {string} prefix @param {boolean} isWanted
- * @param {(changed: Set<string>) => void} onChanged gets the titles of the keys */
+ * @param {(changed: Set<?string>) => void} onChanged gets the keys */
 export function showChanges({name, feed, mode}, prefix, isWanted, onChanged) {
-  const url = feed && isWanted ? `v1/watch/${name}?${new URLSearchParams({prefix})}` : '';
+  const url = feed && isWanted ? `v1/watch/${name}?prefix=${keyParameter(prefix)}` : '';
   find('#live-switch').hidden = !feed;
   if (url !== (watch?.url ?? '')) hideChanges();
   if (url && !watch) watch = follow(url, onChanged);

@@ -3,7 +3,8 @@
 /**
  * @typedef {{id: number, host: string, http: number, zone: string, state: string, roles: string}} NodeInfo
  * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string, feed: boolean}} Keyspace
- * @typedef {{id: number, keyspace: number, leader: number, nodes: number[], health: string}} Partition
+ * @typedef {{id: number, keyspace: number, leader: number, nodes: number[], health: string,
+ *     obstacle?: string}} Partition
  * @typedef {{name?: string, start: string, may_monitor: boolean, may_read_all: boolean}} User
  * @typedef {{kind: string, groups: number[][], delay_ms: number, ttl_ms: number}} Fault
  * @typedef {{node: number, name: string, faults_enabled: boolean, nodes: NodeInfo[], keyspaces: Keyspace[],
@@ -16,7 +17,7 @@
  *     ap?: {hints: number, counting_hints?: boolean}}} Status
  * @typedef {{check: string, severity: string, subject: string, text: string, advice: string, command: string,
  *     partitions?: number[]}} Finding
- * @typedef {{wall_ms: number, backup_age_ms: ?number, archive_age_ms?: number, standby_age_ms?: number,
+ * @typedef {{wall_ms: number, backup_age_ms: ?number, archive_age_ms?: ?number, standby_age_ms?: ?number,
  *     findings: Finding[],
  *     events: {age_ms: number, severity: string, topic: string, text: string}[]}} Report
  * @typedef {{cluster: Cluster, statuses: Map<number, Status>, reports: Map<number, Report>}} Snapshot
@@ -43,25 +44,30 @@ export const baseOf = ({host, http}) => `${location.protocol}//${host.includes('
  * @param {string} url
  * @param {string} [method]
  * @param {object} [body]
+ * @param {number} [timeoutMs]
  * @returns {Promise<any>} the JSON response
  */
-export async function api(url, method = 'GET', body = undefined) {
-  const signal = AbortSignal.timeout(8000);
+export async function api(url, method = 'GET', body = undefined, timeoutMs = 8000) {
+  const signal = AbortSignal.timeout(timeoutMs);
   const response = await fetch(absolute(url), {method, body: body && JSON.stringify(body), cache: 'no-store', signal});
   const json = await response.json();
   if (response.status < 400) return json;
   throw new ApiError(response.status, json.error?.message ?? response.statusText, json.error?.code);
 }
 
-/** Asks several nodes through this one. Those behind an injected cut are asked directly, unless that needs a login.
+const DIRECT_MS = 2000; // a node that does not answer holds up the whole poll
+
+/** Asks several nodes through this one. Those behind an injected fault are asked directly, unless that needs a login.
  * @param {Cluster} cluster @param {string} path @param {NodeInfo[]} [nodes]
  * @returns {Promise<Map<number, any>>} the answers that came */
 export async function askNodes(cluster, path, nodes = cluster.nodes) {
-  const groups = cluster.injected.faults.find(({kind}) => kind === 'partition')?.groups ?? [];
-  const beyond = groups.filter((group) => !group.includes(cluster.node)).flat();
+  /** @param {number} id */
+  const isBeyond = (id) => id !== cluster.node && cluster.injected.faults.some(({groups}) =>
+    !groups.some((group) => group.includes(id) && group.includes(cluster.node)));
   const outcomes = await Promise.allSettled(nodes.map((node) => {
-    const isDirect = beyond.includes(node.id) && node.http !== 0 && !cluster.user.name;
-    return api(isDirect ? baseOf(node) + path : `${path}${path.includes('?') ? '&' : '?'}node=${node.id}`);
+    const isDirect = isBeyond(node.id) && node.http !== 0 && !cluster.user.name;
+    return isDirect ? api(baseOf(node) + path, 'GET', undefined, DIRECT_MS)
+      : api(`${path}${path.includes('?') ? '&' : '?'}node=${node.id}`);
   }));
   return new Map(outcomes.flatMap((outcome, i) => ('value' in outcome ? [[nodes[i].id, outcome.value]] : [])));
 }
@@ -77,6 +83,9 @@ export const UNKNOWN = '–';
 
 /** @param {unknown} error */
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
+/** Whether the same request may succeed later. Others are not repeated, since refusals are audited.
+ * @param {unknown} error */
+export const isTransient = (error) => !(error instanceof ApiError) || error.status >= 500;
 /** @param {number} ms */
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 /** @param {number[]} numbers */
@@ -162,17 +171,35 @@ export function age(ms) {
   return minutes < 2880 ? `${Math.floor(minutes / 60)} h` : `${Math.floor(minutes / 1440)} d`;
 }
 
-/** Bytes as text; what is not UTF-8, and control characters other than tab and newline, as \xNN.
- * @param {Uint8Array} bytes */
+/** @param {Uint8Array} bytes @param {string} prefix of each pair of digits */
+export const hexOf = (bytes, prefix) =>
+  Array.from(bytes, (byte) => prefix + byte.toString(16).padStart(2, '0')).join('');
+/** @param {string} text */
+const escaped = (text) => hexOf(new TextEncoder().encode(text), '\\x');
+
+/** Bytes as text. What is not UTF-8, control characters other than tab and newline, and a backslash that would be
+ * taken for an escape become \xNN. @param {Uint8Array} bytes */
 export function printable(bytes) {
-  /** @param {string} character */
-  const escape = (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;
   try {
-    return new TextDecoder('utf-8', {fatal: true, ignoreBOM: true}).decode(bytes).replace(/[^\P{Cc}\t\n]/gu, escape);
+    const text = new TextDecoder('utf-8', {fatal: true, ignoreBOM: true}).decode(bytes);
+    return text.replace(/[^\P{Cc}\t\n]|\\(?=x[\da-f]{2})/gu, escaped);
   } catch {
-    return Array.from(bytes, (byte) => String.fromCharCode(byte)).join('').replace(/[^ -~]/g, escape);
+    return Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')
+      .replace(/[^ -~]|\\(?=x[\da-f]{2})/g, (character) => hexOf(Uint8Array.of(character.charCodeAt(0)), '\\x'));
   }
 }
+
+/** A key as one line that can be typed. No two keys have the same text. @param {Uint8Array} bytes */
+export const keyText = (bytes) => printable(bytes).replace(/[\t\n\p{Bidi_Control}]/gu, escaped);
+/** The inverse of keyText(). @param {string} text */
+export const keyBytes = (text) => Uint8Array.from(text.split(/\\x([\da-f]{2})/)
+  .flatMap((part, i) => (i % 2 === 1 ? parseInt(part, 16) : [...new TextEncoder().encode(part)])));
+/** For the query of a request. @param {string} text of a key or a prefix */
+export const keyParameter = (text) => hexOf(keyBytes(text), '%');
+/** @param {{key?: string, key_base64?: string}} item of a scan or a feed */
+export const keyOf = ({key, key_base64}) => keyText(bytesOf(key, key_base64));
+/** @param {string} text of a key @param {number} length */
+export const keyTitle = (text, length) => shortened(text, length) || '(the empty key)';
 
 /** Of a member that JSON gives as text or, if it is not UTF-8, in base64.
  * @param {string} [text] @param {string} [base64] */

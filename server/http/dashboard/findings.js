@@ -32,6 +32,16 @@ function witnessesOf({check, subject, partitions}, {reports}) {
   return dependsOnView && nodes.length < reports.size ? `; seen by node ${nodes.map(([id]) => id).join(', ')}` : '';
 }
 
+/** The age of the newest moment of the archive or the standby.
+ * @param {Snapshot} snapshot @param {'archive_age_ms' | 'standby_age_ms'} name
+ * @returns {string | null | undefined} null: it has no moment yet; undefined: there is no such thing */
+export function momentAge({reports}, name) {
+  const all = [...reports.values()].filter((report) => name in report);
+  const ages = all.flatMap((report) => report[name] ?? []);
+  if (all.length === 0) return undefined;
+  return ages.length > 0 ? age(Math.min(...ages)) : null;
+}
+
 /** @param {Snapshot} snapshot */
 export function drawFindings(snapshot) {
   const rows = findingsOf(snapshot).flatMap((finding) => [
@@ -43,11 +53,9 @@ export function drawFindings(snapshot) {
   if (rows.length === 0) rows.push(html('p', 'good', 'Nothing is wrong.'));
   replaceIfChanged(find('#findings'), ...rows);
   const backup = ages.length > 0 ? `${age(Math.min(...ages))} ago` : 'none recorded';
-  const archived = [...snapshot.reports.values()].flatMap((report) => report.archive_age_ms ?? []);
-  const held = [...snapshot.reports.values()].flatMap((report) => report.standby_age_ms ?? []);
-  const archive = archived.length > 0 ? `archived up to ${age(Math.min(...archived))} ago; ` : '';
-  const standby = held.length > 0 ? `a standby, ${age(Math.min(...held))} behind; ` : '';
-  find('#backup').textContent = snapshot.reports.size > 0 ? `${archive}${standby}last backup: ${backup}` : '';
+  const archived = momentAge(snapshot, 'archive_age_ms');
+  const archive = archived === undefined ? '' : `newest restorable moment: ${archived ? `${archived} ago` : 'none'}; `;
+  find('#backup').textContent = snapshot.reports.size > 0 ? `${archive}last backup: ${backup}` : '';
 }
 
 find('#findings').onclick = ({target}) => {

@@ -1,15 +1,14 @@
 // The key browser. It only reads. The address holds all that it shows, so a control only changes the address:
-// #keys?keyspace=NAME&prefix=TEXT&cursor=TEXT&key=TEXT&live=1, with key_base64 for a key that is not UTF-8.
+// #keys?keyspace=NAME&prefix=TEXT&cursor=TEXT&key=TEXT&live=1. Keys and prefixes are as from keyText().
 import {FLUSHED, hideChanges, showChanges} from './changes.js';
-import {address, api, find, html, messageOf, table} from './common.js';
-import {clearValue, showValue, titleOf} from './value.js';
+import {address, api, find, html, isTransient, keyBytes, keyOf, keyParameter, keyText, keyTitle, messageOf, table}
+  from './common.js';
+import {clearValue, refreshValue, showValue} from './value.js';
 
 /** @typedef {import('./common.js').Keyspace} Keyspace */
-/** @typedef {import('./value.js').Name} Name */
-/** @typedef {Name & {type?: string, version?: string}} Item */
+/** @typedef {{key?: string, key_base64?: string, type?: string, version?: string}} Item */
 
-const PAGE_KEYS = 50, PAGE_REQUESTS = 20;
-const BASE64 = /^([a-z\d+/]{4})*([a-z\d+/]{2}==|[a-z\d+/]{3}=)?$/i;
+const PAGE_KEYS = 50, PAGE_REQUESTS = 20, SHOWN_CHARACTERS = 200;
 const keyspaces = /** @type {HTMLSelectElement} */ (find('#keyspace'));
 const prefix = /** @type {HTMLInputElement} */ (find('#prefix'));
 const live = /** @type {HTMLInputElement} */ (find('#live'));
@@ -26,35 +25,34 @@ function go(changes, earlier = history.state?.earlier ?? []) {
     if (value === undefined) query.delete(name);
     else query.set(name, value);
   }
-  history.pushState({earlier}, '', `${location.href.split('#')[0]}#keys?${query}`);
+  history.pushState({earlier}, '', `#keys?${query}`);
   render();
 }
 
-/** @param {Name} name */
-const choose = ({key, key_base64}) => {
+/** @param {string} key */
+const choose = (key) => {
   shown.value = '';
-  go({key, key_base64});
+  go({key});
   find('#key-name').scrollIntoView({block: 'nearest'});
 };
 
 /** @param {Item} item */
 function rowOf(item) {
-  const button = html('button', 'data', titleOf(item));
-  button.onclick = () => choose(item);
+  const key = keyOf(item), button = html('button', 'data', keyTitle(key, SHOWN_CHARACTERS));
+  button.dataset.key = key;
+  button.onclick = () => choose(key);
   return [button, item.type ?? 'string', item.version ?? ''];
 }
 
-/** @returns {?Name} */
 function chosenKey() {
-  const {query} = address(), key = query.get('key'), base64 = query.get('key_base64');
-  if (key !== null) return {key};
-  return base64 !== null && BASE64.test(base64) ? {key_base64: base64} : null;
+  const typed = address().query.get('key');
+  return typed === null ? null : keyText(keyBytes(typed));
 }
 
 function markChosen() {
-  const name = chosenKey();
+  const key = chosenKey();
   for (const button of find('#key-list').querySelectorAll('button')) {
-    button.closest('tr')?.classList.toggle('chosen', name !== null && button.textContent === titleOf(name));
+    button.closest('tr')?.classList.toggle('chosen', button.dataset.key === key);
   }
 }
 
@@ -65,7 +63,7 @@ async function readPage(keyspace, start, from) {
   /** @type {?string} */
   let cursor = from;
   for (let i = 0; i < PAGE_REQUESTS && cursor !== null && items.length < PAGE_KEYS; i++) {
-    const query = new URLSearchParams({prefix: start, values: 'false', cursor});
+    const query = `prefix=${keyParameter(start)}&${new URLSearchParams({values: 'false', cursor})}`;
     /** @type {{items: Item[], cursor: ?string}} */
     const page = await api(`v1/kv/${keyspace.name}?${query}&limit=${PAGE_KEYS - items.length}`);
     items.push(...page.items);
@@ -83,17 +81,21 @@ function drawList(content, hasPrevious = false, next = null) {
   markChosen();
 }
 
-let searches = 0;
-/** @param {Keyspace} keyspace @param {string} start @param {string} from */
-async function showList(keyspace, start, from) {
+let searches = 0, hasListFailed = false;
+/** @param {Keyspace} keyspace @param {string} start @param {string} from
+ * @param {boolean} isRetry the error stays meanwhile */
+async function showList(keyspace, start, from, isRetry) {
   const current = ++searches;
-  drawList(html('p', 'muted', 'Searching…'));
+  hasListFailed = false;
+  if (!isRetry) drawList(html('p', 'muted', 'Searching…'));
   try {
     const {items, cursor} = await readPage(keyspace, start, from);
     const none = cursor ? 'No match so far.' : from ? 'No more keys.' : 'No keys.';
     if (current === searches) drawList(table(['Key', 'Type', 'Version'], items.map(rowOf), none), from !== '', cursor);
   } catch (error) {
-    if (current === searches) drawList(html('p', 'error', messageOf(error)), from !== '');
+    if (current !== searches) return;
+    drawList(html('p', 'error', messageOf(error)), from !== '');
+    hasListFailed = isTransient(error);
   }
 }
 
@@ -110,7 +112,7 @@ function render() {
   const {query} = address(), names = cluster.keyspaces.map(({name}) => name);
   const wanted = query.get('keyspace') ?? (names.includes(cluster.user.start) ? cluster.user.start : names[0]);
   const keyspace = cluster.keyspaces.find(({name}) => name === wanted);
-  const start = query.get('prefix') ?? '', cursor = query.get('cursor') ?? '', name = chosenKey();
+  const start = query.get('prefix') ?? '', cursor = query.get('cursor') ?? '', key = chosenKey();
   if (names.join() !== Array.from(keyspaces.options, ({value}) => value).join()) {
     keyspaces.replaceChildren(...names.map((option) => new Option(option)));
     shown.search = '';
@@ -120,21 +122,22 @@ function render() {
   live.checked = query.has('live');
   if (!keyspace) return showNothing(wanted ? `This user can read no keyspace ${wanted}.` : 'No keyspace is readable.');
 
-  const list = JSON.stringify([keyspace.id, start, cursor]), value = JSON.stringify([keyspace.id, name]);
-  if (list !== shown.list) showList(keyspace, start, cursor);
-  if (value !== shown.value && name) showValue(keyspace, name, false);
-  if (value !== shown.value && !name) clearValue();
+  const list = JSON.stringify([keyspace.id, start, cursor]), value = JSON.stringify([keyspace.id, key]);
+  if (list !== shown.list || hasListFailed) showList(keyspace, start, cursor, list === shown.list);
+  if (value === shown.value) refreshValue();
+  else if (key === null) clearValue();
+  else showValue(keyspace, key, false);
   Object.assign(shown, {list, value});
   markChosen();
   showChanges(keyspace, start, live.checked, (changed) => {
     const open = chosenKey();
-    if (open && (changed.has(FLUSHED) || changed.has(titleOf(open)))) showValue(keyspace, open, true);
+    if (open !== null && (changed.has(FLUSHED) || changed.has(open))) showValue(keyspace, open, true);
   });
 }
 
 function search() {
   shown.list = '';
-  go({prefix: prefix.value || undefined, cursor: undefined, key: undefined, key_base64: undefined}, []);
+  go({prefix: prefix.value || undefined, cursor: undefined, key: undefined}, []);
 }
 
 find('#key-search').onsubmit = (event) => {
@@ -143,7 +146,7 @@ find('#key-search').onsubmit = (event) => {
 };
 keyspaces.onchange = search;
 live.onchange = () => go({live: live.checked ? '1' : undefined});
-find('#key-lookup').onclick = () => choose({key: prefix.value});
+find('#key-lookup').onclick = () => choose(prefix.value);
 /** A cursor belongs to the prefix that it was made for. @param {() => void} turn */
 const pager = (turn) => () => (prefix.value === (address().query.get('prefix') ?? '') ? turn() : search());
 find('#key-more').onclick = pager(() =>

@@ -12,9 +12,14 @@ import {showOverview} from './overview.js';
 /** @type {Record<string, (snapshot: Snapshot) => Promise<void>>} */
 const PAGES = {overview: showOverview, keys: showKeys, cap: showCap};
 const POLL_MS = 1000, POLL_MS_PER_PARTITION = 5; // a status lists every replica
+const OVERDUE_POLLS = 3; // longer than a question to a silent node takes
 /** @type {?Snapshot} */
 let latest = null;
 let answeredAt = 0;
+
+const pollMs = () => Math.max(POLL_MS, POLL_MS_PER_PARTITION * (latest?.cluster.partitions.length ?? 0));
+/** @param {unknown} [error] */
+const showStale = (error) => showSilence(error, latest?.cluster, Date.now() - answeredAt);
 
 /** Asks for nothing that this user would be refused, since each refusal is audited. @returns {Promise<Snapshot>} */
 async function poll() {
@@ -41,6 +46,7 @@ async function show() {
 addEventListener('hashchange', show);
 find('#range').onchange = show;
 for (;;) {
+  const overdue = setInterval(showStale, OVERDUE_POLLS * pollMs());
   try {
     if (!document.hidden) {
       latest = await poll();
@@ -50,7 +56,8 @@ for (;;) {
       await show();
     }
   } catch (error) {
-    showSilence(error, latest?.cluster, Date.now() - answeredAt);
+    showStale(error);
   }
-  await sleep(Math.max(POLL_MS, POLL_MS_PER_PARTITION * (latest?.cluster.partitions.length ?? 0)));
+  clearInterval(overdue);
+  await sleep(pollMs());
 }

@@ -1,7 +1,7 @@
-// What every page shows: the header, and notices about injected faults and about the node that served the page.
+// What every page shows: the header, and notices about injected faults, a standby and the node that served the page.
 import {ApiError, age, baseOf, counted, find, html, messageOf, replaceIfChanged, setBadge} from './common.js';
-import {findingsOf} from './findings.js';
-import {failureOf} from './partitions.js';
+import {findingsOf, momentAge} from './findings.js';
+import {failureOf, limitOf} from './partitions.js';
 
 /** @typedef {import('./common.js').Cluster} Cluster */
 /** @typedef {import('./common.js').Snapshot} Snapshot */
@@ -41,8 +41,11 @@ function healthOf(snapshot) {
   if (!cluster.user.may_read_all) {
     const failing = cluster.partitions.filter((partition) => failureOf(partition, snapshot)).length;
     const short = cluster.partitions.filter(({health}) => health === 'short').length;
+    const limit = cluster.partitions.map((partition) => limitOf(partition, snapshot)).find(Boolean);
     if (failing > 0) return ['bad', `${counted(failing, 'partition')} out of service`];
-    return short > 0 ? ['warn', `${counted(short, 'partition')} under-replicated`] : ['good', 'your keyspaces serve'];
+    if (limit) return ['warn', `writes are refused: ${limit}`];
+    if (short > 0) return ['warn', `${counted(short, 'partition')} under-replicated`];
+    return cluster.keyspaces.length > 0 ? ['good', 'your keyspaces are in reach'] : ['warn', 'no keyspace is readable'];
   }
   const findings = findingsOf(snapshot), answer = `${statuses.size} of ${cluster.nodes.length} nodes answer`;
   if (findings.length === 0) return ['good', answer];
@@ -60,12 +63,20 @@ export function showNotices(snapshot) {
     ...otherNodes(cluster)] : []));
   notice('#injected', ...(faults.length > 0 ? [`A fault is injected: ${faults.map(describe).join('; ')}. End it with `,
     html('code', '', 'kvctl fault clear')] : []));
+  const behind = momentAge(snapshot, 'standby_age_ms');
+  notice('#standby', ...(behind === undefined ? [] : [
+    `This cluster is a standby, ${behind ? `${behind} behind` : 'and holds no moment yet'}. `,
+    'It takes writes only after ', html('code', '', 'kvctl backup promote DEST')]));
 }
 
-/** @param {unknown} error of the last poll @param {Cluster | undefined} cluster as last seen @param {number} ageMs */
+/** @param {unknown} error of the last poll; undefined while it is overdue
+ * @param {Cluster | undefined} cluster as last seen @param {number} ageMs */
 export function showSilence(error, cluster, ageMs) {
-  setBadge(find('#health'), 'bad', error instanceof ApiError ? messageOf(error) : 'this node does not answer');
+  // While the browser asks for a password, the request waits as it would for a silent node.
+  const silence = `this node does not answer${cluster?.user.name ? ', or asks for a new login' : ''}`;
+  setBadge(find('#health'), 'bad', error instanceof ApiError ? messageOf(error) : silence);
   notice('#injected');
+  notice('#standby');
   notice('#stale', `No current figures. ${cluster ? `What follows is ${age(ageMs)} old. ` : ''}`,
     ...otherNodes(cluster));
 }

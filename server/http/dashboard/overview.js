@@ -1,6 +1,6 @@
 // The overview page: findings, links, load, partitions, nodes, events, hot keys and jobs.
 import {drawTopology} from './charts.js';
-import {UNKNOWN, age, askNodes, find, html, labelled, printable, replaceIfChanged, short, size, table}
+import {UNKNOWN, age, askNodes, find, html, keyText, keyTitle, labelled, replaceIfChanged, short, size, table}
   from './common.js';
 import {drawEvents, drawFindings, findingsOf} from './findings.js';
 import {showJobs} from './jobs.js';
@@ -14,15 +14,16 @@ const TROUBLES = {disk_full: 'disk full', disk_stalled: 'disk stalled', disk_fil
   clock_wrong: 'clock wrong', replica_behind: 'behind', certificate_expired: 'certificate expired',
   node_unreachable: 'link cut', no_cluster: 'not in the cluster', connections_full: 'connections full',
   overloaded: 'overloaded', node_stopping: 'stopping', state_damaged: 'state damaged'};
-const HOT_KEYS = 8;
+const HOT_KEYS = 8, SHOWN_CHARACTERS = 200;
 /** @type {Set<unknown>} the sections whose answers are awaited */
 const filling = new Set();
 
 /** @param {Snapshot} snapshot */
 function drawNodes(snapshot) {
-  const findings = findingsOf(snapshot), {partitions} = snapshot.cluster;
+  const findings = findingsOf(snapshot), {partitions, user} = snapshot.cluster;
   const led = partitions.filter((partition) => !isAp(partition, snapshot) && !failureOf(partition, snapshot));
-  const heads = ['Version', 'CPU', 'Data', 'Free disk', 'Replicas', 'Leads', 'Hints', 'Connections', 'Uptime'];
+  const counts = user.may_read_all ? ['Replicas', 'Leads'] : ['Your replicas', 'Leads of them'];
+  const heads = ['Version', 'CPU', 'Data', 'Free disk', ...counts, 'Hints', 'Connections', 'Uptime'];
   const rows = snapshot.cluster.nodes.map((node) => {
     const status = snapshot.statuses.get(node.id), cpu = cpuPercent(node.id);
     const trouble = findings.find(({subject, check}) => subject === `node ${node.id}` && check in TROUBLES);
@@ -53,8 +54,10 @@ async function showHotKeys({cluster, statuses}) {
     const ops = keyspaceOf(hot.keyspace)?.mode === 'ap' ? Math.max(known, hot.ops) : known + hot.ops;
     keys.set(name, {...hot, ops});
   }
+  /** @param {string} hex */
+  const bytes = (hex) => Uint8Array.from(hex.match(/../g) ?? [], (pair) => parseInt(pair, 16));
   const rows = [...keys.values()].sort((a, b) => b.ops - a.ops).slice(0, HOT_KEYS).map((hot) => [
-    html('span', 'data', printable(Uint8Array.from(hot.key.match(/../g) ?? [], (hex) => parseInt(hex, 16)))),
+    html('span', 'data', keyTitle(keyText(bytes(hot.key)), SHOWN_CHARACTERS)),
     keyspaceOf(hot.keyspace)?.name ?? '', `p${hot.partition}`, short(hot.ops)]);
   const none = answers.size < cluster.nodes.length ? 'No key is busy on the nodes in reach.' : 'No key is busy.';
   replaceIfChanged(find('#hot'),

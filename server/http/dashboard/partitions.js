@@ -7,6 +7,8 @@ import {colour, find, html, short, size, sum} from './common.js';
 /** @type {import('./common.js').Keyspace} what partition 0 holds */
 const CATALOG = {id: 0, name: 'The catalog', kind: '', mode: 'cp', feed: false};
 const DENSE_FROM_CELLS = 49;
+/** @type {Record<string, string>} the obstacles that refuse only writes */
+const LIMITS = {read_only: 'read-only', disk_full: 'disks full', over_budget: 'over budget'};
 
 /** @param {(number | null | undefined)[]} parts @param {(total: number) => string} format @param {string} what */
 function total(parts, format, what) {
@@ -18,29 +20,30 @@ function total(parts, format, what) {
 /** @param {number} keys */
 const keyCount = (keys) => `${short(keys)} key${keys === 1 ? '' : 's'}`;
 
-/** The whole replicas by the leader's verdict; without one, the nodes in reach.
+/** The whole replicas by the leader's verdict; without one, those to which this node has a link.
  * @param {{replicas: {role: string, standing?: string}[]} | undefined} group as its leader has it
- * @param {number[]} nodes @param {Snapshot['statuses']} statuses */
-function copiesOf(group, nodes, statuses) {
+ * @param {Partition} partition @param {Snapshot} snapshot */
+function copiesOf(group, {nodes, health}, {cluster, statuses}) {
   const voters = group?.replicas.filter(({role, standing}) => standing && (role === 'voter' || role === 'incoming'));
-  const all = voters?.length || nodes.length;
+  const links = statuses.get(cluster.node)?.links ?? [], all = voters?.length || nodes.length;
   const whole = (voters?.length ? voters.filter(({standing}) => standing === 'whole')
-    : nodes.filter((node) => statuses.has(node))).length;
-  return whole < all ? `${whole} of ${all}` : `only ${whole}`;
+    : nodes.filter((id) => id === cluster.node || links.some(({node, up}) => node === id && up))).length;
+  if (whole < all) return `${whole} of ${all}`;
+  return health === 'short' ? `only ${whole}` : '';
 }
 
 /** @type {WeakMap<Snapshot, Set<string>>} */
 const reported = new WeakMap();
 
-/** Whether a node that has examined its replicas names the partition under that check.
- * @param {Snapshot} snapshot @param {string} name @param {number} id */
-function isFound(snapshot, name, id) {
+/** Whether a node that has examined its replicas names the partition or its keyspace under that check.
+ * @param {Snapshot} snapshot @param {string} name @param {Partition} partition */
+function isFound(snapshot, name, {id, keyspace}) {
   if (!reported.has(snapshot)) {
     const findings = [...snapshot.reports.values()].flatMap((report) => report.findings);
     reported.set(snapshot, new Set(findings.flatMap(({check, subject, partitions}) =>
       partitions?.map((partition) => `${check} partition ${partition}`) ?? `${check} ${subject}`)));
   }
-  return reported.get(snapshot)?.has(`${name} partition ${id}`);
+  return [`partition ${id}`, `keyspace ${keyspace}`].some((what) => reported.get(snapshot)?.has(`${name} ${what}`));
 }
 
 /** @param {Partition} partition @param {Snapshot} snapshot */
@@ -48,11 +51,19 @@ export const isAp = ({keyspace}, {cluster}) => cluster.keyspaces.find(({id}) => 
 
 /** @param {Partition} partition @param {Snapshot} snapshot @returns {string} why it does not serve; empty if it does */
 export function failureOf(partition, snapshot) {
-  if (isFound(snapshot, 'quarantined', partition.id)) return 'quarantined';
-  if (partition.health === 'lost' || isFound(snapshot, 'majority_lost', partition.id)) {
+  if (partition.obstacle === 'quarantined' || isFound(snapshot, 'quarantined', partition)) return 'quarantined';
+  if (partition.health === 'lost' || isFound(snapshot, 'majority_lost', partition)) {
     return isAp(partition, snapshot) ? 'no quorum' : 'no majority';
   }
+  if (partition.obstacle === 'restoring' || isFound(snapshot, 'restore_unfinished', partition)) return 'restoring';
   return partition.health === 'leaderless' && !isAp(partition, snapshot) ? 'no leader' : '';
+}
+
+/** @param {Partition} partition @param {Snapshot} snapshot
+ * @returns {string} why it serves reads but refuses writes; empty otherwise */
+export function limitOf(partition, snapshot) {
+  if (failureOf(partition, snapshot)) return '';
+  return LIMITS[partition.obstacle ?? (isFound(snapshot, 'budget_spent', partition) ? 'over_budget' : '')] ?? '';
 }
 
 /** @param {Snapshot} snapshot */
@@ -64,8 +75,8 @@ export function drawPartitions(snapshot) {
   /** @param {number} id */
   const load = (id) => (led.get(id)?.reads ?? 0) + (led.get(id)?.writes ?? 0);
   /** @param {Partition} partition */
-  const isShort = ({id, health}) =>
-    !failures.get(id) && (['short', 'leaderless'].includes(health) || isFound(snapshot, 'under_replicated', id));
+  const isShort = (partition) => !failures.get(partition.id) &&
+    (['short', 'leaderless'].includes(partition.health) || isFound(snapshot, 'under_replicated', partition));
   const busiest = Math.max(1, ...cluster.partitions.map((partition) => load(partition.id)));
 
   /** @param {Partition} partition @param {boolean} hasLeader @param {boolean} isDense */
@@ -73,14 +84,16 @@ export function drawPartitions(snapshot) {
     const {id, leader, nodes} = partition, failure = failures.get(id), bar = html('i', '');
     const who = failure || (hasLeader ? `node ${leader}` : `on ${nodes.join(',')}`);
     const rate = led.has(id) && hasLeader ? `${short(Math.round(load(id)))}/s` : '';
-    const lacksCopies = (isShort(partition) || partition.health === 'lost') && statuses.size > 0;
+    const lacksCopies = (isShort(partition) || partition.health === 'lost') && statuses.has(cluster.node);
+    const limit = limitOf(partition, snapshot);
+    const remark = limit || (lacksCopies ? copiesOf(led.get(id), partition, snapshot) : '');
     const text = [html('header', '', html('b', '', `p${id}`), html('span', '', who)),
-      html('div', '', rate, lacksCopies ? html('em', '', copiesOf(led.get(id), nodes, statuses)) : '')];
-    const state = failure ? 'leaderless' : isShort(partition) ? 'short' : '';
+      html('div', '', rate, remark && html('em', '', remark))];
+    const state = failure ? 'leaderless' : `${isShort(partition) ? 'short' : ''} ${limit ? 'limited' : ''}`;
     const cell = html('div', `cell ${state}`, ...(isDense ? [] : text), bar);
     bar.style.width = `${(100 * load(id)) / busiest}%`;
     if (!failure) cell.style.backgroundColor = colour(hasLeader ? leader - 1 : 6);
-    cell.title = [`partition ${id}: ${who}`, isShort(partition) && 'under-replicated',
+    cell.title = [`partition ${id}: ${who}`, isShort(partition) && 'under-replicated', limit,
       `replicas on ${nodes.join(', ')}`, rate].filter(Boolean).join('; ');
     return cell;
   }
@@ -99,6 +112,8 @@ export function drawPartitions(snapshot) {
       (length > 0 ? html('small', mood, `${length} of ${partitions.length} ${what}`) : '');
     return [html('h3', '', keyspace.name, html('small', '', facts.filter(Boolean).join(' · ')),
       mark(partitions.filter(({id}) => failures.get(id)), 'bad', 'out of service'),
+      ...Object.values(LIMITS).map((limit) =>
+        mark(partitions.filter((p) => limitOf(p, snapshot) === limit), 'warn', `refusing writes: ${limit}`)),
       mark(partitions.filter(isShort), 'warn', 'under-replicated')),
     html('div', isDense ? 'cells dense' : 'cells', ...partitions.map((p) => cellOf(p, hasLeaders, isDense)))];
   }));
