@@ -10,6 +10,7 @@
 
 #include "client/base/endian.h"
 #include "client/kv_client_impl.h"
+#include "client/wire/client_id.h"
 
 enum { CLIENT_MAP_BYTES_MAX = 64 << 20 };
 
@@ -105,6 +106,7 @@ enum kv_err kv_client_create(const struct kv_client_options *o, struct kv_client
     c->task.run = client_run;
     kv_arena_init(&c->arena, CLIENT_MAP_BYTES_MAX);
     for (size_t i = 0; i < sizeof c->id; i += 8) le64_put(c->id + i, o->env->ops->random(o->env));
+    kv_client_id_tag(c->id, KV_CLIENT_TAG_PROCESS);
     c->router = router_create(&(struct router_options){
         .seeds = o->seeds, .seed_count = o->seed_count, .seed = o->env->ops->random(o->env)});
     if (c->router == NULL) goto fail;

@@ -1,25 +1,22 @@
 #include "server/backup/keyed_page.h"
 
+#include "server/commands/dedup.h"
 #include "server/commands/keyed_records.h"
 
-/* Nearly all dedup records are there for resent writes, and are not saved. So a page also ends after ROWS_MAX rows, at
- * the next key: a cursor cannot begin among the rows of one. A key with KEY_ROWS_MAX is a hot one of the data, whose
- * other rows are skipped; they matter only if a caller has also used its name as an idempotency key. */
-enum { ROWS_MAX = 256 << 10, KEY_ROWS_MAX = 1 << 20 };
-static_assert((int)KV_KEY_BYTES_MAX < (int)STORE_KEY_BYTES_MAX, "the key behind any key fits a cursor");
+/* Nearly all dedup records are there for resent writes, and are not saved. So a page also ends after ROWS_MAX rows. */
+enum { ROWS_MAX = 256 << 10, RECORD_BYTES = 64 << 10 };
 
-static enum kv_err use_put(const struct keyed_page *p, const struct store_row *digest)
+static enum kv_err rows_put(const struct keyed_page *p, const struct store_row *record)
 {
-    struct checkpoint_cursor *cursor;
-    struct store_row row;
-    enum kv_err err = p->ops->seek(p->view, STORE_DEDUP, digest->key, &cursor);
-    if (err != KV_OK) return err;
-    size_t start = keyed_record_begin(p->records, p->kind, digest->key);
-    while ((err = p->ops->next(cursor, &row)) == KV_OK && kv_slice_eq(row.key, digest->key))
-        if (keyed_rows_are_of_one_use(digest->value, row.value)) backup_put_element(p->records, row.sub, row.value);
-    backup_record_end(p->records, start);
-    p->ops->close(cursor);
-    return err == KV_NOT_FOUND ? KV_OK : err;
+    uint8_t bytes[STORE_SUB_BYTES];
+    struct kv_slice sub = kv_slice(bytes, sizeof bytes), value;
+    enum kv_err err = KV_OK;
+    backup_put_element(p->records, record->sub, record->value);
+    for (uint32_t i = 0; err == KV_OK && dedup_continuation(record, i, bytes); i++) {
+        err = p->ops->get(p->view, STORE_DEDUP, record->key, sub, &value);
+        if (err == KV_OK) backup_put_element(p->records, sub, value);
+    }
+    return err == KV_NOT_FOUND ? KV_OK : err; /* they have expired */
 }
 
 enum kv_err keyed_page_read(const struct keyed_page *p)
@@ -27,27 +24,23 @@ enum kv_err keyed_page_read(const struct keyed_page *p)
     struct checkpoint_cursor *cursor;
     struct store_row row;
     bool is_full = false;
-    enum kv_err err = p->ops->seek(p->view, STORE_DEDUP, row_key_slice(p->from), &cursor);
+    size_t start = SIZE_MAX; /* of the open record, whose key is p->from */
+    enum kv_err err = p->ops->seek_record(p->view, row_key_slice(p->from), row_key_slice(p->sub), &cursor);
     if (err != KV_OK) return err;
     for (uint64_t rows = 0; (err = p->ops->next(cursor, &row)) == KV_OK && kv_slice_cmp(row.key, p->to) < 0; rows++) {
-        bool is_next_key = !kv_slice_eq(row.key, row_key_slice(p->from));
-        if (is_next_key) {
-            row_key_set(p->from, row.key);
-            p->sub->size = 0;
-        }
-        is_full = p->records->size >= p->bytes || (is_next_key && rows >= ROWS_MAX);
-        if (!is_full && rows >= ROWS_MAX + KEY_ROWS_MAX && p->from->size <= KV_KEY_BYTES_MAX) {
-            p->from->bytes[p->from->size++] = 0;
-            row.sub.size = 0;
-            is_full = true;
-        }
+        is_full = p->records->size >= p->bytes || rows == ROWS_MAX;
         if (is_full) break;
-        if (!keyed_row_is_digest(row.value) || kv_slice_cmp(row.sub, row_key_slice(p->sub)) < 0) continue;
-        err = use_put(p, &row);
+        if (!keyed_row_is_saved(&row) || (p->kind != KV_KEY_RANGE && row.key.size < KV_KEY_PREFIX_BYTES_MAX)) continue;
+        if (start == SIZE_MAX || !kv_slice_eq(row.key, row_key_slice(p->from)) ||
+            p->records->size - start >= RECORD_BYTES)
+            start = keyed_record_begin(p->records, p->kind, row.key);
+        row_key_set(p->from, row.key);
+        err = rows_put(p, &row);
+        backup_record_end(p->records, start);
         if (err != KV_OK) break;
     }
+    row_key_set(p->from, is_full ? row.key : kv_slice(NULL, 0));
     row_key_set(p->sub, is_full ? row.sub : kv_slice(NULL, 0));
-    if (!is_full) p->from->size = 0;
     p->ops->close(cursor);
     return err == KV_NOT_FOUND ? KV_OK : err;
 }

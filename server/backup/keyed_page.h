@@ -4,7 +4,7 @@
 #include "client/base/key.h"
 #include "storage/checkpoint/checkpoint.h"
 
-/* Reads the records of callers' idempotency keys (commands/keyed_records.h) from a view, off the loop. */
+/* Reads the dedup records that a backup saves (commands/keyed_records.h) from a view, off the loop. */
 struct keyed_page {
     const struct checkpoint_ops *ops;
     struct checkpoint_view *view;

@@ -44,6 +44,22 @@ bool dedup_is_retained(struct kv_slice row, uint64_t retention_ms, uint64_t cloc
     return row.size >= STAMP_BYTES && le64_get(row.data) + retention_ms >= clock_ms;
 }
 
+bool dedup_is_record(struct kv_slice row)
+{
+    if (row.size < DEDUP_HEADER_BYTES) return false;
+    if (row.data[9] != FLAG_LONG) return row.data[9] <= FLAG_CUT;
+    return row.size == DEDUP_HEADER_BYTES + 4 && le32_get(row.data + DEDUP_HEADER_BYTES) <= DEDUP_KEYED_REPLY_BYTES;
+}
+
+bool dedup_continuation(const struct store_row *record, uint32_t number, uint8_t sub[STORE_SUB_BYTES])
+{
+    const uint8_t *v = record->value.data;
+    size_t offset = (size_t)number * PIECE_BYTES;
+    if (v[9] != FLAG_LONG || offset >= le32_get(v + DEDUP_HEADER_BYTES)) return false;
+    piece_sub((struct dedup_id){record->key, record->sub.data}, offset, sub);
+    return true;
+}
+
 bool dedup_find(struct exec *x, struct dedup_id id, struct kv_reply *out)
 {
     struct store_row row = row_of(id);

@@ -25,6 +25,10 @@ struct dedup_id {
 void dedup_list_key(uint32_t keyspace, uint64_t hash, struct kv_key *out);
 /* Whether a row of STORE_DEDUP still counts. Replicas delete the others at different times. */
 bool dedup_is_retained(struct kv_slice row, uint64_t retention_ms, uint64_t clock_ms);
+/* By its shape. Nothing marks a continuation, so a few of those pass too. */
+bool dedup_is_record(struct kv_slice row);
+/* Sets the sub of a record's continuation, counted from 0. False: it has no such. */
+bool dedup_continuation(const struct store_row *record, uint32_t number, uint8_t sub[STORE_SUB_BYTES]);
 /* Looks for a record that is at most x->dedup_retention_ms old. If there is one, appends its reply to x->reply and
  * fills in err, version, expire_ms and value of `out`; a reply that was too long to keep leaves value empty and sets
  * detail. False: none, or x->failed is set. */

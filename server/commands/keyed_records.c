@@ -2,53 +2,58 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "client/wire/client_id.h"
 #include "server/commands/dedup.h"
 #include "server/commands/exec_impl.h"
 
 enum { STAMP_BYTES = 8 };
-enum key_form { KEY_TEXT, KEY_HASH }; /* the first byte of a record's body */
+/* The first byte of a record's body. KEY_HASH: a list keyspace's hash of an idempotency key, or a user key that looks
+ * like one. KEY_SLOT: a hash keyspace's slot follows, which cannot be computed for a long key or for a flush. */
+enum key_form { KEY_TEXT, KEY_HASH, KEY_SLOT };
 
-/* One line of text, or a short aggregate. Random bytes pass once in 10^10 times. */
-static bool is_reply(const uint8_t bytes[DEDUP_DIGEST_BYTES])
+/* Sequence number 0 is that of a transaction's commit record. */
+bool keyed_row_is_saved(const struct store_row *row)
 {
-    enum { END = DEDUP_DIGEST_BYTES - 2 };
-    size_t text = 0;
-    while (text < END && bytes[text] >= ' ' && bytes[text] <= '~') text++;
-    bool is_aggregate = text == 2 && bytes[1] >= '0' && bytes[1] <= '9' && memcmp(bytes + 2, "\r\n", 2) == 0;
-    return (text == END || is_aggregate) && memcmp(bytes + END, "\r\n", 2) == 0;
-}
-
-bool keyed_row_is_digest(struct kv_slice value)
-{
-    static const uint8_t no_outcome[DEDUP_HEADER_BYTES - STAMP_BYTES];
-    return value.size == DEDUP_HEADER_BYTES + DEDUP_DIGEST_BYTES &&
-           memcmp(value.data + STAMP_BYTES, no_outcome, sizeof no_outcome) == 0 &&
-           !is_reply(value.data + DEDUP_HEADER_BYTES);
-}
-
-bool keyed_rows_are_of_one_use(struct kv_slice digest, struct kv_slice value)
-{
-    return value.size >= STAMP_BYTES && memcmp(digest.data, value.data, STAMP_BYTES) == 0;
+    return !kv_client_id_is_transient(row->sub.data) && le64_get(row->sub.data + STORE_SESSION_BYTES) != 0 &&
+           dedup_is_record(row->value);
 }
 
 size_t keyed_record_begin(struct kv_buf *out, enum kv_key_kind kind, struct kv_slice encoded_key)
 {
-    size_t start = backup_record_begin(out, BACKUP_KEYED, kv_key_user(kind, encoded_key));
-    kv_buf_append_u8(out, kind == KV_KEY_LIST ? KEY_HASH : KEY_TEXT);
+    struct kv_slice key = kv_key_user(kind, encoded_key);
+    size_t start = backup_record_begin(out, BACKUP_KEYED, key);
+    bool may_be_hash = kind == KV_KEY_LIST && key.size == sizeof(uint64_t) && kv_key_slot(encoded_key) == 0;
+    kv_buf_append_u8(out, kind == KV_KEY_HASH ? KEY_SLOT : may_be_hash ? KEY_HASH : KEY_TEXT);
+    if (kind == KV_KEY_HASH) kv_buf_append(out, encoded_key.data + sizeof(uint32_t), sizeof(uint16_t));
     return start;
 }
 
-enum kv_err keyed_record_place(const struct backup_record *record, const struct kv_key_rule *rule, struct kv_key *key,
-                               struct kv_slice *rows)
+/* A long key is known only as it is encoded, with its digest. */
+static bool user_key_place(const struct kv_key_rule *rule, struct kv_slice key, const uint8_t *slot, struct kv_key *out)
 {
-    struct kv_slice body = backup_body(record->data);
-    if (body.size == 0 || body.data[0] > KEY_HASH) return KV_MALFORMED;
-    *rows = kv_slice(body.data + 1, body.size - 1);
+    bool is_long = key.size > KV_SHORT_KEY_BYTES_MAX;
+    if ((is_long && rule->kind == KV_KEY_HASH && slot == NULL) || kv_key_encode(rule, key, out) != KV_OK) return false;
+    if (is_long) memcpy(out->bytes + out->size - key.size, key.data, key.size);
+    if (rule->kind == KV_KEY_HASH && slot != NULL) memcpy(out->bytes + sizeof(uint32_t), slot, sizeof(uint16_t));
+    return true;
+}
+
+/* Nothing tells the records of idempotency keys from numbered ones, so they go to both places where those differ. */
+uint32_t keyed_record_place(const struct backup_record *record, const struct kv_key_rule *saved,
+                            const struct kv_key_rule *rule, struct kv_key keys[KEYED_PLACES_MAX], struct kv_slice *rows)
+{
+    struct kv_slice body = backup_body(record->data), key = record->key;
+    size_t head = body.size > 0 && body.data[0] == KEY_SLOT ? 1 + sizeof(uint16_t) : 1;
+    if (body.size < head || body.data[0] > KEY_SLOT) return 0;
+    if (key.size > KV_SHORT_KEY_BYTES_MAX && key.size != KV_SHORT_KEY_BYTES_MAX + KV_KEY_DIGEST_BYTES) return 0;
+    *rows = kv_slice(body.data + head, body.size - head);
     bool is_hash = body.data[0] == KEY_HASH;
-    if (is_hash && (rule->kind != KV_KEY_LIST || record->key.size != sizeof(uint64_t))) return KV_NOT_FOUND;
-    if (rule->kind != KV_KEY_LIST) return kv_key_encode(rule, record->key, key) == KV_OK ? KV_OK : KV_MALFORMED;
-    dedup_list_key(rule->keyspace, is_hash ? le64_get(record->key.data) : kv_hash64(record->key, 0), key);
-    return KV_OK;
+    if (is_hash && (key.size != sizeof(uint64_t) || saved->kind != KV_KEY_LIST)) return 0;
+    bool is_user_key = !is_hash || (kv_key_encode(saved, key, keys) == KV_OK && kv_key_slot(kv_key_slice(keys)) == 0);
+    uint32_t count = is_user_key && user_key_place(rule, key, head > 1 ? body.data + 1 : NULL, keys);
+    if (rule->kind == KV_KEY_LIST && (is_hash || saved->kind != KV_KEY_LIST))
+        dedup_list_key(rule->keyspace, is_hash ? le64_get(key.data) : kv_hash64(key, 0), &keys[count++]);
+    return count;
 }
 
 /* ---- the commands ---- */

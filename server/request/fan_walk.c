@@ -252,10 +252,11 @@ bool fan_flush_take(struct fan_part *p, struct kv_slice value)
         p->fan->err = KV_MALFORMED;
         return false;
     }
-    if (v.text.size == 0 || kv_slice_cmp(v.text, kv_key_slice(&p->to)) >= 0) return false;
+    if (v.text.size <= sizeof(uint32_t)) return false; /* the end of a keyspace */
+    /* The reply may come from a restored record, which has the id of the keyspace that was saved. */
+    memcpy(p->from.bytes + sizeof(uint32_t), v.text.data + sizeof(uint32_t), v.text.size - sizeof(uint32_t));
     p->from.size = (uint16_t)v.text.size;
-    memcpy(p->from.bytes, v.text.data, v.text.size);
-    return true;
+    return kv_slice_cmp(kv_key_slice(&p->from), kv_key_slice(&p->to)) < 0;
 }
 
 /* The partition of `rule` behind *at, in key order, and *at its end; NULL and *at.size 0 at the end of the keyspace, NULL

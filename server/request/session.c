@@ -1,9 +1,11 @@
 #include "server/request/session.h"
 
 #include "client/base/endian.h"
+#include "client/wire/client_id.h"
 #include "server/request/request.h"
 
-enum { COUNTER_AT = SESSION_PROCESS_BYTES + sizeof SESSION_TAG - 1 };
+enum { COUNTER_AT = KV_CLIENT_TAG_AT + KV_CLIENT_TAG_BYTES };
+static_assert((int)SESSION_PROCESS_BYTES == (int)KV_CLIENT_TAG_AT, "the tag follows");
 static_assert(COUNTER_AT + sizeof(uint32_t) == KV_CLIENT_BYTES && (int)KV_CLIENT_BYTES == (int)STORE_SESSION_BYTES,
               "an id fills the client's part of a key");
 
@@ -11,7 +13,7 @@ void session_begin(struct worker *w)
 {
     struct session_state *s = &w->routing->session;
     memcpy(s->id, w->routing->client_id, SESSION_PROCESS_BYTES);
-    memcpy(s->id + SESSION_PROCESS_BYTES, SESSION_TAG, COUNTER_AT - SESSION_PROCESS_BYTES);
+    kv_client_id_tag(s->id, KV_CLIENT_TAG_SESSION);
     le32_put(s->id + COUNTER_AT, le32_get(s->id + COUNTER_AT) + 1);
 }
 

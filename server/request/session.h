@@ -13,8 +13,7 @@
 struct request;
 struct worker;
 
-enum { SESSION_PROCESS_BYTES = 8 }; /* an id begins with so much of routing.client_id, then SESSION_TAG and a counter */
-#define SESSION_TAG "sess"
+enum { SESSION_PROCESS_BYTES = 8 }; /* an id begins with so much of routing.client_id, then a tag and a counter */
 
 struct session_state {
     uint8_t id[KV_CLIENT_BYTES];

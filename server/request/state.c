@@ -1,7 +1,8 @@
 #include <stdlib.h>
 
-#include "server/request/slots/led_slots.h"
+#include "client/wire/client_id.h"
 #include "server/request/request.h"
+#include "server/request/slots/led_slots.h"
 
 bool routing_init(struct worker *w)
 {
@@ -14,6 +15,7 @@ bool routing_init(struct worker *w)
         uint64_t r = worker_random(w);
         memcpy(w->routing->client_id + i, &r, 8);
     }
+    kv_client_id_tag(w->routing->client_id, KV_CLIENT_TAG_PROCESS);
     session_begin(w);
     return true;
 }

@@ -140,6 +140,9 @@ struct checkpoint_ops {
                                struct checkpoint_cursor **out);
     /* Rows of STORE_DEDUP as they lie: in runs, those that came first in front, each by key. One that was put again may come twice. */
     enum kv_err (*seek_run)(struct checkpoint_view *v, uint32_t run, struct kv_slice from, struct checkpoint_cursor **out);
+    /* As seek() in STORE_DEDUP, but from `sub` on among the rows of `from`. */
+    enum kv_err (*seek_record)(struct checkpoint_view *v, struct kv_slice from, struct kv_slice sub,
+                               struct checkpoint_cursor **out);
     enum kv_err (*next)(struct checkpoint_cursor *i, struct store_row *row); /* KV_NOT_FOUND: the end */
     void (*close)(struct checkpoint_cursor *i);
     /* Starts to bring the rows' pages into memory, and does not wait for them. Off the loop. NULL: there is no file. */

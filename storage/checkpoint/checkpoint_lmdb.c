@@ -404,19 +404,25 @@ static enum kv_err cursor_placed(struct checkpoint_cursor *i, int rc, struct che
     return KV_OK;
 }
 
+static enum kv_err lmdb_seek_record(struct checkpoint_view *v, struct kv_slice from, struct kv_slice sub,
+                                    struct checkpoint_cursor **out)
+{
+    struct checkpoint_cursor *i;
+    enum kv_err err = cursor_make(v, STORE_DEDUP, &i);
+    if (err != KV_OK) return err;
+    int rc = view_runs(v);
+    if (rc == 0) rc = lmdb_merge_open(v->dedup, &v->runs, from, sub, &i->merge);
+    if (rc == 0) rc = lmdb_merge_next(i->merge, &i->key, &i->value);
+    return cursor_placed(i, rc, out);
+}
+
 static enum kv_err lmdb_seek(struct checkpoint_view *v, enum store_class class, struct kv_slice from, struct checkpoint_cursor **out)
 {
+    if (class == STORE_DEDUP) return lmdb_seek_record(v, from, kv_slice(NULL, 0), out);
     struct checkpoint_cursor *i;
     enum kv_err err = cursor_make(v, class, &i);
     if (err != KV_OK) return err;
-    int rc = 0;
-    if (class == STORE_DEDUP) {
-        rc = view_runs(v);
-        if (rc == 0) rc = lmdb_merge_open(v->dedup, &v->runs, from, &i->merge);
-        if (rc == 0) rc = lmdb_merge_next(i->merge, &i->key, &i->value);
-        return cursor_placed(i, rc, out);
-    }
-    rc = mdb_cursor_open(v->txn, v->owner->classes[class], &i->cursor);
+    int rc = mdb_cursor_open(v->txn, v->owner->classes[class], &i->cursor);
     i->key = to_val(from);
     if (rc == 0) rc = mdb_cursor_get(i->cursor, &i->key, &i->value, from.size > 0 ? MDB_SET_RANGE : MDB_FIRST);
     return cursor_placed(i, rc, out);
@@ -574,6 +580,7 @@ const struct checkpoint_ops lmdb_ops = {
     .seek = lmdb_seek,
     .seek_before = lmdb_seek_before,
     .seek_run = lmdb_seek_run,
+    .seek_record = lmdb_seek_record,
     .next = lmdb_next,
     .close = lmdb_close,
     .read_ahead = lmdb_read_ahead,

@@ -313,6 +313,14 @@ static enum kv_err mem_seek_run(struct checkpoint_view *v, uint32_t run, struct 
     return mem_seek(v, STORE_DEDUP, from, out);
 }
 
+static enum kv_err mem_seek_record(struct checkpoint_view *v, struct kv_slice from, struct kv_slice sub,
+                                   struct checkpoint_cursor **out)
+{
+    enum kv_err err = mem_seek(v, STORE_DEDUP, from, out);
+    if (err == KV_OK) (*out)->at = mem_rows_find(&v->version->classes[STORE_DEDUP], from, sub);
+    return err;
+}
+
 static enum kv_err mem_next(struct checkpoint_cursor *i, struct store_row *row)
 {
     const struct mem_rows *rows = &i->view->version->classes[i->class];
@@ -473,6 +481,7 @@ struct checkpoint *checkpoint_mem_create(void)
         .seek = mem_seek,
         .seek_before = mem_seek_before,
         .seek_run = mem_seek_run,
+        .seek_record = mem_seek_record,
         .next = mem_next,
         .close = mem_close,
         .touch = mem_touch,

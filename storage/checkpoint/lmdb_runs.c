@@ -145,18 +145,33 @@ void lmdb_merge_close(struct lmdb_merge *m)
     free(m);
 }
 
-int lmdb_merge_open(MDB_cursor *any, const struct lmdb_runs *r, struct kv_slice from, struct lmdb_merge **out)
+static int source_seek(struct source *s, struct kv_slice from, struct kv_slice sub)
+{
+    MDB_val key, datum;
+    struct place at;
+    int rc = lmdb_runs_seek(s->cursor, s->run, from, &key, &datum);
+    if (rc == 0 && sub.size > 0 && kv_slice_eq(to_slice(key), to_slice(*place(&at, s->run, from)))) {
+        datum = (MDB_val){sub.size, (void *)(uintptr_t)sub.data};
+        rc = mdb_cursor_get(s->cursor, &at.key, &datum, MDB_GET_BOTH_RANGE);
+        bool is_past = rc == MDB_NOTFOUND;
+        if (is_past) rc = lmdb_runs_seek(s->cursor, s->run, from, &key, &datum);
+        if (rc == 0) rc = mdb_cursor_get(s->cursor, &key, &datum, is_past ? MDB_NEXT_NODUP : MDB_GET_CURRENT);
+    }
+    return source_take(s, rc, key, datum);
+}
+
+int lmdb_merge_open(MDB_cursor *any, const struct lmdb_runs *r, struct kv_slice from, struct kv_slice sub,
+                    struct lmdb_merge **out)
 {
     struct lmdb_merge *m = calloc(1, sizeof *m + r->count * sizeof m->of[0]);
     int rc = m == NULL ? ENOMEM : 0;
     while (rc == 0 && m->count < r->count) {
         struct source *s = &m->of[m->count];
-        MDB_val key, datum;
         s->run = r->numbers[m->count];
         rc = mdb_cursor_open(mdb_cursor_txn(any), mdb_cursor_dbi(any), &s->cursor);
         if (rc != 0) break;
         m->count++;
-        rc = source_take(s, lmdb_runs_seek(s->cursor, s->run, from, &key, &datum), key, datum);
+        rc = source_seek(s, from, sub);
     }
     if (rc == 0) *out = m;
     else lmdb_merge_close(m);

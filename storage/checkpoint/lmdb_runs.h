@@ -30,7 +30,8 @@ int lmdb_runs_seek(MDB_cursor *c, uint32_t run, struct kv_slice from, MDB_val *k
 
 /* All runs as if they were one. */
 struct lmdb_merge;
-int lmdb_merge_open(MDB_cursor *any, const struct lmdb_runs *r, struct kv_slice from, struct lmdb_merge **out);
+int lmdb_merge_open(MDB_cursor *any, const struct lmdb_runs *r, struct kv_slice from, struct kv_slice sub,
+                    struct lmdb_merge **out);
 int lmdb_merge_next(struct lmdb_merge *m, MDB_val *key, MDB_val *datum); /* MDB_NOTFOUND: the end */
 void lmdb_merge_close(struct lmdb_merge *m);
 #endif

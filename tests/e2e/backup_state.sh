@@ -10,6 +10,7 @@ renew() {
     cluster up --nodes 1 --base-port "$P" >/dev/null || die "up"
 }
 pay() { kvctl incr "${3:-balance}" -30 --keyspace "$1" --idempotency-key "$2" -q -o raw; } # KEYSPACE ORDER [KEY]
+numbered() { "$B/numbered_incr" "127.0.0.1:$N" "$T/c/client.key" "$@"; } # KEY KEYSPACE
 read_long() { echo 'get long' | kvctl txn --idempotency-key reading -o json | jq -c .results | cksum; }
 sagas_rest() { kvctl saga list -o json | jq -se 'all(.state | IN("done", "stuck", "compensated"))' >/dev/null; }
 accounts() { echo "$(kvctl get alice -o raw) $(kvctl get bob --keyspace bank -o raw)"; }
@@ -26,6 +27,9 @@ must keyspace create regions --partition 'list:eu=de|fr'
 must put long "$(printf '%03000d' 7)"
 long=$(read_long)
 must put long short
+numbered FLUSHDB bank >/dev/null
+numbers() { echo "$(numbered "$(printf '%0600d' 1)" default) $(numbered n bank) $(numbered de/count regions)"; }
+numbers >/dev/null
 for order in a1 order-1 z1; do pay bank $order >/dev/null; done
 pay regions order-1 de/balance >/dev/null
 sha=$(redis script load 'return "loaded"')
@@ -59,6 +63,10 @@ until_ok 60 sagas_rest || die "the sagas do not go on"
 expect "each step of the sagas takes effect once" "-300 300" "$(accounts)"
 expect "retries get their first replies" "-30 -60 -90 -30" \
     "$(pay bank a1) $(pay bank order-1) $(pay bank z1) $(pay regions order-1 de/balance)"
+must incr n 5 --keyspace bank
+must incr de/count 5 --keyspace regions
+must incr "$(printf '%0600d' 1)" 5
+expect "also numbered ones" "0 1 1 1" "$(numbered FLUSHDB bank) $(numbers)"
 expect "also a long one" "$long" "$(read_long)"
 must saga run "$T/once" --idempotency-key early
 expect "and change nothing" "-90 1" "$(kvctl get balance --keyspace bank -o raw) $(kvctl get runs -o raw)"

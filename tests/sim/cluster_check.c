@@ -1,5 +1,6 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "client/wire/client_id.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -448,7 +449,7 @@ static void note_found(struct rows *r, uint32_t keyspace, struct kv_slice key)
 /* Each replica drops such a record when it hears that it may. */
 static bool is_of_session(struct kv_slice sub)
 {
-    return memcmp(sub.data + SESSION_PROCESS_BYTES, SESSION_TAG, strlen(SESSION_TAG)) == 0;
+    return memcmp(sub.data + KV_CLIENT_TAG_AT, KV_CLIENT_TAG_SESSION, KV_CLIENT_TAG_BYTES) == 0;
 }
 
 static void rows_done(struct store_scan *s, enum kv_err err)

@@ -1,15 +1,18 @@
+#include "server/commands/dedup.h"
 #include "server/commands/keyed_records.h"
 #include "storage/checkpoint/lmdb_runs.h"
 #include "tools/kvlog/salvage.h"
 
-/* The dedup records of callers' idempotency keys. The state has them in runs, not in order, and among many others. So
- * one pass finds the keys that have a digest, and a second collects the rows of those keys in memory. */
+/* The dedup records that a backup saves. The state has them in runs, not in order, and among many others. So one pass
+ * takes the records and notes their continuations, and a second takes those. */
 enum { TABLE_BYTES = 1 << 20 }; /* a hint; the table grows */
 
 struct collecting {
     const struct salvage *s;
-    struct memtable *rows; /* STORE_DATA: the keys; STORE_DEDUP: their rows */
-    bool has_keys;
+    struct salvage_visit *visit;
+    struct memtable *continuations;
+    struct kv_buf element;
+    bool is_second_pass;
 };
 
 bool salvage_dedup_row(const char *database, struct kv_slice key, struct kv_slice value, struct store_row *out)
@@ -23,11 +26,19 @@ bool salvage_dedup_row(const char *database, struct kv_slice key, struct kv_slic
     return true;
 }
 
-static bool row_collect(struct collecting *c, const struct store_row *row)
+static enum kv_err row_collect(struct collecting *c, const struct store_row *row)
 {
-    if (c->has_keys)
-        return !memtable_has_row(c->rows, STORE_DATA, row->key, kv_slice(NULL, 0)) || memtable_put(c->rows, row);
-    return !keyed_row_is_digest(row->value) || memtable_put(c->rows, &(struct store_row){STORE_DATA, .key = row->key});
+    uint8_t sub[STORE_SUB_BYTES];
+    struct store_row next = {STORE_DEDUP, .key = row->key, .sub = kv_slice(sub, sizeof sub)};
+    bool is_wanted = c->is_second_pass ? memtable_has_row(c->continuations, STORE_DEDUP, row->key, row->sub)
+                                       : keyed_row_is_saved(row);
+    if (!is_wanted || row->value.size > STORE_DEDUP_VALUE_BYTES_MAX) return KV_OK;
+    for (uint32_t i = 0; !c->is_second_pass && dedup_continuation(row, i, sub); i++)
+        if (!memtable_put(c->continuations, &next)) return KV_BUSY;
+    kv_buf_clear(&c->element);
+    backup_put_element(&c->element, row->sub, row->value);
+    if (c->element.failed) return KV_BUSY;
+    return c->visit->row(c->visit->context, row->key, kv_buf_slice(&c->element)) ? KV_OK : KV_IO;
 }
 
 static enum kv_err stored_collect(void *context, const char *database, struct kv_slice key, struct kv_slice value,
@@ -37,7 +48,9 @@ static enum kv_err stored_collect(void *context, const char *database, struct kv
     struct store_row row;
     (void)page;
     if (!salvage_dedup_row(database, key, value, &row) || row.key.size > KV_KEY_BYTES_MAX) return KV_OK;
-    return memtable_range_has(c->s->newer, STORE_DEDUP, row.key) || row_collect(c, &row) ? KV_OK : KV_BUSY;
+    bool is_replaced = memtable_range_has(c->s->newer, STORE_DEDUP, row.key) ||
+                       memtable_has_row(c->s->newer, STORE_DEDUP, row.key, row.sub);
+    return is_replaced ? KV_OK : row_collect(c, &row);
 }
 
 static bool is_dedup(const char *database)
@@ -54,39 +67,17 @@ static enum kv_err all_collect(struct collecting *c)
         salvage_walk(c->s, &(struct lmdb_walk){.context = c, .row = stored_collect, .is_wanted = is_dedup});
     if (err == KV_OK && !memtable_seek(c->s->newer, STORE_DEDUP, kv_slice(NULL, 0), &at)) err = KV_BUSY;
     while (err == KV_OK && memtable_next(&at, &row, &is_deleted))
-        if (!is_deleted && !row_collect(c, &row)) err = KV_BUSY;
+        if (!is_deleted) err = row_collect(c, &row);
     return err;
-}
-
-static enum kv_err use_visit(struct memtable *rows, const struct store_row *digest, struct kv_buf *elements,
-                             struct salvage_visit *visit)
-{
-    struct memtable_cursor at;
-    struct store_row row;
-    bool is_deleted;
-    if (!memtable_seek(rows, STORE_DEDUP, digest->key, &at)) return KV_BUSY;
-    kv_buf_clear(elements);
-    while (memtable_next(&at, &row, &is_deleted) && kv_slice_eq(row.key, digest->key))
-        if (row.value.size <= STORE_DEDUP_VALUE_BYTES_MAX && keyed_rows_are_of_one_use(digest->value, row.value))
-            backup_put_element(elements, row.sub, row.value);
-    if (elements->failed) return KV_BUSY;
-    return visit->row(visit->context, digest->key, kv_buf_slice(elements)) ? KV_OK : KV_IO;
 }
 
 enum kv_err salvage_visit_keyed(const struct salvage *s, struct salvage_visit *visit)
 {
-    struct collecting c = {.s = s, .rows = memtable_create(TABLE_BYTES)};
-    struct kv_buf elements = {0};
-    struct memtable_cursor at;
-    struct store_row row;
-    bool is_deleted;
-    enum kv_err err = c.rows == NULL ? KV_BUSY : all_collect(&c);
-    c.has_keys = true;
-    if (err == KV_OK && !memtable_is_empty(c.rows)) err = all_collect(&c);
-    if (err == KV_OK && !memtable_seek(c.rows, STORE_DEDUP, kv_slice(NULL, 0), &at)) err = KV_BUSY;
-    while (err == KV_OK && memtable_next(&at, &row, &is_deleted))
-        if (keyed_row_is_digest(row.value)) err = use_visit(c.rows, &row, &elements, visit);
-    kv_buf_free(&elements);
-    memtable_destroy(c.rows);
+    struct collecting c = {.s = s, .visit = visit, .continuations = memtable_create(TABLE_BYTES)};
+    enum kv_err err = c.continuations == NULL ? KV_BUSY : all_collect(&c);
+    c.is_second_pass = true;
+    if (err == KV_OK && !memtable_is_empty(c.continuations)) err = all_collect(&c);
+    kv_buf_free(&c.element);
+    memtable_destroy(c.continuations);
     return err;
 }

@@ -543,7 +543,9 @@ static void keyed_send(struct rounds *r)
     for (struct kv_slice rest = kv_buf_slice(&r->backup); backup_record_next(&rest, &record);) {
         if (record.data.data[0] != BACKUP_KEYED) continue;
         struct errand *e = errand_add(r, KV_OP_KEYEDLOAD, 2);
-        if (keyed_record_place(&record, &r->keyspace.rule, &e->from, &e->args[1]) != KV_OK) abort();
+        struct kv_key places[KEYED_PLACES_MAX];
+        if (keyed_record_place(&record, &r->keyspace.rule, &r->keyspace.rule, places, &e->args[1]) != 1) abort();
+        e->from = places[0];
         e->args[0] = kv_key_slice(&e->from);
     }
     batch_send(r, data_client(r), keyed_loaded);

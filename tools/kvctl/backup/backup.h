@@ -139,7 +139,8 @@ int restore_settings_after_load(struct restore *r, const struct restore_item *it
 /* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
 int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);
 int restore_keyed_clear(struct restore *r); /* of the keyspace that r->k is open for, like the next three */
-struct keyed_batch {                        /* zero: empty */
+struct keyed_batch {
+    const struct kv_key_rule *saved; /* the rest begins as zero */
     struct kv_buf records;
     uint32_t count;
     uint64_t left_out;

@@ -66,17 +66,22 @@ static int placed_send(struct kvctl *k, struct placed *list, size_t count)
 
 int restore_keyed_flush(struct restore *r, struct keyed_batch *b)
 {
-    struct placed list[BATCH_RECORDS];
+    struct placed list[KEYED_PLACES_MAX * BATCH_RECORDS];
     struct kv_arena keys = {0};
     const struct kv_key_rule *rule = &kv_key_rule_default;
     struct backup_record record;
-    struct kv_key key;
+    struct kv_key places[KEYED_PLACES_MAX];
+    struct kv_slice rows;
     size_t count = 0;
     if (b->count == 0) return EXIT_OK;
     int code = b->records.failed ? EXIT_INTERNAL : rule_read(r->k, &rule);
     for (struct kv_slice rest = kv_buf_slice(&b->records); code == EXIT_OK && backup_record_next(&rest, &record);) {
-        if (!r->has_settings || keyed_record_place(&record, rule, &key, &list[count].rows) != KV_OK) b->left_out++;
-        else if ((list[count++].key = kv_arena_copy(&keys, kv_key_slice(&key))).data == NULL) code = EXIT_INTERNAL;
+        uint32_t found = r->has_settings ? keyed_record_place(&record, b->saved, rule, places, &rows) : 0;
+        b->left_out += found == 0;
+        for (uint32_t i = 0; i < found; i++) {
+            list[count] = (struct placed){kv_arena_copy(&keys, kv_key_slice(&places[i])), rows};
+            if (list[count++].key.data == NULL) code = EXIT_INTERNAL;
+        }
     }
     if (code == EXIT_OK) code = placed_send(r->k, list, count);
     kv_arena_free(&keys);
@@ -96,7 +101,7 @@ void restore_keyed_end(struct restore *r, struct keyed_batch *b)
     if (b->left_out > 0)
         kvctl_say(r->k, "keyspace %s: %" PRIu64 " idempotency keys are not restored, so a retry runs again: %s",
                   r->k->keyspace, b->left_out,
-                  r->has_settings ? "those of a list keyspace fit only another list keyspace"
+                  r->has_settings ? "they do not fit this kind of partitioning"
                                   : "they need feature level 5; next: kvctl upgrade finalize, and restore again");
     kv_buf_free(&b->records);
 }

@@ -72,6 +72,7 @@ int restore_load(struct restore *restore, const struct kv_keyspace *saved, struc
                            .passes_refusals = true,
                            .tick = tick,
                            .context = &r};
+    r.keyed.saved = &saved->rule;
     load_open(&r.load, k->kv);
     if (r.load.code == EXIT_OK && !backup_records(&restore->dir, saved, records_add, &r) && r.load.code == EXIT_OK)
         r.load.code = backup_fail(k, &restore->dir);

@@ -3,6 +3,7 @@
 
 #include "client/base/hash.h"
 #include "client/kv_quorum.h"
+#include "client/wire/client_id.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/progress.h"
 #include "tools/kvctl/transfer/import.h"
@@ -67,6 +68,7 @@ static void client_renew(struct import *m)
     struct env *env = kv_client_env(kv_client_of(m->k->kv));
     const uint64_t random[] = {env->ops->random(env), env->ops->random(env)};
     memcpy(m->journey.client, random, sizeof m->journey.client);
+    kv_client_id_tag(m->journey.client, KV_CLIENT_TAG_PROCESS); /* or backups would save a record for each row */
 }
 
 struct probe {

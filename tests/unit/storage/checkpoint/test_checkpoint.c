@@ -97,6 +97,26 @@ static void check_runs(struct checkpoint *c, struct checkpoint_view *v, const st
     runs_most = runs > runs_most ? runs : runs_most;
 }
 
+/* From each record, and from just behind it. */
+static void check_record_seeks(struct checkpoint *c, struct checkpoint_view *v, const struct model *m)
+{
+    for (size_t k = 0; k < 2 * m->count; k++) {
+        struct store_row from = model_view(&m->rows[k / 2]), row;
+        struct checkpoint_cursor *i;
+        uint8_t sub[STORE_SUB_BYTES];
+        if (from.class != STORE_DEDUP) continue;
+        memcpy(sub, from.sub.data, sizeof sub);
+        if (k % 2 == 1 && ++sub[sizeof sub - 1] == 0) continue;
+        ck_assert_int_eq(c->ops->seek_record(v, from.key, kv_slice(sub, sizeof sub), &i), KV_OK);
+        size_t next = (k + 1) / 2;
+        bool is_found = c->ops->next(i, &row) == KV_OK;
+        ck_assert(is_found == (next < m->count && m->rows[next].class == STORE_DEDUP));
+        if (is_found) from = model_view(&m->rows[next]);
+        if (is_found) ck_assert_int_eq(row_order(&from, &row), 0);
+        c->ops->close(i);
+    }
+}
+
 static void random_transaction(struct checkpoint *c, struct model *m, struct chance *chance)
 {
     ck_assert_int_eq(c->ops->begin(c), KV_OK);
@@ -143,6 +163,7 @@ static void conformance(int kind, uint64_t seed)
         ck_assert_int_eq(f.c->ops->view_renew(view), KV_OK);
         check_view(f.c, view, &now, &chance);
         if (step % 8 == 0) check_runs(f.c, view, &now);
+        if (step % 8 == 0) check_record_seeks(f.c, view, &now);
         if (chance_below(&chance, 5) == 0) {
             ck_assert_int_eq(f.c->ops->view_renew(held), KV_OK);
             model_copy(&old, &now);
