@@ -197,7 +197,7 @@ struct kv_keyspace {
     uint32_t budget_low;           /* kv_keyspace_budget() */
     struct kv_label_group *groups; /* kind LIST */
     uint32_t group_count;
-    bool is_born_held;             /* made for a standby: it takes no write until a replay releases it */
+    bool is_born_held;             /* made for a standby or a restore, which releases it (core/archive/hold.h) */
     bool is_protected;             /* against flushes and drops */
     bool allows_flushall;          /* of `default`: FLUSHALL empties it and db1 to db15 together */
     uint8_t eviction;              /* enum kv_eviction; NONE without a budget */

@@ -16,7 +16,7 @@ void archive_load(struct applying *a)
     struct entry e = {
         .descriptor = &g->descriptor, .command = a->command, .index = a->index, .x = a->x, .reply = &a->reply};
     if (!archive_load_run(&e, err == KV_OK, &hold)) return;
-    a->is_replay = hold_is_of_replay(g->descriptor.hold) || hold_is_of_replay(hold);
+    a->is_replay = hold_is_of_restore(g->descriptor.hold) || hold_is_of_restore(hold);
     g->descriptor.hold = hold;
     apply_store_descriptor(g, &g->descriptor);
 }

@@ -220,7 +220,7 @@ void archive_scan(struct group *g, struct request *r, uint32_t stale_ms)
     struct kv_slice to = r->body.args[1], end = kv_key_slice(&g->descriptor.to);
     *s = (struct scan){
         .job.discard = scan_discard, .w = g->w, .request = r, .group = g->id, .clock = current.archive_clock};
-    s->is_held = hold_is_of_replay(g->descriptor.hold);
+    s->is_held = hold_is_of_restore(g->descriptor.hold);
     element_key_set(&s->from, r->body.args[0]);
     element_key_set(&s->to, end.size != 0 && kv_slice_cmp(end, to) < 0 ? end : to);
     s->io = (struct store_scan){.done = scan_done,

@@ -133,7 +133,7 @@ static void hold_append(struct segment *s, const struct group *g)
     struct kv_key end = g->descriptor.to;
     if (end.size == 0) kv_key_end(g->rule.kind, g->descriptor.keyspace, &end);
     kv_buf_append(&bytes, blank, sizeof blank);
-    struct archive_hold hold = {hold_is_of_replay(g->descriptor.hold), {range_of(g).from, kv_key_slice(&end)}};
+    struct archive_hold hold = {hold_is_of_restore(g->descriptor.hold), {range_of(g).from, kv_key_slice(&end)}};
     archive_hold_encode(&hold, &bytes);
     if (bytes.failed) s->x->failed = KV_IO;
     else append(s, &bytes, (struct archive_record){.is_hold = true});

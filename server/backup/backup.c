@@ -26,7 +26,6 @@ enum { FENCE_MS = 800, CONFIRM_MS = 2000, DEFER_MS = 2000, SILENCE_MS = 30000, U
 struct led {
     uint32_t group, range_epoch;
     uint64_t term;
-    bool is_held;
 };
 
 struct backup {
@@ -121,8 +120,7 @@ static bool note_if_drained(struct worker *w, struct backup *b)
     b->led_count = 0;
     for (struct group *g; b->led != NULL && (g = led_next(w, &cursor)) != NULL;) {
         if (!is_followed(g) || (g->id != KV_PARTITION_SYSTEM && !is_drained(g))) return false;
-        b->led[b->led_count++] = (struct led){g->id, g->descriptor.range_epoch, raft_term_now(g->raft),
-                                              hold_is_of_replay(g->descriptor.hold)};
+        b->led[b->led_count++] = (struct led){g->id, g->descriptor.range_epoch, raft_term_now(g->raft)};
     }
     return b->led != NULL;
 }
@@ -149,6 +147,23 @@ static void copies_list(const struct worker *w, struct kv_json *j)
         kv_json_u64(j, NULL, g->applied);
     }
     kv_json_object_end(j);
+}
+
+/* Followers tell theirs too, because an AP partition is saved without a leader. */
+static void holds_list(const struct worker *w, struct kv_json *j)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    kv_json_array(j, "holds");
+    for (void *v; kv_map_next(&w->groups, &cursor, &id, &v);) {
+        const struct group *g = v;
+        if (g->descriptor.hold == 0) continue;
+        kv_json_object(j, NULL);
+        kv_json_u64(j, "keyspace", g->descriptor.keyspace);
+        kv_json_u64(j, "hold", g->descriptor.hold);
+        kv_json_object_end(j);
+    }
+    kv_json_array_end(j);
 }
 
 static void ap_ranges_list(const struct ap *ap, struct kv_json *j)
@@ -196,7 +211,6 @@ static void ranges_list(const struct worker *w, struct backup *b)
         kv_json_u64(j, "partition", g->id);
         range_put(j, &g->descriptor.from, &g->descriptor.to);
         kv_json_u64(j, "bytes", load_bytes(g));
-        kv_json_bool(j, "is_held", l->is_held);
         kv_json_object_end(j);
     }
     kv_json_array_end(j);
@@ -252,6 +266,7 @@ static void step_pin(struct request *r, struct backup *b)
         b->json = kv_json_writer(&b->ranges);
         kv_json_object(&b->json, NULL);
         copies_list(r->w, &b->json);
+        holds_list(r->w, &b->json);
         ap_ranges_list(r->w->ap, &b->json);
     }
     worker_turn(r->w);

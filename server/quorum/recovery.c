@@ -61,6 +61,7 @@ static void start_group(struct worker *w, const struct descriptor *old, const st
     d.merge_index = d.merge_void = d.merge_done = 0; /* indexes of the old log */
     d.frozen_merge = d.frozen_index = d.frozen_ms = 0;
     d.frozen_left = d.frozen_epoch = 0;
+    d.hold = 0; /* the layout follows only the epochs, so it may not know that a restore has ended */
     if (d.kind == DESCRIPTOR_LIST) descriptor_list_encode(&k->rule, 0, UINT16_MAX + 1, &labels);
     d.list = kv_buf_slice(&labels);
     /* After a restart the map has forgotten the old term; the conf epoch tells of earlier recoveries. */

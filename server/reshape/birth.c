@@ -146,7 +146,7 @@ static struct descriptor first_descriptor(const struct descriptor *now, const st
                            .conf_epoch = now->conf_epoch,
                            .replica_next = now->replica_next,
                            .replica_count = now->replica_count,
-                           .hold = k->is_born_held ? HOLD_READABLE : HOLD_RELEASED,
+                           .hold = hold_at_creation(k->is_born_held, k->mode == KV_MODE_AP),
                            .value_bytes_max = now->value_bytes_max,
                            .dedup_retention_ms = now->dedup_retention_ms};
     memcpy(d.replicas, now->replicas, sizeof d.replicas);

@@ -245,7 +245,7 @@ static void warn_of_keyspace(struct saving *x, const struct kv_keyspace *k, enum
         if (g == NULL) warn_of_gap(x, k, &at, &next);
         else if (g->mark.clock_ms < oldest_ms) oldest_ms = g->mark.clock_ms;
         if (g != NULL) warn_if_outdated(x, k, store, &g->descriptor);
-        is_loading |= g != NULL && g->descriptor.hold % HOLD_STATES == HOLD_LOADING;
+        is_loading |= g != NULL && hold_lacks_keys(g->descriptor.hold);
         at = next.size == 0 ? end : next;
     }
     if (is_loading)

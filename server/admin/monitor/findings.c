@@ -371,13 +371,16 @@ static void check_restores(const struct examination *e)
     if (archive_note_find(e->w, ARCHIVE_NOTE_STANDBY, &note)) return;
     for (void *value; kv_map_next(&e->w->groups, &cursor, &id, &value);) {
         const struct group *g = value;
-        const struct kv_keyspace *k = group_hides_rows(g) ? keyspaces_find(e->w, g->descriptor.keyspace) : NULL;
+        const struct kv_keyspace *k =
+            hold_lacks_keys(g->descriptor.hold) ? keyspaces_find(e->w, g->descriptor.keyspace) : NULL;
         if (k == NULL || !group_leads(g) || kv_map_get(&named, k->id) != NULL) continue;
         (void)kv_map_put(&named, k->id, value);
         struct finding f = finding_of(FINDING_RESTORE_UNFINISHED, "keyspace", k->id);
-        finding_append(f.text, "keyspace %.*s refuses commands until its restore ends", (int)k->name.size,
-                       (const char *)k->name.data);
-        finding_report(e, &f, "If that was interrupted, repeat it", "kvctl backup restore DEST --at TIME");
+        bool is_replay = group_hides_rows(g);
+        finding_append(f.text, "keyspace %.*s %s until its restore ends", (int)k->name.size, (const char *)k->name.data,
+                       is_replay ? "refuses commands" : "is left out of backups");
+        finding_report(e, &f, "If that was interrupted, repeat it",
+                       is_replay ? "kvctl backup restore DEST --at TIME" : "kvctl backup restore DEST --force");
     }
     kv_map_free(&named);
 }

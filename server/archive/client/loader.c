@@ -119,9 +119,8 @@ static bool buckets_make(struct loader_target *t, const struct kv_key_rule *sour
     return true;
 }
 
-enum kv_err loader_add_target(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target)
+static enum kv_err target_add(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target)
 {
-    assert(loader_fits(source, target));
     enum kv_err err = loader_flush(l);
     if (err != KV_OK) return err;
     struct loader_target *all = realloc(l->targets, (l->target_count + 1) * sizeof *all);
@@ -131,6 +130,12 @@ enum kv_err loader_add_target(struct loader *l, const struct kv_keyspace *source
     *t = (struct loader_target){.source = source->id, .id = target->id, .kind = source->kind};
     if (t->kind == KV_KEY_LIST && !buckets_make(t, &source->rule, &target->rule)) return out_of_memory(l);
     return ranges_renew(l);
+}
+
+enum kv_err loader_add_target(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target)
+{
+    assert(loader_fits(source, target));
+    return target_add(l, source, target);
 }
 
 struct loader_target *loader_target(const struct loader *l, uint32_t source)
@@ -253,6 +258,15 @@ enum kv_err loader_announce(struct loader *l, enum hold_state state)
     enum kv_err err = state == HOLD_RELEASED ? loader_flush(l) : KV_OK;
     l->is_loading = state == HOLD_LOADING;
     return err == KV_OK ? round_run(l, state, true) : err;
+}
+
+enum kv_err loader_mark(struct loader *l, const struct kv_keyspace *k, enum hold_state state)
+{
+    assert(l->target_count == 0);
+    enum kv_err err = target_add(l, k, k);
+    if (err == KV_OK) err = round_run(l, state, true);
+    if (l->target_count > 0) loader_remove_target(l, k->id);
+    return err;
 }
 
 enum kv_err loader_close_targets(struct loader *l)

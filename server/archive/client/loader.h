@@ -50,6 +50,8 @@ enum kv_err loader_flush(struct loader *l);
 /* Sends the queue, and brings every partition of the targets into that state. KV_CONDITION, here and above: a later
  * loader has taken over. */
 enum kv_err loader_announce(struct loader *l, enum hold_state state);
+/* Likewise for one keyspace of this cluster, which may be AP. The loader has no targets. */
+enum kv_err loader_mark(struct loader *l, const struct kv_keyspace *k, enum hold_state state);
 /* Makes the targets refuse writes for the next HOLD_CLOSED_SECONDS. */
 enum kv_err loader_close_targets(struct loader *l);
 /* Whether all partitions of the keyspace are in HOLD_LOADING, so that no client has seen its rows. */

@@ -101,13 +101,15 @@ bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
         entry_refuse(e, KV_BUSY, "the partition has been split");
     } else if (*hold < d->hold) {
         entry_refuse(e, KV_CONDITION, "another restore or a promotion has taken the keyspace over");
+    } else if (*hold % HOLD_STATES == HOLD_FILLING && hold_is_of_replay(d->hold)) {
+        entry_refuse(e, KV_DENIED, HOLD_READ_ONLY_WHY);
     } else if (why != NULL || (!hold_is_of_replay(*hold) && args[3].size > 0)) {
         entry_refuse(e, KV_BAD_ARGUMENT, why != NULL ? why : "only a replay carries rows");
     } else if (!hold_is_on(d->hold) && hold_is_on(*hold) && has_locks) {
         entry_refuse(e, KV_BUSY, "a transaction holds locks");
     } else {
         struct kv_slice changes = args[3];
-        if (*hold % HOLD_STATES == HOLD_CLOSED && hold_is_of_replay(d->hold)) *hold = d->hold; /* must not lapse */
+        if (*hold % HOLD_STATES == HOLD_CLOSED && hold_is_of_restore(d->hold)) *hold = d->hold; /* must not lapse */
         for (struct store_op op; e->x->failed == KV_OK && txn_change_next(&changes, &op);)
             if (clip(&op, range)) change_apply(e, &op);
         exec_seal(e->x);

@@ -279,7 +279,7 @@ void exec_partition(const struct kv_keyspace *k, uint32_t at, struct descriptor 
                                .range_epoch = 1,
                                .conf_epoch = 1,
                                .replica_next = k->replicas + 1,
-                               .hold = k->is_born_held ? HOLD_READABLE : HOLD_RELEASED,
+                               .hold = hold_at_creation(k->is_born_held, k->mode == KV_MODE_AP),
                                .value_bytes_max = k->value_bytes_max,
                                .dedup_retention_ms = k->dedup_retention_ms};
     range_start(k, at, first, &out->from);
@@ -389,7 +389,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     k.feed_ms = k.feed_version = 0;
     k.based_on = k.former_replicas = 0;
     k.alters_feed = k.alters_layout = k.alters_strict = false;
-    if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS) || k.mode == KV_MODE_AP) k.is_born_held = false;
+    if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS)) k.is_born_held = false;
     if (!entry_has(x, ENTRY_IMPLIED_TARGETS)) k.is_target_implied = false;
     if (!entry_has(x, ENTRY_LAYOUTS) || !kv_keyspace_may_adapt(&k)) k.layout = KV_LAYOUT_UNSET;
     if (!entry_has(x, ENTRY_REGROWTH)) k.target = (struct kv_replication){0};

@@ -9,22 +9,40 @@ enum hold_state {
     HOLD_RELEASED,
     HOLD_READABLE, /* each key is whole */
     HOLD_LOADING,  /* a key may lack its elements, which a command would take for damage */
+    HOLD_FILLING,  /* a plain restore has not ended. It loads by commands, so none is refused */
     HOLD_CLOSED,   /* about to be dropped, and no replay's. The round is the second since 1970 at which this lapses */
 };
-enum { HOLD_STATES = 4, HOLD_ROUND_BITS = 36, HOLD_CLOSED_SECONDS = 4 };
+enum { HOLD_STATES = HOLD_CLOSED + 1, HOLD_ROUND_BITS = 36, HOLD_CLOSED_SECONDS = 4 };
 #define HOLD_ROUND_MASK    ((UINT64_C(1) << HOLD_ROUND_BITS) - 1)
 #define HOLD_LOADING_WHY "the keyspace is being restored"
 #define HOLD_READ_ONLY_WHY "this is a standby, or the keyspace is being restored or dropped; next: kvctl doctor"
 
+static inline bool hold_is_of_replay(uint64_t hold)
+{
+    return hold % HOLD_STATES == HOLD_READABLE || hold % HOLD_STATES == HOLD_LOADING;
+}
+
 static inline bool hold_is_on(uint64_t hold)
 {
-    return hold % HOLD_STATES != HOLD_RELEASED;
+    return hold_is_of_replay(hold) || hold % HOLD_STATES == HOLD_CLOSED;
 }
 
 /* Its rows are then in no state that may be saved. */
-static inline bool hold_is_of_replay(uint64_t hold)
+static inline bool hold_is_of_restore(uint64_t hold)
 {
-    return hold_is_on(hold) && hold % HOLD_STATES != HOLD_CLOSED;
+    return hold_is_of_replay(hold) || hold % HOLD_STATES == HOLD_FILLING;
+}
+
+/* Unlike a standby's, its rows are not even those of some earlier time. */
+static inline bool hold_lacks_keys(uint64_t hold)
+{
+    return hold % HOLD_STATES == HOLD_LOADING || hold % HOLD_STATES == HOLD_FILLING;
+}
+
+/* Of the partitions of a new keyspace. No archive is replayed into an AP keyspace. */
+static inline enum hold_state hold_at_creation(bool is_held, bool is_ap)
+{
+    return !is_held ? HOLD_RELEASED : is_ap ? HOLD_FILLING : HOLD_READABLE;
 }
 
 /* For a write, and for a read in HOLD_LOADING. A held partition has no locks, so steps that unlock do nothing. */

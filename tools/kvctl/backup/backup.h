@@ -57,7 +57,6 @@ struct cut_range { /* a partition, and the node that has it pinned */
     struct kv_key from, to;
     uint32_t partition;
     uint64_t bytes;
-    bool is_held; /* by a replay, so its rows are no consistent state */
     struct node_call *source;
 };
 struct cut {
@@ -84,6 +83,7 @@ struct cut {
 int cut_make(struct cut *c);
 void cut_renew(struct cut *c); /* often: keeps the nodes from giving up while others are read */
 void cut_end(struct cut *c);   /* also after a failure */
+bool cut_is_held(const struct cut *c, const struct kv_keyspace *k); /* by a restore, so it may lack keys */
 /* Another node whose view has the same rows of the range, or NULL. `after` is its source at first. */
 struct node_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct node_call *after);
 /* The fewest owners with all its rows that any partition of an AP keyspace has. `is_excluded`: by node, or NULL. */

@@ -265,18 +265,11 @@ static int ap_save(struct creation *c, const struct kv_keyspace *keyspace)
 
 /* ---- the whole ---- */
 
-static bool is_held(const struct cut *cut, const struct kv_keyspace *keyspace)
-{
-    for (const struct cut_range *r = cut->ranges; r < cut->ranges + cut->range_count; r++)
-        if (r->is_held && kv_key_keyspace(kv_key_slice(&r->from)) == keyspace->id) return true;
-    return false;
-}
-
 static int keyspace_save(struct creation *c, const struct kv_keyspace *keyspace)
 {
     int code = EXIT_OK;
-    if (is_held(&c->cut, keyspace)) {
-        warn(c, "keyspace %.*s is left out: it is being restored, or is a standby", (int)keyspace->name.size,
+    if (cut_is_held(&c->cut, keyspace)) {
+        warn(c, "keyspace %.*s is left out: its restore has not ended, or it is a standby", (int)keyspace->name.size,
              (const char *)keyspace->name.data);
         c->is_incomplete = true;
         return EXIT_OK;

@@ -4,6 +4,7 @@
 
 #include "client/base/text.h"
 #include "server/backup/restore_plan.h"
+#include "server/core/archive/hold.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/keyspace/zones.h"
 
@@ -109,7 +110,6 @@ static void ranges_collect(struct cut *c)
             r->source = n;
             r->partition = (uint32_t)nodes_number(range, "partition");
             r->bytes = nodes_number(range, "bytes");
-            r->is_held = json_is_true(json_object_get(range, "is_held"));
             c->range_count += key_of(range, "from", &r->from) && key_of(range, "to", &r->to);
         }
         json_decref(reply);
@@ -133,6 +133,21 @@ static bool is_covered(const struct cut *c, const struct kv_keyspace *k)
 static json_t *view_field(const struct cut *c, const struct node_call *n, const char *field)
 {
     return json_object_get(json_array_get(c->views, (size_t)(n - c->nodes)), field);
+}
+
+/* The latest hold decides: a restore loads no partition before it holds all, and releases none before it has ended. */
+bool cut_is_held(const struct cut *c, const struct kv_keyspace *k)
+{
+    uint64_t latest = 0;
+    for (const struct node_call *n = c->nodes; n < c->nodes + c->node_count; n++) {
+        json_t *list = view_field(c, n, "holds");
+        for (size_t i = 0; i < json_array_size(list); i++) {
+            json_t *item = json_array_get(list, i);
+            if (nodes_number(item, "keyspace") == k->id && nodes_number(item, "hold") > latest)
+                latest = nodes_number(item, "hold");
+        }
+    }
+    return hold_is_of_restore(latest);
 }
 
 struct node_call *cut_next_copy(const struct cut *c, const struct cut_range *r, const struct node_call *after)

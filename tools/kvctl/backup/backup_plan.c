@@ -183,7 +183,7 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
         return refuse(r, item, "has no node in its zones, such as %.*s; next: start one with --zone, or give --zones",
                       (int)model.zones[0].size, (const char *)model.zones[0].data);
     item->wanted = restore_definition(&model, storage_nodes(p, &model));
-    item->wanted.is_born_held = p->r->holds_new;
+    item->wanted.is_born_held = model.mode == KV_MODE_AP ? r->has_settings : r->holds_new;
     if (item->is_altered) return settings_take(p, item, item->wanted);
     item->wanted.name = name;
     if (kv_slice_eq(name, kv_str("system"))) return refuse(r, item, "is a reserved name; next: choose another");

@@ -10,10 +10,11 @@
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/layout.h"
+#include "tools/kvctl/keyspace/zones.h"
 
 /* After the plan's checks, missing keyspaces are created, since that may fail and deletes nothing. Only then are the
  * others emptied, one at a time. Users come last, so that no restored limit or password stands in the way. */
-enum { KVLOG_DAMAGED = 4, ZONES_WAIT_MS = 120000 };
+enum { KVLOG_DAMAGED = 4, ZONES_WAIT_MS = 120000, HOLD_WAIT_MS = 60000 };
 
 static int command(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_result *out)
 {
@@ -121,6 +122,48 @@ static int retention_promote(const struct restore *r, const struct restore_item 
     return define(r->k, KV_OP_KSALTER, &wanted);
 }
 
+/* A keyspace is in HOLD_FILLING while it lacks keys, so that no backup takes it for whole. An AP keyspace is created
+ * in that state, and a replay holds its keyspaces itself. */
+static int hold_set(struct restore *r, struct loader *l, const struct restore_item *item, enum hold_state state)
+{
+    bool is_ap = item->saved.mode == KV_MODE_AP;
+    if (!r->has_settings || (is_ap ? state == HOLD_FILLING : r->replays_cp)) return EXIT_OK;
+    struct session *s = container_of(l->link, struct session, link);
+    struct kv_arena arena = {0};
+    struct kv_keyspace *list = NULL;
+    uint32_t count = 0;
+    int code = session_connect(s);
+    if (code == EXIT_OK) code = keyspaces_read(r->k, &arena, &list, &count);
+    const struct kv_keyspace *k = backup_keyspace_named(list, count, item->wanted.name);
+    enum kv_err err = k != NULL && l->token == 0 ? loader_open(l) : KV_OK;
+    if (k != NULL && err == KV_OK) err = loader_mark(l, k, state);
+    kv_arena_free(&arena);
+    return err == KV_OK ? code : session_fail(s, err);
+}
+
+/* A keyspace that has keys is held only when its turn comes: until then it can still be saved. */
+static int keys_restore(struct restore *r, struct progress *bar, struct backup_totals *sent)
+{
+    const struct restore_item *end = r->items + r->item_count;
+    struct session s;
+    struct loader l = {.link = &s.link, .patience_ms = HOLD_WAIT_MS};
+    int code = EXIT_OK;
+    session_init(&s, r->k, NULL);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++)
+        if (item->present == NULL || item->is_empty) code = hold_set(r, &l, item, HOLD_FILLING);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
+        if (item->present != NULL && !item->is_empty) code = hold_set(r, &l, item, HOLD_FILLING);
+        if (code == EXIT_OK) code = keyspace_empty(r, item);
+        if (code == EXIT_OK) code = restore_budget_lift(r, item);
+        if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
+    }
+    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++)
+        code = hold_set(r, &l, item, HOLD_RELEASED);
+    loader_close(&l);
+    return code;
+}
+
 static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
 {
     const struct restore_item *end = r->items + r->item_count;
@@ -136,12 +179,7 @@ static int carry_out(struct restore *r, struct progress *bar, struct backup_tota
         kvctl_say(r->k, "nothing is restored, and no key is deleted");
         return code;
     }
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
-        code = keyspace_empty(r, item);
-        if (code == EXIT_OK) code = restore_budget_lift(r, item);
-        if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
-    }
-    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
+    code = keys_restore(r, bar, sent);
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
         code = keyspace_look_up(r->k, item->wanted.name);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
