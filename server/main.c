@@ -16,6 +16,7 @@
 #include "client/env/env_uv_stderr.h"
 #include "client/env/streams.h"
 #include "server/admin/monitor/monitor.h"
+#include "server/cluster/accident.h"
 #include "server/cluster/first_start.h"
 #include "server/cluster/join.h"
 #include "server/cluster/nodes.h"
@@ -176,7 +177,7 @@ static void on_wake(struct env *e)
     struct process *p = e->owner;
     disk_uv_poll(p->disk);
     if (p->worker == NULL || p->is_marked_member || nodes_are_one(p->worker)) return;
-    first_start_mark_member(&p->config);
+    first_start_mark_member(&p->config, store_id(p->worker->store));
     p->is_marked_member = true;
 }
 
@@ -476,6 +477,8 @@ static int run(struct process *p)
     env_uv_signal(p->uv, SIGINT, on_signal, p);
     env_uv_signal(p->uv, SIGHUP, on_hangup, p);
     err = worker_start(p->worker, why, sizeof why);
+    if (err == KV_OK && first_start_was_member(c, store_id(p->worker->store)))
+        accident_outgrown(p->worker, "the file KEY.used beside its key says that the node had");
     if (err == KV_OK) monitor_watch_directory(p->worker);
     if (err == KV_OK) err = http_start(p->worker, why, sizeof why);
     if (err == KV_OK) err = sentinel_listen(p->worker, why, sizeof why);

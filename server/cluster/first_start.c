@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/base/endian.h"
 #include "client/wire/join_token.h"
 #include "server/cluster/nodes.h"
 
@@ -34,12 +35,6 @@ static struct path key_path_of(const struct config *c, const char *suffix)
 static bool exists(struct path p)
 {
     return access(p.text, F_OK) == 0;
-}
-
-static void touch(struct path p)
-{
-    int fd = open(p.text, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (fd >= 0) close(fd);
 }
 
 /* The key is node.key in the data directory, however node.key spells that. */
@@ -91,9 +86,25 @@ void first_start_mark_own_key(const struct config *c)
     sodium_memzero(digits, sizeof digits);
 }
 
-void first_start_mark_member(const struct config *c)
+void first_start_mark_member(const struct config *c, uint64_t store)
 {
-    if (c->node_count <= 1) touch(key_path_of(c, ".used"));
+    uint8_t id[sizeof store];
+    int fd = c->node_count > 1 ? -1 : open(key_path_of(c, ".used").text, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0) return;
+    le64_put(id, store);
+    ssize_t written = write(fd, id, sizeof id);
+    (void)written; /* an empty mark still says that the key was used */
+    close(fd);
+}
+
+bool first_start_was_member(const struct config *c, uint64_t store)
+{
+    uint8_t id[sizeof store];
+    int fd = open(key_path_of(c, ".used").text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return false;
+    bool is_same = read(fd, id, sizeof id) == sizeof id && le64_get(id) == store;
+    close(fd);
+    return is_same;
 }
 
 static enum kv_err refuse(const struct config *c, const char *what, char *why, size_t why_size)

@@ -11,7 +11,8 @@
  *   mixed case   in node.key of the data directory, if kvd made it at a start. The mark is inside the file, since
  *                emptying the directory deletes any other. Digits of either case give the same key, so a
  *                torn write does no harm. A key that the operator brought is never rewritten.
- *   KEY.used     an empty file beside any key, once the node has had peers and if that place can be written
+ *   KEY.used     a file beside any key, once the node has had peers and if that place can be written. It holds the
+ *                u64 id of the store
  *
  * All functions block. Those that return KV_CONFLICT set `why`, which names the directory. */
 
@@ -23,5 +24,6 @@ enum kv_err first_start_check(const struct config *c, struct disk *d, char *why,
 enum kv_err first_start_check_key(struct config *c, struct disk *d, const uint8_t key[CHANNEL_KEY_BYTES], char *why,
                                   size_t why_size);
 void first_start_mark_own_key(const struct config *c); /* this start has made the key, and the store exists */
-void first_start_mark_member(const struct config *c);  /* the node has peers */
+void first_start_mark_member(const struct config *c, uint64_t store); /* the node has peers */
+bool first_start_was_member(const struct config *c, uint64_t store);
 #endif

@@ -37,6 +37,7 @@ struct lineage { /* worker.lineage */
     uint64_t majority_ns; /* bootstrap.c: since when a majority agrees; 0: it does not */
     bool is_marking;      /* bootstrap.c: store_mark_original() was called */
     bool is_first_start, is_suspect;       /* accident.c */
+    bool has_had_peers, is_proven;         /* accident.c */
     uint64_t disputed_until_ns, report_ns; /* accident.c */
     uint32_t left_out_count, left_out[KV_NODES_MAX]; /* upgrade.c: by the latest request to finalize */
     /* private */

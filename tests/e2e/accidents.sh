@@ -30,6 +30,10 @@ rm -r "$T/d"
 node_start --node-key "$T/outside.key" && node_stop
 rm -r "$T/d" # it never had peers, as a cache on a temporary disk
 node_start --node-key "$T/outside.key"
+until_ok 10 test -e "$T/d/membership" || die "no list of nodes"
+node_stop
+cp -a "$T/d" "$T/alone"
+node_start --node-key "$T/outside.key"
 "$B/kvd" --node-data "$T/peer" --resp-port 0 --native-port $((P + 8)) --join "127.0.0.1:$N" \
     --token "$(ctl node token -q)" 2>"$T/peer.log" &
 peer=$!
@@ -41,8 +45,31 @@ rm -r "$T/d"
 refused 5 "$T/d holds no data" --node-key "$T/outside.key"
 rm -rf "$T/d"
 
-# ---- the old peer dials a node that has lost its key too ----
+# ---- a copy from before the first join, which nobody dials ----
 is_disputed() { cli set k v | grep -q 'another cluster expects'; }
+copy_is_refused() { # EVIDENCE OPTION..
+    text=$1
+    shift
+    "$B/kvd" --node-data "$T/alone" --node-key "$T/outside.key" --resp-port "$P" "$@" 2>"$T/copy.log" &
+    pid=$!
+    started="$started $pid"
+    until_ok 20 cli ping && is_disputed || die "the copy takes writes in spite of $text"
+    grep -q "older-copy.*$text" "$T/copy.log" || die "the log does not name $text"
+    node_stop
+}
+copy_is_refused KEY.used --native-port $((P + 5))
+rm "$T/outside.key.used"
+cat >"$T/two.yaml" <<EOF
+node: {id: 1}
+cluster:
+  id: $(od -An -tx1 -j 16 -N 16 "$T/alone/membership" | tr -d ' ')
+  nodes:
+    - {id: 1, host: 127.0.0.1, native: $((P + 5)), resp: $P, key: $("$B/kvd" --show-key "$T/outside.key")}
+    - {id: 2, host: 127.0.0.2, native: $((P + 5)), resp: $P, key: $(printf a%063d 2)}
+EOF
+copy_is_refused cluster.nodes --config "$T/two.yaml"
+
+# ---- the old peer dials a node that has lost its key too ----
 is_ready() { curl -sf "http://127.0.0.1:$((P + 3))/readyz"; }
 for start in first second; do
     "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/$start.log" &

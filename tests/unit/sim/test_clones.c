@@ -229,7 +229,9 @@ START_TEST(a_founder_that_is_put_back_from_when_it_was_alone_serves_no_data)
     ck_assert(cluster_start(cluster, 1));
     for (int round = 0; round < 3; round++) {
         run_ms(round == 1 ? 10000 : 500);
-        ck_assert(accident_is_disputed(cluster_worker(cluster, 1)));
+        ask(1, "SET k lost");
+        ck_assert(last.err == KV_UNAVAILABLE && accident_is_disputed(cluster_worker(cluster, 1)));
+        for (uint32_t node = 2; round == 0 && node <= NODES; node++) cluster_crash(cluster, node, SIM_KILL);
         if (round == 1) restart(1);
     }
     cluster_copy_free(copy);
