@@ -164,6 +164,8 @@
       "how often replicas compare their rows to detect corruption, and remove rows without an owner; 0 turns it off")  \
     X(storage_reserve, "storage.reserve", SIZE, "64MiB", 1048576, 17179869184,                                         \
       "disk space set aside so that the node can keep working when the disk is full")                                  \
+    X(ap_handover, "ap.handover", DURATION, "24h", 100000000, 31536000000000000,                                       \
+      "how long a removed node may hand over its AP writes; no tombstone is purged until it has")                      \
     X(ap_hints, "ap.hints", SIZE, "1GiB", 0, 1125899906842624,                                                         \
       "largest total size of the AP writes that this node holds for unreachable replicas")                             \
     X(ap_repair, "ap.repair", DURATION, "10m", 100000000, 31536000000000000,                                           \

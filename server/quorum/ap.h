@@ -8,7 +8,7 @@
 #include "server/quorum/table.h"
 
 /* What the files of this folder share. Invariants:
- * (1) Apart from hint handoff and the tombstone purge, a stored row changes only by a merge.
+ * (1) Apart from hint handoff, the tombstone purge and an outdated directory, a stored row changes only by a merge.
  * (2) No dot is used twice. Actors are drawn anew by each process, and for each row that has none of this process. So a
  *     write may leave its node before it is durable there.
  * (3) A node acknowledges rows only once they are durable, and only under its own epoch of their shard.
@@ -18,6 +18,7 @@ enum { AP_PASSES_MAX = 4, AP_KEYSPACE_CLASSES = 32 };
 struct ap_handover { /* handover.c: to one member */
     enum { AP_HANDOVER_PROBE, AP_HANDOVER_PAGES, AP_HANDOVER_SYNC, AP_HANDOVER_DONE } step;
     bool is_due;              /* the member was busy */
+    bool is_outdated;         /* this directory took no part in a purge that the member knows */
     uint64_t index;           /* of its log, as it last answered */
     struct kv_key from, next; /* of the page that is under way, and of the one after it */
 };
@@ -26,6 +27,7 @@ struct ap_peer { /* another node, as of its last AP_STATUS */
     uint32_t node;
     bool has_missed; /* it is still to be told that it may lack writes */
     uint64_t round, saved_round, digest, hints;
+    bool awaits_handover;
     uint64_t clock_ms;     /* 0: it has not told */
     uint64_t saved_ns;     /* when saved_round last changed */
     uint64_t drained_ns;   /* when `hints` last fell, or it could first hand them to this node */
@@ -81,6 +83,7 @@ struct ap {
     struct ap_horizon horizon;
     struct ap_apart apart;
     uint64_t unlogged_floor; /* apart.c; 0: none */
+    uint64_t granted_ms;     /* handover.c: when the latest node left that has not handed over; 0: none */
     struct ap_claim claim;
     uint64_t given_up_look_ns;
     bool is_loaded; /* the stored layout has been read: the node serves */
@@ -208,9 +211,13 @@ void ap_loss_tick(struct ap *ap); /* also before the layout is loaded */
 enum kv_err ap_apart_admit_write(struct ap *ap);
 uint64_t ap_apart_floor(struct ap *ap); /* as stored, or as a write would store it now; UINT64_MAX: none */
 uint64_t ap_apart_written_floor(const struct ap *ap); /* that writes have set; 0: none */
+/* For a row of an outdated directory: puts it into ap->merged, with the entries from before the floor doubted. */
+enum kv_err ap_apart_doubt(struct ap *ap, struct kv_slice row, uint64_t floor);
 void ap_apart_log_floor(struct ap *ap);               /* this directory has turned out to be outdated */
 void ap_apart_tick(struct ap *ap);
 void ap_handover_expect(struct ap *ap, const uint8_t key[CHANNEL_KEY_BYTES]); /* its node has left the cluster */
+void ap_handover_recount(struct ap *ap);          /* after a load, and whenever one is expected or has ended */
+bool ap_handover_is_awaited(const struct ap *ap); /* it may bring rows that only a tombstone keeps deleted */
 void ap_handover_tick(struct ap *ap);
 
 /* ---- recovery.c: a partition whose Raft group has lost its majority ---- */

@@ -19,11 +19,11 @@
  * A node that has just started, or knows other descriptors than a peer, marks the round as unsettled, which voids the
  * confirmation. One that holds a hint does so for that keyspace. Every node must also have checkpointed past c, or
  * the loss of its log would bring the old row back. A node that is down may hold any old row, so it
- * stops the rounds until it is removed from the cluster. */
+ * stops the rounds until it is removed from the cluster, and then the purge for as long as it may hand rows over. */
 enum { STATUS_MS = 200, DESCRIBE_MS = 1000, ROUNDS_TO_PURGE = 5 };
 /* The body: a u64 each, and then the report of copies.c. That of the previous release ends before HORIZON. */
 enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, HINTED_ROUNDS };
-enum { HORIZON = HINTED_ROUNDS + AP_KEYSPACE_CLASSES, PURGED, STATUS_FIELDS };
+enum { HORIZON = HINTED_ROUNDS + AP_KEYSPACE_CLASSES, PURGED, AWAITS_HANDOVER, STATUS_FIELDS };
 
 struct ap_peer *ap_gossip_peer(const struct ap *ap, uint32_t node)
 {
@@ -131,8 +131,9 @@ enum ap_verdict ap_gossip_saved(const struct ap *ap, uint32_t keyspace, uint64_t
 {
     const struct ap_gossip *g = &ap->gossip;
     enum ap_verdict verdict = ap_gossip_flushed(ap, keyspace, round);
-    bool is_saved = g->saved_round > round + 1;
-    for (uint32_t i = 0; i < g->peer_count; i++) is_saved = is_saved && g->peers[i].saved_round > round + 1;
+    bool is_saved = g->saved_round > round + 1 && !ap_handover_is_awaited(ap);
+    for (const struct ap_peer *p = g->peers; p < g->peers + g->peer_count; p++)
+        is_saved = is_saved && p->saved_round > round + 1 && !p->awaits_handover;
     return verdict == AP_BARRIER_PASSED && !is_saved ? AP_BARRIER_NOT_YET : verdict;
 }
 
@@ -205,6 +206,7 @@ static void follow_membership(struct ap *ap, uint64_t now_ns)
 
 enum hold {
     HOLD_NONE,
+    HOLD_HANDOVER,
     HOLD_HINTS,
     HOLD_CHECKPOINT,
     HOLD_LAYOUT,
@@ -217,12 +219,13 @@ static enum hold hold_of(const struct ap *ap, const struct ap_peer *p, uint64_t 
     if (!ap_reaches(ap, p->node)) return HOLD_UNREACHABLE;
     if (p->digest != ap->layout.digest) return HOLD_LAYOUT;
     if (now_ns - p->saved_ns > ap->w->config->ap_repair / 2 + KV_SECONDS(CHECKPOINT_GRACE_S)) return HOLD_CHECKPOINT;
-    return p->hints > 0 ? HOLD_HINTS : HOLD_NONE;
+    return p->hints > 0 ? HOLD_HINTS : p->awaits_handover ? HOLD_HANDOVER : HOLD_NONE;
 }
 
 static const char *hold_text(enum hold hold)
 {
     switch (hold) {
+    case HOLD_HANDOVER: return "handover";
     case HOLD_HINTS: return "hints";
     case HOLD_CHECKPOINT: return "checkpoint";
     case HOLD_LAYOUT: return "layout";
@@ -235,8 +238,11 @@ static const char *hold_text(enum hold hold)
 static void note_hold(struct ap *ap, uint64_t now_ns)
 {
     struct ap_gossip *g = &ap->gossip;
-    const struct ap_peer self = {
-        .node = ap->w->node_id, .digest = ap->layout.digest, .hints = ap->stats.hints, .saved_ns = g->saved_ns};
+    const struct ap_peer self = {.node = ap->w->node_id,
+                                 .digest = ap->layout.digest,
+                                 .hints = ap->stats.hints,
+                                 .awaits_handover = ap_handover_is_awaited(ap),
+                                 .saved_ns = g->saved_ns};
     enum hold worst = HOLD_NONE;
     ap->stats.purge_hold_node = 0;
     for (uint32_t i = 0; i <= g->peer_count; i++) {
@@ -246,7 +252,9 @@ static void note_hold(struct ap *ap, uint64_t now_ns)
         worst = hold;
         ap->stats.purge_hold_node = p->node;
     }
-    if (worst == HOLD_NONE || ap->stats.purge_hold == NULL) g->held_ns = now_ns;
+    bool was_handover = ap->stats.purge_hold != NULL && strcmp(ap->stats.purge_hold, hold_text(HOLD_HANDOVER)) == 0;
+    if (worst == HOLD_NONE || ap->stats.purge_hold == NULL || was_handover != (worst == HOLD_HANDOVER))
+        g->held_ns = now_ns;
     ap->stats.purge_hold = hold_text(worst);
     ap->stats.purge_held_ms = (now_ns - g->held_ns) / KV_MS(1);
 }
@@ -262,7 +270,8 @@ static void status_encode(const struct ap *ap, struct kv_buf *body)
                                       [DIGEST] = ap->layout.digest,
                                       [HINTS] = ap->stats.hints + ap->stats.is_counting,
                                       [HORIZON] = ap->horizon.own,
-                                      [PURGED] = ap->horizon.purged};
+                                      [PURGED] = ap->horizon.purged,
+                                      [AWAITS_HANDOVER] = ap_handover_is_awaited(ap)};
     memcpy(fields + HINTED_ROUNDS, g->hinted_rounds, sizeof g->hinted_rounds);
     uint8_t bytes[sizeof fields];
     for (size_t i = 0; i < STATUS_FIELDS; i++) le64_put(bytes + i * sizeof fields[0], fields[i]);
@@ -338,6 +347,7 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     if (fields[HINTS] < p->hints || p->digest == 0 || !ap->is_loaded) p->drained_ns = env_now_ns(ap->w->env);
     p->digest = fields[DIGEST];
     p->hints = fields[HINTS];
+    p->awaits_handover = fields[AWAITS_HANDOVER] != 0;
     p->clock_ms = m->number;
     p->horizon = fields[HORIZON];
     p->has_reported = true;

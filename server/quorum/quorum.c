@@ -188,6 +188,7 @@ static void load(struct ap *ap)
     ap->actor_first = ap->actor_next = (worker_random(ap->w) >> 1) + 1;
     ap->id_next = (worker_random(ap->w) >> 1) + 1; /* no reply to an earlier process is taken for one to this */
     ap_layout_load(ap);
+    ap_handover_recount(ap);
     ap->is_loaded = true;
     ap->apart_ns = env_now_ns(ap->w->env);
     for (struct ap_shard *s; (s = ap_layout_next(&ap->layout, &cursor)) != NULL;)

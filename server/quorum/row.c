@@ -3,7 +3,8 @@
 #include "client/base/mutant.h"
 #include "client/base/proto_wire.h"
 
-enum { DOT_BYTES = 16, VARINT_BYTES_MAX = 10, EXTENDED = 4 /* added to the conflict rule */ };
+enum { DOT_BYTES = 16, VARINT_BYTES_MAX = 10 };
+enum { EXTENDED = 4, HAS_DOUBTS = 8 }; /* added to the conflict rule */
 
 static bool has_register(enum kv_conflict conflict)
 {
@@ -74,6 +75,23 @@ bool ap_row_is_extended(const struct ap_row *row)
     return row->expire_actor != 0;
 }
 
+static bool has_doubts(const struct ap_row *row)
+{
+    for (uint32_t i = 0; i < row->entry_count; i++)
+        if (row->entries[i].is_doubted) return true;
+    return false;
+}
+
+static void doubts_get(struct kv_wire_cursor *c, struct ap_row *row)
+{
+    for (uint32_t i = 0; i < row->entry_count && !c->failed; i++) {
+        uint64_t flag = kv_varint_get(c);
+        row->entries[i].is_doubted = flag == 1;
+        c->failed |= flag > 1;
+    }
+    c->failed |= !has_doubts(row);
+}
+
 /* Most entries have the row's deadline, so an extended row holds the bits that differ. */
 static void entry_get(struct kv_wire_cursor *c, const struct ap_row *row, bool is_extended, struct ap_entry *e)
 {
@@ -115,8 +133,8 @@ enum kv_err ap_row_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
     if (bytes.size == 0) return KV_OK;
     struct kv_wire_cursor c = kv_wire_cursor(bytes);
     uint64_t conflict = kv_varint_get(&c), dots = kv_varint_get(&c), entries = kv_varint_get(&c);
-    bool is_extended = conflict >= EXTENDED;
-    if (is_extended) conflict -= EXTENDED;
+    bool is_extended = (conflict & EXTENDED) != 0, is_doubted = (conflict & HAS_DOUBTS) != 0;
+    conflict &= ~(uint64_t)(EXTENDED | HAS_DOUBTS);
     if (c.failed || conflict > KV_CONFLICT_SET || dots > bytes.size / DOT_BYTES || entries > bytes.size / DOT_BYTES)
         return KV_MALFORMED;
     if (conflict == KV_CONFLICT_LWW && (dots != 1 || entries > 1)) return KV_MALFORMED;
@@ -138,6 +156,7 @@ enum kv_err ap_row_decode(struct kv_slice bytes, struct kv_arena *arena, struct 
         entry_get(&c, out, is_extended, &out->entries[out->entry_count++]);
         c.failed |= !entry_is_valid(out, i);
     }
+    if (is_doubted) doubts_get(&c, out);
     if (c.failed || c.at != c.end) return KV_MALFORMED;
     if (!is_extended && conflict == KV_CONFLICT_LWW) imply_deadlines(out);
     return is_extended && !ap_row_is_extended(out) ? KV_MALFORMED : KV_OK;
@@ -159,8 +178,8 @@ static void dot_put(struct kv_buf *out, struct ap_dot dot)
 
 void ap_row_encode(const struct ap_row *row, struct kv_buf *out)
 {
-    bool is_extended = ap_row_is_extended(row);
-    number_put(out, row->conflict + (is_extended ? EXTENDED : 0));
+    bool is_extended = ap_row_is_extended(row), is_doubted = has_doubts(row);
+    number_put(out, row->conflict + (is_extended ? EXTENDED : 0) + (is_doubted ? HAS_DOUBTS : 0));
     number_put(out, row->clock_count);
     number_put(out, row->entry_count);
     if (is_extended) number_put(out, row->expire_actor);
@@ -182,6 +201,7 @@ void ap_row_encode(const struct ap_row *row, struct kv_buf *out)
         number_put(out, e->value.size);
         kv_buf_append_slice(out, e->value);
     }
+    for (uint32_t i = 0; is_doubted && i < row->entry_count; i++) number_put(out, row->entries[i].is_doubted);
 }
 
 /* ---- merging ---- */
@@ -222,6 +242,12 @@ static void join_deadline(struct ap_entry *e, const struct ap_entry *other)
     e->expire_ms = other->expire_ms;
 }
 
+static void join_entry(struct ap_entry *e, const struct ap_entry *same)
+{
+    join_deadline(e, same);
+    e->is_doubted &= same->is_doubted;
+}
+
 static void join_lww(const struct ap_row *a, const struct ap_row *b, struct ap_row *out)
 {
     const struct ap_row *last = last_writer(a, b), *other = last == a ? b : a;
@@ -229,7 +255,7 @@ static void join_lww(const struct ap_row *a, const struct ap_row *b, struct ap_r
     if (last->entry_count == 0) return;
     out->entries[out->entry_count++] = last->entries[0];
     if (other->entry_count > 0 && dot_order(other->clock[0], last->clock[0]) == 0)
-        join_deadline(&out->entries[0], &other->entries[0]);
+        join_entry(&out->entries[0], &other->entries[0]);
 }
 
 static void join_clocks(const struct ap_row *a, const struct ap_row *b, struct ap_row *out)
@@ -257,7 +283,7 @@ static void join_dotted(const struct ap_row *a, const struct ap_row *b, struct a
         int order = next_order(a, i, b, k);
         const struct ap_entry *e = order <= 0 ? &a->entries[i] : &b->entries[k];
         if (order == 0 || !ap_row_covers(order < 0 ? b : a, e->dot)) out->entries[out->entry_count++] = *e;
-        if (order == 0) join_deadline(&out->entries[out->entry_count - 1], &b->entries[k]);
+        if (order == 0) join_entry(&out->entries[out->entry_count - 1], &b->entries[k]);
         i += order <= 0;
         k += order >= 0;
     }
@@ -271,7 +297,7 @@ static bool join_tally(struct ap_entry *e, struct ap_entry other, struct kv_aren
     int order = number_order(other.dot.stamp, e->dot.stamp);
     if (order == 0) order = number_order(y.total, x.total);
     joined.total = order > 0 ? y.total : x.total;
-    if (e->dot.actor != AP_ACTOR_SET || order == 0) join_deadline(e, &other);
+    if (e->dot.actor != AP_ACTOR_SET || order == 0) join_entry(e, &other);
     else if (order > 0) *e = other;
     if (order > 0) e->dot = other.dot;
     if (other.seen_stamp > e->seen_stamp) {
@@ -410,7 +436,7 @@ static struct ap_tally deleted(const struct ap_entry *e)
 struct ap_tally ap_entry_tally(const struct ap_row *row, const struct ap_entry *e, uint64_t now_ms)
 {
     struct ap_tally tally = ap_tally_read(e->value);
-    if (has_passed(ap_entry_deadline(row, e).ms, now_ms)) return deleted(e);
+    if (e->is_doubted || has_passed(ap_entry_deadline(row, e).ms, now_ms)) return deleted(e);
     if (e->seen_stamp > tally.reset_stamp && has_passed(deadline_at(row, e, e->seen_stamp).ms, now_ms))
         return (struct ap_tally){tally.total, e->seen_stamp, e->seen_total};
     return tally;
@@ -426,7 +452,7 @@ struct ap_deadline ap_entry_hidden_by(const struct ap_row *row, const struct ap_
 
 bool ap_entry_is_live(const struct ap_row *row, const struct ap_entry *e, uint64_t now_ms)
 {
-    if (has_passed(ap_entry_deadline(row, e).ms, now_ms)) return false;
+    if (e->is_doubted || has_passed(ap_entry_deadline(row, e).ms, now_ms)) return false;
     return row->conflict != KV_CONFLICT_COUNTER || e->dot.stamp > ap_tally_read(e->value).reset_stamp;
 }
 
@@ -439,13 +465,24 @@ bool ap_row_is_live(const struct ap_row *row, uint64_t now_ms)
 
 /* ---- deleting ---- */
 
+enum kv_err ap_row_doubt(struct kv_slice bytes, uint64_t stamp, struct kv_arena *arena, struct kv_buf *out)
+{
+    struct ap_row row;
+    enum kv_err err = ap_row_decode(bytes, arena, &row);
+    if (err != KV_OK) return err;
+    for (uint32_t i = 0; i < row.entry_count; i++) row.entries[i].is_doubted |= row.entries[i].dot.stamp < stamp;
+    ap_row_encode(&row, out);
+    return out->failed ? KV_NO_MEMORY : KV_OK;
+}
+
 bool ap_row_trim(struct ap_row *row, uint64_t settled_ms)
 {
     if (row->conflict != KV_CONFLICT_SET && row->conflict != KV_CONFLICT_SIBLINGS) return false;
     uint32_t count = row->entry_count;
     row->entry_count = 0;
     for (uint32_t i = 0; i < count; i++)
-        if (ap_entry_is_live(row, &row->entries[i], settled_ms)) row->entries[row->entry_count++] = row->entries[i];
+        if (!has_passed(ap_entry_deadline(row, &row->entries[i]).ms, settled_ms))
+            row->entries[row->entry_count++] = row->entries[i];
     return row->entry_count < count;
 }
 

@@ -19,6 +19,9 @@
  * which an EXPIRE that sees the entry replaces. The row has one for the entries that an EXPIRE did not see.
  * ap_entry_deadline() chooses between the two. A sibling's deadline never changes.
  *
+ * An entry is *doubted* if it comes from an older copy of a directory, and may have been deleted and purged since. It
+ * is not live, and no trim takes it. A merge with a row that has the entry undoubted ends that (feature level 5).
+ *
  * A row is *extended* if it holds more than feature level 2 can encode. Merging two others never gives one.
  * The encoding is in docs/reference/storage-formats.md. No bytes at all stand for a key of which nothing is known. */
 enum {
@@ -37,6 +40,7 @@ struct ap_entry {
     uint64_t expire_stamp, expire_ms; /* its own deadline; 0 ms: never */
     uint64_t seen_stamp, seen_total;  /* counter: the tally as the last EXPIRE saw it */
     struct kv_slice value;
+    bool is_doubted;
 };
 struct ap_row {
     enum kv_conflict conflict;
@@ -87,6 +91,9 @@ struct ap_tally ap_entry_tally(const struct ap_row *row, const struct ap_entry *
 bool ap_row_is_live(const struct ap_row *row, uint64_t now_ms);
 /* The deadline of a counter or set has passed. Later writes may still be live. */
 bool ap_row_has_expired(const struct ap_row *row, uint64_t now_ms);
+
+/* Appends the row to `out`, with the entries that were written before `stamp` doubted. KV_MALFORMED, KV_NO_MEMORY. */
+enum kv_err ap_row_doubt(struct kv_slice bytes, uint64_t stamp, struct kv_arena *arena, struct kv_buf *out);
 
 /* Removes the members or siblings that had expired by then, which no merge undoes. False: there were none. */
 bool ap_row_trim(struct ap_row *row, uint64_t settled_ms);

@@ -3,7 +3,7 @@
 # by force, the coordinator heals a hash and a list keyspace from the survivor, and purging goes on.
 # test: soak
 . "$(dirname "$0")/lib.sh"
-export KVD_COORDINATOR_SETTLE=500ms KVD_AP_REPAIR=1s
+export KVD_COORDINATOR_SETTLE=500ms KVD_AP_REPAIR=1s KVD_AP_HANDOVER=1s
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 k() { kvctl --timeout 90s "$@" >/dev/null || die "$*"; }
 for _ in 4 5 6; do cluster add --zone far --role storage,gateway >/dev/null || die "add"; done

@@ -276,6 +276,7 @@ static void check_purge(const struct examination *e)
 {
     const struct quorum_stats *ap = &e->status->ap.stats;
     if (ap->purge_hold == NULL || ap->purge_held_ms < stuck_after_ms(e)) return;
+    if (strcmp(ap->purge_hold, "handover") == 0) return; /* that wait ends by itself */
     uint32_t node = ap->purge_hold_node;
     struct finding f = finding_of(FINDING_PURGE_STUCK, NULL, 0);
     finding_append(f.text, "tombstones of AP keyspaces have not been purged for %s: node %u ",

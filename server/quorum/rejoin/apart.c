@@ -6,12 +6,12 @@
  *
  * A node may be an outdated copy, or have been removed, without knowing. It takes writes all the same, so it notes a
  * *floor*: every row that a write has changed since has a local stamp at or above it. Those rows survive when it finds
- * out (horizon.c, handover.c). They may bring back what was deleted meanwhile, so the floor is as high as it can be.
+ * out (horizon.c, handover.c). In an outdated copy, their older entries survive only as doubted ones (row.h).
  *
  * (1) A node is *apart* while it has no reports from a majority. That floor is logged ahead of the first write.
  * (2) A majority can be outdated together. So writes also have a floor until this process has heard every node. That
  *     one is logged only when the node finds out: a copy of the directory must not inherit it.
- * (3) Later stamps are never below a floor, whatever the clock does.
+ * (3) Later stamps are never below a floor, whatever the clock does. Dots follow the clock, so it lowers a floor.
  * (4) Floors are dropped only while no row is stale. From then on repair spreads the rows. */
 
 static int stamp_order(const void *a, const void *b)
@@ -60,14 +60,29 @@ enum kv_err ap_apart_admit_write(struct ap *ap)
 {
     if (ap->apart.expelled_by != 0) return KV_BUSY;
     if (MUTANT(ap_apart_writes_dropped)) return KV_OK;
-    if (ap->unlogged_floor == 0 && !has_heard_all(ap)) {
-        ap->unlogged_floor = ap_now_ms(ap) << AP_STAMP_SHIFT;
-        if (ap->unlogged_floor > ap->stamp) ap->stamp = ap->unlogged_floor;
+    uint64_t now = ap_now_ms(ap) << AP_STAMP_SHIFT;
+    if (ap->unlogged_floor == 0 ? !has_heard_all(ap) : now < ap->unlogged_floor) {
+        ap->unlogged_floor = now;
+        if (now > ap->stamp) ap->stamp = now;
     }
-    uint64_t floor = ap->apart.floor != 0 ? UINT64_MAX : floor_wanted(ap);
+    uint64_t floor = ap->apart.floor != 0 ? ap->apart.floor : floor_wanted(ap);
     if (floor == UINT64_MAX) return KV_OK;
+    floor = lower_floor(floor, now);
+    if (floor == ap->apart.floor) return KV_OK;
     if (floor > ap->stamp) ap->stamp = floor;
     return ap_layout_save_apart(ap, (struct ap_apart){.floor = floor});
+}
+
+/* A dot is from the clock of the write's coordinator, which may be behind. The margin spares nothing that was purged
+ * before the copy started: routine passes are at least half of ap.repair apart, and a purge takes two. */
+enum kv_err ap_apart_doubt(struct ap *ap, struct kv_slice row, uint64_t floor)
+{
+    enum { MARGIN_MS_MAX = 60000 };
+    uint64_t margin_ms = ap->w->config->ap_repair / 2 / KV_MS(1);
+    uint64_t margin = ((margin_ms < MARGIN_MS_MAX ? margin_ms : MARGIN_MS_MAX) + CLOCK_SKEW_MS_MAX) << AP_STAMP_SHIFT;
+    kv_arena_reset(&ap->scratch);
+    kv_buf_clear(&ap->merged);
+    return ap_row_doubt(row, floor > margin ? floor - margin : 0, &ap->scratch, &ap->merged);
 }
 
 void ap_apart_log_floor(struct ap *ap)

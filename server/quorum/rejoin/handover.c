@@ -3,39 +3,72 @@
 #include "server/cluster/keyspaces.h"
 #include "server/core/members.h"
 #include "server/net/peer.h"
+#include "server/net/peer_clock.h"
 #include "server/quorum/ap.h"
 
 /* A node that was removed or replaced while it was cut off has gone on acknowledging writes. Once the members refuse
  * it, it sends each of them its hints and the rows above its floor (apart.c), on a connection that can do nothing else.
  * A member keeps what it may store, and repair brings it to the owners.
  *
- * Each AP_PUT_ALL waits for its AP_REPLY, whose number is the member's log index. KV_BUSY has it repeated.
+ * Each AP_PUT_ALL waits for its AP_REPLY, whose number is the member's log index, and whose epoch is the horizon of its
+ * last purge. KV_BUSY has it repeated.
  *
  *   no rows        the reply proves the removal. From then on this node takes no write, also after a restart
  *   pages
  *   flag, index    accepted once that index is durable
  *
- * A member accepts a former key for one handover, and only within HANDOVER_HOURS of the removal. */
-enum { HANDOVER_HOURS = 24, SCAN_ROWS = 4096, PAGE_BYTES = 256 << 10 };
+ * A member accepts a former key for one handover, and only within ap.handover of the removal. Until then no
+ * tombstone is purged (gossip.c), since those rows also hold what was deleted meanwhile. */
+enum { SCAN_ROWS = 4096, PAGE_BYTES = 256 << 10 };
 
 /* ---- at a member ---- */
 
 enum { TAG_BYTES = 5, GRANT_KEY_BYTES = TAG_BYTES + CHANNEL_KEY_BYTES };
 
+static const uint8_t grant_tag[TAG_BYTES] = {0, 0, 0, 0, 'r'}, grants_end[TAG_BYTES] = {0, 0, 0, 0, 'r' + 1};
+
 static struct kv_slice grant_key(const uint8_t key[CHANNEL_KEY_BYTES], uint8_t out[GRANT_KEY_BYTES])
 {
-    static const uint8_t tag[TAG_BYTES] = {0, 0, 0, 0, 'r'};
-    memcpy(out, tag, TAG_BYTES);
+    memcpy(out, grant_tag, TAG_BYTES);
     memcpy(out + TAG_BYTES, key, CHANNEL_KEY_BYTES);
     return kv_slice(out, GRANT_KEY_BYTES);
 }
 
+static uint64_t granted_ms(const struct ap_stored *grant)
+{
+    return grant->row.size == sizeof(uint64_t) ? le64_get(grant->row.data) : 0;
+}
+
+static bool is_open(const struct ap *ap, uint64_t since_ms)
+{
+    return since_ms != 0 && peer_clock_now_ms(ap->w) < since_ms + ap->w->config->ap_handover / KV_MS(1);
+}
+
+void ap_handover_recount(struct ap *ap)
+{
+    struct store_iterator it;
+    struct kv_slice key;
+    struct ap_stored stored;
+    struct kv_range range = {kv_slice(grant_tag, TAG_BYTES), kv_slice(grants_end, TAG_BYTES)};
+    ap->granted_ms = 0;
+    store_iterator_open(&it, ap->w->store, STORE_AP, range, STORE_ASCENDING);
+    while (ap_table_next(&ap->table, &it, &key, &stored) == KV_OK)
+        if (granted_ms(&stored) > ap->granted_ms) ap->granted_ms = granted_ms(&stored);
+    store_iterator_close(&it);
+}
+
+bool ap_handover_is_awaited(const struct ap *ap)
+{
+    return is_open(ap, ap->granted_ms);
+}
+
 void ap_handover_expect(struct ap *ap, const uint8_t key[CHANNEL_KEY_BYTES])
 {
-    uint8_t row_key[GRANT_KEY_BYTES], until[sizeof(uint64_t)];
-    le64_put(until, ap_now_ms(ap) + HANDOVER_HOURS * UINT64_C(3600000));
+    uint8_t row_key[GRANT_KEY_BYTES], since[sizeof(uint64_t)];
+    le64_put(since, ap_now_ms(ap));
     /* If that fails, the other members take the rows. */
-    (void)ap_table_put(&ap->table, grant_key(key, row_key), &(struct ap_stored){.row = kv_slice(until, sizeof until)});
+    (void)ap_table_put(&ap->table, grant_key(key, row_key), &(struct ap_stored){.row = kv_slice(since, sizeof since)});
+    ap_handover_recount(ap);
 }
 
 bool quorum_expects_handover(struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES])
@@ -43,7 +76,7 @@ bool quorum_expects_handover(struct worker *w, const uint8_t key[CHANNEL_KEY_BYT
     uint8_t row_key[GRANT_KEY_BYTES];
     struct ap_stored stored;
     return w->ap->is_loaded && !w->poisoned && ap_table_get(&w->ap->table, grant_key(key, row_key), &stored) == KV_OK &&
-           stored.row.size == sizeof(uint64_t) && ap_now_ms(w->ap) < le64_get(stored.row.data);
+           is_open(w->ap, granted_ms(&stored));
 }
 
 static enum kv_err take_row(struct ap *ap, struct kv_slice key, struct kv_slice row)
@@ -71,7 +104,10 @@ static enum kv_err take(struct ap *ap, const uint8_t key[CHANNEL_KEY_BYTES], con
     for (struct kv_slice pairs = m->body, at, row; err == KV_OK && ap_pair_next(&pairs, &at, &row);)
         err = take_row(ap, at, row);
     if (err != KV_OK || !m->flag) return err;
-    return ap->table.durable < m->number ? KV_BUSY : ap_table_delete(&ap->table, grant_key(key, row_key));
+    if (ap->table.durable < m->number) return KV_BUSY;
+    err = ap_table_delete(&ap->table, grant_key(key, row_key));
+    ap_handover_recount(ap);
+    return err;
 }
 
 enum kv_err quorum_take_handover(struct worker *w, const uint8_t key[CHANNEL_KEY_BYTES], struct kv_slice message,
@@ -82,6 +118,7 @@ enum kv_err quorum_take_handover(struct worker *w, const uint8_t key[CHANNEL_KEY
     if (!ap_message_read(message, &m) || m.kind != AP_PUT_ALL) return KV_MALFORMED;
     answer.status = take(w->ap, key, &m);
     answer.number = w->ap->table.applied;
+    answer.epoch = w->ap->horizon.purged;
     uint8_t header[AP_MESSAGE_HEADER_BYTES];
     struct kv_slice parts[AP_MESSAGE_PARTS];
     ap_message_parts(&answer, header, parts);
@@ -105,8 +142,11 @@ static enum kv_err page_read(struct ap *ap, struct ap_handover *h, struct kv_buf
     for (uint32_t rows = 0; (err = ap_table_next(&ap->table, &it, &key, &stored)) == KV_OK; rows++) {
         if (rows == SCAN_ROWS || (pairs->size > 0 && pairs->size + stored.row.size > PAGE_BYTES)) break;
         const struct ap_shard *s = ap_layout_find(&ap->layout, key, NULL);
-        bool is_hint = s != NULL && s->self < 0 && !s->is_stale;
-        if (is_hint || (s != NULL && stored.stamp >= floor)) ap_pair_put(pairs, key, stored.row);
+        if (s == NULL) continue;
+        bool is_stale = s->is_stale || h->is_outdated, is_hint = s->self < 0 && !is_stale;
+        if (!is_hint && stored.stamp < floor) continue;
+        if (is_stale && (err = ap_apart_doubt(ap, stored.row, floor)) != KV_OK) break;
+        ap_pair_put(pairs, key, is_stale ? kv_buf_slice(&ap->merged) : stored.row);
     }
     ap_key_set(&h->next, err == KV_OK ? key : kv_slice(NULL, 0));
     store_iterator_close(&it);
@@ -171,6 +211,7 @@ void quorum_handover_next(struct worker *w, uint32_t node, struct kv_slice reply
     if (err == KV_OK) {
         err = ap_message_read(reply, &m) ? m.status : KV_MALFORMED;
         if (err == KV_OK) p->handover.index = m.number;
+        if (err == KV_OK) p->handover.is_outdated = ap->horizon.own < m.epoch;
         p->handover.is_due = err == KV_BUSY;
         if (err == KV_BUSY) return;
         if (err == KV_OK) err = step_done(ap, p);

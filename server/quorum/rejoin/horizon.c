@@ -15,7 +15,7 @@
  *     neither serves nor sends stale rows. Its empty shards are not intact either.
  * (4) Stale rows are deleted only while another voter is intact (copies.c). A sole owner keeps them, since nobody else
  *     can have purged any. Otherwise the partition is lost, and giving it up keeps them.
- * (5) Rows that it has written before it knew are never deleted (apart.c). */
+ * (5) Rows that it has written before it knew are never deleted, but their older entries are doubted (apart.c). */
 
 static bool has_rows(struct ap *ap, const struct ap_shard *s)
 {
@@ -79,7 +79,19 @@ bool ap_horizon_admits_purge(struct ap *ap, uint64_t horizon)
     return !ap->horizon.is_dirty;
 }
 
-/* Deletes some more of the rows below the floor. True: none is left. */
+static enum kv_err sweep_row(struct ap *ap, struct kv_slice key, uint64_t floor)
+{
+    struct ap_stored old;
+    enum kv_err err = ap_table_get(&ap->table, key, &old);
+    if (err != KV_OK) return err;
+    if (old.stamp < floor) return ap_table_delete(&ap->table, key);
+    err = ap_apart_doubt(ap, old.row, floor);
+    if (err != KV_OK || kv_slice_eq(old.row, kv_buf_slice(&ap->merged))) return err == KV_MALFORMED ? KV_OK : err;
+    return ap_table_replace(&ap->table, key, old.row,
+                            &(struct ap_stored){old.actor, old.stamp, kv_buf_slice(&ap->merged)});
+}
+
+/* Takes some more of what is from before the floor out of the rows. True: nothing is left. */
 static bool sweep(struct ap *ap, struct ap_shard *s)
 {
     enum { ROWS_PER_TICK = 512 };
@@ -96,15 +108,15 @@ static bool sweep(struct ap *ap, struct ap_shard *s)
     store_iterator_open(&it, ap->w->store, STORE_AP, range, STORE_ASCENDING);
     for (uint32_t rows = 0; (err = ap_table_next(&ap->table, &it, &key, &stored)) == KV_OK && rows < ROWS_PER_TICK;
          rows++)
-        if (stored.stamp < floor) ap_pair_put(&keys, key, kv_slice(NULL, 0));
+        ap_pair_put(&keys, key, kv_slice(NULL, 0));
     ap_key_set(&next, err == KV_OK ? key : range.to);
     store_iterator_close(&it);
-    bool is_deleted = (err == KV_OK || err == KV_NOT_FOUND) && !keys.failed;
-    for (struct kv_slice pairs = kv_buf_slice(&keys); is_deleted && ap_pair_next(&pairs, &key, &nothing);)
-        is_deleted = ap_table_delete(&ap->table, key) == KV_OK;
+    bool is_swept = (err == KV_OK || err == KV_NOT_FOUND) && !keys.failed;
+    for (struct kv_slice pairs = kv_buf_slice(&keys); is_swept && ap_pair_next(&pairs, &key, &nothing);)
+        is_swept = sweep_row(ap, key, floor) == KV_OK;
     kv_buf_free(&keys);
-    if (is_deleted) s->swept_to = next;
-    return is_deleted && err == KV_NOT_FOUND;
+    if (is_swept) s->swept_to = next;
+    return is_swept && err == KV_NOT_FOUND;
 }
 
 void ap_horizon_tick(struct ap *ap, struct ap_shard *s)

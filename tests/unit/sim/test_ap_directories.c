@@ -130,7 +130,6 @@ START_TEST(removed_nodes_hand_over_what_they_have_acknowledged)
     for (uint32_t node = 4; node <= 5; node++) RUN_UNTIL((remove_node(node, " FORCE"), last.err == KV_OK))
     RUN_UNTIL(ap_shard_member(shard_at(2), 5) < 0)
     write_alone(2, "DEL k0", ":1\r\n");
-    RUN_UNTIL(ap_at(1)->stats.purged == 1)
     ck_assert_str_eq(ask(4, "SET later 2"), "+OK\r\n");
     if (_i >= 2) {
         cluster_crash(cluster, 4, SIM_POWER);
@@ -145,6 +144,75 @@ START_TEST(removed_nodes_hand_over_what_they_have_acknowledged)
     assert_refused(KV_UNAVAILABLE, "removed");
     ck_assert_str_eq(ask(2, "MGET at_once later k1"), "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$3\r\nnew\r\n");
     ck_assert_str_eq(ask(2, "DBSIZE"), ":41\r\n");
+    if (_i < 2) RUN_UNTIL(ap_at(1)->stats.purged >= 1)
+    finish();
+}
+END_TEST
+
+/* For each conflict rule: what the keys `gone` and `kept` hold at first, what is done to both while a node is cut off,
+ * and what they hold in the end. The cluster deletes `gone` meanwhile. */
+static const struct {
+    enum kv_conflict conflict;
+    const char *first, *apart[2], *read, *gone, *kept;
+} stories[] = {{KV_CONFLICT_SET, "SADD %s a b c", {"SADD %s new", "SREM %s b"}, "SCARD %s", ":1", ":3"},
+               {KV_CONFLICT_COUNTER, "INCRBY %s 100", {"INCR %s", "INCR %s"}, "GET %s", "$1\r\n2", "$3\r\n102"},
+               {KV_CONFLICT_LWW, "SET %s a EX 5000", {"EXPIRE %s 9000", "PERSIST %s"}, "TTL %s", ":-2", ":-1"}};
+enum { STORIES = sizeof stories / sizeof stories[0] };
+
+static const char *tell(uint32_t node, const char *format, const char *key)
+{
+    char command[64];
+    size_t at = strcspn(format, "%");
+    (void)snprintf(command, sizeof command, "%.*s%s%s", (int)at, format, key, format + at + 2);
+    const char *reply = ask(node, command);
+    ck_assert_msg(last.err == KV_OK, "%s: %s", command, reply);
+    return reply;
+}
+
+/* The loop varies the rule, and whether node 5 is an older copy, is removed, or both. */
+START_TEST(a_write_that_was_taken_apart_revives_nothing)
+{
+    const int s = _i % STORIES, fate = (_i + _i / STORIES) % 3;
+    bool is_copy = fate != 1, is_removed = fate != 0;
+    begin(NODES_1_2_3, KV_KEY_HASH);
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    struct kv_keyspace k = {.name = kv_str("b"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3, .sloppy = true};
+    k.mode = KV_MODE_AP;
+    k.conflict = stories[s].conflict;
+    define_keyspace(KV_OP_KSCREATE, &k);
+    place_on(NODES_1_4_5);
+    set_quorums(KV_QUORUM_ALL);
+    tell(5, stories[s].first, "gone");
+    tell(5, stories[s].first, "kept");
+    set_quorums(KV_QUORUM_DEFAULT);
+    run_ms(200);
+    struct cluster_copy *volume = cluster_copy_take(cluster, 5);
+    if (is_copy) {
+        ck_assert_str_eq(ask(2, "DEL gone"), ":1\r\n");
+        RUN_UNTIL((run_ms(300), rows_at(1) == 1 && rows_at(4) == 1))
+    }
+    cut_off(1 << 5);
+    if (is_copy) restore_and_start(5, volume);
+    run_ms(2000);
+    set_quorums(1);
+    for (int i = 0; i < 4; i++) tell(5, stories[s].apart[i / 2], i % 2 == 0 ? "gone" : "kept");
+    set_quorums(KV_QUORUM_DEFAULT);
+    if (is_removed) {
+        place_on(1 << 1 | 1 << 2 | 1 << 4);
+        RUN_UNTIL((remove_node(5, " FORCE"), last.err == KV_OK))
+    }
+    if (!is_copy) {
+        ck_assert_str_eq(ask(2, "DEL gone"), ":1\r\n");
+        run_ms(10000);
+    }
+    cut_off(0);
+    run_ms(8000);
+    const char *wanted[] = {stories[s].gone, stories[s].kept};
+    for (int i = 0; i < 2; i++) {
+        const char *reply = tell(2, stories[s].read, i == 0 ? "gone" : "kept");
+        ck_assert_msg(strncmp(reply, wanted[i], strlen(wanted[i])) == 0, "%s, not %s", reply, wanted[i]);
+    }
+    cluster_copy_free(volume);
     finish();
 }
 END_TEST
@@ -190,11 +258,14 @@ START_TEST(a_node_removed_after_an_outage_revives_no_key)
     run_ms(3000);
     place_on(1 << 1 | 1 << 2 | 1 << 4);
     RUN_UNTIL((remove_node(5, " FORCE"), last.err == KV_OK))
-    delete_half_and_purge();
+    for (uint32_t i = 0; i < KEYS / 2; i++) ck_assert_str_eq(askf(2, "DEL k%u", i), ":1\r\n");
+    run_ms(8000);
+    ck_assert_str_eq(quorum_stats(cluster_worker(cluster, 2))->purge_hold, "handover");
     if (_i == 0) ck_assert(cluster_start(cluster, 5));
     else cut_off(0);
     run_ms(8000);
     ck_assert_str_eq(ask(2, "DBSIZE"), ":20\r\n");
+    RUN_UNTIL(rows_at(1) == KEYS / 2)
     finish();
 }
 END_TEST
@@ -457,6 +528,7 @@ int main(void)
     tcase_add_test(tc, outdated_rows_stay_while_they_may_be_the_last_ones);
     tcase_add_loop_test(tc, an_outdated_directory_keeps_what_it_has_acknowledged, unit_sized(2, 0), 4);
     tcase_add_loop_test(tc, removed_nodes_hand_over_what_they_have_acknowledged, unit_sized(2, 0), 4);
+    tcase_add_loop_test(tc, a_write_that_was_taken_apart_revives_nothing, 0, unit_sized(STORIES, 3 * STORIES));
     tcase_add_test(tc, a_copy_from_an_outage_revives_no_key);
     tcase_add_loop_test(tc, a_node_removed_after_an_outage_revives_no_key, 0, 2);
     tcase_add_test(tc, an_outdated_majority_keeps_what_it_has_acknowledged);

@@ -149,6 +149,7 @@ static void purge_status(const struct node *nodes, uint32_t count, struct kv_buf
     enum { WORTH_SAYING_MS = 1000 };
     static const char *const causes[][2] = {
         {"unreachable", "is out of reach, and may hold older rows; next: start it, or kvctl node remove"},
+        {"handover", "waits for the last writes of a removed node, at most for ap.handover"},
         {"layout", "knows other owners of some partition"},
         {"checkpoint", "writes no checkpoint; next: check its disk"},
         {"hints", "holds hints, which concerns only their keyspaces; next: kvctl repair"}};

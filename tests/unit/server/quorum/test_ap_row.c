@@ -31,6 +31,13 @@ static struct kv_slice merged(struct kv_slice a, struct kv_slice b)
     return keep(&out);
 }
 
+static struct kv_slice doubted(struct kv_slice row, uint64_t before_ms)
+{
+    struct kv_buf out = {0};
+    if (row.size > 0) ck_assert_int_eq(ap_row_doubt(row, before_ms << AP_STAMP_SHIFT, &arena, &out), KV_OK);
+    return keep(&out);
+}
+
 static void exchange(struct replica *a, struct replica *b)
 {
     a->row = b->row = merged(a->row, b->row);
@@ -110,6 +117,11 @@ static void check_merge_laws(enum kv_conflict conflict, uint64_t random)
         if (conflict == KV_CONFLICT_LWW) one->actor = kv_random_next(&random) | 1;
         (void)run(one, lines[conflict][kv_random_next(&random) % LINES]);
         if (kv_random_next(&random) % 3 == 0) one->row = merged(one->row, r[kv_random_next(&random) % 3].row);
+        if (kv_random_next(&random) % 8 == 0) {
+            struct kv_slice whole = one->row;
+            one->row = doubted(whole, now_ms - 2);
+            ck_assert(kv_slice_eq(merged(whole, one->row), whole));
+        }
         struct kv_slice ab = merged(r[0].row, r[1].row), all = merged(ab, r[2].row);
         ck_assert(kv_slice_eq(ab, merged(r[1].row, r[0].row)));
         ck_assert(kv_slice_eq(all, merged(r[0].row, merged(r[1].row, r[2].row))));
