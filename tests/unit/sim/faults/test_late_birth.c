@@ -134,5 +134,28 @@ START_TEST(a_partition_is_not_born_over_its_child)
 }
 END_TEST
 
+/* The partition is held after a write. Replayed under that hold, the write would be refused. */
+START_TEST(a_late_founder_replays_from_the_first_descriptor)
+{
+    begin(4);
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_for(KV_SECONDS(1));
+    struct kv_keyspace k = {.name = kv_str("t"), .kind = KV_KEY_RANGE, .replicas = 4, .partitions = 1};
+    define_keyspace(KV_OP_KSCREATE, &k); /* on more nodes than partition 0, so that its leader offers it */
+    ask_text(1, "INCR e", 0);
+    const struct descriptor d = *descriptor_of("e");
+    struct kv_slice args[] = {kv_key_slice(&d.from), kv_key_slice(&d.to), kv_str("1"), kv_str("")};
+    static_assert(HOLD_READABLE == 1, "the third argument");
+    ask_args(1, KV_OP_ARCHIVELOAD, args, 4);
+    ck_assert_int_eq(last.err, KV_OK);
+    return_and_replay_late();
+    const struct worker *late = cluster_worker(cluster, 3);
+    RUN_UNTIL(worker_group(late, d.id) != NULL && worker_group(late, d.id)->applied == replica_of(1, "e")->applied)
+    defaults.level = KV_LEVEL_ANY;
+    ck_assert_str_eq(ask(3, "GET e"), "$1\r\n1\r\n");
+    finish();
+}
+END_TEST
+
 UNIT_MAIN("late_birth", an_unborn_replica_keeps_its_keys_and_its_vote, a_snapshot_waits_for_an_unborn_replica,
-          a_partition_is_not_born_over_its_child)
+          a_partition_is_not_born_over_its_child, a_late_founder_replays_from_the_first_descriptor)
