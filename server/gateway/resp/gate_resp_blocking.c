@@ -415,6 +415,18 @@ static bool is_consumer_due(struct gate *g, const struct blocking_command *comma
     return true;
 }
 
+/* An empty poll of several streams may be only a probe too, unless it is expected to find something. */
+static enum kv_err start_without_timeout(struct gate *g, const struct blocking_command *command,
+                                         struct kv_request *request)
+{
+    struct resp_conn *c = resp_conn(g);
+    struct resp_consumer before = c->consumer;
+    c->polls.has_found |= command->keys.count > 1 && is_consumer_due(g, command, request);
+    enum kv_err err = resp_submit(g, kv_op_info(request->op), request);
+    if (err != KV_OK) c->consumer = before; /* it is started again later */
+    return err;
+}
+
 enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
 {
     struct resp_conn *c = resp_conn(g);
@@ -422,7 +434,7 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request)
     if (exec_check(request->op, request->args, request->arg_count, g->services->value_bytes_max, &c->scratch) != KV_OK)
         return resp_submit(g, info, request);
     struct blocking_command command = blocking_command_parse(request);
-    if (!command.has_timeout) return resp_submit(g, info, request);
+    if (!command.has_timeout) return start_without_timeout(g, &command, request);
     if (c->head != c->tail || resp_slot_open(c, info->kind == KV_OP_KIND_W, &request->id) != KV_OK) return KV_BUSY;
     struct resp_blocked *b = command.keys.count <= KEYS_MAX ? blocked_make(g, request, &command) : NULL;
     if (b == NULL) {

@@ -195,7 +195,7 @@ START_TEST(empty_polls_log_nothing)
         {"ZPOPMIN p\n", "*0\r\n"},
         {"ZMPOP 2 p w MAX\n", NIL},
         {"XREADGROUP GROUP g c STREAMS s >\n", NIL},
-        {"XREADGROUP GROUP g c STREAMS s x > >\n", NIL},
+        {"XREADGROUP GROUP g both STREAMS s x > >\n", NIL},
         {"LPOP a\nLLEN h\nRPOP h\nZPOPMAX w\n", "$-1\r\n:0\r\n$-1\r\n*0\r\n"},
     };
     begin(3);
@@ -213,11 +213,16 @@ START_TEST(empty_polls_log_nothing)
         say(c, "XREADGROUP GROUP g c STREAMS x >\n");
         expect(c, NIL);
         ck_assert_uint_eq(entries(), before + 2);
+        say(c, "XREADGROUP GROUP g both STREAMS s x > >\n");
+        expect(c, NIL);
+        ck_assert_ptr_nonnull(strstr(ask(1, "XINFO CONSUMERS x g"), "both"));
+        run_us(100000);
+        before = entries();
         for (size_t i = 0; i < sizeof polls / sizeof polls[0]; i++) {
             say(c, polls[i][0]);
             expect(c, polls[i][1]);
         }
-        ck_assert_uint_eq(entries(), before + 2);
+        ck_assert_uint_eq(entries(), before);
     }
     say(clients, "RPUSH a 1 2\nLPOP a\nRPOPLPUSH a w\nLPOP a\nLMPOP 2 a w LEFT\n");
     expect(clients, ":2\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n*2\r\n$1\r\nw\r\n*1\r\n$1\r\n2\r\n");
