@@ -298,7 +298,10 @@ def an_empty_node():
     cluster("wipe", 1)
     cluster("kill", 2, 3)
     restart(1, "--timeout", "1")
-    found("no_cluster", "kvd --config FILE --bootstrap")
+    found("no_cluster", "kvd --config FILE --bootstrap", over_http=False)
+    until("the metric", lambda: re.search(b'kvd_findings{check="no_cluster".*} 1', Client()("GET", "/metrics").body))
+    # The node cannot know yet whether its cluster asks for a login, which this route would need.
+    assert "--bootstrap" in Client()("GET", "/v1/doctor", want=503).json["error"]["message"]
 
 
 def an_unfinished_upgrade():
