@@ -4,7 +4,7 @@
 
 #include "server/request/request.h"
 
-struct held { /* in r->memory, in place of the arguments */
+struct held { /* r->holder, which owns it */
     struct kv_reply reply;
     uint8_t bytes[];
 };
@@ -45,10 +45,11 @@ void pace_excuse(struct request *r)
 
 static void give(struct request *r)
 {
-    struct held *h = r->memory;
-    struct kv_reply reply = h->reply;
+    struct held *h = r->holder;
+    r->holder = NULL;
     pace_excuse(r);
-    request_finish(r, &reply);
+    request_finish(r, &h->reply);
+    free(h);
 }
 
 static void give_head(struct pace *p)
@@ -100,8 +101,7 @@ bool pace_hold(struct request *r, const struct kv_reply *reply)
     h->reply.detail.data = h->bytes + reply->value.size;
     if (reply->value.size > 0) memcpy(h->bytes, reply->value.data, reply->value.size);
     if (reply->detail.size > 0) memcpy(h->bytes + reply->value.size, reply->detail.data, reply->detail.size);
-    free(r->memory); /* the arguments; the reply may have pointed into them */
-    r->memory = h;
+    r->holder = h;
     r->state = REQUEST_PACED;
     r->queue_next = NULL;
     if (p->tail != NULL) {
@@ -118,7 +118,10 @@ bool pace_hold(struct request *r, const struct kv_reply *reply)
 
 void pace_close(struct worker *w)
 {
-    if (w->routing->pace.timer.heap_index != 0) w->env->ops->timer_stop(w->env, &w->routing->pace.timer);
+    struct pace *p = &w->routing->pace;
+    if (p->timer.heap_index != 0) w->env->ops->timer_stop(w->env, &p->timer);
+    for (; p->head != NULL; p->head = p->head->queue_next) free(p->head->holder);
+    p->tail = NULL;
 }
 
 void pace_drain(struct worker *w)

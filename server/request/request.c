@@ -121,7 +121,6 @@ static bool restarts(struct request *r, const struct kv_reply *reply)
     if (!is_timeout || now_ns < r->patient_ns + half_ns || reply->applied != KV_APPLIED_NO) return false;
     bool keeps_order = r->is_write || r->body.is_pipelined;
     if (keeps_order && (r->maybe || !r->outlasts_elections || w->routing->owner_has_others(r))) return false;
-    if (r->state == REQUEST_PACED) return false; /* its answer has taken the place of its arguments */
     if (r->is_large || r->is_admitted || r->body.hops > 0 || (r->memory == NULL && r->body.arg_count > 0)) return false;
     if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A || w->handlers[r->body.op].start != NULL) return false;
     bool has_failed_in_parts = r->state == REQUEST_NEW; /* which have had their own patience */

@@ -21,7 +21,7 @@ struct request {
         void (*abandon)(struct request *r, void *holder); /* SUSPENDED */
     };
     uint64_t context;                   /* READING: of its ReadIndex; FORWARDED: id on the link */
-    void *holder;                       /* SUSPENDED */
+    void *holder;                       /* SUSPENDED; PACED: its answer */
     struct request_observer *observers; /* the latest first */
     /* Two lines that are looked at again when it ends: request_prefetch(). */
     void (*done)(struct request *r, const struct kv_reply *reply); /* then the request is gone */

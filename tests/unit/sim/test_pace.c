@@ -1,4 +1,5 @@
 #include "client/kv_client.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>
@@ -138,6 +139,35 @@ START_TEST(a_node_that_stops_answers_at_once)
 }
 END_TEST
 
+static void check_arguments(struct request *r, const struct kv_reply *reply)
+{
+    ck_assert_int_eq(reply->err, KV_OK);
+    ck_assert_int_eq(r->state, REQUEST_PACED);
+    ck_assert(r->body.args == r->memory && kv_slice_eq(r->body.args[0], kv_str("k")));
+    *(bool *)r->owner = true;
+}
+
+/* Whoever starts it again, after a timeout or a lost reply, needs them. */
+START_TEST(a_request_whose_answer_is_held_keeps_its_arguments)
+{
+    world_make(1);
+    sim_run_until(sim, KV_SECONDS(3));
+    bool is_done = false;
+    struct kv_slice key = kv_str("k");
+    struct request *r = request_make(cluster_worker(cluster, 1));
+    ck_assert_ptr_nonnull(r);
+    worker_clock_forget(r->w);
+    r->body = (struct kv_request){.op = KV_OP_GET, .args = &key, .arg_count = 1, .keyspace = KV_KEYSPACE_DEFAULT};
+    r->done = check_arguments;
+    r->owner = &is_done;
+    ck_assert(request_own(r));
+    request_start(r);
+    sim_run_until(sim, KV_SECONDS(4));
+    ck_assert(is_done);
+    world_free();
+}
+END_TEST
+
 int main(void)
 {
     if (sodium_init() < 0) return EXIT_FAILURE;
@@ -146,6 +176,7 @@ int main(void)
     tcase_add_loop_test(t, answers_keep_rate_and_order, 0, 2);
     tcase_add_test(t, who_would_wait_too_long_is_refused);
     tcase_add_test(t, a_node_that_stops_answers_at_once);
+    tcase_add_test(t, a_request_whose_answer_is_held_keeps_its_arguments);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }
