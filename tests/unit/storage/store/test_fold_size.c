@@ -1,5 +1,6 @@
 #include "client/base/hash.h"
 #include "storage/store/store_fold.h"
+#include "storage/store/store_impl.h"
 #include "tests/unit/storage/stingy.h"
 #include "tests/unit/unit.h"
 
@@ -30,7 +31,7 @@ static enum kv_err watched_commit(struct checkpoint *c)
     return stingy_commit(c);
 }
 
-static void begin(void)
+static void begin_with(uint64_t transaction_bytes)
 {
     memset(applied, 0, sizeof applied);
     node_init(&n, 1);
@@ -39,11 +40,16 @@ static void begin(void)
     stingy.ops.put = watched_put;
     stingy.ops.commit = watched_commit;
     n.options.memtable_bytes_max = 256 << 20;
-    n.options.transaction_bytes_max = TRANSACTION_BYTES;
+    n.options.transaction_bytes_max = transaction_bytes;
     ck_assert_int_eq(node_open(&n), KV_OK);
     for (uint32_t group = 0; group < 2; group++) ck_assert_int_eq(node_create_group(&n, group, 1), KV_OK);
     node_settle(&n);
     put_bytes_max = 0;
+}
+
+static void begin(void)
+{
+    begin_with(TRANSACTION_BYTES);
 }
 
 static struct kv_slice key_of(uint32_t group, uint32_t row, uint8_t bytes[8])
@@ -163,6 +169,22 @@ START_TEST(writers_wait_once_a_single_turn_has_filled_the_next_transaction)
 }
 END_TEST
 
+/* Each row may dirty a page of its own. LMDB writes them out early from 512 MiB on, so only a lower budget binds. */
+START_TEST(rows_of_a_large_group_are_limited_only_below_the_bound_of_lmdb)
+{
+    enum { PAGES = 1 << 17 };
+    for (uint64_t pages = PAGES - 1; pages <= PAGES; pages++) {
+        begin_with(pages * CHECKPOINT_PAGE_BYTES);
+        for (uint32_t row = 0; row <= PAGES; row++) put(0, row, 8);
+        n.store->budget.state_bytes = UINT64_C(4) << 30;
+        ck_assert_int_eq(store_fills_transaction(n.store, 0), pages < PAGES);
+        ck_assert_int_eq(budget_wants_checkpoint(n.store), pages < PAGES);
+        node_free(&n);
+    }
+}
+END_TEST
+
 UNIT_MAIN("fold_size", a_long_range_deletion_advances_within_one_transaction,
           new_rows_count_towards_the_size_of_a_transaction, two_heavy_groups_share_no_transaction,
-          writers_wait_once_a_single_turn_has_filled_the_next_transaction)
+          writers_wait_once_a_single_turn_has_filled_the_next_transaction,
+          rows_of_a_large_group_are_limited_only_below_the_bound_of_lmdb)
