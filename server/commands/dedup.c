@@ -3,12 +3,20 @@
 #include <sodium.h>
 
 #include "client/base/endian.h"
+#include "server/commands/entry_rules.h"
+#include "storage/format/dedup_sub.h"
 
 enum { STAMP_BYTES = 8, PIECE_BYTES = STORE_DEDUP_VALUE_BYTES_MAX - STAMP_BYTES };
-enum { FLAG_CUT = 1, FLAG_LONG = 2 };
+enum { FLAG_CUT = 1, FLAG_LONG = 2, FLAG_NUMBERED = 4 };
+static_assert(DEDUP_KEYED_REPLY_BYTES / PIECE_BYTES < DEDUP_SUB_PIECES_MAX, "each piece has a number");
 
-static void piece_sub(struct dedup_id id, size_t offset, uint8_t out[STORE_SUB_BYTES])
+static void piece_sub(struct dedup_id id, uint8_t flags, size_t offset, uint8_t out[STORE_SUB_BYTES])
 {
+    if ((flags & FLAG_NUMBERED) != 0) {
+        memcpy(out, id.sub, STORE_SUB_BYTES);
+        dedup_sub_to_piece(out, (uint32_t)(offset / PIECE_BYTES));
+        return;
+    }
     uint8_t name[STORE_SUB_BYTES + 4];
     memcpy(name, id.sub, STORE_SUB_BYTES);
     le32_put(name + STORE_SUB_BYTES, (uint32_t)(offset / PIECE_BYTES));
@@ -20,11 +28,11 @@ static struct store_row row_of(struct dedup_id id)
     return (struct store_row){.class = STORE_DEDUP, .key = id.key, .sub = kv_slice(id.sub, STORE_SUB_BYTES)};
 }
 
-static bool pieces_read(struct exec *x, struct dedup_id id, size_t size)
+static bool pieces_read(struct exec *x, struct dedup_id id, uint8_t flags, size_t size)
 {
     for (size_t offset = 0; offset < size; offset += PIECE_BYTES) {
         uint8_t sub[STORE_SUB_BYTES];
-        piece_sub(id, offset, sub);
+        piece_sub(id, flags, offset, sub);
         struct store_row row = row_of((struct dedup_id){id.key, sub});
         if (!exec_get_row(x, &row) || row.value.size < STAMP_BYTES) return false;
         kv_buf_append(x->reply, row.value.data + STAMP_BYTES, row.value.size - STAMP_BYTES);
@@ -73,7 +81,7 @@ bool dedup_find(struct exec *x, struct dedup_id id, struct kv_reply *out)
     struct kv_slice rest = kv_slice(v + DEDUP_HEADER_BYTES, row.value.size - DEDUP_HEADER_BYTES);
     size_t start = x->reply->size;
     bool is_whole = (v[9] & FLAG_CUT) == 0;
-    if ((v[9] & FLAG_LONG) != 0) is_whole = rest.size == 4 && pieces_read(x, id, le32_get(rest.data));
+    if ((v[9] & FLAG_LONG) != 0) is_whole = rest.size == 4 && pieces_read(x, id, v[9], le32_get(rest.data));
     else kv_buf_append_slice(x->reply, rest);
     if (!is_whole) {
         x->reply->size = start;
@@ -91,14 +99,14 @@ static void put(struct exec *x, struct dedup_id id, struct kv_slice value)
     exec_emit(x, &op);
 }
 
-static void pieces_write(struct exec *x, struct dedup_id id, struct kv_slice reply)
+static void pieces_write(struct exec *x, struct dedup_id id, uint8_t flags, struct kv_slice reply)
 {
     uint8_t v[STORE_DEDUP_VALUE_BYTES_MAX], sub[STORE_SUB_BYTES];
     le64_put(v, exec_lifetime_start(x));
     for (size_t offset = 0; offset < reply.size; offset += PIECE_BYTES) {
         size_t size = reply.size - offset < PIECE_BYTES ? reply.size - offset : PIECE_BYTES;
         memcpy(v + STAMP_BYTES, reply.data + offset, size);
-        piece_sub(id, offset, sub);
+        piece_sub(id, flags, offset, sub);
         put(x, (struct dedup_id){id.key, sub}, kv_slice(v, STAMP_BYTES + size));
     }
 }
@@ -116,10 +124,10 @@ void dedup_record(struct exec *x, struct dedup_id id, const struct kv_reply *rep
     if (reply->value.size > reply_bytes_max) {
         v[9] = FLAG_CUT;
     } else if (reply->value.size > DEDUP_SHORT_REPLY_BYTES) {
-        v[9] = FLAG_LONG;
+        v[9] = FLAG_LONG | (entry_has(x, ENTRY_NUMBERED_PIECES) ? FLAG_NUMBERED : 0);
         le32_put(v + size, (uint32_t)reply->value.size);
         size += 4;
-        pieces_write(x, id, reply->value);
+        pieces_write(x, id, v[9], reply->value);
     } else if (reply->value.size > 0) {
         memcpy(v + size, reply->value.data, reply->value.size);
         size += reply->value.size;

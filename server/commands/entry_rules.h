@@ -51,6 +51,7 @@ enum entry_rule {
     ENTRY_PREPARED_EFFECTS = 5,     /* a lock may hold the effects of its key */
     ENTRY_KEPT_ROWS = 5,            /* the large rows that a write has read count as its working memory */
     ENTRY_RECORDED_MESSAGES = 5,    /* the dedup record of a script holds what it has published */
+    ENTRY_NUMBERED_PIECES = 5,      /* the pieces of a long dedup record keep its client and sequence in their subs */
     ENTRY_USER_ATTRIBUTES = 5,      /* a user has a starting keyspace of its own, and may have two passwords */
     ENTRY_DROPPED_RIGHTS = 5,       /* the grants on a keyspace end with it */
     ENTRY_OWNER_ROWS = 5,           /* partition 0 lists the nodes that may hold each partition */

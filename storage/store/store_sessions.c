@@ -4,13 +4,14 @@
 
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
+#include "storage/format/dedup_sub.h"
 
 /* Idempotency records that their origin soon releases (store_release_records()). They wait beside the memtable, so most
  * never reach it. Whatever reads or changes records other than one by one first moves the waiting ones into it. */
 enum { MEMTABLE_SHARE = 32 };
 
 struct waiting_record { /* followed by key and value, and not aligned */
-    uint64_t sequence;
+    uint64_t sequence;  /* with the number of a piece, as in its sub */
     uint32_t key_size, value_size;
 };
 
@@ -91,7 +92,7 @@ bool sessions_take(struct store *s, const struct store_op *op)
     struct session *n = session_of(s, row->sub);
     if (n == NULL) return false;
     struct waiting_record r = {sequence_of(row->sub), (uint32_t)row->key.size, (uint32_t)row->value.size};
-    if (r.sequence < n->floor) return true;
+    if (dedup_sub_sequence(r.sequence) < n->floor) return true;
     if (s->session_bytes > s->o.memtable_bytes_max / MEMTABLE_SHARE || kv_map_get(&n->ends, r.sequence) != NULL)
         return !sessions_spill(s);
     size_t size = sizeof r + row->key.size + row->value.size;
@@ -128,7 +129,7 @@ static bool session_trim(struct store *s, struct session *n)
         struct store_row row;
         uint64_t sequence;
         size = record_read(n, offset, &sequence, &row);
-        if (sequence < n->floor) continue;
+        if (dedup_sub_sequence(sequence) < n->floor) continue;
         memmove(n->records.data + kept, n->records.data + offset, size);
         ok &= index_add(n, sequence, kept);
         kept += size;

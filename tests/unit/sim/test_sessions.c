@@ -55,6 +55,19 @@ START_TEST(answered_writes_leave_no_record)
 }
 END_TEST
 
+START_TEST(long_replies_leave_no_record)
+{
+    begin();
+    ck_assert_str_eq(ask(gateway, "SETRANGE n 2000 x"), ":2001\r\n");
+    run_ms(500);
+    uint32_t before[] = {0, records_on(1), records_on(2), records_on(3)};
+    (void)ask(gateway, "GETDEL n");
+    ck_assert_uint_gt(last.text.size, 2001);
+    run_ms(500);
+    for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_eq(records_on(node), before[node]);
+}
+END_TEST
+
 static void checkpointed(struct store_wait *w, enum kv_err err)
 {
     (void)w;
@@ -98,6 +111,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_checked_fixture(tc, NULL, finish_alike);
     tcase_add_loop_test(tc, answered_writes_leave_no_record, 0, 2);
+    tcase_add_test(tc, long_replies_leave_no_record);
     tcase_add_loop_test(tc, a_write_whose_reply_is_lost_runs_once_everywhere, 0, 4);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
