@@ -143,11 +143,11 @@ void exec_kvread(struct exec *x, const struct kv_slice *a, uint32_t n)
         x->is_write = false;
         x->is_metered = true;
         x->read_bytes = server_limits.command_read_bytes - LOGGED_READ_ROW_BYTES_MAX;
-        x->reply->size_max = x->reply_start + 2 * (size_t)LOGGED_READ_ROW_BYTES_MAX;
+        x->reply->size_max = x->reply_start + (size_t)LOGGED_READ_ROW_BYTES_MAX;
         commands[read.op](x, read.args, read.arg_count);
         x->reply->size_max = 0;
         x->is_write = true;
-        bool is_long = x->reply->is_over_limit || x->reply->size - x->reply_start > LOGGED_READ_REPLY_BYTES_MAX;
+        bool is_long = x->reply->is_over_limit || x->reply->size - x->reply_start > DEDUP_LONG_REPLY_BYTES;
         if (x->reply->is_over_limit) x->reply->failed = x->reply->is_over_limit = false;
         bool depends_on_room = x->kept_bytes > server_limits.command_scratch_bytes / 4; /* exec_keep() */
         if (is_long || depends_on_room || x->refused == KV_TOO_BIG) x->reply->size = x->reply_end = x->reply_start;

@@ -9,12 +9,11 @@
  *
  * The node that proposed the entry runs the read right after applying it. A forwarded one may be sent again after later
  * writes, so it has a dedup record, for which every replica runs it. The record holds the key's version, and the reply
- * only if that is short and cheap. Without the reply, a repeat is answered only if the version is still the same. */
+ * if that of a write would be kept. Without the reply, a repeat is answered only if the version is still the same. */
 enum { LOGGED_READ_KEY, LOGGED_READ_OP, LOGGED_READ_OWN };
 enum {
     LOGGED_READ_OP_BYTES = 2,
-    LOGGED_READ_REPLY_BYTES_MAX = DEDUP_SHORT_REPLY_BYTES, /* in a record, which is then one row */
-    LOGGED_READ_ROW_BYTES_MAX = 16 << 10                   /* that a replica reads for it */
+    LOGGED_READ_ROW_BYTES_MAX = 2 * DEDUP_LONG_REPLY_BYTES /* that a replica reads for it */
 };
 
 static inline bool logged_read_allows(enum kv_op op)

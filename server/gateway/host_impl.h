@@ -180,6 +180,7 @@ static inline bool conn_has_departed(const struct conn *c)
 }
 void host_expire_departed(struct host *h, uint64_t now_ns); /* their writes are patient no more (request/patience.h) */
 bool host_owner_is_gone(const struct request *r);
+void host_reply(struct conn *c, const struct kv_reply *reply);     /* gives it to the gate */
 void host_resubmit(struct gate *g, const struct kv_request *body); /* past the flow control */
 void host_uncount(struct conn *c);                                 /* one pending request less */
 

@@ -102,7 +102,7 @@ void host_reads_repeat(struct conn *c)
         struct failed_read *f = take(c);
         bool is_overtaken = f->body.id < c->logged.written_end && !MUTANT(logged_read_overtaken);
         c->gate.caller.is_counted = !is_overtaken; /* towards its user's rate */
-        if (is_overtaken) c->gate.ops->reply(&c->gate, &f->failure);
+        if (is_overtaken) host_reply(c, &f->failure);
         else host_resubmit(&c->gate, &f->body);
         failed_read_free(f);
     }

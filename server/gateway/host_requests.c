@@ -39,6 +39,15 @@ void host_prefetch(const struct request *r)
     kv_prefetch((const void *)(state + GATE_SLOTS_AT + r->owner_id % GATE_SLOTS * GATE_SLOT_BYTES));
 }
 
+/* The node has started the request before it knew the size of the reply, and writes cannot be taken back. So replies
+ * close no connection by limit.output: the gate pauses, and limit.output_time and limit.client_memory still apply. */
+void host_reply(struct conn *c, const struct kv_reply *reply)
+{
+    c->gate.ops->reply(&c->gate, reply);
+    if (c->out.size > UNCHARGED_BYTES_MAX) host_excuse_reply(&c->gate, host_io_unsent_bytes(c));
+    if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
+}
+
 static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
@@ -52,11 +61,8 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (!host_answered(&c->gate)) return;
     /* This link is about to end. The other node then repeats what has no answer, but it would pass a "maybe" on. */
     if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
-    /* The reply of a transaction has a limit of its own, and its writes cannot be taken back. */
-    if (reply->value.size > r->w->config->output_max) host_excuse_reply(&c->gate, reply->value.size);
     if (r->read_undeclared && c->gate.ops->read_undeclared != NULL) c->gate.ops->read_undeclared(&c->gate, reply->id);
-    c->gate.ops->reply(&c->gate, reply);
-    if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
+    host_reply(c, reply);
 }
 
 void host_expire_closing(struct host *h)

@@ -20,7 +20,7 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     bulk_* | filter_misses_*) echo --workloads commands ;;
     gap_hides_put | shadow_spans_row | rank_cut_misses_own) echo --workloads agreement ;;
     eviction_*) echo --workloads budgets ;;
-    logged_read_*) echo --workloads pipelines --nodes 3 --keep-limits --faults cut,kill,lag ;;
+    logged_read_unrecorded) echo --workloads pipelines --nodes 3 --keep-limits --faults cut,kill,lag ;;
     poll_overtaken) echo --workloads blocking ;;
     txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked | txn_reply_before_commit)
         echo --workloads bank,append
@@ -53,6 +53,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     ap_outdated_unnoticed | ap_apart_writes_dropped | older_directory_unnoticed | \
         ap_last_copy_removed) echo sim/test_ap_directories ;;
     news_during_attempt_lost | poll_resent_unlogged) echo sim/test_blocking ;;
+    logged_read_overtaken | logged_read_runs_late) echo sim/test_pipeline_limits ;;
     reply_overflow_sticks | element_unlimited) echo sim/test_refusals ;;
     pack_hides_own_writes | stream_row_overtakes_block) echo sim/test_packing ;;
     due_fields_show) echo sim/test_field_deadlines ;;

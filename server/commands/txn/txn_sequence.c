@@ -3,7 +3,6 @@
 #include "client/base/endian.h"
 #include "client/wire/resp.h"
 #include "server/commands/entry_rules.h"
-#include "server/commands/logged_read.h"
 
 enum { MESSAGES_MARK = '|', HEAD_BYTES = 5 }; /* no reply begins with that byte */
 
@@ -13,7 +12,7 @@ void txn_sequence_record(struct exec *x, struct dedup_id id, const struct txn_pl
     struct kv_slice messages = p->scripts != NULL ? kv_buf_slice(&p->scripts->messages) : kv_slice(NULL, 0);
     reply.value = kv_buf_slice(&result->value);
     if (messages.size == 0 || reply.err != KV_OK || !entry_has(x, ENTRY_RECORDED_MESSAGES)) {
-        dedup_record(x, id, &reply, p->is_logged_read ? LOGGED_READ_REPLY_BYTES_MAX : DEDUP_LONG_REPLY_BYTES);
+        dedup_record(x, id, &reply, DEDUP_LONG_REPLY_BYTES);
         return;
     }
     if (messages.size > DEDUP_LONG_REPLY_BYTES) messages.size = 0;

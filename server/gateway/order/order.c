@@ -10,7 +10,7 @@
 #include "server/request/path.h"
 
 enum {
-    READS_PER_WRITE = 64,   /* so many may be logged behind each write */
+    READS_PER_WRITE = 64,   /* so many may be logged behind each write; a long reply counts as its record's rows */
     JOINS_PER_BARRIER = 64, /* so many other commands may join the sequence behind each */
     OPEN_READS_MIN = 4,
     LOGGED_READS_FIRST = 16 /* open at once in a new pipeline; each reply allows one more */
@@ -44,8 +44,9 @@ void resp_order_track(struct resp_conn *c, const struct kv_op_info *info, const 
         size_t last_bytes = request->arg_count == 0 ? 0 : request->args[request->arg_count - 1].size;
         if (order->value_bytes < last_bytes) order->value_bytes = (uint32_t)last_bytes;
         order->reads_left = READS_PER_WRITE;
-    } else if (order->reads_left > 0) {
-        order->reads_left--;
+    } else {
+        size_t rows = 1 + c->read_reply_bytes / DEDUP_SHORT_REPLY_BYTES;
+        order->reads_left = rows < order->reads_left ? (uint8_t)(order->reads_left - rows) : 0;
     }
     s->is_logged = request->is_logged;
     c->logged_reads += s->is_logged;

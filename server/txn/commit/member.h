@@ -52,7 +52,7 @@ struct txn_member {
 
     /* What its attempts have shown. */
     bool needs_two_phases;
-    bool reads_alone; /* a logged read that no batch can run */
+    bool runs_alone;        /* a plain command of a pipeline that no batch can run */
     bool is_reader;         /* it runs without locks, and validates what it read */
     bool has_met_full_disk; /* it locks as one that adds no data, and commits only if its scripts add none */
     uint32_t attempt_count, conflict_count, yield_count;
@@ -91,10 +91,20 @@ static inline bool txn_member_may_read_in_parts(const struct txn_member *m)
 {
     return kv_op_has(m->op, KV_CMD_PER_KEY) && !kv_op_has(m->op, KV_CMD_BLIND) && !m->guest.is_guest;
 }
-/* Its execution has broken a limit of transactions, which it would not have had outside its pipeline. */
-static inline bool txn_member_is_oversized_read(const struct txn_member *m)
+/* It is a transaction only for the sake of its pipeline. A write whose earlier sending may have been applied stays one,
+ * since only that finds the record. */
+static inline bool txn_member_may_run_alone(const struct txn_member *m)
 {
-    return m->plan.is_logged_read && kv_op_route(m->op) == KV_CMD_ROUTE_KEYS && m->result.reply.err == KV_TOO_BIG;
+    if (kv_op_route(m->op) != KV_CMD_ROUTE_KEYS) return false;
+    if (m->plan.is_logged_read || !kv_op_writes(m->op)) return m->plan.is_logged_read;
+    const struct request *r = m->request;
+    return m->guest.is_guest ? m->guest.header.is_pipelined
+                             : r->body.is_pipelined && r->body.sequence == 0 && !r->maybe;
+}
+/* Its execution has broken a limit of transactions, which it would not have had outside its pipeline. */
+static inline bool txn_member_is_oversized(const struct txn_member *m)
+{
+    return m->result.reply.err == KV_TOO_BIG && txn_member_may_run_alone(m);
 }
 /* The subkey of its record for retries, written to `sub`. NULL: it has none. */
 const uint8_t *txn_member_record(const struct txn_member *m, uint8_t sub[STORE_SUB_BYTES]);

@@ -311,8 +311,8 @@ static void judge(struct execution *e, struct txn_member *m, enum kv_err err)
         e->is_closed = true;
         execute_fault(e->g, "read-failed", e->g->applied, err);
         txn_member_fail(m, (struct kv_reply){.err = err});
-    } else if (txn_member_is_oversized_read(m)) {
-        m->reads_alone = true;
+    } else if (txn_member_is_oversized(m)) {
+        m->runs_alone = true;
     } else if (!settle(e, m)) {
         e->is_closed = true;
         if (!e->has_settled && e->is_contested) note_conflict(m, e->g->locks->turns);

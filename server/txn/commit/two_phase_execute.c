@@ -169,15 +169,17 @@ static bool judge(struct coordinator *c, struct txn_member *m, enum kv_err err, 
     if (is_final || (wants_locks && m->has_effects))
         txn_habit_note_writes(&m->w->txn->pacing, m->habit, m->has_effects);
     bool keeps_missing = !is_final && !was_guess && ++m->miss_round_count > MISS_ROUNDS_FREE;
-    if (keeps_missing && m->deadline_ns == 0 && !txn_member_has_time(m)) {
+    if (keeps_missing && txn_member_may_run_alone(m)) { /* at its partition it fetches nothing */
+        m->runs_alone = true;
+    } else if (keeps_missing && m->deadline_ns == 0 && !txn_member_has_time(m)) {
         txn_member_refuse(m, KV_TIMEOUT, TXN_LACKING_TEXT);
     } else if (wants_locks || txn_listings_wanted(&m->listings) != NULL) { /* a listing would wait for its locks */
         if (wants_locks) m->is_reader = false;
         txn_member_learn(m, kv_buf_slice(&m->found));
     } else if (err != KV_OK && (is_final || err == KV_IO)) {
         regroup_fail(c, m, err);
-    } else if (is_final && txn_member_is_oversized_read(m)) {
-        m->reads_alone = true;
+    } else if (is_final && txn_member_is_oversized(m)) {
+        m->runs_alone = true;
     } else if (is_final && m->result.reply.err == KV_TOO_BIG && txn_member_may_read_in_parts(m)) {
         regroup_fail(c, m, KV_TOO_BIG);
     } else if (is_final && m->has_met_full_disk && m->result.script_added_data) {

@@ -18,8 +18,8 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
     const char *why = c->space.plan.error;
     if (c->is_evicted) {
         txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
-    } else if (err == KV_TOO_BIG && m->plan.is_logged_read && kv_op_route(m->op) == KV_CMD_ROUTE_KEYS) {
-        m->reads_alone = true;
+    } else if (err == KV_TOO_BIG && txn_member_may_run_alone(m)) {
+        m->runs_alone = true;
     } else if (err == KV_TOO_BIG && txn_member_may_read_in_parts(m) && rule != NULL) {
         struct request *r = txn_member_detach(m);
         if (m->deadline_ns == 0) r->deadline_ns = worker_event_now_ns(d->w) + request_patience_ns(r);

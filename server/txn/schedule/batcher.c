@@ -422,8 +422,8 @@ static bool place(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
     assert(m->after == NULL || m->after->batch == NULL || MUTANT(txn_pipeline_unordered)); /* (1) */
-    if (dismiss(p, t) || (m->before == NULL && (!errands_list_keys(t) || !errands_read_alone(t)))) return false;
-    if (m->reads_alone) return true;
+    if (dismiss(p, t) || (m->before == NULL && (!errands_list_keys(t) || !errands_run_alone(t)))) return false;
+    if (m->runs_alone) return true;
     bool follows = m->before != NULL && !MUTANT(txn_pipeline_unordered);
     struct txn_batch *b = follows ? m->before->batch : NULL;
     if (follows) { /* its time begins with its turn */

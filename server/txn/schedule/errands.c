@@ -101,22 +101,22 @@ bool errands_list_keys(struct transaction *t)
     return false;
 }
 
-/* ---- a read beyond the limits of transactions ---- */
+/* ---- a plain command beyond the limits of transactions ---- */
 
-static void read_ended(struct request *r, const struct kv_reply *reply)
+static void ran_alone(struct request *r, const struct kv_reply *reply)
 {
     struct transaction *t = r->owner;
     struct kv_reply own = *reply;
-    own.applied = KV_APPLIED_YES; /* so its gateway does not repeat it */
+    if (t->member.plan.is_logged_read) own.applied = KV_APPLIED_YES; /* so its gateway does not repeat it */
     if (t->member.request != NULL) request_finish(txn_member_detach(&t->member), &own);
     errand_ended(t);
 }
 
 /* It keeps its place in its sequence meanwhile. */
-bool errands_read_alone(struct transaction *t)
+bool errands_run_alone(struct transaction *t)
 {
     struct txn_member *m = &t->member;
-    if (!m->reads_alone) return true;
+    if (!m->runs_alone) return true;
     if (m->guest.is_guest) {
         m->guest.verdict = TXN_GIVEN_UP;
         txn_note_news(m->w);
@@ -131,7 +131,8 @@ bool errands_read_alone(struct transaction *t)
     r->body = (struct kv_request){
         .op = body->op, .args = body->args, .arg_count = body->arg_count, .keyspace = body->keyspace};
     r->patient_ns = m->patient_ns;
-    r->done = read_ended;
+    m->request->maybe |= kv_op_writes(body->op); /* if it is abandoned meanwhile */
+    r->done = ran_alone;
     r->owner = t;
     t->errands.is_open = true;
     if (request_own(r)) request_start(r);

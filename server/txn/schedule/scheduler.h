@@ -141,7 +141,7 @@ void batcher_free(struct txn_scheduler *s);
 
 bool errands_prepare_scripts(struct transaction *t);
 bool errands_list_keys(struct transaction *t);
-bool errands_read_alone(struct transaction *t); /* answers it, if member.reads_alone */
+bool errands_run_alone(struct transaction *t); /* answers it, if member.runs_alone */
 void errands_warm(struct transaction *t); /* errands.warming is set until its rows are in memory */
 void errands_free(struct transaction *t);
 #endif

@@ -22,7 +22,7 @@ struct client {
     struct sim_event next;
     struct sim_redis *redis;
     uint32_t id, round;
-    uint32_t letters; /* that a write appends. Many make replies that no dedup record holds */
+    uint32_t letters; /* that a write appends. Many make replies that a dedup record holds in pieces */
     struct step steps[STEPS];
 };
 
