@@ -179,7 +179,7 @@
     X(requests_max, "limit.requests", NUMBER, "1024", 1, 65536,                                                        \
       "largest number of requests in progress on one connection")                                                      \
     X(output_max, "limit.output", SIZE, "64MiB", 65536, 1073741824,                                                    \
-      "largest reply, and how much a client may leave unread before it is disconnected")                               \
+      "largest reply; a client's requests pause once a quarter of it is left unread")                                  \
     X(client_memory, "limit.client_memory", SIZE, "0", 0, 1099511627776,                                               \
       "memory of all client connections and transactions; beyond it the largest is closed or refused; "                \
       "0: half of memory, but at least 192MiB and three times limit.output")                                           \
