@@ -3,6 +3,7 @@
 #include <sodium.h>
 
 #include "client/base/endian.h"
+#include "client/wire/client_id.h"
 #include "server/commands/entry_rules.h"
 #include "storage/format/dedup_sub.h"
 
@@ -55,7 +56,7 @@ bool dedup_is_retained(struct kv_slice row, uint64_t retention_ms, uint64_t cloc
 bool dedup_is_record(struct kv_slice row)
 {
     if (row.size < DEDUP_HEADER_BYTES) return false;
-    if (row.data[9] != FLAG_LONG) return row.data[9] <= FLAG_CUT;
+    if ((row.data[9] & ~FLAG_NUMBERED) != FLAG_LONG) return row.data[9] <= FLAG_CUT;
     return row.size == DEDUP_HEADER_BYTES + 4 && le32_get(row.data + DEDUP_HEADER_BYTES) <= DEDUP_KEYED_REPLY_BYTES;
 }
 
@@ -63,8 +64,8 @@ bool dedup_continuation(const struct store_row *record, uint32_t number, uint8_t
 {
     const uint8_t *v = record->value.data;
     size_t offset = (size_t)number * PIECE_BYTES;
-    if (v[9] != FLAG_LONG || offset >= le32_get(v + DEDUP_HEADER_BYTES)) return false;
-    piece_sub((struct dedup_id){record->key, record->sub.data}, offset, sub);
+    if ((v[9] & FLAG_LONG) == 0 || offset >= le32_get(v + DEDUP_HEADER_BYTES)) return false;
+    piece_sub((struct dedup_id){record->key, record->sub.data}, v[9], offset, sub);
     return true;
 }
 
@@ -124,7 +125,9 @@ void dedup_record(struct exec *x, struct dedup_id id, const struct kv_reply *rep
     if (reply->value.size > reply_bytes_max) {
         v[9] = FLAG_CUT;
     } else if (reply->value.size > DEDUP_SHORT_REPLY_BYTES) {
-        v[9] = FLAG_LONG | (entry_has(x, ENTRY_NUMBERED_PIECES) ? FLAG_NUMBERED : 0);
+        /* A caller who numbers its own writes may use all bits of the sequence. */
+        bool is_of_session = memcmp(id.sub + KV_CLIENT_TAG_AT, KV_CLIENT_TAG_SESSION, KV_CLIENT_TAG_BYTES) == 0;
+        v[9] = FLAG_LONG | (is_of_session && entry_has(x, ENTRY_NUMBERED_PIECES) ? FLAG_NUMBERED : 0);
         le32_put(v + size, (uint32_t)reply->value.size);
         size += 4;
         pieces_write(x, id, v[9], reply->value);

@@ -7,8 +7,8 @@
  *
  *   record         8 B stamp, 1 B err, 1 B flags, 4 B and 8 B version, 8 B expire_ms, then the reply
  *   long record    the same header, then the 4 B size of the reply (feature level 2)
- *   continuation   8 B stamp, then a piece of a long reply; its sub is the record's with the piece's number
- *                  (storage/format/dedup_sub.h), or below feature level 5 a hash of both */
+ *   continuation   8 B stamp, then a piece of a long reply; its sub is a hash of the record's and the piece's number.
+ *                  That of a session (feature level 5) is the record's own, with the number (format/dedup_sub.h) */
 enum {
     DEDUP_HEADER_BYTES = 8 + 2 + 4 + 8 + 8,
     DEDUP_DIGEST_BYTES = 16, /* of a request, which is kept like a reply under its idempotency key */

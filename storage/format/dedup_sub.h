@@ -2,7 +2,7 @@
 #define STORAGE_FORMAT_DEDUP_SUB_H
 #include <stdint.h>
 
-/* The `sub` of a dedup record ends with a big-endian sequence number, which never reaches its 16 highest bits. The
+/* The `sub` of a session's dedup record ends with a big-endian counter, which never reaches its 16 highest bits. The
  * pieces of a long reply differ from their record only there, so the store releases them with it. */
 enum { DEDUP_SUB_PIECE_AT = 16, DEDUP_SUB_PIECES_MAX = UINT16_MAX };
 
