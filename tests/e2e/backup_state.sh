@@ -118,7 +118,7 @@ must keyspace create second --partition hash:2
 for keyspace in first second; do must put k v --keyspace $keyspace; done
 must backup create "$T/two"
 must limit set 1/h --keyspace second # enough for the plan
-kvctl backup restore "$T/two" --force --no-users --timeout 500ms >/dev/null 2>"$T/why"
+kvctl backup restore "$T/two" --force --no-users >/dev/null 2>"$T/why"
 said 'the restore is incomplete'
 must limit remove --keyspace second
 kvctl backup create "$T/none" >/dev/null 2>"$T/why"
