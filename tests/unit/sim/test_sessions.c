@@ -68,6 +68,23 @@ START_TEST(long_replies_leave_no_record)
 }
 END_TEST
 
+/* The second number differs from the first only where a session's pieces have theirs. */
+START_TEST(a_callers_own_number_is_no_piece_of_another_reply)
+{
+    begin();
+    ck_assert_str_eq(ask(gateway, "SETRANGE n 2000 x"), ":2001\r\n");
+    memset(defaults.client, 'c', sizeof defaults.client);
+    defaults.sequence = 1;
+    (void)ask(gateway, "GETDEL n");
+    defaults.sequence += UINT64_C(1) << 48;
+    ck_assert_str_eq(ask(gateway, "INCR n"), ":1\r\n");
+    defaults.sequence = 1;
+    (void)ask(gateway, "GETDEL n");
+    ck_assert_uint_gt(last.text.size, 2001);
+    defaults.sequence = 0;
+}
+END_TEST
+
 static void checkpointed(struct store_wait *w, enum kv_err err)
 {
     (void)w;
@@ -112,6 +129,7 @@ int main(void)
     tcase_add_checked_fixture(tc, NULL, finish_alike);
     tcase_add_loop_test(tc, answered_writes_leave_no_record, 0, 2);
     tcase_add_test(tc, long_replies_leave_no_record);
+    tcase_add_test(tc, a_callers_own_number_is_no_piece_of_another_reply);
     tcase_add_loop_test(tc, a_write_whose_reply_is_lost_runs_once_everywhere, 0, 4);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
