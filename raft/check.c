@@ -46,6 +46,7 @@ static void check_role(const struct raft *r)
         assert(r->leader == r->o.id && r->vote == r->o.id && r->durable_term == r->term);
         assert(conf_is_voter(&r->conf, r->o.id) && !r->yielded);
         assert(r->inherited <= r->log.last);
+        assert(r->pace.shared <= r->pace.released && r->pace.released <= r->log.last);
         break;
     }
     assert(r->durable_term <= r->term);

@@ -80,6 +80,7 @@ static void lead(struct raft *r)
     raft_trace(r, "leader", r->term, r->log.last);
     new_role(r, RAFT_LEADER, r->o.id);
     r->inherited = r->log.last;
+    r->pace = (struct pace){.released = r->log.last, .shared = r->log.last};
     r->busy_ns = r->now;
     r->lease_forfeited = r->is_restarted = false;
     round_begin(r); /* an older round belongs to an older term */

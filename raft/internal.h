@@ -13,6 +13,7 @@
  *   conf.c       members, quorums, the configuration in force
  *   elect.c      roles, timers, votes, transfer
  *   replicate.c  the leader: progress of each peer, commit
+ *   pace.c       the leader: when entries are sent, and to whom
  *   follow.c     the follower: appends, heartbeats, snapshots
  *   read.c       rounds, the lease, ReadIndex
  *   quiet.c      groups with nothing to do
@@ -97,6 +98,18 @@ struct peer { /* one member, this replica included */
     uint64_t heard_ns, sent_ns;
     uint64_t excused_ns; /* its silence counts from here, if that is after heard_ns */
 };
+struct pace {                    /* a leader's */
+    raft_index released, shared; /* the last entry that may be sent: to a quorum; to the spared followers */
+    uint64_t since_ns;           /* when the latest batch was released, or committed */
+    uint64_t shared_ns;          /* when `shared` was last set */
+    raft_index timed;            /* its commit is fast if it comes before fast_until_ns */
+    uint64_t fast_until_ns;
+    uint8_t wanted;         /* entries that the next batch waits for; 0: it waits for nothing */
+    uint8_t fast, loaded;   /* for so many more batches commits count as fast, and the group as loaded */
+    uint8_t skips, backoff; /* batches that wait for nothing: from now on; after the latest wait in vain */
+    bool is_holding;        /* the latest ready left entries unreleased */
+    uint16_t spared;        /* bits, by place in `peers` */
+};
 struct unsynced { /* a ready handed out whose raft_durable() is awaited */
     uint64_t sequence;
     raft_index last; /* what becomes durable; lowered by later truncations (R18) */
@@ -141,6 +154,7 @@ struct raft {
     uint64_t busy_ns;                       /* when something was last done to it (quiet.c) */
     struct unsynced unsynced[UNSYNCED_MAX]; /* its first */
 
+    struct pace pace;
     struct raft_options o;
     struct runs log; /* its head and latest span are a line of the cache */
 
@@ -243,6 +257,11 @@ void replicate_commit(struct raft *r);
 uint64_t replicate_deadline(const struct raft *r);
 enum raft_verdict replicate_answered(struct raft *r, const struct raft_msg *m);
 void replicate_farewell(struct raft *r); /* tell what is committed before stepping down */
+
+/* pace.c */
+void pace_step(struct raft *r);                                   /* before appends are made */
+void pace_commit(struct raft *r, raft_index index);               /* before `commit` rises to it */
+raft_index pace_last(const struct raft *r, const struct peer *p); /* the last entry that it may be sent now */
 
 /* follow.c */
 bool follow_is_sane(const struct raft_msg *m);

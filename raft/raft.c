@@ -319,7 +319,7 @@ void raft_prefetch(const struct raft *r, bool is_alone)
     prefetch(r, 0, offsetof(struct raft, unsynced[1]));
     prefetch(r, offsetof(struct raft, o.trace), offsetof(struct raft, log.spans[1]));
     if (is_alone) return;
-    prefetch(r, offsetof(struct raft, o), offsetof(struct raft, o.trace));
+    prefetch(r, offsetof(struct raft, pace), offsetof(struct raft, o.trace));
     prefetch(r, offsetof(struct raft, elect_at), offsetof(struct raft, conf.voters[3])); /* as many as most have */
     prefetch(r, offsetof(struct raft, peers), offsetof(struct raft, peers[3]));
     prefetch(r, offsetof(struct raft, send_durable), offsetof(struct raft, send_durable[1]));
@@ -520,6 +520,7 @@ void raft_status(const struct raft *r, uint64_t now_ns, struct raft_status *out)
             .snapshot = p->progress == PROGRESS_SNAPSHOT,
             .match = peer_match(r, p),
             .next = self ? r->log.last + 1 : p->next,
+            .held = self ? 0 : r->log.last - pace_last(r, p),
             .heard_ns = self ? now_ns : p->heard_ns,
         };
     }

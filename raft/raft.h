@@ -143,6 +143,7 @@ struct raft_options {
     uint64_t lease_ns;          /* no vote for so long after hearing the leader; <= election */
     uint64_t quiet_ns;          /* a leader asks for quiet after so long with nothing to do; 0: it never does, nor agrees */
     uint64_t stagger_ns;        /* k-th voter waits k times this after a known death (R13) */
+    uint64_t pace_ns;           /* how long entries are held for a larger batch (pace.c); 0: no pacing */
     uint32_t window_entries;    /* unacknowledged entries per follower; <= RAFT_WINDOW_MAX */
     uint32_t batch_entries;     /* entries per append message, at most */
     uint64_t seed;              /* election jitter, ids of reads; different on every node and at every start */
@@ -228,6 +229,14 @@ void raft_wake(struct raft *r, uint64_t now_ns);
  * False: to nobody. */
 bool raft_beat(struct raft *r, uint64_t now_ns);
 
+/* Pacing (pace.c). When a leader next sends entries that it holds back; UINT64_MAX: it holds none. raft_deadline()
+ * includes this, but an owner whose ticks are coarser than pace_ns calls raft_pace() at that time. */
+uint64_t raft_pace_deadline(const struct raft *r);
+void raft_pace(struct raft *r, uint64_t now_ns);
+void raft_unpace(struct raft *r);           /* before a ready: pacing would gain nothing now */
+bool raft_is_holding(const struct raft *r); /* its latest entries went to nobody yet, so their sync can wait as well */
+void raft_share(struct raft *r);            /* somebody waits for more followers than a quorum: none is spared now */
+
 bool raft_has_ready(struct raft *r);                               /* raft_ready() would say something, or may: it need not be asked else */
 bool raft_ready(struct raft *r, struct raft_ready *out);           /* false: nothing to do */
 void raft_advance(struct raft *r, const struct raft_ready *taken); /* it was; before raft_ready() is asked again */
@@ -268,6 +277,7 @@ struct raft_peer_status {
     bool voter, learner, active; /* active: heard from within the election timeout, or quiet */
     bool snapshot;               /* waits for a snapshot */
     raft_index match, next;
+    uint64_t held;     /* entries at the end of the log that pacing keeps from it */
     uint64_t heard_ns; /* when an answer last arrived */
 };
 struct raft_status {

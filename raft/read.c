@@ -76,8 +76,9 @@ static void answer(struct raft *r, const struct pending_read *q, raft_index inde
     m->index = index;
     m->reject = index == 0;
     /* Saves the reader the wait for the next heartbeat. */
-    if (p != NULL && r->role == RAFT_LEADER)
-        m->commit = p->match < r->commit ? p->match : r->commit;
+    if (p == NULL || r->role != RAFT_LEADER) return;
+    m->commit = p->match < r->commit ? p->match : r->commit;
+    if (index > pace_last(r, p)) raft_share(r);
 }
 
 static void drop_first(struct raft *r, uint32_t count)

@@ -39,6 +39,7 @@ void replicate_commit(struct raft *r)
     /* Only entries of our own term are committed by counting (5.4.2, figure 8). */
     if (reached <= r->commit) return;
     if (runs_term(&r->log, reached) != r->term && !MUTANT(commit_old_term)) return;
+    if (r->peer_count > 1) pace_commit(r, reached);
     raft_commit_to(r, reached);
     /* The next append tells the followers; if there is none, a notice soon after does. Each commit
      * puts that off: commits go on only while appends do, so a busy group sends no notices. */
@@ -60,7 +61,8 @@ void replicate_tick(struct raft *r)
 uint64_t replicate_deadline(const struct raft *r)
 {
     if (r->peer_count == 1) return r->notice_at;
-    uint64_t at = r->notice_at;
+    uint64_t at = raft_pace_deadline(r);
+    if (r->notice_at < at) at = r->notice_at;
     for (uint32_t i = 0; i < r->peer_count; i++) {
         uint64_t beat = r->peers[i].sent_ns + r->o.heartbeat_ns;
         if (r->peers[i].id != r->o.id && beat < at) at = beat;
@@ -114,7 +116,7 @@ static bool may_append(const struct raft *r, const struct peer *p)
     switch (p->progress) {
     case PROGRESS_PROBE: return !p->paused && (p->next <= r->log.last || p->verify);
     case PROGRESS_REPLICATE:
-        return p->next <= r->log.last && !p->paused && p->inflight < RAFT_INFLIGHT_MAX &&
+        return p->next <= pace_last(r, p) && !p->paused && p->inflight < RAFT_INFLIGHT_MAX &&
                p->next - 1 - p->match < r->o.window_entries;
     case PROGRESS_SNAPSHOT: return false;
     }
@@ -123,7 +125,7 @@ static bool may_append(const struct raft *r, const struct peer *p)
 
 static void send_append(struct raft *r, struct peer *p)
 {
-    uint64_t want = r->log.last + 1 - p->next;
+    uint64_t want = pace_last(r, p) + 1 - p->next;
     uint64_t window = r->o.window_entries - (p->next - 1 - p->match);
     if (p->progress == PROGRESS_REPLICATE && window < want) want = window;
     if (want > r->o.batch_entries) want = r->o.batch_entries;
@@ -162,7 +164,7 @@ static bool is_full(const struct raft *r)
 
 bool replicate_is_done(const struct raft *r)
 {
-    if (is_full(r)) return false;
+    if (is_full(r) || raft_pace_deadline(r) <= r->now) return false;
     for (uint32_t i = 0; i < r->peer_count; i++) {
         const struct peer *p = &r->peers[i];
         if (p->id != r->o.id && (p->beat_due || (p->next > r->log.base && may_append(r, p)))) return false;
@@ -183,6 +185,7 @@ static uint64_t round_length_ns(const struct raft *r)
 void replicate_send(struct raft *r)
 {
     if (r->now >= r->round_at + round_length_ns(r)) round_begin(r);
+    pace_step(r);
     for (uint32_t i = 0; i < r->peer_count; i++) {
         struct peer *p = &r->peers[i];
         if (p->id == r->o.id) continue;

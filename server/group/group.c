@@ -72,10 +72,12 @@ static void unstage(struct group *g)
 static void take_readies(struct group *g)
 {
     struct raft_ready ready, *rd = &ready;
+    group_pace_begin(g);
     while (group_is_free(g) && raft_ready(g->raft, &ready)) {
         if (rd->role_changed) role_changed(g, rd);
         for (uint32_t i = 0; i < rd->send_count; i++)
             if (rd->send[i].entry_count == 0) send_message(g, &rd->send[i]);
+        if (rd->must_sync) group_pace_count(g);
         if (rd->must_sync) persist(g, &rd->write, rd->send_durable, rd->send_durable_count);
         if (g->w->poisoned) { /* what the core counts on is not in the log */
             raft_advance(g->raft, rd);
@@ -91,6 +93,7 @@ static void take_readies(struct group *g)
         raft_advance(g->raft, rd);
         if (begin) lead_begin(g);
     }
+    group_pace_end(g);
 }
 
 void group_pump(struct group *g)
@@ -205,7 +208,7 @@ bool group_can_take_over(const struct group *g, const struct raft_status *s, raf
 {
     enum { LAG_MAX = 64 }; /* entries */
     const struct raft_peer_status *p = group_peer_status(s, id);
-    return p != NULL && p->active && p->match + LAG_MAX >= s->last && group_may_lead(g, id);
+    return p != NULL && p->active && p->match + p->held + LAG_MAX >= s->last && group_may_lead(g, id);
 }
 
 /* One that may not lead would pass the leadership on, perhaps back to here. */

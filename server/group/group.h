@@ -76,6 +76,7 @@ struct group {
     bool awaits_memory : 1;       /* apply waits for a checkpoint (store_apply_must_wait()) */
     bool is_quarantined : 1;      /* apply has stopped before the next entry (quarantine.h) */
     bool is_to_tell : 1;          /* other nodes are to know of it (announce.c) */
+    bool defers_sync : 1;         /* entries that the core holds back wait in the log (group_pace.c) */
     uint32_t appends_open;        /* log_append under way */
     struct group_append *stalled; /* the log had no room yet: nothing goes on before it is taken */
     uint64_t life;                /* number of this object in the worker, never used again */
@@ -111,6 +112,8 @@ struct group {
      * since, and has to answer it all the same. */
     raft_id heard_replica;
     uint32_t heard_node;
+    uint64_t pace_ns; /* when pace_timer fires; 0: it does not run */
+    struct env_timer pace_timer;
     /* looked at by every tick */
     uint32_t work;             /* since the last tick (work_limit.h) */
     struct group_fetch *sends; /* entries read back for peers, at most one run for each */

@@ -9,6 +9,7 @@
  *   group_propose.c  writes
  *   group_read.c     reads
  *   group_log.c      readies to the log and to peers
+ *   group_pace.c     the timer and the syncs of a leader that holds entries back
  *   group_apply.c    committed entries to the state
  *   apply*.c         what one entry, or one read, does (apply.h)
  *   group_staged.c   entries on their way into the log */
@@ -54,6 +55,11 @@ void group_read_warm(struct group *g, struct request *r); /* group_read() after 
 
 /* Proposes a command for which no request waits. */
 enum kv_err group_propose_own(struct group *g, struct command *c, uint64_t *index);
+
+void group_pace_begin(struct group *g); /* before the core's readies */
+void group_pace_count(struct group *g); /* for each that is persisted */
+void group_pace_end(struct group *g);   /* after them */
+void group_pace_stop(struct group *g);
 
 void reads_serve(struct group *g); /* those whose index is confirmed and applied, in order */
 void reads_confirm(struct group *g, const struct raft_read *reads, uint32_t count);

@@ -91,6 +91,7 @@ static void append_done(struct log_append *a, enum kv_err err)
  * Any other refusal means that this replica stops here (R15). */
 void append_offer(struct group *g, struct group_append *ga)
 {
+    if (g->stalled != NULL) ga->append.is_deferred = false;
     g->stalled = NULL;
     enum kv_err err = store_append(g->w->store, &ga->append);
     if (err == KV_OK) {
@@ -110,12 +111,18 @@ void append_offer(struct group *g, struct group_append *ga)
     if (g->w->o.stop_wanted != NULL) g->w->o.stop_wanted(g->w->o.context);
 }
 
+static bool is_deferred(const struct group *g, const struct raft_write *write)
+{
+    return !g->w->is_alone && !write->hard_changed && raft_is_holding(g->raft);
+}
+
 /* Field by field, where it stays: to copy what was just written field by field waits for all of that. */
 static void append_fill(struct log_append *a, const struct group *g, const struct raft_write *write, const struct group_staged *from)
 {
     a->done = append_done;
     a->group = g->id;
     a->hard_changed = write->hard_changed || write->append_count > 0;
+    a->is_deferred = is_deferred(g, write);
     a->term = write->hard.term;
     a->commit = write->hard.commit;
     a->vote = write->hard.vote;
@@ -149,6 +156,7 @@ void persist(struct group *g, const struct raft_write *write, const struct raft_
         assert(write->append_first >= from->first && write->append_first + write->append_count <= from->first + from->count);
         staged_resolve(from);
     }
+    if (is_deferred(g, write)) g->defers_sync = true;
     if (send_count == 0 && joins_latest(g, write, from)) return;
     struct group_append *ga = append_make(g->w, send_count);
     append_fill(&ga->append, g, write, from);

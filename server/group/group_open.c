@@ -137,6 +137,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
                              .lease_ns = c->raft_lease,
                              .quiet_ns = c->raft_quiet,
                              .stagger_ns = KV_MS(20),
+                             .pace_ns = KV_MS(2),
                              .drift_ppm = (uint32_t)c->raft_drift,
                              .window_entries = RAFT_WINDOW_MAX,
                              .batch_entries = (uint32_t)c->raft_batch,
@@ -183,6 +184,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
 
 void group_close(struct group *g)
 {
+    group_pace_stop(g);
     rest_forget(g);
     catch_up_close(g);
     load_end(g);

@@ -307,10 +307,15 @@ void log_flush(struct log *l, bool inline_ok)
     log_segments_tend(l);
     log_cache_evict(l);
     log_destroys_put(l);
+    l->flush_wanted = l->open && (l->flush_wanted || l->unflushed);
     l->unflushed = false;
-    l->flush_wanted = l->open;
     log_batches_kick(l, inline_ok);
     if (l->idle != NULL) idle_done(l, l->poisoned ? KV_POISONED : KV_OK);
+}
+
+void log_hurry(struct log *l)
+{
+    l->unflushed = l->unflushed || l->open;
 }
 
 bool log_has_queued(const struct log *l)
@@ -406,13 +411,14 @@ static enum kv_err append(struct log *l, struct log_append *a, const struct log_
     enum kv_err err = append_room(l, a, &g, &bytes);
     if (err != KV_OK) return err;
     a->next = NULL;
+    bool was_unflushed = l->unflushed;
     if (bytes > 0 && !put_all(l, g, a, reset)) return KV_POISONED;
     struct log_batch *b = log_batch_last(l);
     struct log_append ***last = b == NULL ? &l->idle_last : &b->last;
     **last = a;
     *last = &a->next;
     a->batch = g->batch = b == NULL ? 0 : b->sequence;
-    l->unflushed = true;
+    l->unflushed = was_unflushed || !a->is_deferred || !l->open;
     return KV_OK;
 }
 
@@ -438,7 +444,10 @@ bool log_append_with(struct log *l, const struct log_append *a, const struct log
     struct log_life *g;
     size_t bytes = 0;
     if (!is_open_with(l, told->batch) || append_room(l, a, &g, &bytes) != KV_OK) return false;
-    return (uint64_t)b->offset + b->size + bytes <= b->segment->bytes && put_all(l, g, a, NULL);
+    bool was_unflushed = l->unflushed;
+    if ((uint64_t)b->offset + b->size + bytes > b->segment->bytes || !put_all(l, g, a, NULL)) return false;
+    if (a->is_deferred) l->unflushed = was_unflushed;
+    return true;
 }
 
 enum kv_err log_reset(struct log *l, uint32_t group, uint64_t index, uint64_t term, struct log_append *a)

@@ -47,6 +47,7 @@ struct log_append {                                      /* embed it; entries ar
     uint64_t batch;                                      /* private: that it waits for; 0: none */
     uint32_t group;
     bool hard_changed; /* term, vote, commit below are new; a commit alone rides on the first entry (R8) */
+    bool is_deferred;  /* it causes no sync: it goes with the next one, or after log_hurry() */
     uint64_t term, commit;
     uint32_t vote;
     uint64_t truncate_from; /* drop entries >= this first; 0 = keep */
@@ -132,7 +133,8 @@ bool log_is_open_with(const struct log *l, uint32_t group); /* what the group ap
 bool log_append_with(struct log *l, const struct log_append *a, const struct log_append *told);
 /* `inline_ok`: fdatasync may run on the loop if R5 allows it now. */
 void log_flush(struct log *l, bool inline_ok);
-bool log_has_queued(const struct log *l); /* something was put since the last log_flush() */
+void log_hurry(struct log *l);            /* the next log_flush() also writes deferred appends */
+bool log_has_queued(const struct log *l); /* the next log_flush() has something new to write */
 
 uint64_t log_first(const struct log *l, uint32_t group); /* compacted_index + 1 */
 uint64_t log_last(const struct log *l, uint32_t group);

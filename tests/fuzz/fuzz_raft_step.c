@@ -202,6 +202,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .lease_ns = first & 1 ? 200 * MS : 0,
         .stagger_ns = 20 * MS,
         .drift_ppm = 500,
+        .pace_ns = 20 * MS,
         .window_entries = 64,
         .batch_entries = 16,
         .seed = first,

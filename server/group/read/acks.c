@@ -62,6 +62,8 @@ void acks_await(struct group *g, struct request *r)
     r->partition = g->id;
     r->queue_next = g->acks_head;
     g->acks_head = r;
+    raft_share(g->raft);
+    group_touch(g);
 }
 
 void acks_serve(struct group *g, uint64_t now_ns)

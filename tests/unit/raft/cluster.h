@@ -220,6 +220,7 @@ static void start(struct world *w, struct node *n, bool fresh)
         .stagger_ns = 20 * MS,
         .quiet_ns = w->knobs.quiet_ms * MS,
         .drift_ppm = w->knobs.drift_ppm,
+        .pace_ns = w->seed % 4 * 20 * MS,
         .window_entries = 64,
         .batch_entries = BATCH,
         .seed = w->seed * 31 + n->life,

@@ -92,6 +92,7 @@ static void cmd_set(struct stage *s, const struct args *a)
     if ((v = option(a, "reads")) != NULL) s->options.lease_reads = strcmp(v, "lease") == 0;
     if ((v = option(a, "drift")) != NULL) s->options.drift_ppm = (uint32_t)number(v);
     if ((v = option(a, "quiet")) != NULL) s->options.quiet_ns = number(v) * MS;
+    if ((v = option(a, "pace")) != NULL) s->options.pace_ns = number(v) * MS;
     if ((v = option(a, "window")) != NULL) s->options.window_entries = (uint32_t)number(v);
     if ((v = option(a, "batch")) != NULL) s->options.batch_entries = (uint32_t)number(v);
 }

@@ -280,6 +280,38 @@ START_TEST(test_none_is_told_for_the_next_segment)
 }
 END_TEST
 
+START_TEST(test_deferred_append_causes_no_sync)
+{
+    struct fixture f;
+    struct waiter other;
+    struct log_entry entry = {.term = 1, .bytes = kv_str("held")};
+    open_with_group(&f, 1, 64 << 10);
+    put_now(&f, 5, 1, "one");
+    for (int is_hurried = 0; is_hurried < 2; is_hurried++) {
+        struct waiter w = {.append = {.done = waiter_done, .group = 5, .is_deferred = true}};
+        w.append.first = log_last(f.log, 5) + 1;
+        w.append.entries = &entry;
+        w.append.entry_count = 1;
+        struct log_append joined = w.append;
+        joined.first++;
+        uint64_t syncs = log_syncs(f.log);
+        ck_assert_int_eq(log_append(f.log, &w.append), KV_OK);
+        ck_assert(log_append_with(f.log, &joined, &w.append));
+        ck_assert(!log_has_queued(f.log));
+        log_flush(f.log, true);
+        ck_assert_uint_eq(w.done, 0);
+        expect_text(&f, 5, joined.first, "held");
+        if (is_hurried) log_hurry(f.log);
+        else ck_assert_int_eq(put_text(&f, &other, 5, 1, "urgent"), KV_OK);
+        ck_assert(log_has_queued(f.log));
+        log_flush(f.log, false);
+        fixture_settle(&f);
+        ck_assert_uint_eq(w.done, 1);
+        ck_assert_uint_eq(log_syncs(f.log), syncs + 1);
+    }
+    fixture_free(&f);
+}
+END_TEST
 START_TEST(test_inline_sync)
 {
     struct fixture f;
@@ -595,6 +627,7 @@ int main(void)
     tcase_add_test(t, test_group_commit);
     tcase_add_test(t, test_one_is_told_for_two);
     tcase_add_test(t, test_none_is_told_for_the_next_segment);
+    tcase_add_test(t, test_deferred_append_causes_no_sync);
     tcase_add_test(t, test_inline_sync);
     tcase_add_test(t, test_an_empty_append_waits_for_nothing);
     tcase_add_test(t, test_bytes_stay_until_memory_is_dropped);
