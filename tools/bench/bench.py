@@ -7,6 +7,7 @@ section, or `all`. Each module begins with the method of its rows. The environme
   ROUNDS, SECONDS_PER_CELL, WARMUP, KEYS, WRITES, NODES, PARTITIONS, FAULTS    the sizes of rows
   LAYOUT=pinned            `default` has eight pinned partitions, as in a large cluster
   SHAPE=regex              selects shapes of the row `width`
+  TARGET=regex             selects rows of `targets`
   PROFILE=1                shows where the nodes' CPU time goes (tools/profile)
 """
 import itertools

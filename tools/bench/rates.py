@@ -1,7 +1,7 @@
 """Rates and latencies of kvd beside its peers, under kvbench or a job queue's own library (tests/apps).
 
 The contenders of a row take turns within each of ROUNDS rounds, so that what the machine does meanwhile meets all of
-them. Ratios are paired within a round, then the median is taken. CPU and disk bytes count from the start of a cell
+them. Ratios are paired within a round, then the median is taken. CPU and kvd's syncs count from the start of a cell
 until the system is idle again. Each cell also goes to BUILD/bench.jsonl.
 """
 import contextlib
@@ -126,13 +126,12 @@ def cell(name: str, turn: int, contender: str, system: System, seconds: float) -
     used = {counter: value - before[counter] for counter, value in system.counters().items()}
     kinds, batch = report["kinds"], report.get("batch", 1)
     answered = max(report["answered"] * batch, 1)
-    writes = sum(kinds[kind]["ops"] for kind in ("write", "insert", "modify") if kind in kinds)
     latency = kinds.get(row.kind, {}).get("latency_us", {})
     result = {"row": name, "round": turn, "system": contender, "errors": report["failed"],
               "rate": batch * float(sum(kinds[kind]["rate"] for kind in (["read"] if name == "mixed" else kinds))),
               "p50": latency.get("p50", 0) / 1000, "p99": latency.get("p99", 0) / 1000,
               "cpu": 1e6 * used["cpu"] / answered, "main_cpu": 1e6 * used["main_cpu"] / answered,
-              "disk": used["disk"] * report["ops"] / writes / answered if writes else 0.0,
+              "syncs": used.get("syncs", 0) / answered,
               "checkpoints": used.get("checkpoints", 0), "elections": used.get("elections", 0),
               "partitions": len(system.show("keyspace", "show", "default")["ranges"]) if isinstance(system, Kvd) else 0}
     with open(BUILD / "bench.jsonl", "a") as results:
@@ -170,7 +169,7 @@ def line(cells: list[Cell], name: str, pair: str) -> list[object]:
     def each(figure: str, summary: Callable[[list[float]], float] = statistics.median) -> tuple[float, ...]:
         return tuple(summary([c[figure] for c in side]) for side in sides)
     return [f"`{name}`", pair, each("rate"), f"{ratio(cells, name, pair):.2f}x" if "/" in pair else "",
-            each("cpu", statistics.mean), each("p50"), each("p99"), each("disk", statistics.mean),
+            each("cpu", statistics.mean), each("p50"), each("p99"), each("syncs", statistics.mean)[0],
             each("checkpoints", sum)[0], each("elections", sum)[0], each("partitions", max)[0], each("errors", sum)]
 
 
@@ -192,7 +191,7 @@ def measure(names: list[str], seconds: float = 3, warm_up: float = 3 if IS_PINNE
                 for turn in range(int(setting("ROUNDS", 3))):
                     cells += [cell(name, turn, contender, systems[contender.partition("+")[0]], seconds)
                               for contender in ROWS[name].contenders()[::-1 if turn % 2 else 1]]
-    table("row|systems|ops/s|ratio|CPU us/op|p50 ms|p99 ms|disk B/write|checkpoints|elections|partitions|errors",
+    table("row|systems|ops/s|ratio|CPU us/op|p50 ms|p99 ms|syncs/op|checkpoints|elections|partitions|errors",
           (line(cells, name, pair) for name in names for pair in ROWS[name].pairs.split()))
     if any(c["errors"] for c in cells if c["system"].startswith("kvd")):
         raise Failure("kvd failed operations")

@@ -107,7 +107,7 @@ class System:
 
     def counters(self) -> dict[str, float]:
         main_ns = sum(int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) for pid in self.pids)
-        return {"cpu": self.cpu_seconds(), "main_cpu": main_ns / 1e9, "disk": sum(self.proc("io", "write_bytes"))}
+        return {"cpu": self.cpu_seconds(), "main_cpu": main_ns / 1e9}
 
     def has_child(self) -> bool:
         return any(Path(f"/proc/{pid}/task/{pid}/children").read_text() for pid in self.pids)
@@ -156,7 +156,7 @@ class Kvd(System):
                 "--addr", ",".join(f"{host}:{self.port + 1}" for host in self.hosts)]
 
     def checkpoints(self) -> int:
-        return int(re.findall(rb"kvd_checkpoints:(\d+)", self.call("INFO"))[0])
+        return int(re.findall(rb"kvd_checkpoints:(\d+)", self.call("INFO", "persistence"))[0])
 
     def checkpoint(self) -> None:
         before = self.checkpoints()
@@ -166,7 +166,8 @@ class Kvd(System):
     def counters(self) -> dict[str, float]:
         """Elections are the times that a replica missed its leader. Planned transfers do not count."""
         elections = sum(log.read_text().count("role=precandidate") for log in self.dir.glob("c/node-*/log"))
-        return {**super().counters(), "checkpoints": self.checkpoints(), "elections": elections}
+        syncs = sum(self.connect(host).info("persistence")["kvd_log_syncs"] for host in self.hosts)
+        return {**super().counters(), "checkpoints": self.checkpoints(), "elections": elections, "syncs": syncs}
 
 
 class Valkey(System):

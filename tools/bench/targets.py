@@ -1,7 +1,10 @@
 """The row `targets`: the ratios to Valkey that the project aims for, each beside its target."""
+import os
+import re
+
 import rates
 import width
-from systems import table
+from systems import Failure, table
 
 # The work, the contenders, and each row with its target. None: it is shown for comparison.
 TARGETS: list[tuple[str, str, dict[str, float | None]]] = [
@@ -18,17 +21,25 @@ TARGETS: list[tuple[str, str, dict[str, float | None]]] = [
 
 
 def targets() -> None:
-    names = list(dict.fromkeys(name for _, _, rows in TARGETS for name in rows))
-    cells = rates.measure([*names, "threads"], seconds=1.5, warm_up=3)
+    """TARGET=regex selects by the name of the row."""
+    wanted = re.compile(os.environ.get("TARGET", "")).search
+    names = [*dict.fromkeys(name for _, _, rows in TARGETS for name in rows), "threads"]
+    if not any(map(wanted, [*names, "width"])):
+        raise Failure(f"TARGET matches no row; there are: {' '.join(names)} width")
+    cells = rates.measure(list(filter(wanted, names)), seconds=1.5, warm_up=3)
     lines: list[list[object]] = []
-    for work, pair, rows in TARGETS:
-        for name, least in rows.items():
-            ratio = rates.ratio(cells, name, pair)
-            lines.append([work, name, ratio, least or "", "missed" if ratio < (least or 0) else ""])
-    mean, worst = width.width()
-    state = rates.ratio(cells, "threads", rates.ROWS["threads"].pairs, "main_cpu")
-    for work, name, ratio, most in (("CPU over all shapes, geometric mean", "width", mean, 1.3),
-                                    ("CPU of the worst shape", "width", worst, 5),
-                                    ("state thread's CPU for a GET, with I/O threads", "threads", state, 0.35)):
+
+    def at_most(work: str, name: str, ratio: float, most: float) -> None:
         lines.append([work, name, ratio, f"at most {most}", "missed" if ratio > most else ""])
+    for work, pair, rows in TARGETS:
+        for name in filter(wanted, rows):
+            ratio, least = rates.ratio(cells, name, pair), rows[name]
+            lines.append([work, name, ratio, least or "", "missed" if ratio < (least or 0) else ""])
+    if wanted("width"):
+        mean, worst = width.width()
+        at_most("CPU over all shapes, geometric mean", "width", mean, 1.3)
+        at_most("CPU of the worst shape", "width", worst, 5)
+    if wanted("threads"):
+        state = rates.ratio(cells, "threads", rates.ROWS["threads"].pairs, "main_cpu")
+        at_most("state thread's CPU for a GET, with I/O threads", "threads", state, 0.35)
     table("work|row|ratio|target|", lines)
