@@ -26,7 +26,7 @@ allow() {
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/gateway/resp/gate_resp(_unsupported)?.h' ;;
     tools/kvctl/resp/*) echo 'client/|tools/kvctl/|server/gateway/resp/gate_resp(_unsupported)?.h' ;;
-    tools/*)       echo 'client/|storage/|server/rdb/|server/archive/(client/|protocol.h)|server/(migrate/worker_record|admin/survey|backup/(ap_catalog|ap_merge|restore_plan|state_classes)|quarantine/(suspects|voids)|core/(archive/hold|passwd|users|config|access_table|keys)|commands/(bulk/archive_load|entry|keyed_records|catalog/exec_scripts|clock_step|entry_rules|transitions|types/pieces|collection/(backup_form|element_key|element_shape)|flush|txn/txn_batch|txn/txn_plan|txn/txn_step|exec|exec_setup|catalog/exec_(access|directory)))\.h|tools/' ;;
+    tools/*)       echo 'client/|storage/|server/rdb/|server/archive/(client/|protocol.h)|server/(migrate/worker_record|admin/survey|backup/(ap_catalog|ap_merge|restore_plan|state_classes)|quarantine/(suspects|voids)|core/(archive/hold|passwd|users|config|access_table|keys)|commands/(bulk/archive_load|entry|dedup|keyed_records|catalog/exec_scripts|clock_step|entry_rules|transitions|types/pieces|collection/(backup_form|element_key|element_shape)|flush|txn/txn_batch|txn/txn_plan|txn/txn_step|exec|exec_setup|catalog/exec_(access|directory)))\.h|tools/' ;;
     *)             echo '.*' ;;
     esac
 }

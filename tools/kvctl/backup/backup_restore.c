@@ -64,7 +64,7 @@ static int keyspace_empty(struct restore *r, const struct restore_item *item)
     struct kv_result result;
     enum restore_step step = restore_step_for(item->present);
     int code = backup_use(k, step == RESTORE_RECREATE ? kv_str("default") : item->wanted.name);
-    if (code != EXIT_OK || step == RESTORE_CREATE) return code;
+    if (code != EXIT_OK || item->present == NULL) return code;
     if (r->replays_cp && step == RESTORE_KEEP) return EXIT_OK;
     if (step == RESTORE_KEEP) code = restore_keyed_clear(r); /* first: it would delete the dedup records of the flush */
     if (code != EXIT_OK || item->present->is_protected) return code; /* the plan found that one empty */
