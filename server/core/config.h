@@ -101,8 +101,7 @@
     X(resp_retryable_errors, "resp.retryable_errors", BOOL, "true", 0, 1,                                              \
       "on resp.port, use errors that libraries retry, such as LOADING, when this node has failed, and only then")      \
     X(resp_standalone, "resp.standalone", BOOL, "true", 0, 1,                                                          \
-      "on resp.port, refuse CLUSTER, READONLY and READWRITE as a standalone Redis does, for clients that detect a "    \
-      "cluster by asking")                                                                                             \
+      "on resp.port, refuse CLUSTER as a standalone Redis does, for clients that detect a cluster by asking")          \
     X(http_host, "http.host", TEXT, "", 0, 63, "address that the HTTP port listens on; if empty, resp.host")           \
     X(http_port, "http.port", NUMBER, "7403", 0, 65535,                                                                \
       "port for HTTP clients; if not set, resp.port + 3 if that port is free; 0 turns it off")                         \

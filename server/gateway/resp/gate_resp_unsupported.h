@@ -34,7 +34,7 @@
     X("CLIENT", "IMPORT-SOURCE", "an import mode; next: kvctl migrate") \
     X("CLUSTER", "CANCELSLOTMIGRATIONS FLUSHSLOT GETSLOTMIGRATIONS MIGRATESLOTS SYNCSLOTS", LACKS_TOPOLOGY) \
     X("CLUSTER", "MYSHARDID", "shard ids: a node holds replicas of many partitions; next: CLUSTER MYID") \
-    X("CLUSTER", "SLOT-STATS", "statistics by slot: it keeps them by partition; next: kvctl partition list") \
+    X("CLUSTER", "SLOT-STATS", "statistics by slot: it keeps them by partition; next: kvctl status") \
     X("CONFIG", "REWRITE", "rewriting its configuration file, which belongs to the operator") \
     X("LATENCY", "GRAPH HISTOGRAM", "latency distributions by command; next: /metrics has them by kind") \
     X("MEMORY", "DOCTOR MALLOC-STATS PURGE", "advice on Redis's allocator: its data is on disk; next: kvctl doctor") \
