@@ -76,7 +76,7 @@ struct group {
     bool awaits_memory : 1;       /* apply waits for a checkpoint (store_apply_must_wait()) */
     bool is_quarantined : 1;      /* apply has stopped before the next entry (quarantine.h) */
     bool is_to_tell : 1;          /* other nodes are to know of it (announce.c) */
-    bool defers_sync : 1;         /* entries that the core holds back wait in the log (group_pace.c) */
+    bool defers_sync : 1;         /* entries that the core holds back wait in the log (write/pace.c) */
     uint32_t appends_open;        /* log_append under way */
     struct group_append *stalled; /* the log had no room yet: nothing goes on before it is taken */
     uint64_t life;                /* number of this object in the worker, never used again */

@@ -9,7 +9,7 @@
  *   group_propose.c  writes
  *   group_read.c     reads
  *   group_log.c      readies to the log and to peers
- *   group_pace.c     the timer and the syncs of a leader that holds entries back
+ *   write/pace.c     the timer and the syncs of a leader that holds entries back
  *   group_apply.c    committed entries to the state
  *   apply*.c         what one entry, or one read, does (apply.h)
  *   group_staged.c   entries on their way into the log */

@@ -20,7 +20,7 @@ struct group_state {
     bool is_inspecting;  /* the running command has the flag NO_TOUCH */
     uint8_t scan_depth;  /* calls of scan_start() on the stack */
     struct kv_slab appends;             /* on their way to the disk (group_log.c) */
-    uint32_t appender, appends_in_row;  /* the group that appended last, and how often in a row (group_pace.c) */
+    uint32_t appender, appends_in_row;  /* the group that appended last, and how often in a row (write/pace.c) */
     struct group_staged *staged_spares; /* kept for the next (group_staged.c) */
     uint32_t staged_spare_count;
     uint64_t reads[KV_LEVEL_ANY + 1]; /* answered from replicas here, by level */
