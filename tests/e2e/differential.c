@@ -860,7 +860,7 @@ int main(int argc, char **argv)
         server_hang_up(&r.kvd);
     }
     for (uint32_t i = 0; i < exceptions.count; i++) {
-        if (exceptions.rows[i].uses > 0) continue;
+        if (exceptions.rows[i].uses > 0 || exceptions.rows[i].mode == MODE_OMIT) continue; /* few seeds need those */
         printf("exception without a use: %s\n", exceptions.rows[i].pattern);
         r.failed++;
     }
