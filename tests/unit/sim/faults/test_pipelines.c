@@ -68,10 +68,10 @@ END_TEST
 START_TEST(a_long_reply_is_never_a_later_one)
 {
     struct client *c = begin(NULL);
-    lose_replies(c, "SETRANGE a 999 x\nGET a\nSETRANGE {a}b 999 y\nGET {a}b\nAPPEND {a}b z\nPING\n", "STRLEN {a}b",
-                 ":1001\r\n");
+    lose_replies(c, "SETRANGE a 69999 x\nGET a\nSETRANGE {a}b 69999 y\nGET {a}b\nAPPEND {a}b z\nPING\n", "STRLEN {a}b",
+                 ":70001\r\n");
     RUN_UNTIL(has(c, "+PONG"))
-    ck_assert(has(c, "x\r\n:1000\r\n-NOQUORUM") && has(c, "the reply was lost") && has(c, "\r\n:1001\r\n+PONG"));
+    ck_assert(has(c, "x\r\n:70000\r\n-NOQUORUM") && has(c, "the reply was lost") && has(c, "\r\n:70001\r\n+PONG"));
     ck_assert(cluster_start(cluster, leader));
     end();
 }
