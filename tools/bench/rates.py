@@ -173,9 +173,9 @@ def line(cells: list[Cell], name: str, pair: str) -> list[object]:
             each("checkpoints", sum)[0], each("elections", sum)[0], each("partitions", max)[0], each("errors", sum)]
 
 
-def measure(names: list[str], seconds: float = 3) -> list[Cell]:
+def measure(names: list[str]) -> list[Cell]:
     """Prints the table of these rows. Neighbours that need the same systems share them."""
-    seconds, warm_up, cells = setting("SECONDS_PER_CELL", seconds), setting("WARMUP", 3), []
+    seconds, warm_up, cells = setting("SECONDS_PER_CELL", 2), setting("WARMUP", 3), []
     if any(ROWS[name].queue for name in names):
         install_apps()
     for _, group in itertools.groupby(names, lambda n: n if ROWS[n].adapts else (ROWS[n].systems(), ROWS[n].keys)):

@@ -26,7 +26,7 @@ def targets() -> None:
     names = [*dict.fromkeys(name for _, _, rows in TARGETS for name in rows), "threads"]
     if not any(map(wanted, [*names, "width"])):
         raise Failure(f"TARGET matches no row; there are: {' '.join(names)} width")
-    cells = rates.measure(list(filter(wanted, names)), seconds=1.5)
+    cells = rates.measure(list(filter(wanted, names)))
     lines: list[list[object]] = []
 
     def at_most(work: str, name: str, ratio: float, most: float) -> None:
