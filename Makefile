@@ -1,6 +1,5 @@
 # kvd: `make help` lists the targets. Objects go to $(BUILD); nothing is written elsewhere.
 BUILD    ?= build
-CC       ?= cc
 OPT      ?= -O2
 SANITIZE ?=
 DEFINES  ?=
@@ -8,8 +7,16 @@ PREFIX   ?= /usr/local
 JOBS     ?= 2
 PKG_CONFIG ?= pkg-config
 PROTOC   ?= $(if $(shell command -v protoc),protoc,protoc-c)
+ifeq ($(origin CC),default)
+CC := $(or $(shell sh tools/deps compiler),cc)
+endif
 
-WARN   = -Wall -Wextra -Wpedantic -Wconversion -Wshadow $(if $(WERROR),-Werror)
+is_clang := $(findstring clang,$(shell $(CC) --version 2>/dev/null))
+# An initializer must clear all of a union, not only its first member. clang always does.
+DIALECT = -std=c23 -D_GNU_SOURCE $(if $(is_clang),,-fzero-init-padding-bits=all)
+# Enums name plain numbers here, which clang would not mix with others.
+WARN   = -Wall -Wextra -Wpedantic -Wconversion -Wshadow $(if $(WERROR),-Werror) \
+         $(if $(is_clang),-Wno-enum-float-conversion -Wno-enum-enum-conversion)
 # Replicas must compute alike on every processor: `char` is signed and multiply-add is not fused, as on x86.
 ARCH_FLAGS := $(if $(filter x86_64%,$(shell $(CC) -dumpmachine 2>/dev/null)),,-fsigned-char -ffp-contract=off)
 # Where the libraries are, if not in the compiler's own directories.
@@ -18,13 +25,13 @@ pkg_libs   = $(shell $(PKG_CONFIG) --libs-only-l $(1) 2>/dev/null)
 PKG_PATHS := $(shell $(PKG_CONFIG) --cflags-only-I --libs-only-L $(call modules) 2>/dev/null)
 INCLUDES   = $(patsubst -I%,-isystem %,$(filter-out %/editline,$(filter -I%,$(PKG_PATHS)))) $(CPPFLAGS)
 # Flow warnings that guess wrong once the sanitizers have rewritten the code; plain builds keep them.
-WARN_SANITIZE = $(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -Wno-format-truncation)
+WARN_SANITIZE = $(if $(is_clang),,-Wno-maybe-uninitialized -Wno-format-truncation)
 # gcc for x86 clears structures by `rep stos`, which takes 10 ns to begin, and a write clears five of them: memset() needs half of that.
 MEMSET := $(shell $(CC) -mmemset-strategy=libcall:-1:noalign -E -x c /dev/null >/dev/null 2>&1 && echo -mmemset-strategy=libcall:-1:noalign)
 # The node alone is optimised across files, as a write passes through a hundred small functions. Fat objects let all else link as fast as ever.
 LTO_FLAGS = -flto -ffat-lto-objects --param=max-inline-insns-auto=60 --param=inline-unit-growth=80
 LTO := $(if $(SANITIZE)$(DEFINES),,$(shell $(CC) -Werror $(LTO_FLAGS) -S -o /dev/null -x c /dev/null 2>/dev/null && echo $(LTO_FLAGS)))
-CFLAGS = -std=c11 -D_GNU_SOURCE -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen \
+CFLAGS = $(DIALECT) -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen \
          $(ARCH_FLAGS) $(INCLUDES) \
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
 # The target stays a variable, so the list of headers holds however BUILD is spelled. It omits the generated ones.
@@ -87,7 +94,7 @@ $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: storage/%.proto
 	$(PROTOC) -Istorage --c_out=$(BUILD)/gen $<
 $(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c
 	@mkdir -p $(@D)
-	$(CC) -std=c11 -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) $(INCLUDES) -I$(BUILD)/gen -c -o $@ $<
+	$(CC) $(DIALECT) -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) $(INCLUDES) -I$(BUILD)/gen -c -o $@ $<
 $(BUILD)/obj/%.o: %.c $(gen)
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) $(call track_headers,.o) $(if $(filter client/% raft/% storage/% server/%,$<),$(LTO)) -c -o $@ $<

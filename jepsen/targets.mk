@@ -8,7 +8,7 @@ $(BUILD)/kvjepsen: $(call obj,$(call src,jepsen jepsen/clients jepsen/faults)) $
 # Preloaded into nodes: no sanitizer of its own, since it must run under any program.
 $(BUILD)/libkvjepsen_disk.so: jepsen/shim/disk.c jepsen/shim/shim.h
 	@mkdir -p $(@D)
-	$(CC) -std=c11 -D_GNU_SOURCE -g -O2 -fPIC -shared -pthread $(WARN) -I. -o $@ $< -ldl
+	$(CC) $(DIALECT) -g -O2 -fPIC -shared -pthread $(WARN) -I. -o $@ $< -ldl
 jepsen-built: all $(BUILD)/kvjepsen $(BUILD)/libkvjepsen_disk.so
 $(BUILD)/jepsen_disk: $(call obj,tests/e2e/jepsen_disk.c jepsen/faults/undo.c) $(call libs,base)
 	$(link)

@@ -362,7 +362,7 @@ static enum kv_err probe_ports(struct process *p, char *why, size_t why_size)
 
 /* A half-started worker has sockets and tasks on a loop that never ran, so it cannot be taken down in order. It
  * has acknowledged nothing, and the store recovers from an exit at any point. */
-static _Noreturn void abandon_start(const char *why)
+[[noreturn]] static void abandon_start(const char *why)
 {
     _exit(fail(why));
 }

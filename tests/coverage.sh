@@ -16,9 +16,9 @@ BUILD=$BUILD LLVM_PROFILE_FILE="$counts/%p-%m%c.profraw" E2E_SKIP="${E2E_SKIP:-}
 status=$?
 
 # A process that is killed as it starts leaves an incomplete file.
-llvm-profdata merge -sparse -failure-mode=all -o "$report/all.profdata" "$counts" && rm -r "$counts" || exit 1
+llvm-profdata-22 merge -sparse -failure-mode=all -o "$report/all.profdata" "$counts" && rm -r "$counts" || exit 1
 llvm_cov() {
-    llvm-cov "$@" -instr-profile "$report/all.profdata" "$BUILD/kvd" -object "$BUILD/kvctl" -object "$BUILD/kvlog" \
+    llvm-cov-22 "$@" -instr-profile "$report/all.profdata" "$BUILD/kvd" -object "$BUILD/kvctl" -object "$BUILD/kvlog" \
         raft storage server
 }
 llvm_cov show -format=text -show-branches=count -output-dir="$report" || exit 1

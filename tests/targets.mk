@@ -2,6 +2,7 @@
 FIRST_RELEASE = 49b23b1
 LAST_RELEASE  = 85d379ed
 export RELEASE_BUILDS ?= $(BUILD)/release
+CLANG = clang-22
 SEEDS ?= 1..20
 FUZZ_SECONDS ?= 60
 
@@ -24,7 +25,7 @@ apps: deps-test ## Redis libraries and job queues on three nodes, also through k
 	+@$(call run_tests,soak,apps)
 	+@$(call run_tests,soak,applications)
 check: layers ## layers, and both compilers without a warning
-	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=clang WERROR=1 all
+	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 all
 layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
 
@@ -59,7 +60,7 @@ tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one, 
 coverage: ## what the tests reach of raft, storage and server; MODE=soak adds the long ones
 	@sh tools/deps dev
 	+@targets=$$($(runner) --mode $(MODE) --targets $(T)) && \
-	    $(submake) BUILD=$(BUILD)/coverage CC=clang OPT='-O1 -g1' COVERAGE=1 all \
+	    $(submake) BUILD=$(BUILD)/coverage CC=$(CLANG) OPT='-O1 -g1' COVERAGE=1 all \
 	    $$(echo "$$targets" | sed 's|^$(BUILD)/|&coverage/|')
 	@JOBS=$(JOBS) sh tests/coverage.sh $(BUILD)/coverage --mode $(MODE) $(T)
 # The counters live in a mapped file, so those of a node that is killed count too.
@@ -88,12 +89,12 @@ tidy: $(gen) ## the linters; clang-tidy on all files but the unit tests of the f
 fuzz_src = $(wildcard tests/fuzz/fuzz_*.c)
 fuzz_bin = $(patsubst tests/fuzz/%.c,$(BUILD)/fuzz/bin/%,$(fuzz_src))
 fuzz: ## every fuzzer for FUZZ_SECONDS, with the stored corpus
-	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/fuzz CC=clang OPT=-O1 SANITIZE=fuzzer-no-link,address,undefined fuzz-built
+	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/fuzz CC=$(CLANG) OPT=-O1 SANITIZE=fuzzer-no-link,address,undefined fuzz-built
 	@JOBS=$(JOBS) sh tests/fuzz/run.sh $(BUILD)/fuzz $(FUZZ_SECONDS)
 fuzz-built: $(patsubst tests/fuzz/%.c,$(BUILD)/bin/%,$(fuzz_src))
 $(BUILD)/bin/fuzz_%: $(BUILD)/obj/tests/fuzz/fuzz_%.o $(call libs,sim)
 	@mkdir -p $(@D)
-	clang -g -pthread -fsanitize=fuzzer,address,undefined -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
+	$(CC) -g -pthread -fsanitize=fuzzer,address,undefined -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
 
 sim: $(BUILD)/kvsim ## SEED=n replays one seed, SEEDS=a..b sweeps; SIM_SECONDS=n for another length
 	@$(BUILD)/kvsim $(SIM_SECONDS:%=--seconds %) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --jobs $(JOBS))
@@ -111,7 +112,7 @@ $(e2e_programs): $(BUILD)/%: $(BUILD)/obj/tests/e2e/%.o $(call libs,tools)
 # Loaded into any build, so never instrumented itself.
 $(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
 	@mkdir -p $(@D)
-	$(CC) -std=c11 -D_GNU_SOURCE -g -O2 $(WARN) -fPIC -shared -o $@ $<
+	$(CC) $(DIALECT) -g -O2 $(WARN) -fPIC -shared -o $@ $<
 
 .PHONY: e2e-built tests-built unit soak compat check layers sanitize sanitize-quick tsan bench bench-bounds
 .PHONY: apps bench-all bench-failover coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants

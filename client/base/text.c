@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <sodium.h>
+#include <stdckdint.h>
 
 bool kv_parse_u64(struct kv_slice text, uint64_t *out)
 {
@@ -11,8 +12,8 @@ bool kv_parse_u64(struct kv_slice text, uint64_t *out)
     for (size_t i = 0; i < text.size; i++) {
         if (text.data[i] < '0' || text.data[i] > '9') return false;
         uint64_t digit = (uint64_t)(text.data[i] - '0');
-        if (__builtin_mul_overflow(v, UINT64_C(10), &v)) return false;
-        if (__builtin_add_overflow(v, digit, &v)) return false;
+        if (ckd_mul(&v, v, UINT64_C(10))) return false;
+        if (ckd_add(&v, v, digit)) return false;
     }
     *out = v;
     return true;
@@ -65,8 +66,8 @@ static bool take_decimal(const char **text, uint64_t *digits, int *exponent)
     *exponent = 0;
     if (at[0] == '.' && strspn(at + 1, decimal) > 0)
         for (at++; *at >= '0' && *at <= '9'; at++, --*exponent)
-            if (*exponent < -18 || __builtin_mul_overflow(*digits, 10U, digits) ||
-                __builtin_add_overflow(*digits, (unsigned)(*at - '0'), digits))
+            if (*exponent < -18 || ckd_mul(digits, *digits, 10U) ||
+                ckd_add(digits, *digits, (unsigned)(*at - '0')))
                 return false;
     if (strncmp(at, "e+", 2) == 0 && strspn(at + 2, decimal) == 2) {
         *exponent += 10 * (at[2] - '0') + at[3] - '0';
@@ -87,10 +88,10 @@ static bool text_parse_unit(const char *text, const struct text_unit *units, siz
     if (text[0] == ' ') text++;
     size_t i = 0;
     while (i < count && compare(text, units[i].name) != 0) i++;
-    if (i == count || __builtin_mul_overflow(v, units[i].factor, &v)) return false;
+    if (i == count || ckd_mul(&v, v, units[i].factor)) return false;
     for (; exponent < 0; exponent++) v /= 10;
     for (; exponent > 0; exponent--)
-        if (__builtin_mul_overflow(v, 10U, &v)) return false;
+        if (ckd_mul(&v, v, 10U)) return false;
     if (v > INT64_MAX || (v == 0) != is_zero) return false;
     *out = v;
     return true;

@@ -14,10 +14,10 @@ struct mailbox {
     struct mailbox_options o;
     struct kv_buf *slots;
     /* On lines of the processor's cache of their own: each thread would wait for the other's writes. */
-    _Alignas(LINE_BYTES) _Atomic uint64_t sent;
-    _Alignas(LINE_BYTES) _Atomic uint64_t taken;
-    _Alignas(LINE_BYTES) _Atomic bool is_told;
-    _Alignas(LINE_BYTES) _Atomic size_t bytes;
+    alignas(LINE_BYTES) _Atomic uint64_t sent;
+    alignas(LINE_BYTES) _Atomic uint64_t taken;
+    alignas(LINE_BYTES) _Atomic bool is_told;
+    alignas(LINE_BYTES) _Atomic size_t bytes;
 };
 
 struct mailbox *mailbox_create(const struct mailbox_options *o)

@@ -37,7 +37,7 @@ static void append_word(char action[ACTION_BYTES], struct kv_slice word)
 
 static void write_line(struct worker *w, const struct audit *a, const char *result)
 {
-    static _Thread_local struct journal_site sampled;
+    static thread_local struct journal_site sampled;
     struct journal_site unlimited = {0};
     if (!journal_on(w->journal, JOURNAL_admin, JOURNAL_INFO)) return;
     journal_line(w->journal, a->when == AUDIT_SAMPLED ? &sampled : &unlimited, JOURNAL_admin, JOURNAL_INFO, "audit",

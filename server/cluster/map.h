@@ -62,7 +62,7 @@ struct load_crossings {
 };
 
 struct partition { /* what each request looks at comes first, in one line of the processor's cache */
-    _Alignas(64) uint32_t id;
+    alignas(64) uint32_t id;
     bool collects;
     struct request *collected;      /* writes of this turn, oldest first (request_collect.c); NULL: none */
     struct request **collected_end; /* where the next one is linked */

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "server/commands/exec_impl.h"
@@ -41,8 +42,8 @@ static bool refuse_time(struct args_error *error, const char *command)
 /* False: overflow. */
 static bool to_deadline(int64_t time, enum args_time form, uint64_t now_ms, int64_t *out)
 {
-    if (__builtin_mul_overflow(time, times[form].unit_ms, out)) return false;
-    return !args_time_is_relative(form) || !__builtin_add_overflow(*out, (int64_t)now_ms, out);
+    if (ckd_mul(out, time, times[form].unit_ms)) return false;
+    return !args_time_is_relative(form) || !ckd_add(out, *out, (int64_t)now_ms);
 }
 
 /* Commands that set or get a value take only times above zero. */

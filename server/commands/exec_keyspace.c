@@ -1,5 +1,6 @@
 #include "server/commands/exec_impl.h"
 #include <ctype.h>
+#include <stdckdint.h>
 
 /* Commands over the whole keyspace are carried out elsewhere, partition by partition. What
  * they refuse is said here, so that all of a command's syntax is in one place. */
@@ -12,8 +13,8 @@ static bool cursor_is_valid(struct kv_slice text)
     if (is_signed) text = kv_slice(text.data + 1, text.size - 1);
     for (size_t i = 0; i < text.size; i++) {
         if (!isdigit(text.data[i])) return false;
-        if (__builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(text.data[i] - '0'), &value))
+        if (ckd_mul(&value, value, 10) ||
+            ckd_add(&value, value, (uint64_t)(text.data[i] - '0')))
             return false;
     }
     return true;

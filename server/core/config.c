@@ -618,15 +618,9 @@ void config_help(struct kv_buf *out)
         char low[CONFIG_TEXT_BYTES], high[CONFIG_TEXT_BYTES];
         format_row(row, row->min, low);
         format_row(row, row->max, high);
-        const char *type = "";
-        switch (row->type) {
-        case TYPE_TEXT: type = "text"; break;
-        case TYPE_NUMBER: type = "number"; break;
-        case TYPE_SIZE: type = "size"; break;
-        case TYPE_DURATION: type = "duration"; break;
-        case TYPE_BOOL: type = "true or false"; break;
-        }
-        kv_buf_printf(out, "%s\n    %s%s", row->key, type, row->type == TYPE_BOOL ? "" : ", ");
+        static const char *const types[] = {[TYPE_TEXT] = "text", [TYPE_NUMBER] = "number", [TYPE_SIZE] = "size",
+                                            [TYPE_DURATION] = "duration", [TYPE_BOOL] = "true or false"};
+        kv_buf_printf(out, "%s\n    %s%s", row->key, types[row->type], row->type == TYPE_BOOL ? "" : ", ");
         if (row->type == TYPE_TEXT && strcmp(low, high) == 0)
             kv_buf_printf(out, "%s characters", low);
         else if (row->type == TYPE_TEXT)

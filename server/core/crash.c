@@ -13,7 +13,7 @@ enum { SIGNALS = sizeof signals / sizeof *signals };
 /* The program's only variables that hang from nothing: a signal handler is given nothing else. */
 static volatile sig_atomic_t watched = -1, was_contained;
 static struct sigaction before[SIGNALS];
-static _Thread_local struct crash_hook *volatile thread_hook;
+static thread_local struct crash_hook *volatile thread_hook;
 
 struct crash_hook *crash_hook_set(struct crash_hook *hook)
 {

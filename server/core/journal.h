@@ -48,7 +48,7 @@ static inline bool journal_on(const struct journal *j, enum journal_module modul
 }
 #define JOURNAL(j, module, level, event, ...)                                                          \
     do {                                                                                               \
-        static _Thread_local struct journal_site journal_site_;                                        \
+        static thread_local struct journal_site journal_site_;                                         \
         if (journal_on((j), JOURNAL_##module, JOURNAL_##level))                                        \
             journal_line((j), &journal_site_, JOURNAL_##module, JOURNAL_##level, (event), __VA_ARGS__); \
     } while (0)

@@ -34,7 +34,7 @@
  * (6) is_dirty is set exactly while it is in host.dirty, or in the part of it that host_flush() has yet to visit. */
 struct conn {
     /* One cache line, up to gate.services: consecutive replies of a turn mostly go to different connections. */
-    _Alignas(REQUEST_LINE_BYTES) struct host *h;
+    alignas(REQUEST_LINE_BYTES) struct host *h;
     struct conn *dirty_next;
     bool is_dirty; /* it is visited at the end of the turn */
     bool open;     /* the socket has not reported its close */
@@ -80,7 +80,7 @@ struct conn {
     bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */
     bool is_trimmed;                              /* it has kept no spare memory */
     bool has_input_ended;                         /* the peer sends no more; `in` may still hold commands */
-    _Alignas(REQUEST_LINE_BYTES) uint8_t state[]; /* the gate's */
+    alignas(REQUEST_LINE_BYTES) uint8_t state[]; /* the gate's */
 };
 
 static_assert(offsetof(struct conn, gate.id) == REQUEST_LINE_BYTES, "what every answer looks at is one line");

@@ -6,7 +6,7 @@
 
 const char *own_address_for(struct gate *g, const char *host)
 {
-    static _Thread_local struct env_addr local;
+    static thread_local struct env_addr local;
     if (kv_host_kind(kv_str(host)) != KV_HOST_WILDCARD) return kv_host_name(host);
     const struct conn *c = container_of(g, struct conn, gate);
     const struct worker *w = host_worker(g);

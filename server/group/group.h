@@ -52,11 +52,11 @@ struct group {
     uint16_t quarantined_op;      /* of the entry before which it is quarantined */
 
     /* Puts the end of the descriptor at the start of a cache line. */
-    _Alignas(64) uint8_t padding[64 - offsetof(struct descriptor, frozen_merge) % 64];
+    alignas(64) uint8_t padding[64 - offsetof(struct descriptor, frozen_merge) % 64];
     struct descriptor descriptor; /* its end is looked at; its list lies in rule_memory */
     struct kv_key_rule rule;      /* how its keys are encoded, from the descriptor */
 
-    _Alignas(64) struct worker *w;
+    alignas(64) struct worker *w;
     struct raft *raft;
     uint32_t id;
     raft_id replica;

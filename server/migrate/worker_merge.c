@@ -208,8 +208,8 @@ static enum kv_err step_copy(struct merge *m, const struct plan_step *step)
 
 static void dropped_log(const struct merge *m, const struct plan_step *step)
 {
-    for (uint8_t k = 0; k < m->record.store_count; k++) {
-        const struct offline_group *g = source(m, k, step);
+    for (uint32_t k = 0; k < m->record.store_count; k++) {
+        const struct offline_group *g = source(m, (uint8_t)k, step);
         if (g != NULL && !offline_is_tombstone(g) && (g->replica != step->replica || step->log_from == PLAN_TOMBSTONE))
             JOURNAL(m->o->journal, store, INFO, "replica-dropped", "group=%u replica=%u worker=%u why=%s", g->id,
                     g->replica, k, step->log_from == PLAN_TOMBSTONE ? "outdated" : "move-between-workers");

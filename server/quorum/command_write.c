@@ -1,4 +1,5 @@
 #include <assert.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
@@ -242,7 +243,7 @@ static enum kv_err write_counter(struct ap_command *c, struct ap_row *row, const
                                  struct ap_dot dot, struct ap_deadline deadline)
 {
     int64_t sum = c->number;
-    if (c->action == AP_INCREMENT && __builtin_add_overflow(before->number, c->number, &sum))
+    if (c->action == AP_INCREMENT && ckd_add(&sum, before->number, c->number))
         return ap_command_refuse(c, KV_BAD_ARGUMENT, ARGS_OVERFLOW_TEXT);
     struct ap_tally tally = {0};
     if (c->action == AP_ASSIGN && !MUTANT(ap_counter_set_adds)) dot.actor = AP_ACTOR_SET;

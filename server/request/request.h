@@ -14,7 +14,7 @@ struct request_observer {
  * borrowed arguments; whoever has to keep it calls request_own() first. It ends exactly
  * once, by request_finish(), inside request_start() or later. */
 struct request {
-    _Alignas(64) struct kv_request body;
+    alignas(64) struct kv_request body;
     /* What few of them need. */
     union {
         uint64_t retry_ns;                                /* PARKED: not routed again before this */

@@ -2,7 +2,6 @@
 
 #include <assert.h>
 #include <malloc.h>
-#include <stdalign.h>
 #include <stdlib.h>
 
 #include "server/script/intern.h"

@@ -11,9 +11,9 @@
 
 enum { TICK_NS = 5000000, FAIR_SHARE = 5, CLOCK_FACTOR = 2 };
 
-static _Thread_local struct watchdog *volatile running;
-static _Thread_local volatile sig_atomic_t is_ticking;
-static _Thread_local timer_t ticking; /* a thread of the simulator has several watchdogs */
+static thread_local struct watchdog *volatile running;
+static thread_local volatile sig_atomic_t is_ticking;
+static thread_local timer_t ticking; /* a thread of the simulator has several watchdogs */
 
 static uint64_t real_now_ns(void)
 {

@@ -40,7 +40,7 @@ void watchdog_free(struct watchdog *w);
 /* Runs function(w). False: the time was up, and it may not have returned. */
 bool watchdog_run(struct watchdog *w, struct watchdog_budget *budget, void (*function)(struct watchdog *w));
 bool watchdog_is_running(const struct watchdog *w); /* this thread is inside that function */
-_Noreturn void watchdog_leave(struct watchdog *w); /* jumps out of the function at once */
+[[noreturn]] void watchdog_leave(struct watchdog *w); /* jumps out of the function at once */
 void watchdog_shield(struct watchdog *w); /* no jump until the matching watchdog_unshield() */
 void watchdog_unshield(struct watchdog *w);
 #endif

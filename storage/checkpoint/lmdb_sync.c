@@ -15,7 +15,7 @@ enum { PORTION_BYTES_MIN = 256 << 10,
        PORTIONS_MAX = 1024,
        PORTIONS_NS_MAX = 500000000 };
 
-static _Thread_local bool is_committing;
+static thread_local bool is_committing;
 
 int lmdb_sync_commit(MDB_txn *txn)
 {

@@ -458,6 +458,7 @@ static enum kv_err directory_open(const char *path, bool is_read_only, int *out)
 /* An OFD lock dies with the last descriptor, so a killed process never leaves one behind. */
 static enum kv_err lock_take(struct disk_uv *u)
 {
+    assert(u->directory >= 0);
     struct flock whole = {.l_type = u->is_read_only ? F_RDLCK : F_WRLCK, .l_whence = SEEK_SET};
     u->lock = openat(u->directory, lock_name, (u->is_read_only ? O_RDONLY : O_RDWR | O_CREAT) | O_CLOEXEC, 0600);
     if (u->lock < 0) return u->is_read_only && errno == ENOENT ? KV_OK : disk_error(errno);

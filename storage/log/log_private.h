@@ -59,7 +59,7 @@ struct log_life {
     uint32_t run_head, run_count, run_capacity;
     uint64_t batch; /* that the last append of it waits for, or waited */
     struct log_run few[4];
-    _Alignas(64) struct log_slot recent[LOG_RECENT_SLOTS];
+    alignas(64) struct log_slot recent[LOG_RECENT_SLOTS];
     /* Where the latest GROUP record stands, and the compaction point known from there on. */
     uint64_t anchor_segment, anchor_compacted, anchor_term;
     size_t slot_most; /* entries when it was last compacted, before that */

@@ -20,7 +20,7 @@ enum { SHARED_STEP = 8 }; /* `shared` is a multiple of it, since each change rea
 
 /* Keyspace and slot take four bytes, and keys tend to begin alike, so eight would rarely tell two rows apart. */
 __extension__ typedef unsigned __int128 tree_prefix;
-static_assert(_Alignof(tree_prefix) <= ARENA_ALIGN, "nodes come from the arena");
+static_assert(alignof(tree_prefix) <= ARENA_ALIGN, "nodes come from the arena");
 
 struct tree_node {
     bool is_leaf;

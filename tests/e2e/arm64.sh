@@ -3,7 +3,7 @@
 # cluster whose arm64 and x86-64 replicas must store the same rows and open each other's directories.
 # test: soak alone no-sanitizer seconds=7200
 . "$(dirname "$0")/lib.sh"
-for tool in aarch64-linux-gnu-gcc qemu-aarch64 apt-get; do
+for tool in clang-22 aarch64-linux-gnu-gcc qemu-aarch64 apt-get; do
     command -v $tool >/dev/null || { echo "skipped: $tool is not installed"; exit 0; }
 done
 native=$(realpath "$B") arm=$B/arm64
@@ -27,8 +27,8 @@ make_sysroot() {
 cmp -s tools/deps "$sysroot/deps" || { rm -rf "$sysroot" && make_sysroot; } >"$T/apt.log" 2>&1 ||
     die "cannot fetch the arm64 libraries"
 PKG_CONFIG_SYSROOT_DIR=$sysroot PKG_CONFIG_LIBDIR=$sysroot/usr/lib/aarch64-linux-gnu/pkgconfig \
-    make -s -j"${JOBS:-2}" BUILD="$arm" CC="aarch64-linux-gnu-gcc --sysroot=$sysroot" OPT='-O2 -g0' LTO= WERROR=1 \
-    tests-built >"$T/make.log" 2>&1 || die "cross-build"
+    make -s -j"${JOBS:-2}" BUILD="$arm" CC="clang-22 --target=aarch64-linux-gnu --sysroot=$sysroot" \
+    OPT='-O2 -g0' LTO= WERROR=1 tests-built >"$T/make.log" 2>&1 || die "cross-build"
 echo "ok: the cross-build"
 
 # A build directory whose programs are this machine's, except those that `emulate` replaces.

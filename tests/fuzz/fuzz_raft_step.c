@@ -181,7 +181,7 @@ static void act(struct world *w, struct input *in)
         raft_sent(w->raft, byte(in) % 8, number(in), byte(in) % 4);
         raft_unreachable(w->raft, byte(in) % 8);
         break;
-    case 15:
+    default:
         if (byte(in) == 77) raft_yield(w->raft, w->now);
         if (byte(in) == 78) raft_wake(w->raft, w->now);
         (void)raft_lease_held(w->raft, w->now);

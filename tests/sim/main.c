@@ -153,7 +153,7 @@ static bool args_parse(struct args *a, int argc, char **argv)
 static void commit_print(FILE *out)
 {
     char text[128] = "unknown";
-    /* NOLINTNEXTLINE(cert-env33-c): a fixed text, for the reader of a failure */
+    /* NOLINTNEXTLINE(cert-env33-c,bugprone-command-processor): a fixed text, for the reader of a failure */
     FILE *git = popen("git rev-parse --short HEAD 2>/dev/null && git diff --quiet HEAD 2>/dev/null || echo changed", "r");
     size_t size = git == NULL ? 0 : fread(text, 1, sizeof text - 1, git);
     if (size > 0) text[size - 1] = '\0';

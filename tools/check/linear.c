@@ -1,6 +1,7 @@
 #include "tools/check/linear.h"
 #include "client/base/hash.h"
 #include <assert.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 
 /* Each required operation is two entries, call and return, in one list ordered by time.
@@ -68,7 +69,7 @@ static bool op_step(const struct linear_op *op, int64_t state, int64_t *next)
             *next = op->b == LINEAR_NONE ? LINEAR_ANY : op->b;
             return true;
         }
-        if (__builtin_add_overflow(state, op->a, next)) return false;
+        if (ckd_add(next, state, op->a)) return false;
         return op->b == LINEAR_NONE || op->b == *next;
     }
     return false;

@@ -16,7 +16,7 @@ static const struct args_option options[] = {
 static const struct option long_options[] = {KVCTL_OPTIONS(X){0}};
 #undef X
 enum { OPTION_COUNT = sizeof options / sizeof options[0] };
-_Static_assert(sizeof options / sizeof options[0] <= ARGS_OPTIONS_MAX, "room for every option");
+static_assert(sizeof options / sizeof options[0] <= ARGS_OPTIONS_MAX, "room for every option");
 
 const struct args_option *args_option(uint32_t index)
 {

@@ -1,3 +1,4 @@
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -24,7 +25,7 @@ static bool deadline_passed(void *deadline_ns)
 static bool limit_parse(const char *text, uint64_t *ns)
 {
     if (kv_parse_duration(text, ns)) return *ns > 0;
-    return kv_parse_u64(kv_str(text), ns) && *ns > 0 && !__builtin_mul_overflow(*ns, UINT64_C(1000000000), ns);
+    return kv_parse_u64(kv_str(text), ns) && *ns > 0 && !ckd_mul(ns, *ns, UINT64_C(1000000000));
 }
 
 static int verdict_exit(enum check_verdict v)
@@ -72,7 +73,7 @@ int history_check_run(struct kvctl *k, const struct args *a, const char *const *
                            model);
     if (limit != NULL && !limit_parse(limit, &deadline_ns))
         return kvctl_usage(k, "--limit %.40s: not a duration, as 60s", limit);
-    if (__builtin_add_overflow(deadline_ns, now_ns(), &deadline_ns)) deadline_ns = UINT64_MAX;
+    if (ckd_add(&deadline_ns, deadline_ns, now_ns())) deadline_ns = UINT64_MAX;
     char why[512];
     struct history *h = history_create();
     if (h == NULL) {

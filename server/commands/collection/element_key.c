@@ -29,7 +29,7 @@ static uint8_t *grow(struct element_key *k, size_t size)
 
 /* Every command on a collection needs the digest of its key, so each thread remembers the recent ones. */
 enum { RECENT_DIGESTS = 256, RECENT_TEXT_BYTES_MAX = 79 };
-static _Thread_local struct recent_digest {
+static thread_local struct recent_digest {
     uint8_t digest[ELEMENT_DIGEST_BYTES];
     uint8_t size; /* 0: unused */
     uint8_t text[RECENT_TEXT_BYTES_MAX];

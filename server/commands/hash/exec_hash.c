@@ -1,4 +1,5 @@
 #include <math.h>
+#include <stdckdint.h>
 
 #include "client/base/endian.h"
 #include "server/commands/collection/collection_args.h"
@@ -185,7 +186,7 @@ void exec_hincrby(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!exec_integer(x, a[2], &delta) || !open_field(x, a, &c, &f)) return;
     if (f.exists && !kv_parse_i64(member_value(f.payload), &value)) {
         args_refuse(x, "hash value is not an integer");
-    } else if (__builtin_add_overflow(value, delta, &value)) {
+    } else if (ckd_add(&value, value, delta)) {
         args_refuse(x, "increment or decrement would overflow");
     } else {
         field_put(&c, &f, kv_slice(text, kv_format_i64(value, text)), field_deadline(&f));

@@ -2,6 +2,8 @@
 #include "client/base/endian.h"
 #include "server/commands/events.h"
 
+#include <stdckdint.h>
+
 /* Strings as arrays of bits, the highest bit of a byte first. */
 
 bool exec_bit_offset(struct exec *x, struct kv_slice text, unsigned scale, uint64_t *out)
@@ -10,7 +12,7 @@ bool exec_bit_offset(struct exec *x, struct kv_slice text, unsigned scale, uint6
     if (is_scaled) text = kv_slice(text.data + 1, text.size - 1);
     int64_t offset;
     if (!kv_parse_i64(text, &offset) ||
-        (is_scaled && __builtin_mul_overflow(offset, (int64_t)scale, &offset)) || offset < 0 ||
+        (is_scaled && ckd_mul(&offset, offset, (int64_t)scale)) || offset < 0 ||
         offset >> 3 >= x->value_bytes_max)
         return exec_refuse(x, KV_BAD_ARGUMENT, "ERR bit offset is not an integer or out of range");
     *out = (uint64_t)offset;

@@ -54,7 +54,7 @@ void exec_pfadd(struct exec *x, const struct kv_slice *a, uint32_t n)
 }
 
 enum { RECENT_COUNTS = 1024 };
-static _Thread_local struct recent_count {
+static thread_local struct recent_count {
     uint64_t hash; /* of a key and its value */
     int64_t count;
 } recent_counts[RECENT_COUNTS];

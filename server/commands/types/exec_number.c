@@ -1,6 +1,7 @@
 #include "server/commands/exec_impl.h"
 #include "server/commands/types/float80.h"
 #include <math.h>
+#include <stdckdint.h>
 
 /* Counters. The text of a sum is part of the state, so every replica must make the same
  * one: integers are 64-bit, floats the x87 80-bit format everywhere (R7). */
@@ -11,7 +12,7 @@ static void add(struct exec *x, struct kv_slice key, int64_t delta)
     int64_t value = 0;
     if (!exec_load_string(x, key, &e)) return;
     if (e.live && !exec_integer(x, e.value.payload, &value)) return;
-    if (__builtin_add_overflow(value, delta, &value)) {
+    if (ckd_add(&value, value, delta)) {
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR " ARGS_OVERFLOW_TEXT);
         return;
     }

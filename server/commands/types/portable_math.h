@@ -8,7 +8,7 @@
  * compiled so. The trigonometry of libm differs between versions and processors, and these functions replace it.
  * They nearly always return the double that is nearest to the true value, and else its neighbour. */
 static_assert(FLT_EVAL_METHOD == 0 && DBL_MANT_DIG == 53, "arithmetic in IEEE 754 doubles");
-#ifdef __clang__ /* gcc fuses no operations under -std=c11 */
+#ifdef __clang__ /* gcc fuses no operations under -std=c23 */
 #pragma STDC FP_CONTRACT OFF
 #endif
 

@@ -109,7 +109,7 @@ struct resp_conn { /* gate->state */
     size_t held_bytes;      /* of replies waiting in the ring */
     uint32_t capacity;
     struct resp_marks marks;
-    _Alignas(64) struct resp_slot few[RESP_RING_FEW]; /* most pipelines are no longer: beside the rest */
+    alignas(64) struct resp_slot few[RESP_RING_FEW]; /* most pipelines are no longer: beside the rest */
 
     struct resp_parser parser;
     struct resp_pending reads, writes;

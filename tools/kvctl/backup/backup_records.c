@@ -32,7 +32,7 @@ static bool ap_records(struct backup_dir *d, const struct kv_keyspace *saved, st
 {
     struct ap_merge m = {.keyspace = saved, .context = c, .next = copy_next, .each = merged};
     size_t count = backup_dir_count(d, "files");
-    c->files = aligned_alloc(_Alignof(struct backup_file), (count + 1) * sizeof *c->files);
+    c->files = aligned_alloc(alignof(struct backup_file), (count + 1) * sizeof *c->files);
     enum kv_err err = c->files == NULL ? KV_NO_MEMORY : KV_OK;
     for (size_t i = 0; err == KV_OK && i < count; i++)
         if (backup_dir_is_of(d, i, saved->name) && !backup_dir_continues(d, i))

@@ -18,7 +18,7 @@ static bool function_find(void *library, const char *name, void *out)
 
 static void load(void)
 {
-    __typeof__(curl_global_init) *global_init = NULL;
+    typeof(curl_global_init) *global_init = NULL;
     void *library = dlopen("libcurl.so.4", RTLD_LAZY);
     bool ok = library != NULL && function_find(library, "curl_global_init", (void *)&global_init);
 #define X(name) ok = ok && function_find(library, "curl_" #name, (void *)&libcurl.name);

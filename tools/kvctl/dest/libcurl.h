@@ -17,7 +17,7 @@
     X(slist_free_all)
 
 extern struct libcurl {
-#define X(name) __typeof__(curl_##name) *(name);
+#define X(name) typeof(curl_##name) *(name);
     LIBCURL_FUNCTIONS(X)
 #undef X
 } libcurl;

@@ -1,5 +1,6 @@
 #include "tools/kvctl/migrate/translate.h"
 
+#include <stdckdint.h>
 #include <strings.h>
 
 #include "client/base/text.h"
@@ -52,8 +53,8 @@ enum { FORM_ABSOLUTE = 0, FORM_RELATIVE = 2, FORM_COUNT = sizeof time_forms / si
 static uint64_t deadline_of(const struct time_form *form, struct kv_slice text, uint64_t wall_ms)
 {
     int64_t ms = 0;
-    if (!kv_parse_i64(text, &ms) || __builtin_mul_overflow(ms, form->unit_ms, &ms) ||
-        (form->is_relative && __builtin_add_overflow(ms, (int64_t)wall_ms, &ms)))
+    if (!kv_parse_i64(text, &ms) || ckd_mul(&ms, ms, form->unit_ms) ||
+        (form->is_relative && ckd_add(&ms, ms, (int64_t)wall_ms)))
         return 0;
     return deadline_suspend(ms > 0 ? (uint64_t)ms : 1);
 }
