@@ -6,6 +6,7 @@ passed=0 failed=0 skipped=0
 work=$(mktemp -d "${TMPDIR:-/tmp}/kvd-ci.XXXXXX") && mkdir "$work/tmp" || exit 1
 # What a part starts inherits the mark, what it writes aside goes to TMPDIR: so nothing is left unseen.
 export TEST_SEED TMPDIR=$work/tmp CI_MARK=$work
+export NODE_DISABLE_COMPILE_CACHE=1 # npm would keep that cache in TMPDIR
 marked() { # processes that run since a part began
     local all=(/proc/[0-9]*/environ)
     grep -lzxsF "CI_MARK=$work" "${all[@]}" | tr -dc '0-9\n'
