@@ -58,7 +58,7 @@ def repair() -> None:
         kvd.kvctl("keyspace", "create", "ap", *AP)
         fill(kvd, int(setting("KEYS", 1000000)), "--keyspace", "ap")
         kvd.kvctl("repair", "ap", "--full")
-        kvd.settle()
+        time.sleep(setting("WARMUP", 45))  # after a bulk load, the nodes hash their rows in the background
         table("what|CPU, s|time, s", [
             cost("idling", lambda: time.sleep(3)),
             cost("kvctl repair --full", lambda: kvd.kvctl("repair", "ap", "--full")),

@@ -9,8 +9,11 @@ from pathlib import Path
 
 # For each comparison, the first cell of a row on the page and the label of its bar.
 GROUPS = {
-    "Three nodes against three members of etcd, through libkv": {
-        "`put1`, libkv": "writes, 1 client", "`put64`, libkv": "writes, 64 clients"},
+    "Three nodes against a Valkey primary with two replicas and WAIT": {
+        "`replicated-lone`": "SET, 1 client", "`replicated`": "SET, 50 clients", "`replicated16`": "SET, pipelined",
+        "`replicated-script`": "a script"},
+    "Three nodes against three members of etcd": {
+        "`put1`, Redis": "writes, 1 client", "`put64`, Redis": "writes, 64 clients"},
     "One node against Valkey with appendfsync always": {
         "`set1`": "SET", "`set16`": "SET, pipelined", "`rget1`": "GET", "`rget16`": "GET, pipelined"},
     "Three nodes against one Valkey with appendfsync always": {
