@@ -1,5 +1,4 @@
 """A small S3 server on loopback, for one bucket. It checks signatures, has short pages, and fails on demand."""
-import base64
 import hashlib
 import hmac
 import re
@@ -49,13 +48,14 @@ class Handler(BaseHTTPRequestHandler):
 
     def list(self):
         token = self.query.get("continuation-token")
-        after = base64.b64decode(token[3:]).decode() if token else self.query.get("start-after", "")
+        after = bytes.fromhex(token[3:]).decode() if token else self.query.get("start-after", "")
         names = sorted(n for n in self.server.objects if n.startswith(self.query["prefix"]) and n > after)
+        page = names[:PAGE] if token or len(names) % 2 == 0 else []  # delete markers can leave a page empty
         text = "".join(f"<Contents><Key>{escape(n)}</Key><Size>{len(self.server.objects[n])}</Size></Contents>"
-                       for n in names[:PAGE])
-        text += f"<IsTruncated>{str(len(names) > PAGE).lower()}</IsTruncated>"
-        if len(names) > PAGE:
-            token = "+/&" + base64.b64encode(names[PAGE - 1].encode()).decode()
+                       for n in page)
+        text += f"<IsTruncated>{str(names != page).lower()}</IsTruncated>"
+        if names != page:
+            token = "+/&" + page[-1].encode().hex() if page else "=/&" + after.encode().hex()
             text += f"<NextContinuationToken>{escape(token)}</NextContinuationToken>"
         self.answer(200, f'<?xml version="1.0"?><ListBucketResult xmlns="urn:s3">{text}</ListBucketResult>'.encode())
 

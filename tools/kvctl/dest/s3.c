@@ -262,13 +262,14 @@ static void escaped_add(const struct s3 *s, struct kv_buf *query, const char *te
     libcurl.free(escaped);
 }
 
-/* Replaces *page, which holds the token, with the next one. */
+/* Replaces *page with the next one, which begins after its last key. Only an empty page needs its token: tokens may
+ * hold a '+', which libcurl 8.14 signs wrongly. */
 static enum kv_err page_next(struct dest *d, const struct dest_listing *l, struct s3_reply *page)
 {
     const struct s3 *s = d->state;
     struct kv_buf query = {0}, body = {0};
     struct s3_reply last = *page;
-    if (last.is_truncated) {
+    if (last.is_truncated && last.object_count == 0) {
         kv_buf_append_text(&query, "continuation-token=");
         escaped_add(s, &query, last.token);
         kv_buf_append_text(&query, "&");
@@ -276,7 +277,10 @@ static enum kv_err page_next(struct dest *d, const struct dest_listing *l, struc
     kv_buf_append_text(&query, "list-type=2&prefix=");
     escaped_add(s, &query, s->address.prefix);
     escaped_add(s, &query, l->prefix);
-    if (!last.is_truncated && l->after[0] != '\0') {
+    if (last.object_count > 0) {
+        kv_buf_append_text(&query, "&start-after=");
+        escaped_add(s, &query, last.objects[last.object_count - 1].name);
+    } else if (!last.is_truncated && l->after[0] != '\0') {
         kv_buf_append_text(&query, "&start-after=");
         escaped_add(s, &query, s->address.prefix);
         escaped_add(s, &query, l->after);
