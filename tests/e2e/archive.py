@@ -13,6 +13,8 @@ from pathlib import Path
 
 import redis
 import s3_mock
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 BUILD, ROOT, PORT, NODES = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3]), int(sys.argv[4])
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
@@ -53,7 +55,8 @@ def until(what, condition):
 
 
 def connect(keyspace="default", site="c"):
-    return redis.Redis(port=PORT if site == "c" else PORT + 5, db=0 if keyspace == "default" else keyspace)
+    return redis.Redis(port=PORT if site == "c" else PORT + 5, db=0 if keyspace == "default" else keyspace,
+                       retry=Retry(NoBackoff(), 0))
 
 
 def now():

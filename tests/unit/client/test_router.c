@@ -321,7 +321,8 @@ START_TEST(with_all_its_nodes_down_a_seed_is_tried)
         router_learn_failure(router, &to, 0);
     }
     struct route_attempt a = attempt("q");
-    ck_assert_str_eq(router_next(router, &a, KV_MS(1)).to.host, "127.0.0.9");
+    struct route route = router_next(router, &a, KV_MS(1));
+    ck_assert_str_eq(route.to.host, "127.0.0.9");
 }
 END_TEST
 

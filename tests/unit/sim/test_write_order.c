@@ -559,7 +559,7 @@ START_TEST(a_resent_write_that_is_told_to_wait_is_not_overtaken)
     sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
     RUN_UNTIL(r->deadline_ns > deadline_ns)
     leaders->disturbed_ns = 0;
-    RUN_UNTIL(first != 0 && second != 0)
+    RUN_UNTIL(*&first != 0 && second != 0) /* clang warns of a loop over plain variables */
     ck_assert_uint_lt(first, second);
     finish_locked();
 }

@@ -160,7 +160,7 @@ END_TEST
 START_TEST(an_implied_target_is_recorded_from_level_5_on)
 {
     begin(4);
-    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .target = {3}, .is_target_implied = true};
+    struct kv_keyspace k = {.name = kv_str("a"), .kind = KV_KEY_HASH, .target.replicas = 3, .is_target_implied = true};
     ck_assert(!define(KV_OP_KSCREATE, k, 1).is_target_implied);
     m.exec.feature = 5;
     k.name = kv_str("b");
