@@ -43,7 +43,7 @@ if __name__ == '__main__':
     is_busy = sys.argv[1] == 'busy'
     open('noted', 'w').close()
     with open('celery_outage.log', 'w') as log:
-        command = [sys.executable, '-m', 'celery', '-A', 'celery_outage', 'worker', '-c', '2']
+        command = [sys.executable, '-m', 'celery', '-A', 'celery_outage', 'worker', '-c', '2', '--without-mingle']
         worker = subprocess.Popen(command, stdout=log, stderr=log)
     try:
         before = range(300 if is_busy else 10)

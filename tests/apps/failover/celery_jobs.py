@@ -12,7 +12,7 @@ def note(n):
 
 
 if __name__ == "__main__" and sys.argv[1] == "worker":
-    celery.worker_main(["--quiet", "worker", "--concurrency=2", "--loglevel=WARNING"])
+    celery.worker_main(["--quiet", "worker", "--concurrency=2", "--loglevel=WARNING", "--without-mingle"])
 elif __name__ == "__main__":
     for n in range(10**6):
         try:
