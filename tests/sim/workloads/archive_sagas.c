@@ -28,16 +28,21 @@ static void job_encode(struct kv_job job, const struct kv_saga *saga, struct kv_
 void archive_saga_encode(uint32_t keyspace, uint32_t number, struct kv_buf *out)
 {
     struct kv_saga saga = {.step_count = STEPS};
-    struct kv_buf actions[STEPS] = {0};
+    struct kv_buf actions[STEPS] = {0}, compensations[STEPS] = {0}; /* the operator may cancel it */
     char name[NAME_BYTES];
     for (uint32_t i = 0; i < STEPS; i++) {
         struct kv_slice key = counter_name(number, i, name);
-        struct kv_txn_command increment = {KV_OP_INCR, &key, 1};
+        struct kv_txn_command increment = {KV_OP_INCR, &key, 1}, decrement = {KV_OP_DECR, &key, 1};
         kv_txn_encode(&(struct kv_txn_body){.commands = &increment, .command_count = 1}, &actions[i]);
-        saga.steps[i] = (struct kv_saga_step){kv_str("step"), keyspace, .action = kv_buf_slice(&actions[i])};
+        kv_txn_encode(&(struct kv_txn_body){.commands = &decrement, .command_count = 1}, &compensations[i]);
+        saga.steps[i] = (struct kv_saga_step){kv_str("step"), keyspace, .action = kv_buf_slice(&actions[i]),
+                                              .compensation = kv_buf_slice(&compensations[i])};
     }
     job_encode((struct kv_job){.kind = KV_JOB_SAGA}, &saga, out);
-    for (uint32_t i = 0; i < STEPS; i++) kv_buf_free(&actions[i]);
+    for (uint32_t i = 0; i < STEPS; i++) {
+        kv_buf_free(&actions[i]);
+        kv_buf_free(&compensations[i]);
+    }
 }
 
 static enum kv_err saga_resume(struct archive_link *l, struct kv_job job, const struct kv_saga *saga)
