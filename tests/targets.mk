@@ -52,7 +52,7 @@ mixed: ## job queues, sessions, an AP keyspace, a feed and backups under faults,
 tsan_env = SANITIZED=thread RSS_SLACK_MB=1000 E2E_JOBS=$$((($(JOBS) + 1) / 2)) TEST_SECONDS=600 KVD_STORAGE_MAP=4GiB \
            TSAN_OPTIONS=history_size=4:handle_segv=0:no_huge_pages_for_shadow=0
 ifeq ($(SANITIZE),thread)
-$(BUILD)/kvd: $(call obj,$(tsan_shim))
+$(BUILD)/kvd $(BUILD)/kvctl: $(call obj,$(tsan_shim))
 endif
 tsan: deps-test ## the end-to-end tests under ThreadSanitizer; T=name runs one, MODE=soak the long ones too
 	+@$(submake) BUILD=$(BUILD)/tsan SANITIZE=thread OPT='-O1 -g1' e2e-built

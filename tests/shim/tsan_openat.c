@@ -5,9 +5,9 @@
 
 /* ThreadSanitizer sees open() and not openat(), and libuv closes sockets by the system call, which it does
  * not see either: a file on a lane looks like the socket that had its number before on the loop, and
- * each use of it like a race. This opens the same file in a way it sees. It is linked into kvd, since tests
- * set LD_PRELOAD for their own libraries. It hides the path from the preloaded disk of jepsen/, which therefore needs
- * a kvd without it. */
+ * each use of it like a race. This opens the same file in a way it sees. It is linked into the programs, since
+ * tests set LD_PRELOAD for their own libraries. It hides the path from the preloaded disk of jepsen/, which therefore
+ * needs a kvd without it. */
 int openat(int directory, const char *name, int flags, ...)
 {
     va_list list;
