@@ -157,6 +157,7 @@ enum kv_err chunk_reader_get(struct exec *x, struct store_row *row)
         row->value = found.value;
         return KV_OK;
     }
+    (void)KV_EXPECT(x->reply, x->op_count == 0); /* the miss would discard them */
     struct element_key from, to;
     element_key_set(&from, row->key);
     to = from;

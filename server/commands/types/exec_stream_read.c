@@ -217,14 +217,14 @@ static void read_in_chunks(struct exec *x, const struct source *sources, const s
     struct chunked_read *p = chunks_state(x, sizeof *p + o->key_count * sizeof p->rewrites[0]);
     if (p == NULL) return;
     x->chunks->keeps_reply = true;
-    for (; p->at < o->key_count; p->at++)
-        if (!serve_in_chunks(p, &sources[p->at], o)) return;
-    for (uint32_t i = 0; i < o->key_count; i++) { /* fetches, so that the last step is not paused */
+    for (uint32_t i = 0; i < o->key_count; i++) { /* for note_attempt(): a miss must come before the first write */
         struct stream_group g;
-        if (stream_group_get(sources[i].c, o->group, &g) && !p->rewrites[i].is_changed)
+        if (stream_group_get(sources[i].c, o->group, &g))
             (void)stream_consumer_get(&g, o->consumer, &(struct stream_consumer){0});
     }
     if (!exec_is_running(x)) return;
+    for (; p->at < o->key_count; p->at++)
+        if (!serve_in_chunks(p, &sources[p->at], o)) return;
     for (uint32_t i = 0; i < o->key_count; i++) {
         struct stream_group g;
         if (!stream_group_get(sources[i].c, o->group, &g)) continue;

@@ -701,6 +701,25 @@ START_TEST(a_keyspace_that_is_dropped_meanwhile_ends_it)
 }
 END_TEST
 
+START_TEST(a_read_beside_an_empty_stream_stores_all_that_it_delivers)
+{
+    char command[48];
+    start_small();
+    ask(1, "XGROUP CREATE s0 g 0 MKSTREAM");
+    ask(1, "XGROUP CREATE s1 g 0 MKSTREAM");
+    for (int id = 1; id <= MEMBERS; id++) {
+        (void)snprintf(command, sizeof command, "XADD s1 %d f v", id);
+        ask(1, command);
+    }
+    const struct kv_slice args[] = {kv_str("GROUP"), kv_str("g"),  kv_str("c"), kv_str("STREAMS"),
+                                    kv_str("s0"),    kv_str("s1"), kv_str(">"), kv_str(">")};
+    ck_assert_ptr_nonnull(strstr(ask_args(1, KV_OP_XREADGROUP, args, sizeof args / sizeof args[0]), "6-0"));
+    settle();
+    check_rows();
+    finish_small();
+}
+END_TEST
+
 UNIT_MAIN("large", one_that_waits_for_another_stops_no_other_key, a_transaction_that_waits_for_one_stops_no_other_key,
           a_reservation_lasts_until_a_slow_lock_is_granted, a_fault_in_one_partition_leaves_all_or_nothing,
           a_fault_across_partitions_leaves_all_or_nothing, two_retries_at_once_run_it_once, a_pipeline_keeps_its_order,
@@ -711,4 +730,4 @@ UNIT_MAIN("large", one_that_waits_for_another_stops_no_other_key, a_transaction_
           scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
           its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large,
           a_commit_without_an_answer_is_in_doubt, a_commit_after_its_locks_have_expired_changes_nothing,
-          a_keyspace_that_is_dropped_meanwhile_ends_it)
+          a_keyspace_that_is_dropped_meanwhile_ends_it, a_read_beside_an_empty_stream_stores_all_that_it_delivers)
