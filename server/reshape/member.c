@@ -500,13 +500,13 @@ bool member_rebuild(struct group *g, uint32_t node)
     return add_learner(g, &marked, node, d->replicas[at].id);
 }
 
-/* A move from no node to none asks whether the descriptor has these epochs, and no entry that changes it is pending. */
+/* A move from no node to none asks whether the descriptor has these epochs, and no entry that changes it is pending.
+ * KV_NOT_LEADER: it has yet to hear from a quorum. The request waits, or it would find the group quiet again. */
 static enum kv_err confirm_epochs(struct group *g, const struct raft_status *s, uint64_t epochs, const char **why)
 {
-    *why = "its leader has yet to hear from a quorum; ask again in a moment";
     uint64_t now_ns = env_now_ns(g->w->env), election_ns = g->w->config->raft_election;
     rest_wake(g);
-    if (now_ns > election_ns && !raft_led_beyond(g->raft, now_ns - election_ns)) return KV_BUSY;
+    if (now_ns > election_ns && !raft_led_beyond(g->raft, now_ns - election_ns)) return KV_NOT_LEADER;
     *why = "it is being split or merged; ask again in a moment";
     if (g->applied < g->reshape_index && g->reshape_index <= s->last) return KV_BUSY;
     *why = "it has changed since; ask again";
@@ -540,6 +540,10 @@ static void serve(struct group *g, struct request *r, enum change change)
     }
     if (err == NOT_LISTED) {
         listing_await(g, r, (uint32_t)to);
+        return;
+    }
+    if (err == KV_NOT_LEADER) {
+        request_park(r, KV_MS(10));
         return;
     }
     if (err != KV_OK) {

@@ -1,6 +1,7 @@
 /* A job that ends as cancelled has changed nothing, whenever it was cancelled. */
 #include "client/base/text.h"
 #include "server/control/jobs.h"
+#include "server/group/group.h"
 #include "tests/unit/sim/commands.h"
 
 enum { NODES = 7, REPLICAS = 3 };
@@ -153,6 +154,21 @@ START_TEST(a_job_that_no_leader_can_have_heard_of_is_cancelled_at_once)
 }
 END_TEST
 
+/* _i: whether the request is forwarded. */
+START_TEST(a_quiet_leader_confirms_a_cancel_at_the_first_try)
+{
+    char command[64];
+    (void)plan(MOVE);
+    run_ms(10000);
+    uint32_t leader = map_leader(map_get(coordinator(), before.id));
+    ck_assert(raft_is_quiet(worker_group(cluster_worker(cluster, leader), before.id)->raft));
+    (void)snprintf(command, sizeof command, "KVMOVE %u 0 0 %llu", before.id,
+                   (unsigned long long)descriptor_epochs(&before));
+    ck_assert_str_eq(ask(_i ? cluster_coordinator(cluster) : leader, command), "+OK\r\n");
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("cancel");
@@ -160,6 +176,7 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, a_job_cancelled_before_its_entry_commits_tells_what_happened, 0, CHANGES * HOLDS);
     tcase_add_loop_test(tc, a_job_that_no_leader_can_have_heard_of_is_cancelled_at_once, 0, CHANGES);
+    tcase_add_loop_test(tc, a_quiet_leader_confirms_a_cancel_at_the_first_try, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
