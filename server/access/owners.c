@@ -2,6 +2,7 @@
 
 #include "client/wire/txn.h"
 #include "server/access/access_impl.h"
+#include "server/cluster/bootstrap.h"
 #include "server/core/feature.h"
 #include "server/request/request.h"
 
@@ -14,6 +15,10 @@ void owner_start(struct request *r, const struct access_caller *caller)
     if (r->body.arg_count == 2) found = kv_txn_ownership(r->body.args[1]);
     if (found.has_owner || found.is_malformed) { /* a field that is cut short would swallow the owner */
         request_fail(r, KV_BAD_ARGUMENT, "the transaction is malformed");
+        return;
+    }
+    if (found.has_key && !feature_is_known(r->w)) { /* it cannot tell whether earlier tries had an owner */
+        request_fail(r, KV_NO_LEADER, bootstrap_advice(r->w));
         return;
     }
     /* The floor has risen on every node before any entry has the new level, so no retry misses an owned record. */

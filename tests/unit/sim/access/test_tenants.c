@@ -427,6 +427,28 @@ START_TEST(each_user_has_its_own_idempotency_keys)
 }
 END_TEST
 
+START_TEST(an_empty_node_does_not_run_a_repeat_again)
+{
+    struct channel_identity identity;
+    struct access_caller root;
+    struct kv_txn_body body = {.idempotency_key = kv_str("{n}once")};
+    begin(3);
+    cluster_client_identity(cluster, &identity);
+    ck_assert(access_key_caller(cluster_worker(cluster, 1), identity.public_key, &root));
+    ck_assert_str_eq(increment(&root, body), "*1\r\n:1\r\n");
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_wipe(cluster, 1);
+    run_ms(2000);
+    ck_assert(cluster_start(cluster, 1));
+    RUN_UNTIL(cluster_worker(cluster, 1) != NULL)
+    ck_assert_uint_eq(cluster_worker(cluster, 1)->feature_floor, 0);
+    ck_assert(access_key_caller(cluster_worker(cluster, 1), identity.public_key, &root));
+    RUN_UNTIL((increment(&root, body), last.err == KV_OK))
+    ck_assert_str_eq((const char *)last.text.data, "*1\r\n:1\r\n");
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("tenants");
@@ -443,6 +465,7 @@ int main(void)
     tcase_add_test(t, rights_end_with_their_keyspace);
     tcase_add_test(t, a_user_sees_only_its_keyspaces);
     tcase_add_loop_test(t, each_user_has_its_own_idempotency_keys, 0, 2);
+    tcase_add_test(t, an_empty_node_does_not_run_a_repeat_again);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }
