@@ -162,6 +162,11 @@ def test_mistakes_are_named():
     for body, says in (b"<html></html>", "S3 listing"), (b"<ListBucketResult>", "S3 listing"), (endless, "next page"):
         faults("GET", lambda request: request.answer(200, body))
         create("s3://bucket/x", 1, says)
+    same = ("<ListBucketResult><Contents><Key>a</Key><Size>1</Size></Contents><IsTruncated>true</IsTruncated>"
+            "<NextContinuationToken>{}</NextContinuationToken></ListBucketResult>")
+    # A store that ignores start-after, with a new token each time.
+    faults("GET", *(lambda request, n=n: request.answer(200, same.format(n).encode()) for n in range(2)))
+    create("s3://bucket/x", 1, "next page")
     faults("GET", refusal(301, "PermanentRedirect"))
     create("s3://bucket/x", 1, "AWS_REGION")
 

@@ -48,6 +48,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def list(self):
         token = self.query.get("continuation-token")
+        if token and "+" in token:  # as it is with libcurl 8.14, which signs that wrongly
+            return self.refuse(403, "SignatureDoesNotMatch")
         after = bytes.fromhex(token[3:]).decode() if token else self.query.get("start-after", "")
         names = sorted(n for n in self.server.objects if n.startswith(self.query["prefix"]) and n > after)
         page = names[:PAGE] if token or len(names) % 2 == 0 else []  # delete markers can leave a page empty

@@ -262,6 +262,14 @@ static void escaped_add(const struct s3 *s, struct kv_buf *query, const char *te
     libcurl.free(escaped);
 }
 
+/* False: asking on would give the same page for ever. */
+static bool page_advances(const struct s3_reply *page, const struct s3_reply *last)
+{
+    if (page->is_truncated && (page->token[0] == '\0' || strcmp(page->token, last->token) == 0)) return false;
+    return page->object_count == 0 || last->object_count == 0 ||
+           strcmp(page->objects[0].name, last->objects[last->object_count - 1].name) > 0;
+}
+
 /* Replaces *page with the next one, which begins after its last key. Only an empty page needs its token: tokens may
  * hold a '+', which libcurl 8.14 signs wrongly. */
 static enum kv_err page_next(struct dest *d, const struct dest_listing *l, struct s3_reply *page)
@@ -291,7 +299,7 @@ static enum kv_err page_next(struct dest *d, const struct dest_listing *l, struc
     s3_reply_parse(page, kv_buf_slice(&body));
     if (err == KV_OK && page->kind != S3_REPLY_PAGE)
         err = dest_fail(d, KV_IO, "", "%s does not answer with an S3 listing", s->address.bucket_url);
-    else if (err == KV_OK && page->is_truncated && (page->token[0] == '\0' || strcmp(page->token, last.token) == 0))
+    else if (err == KV_OK && !page_advances(page, &last))
         err = dest_fail(d, KV_IO, "", "the store's listing does not lead to its next page");
     s3_reply_free(&last);
     kv_buf_free(&query);
