@@ -193,13 +193,21 @@ static bool map_shows_begun(const struct worker *w, const struct descriptor *fir
                              known->replica_count != first->replica_count);
 }
 
-/* Until an upgrade is finalized only the map tells what has begun. It lacks the partitions of a node that has been away
+/* Until an upgrade is finalized only the map tells what has begun. It lacks the partitions whose majority has been away
  * since before this term, and their first nodes may be older copies by now. */
 static bool may_offer(const struct worker *w, const struct kv_keyspace *k, uint64_t now_ns)
 {
     const struct control *c = w->control;
+    uint32_t replicas = k->replicas < k->first_replicas ? k->replicas : k->first_replicas;
+    assert(replicas >= 1 && replicas <= KV_REPLICAS_MAX);
     return ownership_is_adopted(w) || k->id >= c->first_own_keyspace ||
-           now_ns - c->unlinked_ns > w->config->coordinator_settle;
+           now_ns - c->unlinked_ns[(replicas - 1) / 2] > w->config->coordinator_settle;
+}
+
+static void note_unlinked(struct control *c, uint32_t nodes, uint64_t now_ns)
+{
+    for (uint32_t n = 0; n < nodes && n < sizeof c->unlinked_ns / sizeof *c->unlinked_ns; n++)
+        c->unlinked_ns[n] = now_ns;
 }
 
 /* Offers the partitions that have not begun, and returns their number. */
@@ -236,7 +244,7 @@ bool place_is_done(const struct worker *w)
 void place_tick(struct worker *w, uint64_t now_ns)
 {
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
-    uint32_t count, missing = 0;
+    uint32_t count, missing = 0, unlinked = 0;
     uint64_t directory;
     const struct kv_keyspace *all = keyspaces_all(w, &count, &directory);
     const struct nodes_entry *n;
@@ -248,10 +256,11 @@ void place_tick(struct worker *w, uint64_t now_ns)
     if (w->control->first_own_keyspace == 0) {
         for (uint32_t i = 0; i < count; i++)
             if (all[i].id >= w->control->first_own_keyspace) w->control->first_own_keyspace = all[i].id + 1;
-        w->control->unlinked_ns = now_ns;
+        unlinked = KV_NODES_MAX;
     }
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
-        if (n->state != KV_NODE_REMOVED && !owners_is_linked(w, n->id)) w->control->unlinked_ns = now_ns;
+        unlinked += n->state != KV_NODE_REMOVED && !owners_is_linked(w, n->id);
+    note_unlinked(w->control, unlinked, now_ns);
     if (w->control->placed == directory || now_ns < w->control->place_ns || w->poisoned) return;
     w->control->place_ns = now_ns + KV_MS(LOOK_MS);
     for (uint32_t i = count; i-- > 0 && missing < BIRTHS_MAX;)

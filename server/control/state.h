@@ -21,7 +21,8 @@ struct control {
     uint64_t place_ns;      /* likewise (place.c) */
     uint64_t placed;        /* all partitions of keyspaces are there as of this state of partition 0; 0: to be looked at */
     uint32_t first_own_keyspace; /* those from this id on were created in its term; 0: it does not lead */
-    uint64_t unlinked_ns;        /* when a node was last out of reach in that term, or it began */
+    /* [n]: when more than n nodes were last out of reach in that term, or it began */
+    uint64_t unlinked_ns[(KV_REPLICAS_MAX + 1) / 2];
 
     struct registry registry;
 
