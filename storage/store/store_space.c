@@ -97,10 +97,12 @@ static bool has_its_share(const struct store *s)
     return active_bytes(s) >= room_bytes(s) / 2 && !memtable_is_empty(s->active);
 }
 
-/* A deletion frees nothing before it is checkpointed, and takes too little memory to start a checkpoint. */
+/* A deletion frees nothing before it is checkpointed, and takes too little memory to start a checkpoint. On a disk that
+ * is nearly full, the log of the next writes would take the rest before they start one. */
 bool space_wants_checkpoint(const struct store *s)
 {
-    bool is_due = store_is_full(s) && store_now(s) >= s->budget.cut_ns + STORE_SPACE_INTERVAL_NS;
+    bool is_short = store_is_full(s) || s->space.free_bytes < s->o.reserve_bytes / 4;
+    bool is_due = is_short && store_now(s) >= s->budget.cut_ns + STORE_SPACE_INTERVAL_NS;
     return has_its_share(s) || (is_due && !memtable_is_empty(s->active));
 }
 
