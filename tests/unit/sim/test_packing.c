@@ -326,7 +326,9 @@ static void run_stream_command(struct grammar *g, uint32_t *top)
                        &command);
         kv_buf_clear(&reply);
         ck_assert_int_eq(chunk_trial_run(&packed, &command, &reply), CHUNK_TRIAL_DONE);
+        plain.feature = packed.feature; /* a group's count of read entries depends on the level */
         ck_assert_msg(model_follow(&plain, &command, kv_buf_slice(&reply)), "%s", plain.why);
+        plain.feature = PLAIN_LEVEL;
         break;
     default: run(KV_OP_XADD, "k %u f %u g 2", ++*top, count);
     }

@@ -100,12 +100,22 @@ static bool prepares(void)
     return server_limits.txn_commit_bytes == server_limits_least.txn_commit_bytes;
 }
 
+static bool is_lingering(uint32_t coordinator)
+{
+    return !kv_list_is_empty(&cluster_worker(cluster, coordinator)->txn->lingering);
+}
+
 /* Runs up to the moment of that number. False: it is the last one. */
 static bool run_to_moment(uint32_t coordinator, int moment)
 {
     if (unit_sized(false, true)) {
+        bool was_lingering = false;
         while (phase_at(coordinator) == TXN_PHASES) ck_assert(sim_step(sim));
-        run_for((uint64_t)moment * STEP_NS);
+        for (int i = 0; i < moment; i++) { /* all the time for which a step lingers is one moment */
+            do run_for(STEP_NS);
+            while (was_lingering && is_lingering(coordinator));
+            was_lingering = is_lingering(coordinator);
+        }
         return phase_at(coordinator) != TXN_PHASES;
     }
     static const enum txn_phase phases[] = {TXN_PREPARE, TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET};
