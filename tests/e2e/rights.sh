@@ -69,6 +69,7 @@ for command in 'CONFIG SET log.level error' BGSAVE 'CLIENT KILL USER shop' 'CLIE
     told "$command" NOPERM "$(redis 1 shop "$command")"
 done
 expect "what libraries send on connecting" OK "$(redis 1 shop 'CLIENT SETNAME web')"
+told "what they try, and kvd lacks" "ERR unknown subcommand" "$(redis 1 shop 'CLIENT MAINT_NOTIFICATIONS ON')"
 expect "nothing was changed" "v 100" "$(kvctl get k) $(kvctl --keyspace wages get boss)"
 echo clerk-secret | must user add clerk read wages --password --new-key "$T/clerk.key"
 expect "a connection begins in the user's keyspace" 100 "$(redis 3 clerk 'GET boss')"
@@ -209,6 +210,7 @@ done
 printf 'step wipe in orders\nEVAL "redis.call(ARGV[1])" 1 k flushdb\n' >"$T/wipe.saga"
 must saga run "$T/wipe.saga"
 logged 'audit .* action="FLUSHDB orders in TXN" result=OK' || die "no flush of a saga in the log"
+logged MAINT_NOTIFICATIONS && die "a library's greeting is in the log"
 logged argon2 && die "a password hash in the log"
 
 # ---- one node, restarted without partition 0's quorum ----

@@ -361,4 +361,5 @@ void resp_bad_arity(struct kv_buf *out, const char *command, const char *subcomm
 void resp_unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n);
 void resp_bad_subcommand(struct kv_buf *out, const char *command, struct kv_slice word);
 bool resp_name_set(char name[RESP_NAME_BYTES], struct kv_slice text);
+bool resp_client_reaches_others(struct kv_slice subcommand); /* it shows or changes other connections */
 #endif

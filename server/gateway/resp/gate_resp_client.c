@@ -86,42 +86,65 @@ static const char *const help[] = {"CACHING (YES|NO)",
                                    "    End the blocking command of a connection to this node.",
                                    NULL};
 
+enum sub {
+    ID,
+    SETNAME,
+    GETNAME,
+    SETINFO,
+    INFO,
+    LIST,
+    KILL,
+    REPLY,
+    NO_EVICT,
+    NO_TOUCH,
+    UNBLOCK,
+    TRACKING,
+    TRACKINGINFO,
+    CACHING,
+    GETREDIR,
+    HELP,
+    SUBS
+};
+
+static const struct {
+    const char *name;
+    int arity_min, arity_max; /* behind the subcommand */
+    bool reaches_others;
+} subs[SUBS] = {[ID] = {"ID", 0, 0, false},
+                [SETNAME] = {"SETNAME", 1, 1, false},
+                [GETNAME] = {"GETNAME", 0, 0, false},
+                [SETINFO] = {"SETINFO", 2, 2, false},
+                [INFO] = {"INFO", 0, 0, false},
+                [LIST] = {"LIST", 0, -1, true},
+                [KILL] = {"KILL", 1, -1, true},
+                [REPLY] = {"REPLY", 1, 1, false},
+                [NO_EVICT] = {"NO-EVICT", 1, 1, false},
+                [NO_TOUCH] = {"NO-TOUCH", 1, 1, false},
+                [UNBLOCK] = {"UNBLOCK", 1, 2, true},
+                [TRACKING] = {"TRACKING", 1, -1, false},
+                [TRACKINGINFO] = {"TRACKINGINFO", 0, 0, false},
+                [CACHING] = {"CACHING", 1, 1, false},
+                [GETREDIR] = {"GETREDIR", 0, 0, false},
+                [HELP] = {"HELP", 0, 0, false}};
+
+static unsigned sub_find(struct kv_slice name) /* SUBS: there is none */
+{
+    unsigned sub = 0;
+    while (sub < SUBS && !resp_word(name, subs[sub].name)) sub++;
+    return sub;
+}
+
+bool resp_client_reaches_others(struct kv_slice subcommand)
+{
+    unsigned sub = sub_find(subcommand);
+    return sub != SUBS && subs[sub].reaches_others;
+}
+
 enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t n,
                               struct kv_buf *out)
 {
-    enum sub {
-        ID,
-        SETNAME,
-        GETNAME,
-        SETINFO,
-        INFO,
-        LIST,
-        KILL,
-        REPLY,
-        NO_EVICT,
-        NO_TOUCH,
-        UNBLOCK,
-        TRACKING,
-        TRACKINGINFO,
-        CACHING,
-        GETREDIR,
-        HELP,
-        SUBS
-    };
-    static const struct {
-        const char *name;
-        int arity_min, arity_max; /* behind the subcommand */
-    } subs[SUBS] = {
-        [ID] = {"ID", 0, 0},           [SETNAME] = {"SETNAME", 1, 1},    [GETNAME] = {"GETNAME", 0, 0},
-        [SETINFO] = {"SETINFO", 2, 2}, [INFO] = {"INFO", 0, 0},          [LIST] = {"LIST", 0, -1},
-        [KILL] = {"KILL", 1, -1},      [REPLY] = {"REPLY", 1, 1},        [NO_EVICT] = {"NO-EVICT", 1, 1},
-        [UNBLOCK] = {"UNBLOCK", 1, 2}, [TRACKING] = {"TRACKING", 1, -1}, [TRACKINGINFO] = {"TRACKINGINFO", 0, 0},
-        [CACHING] = {"CACHING", 1, 1}, [GETREDIR] = {"GETREDIR", 0, 0},  [NO_TOUCH] = {"NO-TOUCH", 1, 1},
-        [HELP] = {"HELP", 0, 0}};
     struct resp_conn *c = resp_conn(g);
-    unsigned sub = 0;
-    while (sub < SUBS && !resp_word(a[0], subs[sub].name))
-        sub++;
+    unsigned sub = sub_find(a[0]);
     if (sub == SUBS) {
         resp_bad_subcommand(out, "CLIENT", a[0]);
         return RESP_RAN;

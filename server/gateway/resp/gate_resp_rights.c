@@ -5,16 +5,11 @@
 enum { LOGGED_WORDS_MAX = 3 }; /* the value of CONFIG SET may be a password */
 
 /* Subcommands of administrative commands that client libraries send when they connect, or that concern the
- * connection alone. */
+ * connection alone. Libraries also try subcommands of CLIENT that kvd lacks. */
 static bool is_for_all_users(const char *command, struct kv_slice subcommand)
 {
-    static const char *const own[] = {"ID",       "SETNAME",  "GETNAME",  "SETINFO",      "INFO",    "REPLY",
-                                      "NO-EVICT", "NO-TOUCH", "TRACKING", "TRACKINGINFO", "CACHING", "GETREDIR"};
-    if (resp_word(subcommand, "HELP")) return true;
-    if (strcmp(command, "CONFIG") == 0) return resp_word(subcommand, "GET");
-    for (size_t i = 0; strcmp(command, "CLIENT") == 0 && i < sizeof own / sizeof own[0]; i++)
-        if (resp_word(subcommand, own[i])) return true;
-    return false;
+    if (strcmp(command, "CLIENT") == 0) return !resp_client_reaches_others(subcommand);
+    return resp_word(subcommand, "HELP") || (strcmp(command, "CONFIG") == 0 && resp_word(subcommand, "GET"));
 }
 
 struct access_demand resp_rights_demand(const struct resp_command *command, uint32_t keyspace,
