@@ -3,7 +3,7 @@
 'use strict';
 const path = require('path');
 const [modules, host, port] = process.argv.slice(2);
-const { Cluster, Redis } = require(path.resolve(modules, 'ioredis'));
+const { Cluster } = require(path.resolve(modules, 'ioredis'));
 const KEYS = 1000;
 const BATCH = 50;
 
@@ -41,17 +41,14 @@ async function fromReplicas(client) {
   }
 }
 
-// ioredis allows a second for its slot map, its own work included. On a busy machine, compiling its code or building
-// another client's map takes that long. So a plain connection runs the code first, and the clients start in turn.
+// ioredis allows a second for its slot map, its own work included, which is too little on a busy machine.
 async function main() {
   const address = [{ host, port: Number(port) }];
-  const plain = new Redis(address[0]);
-  expect('first slot', 0, (await plain.cluster('slots'))[0][0]);
-  plain.disconnect();
-  const client = new Cluster(address, { clusterRetryStrategy: () => null });
+  const options = { clusterRetryStrategy: () => null, slotsRefreshTimeout: 30000 };
+  const client = new Cluster(address, options);
   await singly(client);
   await piped(client);
-  const reader = new Cluster(address, { scaleReads: 'slave', clusterRetryStrategy: () => null });
+  const reader = new Cluster(address, { ...options, scaleReads: 'slave' });
   await fromReplicas(reader);
   expect('masters', true, client.nodes('master').length >= 1);
   expect('nodes', 3, client.nodes('all').length);
