@@ -275,7 +275,7 @@ int scan_run(struct kvctl *k, const struct args *a, const char *const *words, ui
         const char *next = kv_scan_cursor(scan);
         if (next[0] != 0) fprintf(stderr, "more: --cursor %s\n", next);
     } else if (k->format == FORMAT_TABLE && !k->quiet && isatty(STDERR_FILENO)) {
-        fprintf(stderr, "%llu rows\n", (unsigned long long)rows);
+        fprintf(stderr, "%llu row%s\n", (unsigned long long)rows, rows == 1 ? "" : "s");
     }
 done:
     kv_scan_close(scan);
