@@ -145,6 +145,10 @@ def a_key_is_looked_up_and_followed():
     browser.shows("#changes", "few<b><i>new")
     browser.shows("#key-value", "later")
     assert "other" not in browser.texts("#changes")[0]
+    until("the new key is listed", lambda: "few<b>" in listed())
+    client.delete("few<b>")
+    until("it is listed no more", lambda: "few<b>" not in listed())
+    assert browser.texts(".chosen button") == ["few:hash"]
     browser.screenshot("live")
     has_enough_contrast()
     assert browser.evaluate("""const select = document.querySelector('#keyspace');
@@ -246,6 +250,10 @@ def a_user_with_one_keyspace():
     kvctl("user", "add", "tenant", "read", LONG_NAME, stdin="tenant-secret-1\n")
     visit("#cap", login="boss:boss-secret-1@")
     until("no controls", lambda: is_visible("#cap-locked") and not is_visible("#cap-start"))
+    kvctl("fault", "partition", "3")
+    browser.click('a[href="#overview"]')
+    browser.shows("#findings", "node 3 was not examined")
+    kvctl("fault", "clear")
     visit("#keys", login="tenant:tenant-secret-1@")
     browser.shows("#user", "signed in as tenant")
     browser.shows("#key-list", "No keys")

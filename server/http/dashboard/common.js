@@ -57,15 +57,17 @@ export async function api(url, method = 'GET', body = undefined, timeoutMs = 800
 
 const DIRECT_MS = 2000; // a node that does not answer holds up the whole poll
 
+/** Whether an injected fault lies between that node and the one that served the page.
+ * @param {Cluster} cluster @param {number} id */
+export const isBeyondFault = (cluster, id) => id !== cluster.node && cluster.injected.faults.some(({groups}) =>
+  !groups.some((group) => group.includes(id) && group.includes(cluster.node)));
+
 /** Asks several nodes through this one. Those behind an injected fault are asked directly, unless that needs a login.
  * @param {Cluster} cluster @param {string} path @param {NodeInfo[]} [nodes]
  * @returns {Promise<Map<number, any>>} the answers that came */
 export async function askNodes(cluster, path, nodes = cluster.nodes) {
-  /** @param {number} id */
-  const isBeyond = (id) => id !== cluster.node && cluster.injected.faults.some(({groups}) =>
-    !groups.some((group) => group.includes(id) && group.includes(cluster.node)));
   const outcomes = await Promise.allSettled(nodes.map((node) => {
-    const isDirect = isBeyond(node.id) && node.http !== 0 && !cluster.user.name;
+    const isDirect = isBeyondFault(cluster, node.id) && node.http !== 0 && !cluster.user.name;
     return isDirect ? api(baseOf(node) + path, 'GET', undefined, DIRECT_MS)
       : api(`${path}${path.includes('?') ? '&' : '?'}node=${node.id}`);
   }));

@@ -1,5 +1,5 @@
 // What the nodes find wrong, and their recent events. The nodes decide; this only lists each once.
-import {age, find, html, replaceIfChanged, table} from './common.js';
+import {age, find, html, isBeyondFault, replaceIfChanged, table} from './common.js';
 
 /** @typedef {import('./common.js').Snapshot} Snapshot */
 /** @typedef {import('./common.js').Finding} Finding */
@@ -17,9 +17,11 @@ export function findingsOf({cluster, reports}) {
     if (!known || (finding.partitions?.length ?? 0) > (known.partitions?.length ?? 0)) all.set(key, finding);
   }
   for (const {id} of cluster.user.may_read_all ? cluster.nodes : []) {
-    if (reports.has(id) || all.has(`node_unreachable node ${id}`)) continue;
+    const isHidden = Boolean(cluster.user.name) && isBeyondFault(cluster, id); // it may run, and find more
+    if (reports.has(id) || (all.has(`node_unreachable node ${id}`) && !isHidden)) continue;
+    const why = isHidden ? 'A login does not reach beyond the injected fault' : 'It did not answer';
     all.set(`node ${id}`, {check: 'not_examined', severity: 'warning', subject: `node ${id}`, command: 'kvctl doctor',
-      text: `node ${id} was not examined`, advice: 'It did not answer. Ask it directly'});
+      text: `node ${id} was not examined`, advice: `${why}. Ask it directly`});
   }
   return [...all.values()].sort((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'));
 }

@@ -1,8 +1,8 @@
 // The key browser. It only reads. The address holds all that it shows, so a control only changes the address:
 // #keys?keyspace=NAME&prefix=TEXT&cursor=TEXT&key=TEXT&live=1. Keys and prefixes are as from keyText().
 import {FLUSHED, hideChanges, showChanges} from './changes.js';
-import {address, api, find, html, isTransient, keyBytes, keyOf, keyParameter, keyText, keyTitle, messageOf, table}
-  from './common.js';
+import {address, api, find, html, isTransient, keyBytes, keyOf, keyParameter, keyText, keyTitle, messageOf,
+  replaceIfChanged, table} from './common.js';
 import {clearValue, refreshValue, showValue} from './value.js';
 
 /** @typedef {import('./common.js').Keyspace} Keyspace */
@@ -40,7 +40,6 @@ const choose = (key) => {
 function rowOf(item) {
   const key = keyOf(item), button = html('button', 'data', keyTitle(key, SHOWN_CHARACTERS));
   button.dataset.key = key;
-  button.onclick = () => choose(key);
   return [button, item.type ?? 'string', item.version ?? ''];
 }
 
@@ -49,9 +48,10 @@ function chosenKey() {
   return typed === null ? null : keyText(keyBytes(typed));
 }
 
-function markChosen() {
+/** @param {HTMLElement} list */
+function markChosen(list) {
   const key = chosenKey();
-  for (const button of find('#key-list').querySelectorAll('button')) {
+  for (const button of list.querySelectorAll('button')) {
     button.closest('tr')?.classList.toggle('chosen', button.dataset.key === key);
   }
 }
@@ -74,20 +74,21 @@ async function readPage(keyspace, start, from) {
 
 /** @param {HTMLElement} content @param {boolean} hasPrevious @param {?string} next */
 function drawList(content, hasPrevious = false, next = null) {
-  find('#key-list').replaceChildren(content);
+  markChosen(content);
+  replaceIfChanged(find('#key-list'), content);
   find('#key-back').hidden = !hasPrevious;
   find('#key-more').hidden = next === null;
   shown.next = next ?? '';
-  markChosen();
 }
 
-let searches = 0, hasListFailed = false;
+let searches = 0, isSearching = false, isListOutdated = false;
 /** @param {Keyspace} keyspace @param {string} start @param {string} from
- * @param {boolean} isRetry the error stays meanwhile */
-async function showList(keyspace, start, from, isRetry) {
+ * @param {boolean} isShown it is read again, and stays meanwhile */
+async function showList(keyspace, start, from, isShown) {
   const current = ++searches;
-  hasListFailed = false;
-  if (!isRetry) drawList(html('p', 'muted', 'Searching…'));
+  isSearching = true;
+  isListOutdated = false;
+  if (!isShown) drawList(html('p', 'muted', 'Searching…'));
   try {
     const {items, cursor} = await readPage(keyspace, start, from);
     const none = cursor ? 'No match so far.' : from ? 'No more keys.' : 'No keys.';
@@ -95,8 +96,9 @@ async function showList(keyspace, start, from, isRetry) {
   } catch (error) {
     if (current !== searches) return;
     drawList(html('p', 'error', messageOf(error)), from !== '');
-    hasListFailed = isTransient(error);
+    isListOutdated = isTransient(error);
   }
+  if (current === searches) isSearching = false;
 }
 
 /** @param {string} text why there is no keyspace to show */
@@ -123,13 +125,14 @@ function render() {
   if (!keyspace) return showNothing(wanted ? `This user can read no keyspace ${wanted}.` : 'No keyspace is readable.');
 
   const list = JSON.stringify([keyspace.id, start, cursor]), value = JSON.stringify([keyspace.id, key]);
-  if (list !== shown.list || hasListFailed) showList(keyspace, start, cursor, list === shown.list);
+  if (list !== shown.list || (isListOutdated && !isSearching)) showList(keyspace, start, cursor, list === shown.list);
   if (value === shown.value) refreshValue();
   else if (key === null) clearValue();
   else showValue(keyspace, key, false);
   Object.assign(shown, {list, value});
-  markChosen();
+  markChosen(find('#key-list'));
   showChanges(keyspace, start, live.checked, (changed) => {
+    isListOutdated = true; // the next poll reads it again
     const open = chosenKey();
     if (open !== null && (changed.has(FLUSHED) || changed.has(open))) showValue(keyspace, open, true);
   });
@@ -143,6 +146,9 @@ function search() {
 find('#key-search').onsubmit = (event) => {
   event.preventDefault();
   search();
+};
+find('#key-list').onclick = ({target}) => {
+  if (target instanceof HTMLButtonElement) choose(target.dataset.key ?? '');
 };
 keyspaces.onchange = search;
 live.onchange = () => go({live: live.checked ? '1' : undefined});
