@@ -17,6 +17,7 @@ void archive_load(struct applying *a)
         .descriptor = &g->descriptor, .command = a->command, .index = a->index, .x = a->x, .reply = &a->reply};
     if (!archive_load_run(&e, err == KV_OK, &hold)) return;
     a->is_replay = hold_is_of_restore(g->descriptor.hold) || hold_is_of_restore(hold);
+    if (hold % HOLD_STATES != g->descriptor.hold % HOLD_STATES) map_tell(g);
     g->descriptor.hold = hold;
     apply_store_descriptor(g, &g->descriptor);
 }

@@ -48,6 +48,11 @@ uint32_t map_leader(const struct partition *p)
     return p->replica != NULL ? p->replica->ops->leader(p->replica) : p->leader;
 }
 
+enum obstacle map_obstacle(const struct partition *p)
+{
+    return p->replica != NULL ? p->replica->ops->obstacle(p->replica) : p->obstacle;
+}
+
 uint32_t map_way(const struct worker *w, const struct partition *p)
 {
     uint32_t leader = map_leader(p);
@@ -432,13 +437,14 @@ static void note_alive(struct partition *p, const struct descriptor *d)
     if (p->told == NULL || !is_newer(p->told, d)) p->is_from_row = false;
 }
 
-void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term)
+void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term, enum obstacle obstacle)
 {
     struct partition *p = map_make(w, d->id);
     if (p == NULL || keyspaces_is_gone(w, d->keyspace)) return;
     if (term >= p->term || (p->told != NULL && d->range_epoch > p->told->range_epoch)) { /* RECLAIM sets terms back */
         p->term = term;
         p->leader = leader;
+        p->obstacle = obstacle;
         p->announced_ns = env_now_ns(w->env);
     }
     note_alive(p, d);

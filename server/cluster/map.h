@@ -74,6 +74,7 @@ struct partition { /* what each request looks at comes first, in one line of the
     uint32_t leader;          /* likewise: its node; 0: unknown */
     uint64_t term;            /* of that leader */
     uint64_t announced_ns;    /* when it last told */
+    enum obstacle obstacle;   /* as it last told */
     bool is_from_row;         /* `told` is: no replica has shown since that the partition is still there */
     bool has_ended;           /* what was told of it was overtaken by who holds all of its keys since: a merge */
     struct load_report *load; /* as its leader told who leads partition 0; NULL: never. Owned */
@@ -117,6 +118,7 @@ static inline struct partition *map_slot(const struct worker *w, uint32_t slot) 
 }
 const struct descriptor *map_descriptor(const struct partition *p); /* NULL: not known */
 uint32_t map_leader(const struct partition *p);                     /* its node; 0: unknown */
+enum obstacle map_obstacle(const struct partition *p);              /* of the replica here, or else of its leader */
 bool map_is_silent(const struct partition *p); /* only a row tells of it: neither a replica here nor a leader */
 /* A replica here may have changes yet to apply that its leader has announced, and a new one begins as old as its
  * snapshot. So whatever decides by a partition's members asks this. */
@@ -139,7 +141,7 @@ void map_changed(struct worker *w);                       /* a range changed: lo
 bool map_is_sound(const struct worker *w);                /* partitions say what their descriptors do */
 void map_settle(struct worker *w);
 
-void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term);
+void map_learn(struct worker *w, const struct descriptor *d, uint32_t leader, uint64_t term, enum obstacle obstacle);
 /* A committed descriptor from a row of partition 0, or from a leader that has stepped down. `sender` does not lead the
  * partition; 0: this node. */
 void map_learn_leaderless(struct worker *w, const struct descriptor *d, uint32_t sender);

@@ -10,6 +10,9 @@ struct replica {
     const struct descriptor *descriptor; /* the applied one; lives as long as the replica */
 };
 
+/* What keeps a replica from serving in full, even with a quorum. Leaders announce these numbers. */
+enum obstacle { OBSTACLE_NONE, OBSTACLE_QUARANTINED, OBSTACLE_RESTORING, OBSTACLE_READ_ONLY, OBSTACLE_COUNT };
+
 struct replica_ops {
     /* Both finish the request at once, or keep it (request_own()) until they finish it or it is cancelled. */
     void (*write)(struct replica *replica, struct request *r);
@@ -22,6 +25,7 @@ struct replica_ops {
     uint64_t (*term)(const struct replica *replica);
     bool (*has_rows)(const struct replica *replica);  /* it has applied an entry and awaits no snapshot */
     bool (*can_serve)(const struct replica *replica); /* reads below the linearizable level */
+    enum obstacle (*obstacle)(const struct replica *replica);
     bool (*must_wait)(const struct replica *replica, enum kv_op op); /* frozen for a merge */
     /* Proposed writes may still be routed again, as after a split: later writes must not overtake them. */
     bool (*has_misrouted)(struct replica *replica);

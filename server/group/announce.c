@@ -35,7 +35,10 @@ static void tell(struct group *g, struct kv_buf *bytes)
     d.list = kv_slice(NULL, 0);
     descriptor_encode(&d, bytes);
     if (bytes->failed) return; /* short of memory: again with the next change */
-    struct peer_told told = {kv_buf_slice(bytes), raft_term_now(g->raft), .is_leaderless = !group_leads(g)};
+    struct peer_told told = {.descriptor = kv_buf_slice(bytes),
+                             .term = raft_term_now(g->raft),
+                             .is_leaderless = !group_leads(g),
+                             .obstacle = group_obstacle(g)};
     peers_send_descriptor(g->w->peers, &told);
     ownership_hear(g->w, &d);
 }

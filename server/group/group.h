@@ -196,6 +196,12 @@ static inline bool group_hides_rows(const struct group *g)
 {
     return g->descriptor.hold % HOLD_STATES == HOLD_LOADING;
 }
+static inline enum obstacle group_obstacle(const struct group *g)
+{
+    if (g->is_quarantined) return OBSTACLE_QUARANTINED;
+    if (hold_lacks_keys(g->descriptor.hold)) return OBSTACLE_RESTORING;
+    return hold_is_on(g->descriptor.hold) ? OBSTACLE_READ_ONLY : OBSTACLE_NONE;
+}
 /* The descriptor that it has applied is in a checkpoint. */
 static inline bool group_descriptor_is_checkpointed(const struct group *g)
 {

@@ -122,6 +122,7 @@ static const char *op_name(enum kv_op op)
 static void stop(struct group *g, enum kv_op op, struct suspect *x)
 {
     g->is_quarantined = true;
+    map_tell(g);
     g->quarantined_op = (uint16_t)op;
     if (x != NULL) x->stopped_ns = env_now_ns(g->w->env);
     JOURNAL(g->w->journal, raft, ERROR, "replica-quarantined",
@@ -166,6 +167,7 @@ void quarantine_release(struct group *g)
     struct suspect *x = suspects_find(&of(g->w)->suspects, g->id, g->applied + 1, g->applied + 1);
     if (x != NULL) x->is_released = true;
     g->is_quarantined = false;
+    map_tell(g);
     JOURNAL(g->w->journal, raft, INFO, "replica-released", "group=%u replica=%u index=%" PRIu64, g->id, g->replica,
             g->applied + 1);
     group_touch(g);

@@ -77,6 +77,11 @@ static bool replica_can_serve(const struct replica *replica)
     return !g->installing && !g->rowless && !g->dead;
 }
 
+static enum obstacle replica_obstacle(const struct replica *replica)
+{
+    return group_obstacle(group(replica));
+}
+
 static bool replica_must_wait(const struct replica *replica, enum kv_op op)
 {
     return group_holds_back(group(replica), op);
@@ -129,6 +134,7 @@ const struct replica_ops group_replica_ops = {
     .term = replica_term,
     .has_rows = replica_has_rows,
     .can_serve = replica_can_serve,
+    .obstacle = replica_obstacle,
     .must_wait = replica_must_wait,
     .has_misrouted = replica_has_misrouted,
     .is_out_of_touch = replica_is_out_of_touch,

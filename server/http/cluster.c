@@ -3,10 +3,8 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
-#include "server/core/archive/hold.h"
 #include "server/eviction/quota.h"
 #include "server/gateway/own_address.h"
-#include "server/group/group.h"
 #include "server/http/exchange.h"
 #include "server/net/fault.h"
 #include "server/net/peer.h"
@@ -75,14 +73,14 @@ static bool has_room(const struct worker *w, const struct descriptor *d)
     return verdict_of(&r, copies).serves;
 }
 
-/* What refuses requests even with a quorum; NULL: nothing that this node knows of. Only a node with a replica knows of
- * a quarantine or a hold. */
-static const char *obstacle_of(const struct worker *w, const struct descriptor *d)
+/* What keeps it from serving in full even with a quorum; NULL: nothing that this node knows of. */
+static const char *obstacle_of(const struct worker *w, const struct partition *p)
 {
-    const struct group *g = worker_group(w, d->id);
+    static const char *const names[] = {NULL, "quarantined", "restoring", "read_only"};
+    static_assert(sizeof names / sizeof *names == OBSTACLE_COUNT, "one for each");
+    const struct descriptor *d = map_descriptor(p);
     struct quota_status quota;
-    if (g != NULL && g->is_quarantined) return "quarantined";
-    if (g != NULL && hold_is_on(g->descriptor.hold)) return group_hides_rows(g) ? "restoring" : "read_only";
+    if (map_obstacle(p) != OBSTACLE_NONE) return names[map_obstacle(p)];
     if (!has_room(w, d)) return "disk_full";
     return quota_status(w, d->keyspace, &quota) && quota.is_spent ? "over_budget" : NULL;
 }
@@ -101,7 +99,7 @@ static void partitions_json(struct worker *w, struct access_caller *caller, stru
         kv_json_u64(j, "keyspace", d->keyspace);
         kv_json_u64(j, "leader", map_leader(p));
         kv_json_str(j, "health", findings_partition_health(&(struct examination){.w = w, .status = &status}, p));
-        const char *obstacle = obstacle_of(w, d);
+        const char *obstacle = obstacle_of(w, p);
         if (obstacle != NULL) kv_json_str(j, "obstacle", obstacle);
         kv_json_array(j, "nodes");
         for (uint32_t r = 0; r < d->replica_count; r++) kv_json_u64(j, NULL, d->replicas[r].node);

@@ -174,6 +174,8 @@ void peer_put_descriptor(struct kv_buf *b, const struct peer_told *told)
     p.descriptor = kv_proto_bytes(told->descriptor);
     p.term = told->term;
     p.has_leaderless = p.leaderless = told->is_leaderless;
+    p.has_obstacle = told->obstacle != 0;
+    p.obstacle = told->obstacle;
     put_field(b, FIELD_TOLD, &p.base);
 }
 
@@ -423,7 +425,8 @@ static enum kv_err read_behind(const Kv__Peer__Batch *batch, struct kv_arena *ar
     }
     for (size_t i = 0; i < batch->n_told && reader->told != NULL; i++) {
         const Kv__Peer__Told *t = batch->told[i];
-        reader->told(reader->context, &(struct peer_told){kv_proto_slice(t->descriptor), t->term, t->leaderless});
+        reader->told(reader->context,
+                     &(struct peer_told){kv_proto_slice(t->descriptor), t->term, t->leaderless, t->obstacle});
     }
     for (size_t i = 0; i < batch->n_quorum && reader->quorum != NULL; i++)
         reader->quorum(reader->context, kv_proto_slice(batch->quorum[i]));

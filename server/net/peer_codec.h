@@ -62,6 +62,7 @@ struct peer_told {
     struct kv_slice descriptor;
     uint64_t term;
     bool is_leaderless; /* the sender does not lead it */
+    uint32_t obstacle;  /* as in peer.proto */
 };
 void peer_put_descriptor(struct kv_buf *b, const struct peer_told *told);
 

@@ -123,8 +123,9 @@ static void got_told(void *context, const struct peer_told *told)
     struct receiver *v = context;
     struct descriptor d;
     if (descriptor_decode(told->descriptor, &d) != KV_OK) return;
+    enum obstacle obstacle = told->obstacle < OBSTACLE_COUNT ? (enum obstacle)told->obstacle : OBSTACLE_NONE;
     if (told->is_leaderless) map_learn_leaderless(v->p->w, &d, v->node);
-    else map_learn(v->p->w, &d, v->node, told->term);
+    else map_learn(v->p->w, &d, v->node, told->term, obstacle);
     ownership_hear(v->p->w, &d);
 }
 

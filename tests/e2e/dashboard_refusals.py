@@ -11,13 +11,14 @@ from http_lib import PORT, Client, cluster, kvctl, until, url
 
 T, B = os.environ["T"], os.environ["B"]
 ARCHIVE, PASSWORD = T + "/archive", "a-long-secret-1"
+WITH_GATEWAY = ("--role", "storage,coordinator,gateway", "--role", "gateway")  # node 2 holds no replica
 
 
-def new_cluster(nodes, **environment):
+def new_cluster(nodes, *options, **environment):
     if os.path.exists(T + "/c"):
         cluster("wipe", "all")
     with mock.patch.dict(os.environ, environment):
-        cluster("up", "--nodes", nodes, "--base-port", PORT)
+        cluster("up", "--nodes", nodes, "--base-port", PORT, *options)
 
 
 @contextlib.contextmanager
@@ -142,7 +143,7 @@ def interrupt(*words):
 
 
 def the_archive_and_a_restore_show():
-    new_cluster(1)
+    new_cluster(2, *WITH_GATEWAY)
     for name in ("copy", "cap-cp", "cap-ap"):  # the standby gets them from the archive
         kvctl("keyspace", "create", name)
     client = redis.Redis("127.0.0.1", PORT)
@@ -153,6 +154,8 @@ def the_archive_and_a_restore_show():
         until("its age", lambda: re.search(r"\d+ s ago; last", browser.texts("#backup")[0]))
         interrupt("--keyspace", "default", "--as", "copy")
     until("a red cell", lambda: browser.cells("copy", ".leaderless") == 1)
+    browser.shows(".leaderless", "restoring")
+    browser.visit(node=2, login=add_user("tenant", "read", "copy"))
     browser.shows(".leaderless", "restoring")
 
 
@@ -220,7 +223,7 @@ def full_disks_are_not_green():
 
 def a_tenant_sees_a_quarantine():
     bug = {"LD_PRELOAD": os.path.realpath(B + "/fatal_key.so"), "FATAL_KEY": "poison", "FATAL_FILE": T + "/bug"}
-    new_cluster(1, **bug)
+    new_cluster(2, *WITH_GATEWAY, **bug)
     login = add_user("tenant", "write", "default")
     open(T + "/bug", "w").close()
     with contextlib.suppress(OSError):
@@ -232,9 +235,10 @@ def a_tenant_sees_a_quarantine():
         with open(T + "/c/node-1/log") as log:
             return "replica-quarantined" in log.read()
     until("a quarantine", is_quarantined)
-    browser.visit(login=login)
-    browser.shows(".leaderless", "quarantined")
-    browser.shows("#health.bad", "out of service")
+    for node in (1, 2):
+        browser.visit(node=node, login=login)
+        browser.shows(".leaderless", "quarantined")
+        browser.shows("#health.bad", "out of service")
 
 
 browser = Browser()

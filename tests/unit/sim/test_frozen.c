@@ -28,9 +28,9 @@ START_TEST(what_is_thawed_is_heard_of)
     uint32_t leader = map_leader(p);
     struct descriptor d = *map_descriptor(p);
     d.frozen_merge = 1;
-    map_learn(w, &d, leader, p->term - 1); /* of a leader before: not any more */
+    map_learn(w, &d, leader, p->term - 1, OBSTACLE_NONE); /* of a leader before: not any more */
     ck_assert_uint_eq(map_descriptor(p)->frozen_merge, 0);
-    map_learn(w, &d, leader, p->term);
+    map_learn(w, &d, leader, p->term, OBSTACLE_NONE);
     ck_assert_uint_eq(map_descriptor(p)->frozen_merge, 1);
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(15)); /* leaders tell again every ten */
     ck_assert_uint_eq(map_descriptor(p)->frozen_merge, 0);
@@ -45,7 +45,7 @@ static void hear(struct worker *w, uint32_t id, uint32_t range_epoch, const char
     const struct kv_key_rule rule = {.kind = KV_KEY_RANGE, .keyspace = d.keyspace};
     ck_assert_int_eq(kv_key_encode(&rule, kv_str(from), &d.from), KV_OK);
     ck_assert_int_eq(kv_key_encode(&rule, kv_str(to), &d.to), KV_OK);
-    map_learn(w, &d, 1, 1);
+    map_learn(w, &d, 1, 1, OBSTACLE_NONE);
     map_settle(w);
 }
 

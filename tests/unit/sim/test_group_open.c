@@ -76,7 +76,7 @@ START_TEST(one_that_was_removed_goes)
 {
     struct worker *w = cluster_worker(cluster, 2);
     struct descriptor d = without(w, 1);
-    map_learn(w, &d, 1, 9);
+    map_learn(w, &d, 1, 9, OBSTACLE_NONE);
     ck_assert(worker_group(w, 1)->state == REPLICA_REMOVED);
     ck_assert(is_buried_soon(w, 1));
 }
@@ -89,7 +89,7 @@ START_TEST(a_damaged_one_that_was_removed_goes)
     group_corrupt(worker_group(w, 1), "a test says so", 1);
     for (int i = 0; i < 100 && worker_group(w, 1) != NULL; i++) sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
     ck_assert_ptr_null(worker_group(w, 1));
-    map_learn(w, &d, 1, 9);
+    map_learn(w, &d, 1, 9, OBSTACLE_NONE);
     ck_assert(is_buried_soon(w, 1));
 }
 END_TEST
@@ -105,7 +105,7 @@ START_TEST(a_damaged_one_goes_when_its_keys_were_merged_elsewhere)
     for (int i = 0; i < 100 && worker_group(w, 1) != NULL; i++) sim_run_until(sim, sim_now_ns(sim) + KV_MS(1));
     leave_tick(w, env_now_ns(w->env) + KV_SECONDS(10));
     ck_assert(store_group_get(w->store, 1, &sg) && sg.state == CHECKPOINT_GROUP_LIVE);
-    map_learn(w, &elsewhere, 1, 9);
+    map_learn(w, &elsewhere, 1, 9, OBSTACLE_NONE);
     map_settle(w);
     leave_tick(w, env_now_ns(w->env) + KV_SECONDS(20));
     ck_assert(store_group_get(w->store, 1, &sg) && sg.state == CHECKPOINT_GROUP_TOMBSTONE);
