@@ -246,6 +246,8 @@ def every_write():
     for db in (0, 1):
         same(groups(caller(s.port, db)), groups(caller(PORT, db)))
     s.run("XGROUP CREATE lag g 0 MKSTREAM; XADD lag 1 f v; XADD lag 2 f v; XREADGROUP GROUP g c COUNT 1 STREAMS lag >")
+    s.run("XGROUP CREATE cut g 0 MKSTREAM; XADD cut 1 f v; XREADGROUP GROUP g c STREAMS cut >; XADD cut 2 f v")
+    s.run("XADD cut 3 f v; XADD cut MAXLEN 2 4 f v; XREADGROUP GROUP g c STREAMS cut >")  # a trim overtakes the group
     m.has(s.call).stop()
     assert kvd("XINFO", "GROUPS", "lag")[0][-1] == 1
     kvd("XGROUP", "SETID", "lag", "g", 1, "ENTRIESREAD", 0)

@@ -202,17 +202,26 @@ static uint64_t list_hash(const struct view *view)
 
 /* Hashes the values of some names in a flat map. The lag follows from the two counters, in ways that differ between
  * versions of Redis. */
-static uint64_t fields_hash(const struct verifier *v, struct kv_slice *reply, uint64_t hash)
+static uint64_t fields_hash(struct kv_slice *reply, bool with_counter, uint64_t hash)
 {
     for (int64_t left = reply_take(reply).number; left >= 2; left -= 2) {
         struct kv_slice name = reply_take(reply).text, value = *reply;
         bool is_counter = word_is(name, "entries-added") || word_is(name, "entries-read");
-        if ((is_counter && v->is_redis_7) || word_is(name, "last-generated-id") || word_is(name, "name") ||
+        if ((is_counter && with_counter) || word_is(name, "last-generated-id") || word_is(name, "name") ||
             word_is(name, "pending") || word_is(name, "last-delivered-id"))
             hash = leaf_hash(reply_take(&value), hash);
         if (reply_skip(reply, 1) != KV_OK) break;
     }
     return hash;
+}
+
+static int64_t field_number(struct kv_slice reply, const char *wanted) /* -1: the flat map lacks it */
+{
+    for (int64_t left = reply_take(&reply).number; left >= 2; left -= 2) {
+        if (word_is(reply_take(&reply).text, wanted)) return reply_take(&reply).number;
+        if (reply_skip(&reply, 1) != KV_OK) break;
+    }
+    return -1;
 }
 
 static uint64_t stream_hash(const struct view *view)
@@ -236,9 +245,11 @@ static uint64_t stream_hash(const struct view *view)
         size = page_size(bytes, count);
     }
     struct kv_slice reply = ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("STREAM"), view->key}, 2);
-    hash = fields_hash(view->v, &reply, hash);
+    /* Versions of Redis differ in whether a group has read the entries that were trimmed or deleted ahead of it. */
+    bool counts_alike = view->v->is_redis_7 && field_number(reply, "entries-added") == field_number(reply, "length");
+    hash = fields_hash(&reply, view->v->is_redis_7, hash);
     reply = ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("GROUPS"), view->key}, 2);
-    for (int64_t left = reply_take(&reply).number; left > 0; left--) hash += fields_hash(view->v, &reply, 0);
+    for (int64_t left = reply_take(&reply).number; left > 0; left--) hash += fields_hash(&reply, counts_alike, 0);
     return hash;
 }
 
