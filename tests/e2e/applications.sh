@@ -3,6 +3,7 @@
 # `make test` runs redis-py, and `make apps` all of them. LIBRARIES names others (tests/apps/failover/apps.py).
 # test: quick seconds=900
 . "$(dirname "$0")/lib.sh"
+export TMPDIR="$T" # a Celery worker that is killed leaves a directory there
 libraries=redis-py
 if ! is_quick; then
     libraries="$libraries celery ioredis bullmq node-redis ioredis-cluster"
