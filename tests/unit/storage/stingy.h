@@ -43,6 +43,14 @@ static enum kv_err stingy_format_raise(struct checkpoint *c, uint32_t format)
 {
     return stingy_of(c)->inner->ops->format_raise(stingy_of(c)->inner, format);
 }
+static enum kv_err stingy_format_written(struct checkpoint *c, uint32_t *format)
+{
+    return stingy_of(c)->inner->ops->format_written(stingy_of(c)->inner, format);
+}
+static enum kv_err stingy_sizes(struct checkpoint *c, struct checkpoint_size *of, uint32_t count)
+{
+    return stingy_of(c)->inner->ops->sizes(stingy_of(c)->inner, of, count);
+}
 static bool stingy_is_large(struct checkpoint *c)
 {
     return stingy_of(c)->inner->ops->is_large(stingy_of(c)->inner);
@@ -83,6 +91,8 @@ static void stingy_wrap(struct stingy *s, struct node *n)
     s->ops.find = stingy_find;
     s->ops.mark = stingy_mark;
     s->ops.format_raise = stingy_format_raise;
+    s->ops.format_written = stingy_format_written;
+    s->ops.sizes = stingy_sizes;
     s->ops.is_large = stingy_is_large;
     s->ops.commit = stingy_commit;
     s->ops.abort = stingy_abort;
