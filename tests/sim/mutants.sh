@@ -12,6 +12,7 @@ first=$((${TEST_SEED:-1} % 1000000)) seeds=${SEEDS:-2000}
 options() { # MUTANT: narrows the swarm, where one checker is to find it or its window is too rare otherwise
     case $1 in
     link_never_tunnels) echo --faults bridge --workloads none ;;
+    added_unlisted) echo --faults move --workloads none ;;
     copy_is_admitted) echo --faults clone --workloads none ;;
     rollback_unnoticed) echo --faults restore --workloads none ;;
     invalidation_overtakes | tracking_never_flushes) echo --workloads caching ;;
@@ -63,7 +64,6 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     job_takes_late_reply) echo sim/test_saga ;;
     birth_forgets_commit | damaged_parent_ends | parent_ends_before_birth) echo sim/faults/test_heirs ;;
     removal_told_early) echo sim/test_departure ;;
-    added_unlisted) echo --faults move --workloads none ;;
     merged_waits_for_later_left) echo sim/test_restored ;;
     apply_reads_freed_entries) echo sim/test_apply_ahead ;;
     map_without_fences | fence_ignores_leader | write_overtakes_failure | \
