@@ -25,10 +25,11 @@ static enum kv_err config_change(void *node, struct kv_slice name, struct kv_sli
         *why = "it is read at start";
         return KV_BAD_ARGUMENT;
     }
+    *why = "expected levels such as info, or raft=debug,peer=warn";
     if (value.size >= sizeof text) return KV_TOO_BIG;
     memcpy(text, value.data, value.size);
     text[value.size] = '\0';
-    return journal_set(((struct worker *)w)->journal, text, why);
+    return journal_set(w->journal, text, &(const char *){0}); /* that would point into `text` */
 }
 
 static void connections(void *node, const char *name, bool (*each)(void *, struct gate *), void *context)

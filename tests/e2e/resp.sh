@@ -55,7 +55,7 @@ says "CONFIG GET of a key of ours" '^50ms$' r CONFIG GET raft.heartbeat
 expect "a level set at run time" OK "$(r CONFIG SET log.level raft=debug)"
 says "and read back" 'raft=debug' r CONFIG GET log.level
 r CONFIG SET log.level info >/dev/null
-says "a bad level" '^ERR CONFIG SET failed' r CONFIG SET log.level loud
+says "a bad level" '^ERR CONFIG SET failed.* expected levels such as' r CONFIG SET log.level loud
 says "what only a start reads" 'it is read at start' r CONFIG SET limit.queue 100
 says "an unknown name" '^ERR Unknown option' r CONFIG SET nosuch 1
 
