@@ -3,8 +3,7 @@
 # They end within 90 minutes on two cores. With SIZE=full they take many hours.
 set -u
 cd "$(dirname "$0")/.." || exit 1
-parts=(tests clang lint sanitize tsan paths seeds model mutants jepsen fuzz compat mixed)
-[ $# -gt 0 ] || set -- "${parts[@]}"
+parts=(tests clang sanitize tsan paths seeds model mutants jepsen fuzz mixed lint compat)
 for name; do
     [[ " ${parts[*]} " == *" $name "* ]] && continue
     echo "soak: no part named '$name'; there are: ${parts[*]}" >&2
@@ -13,6 +12,9 @@ done
 size=${SIZE:-default}
 [[ $size =~ ^(default|full)$ ]] || { echo "soak: SIZE '$size' is neither default nor full" >&2 && exit 2; }
 sized() { if [ "$size" = full ]; then echo "$2"; else echo "$1"; fi; } # DEFAULT FULL
+[ $# -gt 0 ] || set -- "${parts[@]:0:${#parts[@]} - $(sized 2 0)}" # .ci/run has the last two
+left_out='arm64 large_million cross_path jepsen mixed' # the last three are parts of their own
+unsimulated='e2e unit/client unit/raft unit/server unit/storage unit/tools' # seeds stand in for unit/sim
 threaded='io_threads archive backup scrub scripts large_values reclaim tls' # they give most work to other threads
 seed=${SEED:-$(($(od -An -N4 -tu4 /dev/urandom) % 1000000))}
 [[ $seed =~ ^[0-9]{1,9}$ ]] || { echo "soak: SEED '$seed' is not a number of up to 9 digits" >&2 && exit 2; }
@@ -25,10 +27,10 @@ echo "commit: $(git describe --always --dirty 2>/dev/null || echo unknown)"
 echo "seed: $seed (again: make soak SEED=$seed SIZE=$size PARTS='$*')"
 for name; do
     case $name in
-    tests) E2E_SKIP=$(sized 'arm64 large_million' '') part tests 10800 make -s test MODE=soak ;;
+    tests) E2E_SKIP=$(sized "$left_out" '') part tests 10800 make -s test MODE=soak ;;
     clang) part clang 1200 make -s check ;;
     lint) part lint 1800 make -s "$(sized lint tidy)" ;;
-    sanitize) part sanitize 7200 make -s sanitize MODE="$(sized quick soak)" ;;
+    sanitize) part sanitize 7200 make -s sanitize MODE="$(sized quick soak)" T="$(sized "$unsimulated" '')" ;;
     tsan) part tsan 10800 make -s tsan MODE="$(sized quick soak)" T="$(sized "$threaded" e2e)" ;;
     paths) part paths 3600 make -s cross-path CROSS_PATH_SECONDS="$(sized 60 1200)" ;;
     seeds)
