@@ -29,7 +29,7 @@ static enum kv_err config_change(void *node, struct kv_slice name, struct kv_sli
     if (value.size >= sizeof text) return KV_TOO_BIG;
     memcpy(text, value.data, value.size);
     text[value.size] = '\0';
-    return journal_set(w->journal, text, &(const char *){0}); /* that would point into `text` */
+    return journal_set(w->journal, text, &(const char *){0}); /* its reason would point into `text` */
 }
 
 static void connections(void *node, const char *name, bool (*each)(void *, struct gate *), void *context)
