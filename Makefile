@@ -52,8 +52,8 @@ src_env     = $(call src,client/env)
 src_wire    = $(call src,client/wire)
 src_client  = $(call src,client)
 src_raft    = $(call src,raft)
-src_storage = $(call src,storage/* storage/*/*)
-src_server  = $(call src,server/* server/*/*)
+src_storage = $(call src,storage/*)
+src_server  = $(call src,server/* server/*/* server/*/*/*)
 src_check   = $(call src,tools/check)
 src_sim     = $(filter-out tests/sim/main.c,$(call src,tests/sim tests/sim/*))
 layers      = base env wire client raft storage server check sim
@@ -191,8 +191,8 @@ clean: ## remove build/
 	rm -rf $(BUILD)
 .PHONY: all help deps deps-test deps-dev run demo-cap test format install uninstall deb clean
 
-include server/http/targets.mk
-include server/script/targets.mk
+include server/protocol/http/targets.mk
+include server/txn/script/targets.mk
 include tools/package/libkv.mk
 include tests/targets.mk
 include jepsen/targets.mk

@@ -17,12 +17,12 @@ enum kv_frame_kind { /* the first byte of every frame */
                      KV_FRAME_PONG = 4,
                      KV_FRAME_DRAIN = 5,    /* the node is going away: finish and dial another */
                      KV_FRAME_PEER = 16,    /* from here on node to node only: server/peer.proto */
-                     KV_FRAME_FAULT = 17,   /* server/net/fault.h */
-                     KV_FRAME_BUSY = 18,    /* on a keepalive's connection: server/net/keepalive.h */
-                     KV_FRAME_PIECE = 19,   /* of any other frame: server/net/flows.h */
-                     KV_FRAME_TUNNEL = 20,  /* opens a tunnel: server/net/tunnel.h */
+                     KV_FRAME_FAULT = 17,   /* server/cluster/net/fault.h */
+                     KV_FRAME_BUSY = 18,    /* on a keepalive's connection: server/cluster/net/keepalive.h */
+                     KV_FRAME_PIECE = 19,   /* of any other frame: server/cluster/net/flows.h */
+                     KV_FRAME_TUNNEL = 20,  /* opens a tunnel: server/cluster/net/tunnel.h */
                      KV_FRAME_CULPRIT = 21, /* on a keepalive's connection: a hash of 64 bits, little-endian */
-                     KV_FRAME_PROCESS = 22  /* begins a link: server/net/admission.h */
+                     KV_FRAME_PROCESS = 22  /* begins a link: server/cluster/net/admission.h */
 };
 
 /* What a read may return. All but the first are answered by any replica, which says what it held to. */
@@ -197,7 +197,7 @@ struct kv_keyspace {
     uint32_t budget_low;           /* kv_keyspace_budget() */
     struct kv_label_group *groups; /* kind LIST */
     uint32_t group_count;
-    bool is_born_held;             /* made for a standby or a restore, which releases it (core/archive/hold.h) */
+    bool is_born_held;             /* made for a standby or a restore, which releases it (core/archive_hold.h) */
     bool is_protected;             /* against flushes and drops */
     bool allows_flushall;          /* of `default`: FLUSHALL empties it and db1 to db15 together */
     uint8_t eviction;              /* enum kv_eviction; NONE without a budget */

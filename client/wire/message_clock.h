@@ -2,7 +2,7 @@
 #define KV_MESSAGE_CLOCK_H
 #include "client/wire/message.h"
 
-/* The archive clock that requests and replies carry between nodes (server/core/archive/clock.h). It is no member of
+/* The archive clock that requests and replies carry between nodes (server/core/archive_clock.h). It is no member of
  * their structs, whose sizes are part of libkv's ABI. */
 
 /* Adds it to the request or reply that `frame` holds. */

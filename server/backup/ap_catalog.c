@@ -1,7 +1,7 @@
 #include "server/backup/ap_catalog.h"
 
-#include "server/net/peer_codec.h"
-#include "server/quorum/table.h"
+#include "server/ap/table.h"
+#include "server/cluster/net/peer_codec.h"
 
 struct reading {
     struct kv_arena *arena;
@@ -21,7 +21,7 @@ static void list_read(void *context, const struct peer_directory *d)
 
 bool ap_catalog_read(struct kv_slice key, struct kv_slice stored, struct kv_arena *arena, struct ap_catalog *out)
 {
-    static const uint8_t catalog_key[] = {0, 0, 0, 0, 'k'}; /* quorum/layout_store.c */
+    static const uint8_t catalog_key[] = {0, 0, 0, 0, 'k'}; /* ap/layout_store.c */
     struct reading r = {.arena = arena, .out = out};
     if (!kv_slice_eq(key, kv_slice(catalog_key, sizeof catalog_key))) return false;
     if (stored.size <= AP_STORED_HEADER_BYTES || !row_is_intact(STORE_AP, key, stored)) return false;

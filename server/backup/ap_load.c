@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
+#include "server/ap/ap.h"
 #include "server/cluster/keyspaces.h"
-#include "server/quorum/ap.h"
 #include "storage/format/backup_record.h"
 
 enum { POLL_MS = 1 };

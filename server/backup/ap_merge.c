@@ -4,8 +4,8 @@
 
 #include "client/base/hash.h"
 #include "client/base/proto_wire.h"
-#include "server/quorum/command.h"
-#include "server/quorum/table.h"
+#include "server/ap/command.h"
+#include "server/ap/table.h"
 
 static const uint8_t stored_header[AP_STORED_HEADER_BYTES]; /* means nothing outside the node that stored the row */
 

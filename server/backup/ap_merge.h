@@ -1,7 +1,7 @@
 #ifndef SERVER_BACKUP_AP_MERGE_H
 #define SERVER_BACKUP_AP_MERGE_H
 #include "client/wire/message.h"
-#include "server/quorum/row.h"
+#include "server/ap/row.h"
 #include "storage/format/backup_record.h"
 
 /* Merges several copies of an AP keyspace into one row a key, and leaves deleted keys out. A restore must not send

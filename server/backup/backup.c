@@ -5,12 +5,12 @@
 
 #include "client/base/json.h"
 #include "client/base/text.h"
-#include "server/admin/node_command.h"
+#include "server/ap/ap.h"
 #include "server/backup/page.h"
-#include "server/group/rest.h"
-#include "server/net/peer.h"
-#include "server/quorum/ap.h"
-#include "server/snapshot/state.h"
+#include "server/cluster/net/peer.h"
+#include "server/replica/group/rest.h"
+#include "server/replica/snapshot/state.h"
+#include "server/request/node_command.h"
 #include "server/txn/locks/locks.h"
 
 /* Why the views form one cut. Let T be the moment when the last node reports its fence ready. No node is pinned

@@ -4,11 +4,11 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
-#include "server/admin/node_command.h"
 #include "server/backup/keyed_page.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/types/pieces.h"
+#include "server/request/node_command.h"
 #include "storage/format/backup_record.h"
 #include "storage/format/stored_row.h"
 

@@ -1,6 +1,6 @@
 #include "server/backup/state_classes.h"
 
-#include "server/archive/protocol.h"
+#include "server/backup/archive/protocol.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_jobs.h"

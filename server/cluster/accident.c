@@ -2,9 +2,9 @@
 
 #include "client/base/host.h"
 #include "server/cluster/lineage.h"
+#include "server/cluster/net/peer_impl.h"
 #include "server/cluster/nodes.h"
 #include "server/core/address.h"
-#include "server/net/peer_impl.h"
 
 /* A peer dials every 150 ms, or every 1150 ms after a refusal. It resolves a name at most once a second. */
 enum { LISTEN_LOCAL_MS = 300, LISTEN_MS = 1500, DISPUTED_MS = 5000, YOUNG_MS = 60000, REPORT_MS = 60000 };

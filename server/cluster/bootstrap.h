@@ -1,6 +1,6 @@
 #ifndef SERVER_CLUSTER_BOOTSTRAP_H
 #define SERVER_CLUSTER_BOOTSTRAP_H
-#include "server/net/peer_impl.h"
+#include "server/cluster/net/peer_impl.h"
 
 /* Decides whether an empty node that was started with --bootstrap founds the cluster.
  *

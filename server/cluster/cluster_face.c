@@ -4,8 +4,8 @@
 
 #include "client/base/key.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
 
 static bool has_address(const struct worker *w, uint32_t node)
 {

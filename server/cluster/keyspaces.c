@@ -4,11 +4,11 @@
 
 #include "client/base/text.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/entry_rules.h"
 #include "server/core/feature.h"
-#include "server/net/peer_codec.h"
 
 /* Rows are few and change seldom, so every change reads them all: there is one way to know something, also
  * after a restart or a snapshot. */

@@ -5,8 +5,8 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "server/cluster/net/peer.h"
 #include "server/core/feature.h"
-#include "server/net/peer.h"
 
 enum { FORMAT = 1, HEADER_BYTES = 24, FOUNDER_BYTES = 12, SUM_BYTES = 8 };
 enum { FILE_BYTES_MAX = HEADER_BYTES + KV_NODES_MAX * FOUNDER_BYTES + SUM_BYTES };

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
 
 struct partition *map_get(const struct worker *w, uint32_t id)
 {

@@ -10,9 +10,9 @@
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/core/address.h"
-#include "server/net/peer.h"
 
 struct nodes {
     struct worker *w;

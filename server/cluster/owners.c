@@ -3,8 +3,8 @@
 #include "client/base/mutant.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
 
 bool owners_is_linked(const struct worker *w, uint32_t node)
 {

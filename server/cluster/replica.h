@@ -37,7 +37,7 @@ struct replica_ops {
     void (*prefetch)(const struct worker *w, const struct replica *replica);
 };
 
-/* Events of partitions that higher folders react to. worker/wiring.c fills in every member. */
+/* Events of partitions that higher folders react to. node/wiring.c fills in every member. */
 struct partition_observer {
     void (*catalog_applied)(struct worker *w); /* the local replica of partition 0 applied a command */
     void (*catalog_changed)(struct worker *w); /* the list of keyspaces was replaced */

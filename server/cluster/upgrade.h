@@ -1,7 +1,7 @@
 #ifndef SERVER_CLUSTER_UPGRADE_H
 #define SERVER_CLUSTER_UPGRADE_H
+#include "server/cluster/net/peer_impl.h"
 #include "server/core/feature.h"
-#include "server/net/peer_impl.h"
 
 /* Raises the cluster's feature level (docs/guide/upgrading.md). Each node has four numbers, none of which ever falls:
  *

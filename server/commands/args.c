@@ -5,7 +5,7 @@
 #include <stdckdint.h>
 #include <stdio.h>
 
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 enum { QUOTED_BYTES_MAX = 128 };
 static_assert(sizeof "Unsupported option " + QUOTED_BYTES_MAX <= sizeof(struct args_error), "no text is cut");

@@ -8,7 +8,7 @@
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/pieces.h"
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
 
 /* The range is a cold part of the descriptor, which only transactions and collections outside hash keyspaces need. */
 static bool needs_range(const struct kv_key_rule *rule, enum kv_op op)

@@ -4,7 +4,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 /* Every change of a key rewrites or deletes its row in STORE_DATA. By default each such row gives one event, which has
  * the name of the command and the class of its group, and a deleted row adds `del`. The table below has the rest. */

@@ -2,7 +2,7 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/events.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/exec_setup.h"
 #include "server/commands/logged_read.h"
 #include "server/core/sketch.h"

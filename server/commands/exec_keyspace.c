@@ -1,4 +1,4 @@
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include <ctype.h>
 #include <stdckdint.h>
 

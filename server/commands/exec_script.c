@@ -1,6 +1,6 @@
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
-/* Checks the arguments of EVAL and its relatives, and replies nothing if they are good. server/script/ runs them. */
+/* Checks the arguments of EVAL and its relatives, and replies nothing if they are good. txn/script/ runs them. */
 void exec_eval(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     int64_t key_count;

@@ -1,6 +1,6 @@
 #include "server/commands/help.h"
 
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 static const char *const object_help[] = {
     "ENCODING <key>",

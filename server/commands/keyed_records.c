@@ -4,7 +4,7 @@
 #include "client/base/hash.h"
 #include "client/wire/client_id.h"
 #include "server/commands/dedup.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 enum { STAMP_BYTES = 8 };
 /* The first byte of a record's body. KEY_HASH: a list keyspace's hash of an idempotency key, or a user key that looks

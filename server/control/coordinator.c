@@ -7,6 +7,7 @@
 #include "client/wire/zone.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/cluster/ownership.h"
@@ -14,8 +15,7 @@
 #include "server/control/placement.h"
 #include "server/control/shape.h"
 #include "server/control/state.h"
-#include "server/group/group.h"
-#include "server/net/peer.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 
 enum { SLACK = 2,

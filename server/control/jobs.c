@@ -6,16 +6,16 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "server/access/access.h"
+#include "server/ap/quorum.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/control/merge.h"
 #include "server/control/state.h"
-#include "server/group/group.h"
-#include "server/net/peer.h"
-#include "server/quorum/quorum.h"
+#include "server/replica/group/group.h"
+#include "server/request/access/access.h"
 #include "server/request/request.h"
 
 /* Rows are read anew whenever they changed, and a few times a second while jobs are open: what they are about changes

@@ -5,13 +5,13 @@
 #include "client/wire/zone.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/cluster/ownership.h"
 #include "server/control/coordinator.h"
 #include "server/control/jobs_impl.h"
 #include "server/control/removal.h"
-#include "server/net/peer.h"
 #include "server/request/request.h"
 
 /* Jobs about a whole node or keyspace: drains, alterations and drops. They wait for what the coordinator and the nodes

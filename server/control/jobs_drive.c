@@ -5,12 +5,12 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/commands/collection/element_key.h"
 #include "server/control/jobs_impl.h"
-#include "server/group/group.h"
-#include "server/net/peer.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 
 /* Jobs about one partition: moves, splits and merges. Each does next what the descriptors lack. These may be behind,

@@ -3,12 +3,12 @@
 
 #include "client/wire/resp.h"
 #include "client/wire/saga.h"
-#include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/control/jobs_impl.h"
 #include "server/core/feature.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
+#include "server/request/access/access.h"
 #include "server/request/request.h"
 
 /* Runs sagas (client/wire/saga.h). The job's row says which transaction comes next. The runner sends it, and records

@@ -10,10 +10,10 @@
 #include "server/cluster/owners.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/state.h"
+#include "server/replica/reshape/birth.h"
+#include "server/replica/reshape/leave.h"
+#include "server/replica/reshape/state.h"
 #include "server/request/request.h"
-#include "server/reshape/birth.h"
-#include "server/reshape/leave.h"
-#include "server/reshape/state.h"
 
 /* KVMERGE, at the node that was asked: an id from partition 0's allocator, FREEZE, then all nodes are asked until each
  * has it in a checkpoint, ABSORB. Whatever goes wrong behind the FREEZE, VOID says how it stands, and UNFREEZE follows

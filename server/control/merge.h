@@ -1,6 +1,6 @@
 #ifndef SERVER_MERGE_H
 #define SERVER_MERGE_H
-#include "server/reshape/absorb.h"
+#include "server/replica/reshape/absorb.h"
 
 /* merge.c: KVMERGE key, driven by the node that was asked, and what is left of a driver that died. */
 void merge_start(struct request *r);

@@ -4,11 +4,11 @@
 
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/net/peer_impl.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/entry_rules.h"
 #include "server/control/state.h"
 #include "server/core/feature.h"
-#include "server/net/peer_impl.h"
 #include "server/request/request.h"
 
 void numbers_fill_beat(const struct worker *w, struct peer_beat *beat)

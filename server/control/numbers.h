@@ -1,6 +1,6 @@
 #ifndef SERVER_CONTROL_NUMBERS_H
 #define SERVER_CONTROL_NUMBERS_H
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 
 /* Each node resolves a database number by its own list of keyspaces, also while it is cut off. So that no two nodes
  * ever mean different keyspaces, it is the change of a number that waits (client/wire/database.h):

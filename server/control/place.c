@@ -3,8 +3,11 @@
 #include <stdio.h>
 
 #include "client/wire/zone.h"
+#include "server/ap/command.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/cluster/ownership.h"
@@ -13,11 +16,8 @@
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
 #include "server/core/feature.h"
-#include "server/net/peer.h"
-#include "server/net/peer_codec.h"
-#include "server/quorum/command.h"
+#include "server/replica/reshape/birth.h"
 #include "server/request/request.h"
-#include "server/reshape/birth.h"
 
 enum { LOOK_MS = 50, BIRTHS_MAX = 256 }; /* partitions of which nodes are told in one look */
 

@@ -1,6 +1,6 @@
 #ifndef SERVER_PLACE_H
 #define SERVER_PLACE_H
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 
 /* Where the partitions of a new keyspace begin. If the nodes that hold partition 0 have the role storage and are as
  * many as its replicas, they are born there, by the entry itself (birth.h). Else partition 0's leader chooses among all

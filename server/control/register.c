@@ -5,7 +5,7 @@
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/control/state.h"
 #include "server/core/address.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 
 /* Registers nodes in partition 0: the first members, and this node's own roles, zone, capacity and address. */

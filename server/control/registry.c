@@ -2,14 +2,14 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/ownership.h"
 #include "server/control/jobs.h"
 #include "server/control/place.h"
 #include "server/control/state.h"
 #include "server/core/feature.h"
-#include "server/net/peer.h"
-#include "server/net/peer_codec.h"
 #include "server/request/request.h"
 
 enum {

@@ -1,6 +1,6 @@
 #ifndef SERVER_CONTROL_REGISTRY_H
 #define SERVER_CONTROL_REGISTRY_H
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 
 /* The coordinator keeps the ownership rows (cluster/ownership.h) short and known:
  *

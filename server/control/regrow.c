@@ -2,11 +2,11 @@
 
 #include "client/wire/zone.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
 #include "server/control/state.h"
-#include "server/group/group.h"
-#include "server/net/peer.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 
 enum { LOOK_MS = 500 };

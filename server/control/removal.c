@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "client/base/text.h"
+#include "server/ap/quorum.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
@@ -11,7 +12,6 @@
 #include "server/control/jobs_impl.h"
 #include "server/control/registry.h"
 #include "server/core/feature.h"
-#include "server/quorum/quorum.h"
 #include "server/request/request.h"
 
 /* A node is removed only when nothing is lost with it.
@@ -161,7 +161,7 @@ static bool votes_in(const struct descriptor *d, uint32_t node)
 }
 
 /* Only a majority can give a lost replica a successor, and the old machine could not come back to help. An AP partition
- * begins again from any intact owner (quorum/recovery.c), or once it is given up, which needs ownership rows. */
+ * begins again from any intact owner (ap/recovery.c), or once it is given up, which needs ownership rows. */
 static const struct partition *partition_needing(const struct worker *w, uint32_t node)
 {
     const struct partition *p;

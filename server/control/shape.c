@@ -7,7 +7,7 @@
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/state.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 
 enum { LIGHT_LOAD = 1000 }; /* requests a second that merges are judged by, where no coordinator.split.load is set */
 enum { AGAIN = 3, /* times coordinator.settle: until what was asked for is done, or refused, and loads are told of what became of it */

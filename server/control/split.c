@@ -5,8 +5,8 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/control/state.h"
+#include "server/replica/reshape/birth.h"
 #include "server/request/request.h"
-#include "server/reshape/birth.h"
 
 /* KVSPLIT, at the node that was asked: an id from partition 0's allocator, then SPLIT in the partition
  * that holds the key. An id that nobody uses in the end costs nothing. A split that was repeated after a

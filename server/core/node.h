@@ -87,7 +87,7 @@ struct worker {
     struct changes *changes;      /* pubsub/ */
     uint32_t changes_wanted;      /* pubsub/changes.h: asked for every entry and command */
     struct blocking *blocking;    /* gateway/ */
-    struct ap *ap;                /* quorum/ */
+    struct ap *ap;                /* ap/ */
     struct txn_state *txn;        /* txn/ */
     struct control *control;     /* control/ */
     struct host *host;           /* gateway/ */
@@ -96,15 +96,15 @@ struct worker {
     struct monitor *monitor;     /* admin/ */
     struct http_server *http;    /* http/; NULL: off */
     struct backup *backup;       /* backup/: the one under way; NULL: none */
-    struct loop *loop;           /* worker/ */
+    struct loop *loop;           /* node/ */
 
-    /* Calls upward (worker/wiring.c). */
+    /* Calls upward (node/wiring.c). */
     const struct link_events *link_events;
     const struct partition_observer *observer;
     const struct op_handler *handlers;
     const struct routers *routers;
     const struct host_events *host_events;
-    const struct group_hooks *hooks; /* worker/group_wiring.c, as the next */
+    const struct group_hooks *hooks; /* node/group_wiring.c, as the next */
     const struct group_op *group_ops;
 };
 

@@ -1,8 +1,8 @@
 #include "server/cluster/keyspaces.h"
 #include "server/commands/txn/txn_batch.h"
 #include "server/commands/txn/txn_step.h"
-#include "server/group/apply.h"
 #include "server/pubsub/changes_impl.h"
+#include "server/replica/group/apply.h"
 
 /* Records what an entry changed, before the store takes it. The replica that proposed the entry does so, even if it no
  * longer leads, so a handover neither loses nor repeats a record. One that crashed records nothing on replay; the first

@@ -1,11 +1,11 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/access/access.h"
 #include "server/cluster/keyspaces.h"
 #include "server/core/members.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/pubsub/pubsub.h"
+#include "server/request/access/access.h"
 #include "server/request/request.h"
 
 /* A node keeps one poll open at each other node, and reads its own log directly. The records go to its clients. */

@@ -1,8 +1,8 @@
-#include "server/access/access.h"
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/pubsub/pubsub.h"
+#include "server/request/access/access.h"
 
 /* Keyspace notifications. The setting is applied where the subscriber is, since a source may learn of it later. */
 

@@ -3,8 +3,8 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/net/peer.h"
 #include "server/core/members.h"
-#include "server/net/peer.h"
 #include "server/pubsub/changes.h"
 #include "server/pubsub/pubsub.h"
 #include "server/request/request.h"

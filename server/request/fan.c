@@ -6,7 +6,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
-#include "server/request/slots/led_slots.h"
+#include "server/request/led_slots.h"
 
 /* Operations over several partitions, as one request a partition. Each key is linearizable,
  * together they are not atomic: a reader may see some of a DEL's keys gone and others not.

@@ -8,7 +8,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/core/limits.h"
-#include "server/request/slots/led_slots.h"
+#include "server/request/led_slots.h"
 
 /* Partitions in key order: KEYS DBSIZE FLUSHALL FLUSHDB ask all at once, SCAN and RANDOMKEY one after the other until their
  * page is full.

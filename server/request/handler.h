@@ -7,7 +7,7 @@ enum route_choice {
     ROUTE_TAKEN /* the handler finishes the request sooner or later */
 };
 
-/* How higher folders take part in an operation. worker/wiring.c holds the table, worker.handlers, which is indexed by
+/* How higher folders take part in an operation. node/wiring.c holds the table, worker.handlers, which is indexed by
  * operation code. Any member may be NULL. */
 struct op_handler {
     /* Takes the request instead of the router, once its arity is checked, and finishes it sooner or later. */

@@ -6,7 +6,7 @@
  * merge. */
 enum path {
     PATH_PARTITION,  /* at one partition's Raft group, or as independent requests to several (fan.c) */
-    PATH_QUORUM,     /* at the replicas of an AP keyspace; quorum/ refuses it in any other keyspace */
+    PATH_QUORUM,     /* at the replicas of an AP keyspace; ap/ refuses it in any other keyspace */
     PATH_TRANSACTION /* atomically by a plan of txn/: as one log entry if it can, else by two-phase commit */
 };
 

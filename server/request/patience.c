@@ -2,7 +2,7 @@
 
 #include "client/wire/message.h"
 #include "server/cluster/map.h"
-#include "server/net/peer.h"
+#include "server/cluster/net/peer.h"
 #include "server/request/state.h"
 
 enum {

@@ -2,8 +2,8 @@
 
 #include "client/wire/message_clock.h"
 #include "server/cluster/map.h"
-#include "server/core/archive/clock.h"
-#include "server/net/peer_impl.h"
+#include "server/cluster/net/peer_impl.h"
+#include "server/core/archive_clock.h"
 #include "server/request/lines.h"
 #include "server/request/request.h"
 

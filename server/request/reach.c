@@ -3,10 +3,10 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/core/feature.h"
-#include "server/net/peer.h"
 #include "server/request/state.h"
 
 enum { GRACE_MS_MIN = 1000 }; /* links that were dropped by mistake are back by then */

@@ -5,10 +5,10 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/net/peer.h"
-#include "server/request/slots/led_slots.h"
+#include "server/request/led_slots.h"
 #include "server/request/lines.h"
 #include "server/request/pace.h"
 

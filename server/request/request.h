@@ -51,7 +51,7 @@ struct request {
     bool is_guarded : 1;   /* of a flush, or a part of one: the list of keyspaces was current (flush_guard.h) */
     bool is_admitted : 1;  /* counted by limit.service_rate: its answer has a turn (pace.h) */
     bool is_unrepeatable : 1; /* a write without a dedup record: if its link breaks, its outcome stays unknown */
-    bool is_warmed : 1;       /* it has waited for its cold rows (quorum/cold.c) */
+    bool is_warmed : 1;       /* it has waited for its cold rows (ap/cold.c) */
     bool needs_client : 1;    /* an attempt of a blocking command: it starts no write once its client is gone */
     bool is_probed : 1;       /* gateway/blocking_probe.h */
     bool is_observed : 1;     /* it has observers, which lie in a cold line */

@@ -1,8 +1,8 @@
 #include "server/request/request_impl.h"
 
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
 #include "server/request/pace.h"
 
 /* The last step of routing. A request goes to its partition's leader: here, or over a link, or it waits for

@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
 #include "client/wire/client_id.h"
+#include "server/request/led_slots.h"
 #include "server/request/request.h"
-#include "server/request/slots/led_slots.h"
 
 bool routing_init(struct worker *w)
 {

@@ -5,7 +5,7 @@
 #include "client/base/hash.h"
 #include "client/base/list.h"
 #include "client/wire/resp.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 #include "server/txn/commit/state.h"
 #include "server/txn/txn.h"

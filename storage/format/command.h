@@ -24,7 +24,7 @@ struct command {
     uint32_t keyspace, range_epoch;
     uint64_t stamp_ms, seed;
     uint64_t latest_ms; /* the latest of several clocks that disagree; 0: they do not */
-    uint64_t archive_clock; /* server/core/archive/clock.h; 0: the cluster is not archived */
+    uint64_t archive_clock; /* server/core/archive_clock.h; 0: the cluster is not archived */
     uint32_t feature;
     uint8_t client[COMMAND_CLIENT_BYTES];
     uint64_t sequence; /* 0 = no idempotency key */
@@ -68,7 +68,7 @@ struct descriptor {         /* what each write looks at comes last: what its own
     struct descriptor_replica replicas[DESCRIPTOR_REPLICAS_MAX];
 
     uint64_t archive_clock;         /* the generation of its archive stream, and the time at which its segment began */
-    uint64_t hold;                  /* server/core/archive/hold.h; 0: no restore ever held it */
+    uint64_t hold;                  /* server/core/archive_hold.h; 0: no restore ever held it */
     uint64_t feed_version, feed_ms; /* the keyspace's, as last logged here; feed_ms 0: no change feed */
     uint64_t frozen_merge; /* the right side's; 0: not frozen */
     uint32_t id, keyspace;

@@ -6,8 +6,8 @@
 #include "storage/disk/identity.h"
 #include "storage/format/stored_row.h"
 #include "storage/memtable/memtable.h"
-#include "storage/store/cache/row_cache.h"
 #include "storage/store/key_index.h"
+#include "storage/store/row_cache.h"
 #include "storage/store/store.h"
 
 /* What the files of the store share. Reading order: store.c (open, apply, flush), store_get.c,
@@ -168,12 +168,12 @@ struct cold { /* store_cold.c */
 };
 
 enum { CACHE_BYTES_MIN = 1 << 20 };
-struct cache_loan { /* cache/cache_size.c */
+struct cache_loan { /* cache_size.c */
     uint64_t bytes_max;
     uint64_t look_ns, grow_ns; /* not before */
 };
 
-struct cache_fill { /* cache/cache_fill.c */
+struct cache_fill { /* cache_fill.c */
     bool is_running;
     uint64_t misses; /* of rows that it would have cached, since its last step */
     struct row_key next;

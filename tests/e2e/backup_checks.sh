@@ -84,7 +84,7 @@ grep -q "user 'shop' is replaced" "$T/why" || die "a replaced user is not named:
 expect "--force replaces a changed user" v \
     "$(redis-cli -p "$P" --no-auth-warning --user shop --pass secret hget "${long}z" f)"
 
-# The files `applying` and `voided` are as server/quarantine writes them.
+# The files `applying` and `voided` are as server/replica/quarantine writes them.
 start voiding
 must put kept 1
 must put poison 1

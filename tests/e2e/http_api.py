@@ -237,7 +237,7 @@ def openapi_lists_every_route():
     document = one("GET", "/v1/openapi.json").json
     described = {(method.upper(), re.sub(r"\{\w+\}", "*", path))
                  for path, item in document["paths"].items() for method in item if method != "parameters"}
-    with open("server/http/routes.c") as file:
+    with open("server/protocol/http/routes.c") as file:
         routes = re.findall(r'\{"([A-Z]+)", "(/[^"]*)"', file.read())
     assert described == {(method, re.sub("[@#]", "*", path)) for method, path in routes if "dashboard" not in path}
     for group, name in re.findall(r'"#/components/(\w+)/([\w-]+)"', json.dumps(document)):

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/http/http.h"
+#include "server/protocol/http/http.h"
 #include "tests/sim/cluster.h"
 
 /* The input is what a client sends on one connection to the HTTP port of a simulated node, which is new for each input.

@@ -1,4 +1,4 @@
-#include "server/net/peer_codec.h"
+#include "server/cluster/net/peer_codec.h"
 
 #include <stdlib.h>
 

@@ -1,8 +1,8 @@
 #include <stdio.h>
 
+#include "server/ap/ap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/ownership.h"
-#include "server/quorum/ap.h"
 #include "tests/sim/cluster_impl.h"
 
 /* The last copy of an AP partition, after every step. When an intact owner stops being one, or its node is removed,

@@ -1,7 +1,7 @@
 #ifndef SIM_CLUSTER_H
 #define SIM_CLUSTER_H
 #include "client/wire/message.h"
-#include "server/worker/worker.h"
+#include "server/node/worker.h"
 #include "tests/sim/world/disk_sim.h"
 
 /* A whole kvd cluster in one process: per host a worker exactly as server/main.c makes it,

@@ -5,10 +5,10 @@
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/node/loop.h"
+#include "server/replica/reshape/heirs.h"
+#include "server/replica/reshape/leave.h"
 #include "server/request/session.h"
-#include "server/reshape/heirs.h"
-#include "server/reshape/leave.h"
-#include "server/worker/loop.h"
 #include "tests/sim/cluster_impl.h"
 #include <assert.h>
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/net/peer_impl.h"
+#include "server/cluster/net/peer_impl.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/sim/cluster_impl.h"
 

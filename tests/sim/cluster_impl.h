@@ -1,7 +1,7 @@
 #ifndef SIM_CLUSTER_IMPL_H
 #define SIM_CLUSTER_IMPL_H
-#include "server/group/group.h"
 #include "server/cluster/join.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster.h"
 
 /* What cluster.c (the nodes) and cluster_check.c (what must hold between them) share. */

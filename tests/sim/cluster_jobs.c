@@ -2,7 +2,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/commands/catalog/exec_jobs.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster_impl.h"
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "server/gateway/host.h"
+#include "server/protocol/gateway/host.h"
 #include "tests/sim/cluster_impl.h"
 
 /* The memtables of a node stay within its budget, whatever entries write. It may be passed by one entry, and by

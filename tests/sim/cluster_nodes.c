@@ -1,8 +1,8 @@
 #include "client/wire/join_token.h"
-#include "server/group/group.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include <stdio.h>

@@ -1,7 +1,7 @@
 #include "client/base/hash.h"
 #include "server/cluster/keyspaces.h"
-#include "server/reshape/leave.h"
 #include "server/cluster/map.h"
+#include "server/replica/reshape/leave.h"
 #include "tests/sim/cluster_impl.h"
 #include <assert.h>
 #include <stdio.h>

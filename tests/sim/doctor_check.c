@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/admin/monitor/findings.h"
 #include "server/cluster/keyspaces.h"
+#include "server/protocol/admin/monitor/findings.h"
 #include "tests/sim/cluster_impl.h"
 
 /* The nodes may take two seconds to call a replica behind, on clocks that drift. */

@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "client/base/op.h"
-#include "server/gateway/resp/gate_resp.h"
-#include "server/gateway/resp/gate_resp_unsupported.h"
+#include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/resp/gate_resp_unsupported.h"
 
 static const char *right_text(enum kv_cmd_right right)
 {

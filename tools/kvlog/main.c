@@ -4,7 +4,7 @@
 #include "client/base/version.h"
 #include "client/env/streams.h"
 #include "client/wire/message.h"
-#include "server/migrate/worker_record.h"
+#include "server/node/migrate/worker_record.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
 #include "tools/kvlog/kvlog.h"

@@ -12,7 +12,7 @@
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/keyed_records.h"
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
 #include "tools/kvctl/backup/backup_catalog.h"
 #include "tools/kvlog/salvage.h"
 

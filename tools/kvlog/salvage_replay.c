@@ -6,8 +6,8 @@
 #include "server/commands/clock_step.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/entry.h"
-#include "server/quarantine/suspects.h"
-#include "server/quarantine/voids.h"
+#include "server/replica/quarantine/suspects.h"
+#include "server/replica/quarantine/voids.h"
 #include "tools/kvlog/salvage.h"
 
 /* Applies entries as a node does (server/commands/entry.h), over the rows that were read for them. */

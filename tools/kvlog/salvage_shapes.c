@@ -6,7 +6,7 @@
 /* Replays the entries that change descriptors. A split that may have been refused for dividing a collection is left
  * out. The replay then stops at the first entry behind it, and reports the rest as lost.
  *
- * A group that has a log but no mark was born by an entry behind its parent's mark (server/reshape/heirs.h). Replaying
+ * A group that has a log but no mark was born by an entry behind its parent's mark (reshape/heirs.h). Replaying
  * that entry gives it a mark. Ids only rise, so a parent comes before its children in salvage.groups. */
 
 static struct salvage_group *find_unborn(const struct salvage *s, uint64_t id)

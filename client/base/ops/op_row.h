@@ -14,7 +14,7 @@
  * first, last, step
  *           Which arguments are keys, 1-based. 0: none. A negative last counts from the end (-1 is the last
  *           argument). op_collections.h explains a step of 0.
- * function  exec_FUNCTION() runs it on a partition (commands/exec_impl.h), or `none`. With the route FAN_OUT it only
+ * function  exec_FUNCTION() runs it on a partition (commands/exec_command.h), or `none`. With the route FAN_OUT it only
  *           checks the arguments.
  * group     Its group in Redis's COMMAND DOCS; NONE: not a Redis command.
  * level     The feature level that introduced it. Never change it: it also decides what a stored transaction costs.
@@ -23,7 +23,7 @@
  * flag..    One to twelve flags, or NONE.
  *
  * The last four and the group are written without their prefixes. The commands that the Redis gateway answers itself
- * have the same properties (gateway/resp/gate_resp.h). */
+ * have the same properties (resp/gate_resp.h). */
 
 /* clang-format off */
 enum kv_cmd_group {
@@ -78,7 +78,7 @@ enum kv_cmd_route {
     KV_CMD_ROUTE_ENCODED, /* the partition that holds the first argument, an encoded key */
     KV_CMD_ROUTE_ENDING,  /* the partition that ends at the first argument, an encoded key */
     KV_CMD_ROUTE_BY_ID,   /* the partition whose id is the first argument */
-    KV_CMD_ROUTE_OWN,     /* wherever its handler decides (worker/wiring.c) */
+    KV_CMD_ROUTE_OWN,     /* wherever its handler decides (node/wiring.c) */
     KV_CMD_ROUTE_NODE,    /* the node that was asked: kind A */
     KV_CMD_ROUTE_LOG,     /* never a request: a leader appends it, and it applies in any range epoch */
     KV_CMD_ROUTE_GATEWAY  /* the Redis gateway answers it */
@@ -96,7 +96,7 @@ enum kv_cmd_route {
 #define KV_CMD_COSTLY KV_CMD_BIT(6)        /* may take long, although it reads no elements */
 #define KV_CMD_MOVES KV_CMD_BIT(7)         /* moves an element from its first key to its second */
 #define KV_CMD_BLOCKS KV_CMD_BIT(8)        /* may wait for its keys, outside MULTI and scripts */
-#define KV_CMD_POPS KV_CMD_BIT(59)         /* takes elements, or else changes nothing (group/read/poll.h) */
+#define KV_CMD_POPS KV_CMD_BIT(59)         /* takes elements, or else changes nothing (group/poll.h) */
 #define KV_CMD_PER_KEY KV_CMD_BIT(9)       /* treats each key alone, so it can be divided among partitions */
 #define KV_CMD_PATTERNS KV_CMD_BIT(10)     /* may reach keys that it does not name, through BY and GET */
 #define KV_CMD_EVALS KV_CMD_BIT(11)        /* runs a script */

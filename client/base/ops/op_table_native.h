@@ -159,7 +159,7 @@
     /* encoded key, rows, ..; and from, to: server/commands/keyed_records.h */ \
     X(KEYEDLOAD, 216, W, 2, -1, 0, 0, 0, keyedload, NONE, 5, ADMIN, ENCODED, ADDS, RECORDS) \
     X(KEYEDCLEAR, 217, W, 2, 2, 0, 0, 0, keyedclear, NONE, 5, ADMIN, ENCODED, RECORDS, AUDIT) \
-    /* 0, step, partition, index: server/admin/quarantine_command.h */ \
+    /* 0, step, partition, index: server/protocol/admin/quarantine_command.h */ \
     X(KVQUARANTINE, 143, A, 4, 4, 0, 0, 0, none, NONE, 3, ADMIN, NODE, AUDIT) \
     /* keyspace id, epoch, records: server/backup/ap_load.h */ \
     X(KVLOADROWS, 156, A, 3, 3, 0, 0, 0, none, NONE, 3, ADMIN, NODE, NONE)
@@ -178,7 +178,7 @@
     /* key, the value of a STORE_AP row: merges it into the key's replicas */ \
     X(KVMERGEROW, 140, W, 2, 2, 1, 1, 1, none, NONE, 2, ADMIN, QUORUM, ADDS, AP)
 
-/* Setting time back (server/expiry/clock_reset.h). */
+/* Setting time back (server/keys/expiry/clock_reset.h). */
 #define KV_TABLE_CLOCK(X) \
     /* partition, [RESET]; how many ms its clock is ahead, or 0 */ \
     X(KVCLOCK, 147, R, 1, 2, 0, 0, 0, none, NONE, 3, ADMIN, OWN, SAMPLED, HELD) \
@@ -224,7 +224,7 @@
 #define KV_TABLE_FEED(X) \
     /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
     X(KVWATCH, 208, R, 4, 4, 0, 0, 0, none, NONE, 2, READ, OWN, NONE) \
-    /* nodes only: two encoded keys, query (server/feed/feed_log.h) */ \
+    /* nodes only: two encoded keys, query (server/keys/feed/feed_log.h) */ \
     X(FEEDREAD, 209, R, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, RANGE, SAMPLED) \
     /* nodes only: encoded key, version and retention ms of the feed; trims it */ \
     X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, SAMPLED, HELD)
@@ -276,7 +276,7 @@
 
 /* Fault injection. */
 #define KV_TABLE_FAULT(X) \
-    /* server/admin/fault_command.h */ \
+    /* server/protocol/admin/fault_command.h */ \
     X(KVFAULT, 184, A, 1, 4, 0, 0, 0, none, NONE, 2, ADMIN, NODE, AUDIT)
 
 /* Numbered databases. */
@@ -289,12 +289,12 @@
 
 /* Waiting for keys. */
 #define KV_TABLE_WAIT(X) \
-    /* nodes only: key, epoch, index [turn [PASS | GROUP name]] (server/feed/key_wait.c) */ \
+    /* nodes only: key, epoch, index [turn [PASS | GROUP name]] (server/keys/feed/key_wait.c) */ \
     X(KEYWAIT, 211, R, 3, 6, 1, 1, 1, none, NONE, 2, READ, OWN, NONE) \
     /* nodes only: key, group; 0 if it has been given every entry of the stream, else an estimate of the others */ \
     X(KVBACKLOG, 215, R, 2, 2, 1, 1, 1, kvbacklog, NONE, 4, ADMIN, KEYS, ELEMENTS, NODES)
 
-/* The archive. server/archive/protocol.h has the arguments and replies. */
+/* The archive. server/backup/archive/protocol.h has the arguments and replies. */
 #define KV_TABLE_ARCHIVE(X) \
     X(ARCHIVESYNC, 188, W, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP) \
     X(ARCHIVEREAD, 189, R, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER) \

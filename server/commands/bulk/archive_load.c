@@ -3,9 +3,9 @@
 #include "client/base/text.h"
 #include "server/commands/bulk/staging.h"
 #include "server/commands/collection/element_key.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/txn/txn_step.h"
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
 
 /* ARCHIVELOAD. The sender has put this cluster's keyspace id into the keys, so the rows are sealed again, and they get
  * this entry's version. Sending an entry twice changes nothing, and its token refuses it once a later one has come. */

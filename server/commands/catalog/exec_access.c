@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "client/wire/channel.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/core/access_table.h"
 #include "server/core/users.h"
 

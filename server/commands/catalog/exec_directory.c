@@ -9,7 +9,7 @@
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/commands/catalog/exec_owners.h"
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
 
 /* Keyspaces: KSCREATE KSDROP KSLIST KSSHOW, as pure functions of partition 0's rows and its
  * descriptor like all commands (R7, R12). A creation is one entry: its rows, and the partitions that are

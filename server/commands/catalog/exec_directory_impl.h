@@ -1,7 +1,7 @@
 #ifndef SERVER_EXEC_DIRECTORY_IMPL_H
 #define SERVER_EXEC_DIRECTORY_IMPL_H
 #include "server/commands/catalog/exec_directory.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 /* What exec_directory.c (keyspaces made, dropped, told of) and exec_alter.c (altered) share. Those that return bool: false, stop. */
 enum { DIRECTORY_WANTED_BYTES_MAX = 1 << 20 }; /* of a description */

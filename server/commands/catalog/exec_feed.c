@@ -1,7 +1,7 @@
 #include "server/commands/catalog/exec_feed.h"
 
 #include "client/wire/database.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 #define RETENTION_MS_MIN UINT64_C(1000)
 #define RETENTION_MS_MAX (UINT64_C(365) * 24 * 3600 * 1000)

@@ -7,8 +7,8 @@
 #include "client/base/mutant.h"
 #include "client/wire/saga.h"
 #include "server/commands/catalog/exec_directory.h"
-#include "server/commands/exec_impl.h"
 #include "server/commands/catalog/exec_nodes.h"
+#include "server/commands/exec_command.h"
 
 /* Jobs: JOBOPEN JOBCLAIM JOBSTEP JOBSET JOBLIST JOBSHOW, as pure functions of partition 0's rows like all commands (R7).
  * What the command says is checked before anything is read, so that exec_check() refuses it too. */

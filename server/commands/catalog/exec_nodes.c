@@ -11,7 +11,7 @@
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_jobs.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/core/access_table.h"
 
 /* Nodes and join tokens: KSSEED KSTOKEN KSREPLACE KSJOIN KSWELCOME KSNODE, as pure functions of partition 0's rows like

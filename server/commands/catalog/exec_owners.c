@@ -5,7 +5,7 @@
 
 #include "client/base/endian.h"
 #include "server/commands/catalog/exec_nodes.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 enum { HEADER_BYTES = 6, HAS_BEGUN = 1, IS_GIVEN_UP = 2 };
 static_assert(KV_NODES_MAX <= UINT8_MAX, "the number of incoming nodes is one byte");

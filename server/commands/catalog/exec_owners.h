@@ -32,7 +32,7 @@ enum { EXEC_ROW_OWNER_BYTES_MAX = 24 };
 struct owner_row {
     struct descriptor descriptor; /* the newest that is known to be committed; or the first, until it has begun */
     bool has_begun;
-    bool is_given_up;   /* AP: its voters may go on without the rows that they lack (quorum/copies.c) */
+    bool is_given_up;   /* AP: its voters may go on without the rows that they lack (ap/copies.c) */
     uint32_t recoverer; /* AP: the node that may restart the group from `descriptor`; 0: none */
     uint32_t incoming_count, incoming[KV_NODES_MAX]; /* nodes that the next conf epoch may add */
 };

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "client/base/endian.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 /* Rows; numbers are little-endian and have 64 bits:
  *

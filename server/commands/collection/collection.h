@@ -3,7 +3,7 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/collection/pack_draft.h"
 #include "server/commands/collection/stream_block.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 /* A collection is a head and one row for each element. The head is the key's DATA row, so it has the type, the version
  * and the deadline. A command opens the collection, reads and changes elements, and saves it:

@@ -1,6 +1,6 @@
 #ifndef SERVER_COLLECTION_ARGS_H
 #define SERVER_COLLECTION_ARGS_H
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 /* Arguments that several types share. A function that returns false has refused the command with Redis's text. */
 

@@ -5,7 +5,7 @@
 #include "client/base/mutant.h"
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/limits.h"
 

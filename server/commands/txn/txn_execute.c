@@ -6,7 +6,7 @@
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
 #include "server/commands/evict.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_plan.h"

@@ -4,7 +4,7 @@
 #include <strings.h>
 
 #include "client/base/hash.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/scan_position.h"
 #include "server/commands/txn/txn_plan.h"
 

@@ -7,7 +7,7 @@
 #include "server/commands/collection/zset_tree.h"
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/txn/deletions.h"
 #include "server/commands/txn/txn_fetch.h"
 #include "server/commands/types/pieces.h"

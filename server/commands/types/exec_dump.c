@@ -8,9 +8,9 @@
 #include "server/commands/collection/list.h"
 #include "server/commands/collection/stream_group.h"
 #include "server/commands/collection/zset.h"
+#include "server/commands/rdb/reader.h"
+#include "server/commands/rdb/writer.h"
 #include "server/commands/types/string_access.h"
-#include "server/rdb/reader.h"
-#include "server/rdb/writer.h"
 
 static const enum value_type value_types[] = {
     [RDB_STRING] = VALUE_STRING, [RDB_LIST] = VALUE_LIST, [RDB_SET] = VALUE_SET,

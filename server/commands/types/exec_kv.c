@@ -1,4 +1,4 @@
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 /* kvd's own operations. They differ from Redis' in that they know versions and give an
  * error code beside the reply, so that a caller need not read error texts. */

@@ -1,4 +1,4 @@
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/types/float80.h"
 #include <math.h>
 #include <stdckdint.h>

@@ -239,7 +239,7 @@ void exec_xread(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct read_options o;
     if (!parse_options(x, a, n, &o) || x->probing) return;
-    /* Run as a read, it is a poll (group/read/poll.h), whose reply is used only if it delivers nothing. */
+    /* Run as a read, it is a poll (group/poll.h), whose reply is used only if it delivers nothing. */
     if (x->is_write && x->wall_ms != 0) o.count = 1;
     struct source *sources = collection_alloc(x, o.key_count, sizeof *sources);
     for (uint32_t i = 0; i < o.key_count; i++)

@@ -1,5 +1,5 @@
 #include "server/commands/collection/collection.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 #include "server/commands/types/string_access.h"
 
 /* MEMORY USAGE: the size of a key's rows, without the storage engine's own overhead. */

@@ -4,7 +4,7 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "server/commands/collection/element_shape.h"
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 enum { INDEX_BYTES = 4, STRING_BYTES_MAX = 1 << 30 };
 

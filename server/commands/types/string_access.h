@@ -1,6 +1,6 @@
 #ifndef SERVER_STRING_ACCESS_H
 #define SERVER_STRING_ACCESS_H
-#include "server/commands/exec_impl.h"
+#include "server/commands/exec_command.h"
 
 /* How commands read and change a string, whether it is one row or in pieces (pieces.h). `e` is a string or not live.
  * False: the command has ended. */

@@ -1,6 +1,6 @@
 #ifndef SERVER_TXN_COMMIT_BATCH_H
 #define SERVER_TXN_COMMIT_BATCH_H
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/txn/commit/member.h"
 
 /* Transactions of one keyspace that execute in order and commit together: in one phase if this worker leads the

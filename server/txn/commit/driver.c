@@ -1,7 +1,7 @@
 #include "server/txn/commit/driver.h"
 
 #include "server/cluster/map.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 
 /* A reply only records its result and marks the driver ready. txn_drivers_run() does the rest, because replies arrive
  * in the middle of applying an entry. */

@@ -4,13 +4,13 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "server/cluster/net/peer_clock.h"
 #include "server/commands/bulk/chunks.h"
 #include "server/commands/bulk/staging.h"
 #include "server/commands/exec_setup.h"
 #include "server/core/feature.h"
-#include "server/group/state.h"
-#include "server/net/peer_clock.h"
 #include "server/pubsub/changes.h"
+#include "server/replica/group/state.h"
 #include "server/txn/commit/driver.h"
 #include "server/txn/commit/member.h"
 

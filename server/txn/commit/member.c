@@ -4,8 +4,8 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
-#include "server/group/group.h"
-#include "server/script/lend.h"
+#include "server/replica/group/group.h"
+#include "server/txn/script/lend.h"
 
 enum { LAST_WAIT_MS = 100 }; /* a shorter wait could only replace an error by a vaguer one */
 

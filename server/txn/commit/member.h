@@ -3,9 +3,9 @@
 #include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_series.h"
 #include "server/request/request.h"
-#include "server/script/script.h"
 #include "server/txn/commit/message.h"
 #include "server/txn/commit/state.h"
+#include "server/txn/script/script.h"
 
 /* One transaction, as batches see it. It holds its suspended request. A batch either answers it, or lets it leave with
  * nothing applied and notes why; the scheduler then finds it a better batch. The scheduler owns its memory. */

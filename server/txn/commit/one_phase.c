@@ -2,14 +2,14 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
+#include "server/cluster/net/peer_clock.h"
 #include "server/commands/events.h"
 #include "server/commands/exec_setup.h"
 #include "server/commands/txn/txn_batch.h"
 #include "server/core/feature.h"
-#include "server/group/execute.h"
-#include "server/group/group_impl.h"
-#include "server/net/peer_clock.h"
 #include "server/pubsub/changes.h"
+#include "server/replica/group/execute.h"
+#include "server/replica/group/group_impl.h"
 #include "server/txn/commit/batch.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/locks/turns.h"

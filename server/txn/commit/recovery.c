@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "server/net/peer.h"
+#include "server/cluster/net/peer.h"
 #include "server/txn/commit/driver.h"
 #include "server/txn/locks/locks.h"
 

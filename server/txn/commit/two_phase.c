@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
-#include "server/net/peer.h"
+#include "server/cluster/net/peer.h"
 #include "server/txn/commit/receipt.h"
 
 /* To the partitions a batch is one transaction. Its coordinator keeps nothing durable: if it dies, recovery.c finishes

@@ -1,8 +1,8 @@
+#include "server/cluster/net/peer_clock.h"
 #include "server/commands/exec_setup.h"
 #include "server/core/feature.h"
-#include "server/group/state.h"
-#include "server/net/peer_clock.h"
 #include "server/pubsub/changes.h"
+#include "server/replica/group/state.h"
 #include "server/txn/commit/two_phase.h"
 
 enum {

@@ -2,7 +2,7 @@
 #define SERVER_LOCKS_H
 #include "server/commands/txn/deletions.h"
 #include "server/commands/txn/txn_step.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/request/lines.h"
 
 /* The transaction locks of one replica. The rows of STORE_LOCKS are the truth. The lock table is an index of them in

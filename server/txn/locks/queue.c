@@ -1,10 +1,10 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/cluster/net/peer.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
-#include "server/group/group_impl.h"
-#include "server/net/peer.h"
+#include "server/replica/group/group_impl.h"
 #include "server/request/lines.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"

@@ -1,6 +1,6 @@
 #ifndef SERVER_TXN_TURNS_H
 #define SERVER_TXN_TURNS_H
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 
 /* A one-phase batch takes no locks, and its entry is void if a write to its keys gets ahead of it. So at the leader,
  * such batches and the other writes to their keys take turns. None of this is needed for correctness.

@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
 #include "server/pubsub/pubsub.h"
-#include "server/script/lend.h"
 #include "server/txn/schedule/scheduler.h"
+#include "server/txn/script/lend.h"
 
 /* The origin keeps a transaction's request, and sends TXRUN (commit/message.h) to its home, like any forwarded write.
  * (1) Each sending has a token, and names that of the one before it. The home runs it only behind that one, so it

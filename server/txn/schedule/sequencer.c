@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
-#include "server/net/peer.h"
+#include "server/cluster/net/peer.h"
 #include "server/request/path.h"
 #include "server/txn/schedule/scheduler.h"
 

@@ -3,7 +3,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
-#include "server/rdb/reader.h"
+#include "server/commands/rdb/reader.h"
 #include "tests/sim/commands/model.h"
 #include "tests/sim/row_check.h"
 

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
-#include "server/access/access_impl.h"
 #include "server/cluster/map.h"
+#include "server/request/access/access_impl.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/workloads/workload_plugin.h"
 

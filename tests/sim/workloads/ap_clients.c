@@ -2,8 +2,8 @@
 
 #include <stdio.h>
 
+#include "server/ap/ap.h"
 #include "server/cluster/keyspaces.h"
-#include "server/quorum/ap.h"
 #include "tests/sim/ap_summary_check.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/swarm_impl.h"

@@ -1,7 +1,7 @@
 #ifndef SIM_AP_CLIENTS_H
 #define SIM_AP_CLIENTS_H
 #include "client/kv_client.h"
-#include "server/quorum/command.h"
+#include "server/ap/command.h"
 #include "tests/sim/workloads/workload_plugin.h"
 
 /* What the workloads in AP keyspaces share: libkv clients that call through any node, the rule for which writes the

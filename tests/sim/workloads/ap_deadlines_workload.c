@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/quorum/ap.h"
+#include "server/ap/ap.h"
 #include "tests/sim/workloads/ap_clients.h"
 
 /* Deadlines that are extended in time, in an AP keyspace with any quorums. An element is a member of a set, one bit of

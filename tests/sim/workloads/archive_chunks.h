@@ -1,6 +1,6 @@
 #ifndef SIM_ARCHIVE_CHUNKS_H
 #define SIM_ARCHIVE_CHUNKS_H
-#include "server/archive/client/link.h"
+#include "server/backup/archive/client/link.h"
 #include "tests/sim/workloads/workload_plugin.h"
 
 /* Checks a whole archive for what a restore to a random moment would seldom show:

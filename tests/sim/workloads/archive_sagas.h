@@ -1,6 +1,6 @@
 #ifndef SIM_ARCHIVE_SAGAS_H
 #define SIM_ARCHIVE_SAGAS_H
-#include "server/archive/client/replay.h"
+#include "server/backup/archive/client/replay.h"
 #include "tests/sim/workloads/workload_plugin.h"
 
 /* The sagas of archive_workload.c. Each step of saga N increments a counter of its own, in another partition. */

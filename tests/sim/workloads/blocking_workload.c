@@ -1,8 +1,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/gateway/blocking_impl.h"
-#include "server/group/group.h"
+#include "server/protocol/gateway/blocking_impl.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/sim/workloads/workload_redis.h"
 

@@ -3,7 +3,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/eviction.h"
-#include "server/eviction/quota.h"
+#include "server/keys/eviction/quota.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/workloads/workload_redis.h"

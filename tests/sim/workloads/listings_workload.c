@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "server/core/limits.h"
-#include "server/script/sources.h"
+#include "server/txn/script/sources.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/sim/workloads/workload_redis.h"
 

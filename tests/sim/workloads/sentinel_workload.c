@@ -2,8 +2,8 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/workloads/workload_plugin.h"
 

@@ -1,6 +1,6 @@
 #include "tests/sim/workloads/txn_locks.h"
 
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/workloads/workload_plugin.h"

@@ -1,5 +1,5 @@
 #include "client/base/hash.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/workloads/workload_impl.h"
 #include <stdio.h>
 

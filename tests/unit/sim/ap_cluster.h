@@ -3,7 +3,7 @@
 /* A simulated cluster with AP keyspaces, for tests of what operators do to it. */
 #include <stdarg.h>
 
-#include "server/quorum/ap.h"
+#include "server/ap/ap.h"
 #include "tests/unit/sim/commands.h"
 
 static inline struct ap *ap_at(uint32_t node)

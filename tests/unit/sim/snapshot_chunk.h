@@ -1,7 +1,7 @@
 #ifndef TESTS_UNIT_SIM_SNAPSHOT_CHUNK_H
 #define TESTS_UNIT_SIM_SNAPSHOT_CHUNK_H
-#include "server/group/group.h"
-#include "server/snapshot/transfer.h"
+#include "server/replica/group/group.h"
+#include "server/replica/snapshot/transfer.h"
 
 /* Delivers the first four bytes of a snapshot of `size` bytes to `follower`, as if `leader` had sent them. */
 static inline void receive_first_chunk(struct group *follower, const struct group *leader, uint64_t index,

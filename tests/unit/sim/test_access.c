@@ -1,6 +1,6 @@
 /* Rights for every operation there is, and rate limits over several gateways, in simulated time. */
 #include "client/base/endian.h"
-#include "server/access/access_impl.h"
+#include "server/request/access/access_impl.h"
 #include "tests/unit/sim/commands.h"
 
 static const struct env_addr client_address = {"10.0.1.1", 1};

@@ -1,7 +1,7 @@
 #include "client/kv_client.h"
 #include "client/wire/join_token.h"
-#include "server/group/group.h"
 #include "server/cluster/map.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

@@ -1,9 +1,9 @@
 /* Whatever a request says, and whatever a row holds, it meets no assertion on its way. */
 #include <malloc.h>
 
-#include "server/group/group.h"
-#include "server/snapshot/scrub.h"
-#include "server/snapshot/state.h"
+#include "server/replica/group/group.h"
+#include "server/replica/snapshot/scrub.h"
+#include "server/replica/snapshot/state.h"
 #include "server/txn/locks/locks.h"
 #include "tests/unit/sim/transactions.h"
 

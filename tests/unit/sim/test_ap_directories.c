@@ -1,4 +1,4 @@
-#include "server/reshape/leave.h"
+#include "server/replica/reshape/leave.h"
 #include "tests/unit/sim/ap_owners.h"
 
 /* AP keyspaces on data directories that are older copies, were emptied, or no longer belong to the cluster. */

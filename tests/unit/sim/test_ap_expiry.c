@@ -1,4 +1,4 @@
-#include "server/quorum/command.h"
+#include "server/ap/command.h"
 #include "tests/unit/sim/ap_cluster.h"
 
 /* An AP replica hides what has expired, and destroys it only once no node can have extended its deadline. */

@@ -1,7 +1,7 @@
 /* Blocking commands and polls over Redis connections: what they cost, and what a fault at each step does to them. */
-#include "server/feed/wakeups.h"
-#include "server/gateway/blocking_impl.h"
-#include "server/group/group.h"
+#include "server/keys/feed/wakeups.h"
+#include "server/protocol/gateway/blocking_impl.h"
+#include "server/replica/group/group.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/redis_clients.h"
 

@@ -1,7 +1,7 @@
 #include "server/cluster/map.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 
 /* A partition that was just born is led within a few round trips and syncs, also where a sync takes longer than a tick: a vote that is on

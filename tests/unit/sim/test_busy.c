@@ -1,4 +1,4 @@
-#include "server/group/work_limit.h"
+#include "server/replica/group/work_limit.h"
 #include "server/txn/commit/driver.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/txn.h"

@@ -1,8 +1,8 @@
 #include "server/cluster/map.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 
 /* A follower that lacks entries which its leader must read back from a disk that takes longer for all of them than

@@ -1,10 +1,10 @@
-/* Copies of nodes that are started beside them, and nodes that really move (server/net/admission.h). */
+/* Copies of nodes that are started beside them, and nodes that really move (server/cluster/net/admission.h). */
 #include <stdio.h>
 
-#include "server/admin/status.h"
 #include "server/cluster/accident.h"
+#include "server/cluster/net/peer.h"
 #include "server/core/members.h"
-#include "server/net/peer.h"
+#include "server/protocol/admin/status.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/commands.h"

@@ -1,9 +1,9 @@
-#include "server/core/node.h"
 #include "server/cluster/map.h"
+#include "server/core/node.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/workloads/workload.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 
 /* What is said of replicas that agree, and of some that do not. */

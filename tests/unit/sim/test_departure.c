@@ -1,6 +1,6 @@
-#include "server/admin/status.h"
 #include "server/cluster/map.h"
-#include "server/reshape/leave.h"
+#include "server/protocol/admin/status.h"
+#include "server/replica/reshape/leave.h"
 #include "tests/unit/sim/calm_cluster.h"
 #include <string.h>
 

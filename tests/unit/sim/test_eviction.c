@@ -1,7 +1,7 @@
+#include "server/cluster/net/peer_impl.h"
 #include "server/commands/evict.h"
-#include "server/eviction/quota.h"
-#include "server/group/group_impl.h"
-#include "server/net/peer_impl.h"
+#include "server/keys/eviction/quota.h"
+#include "server/replica/group/group_impl.h"
 #include "storage/store/store_iterator.h"
 #include "tests/unit/sim/transactions.h"
 

@@ -1,5 +1,5 @@
 /* Change feeds in a cluster without random faults: which events there are, and what becomes of a cursor. */
-#include "server/feed/watch.h"
+#include "server/keys/feed/watch.h"
 #include "storage/store/store_iterator.h"
 #include "tests/unit/sim/transactions.h"
 

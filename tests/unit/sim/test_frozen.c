@@ -1,7 +1,7 @@
 #include "server/cluster/map.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 
 /* A node that heard of a partition while that was frozen for a merge, and holds no replica of it, hears that it is no more:

@@ -1,5 +1,5 @@
 /* Function libraries on three nodes, and RANDOMKEY in transactions. */
-#include "server/script/library.h"
+#include "server/txn/script/library.h"
 #include "tests/unit/sim/transactions.h"
 
 #define OK "+OK\r\n"

@@ -1,7 +1,7 @@
 #include "server/cluster/map.h"
 #include "server/core/node.h"
-#include "server/group/group.h"
-#include "server/reshape/leave.h"
+#include "server/replica/group/group.h"
+#include "server/replica/reshape/leave.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

@@ -1,9 +1,9 @@
 #include "client/wire/job.h"
-#include "server/admin/health.h"
-#include "server/admin/survey.h"
 #include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
 #include "server/core/feature.h"
+#include "server/protocol/admin/health.h"
+#include "server/protocol/admin/survey.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/unit/sim/ap_cluster.h"
 

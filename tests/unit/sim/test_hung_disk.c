@@ -1,5 +1,5 @@
-#include "server/admin/health.h"
-#include "server/group/rest.h"
+#include "server/protocol/admin/health.h"
+#include "server/replica/group/rest.h"
 #include "tests/unit/sim/ap_cluster.h"
 
 static uint32_t groups_led(const struct worker *w)

@@ -1,12 +1,12 @@
 #include "client/kv_client.h"
 #include "client/wire/join_token.h"
-#include "server/group/group.h"
-#include "server/control/jobs_impl.h"
 #include "server/cluster/nodes.h"
+#include "server/control/jobs_impl.h"
+#include "server/control/state.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
-#include "server/control/state.h"
 #include <sodium.h>
 #include <string.h>
 

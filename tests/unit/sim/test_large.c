@@ -1,6 +1,6 @@
 /* Large commands, with limits so small that six members take several chunks. One fault at each step. */
 #include "server/core/limits.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/txn/commit/member.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/txn.h"

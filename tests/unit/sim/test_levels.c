@@ -1,5 +1,5 @@
 #include "client/kv_client.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
 #include <sodium.h>

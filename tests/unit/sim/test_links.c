@@ -2,11 +2,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/cluster/net/distance.h"
+#include "server/cluster/net/peer.h"
 #include "server/core/limits.h"
-#include "server/group/group.h"
-#include "server/net/distance.h"
-#include "server/net/peer.h"
 #include "server/pubsub/pubsub.h"
+#include "server/replica/group/group.h"
 #include "tests/unit/sim/access/clients.h"
 #include "tests/unit/sim/transactions.h"
 

@@ -1,5 +1,5 @@
 /* Commands over all keys inside transactions and on the cluster port, WATCH through a flush, and stored scripts. */
-#include "server/script/sources.h"
+#include "server/txn/script/sources.h"
 #include "tests/unit/sim/transactions.h"
 
 #define OK "+OK\r\n"

@@ -1,7 +1,7 @@
 /* Replicas that move between nodes, without faults: what waits for a move, and what is known after one. */
 #include "server/cluster/map.h"
-#include "server/net/peer_impl.h"
-#include "server/worker/loop.h"
+#include "server/cluster/net/peer_impl.h"
+#include "server/node/loop.h"
 #include "tests/unit/sim/calm_cluster.h"
 
 enum { SNAPSHOT_RATE = 1 << 20, VALUE_BYTES = 500 << 10 };

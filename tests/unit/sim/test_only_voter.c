@@ -1,6 +1,6 @@
 /* A partition's only voter comes back from an older copy of its directory. Partition 0 begins on nodes 1 to 3. */
 #include "server/core/feature.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/unit/sim/commands.h"
 

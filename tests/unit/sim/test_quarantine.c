@@ -4,7 +4,7 @@
 
 #include "client/wire/txn.h"
 #include "server/cluster/map.h"
-#include "server/group/quarantine.h"
+#include "server/replica/group/quarantine.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"

@@ -3,7 +3,7 @@
 #include "client/base/hash.h"
 #include "server/commands/collection/zset.h"
 #include "server/commands/collection/zset_node.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "storage/format/backup_record.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/row_check.h"

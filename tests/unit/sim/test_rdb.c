@@ -1,7 +1,7 @@
 #include <sodium.h>
 
 #include "client/base/hash.h"
-#include "server/rdb/reader.h"
+#include "server/commands/rdb/reader.h"
 #include "tests/sim/commands/model.h"
 #include "tests/sim/commands/rdb_trial.h"
 #include "tests/unit/unit.h"

@@ -1,10 +1,10 @@
 /* A bug in building one reply fails that request only, and the client learns whether it was applied. */
 #include <sodium.h>
 
-#include "server/admin/node_command.h"
-#include "server/gateway/host_impl.h"
-#include "server/http/exchange.h"
-#include "server/http/http.h"
+#include "server/protocol/gateway/host_impl.h"
+#include "server/protocol/http/exchange.h"
+#include "server/protocol/http/http.h"
+#include "server/request/node_command.h"
 #include "server/txn/commit/receipt.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"

@@ -1,8 +1,8 @@
 #include "server/cluster/map.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 #include <stdio.h>
 

@@ -4,7 +4,7 @@
 #include "client/wire/saga.h"
 #include "server/control/jobs.h"
 #include "server/control/state.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/request/state.h"
 #include "tests/unit/sim/transactions.h"
 

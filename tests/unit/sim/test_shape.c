@@ -1,12 +1,12 @@
-#include "server/control/coordinator.h"
-#include "server/group/load/load.h"
 #include "server/cluster/map.h"
-#include "server/net/peer_codec.h"
+#include "server/cluster/net/peer_codec.h"
+#include "server/control/coordinator.h"
 #include "server/control/jobs.h"
 #include "server/control/shape.h"
+#include "server/replica/group/group.h"
+#include "server/replica/group/load/load.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
-#include "server/group/group.h"
 #include <sodium.h>
 
 /* What the coordinator asks for in vain it asks for again after twice as long, up to a bound: else what cannot be would fill the list of

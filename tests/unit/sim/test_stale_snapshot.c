@@ -1,7 +1,7 @@
 /* Snapshots that are out of date when they arrive. */
-#include "server/group/group.h"
-#include "server/reshape/member.h"
-#include "server/snapshot/transfer.h"
+#include "server/replica/group/group.h"
+#include "server/replica/reshape/member.h"
+#include "server/replica/snapshot/transfer.h"
 #include "tests/unit/sim/commands.h"
 
 START_TEST(a_wiped_node_refuses_a_snapshot_for_its_former_replica)

@@ -1,7 +1,7 @@
 #include "server/cluster/map.h"
-#include "server/group/group.h"
+#include "server/node/loop.h"
+#include "server/replica/group/group.h"
 #include "server/request/request.h"
-#include "server/worker/loop.h"
 #include "tests/unit/sim/calm_cluster.h"
 
 /* What a turn makes of the writes that came in it: they wait beside others of their partition, keep their order whatever

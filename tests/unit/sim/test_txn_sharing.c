@@ -1,7 +1,7 @@
 /* Transactions across partitions that meet at one node share their steps, and do not suffer from each other. */
 #include <stdarg.h>
 
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/txn/schedule/scheduler.h"
 #include "tests/unit/sim/transactions.h"
 

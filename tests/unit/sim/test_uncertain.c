@@ -1,5 +1,5 @@
 #include "server/cluster/map.h"
-#include "server/group/group_impl.h"
+#include "server/replica/group/group_impl.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"

@@ -2,7 +2,7 @@
 #include "client/base/endian.h"
 #include "server/commands/collection/element_key.h"
 #include "server/core/limits.h"
-#include "server/snapshot/orphans.h"
+#include "server/replica/snapshot/orphans.h"
 #include "storage/format/backup_record.h"
 #include "storage/store/key_index.h"
 #include "storage/store/store_iterator.h"

@@ -1,5 +1,5 @@
-#include "server/admin/compact.h"
-#include "server/group/group.h"
+#include "server/protocol/admin/compact.h"
+#include "server/replica/group/group.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/commands.h"
 

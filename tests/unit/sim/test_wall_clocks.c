@@ -1,10 +1,10 @@
 /* Wall clocks that are a day off, and setting time back. */
 #include <inttypes.h>
 
-#include "server/expiry/clock_reset.h"
-#include "server/expiry/expiry.h"
-#include "server/group/group.h"
-#include "server/http/http.h"
+#include "server/keys/expiry/clock_reset.h"
+#include "server/keys/expiry/expiry.h"
+#include "server/protocol/http/http.h"
+#include "server/replica/group/group.h"
 #include "tests/unit/sim/access/clients.h"
 #include "tests/unit/sim/ap_cluster.h"
 

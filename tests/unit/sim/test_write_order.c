@@ -1,5 +1,5 @@
 /* Writes that follow each other through one node keep their order, and succeed, whatever their partition does. */
-#include "server/net/peer.h"
+#include "server/cluster/net/peer.h"
 #include "server/request/pace.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"

@@ -2,7 +2,7 @@
 #define UNIT_SIM_TRANSACTIONS_H
 /* Transactions as text, in a range keyspace whose partitions begin at "h" and "p". */
 #include "client/wire/txn.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/txn/commit/driver.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/unit/sim/commands.h"

@@ -1,9 +1,9 @@
 #ifndef KVCTL_ARCHIVE_H
 #define KVCTL_ARCHIVE_H
-#include "server/archive/client/replay.h"
+#include "server/backup/archive/client/replay.h"
 #include "tools/kvctl/backup/backup.h"
 
-/* The commands on an archive (docs/guide/archive.md). server/archive/client/ has the logic.
+/* The commands on an archive (docs/guide/archive.md). server/backup/archive/client/ has the logic.
  *
  *   session.c   joins that to kvctl's connection and to a dest
  *   moment.c    times as text

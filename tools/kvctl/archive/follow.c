@@ -1,8 +1,8 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "server/archive/client/archiver.h"
-#include "server/archive/client/drain.h"
+#include "server/backup/archive/client/archiver.h"
+#include "server/backup/archive/client/drain.h"
 #include "tools/kvctl/archive/archive.h"
 
 /* The archiver keeps nothing in memory that it needs, so a signal simply ends the process. */

@@ -1,4 +1,4 @@
-#include "server/archive/client/standby.h"
+#include "server/backup/archive/client/standby.h"
 
 #include <stdlib.h>
 

@@ -4,7 +4,7 @@
 
 #include "client/base/text.h"
 #include "server/backup/restore_plan.h"
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/keyspace/zones.h"
 

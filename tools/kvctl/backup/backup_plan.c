@@ -5,7 +5,7 @@
 #include "client/wire/zone.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/keyspace/zones.h"
 

@@ -163,7 +163,7 @@ static int library_restore(struct restore *r, struct kv_slice name, struct kv_sl
     return EXIT_OK;
 }
 
-/* `encoded` is as server/script/library.h describes. Loading a library finds its functions anew. */
+/* `encoded` is as server/txn/script/library.h describes. Loading a library finds its functions anew. */
 static int libraries_restore(struct restore *r, struct kv_slice encoded)
 {
     enum { FUNCTION_VALUES = 4 };

@@ -8,8 +8,8 @@
 #include "client/base/host.h"
 #include "client/base/text.h"
 #include "client/kv_client.h"
-#include "server/admin/survey.h"
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
+#include "server/protocol/admin/survey.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/wrong_port.h"
 

@@ -3,7 +3,7 @@
 
 #include "tools/kvctl/nodes.h"
 
-/* kvctl doctor. The nodes decide what is wrong (server/admin/monitor/findings.h). This file asks each of them directly,
+/* kvctl doctor. The nodes decide what is wrong (admin/monitor/findings.h). This file asks each of them directly,
  * so it needs no quorum, and lists a finding once however many nodes report it. It adds only what no node can know:
  * that a node did not answer, and which side of a dispute about the time agrees with this machine.
  * A node that cannot tell yet, as during an election, is asked again. */

@@ -1,6 +1,6 @@
 #include <time.h>
 
-#include "server/admin/survey.h"
+#include "server/protocol/admin/survey.h"
 #include "tools/kvctl/nodes.h"
 
 /* kvctl node may-stop: would every partition go on serving without this node? It asks until the deadline. */

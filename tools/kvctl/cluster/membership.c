@@ -6,7 +6,7 @@
 #include "client/base/host.h"
 #include "client/base/text.h"
 #include "client/wire/join_token.h"
-#include "server/admin/survey.h"
+#include "server/protocol/admin/survey.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"

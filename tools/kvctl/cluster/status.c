@@ -1,7 +1,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "server/admin/survey.h"
+#include "server/protocol/admin/survey.h"
 #include "tools/kvctl/keyspace/quarantine.h"
 #include "tools/kvctl/keyspace/repair.h"
 #include "tools/kvctl/nodes.h"

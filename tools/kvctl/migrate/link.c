@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
-#include "server/rdb/reader.h"
+#include "server/commands/rdb/reader.h"
 #include "tools/kvctl/redis/rdb_file.h"
 
 enum { POLL_MS = 20, ACK_MS = 250, SILENCE_MS_MAX = 60000, RELEASE_BYTES = 16 << 20 };

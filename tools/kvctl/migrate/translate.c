@@ -4,8 +4,8 @@
 #include <strings.h>
 
 #include "client/base/text.h"
-#include "server/rdb/reader.h"
-#include "server/rdb/writer.h"
+#include "server/commands/rdb/reader.h"
+#include "server/commands/rdb/writer.h"
 
 #define SUSPENSION_MS UINT64_C(1000000000000000000)
 

@@ -1,7 +1,7 @@
 /* Stores one value in pieces, each a transaction with the checkpoint. The first piece deletes the key, so a run that
  * resumes begins again. */
 #include "client/base/text.h"
-#include "server/rdb/reader.h"
+#include "server/commands/rdb/reader.h"
 #include "tools/kvctl/migrate/migration.h"
 #include "tools/kvctl/redis/piece.h"
 #include "tools/kvctl/transfer/collection_rows.h"

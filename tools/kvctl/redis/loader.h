@@ -1,6 +1,6 @@
 #ifndef KVCTL_LOADER_H
 #define KVCTL_LOADER_H
-#include "server/rdb/reader.h"
+#include "server/commands/rdb/reader.h"
 #include "tools/kvctl/redis/databases.h"
 
 /* Stores the keys of an RDB file, from any source of bytes:

@@ -1,6 +1,6 @@
 #ifndef KVCTL_PIECE_H
 #define KVCTL_PIECE_H
-#include "server/rdb/rdb.h"
+#include "server/commands/rdb/rdb.h"
 #include "tools/kvctl/load/transaction.h"
 
 /* Turns the items of a collection into commands, and a bounded number of those into one transaction. */

@@ -12,7 +12,7 @@
 #include "client/kv_client.h"
 #include "client/wire/database.h"
 #include "client/wire/resp.h"
-#include "server/rdb/writer.h"
+#include "server/commands/rdb/writer.h"
 #include "tools/kvctl/progress.h"
 #include "tools/kvctl/redis/databases.h"
 #include "tools/kvctl/redis/rdb_file.h"

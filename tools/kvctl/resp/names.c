@@ -1,7 +1,7 @@
 #include <strings.h>
 
-#include "server/gateway/resp/gate_resp.h"
-#include "server/gateway/resp/gate_resp_unsupported.h"
+#include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/resp/gate_resp_unsupported.h"
 #include "tools/kvctl/resp/redis.h"
 
 /* Every Redis command that a node knows, from the node's own tables. */

@@ -1,8 +1,8 @@
+#include "server/ap/row.h"
+#include "server/ap/table.h"
 #include "server/backup/ap_merge.h"
 #include "server/backup/restore_plan.h"
 #include "server/control/regrow.h"
-#include "server/quorum/row.h"
-#include "server/quorum/table.h"
 #include "tests/unit/unit.h"
 
 static const struct kv_keyspace keyspace = {

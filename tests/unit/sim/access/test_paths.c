@@ -7,9 +7,9 @@
 #include <stdarg.h>
 
 #include "client/wire/saga.h"
-#include "server/gateway/resp/gate_resp.h"
-#include "server/group/group.h"
-#include "server/http/http.h"
+#include "server/protocol/http/http.h"
+#include "server/protocol/resp/gate_resp.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/commands/grammar.h"
 #include "tests/unit/sim/access/clients.h"
 

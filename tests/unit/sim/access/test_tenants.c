@@ -4,8 +4,8 @@
 
 #include "client/wire/job.h"
 #include "client/wire/txn.h"
-#include "server/access/access.h"
-#include "server/http/http.h"
+#include "server/protocol/http/http.h"
+#include "server/request/access/access.h"
 #include "tests/unit/sim/access/clients.h"
 
 static uint32_t level = 5;

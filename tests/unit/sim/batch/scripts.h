@@ -1,7 +1,7 @@
 #ifndef UNIT_SIM_BATCH_SCRIPTS_H
 #define UNIT_SIM_BATCH_SCRIPTS_H
 /* Scripts with one declared key, in the keyspace of transactions.h. */
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/unit/sim/transactions.h"
 
 #define INCR "return redis.call('incr', KEYS[1])"

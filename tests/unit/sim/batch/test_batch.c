@@ -1,5 +1,5 @@
 /* Scripts at the leader of their partition, without faults: what they log, and how they meet other requests. */
-#include "server/feed/watch.h"
+#include "server/keys/feed/watch.h"
 #include "tests/unit/sim/access/clients.h"
 #include "tests/unit/sim/batch/scripts.h"
 

@@ -1,5 +1,5 @@
 /* One fault at each moment of two batches in a row: while a script is sent, waits, is logged, and is answered. */
-#include "server/script/script_impl.h"
+#include "server/txn/script/script_impl.h"
 #include "server/txn/txn.h"
 #include "tests/unit/sim/batch/scripts.h"
 

@@ -5,7 +5,7 @@
 #include "server/commands/catalog/exec_directory.h"
 #include "server/control/jobs.h"
 #include "server/core/feature.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "server/request/ownership_ask.h"
 #include "tests/unit/sim/commands.h"
 

@@ -1,4 +1,4 @@
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/unit/sim/batch/scripts.h"
 
 /* The partitions of an adaptive keyspace follow what clients do. Times are the defaults; the load at which a partition

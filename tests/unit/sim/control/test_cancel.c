@@ -1,7 +1,7 @@
 /* A job that ends as cancelled has changed nothing, whenever it was cancelled. */
 #include "client/base/text.h"
 #include "server/control/jobs.h"
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/unit/sim/commands.h"
 
 enum { NODES = 7, REPLICAS = 3 };

@@ -1,4 +1,4 @@
-#include "server/group/group.h"
+#include "server/replica/group/group.h"
 #include "tests/unit/sim/commands.h"
 
 /* How many partitions a keyspace starts with, and when it gets more. */

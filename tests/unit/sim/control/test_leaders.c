@@ -1,8 +1,8 @@
 /* When a leader hands over, and to whom. */
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
-#include "server/net/peer.h"
-#include "server/reshape/member.h"
-#include "server/snapshot/transfer.h"
+#include "server/replica/reshape/member.h"
+#include "server/replica/snapshot/transfer.h"
 #include "tests/unit/sim/ap_cluster.h"
 
 static void tune(void *context, struct config *c)

@@ -1,5 +1,5 @@
 /* A merge in the middle of a rolling upgrade. */
-#include "server/net/peer_impl.h"
+#include "server/cluster/net/peer_impl.h"
 #include "tests/unit/sim/transactions.h"
 
 START_TEST(no_partition_freezes_beside_an_older_node)

@@ -1,6 +1,6 @@
 /* What /readyz says while partitions change. */
-#include "server/admin/health.h"
-#include "server/http/exchange.h"
+#include "server/protocol/admin/health.h"
+#include "server/protocol/http/exchange.h"
 #include "tests/unit/sim/ap_cluster.h"
 
 static void expect_ready_for(uint64_t ms)

@@ -1,5 +1,5 @@
 /* A node deletes the replica of a dropped keyspace without waiting for the sender of a snapshot. */
-#include "server/snapshot/transfer.h"
+#include "server/replica/snapshot/transfer.h"
 #include "tests/unit/sim/commands.h"
 #include "tests/unit/sim/snapshot_chunk.h"
 

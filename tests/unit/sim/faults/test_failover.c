@@ -1,6 +1,6 @@
 /* What Redis clients see of one failure: elections, a paused leader, resent scripts, and the master that Sentinel
  * names. */
-#include "server/gateway/sentinel/sentinel_impl.h"
+#include "server/protocol/sentinel/sentinel_impl.h"
 #include "tests/unit/sim/redis_clients.h"
 
 static void begin(void (*tune)(void *context, struct config *c))

@@ -1,6 +1,6 @@
 /* A replica on node 3 is to end while another one there has yet to take rows from it: the child of a split that is
  * not in a checkpoint, or the left side of a merge. */
-#include "server/group/quarantine.h"
+#include "server/replica/group/quarantine.h"
 #include "storage/store/store_iterator.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/faults/text.h"

@@ -1,5 +1,5 @@
 /* Reads that keep their place among the writes of a pipeline, when the leader fails or the log takes no entry. */
-#include "server/core/archive/hold.h"
+#include "server/core/archive_hold.h"
 #include "tests/unit/sim/redis_clients.h"
 
 #define SCRIPT "EVAL \"return redis.call('incr',KEYS[1])\" 1 {a}n\n"

@@ -1,8 +1,8 @@
 /* Rebuilds of a running node's replica, whose snapshot ends the old voter, while other things go wrong. */
-#include "server/admin/survey.h"
-#include "server/group/group.h"
-#include "server/reshape/member.h"
-#include "server/snapshot/transfer.h"
+#include "server/protocol/admin/survey.h"
+#include "server/replica/group/group.h"
+#include "server/replica/reshape/member.h"
+#include "server/replica/snapshot/transfer.h"
 #include "tests/unit/sim/commands.h"
 
 enum { COPY_MS = 4000 }; /* about so long takes a snapshot */

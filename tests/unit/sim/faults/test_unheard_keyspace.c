@@ -1,5 +1,5 @@
 /* A node that is cut off while a keyspace is created must not say that it does not exist. */
-#include "server/http/http.h"
+#include "server/protocol/http/http.h"
 #include "tests/unit/sim/access/clients.h"
 
 enum { NODES = 4, NEVER_CREATED = 900 };

@@ -1,5 +1,5 @@
 /* Requests that have to wait: for a quorum that is gone, for room in the output, and for rows on the disk. */
-#include "server/http/http.h"
+#include "server/protocol/http/http.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/unit/sim/access/clients.h"
 #include "tests/unit/sim/faults/text.h"

@@ -1,6 +1,6 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "storage/store/cache/row_cache.h"
+#include "storage/store/row_cache.h"
 #include "tests/unit/unit.h"
 
 /* The row cache against a model. Keys are numbered in their order, and share prefixes of several lengths. */

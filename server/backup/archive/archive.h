@@ -1,0 +1,39 @@
+#ifndef SERVER_ARCHIVE_ARCHIVE_H
+#define SERVER_ARCHIVE_ARCHIVE_H
+#include "server/backup/archive/protocol.h"
+#include "server/keys/feed/feed_segment.h"
+
+/* A node's part in the archive (docs/guide/archive.md). A partition's *stream* is the row effects of its entries, kept
+ * until the archiver has stored them. It lies in segments like those of a change feed (feed/feed_log.h), so it is
+ * replicated, and chained across splits and merges, in the same way.
+ *
+ * (1) While a partition's generation is odd, every effect outside STORE_FEED is in the stream, in the same entry.
+ * (2) The times of records never fall, within a segment or from a segment to its successors.
+ * (3) A partition holds segments of its own generation only. So where a gap would be, a segment is missing.
+ *
+ *   stream.c    apply: recording, trimming, generations
+ *   read.c      ARCHIVEREAD and ARCHIVESCAN
+ *   load.c      ARCHIVELOAD
+ *   note.c      ARCHIVENOTE, and what a standby's note forbids
+ *   tick.c      ends a generation that nobody fetches, and reopens a keyspace that was not dropped after all */
+void archive_before_reshape(struct applying *a);
+void archive_record(struct applying *a);
+void archive_sync(struct applying *a);
+bool archive_before_sync(struct group *g, struct request *r, struct kv_buf *argument);
+/* Opens the segment that a partition records in, and raises its clock to the descriptor's. False: as segment_open(). */
+bool archive_segment_current(struct segment *s, struct group *g, struct exec *x);
+
+void archive_read(struct group *g, struct exec *x, const struct kv_slice *args, struct kv_reply *reply);
+void archive_scan(struct group *g, struct request *r, uint32_t stale_ms);
+void archive_load(struct applying *a);
+
+void archive_note_apply(struct applying *a);
+/* From this node's replica of partition 0. False: it has none, or there is no such note. `rest` is left empty. */
+bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out);
+/* op_handler.before_propose of the catalog's commands by which a client writes: refuses them on a standby. */
+bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument);
+bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is born held */
+bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument);    /* if it is a saga */
+
+void archive_tick(struct worker *w, uint64_t now_ns);
+#endif

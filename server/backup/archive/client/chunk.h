@@ -1,0 +1,92 @@
+#ifndef SERVER_ARCHIVE_CLIENT_CHUNK_H
+#define SERVER_ARCHIVE_CLIENT_CHUNK_H
+#include "server/backup/archive/client/link.h"
+
+/* An archive is a chain of *chunks*, the objects log/SEQUENCE. Each holds frames, and the archiver's whole state after
+ * them, so the newest one describes the archive. Layout: docs/reference/storage-formats.md.
+ *
+ * (1) A chunk is never replaced, and created only after the one before it. That excludes a second writer, unless it
+ *     is so far behind that its next chunk has been deleted again: see archive_chunk_confirm().
+ * (2) The frames of one key stand in the order in which the cluster applied them.
+ * (3) Every record of the generation up to `complete_ms` is in this chunk or an earlier one. */
+enum { ARCHIVE_BASES_MAX = 256, ARCHIVE_HASH_BYTES = 16, ARCHIVE_NAME_BYTES = 128 };
+
+/* A scan of all rows while they change, which the records from `first` on bring up to any moment that it covers. */
+struct archive_base {
+    uint32_t generation;
+    uint64_t first, last; /* the chunks that hold its pages */
+    uint64_t from_ms;     /* the time of its latest page */
+    uint64_t to_ms;       /* below `from_ms` until the stream has got that far */
+};
+static inline bool archive_base_is_ready(const struct archive_base *b)
+{
+    return b->to_ms >= b->from_ms;
+}
+
+struct archive_state {
+    uint8_t id[ARCHIVE_ID_BYTES], cluster[16];
+    uint64_t sequence;                    /* from 1 */
+    uint8_t previous[ARCHIVE_HASH_BYTES]; /* of the chunk before */
+    uint32_t generation;
+    uint64_t complete_ms;
+    uint64_t oldest; /* the chunks before it have been deleted */
+    struct archive_base bases[ARCHIVE_BASES_MAX];
+    uint32_t base_count;
+    /* The newest *restart point*: a base of only the catalog and the locks, which is all that a standby needs to go on
+     * with the rows that it has. `first` 0: none. */
+    struct archive_base restart;
+};
+/* The newest base that covers the moment; NULL: none. */
+const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms);
+const struct archive_base *archive_base_newest(const struct archive_state *s); /* that is ready; NULL: none */
+
+enum archive_frame_kind {
+    ARCHIVE_FRAME_RECORDS, /* of one partition's stream */
+    ARCHIVE_FRAME_PAGE,    /* of a base: one record, of time 0 */
+    ARCHIVE_FRAME_DROPPED, /* one empty record: the keyspace's stream is complete only up to its time */
+};
+struct archive_frame {
+    enum archive_frame_kind kind;
+    uint32_t keyspace;
+    struct kv_slice records;
+};
+void archive_frame_put(struct kv_buf *out, const struct archive_frame *f);
+/* A frame of one record. */
+void archive_frame_put_record(struct kv_buf *out, enum archive_frame_kind kind, uint32_t keyspace,
+                              const struct archive_record *r);
+bool archive_frame_next(struct kv_slice *frames, struct archive_frame *out);
+
+struct archive_chunk {
+    struct archive_state state;
+    struct kv_slice cursors; /* the archiver's own */
+    struct kv_slice frames;
+    uint8_t hash[ARCHIVE_HASH_BYTES];
+    struct kv_buf bytes; /* owned */
+};
+void archive_chunk_name(uint64_t sequence, char out[ARCHIVE_NAME_BYTES]);
+/* Encodes the chunk into its `bytes`, sets its hash, and creates the object. KV_CONFLICT: (1). */
+enum kv_err archive_chunk_write(struct archive_link *l, struct archive_chunk *c);
+/* KV_NOT_FOUND; KV_CORRUPT: it is cut or altered, or does not follow the chunk that `c` held; KV_VERSION. */
+enum kv_err archive_chunk_read(struct archive_link *l, uint64_t sequence, struct archive_chunk *c);
+/* The object `head` names a recent chunk. That shortens the search for the newest, and shows if it is missing. */
+#define ARCHIVE_HEAD "head"
+#define ARCHIVE_LOG  "log/"
+enum kv_err archive_head_write(struct archive_link *l, uint64_t sequence);
+enum kv_err archive_head_read(struct archive_link *l, uint64_t *sequence); /* KV_NOT_FOUND, KV_CORRUPT */
+/* Of those that exist. KV_NOT_FOUND: there is no archive. */
+enum kv_err archive_newest_find(struct archive_link *l, uint64_t *sequence);
+enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chunk *c);
+/* Lists the archive, after `c` has been written. KV_CONFLICT: there is a later chunk, which `c` then holds. What its
+ * writer has created in the place of deleted chunks is removed again. */
+enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *c);
+
+/* Flushes and drops are also objects, events/TIME.KIND.KEYSPACE, so that they can be listed without the chunks. */
+#define ARCHIVE_EVENTS "events/"
+struct archive_event {
+    uint64_t time_ms; /* the last moment before it that can be restored */
+    bool is_drop;
+    char keyspace[KV_NAME_BYTES_MAX + 1];
+};
+void archive_event_name(const struct archive_event *e, char out[ARCHIVE_NAME_BYTES]);
+bool archive_event_parse(const char *name, struct archive_event *out);
+#endif

@@ -1,0 +1,247 @@
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/base/mutant.h"
+#include "server/backup/archive/client/archiver.h"
+#include "server/commands/txn/txn_step.h"
+
+/* An archiver's requests for streams and pages. No page is read while a stream is, so a page holds the effects of all
+ * records before it in the archive. */
+enum { WINDOW = 32, CALL_MS = 3000, PASSES_MAX = 64 };
+
+static void call_set(struct archive_call *c, enum kv_op op, struct kv_slice key, struct archive_position p)
+{
+    kv_buf_clear(&c->own);
+    archive_position_encode(&p, &c->own);
+    c->op = op;
+    c->args[0] = key;
+    c->args[1] = kv_buf_slice(&c->own);
+    c->arg_count = 2;
+    c->timeout_ms = CALL_MS;
+}
+
+static enum kv_err page_of(struct archive_link *l, const struct archive_call *c, struct archive_page *out)
+{
+    if (c->err == KV_CURSOR_EXPIRED)
+        return archive_fail(l, c->err, "the cluster has not kept all changes since the last round (archive.backlog)");
+    if (c->err == KV_CONDITION) return KV_UNAVAILABLE; /* one partition keeps no stream, and the others go on */
+    if (c->err != KV_OK || archive_page_decode(kv_buf_slice(&c->reply), out)) return c->err;
+    return archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+}
+
+/* The page borrows from the call. */
+static enum kv_err page_read(struct archive_link *l, struct archive_call *c, struct archive_page *out)
+{
+    enum kv_err err = archive_calls_run(l, c, 1);
+    return err == KV_OK ? page_of(l, c, out) : err;
+}
+
+enum kv_err fetch_generation(struct archive_link *l, uint32_t *generation)
+{
+    struct archive_call c = {0};
+    struct archive_page page = {0};
+    struct kv_key key;
+    kv_key_start(KV_KEY_RANGE, KV_KEYSPACE_SYSTEM, &key);
+    call_set(&c, KV_OP_ARCHIVEREAD, kv_key_slice(&key), (struct archive_position){0});
+    enum kv_err err = page_read(l, &c, &page);
+    *generation = archive_generation(page.clock);
+    archive_call_free(&c);
+    return err;
+}
+
+enum kv_err fetch_sync_one(struct archive_link *l, struct kv_slice key, uint32_t generation)
+{
+    struct archive_call c = {0};
+    call_set(&c, KV_OP_ARCHIVESYNC, key, (struct archive_position){.generation = generation});
+    enum kv_err err = archive_call_run(l, &c);
+    archive_call_free(&c);
+    return err;
+}
+
+enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool must_be_empty)
+{
+    struct archive_link *l = a->link;
+    struct archive_position first = {.generation = a->chunk.state.generation};
+    struct archive_call c = {0};
+    struct archive_page page = {0};
+    struct kv_key key, end;
+    enum kv_err err = KV_OK;
+    kv_key_start(k->kind, k->id, &key);
+    kv_key_end(k->kind, k->id, &end);
+    while (err == KV_OK && kv_slice_cmp(kv_key_slice(&key), kv_key_slice(&end)) < 0) {
+        call_set(&c, KV_OP_ARCHIVEREAD, kv_key_slice(&key), first);
+        err = page_read(l, &c, &page);
+        if (err == KV_NO_FEED && (err = fetch_sync_one(l, c.args[0], first.generation)) == KV_OK)
+            err = page_read(l, &c, &page);
+        if (err == KV_OK && must_be_empty && page.origin != ARCHIVE_BEGAN_EMPTY)
+            err = archive_fail(l, KV_CURSOR_EXPIRED, "keyspace %s had keys before its changes were kept", k->name);
+        struct archive_cursor *cursor = err == KV_OK ? archive_cursor_insert(k, k->count) : NULL;
+        if (err == KV_OK && cursor == NULL) err = archive_fail(l, KV_NO_MEMORY, "out of memory");
+        if (cursor == NULL) break;
+        cursor->from = key;
+        cursor->epoch = page.epoch;
+        archive_key_set(&key, page.to.size == 0 ? kv_key_slice(&end) : page.to);
+        cursor->to = key;
+    }
+    archive_call_free(&c);
+    return err;
+}
+
+/* ---- streams ---- */
+
+/* Whole records go into a frame, and the rest waits for the next page. */
+static enum kv_err page_take(struct archiver *a, struct archive_keyspace *k, uint32_t index,
+                             const struct archive_page *page)
+{
+    struct archive_cursor *c = &k->cursors[index];
+    kv_buf_append_slice(&c->partial, page->bytes);
+    if (c->partial.failed) return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
+    struct kv_slice rest = kv_buf_slice(&c->partial);
+    for (struct archive_record r; archive_record_next(&rest, &r);) {
+        c->clock_ms = r.time_ms;
+        if (r.flushes && (k->flush_ms == 0 || r.time_ms < k->flush_ms)) k->flush_ms = r.time_ms;
+    }
+    struct kv_slice whole = kv_slice(kv_buf_slice(&c->partial).data, c->partial.size - rest.size);
+    if (whole.size > 0) archive_frame_put(&a->frames, &(struct archive_frame){ARCHIVE_FRAME_RECORDS, k->id, whole});
+    c->offset += whole.size;
+    if (rest.size == 0) kv_buf_free(&c->partial);
+    else kv_buf_consume(&c->partial, whole.size);
+    if (!page->is_last) return KV_OK;
+    if (rest.size > 0) return archive_fail(a->link, KV_CURSOR_EXPIRED, "a stream ends inside a record");
+    c->clock_ms = archive_time_ms(page->clock);
+    c->is_at_head = true;
+    if (page->epoch == 0 || archive_cursor_follow(k, index, page)) return KV_OK;
+    return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
+}
+
+struct window {
+    struct archive_call calls[WINDOW];
+    struct {
+        struct archive_keyspace *keyspace;
+        uint32_t index;
+    } of[WINDOW];
+    uint32_t count;
+    bool reads; /* else it syncs */
+};
+
+/* The calls are in descending order, so that a split or a merge moves no cursor that is yet to be looked at. */
+static enum kv_err window_run(struct archiver *a, struct window *w)
+{
+    enum kv_err err = archive_calls_run(a->link, w->calls, w->count);
+    for (uint32_t i = 0; i < w->count && err == KV_OK; i++) {
+        const struct archive_call *c = &w->calls[i];
+        struct archive_page page = {0};
+        err = w->reads ? page_of(a->link, c, &page) : c->err;
+        if (err == KV_OK && w->reads) {
+            err = page_take(a, w->of[i].keyspace, w->of[i].index, &page);
+        } else if (archive_is_transient(err)) {
+            memcpy(a->trouble, a->link->why, sizeof a->trouble);
+            w->of[i].keyspace->cursors[w->of[i].index].is_at_head = true;
+            err = KV_OK;
+        }
+    }
+    w->count = 0;
+    return err == KV_OK ? archiver_write_if_full(a) : err;
+}
+
+static enum kv_err pass_run(struct archiver *a, struct window *w, uint32_t first, uint32_t end, bool *has_asked)
+{
+    enum kv_err err = KV_OK;
+    for (uint32_t n = end; n-- > first && err == KV_OK;) {
+        struct archive_keyspace *k = &a->cursors.keyspaces[n];
+        for (uint32_t i = k->count; i-- > 0 && err == KV_OK;) {
+            struct archive_cursor *c = &k->cursors[i];
+            if (!w->reads) c->is_at_head = false;
+            if (c->is_at_head || c->awaits_merge) continue;
+            struct archive_position p = {a->chunk.state.generation, c->epoch, c->offset + c->partial.size};
+            if (!w->reads) p = (struct archive_position){p.generation, c->stored_epoch, c->stored_offset};
+            call_set(&w->calls[w->count], w->reads ? KV_OP_ARCHIVEREAD : KV_OP_ARCHIVESYNC, kv_key_slice(&c->from), p);
+            w->of[w->count].keyspace = k;
+            w->of[w->count++].index = i;
+            *has_asked = true;
+            if (w->count == WINDOW) err = window_run(a, w);
+        }
+    }
+    return err == KV_OK ? window_run(a, w) : err;
+}
+
+enum kv_err fetch_streams(struct archiver *a, uint32_t first, uint32_t end)
+{
+    struct window *w = calloc(1, sizeof *w);
+    if (w == NULL) return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
+    bool has_asked = false;
+    enum kv_err err = pass_run(a, w, first, end, &has_asked);
+    w->reads = true;
+    for (uint32_t pass = 0; err == KV_OK && has_asked && pass < PASSES_MAX; pass++) {
+        has_asked = false;
+        err = pass_run(a, w, first, end, &has_asked);
+    }
+    a->has_more |= has_asked;
+    for (uint32_t i = 0; i < WINDOW; i++) archive_call_free(&w->calls[i]);
+    free(w);
+    return err;
+}
+
+/* ---- bases ---- */
+
+/* Keyspaces are scanned in the order of their ids, so those that come and go meanwhile disturb nothing. */
+static const struct archive_keyspace *keyspace_to_scan(struct archiver *a)
+{
+    const struct archive_keyspace *next = NULL, *all = a->cursors.keyspaces;
+    for (const struct archive_keyspace *k = all; k < all + a->cursors.count; k++)
+        if (k->id >= a->scan.keyspace && (next == NULL || k->id < next->id)) next = k;
+    if (next != NULL && next->id != a->scan.keyspace) {
+        a->scan.keyspace = next->id;
+        a->scan.class_index = a->scan.from.size = 0;
+    }
+    return next;
+}
+
+static void hold_put(struct archiver *a, uint32_t keyspace, struct kv_range range)
+{
+    struct kv_buf bytes = {0};
+    archive_hold_encode(&(struct archive_hold){true, range}, &bytes);
+    struct archive_record r = {.is_hold = true, .changes = kv_buf_slice(&bytes)};
+    archive_frame_put_record(&a->frames, ARCHIVE_FRAME_PAGE, keyspace, &r);
+    a->frames.failed |= bytes.failed;
+    kv_buf_free(&bytes);
+}
+
+enum kv_err fetch_page(struct archiver *a)
+{
+    static const enum store_class classes[] = {STORE_DATA, STORE_ELEMENTS, STORE_LOCKS, STORE_DEDUP};
+    const struct archive_keyspace *k = keyspace_to_scan(a);
+    struct archive_call c = {0};
+    struct archive_page page = {0};
+    struct kv_key start, end;
+    if (k == NULL) return KV_NOT_FOUND;
+    kv_key_start(k->kind, k->id, &start);
+    kv_key_end(k->kind, k->id, &end);
+    if (a->scan.from.size == 0) element_key_set(&a->scan.from, kv_key_slice(&start));
+    struct archive_position p = {.generation = a->chunk.state.generation, .epoch = classes[a->scan.class_index]};
+    uint32_t class_count = a->scan.is_restart ? 1 : sizeof classes / sizeof classes[0];
+    if (a->scan.is_restart && k->id != KV_KEYSPACE_SYSTEM) p.epoch = STORE_LOCKS;
+    call_set(&c, KV_OP_ARCHIVESCAN, element_key_slice(&a->scan.from), p);
+    c.args[2] = c.args[1];
+    c.args[1] = kv_key_slice(&end);
+    c.arg_count = 3;
+    c.timeout_ms = 0;
+    enum kv_err err = page_read(a->link, &c, &page);
+    if (err == KV_OK && page.from.size > STORE_KEY_BYTES_MAX)
+        err = archive_fail(a->link, KV_MALFORMED, "a node's reply does not parse");
+    if (err == KV_OK) {
+        if (page.epoch != 0) hold_put(a, k->id, (struct kv_range){c.args[0], page.from});
+        if (a->scan.is_restart && p.epoch == STORE_LOCKS && MUTANT(archive_restart_lacks_locks)) page.bytes.size = 0;
+        if (page.bytes.size > 0)
+            archive_frame_put_record(&a->frames, ARCHIVE_FRAME_PAGE, k->id,
+                                     &(struct archive_record){.changes = page.bytes});
+        archive_clock_raise(&a->scan.latest_ms, archive_time_ms(page.clock));
+        bool is_done = kv_slice_cmp(page.from, kv_key_slice(&end)) >= 0;
+        element_key_set(&a->scan.from, is_done ? kv_slice(NULL, 0) : page.from);
+        a->scan.class_index += is_done;
+        a->scan.keyspace += a->scan.class_index == class_count;
+        a->scan.class_index %= class_count;
+    }
+    archive_call_free(&c);
+    return err;
+}

@@ -1,0 +1,57 @@
+#ifndef SERVER_ARCHIVE_CLIENT_LINK_H
+#define SERVER_ARCHIVE_CLIENT_LINK_H
+#include "client/kv_client.h"
+#include "server/backup/archive/protocol.h"
+
+/* What an archiver and a replay need of the world: a cluster, and a store of objects. Their functions block, and put
+ * the cause of an error into `why`. KV_CLOSED means that `turn` asked them to stop. */
+enum { ARCHIVE_WHY_BYTES = 1024 };
+
+struct archive_store { /* objects appear whole, and are durable once written. Errors set the link's `why` */
+    enum kv_err (*create)(void *context, const char *name, struct kv_slice bytes); /* KV_CONFLICT: it exists */
+    enum kv_err (*put)(void *context, const char *name, struct kv_slice bytes);
+    enum kv_err (*get)(void *context, const char *name, struct kv_buf *out); /* KV_NOT_FOUND */
+    enum kv_err (*remove)(void *context, const char *name);
+    enum kv_err (*list)(void *context, const char *prefix, const char *after,
+                        void (*each)(void *argument, const char *name),
+                        void *argument); /* in order; `after` may be NULL */
+};
+
+struct archive_link {
+    struct kv_client *client;    /* of the keyspace `default`; may be replaced between calls */
+    bool (*turn)(void *context); /* waits for an event of the client's loop; false: stop */
+    const struct archive_store *store;
+    void *context;
+    uint32_t timeout_ms_max; /* of a call that sets its own; 0: none */
+    char why[ARCHIVE_WHY_BYTES];
+};
+enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Waiting, or another node, may help. */
+bool archive_is_transient(enum kv_err err);
+
+struct archive_call {
+    enum kv_op op;
+    struct kv_slice args[4];
+    uint32_t arg_count, timeout_ms;
+    struct kv_buf own; /* for the caller's arguments */
+    /* out */
+    enum kv_err err;
+    struct kv_buf reply;
+    /* private */
+    struct kv_call call;
+    struct archive_link *link;
+    bool is_open;
+};
+/* Sends them together, and waits for all. Each has its own error; `why` describes one of them. */
+enum kv_err archive_calls_run(struct archive_link *l, struct archive_call *calls, uint32_t count);
+enum kv_err archive_call_run(struct archive_link *l, struct archive_call *call); /* returns its error */
+void archive_call_free(struct archive_call *call);
+enum kv_err archive_map_refresh(struct archive_link *l); /* and the cluster's time */
+enum kv_err archive_pause(struct archive_link *l, uint32_t ms);
+uint64_t archive_now_ms(struct archive_link *l); /* monotonic */
+
+/* Sets a note if it is `old`, or only reads it if `wanted` is NULL. `current` gets its value, and may hold `old`. */
+enum kv_err archive_note_swap(struct archive_link *l, const char *name, struct kv_slice old,
+                              const struct kv_slice *wanted, struct kv_buf *current);
+#endif

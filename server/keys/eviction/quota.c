@@ -1,0 +1,554 @@
+#include "server/keys/eviction/quota.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
+
+#include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/cluster/net/peer_codec.h"
+#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/nodes.h"
+#include "server/commands/full_disk.h"
+#include "server/keys/eviction/victims.h"
+#include "server/replica/group/apply.h"
+#include "server/replica/group/group_impl.h"
+#include "server/request/catalog_check.h"
+#include "server/request/request.h"
+
+enum {
+    SLACK_SHARE = 20,      /* writes wait at this part of the budget above it */
+    ROUND_SHARE = 32,      /* one round of evictions takes at most this part of the keyspace */
+    LEVEL_TICKS = 256,     /* a level above the budget falls by at least the budget in so many ticks with room */
+    RECENCY_SHARE = 16,    /* of the node's memory, for all keyspaces */
+    WORTH_POWER = 6,       /* keys of twice the worth go 64 times as slowly */
+    ARGUMENT_BYTES = 24,   /* about what its row adds to an argument */
+    TELL_MS = 1000,        /* between reports that say nothing new, */
+    TELL_EVICTING_MS = 50, /* and while the keyspace is over its budget */
+    EVICTS_MS = 250,       /* a leader that has been silent for longer is not counted on to evict */
+    SAMPLING_MS = 100,     /* eviction begins after so long, even if some partition has not told its worth */
+    REPORT_MS = 30000,     /* a size is believed for so long, and so is the last total */
+    WAIT_MS_MAX = 1000,    /* writes wait for so long without room */
+    DEADLINE_MS = 250,     /* a write with less time left does not wait */
+};
+
+struct share {               /* a partition's part in its keyspace's budget */
+    struct peer_usage usage; /* as its leader last measured it */
+    uint64_t measured_ns;    /* 0: never */
+    uint64_t visit;          /* the last survey that met it */
+
+    /* While this node leads it. */
+    struct group *g;          /* NULL: it does not. Valid only during a tick */
+    struct store_usage local; /* as of the last survey */
+    struct peer_usage told;
+    uint64_t told_ns;
+    struct victims *victims;
+    uint32_t evicted_at_scan;               /* store_usage.scans at its last eviction */
+    uint64_t admitted_bytes;                /* of writes proposed behind those of the next line */
+    uint64_t unapplied_bytes, unapplied_to; /* of writes up to that index */
+};
+
+struct quota {
+    struct quota_status status;
+    struct kv_map shares; /* by partition id */
+    struct recency recency;
+
+    uint64_t used_bytes;  /* as of the last survey, as are the next four */
+    uint64_t held_keys;   /* of the replicas here */
+    bool can_evict;       /* some partition has a key that the policy does not spare */
+    int64_t room_bytes;   /* what this node may still propose; may be negative */
+    uint64_t surveyed_in; /* worker.turns */
+
+    /* Of the latest writes that were applied here: their arguments, and what they added. */
+    uint64_t argument_bytes, added_bytes;
+    int64_t growth[2];    /* of the partitions led here, since the last tick and in the one before */
+    uint64_t whole_ns;    /* when the sizes of all partitions were last known, or else the first survey */
+    bool was_whole;       /* they have been */
+    uint64_t level_bytes; /* the budget, or more while evictions are still working it down to that */
+    uint64_t over_ns;     /* since when it is over its budget; 0: it is not */
+    uint64_t waiting_ns;  /* since when there is no room; 0: there is */
+    bool is_stuck;        /* the policy ttl has made no room for WAIT_MS_MAX */
+};
+
+struct quotas {
+    struct kv_map by_keyspace;
+    uint64_t surveys, evicted_keys;
+};
+
+static struct quota *quota_of(const struct worker *w, uint32_t keyspace)
+{
+    return kv_map_get(&w->quotas->by_keyspace, keyspace);
+}
+
+static bool share_next(const struct quota *q, uint32_t *cursor, struct share **out)
+{
+    uint64_t id;
+    void *share;
+    if (!kv_map_next(&q->shares, cursor, &id, &share)) return false;
+    *out = share;
+    return true;
+}
+
+/* NULL: out of memory. */
+static struct share *share_make(struct quota *q, uint32_t group)
+{
+    struct share *s = kv_map_get(&q->shares, group);
+    if (s != NULL || (s = calloc(1, sizeof *s)) == NULL) return s;
+    s->usage.group = group;
+    if (kv_map_put(&q->shares, group, s)) return s;
+    free(s);
+    return NULL;
+}
+
+static void end_victims(struct share *s)
+{
+    victims_destroy(s->victims);
+    s->victims = NULL;
+}
+
+static void quota_destroy(struct quota *q)
+{
+    struct share *s;
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s); free(s)) end_victims(s);
+    kv_map_free(&q->shares);
+    recency_free(&q->recency);
+    free(q);
+}
+
+struct quotas *quotas_create(void)
+{
+    return calloc(1, sizeof(struct quotas));
+}
+
+void quotas_destroy(struct quotas *all)
+{
+    uint64_t id;
+    void *q;
+    if (all == NULL) return;
+    for (uint32_t cursor = 0; kv_map_next(&all->by_keyspace, &cursor, &id, &q);) quota_destroy(q);
+    kv_map_free(&all->by_keyspace);
+    free(all);
+}
+
+/* ---- following the catalog ---- */
+
+static bool counts_uses(const struct quota *q)
+{
+    return q->status.policy == KV_EVICTION_LRU || q->status.policy == KV_EVICTION_LFU;
+}
+
+static void adopt(struct worker *w, const struct kv_keyspace *k)
+{
+    struct quota *q = quota_of(w, k->id);
+    struct share *s;
+    if (q == NULL) {
+        q = calloc(1, sizeof *q);
+        if (q == NULL || !kv_map_put(&w->quotas->by_keyspace, k->id, q)) {
+            free(q);
+            return;
+        }
+    }
+    if (q->status.max_bytes == kv_keyspace_budget(k) && q->status.policy == k->eviction) return;
+    JOURNAL(w->journal, main, INFO, "budget", "keyspace=%u max_bytes=%" PRIu64 " eviction=%d", k->id,
+            kv_keyspace_budget(k), (int)k->eviction);
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) end_victims(s);
+    q->status.keyspace = k->id;
+    q->status.max_bytes = kv_keyspace_budget(k);
+    q->status.policy = q->recency.policy = k->eviction;
+    q->level_bytes = UINT64_MAX;
+    if (!counts_uses(q)) recency_free(&q->recency);
+}
+
+static void end(struct worker *w, struct quota *q)
+{
+    struct share *s;
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) store_meter(w->store, s->usage.group, false);
+    quota_destroy(kv_map_remove(&w->quotas->by_keyspace, q->status.keyspace));
+}
+
+static void follow_catalog(struct worker *w)
+{
+    uint32_t count;
+    uint64_t id;
+    void *q;
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &id);
+    for (const struct kv_keyspace *k = all; k < all + count; k++)
+        if (kv_keyspace_budget(k) != 0) adopt(w, k);
+    for (uint32_t cursor = 0; kv_map_next(&w->quotas->by_keyspace, &cursor, &id, &q);) {
+        const struct kv_keyspace *k = keyspaces_find(w, (uint32_t)id);
+        if (k != NULL && kv_keyspace_budget(k) != 0) continue;
+        end(w, q);
+        cursor = 0;
+    }
+    w->replicas->has_budgets = w->quotas->by_keyspace.count > 0;
+}
+
+/* (1) */
+static bool knows_policies(struct worker *w, uint64_t now_ns)
+{
+    if (!keyspaces_trust_numbers(w)) {
+        (void)catalog_check(w, now_ns);
+        return false;
+    }
+    uint32_t count;
+    uint64_t version;
+    const struct nodes_entry *n;
+    (void)keyspaces_all(w, &count, &version);
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
+        if (n->id != w->node_id && peer_is_heard(w->peers, n->id) &&
+            peer_find(w->peers, n->id)->beat.directory > version)
+            return false;
+    return true;
+}
+
+/* ---- the total ---- */
+
+static uint64_t evictable_keys(const struct quota *q, const struct share *s)
+{
+    if (q->status.policy == KV_EVICTION_NONE) return 0;
+    return q->status.policy == KV_EVICTION_TTL ? s->local.live.expiring : s->local.live.keys;
+}
+
+static void note_applied(struct share *s, const struct group *g)
+{
+    if (g->waiting_head == NULL) s->admitted_bytes = s->unapplied_bytes = 0;
+    if (s->unapplied_bytes != 0 && g->applied < s->unapplied_to) return;
+    s->unapplied_bytes = s->admitted_bytes;
+    s->unapplied_to = g->waiting_last;
+    s->admitted_bytes = 0;
+}
+
+static void measure(struct quota *q, struct share *s, struct group *g, uint64_t now_ns)
+{
+    bool leads = g != NULL && group_is_running(g) && group_leads(g) && group_has_caught_up(g);
+    s->g = leads ? g : NULL;
+    if (!leads || (s->victims != NULL && !victims_are_of(s->victims, g))) end_victims(s);
+    if (g == NULL) return;
+    store_meter(g->w->store, g->id, true);
+    s->local = store_usage_take(g->w->store, g->id);
+    q->held_keys += s->local.live.keys;
+    q->added_bytes += s->local.added;
+    if (!leads) return;
+    note_applied(s, g);
+    if (!s->local.is_known) return;
+    bool can_evict = evictable_keys(q, s) > 0, may_propose = !group_is_frozen_for(g, KV_OP_KVEVICT);
+    s->measured_ns = now_ns;
+    s->usage = (struct peer_usage){.keyspace = q->status.keyspace,
+                                   .group = g->id,
+                                   .range_epoch = g->descriptor.range_epoch,
+                                   .bytes = s->local.live.bytes,
+                                   .can_evict = can_evict};
+    if (can_evict && may_propose && s->victims != NULL) s->usage.worth = victims_worth(s->victims);
+}
+
+/* Commands such as SETBIT and COPY add far more than their arguments. */
+static int64_t expected_bytes(const struct quota *q, uint64_t argument_bytes)
+{
+    if (q->added_bytes <= q->argument_bytes || q->argument_bytes == 0) return (int64_t)argument_bytes;
+    return (int64_t)((double)argument_bytes * (double)q->added_bytes / (double)q->argument_bytes);
+}
+
+static uint64_t argument_bytes_of(const struct kv_slice *args, uint32_t count)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) bytes += args[i].size + ARGUMENT_BYTES;
+    return bytes;
+}
+
+static void set_room(struct worker *w, struct quota *q, uint64_t unapplied_bytes)
+{
+    uint64_t max_bytes = q->status.max_bytes;
+    uint32_t nodes = 0;
+    while (nodes < q->shares.count && nodes_at(w, nodes) != NULL) nodes++;
+    if (q->level_bytes > q->used_bytes) q->level_bytes = q->used_bytes;
+    if (q->level_bytes < max_bytes) q->level_bytes = max_bytes;
+    int64_t room = (int64_t)(q->level_bytes - q->used_bytes) + (int64_t)(max_bytes / SLACK_SHARE);
+    int64_t unreported = q->growth[0] + (q->growth[1] > 0 ? q->growth[1] : 0); /* other nodes may have grown alike */
+    if (unreported > 0 && nodes > 1) room -= unreported * (nodes - 1);
+    q->room_bytes = room / (nodes > 0 ? nodes : 1) - expected_bytes(q, unapplied_bytes);
+}
+
+static void survey(struct worker *w, struct quota *q, uint64_t now_ns)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, q->status.keyspace);
+    if (k == NULL || w->map->is_stale) return;
+    uint64_t visit = ++w->quotas->surveys, known_bytes = 0, unapplied_bytes = 0, before_bytes = q->used_bytes;
+    int64_t growth = 0;
+    bool is_whole = map_is_whole(w, k);
+    const struct descriptor *previous = NULL;
+    const struct partition *p;
+    q->held_keys = 0;
+    q->can_evict = false;
+    q->surveyed_in = w->turns;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
+        const struct descriptor *d = p->keyspace == k->id ? map_descriptor(p) : NULL;
+        struct share *s = d == NULL ? NULL : share_make(q, p->id);
+        if (s == NULL) continue;
+        s->visit = visit;
+        measure(q, s, group_of(p), now_ns);
+        if (s->g != NULL) growth += s->local.growth;
+        if (s->g != NULL) unapplied_bytes += s->admitted_bytes + s->unapplied_bytes;
+        bool overlaps = previous != NULL && kv_slice_cmp(kv_key_slice(&d->from), kv_key_slice(&previous->to)) < 0;
+        bool is_known = s->measured_ns != 0 && now_ns < s->measured_ns + KV_MS(REPORT_MS) &&
+                        s->usage.range_epoch == d->range_epoch && !overlaps;
+        is_whole &= is_known;
+        if (!is_known) continue;
+        previous = d;
+        known_bytes += s->usage.bytes;
+        q->can_evict |= s->usage.can_evict;
+    }
+    q->can_evict = q->status.policy == KV_EVICTION_TTL ? q->can_evict || !is_whole : counts_uses(q);
+    while (q->added_bytes + q->argument_bytes > q->status.max_bytes / SLACK_SHARE &&
+           q->argument_bytes / 2 > ARGUMENT_BYTES) {
+        q->added_bytes /= 2;
+        q->argument_bytes /= 2;
+    }
+    q->growth[0] += growth;
+    if (is_whole || q->whole_ns == 0) q->whole_ns = now_ns;
+    int64_t carried = (int64_t)before_bytes + growth; /* (3) */
+    bool carries = !is_whole && now_ns < q->whole_ns + KV_MS(REPORT_MS);
+    q->used_bytes = carries && carried > (int64_t)known_bytes ? (uint64_t)carried : known_bytes;
+    if (!q->was_whole && (int64_t)known_bytes > carried) q->level_bytes = UINT64_MAX; /* it has learned, not grown */
+    q->was_whole |= is_whole;
+    set_room(w, q, unapplied_bytes);
+}
+
+/* The shares of partitions that a merge has ended. */
+static void drop_unvisited(struct worker *w, struct quota *q, uint64_t now_ns)
+{
+    struct share *s;
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) {
+        if (s->visit == w->quotas->surveys) continue;
+        s->g = NULL;
+        s->usage.can_evict = false;
+        end_victims(s);
+        if (now_ns < s->measured_ns + KV_MS(REPORT_MS)) continue;
+        store_meter(w->store, s->usage.group, false);
+        free(kv_map_remove(&q->shares, s->usage.group));
+        cursor = 0;
+    }
+}
+
+static bool is_over(const struct quota *q)
+{
+    return q->used_bytes > q->status.max_bytes;
+}
+
+static void tell(struct worker *w, const struct quota *q, struct share *s, uint64_t now_ns)
+{
+    const struct peer_usage *now = &s->usage, *told = &s->told;
+    uint64_t change = now->bytes > told->bytes ? now->bytes - told->bytes : told->bytes - now->bytes;
+    bool is_news = change > (is_over(q) ? 0 : q->status.max_bytes / 256 / q->shares.count) ||
+                   now->range_epoch != told->range_epoch || now->can_evict != told->can_evict;
+    bool is_evicting = is_over(q) && q->can_evict;
+    if (!is_news && now_ns < s->told_ns + KV_MS(is_evicting ? TELL_EVICTING_MS : TELL_MS)) return;
+    s->told = *now;
+    s->told_ns = now_ns;
+    peers_send_usage(w->peers, now);
+}
+
+void quota_learn(struct worker *w, const struct peer_usage *usage)
+{
+    struct quota *q = quota_of(w, usage->keyspace);
+    struct share *s = q == NULL || map_get(w, usage->group) == NULL ? NULL : share_make(q, usage->group);
+    if (s == NULL || usage->range_epoch < s->usage.range_epoch) return;
+    s->usage = *usage;
+    s->measured_ns = env_now_ns(w->env);
+}
+
+/* ---- evicting ---- */
+
+/* 0: it is not counted on. */
+static double worth_now(const struct share *s, uint64_t now_ns)
+{
+    return now_ns < s->measured_ns + KV_MS(EVICTS_MS) ? s->usage.worth : 0;
+}
+
+static double weight_of(const struct share *s, double least_worth, uint64_t now_ns)
+{
+    double worth = worth_now(s, now_ns), ratio = worth > 0 ? least_worth / worth : 0;
+    return (double)s->usage.bytes * pow(ratio, WORTH_POWER);
+}
+
+/* A round takes half of the excess, because other leaders' last rounds may not be reported yet. */
+static void evict(struct quota *q, uint64_t now_ns)
+{
+    double least_worth = 0, weights = 0, bytes = (double)(q->used_bytes - q->status.max_bytes) / 2;
+    bool awaits_worths = false;
+    struct share *s;
+    if (bytes > (double)q->used_bytes / ROUND_SHARE) bytes = (double)q->used_bytes / ROUND_SHARE;
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) {
+        double worth = worth_now(s, now_ns);
+        if (worth > 0 && (least_worth == 0 || worth < least_worth)) least_worth = worth;
+        awaits_worths |= worth == 0 && s->usage.can_evict && now_ns < q->over_ns + KV_MS(SAMPLING_MS);
+    }
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) weights += weight_of(s, least_worth, now_ns);
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) {
+        if (s->g == NULL || !s->local.is_known || evictable_keys(q, s) == 0) continue;
+        if (s->victims == NULL) s->victims = victims_create(s->g, &q->recency, q->status.policy);
+        if (s->victims == NULL) continue;
+        double weight = weight_of(s, least_worth, now_ns);
+        bool awaits_count = s->local.is_overstated && s->local.scans == s->evicted_at_scan; /* of its last victim */
+        if (weight > 0 && !awaits_count && !awaits_worths) {
+            s->evicted_at_scan = s->local.scans;
+            victims_evict(s->victims, s->g, bytes * weight / weights);
+        }
+        victims_look(s->victims, s->g, evictable_keys(q, s));
+    }
+}
+
+/* Writes must not fail because nothing can be evicted just now, as when all keys are locked. */
+static void limit_waiting(struct quota *q, uint64_t now_ns)
+{
+    if (q->used_bytes < q->level_bytes + q->status.max_bytes / SLACK_SHARE) {
+        q->waiting_ns = 0;
+        q->is_stuck = false;
+        q->level_bytes -= q->status.max_bytes / LEVEL_TICKS; /* or writers could take all that evictions free */
+    } else if (q->waiting_ns == 0) {
+        q->waiting_ns = now_ns;
+    } else if (now_ns >= q->waiting_ns + KV_MS(WAIT_MS_MAX)) {
+        if (counts_uses(q)) q->level_bytes = q->used_bytes;
+        else q->is_stuck = true;
+    }
+}
+
+void quota_tick(struct worker *w, uint64_t now_ns)
+{
+    if (w->stopping || w->poisoned) return;
+    follow_catalog(w);
+    if (!w->replicas->has_budgets) return;
+    if (w->map->is_stale) map_settle(w);
+    uint64_t id;
+    void *value;
+    size_t recency_bytes = w->config->memory / RECENCY_SHARE / w->quotas->by_keyspace.count;
+    bool may_evict = knows_policies(w, now_ns);
+    for (uint32_t cursor = 0; kv_map_next(&w->quotas->by_keyspace, &cursor, &id, &value);) {
+        struct quota *q = value;
+        struct share *s;
+        survey(w, q, now_ns);
+        q->growth[1] = q->growth[0];
+        q->growth[0] = 0;
+        drop_unvisited(w, q, now_ns);
+        limit_waiting(q, now_ns);
+        if (counts_uses(q)) recency_reserve(&q->recency, q->held_keys, recency_bytes);
+        for (uint32_t at = 0; share_next(q, &at, &s);)
+            if (s->g != NULL && s->local.is_known) tell(w, q, s, now_ns);
+        if (!is_over(q) || q->over_ns == 0) q->over_ns = is_over(q) ? now_ns : 0;
+        if (is_over(q) && q->can_evict && may_evict) evict(q, now_ns);
+    }
+}
+
+/* ---- writes ---- */
+
+static bool is_spent(const struct quota *q)
+{
+    return is_over(q) && (!q->can_evict || q->is_stuck);
+}
+
+/* Before a write waits or is refused, what has been applied since the last tick counts. */
+static void look_again(struct worker *w, struct quota *q)
+{
+    if ((is_spent(q) || q->room_bytes <= 0) && q->surveyed_in != w->turns) survey(w, q, worker_event_now_ns(w));
+}
+
+bool quota_is_spent(struct worker *w, uint32_t keyspace)
+{
+    struct quota *q = quota_of(w, keyspace);
+    if (q != NULL) look_again(w, q);
+    return q != NULL && is_spent(q);
+}
+
+/* A transaction has met the budget where it ran (commands/txn/txn_plan.h), so its entries only wait. */
+enum kv_err quota_admit(struct group *g, const struct request *r)
+{
+    const struct kv_request *b = &r->body;
+    struct quota *q = quota_of(g->w, g->descriptor.keyspace);
+    if (q == NULL) return KV_OK;
+    enum write_source source = command_source(b->op);
+    bool adds = source != WRITE_OF_UPKEEP && command_needs_budget(b->op, b->args, b->arg_count);
+    if (adds) {
+        look_again(g->w, q);
+        if (is_spent(q) && source == WRITE_OF_CLIENT) return KV_OVER_BUDGET;
+        bool has_time = worker_event_now_ns(g->w) + KV_MS(DEADLINE_MS) < r->deadline_ns;
+        if (!is_spent(q) && q->room_bytes <= 0 && has_time) return KV_THROTTLED;
+    }
+    struct share *s = adds || source == WRITE_OF_TXN ? kv_map_get(&q->shares, g->id) : NULL;
+    if (s == NULL) return KV_OK;
+    uint64_t bytes = argument_bytes_of(b->args, b->arg_count);
+    s->admitted_bytes += bytes;
+    q->room_bytes -= expected_bytes(q, bytes);
+    return KV_OK;
+}
+
+/* ---- uses ---- */
+
+void quota_note_use(struct worker *w, struct kv_slice key)
+{
+    struct quota *q = quota_of(w, kv_key_keyspace(key));
+    if (q != NULL && counts_uses(q)) recency_use(&q->recency, key, (uint32_t)(worker_event_now_ns(w) / KV_MS(1)));
+}
+
+void quota_observe(const struct applying *a)
+{
+    struct worker *w = a->g->w;
+    struct quota *q = quota_of(w, a->g->descriptor.keyspace);
+    if (q == NULL) return;
+    if (kv_op_has(a->command->op, KV_CMD_ADDS) && a->x->op_count > 0)
+        q->argument_bytes += argument_bytes_of(a->command->args, a->command->arg_count);
+    for (const struct store_op *op = a->x->ops; op < a->x->ops + a->x->op_count; op++) {
+        if (op->row.class != STORE_DATA) continue;
+        if (op->kind == STORE_PUT && !a->is_upkeep) quota_note_use(w, op->row.key);
+        if (op->kind == STORE_DELETE) recency_forget(&q->recency, op->row.key);
+    }
+}
+
+/* ---- statistics ---- */
+
+enum kv_err quota_execute_evict(struct group *g, const struct command *c, struct exec *x)
+{
+    enum kv_err err = exec_run(x, c->op, c->args, c->arg_count);
+    struct quota *q = quota_of(g->w, g->descriptor.keyspace);
+    struct kv_slice reply = kv_buf_slice(x->reply);
+    struct resp_value count;
+    if (err != KV_OK || !group_leads(g) || resp_next(&reply, SIZE_MAX, &count) != KV_OK) return err;
+    if (count.type == RESP_INTEGER && q != NULL) q->status.evicted_keys += (uint64_t)count.number;
+    if (count.type == RESP_INTEGER) g->w->quotas->evicted_keys += (uint64_t)count.number;
+    return err;
+}
+
+void quota_count_lookups(struct worker *w, uint32_t keyspace, uint64_t hits, uint64_t misses)
+{
+    struct quota *q = quota_of(w, keyspace);
+    if (q == NULL) return;
+    q->status.hits += hits;
+    q->status.misses += misses;
+}
+
+bool quota_status(const struct worker *w, uint32_t keyspace, struct quota_status *out)
+{
+    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    const struct quota *q = quota_of(w, keyspace);
+    if (k == NULL || kv_keyspace_budget(k) == 0) return false;
+    *out = q != NULL ? q->status : (struct quota_status){.keyspace = keyspace};
+    out->name = k->name;
+    out->max_bytes = kv_keyspace_budget(k);
+    out->policy = k->eviction;
+    out->is_spent = q != NULL && is_spent(q);
+    out->used_bytes = q != NULL ? q->used_bytes : 0;
+    return true;
+}
+
+bool quota_status_next(const struct worker *w, uint32_t *cursor, struct quota_status *out)
+{
+    uint32_t count;
+    uint64_t version;
+    const struct kv_keyspace *all = keyspaces_all(w, &count, &version);
+    while (*cursor < count)
+        if (kv_keyspace_budget(&all[(*cursor)++]) != 0) return quota_status(w, all[*cursor - 1].id, out);
+    return false;
+}
+
+uint64_t quota_evicted_keys(const struct worker *w)
+{
+    return w->quotas->evicted_keys;
+}

@@ -1,0 +1,28 @@
+#ifndef SERVER_ADMIN_MONITOR_STATE_H
+#define SERVER_ADMIN_MONITOR_STATE_H
+#include "server/protocol/admin/monitor/events.h"
+#include "server/protocol/admin/monitor/history.h"
+#include "server/protocol/admin/monitor/last_backup.h"
+#include "server/protocol/admin/monitor/set_aside.h"
+
+struct monitor {      /* worker.monitor */
+    uint32_t version; /* of this program, as in a heartbeat */
+    uint64_t look_ns; /* the next look is not before this */
+    /* Since when every look has found hints here, a partition without a leader, or a replica here that is behind;
+     * 0: the last one did not. */
+    uint64_t hints_ns, leaderless_ns, behind_ns;
+    struct monitor_counter {
+        uint64_t count, risen_ns; /* as of the last look; when a look last found more */
+    } refused, evicted;
+    struct set_aside set_aside;
+    struct history history;
+    struct events events;
+    struct last_backup backup;
+};
+
+uint64_t monitor_time_ms(const struct worker *w); /* the time that the node believes (core/clock.h) */
+uint64_t monitor_ms_since(const struct worker *w, uint64_t since_ns); /* 0 if that is 0 */
+/* In the last few seconds: */
+bool monitor_has_refused(const struct worker *w); /* requests, at limit.queue or limit.service_rate */
+bool monitor_has_evicted(const struct worker *w); /* clients or transactions, at limit.client_memory */
+#endif

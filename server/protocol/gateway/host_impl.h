@@ -1,0 +1,196 @@
+#ifndef SERVER_GATEWAY_HOST_IMPL_H
+#define SERVER_GATEWAY_HOST_IMPL_H
+#include "server/protocol/gateway/host.h"
+#include "server/protocol/gateway/traffic.h"
+#include "server/request/request.h"
+
+/* Private to the files of the connection host. It knows a protocol only by its gate_ops.
+ *
+ *   host.c           the host's life, and what it does to all connections
+ *   host_listen.c    ports, accepting, limit.connections
+ *   host_conn.c      a connection's life, and the limits that end it
+ *   host_io.c        its input and output
+ *   host_shared.c    output that it has in common with others
+ *   host_budget.c    its part in limit.client_memory
+ *   host_requests.c  its requests in flight, and their flow control
+ *   host_reads.c     its logged reads that have failed
+ *   host_stall.c     whether its peer still reads
+ *   host_services.c  what a gate may ask of the node
+ *
+ * A connection is
+ *
+ *   open --gate.closing--> finishing --nothing pending, all sent--> closing --on_close()--> dead --> freed
+ *
+ * and host_conn_close() takes it to closing from any state before. After the end of input it begins
+ * finishing once the gate has taken and answered every whole command. Invariants:
+ * (1) It is freed only when it is dead, no request points to it and it is not dirty. The gate is closed exactly once,
+ *     when the connection becomes dead, and is not called afterwards.
+ * (2) At most one write is under way, from `sending`; what comes meanwhile collects in `out`.
+ * (3) `in` holds an unfinished command, or what the gate refuses to take. In the second case reading is off, so a peer
+ *     can make us hold one read buffer and one unfinished command. The exceptions: reads_ahead(), and what an I/O
+ *     thread has read by then, which is about one more buffer.
+ * (4) host.window_bytes is the sum over the connections, and a connection with nothing pending has none.
+ * (5) A connection counts as a client, as a node or as on probation: node_count + probation_count <= count.
+ * (6) is_dirty is set exactly while it is in host.dirty, or in the part of it that host_flush() has yet to visit. */
+struct conn {
+    /* One cache line, up to gate.services: consecutive replies of a turn mostly go to different connections. */
+    alignas(REQUEST_LINE_BYTES) struct host *h;
+    struct conn *dirty_next;
+    bool is_dirty; /* it is visited at the end of the turn */
+    bool open;     /* the socket has not reported its close */
+    bool dead;     /* the gate is closed, and its state is gone */
+    bool writing, reading;
+    bool blocked; /* the gate's last feed() returned KV_BUSY */
+    struct gate gate;
+
+    struct env_conn socket;
+    struct conn *prev, *next;       /* all connections */
+    struct kv_buf in, out, sending; /* never encrypted: TLS is socket.filter */
+    bool awaits_handshake;          /* of TLS */
+    bool owes_alert;                /* the one that closes a TLS stream has not been written */
+    bool is_sending_last;           /* no output follows `sending` */
+    size_t window_bytes;            /* of its requests in flight */
+    size_t excused_bytes;           /* see host_excuse_reply() */
+    uint64_t written_bytes;         /* handed to the socket so far */
+    bool is_listening;              /* see host_confirm_listener() */
+    uint64_t acked_bytes;           /* by the peer, when last asked */
+    uint64_t taking_ns;             /* until when the peer counts as reading */
+    bool is_stream;                 /* see host_stream() */
+    struct env_write write;
+    struct kv_slice part;
+    size_t sent;                                  /* of `sending` */
+    uint64_t progress_ns;                         /* when output last moved, or began to wait */
+    uint64_t flushed_ns;                          /* when it last sent a flush to the cluster port; 0: never */
+    uint64_t heard_ns;                            /* when input last came while output waited */
+    struct {
+        struct kv_list uses; /* in the order of the output */
+        size_t gap_bytes;    /* of `out`, before the last use */
+        size_t held_bytes;
+    } shared;
+    struct kv_map lines; /* of the writes that a node forwards (request/lines.h) */
+    struct {             /* host_reads.c. An `end` is the id behind that of a request */
+        struct failed_read *failed; /* the latest first; they count as pending */
+        uint32_t count, failed_count;
+        uint64_t end, doubted_end;
+        uint64_t written_end; /* of the latest write that may have taken effect */
+        bool is_repeating;
+    } logged;
+    struct budget_account account;
+    size_t charged_out_bytes;                     /* out.size when it was last charged */
+    bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */
+    bool is_trimmed;                              /* it has kept no spare memory */
+    bool has_input_ended;                         /* the peer sends no more; `in` may still hold commands */
+    alignas(REQUEST_LINE_BYTES) uint8_t state[]; /* the gate's */
+};
+
+static_assert(offsetof(struct conn, gate.id) == REQUEST_LINE_BYTES, "what every answer looks at is one line");
+
+enum { FRONT_NATIVE, FRONT_RESP, FRONT_RESP_CLUSTER, FRONT_ADDED, FRONTS_MAX = FRONT_ADDED + 2 };
+enum { PROBATION_NODES = 16, PROBATION_PROBES = 8, PROBATION_MAX = PROBATION_NODES + PROBATION_PROBES };
+enum { UNCHARGED_BYTES_MAX = 1 << 10 }; /* of one reply or run of messages; less is charged at the end of the turn */
+struct front { /* one listening port */
+    struct env_listener listener;
+    struct host *h;
+    const struct gate_ops *ops;
+    struct env_addr addr;
+    bool listening;
+};
+
+struct host {
+    struct worker *w;
+    struct front fronts[FRONTS_MAX];
+    struct gate_services services;
+    struct conn *conns, *dirty;
+    uint32_t count, node_count; /* of all connections; of those from other nodes */
+    /* Connections accepted beyond limit.connections, until they show whether they are nodes or probes. */
+    struct conn *probation[PROBATION_MAX];
+    uint32_t probation_next[2], probation_count; /* next: on the native port, and on that of probes */
+    uint64_t surplus_ns;                         /* when a connection last came beyond the limit; 0: never */
+    size_t window_bytes; /* of all connections */
+    uint32_t busy_count; /* connections with requests or output under way, at the last tick */
+    uint32_t sharing_count; /* connections that have shared output to send */
+    uint64_t next_id;
+    uint64_t access_serial; /* that the connections were last checked against */
+    uint64_t commands;      /* of connections that are gone */
+    uint64_t rejected, input_bytes, output_bytes;
+    struct {
+        uint64_t at_ns, commands, per_second;
+    } rate;
+    bool stopping;
+    struct traffic traffic;
+};
+
+static inline struct conn *conn_of(struct gate *g)
+{
+    return container_of(g, struct conn, gate);
+}
+
+/* Its protocol cannot send a client elsewhere, so a stopping node answers what it has read, and then closes. */
+static inline bool conn_is_leaving(const struct conn *c)
+{
+    return c->h->stopping && c->gate.ops->drain == NULL;
+}
+
+static inline void conn_set_dirty(struct conn *c)
+{
+    if (!c->is_dirty) {
+        c->is_dirty = true;
+        c->dirty_next = c->h->dirty;
+        c->h->dirty = c;
+    }
+    worker_turn(c->h->w);
+}
+
+/* host_listen.c */
+void host_unlisten(struct host *h);
+void host_probation_end(struct conn *c); /* also fine if it is not on probation */
+
+/* host_conn.c */
+/* A connection that counts, and whose gate is not open yet. NULL: out of memory. */
+struct conn *host_conn_make(const struct front *front, const struct env_addr *peer);
+bool host_conn_open(struct conn *c);  /* false: it has been freed */
+void host_conn_close(struct conn *c); /* drops its output; it becomes dead in a later callback */
+void host_conn_reap(struct conn *c);  /* frees it if (1) allows */
+void host_conn_tick(struct conn *c, uint64_t now_ns);
+void host_conn_destroy(struct conn *c); /* when the loop has ended: frees it in any state */
+
+/* host_io.c */
+void host_io_on_bytes(struct env_conn *s, struct kv_slice bytes);
+void host_io_update_reading(struct conn *c); /* after anything that (3) depends on has changed */
+void host_io_stop_reading(struct conn *c);
+void host_io_flush(struct conn *c); /* at the end of a turn: resumes input, sends output, closes if it has finished */
+size_t host_io_unsent_bytes(const struct conn *c);
+
+/* host_shared.c; both may close any client's connection */
+void host_shared_take(struct conn *c, struct kv_buf *step); /* moves the start of its output, `out` included, there */
+void host_shared_drop(struct conn *c);
+
+/* host_budget.c */
+void host_budget_charge(struct conn *c); /* after its memory has changed; may close any client's connection */
+void host_budget_trim(struct conn *c);   /* frees spare memory, and charges; never while its gate is running */
+void host_budget_share(struct conn *c);  /* before its gate is fed: sets gate_services.output_share_bytes */
+void host_budget_evict(struct budget_account *a, size_t bytes);
+
+/* host_requests.c */
+enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */
+void host_expire_closing(struct host *h); /* the requests of closing connections reach their deadlines now */
+static inline bool conn_has_departed(const struct conn *c)
+{
+    return c->gate.pending > 0 && !c->gate.is_node && (c->dead || c->has_input_ended);
+}
+void host_expire_departed(struct host *h, uint64_t now_ns); /* their writes are patient no more (request/patience.h) */
+bool host_owner_is_gone(const struct request *r);
+void host_reply(struct conn *c, const struct kv_reply *reply);     /* gives it to the gate */
+void host_resubmit(struct gate *g, const struct kv_request *body); /* past the flow control */
+void host_uncount(struct conn *c);                                 /* one pending request less */
+
+/* host_reads.c */
+bool host_owner_has_others(const struct request *r);
+/* A logged read has ended. True: it has failed, and the gate hears of it later. */
+bool host_reads_keep(struct conn *c, struct request *r, const struct kv_reply *reply);
+void host_reads_repeat(struct conn *c); /* at the end of a turn, if some have failed */
+void host_reads_drop(struct conn *c);
+
+/* host_services.c */
+void host_services_init(struct host *h);
+#endif

@@ -1,0 +1,200 @@
+#include <assert.h>
+
+#include "client/base/prefetch.h"
+#include "server/protocol/gateway/host_impl.h"
+#include "server/request/lines.h"
+#include "server/txn/txn.h"
+
+/* Requests between gate_services.submit() and gate_ops.reply(). Replies reach the gate as they come; a gate that must
+ * send them in order keeps that queue itself. */
+enum { WINDOW_BYTES = 4 << 20, WINDOW_SMALL_BYTES = 256 }; /* of requests in flight, over all connections */
+
+void host_uncount(struct conn *c)
+{
+    struct gate *g = &c->gate;
+    assert(g->pending > 0 && c->window_bytes <= c->h->window_bytes);
+    if (c->h->window_bytes > 0) { /* an average request's worth; the last reply settles the rest */
+        size_t bytes = c->window_bytes / g->pending;
+        c->window_bytes -= bytes;
+        c->h->window_bytes -= bytes;
+    }
+    g->pending--;
+    assert(g->pending > 0 || c->window_bytes == 0);
+}
+
+bool host_answered(struct gate *g)
+{
+    struct conn *c = conn_of(g);
+    host_uncount(c);
+    conn_set_dirty(c);
+    return !c->dead;
+}
+
+void host_prefetch(const struct request *r)
+{
+    /* Numbers, not pointers: the owner may be none, or no connection. */
+    uintptr_t c = (uintptr_t)r->owner, state = c + offsetof(struct conn, state);
+    kv_prefetch((const void *)c);
+    kv_prefetch((const void *)state);
+    kv_prefetch((const void *)(state + GATE_SLOTS_AT + r->owner_id % GATE_SLOTS * GATE_SLOT_BYTES));
+}
+
+/* The node has started the request before it knew the size of the reply, and writes cannot be taken back. So replies
+ * close no connection by limit.output: the gate pauses, and limit.output_time and limit.client_memory still apply. */
+void host_reply(struct conn *c, const struct kv_reply *reply)
+{
+    c->gate.ops->reply(&c->gate, reply);
+    if (c->out.size > UNCHARGED_BYTES_MAX) host_excuse_reply(&c->gate, host_io_unsent_bytes(c));
+    if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
+}
+
+static void request_done(struct request *r, const struct kv_reply *reply)
+{
+    struct conn *c = r->owner;
+    if (r->needs_client) c->is_listening = false;
+    if (r->body.is_logged && host_reads_keep(c, r, reply)) return;
+    if (c->logged.count > 0 && r->is_write && !r->body.is_logged && reply->applied != KV_APPLIED_NO &&
+        reply->id >= c->logged.written_end)
+        c->logged.written_end = reply->id + 1;
+    if (c->gate.is_node) lines_note_reply(&c->lines, &r->body, reply);
+    else traffic_end(&c->h->traffic, &c->gate, r, reply);
+    if (!host_answered(&c->gate)) return;
+    /* This link is about to end. The other node then repeats what has no answer, but it would pass a "maybe" on. */
+    if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
+    if (r->read_undeclared && c->gate.ops->read_undeclared != NULL) c->gate.ops->read_undeclared(&c->gate, reply->id);
+    host_reply(c, reply);
+}
+
+void host_expire_closing(struct host *h)
+{
+    uint64_t place = 0;
+    for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
+        if (r->done != request_done || !((const struct conn *)r->owner)->gate.closing) continue;
+        r->deadline_ns = env_now_ns(h->w->env);
+        r->outlasts_elections = false;
+        r->patient_ns = 0;
+    }
+}
+
+/* A library that has timed out sends the write again on another connection. */
+void host_expire_departed(struct host *h, uint64_t now_ns)
+{
+    uint64_t place = 0;
+    for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
+        if (r->done != request_done || !r->is_write || r->is_large || !conn_has_departed(r->owner)) continue;
+        if (now_ns < r->patient_ns + request_patience_ns(r) || !request_is_patient_still(r)) continue;
+        r->deadline_ns = now_ns;
+        r->patient_ns = 0;
+    }
+}
+
+bool host_owner_is_gone(const struct request *r)
+{
+    struct conn *c = r->owner;
+    if (c->dead || c->gate.closing) return true;
+    return !c->is_listening && (c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket));
+}
+
+bool host_takes_in_order(struct gate *g, const struct kv_request *request, bool is_reader)
+{
+    return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), g->pending, request, is_reader);
+}
+
+bool host_confirm_listener(struct gate *g)
+{
+    struct conn *c = conn_of(g);
+    struct env *env = c->h->w->env;
+    c->is_listening = env->ops->acked_bytes != NULL && host_io_unsent_bytes(c) == 0 &&
+                      env->ops->acked_bytes(env, &c->socket) >= c->written_bytes;
+    return c->is_listening;
+}
+
+/* What a request counts against WINDOW_BYTES. Small ones are limited by their number alone. */
+static size_t window_cost(const struct kv_request *request)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < request->arg_count; i++) bytes += request->args[i].size;
+    return bytes < WINDOW_SMALL_BYTES ? 0 : bytes;
+}
+
+/* Flow control for pipelines. A command beyond the window stays in the socket, where it takes no memory and its
+ * deadline has not begun. A connection with nothing in flight may always start one, so none starves. */
+static bool is_beyond_window(const struct conn *c, size_t cost)
+{
+    const struct worker *w = c->h->w;
+    if (c->gate.pending == 0 || !c->gate.ops->ordered) return false;
+    if (cost > 0 && c->h->window_bytes > WINDOW_BYTES) return true;
+    return w->routing->open.count >= w->config->queue_max / 4; /* the rest is for fan-out and other nodes */
+}
+
+/* A flush that fails for an outdated list of masters tells the client so, and the next one may run. */
+static void note_connected(struct conn *c, struct request *r)
+{
+    bool is_flush = kv_op_has(r->body.op, KV_CMD_FLUSH);
+    r->connected_ns = is_flush && c->flushed_ns != 0 ? c->flushed_ns : c->gate.opened_ns;
+    if (is_flush) c->flushed_ns = env_now_ns(r->w->env);
+}
+
+static void start(struct gate *g, const struct kv_request *body, size_t cost)
+{
+    struct conn *c = conn_of(g);
+    struct worker *w = c->h->w;
+    struct request *r = request_make(w);
+    if (r == NULL) {
+        struct kv_reply reply = {.id = body->id,
+                                 .err = KV_BUSY,
+                                 .retry_after_ms = 50,
+                                 .node = w->node_id,
+                                 .detail = kv_str("the node is over limit.queue")};
+        lines_note_reply(&c->lines, body, &reply);
+        g->ops->reply(g, &reply);
+        return;
+    }
+    r->body = *body;
+    if (!g->is_node) r->body.stream = (uint8_t)(1 + (g->id + (uint64_t)w->node_id * 97) % UINT8_MAX);
+    r->done = request_done;
+    r->owner = c;
+    r->owner_id = body->id;
+    r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
+    r->is_probed = g->is_resending;
+    r->outlasts_elections = g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0;
+    if (r->outlasts_elections) r->patient_ns = worker_event_now_ns(w);
+    if (body->led_only) note_connected(c, r);
+    if (body->is_logged) {
+        c->logged.count++;
+        c->logged.end = body->id + 1;
+    }
+    g->pending++;
+    c->window_bytes += cost;
+    c->h->window_bytes += cost;
+    if (!g->is_node) traffic_begin(r);
+    if (g->is_node) request_start(r);
+    else access_start(r, &g->caller, &g->peer);
+}
+
+void host_resubmit(struct gate *g, const struct kv_request *body)
+{
+    start(g, body, 0);
+}
+
+static enum kv_err submit(struct gate *g, const struct kv_request *body)
+{
+    struct conn *c = conn_of(g);
+    if (!g->is_node && g->pending >= c->h->w->config->requests_max) return KV_BUSY;
+    c->logged.is_repeating &= g->pending > 0;
+    if (c->logged.is_repeating) return KV_BUSY;
+    size_t cost = g->ops->ordered ? window_cost(body) : 0;
+    if (is_beyond_window(c, cost)) return KV_BUSY;
+    start(g, body, cost);
+    return KV_OK;
+}
+
+enum kv_err host_submit(struct gate *g, const struct kv_request *body)
+{
+    if (!g->is_node) return submit(g, body);
+    struct kv_request forwarded = *body;
+    struct kv_reply refusal;
+    if (lines_admit(&conn_of(g)->lines, &forwarded, &refusal)) return submit(g, &forwarded);
+    g->ops->reply(g, &refusal);
+    return KV_OK;
+}

@@ -1,0 +1,103 @@
+#include "server/protocol/sentinel/master.h"
+
+#include "server/cluster/map.h"
+#include "server/cluster/net/peer_codec.h"
+#include "server/cluster/nodes.h"
+#include "server/replica/group/state.h"
+#include "server/request/reach.h"
+
+enum { LOOK_MS = 1000, BETTER_MS = 10000 };
+
+bool master_can_serve(const struct worker *w, uint32_t node)
+{
+    const struct nodes_entry *n = nodes_find(w, node);
+    if (n == NULL || n->state == KV_NODE_REMOVED || n->resp == 0) return false;
+    if (node != w->node_id) {
+        const struct peer_beat *beat = peer_latest_beat(w->peers, node);
+        return beat != NULL && beat->serves_redis;
+    }
+    return nodes_takes_clients(w) && reach_is_main_side(w) && !w->stopping && !w->poisoned &&
+           w->replicas->stall.state == STALL_NONE;
+}
+
+static uint32_t partitions_led(const struct worker *w, uint32_t node)
+{
+    const struct partition *p;
+    uint32_t count = 0;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
+        count += p->keyspace == KV_KEYSPACE_DEFAULT && map_leader(p) == node;
+    return count;
+}
+
+/* Of equals the lowest id; 0: none can serve. */
+static uint32_t best_node(const struct worker *w)
+{
+    const struct nodes_entry *n;
+    uint32_t best = 0, best_led = 0;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        if (!master_can_serve(w, n->id)) continue;
+        uint32_t led = partitions_led(w, n->id);
+        if (best != 0 && led <= best_led) continue;
+        best = n->id;
+        best_led = led;
+    }
+    return best;
+}
+
+struct hearsay {
+    bool is_heard, vouches, has_subscribers;
+    uint64_t epoch_max;
+};
+
+/* Adopts the latest choice of the other nodes, and sums up what else they say. */
+static struct hearsay listen(const struct worker *w, struct sentinel_master *m)
+{
+    struct hearsay h = {.epoch_max = m->epoch};
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
+        const struct peer_beat *beat = peer_latest_beat(w->peers, n->id);
+        if (beat == NULL) continue;
+        h.is_heard = true;
+        h.has_subscribers |= beat->has_sentinel_subscribers;
+        if (beat->master_epoch > h.epoch_max) h.epoch_max = beat->master_epoch;
+        bool is_older = beat->master_epoch < m->epoch || (beat->master_epoch == m->epoch && beat->master < m->node);
+        if (beat->master == 0 || is_older) continue;
+        m->epoch = beat->master_epoch;
+        m->node = beat->master;
+        h.vouches = true;
+    }
+    return h;
+}
+
+static bool has_long_been_better(const struct worker *w, struct sentinel_master *m, uint64_t now_ns)
+{
+    if (now_ns < m->look_ns) return false;
+    m->look_ns = now_ns + KV_MS(LOOK_MS);
+    if (best_node(w) != w->node_id || partitions_led(w, w->node_id) <= partitions_led(w, m->node)) m->better_ns = 0;
+    else if (m->better_ns == 0) m->better_ns = now_ns;
+    return m->better_ns != 0 && now_ns - m->better_ns >= KV_MS(BETTER_MS);
+}
+
+void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribers, uint64_t now_ns)
+{
+    struct sentinel_master before = *m;
+    struct hearsay h = listen(w, m);
+    bool takes_over;
+    if (master_can_serve(w, m->node)) {
+        takes_over = has_long_been_better(w, m, now_ns) && !has_subscribers && !h.has_subscribers;
+    } else { /* a node that has just started must first hear whom the others name */
+        bool is_informed = h.is_heard || nodes_are_one(w);
+        takes_over = is_informed && !h.vouches && best_node(w) == w->node_id;
+    }
+    if (takes_over) *m = (struct sentinel_master){.epoch = h.epoch_max + 1, .node = w->node_id};
+    m->vouches = master_can_serve(w, m->node);
+    assert(m->epoch >= before.epoch);
+    if (m->node != before.node || m->vouches != before.vouches) peers_beat_soon(w->peers);
+}
+
+const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m)
+{
+    if (!reach_is_main_side(w)) return NULL;
+    const struct nodes_entry *n = nodes_find(w, master_can_serve(w, m->node) ? m->node : best_node(w));
+    return n == NULL ? NULL : peers_locate(w->peers, n);
+}

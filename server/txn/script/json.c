@@ -1,0 +1,323 @@
+#include <ctype.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "client/base/text.h"
+#include "server/txn/script/sandbox.h"
+
+/* The interface of Redis's cjson, with its default settings and its error texts. It allocates only from the sandbox,
+ * and so can be ended anywhere. lua-cjson cannot: it calls malloc() itself, and exit() when that fails. Like it, and
+ * unlike client/base/json.h, this passes bytes that are not UTF-8, and reads every number that strtod() does. */
+enum {
+    DEPTH_MAX = 1000,
+    SPARSE_LENGTH_MAX = 10 /* a longer array must be at least half full */
+};
+static const char ESCAPED[] = "\"\\/\b\f\n\r\t", ESCAPE_LETTERS[] = "\"\\/bfnrt";
+
+/* ---- encode ---- */
+
+static void put(lua_State *L, const char *text)
+{
+    sandbox_text_append(L, text, strlen(text));
+}
+
+static void put_string(lua_State *L, int index)
+{
+    size_t size, from = 0;
+    const char *text = lua_tolstring(L, index, &size);
+    put(L, "\"");
+    for (size_t i = 0; i < size; i++) {
+        uint8_t c = (uint8_t)text[i];
+        if (c >= ' ' && c != '"' && c != '\\' && c != '/' && c != 0x7f) continue;
+        sandbox_text_append(L, text + from, i - from);
+        from = i + 1;
+        static const char hex[] = "0123456789abcdef";
+        const char *known = memchr(ESCAPED, c, strlen(ESCAPED));
+        if (known != NULL) sandbox_text_append(L, (char[]){'\\', ESCAPE_LETTERS[known - ESCAPED]}, 2);
+        else sandbox_text_append(L, (char[]){'\\', 'u', '0', '0', hex[c >> 4], hex[c & 15]}, 6);
+    }
+    sandbox_text_append(L, text + from, size - from);
+    put(L, "\"");
+}
+
+static void refuse_value(lua_State *L, int index, const char *why)
+{
+    luaL_error(L, "Cannot serialise %s: %s", luaL_typename(L, index), why);
+}
+
+static void put_number(lua_State *L, int index)
+{
+    lua_Number number = lua_tonumber(L, index);
+    if (!isfinite(number)) refuse_value(L, index, "must not be NaN or Inf");
+    char text[32];
+    bool is_integer = number == trunc(number) && fabs(number) < 1e14 && number != 0; /* zero has a sign */
+    size_t size =
+        is_integer ? kv_format_i64((int64_t)number, text) : (size_t)snprintf(text, sizeof text, "%.14g", number);
+    sandbox_text_append(L, text, size);
+}
+
+/* Of the table on top. 0: it is an object. */
+static int array_length(lua_State *L)
+{
+    lua_Number highest = 0;
+    int count = 0;
+    for (lua_pushnil(L); lua_next(L, -2) != 0; lua_pop(L, 1), count++) {
+        lua_Number key = lua_type(L, -2) == LUA_TNUMBER ? lua_tonumber(L, -2) : 0;
+        if (key < 1 || key != trunc(key)) {
+            lua_pop(L, 2);
+            return 0;
+        }
+        highest = fmax(highest, key);
+    }
+    if (highest > INT_MAX) return 0; /* keys such as times in milliseconds */
+    if (highest > 2.0 * count && highest > SPARSE_LENGTH_MAX) refuse_value(L, -1, "excessively sparse array");
+    return (int)highest;
+}
+
+static void put_key(lua_State *L, int index)
+{
+    if (lua_type(L, index) == LUA_TSTRING) {
+        put_string(L, index);
+        put(L, ":");
+        return;
+    }
+    if (lua_type(L, index) != LUA_TNUMBER) refuse_value(L, index, "table key must be a number or string");
+    put(L, "\"");
+    put_number(L, index);
+    put(L, "\":");
+}
+
+static void put_value(lua_State *L, int depth);
+
+static void put_table(lua_State *L, int depth) // NOLINT(misc-no-recursion): bounded by DEPTH_MAX
+{
+    if (depth > DEPTH_MAX || !lua_checkstack(L, 3)) luaL_error(L, "Cannot serialise, excessive nesting (%d)", depth);
+    int length = array_length(L);
+    if (length > 0) {
+        for (int i = 1; i <= length; i++) {
+            put(L, i == 1 ? "[" : ",");
+            lua_rawgeti(L, -1, i);
+            put_value(L, depth);
+        }
+        put(L, "]");
+        return;
+    }
+    put(L, "{");
+    lua_pushnil(L);
+    for (bool is_first = true; lua_next(L, -2) != 0; is_first = false) {
+        if (!is_first) put(L, ",");
+        put_key(L, -2);
+        put_value(L, depth);
+    }
+    put(L, "}");
+}
+
+/* Pops it. */
+static void put_value(lua_State *L, int depth) // NOLINT(misc-no-recursion)
+{
+    int type = lua_type(L, -1);
+    if (type == LUA_TSTRING) put_string(L, -1);
+    else if (type == LUA_TNUMBER) put_number(L, -1);
+    else if (type == LUA_TBOOLEAN) put(L, lua_toboolean(L, -1) ? "true" : "false");
+    else if (type == LUA_TTABLE) put_table(L, depth + 1);
+    else if (type == LUA_TNIL || type == LUA_TLIGHTUSERDATA) put(L, "null");
+    else refuse_value(L, -1, "type not supported");
+    lua_pop(L, 1);
+}
+
+static int encode(lua_State *L)
+{
+    luaL_argcheck(L, lua_gettop(L) == 1, 1, "expected 1 argument");
+    sandbox_text_begin(L);
+    put_value(L, 0);
+    sandbox_text_push(L);
+    return 1;
+}
+
+/* ---- decode ---- */
+
+#define TOKENS(X)                                                                                                      \
+    X(OBJ_BEGIN) X(OBJ_END) X(ARR_BEGIN) X(ARR_END) X(COLON) X(COMMA) X(END) X(STRING) X(NUMBER) X(BOOLEAN) X(NULL)
+#define AS_ENUM(name) TOKEN_##name,
+#define AS_NAME(name) "T_" #name,
+enum token { TOKENS(AS_ENUM) };
+static const char *const token_names[] = {TOKENS(AS_NAME)};
+static const char PUNCTUATION[] = "{}[]:,"; /* in the order of the tokens; its zero byte is TOKEN_END */
+
+struct parser {
+    lua_State *L;
+    const char *text, *at; /* it ends with a zero byte, as all of Lua's strings do */
+    const char *token_start, *expected;
+    int depth;
+};
+
+static void refuse_text(const struct parser *p, const char *found, const char *where)
+{
+    luaL_error(p->L, "Expected %s but found %s at character %d", p->expected, found, (int)(where - p->text) + 1);
+}
+
+/* The value of \uXXXX. -1: it is something else. */
+static int32_t code_unit(const char *at)
+{
+    uint8_t unit[2];
+    if (at[0] != '\\' || at[1] != 'u' || !kv_hex_decode(kv_slice(at + 2, strnlen(at + 2, 4)), unit, 2)) return -1;
+    return unit[0] << 8 | unit[1];
+}
+
+static void take_code_point(struct parser *p)
+{
+    int32_t point = code_unit(p->at);
+    if (point >= 0xd800 && point < 0xe000) {
+        int32_t low = point < 0xdc00 ? code_unit(p->at + 6) : -1;
+        point = low >= 0xdc00 && low < 0xe000 ? 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00) : -1;
+    }
+    if (point < 0) refuse_text(p, "invalid unicode escape code", p->at);
+    p->at += point < 0x10000 ? 6 : 12;
+    static const uint8_t leads[] = {0, 0xc0, 0xe0, 0xf0};
+    size_t last = (size_t)(point >= 0x80) + (point >= 0x800) + (point >= 0x10000);
+    uint8_t utf8[4];
+    for (size_t i = last; i > 0; i--, point >>= 6) utf8[i] = (uint8_t)(0x80 | (point & 0x3f));
+    utf8[0] = (uint8_t)(leads[last] | point);
+    sandbox_text_append(p->L, utf8, last + 1);
+}
+
+static void take_string(struct parser *p)
+{
+    sandbox_text_begin(p->L);
+    for (p->at++; *p->at != '"';) {
+        size_t plain = strcspn(p->at, "\"\\");
+        if (plain > 0) {
+            sandbox_text_append(p->L, p->at, plain);
+            p->at += plain;
+        } else if (*p->at == '\0') {
+            refuse_text(p, "unexpected end of string", p->at);
+        } else if (p->at[1] == 'u') {
+            take_code_point(p);
+        } else {
+            const char *known = memchr(ESCAPE_LETTERS, p->at[1], strlen(ESCAPE_LETTERS));
+            if (known == NULL) refuse_text(p, "invalid escape code", p->at);
+            else sandbox_text_append(p->L, &ESCAPED[known - ESCAPE_LETTERS], 1);
+            p->at += 2;
+        }
+    }
+    p->at++;
+    sandbox_text_push(p->L);
+}
+
+static bool take_word(struct parser *p, const char *word)
+{
+    if (*p->at != *word || strncmp(p->at, word, strlen(word)) != 0) return false;
+    p->at += strlen(word);
+    return true;
+}
+
+static void take_number(struct parser *p)
+{
+    bool may_be_number = isdigit((unsigned char)*p->at) || *p->at == '-' || *p->at == '+' ||
+                         strncasecmp(p->at, "inf", 3) == 0 || strncasecmp(p->at, "nan", 3) == 0;
+    if (!may_be_number) refuse_text(p, "invalid token", p->at);
+    char *end;
+    lua_pushnumber(p->L, strtod(p->at, &end));
+    if (end == p->at) refuse_text(p, "invalid number", p->at);
+    p->at = end;
+}
+
+/* Pushes its value, if it has one. `expected` is for error texts. */
+static enum token take_token(struct parser *p, const char *expected)
+{
+    while (*p->at == ' ' || *p->at == '\t' || *p->at == '\n' || *p->at == '\r') p->at++;
+    p->token_start = p->at;
+    p->expected = expected;
+    const char *mark = strchr(PUNCTUATION, *p->at);
+    if (mark != NULL) {
+        p->at += *mark != '\0';
+        return (enum token)(mark - PUNCTUATION);
+    }
+    if (*p->at == '"') {
+        take_string(p);
+        return TOKEN_STRING;
+    }
+    if (take_word(p, "true") || take_word(p, "false")) {
+        lua_pushboolean(p->L, *p->token_start == 't');
+        return TOKEN_BOOLEAN;
+    }
+    if (take_word(p, "null")) {
+        lua_pushlightuserdata(p->L, NULL);
+        return TOKEN_NULL;
+    }
+    take_number(p);
+    return TOKEN_NUMBER;
+}
+
+static void require(const struct parser *p, enum token found, enum token wanted)
+{
+    if (found != wanted) refuse_text(p, token_names[found], p->token_start);
+}
+
+static void finish_value(struct parser *p, enum token first);
+
+static void fill_array(struct parser *p) // NOLINT(misc-no-recursion): bounded by DEPTH_MAX
+{
+    enum token token = take_token(p, "value");
+    if (token == TOKEN_ARR_END) return;
+    for (int i = 1;; i++, token = take_token(p, "value")) {
+        finish_value(p, token);
+        lua_rawseti(p->L, -2, i);
+        token = take_token(p, "comma or array end");
+        if (token == TOKEN_ARR_END) return;
+        require(p, token, TOKEN_COMMA);
+    }
+}
+
+static void fill_object(struct parser *p) // NOLINT(misc-no-recursion)
+{
+    enum token token = take_token(p, "object key string");
+    if (token == TOKEN_OBJ_END) return;
+    for (;; token = take_token(p, "object key string")) {
+        require(p, token, TOKEN_STRING);
+        require(p, take_token(p, "colon"), TOKEN_COLON);
+        finish_value(p, take_token(p, "value"));
+        lua_rawset(p->L, -3);
+        token = take_token(p, "comma or object end");
+        if (token == TOKEN_OBJ_END) return;
+        require(p, token, TOKEN_COMMA);
+    }
+}
+
+/* Leaves on top the value that begins with the token just taken. */
+static void finish_value(struct parser *p, enum token first) // NOLINT(misc-no-recursion)
+{
+    if (first >= TOKEN_STRING) return;
+    if (first != TOKEN_ARR_BEGIN) require(p, first, TOKEN_OBJ_BEGIN);
+    if (++p->depth > DEPTH_MAX || !lua_checkstack(p->L, 4))
+        luaL_error(p->L, "Found too many nested data structures (%d) at character %d", p->depth,
+                   (int)(p->at - p->text));
+    lua_newtable(p->L);
+    if (first == TOKEN_ARR_BEGIN) fill_array(p);
+    else fill_object(p);
+    p->depth--;
+}
+
+static int decode(lua_State *L)
+{
+    size_t size;
+    luaL_argcheck(L, lua_gettop(L) == 1, 1, "expected 1 argument");
+    const char *text = luaL_checklstring(L, 1, &size);
+    if (size >= 2 && (text[0] == '\0' || text[1] == '\0'))
+        luaL_error(L, "JSON parser does not support UTF-16 or UTF-32");
+    struct parser p = {.L = L, .text = text, .at = text};
+    finish_value(&p, take_token(&p, "value"));
+    require(&p, take_token(&p, "the end"), TOKEN_END);
+    return 1;
+}
+
+void sandbox_open_json(lua_State *L)
+{
+    static const luaL_Reg functions[] = {{"encode", encode}, {"decode", decode}, {NULL, NULL}};
+    lua_newtable(L);
+    luaL_register(L, NULL, functions);
+    lua_pushlightuserdata(L, NULL);
+    lua_setfield(L, -2, "null");
+}
