@@ -215,7 +215,8 @@ logged argon2 && die "a password hash in the log"
 
 # ---- one node, restarted without partition 0's quorum ----
 cluster kill 1 >/dev/null && cluster kill 2 >/dev/null && cluster kill 3 >/dev/null || die "kill"
-"$B/kvd" --config "$T/c/node-3/kvd.yaml" 2>"$T/alone.log" &
+# After resp.deadline the node would count as cut off, and close the connection between the login and the read.
+"$B/kvd" --config "$T/c/node-3/kvd.yaml" --resp-deadline 1h 2>"$T/alone.log" &
 started="$started $!"
 until_ok 20 grep -q serving "$T/alone.log" || die "node 3 does not start"
 told "it still wants a password" NOAUTH "$(redis-cli -h 127.0.0.3 -p "$P" GET k)"
