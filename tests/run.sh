@@ -22,7 +22,8 @@ tags:
   tsan=quick    has its sizes of `make test` under ThreadSanitizer, where nodes are too slow for the others
   tsan=never    is left out under ThreadSanitizer
   seconds=N     its time limit, instead of TEST_SECONDS (300)
-environment: BUILD (build), JOBS, E2E_JOBS, TEST_SEED (1), E2E_SKIP (names to leave out)
+environment: BUILD (build), JOBS, E2E_JOBS, TEST_SEED (1), E2E_SKIP (names to leave out),
+  TEST_PARTITIONS (1 or 8, for the clusters of end-to-end tests; by default the seed chooses for each test)
 TEXT
 }
 die() {
@@ -146,7 +147,8 @@ report() { # [interrupted]; otherwise a test without a result has failed
         printf '\n== %s: exit %s\n' "$name" "${status:-unknown}"
         { grep -a -m 1 -B 20 '^FAILED: ' "$out"; tail -n 40 "$out"; head -qn 70 "$out".report.* 2>/dev/null; } |
             sed 's/^/    /'
-        echo "again: TEST_MODE=$mode TEST_SEED=$TEST_SEED BUILD=$BUILD $command"
+        echo "again: TEST_MODE=$mode TEST_SEED=$TEST_SEED" ${TEST_PARTITIONS:+"TEST_PARTITIONS=$TEST_PARTITIONS"} \
+            "BUILD=$BUILD $command"
     done <"$work/started"
     echo "${1:+$1: }$passed passed, $failed failed, $skipped skipped"
     [ $failed -eq 0 ]

@@ -5,6 +5,7 @@
 # CELERY_PYTHON names another Python, with a newer Celery, for the last.
 # test: soak alone seconds=900 tsan=never
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # leaders move and partitions merge
 export TMPDIR="$T" # a Celery worker that is killed leaves a directory there
 cp -r tests/apps/* "$T"
 (cd "$T" && timeout 200 npm ci --prefer-offline --no-audit --no-fund --ignore-scripts >npm.log 2>&1) || die "npm ci"

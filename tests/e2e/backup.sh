@@ -47,7 +47,7 @@ rounds=$(seq "$(sized 2 20)")
 for n in $rounds; do kvctl backup create "$T/backup$n" || die "backup $n"; done
 : >"$T/enough"
 wait "$bank" || die "a client failed during a backup"
-crossed 1 2 3
+has_one_partition || crossed 1 2 3
 kvctl backup create "$T/backup1" 2>/dev/null
 expect "a backup is not overwritten" 2 $?
 

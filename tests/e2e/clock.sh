@@ -89,8 +89,9 @@ cluster start all >/dev/null || die "start"
 ttls_right "and over a restart" again 2000
 kvctl status | grep -q 'partition clocks are ahead' || die "kvctl status does not show the partitions' clocks"
 doctor_finds kvctl partition_clock_ahead "kvctl clock reset" || die "doctor says: $(kvctl doctor)"
-kvctl clock reset --dry-run | grep -q 'would set back 9 partitions' || die "clock reset --dry-run"
-kvctl clock reset | grep -q '^set back 9 partitions' || die "clock reset"
+kvctl clock reset --dry-run | grep -q "would set back $((FIRST_PARTITIONS + 1)) partitions" ||
+    die "clock reset --dry-run"
+kvctl clock reset | grep -q "^set back $((FIRST_PARTITIONS + 1)) partitions" || die "clock reset"
 expect "time is set back" "no partition's clock is ahead" "$(kvctl clock reset)"
 each "SET soon%d x EXAT $(($(date +%s) - 1800))" | resp 1 >/dev/null
 expect "deadlines in half an hour hold again" 24 "$(each 'EXISTS soon%d' | resp 2 | grep -c 1)"

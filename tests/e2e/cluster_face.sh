@@ -3,6 +3,7 @@
 # a cluster client from npm; what is moved, what is counted, and a leader killed meanwhile.
 # test: quick timed long
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # every node must lead some slots
 command -v redis-cli >/dev/null && command -v nc >/dev/null || { echo "skipped: no redis-cli or nc"; exit 0; }
 C=$((P + 2))
 KVD_RESP_STANDALONE=false cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

@@ -320,7 +320,8 @@ def check_coverage(rounds):
     """A path that is never taken agrees with every other."""
     wrappers = [f"{kind.__name__}.{wrapper}" for kind in ENTRANCES.values() for wrapper in kind.wrappers]
     counts["large commands"] = len(logged("large-command"))
-    missing = [name for name in (*ENTRANCES, *wrappers, *filter(None, SCRIPTS), "failures", "transfers", "restarts",
+    restarts = ["restarts"] if http_lib.PARTITIONS > 1 else []  # only a transaction across partitions can restart
+    missing = [name for name in (*ENTRANCES, *wrappers, *filter(None, SCRIPTS), "failures", "transfers", *restarts,
                                  "blocking moves", "node commands", "large commands", "invalidations", "feed events",
                                  "notifications") if not counts[name]]
     print(", ".join(f"{name} {count}" for name, count in sorted(counts.items())))

@@ -15,4 +15,4 @@ rounds=16
 is_quick || [ -n "${SANITIZED:-}" ] || rounds=48 # `make cross-path` is the long run under sanitizers
 /usr/bin/python3 tests/e2e/cross_path.py "${TEST_SEED:-1}" $rounds "${CROSS_PATH_SECONDS:-0}" ||
     die "the paths disagree"
-crossed 1 2 3
+has_one_partition || crossed 1 2 3

@@ -19,7 +19,7 @@ replicas() {
 }
 received() { # does node 2 hold all that all groups have?
     replicas >"$T/seen"
-    [ "$(awk '$2 == $3 && !seen[$1]++' "$T/seen" | wc -l)" = 9 ]
+    [ "$(awk '$2 == $3 && !seen[$1]++' "$T/seen" | wc -l)" = $((FIRST_PARTITIONS + 1)) ]
 }
 put_each() { for i in 1 2 3; do node $i put before$i "$1" >/dev/null || die "put"; done; }
 round=0
@@ -44,7 +44,8 @@ cut_and_healed() {
     echo "ok: cut for $seconds s, $(dropped) packets dropped, $tried dials, $reads reads at the cut node, none old"
     node 1 ready --timeout 20s >/dev/null || die "the majority does not serve" # writes to all groups but the system's
     replicas >"$T/cut"
-    [ "$(awk '$1 > 0 && $3 < $2' "$T/cut" | wc -l)" = 8 ] || die "replicas received through the cut: $(cat "$T/cut")"
+    [ "$(awk '$1 > 0 && $3 < $2' "$T/cut" | wc -l)" = "$FIRST_PARTITIONS" ] ||
+        die "replicas received through the cut: $(cat "$T/cut")"
     began=$(date +%s%3N)
     heal
     node 2 ready --timeout 20s >/dev/null || die "node 2 does not serve 20 s after the cut"

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 command -v chromium >/dev/null || { echo "skipped: chromium is not installed"; exit 0; }
 [ -e "$B/fatal_key.so" ] || die "no $B/fatal_key.so, run make tests-built"
-unset KVD_CLUSTER_PARTITIONS
+start_with_partitions 1
 # shellcheck disable=SC3045 # dash and bash have it
 ulimit -c 0
 export P T B PYTHONDONTWRITEBYTECODE=1

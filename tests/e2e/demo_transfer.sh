@@ -2,6 +2,7 @@
 # The transfers of `make run`, which check their own balances.
 # test: soak
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 BUILD=$B tools/demo-transfer "$T/c" >"$T/demo.log" 2>&1 || die "the demo fails"
 cat "$T/demo.log"

@@ -2,7 +2,7 @@
 # The manual follows the code: generated pages are current, and links, anchors, cited pages and cited invariants exist.
 # The tutorial and the examples of the twenty patterns work.
 . "$(dirname "$0")/lib.sh"
-unset KVD_CLUSTER_PARTITIONS
+start_with_partitions 1
 sources="client raft server storage tools"
 
 sh tools/docs/generate "$B" "$T/reference" || die "cannot generate the reference"

@@ -11,7 +11,7 @@ import subprocess
 import time
 
 import redis
-from http_lib import HTTP, PORT, QUICK, Client, cluster, kvctl, node_pid, run, tool, until, url
+from http_lib import HTTP, PARTITIONS, PORT, QUICK, Client, cluster, kvctl, node_pid, run, tool, until, url
 
 T, B = os.environ["T"], os.path.abspath(os.environ["B"])
 
@@ -101,7 +101,8 @@ def only_a_whole_backup_counts():
 def a_dead_node():
     cluster("kill", 3)
     found("node_unreachable", "kvctl node replace 3")
-    until("new leaders", lambda: len(found("under_replicated", "kvctl node replace 3")["partitions"]) == 9)
+    until("new leaders",
+          lambda: len(found("under_replicated", "kvctl node replace 3")["partitions"]) == PARTITIONS + 1)
     assert doctor()["exit"] == 4 and checks() == {"node_unreachable", "under_replicated"}
     assert attempt("node", "may-stop", 2, "--timeout", "300ms").returncode == 4
     assert "on node 3 is away" in Client(2)("GET", "/v1/may-stop", want=503).json["reason"]
@@ -112,7 +113,7 @@ def a_dead_node():
 
 def a_lost_majority():
     cluster("kill", 2)
-    assert len(found("majority_lost", "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR")["partitions"]) == 9
+    assert len(found("majority_lost", "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR")["partitions"]) == PARTITIONS + 1
     text = attempt("doctor")
     assert text.returncode == 6 and text.stdout.startswith("CRITICAL") and "node replace" not in text.stdout, text
     assert "node 2 at 127.0.0.2" in text.stdout and "node 3 at 127.0.0.3" in text.stdout

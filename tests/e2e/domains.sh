@@ -3,6 +3,7 @@
 # failure domain, and how much it is to hold.
 # test: quick long
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # the balancer needs replicas to spread
 export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not how few of them at once
 nodes() { kvctl node list -o json | jq -sc "$@"; }
 has() { [ "$(nodes "$1")" = "$2" ]; }

@@ -10,7 +10,11 @@ node() { # I COMMAND...
     shift
     "$B/kvctl" --addr 127.0.0."$i":"$N" --key "$T/c/client.key" "$@"
 }
-leads() { # does node $1 lead its three groups again?
+leads() { # NODE: it leads its three groups again, or has been given the only partition of `default`
+    if has_one_partition; then
+        kvctl partition lead 1 "$1" && node "$1" status -o json | jq -e ".groups[] | select(.id == 1).leader == $1"
+        return
+    fi
     [ "$(node "$1" status -o json 2>/dev/null | jq -s "[.. | objects | select(.leader? == $1)] | length")" -ge 3 ]
 }
 gap() { # SIGNAL I: the milliseconds until every partition takes a write again

@@ -6,7 +6,7 @@ import os
 import re
 from urllib.parse import urlencode
 
-from http_lib import PORT, Client, cluster, kvctl, run, until, url
+from http_lib import PARTITIONS, PORT, Client, cluster, kvctl, run, until, url
 
 with open("tools/monitoring/grafana.json") as file:
     DASHBOARD = json.load(file)
@@ -64,7 +64,8 @@ def every_query_has_data():
 def failures_show():
     cluster("kill", 3)
     until("findings", lambda: panel(FINDINGS) == {"node_unreachable": 1, "under_replicated": 1})
-    until("the counts", lambda: panel("Nodes down") == {"": 1} and panel("Under-replicated partitions") == {"": 9})
+    until("the counts",
+          lambda: panel("Nodes down") == {"": 1} and panel("Under-replicated partitions") == {"": PARTITIONS + 1})
     until("alerts", lambda: {"KvdNodeDown", "KvdLinkDown", "KvdUnderReplicated"}
           <= {alert["labels"]["alertname"] for alert in ask("alerts")["alerts"]})
     cluster("kill", 2)

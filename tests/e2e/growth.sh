@@ -4,7 +4,7 @@
 # node then serves a part of them. No client sees an error. It needs an idle core.
 # test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
-unset KVD_CLUSTER_PARTITIONS
+start_with_partitions 1
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 A=127.0.0.1:$P,127.0.0.2:$P,127.0.0.3:$P
 leaders() { kvctl keyspace show default -o json | jq -c '[.ranges[].leader]'; }

@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 PORT = int(os.environ["P"])
 HTTP = PORT + 3
+PARTITIONS = int(os.environ.get("FIRST_PARTITIONS", "1"))  # that the keyspace `default` starts with
 QUICK = os.environ.get("TEST_MODE", "quick") == "quick"
 REUSE_SECONDS = 60  # a node closes a connection that is idle for 75
 

@@ -4,6 +4,7 @@
 # nobody wrote is reported as failed, for each of these reasons; a matrix counts both kinds. JEPSEN_SECONDS=3 each.
 # test: soak long no-sanitizer
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 1 # leaves the setting to the harness, which chooses by its own seed
 seconds=${JEPSEN_SECONDS:-3} seed=${TEST_SEED:-1}
 skip() {
     echo "skipped: jepsen: $*"

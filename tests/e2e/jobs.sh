@@ -3,6 +3,7 @@
 # exactly once. Then jobs are paused, resumed, cancelled and waited for.
 # test: soak long
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # several moves run at once
 rows=${ROWS:-12000} kills=${KILLS:-20}
 KVD_SNAPSHOT_RATE=256KiB KVD_COORDINATOR_ENABLED=false KVD_COORDINATOR_MOVES=3
 KVD_RAFT_LOG_KEEP=1MiB KVD_STORAGE_MEMTABLE=2MiB KVD_STORAGE_SEGMENT=2MiB KVD_STORAGE_SEGMENT_MAX=2MiB # so that a copy is a snapshot

@@ -39,7 +39,9 @@ for c in add token cordon uncordon drain remove; do kvctl node $c --help | grep 
 
 # What adding one would come to, and the very line that starts it there.
 kvctl node add --dry-run >"$T/add" || die "node add --dry-run"
-expect "what a fourth would come to" "3 nodes would be 4, and 6 of 27 replicas go there; nothing was changed" "$(cat "$T/add")"
+replicas=$((3 * (FIRST_PARTITIONS + 1)))
+expect "what a fourth would come to" \
+    "3 nodes would be 4, and $((replicas / 4)) of $replicas replicas go there; nothing was changed" "$(cat "$T/add")"
 expect "without a token" '["nodes","replicas","share","changed"]' "$(kvctl node add --dry-run -o json | jq -c keys_unsorted)"
 line=$(kvctl node add --ttl 1m -q) || die "node add"
 echo "$line" | grep -qE "^kvd --join 127\.0\.0\.[123]:$N --token kvd1-[0-9a-f-]+\$" || die "node add prints '$line'"

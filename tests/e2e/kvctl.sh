@@ -152,7 +152,8 @@ printf 'get nothing\nput never 1\n' | ctl >/dev/null 2>&1
 expect "a script stops at its first failure" 3 $?
 codes "and did not go on" 3 ctl get never
 ctl put json '{"a":1}' -o json | jq -e '.applied == "yes" and .node == 1' >/dev/null || die "put in JSON"
-ctl status -o json | jq -e '.quorum and (.groups | length == 9) and .nodes[0].up' >/dev/null || die "status in JSON"
+ctl status -o json | jq -e ".quorum and (.groups | length == $FIRST_PARTITIONS + 1) and .nodes[0].up" >/dev/null ||
+    die "status in JSON"
 line=$(printf 'secret\n' | ctl passwd) || die "passwd"
 case $line in '$argon2id$'*) ;; *) die "passwd printed $line" ;; esac
 

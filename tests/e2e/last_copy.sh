@@ -43,7 +43,9 @@ cluster kill 3 >/dev/null 2>&1
 expect "a failed copy leaves nothing" "data.mdb lock.mdb suspect" "$(cd "$data"/state && echo *)"
 cluster start all >/dev/null || die "no start after the damage"
 grep -q state-damaged "$T/c/node-3/log" || die "the damage is not found"
-for id in $(seq 0 $((child - 1))); do until_ok 60 is_rebuilt "$id" || die "partition $id is not rebuilt"; done
+for id in $(seq 0 "$FIRST_PARTITIONS") $(seq 9 $((child - 1))); do # the ids up to 8 are reserved for `default`
+    until_ok 60 is_rebuilt "$id" || die "partition $id is not rebuilt"
+done
 doctor_finds kvctl state_damaged "kvlog verify $data/state.damaged" || die "doctor: $(kvctl doctor)"
 until_ok 20 names_the_gap || die "status: $(kvctl status 2>&1)"
 

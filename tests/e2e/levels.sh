@@ -23,7 +23,7 @@ leader_of_k() { node 1 explain get k -o json | jq '.asked[0].leader'; }
 # The coordinator, which begins some seconds after a start, has no leaders left to even out.
 is_settled() {
     node 1 node show 1 -o json | jq -e '(.groups | all(.quiet and .leader == .replicas[0].node)) and
-        ([.groups | group_by(.leader)[] | length] | length == 3 and max - min <= 2)' >/dev/null
+        ([range(1; 4) as $node | .groups | map(select(.leader == $node)) | length] | max - min <= 2)' >/dev/null
 }
 until_ok 60 is_settled || die "not all groups are quiet, or leaders unevenly spread"
 leader=$(leader_of_k)

@@ -7,8 +7,19 @@ T=$(mktemp -d "${TMPDIR:-/tmp}/kvd-test.XXXXXX") || exit 1
 started='' port_lock='' why=''
 # A bug that would only fail one reply stops the node, so that no test overlooks it.
 export KV_ABORT_ON_BUG=1
-# Most tests are about a cluster that has grown. The others unset this, and start with one partition as users do.
-export KVD_CLUSTER_PARTITIONS=8
+# Sets how many partitions the keyspace `default` of a new cluster starts with. A test calls it only if it is about
+# one layout. One partition is the users' default, so the setting is then absent.
+start_with_partitions() { # COUNT
+    export FIRST_PARTITIONS="$1"
+    if [ "$1" = 1 ]; then unset KVD_CLUSTER_PARTITIONS; else export KVD_CLUSTER_PARTITIONS="$1"; fi
+}
+has_one_partition() { [ "$FIRST_PARTITIONS" = 1 ]; }
+# Half of the tests start as a new cluster does, and half as one that has grown. The next seed swaps the halves.
+# The figures of `make bench` must be comparable between runs, so they are always those of eight partitions.
+name_hash=$(basename "$0" .sh | cksum)
+drawn_partitions=$(((${name_hash% *} + ${TEST_SEED:-1}) % 2 ? 8 : 1))
+[ "${TEST_MODE:-quick}" != bench ] || drawn_partitions=8
+start_with_partitions "${TEST_PARTITIONS:-$drawn_partitions}"
 export ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" # tests preload libraries of their own
 kill_family() { # PID and what it started: a loop in a subshell, say
     family=$(cat /proc/"$1"/task/*/children 2>/dev/null)
@@ -28,6 +39,7 @@ cleanup() {
     done
     # shellcheck disable=SC2046 # the longer runs stop the nodes cleanly, which lets a sanitizer look for leaks
     [ -e "$T/c/cluster.json" ] && BUILD=$B tools/cluster $(sized 'kill all' down) --dir "$T/c" >/dev/null 2>&1
+    [ $status -eq 0 ] || echo "layout: TEST_PARTITIONS=${KVD_CLUSTER_PARTITIONS:-1}"
     [ -z "$why" ] || echo "FAILED: $why" # again, behind the logs, where it is looked for
     [ -z "$port_lock" ] || rm -f "$port_lock"
     if [ $status -ne 0 ] && [ -n "${KEEP_FAILED:-}" ]; then mv "$T" "$KEEP_FAILED/"; fi

@@ -3,6 +3,7 @@
 # in the middle of it: no client sees an error, every row is there exactly once.
 # test: soak
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 rows=${ROWS:-20000}
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 map() { kvctl keyspace show default -o json | jq "$@"; }

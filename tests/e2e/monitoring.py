@@ -6,7 +6,7 @@ import urllib.request
 
 import redis
 import yaml
-from http_lib import PORT, QUICK, Client, cluster, kvctl, run, tool, until, url
+from http_lib import PARTITIONS, PORT, QUICK, Client, cluster, kvctl, run, tool, until, url
 
 RULES = os.path.abspath("tools/monitoring/alerts.yml")
 STEPS = 20  # of a scenario; each evaluates all rules, and is a minute unless an alert waits longer
@@ -68,7 +68,7 @@ def counts_are_true():
     assert (now["keyspace_hits"] - info["keyspace_hits"], now["keyspace_misses"] - info["keyspace_misses"]) == (3, 2)
     assert now["cmdstat_set"]["calls"] == 20 and now["cmdstat_set"]["usec"] > 0 and now["cmdstat_ping"]["calls"] == 1
     assert now["maxmemory_policy"] == "noeviction" and "cmdstat_set" not in resp.info()
-    assert after['kvd_jobs{state="running"}'] == 0 and after['kvd_partitions{keyspace="default"}'] == 8
+    assert after['kvd_jobs{state="running"}'] == 0 and after['kvd_partitions{keyspace="default"}'] == PARTITIONS
     until("INFO keyspace", lambda: resp.info("keyspace") == {"db0": {"keys": 20, "expires": 5, "avg_ttl": 0}})
     until("led keys", lambda: sum(metrics(n)['kvd_led_keys{keyspace="default"}'] for n in (1, 2, 3)) == 20)
     assert 1000 < resp.memory_usage("k0") < 1100 and resp.memory_usage("none", samples=5) is None
@@ -114,11 +114,12 @@ def a_cut_off_node_says_so():
     three, slow = Client(3), redis.Redis("127.0.0.3", PORT)
     slow.slowlog_reset()
     kvctl("fault", "partition", "3")
-    until("no leader", lambda: metrics(3)['kvd_partitions_leaderless{keyspace="default"}'] == 8)
+    until("no leader", lambda: metrics(3)['kvd_partitions_leaderless{keyspace="default"}'] == PARTITIONS)
     assert three("GET", "/readyz", want=503).json["reasons"] == [
-        {"check": "partitions", "reason": "8 of 8 partitions have no leader that this node can reach"}]
+        {"check": "partitions",
+         "reason": f"{PARTITIONS} of {PARTITIONS} partitions have no leader that this node can reach"}]
     assert three("GET", "/livez").json["ok"] and three("GET", "/readyz?exclude=partitions").json["ok"]
-    until("the majority", lambda: sum(metrics(n)["kvd_raft_leaders"] for n in (1, 2)) == 9)
+    until("the majority", lambda: sum(metrics(n)["kvd_raft_leaders"] for n in (1, 2)) == PARTITIONS + 1)
     until("its readiness", lambda: one("GET", "/readyz", want=None).status == 200)
     assert resp.set("k0", "new")  # the majority leads its partition
     before = metrics(3)

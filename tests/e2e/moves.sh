@@ -4,6 +4,7 @@
 # row is there exactly once. Then a node dies for good, and its replicas are made anew elsewhere.
 # test: quick long
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 rows=${ROWS:-20000}
 KVD_COORDINATOR_DEAD_AFTER=2s
 export KVD_COORDINATOR_DEAD_AFTER

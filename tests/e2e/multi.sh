@@ -2,6 +2,7 @@
 # MULTI, WATCH and commands across partitions, through redis-py and ioredis with their default settings.
 # test: quick tsan=quick
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin

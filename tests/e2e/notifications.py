@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 
-from http_lib import QUICK
+from http_lib import PARTITIONS, QUICK
 from resp_lib import Redis, command
 
 T, B = os.environ["T"], os.environ["B"]
@@ -223,13 +223,14 @@ def events():
             raise AssertionError(sorted(missing)[:9]) from None
 
     writer("SELECT", 0)
+    partitions = range(1, PARTITIONS + 1)
     for node in "1", "2", "3":  # a handover of leadership is no failure
-        for partition in range(1, 9):
+        for partition in partitions:
             kvctl("partition", "lead", str(partition), node)
             assert writer("INCR", f"n{node}{partition}") == 1
     for listener in listeners:
-        keys = sorted(listener.push()[3] for _ in range(24))
-        assert keys == [b"n%d%d" % (node, partition) for node in (1, 2, 3) for partition in range(1, 9)]
+        keys = sorted(listener.push()[3] for _ in range(3 * PARTITIONS))
+        assert keys == [b"n%d%d" % (node, partition) for node in (1, 2, 3) for partition in partitions]
         assert listener("PING") == b"PONG" and not listener.pushes
 
     ap = Client(1, "SELECT carts")

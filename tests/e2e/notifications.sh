@@ -16,5 +16,5 @@ pin
 kvctl --timeout 20s keyspace create carts --mode ap >/dev/null || die "no AP keyspace"
 for part in $parts; do
     timeout 200 /usr/bin/python3 tests/e2e/notifications.py "$part" || die "$part"
-    [ "$part" != "${parts%% *}" ] || crossed 1 2 3 # later parts restart nodes
+    [ "$part" != "${parts%% *}" ] || has_one_partition || crossed 1 2 3 # later parts restart nodes
 done

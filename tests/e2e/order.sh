@@ -7,8 +7,9 @@ writes=${WRITES:-8000} rounds=${ROUNDS:-$(sized 1 2)} late=0
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 # Else all writes can be answered within one look at the replies.
 kvctl fault delay 10ms --ttl 10m >/dev/null || die "fault delay"
-leader_of_k() { # of the partition that holds slot 7629
-    kvctl status -o json 2>/dev/null | jq '.groups[] | select(.id == 4).leader'
+partition_of_k=$(kvctl explain get k -o json | jq -e '.asked[0].partition') || die "explain"
+leader_of_k() {
+    kvctl status -o json 2>/dev/null | jq ".groups[] | select(.id == $partition_of_k).leader"
 }
 settled() { [ "$(leader_of_k)" -gt 0 ] 2>/dev/null; }
 seq 1 "$writes" | awk '{ printf "APPEND k %05d,\r\n", $1 } END { printf "QUIT\r\n" }' >"$T/commands"

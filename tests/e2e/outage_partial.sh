@@ -2,6 +2,7 @@
 # A client that waits for a key without a majority does not hold up those that wait for its other keys.
 # test: soak
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 /usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
 export KVD_RESP_DEADLINE=1s
 cluster up --nodes 5 --base-port "$P" >/dev/null || die "the cluster does not start"

@@ -28,12 +28,14 @@ send_fatal_write() { # KEY
 }
 
 with_bug up --nodes "$nodes" --base-port "$P" >/dev/null || die "up"
+neighbour=default # a keyspace in which {b} has another partition than {a} of `default`
+if has_one_partition; then neighbour=other && kvctl keyspace create other >/dev/null || die "keyspace create"; fi
 expect "a write before" OK "$(cli set '{a}kept' 1)"
 send_fatal_write '{a}poison'
 expect "all stopped at one entry" "INCR 2 crashed possible $index" \
     "$(quarantined '.[] | "\(.operation) \(.deaths) \(.cause) \(.void) \(.index)"' | sort -u)"
 until_ok 20 is_refused || die "the partition answers: $(cli get '{a}kept')"
-until_ok 20 kvctl put '{b}other' 2 || die "another partition is not served"
+until_ok 20 kvctl --keyspace $neighbour put '{b}other' 2 || die "another partition is not served"
 kvctl get '{a}kept' 2>"$T/err"
 expect "kvctl's exit code" 6 $?
 grep -q quarantined "$T/err" || die "kvctl says: $(cat "$T/err")"

@@ -3,6 +3,7 @@
 # read, and those of a node that is killed, or stands still, are back as soon as any others.
 # test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 partitions=${PARTITIONS:-300} seconds=5
 percent_max=5 # of one core, for each node; on a quiet machine it is one
 cluster up --nodes 3 --base-port "$P" || die "up"

@@ -7,7 +7,7 @@ state_bytes() { find "$T/d" -name data.mdb -printf '%s\n' | awk '{ n += $1 } END
 state_is_over() { [ "$(state_bytes)" -gt "$1" ]; }
 state_is_under() { [ "$(state_bytes)" -lt "$1" ]; }
 stores_under() {
-    [ "$(ctl node show 1 | jq '[.groups[].bytes | numbers] | if length < 8 then 1e12 else add end')" -lt "$1" ]
+    ctl node show 1 | jq -e "[.groups[].bytes | numbers] | length >= $FIRST_PARTITIONS and add < $1"
 }
 
 node_start

@@ -124,9 +124,9 @@ asked '[2,1]' scan --from a --to h --keyspace rng
 asked '[1,2]' scan --prefix a --keyspace rng
 asked '[1,1]' scan --prefix x/ --keyspace lst
 asked '[2,0]' scan --prefix x --keyspace lst
-asked '[1,7]' scan --prefix '{user:4711}'
-asked '[1,7]' get 'a{user:4711}'
-asked '[8,0]' scan --prefix user
+asked "[1,$((FIRST_PARTITIONS - 1))]" scan --prefix '{user:4711}'
+asked "[1,$((FIRST_PARTITIONS - 1))]" get 'a{user:4711}'
+asked "[$FIRST_PARTITIONS,0]" scan --prefix user
 
 seen >"$T/after"
 cmp -s "$T/before" "$T/after" || die "something was half done: $(diff "$T/before" "$T/after")"

@@ -2,7 +2,7 @@
 # A node loses its data and is replaced by `kvctl node replace` under load: a learner in each group, then a
 # joint configuration, then out of it. No write fails, nothing is lost, no replica id is used again.
 . "$(dirname "$0")/lib.sh"
-rows=${ROWS:-30000} more=${MORE:-30000}
+rows=${ROWS:-30000} more=${MORE:-30000} groups=$((FIRST_PARTITIONS + 1))
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 awk -v n="$rows" 'BEGIN { for (i = 0; i < n; i++) printf "row%06d\tvalue of row %d, long enough to make snapshots of some size\n", i, i }' >"$T/rows.tsv"
 awk -v n="$more" 'BEGIN { for (i = 0; i < n; i++) printf "more%06d\tm%d\n", i, i }' >"$T/more.tsv"
@@ -25,14 +25,14 @@ until_ok 10 replace || die "node replace: $(cat "$T/replace")"
 cluster start 3 --timeout 60 >/dev/null || die "node 3 does not come back"
 done_with() { # every group: three voters, node 3's under an id it never had
     members >"$T/after"
-    [ "$(grep -c voter "$T/after")" = 27 ] && [ "$(wc -l <"$T/after")" = 27 ] &&
-        [ "$(awk '$3 == 3 && $2 > 3' "$T/after" | wc -l)" = 9 ]
+    [ "$(grep -c voter "$T/after")" = $((3 * groups)) ] && [ "$(wc -l <"$T/after")" = $((3 * groups)) ] &&
+        [ "$(awk '$3 == 3 && $2 > 3' "$T/after" | wc -l)" = $groups ]
 }
 until_ok 60 done_with || die "replicas: $(cat "$T/after")"
 wait $load || die "import under the replacement: $(tail -n 1 "$T/more.log")"
 epochs >"$T/epochs" # and not the journal, which leaves out what comes too often
 changed=$(join "$T/before" "$T/epochs" | awk '$3 - $2 >= 3' | wc -l)
-expect 'every group changed three times: a learner, joint, out of it' 9 "$changed"
+expect 'every group changed three times: a learner, joint, out of it' $groups "$changed"
 cluster kill 1 >/dev/null || die "kill 1" # now node 3 is needed for every quorum
 kvctl --timeout 10s put last write >/dev/null || die "the new replicas do not count"
 for f in row more; do

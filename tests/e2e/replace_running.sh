@@ -17,7 +17,8 @@ group=$(groups 'select(.replicas[0].node == 1) | .id' | tail -n 1)
 kvctl fault delay 80ms >/dev/null || die "delay"
 kvctl partition lead "$group" 2 >/dev/null || die "lead"
 kvctl node replace 2 -o json >"$T/out" 2>"$T/err" || die "node replace: $(cat "$T/out" "$T/err")"
-expect "the count" "9 9" "$(jq -r '"\(.marked) \(.replicas)"' "$T/out")"
+expect "the count" "$((FIRST_PARTITIONS + 1)) $((FIRST_PARTITIONS + 1))" \
+    "$(jq -r '"\(.marked) \(.replicas)"' "$T/out")"
 kvctl fault clear >/dev/null || die "clear"
 is_rebuilt() { [ "$(groups '.replicas[] | select(.node == 2) | .id > 3 and .role == "voter"' | sort -u)" = true ]; }
 kvctl ready --timeout 1m >/dev/null || die "not ready"

@@ -4,6 +4,7 @@
 # latency counted from when an operation was due). At the end each key is there exactly once.
 # test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 rounds=${ROUNDS:-5} rounds_many=9 rate=${RATE:-1000} keys=${KEYS:-20000} quiet_seconds=${QUIET_SECONDS:-3}
 KVD_COORDINATOR_SETTLE=1s KVD_COORDINATOR_BALANCE_LOAD=1000000 # partition 0 moves too; leaders by their number
 export KVD_COORDINATOR_SETTLE KVD_COORDINATOR_BALANCE_LOAD

@@ -15,7 +15,8 @@ says() { # WHAT PATTERN COMMAND..
 }
 
 for field in used_memory_rss: blocked_clients: total_connections_received: total_commands_processed: used_cpu_sys: redis_version:7 kvd_version: kvd_node:1 uptime_in_seconds: connected_clients: kvd_memtable_bytes: kvd_log_bytes: \
-    kvd_disk_full:0 role:master kvd_groups:9 kvd_groups_with_leader: cluster_enabled: loading:0; do
+    kvd_disk_full:0 role:master kvd_groups:$((FIRST_PARTITIONS + 1)) \
+    kvd_groups_with_leader: cluster_enabled: loading:0; do
     r INFO | grep -q "^$field" || die "INFO lacks $field"
 done
 echo "ok: INFO"

@@ -4,6 +4,7 @@
 # started anew; a gateway holds no data; a node that loses its role is drained. What cannot be is refused with the reason.
 # test: quick long
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # each gateway must stand for some slots
 export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not how few of them at once
 at() { # NODE COMMAND..: what a Redis client is told there
     node=$1

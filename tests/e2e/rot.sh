@@ -5,7 +5,7 @@
 # test: quick
 . "$(dirname "$0")/lib.sh"
 ASAN_OPTIONS=$ASAN_OPTIONS:handle_segv=0 # the test sends a node SIGSEGV
-rows=${ROWS:-6000}
+rows=${ROWS:-6000} groups=$((FIRST_PARTITIONS + 1))
 export KVD_STORAGE_MEMTABLE=1MiB # checkpoints early
 data() { echo "$T/c/node-$1/data"; }
 log_of() { echo "$T/c/node-$1/log"; }
@@ -93,8 +93,10 @@ rot_byte "$store/state/data.mdb" $((offset + second))
 cluster start "$n" >/dev/null || die "node $n does not come back after damage to an inner page"
 grep -q "state-damaged.*state/data.mdb: offset [0-9]*: page" "$(log_of "$n")" || die "the place is not told: $(head -n 5 "$(log_of "$n")")"
 expect "the damaged file is kept" yes "$([ -s "$store/state.damaged/data.mdb" ] && echo yes)"
-rebuilt_all() { replicas "$n" >"$T/now" && [ "$(wc -l <"$T/now")" = 9 ] && ! grep -qxFf "$T/replicas.$n" "$T/now"; }
-until_ok 60 rebuilt_all || die "node $n has $(successors "$n") of 9 successors"
+rebuilt_all() {
+    replicas "$n" >"$T/now" && [ "$(wc -l <"$T/now")" = $groups ] && ! grep -qxFf "$T/replicas.$n" "$T/now"
+}
+until_ok 60 rebuilt_all || die "node $n has $(successors "$n") of $groups successors"
 other=$((n % 3 + 1))
 cluster kill $other >/dev/null || die "kill $other" # node n is needed for every quorum
 all_there "rot in an inner page: all replicas rebuilt"

@@ -4,6 +4,7 @@
 # as much done (ACCEPTANCE row 11). No operation fails at any time.
 # test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 rate=${RATE:-300} partitions=${PARTITIONS:-64} clients=${CLIENTS:-384} seconds=${SCALE_SECONDS:-5}
 KVD_LIMIT_SERVICE_RATE=$rate KVD_COORDINATOR_MOVES=64 KVD_COORDINATOR_SETTLE=1s KVD_COORDINATOR_BALANCE_LOAD=1000000
 export KVD_LIMIT_SERVICE_RATE KVD_COORDINATOR_MOVES KVD_COORDINATOR_SETTLE KVD_COORDINATOR_BALANCE_LOAD # leaders by their number: the load is even

@@ -24,4 +24,4 @@ for _ in 1 2; do
 done
 is_unlocked() { [ "$(kvctl txn list | wc -l)" = 1 ]; }
 until_ok 10 is_unlocked || die "a lock is left"
-crossed 1 2 3
+has_one_partition || crossed 1 2 3

@@ -10,9 +10,10 @@ agreed() { # GROUPS that agreed at least once, all three answering
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 awk 'BEGIN { for (i = 0; i < 12000; i++) printf "row%06d\tvalue of row %06d, long enough to matter, and then a little longer than that\n", i, i }' >"$T/rows.tsv"
 kvctl import "$T/rows.tsv" 2>/dev/null || die "import"
-until_ok 60 agreed 9 || die "not all groups were compared: $(cat "$T"/c/node-?/log | grep -o "scrub group=.*answers=.")"
+until_ok 60 agreed $((FIRST_PARTITIONS + 1)) ||
+    die "not all groups were compared: $(cat "$T"/c/node-?/log | grep -o "scrub group=.*answers=.")"
 grep -h 'scrub-differs\|replica-corrupt' "$T"/c/node-?/log && die "replicas that are equal were told apart"
-echo "ok: nine groups agree"
+echo "ok: all groups agree"
 cluster kill 2 >/dev/null || die "kill 2"
 "$B/rewrite_row" "$(data 2)" row000042 "a value that nobody wrote" || die "the row is not in the state"
 "$B/kvlog" verify "$(data 2)" >/dev/null || die "the row looks damaged, which is not the point"

@@ -3,6 +3,7 @@
 # once stop cleanly within 5 s, under load, and nothing acknowledged is lost.
 # test: soak timed
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # each node must lead several
 bound=${STOP_MS:-5000}
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 pid() { cat "$T/c/node-$1/pid"; }

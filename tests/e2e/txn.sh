@@ -2,6 +2,7 @@
 # Transactions, idempotency keys and sagas, through kvctl and libkv.
 # test: quick
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin
 k() { kvctl --timeout 30s "$@"; }

@@ -8,5 +8,5 @@ pin
 for part in pubsub blocking closed failover; do
     BUILD=$B timeout 200 /usr/bin/python3 tests/e2e/waiting.py "$P" "$(sized 24 500)" $part "$T/c" "$B/kvctl" ||
         die $part
-    [ $part != blocking ] || crossed 1 2 3
+    [ $part != blocking ] || has_one_partition || crossed 1 2 3
 done

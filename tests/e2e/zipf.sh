@@ -4,6 +4,7 @@
 # Served is what a node answers from its own replicas, not what it forwards. Then the load ends, and what was split is merged again.
 # test: soak timed alone no-sanitizer
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8
 rate=${RATE:-2000} window=5
 KVD_COORDINATOR_SPLIT_LOAD=100 KVD_COORDINATOR_MERGE_AFTER=5s
 export KVD_COORDINATOR_SPLIT_LOAD KVD_COORDINATOR_MERGE_AFTER
