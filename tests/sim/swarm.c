@@ -234,11 +234,14 @@ static void plan_draw(struct swarm *w)
     p->service_rate = w->o.seed % 8 == 7 ? (uint64_t)100 << (w->o.seed / 8 % 5) : 0;
 }
 
-/* Most clusters are as if they had grown. The others start as by default, or with more than the ids reserved. */
+/* One seed of each pair starts with one partition, as users do, so any three consecutive seeds have both layouts. The
+ * other is as if its cluster had grown, sometimes beyond the reserved ids. A hash chooses within the pair, because
+ * other choices follow the seed's parity. */
 static uint32_t first_partitions(const struct swarm *w)
 {
-    static const uint32_t drawn[] = {1, 1, 3, 11, 8, 8, 8, 8, 8, 8};
-    return drawn[kv_hash64(kv_str("partitions"), w->o.seed) % (sizeof drawn / sizeof *drawn)];
+    static const uint32_t grown[] = {3, 11, 8, 8, 8, 8};
+    uint64_t drawn = kv_hash64(kv_str("partitions"), w->o.seed / 2);
+    return drawn % 2 == w->o.seed % 2 ? 1 : grown[drawn / 2 % (sizeof grown / sizeof *grown)];
 }
 
 static bool world_make(struct swarm *w)
