@@ -54,6 +54,12 @@ static bool make_key(const struct run *r, const char *path, char key[65])
     return true;
 }
 
+/* An odd seed starts with one partition, as users do, unless the workload is about several. */
+static bool starts_with_one_partition(const struct run_options *o)
+{
+    return o->seed % 2 == 1 && !o->workload->crosses && !o->workload->needs_partitions;
+}
+
 /* `keys`: those of all nodes that the cluster begins with; NULL: it joins them by the token. */
 static void write_config(FILE *out, const struct nodes *n, const struct node *node, char keys[][65], const char *token)
 {
@@ -62,8 +68,9 @@ static void write_config(FILE *out, const struct nodes *n, const struct node *no
         fprintf(out, "cluster: {join: \"127.0.0.%u:%d\", token: %s, join_time: 10m}\n", 1 + node->id % r->options.nodes, NODES_NATIVE_PORT, token);
         fprintf(out, "node: {data: %s/data, key: %s/node.key}\n", node->dir, node->dir);
     } else {
-        fprintf(out, "cluster:\n  name: jepsen\n  id: %032llx\n  partitions: %d\n  nodes:\n",
-                (unsigned long long)r->options.seed | 1u, KV_PARTITIONS_DEFAULT);
+        fprintf(out, "cluster:\n  name: jepsen\n  id: %032llx\n", (unsigned long long)r->options.seed | 1u);
+        if (!starts_with_one_partition(&r->options)) fprintf(out, "  partitions: %d\n", KV_PARTITIONS_DEFAULT);
+        fputs("  nodes:\n", out);
         for (uint32_t i = 0; i < n->count; i++)
             fprintf(out, "    - {id: %u, host: 127.0.0.%u, native: %d, resp: %d, key: %s}\n", i + 1, i + 1, NODES_NATIVE_PORT,
                     NODES_RESP_PORT, keys[i]);

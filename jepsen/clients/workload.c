@@ -156,7 +156,7 @@ static const struct workload workloads[] = {
     {"counter", "increments and reads", SHAPE_NUMBER, 250, .choose = choose_counter},
     {"append", "appends to a list, reads of the whole", SHAPE_LIST, 250, .choose = choose_append},
     {"sequential", "pairs over two partitions, written in order and read in reverse", SHAPE_NUMBER, 200,
-     .choose = choose_sequential},
+     .choose = choose_sequential, .needs_partitions = true},
     {"ttl", "keys that expire: not early, not late, never back", SHAPE_NUMBER, 0, .choose = choose_ttl},
     {"ids", "blocks of unique ids by increments", SHAPE_NUMBER, 250, .choose = choose_ids},
     {"txn", "transactions that append to and read lists in several partitions", SHAPE_LIST, 100, .choose = choose_txn,
@@ -191,7 +191,7 @@ const struct workload *workload_find(const char *name)
 
 /* ---- the plan ---- */
 
-/* Lanes in partitions of their own: the nodes cut the slots into equal runs. */
+/* Gives each lane its own partition of a cluster with eight, whose nodes cut the slots into equal runs. */
 void plan_init(struct plan *p, const struct workload *w, struct env *env, uint64_t seed)
 {
     *p = (struct plan){.workload = w, .env = env};

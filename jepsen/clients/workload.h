@@ -100,6 +100,7 @@ struct workload {
     enum step_kind final_read;    /* with a model of its own */
     const struct ap_keyspace *ap; /* NULL: it runs in `default` */
     bool crosses;                 /* its transactions span partitions */
+    bool needs_partitions;        /* it compares keys of different partitions, without transactions */
     bool is_native;               /* Redis clients have no such commands */
 };
 
