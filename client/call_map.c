@@ -21,7 +21,6 @@ static enum kv_err map_read(struct kv_client *c, const struct kv_reply *reply)
     enum kv_err err = kv_map_decode(v.text, &c->arena, &map);
     if (err == KV_OK) err = router_learn_map(c->router, &map);
     if (err != KV_OK) return err;
-    if (map.feature_level > c->feature_level) c->feature_level = map.feature_level;
     if (map.wall_ms != 0) {
         c->wall_ms = map.wall_ms;
         c->wall_ns = c->map_call.sent_ns; /* the reply may have waited for a loop that stood still */
@@ -34,12 +33,11 @@ uint64_t kv_client_wall_ms(const struct kv_client *c)
     return c->wall_ms == 0 ? env_wall_ms(c->env) : c->wall_ms + (env_now_ns(c->env) - c->wall_ns) / KV_MS(1);
 }
 
-struct kv_slice kv_client_lifetime(const struct kv_client *c, uint64_t ttl_ms, char text[KV_LIFETIME_BYTES])
+struct kv_slice kv_lifetime_argument(uint64_t ttl_ms, char text[KV_LIFETIME_BYTES])
 {
-    bool is_duration = ttl_ms != 0 && c->feature_level >= KV_LIFETIME_LEVEL;
-    uint64_t from_ms = ttl_ms == 0 || is_duration ? 0 : kv_client_wall_ms(c);
-    uint64_t ms = ttl_ms > INT64_MAX - from_ms ? INT64_MAX : from_ms + ttl_ms;
-    return kv_slice(text, (size_t)snprintf(text, KV_LIFETIME_BYTES, "%s%" PRIu64, is_duration ? "+" : "", ms));
+    if (ttl_ms == 0) return kv_str("0");
+    uint64_t ms = ttl_ms < INT64_MAX ? ttl_ms : INT64_MAX;
+    return kv_slice(text, (size_t)snprintf(text, KV_LIFETIME_BYTES, "+%" PRIu64, ms));
 }
 
 static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply *reply, const char *why)

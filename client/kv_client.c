@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "client/base/version.h"
 #include "client/kv_client_impl.h"
 #include "client/wire/client_id.h"
 
@@ -115,7 +116,7 @@ enum kv_err kv_client_create(const struct kv_client_options *o, struct kv_client
         .from = o->from,
         .identity = o->identity,
         .pins = o->pins,
-        .hello = {.role = HELLO_CLIENT, .name = kv_str(o->cluster_name)},
+        .hello = {.role = HELLO_CLIENT, .level = KV_FEATURE_LEVEL, .name = kv_str(o->cluster_name)},
         .connections_max = o->connections_max != 0 ? o->connections_max : 1,
         .calls_max = o->in_flight_max != 0 ? o->in_flight_max : 1024,
         .connect_timeout_ns = KV_SECONDS(1),

@@ -103,10 +103,9 @@ const struct kv_key_rule *kv_client_rule(const struct kv_client *c);
 const struct kv_keyspace *kv_client_keyspace(const struct kv_client *c);
 /* The cluster's time, by which keys expire. This machine's, until a map has told it. */
 uint64_t kv_client_wall_ms(const struct kv_client *c);
-/* The deadline argument of a KVPUT or KVRESOLVE that lives for `ttl_ms` (0: for ever). That is a duration, or below
- * KV_LIFETIME_LEVEL a time by kv_client_wall_ms(). Fetch a map first. */
-enum { KV_LIFETIME_BYTES = 22, KV_LIFETIME_LEVEL = 5 };
-struct kv_slice kv_client_lifetime(const struct kv_client *c, uint64_t ttl_ms, char text[KV_LIFETIME_BYTES]);
+/* Returns the deadline argument of a KVPUT or KVRESOLVE whose key lives for `ttl_ms` (0: for ever). */
+enum { KV_LIFETIME_BYTES = 22 };
+struct kv_slice kv_lifetime_argument(uint64_t ttl_ms, char text[KV_LIFETIME_BYTES]);
 struct env *kv_client_env(struct kv_client *c);
 /* The replica that a read of such a level would ask now for an encoded key, and how long its answers take, as this client
  * has seen; 0: the level's reads go to the leader, or none is known. */

@@ -20,7 +20,6 @@ struct kv_client {
     bool task_posted, is_closing, pool_gone;
     struct pool_call map_call;
     uint32_t map_node; /* that gave the last map */
-    uint32_t feature_level;
     uint64_t wall_ms, wall_ns; /* the cluster's time as a map last told it, or 0; our monotonic time then */
     struct env_addr map_from;
     bool map_open, map_may_be_far;

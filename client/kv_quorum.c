@@ -45,8 +45,7 @@ enum kv_err kv_resolve(struct kv *kv, struct kv_slice key, struct kv_slice value
                        uint64_t ttl_ms, struct kv_result *out)
 {
     char text[KV_LIFETIME_BYTES];
-    struct kv_slice args[] = {key, value, {0}, context};
-    if (kv_lifetime_of(kv, ttl_ms, text, &args[2], out) != KV_OK) return out->err;
+    struct kv_slice args[] = {key, value, kv_lifetime_argument(ttl_ms, text), context};
     return kv_command(kv, KV_OP_KVRESOLVE, args, 4, out);
 }
 

@@ -285,24 +285,12 @@ enum kv_err kv_get(struct kv *kv, struct kv_slice key, struct kv_result *out)
     return err;
 }
 
-enum kv_err kv_lifetime_of(struct kv *kv, uint64_t ttl_ms, char *text, struct kv_slice *arg, struct kv_result *out)
-{
-    const struct kv_map_info *map;
-    if (ttl_ms != 0 && kv_map_read(kv, false, &map, out) != KV_OK) {
-        kv->keyed.key_size = 0; /* it was meant for this write */
-        return out->err;
-    }
-    *arg = kv_client_lifetime(kv->client, ttl_ms, text);
-    return KV_OK;
-}
-
 enum kv_err kv_put(struct kv *kv, struct kv_slice key, struct kv_slice value,
                    const struct kv_put_options *o, struct kv_result *out)
 {
     char text[KV_LIFETIME_BYTES];
-    struct kv_slice args[4] = {key, value, {0}, kv_str("NX")};
     kv->keyed.ttl_ms = o != NULL ? o->ttl_ms : 0;
-    if (kv_lifetime_of(kv, kv->keyed.ttl_ms, text, &args[2], out) != KV_OK) return out->err;
+    struct kv_slice args[4] = {key, value, kv_lifetime_argument(kv->keyed.ttl_ms, text), kv_str("NX")};
     return sync_call(kv, KV_OP_KVPUT, args, o != NULL && o->if_absent ? 4 : 3, out);
 }
 

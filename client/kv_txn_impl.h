@@ -18,6 +18,4 @@ void kv_keyed_free(struct kv_keyed *k);
 /* The result of a call that was not sent. Returns `err`. */
 enum kv_err kv_txn_refuse(struct kv_result *out, enum kv_err err, const char *why);
 
-/* kv_client_lifetime(), after fetching the map if need be. `out` is set only on failure. */
-enum kv_err kv_lifetime_of(struct kv *kv, uint64_t ttl_ms, char *text, struct kv_slice *arg, struct kv_result *out);
 #endif

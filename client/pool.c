@@ -9,6 +9,7 @@
 #include "client/base/host.h"
 #include "client/base/map.h"
 #include "client/base/text.h"
+#include "client/base/version.h"
 
 /* Invariants:
  * (1) An open call is in exactly one list: its connection's `waiting` (not yet sealed) or
@@ -503,6 +504,10 @@ static enum kv_err conn_judge(void *context, const uint8_t peer_key[CHANNEL_KEY_
     if (!k->key_known && !channel_pins_allow(&k->pool->options.pins, peer_key)) {
         *why = "the node's key is not one of the pinned server keys; next: compare them with kvd --show-key there";
         return KV_WRONG_CLUSTER;
+    }
+    if (peer.level < KV_FEATURE_LEVEL_OLDEST) {
+        *why = "the node runs a release before " KV_FEATURE_OLDEST_RELEASE;
+        return KV_VERSION;
     }
     err = hello_match(&k->pool->options.hello, &peer, why);
     if (err != KV_OK) return err;

@@ -8,7 +8,7 @@ server="node/migrate node protocol/http protocol/admin protocol/gateway,protocol
 server="$server backup backup/archive control keys/feed keys/eviction keys/expiry txn txn/script pubsub ap"
 server="$server replica/reshape replica/snapshot replica/group replica/quarantine request/access request"
 server="$server cluster cluster/net commands core commands/rdb"
-storage="offline store checkpoint memtable log disk format"
+storage="store checkpoint memtable log disk format"
 check_order() { # TOP ORDER: prints the includes within TOP that go upward
     grep -rHo --include='*.[ch]' "^#include \"$1/[^\"]*" "$1"/*/ | awk -F ':#include "' -v order="$2" '
         function rank_of(path) {
@@ -58,6 +58,12 @@ for d in $(find raft client storage server tools tests jepsen -name '*.[ch]' -pr
 done
 if ! { check_order server "$server" && check_order storage "$storage"; }; then
     echo '  ^ reaches above its layer, or its folder is missing in tools/layers.sh'
+    bad=1
+fi
+# A header named *_impl.h is private to its folder.
+if grep -rHo --include='*.[ch]' '^#include "[^"]*_impl\.h' raft client storage server tools jepsen |
+    grep -vE '^(.*)/[^/]*:#include "\1/[^/]*$'; then
+    echo "  ^ includes the private header of another folder"
     bad=1
 fi
 # The folders of transactions call one way: those in txn/ itself, then schedule/, commit/ and locks/.

@@ -20,7 +20,7 @@ enum {
     KV_KEYSPACE_SYSTEM = 0,  /* partition 0; range partitioned, never addressed by users */
     KV_KEYSPACE_DEFAULT = 1, /* "default": hash, 16384 slots */
     KV_PARTITION_SYSTEM = 0,
-    KV_PARTITIONS_DEFAULT = 8 /* of a hash keyspace that does not adapt; of any below feature level 5 */
+    KV_PARTITIONS_DEFAULT = 8 /* of a hash keyspace that does not adapt */
 };
 /* Limits of keyspaces, named in the errors that keep them. */
 enum {

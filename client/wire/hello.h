@@ -11,7 +11,7 @@
  *                      4 a node's keepalive;
  *                      5 a node that asks for a tunnel to a third one;
  *                      6 a node that was refused: if it was removed, it hands over its AP writes
- *   2  level      u8   the highest feature level that a node supports; 0 means 1
+ *   2  level      u8   the highest feature level that the sender supports; 0 from a client before 0.5.0
  *   3  flags      u8   1: the node founded the cluster with this store; other bits are ignored
  *   4  cluster id 16 B all zero: "any cluster" (a client), or not yet known
  *  20  node id    u32  0 from a client, and from who joins
@@ -39,11 +39,6 @@ struct hello {
     uint8_t level;
     bool is_founder;
 };
-
-static inline uint32_t hello_level(const struct hello *h)
-{
-    return h->level == 0 ? 1 : h->level;
-}
 
 /* Appends the payload. name.size <= HELLO_NAME_BYTES_MAX is asserted. */
 void hello_encode(const struct hello *h, struct kv_buf *out);

@@ -83,7 +83,6 @@ static enum kv_err resp_bulk(struct kv_slice in, size_t bytes_max, struct resp_v
     if (bytes[size] != '\r' || bytes[size + 1] != '\n') return KV_MALFORMED;
     /* Three letters name the format: "txt:", "mkd:". */
     if (v->type == RESP_VERBATIM && (size < 4 || bytes[3] != ':')) return KV_MALFORMED;
-    if (v->type == RESP_BULK && in.data[1] == '+') v->type = RESP_STATUS; /* a type in a scan of 0.3.0 */
     v->text = kv_slice(bytes, (size_t)size);
     *end += (size_t)size + 2;
     return KV_OK;

@@ -1,6 +1,6 @@
 #include "client/base/endian.h"
 #include "server/ap/ap.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
 #include "server/core/members.h"
 
 /* Every node sends an AP_STATUS to every other, five times a second. It spreads descriptors without leaders, tells a
@@ -21,7 +21,7 @@
  * the loss of its log would bring the old row back. A node that is down may hold any old row, so it
  * stops the rounds until it is removed from the cluster, and then the purge for as long as it may hand rows over. */
 enum { STATUS_MS = 200, DESCRIBE_MS = 1000, ROUNDS_TO_PURGE = 5 };
-/* The body: a u64 each, and then the report of copies.c. That of the previous release ends before HORIZON. */
+/* The body: a u64 each, and then the report of copies.c. */
 enum { ROUND, UNSETTLED_ROUND, SAVED_ROUND, DIGEST, HINTS, HINTED_ROUNDS };
 enum { HORIZON = HINTED_ROUNDS + AP_KEYSPACE_CLASSES, PURGED, AWAITS_HANDOVER, STATUS_FIELDS };
 
@@ -333,12 +333,11 @@ void ap_gossip_tick(struct ap *ap, uint64_t now_ns)
 void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
 {
     struct ap_gossip *g = &ap->gossip;
-    uint64_t fields[STATUS_FIELDS] = {[HORIZON] = UINT64_MAX};
+    uint64_t fields[STATUS_FIELDS];
     if (ap_gossip_peer(ap, node) == NULL) ap_gossip_follow_nodes(ap);
     struct ap_peer *p = ap_gossip_peer(ap, node);
-    size_t count = m->body.size >= sizeof fields ? STATUS_FIELDS : HORIZON;
-    if (p == NULL || m->body.size < count * sizeof fields[0]) return;
-    for (size_t i = 0; i < count; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
+    if (p == NULL || m->body.size < sizeof fields) return;
+    for (size_t i = 0; i < STATUS_FIELDS; i++) fields[i] = le64_get(m->body.data + i * sizeof fields[0]);
     for (size_t i = 0; i < AP_KEYSPACE_CLASSES; i++)
         if (fields[HINTED_ROUNDS + i] > g->hinted_rounds[i]) g->hinted_rounds[i] = fields[HINTED_ROUNDS + i];
     if (p->saved_round != fields[SAVED_ROUND]) p->saved_ns = env_now_ns(ap->w->env);
@@ -353,10 +352,8 @@ void ap_gossip_receive(struct ap *ap, uint32_t node, const struct ap_message *m)
     p->has_reported = true;
     p->report_stamps[1] = p->report_stamps[0];
     p->report_stamps[0] = ap_stamp(ap);
-    if (count == STATUS_FIELDS) {
-        ap_horizon_hear(ap, fields[HORIZON], fields[PURGED]);
-        ap_copies_hear(ap, p, kv_slice(m->body.data + sizeof fields, m->body.size - sizeof fields));
-    }
+    ap_horizon_hear(ap, fields[HORIZON], fields[PURGED]);
+    ap_copies_hear(ap, p, kv_slice(m->body.data + sizeof fields, m->body.size - sizeof fields));
     if (fields[UNSETTLED_ROUND] > g->unsettled_round) g->unsettled_round = fields[UNSETTLED_ROUND];
     bool is_new = p->round > g->round + 1; /* this node has started, or joined, since the others began to count */
     if (is_new) g->round = p->round - 1;

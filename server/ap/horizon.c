@@ -65,10 +65,8 @@ bool ap_horizon_distrusts(const struct ap *ap, const struct ap_peer *p)
     return p != NULL && p->horizon < ap->horizon.purged;
 }
 
-/* The previous release stores no horizon, and would look outdated. */
 uint64_t ap_horizon_raise(struct ap *ap)
 {
-    if (feature_level(ap->w) < ENTRY_OWNER_ROWS) return 0;
     ap_horizon_hear(ap, ap->horizon.heard + 1, 0);
     return ap->horizon.own;
 }

@@ -136,7 +136,7 @@ static void recover(struct ap *ap, struct ap_shard *s)
 
 void ap_recovery_consider(struct ap *ap, struct ap_shard *s)
 {
-    if (s->self < 0 || !ap_copies_verdict(ap, s).is_lost || feature_level(ap->w) < ENTRY_OWNER_ROWS) return;
+    if (s->self < 0 || !ap_copies_verdict(ap, s).is_lost) return;
     if (ap_copy_of(ap, s, &s->members[s->self]) == AP_COPY_INTACT && ap_sync_reachable(ap, s, s->needs) == 0)
         recover(ap, s);
 }

@@ -202,7 +202,6 @@ static void ranges_list(const struct worker *w, struct backup *b)
     struct kv_json *j = &b->json;
     assert(j->out == &b->ranges);
     kv_json_bool(j, "ready", true);
-    kv_json_bool(j, "has_state", true);
     kv_json_array(j, "ranges");
     for (const struct led *l = b->led; l < b->led + b->led_count; l++) {
         struct group *g = still_led(w, l);

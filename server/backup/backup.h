@@ -12,8 +12,7 @@
  *             partitions that this node has led since it was drained. As of PIN, "copies": the applied index of each
  *             replica; "ap": the AP ranges that it owned with all their rows
  *   SALVAGE   keyspace id, from, to, element: a page of records (page.h). Keyspace 0 has the rows of partition 0
- *   KEYED     the same for the records of idempotency keys. Only a node that says "has_state" knows this step,
- *             and lists partition 0
+ *   KEYED     the same for the records of idempotency keys
  *   END       releases the view
  *
  * A node whose reply says that it "leads" nothing may be left out, as if it were down.

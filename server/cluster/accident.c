@@ -2,7 +2,7 @@
 
 #include "client/base/host.h"
 #include "server/cluster/lineage.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/core/address.h"
 

@@ -6,7 +6,6 @@
 #include "server/cluster/lineage.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/upgrade.h"
-#include "server/commands/entry_rules.h"
 
 enum { SILENT_PEER_MS = 3000 }; /* how long a majority waits for a peer that is connected but sends no heartbeat */
 static const uint64_t store_unknown = UINT64_MAX; /* in a heartbeat: "you may have founded before I took notes" */
@@ -48,8 +47,9 @@ static bool has_decided(const struct worker *w)
 static uint32_t lowest_level(const struct worker *w)
 {
     uint32_t level = (uint32_t)w->config->cluster_feature_level;
-    for (uint32_t i = 0; i < w->peers->count; i++) {
-        uint32_t wanted = w->peers->list[i]->beat.bootstrap;
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(w->peers, i)).node != NULL; i++) {
+        uint32_t wanted = peer.beat->bootstrap;
         if (wanted >= FEATURE_LEVEL_OLDEST && wanted < level) level = wanted;
     }
     return level;
@@ -58,8 +58,7 @@ static uint32_t lowest_level(const struct worker *w)
 uint32_t bootstrap_partitions(const struct worker *w)
 {
     if (has_decided(w)) return partitions_of(w->lineage->now.partitions);
-    uint32_t level = feature_is_known(w) ? feature_level(w) : lowest_level(w);
-    return level < ENTRY_ONE_PARTITION ? KV_PARTITIONS_DEFAULT : (uint32_t)w->config->cluster_partitions;
+    return (uint32_t)w->config->cluster_partitions;
 }
 
 static void decide(struct worker *w, uint32_t partitions)
@@ -67,9 +66,9 @@ static void decide(struct worker *w, uint32_t partitions)
     if (!has_decided(w) && partitions != KV_PARTITIONS_DEFAULT) w->lineage->now.partitions = partitions;
 }
 
-static bool is_alike(const struct worker *w, const struct peer *peer)
+static bool is_alike(const struct worker *w, struct peer_report peer)
 {
-    return partitions_of(peer->beat.partitions) == bootstrap_partitions(w);
+    return partitions_of(peer.beat->partitions) == bootstrap_partitions(w);
 }
 
 /* ---- answering ---- */
@@ -83,23 +82,22 @@ static bool has_full_record(const struct worker *w)
 static void record_founders(struct worker *w)
 {
     struct lineage_record *r = &w->lineage->now;
-    for (uint32_t i = 0; i < w->peers->count && r->founder_count < KV_NODES_MAX; i++) {
-        const struct peer *peer = w->peers->list[i];
-        bool asks = peer->beat.bootstrap != 0 && has_full_record(w) && is_alike(w, peer);
-        bool founds = peer->beat.birthmark == STORE_ORIGINAL || asks;
-        if (!founds || peer->store == 0 || lineage_founder(r, peer->node.id) != 0) continue;
-        decide(w, partitions_of(peer->beat.partitions));
-        r->founders[r->founder_count].node = peer->node.id;
-        r->founders[r->founder_count++].store = peer->store;
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(w->peers, i)).node != NULL && r->founder_count < KV_NODES_MAX; i++) {
+        bool asks = peer.beat->bootstrap != 0 && has_full_record(w) && is_alike(w, peer);
+        bool founds = peer.beat->birthmark == STORE_ORIGINAL || asks;
+        if (!founds || peer.store == 0 || lineage_founder(r, peer.node->id) != 0) continue;
+        decide(w, partitions_of(peer.beat->partitions));
+        r->founders[r->founder_count].node = peer.node->id;
+        r->founders[r->founder_count++].store = peer.store;
     }
 }
 
-void bootstrap_fill_beat(const struct peer *to, struct peer_beat *beat)
+void bootstrap_fill_beat(const struct worker *w, uint32_t to, struct peer_beat *beat)
 {
-    const struct worker *w = to->p->w;
     if (w->awaits_bootstrap) beat->bootstrap = (uint32_t)w->config->cluster_feature_level;
     if (bootstrap_partitions(w) != KV_PARTITIONS_DEFAULT) beat->partitions = bootstrap_partitions(w);
-    beat->founded_as = lineage_founder(&w->lineage->durable, to->node.id);
+    beat->founded_as = lineage_founder(&w->lineage->durable, to);
     if (beat->founded_as == 0 && !has_full_record(w)) beat->founded_as = store_unknown;
 }
 
@@ -122,8 +120,9 @@ const char *bootstrap_advice(const struct worker *w)
                                      "start the other nodes of cluster.nodes with --bootstrap"
                                    : "no contact with any other node, and this one is empty; next: start the others, "
                                      "or, if the cluster is new, start every node once with --bootstrap";
-    for (uint32_t i = 0; w->awaits_bootstrap && i < w->peers->count; i++)
-        if (w->peers->list[i]->beat.sequence != 0 && !is_alike(w, w->peers->list[i]))
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(w->peers, i)).node != NULL && w->awaits_bootstrap; i++)
+        if (peer.beat->sequence != 0 && !is_alike(w, peer))
             return "the cluster is not bootstrapped, as its nodes differ in cluster.partitions; next: give all the "
                    "same number";
     if (w->awaits_bootstrap)
@@ -136,12 +135,12 @@ const char *bootstrap_advice(const struct worker *w)
 
 enum answer { ANSWER_AWAITED, ANSWER_NONE, ANSWER_AGREES, ANSWER_OBJECTS };
 
-static enum answer answer_of(const struct worker *w, const struct peer *peer)
+static enum answer answer_of(const struct worker *w, struct peer_report peer)
 {
-    if (peer->beat.sequence == 0) return peer->reported && peer->inbound == NULL ? ANSWER_NONE : ANSWER_AWAITED;
-    if (peer->beat.founded_as != 0 && peer->beat.founded_as != store_id(w->store)) return ANSWER_OBJECTS;
-    if (!is_alike(w, peer)) return peer->beat.birthmark == STORE_ORIGINAL ? ANSWER_OBJECTS : ANSWER_NONE;
-    return peer->beat.founded_as == 0 ? ANSWER_NONE : ANSWER_AGREES;
+    if (peer.beat->sequence == 0) return peer.is_unreachable ? ANSWER_NONE : ANSWER_AWAITED;
+    if (peer.beat->founded_as != 0 && peer.beat->founded_as != store_id(w->store)) return ANSWER_OBJECTS;
+    if (!is_alike(w, peer)) return peer.beat->birthmark == STORE_ORIGINAL ? ANSWER_OBJECTS : ANSWER_NONE;
+    return peer.beat->founded_as == 0 ? ANSWER_NONE : ANSWER_AGREES;
 }
 
 static bool holds_replicas(uint32_t roles)
@@ -162,27 +161,20 @@ static bool may_found(struct worker *w, uint64_t now_ns)
 {
     struct lineage *l = w->lineage;
     uint32_t voters = holds_replicas(nodes_roles(w)), agreed = voters, awaited = 0;
-    for (uint32_t i = 0; i < w->peers->count; i++) {
-        const struct peer *peer = w->peers->list[i];
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(w->peers, i)).node != NULL; i++) {
         enum answer answer = answer_of(w, peer);
         if (answer == ANSWER_OBJECTS) {
-            give_up(w, peer->node.id);
+            give_up(w, peer.node->id);
             return false;
         }
         awaited += answer == ANSWER_AWAITED;
-        voters += holds_replicas(peer->node.roles);
-        agreed += holds_replicas(peer->node.roles) && answer == ANSWER_AGREES;
+        voters += holds_replicas(peer.node->roles);
+        agreed += holds_replicas(peer.node->roles) && answer == ANSWER_AGREES;
     }
     if (2 * agreed <= voters) l->majority_ns = 0;
     else if (l->majority_ns == 0) l->majority_ns = now_ns;
     return l->majority_ns != 0 && (awaited == 0 || now_ns - l->majority_ns > KV_MS(SILENT_PEER_MS));
-}
-
-/* Unless a peer has founded already. Level 4 knows only one number of partitions. */
-static void choose_level(struct worker *w)
-{
-    bool is_usual = bootstrap_partitions(w) == KV_PARTITIONS_DEFAULT;
-    if (!feature_is_known(w)) feature_learn(w, is_usual ? lowest_level(w) : ENTRY_ONE_PARTITION);
 }
 
 static bool is_creating_replicas(const struct worker *w)
@@ -204,7 +196,7 @@ bool bootstrap_tick(struct worker *w, uint64_t now_ns)
         if ((w->outdated_level != 0 && !feature_is_known(w)) || !may_found(w, now_ns)) return false;
         decide(w, bootstrap_partitions(w));
         if (l->durable.partitions != l->now.partitions) return false;
-        choose_level(w);
+        if (!feature_is_known(w)) feature_learn(w, lowest_level(w));
         l->is_marking = store_mark_original(w->store);
         return false;
     }

@@ -1,6 +1,8 @@
 #ifndef SERVER_CLUSTER_BOOTSTRAP_H
 #define SERVER_CLUSTER_BOOTSTRAP_H
-#include "server/cluster/net/peer_impl.h"
+#include "client/wire/hello.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 
 /* Decides whether an empty node that was started with --bootstrap founds the cluster.
  *
@@ -16,7 +18,7 @@
 void bootstrap_open(struct worker *w);                  /* blocking, after lineage_open(); sets w->awaits_bootstrap */
 bool bootstrap_tick(struct worker *w, uint64_t now_ns); /* true, once: create the first replicas now */
 uint32_t bootstrap_partitions(const struct worker *w);  /* of `default`, by (5) */
-void bootstrap_fill_beat(const struct peer *to, struct peer_beat *beat);
+void bootstrap_fill_beat(const struct worker *w, uint32_t to, struct peer_beat *beat);
 /* Why an empty node that knows no partition cannot serve, and what to do about it. Static. */
 const char *bootstrap_advice(const struct worker *w);
 /* KV_WRONG_CLUSTER, with `why`, by (4). */

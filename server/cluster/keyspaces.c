@@ -270,11 +270,6 @@ const struct kv_keyspace *keyspaces_of_database(const struct worker *w, uint32_t
     return number <= KV_DATABASE_MAX ? k->databases[number] : kv_database_holder(number, k->list, k->count);
 }
 
-bool keyspaces_may_have_settings(const struct worker *w)
-{
-    return !feature_is_known(w) || w->feature_floor >= ENTRY_KEYSPACE_SETTINGS;
-}
-
 void keyspaces_confirm(struct worker *w)
 {
     w->keyspaces->is_confirmed = true;
@@ -282,7 +277,7 @@ void keyspaces_confirm(struct worker *w)
 
 bool keyspaces_trust_numbers(const struct worker *w)
 {
-    return w->keyspaces->is_confirmed || !keyspaces_may_have_settings(w);
+    return w->keyspaces->is_confirmed;
 }
 
 bool keyspaces_is_gone(const struct worker *w, uint32_t id)

@@ -32,8 +32,6 @@ bool keyspaces_is_gone(const struct worker *w, uint32_t id); /* it was there, an
 /* The numbers of SELECT (client/wire/database.h). */
 uint32_t keyspaces_database(const struct worker *w, uint32_t id); /* KV_DATABASE_NONE also if it is not known */
 const struct kv_keyspace *keyspaces_of_database(const struct worker *w, uint32_t number);
-/* False: the cluster cannot have been finalized, so no keyspace is protected and no number has been given up. */
-bool keyspaces_may_have_settings(const struct worker *w);
 /* A restart can bring back an older list, in which a named keyspace has a number that it has since lost. So those
  * numbers count only once the list has matched a linearizable read of partition 0, which keyspaces_confirm() notes. */
 bool keyspaces_trust_numbers(const struct worker *w);

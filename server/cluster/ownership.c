@@ -291,7 +291,7 @@ bool ownership_is_superseded(const struct worker *w, const struct descriptor *d)
 bool ownership_confirms(const struct worker *w, const struct descriptor *d)
 {
     const struct entry *e = kv_map_get(&w->ownership->entries, key_of(d->id, d->range_epoch));
-    if (d->id == KV_PARTITION_SYSTEM || feature_level(w) < ENTRY_OWNER_ROWS) return true;
+    if (d->id == KV_PARTITION_SYSTEM) return true;
     return e != NULL && e->row.has_begun && e->row.descriptor.conf_epoch == d->conf_epoch && e->row.incoming_count == 0;
 }
 

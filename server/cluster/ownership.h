@@ -29,7 +29,7 @@ const struct kv_keyspace *ownership_next_unlisted(const struct worker *w, uint32
 bool ownership_covers(const struct worker *w, const struct kv_keyspace *k); /* it has no keys by (3) */
 bool ownership_is_superseded(const struct worker *w,
                              const struct descriptor *d); /* a later range epoch has some keys */
-/* Its row has `d`, and lists no incoming node. True of partition 0, and before finalizing, where there are no rows. */
+/* Its row has `d`, and lists no incoming node. True of partition 0, which has no row. */
 bool ownership_confirms(const struct worker *w, const struct descriptor *d);
 /* Whether the first members of a keyspace's partition may create empty replicas. Once false, it stays so. */
 bool ownership_may_begin(const struct worker *w, const struct descriptor *first);

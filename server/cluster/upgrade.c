@@ -54,9 +54,8 @@ static bool all_are_prepared(const struct worker *w)
 {
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        const struct peer *peer = peer_find(w->peers, n->id);
         if (!is_other_member(w, n) || is_left_out(w, n->id)) continue;
-        if (peer == NULL || peer->beat.prepared < w->feature_floor) return false;
+        if (peer_report_of(w->peers, n->id).beat->prepared < w->feature_floor) return false;
     }
     return prepared_here(w) >= w->feature_floor;
 }
@@ -69,28 +68,28 @@ static uint32_t level_needed(const struct worker *w)
 }
 
 /* (3) */
-static void note_outdated(struct worker *w, const struct peer *peer)
+static void note_outdated(struct worker *w, struct peer_report peer)
 {
-    uint32_t level = peer->beat.level != 0 ? peer->beat.level : peer->beat.bootstrap;
+    uint32_t level = peer.beat->level != 0 ? peer.beat->level : peer.beat->bootstrap;
     if (feature_is_known(w) || w->outdated_level != 0 || level == 0 || level >= FEATURE_LEVEL_OLDEST) return;
     w->outdated_level = level;
-    JOURNAL(w->journal, main, ERROR, "cluster-too-old", "node=%u feature_level=%u why=\"%s\"", peer->node.id, level,
+    JOURNAL(w->journal, main, ERROR, "cluster-too-old", "node=%u feature_level=%u why=\"%s\"", peer.node->id, level,
             UPGRADE_OUTDATED_TEXT);
 }
 
-static void hear_peer(struct worker *w, struct peer *peer)
+static void hear_peer(struct worker *w, struct peer_report peer)
 {
-    feature_learn(w, peer->beat.level);
-    follow_prepared(w, peer->beat.prepared);
+    feature_learn(w, peer.beat->level);
+    follow_prepared(w, peer.beat->prepared);
     note_outdated(w, peer);
-    if (peer->inbound == NULL || peer->supported_level >= level_needed(w)) return;
-    link_drop(peer, feature_is_known(w) ? "its program is too old for this cluster" : UPGRADE_OUTDATED_TEXT);
-    if (peer->inbound != NULL) w->link_events->drop_inbound(peer->inbound);
+    const char *why = feature_is_known(w) ? "its program is too old for this cluster" : UPGRADE_OUTDATED_TEXT;
+    if (peer.supported_level < level_needed(w)) peer_disconnect(w->peers, peer.node->id, why);
 }
 
 static void negotiate(struct worker *w)
 {
-    for (uint32_t i = 0; i < w->peers->count; i++) hear_peer(w, w->peers->list[i]);
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(w->peers, i)).node != NULL; i++) hear_peer(w, peer);
     if (w->feature_level < w->feature_floor && all_are_prepared(w)) feature_learn(w, w->feature_floor);
     if (!feature_is_known(w) || w->lineage->now.feature_level == w->feature_level) return;
     w->lineage->now.feature_level = w->feature_level;
@@ -107,9 +106,9 @@ void upgrade_tick(struct worker *w)
 uint32_t upgrade_level_in_reach(const struct worker *w)
 {
     uint32_t level = feature_level(w);
-    for (uint32_t i = 0; i < w->peers->count; i++) {
-        const struct peer *peer = w->peers->list[i];
-        if (peer_connected(w->peers, peer->node.id) && peer->beat.level < level) level = peer->beat.level;
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(w->peers, i)).node != NULL; i++) {
+        if (peer_connected(w->peers, peer.node->id) && peer.beat->level < level) level = peer.beat->level;
     }
     return level;
 }
@@ -122,26 +121,20 @@ void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat)
 
 enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES])
 {
-    if (peer->role == HELLO_CLIENT || hello_level(peer) >= level_needed(w)) return KV_OK;
+    if (peer->role == HELLO_CLIENT || peer->level >= level_needed(w)) return KV_OK;
     if (feature_is_known(w))
         (void)snprintf(why, HELLO_MISMATCH_BYTES,
                        "the cluster needs feature level %u and this kvd supports %u; next: upgrade it",
-                       w->feature_floor, hello_level(peer));
+                       w->feature_floor, peer->level);
     else (void)snprintf(why, HELLO_MISMATCH_BYTES, "node %u stays out: %s", w->node_id, UPGRADE_OUTDATED_TEXT);
     return KV_VERSION;
 }
 
-bool upgrade_is_awaited(const struct worker *w, uint32_t node)
+/* The node ran an older kvd when it last connected. */
+static bool is_awaited(const struct worker *w, uint32_t node)
 {
-    const struct peer *peer = peer_find(w->peers, node);
-    return peer != NULL && peer->supported_level != 0 && peer->supported_level < FEATURE_LEVEL_TOP;
-}
-
-bool upgrade_is_pending_at(const struct worker *w, uint32_t node)
-{
-    const struct peer *peer = peer_find(w->peers, node);
-    if (node == w->node_id) return feature_level(w) == FEATURE_LEVEL_OLDEST;
-    return peer != NULL && peer->beat.level == FEATURE_LEVEL_OLDEST;
+    uint32_t level = peer_report_of(w->peers, node).supported_level;
+    return level != 0 && level < FEATURE_LEVEL_TOP;
 }
 
 /* False, with `why`: that node prevents finalizing. */
@@ -154,8 +147,7 @@ static bool check_node(const struct worker *w, uint32_t node, char *why, size_t 
     else if (!is_heard)
         (void)snprintf(why, why_size, "node %u is unreachable; next: start it, or kvctl upgrade finalize --without %u",
                        node, node);
-    else if (upgrade_is_awaited(w, node))
-        (void)snprintf(why, why_size, "node %u runs an older kvd; next: upgrade it", node);
+    else if (is_awaited(w, node)) (void)snprintf(why, why_size, "node %u runs an older kvd; next: upgrade it", node);
     else return true;
     return false;
 }

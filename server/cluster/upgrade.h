@@ -1,6 +1,8 @@
 #ifndef SERVER_CLUSTER_UPGRADE_H
 #define SERVER_CLUSTER_UPGRADE_H
-#include "server/cluster/net/peer_impl.h"
+#include "client/wire/hello.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/core/feature.h"
 
 /* Raises the cluster's feature level (docs/guide/upgrading.md). Each node has four numbers, none of which ever falls:
@@ -18,7 +20,7 @@
  * (3) An empty node assumes no level, since its peers would adopt it and lose their rollback. Until it has heard one it
  *     stores no replica. It stays out of a cluster below FEATURE_LEVEL_OLDEST. */
 #define UPGRADE_OUTDATED_TEXT                                                                                          \
-    "the cluster is below feature level 4, which kvd " KVD_VERSION " needs; next: run kvd " FEATURE_OLDEST_RELEASE     \
+    "the cluster is below feature level 5, which kvd " KVD_VERSION " needs; next: run kvd " KV_FEATURE_OLDEST_RELEASE  \
     " on all nodes, and kvctl upgrade finalize"
 
 void upgrade_open(struct worker *w); /* after lineage_open() */
@@ -30,8 +32,6 @@ uint32_t upgrade_level_in_reach(const struct worker *w);
 void upgrade_fill_beat(const struct worker *w, struct peer_beat *beat);
 /* KV_VERSION, with `why`: a node, or one that asks to join, supports less than the floor. */
 enum kv_err upgrade_admit(const struct worker *w, const struct hello *peer, char why[HELLO_MISMATCH_BYTES]);
-bool upgrade_is_awaited(const struct worker *w, uint32_t node); /* it ran an older kvd when it last connected */
-bool upgrade_is_pending_at(const struct worker *w, uint32_t node); /* it has said so since this process began */
 /* Begins to finalize without the nodes of these ids; idempotent. KV_CONDITION: one of them runs, or another node is
  * unreachable or too old. KV_NOT_FOUND: an id is no node's. Both set `why`. */
 enum kv_err upgrade_finalize(struct worker *w, const struct kv_slice *left_out, uint32_t count, char *why,

@@ -129,7 +129,7 @@ static void look_up(struct request *r, uint32_t number, const char *name)
     const struct kv_keyspace *k =
         number != 0 ? keyspaces_of_database(r->w, number) : keyspaces_named(r->w, r->body.args[0]);
     bool writes = is_use(r, DATABASE_USE_WRITE);
-    bool creates = writes || is_use(r, DATABASE_USE_READ) || feature_level(r->w) < ENTRY_KEYSPACE_SETTINGS;
+    bool creates = writes || is_use(r, DATABASE_USE_READ);
     if (k != NULL) finish(r, k->id);
     else if (number == 0 || number > KV_DATABASE_MAX || is_use(r, DATABASE_USE_FIND)) finish(r, 0);
     else if (!request_may_use_database(r, number, writes)) refuse_right(r, name);
@@ -147,14 +147,4 @@ enum route_choice databases_route(struct request *r, const struct kv_key_rule *r
     if (r->body.arg_count == 1) ensure(r, number, name);
     else look_up(r, (uint32_t)number, name);
     return ROUTE_TAKEN;
-}
-
-bool databases_refuse_create(struct request *r)
-{
-    struct kv_arena arena = {0};
-    struct kv_keyspace k;
-    bool has_settings = kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK &&
-                        (k.database != 0 || k.is_protected || kv_keyspace_budget(&k) != 0);
-    kv_arena_free(&arena);
-    return has_settings && request_needs_feature(r, ENTRY_KEYSPACE_SETTINGS);
 }

@@ -8,10 +8,8 @@
  *   number|name USE   finds the keyspace that SELECT means. Only partition 0 can say that there is none. Then, for
  *                     the numbers 1 to 15, USE decides; otherwise the reply is 0 */
 #define DATABASE_USE_FIND  "FIND"  /* replies 0 */
-#define DATABASE_USE_PEEK  "PEEK"  /* likewise, if the client may read dbN. Below feature level 5: as READ */
+#define DATABASE_USE_PEEK  "PEEK"  /* likewise, if the client may read dbN */
 #define DATABASE_USE_READ  "READ"  /* creates dbN, if the client may read it */
 #define DATABASE_USE_WRITE "WRITE" /* creates dbN, if the client may write it */
 enum route_choice databases_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
-/* op_handler.refuse of KSCREATE: below feature level 5 a number or a protection would be ignored. */
-bool databases_refuse_create(struct request *r);
 #endif

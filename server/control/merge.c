@@ -8,7 +8,6 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
-#include "server/cluster/upgrade.h"
 #include "server/control/state.h"
 #include "server/replica/reshape/birth.h"
 #include "server/replica/reshape/leave.h"
@@ -38,7 +37,7 @@ static uint64_t freeze_limit_ns(const struct worker *w)
     return w->config->resp_deadline / 2;
 }
 
-#define AWAITED_TEXT "a merge needs every replica, and node %u is down, cannot write or runs an older kvd"
+#define AWAITED_TEXT "a merge needs every replica, and node %u is down or cannot write"
 #define LATE_TEXT    "a merge needs a checkpoint, and node %u made none in time (%llu ms, a quarter of resp.deadline)"
 
 /* What a merge is called, as arguments. */
@@ -422,12 +421,10 @@ void merge_tick(struct group *g, uint64_t now_ns)
 
 /* ---- KVMERGE ---- */
 
-/* A node of the previous release may have several workers, and would never report its replica frozen. */
 uint32_t merge_awaited_node(const struct worker *w, const struct descriptor *d)
 {
     for (uint32_t i = 0; i < d->replica_count; i++)
-        if (!owners_takes_copy(w, d->replicas[i].node) || upgrade_is_awaited(w, d->replicas[i].node))
-            return d->replicas[i].node;
+        if (!owners_takes_copy(w, d->replicas[i].node)) return d->replicas[i].node;
     return 0;
 }
 

@@ -4,7 +4,8 @@
 
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/entry_rules.h"
 #include "server/control/state.h"
@@ -14,7 +15,7 @@
 void numbers_fill_beat(const struct worker *w, struct peer_beat *beat)
 {
     uint32_t count;
-    if (feature_level(w) >= ENTRY_KEYSPACE_SETTINGS) (void)keyspaces_all(w, &count, &beat->directory);
+    (void)keyspaces_all(w, &count, &beat->directory);
 }
 
 /* A node that is unreachable, or whose list is older than `version`; 0: there is none. */
@@ -23,7 +24,7 @@ static uint32_t node_behind(const struct worker *w, uint64_t version)
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         if (n->id == w->node_id || n->state == KV_NODE_REMOVED) continue;
-        if (!peer_is_heard(w->peers, n->id) || peer_find(w->peers, n->id)->beat.directory < version) return n->id;
+        if (!peer_is_heard(w->peers, n->id) || peer_report_of(w->peers, n->id).beat->directory < version) return n->id;
     }
     return 0;
 }

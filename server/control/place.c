@@ -174,10 +174,8 @@ static void tell(struct worker *w, const struct descriptor *d)
     descriptor_encode(d, &bytes);
     for (uint32_t i = 0; !bytes.failed && i < d->replica_count; i++) {
         const struct descriptor_replica *r = &d->replicas[i];
-        struct peer_birth offer = {.descriptor = kv_buf_slice(&bytes),
-                                   .replica = r->id,
-                                   .founds = true,
-                                   .is_planned = feature_level(w) >= ENTRY_OWNER_ROWS};
+        struct peer_birth offer = {
+            .descriptor = kv_buf_slice(&bytes), .replica = r->id, .founds = true, .is_planned = true};
         if (r->node == w->node_id) birth_receive(w, &offer);
         else peer_send_birth(w->peers, r->node, &offer);
     }
@@ -193,8 +191,8 @@ static bool map_shows_begun(const struct worker *w, const struct descriptor *fir
                              known->replica_count != first->replica_count);
 }
 
-/* Until an upgrade is finalized only the map tells what has begun. It lacks the partitions whose majority has been away
- * since before this term, and their first nodes may be older copies by now. */
+/* Until the ownership rows are adopted, only the map tells what has begun. It lacks the partitions whose majority has
+ * been away since before this term, and their first nodes may be older copies by now. */
 static bool may_offer(const struct worker *w, const struct kv_keyspace *k, uint64_t now_ns)
 {
     const struct control *c = w->control;
@@ -295,21 +293,8 @@ bool place_before_create(struct group *g, struct request *r, struct kv_buf *argu
     return false;
 }
 
-static bool alters_strict(struct kv_slice wanted)
-{
-    struct kv_arena arena = {0};
-    struct kv_keyspace k;
-    bool alters = kv_keyspace_decode(wanted, &arena, &k) == KV_OK && k.alters_strict;
-    kv_arena_free(&arena);
-    return alters;
-}
-
 bool place_before_alter(struct group *g, struct request *r, struct kv_buf *argument)
 {
-    if (feature_level(g->w) < ENTRY_ALTERED_STRICTNESS && alters_strict(r->body.args[1])) {
-        request_fail(r, KV_VERSION, FEATURE_REFUSAL);
-        return false;
-    }
     if (place_count(g, r->body.args[1], argument)) return true;
     request_fail(r, KV_NO_SPACE, NULL);
     return false;

@@ -18,7 +18,7 @@ enum {
     RETRY_MS = 200,
     REVIEW_MS = 1000,
     INCOMING_MS = 2000, /* a leader adds a node as soon as it is listed */
-    ADOPT_MS = 10000    /* for the partitions of a keyspace that was created just before finalizing to begin */
+    ADOPT_MS = 10000    /* for the partitions of a keyspace that was created just before level 5 to begin */
 };
 
 /* ---- writing ---- */
@@ -138,7 +138,7 @@ void registry_tick(struct worker *w, uint64_t now_ns)
     struct registry *registry = &w->control->registry;
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     const struct descriptor *news[BATCH_ROWS];
-    if (feature_level(w) < ENTRY_OWNER_ROWS || w->stopping || w->poisoned) return;
+    if (w->stopping || w->poisoned) return;
     if (g == NULL || !group_leads(g) || !group_has_caught_up(g)) {
         if (w->is_beat) (void)ownership_news(w, news, 0);
         registry_relay_soon(w);

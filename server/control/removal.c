@@ -58,10 +58,10 @@ static bool has_unlisted(const struct worker *w, uint32_t node, bool is_forced, 
     const struct kv_keyspace *k;
     for (uint32_t cursor = 0; (k = ownership_next_unlisted(w, node, &cursor)) != NULL;) {
         if (is_forced && (k->mode == KV_MODE_AP || map_is_whole(w, k))) continue;
-        (void)snprintf(why, why_size, "whether node %u holds a replica of keyspace %.*s is not known until %s", node,
-                       (int)k->name.size, (const char *)k->name.data,
-                       feature_level(w) < ENTRY_OWNER_ROWS && map_is_whole(w, k) ? "kvctl upgrade finalize"
-                                                                                 : "all its partitions have a leader");
+        (void)snprintf(why, why_size,
+                       "whether node %u holds a replica of keyspace %.*s is not known until all its partitions have a "
+                       "leader",
+                       node, (int)k->name.size, (const char *)k->name.data);
         return true;
     }
     return false;
@@ -129,12 +129,6 @@ bool removal_before_propose(struct group *g, struct request *r, struct kv_buf *a
     bool is_forced;
     const struct nodes_entry *n = parse_removal(r, &node, &is_forced) ? nodes_find(g->w, node) : NULL;
     if (n == NULL || n->state == KV_NODE_REMOVED) return true; /* the entry answers that */
-    if (g->w->feature_floor < ENTRY_OWNER_ROWS) {
-        (void)snprintf(text, sizeof text, "a node is removed only after finalizing; next: kvctl upgrade finalize%s%.0u",
-                       owners_is_linked(g->w, node) ? "" : " --without ", owners_is_linked(g->w, node) ? 0 : node);
-        request_fail(r, KV_VERSION, text);
-        return false;
-    }
     if (registry_is_settled(g) && !removal_is_listed(g->w, node, is_forced, why, sizeof why)) return true;
     (void)snprintf(text, sizeof text, "%s; next: kvctl status, or see docs/guide/runbook.md", why);
     wait_or_refuse(r, KV_UNAVAILABLE, text);
@@ -161,7 +155,7 @@ static bool votes_in(const struct descriptor *d, uint32_t node)
 }
 
 /* Only a majority can give a lost replica a successor, and the old machine could not come back to help. An AP partition
- * begins again from any intact owner (ap/recovery.c), or once it is given up, which needs ownership rows. */
+ * begins again from any intact owner (ap/recovery.c), or once it is given up. */
 static const struct partition *partition_needing(const struct worker *w, uint32_t node)
 {
     const struct partition *p;
@@ -171,7 +165,6 @@ static const struct partition *partition_needing(const struct worker *w, uint32_
         if (!map_is_led_lately(w, p)) owners_discount_emptied(w, d, &r);
         if (!votes_in(d, node) || verdict_of(&r, 0).is_firm) continue;
         if (!keyspaces_is_ap(w, d->keyspace)) return p;
-        if (feature_level(w) < ENTRY_OWNER_ROWS && quorum_best_copy(w, d, node) != AP_COPY_INTACT) return p;
     }
     return NULL;
 }
@@ -182,7 +175,6 @@ static enum kv_err check_last_copies(const struct worker *w, uint32_t node, char
     enum { NAMED_MAX = 8 };
     char ids[NAMED_MAX * 12] = "";
     const struct partition *p, *untold = NULL;
-    if (feature_level(w) < ENTRY_OWNER_ROWS) return KV_OK;
     uint32_t named = 0;
     for (uint32_t i = 0; named < NAMED_MAX && (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_newest_descriptor(p);

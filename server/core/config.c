@@ -11,6 +11,7 @@
 
 #include "client/base/host.h"
 #include "client/base/text.h"
+#include "client/base/version.h"
 #include "client/pool.h"
 #include "client/wire/join_token.h"
 #include "client/wire/message.h"
@@ -293,12 +294,24 @@ uint16_t config_cluster_port(uint64_t resp)
     return resp == 0 || resp + 2 > UINT16_MAX ? 0 : (uint16_t)(resp + 2);
 }
 
+static const struct {
+    const char *key, *advice;
+} removed[] = {
+#define X(key, advice) {key, advice},
+    CONFIG_REMOVED_KEYS(X)
+#undef X
+};
+enum { REMOVED_COUNT = sizeof removed / sizeof removed[0] };
+
 enum kv_err config_set(struct config *c, const char *key, const char *text, char *why,
                        size_t why_size)
 {
     const struct config_row *row = row_find(key);
     if (row == NULL && strcmp(key, "cluster.nodes") == 0)
         return refuse(why, why_size, "%s: a list, possible in the configuration file only", key);
+    for (uint32_t i = 0; row == NULL && i < REMOVED_COUNT; i++)
+        if (strcmp(key, removed[i].key) == 0)
+            return refuse(why, why_size, "%s: removed in kvd " KVD_VERSION "; next: %s", key, removed[i].advice);
     if (row == NULL)
         return refuse(why, why_size, "%.64s: unknown key, see kvd --help-config", key);
     char line[CONFIG_TEXT_BYTES];
@@ -402,6 +415,8 @@ enum kv_err config_environment(struct config *c, char *const *variables, char *w
         const char *key = NULL;
         for (size_t i = 0; i < ROW_COUNT && key == NULL; i++)
             if (spelled(rows[i].key, name, size)) key = rows[i].key;
+        for (size_t i = 0; i < REMOVED_COUNT && key == NULL; i++)
+            if (spelled(removed[i].key, name, size)) key = removed[i].key;
         if (key == NULL && in_section(name, size))
             return refuse(why, why_size, "KVD_%.*s: unknown key, see kvd --help-config", (int)size,
                           name);
@@ -563,10 +578,6 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->raft_election < c->raft_lease)
         (void)refuse_at(c, CONFIG_ROW_raft_election, CONFIG_ROW_raft_lease, why, why_size,
                          "raft.election: at least raft.lease");
-    bool has_partitions = c->places[CONFIG_ROW_cluster_partitions] != CONFIG_PLACE_DEFAULT;
-    if (c->cluster_feature_level == 4 && has_partitions && c->cluster_partitions != KV_PARTITIONS_DEFAULT)
-        (void)refuse_at(c, CONFIG_ROW_cluster_partitions, CONFIG_ROW_cluster_feature_level, why, why_size,
-                        "cluster.partitions: a cluster of cluster.feature_level 4 starts with 8");
     if (c->storage_segment_max < c->storage_segment)
         (void)refuse_at(c, CONFIG_ROW_storage_segment_max, CONFIG_ROW_storage_segment, why, why_size,
                          "storage.segment_max: at least storage.segment");

@@ -19,10 +19,10 @@
       "replicas of each initial partition of a new cluster, if it has that many nodes")                                \
     X(cluster_partitions, "cluster.partitions", NUMBER, "1", 1, 256,                                                   \
       "partitions that the keyspace `default` of a new cluster starts with; the same on all its first nodes")          \
-    X(cluster_feature_level, "cluster.feature_level", NUMBER, "5", 4, 5,                                               \
-      "feature level of a new cluster; 4 lets nodes of 0.3.0 join (see Upgrading in the manual)")                      \
+    X(cluster_feature_level, "cluster.feature_level", NUMBER, "6", 5, 6,                                               \
+      "feature level of a new cluster; 5 lets nodes of 0.4.0 join (see Upgrading in the manual)")                      \
     X(cluster_upgrade_data, "cluster.upgrade_data", BOOL, "false", 0, 1,                                               \
-      "take a data directory below feature level 4 to that level; give it once to every node, after all have "         \
+      "take a data directory below feature level 5 to that level; give it once to every node, after all have "         \
       "stopped; it cannot be undone")                                                                                  \
     X(coordinator_enabled, "coordinator.enabled", BOOL, "true", 0, 1,                                                  \
       "rebalance replicas and leaders, and split and merge partitions, while this node is the coordinator")            \
@@ -98,10 +98,6 @@
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000,                                          \
       "how long a Redis request may wait for a quorum, and a node without one keeps its Redis clients; elections and " \
       "very many arguments add to it")                                                                                 \
-    X(resp_retryable_errors, "resp.retryable_errors", BOOL, "true", 0, 1,                                              \
-      "on resp.port, use errors that libraries retry, such as LOADING, when this node has failed, and only then")      \
-    X(resp_standalone, "resp.standalone", BOOL, "true", 0, 1,                                                          \
-      "on resp.port, refuse CLUSTER as a standalone Redis does, for clients that detect a cluster by asking")          \
     X(http_host, "http.host", TEXT, "", 0, 63, "address that the HTTP port listens on; if empty, resp.host")           \
     X(http_port, "http.port", NUMBER, "7403", 0, 65535,                                                                \
       "port for HTTP clients; if not set, resp.port + 3 if that port is free; 0 turns it off")                         \
@@ -229,6 +225,11 @@ struct config {
 };
 
 void config_defaults(struct config *c);
+/* The keys that the previous release had and this one refuses, each with what to do instead. */
+#define CONFIG_REMOVED_KEYS(X)                                                                                         \
+    X("resp.retryable_errors", "delete it; an outage now always gives LOADING or NOQUORUM, and a full disk MISCONF")   \
+    X("resp.standalone", "delete it, and give Redis Cluster clients resp.cluster_port")
+
 /* Remembers where a key's value came from, for what config_check() has to say. */
 void config_place(struct config *c, const char *key, int32_t place);
 /* Reads one YAML file. On error `why` says "FILE:LINE: key: reason". KV_NOT_FOUND, KV_MALFORMED, KV_BAD_ARGUMENT. */

@@ -8,11 +8,10 @@
  *
  * Code that applies a log entry must use the entry's level instead (commands/entry_rules.h), because nodes learn the
  * cluster's level at different times. */
-enum { FEATURE_LEVEL_OLDEST = 4, FEATURE_LEVEL_TOP = COMMAND_FEATURE };
+enum { FEATURE_LEVEL_OLDEST = KV_FEATURE_LEVEL_OLDEST, FEATURE_LEVEL_TOP = COMMAND_FEATURE };
 static_assert(FEATURE_LEVEL_TOP == FEATURE_LEVEL_OLDEST + 1, "a rolling upgrade starts from the previous release");
 
-#define FEATURE_OLDEST_RELEASE "0.3.0"
-#define FEATURE_REFUSAL        "this needs feature level 5; next: upgrade every node, then run kvctl upgrade finalize"
+#define FEATURE_REFUSAL "this needs feature level 6; next: upgrade every node, then run kvctl upgrade finalize"
 
 static_assert(STORE_FORMAT_LATEST == FEATURE_LEVEL_TOP + 1, "each feature level has its own store format");
 

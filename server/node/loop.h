@@ -29,6 +29,6 @@ void lag_tick(struct worker *w, uint64_t now_ns);                  /* before any
 void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns); /* node 0: this worker's own lag */
 void worker_took(struct worker *w, size_t bytes); /* of a connection, which may be gone behind this: the turn may end in it */
 /* An inbound frame of kind KV_FRAME_PEER from `node`; `reply` gets the answer frame, if any. */
-enum kv_err peer_receive(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
+enum kv_err peer_receive(struct worker *w, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
 extern const struct script_host wiring_script_host;
 #endif

@@ -4,7 +4,8 @@
 #include "server/backup/backup.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/databases.h"
 #include "server/control/jobs.h"
@@ -45,11 +46,6 @@
 #include "server/txn/txn.h"
 
 /* A folder of server/ calls only the folders below it. Calls upward go through these tables. */
-
-static bool refuse_create(struct request *r)
-{
-    return txn_refuse_retention(r) || databases_refuse_create(r);
-}
 
 static bool before_create(struct group *g, struct request *r, struct kv_buf *argument)
 {
@@ -127,7 +123,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_JOBSET] = {.refuse = jobs_refuse},
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga, .before_propose = archive_before_job},
     [KV_OP_FUNCTIONSTORE] = {.before_propose = archive_before_catalog_write},
-    [KV_OP_KSCREATE] = {.refuse = refuse_create, .before_propose = before_create},
+    [KV_OP_KSCREATE] = {.refuse = txn_refuse_retention, .before_propose = before_create},
     [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
     [KV_OP_KSDROP] = {.before_propose = numbers_before_drop},
     [KV_OP_KSSET] = {.before_propose = numbers_before_set},
@@ -140,15 +136,14 @@ static const struct routers routers = {
     .too_big = large_take,
 };
 
-static void link_up(struct peer *peer)
+static void link_up(struct worker *w, uint32_t node)
 {
-    struct worker *w = peer->p->w;
-    access_link_up(w, peer->node.id);
+    access_link_up(w, node);
     request_wake(w);
     map_tell_again(w);
     registry_relay_soon(w);
-    peer_send_nodes(peer);
-    keyspaces_tell(w, peer->node.id);
+    peer_send_nodes(w->peers, node);
+    keyspaces_tell(w, node);
 }
 
 static void link_down(struct worker *w, uint32_t node)
@@ -163,19 +158,19 @@ static enum kv_err link_admit(const struct worker *w, const struct hello *peer, 
     return err == KV_OK ? bootstrap_admit(w, peer, why) : err;
 }
 
-static void link_fill_beat(const struct peer *to, struct peer_beat *beat)
+static void link_fill_beat(struct worker *w, uint32_t to, struct peer_beat *beat)
 {
-    upgrade_fill_beat(to->p->w, beat);
-    bootstrap_fill_beat(to, beat);
-    health_fill_beat(to->p->w, beat);
-    compact_fill_beat(to->p->w, beat);
-    monitor_fill_beat(to->p->w, beat);
-    numbers_fill_beat(to->p->w, beat);
-    beat->has_room = saturation_has_room(to->p->w, to->p->w->node_id);
-    memcpy(beat->session, to->p->w->routing->session.id, sizeof beat->session);
-    beat->session_floor = to->p->w->routing->session.floor;
-    sentinel_fill_beat(to->p->w, beat);
-    led_slots_fill_beat(to->p->w, beat);
+    upgrade_fill_beat(w, beat);
+    bootstrap_fill_beat(w, to, beat);
+    health_fill_beat(w, beat);
+    compact_fill_beat(w, beat);
+    monitor_fill_beat(w, beat);
+    numbers_fill_beat(w, beat);
+    beat->has_room = saturation_has_room(w, w->node_id);
+    memcpy(beat->session, w->routing->session.id, sizeof beat->session);
+    beat->session_floor = w->routing->session.floor;
+    sentinel_fill_beat(w, beat);
+    led_slots_fill_beat(w, beat);
 }
 
 static const struct link_events link_events = {

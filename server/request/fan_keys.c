@@ -7,7 +7,6 @@
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/request/path.h"
 
 /* MGET EXISTS TOUCH DEL UNLINK: one part for the keys of each partition.
@@ -15,12 +14,6 @@
  * A write may be sent again after a split or merge, and must then find the dedup records of its first sending. So:
  * (1) No part has over PATH_ATOMIC_KEYS_MAX keys. It is never divided again, but becomes a transaction (path.h).
  * (2) If the client may retry the write, its parts depend on its arguments alone. */
-
-/* Until finalizing, a client may retry through a node of the previous release, which makes one part a partition. */
-static bool keeps_partitions_whole(const struct request *r)
-{
-    return r->body.sequence != 0 && feature_level(r->w) < FEATURE_LEVEL_TOP;
-}
 
 static bool is_one_slot(const struct request *r, const struct kv_key_rule *rule)
 {
@@ -34,8 +27,7 @@ static bool is_one_slot(const struct request *r, const struct kv_key_rule *rule)
 /* (1). No split divides a slot, and a forwarded write has been divided by its sender. */
 static bool is_too_large(const struct request *r, const struct kv_key_rule *rule)
 {
-    return r->is_write && r->body.arg_count > PATH_ATOMIC_KEYS_MAX && r->body.hops == 0 && !is_one_slot(r, rule) &&
-           !keeps_partitions_whole(r);
+    return r->is_write && r->body.arg_count > PATH_ATOMIC_KEYS_MAX && r->body.hops == 0 && !is_one_slot(r, rule);
 }
 
 /* The next two give each key its part, and count the keys of each part. They return how many parts; 0: no memory. */
@@ -45,12 +37,12 @@ static uint32_t divide_by_partition(const struct request *r, const struct kv_key
 {
     struct kv_map filling = {0}; /* partition -> the count of its latest part */
     uint32_t parts = 0;
-    bool is_ok = true, is_capped = r->is_write && !keeps_partitions_whole(r);
+    bool is_ok = true;
     for (uint32_t i = 0; i < r->body.arg_count && is_ok; i++) {
         struct partition *p = NULL;
         (void)request_partition_of(r->w, rule, r->body.args[i], &p); /* the caller has checked it */
         uint32_t *count = kv_map_get(&filling, p->id);
-        if (count == NULL || (is_capped && *count == PATH_ATOMIC_KEYS_MAX)) {
+        if (count == NULL || (r->is_write && *count == PATH_ATOMIC_KEYS_MAX)) {
             count = &counts[parts++];
             is_ok = kv_map_put(&filling, p->id, count);
         }
@@ -108,7 +100,7 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_va
     uint32_t *part_of = calloc(n, sizeof *part_of);
     uint32_t *counts = calloc(w->map->partitions.count + n / PATH_ATOMIC_KEYS_MAX, sizeof *counts);
     if (part_of == NULL || counts == NULL) goto no_memory;
-    bool may_be_retried = r->is_write && r->body.sequence != 0 && !keeps_partitions_whole(r);
+    bool may_be_retried = r->is_write && r->body.sequence != 0;
     uint32_t parts = (may_be_retried ? divide_in_order : divide_by_partition)(r, rule, part_of, counts);
     if (parts == 0) goto no_memory;
     struct fan *f = fan_make(r, rule, parts);
@@ -126,7 +118,7 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_va
     }
     for (uint32_t i = 0; i < n; i++) {
         struct fan_part *p = &f->parts[part_of[i]];
-        if (p->count == 0 && !keeps_partitions_whole(r)) p->salt = i;
+        if (p->count == 0) p->salt = i;
         p->args[p->count] = r->body.args[i];
         p->positions[p->count++] = i;
     }

@@ -194,7 +194,7 @@ static uint32_t keyspace_of(const struct kv_request *q)
 /* (1). False: the request waits, or has been refused. */
 static bool knows_protection(struct request *r)
 {
-    if (r->is_guarded || r->body.hops > 0 || !keyspaces_may_have_settings(r->w)) return true;
+    if (r->is_guarded || r->body.hops > 0) return true;
     if (keyspaces_is_ap(r->w, r->body.keyspace)) return true; /* no flush runs there */
     if (!catalog_await(r)) return false;
     r->is_guarded = true;

@@ -2,7 +2,7 @@
 
 #include "client/wire/message_clock.h"
 #include "server/cluster/map.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
 #include "server/core/archive_clock.h"
 #include "server/request/lines.h"
 #include "server/request/request.h"
@@ -11,18 +11,20 @@
 
 /* Forwarded requests carry an idempotency key if they write, so all may be sent again, except KVFLUSH and writes
  * in AP keyspaces: they leave no dedup record. */
-void peer_forwards_park(struct peer *peer)
+void peer_forwards_park(struct worker *w, uint32_t node)
 {
+    struct peer_forwards *forwards = peer_forwards(w->peers, node);
+    assert(forwards != NULL);
     uint32_t cursor = 0;
     uint64_t id;
     void *v;
-    struct kv_map old = peer->forwards;
-    kv_map_init(&peer->forwards);
+    struct kv_map old = forwards->open;
+    kv_map_init(&forwards->open);
     while (kv_map_next(&old, &cursor, &id, &v)) {
         struct request *r = v;
         if (r->is_write) r->maybe = true;
         session_settle(r, false);
-        if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
+        if (request_is_anywhere(r)) kv_choice_forgotten(&forwards->choice);
         if (r->is_in_line && !MUTANT(resend_outlives_timeout)) {
             if (r->resend_ns < r->deadline_ns) r->deadline_ns = r->resend_ns;
             r->has_lost_link = true;
@@ -78,31 +80,31 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
     request_finish(r, reply);
 }
 
-static void take_reply(struct peer *peer, struct kv_slice body, struct kv_arena *arena)
+static void take_reply(struct worker *w, uint32_t node, struct kv_slice body, struct kv_arena *arena)
 {
-    struct worker *w = peer->p->w;
+    struct peer_forwards *forwards = peer_forwards(w->peers, node);
+    assert(forwards != NULL);
     struct kv_reply reply;
     uint64_t clock;
     if (kv_reply_decode_clock(body, arena, &reply, &clock) != KV_OK) {
-        link_drop(peer, "a reply that does not parse");
+        peer_drop_link(w->peers, node, "a reply that does not parse");
         return;
     }
     if (!MUTANT(archive_clock_stays_home)) archive_clock_raise(&w->archive_clock, clock);
-    struct request *r = kv_map_remove(&peer->forwards, reply.id);
+    struct request *r = kv_map_remove(&forwards->open, reply.id);
     if (r == NULL) return; /* its deadline passed */
     if (request_is_anywhere(r)) {
         uint64_t now_ns = env_now_ns(w->env), took_ns = now_ns - r->asked_ns;
         if (peer_refuses(&reply) && took_ns < KV_CHOICE_REFUSAL_NS) took_ns = KV_CHOICE_REFUSAL_NS;
-        kv_choice_answered(&peer->choice, took_ns, now_ns);
+        kv_choice_answered(&forwards->choice, took_ns, now_ns);
     }
-    answered(w, peer->node.id, r, &reply);
+    answered(w, node, r, &reply);
 }
 
-void peer_forward_reply(struct peer *peer, struct kv_slice body)
+void peer_forward_reply(struct worker *w, uint32_t node, struct kv_slice body)
 {
     struct kv_arena large = {0};
-    kv_arena_reset(&peer->p->arena);
-    take_reply(peer, body, body.size < CHANNEL_FRAME_BYTES_MAX ? &peer->p->arena : &large);
+    take_reply(w, node, body, body.size < CHANNEL_FRAME_BYTES_MAX ? peers_frame_arena(w->peers) : &large);
     kv_arena_free(&large);
 }
 
@@ -123,24 +125,25 @@ static uint64_t before_timeout_ns(uint64_t left_ns)
 
 enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
 {
-    struct peer *peer = peer_ready_for_data(p, node);
-    if (peer == NULL) return KV_UNAVAILABLE;
-    uint64_t now = env_now_ns(p->w->env);
+    struct flows *flows = peer_flows_with_room(p, node);
+    if (flows == NULL) return KV_UNAVAILABLE;
+    struct peer_forwards *forwards = peer_forwards(p, node);
+    uint64_t now = env_now_ns(r->w->env), round_trip_ns = peer_round_trip_ns(p, node);
     struct kv_request body = r->body;
-    body.id = ++peer->forward_next;
+    body.id = ++forwards->last_id;
     body.hops = r->body.hops + 1;
     body.is_poll = body.is_poll && (!r->maybe || MUTANT(poll_resent_unlogged));
     uint64_t left_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
-    if (left_ns > 2 * peer->round_trip_ns) left_ns -= peer->round_trip_ns; /* so that its last answer comes in time */
+    if (left_ns > 2 * round_trip_ns) left_ns -= round_trip_ns; /* so that its last answer comes in time */
     body.deadline_ms = (uint32_t)(left_ns / KV_MS(1) + 1);
-    kv_buf_clear(&peer->encode);
-    kv_request_encode(&body, &peer->encode);
-    if (p->w->archive_clock != 0) kv_frame_add_clock(&peer->encode, p->w->archive_clock);
-    struct kv_slice frame = kv_buf_slice(&peer->encode);
-    if (peer->encode.failed || frame.size > CHANNEL_FRAME_BYTES_MAX || !kv_map_put(&peer->forwards, body.id, r))
+    kv_buf_clear(&forwards->frame);
+    kv_request_encode(&body, &forwards->frame);
+    if (r->w->archive_clock != 0) kv_frame_add_clock(&forwards->frame, r->w->archive_clock);
+    struct kv_slice frame = kv_buf_slice(&forwards->frame);
+    if (forwards->frame.failed || frame.size > CHANNEL_FRAME_BYTES_MAX || !kv_map_put(&forwards->open, body.id, r))
         return KV_UNAVAILABLE;
     assert(frame.size > 0); /* it has its kind */
-    flows_send(&peer->flows, flow_of(r), frame.data[0], kv_slice(frame.data + 1, frame.size - 1), now);
+    flows_send(flows, flow_of(r), frame.data[0], kv_slice(frame.data + 1, frame.size - 1), now);
     if (r->is_write) {
         uint64_t last = now + KV_MS(KV_REPEAT_MS_MAX); /* it is sent again only while it is surely remembered */
         if (!r->maybe && r->deadline_ns > last) r->deadline_ns = last;
@@ -150,7 +153,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     }
     if (request_is_anywhere(r)) {
         r->asked_ns = now;
-        kv_choice_asked(&peer->choice, now);
+        kv_choice_asked(&forwards->choice, now);
     }
     r->state = REQUEST_FORWARDED;
     r->context = body.id;
@@ -160,8 +163,8 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
 
 void peer_forget(struct peers *p, struct request *r)
 {
-    struct peer *peer = peer_find(p, r->forward_node);
+    struct peer_forwards *forwards = peer_forwards(p, r->forward_node);
     session_settle(r, false);
-    if (peer == NULL || kv_map_remove(&peer->forwards, r->context) == NULL) return;
-    if (request_is_anywhere(r)) kv_choice_forgotten(&peer->choice);
+    if (forwards == NULL || kv_map_remove(&forwards->open, r->context) == NULL) return;
+    if (request_is_anywhere(r)) kv_choice_forgotten(&forwards->choice);
 }

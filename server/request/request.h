@@ -196,6 +196,6 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r);
 /* It was not applied there, and another node may lead: the request is to be routed again. */
 bool peer_refuses(const struct kv_reply *reply);
 void peer_forget(struct peers *p, struct request *r); /* its deadline passed */
-void peer_forwards_park(struct peer *peer); /* the link is gone: all go again, elsewhere */
-void peer_forward_reply(struct peer *peer, struct kv_slice body);
+void peer_forwards_park(struct worker *w, uint32_t node); /* the link is gone: all go again, elsewhere */
+void peer_forward_reply(struct worker *w, uint32_t node, struct kv_slice body);
 #endif

@@ -7,11 +7,12 @@
 #include "client/base/err.h"
 #include "client/base/key.h"
 #include "client/base/op.h"
+#include "client/base/version.h"
 
 /* Log commands and partition descriptors as plain structs, and their conversion to
  * and from the messages of command.proto. */
 enum {
-    COMMAND_FEATURE = 5, /* the highest feature level that this program applies */
+    COMMAND_FEATURE = KV_FEATURE_LEVEL, /* the highest feature level that this program applies */
     COMMAND_CLIENT_BYTES = 16,
     DESCRIPTOR_REPLICAS_MAX = 16
 };

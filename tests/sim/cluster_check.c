@@ -149,7 +149,7 @@ static bool numbers_check(const struct cluster *c, const struct worker *w, char 
 {
     uint32_t count, others;
     uint64_t version, theirs;
-    if (!keyspaces_may_have_settings(w) || !keyspaces_trust_numbers(w)) return true;
+    if (!keyspaces_trust_numbers(w)) return true;
     const struct kv_keyspace *all = keyspaces_all(w, &count, &version);
     for (uint32_t i = 1; i <= c->o.nodes; i++) {
         const struct worker *other = node_of(c, i)->worker;

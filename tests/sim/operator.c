@@ -240,15 +240,6 @@ bool swarm_operator(struct swarm *w, uint32_t contact)
     return true;
 }
 
-void swarm_finalize_for_drains(struct swarm *w)
-{
-    uint32_t count = 0, coordinator = cluster_coordinator(w->cluster);
-    if (coordinator == 0 || feature_level(cluster_worker(w->cluster, coordinator)) == FEATURE_LEVEL_TOP) return;
-    const struct kv_job *jobs = jobs_listed(cluster_worker(w->cluster, coordinator), &count);
-    while (count > 0 && jobs[count - 1].kind != KV_JOB_DRAIN) count--;
-    if (count > 0) slip_finalize(w, coordinator);
-}
-
 void swarm_operator_heal(struct swarm *w)
 {
     if (w->gives_up_votes) sim_after(w->sim, NULL, &w->operator_again, KV_MS(1));
@@ -322,7 +313,7 @@ static bool are_all_up(struct swarm *w)
     return true;
 }
 
-/* Half of the voters of an AP partition of two are no majority. Their recovery waits for finalizing. */
+/* Half of the voters of an AP partition of two are no majority. */
 static void lose_one_of_two_owners(struct swarm *w)
 {
     uint32_t victim = w->plan.nodes - w->plan.late;
@@ -340,10 +331,6 @@ static void lose_one_of_two_owners(struct swarm *w)
     cluster_crash(w->cluster, victim, SIM_POWER);
     swarm_wipe(w, victim);
     swarm_start_node(w, victim);
-    for (int i = 0; i < 10 && feature_level(cluster_worker(w->cluster, 1)) < FEATURE_LEVEL_TOP; i++) {
-        pass(w, 1000);
-        slip_finalize(w, 1);
-    }
     (void)await_content(w, "after a lost disk");
 }
 

@@ -338,7 +338,6 @@ static bool come_to_rest(struct swarm *w, bool moves)
         uint64_t jobs_ended = w->out->marks[SIM_MARK_JOB_END];
         sim_run_until(w->sim, sim_now_ns(w->sim) + KV_MS(100));
         if (at_rest(w, moves, why, sizeof why)) return true;
-        if (step % 10 == 9) swarm_finalize_for_drains(w);
         int extended = step / 10 + CONVERGE_SECONDS_MAX;
         if (w->out->marks[SIM_MARK_JOB_END] > jobs_ended && extended > seconds_max && extended <= PLACE_SECONDS_MAX)
             seconds_max = extended;

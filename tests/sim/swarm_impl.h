@@ -114,7 +114,6 @@ void swarm_restore_free(struct swarm *w);
 
 /* operator.c */
 bool swarm_operator(struct swarm *w, uint32_t contact); /* false: nothing was asked */
-void swarm_finalize_for_drains(struct swarm *w);        /* a drain ends only once the upgrade is finalized */
 void swarm_operator_heal(struct swarm *w);
 void swarm_operator_aftermath(struct swarm *w);         /* last of all: it ends the checks between events */
 

@@ -46,7 +46,6 @@
     X("encoding", 0, "NAME", "the file's encoding, such as windows-1252; binary keeps every byte")                     \
     X("no-escapes", 0, "", "backslashes in TSV are plain characters")                                                  \
     X("spreadsheet", 0, "", "keep cells that begin with = + - @ as text")                                              \
-    X("absolute-expiry", 0, "", "write when keys expire (default)")                                                    \
     X("relative-expiry", 0, "", "write remaining lifetimes, which count from the import")                              \
     X("db", 0, "N", "Redis: only this database; --keyspace says where it is kept")                                     \
     X("rdb-for", 0, "SERVER", "valkey (9 or later) or redis (7.4 or later): the format for field deadlines")           \

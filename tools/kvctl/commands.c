@@ -45,7 +45,7 @@ const struct command commands[] = {
      "via db skip-unsupported",
      "kvctl import products.csv --columns sku,price", 1, 1, import_run, true},
     {"export", "FILE|-", "write rows to a TSV, CSV, JSON lines or Redis RDB file",
-     "format delimiter columns no-header spreadsheet absolute-expiry relative-expiry prefix from to read-quorum via db "
+     "format delimiter columns no-header spreadsheet relative-expiry prefix from to read-quorum via db "
      "rdb-for",
      "kvctl export backup.jsonl", 1, 1, export_run, true},
     {"migrate verify", "", "compare every key of a Redis server with kvd; exits 4 if any differs",

@@ -4,8 +4,9 @@
 
 #include "client/base/host.h"
 #include "client/base/text.h"
+#include "client/base/version.h"
 
-enum { NODES_TIMEOUT_MS = 1000, SUPPORTED_LEVEL_MIN = 4 };
+enum { NODES_TIMEOUT_MS = 1000 };
 
 static void node_done(struct kv_call *call)
 {
@@ -133,19 +134,16 @@ struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code)
     return NULL;
 }
 
-int nodes_check_supported(const struct kvctl *k, uint32_t id, json_t *reply)
+/* The previous release also runs at a level that this one does not support. */
+static int level_check(const struct kvctl *k, const struct node *n)
 {
-    uint32_t stores = (uint32_t)nodes_number(reply, "workers"), level = (uint32_t)nodes_number(reply, "feature_level");
-    bool has_joined = nodes_number(reply, "feature_floor") != 0; /* until then, its level says nothing */
-    if (stores > 1)
-        kvctl_say(k, "node %u has %u workers, and this kvctl would reach only one; next: use the kvctl of its release",
-                  id, stores);
-    else if (has_joined && level != 0 && level < SUPPORTED_LEVEL_MIN)
-        kvctl_say(k,
-                  "node %u runs at feature level %u, and this kvctl needs %d; next: kvctl upgrade finalize, or use the "
-                  "kvctl of its release",
-                  id, level, SUPPORTED_LEVEL_MIN);
-    else return EXIT_OK;
+    uint32_t level = (uint32_t)nodes_number(n->json, "feature_level");
+    bool has_joined = nodes_number(n->json, "feature_floor") != 0; /* until then, its level says nothing */
+    if (!has_joined || level == 0 || level >= KV_FEATURE_LEVEL_OLDEST) return EXIT_OK;
+    kvctl_say(k,
+              "node %u runs at feature level %u, and this kvctl needs %d; next: kvctl upgrade finalize, or use the "
+              "kvctl of its release",
+              n->id, level, KV_FEATURE_LEVEL_OLDEST);
     return EXIT_CONDITION;
 }
 
@@ -153,8 +151,7 @@ struct node *nodes_read_supported(struct kvctl *k, uint32_t *count, int *code)
 {
     struct node *nodes = nodes_read_status(k, count, code);
     if (nodes == NULL) return NULL;
-    for (uint32_t i = 0; i < *count && *code == EXIT_OK; i++)
-        *code = nodes_check_supported(k, nodes[i].id, nodes[i].json);
+    for (uint32_t i = 0; i < *count && *code == EXIT_OK; i++) *code = level_check(k, &nodes[i]);
     if (*code == EXIT_OK) return nodes;
     nodes_free(nodes, *count);
     return NULL;

@@ -38,11 +38,8 @@ bool nodes_map_hides_default(const struct kv_map_info *map); /* its partitions, 
 
 /* nodes_read(), then the status of each. A user who may not see it is told so, not that the nodes are down. */
 struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code);
-/* For commands that need feature level 4 and must reach all data of a node. A node of 0.3.0 may run below that level,
- * or have several stores. If `reply`, its status or its answer to KVCOMPACT, shows either, this says so and returns
- * EXIT_CONDITION. */
-int nodes_check_supported(const struct kvctl *k, uint32_t id, json_t *reply);
-struct node *nodes_read_supported(struct kvctl *k, uint32_t *count, int *code); /* nodes_read_status(), then that */
+/* The same, but a cluster below KV_FEATURE_LEVEL_OLDEST is refused with a message and EXIT_CONDITION. */
+struct node *nodes_read_supported(struct kvctl *k, uint32_t *count, int *code);
 /* After KVSTATUS: moves the nodes that answered to the front, in order, and counts them. Drops every status. */
 uint32_t nodes_select_answered(struct node *nodes, uint32_t count);
 /* Whether a node's status shows that it is empty, has heard of no cluster, and was not told to found one. */

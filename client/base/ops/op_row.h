@@ -116,6 +116,7 @@ enum kv_cmd_route {
 #define KV_CMD_AP KV_CMD_BIT(19)           /* on the keys of an AP keyspace */
 #define KV_CMD_NODES KV_CMD_BIT(20)        /* the native gateway refuses it from a client */
 #define KV_CMD_PLACES KV_CMD_BIT(21)       /* moves a replica or the leadership: any node takes it from a client */
+#define KV_CMD_SAVES KV_CMD_BIT(52)        /* serves a backup or an archive: only for clients of the cluster's level */
 #define KV_CMD_FROZEN KV_CMD_BIT(23)       /* in a partition that is frozen for a merge */
 #define KV_CMD_HELD KV_CMD_BIT(57)         /* in a partition that a restore holds, like all UPKEEP and UNLOCKS */
 #define KV_CMD_LEADER KV_CMD_BIT(24)       /* a read that only the leader answers, at any read level */

@@ -153,7 +153,7 @@
     /* 0, [START]: the state of its compaction, as JSON */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED, POLLS) \
     /* 0, step, id, ..: server/backup/backup.h */ \
-    X(KVBACKUP, 126, A, 3, 7, 0, 0, 0, none, NONE, 2, ADMIN, NODE, NONE) \
+    X(KVBACKUP, 126, A, 3, 7, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAVES) \
     /* key, the data of a backup record, .. */ \
     X(KVRESTORE, 127, W, 2, -1, 1, -1, 2, kvrestore, NONE, 2, ADMIN, KEYS, ADDS) \
     /* encoded key, rows, ..; and from, to: server/commands/keyed_records.h */ \
@@ -297,8 +297,8 @@
 /* The archive. server/backup/archive/protocol.h has the arguments and replies. */
 #define KV_TABLE_ARCHIVE(X) \
     X(ARCHIVESYNC, 188, W, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP) \
-    X(ARCHIVEREAD, 189, R, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER) \
-    X(ARCHIVESCAN, 190, R, 3, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAMPLED) \
+    X(ARCHIVEREAD, 189, R, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAVES) \
+    X(ARCHIVESCAN, 190, R, 3, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAMPLED, SAVES) \
     X(ARCHIVELOAD, 191, W, 4, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, ADDS, HELD) \
     X(ARCHIVENOTE, 192, W, 1, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP)
 

@@ -79,12 +79,6 @@ enum kv_err admission_apply(struct peers *p, const struct hello *hello, struct g
     return KV_OK;
 }
 
-bool admission_allows_old(const struct peers *p, uint32_t node)
-{
-    const struct peer *peer = peer_find(p, node);
-    return peer == NULL || peer->state != LINK_UP || !peer->asks_admission;
-}
-
 void admission_dial_failed(struct peer *peer)
 {
     struct applicant *x = &peer->admission.applicant;

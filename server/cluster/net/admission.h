@@ -16,8 +16,7 @@
  * (6) A copy ends its links and makes none until it is restarted, so it cannot step in when the original stops.
  *
  * Behind the handshake the dialler sends a KV_FRAME_PROCESS, and the other end answers with one or two. Its body is a
- * u8 of enum admission_word, the sender's id as u64, little-endian, and the receiver's mark. Nodes below
- * ADMISSION_LEVEL do without. */
+ * u8 of enum admission_word, the sender's id as u64, little-endian, and the receiver's mark. */
 enum admission_word {
     ADMISSION_ASK,
     ADMISSION_WAIT,
@@ -25,7 +24,6 @@ enum admission_word {
     ADMISSION_UNREACHED, /* granted, although no dial has reached that process */
     ADMISSION_COPY
 };
-enum { ADMISSION_LEVEL = 5 };
 enum { ADMISSION_FAILURES = 4 }; /* among so many is one through a tunnel, if another node offers one */
 
 struct gate;
@@ -44,8 +42,6 @@ struct peer;
 struct peers;
 /* At the accepting end, for the first frame of a link. An error closes the connection. */
 enum kv_err admission_apply(struct peers *p, const struct hello *hello, struct gate *g, struct kv_slice body);
-/* For a dialler below ADMISSION_LEVEL. False: a later release still answers as that node, so this one is a copy. */
-bool admission_allows_old(const struct peers *p, uint32_t node);
 void admission_decide(struct peer *peer);      /* answers the applicant, if that is possible by now */
 void admission_dial_failed(struct peer *peer); /* a dial has ended without a link */
 

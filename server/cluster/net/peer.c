@@ -35,10 +35,10 @@ static void peer_free(struct peer *peer)
     free(peer->channel_memory);
     kv_buf_free(&peer->batch);
     kv_buf_free(&peer->out);
-    kv_buf_free(&peer->encode);
+    kv_buf_free(&peer->forwards.frame);
     kv_buf_free(&peer->delay.outbound);
     kv_buf_free(&peer->delay.inbound);
-    kv_map_free(&peer->forwards);
+    kv_map_free(&peer->forwards.open);
     free(peer);
 }
 
@@ -187,7 +187,7 @@ uint64_t peer_birthmark(const struct peers *p, uint32_t node)
 const struct kv_choice *peer_choice(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    return peer != NULL && peer->state == LINK_UP ? &peer->choice : NULL;
+    return peer != NULL && peer->state == LINK_UP ? &peer->forwards.choice : NULL;
 }
 
 bool peer_connected(const struct peers *p, uint32_t node)
@@ -385,7 +385,7 @@ void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate
     if (peer == NULL) return;
     if (peer->inbound != NULL) p->w->link_events->drop_inbound(peer->inbound);
     peer->inbound = g;
-    peer->supported_level = hello_level(hello);
+    peer->supported_level = hello->level;
     peer->store = hello->store;
     peer->told.port = 0;
     peer->beat = (struct peer_beat){0};
@@ -404,4 +404,24 @@ void peer_inbound_closed(struct peers *p, uint32_t node, const struct gate *g)
     if (peer == NULL || peer->inbound != g) return; /* it had gone over to another */
     peer->inbound = NULL;
     if (!p->stopping) p->w->link_events->down(p->w, node);
+}
+
+void peer_drop_link(struct peers *p, uint32_t node, const char *why)
+{
+    struct peer *peer = peer_find(p, node);
+    if (peer != nullptr) link_drop(peer, why);
+}
+
+void peer_disconnect(struct peers *p, uint32_t node, const char *why)
+{
+    struct peer *peer = peer_find(p, node);
+    if (peer == nullptr || peer->inbound == nullptr) return;
+    link_drop(peer, why);
+    if (peer->inbound != nullptr) p->w->link_events->drop_inbound(peer->inbound);
+}
+
+struct peer_forwards *peer_forwards(struct peers *p, uint32_t node)
+{
+    struct peer *peer = peer_find(p, node);
+    return peer == nullptr ? nullptr : &peer->forwards;
 }

@@ -1,6 +1,7 @@
 #ifndef SERVER_PEER_H
 #define SERVER_PEER_H
 #include "client/base/choice.h"
+#include "client/base/map.h"
 #include "client/wire/channel.h"
 #include "raft/raft.h"
 #include "server/cluster/net/flows.h"
@@ -43,21 +44,20 @@ struct peer_scrub { /* see server/peer.proto */
 /* Events of links that higher folders react to. node/wiring.c fills in every member. */
 struct gate;
 struct hello;
-struct peer;
 struct peer_beat;
 struct link_events {
-    void (*up)(struct peer *peer);                 /* the handshake of the dialled connection is done */
-    void (*dropped)(struct peer *peer);            /* that connection ended: no reply will come on it */
+    void (*up)(struct worker *w, uint32_t node);      /* the handshake of the dialled connection is done */
+    void (*dropped)(struct worker *w, uint32_t node); /* that connection ended: no reply will come on it */
     void (*down)(struct worker *w, uint32_t node); /* an established connection in either direction ended */
     void (*refused)(struct worker *w);             /* a node refused this one, or was refused */
     void (*busy)(struct worker *w, uint32_t node, uint64_t busy_ns); /* its keepalive says so */
-    void (*reply)(struct peer *peer, struct kv_slice body); /* to a forwarded request */
+    void (*reply)(struct worker *w, uint32_t node, struct kv_slice body); /* to a forwarded request */
     /* A Batch of peer.proto. `reply` gets the answer frame, if any. */
-    enum kv_err (*message)(struct peers *p, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
+    enum kv_err (*message)(struct worker *w, uint32_t node, struct kv_slice bytes, struct kv_buf *reply);
     void (*drop_inbound)(struct gate *g); /* closes a connection that the other node dialled */
     void (*answer_inbound)(struct gate *g, struct kv_slice frame);                     /* sends on such a connection */
     enum kv_err (*admit)(const struct worker *w, const struct hello *peer, char *why); /* as node_match() */
-    void (*fill_beat)(const struct peer *to, struct peer_beat *beat);                  /* before it is sent */
+    void (*fill_beat)(struct worker *w, uint32_t to, struct peer_beat *beat);          /* before it is sent */
     void (*rolled_back)(struct worker *w); /* this directory is an older copy (history.h) */
     /* A node that is refused dials again as HELLO_HANDOVER, in case it was removed (ap/handover.c). */
     void (*handover)(struct worker *w, uint32_t node, struct kv_slice reply); /* empty: the handshake is done */
@@ -99,6 +99,9 @@ struct peer_scrub;
 void peer_send_scrub(struct peers *p, uint32_t node, const struct peer_scrub *s);
 void peer_send_snapshot(struct peers *p, uint32_t node, const struct peer_snapshot *s);
 void peer_send_merge(struct peers *p, uint32_t node, const struct peer_merge *m);
+void peer_send_nodes(struct peers *p, uint32_t node); /* the list of nodes */
+/* Sends one message about users and rights. Returns false if it was dropped. */
+bool peer_send_access(struct peers *p, uint32_t node, struct kv_slice message);
 /* One message of server/ap/message.h, in parts. False: it was dropped. */
 bool peer_send_quorum(struct peers *p, uint32_t node, const struct kv_slice *parts, uint32_t count);
 /* One frame on the connection of link_events.handover, if that is still open. */
@@ -133,6 +136,47 @@ bool peer_is_stopping(const struct peers *p, uint32_t node); /* or has stopped: 
 const struct peer_beat *peer_latest_beat(const struct peers *p, uint32_t node); /* NULL: it is not heard */
 uint16_t peer_sentinel_port(const struct peers *p, uint32_t node);              /* as it last said; 0: none */
 bool peer_is_compacting(const struct peers *p, uint32_t node); /* another node, which is heard */
+
+/* What this node has learned from the connections of another one. The pointers are valid until the next turn. */
+struct peer_report {
+    const struct nodes_entry *node; /* This is nullptr if no link leads to that node; the rest is then empty. */
+    const struct peer_beat *beat;   /* The latest heartbeat. Its sequence is 0 if there has been none. */
+    uint32_t supported_level;       /* The feature level in its latest handshake, or 0 if there has been none. */
+    uint64_t store;                 /* The id of its store, from that handshake. */
+    bool is_unreachable;            /* A dial has failed, and the other node has no connection to this one. */
+    const char *mismatch;           /* Why one of the two has refused the other; it may be empty. */
+};
+struct peer_report peer_report_of(const struct peers *p, uint32_t node);
+/* Returns the report on the peer at that position. Behind the last one, `node` is nullptr. */
+struct peer_report peer_report_at(const struct peers *p, uint32_t position);
+/* This text ends the mismatch of a dialled node that has founded a cluster (cluster/accident.h). */
+#define PEER_MEMBER_EXPECTED "; a member is expected here"
+
+/* Ends the link that this node has dialled. It is dialled again after a while. */
+void peer_drop_link(struct peers *p, uint32_t node, const char *why);
+/* Ends both connections, provided that the other node has dialled one. */
+void peer_disconnect(struct peers *p, uint32_t node, const char *why);
+
+/* Passes each part of a batch from that node to `reader`. KV_AUTH: no link leads to that node. */
+struct peer_reader;
+enum kv_err peer_read_batch(struct peers *p, uint32_t node, struct kv_slice bytes, const struct peer_reader *reader);
+/* Records a heartbeat of that node, and appends the frame that answers it to `reply`. */
+void peer_take_beat(struct peers *p, uint32_t node, const struct peer_beat *beat, struct kv_buf *reply);
+/* Records where that node wants to be dialled, as HOST:PORT. */
+void peer_take_address(struct peers *p, uint32_t node, struct kv_slice address);
+
+/* The requests that are open on the link to one node. request/peer_forward.c maintains them. */
+struct peer_forwards {
+    struct kv_map open; /* id -> struct request */
+    uint64_t last_id;
+    struct kv_choice choice; /* of reads that other nodes could answer as well */
+    struct kv_buf frame;     /* the request that is being encoded */
+};
+struct peer_forwards *peer_forwards(struct peers *p, uint32_t node); /* nullptr: no link leads there */
+/* Returns the flows of the link to that node, or nullptr if it is down or too much waits in them. */
+struct flows *peer_flows_with_room(struct peers *p, uint32_t node);
+/* Returns an emptied arena for decoding one frame, which is valid until the next frame. */
+struct kv_arena *peers_frame_arena(struct peers *p);
 
 /* A timeout that suits near nodes, lengthened by as much as raft.election is above its default. */
 uint64_t peers_allow_distance(const struct worker *w, uint64_t near_ns);

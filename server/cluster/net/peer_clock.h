@@ -4,6 +4,7 @@
 
 /* Nodes tell each other the time in the answers to heartbeats, and core/clock.h judges it. */
 void peer_clock_fill(const struct worker *w, struct peer_beat *answer);
+struct peer;
 void peer_clock_answered(struct peer *peer, const struct peer_beat *answer, uint64_t asked_ns);
 void peer_clock_compare(struct peers *p); /* at the start, and every tick */
 

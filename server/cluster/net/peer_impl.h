@@ -10,7 +10,7 @@
 #include "server/core/members.h"
 
 /* What the files of the links share. Reading order: peer.c (which links there are, and what is known of the nodes behind
- * them), peer_link.c (one connection), peer_send.c and peer_receive.c (parts of peer.proto), peer_forward.c (requests). */
+ * them), peer_link.c (one connection), peer_send.c (parts of peer.proto), peer_report.c (what the other node says). */
 enum {
     PEER_BACKLOG_MAX = 64 << 20, /* bytes that wait for a socket */
     PEER_BEATS = 64
@@ -37,7 +37,6 @@ struct peer {
     struct kv_buf batch; /* parts of this turn's frame */
     bool has_directory;  /* among them is one: of two, a reader would make one of all their keyspaces */
     struct kv_buf out;   /* sealed, for the socket */
-    struct kv_buf encode;
     uint64_t streamed_ns; /* when bytes last came, or a part of a backlog had gone */
     uint64_t round_trip_ns;
     uint64_t queued_ns;     /* when our frames to it were last seen waiting, on either connection; 0: never */
@@ -48,13 +47,10 @@ struct peer {
     uint64_t doubted_beat;     /* the heartbeat that follows them all; 0: none yet */
     struct tunnel tunnel;
     struct link_admission admission;
-    bool asks_admission; /* on this dial, since the other end knows of it */
     bool hands_over;     /* this dial, or the next, is for LINK_HANDOVER */
     bool is_tried;       /* peers_are_tried() */
     struct link_delay delay;
-    struct kv_map forwards; /* id -> struct request */
-    uint64_t forward_next;
-    struct kv_choice choice; /* of reads that other nodes could answer as well */
+    struct peer_forwards forwards;
     uint64_t beat_sent, beat_answered, beat_ns, beat_sent_ns[PEER_BEATS];
     uint64_t excused_ns;         /* a heartbeat sent before this is waited for from here on */
     uint32_t link;               /* peers.links when the link last came up */
@@ -111,8 +107,6 @@ void peer_drop_inbound(struct peer *peer);                      /* and the conne
 
 /* peer_link.c */
 const struct config_node *link_listing(const struct peer *peer); /* its entry of cluster.nodes; NULL: none */
-/* Ends the refusal of a dialled node that has founded a cluster (cluster/accident.h). */
-#define PEER_MEMBER_EXPECTED "; a member is expected here"
 void link_dial(struct peer *peer);
 struct env_addr link_address(const struct peer *peer); /* of the latest dial, unless that went through a tunnel */
 uint64_t link_dial_patience_ns(const struct peer *peer);
@@ -134,5 +128,4 @@ void link_seal(struct peer *peer); /* the batch becomes frames; may drop the lin
 /* peer_send.c */
 struct peer *peer_ready(struct peers *p, uint32_t node); /* parts may be appended to its batch; NULL: they would be lost */
 struct peer *peer_ready_for_data(struct peers *p, uint32_t node); /* also NULL if too much waits in its flows */
-void peer_send_nodes(struct peer *peer);                          /* the list of nodes */
 #endif

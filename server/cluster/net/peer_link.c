@@ -96,7 +96,7 @@ void link_drop(struct peer *peer, const char *why)
                                                                                            : jitter);
     peer->stranger = false;
     w->env->ops->close(w->env, &l->socket);
-    w->link_events->dropped(peer);
+    w->link_events->dropped(w, peer->node.id);
     if (was_up && !peer->p->stopping) w->link_events->down(w, peer->node.id);
 }
 
@@ -176,7 +176,6 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
                        "it is not the node that the cluster knows by this id and key");
         err = KV_AUTH;
     }
-    peer->asks_admission = hello_level(&h) >= ADMISSION_LEVEL;
     if (err == KV_OK) return KV_OK;
     size_t size = strlen(peer->mismatch);
     if (h.is_founder && err != KV_VERSION)
@@ -245,13 +244,13 @@ static void snapshot_ignored(void *context, const struct peer_snapshot *s)
 }
 
 /* The list of nodes can change only through partition 0, whose leader may have to dial this node first. And the other
- * node's cluster.nodes may be out of date. The previous release takes any address that it is told for a move. */
+ * node's cluster.nodes may be out of date. */
 static void tell_address(struct peer *peer)
 {
     struct env_addr now;
     char text[KV_HOST_NAME_BYTES_MAX + 16];
-    bool has_moved = address_has_moved(peer->p->w, &now);
-    if (now.port == 0 || !(has_moved || peer->asks_admission)) return;
+    (void)address_has_moved(peer->p->w, &now);
+    if (now.port == 0) return;
     (void)snprintf(text, sizeof text, "[%s]:%u", kv_host_name(now.host), now.port);
     peer_put_address(&peer->batch, kv_str(text));
 }
@@ -278,7 +277,7 @@ static void link_up(struct peer *peer)
     tell_address(peer);
     if (peer->tunnel.via == 0) JOURNAL(w->journal, peer, INFO, "link-up", "node=%u", peer->node.id);
     else JOURNAL(w->journal, peer, WARN, "link-up", "node=%u via=%u", peer->node.id, peer->tunnel.via);
-    w->link_events->up(peer);
+    w->link_events->up(w, peer->node.id);
 }
 
 static void on_bytes(struct env_conn *s, struct kv_slice bytes)
@@ -308,8 +307,7 @@ static void handshake_done(struct peer *peer)
     peer->beat_ns = peer->streamed_ns;
     peer->state = peer->hands_over ? LINK_HANDOVER : LINK_ADMISSION;
     if (peer->hands_over) peer->p->w->link_events->handover(peer->p->w, peer->node.id, kv_slice(NULL, 0));
-    else if (peer->asks_admission) admission_ask(peer);
-    else link_admitted(peer);
+    else admission_ask(peer);
 }
 
 void peer_send_handover(struct peers *p, uint32_t node, struct kv_slice header, struct kv_slice body)
@@ -355,7 +353,7 @@ static enum kv_err take_frame(struct peer *peer, struct kv_slice frame)
     if (err != KV_OK || frame.size == 0) return err;
     struct kv_slice body = kv_slice(frame.data + 1, frame.size - 1);
     if (frame.data[0] == KV_FRAME_REPLY) {
-        peer->p->w->link_events->reply(peer, body);
+        peer->p->w->link_events->reply(peer->p->w, peer->node.id, body);
     } else if (frame.data[0] == KV_FRAME_PEER) {
         struct peer_reader reader = {.context = peer,
                                      .beat = beat_answered,
@@ -470,7 +468,7 @@ static void link_beat(struct peer *peer, uint64_t now_ns)
     peer_doubt_messages(peer->p, peer->node.id, peer->lost_channels);
     peer->lost_channels = 0;
     if (peer->doubted_beat == 0 && peer->flows.queued_bytes == 0) peer->doubted_beat = peer->beat_sent;
-    w->link_events->fill_beat(peer, &beat);
+    w->link_events->fill_beat(w, peer->node.id, &beat);
     peer_put_beat(&peer->batch, &beat);
     worker_turn(w);
 }

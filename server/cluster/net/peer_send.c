@@ -47,10 +47,11 @@ void peer_send_birth(struct peers *p, uint32_t node, const struct peer_birth *of
     if (batch != NULL) peer_put_birth(batch, offer);
 }
 
-void peer_send_nodes(struct peer *peer)
+void peer_send_nodes(struct peers *p, uint32_t node)
 {
+    struct peer *peer = peer_find(p, node);
     struct kv_buf bytes = {0};
-    if (peer->state != LINK_UP || nodes_version(peer->p->w) == 0) return; /* it has a configuration of its own */
+    if (peer == NULL || peer->state != LINK_UP || nodes_version(p->w) == 0) return; /* it has its own configuration */
     nodes_put(peer->p->w, &bytes);
     if (!bytes.failed) peer_put_nodes(&peer->batch, kv_buf_slice(&bytes));
     kv_buf_free(&bytes);
@@ -59,7 +60,7 @@ void peer_send_nodes(struct peer *peer)
 
 void peers_send_nodes(struct peers *p)
 {
-    for (uint32_t i = 0; i < p->count; i++) peer_send_nodes(p->list[i]);
+    for (uint32_t i = 0; i < p->count; i++) peer_send_nodes(p, p->list[i]->node.id);
 }
 
 void peers_send_directory(struct peers *p, uint32_t node, const struct peer_directory *d)
@@ -127,4 +128,17 @@ void peer_send_load(struct peers *p, uint32_t node, const struct peer_load *l)
 {
     struct kv_buf *batch = ready_batch(p, node);
     if (batch != NULL) peer_put_load(batch, l);
+}
+
+bool peer_send_access(struct peers *p, uint32_t node, struct kv_slice message)
+{
+    struct peer *peer = peer_ready(p, node);
+    if (peer != nullptr) peer_put_access(&peer->batch, message);
+    return peer != nullptr;
+}
+
+struct flows *peer_flows_with_room(struct peers *p, uint32_t node)
+{
+    struct peer *peer = peer_ready_for_data(p, node);
+    return peer == nullptr ? nullptr : &peer->flows;
 }

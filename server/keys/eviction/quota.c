@@ -6,13 +6,13 @@
 
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
-#include "server/cluster/net/peer_impl.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/full_disk.h"
 #include "server/keys/eviction/victims.h"
 #include "server/replica/group/apply.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/request/catalog_check.h"
 #include "server/request/request.h"
 
@@ -196,7 +196,7 @@ static bool knows_policies(struct worker *w, uint64_t now_ns)
     (void)keyspaces_all(w, &count, &version);
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++)
         if (n->id != w->node_id && peer_is_heard(w->peers, n->id) &&
-            peer_find(w->peers, n->id)->beat.directory > version)
+            peer_report_of(w->peers, n->id).beat->directory > version)
             return false;
     return true;
 }

@@ -7,7 +7,7 @@
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/evict.h"
 #include "server/replica/group/execute.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/txn/locks/locks.h"
 

@@ -11,7 +11,7 @@
 #include "server/commands/clock_step.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/keys/expiry/expiry.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"

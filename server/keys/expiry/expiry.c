@@ -4,7 +4,7 @@
 
 #include "server/cluster/net/peer.h"
 #include "server/core/feature.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"

@@ -4,7 +4,7 @@
 
 #include "client/base/hash.h"
 #include "client/base/list.h"
-#include "server/request/request_impl.h"
+#include "server/request/request.h"
 
 enum { LOOK_MS = 20, GRACE_MS = 30, ANSWER_MS = 200 /* before the request's deadline */ };
 

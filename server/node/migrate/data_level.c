@@ -97,7 +97,7 @@ enum kv_err data_level_check(const struct config *c, struct disk *d, bool *needs
                    "%s holds data below feature level %d, and was left unchanged; next: run kvd %s on every node "
                    "and then kvctl upgrade finalize; or stop all nodes and start each once with cluster.upgrade_data "
                    "(--cluster-upgrade-data true), which cannot be undone",
-                   c->node_data, FEATURE_LEVEL_OLDEST, FEATURE_OLDEST_RELEASE);
+                   c->node_data, FEATURE_LEVEL_OLDEST, KV_FEATURE_OLDEST_RELEASE);
     return KV_CONFLICT;
 }
 

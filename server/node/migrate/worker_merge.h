@@ -1,7 +1,7 @@
 #ifndef SERVER_MIGRATE_WORKER_MERGE_H
 #define SERVER_MIGRATE_WORKER_MERGE_H
 #include "server/core/journal.h"
-#include "storage/offline/offline.h"
+#include "storage/store/offline.h"
 
 /* Releases up to 0.3.0 could run several workers. Worker 0 had its store at the top of the data directory, and each
  * other worker K a complete one in the folder worker-K/. This merges them into the store at the top. */

@@ -1,6 +1,6 @@
 #ifndef SERVER_MIGRATE_WORKER_PLAN_H
 #define SERVER_MIGRATE_WORKER_PLAN_H
-#include "storage/offline/offline.h"
+#include "storage/store/offline.h"
 
 /* Decides which replica of each partition a node keeps when its workers' stores become one. Stores are numbered by
  * worker, and store 0 receives the others. */

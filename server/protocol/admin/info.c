@@ -58,7 +58,7 @@ static void run_id(const struct info *i)
 static void info_server(const struct info *i)
 {
     uint64_t uptime = i->s->uptime_ms / 1000;
-    text(i, "redis_version", resp_version(i->w));
+    text(i, "redis_version", RESP_REDIS_VERSION);
     text(i, "kvd_version", i->s->version);
     text(i, "redis_mode", i->on_cluster_face ? "cluster" : "standalone");
     struct utsname os;

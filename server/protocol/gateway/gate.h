@@ -122,7 +122,6 @@ struct gate_services {
     uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
     uint32_t (*database)(void *node, uint32_t number);      /* likewise by the number of SELECT, or it is unsure */
     uint32_t (*database_of)(void *node, uint32_t keyspace); /* that number, or KV_DATABASE_NONE */
-    bool (*ids_are_numbers)(void *node); /* a new keyspace would inherit its id as its number. May be NULL: no */
     bool (*has_transactions)(void *node, uint32_t keyspace); /* may be NULL: never */
     const struct kv_keyspace *(*ap_keyspace)(void *node, uint32_t id); /* NULL: it is no AP keyspace. May be NULL */
     /* The keyspace with that number, or with that id if the number is 0; NULL: none is known. May be NULL. */
@@ -135,8 +134,6 @@ struct gate_services {
     bool (*node_next)(void *node, uint32_t *cursor, struct gate_node *out);
     struct traffic *traffic; /* traffic.h; may be NULL */
     uint32_t value_bytes_max;
-    bool has_retryable_errors;   /* resp.retryable_errors */
-    bool is_standalone;          /* resp.standalone */
     bool is_sentinel_open;       /* resp.sentinel_open */
     uint16_t cluster_port;       /* resp.cluster_port */
     bool sends_away; /* the node is cut off (request/reach.h), or its disk has failed and there are others */

@@ -66,7 +66,7 @@ size_t host_queued_bytes(struct gate *g); /* its `out`, and the shared bytes tha
 bool host_confirm_listener(struct gate *g);
 /* Whether a transaction would keep its order behind the connection's unanswered ones. */
 bool host_takes_in_order(struct gate *g, const struct kv_request *request, bool is_reader);
-bool host_may_log_reads(struct gate *g); /* the cluster's level allows it, and no disk is full */
+bool host_may_log_reads(struct gate *g); /* no disk is full */
 /* Escaping can make one reply larger than limit.output. A gate announces it, and the largest does not count. */
 void host_excuse_reply(struct gate *g, size_t bytes);
 uint64_t host_stalled_ns(struct gate *g); /* how long output has waited without a sign that the peer reads */

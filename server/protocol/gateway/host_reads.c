@@ -19,8 +19,7 @@ struct failed_read {
 
 bool host_may_log_reads(struct gate *g)
 {
-    const struct worker *w = host_worker(g);
-    return feature_level(w) >= kv_op_feature(KV_OP_KVREAD) && !w->replicas->has_full;
+    return !host_worker(g)->replicas->has_full;
 }
 
 /* A write that outlasts an election may take effect after the reads behind it, which must then be repeated. */

@@ -112,11 +112,6 @@ static uint32_t database(void *node, uint32_t number)
     return k != NULL && (keyspaces_trust_numbers(w) || kv_is_plain_database(k)) ? k->id : 0;
 }
 
-static bool ids_are_numbers(void *node)
-{
-    return feature_is_known(node) && feature_level(node) < ENTRY_KEYSPACE_SETTINGS;
-}
-
 static uint32_t database_of(void *node, uint32_t keyspace)
 {
     return keyspaces_database(node, keyspace);
@@ -144,7 +139,6 @@ void host_services_init(struct host *h)
                                          .keyspace = keyspace_named,
                                          .database = database,
                                          .database_of = database_of,
-                                         .ids_are_numbers = ids_are_numbers,
                                          .has_transactions = has_transactions,
                                          .ap_keyspace = ap_keyspace,
                                          .settings = settings,
@@ -155,8 +149,6 @@ void host_services_init(struct host *h)
                                          .range_next = cluster_face_range_next,
                                          .node_next = cluster_face_node_next,
                                          .value_bytes_max = config_value_accepted(w->config),
-                                         .has_retryable_errors = w->config->resp_retryable_errors,
-                                         .is_standalone = w->config->resp_standalone,
                                          .is_sentinel_open = w->config->resp_sentinel_open,
                                          .cluster_port = (uint16_t)w->config->resp_cluster_port,
                                          .output_bytes_max = w->config->output_max};

@@ -19,6 +19,7 @@
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/core/archive_clock.h"
+#include "server/core/feature.h"
 #include "server/protocol/gateway/gate.h"
 #include "server/protocol/gateway/host.h"
 #include "server/protocol/native/splice.h"
@@ -48,6 +49,7 @@ struct native {
     struct hello hello;    /* of a link, without its name */
     struct flows flows;    /* of a link */
     struct splice *splice; /* of a tunnel, until its other side closes */
+    uint8_t client_level;  /* the feature level that a client has stated in its hello; 0: none */
     bool is_early;         /* a client that came before this node knew the cluster's keys */
     bool draining;
     uint64_t unanswered_ns; /* when a client's first bytes came since it was last sent a frame; 0: none did */
@@ -70,7 +72,6 @@ static void link_open(struct gate *g, const struct hello *hello)
     flows_init(&n->flows, &o);
     n->hello = *hello;
     n->hello.name = kv_slice(NULL, 0);
-    if (hello_level(hello) < ADMISSION_LEVEL) peer_inbound_opened(w->peers, hello, g);
 }
 
 static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], struct kv_slice payload, const char **why)
@@ -113,10 +114,6 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
             *why = n->mismatch;
             return KV_AUTH;
         }
-        if (hello_level(&hello) < ADMISSION_LEVEL && !admission_allows_old(w->peers, hello.node)) {
-            *why = "another process, of a later release, still answers as this node";
-            return KV_BUSY;
-        }
         n->node = hello.node;
         g->is_node = true;
         n->role = hello.role;
@@ -143,6 +140,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         *why = n->mismatch;
         return KV_AUTH;
     }
+    n->client_level = hello.level;
     g->is_stranger = !host_admit(g);
     return KV_OK;
 }
@@ -303,6 +301,24 @@ static bool refuse_surplus(struct gate *g, const struct kv_request *r)
     return true;
 }
 
+/* A client below the cluster's feature level would leave out of a backup whatever it does not know. A client that
+ * states no level is known to have only that of the operation which it sends. */
+static bool refuse_outdated(struct gate *g, const struct kv_request *r)
+{
+    const struct native *n = g->state;
+    const struct worker *w = host_worker(g);
+    uint32_t level = n->client_level != 0 ? n->client_level : kv_op_feature(r->op);
+    if (!kv_op_has(r->op, KV_CMD_SAVES) || level >= feature_level(w)) return false;
+    struct kv_reply reply = {
+        .id = r->id,
+        .err = KV_VERSION,
+        .applied = KV_APPLIED_NO,
+        .node = w->node_id,
+        .detail = kv_str("this kvctl is too old to save all that the cluster stores; next: use kvctl " KVD_VERSION)};
+    native_reply(g, &reply);
+    return true;
+}
+
 static void redis_command_answer(struct gate *g, const struct kv_request *r)
 {
     struct kv_buf value = {0};
@@ -397,6 +413,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
             return KV_OK;
         }
         if (g->is_stranger && !is_administration(r.op) && refuse_surplus(g, &r)) return KV_OK;
+        if (n->node == 0 && refuse_outdated(g, &r)) return KV_OK;
         r.roams = n->node == 0;
         if (r.roams) r.hops = r.round = 0; /* only nodes forward */
         if (n->node == 0) g->commands++; /* what nodes forward is counted where it came in */
@@ -418,7 +435,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
     case KV_FRAME_PEER: {
         if (n->node == 0) return KV_DENIED;
         kv_buf_clear(&n->frame);
-        enum kv_err err = host_worker(g)->link_events->message(host_worker(g)->peers, n->node, body, &n->frame);
+        enum kv_err err = host_worker(g)->link_events->message(host_worker(g), n->node, body, &n->frame);
         if (err == KV_OK && n->frame.size > 0) send_frame(g, kv_buf_slice(&n->frame));
         return err;
     }

@@ -249,7 +249,7 @@ static void put_outcome(const struct survey *s, struct kv_buf *out)
         return;
     }
     resp_put_error(out, "ERR node %u did not %s its clients: %s; next: ask each cluster port", s->omitted,
-                   f->kills ? "kill" : "list", s->why == KV_DENIED ? "it is not upgraded yet" : kv_err_text(s->why));
+                   f->kills ? "kill" : "list", kv_err_text(s->why));
 }
 
 static void survey_step(struct survey *s)

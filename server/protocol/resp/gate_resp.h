@@ -347,7 +347,7 @@ extern const struct resp_command resp_commands[];
 extern const uint32_t resp_command_count;
 const struct resp_command *resp_command_find(struct kv_slice name); /* NULL: none */
 
-const char *resp_version(const struct worker *w); /* of Redis, as far as commands go. `w` may be NULL */
+#define RESP_REDIS_VERSION "7.4.0" /* Clients choose their commands by this version. */
 bool resp_has_passwords(struct gate *g);
 bool resp_needs_login(struct gate *g); /* before any command but those that log in or leave */
 /* Answers WAITAOF; `followers` is the reply that WAIT would give. */

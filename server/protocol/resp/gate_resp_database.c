@@ -14,17 +14,11 @@
 #define OUT_OF_RANGE "ERR DB index is out of range"
 
 /* What a command needs of a database that does not exist. */
-enum use { USE_NONE, USE_FIND, USE_CLAIM, USE_PEEK, USE_READ, USE_WRITE };
+enum use { USE_NONE, USE_FIND, USE_PEEK, USE_READ, USE_WRITE };
 static const char *const use_words[] = {[USE_FIND] = DATABASE_USE_FIND,
-                                        [USE_CLAIM] = DATABASE_USE_READ,
                                         [USE_PEEK] = DATABASE_USE_PEEK,
                                         [USE_READ] = DATABASE_USE_READ,
                                         [USE_WRITE] = DATABASE_USE_WRITE};
-
-static bool ids_are_numbers(const struct gate *g)
-{
-    return g->services->ids_are_numbers != NULL && g->services->ids_are_numbers(g->services->node);
-}
 
 static uint32_t keyspace_numbered(const struct gate *g, uint32_t number)
 {
@@ -181,13 +175,9 @@ static enum resp_prepared prepare_select(struct gate *g, struct kv_slice word)
 {
     struct resp_conn *c = resp_conn(g);
     struct resp_selection s;
-    bool is_own = c->lookup.use == USE_FIND || c->lookup.use == USE_CLAIM;
-    if (!is_own) c->lookup.covered_bytes = 0; /* that was about the database before */
+    if (c->lookup.use != USE_FIND) c->lookup.covered_bytes = 0; /* that was about the database before */
     if (c->is_face || !selection_find(g, word, &s)) return RESP_READY;
-    if (is_selectable(c, s)) { /* (4). If that fails, the next command tries again */
-        bool claims = s.keyspace == RESP_KEYSPACE_PENDING && ids_are_numbers(g);
-        return !claims || look_up(g, word, USE_CLAIM) ? RESP_READY : RESP_NOT_YET;
-    }
+    if (is_selectable(c, s)) return RESP_READY;
     /* A bound user stays where it is, whatever another name or number means. */
     if (c->bound != 0 && (s.database == 0 || s.database != g->services->database_of(g->services->node, c->bound)))
         return RESP_READY;
@@ -218,7 +208,7 @@ static enum use use_of_operation(const struct resp_conn *c, enum kv_op op)
 static uint32_t keyspace_now(struct gate *g, struct resp_selection s)
 {
     bool is_pending = s.keyspace == RESP_KEYSPACE_PENDING;
-    if (s.database != 0 && (is_pending || !ids_are_numbers(g))) return keyspace_numbered(g, s.database); /* (4) */
+    if (s.database != 0) return keyspace_numbered(g, s.database);
     return is_pending ? keyspace_named(g, kv_str(resp_conn(g)->start)) : s.keyspace;
 }
 

@@ -7,8 +7,6 @@
  * (2) Any other SELECT is refused only on the word of partition 0. If that cannot be had, the connection is closed.
  * (3) A command that needs a keyspace never runs without one. While dbN does not exist, plain reads are answered as in
  *     an empty database, and all other commands create it.
- * (4) Below feature level 5 the next keyspace with id N would inherit the number. So there, as in 0.3.0, SELECT creates
- *     dbN, and a connection stays in the keyspace that it has found.
  *
  * What this node does not know it asks by a lookup (control/databases.h), which has no slot. Meanwhile the connection
  * takes no command. The outcome holds for the commands that had arrived when the lookup began. */

@@ -89,7 +89,7 @@ void resp_error_of(struct gate *g, const struct kv_reply *r, bool is_write, stru
     bool is_maybe = is_write && r->applied != KV_APPLIED_NO;
     const char *word = is_maybe ? "UNCERTAIN" : word_of(r);
     if (on_face && (strcmp(word, "NOLEADER") == 0 || strcmp(word, "NOQUORUM") == 0)) word = "CLUSTERDOWN";
-    if (g->services->has_retryable_errors && !on_face && !is_maybe) word = word_for_libraries(g, r, word);
+    if (!on_face && !is_maybe) word = word_for_libraries(g, r, word);
     kv_buf_printf(out, "-%s ", word);
     if (r->err == KV_OVER_BUDGET && !is_maybe) {
         kv_buf_append_text(out, OVER_BUDGET_TEXT "\r\n");

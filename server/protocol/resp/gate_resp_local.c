@@ -143,7 +143,7 @@ static void hello_answer(struct gate *g, struct kv_buf *out)
     resp_put_bulk(out, kv_str("server"));
     resp_put_bulk(out, kv_str("redis"));
     resp_put_bulk(out, kv_str("version"));
-    resp_put_bulk(out, kv_str(resp_version(resp_worker(g))));
+    resp_put_bulk(out, kv_str(RESP_REDIS_VERSION));
     resp_put_bulk(out, kv_str("proto"));
     resp_put_integer(out, c->protocol);
     resp_put_bulk(out, kv_str("id"));
@@ -258,10 +258,4 @@ enum resp_ran resp_run_hello(struct gate *g, const struct kv_slice *a, uint32_t 
     else
         hello_answer(g, out);
     return RESP_RAN;
-}
-
-/* Clients choose commands by it, and those of 7.4 need feature level 5. */
-const char *resp_version(const struct worker *w)
-{
-    return w != NULL && feature_is_known(w) && feature_level(w) < kv_op_feature(KV_OP_HEXPIRE) ? "7.0.15" : "7.4.0";
 }

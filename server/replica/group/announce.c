@@ -43,12 +43,12 @@ static void tell(struct group *g, struct kv_buf *bytes)
     ownership_hear(g->w, &d);
 }
 
-/* It leads, or has stepped down and knows of no successor. The previous release would take that for leading. */
+/* It leads, or has stepped down and knows of no successor. */
 static bool has_news(const struct group *g)
 {
     if (g->w->hooks->holds_leader(g)) return false;
     if (group_leads(g)) return true;
-    return g->leader == 0 && group_descriptor_is_durable(g) && feature_level(g->w) >= ENTRY_OWNER_ROWS;
+    return g->leader == 0 && group_descriptor_is_durable(g);
 }
 
 void map_tick(struct worker *w, uint64_t now_ns)

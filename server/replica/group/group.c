@@ -244,8 +244,6 @@ void group_step(struct group *g, const struct raft_msg *received, const struct l
 {
     if (g->installing || g->dead || g->stalled != NULL) return; /* a lost message: it comes again */
     struct raft_msg heeded = *received, *m = &heeded;
-    if (feature_level(g->w) < FEATURE_LEVEL_TOP)
-        m->no_lease = false; /* until finalizing, every leader gets a promise */
     uint64_t now = env_now_ns(g->w->env);
     if (g->staged != NULL) group_pump(g); /* what we proposed goes first: the core may truncate it now */
     if (g->stalled != NULL) return;

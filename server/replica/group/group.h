@@ -264,4 +264,28 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms); /* of wh
 void count_start(struct group *g, struct request *r, uint32_t stale_ms); /* count.c: likewise */
 /* group_read.c: counts an answered read, and says of what level it was. */
 void read_account(const struct request *r, uint32_t stale_ms, struct kv_reply *reply);
+
+enum {
+    GROUP_SEND_ENTRIES_MAX = 1024, /* and the bound of raft.batch */
+    GROUP_FETCH_BYTES = 1 << 20
+}; /* of entries to apply that are looked at, or read back, at a time */
+
+/* It takes part at all. */
+static inline bool group_is_running(const struct group *g)
+{
+    return !g->dead && !g->installing && !g->w->poisoned;
+}
+
+/* What group_write() and group_read() do once no lock is in the way. */
+enum write_outcome { WRITE_PROPOSED, WRITE_PARKED, WRITE_FAILED };
+enum write_outcome group_propose_write(struct group *g, struct request *r);
+void group_read_unlocked(struct group *g, struct request *r);
+/* What group_read() does once the rows of the read are in memory. */
+void group_read_warm(struct group *g, struct request *r);
+
+/* Proposes a command for which no request waits. */
+enum kv_err group_propose_own(struct group *g, struct command *c, uint64_t *index);
+
+/* Sends the open reads back to be routed, as when leadership is lost. */
+void reads_park(struct group *g);
 #endif

@@ -13,17 +13,6 @@
  *   group_apply.c    committed entries to the state
  *   apply*.c         what one entry, or one read, does (apply.h)
  *   group_staged.c   entries on their way into the log */
-enum {
-    GROUP_SEND_ENTRIES_MAX = 1024, /* and the bound of raft.batch */
-    GROUP_FETCH_BYTES = 1 << 20
-}; /* of entries to apply that are looked at, or read back, at a time */
-
-/* It takes part at all. */
-static inline bool group_is_running(const struct group *g)
-{
-    return !g->dead && !g->installing && !g->w->poisoned;
-}
-
 /* What the core says can be carried out. */
 static inline bool group_is_free(const struct group *g)
 {
@@ -43,18 +32,10 @@ void lead_begin(struct group *g);       /* a leader's first entry; until it is a
 
 /* The read met a key that has expired by the wall clock only: it runs again behind a CLOCK entry (R14). */
 void read_after_clock(struct group *g, struct request *r);
-/* What group_write() and group_read() do once no lock is in the way. */
-enum write_outcome { WRITE_PROPOSED, WRITE_PARKED, WRITE_FAILED };
-enum write_outcome group_propose_write(struct group *g, struct request *r);
-void group_read_unlocked(struct group *g, struct request *r);
 
 /* cold.c, while store_is_cold(). True: the read, or the group's next entries, wait for their rows. */
 bool cold_read_waits(struct group *g, struct request *r);
 bool cold_apply_waits(struct group *g, const struct log_entry *entries, uint32_t count);
-void group_read_warm(struct group *g, struct request *r); /* group_read() after that */
-
-/* Proposes a command for which no request waits. */
-enum kv_err group_propose_own(struct group *g, struct command *c, uint64_t *index);
 
 void group_pace_begin(struct group *g); /* before the core's readies */
 void group_pace_count(struct group *g); /* for each that is persisted */
@@ -63,7 +44,6 @@ void group_pace_stop(struct group *g);
 
 void reads_serve(struct group *g); /* those whose index is confirmed and applied, in order */
 void reads_confirm(struct group *g, const struct raft_read *reads, uint32_t count);
-void reads_park(struct group *g); /* leadership is lost */
 
 void persist(struct group *g, const struct raft_write *write, const struct raft_msg *send, uint32_t send_count); /* the messages once it is durable */
 void append_offer(struct group *g, struct group_append *ga);                                                     /* may leave g->stalled set */

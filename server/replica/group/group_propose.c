@@ -137,7 +137,7 @@ static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uin
     c->range_epoch = g->descriptor.range_epoch;
     c->stamp_ms = may_be_set_back(g) ? known_time_ms(w) : stamp_now(g, &g->stamp);
     c->feature = feature_level(w);
-    c->latest_ms = c->feature >= ENTRY_CLOCK_DOUBT ? peer_clock_latest_ms(w) : 0;
+    c->latest_ms = peer_clock_latest_ms(w);
     if ((w->archive_clock | g->descriptor.archive_clock) != 0) c->archive_clock = archive_stamp(g);
     if (g->staged == NULL) g->staged = staged_make(w);
     struct group_staged *staged = g->staged;

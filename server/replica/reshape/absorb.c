@@ -4,7 +4,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/replica/reshape/absorb.h"
 #include "server/replica/reshape/birth.h"
 #include "server/replica/reshape/state.h"

@@ -16,11 +16,9 @@ struct listing {
     uint64_t epochs;
 };
 
-/* A node that was left out of finalizing may apply an entry of that level before it hears of it. Either raises its
- * floor, and only descriptors of that level get rows. So no node is added unlisted to a partition that has one. */
 bool listing_allows(const struct group *g, uint32_t node)
 {
-    if (g->id == KV_PARTITION_SYSTEM || g->w->feature_floor < ENTRY_OWNER_ROWS || MUTANT(added_unlisted)) return true;
+    if (g->id == KV_PARTITION_SYSTEM || MUTANT(added_unlisted)) return true;
     return g->reshape->listed_node == node && g->reshape->listed_epochs == descriptor_epochs(&g->descriptor);
 }
 

@@ -626,7 +626,7 @@ static const struct descriptor_replica *preferred(const struct group *g)
 /* Its descriptor gets a row in partition 0 only after an entry of the level that brought those rows. */
 static bool lacks_row(const struct group *g)
 {
-    return descriptor_feature(&g->descriptor) < ENTRY_OWNER_ROWS && feature_level(g->w) >= ENTRY_OWNER_ROWS;
+    return descriptor_feature(&g->descriptor) < ENTRY_OWNER_ROWS;
 }
 
 bool member_wants(const struct group *g)

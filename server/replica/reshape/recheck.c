@@ -3,8 +3,7 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/upgrade.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/replica/group/rollback.h"
 #include "server/replica/reshape/leave.h"
 #include "server/replica/reshape/state.h"
@@ -111,10 +110,7 @@ void recheck_tick(struct group *g, uint64_t now_ns)
     struct group_reshape *own = g->reshape;
     if (group_has_caught_up(g)) own->is_rechecked = true;
     if (own->is_rechecked || !group_leads(g) || !recheck_holds(g)) return;
-    if (feature_level(g->w) < ENTRY_OWNER_ROWS) { /* there are no rows, unless this copy is from before finalizing */
-        const struct partition *catalog = map_get(g->w, KV_PARTITION_SYSTEM);
-        if (catalog != NULL && upgrade_is_pending_at(g->w, map_leader(catalog))) release(g);
-    } else if (is_at_rest(g) && now_ns >= own->ask_ns) {
+    if (is_at_rest(g) && now_ns >= own->ask_ns) {
         own->ask_ns = now_ns + KV_MS(ASK_MS);
         struct ownership_ask ask = {
             .verb = OWNERSHIP_GET, .descriptor = &g->descriptor, .deadline_ms = ASK_MS, .done = answered};

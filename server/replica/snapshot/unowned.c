@@ -5,7 +5,7 @@
 
 #include "client/base/endian.h"
 #include "server/core/limits.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/replica/snapshot/orphans.h"
 #include "server/replica/snapshot/state.h"

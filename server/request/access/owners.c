@@ -17,12 +17,7 @@ void owner_start(struct request *r, const struct access_caller *caller)
         request_fail(r, KV_BAD_ARGUMENT, "the transaction is malformed");
         return;
     }
-    if (found.has_key && !feature_is_known(r->w)) { /* it cannot tell whether earlier tries had an owner */
-        request_fail(r, KV_NO_LEADER, bootstrap_advice(r->w));
-        return;
-    }
-    /* The floor has risen on every node before any entry has the new level, so no retry misses an owned record. */
-    if (!found.has_key || r->w->feature_floor < FEATURE_LEVEL_TOP) {
+    if (!found.has_key) {
         request_start(r);
         return;
     }

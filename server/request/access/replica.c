@@ -4,7 +4,8 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/request/access/access_impl.h"
 #include "server/request/request.h"
@@ -21,9 +22,7 @@ enum { CHECKSUM_BYTES = 8, SAVE_RETRY_MS = 1000 };
 
 bool access_send(struct worker *w, uint32_t node, struct kv_slice message)
 {
-    struct peer *peer = peer_ready(w->peers, node);
-    if (peer != NULL) peer_put_access(&peer->batch, message);
-    return peer != NULL;
+    return peer_send_access(w->peers, node, message);
 }
 
 /* Slots follow the list of nodes; when that shifts, the table is sent once more. */
@@ -42,8 +41,7 @@ static void tell_all(struct access_state *a)
     a->has_untold = false;
     for (uint32_t i = 0; w->peers != NULL && (node = nodes_at(w, i)) != NULL; i++) {
         uint64_t *told = told_version(a, i, node->id);
-        const struct peer *peer = peer_find(w->peers, node->id);
-        if (*told >= a->table.version || peer == NULL || peer->state != LINK_UP) continue;
+        if (*told >= a->table.version || !peer_connected(w->peers, node->id)) continue;
         if (message.size == 0) {
             kv_buf_append_u8(&message, ACCESS_MESSAGE_TABLE);
             access_table_encode(&a->table, &message);

@@ -249,7 +249,7 @@ void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
     }
     struct txn_run_answer answer = {TXN_DONE, reply.err, .value = reply.value};
     if (reply.err == KV_OK) answer.messages = script_session_messages(&m->scripts);
-    answer.kept_to_declared = m->guest.header.takes_flags && m->result.kept_to_declared;
+    answer.kept_to_declared = m->result.kept_to_declared;
     m->guest.is_followable = !m->is_unrecorded;
     answer_origin(m, reply, answer);
 }

@@ -3,19 +3,18 @@
 #include "client/base/endian.h"
 #include "server/commands/txn/txn_plan.h"
 
-/* FLAG_AT_HOME is always set: without it, 0.3.0 would commit no guest in two phases. */
-enum { FLAG_SOLE = 1, FLAG_AUDIENCE = 2, FLAG_AT_HOME = 4, FLAG_ACROSS = 8, FLAG_PATIENT = 16, FLAG_TAKES_FLAGS = 32 };
-enum { FLAG_PIPELINED = 64, FLAG_LOGGED = 128 };
+enum { FLAG_SOLE = 1, FLAG_AUDIENCE = 2, FLAG_ACROSS = 8, FLAG_PATIENT = 16, FLAG_PIPELINED = 64, FLAG_LOGGED = 128 };
+/* This flag is always set, because a node of 0.4.0 otherwise leaves ANSWER_DECLARED out of its answer. */
+enum { FLAG_TAKES_FLAGS = 32 };
 enum { ANSWER_DECLARED = 0x80 };
 enum { ANSWER_HEADER_BYTES = 1 + 1 + 4 };
 
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES])
 {
     le16_put(out, (uint16_t)h->op);
-    out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | FLAG_AT_HOME |
+    out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | FLAG_TAKES_FLAGS |
              (h->is_across ? FLAG_ACROSS : 0) | (h->is_patient ? FLAG_PATIENT : 0) |
-             (h->takes_flags ? FLAG_TAKES_FLAGS : 0) | (h->is_pipelined ? FLAG_PIPELINED : 0) |
-             (h->is_logged ? FLAG_LOGGED : 0);
+             (h->is_pipelined ? FLAG_PIPELINED : 0) | (h->is_logged ? FLAG_LOGGED : 0);
     le64_put(out + 3, h->token);
     le64_put(out + 11, h->after);
 }
@@ -33,8 +32,7 @@ bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
                                    .is_across = (flags & FLAG_ACROSS) != 0,
                                    .is_patient = (flags & FLAG_PATIENT) != 0,
                                    .is_pipelined = (flags & FLAG_PIPELINED) != 0,
-                                   .is_logged = (flags & FLAG_LOGGED) != 0,
-                                   .takes_flags = (flags & FLAG_TAKES_FLAGS) != 0};
+                                   .is_logged = (flags & FLAG_LOGGED) != 0};
     return kv_op_route(out->op) == KV_CMD_ROUTE_TXN || txn_allows(out->op);
 }
 

@@ -20,7 +20,6 @@ struct txn_run_header {
     struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
     bool is_across;           /* it needs two phases, so its home is the node that leads the key */
     bool is_patient; /* its client has chosen no deadline */
-    bool takes_flags; /* its origin can parse flags in the reply, which 0.3.0 cannot */
     bool is_pipelined, is_logged; /* kv_request */
 };
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */

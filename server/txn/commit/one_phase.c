@@ -9,7 +9,7 @@
 #include "server/core/feature.h"
 #include "server/pubsub/changes.h"
 #include "server/replica/group/execute.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/txn/commit/batch.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/locks/turns.h"
@@ -270,7 +270,7 @@ static bool settle(struct execution *e, struct txn_member *m)
     if (entry_bytes(e) + events.size <= ENTRY_BYTES_MAX) kv_buf_append_slice(&e->events, events);
     e->reply_bytes = reply_bytes;
     e->adds_data |= adds_data(m);
-    /* So its client speaks RESP, which has no versions. 0.3.0 does not say so in TXRUN. */
+    /* The client of such a command speaks RESP, which has no versions. */
     bool is_pipelined = m->request->body.is_pipelined || m->guest.header.is_pipelined || kv_op_has(m->op, KV_CMD_BLIND);
     e->shows_versions |= txn_series_shows_versions(&m->plan) && !is_pipelined && !MUTANT(batch_shares_version);
     e->is_closed |= e->effects.failed;

@@ -191,11 +191,6 @@ enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
     return data_attach(s, false);
 }
 
-static bool may_prepare(const struct txn_workspace *s)
-{
-    return feature_level(s->driver->w) >= ENTRY_PREPARED_EFFECTS;
-}
-
 /* A command reads a key before it writes it, so the plan has them all, and false is a lack of memory. */
 static bool add_change(struct txn_workspace *s, const struct store_op *change)
 {
@@ -212,7 +207,7 @@ enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay
     for (struct store_op change; txn_change_next(&writes, &change);)
         if (!add_change(s, &change)) return KV_IO;
     overlay_clear(effects);
-    return data_attach(s, may_prepare(s));
+    return data_attach(s, true);
 }
 
 enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv_key_rule *rule, struct kv_slice events)
@@ -227,5 +222,5 @@ enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv
         data->has_events = true;
         events_put(&data->bytes, &e);
     }
-    return data_attach(s, may_prepare(s));
+    return data_attach(s, true);
 }

@@ -4,7 +4,7 @@
 #include "server/cluster/net/peer.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/request/lines.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"

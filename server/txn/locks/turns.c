@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/txn/locks/locks.h"
 
 enum { LINGER_MS = 200, HOT_KEYS_MAX = TURNS_HOT_BITS / 16 };

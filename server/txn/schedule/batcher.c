@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "server/cluster/map.h"
-#include "server/replica/group/group_impl.h"
+#include "server/replica/group/group.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/locks/turns.h"
 #include "server/txn/schedule/scheduler.h"

@@ -138,8 +138,7 @@ static bool make_header(struct transaction *t, const struct transaction *before,
                                     .is_across = t->sending.home.is_across,
                                     .is_patient = m->deadline_ns == 0,
                                     .is_pipelined = body->is_pipelined,
-                                    .is_logged = body->is_logged,
-                                    .takes_flags = true};
+                                    .is_logged = body->is_logged};
     kv_buf_append(out, (uint8_t[TXN_RUN_HEADER_BYTES]){0}, TXN_RUN_HEADER_BYTES);
     header.has_audience = pubsub_audience(m->w, body->keyspace, audience_max, out);
     if (out->failed) return false;

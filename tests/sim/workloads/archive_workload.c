@@ -243,15 +243,6 @@ static bool process_turn(void *context)
 
 /* ---- archiving ---- */
 
-static bool may_be_archived(const struct archiving *a)
-{
-    for (uint32_t node = 1; node <= cluster_size(a->x->cluster); node++)
-        if (cluster_up(a->x->cluster, node) &&
-            feature_level(cluster_worker(a->x->cluster, node)) >= kv_op_feature(KV_OP_ARCHIVESYNC))
-            return true;
-    return false;
-}
-
 static void archiver_run(struct fiber *f)
 {
     struct process *p = container_of(f, struct process, fiber);
@@ -263,8 +254,7 @@ static void archiver_run(struct fiber *f)
     r->base_every_ms = 2000 + workload_below(a->x, 20000);
     bool is_wanted = p == a->archivers || workload_below(a->x, 3) == 0;
     while (is_wanted && !a->is_archived && fiber_sleep(f, KV_MS(100 + workload_below(a->x, 900)))) {
-        a->is_archived = a->stopped_ms != 0 && !may_be_archived(a);
-        enum kv_err err = a->is_archived ? KV_CLOSED : archiver_open(r);
+        enum kv_err err = archiver_open(r);
         while (err == KV_OK && !a->is_archived && (err = archiver_round(r)) == KV_OK) {
             const struct archive_base *b = archive_base_newest(&r->chunk.state);
             if (r->trouble[0] != '\0') sim_note(a->x->sim, a->x->host, "archive: %s", r->trouble);

@@ -215,8 +215,7 @@ static void keyspace_begin(struct rounds *r)
     r->has_backup = r->is_harmed = false;
     r->disks = disks_hash(r);
     bool is_ap = workload_below(r->x, 2) != 0;
-    const struct worker *w = cluster_worker(r->x->cluster, 1);
-    r->takes_orders = !is_ap && w != NULL && feature_level(w) >= kv_op_feature(KV_OP_KEYEDLOAD);
+    r->takes_orders = !is_ap;
     r->orders = 0;
     create_send(r, &(struct kv_keyspace){.name = kv_str(r->name),
                                          .idempotency_retention_ms = r->takes_orders ? KV_TXN_RETENTION_MS_MAX : 0,
@@ -739,9 +738,7 @@ static void restore_begin(struct rounds *r)
 
 static void flush_send(struct rounds *r)
 {
-    bool recreates = restore_step_for(&r->keyspace) == RESTORE_RECREATE;
-    const struct worker *w = cluster_worker(r->x->cluster, 1);
-    if (recreates && w != NULL && feature_level(w) >= ENTRY_KEYSPACE_SETTINGS) {
+    if (restore_step_for(&r->keyspace) == RESTORE_RECREATE) {
         struct kv_keyspace wanted = restore_definition(&r->keyspace, r->keyspace.replicas);
         wanted.based_on = r->keyspace.id;
         if (r->client_count > KEYSPACES_MAX) give_up(r);
@@ -749,14 +746,8 @@ static void flush_send(struct rounds *r)
         return;
     }
     r->count = 0;
-    if (recreates) {
-        struct errand *e = errand_add(r, KV_OP_KSDROP, 2);
-        e->args[0] = kv_str(r->name);
-        e->args[1] = kv_str("FORCE");
-    } else if (r->keyspace.mode == KV_MODE_CP) {
-        (void)errand_add(r, KV_OP_FLUSHDB, 0);
-    }
-    batch_send(r, recreates ? r->clients[0] : data_client(r), emptied);
+    if (r->keyspace.mode == KV_MODE_CP) (void)errand_add(r, KV_OP_FLUSHDB, 0);
+    batch_send(r, data_client(r), emptied);
 }
 
 /* ---- life ---- */

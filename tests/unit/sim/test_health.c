@@ -28,7 +28,7 @@ static void tune_slow_snapshots(void *context, struct config *c)
 static void stay_unfinalized(void *context, struct config *c)
 {
     (void)context;
-    c->cluster_feature_level = 4;
+    c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
 }
 
 static void write_rows(const char *prefix, uint32_t count)

@@ -5,13 +5,11 @@
 #include "tests/unit/sim/commands.h"
 
 enum { NODES = 7, HOME = 4, OTHER = 5, KEYS = 24, THIRD = KV_SLOTS / 3 };
-static bool is_unfinalized;
 
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
-    if (is_unfinalized) c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
 }
 
 static const struct partition *partition_at(uint16_t slot) /* as node 1 knows it */
@@ -95,15 +93,12 @@ static void expect_no_service(uint64_t seconds)
     }
 }
 
-/* In the second run the copy is from before finalizing, and has yet to hear of that. */
 START_TEST(a_moved_partition_is_not_served_without_partition_0)
 {
-    is_unfinalized = _i == 1;
     place();
     RUN_UNTIL((ask(1, "KVMOVE 0 1 4"), last.err == KV_OK)) /* so it knows the keyspace by itself */
     run_ms(5000);
     struct cluster_copy *copy = cluster_copy_take(cluster, HOME);
-    if (is_unfinalized) ask(1, "KVFINALIZE");
     run_ms(2000);
     move(0, HOME, OTHER);
     write_all(" new");
@@ -244,7 +239,7 @@ int main(void)
     Suite *suite = suite_create("only voter");
     TCase *tc = tcase_create("only voter");
     tcase_set_timeout(tc, 60);
-    tcase_add_loop_test(tc, a_moved_partition_is_not_served_without_partition_0, 0, 2);
+    tcase_add_test(tc, a_moved_partition_is_not_served_without_partition_0);
     tcase_add_loop_test(tc, a_partition_that_has_gained_a_voter_is_not_served_alone, 0, 2);
     tcase_add_test(tc, the_last_step_of_a_move_waits_for_partition_0);
     tcase_add_loop_test(tc, a_power_cut_in_a_split_or_a_move_is_no_rollback, 0, 4);

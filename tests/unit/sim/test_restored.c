@@ -164,12 +164,10 @@ static void place_without(uint16_t slot, uint32_t spare)
     wait_seconds(2);
 }
 
-static bool is_unfinalized;
 
 static void keep_placement(void *context, struct config *c)
 {
     (void)context;
-    if (is_unfinalized) c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
     c->coordinator_enabled = false;
 }
 
@@ -318,15 +316,6 @@ static void begins_nothing_again(bool is_merged, enum copy_age age)
 START_TEST(a_restored_node_does_not_begin_a_moved_partition_again)
 {
     for (enum copy_age age = BEFORE_CREATION; age < COPY_AGES; age++) begins_nothing_again(false, age);
-}
-END_TEST
-
-START_TEST(a_restored_node_does_not_begin_a_moved_partition_again_before_finalizing)
-{
-    is_unfinalized = true;
-    begins_nothing_again(false, BEFORE_CREATION);
-    begins_nothing_again(true, BEFORE_CREATION_AND_TOLD);
-    is_unfinalized = false;
 }
 END_TEST
 
@@ -574,7 +563,6 @@ END_TEST
 
 UNIT_MAIN(
     "restored", a_replica_whose_log_went_backwards_is_rebuilt, a_restored_node_does_not_begin_a_moved_partition_again,
-    a_restored_node_does_not_begin_a_moved_partition_again_before_finalizing,
     a_restored_node_does_not_begin_a_merged_partition_again, the_history_of_the_majority_replaces_a_contradicting_one,
     a_minority_with_later_terms_does_not_replace_the_majority, a_node_restored_to_before_a_merge_and_a_split_catches_up,
     a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,

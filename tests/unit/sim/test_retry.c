@@ -151,24 +151,6 @@ START_TEST(a_client_may_retry_a_large_del_after_a_split_or_merge)
 }
 END_TEST
 
-/* Nodes of the previous release derive the same key, so a retry through one of them finds the record. */
-START_TEST(until_finalizing_a_retried_del_has_one_part_a_partition)
-{
-    start_with_keys(1);
-    const struct kv_slice *keys = set_many();
-    const struct group *g = worker_group(cluster_worker(cluster, 1), map_at(cluster_worker(cluster, 1), 9)->id);
-    ck_assert_uint_eq(g->descriptor.keyspace, defaults.keyspace);
-    run_ms(100);
-    uint64_t before = g->applied;
-    cluster_worker(cluster, 1)->feature_level = 4;
-    defaults.sequence = 7;
-    ck_assert_str_eq(ask_args(1, KV_OP_DEL, keys, MANY), ":2500\r\n");
-    run_ms(100);
-    ck_assert_uint_eq(g->applied, before + 1);
-    finish();
-}
-END_TEST
-
 START_TEST(a_flush_that_times_out_is_uncertain)
 {
     start_with_keys(2);
@@ -213,5 +195,4 @@ UNIT_MAIN("retry", a_forwarded_flush_whose_reply_is_lost_runs_once, a_retry_spar
           a_half_done_del_is_completed_after_a_merge, a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing,
           a_large_del_whose_reply_is_lost_runs_once_across_a_split,
           a_client_may_retry_a_large_del_after_a_split_or_merge,
-          until_finalizing_a_retried_del_has_one_part_a_partition,
           a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)

@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <unistd.h>
 
-#include "server/commands/entry_rules.h"
 #include "tools/kvctl/nodes.h"
 
 enum { WORDS_MAX = 256, POLLS_MAX = 100, POLL_US = 20000 };
@@ -17,19 +16,6 @@ int access_read(struct kvctl *k, struct access_table *out)
     if (access_table_parse(r.value, out) == KV_OK) return EXIT_OK;
     kvctl_say(k, "the cluster's list of users does not parse; next: use the kvctl of the nodes' version");
     return EXIT_INTERNAL;
-}
-
-int access_attributes_check(struct kvctl *k)
-{
-    struct kv_result r;
-    const struct kv_map_info *map;
-    int code = kvctl_open(k);
-    if (code != EXIT_OK) return code;
-    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
-    if (map->feature_level >= ENTRY_USER_ATTRIBUTES) return EXIT_OK;
-    kvctl_say(k, "a chosen starting keyspace and a second password need feature level %d; next: kvctl upgrade finalize",
-              ENTRY_USER_ATTRIBUTES);
-    return EXIT_CONDITION;
 }
 
 static bool is_behind(const struct node *n, int64_t version)

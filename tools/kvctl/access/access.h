@@ -9,8 +9,6 @@
 int access_read(struct kvctl *k, struct access_table *out);
 /* Sends ACCESSEDIT with these words, then waits until the nodes that answer enforce the change. */
 int access_edit(struct kvctl *k, const char *const *words, uint32_t count);
-/* Refuses below the feature level that has starting keyspaces and second passwords. */
-int access_attributes_check(struct kvctl *k);
 /* Asks for a new password, or reads one line of stdin, and hashes it. */
 int passwd_ask(const struct kvctl *k, char line[PASSWD_LINE_BYTES]);
 #endif

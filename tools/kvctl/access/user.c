@@ -101,8 +101,7 @@ int user_add_run(struct kvctl *k, const struct args *a, const char *const *words
         edit[5] = args_get(a, "start-in");
     }
     bool has_key = args_get(a, "public-key") != NULL || args_get(a, "new-key") != NULL;
-    int code = args_get(a, "start-in") != NULL ? access_attributes_check(k) : EXIT_OK;
-    if (code == EXIT_OK) code = password_wanted(k, a, !has_key, line);
+    int code = password_wanted(k, a, !has_key, line);
     if (code == EXIT_OK) code = key_wanted(k, a, key);
     if (code == EXIT_OK) code = edit_with_key(k, a, edit, used);
     if (code == EXIT_OK && count == 1 && !k->quiet && k->format == FORMAT_TABLE)
@@ -127,17 +126,15 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) given += args_get(a, changes[i]) != NULL;
     if (given != 1) return kvctl_usage(k, "takes exactly one change; next: kvctl user alter --help");
     const char *edit[3] = {"password", words[0], value};
-    int code;
+    int code = EXIT_OK;
     if (args_get(a, "remove-old-password") != NULL)
         return access_edit(k, (const char *[]){"remove-old-password", words[0]}, 2);
     if (args_get(a, "start-in") != NULL) {
         edit[0] = "start";
         edit[2] = args_get(a, "start-in");
-        code = access_attributes_check(k);
     } else if (args_get(a, "add-password") != NULL) {
         edit[0] = "add-password";
-        code = access_attributes_check(k);
-        if (code == EXIT_OK) code = passwd_ask(k, value);
+        code = passwd_ask(k, value);
     } else if (args_get(a, "remove-key") != NULL) {
         edit[0] = "remove-key";
         code = key_parse(k, args_get(a, "remove-key"), value);
@@ -156,17 +153,7 @@ int user_right_run(struct kvctl *k, const struct args *a, const char *const *wor
     if ((count == 3) == (option != NULL))
         return kvctl_usage(k, "takes a user, a right and one keyspace, or '*' in quotes for all keyspaces");
     const char *edit[4] = {k->command + strlen("user "), words[0], words[1], count == 3 ? words[2] : option};
-    /* Until an upgrade is finalized, the starting keyspace follows the grants. */
-    char before[KV_NAME_BYTES_MAX + 1], after[KV_NAME_BYTES_MAX + 1];
-    int code = start_read(k, words[0], before);
-    if (code == EXIT_OK) code = access_edit(k, edit, 4);
-    if (code != EXIT_OK || before[0] == '\0' || start_read(k, words[0], after) != EXIT_OK) return code;
-    if (after[0] != '\0' && strcmp(before, after) != 0)
-        kvctl_say(k,
-                  "new Redis connections of '%s' now start in keyspace '%s', not in '%s'; next: have its programs "
-                  "SELECT their keyspace, or undo this change",
-                  words[0], after, before);
-    return EXIT_OK;
+    return access_edit(k, edit, 4);
 }
 
 int user_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

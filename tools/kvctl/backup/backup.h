@@ -74,7 +74,6 @@ struct cut {
     uint32_t absent_storage_count;               /* those of them that have the role storage */
     struct cut_range *ranges;                    /* in key order; they cover the CP keyspaces */
     uint32_t range_count;
-    bool has_state; /* the nodes can read idempotency keys, and the first range is that of partition 0 */
     struct kv_arena arena;
     struct kv_keyspace *keyspaces;
     uint32_t keyspace_count;
@@ -124,7 +123,6 @@ struct restore {
     struct kv_arena arena;
     struct restore_item *items;
     uint32_t item_count;
-    bool has_settings;     /* the cluster's feature level has numbers and protection */
     bool refuses_flushall; /* the saved cluster did, and this one is yet to be told */
     uint64_t refusals;     /* records that the cluster did not take; their keys have been named */
 };

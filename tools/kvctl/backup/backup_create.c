@@ -279,17 +279,14 @@ static int keyspace_save(struct creation *c, const struct kv_keyspace *keyspace)
     for (const struct cut_range *r = c->cut.ranges; code == EXIT_OK && r < c->cut.ranges + c->cut.range_count; r++) {
         if (kv_key_keyspace(kv_key_slice(&r->from)) != keyspace->id) continue;
         code = range_save(c, keyspace, r, false);
-        if (code == EXIT_OK && c->cut.has_state) code = range_save(c, keyspace, r, true);
+        if (code == EXIT_OK) code = range_save(c, keyspace, r, true);
     }
     return code;
 }
 
 static int catalog_save(struct creation *c)
 {
-    if (c->cut.has_state) return range_save(c, &(struct kv_keyspace){.id = KV_KEYSPACE_SYSTEM}, c->cut.ranges, false);
-    warn(c,
-         "the backup has no idempotency keys, sagas, scripts or notification setting: a node runs an earlier release");
-    return EXIT_OK;
+    return range_save(c, &(struct kv_keyspace){.id = KV_KEYSPACE_SYSTEM}, c->cut.ranges, false);
 }
 
 static int users_save(struct creation *c)

@@ -97,11 +97,9 @@ static int range_cmp(const void *a, const void *b)
 static void ranges_collect(struct cut *c)
 {
     c->views = json_array();
-    c->has_state = true;
     for (struct node_call *n = c->nodes; n < c->nodes + c->node_count; n++) {
         json_t *reply = node_call_json(n), *list = json_object_get(reply, "ranges");
         if (json_array_append(c->views, reply != NULL ? reply : json_null()) != 0) json_array_clear(c->views);
-        c->has_state &= json_is_true(json_object_get(reply, "has_state"));
         struct cut_range *grown = realloc(c->ranges, (c->range_count + json_array_size(list) + 1) * sizeof *grown);
         if (grown != NULL) c->ranges = grown;
         for (size_t i = 0; grown != NULL && i < json_array_size(list); i++) {
@@ -323,8 +321,7 @@ static int attempt(struct cut *c, char why[WHY_BYTES])
     c->renewed = now(c);
     for (const struct kv_keyspace *k = c->keyspaces; k < c->keyspaces + c->keyspace_count; k++)
         if (!has_sources(c, k, why)) return AGAIN;
-    if (!c->has_state || c->only_ap || (c->range_count > 0 && c->ranges[0].partition == KV_PARTITION_SYSTEM))
-        return EXIT_OK;
+    if (c->only_ap || (c->range_count > 0 && c->ranges[0].partition == KV_PARTITION_SYSTEM)) return EXIT_OK;
     (void)snprintf(why, WHY_BYTES, "partition %d has no steady leader", KV_PARTITION_SYSTEM);
     return AGAIN;
 }

@@ -32,8 +32,8 @@ int restore_keyed_clear(struct restore *r)
     const struct kv_key_rule *rule = &kv_key_rule_default;
     struct kv_result result;
     struct kv_key at, end;
-    int code = r->has_settings ? rule_read(r->k, &rule) : EXIT_OK;
-    if (code != EXIT_OK || !r->has_settings) return code;
+    int code = rule_read(r->k, &rule);
+    if (code != EXIT_OK) return code;
     kv_key_start(rule->kind, rule->keyspace, &at);
     kv_key_end(rule->kind, rule->keyspace, &end);
     while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
@@ -76,7 +76,7 @@ int restore_keyed_flush(struct restore *r, struct keyed_batch *b)
     if (b->count == 0) return EXIT_OK;
     int code = b->records.failed ? EXIT_INTERNAL : rule_read(r->k, &rule);
     for (struct kv_slice rest = kv_buf_slice(&b->records); code == EXIT_OK && backup_record_next(&rest, &record);) {
-        uint32_t found = r->has_settings ? keyed_record_place(&record, b->saved, rule, places, &rows) : 0;
+        uint32_t found = keyed_record_place(&record, b->saved, rule, places, &rows);
         b->left_out += found == 0;
         for (uint32_t i = 0; i < found; i++) {
             list[count] = (struct placed){kv_arena_copy(&keys, kv_key_slice(&places[i])), rows};
@@ -99,9 +99,9 @@ int restore_keyed_add(struct restore *r, struct keyed_batch *b, struct kv_slice 
 void restore_keyed_end(struct restore *r, struct keyed_batch *b)
 {
     if (b->left_out > 0)
-        kvctl_say(r->k, "keyspace %s: %" PRIu64 " idempotency keys are not restored, so a retry runs again: %s",
-                  r->k->keyspace, b->left_out,
-                  r->has_settings ? "they do not fit this kind of partitioning"
-                                  : "they need feature level 5; next: kvctl upgrade finalize, and restore again");
+        kvctl_say(r->k,
+                  "keyspace %s: %" PRIu64 " idempotency keys are not restored, so a retry runs again: they do not fit "
+                  "this kind of partitioning",
+                  r->k->keyspace, b->left_out);
     kv_buf_free(&b->records);
 }

@@ -175,19 +175,17 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
         memcpy(model.zones, item->present->zones, sizeof model.zones);
     }
     (void)zones_parse(r->k, r->zones, &model);
-    int code = item->is_altered ? EXIT_OK : zones_check_create(r->k, &model);
-    if (code != EXIT_OK) return code;
     if (model.zone_count == 0 && storage_nodes(p, &model) == 0)
         return refuse(r, item, "has no node that may take replicas; next: kvctl node list");
     if (storage_nodes(p, &model) == 0)
         return refuse(r, item, "has no node in its zones, such as %.*s; next: start one with --zone, or give --zones",
                       (int)model.zones[0].size, (const char *)model.zones[0].data);
     item->wanted = restore_definition(&model, storage_nodes(p, &model));
-    item->wanted.is_born_held = model.mode == KV_MODE_AP ? r->has_settings : r->holds_new;
+    item->wanted.is_born_held = model.mode == KV_MODE_AP || r->holds_new;
     if (item->is_altered) return settings_take(p, item, item->wanted);
     item->wanted.name = name;
     if (kv_slice_eq(name, kv_str("system"))) return refuse(r, item, "is a reserved name; next: choose another");
-    code = model.value_bytes_max == 0 ? EXIT_OK : value_probe(r->k, kv_str("key"), model.value_bytes_max, &fits);
+    int code = model.value_bytes_max == 0 ? EXIT_OK : value_probe(r->k, kv_str("key"), model.value_bytes_max, &fits);
     if (!fits) item->wanted.value_bytes_max = 0; /* the cluster's lower limit, which the values may still meet */
     return code;
 }
@@ -254,8 +252,6 @@ static bool record_check(void *context, struct kv_slice bytes)
     else if ((kind == BACKUP_AP) != (wanted->mode == KV_MODE_AP) ||
              (kind == BACKUP_VALUE && !backup_value_read(backup_body(record.data), &v)))
         s->code = refuse(s->r, s->item, "has a record that this version of kvd does not know");
-    else if (value_has_field_deadlines(&v) && !s->r->has_settings) /* both came with one feature level */
-        s->code = refuse(s->r, s->item, "has deadlines of hash fields; next: kvctl upgrade finalize");
     if (s->code != EXIT_OK || kind != BACKUP_VALUE) return s->code == EXIT_OK;
     if (v.type == VALUE_STRING && v.payload.size > s->value_bytes_max) {
         s->value_bytes_max = v.payload.size;
@@ -402,8 +398,6 @@ int restore_plan(struct restore *r)
     if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &p.present, &p.present_count);
     if (code == EXIT_OK) p.nodes = nodes_read_supported(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
-    for (uint32_t i = 0; i < p.node_count; i++)
-        r->has_settings |= nodes_number(p.nodes[i].json, "feature_level") >= kv_op_feature(KV_OP_KSSET);
     code = items_check(&p);
     if (code == EXIT_OK) code = restore_settings_plan(r, p.present, p.present_count);
     if (code == EXIT_OK) code = room_check(&p);

@@ -70,9 +70,8 @@ static int keyspace_empty(struct restore *r, const struct restore_item *item)
     if (code != EXIT_OK || item->present->is_protected) return code; /* the plan found that one empty */
     if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
     struct kv_keyspace wanted = item->wanted;
-    if (r->has_settings) wanted.based_on = item->present->id; /* in one step, or a write could take its number */
-    else code = command(k, KV_OP_KSDROP, (struct kv_slice[]){wanted.name, kv_str("FORCE")}, 2, &result);
-    return code == EXIT_OK ? keyspace_define(k, KV_OP_KSCREATE, &wanted) : code;
+    wanted.based_on = item->present->id; /* in one step, or a write could take its number */
+    return keyspace_define(k, KV_OP_KSCREATE, &wanted);
 }
 
 /* Makes kv_client_keyspace() its present definition. */
@@ -127,7 +126,7 @@ static int retention_promote(const struct restore *r, const struct restore_item 
 static int hold_set(struct restore *r, struct loader *l, const struct restore_item *item, enum hold_state state)
 {
     bool is_ap = item->saved.mode == KV_MODE_AP;
-    if (!r->has_settings || (is_ap ? state == HOLD_FILLING : r->replays_cp)) return EXIT_OK;
+    if (is_ap ? state == HOLD_FILLING : r->replays_cp) return EXIT_OK;
     struct session *s = container_of(l->link, struct session, link);
     struct kv_arena arena = {0};
     struct kv_keyspace *list = NULL;

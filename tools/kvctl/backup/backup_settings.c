@@ -62,13 +62,13 @@ static int number_plan(struct restore *r, struct restore_item *item, struct cata
     uint32_t number = number_for(item, saved, present);
     const struct kv_keyspace *holder = kv_database_holder(number, present.list, present.count);
     if (number == KV_DATABASE_NONE || (holder != NULL && holder == item->present)) {
-        if (r->has_settings && restore_step_for(item->present) == RESTORE_RECREATE) item->wanted.database = number;
+        if (restore_step_for(item->present) == RESTORE_RECREATE) item->wanted.database = number;
         return EXIT_OK;
     }
     bool is_plain = kv_database_number(item->wanted.name) != 0;
     /* An id was seldom used as a number, and a backup of one keyspace does not show whether dbN had taken it. */
     bool is_inherited = !is_plain && kv_database_is_inherited(&item->saved);
-    if (holder == NULL && r->has_settings) {
+    if (holder == NULL) {
         if (item->present == NULL || restore_step_for(item->present) == RESTORE_RECREATE)
             item->wanted.database = number;
         else item->database = number;
@@ -80,7 +80,7 @@ static int number_plan(struct restore *r, struct restore_item *item, struct cata
     } else if (is_inherited) {
         kvctl_say(r->k, "keyspace %.*s had id %u, but SELECT %u may not find it here; select it by name",
                   NAME(&item->wanted), number, number);
-    } else if (holder != NULL && (r->has_settings || !is_plain)) {
+    } else {
         kvctl_say(r->k,
                   "nothing is restored: keyspace %.*s is database %u, which here is keyspace %.*s; next: restore it "
                   "--as another name, or free the number",
@@ -88,19 +88,6 @@ static int number_plan(struct restore *r, struct restore_item *item, struct cata
         return EXIT_CONDITION;
     }
     return EXIT_OK;
-}
-
-static int level_check(const struct restore *r, const struct restore_item *item)
-{
-    const struct kv_keyspace *s = &item->saved;
-    bool has_number = s->database != 0 && s->database != KV_DATABASE_NONE && !kv_is_plain_database(s);
-    bool has_settings = kv_keyspace_budget(s) != 0 || (has_own_name(item) && (has_number || s->is_protected));
-    if (r->has_settings || !has_settings) return EXIT_OK;
-    kvctl_say(r->k,
-              "nothing is restored: keyspace %.*s has a database number or a budget, or is protected; next: kvctl "
-              "upgrade finalize",
-              NAME(s));
-    return EXIT_CONDITION;
 }
 
 /* Whether its programs may count on FLUSHALL to spare other databases. A backup of dbN alone shows only its age. */
@@ -116,10 +103,9 @@ int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, 
     int code = saved_read(r, &saved);
     bool was_allowed = saved.count > 0 && saved.list[0].allows_flushall;
     for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
-        code = level_check(r, item);
-        if (code == EXIT_OK) code = protection_check(r, item);
+        code = protection_check(r, item);
         if (code == EXIT_OK) code = number_plan(r, item, saved, (struct catalog){present, count});
-        r->refuses_flushall |= r->has_settings && !was_allowed && spared_others(item);
+        r->refuses_flushall |= !was_allowed && spared_others(item);
     }
     return code;
 }

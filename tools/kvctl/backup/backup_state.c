@@ -106,14 +106,12 @@ static int saga_restore(struct restore *r, struct keyspaces now, struct kv_slice
         kvctl_say(r->k, "a saga of the backup does not parse");
         return EXIT_CONDITION;
     }
-    if (steps_translate(r, now, &saga, &is_touched) < saga.step_count || !r->has_settings) {
+    if (steps_translate(r, now, &saga, &is_touched) < saga.step_count) {
         if (is_touched && !kv_job_has_ended(&job))
             kvctl_say(r->k,
                       "saga %" PRIu64 " of the backup stays half done, with %" PRIu64
-                      " or one more of its %u steps: %s",
-                      job.id, job.done - (job.result != 0), saga.step_count,
-                      r->has_settings ? "not all its keyspaces are restored under their names"
-                                      : "it needs feature level 5; next: kvctl upgrade finalize, and restore again");
+                      " or one more of its %u steps: not all its keyspaces are restored under their names",
+                      job.id, job.done - (job.result != 0), saga.step_count);
         return EXIT_OK;
     }
     struct kv_buf steps = {0}, bytes = {0};
@@ -229,7 +227,7 @@ int restore_state(struct restore *r, enum restore_state_part part)
     if (!backup_catalog_read(&r->dir, &r->arena, &rows, &count)) return backup_fail(r->k, &r->dir);
     int code = backup_use(r->k, kv_str("default"));
     if (code == EXIT_OK && has_sagas) code = keyspaces_read(r->k, &r->arena, &now.list, &now.count);
-    if (code == EXIT_OK && has_sagas && r->has_settings) code = present_walk(r, true);
+    if (code == EXIT_OK && has_sagas) code = present_walk(r, true);
     for (const struct backup_catalog_row *row = rows; code == EXIT_OK && row < rows + count; row++) {
         enum state_saving saving = state_of_catalog_row(row->key);
         if (saving == STATE_JOB && has_sagas) code = saga_restore(r, now, row->payload);

@@ -17,7 +17,6 @@ struct walk {
     struct access_table saved, table;
     const char *self; /* the user who restores; "": a key from a file */
     uint32_t changes;
-    bool needs_attributes;               /* which came with feature level 5 */
     const char *pending[EDIT_WORDS_MAX]; /* an edit is sent when the next is known, so that the last can be awaited */
     uint32_t pending_count;
     int code;
@@ -127,7 +126,6 @@ static void user_create(struct walk *w, const char *user, const char *password)
     const struct access_row *grant = access_table_find(&w->saved, ACCESS_ROW_GRANT, user, start);
     if (grant == NULL) grant = access_table_find(&w->saved, ACCESS_ROW_GRANT, user, NULL);
     if (strcmp(start, access_table_start_implied(&w->saved, user)) != 0) {
-        w->needs_attributes = true;
         EDIT(w, "add", user, password, "-", "start", start);
     } else if (grant != NULL) {
         EDIT(w, "add", user, password, "-", grant->words[2], grant->words[1]);
@@ -141,7 +139,6 @@ static void user_add(struct walk *w, const char *user)
 {
     const struct access_row *old = access_table_attribute(&w->saved, ACCESS_OLD_PASSWORD, user);
     w->changes++;
-    w->needs_attributes |= old != NULL;
     for (const struct access_row *row = w->saved.rows; row < w->saved.rows + w->saved.count; row++) {
         if (!is_of(row, user)) continue;
         if (row->kind == ACCESS_ROW_USER) {
@@ -264,7 +261,6 @@ static int walk(struct restore *r, bool sends)
         if (w.saved.rows[i].kind == ACCESS_ROW_LIMIT) limit_restore(&w, &w.saved.rows[i]);
     edit_flush(&w, true);
     if (w.code == EXIT_OK && !sends) w.code = size_check(&w);
-    if (w.code == EXIT_OK && !sends && w.needs_attributes) w.code = access_attributes_check(r->k);
     if (w.code == EXIT_OK && sends && w.changes > 0 && !r->k->quiet)
         kvctl_say(r->k, "users and rate limits restored: %u; next: kvctl user list", w.changes);
     access_table_free(&w.table);

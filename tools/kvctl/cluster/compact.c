@@ -44,22 +44,11 @@ static int compact_store(struct kvctl *k, struct node_call *c, struct outcome *o
     return code;
 }
 
-static int node_check(struct kvctl *k, struct node_call *c)
-{
-    node_call_send(k, c, KV_OP_KVCOMPACT, NULL, 0);
-    if (node_call_wait(k, c) != KV_OK) return node_call_fail(k, c);
-    json_t *state = node_call_json(c);
-    int code = nodes_check_supported(k, c->node, state);
-    json_decref(state);
-    return code;
-}
-
 static int compact_node(struct kvctl *k, uint32_t id)
 {
     struct outcome out = {0};
     struct node_call c = {.node = id};
-    int code = node_check(k, &c);
-    if (code == EXIT_OK) code = compact_store(k, &c, &out);
+    int code = compact_store(k, &c, &out);
     kv_buf_free(&c.value);
     if (code != EXIT_OK) return code;
     char before[24], after[24];

@@ -19,20 +19,17 @@ struct survey {
     struct node *nodes;
     uint32_t count;
     uint32_t down, oldest, newest; /* node ids; down is 0 if all answered that are not left out */
-    uint32_t with_workers;         /* a node that has several; 0: none */
     uint32_t level_min, level_max, floor_max, supported_min, supported_max;
 };
 
 static uint32_t level_field(const struct node *n, const char *name)
 {
-    uint32_t level = (uint32_t)nodes_number(n->json, name);
-    return json_object_get(n->json, name) != NULL ? level : 1; /* 0.1.0 does not say */
+    return (uint32_t)nodes_number(n->json, name);
 }
 
 static void survey_add(struct survey *s, const struct node *n)
 {
     uint32_t level = level_field(n, "feature_level"), supported = level_field(n, "feature_supported");
-    if (nodes_number(n->json, "workers") > 1) s->with_workers = n->id;
     if (level < s->level_min) s->level_min = level;
     if (level > s->level_max) s->level_max = level;
     if (level_field(n, "feature_floor") > s->floor_max) s->floor_max = level_field(n, "feature_floor");
@@ -81,11 +78,6 @@ static bool is_finalized(const struct survey *s)
 /* Returns the state's name and writes what it means for the operator. */
 static const char *survey_state(const struct survey *s, char *advice, size_t size)
 {
-    if (s->with_workers != 0) {
-        (void)snprintf(advice, size, "node %u has several workers; next: stop all nodes, as in docs/guide/upgrading.md",
-                       s->with_workers);
-        return "blocked";
-    }
     if (is_finalized(s)) {
         (void)snprintf(advice, size, "all features are available");
         return "finalized";

@@ -216,14 +216,12 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
     kv_keyspace_encode(&wanted, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     code = kvctl_open(k);
-    if (code == EXIT_OK) code = zones_check_create(k, &wanted);
     if (code != EXIT_OK) goto done;
     if (kv_command(k->kv, KV_OP_KSCREATE, argv, 2, &r) != KV_OK) {
         code = kvctl_fail(k, &r);
         goto done;
     }
     code = decode(k, r.value, &arena, &made);
-    if (code == EXIT_OK) code = settings_confirm(k, &wanted, &made);
     if (code != EXIT_OK) goto done;
     if (made.strict) quorum_warn(k, &made);
     code = await(k, &made, r.version.index + 1, false);

@@ -21,16 +21,6 @@ bool settings_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *w
     return database_parse(k, args_get(a, "database"), &wanted->database) && budget_parse(k, a, wanted);
 }
 
-int settings_confirm(struct kvctl *k, const struct kv_keyspace *wanted, const struct kv_keyspace *made)
-{
-    if (made->is_protected == wanted->is_protected && (wanted->database == 0 || made->database == wanted->database) &&
-        kv_keyspace_budget(made) == kv_keyspace_budget(wanted))
-        return EXIT_OK;
-    kvctl_say(k, "it is created, but without --database, --protect and --max-bytes; next: kvctl upgrade finalize, "
-                 "then kvctl keyspace alter");
-    return EXIT_CONDITION;
-}
-
 /* Waits until the number that the keyspace has given up, if any, is free. */
 static int release_await(struct kvctl *k, struct kv_slice name)
 {

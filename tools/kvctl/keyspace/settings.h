@@ -8,9 +8,7 @@
 #define SETTINGS_ALONE_TEXT                                                                                            \
     "--database, --protect, --unprotect, --flushall and a budget take no other change beside them; run two commands"
 
-/* keyspace create. A node of an earlier release ignores the settings, so the reply is compared with what was wanted. */
 bool settings_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted);
-int settings_confirm(struct kvctl *k, const struct kv_keyspace *wanted, const struct kv_keyspace *made);
 
 /* keyspace alter */
 bool settings_are_given(const struct args *a);

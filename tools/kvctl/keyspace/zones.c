@@ -43,18 +43,6 @@ bool zones_parse(struct kvctl *k, const char *word, struct kv_keyspace *s)
     }
 }
 
-int zones_check_create(struct kvctl *k, const struct kv_keyspace *wanted)
-{
-    const struct kv_map_info *map;
-    struct kv_result r;
-    if (wanted->zone_count == 0) return EXIT_OK;
-    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
-    if (map->feature_level >= kv_op_feature(KV_OP_OWNERSET)) return EXIT_OK;
-    kvctl_say(k, "until the upgrade is finalized, a new keyspace could begin outside its zones; "
-                 "next: kvctl upgrade finalize, or create it without zones and alter it");
-    return EXIT_CONDITION;
-}
-
 static bool is_among(const struct kv_slice *zones, uint32_t count, const char *zone)
 {
     for (uint32_t i = 0; i < count; i++)

@@ -11,8 +11,6 @@ int keyspaces_read(struct kvctl *k, struct kv_arena *arena, struct kv_keyspace *
 int keyspace_missing(struct kvctl *k, const char *name);
 /* Takes the value of --zones, which `s` then borrows; NULL changes nothing. False: the reason is on stderr. */
 bool zones_parse(struct kvctl *k, const char *word, struct kv_keyspace *s);
-/* A coordinator of the previous release ignores the zones of a new keyspace. Returns an exit code, having said why. */
-int zones_check_create(struct kvctl *k, const struct kv_keyspace *wanted);
 /* May replicas of the keyspace be in that zone? Also of one that is not in the list. */
 bool zones_allow(const struct kv_keyspace *list, uint32_t count, uint32_t keyspace, const char *zone);
 enum kv_node_role zones_role_for(const struct kv_partition_info *p); /* which a node needs to hold it */

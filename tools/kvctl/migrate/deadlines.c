@@ -9,7 +9,6 @@ enum { PASSES_MAX = 5, HASHES_MAX = 128 };
 struct resumption {
     uint64_t count;
     bool has_missed;
-    bool has_field_deadlines; /* the cluster's feature level has */
     /* A scan does not tell which hashes have field deadlines, so they are asked in batches. */
     struct kv_slice hashes[HASHES_MAX];
     uint32_t hash_count;
@@ -120,7 +119,7 @@ static int batch_send(struct migration *m, struct destination *d, struct resumpt
 static int row_resume(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
 {
     struct resumption *resumption = context;
-    if (resumption->has_field_deadlines && kv_slice_eq(row->type, kv_str("hash"))) {
+    if (kv_slice_eq(row->type, kv_str("hash"))) {
         struct kv_slice key = row->key.size == 0 ? kv_str("") : kv_arena_copy(&resumption->keys, row->key);
         if (key.data == NULL) return migration_out_of_memory(m);
         resumption->hashes[resumption->hash_count++] = key;
@@ -138,10 +137,9 @@ static int row_resume(struct migration *m, struct destination *d, const struct k
 
 int destination_resume_deadlines(struct migration *m, struct destination *d, uint64_t *count)
 {
-    struct database_limits limits;
-    int code = databases_limits(&m->databases, d->number, &limits);
+    int code = EXIT_OK;
     for (uint32_t pass = 0; pass < PASSES_MAX && code == EXIT_OK; pass++) {
-        struct resumption resumption = {.has_field_deadlines = limits.has_field_deadlines};
+        struct resumption resumption = {0};
         code = destination_scan(m, d, row_resume, &resumption);
         if (code == EXIT_OK) code = batch_send(m, d, &resumption);
         kv_arena_free(&resumption.keys);

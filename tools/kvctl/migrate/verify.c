@@ -31,7 +31,7 @@ struct verifier {
     int code;
     struct connection connections[SOURCE_SHARDS_MAX];
     bool is_redis_7; /* or later: it has PEXPIRETIME, and the counters of streams */
-    bool has_field_deadlines; /* both sides can tell them */
+    bool has_field_deadlines; /* the source can tell them */
     struct kv_buf reply, page, names, args;
     struct kv_arena keys;
     uint64_t compared, different, changing;
@@ -491,11 +491,9 @@ int migration_verify(struct migration *m)
             source_failed(v, &v->connections[i]);
     struct kv_slice reply, key = kv_str(CHECKPOINT_KEY);
     v->is_redis_7 = v->code == EXIT_OK && connection_call(connection_of(v, key), "PEXPIRETIME", &key, 1, &reply);
-    struct database_limits limits = {0};
-    if (v->code == EXIT_OK) v->code = databases_limits(&m->databases, m->destinations[0].number, &limits);
     const struct kv_slice probe[] = {key, kv_str("FIELDS"), kv_str("1"), key};
-    v->has_field_deadlines = v->code == EXIT_OK && limits.has_field_deadlines &&
-                             connection_call(connection_of(v, key), "HPEXPIRETIME", probe, 4, &reply);
+    v->has_field_deadlines =
+        v->code == EXIT_OK && connection_call(connection_of(v, key), "HPEXPIRETIME", probe, 4, &reply);
     if (v->code == EXIT_OK) databases_compare(v);
     int code = v->code == EXIT_OK ? summary_print(v) : v->code;
     for (uint32_t i = 0; i < m->source.shard_count; i++) connection_close(&v->connections[i]);

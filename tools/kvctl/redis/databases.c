@@ -88,14 +88,14 @@ static void limits_take(const struct kv_keyspace *keyspace, struct database_limi
     if (keyspace->value_bytes_max != 0) out->value_bytes_max = keyspace->value_bytes_max;
 }
 
-/* Lists leave out the keyspaces that the user may not read. Nodes of 0.3.0 hide none, and refuse this question. */
+/* Lists leave out the keyspaces that the user may not read. */
 static int hidden_check(struct kvctl *k, uint32_t number)
 {
     struct kv_result r;
     char digits[21];
     struct kv_slice args[] = {kv_slice(digits, kv_format_i64(number, digits)), kv_str("FIND")};
     enum kv_err err = kv_command(k->kv, KV_OP_KVDATABASE, args, 2, &r);
-    if (err != KV_OK) return err == KV_BAD_ARGUMENT || err == KV_DENIED ? EXIT_OK : kvctl_fail(k, &r);
+    if (err != KV_OK) return err == KV_DENIED ? EXIT_OK : kvctl_fail(k, &r);
     if (r.number == 0) return EXIT_OK;
     kvctl_say(k, "the user lacks the right read on database %u; next: choose one with --db or --keyspace", number);
     return EXIT_AUTH;
@@ -138,7 +138,6 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
         else if (keyspace->id == KV_KEYSPACE_DEFAULT && keyspace->value_bytes_max != 0)
             out->value_bytes_max = keyspace->value_bytes_max;
     }
-    out->has_field_deadlines = map->feature_level >= kv_op_feature(KV_OP_HSETEX);
     out->exists = out->exists || strcmp(name, "default") == 0;
     if (out->exists) return EXIT_OK;
     if (is_own_keyspace(d, number)) return keyspace_missing(d->k, name);

@@ -18,7 +18,6 @@ struct database_limits {
     bool exists;
     bool is_ap, is_protected, evicts;
     bool is_multivalue; /* AP: a put adds a sibling or a member */
-    bool has_field_deadlines; /* the cluster's feature level has */
     uint32_t value_bytes_max;
 };
 

@@ -33,7 +33,7 @@ struct run {
     struct database_limits limits;
 
     struct rdb_item key;
-    bool is_in_key, is_dropped, has_items, has_pieces, has_field_deadlines;
+    bool is_in_key, is_dropped, has_items, has_pieces;
     struct piece piece;
 };
 
@@ -196,7 +196,7 @@ static void key_begin(struct run *run, const struct rdb_item *key)
     run->key = *key;
     if (key->time_ms != 0 && l->deadline != NULL) run->key.time_ms = l->deadline(key->time_ms);
     run->is_in_key = true;
-    run->has_items = run->has_pieces = run->has_field_deadlines = false;
+    run->has_items = run->has_pieces = false;
     run->is_dropped = run->keys_read < l->keys_before || databases_is_left_out(l->databases, key->database);
     if (!run->is_dropped && key->time_ms != 0 && run->key.time_ms <= wall_ms(run)) {
         run->is_dropped = true;
@@ -243,12 +243,7 @@ static void early_piece_send(struct run *run)
 static bool field_deadline_take(struct run *run, struct rdb_item *field)
 {
     if (run->l->deadline != NULL) field->time_ms = run->l->deadline(field->time_ms);
-    if (field->time_ms <= wall_ms(run)) return false;
-    if (run->limits.has_field_deadlines) return true;
-    if (!run->has_field_deadlines) obstacle_note(run, OBSTACLE_field_deadlines, kv_str(""));
-    run->has_field_deadlines = true;
-    field->time_ms = 0;
-    return true;
+    return field->time_ms > wall_ms(run);
 }
 
 static void value_add(struct run *run, const struct rdb_item *given)

@@ -16,7 +16,6 @@
     X(arrays, "keys of the type array", "are left out")                                                                \
     X(module_data, "records of modules", "are left out")                                                               \
     X(functions, "function libraries", "are left out")                                                                 \
-    X(field_deadlines, "hashes with field deadlines, before upgrade finalize", "are stored without those deadlines")   \
     X(oversized, "keys with a name, value or element over the size limit", "are left out")                             \
     X(databases, "keys of databases that have no keyspace (see --db)", "are left out")                                 \
     X(ap_collections, "collections for an AP keyspace", "are left out")

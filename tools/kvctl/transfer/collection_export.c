@@ -131,10 +131,8 @@ static int64_t put_fields(struct walk *w, uint64_t cursor, bool are_expiring)
     return others;
 }
 
-/* False: the node is of a release without field deadlines, and nothing was exported. */
-static bool export_fields(struct walk *w)
+static void export_fields(struct walk *w)
 {
-    static const char unknown[] = "-ERR syntax error\r\n";
     uint64_t cursor = 0;
     do {
         char text[21];
@@ -143,11 +141,7 @@ static bool export_fields(struct walk *w)
                                   kv_str("WITHDEADLINES"),
                                   kv_str("COUNT"),
                                   {0}};
-        if (!call_page(w, KV_OP_HSCAN, args, 5, 0)) {
-            if (!kv_slice_eq(w->reply, kv_str(unknown))) return true;
-            w->err = cursor == 0 ? KV_OK : KV_VERSION;
-            return cursor != 0;
-        }
+        if (!call_page(w, KV_OP_HSCAN, args, 5, 0)) return;
         uint64_t from = cursor;
         if (!kv_parse_u64(take_field(w).text, &cursor)) cursor = 0;
         struct kv_slice page = w->reply;
@@ -155,7 +149,6 @@ static bool export_fields(struct walk *w)
         w->reply = page;
         (void)put_fields(w, from, true);
     } while (cursor != 0);
-    return true;
 }
 
 static void export_members(struct walk *w, enum kv_op op, const char *type)
@@ -336,7 +329,7 @@ enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key
 {
     struct walk w = {.e = e, .key = key, .page = PAGE_ITEMS};
     if (kv_slice_eq(type, kv_str("hash"))) {
-        if (!export_fields(&w)) export_members(&w, KV_OP_HSCAN, "hash");
+        export_fields(&w);
     } else if (kv_slice_eq(type, kv_str("set"))) {
         export_members(&w, KV_OP_SSCAN, "set");
     } else if (kv_slice_eq(type, kv_str("zset"))) {

@@ -8,14 +8,14 @@
 
 static const char *const column_names[EXPORT_COLUMNS] = {"key", "value", "ttl_ms", "expires_at_ms", "version", "type"};
 
-static bool columns_parse(struct export_format *f, struct kv_slice list, bool forces_absolute)
+static bool columns_parse(struct export_format *f, struct kv_slice list)
 {
     for (bool more = true; more;) {
         struct kv_slice name = lines_cut(&list, ',', &more);
         enum export_column column = EXPORT_KEY;
         while (column < EXPORT_COLUMNS && !lines_same_name(name, kv_str(column_names[column]))) column++;
         if (column == EXPORT_COLUMNS || f->column_count == EXPORT_COLUMNS) return false;
-        f->columns[f->column_count++] = column == EXPORT_TTL && forces_absolute ? EXPORT_EXPIRES_AT : column;
+        f->columns[f->column_count++] = column;
     }
     return true;
 }
@@ -35,10 +35,8 @@ const char *export_format_parse(struct export_format *f, const struct args *a, c
     if (f->format == LINES_JSONL && f->for_spreadsheet) return "--spreadsheet needs --format csv or tsv";
     if (delimiter != NULL && !lines_delimiter_find(delimiter, &f->delimiter))
         return "--delimiter takes , ; | : a space or tab";
-    bool forces_absolute = args_get(a, "absolute-expiry") != NULL;
-    if (forces_absolute && !f->absolute_expiry) return "takes --absolute-expiry or --relative-expiry, not both";
     if (columns == NULL) columns = f->absolute_expiry ? "key,value,expires_at_ms" : "key,value,ttl_ms";
-    if (!columns_parse(f, kv_str(columns), forces_absolute))
+    if (!columns_parse(f, kv_str(columns)))
         return "--columns takes a list of key, value, ttl_ms, expires_at_ms, version and type";
     return NULL;
 }

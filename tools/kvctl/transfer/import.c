@@ -72,7 +72,7 @@ bool import_has_expired(const struct import *m, const struct lines_row *row)
 void import_put(struct import *m, const struct lines_row *row, struct load_item item)
 {
     char text[KV_LIFETIME_BYTES];
-    struct kv_slice args[] = {row->key, row->value, kv_client_lifetime(kv_client_of(m->k->kv), row->ttl_ms, text)};
+    struct kv_slice args[] = {row->key, row->value, kv_lifetime_argument(row->ttl_ms, text)};
     if (row->expires_at_ms != 0) args[2] = kv_slice(text, kv_format_i64((int64_t)row->expires_at_ms, text));
     load_alone(&m->load, row->key, &(struct kv_txn_command){KV_OP_KVPUT, args, 3}, 1, item);
 }

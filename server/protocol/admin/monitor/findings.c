@@ -7,7 +7,9 @@
 #include "client/wire/saga.h"
 #include "server/backup/archive/archive.h"
 #include "server/cluster/keyspaces.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
+#include "server/cluster/nodes.h"
 #include "server/control/jobs.h"
 #include "server/keys/eviction/quota.h"
 #include "server/protocol/admin/monitor/state.h"
@@ -314,16 +316,16 @@ static void check_versions(const struct examination *e)
     const struct node_status *s = e->status;
     const struct peers *p = e->w->peers;
     uint32_t own = e->w->monitor->version, ready = 0;
-    for (uint32_t i = 0; i < p->count; i++) {
-        const struct peer *peer = p->list[i];
-        if (peer->beat.sequence == 0 || !peer_is_heard(p, peer->node.id)) continue;
-        if (peer->beat.version == own) {
-            ready += peer->supported_level >= s->feature_supported;
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(p, i)).node != NULL; i++) {
+        if (peer.beat->sequence == 0 || !peer_is_heard(p, peer.node->id)) continue;
+        if (peer.beat->version == own) {
+            ready += peer.supported_level >= s->feature_supported;
             continue;
         }
         struct finding f = finding_of(FINDING_MIXED_VERSIONS, NULL, 0);
         finding_append(f.text, "versions differ: node %u runs %s, node %u runs %s", s->node, version_words(own).text,
-                       peer->node.id, version_words(peer->beat.version).text);
+                       peer.node->id, version_words(peer.beat->version).text);
         finding_report(e, &f,
                        "Install the newer one on the nodes that kvctl status shows behind. Restart one at a time, and "
                        "wait for kvctl ready after each",
@@ -407,16 +409,16 @@ static void check_backup(const struct examination *e)
 
 /* ---- links ---- */
 
-static void check_link(const struct examination *e, const struct peer *peer)
+static void check_link(const struct examination *e, struct peer_report peer)
 {
-    uint32_t self = e->status->node, other = peer->node.id, via = peer_via(e->w->peers, other);
+    uint32_t self = e->status->node, other = peer.node->id, via = peer_via(e->w->peers, other);
     if (via == 0) return;
     struct finding f = finding_of(FINDING_LINK_BROKEN, NULL, 0);
     uint32_t low = self < other ? self : other, high = self < other ? other : self;
     (void)snprintf(f.subject, sizeof f.subject, "link %u-%u", low, high);
     finding_append(f.text, "the link between nodes %u and %u is broken; node %u carries its traffic", low, high, via);
     finding_append(f.advice, "Node %u cannot dial %s, port %u. Check the network and the firewall. ", self,
-                   peer->node.host, peer->node.native);
+                   peer.node->host, peer.node->native);
     finding_report(e, &f, "Its log says why", "journalctl -u kvd --grep link-");
 }
 
@@ -426,8 +428,9 @@ static void check_distance(const struct examination *e)
     enum { TRIPS_MIN = 3, TRIPS_ADVISED = 5, ROUNDED_MS = 100, LATELY_MS = 5000 };
     const struct peers *p = e->w->peers;
     uint32_t farthest = 0;
-    for (uint32_t i = 0; i < p->count; i++) {
-        uint32_t node = p->list[i]->node.id;
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(p, i)).node != NULL; i++) {
+        uint32_t node = peer.node->id;
         if (peer_gone_ns(p, node, env_now_ns(e->w->env)) < KV_MS(LATELY_MS) &&
             peer_round_trip_ns(p, node) > peer_round_trip_ns(p, farthest))
             farthest = node;
@@ -460,7 +463,8 @@ void findings_each(const struct examination *e)
     uint32_t job_count;
     const struct kv_job *jobs = jobs_listed(e->w, &job_count);
     findings_of_replication(e);
-    for (uint32_t i = 0; i < e->w->peers->count; i++) check_link(e, e->w->peers->list[i]);
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(e->w->peers, i)).node != NULL; i++) check_link(e, peer);
     check_distance(e);
     check_service(e);
     check_set_aside(e);

@@ -44,9 +44,7 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
     finding_append(f->advice, "Start or reconnect node %u. If its machine or its data is lost, ", node);
     uint32_t replicas = nodes_replicas(e->w, node);
     bool may_go = replicas == 0 || (is_draining && replicas == quorum_stranded_on(e->w, node, false));
-    if (may_go && feature_level(e->w) < ENTRY_OWNER_ROWS)
-        finding_report(e, f, "finalize the upgrade, and then remove it", "kvctl upgrade finalize --without %u", node);
-    else if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
+    if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
     else if (may_go)
         finding_report(e, f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
     else if (is_draining && jobs_drain_can_end(e->w, node))
@@ -92,7 +90,7 @@ static void check_membership(const struct examination *e)
     if (e->w->outdated_level != 0 && !feature_is_known(e->w)) {
         finding_append(f.text, "node %u stays out of its cluster, which is at feature level %u", e->w->node_id,
                        e->w->outdated_level);
-        finding_report(e, &f, "Run kvd " FEATURE_OLDEST_RELEASE " on all nodes, and finish that upgrade first",
+        finding_report(e, &f, "Run kvd " KV_FEATURE_OLDEST_RELEASE " on all nodes, and finish that upgrade first",
                        "kvctl upgrade finalize");
     } else if (peers_shun(e->w->peers)) {
         finding_append(f.text, "the other nodes refuse node %u", e->w->node_id);

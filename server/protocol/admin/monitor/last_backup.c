@@ -2,7 +2,8 @@
 
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/protocol/admin/monitor/state.h"
 #include "server/request/request.h"
 
@@ -72,9 +73,9 @@ static void save_start(struct last_backup *b)
 
 void last_backup_tick(struct last_backup *b)
 {
-    const struct peers *p = b->w->peers;
-    for (uint32_t i = 0; i < p->count; i++) {
-        uint64_t heard_ms = unless_future(b, p->list[i]->beat.backup_ms);
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(b->w->peers, i)).node != NULL; i++) {
+        uint64_t heard_ms = unless_future(b, peer.beat->backup_ms);
         if (heard_ms > last_backup_ms(b)) b->time_ms = heard_ms;
     }
     if (b->saved_ms != b->time_ms) save_start(b);

@@ -4,7 +4,8 @@
 
 #include "client/base/text.h"
 #include "server/backup/archive/archive.h"
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/protocol/admin/monitor/state.h"
 #include "server/request/node_command.h"
 #include "server/request/state.h"

@@ -1,6 +1,7 @@
 #include "server/replica/group/load/saturation.h"
 
-#include "server/cluster/net/peer_impl.h"
+#include "server/cluster/net/peer.h"
+#include "server/cluster/net/peer_codec.h"
 #include "server/replica/group/group.h"
 
 enum { BUSY_WINDOWS = 2 };          /* one may be a stall */
@@ -41,6 +42,5 @@ bool saturation_is_reached(const struct worker *w)
 bool saturation_has_room(const struct worker *w, uint32_t node)
 {
     if (node == w->node_id) return w->replicas->loads.saturation.has_room;
-    const struct peer *peer = peer_find(w->peers, node);
-    return peer != NULL && peer->beat.has_room;
+    return peer_report_of(w->peers, node).beat->has_room;
 }

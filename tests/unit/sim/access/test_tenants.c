@@ -8,7 +8,6 @@
 #include "server/request/access/access.h"
 #include "tests/unit/sim/access/clients.h"
 
-static uint32_t level = 5;
 static char pw[crypto_pwhash_STRBYTES], pw2[crypto_pwhash_STRBYTES];
 static uint32_t carts, orders;
 static struct test_socket one, two;
@@ -18,7 +17,6 @@ static void tune(void *context, struct config *c)
     (void)context;
     c->coordinator_enabled = false;
     c->http_port = HTTP_PORT;
-    c->cluster_feature_level = level;
 }
 
 static __attribute__((format(printf, 1, 2))) enum kv_err try_edit(const char *format, ...)
@@ -62,13 +60,6 @@ static void begin(uint32_t nodes)
     ck_assert_int_eq(crypto_pwhash_str(pw2, "pw2", 3, crypto_pwhash_OPSLIMIT_MIN, crypto_pwhash_MEMLIMIT_MIN), 0);
 }
 
-static void finalize(void)
-{
-    ask(1, "KVFINALIZE");
-    ck_assert_int_eq(last.err, KV_OK);
-    run_ms(2000);
-}
-
 #define EXPECT(s, command, text)                                                                                       \
     ck_assert_msg((redis_text(s, command), socket_has(s, text)), "%s: %.*s", command, (int)(s)->in.size,               \
                   kv_buf_slice(&(s)->in).data)
@@ -87,11 +78,9 @@ static void finalize(void)
 
 START_TEST(no_grant_moves_a_users_connections)
 {
-    level = 4 + (uint32_t)_i;
     begin(1);
     EDIT("add shop %s - write orders", pw);
     EDIT("add late %s", pw);
-    if (level == 4) finalize();
     EDIT("grant shop write carts");
     EDIT("grant late write orders");
     EDIT("grant late write *");
@@ -103,20 +92,6 @@ START_TEST(no_grant_moves_a_users_connections)
     EXPECT_AS("shop pw", "GET here", "carts");
     EDIT("add chosen %s - start orders - read default - read orders", pw);
     EXPECT_AS("chosen pw", "GET here", "orders");
-    finish();
-}
-END_TEST
-
-START_TEST(level_4_has_no_attributes)
-{
-    level = 4;
-    begin(1);
-    EDIT("add shop %s - write orders", pw);
-    ck_assert_int_eq(try_edit("start shop carts"), KV_BAD_ARGUMENT);
-    ck_assert_int_eq(try_edit("add-password shop %s", pw2), KV_BAD_ARGUMENT);
-    drop("KSDROP orders JOB");
-    ck_assert_ptr_nonnull(strstr(ask(1, "ACCESSLIST"), "grant shop orders write"));
-    ck_assert_ptr_null(strstr((const char *)last.text.data, "setting"));
     finish();
 }
 END_TEST
@@ -407,18 +382,13 @@ static const char *increment(struct access_caller *caller, struct kv_txn_body bo
 
 START_TEST(each_user_has_its_own_idempotency_keys)
 {
-    level = 4;
     begin(3);
     struct access_caller ann = key_user("ann", 1, "write *"), bob = key_user("bob", 2, "write *");
     /* With the key's own hash tag it is one entry; without, two phases. */
-    struct kv_txn_body before = {.idempotency_key = kv_str(_i == 0 ? "{n}before" : "before")};
     struct kv_txn_body after = {.idempotency_key = kv_str(_i == 0 ? "{n}after" : "after")};
-    ck_assert_str_eq(increment(&ann, before), "*1\r\n:1\r\n");
-    finalize();
-    ck_assert_str_eq(increment(&ann, before), "*1\r\n:1\r\n");
     for (int repeat = 0; repeat < 2; repeat++) {
-        ck_assert_str_eq(increment(&ann, after), "*1\r\n:2\r\n");
-        ck_assert_str_eq(increment(&bob, after), "*1\r\n:3\r\n");
+        ck_assert_str_eq(increment(&ann, after), "*1\r\n:1\r\n");
+        ck_assert_str_eq(increment(&bob, after), "*1\r\n:2\r\n");
     }
     after.owner = kv_str("ann");
     increment(&bob, after);
@@ -454,8 +424,7 @@ int main(void)
     Suite *s = suite_create("tenants");
     TCase *t = tcase_create("tenants");
     tcase_set_timeout(t, 120);
-    tcase_add_loop_test(t, no_grant_moves_a_users_connections, 0, 2);
-    tcase_add_test(t, level_4_has_no_attributes);
+    tcase_add_test(t, no_grant_moves_a_users_connections);
     tcase_add_test(t, a_login_keeps_the_selected_keyspace);
     tcase_add_test(t, a_missing_starting_keyspace_is_not_replaced_by_default);
     tcase_add_loop_test(t, both_passwords_work_during_a_rotation, 0, 2);

@@ -14,13 +14,11 @@ enum absence { RESTARTED, CUT_OFF, PAUSED_AS_LEADER, PAUSED_AND_TOLD, PAUSED_TWI
 
 static uint32_t partition;
 static struct kv_keyspace keyspace;
-static bool is_unfinalized;
 
 static void tune(void *context, struct config *c)
 {
     (void)context;
     c->coordinator_enabled = false;
-    if (is_unfinalized) c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
 }
 
 static void until_accepted(uint32_t node, const char *verb, uint32_t id, uint32_t first, const char *rest)
@@ -374,30 +372,6 @@ START_TEST(a_replacement_is_guarded_when_its_token_is_used)
 }
 END_TEST
 
-/* In the second run the partition has no leader at the upgrade, so any node may hold it. */
-START_TEST(an_upgraded_cluster_gets_its_rows_from_its_leaders)
-{
-    is_unfinalized = true;
-    place(OLD, PARTNER);
-    is_unfinalized = false;
-    if (_i == 1) group_corrupt(worker_group(cluster_worker(cluster, PARTNER), partition), "a test says so", 1);
-    run_ms(3000);
-    ck_assert(!is_listed(OLD));
-    expect_refusal("KSNODE 7 removed", "next: kvctl upgrade finalize");
-    expect_success(1, "KVFINALIZE");
-    run_ms(15000);
-    const struct worker *w = cluster_worker(cluster, cluster_coordinator(cluster));
-    ck_assert(ownership_is_adopted(w) && ownership_covers(w, keyspaces_find(w, KV_KEYSPACE_DEFAULT)));
-    ck_assert(is_listed(OLD) == (_i == 0));
-    struct descriptor first;
-    exec_partition(keyspaces_find(w, keyspace.id), 0, &first);
-    ck_assert(!ownership_may_begin(w, &first));
-    if (_i == 0) expect_success(1, "KSNODE 7 removed");
-    else expect_refusal("KSNODE 7 removed", "keyspace k is not known until all its partitions have a leader");
-    finish();
-}
-END_TEST
-
 static enum kv_err recover(const struct descriptor *d, uint32_t node, uint32_t before)
 {
     struct ownership_ask question = {OWNERSHIP_RECOVER, d, node, before, .done = keep_answer, .owner = &last};
@@ -488,7 +462,6 @@ int main(void)
     tcase_add_loop_test(tc, a_partition_without_a_leader_holds_up_only_its_own_nodes, 0, 2);
     tcase_add_test(tc, a_restarted_node_hears_of_a_partition_without_a_leader);
     tcase_add_loop_test(tc, a_replacement_is_guarded_when_its_token_is_used, 0, 2);
-    tcase_add_loop_test(tc, an_upgraded_cluster_gets_its_rows_from_its_leaders, 0, 2);
     tcase_add_test(tc, one_node_wins_a_recovery_and_only_from_the_newest_descriptor);
     tcase_add_test(tc, an_alteration_waits_for_a_partition_that_nobody_tells_of);
     tcase_add_loop_test(tc, a_move_waits_for_a_partition_that_nobody_tells_of, 0, 2);

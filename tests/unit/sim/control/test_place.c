@@ -107,20 +107,13 @@ START_TEST(a_partition_begins_late)
 }
 END_TEST
 
-static void stay_unfinalized(void *context, struct config *c)
-{
-    (void)context;
-    c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
-}
-
-/* The storage nodes miss the offers of the coordinator that created the keyspace, and one of them stays dead. With one
- * replica, that node might have the partition. */
-START_TEST(an_unfinalized_cluster_begins_a_partition_beside_a_dead_minority)
+/* The storage nodes miss the offers of the coordinator that created the keyspace, and one of them stays dead. */
+START_TEST(a_partition_begins_beside_a_dead_minority)
 {
     enum { CATALOG = KV_NODE_COORDINATOR | KV_NODE_GATEWAY, DATA = KV_NODE_STORAGE | KV_NODE_GATEWAY, DEAD = 6 };
     static const uint32_t roles[] = {0, CATALOG, CATALOG, CATALOG, DATA, DATA, DATA};
-    struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = _i == 0 ? 3 : 1};
-    start((struct cluster_options){.nodes = DEAD, .replicas = 3, .roles_of = roles, .tune = stay_unfinalized});
+    struct kv_keyspace k = {.name = kv_str("few"), .kind = KV_KEY_HASH, .partitions = 1, .replicas = 3};
+    start((struct cluster_options){.nodes = DEAD, .replicas = 3, .roles_of = roles});
     for (uint32_t node = 4; node <= DEAD; node++) sim_host_pause(cluster_host(cluster, node), KV_SECONDS(60));
     define_keyspace(KV_OP_KSCREATE, &k);
     uint32_t creator = cluster_coordinator(cluster);
@@ -130,8 +123,7 @@ START_TEST(an_unfinalized_cluster_begins_a_partition_beside_a_dead_minority)
     ck_assert(cluster_start(cluster, creator) && cluster_start(cluster, 4) && cluster_start(cluster, 5));
     run_seconds(10);
     const struct worker *w = cluster_worker(cluster, 1);
-    ck_assert(map_is_whole(w, keyspaces_named(w, k.name)) == (_i == 0));
-    if (_i == 1) ck_assert(cluster_start(cluster, DEAD));
+    ck_assert(map_is_whole(w, keyspaces_named(w, k.name)));
     RUN_UNTIL(strcmp(ask(1, "SET key value"), "+OK\r\n") == 0)
     finish();
 }
@@ -293,7 +285,7 @@ int main(void)
     tcase_add_loop_test(tc, a_node_that_misses_the_creation_begins_its_partitions, 1, 4);
     tcase_add_loop_test(tc, an_alteration_begins_no_partition_again, 0, 3);
     tcase_add_loop_test(tc, a_partition_begins_late, 0, 3);
-    tcase_add_loop_test(tc, an_unfinalized_cluster_begins_a_partition_beside_a_dead_minority, 0, 2);
+    tcase_add_test(tc, a_partition_begins_beside_a_dead_minority);
     tcase_add_loop_test(tc, a_late_partition_begins_with_its_first_labels, 0, 2);
     tcase_add_loop_test(tc, a_cancelled_alteration_of_default_is_undone, 0, 3);
     tcase_add_test(tc, an_alteration_without_a_number_keeps_the_replicas_of_default);

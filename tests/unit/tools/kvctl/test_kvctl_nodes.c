@@ -1,4 +1,4 @@
-/* Which nodes of 0.3.0 kvctl refuses to back up, restore into or repair. */
+/* Which nodes kvctl refuses to back up, restore into or repair. */
 #include "tests/unit/unit.h"
 #include "tools/kvctl/nodes.c"  // NOLINT(bugprone-suspicious-include)
 #include "tools/kvctl/output.c" // NOLINT(bugprone-suspicious-include)
@@ -29,37 +29,28 @@ static int check(const char *reply)
     json_t *json = json_loads(reply, 0, NULL);
     ck_assert_ptr_nonnull(json);
     said[0] = '\0';
-    int code = nodes_check_supported(NULL, 7, json);
+    int code = level_check(NULL, &(struct node){.id = 7, .json = json});
     json_decref(json);
     ck_assert_int_eq(said[0] == '\0', code == EXIT_OK);
     return code;
 }
 
-START_TEST(several_workers_are_refused)
+START_TEST(a_level_below_5_is_refused_until_it_is_finalized)
 {
-    ck_assert_int_eq(check("{\"workers\":2,\"feature_level\":4,\"feature_floor\":4}"), EXIT_CONDITION);
-    ck_assert_ptr_nonnull(strstr(said, "node 7 has 2 workers"));
-    ck_assert_int_eq(check("{\"workers\":16,\"running\":false}"), EXIT_CONDITION);
-}
-END_TEST
-
-START_TEST(a_level_below_4_is_refused_until_it_is_finalized)
-{
-    ck_assert_int_eq(check("{\"workers\":1,\"feature_level\":1,\"feature_floor\":1}"), EXIT_CONDITION);
-    ck_assert_int_eq(check("{\"workers\":1,\"feature_level\":3,\"feature_floor\":4}"), EXIT_CONDITION);
-    ck_assert_ptr_nonnull(strstr(said, "node 7 runs at feature level 3"));
-    ck_assert_int_eq(check("{\"workers\":1,\"feature_level\":4,\"feature_floor\":4}"), EXIT_OK);
+    ck_assert_int_eq(check("{\"feature_level\":1,\"feature_floor\":1}"), EXIT_CONDITION);
+    ck_assert_int_eq(check("{\"feature_level\":4,\"feature_floor\":5}"), EXIT_CONDITION);
+    ck_assert_ptr_nonnull(strstr(said, "node 7 runs at feature level 4"));
+    ck_assert_int_eq(check("{\"feature_level\":6,\"feature_floor\":6}"), EXIT_OK);
     ck_assert_int_eq(check("{\"feature_level\":5,\"feature_floor\":5}"), EXIT_OK);
 }
 END_TEST
 
 START_TEST(a_node_that_joins_or_is_down_is_not_refused)
 {
-    ck_assert_int_eq(check("{\"workers\":1,\"feature_level\":1,\"feature_floor\":0}"), EXIT_OK);
-    ck_assert_int_eq(check("{\"workers\":1,\"feature_level\":0,\"feature_floor\":4}"), EXIT_OK);
-    ck_assert_int_eq(nodes_check_supported(NULL, 7, NULL), EXIT_OK);
+    ck_assert_int_eq(check("{\"feature_level\":1,\"feature_floor\":0}"), EXIT_OK);
+    ck_assert_int_eq(check("{\"feature_level\":0,\"feature_floor\":4}"), EXIT_OK);
+    ck_assert_int_eq(level_check(NULL, &(struct node){.id = 7}), EXIT_OK);
 }
 END_TEST
 
-UNIT_MAIN("kvctl_nodes", several_workers_are_refused, a_level_below_4_is_refused_until_it_is_finalized,
-          a_node_that_joins_or_is_down_is_not_refused)
+UNIT_MAIN("kvctl_nodes", a_level_below_5_is_refused_until_it_is_finalized, a_node_that_joins_or_is_down_is_not_refused)

@@ -1,4 +1,4 @@
-#include "storage/offline/offline.h"
+#include "storage/store/offline.h"
 
 #include <stdio.h>
 #include <stdlib.h>
