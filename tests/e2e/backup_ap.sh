@@ -4,6 +4,7 @@
 # rebuild a cluster together, and their keyspaces grow back as nodes join.
 # test: soak
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # the survivors must lack some partitions of `default`
 each() { # KEYSPACE COMMAND: for the numbers 1 to 50, which stand for &
     { echo "select $1" && seq 50 | sed "s/.*/$2/"; } | redis-cli -p "$P"
 }
