@@ -28,15 +28,18 @@ INCLUDES   = $(patsubst -I%,-isystem %,$(filter-out %/editline,$(filter -I%,$(PK
 WARN_SANITIZE = $(if $(is_clang),,-Wno-maybe-uninitialized -Wno-format-truncation)
 # gcc for x86 clears structures by `rep stos`, which takes 10 ns to begin, and a write clears five of them: memset() needs half of that.
 MEMSET := $(shell $(CC) -mmemset-strategy=libcall:-1:noalign -E -x c /dev/null >/dev/null 2>&1 && echo -mmemset-strategy=libcall:-1:noalign)
-# The node alone is optimised across files, as a write passes through a hundred small functions. Fat objects let all else link as fast as ever.
-LTO_FLAGS = -flto -ffat-lto-objects --param=max-inline-insns-auto=60 --param=inline-unit-growth=80
-LTO := $(if $(SANITIZE)$(DEFINES),,$(shell $(CC) -Werror $(LTO_FLAGS) -S -o /dev/null -x c /dev/null 2>/dev/null && echo $(LTO_FLAGS)))
+# Only kvd is optimized across files, because a write passes through a hundred small functions. It has objects of its
+# own for that, which hold no machine code and compile quickly. With LTO= it links the objects that all programs share.
+LTO_FLAGS = $(if $(is_clang),-flto=thin,-flto --param=max-inline-insns-auto=60 --param=inline-unit-growth=80)
+LTO_JOBS  = $(if $(is_clang),-flto-jobs=$(JOBS),-flto=$(JOBS))
+can_link  = echo 'int main(void) { return 0; }' | $(CC) -Werror $(1) -o /dev/null -x c - 2>/dev/null
+LTO := $(if $(SANITIZE)$(DEFINES)$(COVERAGE),,$(shell $(call can_link,$(LTO_FLAGS)) && echo $(LTO_FLAGS)))
 CFLAGS = $(DIALECT) -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen \
          $(ARCH_FLAGS) $(INCLUDES) \
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
 # The target stays a variable, so the list of headers holds however BUILD is spelled. It omits the generated ones.
 track_headers = -MMD -MP -MT '$$(BUILD)/obj/$*$(1)'
-LDFLAGS = -g -pthread -fno-lto $(if $(SANITIZE),-fsanitize=$(SANITIZE))
+LDFLAGS = -g -pthread $(if $(SANITIZE),-fsanitize=$(SANITIZE))
 # Empty until the libraries are installed; `make run` and `make test` build in a second make for that reason.
 LIBS   := $(call pkg_libs,$(call modules,node)) -lm
 
@@ -97,7 +100,10 @@ $(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c
 	$(CC) $(DIALECT) -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) $(INCLUDES) -I$(BUILD)/gen -c -o $@ $<
 $(BUILD)/obj/%.o: %.c $(gen)
 	@mkdir -p $(@D)
-	$(CC) $(CFLAGS) $(call track_headers,.o) $(if $(filter client/% raft/% storage/% server/%,$<),$(LTO)) -c -o $@ $<
+	$(CC) $(CFLAGS) $(call track_headers,.o) -c -o $@ $<
+$(BUILD)/obj/%.lto.o: %.c $(gen)
+	@mkdir -p $(@D)
+	$(CC) $(CFLAGS) $(call track_headers,.lto.o) $(LTO) -c -o $@ $<
 
 define layer_rule
 $$(BUILD)/lib$(1).a: $$(call obj,$$(src_$(1))) $$(foreach p,$$(pb_$(1)),$$(BUILD)/obj/gen/$$(p).pb-c.o)
@@ -110,8 +116,18 @@ link = $(CC) $(LDFLAGS) $(filter -L%,$(PKG_PATHS)) -o $@ $(filter %.o,$^) $(filt
 
 # Programs
 programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
+# The file kvd.no-lto marks a kvd that was linked with LTO=, so that the next full build replaces that kvd.
+ifeq ($(LTO),)
 $(BUILD)/kvd: $(call obj,server/main.c) $(call libs,server)
-	$(link) $(if $(LTO),$(OPT) $(MEMSET) $(LTO) -flto=$(JOBS))
+	@touch $@.no-lto
+	$(link)
+else
+$(BUILD)/kvd: $(patsubst %.c,$(BUILD)/obj/%.lto.o,server/main.c $(foreach l,$(needs_server),$(src_$(l)))) \
+              $(foreach l,$(needs_server),$(pb_$(l):%=$(BUILD)/obj/gen/%.pb-c.o)) \
+              $(if $(wildcard $(BUILD)/kvd.no-lto),always)
+	$(link) $(OPT) $(MEMSET) $(LTO) $(LTO_JOBS)
+	@rm -f $@.no-lto
+endif
 $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl tools/kvctl/*)) $(call libs,tools)
 	$(link) $(call pkg_libs,libedit expat) -lcsv -ldl
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
@@ -161,13 +177,15 @@ deps-test: ## and those for the tests
 deps-dev: ## and those for the static checks, the fuzzers and the bench
 	@sh tools/deps dev
 
-run: deps ## build, start three nodes, load the package catalogue, kill the leader, look
-	@echo "building (the first time takes a few minutes)"
-	@$(MAKE) --no-print-directory -s -j$(JOBS) all
+# The demos need only kvd and kvctl. They keep a kvd that is up to date, and otherwise link one without LTO.
+demo-built: deps
+	@echo "building kvd and kvctl (the first time takes a minute or two)"
+	+@kvd=; $(submake) -q $(BUILD)/kvd || kvd=$(BUILD)/kvd; $(submake) LTO= $$kvd $(BUILD)/kvctl
+
+run: demo-built ## build, start three nodes, load the package catalogue, kill the leader, look
 	@sh tools/demo
 
-demo-cap: deps ## split five nodes 2/3 under traffic, and compare CP and AP keyspaces
-	@$(MAKE) --no-print-directory -s -j$(JOBS) all
+demo-cap: demo-built ## split five nodes 2/3 under traffic, and compare CP and AP keyspaces
 	@BUILD=$(BUILD) tools/demo-cap/main.py
 
 test: deps-test ## unit tests, fixed simulator seeds, end-to-end tests; T=name runs one, MODE=soak the long ones too
@@ -189,7 +207,7 @@ deb: all ## build a Debian package into build/
 	@$(package_env) sh tools/package/deb
 clean: ## remove build/
 	rm -rf $(BUILD)
-.PHONY: all help deps deps-test deps-dev run demo-cap test format install uninstall deb clean
+.PHONY: all always help deps deps-test deps-dev demo-built run demo-cap test format install uninstall deb clean
 
 include server/protocol/http/targets.mk
 include server/txn/script/targets.mk

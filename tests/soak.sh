@@ -3,7 +3,7 @@
 # They end within 90 minutes on two cores. With SIZE=full they take many hours.
 set -u
 cd "$(dirname "$0")/.." || exit 1
-parts=(tests clang sanitize tsan paths seeds model mutants jepsen fuzz mixed lint compat)
+parts=(tests sanitize tsan paths seeds model mutants jepsen fuzz mixed clang lint compat)
 for name; do
     [[ " ${parts[*]} " == *" $name "* ]] && continue
     echo "soak: no part named '$name'; there are: ${parts[*]}" >&2
@@ -12,7 +12,7 @@ done
 size=${SIZE:-default}
 [[ $size =~ ^(default|full)$ ]] || { echo "soak: SIZE '$size' is neither default nor full" >&2 && exit 2; }
 sized() { if [ "$size" = full ]; then echo "$2"; else echo "$1"; fi; } # DEFAULT FULL
-[ $# -gt 0 ] || set -- "${parts[@]:0:${#parts[@]} - $(sized 2 0)}" # .ci/run has the last two
+[ $# -gt 0 ] || set -- "${parts[@]:0:${#parts[@]} - $(sized 3 0)}" # .ci/run has the last three
 left_out='arm64 large_million cross_path jepsen mixed' # the last three are parts of their own
 unsimulated='e2e unit/client unit/raft unit/server unit/storage unit/tools' # seeds stand in for unit/sim
 threaded='io_threads archive backup scrub scripts large_values reclaim tls' # they give most work to other threads

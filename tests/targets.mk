@@ -24,8 +24,12 @@ compat: deps-test ## a rolling upgrade from the last release, built from git his
 apps: deps-test ## Redis libraries and job queues on three nodes, also through kills, pauses, cuts and restarts
 	+@$(call run_tests,soak,apps)
 	+@$(call run_tests,soak,applications)
-check: layers ## layers, and both compilers without a warning
-	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 all
+# These tests need no helper programs. They cover the embedded files, the wrapped function of Lua, and libkv.
+clang_tests = e2e/rights e2e/http_api e2e/make_install
+check: layers ## layers, and the build of a bare Debian: clang with ThinLTO, without a warning, and some tests on it
+	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 all
+	@[ ! -e $(BUILD)/clang/kvd.no-lto ] || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
+	@BUILD=$(BUILD)/clang CC=$(CLANG) JOBS=$(JOBS) bash tests/run.sh $(clang_tests)
 layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
 

@@ -6,7 +6,7 @@ ifeq ($(shell $(PKG_CONFIG) --exists libllhttp 2>/dev/null && echo yes),yes)
 INCLUDES += $(shell $(PKG_CONFIG) --cflags libllhttp)
 LIBS     += $(shell $(PKG_CONFIG) --libs libllhttp)
 else
-$(BUILD)/libserver.a: $(patsubst %,$(BUILD)/obj/llhttp/%.o,api http llhttp)
+$(BUILD)/libserver.a $(BUILD)/kvd: $(patsubst %,$(BUILD)/obj/llhttp/%.o,api http llhttp)
 $(gen): | $(BUILD)/gen/llhttp.h
 $(BUILD)/gen/llhttp.h: | $(BUILD)/deps.ok
 	@mkdir -p $(@D)
@@ -18,5 +18,6 @@ endif
 LIBS += -lwslay
 
 # assets.c embeds these with .incbin, which the compiler's dependency files do not list.
-$(BUILD)/obj/server/protocol/http/assets.o: server/protocol/http/openapi.json $(wildcard server/protocol/http/dashboard/*)
-$(BUILD)/obj/server/protocol/http/assets.o: LTO =
+assets_obj = $(addprefix $(BUILD)/obj/server/protocol/http/assets,.o .lto.o)
+$(assets_obj): server/protocol/http/openapi.json $(wildcard server/protocol/http/dashboard/*)
+$(assets_obj): override LTO =
