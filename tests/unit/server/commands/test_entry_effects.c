@@ -1,0 +1,314 @@
+/* A replica must replay a stored entry exactly as the release that wrote it applied it. This test applies fixed stories
+ * of commands as entries of a released level, and compares a digest of all replies and rows with that of the release.
+ *
+ * The digests were computed by this file when linked with the libraries of 0.4.0 (4981f411). Never update one: put the
+ * change under a new rule of entry_rules.h. With ENTRY_TRANSCRIPT=1 each entry is printed, so that two builds can be
+ * compared. The test draws its own random numbers, because the simulator's grammar grows with each release. */
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+
+#include "client/wire/client_id.h"
+#include "client/wire/resp.h"
+#include "client/wire/txn.h"
+#include "server/commands/entry.h"
+#include "server/commands/txn/overlay.h"
+#include "server/commands/txn/txn_step.h"
+#include "tests/unit/server/commands/entry_stories.h"
+#include "tests/unit/unit.h"
+
+constexpr uint32_t WORDS_MAX = 64;
+constexpr uint32_t ENTRIES = 1500; /* of one story */
+constexpr uint32_t FIRST_LEVEL = 4;
+constexpr uint32_t LAST_LEVEL = 5;
+
+struct replay {
+    struct overlay rows;
+    struct descriptor descriptor, born;
+    struct kv_key_rule rule;
+    struct txn_id txn;     /* of the last TXLOCK that succeeded */
+    struct kv_buf dump;    /* the reply of the last DUMP */
+    struct kv_arena words; /* of the current entry */
+    uint64_t random, index, clock_ms, stream_ms, digest;
+    uint32_t shown_id; /* of the keyspace that KSSHOW returned last */
+};
+
+static uint32_t draw(struct replay *r, uint32_t below)
+{
+    r->random = r->random * 6364136223846793005U + 1442695040888963407U;
+    return (uint32_t)(r->random >> 33) % below;
+}
+
+/* FNV-1a, followed by the size, so that the boundaries between fields count. */
+static uint64_t mix(uint64_t digest, struct kv_slice bytes)
+{
+    for (size_t i = 0; i < bytes.size; i++) digest = (digest ^ bytes.data[i]) * 0x100000001b3;
+    return (digest ^ bytes.size) * 0x100000001b3;
+}
+
+/* ---- commands ---- */
+
+static void append_number(struct kv_buf *out, uint64_t number)
+{
+    char text[24];
+    kv_buf_append(out, text, (size_t)snprintf(text, sizeof text, "%" PRIu64, number));
+}
+
+static void append_nodes(struct kv_buf *out)
+{
+    static const uint8_t keys[2][32] = {{1}, {2}};
+    struct kv_node_info nodes[] = {{.id = 1, .host = kv_str("one"), .port = 7401, .key = kv_slice(keys[0], 32)},
+                                   {.id = 2, .host = kv_str("two"), .port = 7401, .key = kv_slice(keys[1], 32)}};
+    kv_map_encode(&(struct kv_map_info){.nodes = nodes, .node_count = 2}, out);
+}
+
+static void append_keyspace(struct replay *r, const char *name, struct kv_buf *out)
+{
+    const struct {
+        const char *name;
+        struct kv_keyspace keyspace;
+    } messages[] = {
+        {"@cp", {.partitions = 2}},
+        {"@adaptive", {.layout = KV_LAYOUT_ADAPTIVE, .target.replicas = 3, .is_target_implied = true}},
+        {"@numbered", {.database = 4, .is_protected = true}},
+        {"@ap", {.mode = KV_MODE_AP, .sloppy = true}},
+        {"@strict", {.id = r->shown_id, .mode = KV_MODE_AP, .alters_strict = true, .strict = true}},
+    };
+    for (size_t i = 0; i < sizeof messages / sizeof messages[0]; i++) {
+        struct kv_keyspace keyspace = messages[i].keyspace;
+        keyspace.kind = KV_KEY_HASH;
+        if (strcmp(name, messages[i].name) == 0) kv_keyspace_encode(&keyspace, out);
+    }
+    ck_assert_msg(out->size > 0, "a story has the unknown word %s", name);
+}
+
+static struct kv_slice locked_key(struct replay *r)
+{
+    struct kv_key key;
+    ck_assert_int_eq(kv_key_encode(&r->rule, kv_str("a"), &key), KV_OK);
+    return kv_arena_copy(&r->words, kv_key_slice(&key));
+}
+
+/* Appends a step of the transaction that has locked the key last. "@lock" begins another transaction. */
+static void append_step(struct replay *r, const char *name, struct kv_buf *out)
+{
+    struct txn_step step = {.id = r->txn, .primary = locked_key(r)};
+    struct kv_buf effects = {};
+    if (strcmp(name, "@lock") == 0) step.id = (struct txn_id){.nonce = {r->index + 1, 1}};
+    if (strcmp(name, "@effects") == 0) {
+        struct store_row row = {
+            .class = STORE_ELEMENTS, .key = step.primary, .value = kv_slice("abcd", 1 + draw(r, 4))};
+        txn_change_put(&effects, &(struct store_op){.kind = STORE_PUT, .row = row});
+    }
+    txn_step_put(out, &step);
+    txn_item_put(out, &(struct txn_item){.key = step.primary, .grant = step.id.grant, .data = kv_buf_slice(&effects)});
+    kv_buf_free(&effects);
+}
+
+static void append_word(struct replay *r, char *word, struct kv_buf *out)
+{
+    char *times = strchr(word, '^');
+    if (times != nullptr) *times++ = '\0';
+    if (word[0] != '@')
+        for (long i = times == nullptr ? 1 : strtol(times, nullptr, 10); i > 0; i--) kv_buf_append_text(out, word);
+    else if (strcmp(word, "@n") == 0 || strcmp(word, "@many") == 0) append_number(out, draw(r, 200));
+    else if (strcmp(word, "@id") == 0) append_number(out, ++r->stream_ms);
+    else if (strcmp(word, "@recent") == 0) append_number(out, r->stream_ms - draw(r, 8));
+    else if (strcmp(word, "@dump") == 0) kv_buf_append_slice(out, kv_buf_slice(&r->dump));
+    else if (strcmp(word, "@nodes") == 0) append_nodes(out);
+    else if (strcmp(word, "@born") == 0) descriptor_encode(&r->born, out);
+    else if (strcmp(word, "@password") == 0) kv_buf_append_text(out, "$argon2id$v=19$m=8,t=1,p=1$c2FsdA$aGFzaA");
+    else if (strcmp(word, "@key") == 0) kv_buf_append_slice(out, locked_key(r));
+    else if (strstr("@lock @step @effects", word) != nullptr) append_step(r, word, out);
+    else append_keyspace(r, word, out);
+}
+
+static struct kv_slice keep(struct replay *r, struct kv_buf *bytes)
+{
+    struct kv_slice kept = kv_arena_copy(&r->words, kv_buf_slice(bytes));
+    kv_buf_free(bytes);
+    return kept;
+}
+
+static struct kv_txn_command expand(struct replay *r, const char *line)
+{
+    struct kv_slice *words = kv_arena_alloc(&r->words, WORDS_MAX * sizeof *words);
+    uint32_t count = 0;
+    char copy[160], *rest = copy;
+    ck_assert_int_lt(snprintf(copy, sizeof copy, "%s", line), sizeof copy);
+    for (char *choices; (choices = strsep(&rest, " ")) != nullptr;) {
+        char *options[8];
+        uint32_t option_count = 0;
+        while (choices != nullptr) options[option_count++] = strsep(&choices, "|");
+        char *word = options[draw(r, option_count)];
+        for (int i = strcmp(word, "@many") == 0 ? 40 : strcmp(word, "-") != 0; i > 0; i--) {
+            struct kv_buf bytes = {};
+            append_word(r, word, &bytes);
+            words[count++] = keep(r, &bytes);
+        }
+    }
+    const struct kv_op_info *info = kv_op_info(kv_op_find(words[0]));
+    ck_assert_msg(info != nullptr && (int)count > info->arity_min, "no such command, or too few words: %s", line);
+    return (struct kv_txn_command){kv_op_find(words[0]), words + 1, count - 1};
+}
+
+/* Wraps the command in a transaction. Some have an idempotency key, which one of two users owns. */
+static struct kv_txn_command transact(struct replay *r, struct kv_txn_command command)
+{
+    struct kv_txn_body body = {.commands = &command, .command_count = 1};
+    struct kv_slice *args = kv_arena_alloc(&r->words, 2 * sizeof *args);
+    struct kv_buf bytes = {};
+    if (draw(r, 8) == 0) {
+        body.idempotency_key = kv_str("once");
+        body.owner = kv_str(draw(r, 2) == 0 ? "ann" : "bob");
+        body.retention_ms = 1000;
+    }
+    kv_txn_encode(&body, &bytes);
+    args[0] = kv_txn_first_key(&body);
+    args[1] = keep(r, &bytes);
+    return (struct kv_txn_command){KV_OP_TXN, args, 2};
+}
+
+/* ---- entries ---- */
+
+static void execute(const struct entry *e)
+{
+    entry_execute_begin(e);
+    entry_execute_end(e, exec_run(e->x, e->command->op, e->command->args, e->command->arg_count));
+}
+
+/* Notes what later words of the story refer to. */
+static void note_results(struct replay *r, const struct entry *e)
+{
+    struct kv_slice reply = kv_buf_slice(e->x->reply);
+    struct resp_value v;
+    struct kv_keyspace k;
+    if (e->command->op == KV_OP_TXLOCK && e->reply->err == KV_OK)
+        r->txn = (struct txn_id){.nonce = {e->index, 1}, .grant = {1, e->index}};
+    if (e->x->born_count > 0) r->born = e->x->born[0];
+    if (resp_next(&reply, SIZE_MAX, &v) != KV_OK || v.type != RESP_BULK) return;
+    if (e->command->op == KV_OP_KSSHOW && kv_keyspace_decode(v.text, &r->words, &k) == KV_OK) r->shown_id = k.id;
+    if (e->command->op != KV_OP_DUMP) return;
+    kv_buf_clear(&r->dump);
+    kv_buf_append_slice(&r->dump, v.text);
+}
+
+/* The digest of the rows is a sum, since the order in which an entry writes them is free. */
+static uint64_t digest_of_rows(const struct replay *r)
+{
+    uint64_t sum = 0;
+    for (const struct overlay_change *c = r->rows.first; c != nullptr; c = c->next) {
+        const struct store_row *row = &c->op.row;
+        if (c->op.kind != STORE_PUT) continue;
+        sum += mix(mix(mix(row->class, row->key), row->sub), row->value);
+    }
+    return sum;
+}
+
+static void apply(struct replay *r, struct kv_txn_command command, const char *line)
+{
+    struct command c = {.op = command.op, .args = command.args, .arg_count = command.arg_count};
+    struct kv_buf value = {}, rows = {};
+    struct kv_reply reply = {.applied = KV_APPLIED_YES};
+    struct exec x = {.reply = &value, .rows = &rows};
+    struct exec_place place;
+    struct entry e = {.descriptor = &r->descriptor, .command = &c, .index = ++r->index, .x = &x, .reply = &reply};
+    struct entry_partition partition = {.descriptor = &r->descriptor, .rule = &r->rule, .state = &r->rows.state};
+    if (r->descriptor.id == KV_PARTITION_SYSTEM) partition.place = &place;
+    c.stamp_ms = r->clock_ms += draw(r, 10);
+    entry_exec_init(&x, &partition, c.op, c.stamp_ms);
+    if (r->descriptor.feature >= ENTRY_CLOCK_DOUBT && draw(r, 10) == 0) x.latest_ms = c.stamp_ms + 25;
+
+    uint8_t sub[COMMAND_SUB_BYTES];
+    struct kv_slice user_key;
+    struct kv_key key;
+    c.sequence = 1 + draw(r, 4); /* Few numbers are in use, so some entries are repeats. */
+    memcpy(c.client + KV_CLIENT_TAG_AT, KV_CLIENT_TAG_SESSION, KV_CLIENT_TAG_BYTES);
+    command_sub(&c, sub);
+    if (draw(r, 8) == 0 && entry_first_key(&r->rule, &c, &user_key, &key))
+        e.dedup = (struct dedup_id){kv_key_slice(&key), sub};
+
+    (void)entry_decide(&e, execute);
+    entry_finish(&e);
+    ck_assert_msg(x.failed == KV_OK, "%s: %s", line, kv_err_name(x.failed));
+    note_results(r, &e);
+    for (const struct store_op *op = x.ops; op < x.ops + x.op_count; op++)
+        if (op->kind != STORE_DELETE_RANGE || kv_slice_cmp(op->range.from, op->range.to) < 0)
+            (void)overlay_apply(&r->rows, op);
+    r->digest = mix(r->digest + reply.err + reply.expire_ms + reply.version.index, kv_buf_slice(&value));
+    if (x.op_count > 0) r->digest += digest_of_rows(r);
+    if (getenv("ENTRY_TRANSCRIPT") != nullptr) {
+        kv_buf_append_u8(&value, 0);
+        const char *text = (const char *)kv_buf_slice(&value).data;
+        printf("%016" PRIx64 "\t%s\t%.*s\n", r->digest, line, (int)strcspn(text, "\r\n"), text);
+    }
+    exec_free(&x);
+    kv_buf_free(&value);
+    kv_buf_free(&rows);
+}
+
+/* Applies each line of the story once, and then lines at random. */
+static uint64_t replay(const char *const *story, struct kv_key_rule rule, uint32_t level, uint64_t digest)
+{
+    struct replay r = {.rule = rule, .random = rule.kind, .clock_ms = 1780000000000, .stream_ms = 10, .digest = digest};
+    r.descriptor = (struct descriptor){.id = story == story_catalog ? KV_PARTITION_SYSTEM : 9,
+                                       .keyspace = rule.keyspace,
+                                       .kind = (enum descriptor_kind)rule.kind,
+                                       .feature = level,
+                                       .range_epoch = 1,
+                                       .value_bytes_max = 1 << 20,
+                                       .dedup_retention_ms = 1000,
+                                       .replicas = {{.id = 1, .node = 1}, {.id = 2, .node = 2}},
+                                       .replica_count = 2};
+    kv_key_start(rule.kind, rule.keyspace, &r.descriptor.from);
+    kv_key_end(rule.kind, rule.keyspace, &r.descriptor.to);
+    overlay_init(&r.rows, nullptr);
+    uint32_t line_count = 0;
+    while (story[line_count] != nullptr) line_count++;
+    for (uint32_t i = 0; i < ENTRIES; i++) {
+        const char *line = story[i < line_count ? i : draw(&r, line_count)];
+        struct kv_txn_command command = expand(&r, line);
+        bool is_transaction = draw(&r, 4) == 0 && story != story_catalog && kv_op_is_redis(command.op);
+        apply(&r, is_transaction ? transact(&r, command) : command, line);
+        kv_arena_free(&r.words);
+    }
+    overlay_clear(&r.rows);
+    kv_buf_free(&r.dump);
+    return r.digest;
+}
+
+static const struct {
+    const char *name, *const *story;
+    uint64_t digests[LAST_LEVEL - FIRST_LEVEL + 1];
+} pinned[] = {
+    {"strings", story_strings, {0x0820bf1d93591807, 0x744bb3af89077f9f}},
+    {"hashes", story_hashes, {0xbb034d17f3db4396, 0x1893f3cd2b94041f}},
+    {"lists", story_lists, {0x9298c32c1d7090a1, 0xbff269ab38b27311}},
+    {"sets", story_sets, {0xf6bbf6fa073deec6, 0x80b50b0216ad7dab}},
+    {"sorted sets", story_sorted_sets, {0xfea7b1691177c1df, 0xaa2f0f97e5b310de}},
+    {"streams", story_streams, {0xe108aaa9ee7b8eee, 0x49fd35c7cb0fc494}},
+    {"two-phase commit", story_two_phase_commit, {0xad5b93f960fb8c66, 0x946dda099a6fe38d}},
+    {"catalog", story_catalog, {0x3f7c3c1b5ae07d11, 0xea6beef80c7c2f0a}},
+};
+
+START_TEST(entries_of_released_levels_keep_their_replies_and_rows)
+{
+    uint32_t differences = 0;
+    ck_assert_int_ge(sodium_init(), 0);
+    for (size_t i = 0; i < sizeof pinned / sizeof pinned[0]; i++) {
+        const char *const *story = pinned[i].story;
+        for (uint32_t level = FIRST_LEVEL; level <= LAST_LEVEL; level++) {
+            uint64_t digest = story == story_catalog ? replay(story, kv_key_rule_system, level, 0) : 0;
+            for (enum kv_key_kind kind = KV_KEY_RANGE; story != story_catalog && kind <= KV_KEY_HASH; kind++)
+                digest = replay(story, (struct kv_key_rule){.keyspace = 2, .kind = kind}, level, digest);
+            if (digest == pinned[i].digests[level - FIRST_LEVEL]) continue;
+            printf("%s at level %u: 0x%016" PRIx64 "\n", pinned[i].name, level, digest);
+            differences++;
+        }
+    }
+    (void)fflush(stdout);
+    ck_assert_msg(differences == 0, "%u stories have other replies or rows than in the release", differences);
+}
+END_TEST
+
+UNIT_MAIN("entry_effects", entries_of_released_levels_keep_their_replies_and_rows)
