@@ -1,6 +1,6 @@
 # Test, lint and benchmark targets other than `make test`.
 FIRST_RELEASE = 49b23b1
-LAST_RELEASE  = 85d379ed
+LAST_RELEASE  = 4981f411
 export RELEASE_BUILDS ?= $(BUILD)/release
 CLANG = clang-22
 SEEDS ?= 1..20

@@ -1,7 +1,8 @@
 #!/bin/sh
 # A finalized cluster of the last release is upgraded node by node under load, rolled back, upgraded again and finalized.
 # While it is mixed, old and new replicas apply the same entries, so their scrubs must agree. The clients of each release
-# work with the nodes of both. In the end the release refuses the directories.
+# work with the nodes of both, except that a new node refuses the old kvctl a backup. In the end the release refuses the
+# directories.
 # test: compat long seconds=500
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib_release.sh"
@@ -10,7 +11,7 @@ addresses=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N runs=0
 client() { /usr/bin/python3 tests/e2e/compat_client.py "$1" "$P" "${2:-1}"; } # VERB [ARGUMENT]
 compared() { cat "$T"/c/node-?/log | grep -c 'scrub .*answers=3'; }
 compared_beyond() { [ "$(compared)" -gt "$1" ]; }
-users() { "$1" user list -o json | jq -c 'del(.users[] | .starts_in, .old_password)'; } # PROGRAM
+users() { "$1" user list -o json; } # PROGRAM
 level() { kvctl upgrade status -o json | jq .level; }
 events() { # PROGRAM
     "$1" watch --keyspace ranged --cursor "$cursor" --prefix first/ --no-wait -o json 2>/dev/null |
@@ -39,7 +40,12 @@ works() { # WHEN: all data is there, and the clients of both releases work
         printf 'incr alice -1\nincr bob 1\n' | $program txn >/dev/null || die "$1: a transaction of $program"
         $program get absent 2>/dev/null
         [ $? = 3 ] || die "$1: $program has another exit code for a missing key"
-        $program backup create "$T/$program-$1" >/dev/null || die "$1: $program makes no backup"
+        if [ $program = old_kvctl ] && [ "$1" != released ] && [ "$1" != rolled-back ]; then
+            $program backup create "$T/$program-$1" 2>"$T/err" && die "$1: a new node serves the old kvctl a backup"
+            grep -q 'too old' "$T/err" || die "$1: the old kvctl is not told why: $(cat "$T/err")"
+        else
+            $program backup create "$T/$program-$1" >/dev/null || die "$1: $program makes no backup"
+        fi
     done
     cp "$T/want" "$T/keys-$1"
     runs=$((runs + 1))
@@ -78,7 +84,7 @@ expect "node 1 runs" "$(realpath "$B/kvd")" "$(readlink "/proc/$(cat "$T/c/node-
 until_ok 20 doctor_finds kvctl mixed_versions systemctl || die "doctor says: $(kvctl doctor)"
 kvctl upgrade finalize 2>"$T/err" && die "a cluster with old nodes is finalized"
 grep -q 'node [23]' "$T/err" || die "the old node is not named: $(cat "$T/err")"
-redis-cli -p "$P" CLIENT KILL USER nobody | grep -q 'not upgraded yet' || die "CLIENT KILL hides the old nodes"
+expect "CLIENT KILL reaches the old nodes" 0 "$(redis-cli -p "$P" CLIENT KILL USER reader)"
 fill one
 stays_equal 1
 works one-upgraded
@@ -95,7 +101,7 @@ fill back
 stays_equal 3
 replace_node old_cluster 3
 works rolled-back
-expect "the level after the rollback" 4 "$(level)"
+expect "the level after the rollback" 5 "$(level)"
 
 replace_node cluster 1
 replace_node cluster 2
@@ -104,7 +110,7 @@ kvctl upgrade finalize 2>/dev/null && die "finalized although node 3 is down"
 until_ok 20 kvctl upgrade finalize --without 3 || die "finalize: $(kvctl upgrade finalize --without 3 2>&1)"
 cluster start 3 >/dev/null || die "start"
 until_ok 20 kvctl upgrade finalize || die "node 3 does not follow: $(kvctl upgrade finalize 2>&1)"
-expect "the level" 5 "$(level)"
+expect "the level" 6 "$(level)"
 fill finalized
 works finalized
 
@@ -129,6 +135,8 @@ restores() { # cluster|old_cluster PROGRAM MAKER WHEN
     echo "ok: $2 restores $3-$4 into $1"
 }
 restores cluster kvctl kvctl released
-restores cluster old_kvctl old_kvctl finalized
+restores cluster kvctl old_kvctl rolled-back
+restores cluster old_kvctl old_kvctl released
+restores cluster kvctl kvctl finalized
 restores old_cluster kvctl kvctl one-upgraded
 cluster down >/dev/null || die "down"

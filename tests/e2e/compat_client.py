@@ -28,6 +28,9 @@ def fill():
         run("SADD", f"{name}/set", "a", "b" * 600)
         run("ZADD", f"{name}/zset", *(word for i in range(300) for word in (i / 4, f"member{i}")))
         run("EXPIREAT", f"{name}/zset", FAR)
+        run("HSET", f"{name}/packed", "timed", 1, "lasting", 2)
+        run("HEXPIREAT", f"{name}/packed", FAR, "FIELDS", 1, "timed")
+        run("SETRANGE", f"{name}/pieces", 70000, "end")
         for entry in range(1, 6):
             run("XADD", f"{name}/stream", f"{entry}-0", "n", entry)
         run("XGROUP", "CREATE", f"{name}/stream", "group", "0")
@@ -49,7 +52,7 @@ def dump():
         run = connect(keyspace, int(sys.argv[3])).execute_command
         read = {
             b"string": lambda key: run("GET", key),
-            b"hash": lambda key: sorted(run("HGETALL", key)),
+            b"hash": lambda key: (sorted(run("HGETALL", key)), run("HEXPIRETIME", key, "FIELDS", 1, "timed")),
             b"list": lambda key: run("LRANGE", key, 0, -1),
             b"set": lambda key: sorted(run("SMEMBERS", key)),
             b"zset": lambda key: run("ZRANGE", key, 0, -1, "WITHSCORES"),
@@ -65,7 +68,8 @@ def churn():
     templates = ("SET K V", "SET K V PX 30", "APPEND K V", "SETBIT K 4000 1", "INCR K", "DEL K", "PEXPIRE K 40",
                  "PERSIST K", "RENAME K K", "COPY K K REPLACE", "HSET K V V", "HDEL K V", "RPUSH K V V", "LREM K 0 V",
                  "LMOVE K K LEFT RIGHT", "SADD K V V", "SPOP K", "SUNIONSTORE K K K", "ZADD K 1 V 2 V", "ZPOPMIN K 2",
-                 "ZUNIONSTORE K 2 K K", "SORT K ALPHA STORE K", "XADD K MAXLEN 3 * V V", "MSET K V K V")
+                 "ZUNIONSTORE K 2 K K", "SORT K ALPHA STORE K", "XADD K MAXLEN 3 * V V", "MSET K V K V",
+                 "HPEXPIRE K 40 FIELDS 1 V", "HSETEX K PX 30 FIELDS 1 V V", "SETRANGE K 70000 V")
     words = {"K": lambda: draw.choice(("{c}1", "{c}2", "{c}3", "c4", "x5")), "V": lambda: draw.randrange(4)}
 
     def command():

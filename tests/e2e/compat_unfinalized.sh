@@ -7,14 +7,14 @@
 levels() { # NODE..: level and floor of each
     for node; do old_kvctl node show "$node" -o json; done | jq -r '"\(.feature_level) \(.feature_floor)"' | sort -u
 }
-says_why() { grep 'below feature level 4' "$1" | grep -q 'kvctl upgrade finalize'; } # FILE
+says_why() { grep 'below feature level 5' "$1" | grep -q 'kvctl upgrade finalize'; } # FILE
 is_unchanged() { # WHEN NODE..
     when=$1
     shift
     old_kvctl put key "$when" >/dev/null || die "$when: the cluster takes no write"
-    expect "$when: level and floor" '3 3' "$(levels "$@")"
+    expect "$when: level and floor" '4 4' "$(levels "$@")"
 }
-KVD_CLUSTER_FEATURE_LEVEL=3 old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+KVD_CLUSTER_FEATURE_LEVEL=4 old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 is_unchanged "at first" 1 2 3
 
 cluster wipe 3 >/dev/null || die "wipe"

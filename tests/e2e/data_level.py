@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import fixture
-from fixture import UPGRADE_DATA, Cluster, check_refused, same, state_format, until
+from fixture import FORMAT_OLDEST, LEVEL_OLDEST, UPGRADE_DATA, Cluster, check_refused, same, state_format, until
 
 scratch = (Path(sys.argv[1]) / f"case-{number}" for number in itertools.count())
 
@@ -18,7 +18,8 @@ def on(name):
         with cluster:
             case(cluster, facts, cluster.data(1))
         shutil.rmtree(cluster.root)
-        print("ok:", case.__name__.replace("_", " "), flush=True)
+        print("ok:", case.__name__.replace("_", " "), f"({name})", flush=True)
+        return case
     return run
 
 
@@ -63,7 +64,7 @@ def the_format_is_raised_before_the_store_is_opened(cluster, facts, data):
     (data / "identity").rename(cluster.root / "identity")
     (data / "identity").write_text("a file that keeps the store from opening")
     assert "identity" in failure(cluster, *UPGRADE_DATA)
-    same("the state format", 5, state_format(data))
+    same("the state format", FORMAT_OLDEST, state_format(data))
     (cluster.root / "identity").replace(data / "identity")
     cluster.serve([1])  # its lineage file still says level 3
     check_keys(cluster, facts)
@@ -73,7 +74,7 @@ def the_format_is_raised_before_the_store_is_opened(cluster, facts, data):
 def a_start_that_fails_later_has_raised_it_too(cluster, facts, data):
     with socket.create_server(("127.0.0.1", cluster.port)):
         assert "in use" in failure(cluster, *UPGRADE_DATA)
-    same("the state format", 5, state_format(data))
+    same("the state format", FORMAT_OLDEST, state_format(data))
     cluster.serve([1], *UPGRADE_DATA)
     check_keys(cluster, facts)
 
@@ -89,6 +90,8 @@ def a_merge_that_refuses_to_begin_raises_nothing(cluster, facts, data):
 
 
 @on("841358ff-single")
+@on("85d379ed-single")
+@on("4981f411-unfinalized")
 def an_old_directory_without_lineage_or_state_is_still_old(cluster, facts, data):
     (data / "lineage").unlink()
     check_refused(cluster, 1)
@@ -111,7 +114,7 @@ def a_damaged_old_member_is_rebuilt(cluster, facts, data):
     check_refused(cluster, 3)
     cluster.start([3], *UPGRADE_DATA)
     cluster.stop()
-    same("the format of its new state", 5, state_format(cluster.data(3)))
+    same("the format of its new state", FORMAT_OLDEST, state_format(cluster.data(3)))
     assert (cluster.data(3) / "state.damaged").is_dir()
     cluster.start([1, 2], *UPGRADE_DATA)
     cluster.serve([3])
@@ -119,7 +122,7 @@ def a_damaged_old_member_is_rebuilt(cluster, facts, data):
     check_keys(cluster, facts)
 
 
-@on("85d379ed-single")
+@on("4981f411-single")
 def a_current_directory_needs_no_lineage(cluster, facts, data):
     for lose in lambda path: overwrite(path, 16), Path.unlink:
         lose(data / "lineage")
@@ -130,7 +133,7 @@ def a_current_directory_needs_no_lineage(cluster, facts, data):
         cluster.stop()
 
 
-@on("85d379ed-finalized")
+@on("4981f411-finalized")
 def a_current_directory_needs_no_state(cluster, facts, data):
     (data / "state").rename(data / "state.damaged")
     overwrite(cluster.data(2) / "state/data.mdb", 8192)
@@ -138,13 +141,13 @@ def a_current_directory_needs_no_state(cluster, facts, data):
     cluster.start([1, 2])
 
 
-@on("85d379ed-single")
+@on("4981f411-single")
 def the_setting_is_harmless_where_it_is_not_needed(cluster, facts, data):
     cluster.serve([1], *UPGRADE_DATA)
     check_keys(cluster, facts)
-    same("the level", 4, cluster.ask("upgrade", "status")[0]["level"])
+    same("the level", LEVEL_OLDEST, cluster.ask("upgrade", "status")[0]["level"])
     cluster.stop()
-    same("the state format", 5, state_format(data))
+    same("the state format", FORMAT_OLDEST, state_format(data))
 
 
 @on("cbd3178-cluster")

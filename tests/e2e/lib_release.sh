@@ -1,6 +1,6 @@
-# Sourced behind lib.sh: the programs of the last release are in $old. They are built from git history if need be.
-unset KVD_CLUSTER_PARTITIONS # the release has no such setting
-release=$(sed -n 's/^LAST_RELEASE *= *//p' tests/targets.mk)
+# Sourced behind lib.sh: the programs of a release are in $old. They are built from git history if need be.
+# The release is the last one, unless the test has set $release to a commit.
+release=${release:-$(sed -n 's/^LAST_RELEASE *= *//p' tests/targets.mk)}
 old=$(realpath -m "${RELEASE_BUILDS:-$B/release}/$release")
 [ -x "$old/kvd" ] || git cat-file -e "$release" 2>/dev/null || { echo "skipped: the git history is missing"; exit 0; }
 sh tests/release.sh "$release" "$old" || die "cannot build the release"

@@ -35,7 +35,7 @@ restart_with "$old"
 restart_with "$T/new"
 runbook_doctor_finds upgrade_unfinished 'kvctl upgrade finalize'
 runbook_follow 'Finalize'
-expect "the level" 5 "$(admin upgrade status -o json | jq .level)"
+expect "the level" 6 "$(admin upgrade status -o json | jq .level)"
 runbook_has_rows "after finalizing"
 
 kill -TERM $counter

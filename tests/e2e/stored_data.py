@@ -1,4 +1,5 @@
 """Opens fixtures with this build, and compares with what their releases returned: stored_data.py SCRATCH [NAME..]."""
+import contextlib
 import shutil
 import signal
 import sys
@@ -10,14 +11,14 @@ from pathlib import Path
 import redis
 
 import fixture
-from fixture import UPGRADE_DATA, Cluster, same, until
+from fixture import FORMAT_OLDEST, FORMAT_TOP, LEVEL_OLDEST, LEVEL_TOP, UPGRADE_DATA, Cluster, same, until
 
-LEVEL_TOP, FORMAT_TOP = 5, 6
+JOINED = "cbd3178-cluster", "4981f411-unadopted", "4981f411-unfinalized"  # a node joins these fixtures and leaves again
 
 
 def open_once(cluster, facts):
     """The first start. Nodes 1 and 2 have their hints as long as node 3 is down."""
-    is_old = facts["level"] < 4
+    is_old = facts["level"] < LEVEL_OLDEST
     for node in cluster.nodes if is_old else ():
         fixture.check_refused(cluster, node)
     options = UPGRADE_DATA if is_old else ()
@@ -27,7 +28,7 @@ def open_once(cluster, facts):
     cluster.start([node for node in cluster.nodes if node not in cluster.running], *options)
     cluster.stop()
     for node in cluster.nodes:
-        same("the state format", 5, fixture.state_format(cluster.data(node)))
+        same("the state format", FORMAT_OLDEST, fixture.state_format(cluster.data(node)))
         same("stores of workers that are left", [], list(cluster.data(node).glob("worker*")))
 
 
@@ -38,6 +39,10 @@ def check_data(cluster, facts):
         if "access" in facts:
             same(f"users and limits on node {node}", facts["access"], fixture.read_access(cluster, node))
     same("versions", facts["versions"], fixture.read_versions(cluster))
+    if "catalog" in facts:
+        same("settings, functions and logins", facts["catalog"], fixture.read_catalog(cluster))
+    if "numbers" in facts:
+        same("the database numbers", facts["numbers"], fixture.read_numbers(cluster))
     if "events" in facts:
         same("the feed", facts["events"], fixture.read_events(cluster, facts["cursor"]))
     if "transfers" in facts:
@@ -78,10 +83,38 @@ def heal(cluster):
     until("the dead node loses its replicas", lambda: replicas_left() == [0], 120)
 
 
+def check_ownership(cluster, facts):
+    """Partition 0 adopts its ownership rows, without which no replica moves and no node is removed."""
+    def holders():
+        return sorted(cluster.ask("keyspace", "show", "quiet")[0]["ranges"][0]["nodes"])
+
+    def has_moved():
+        if 4 not in holders():
+            cluster.kvctl("partition", "move", facts["groups"]["quiet"][0], 3, 4)
+        return 4 in holders()
+
+    until("the ownership rows are adopted", lambda: fixture.is_adopted(cluster.data(1)))
+    if facts["name"] not in JOINED:
+        return
+    token = cluster.kvctl("node", "token", "-q", "-o", "raw").strip()
+    cluster.home(4).mkdir()
+    (cluster.home(4) / "kvd.yaml").write_text(
+        f"node: {{data: data}}\nnative: {{host: 127.0.0.4, port: {cluster.port + 1}}}\n"
+        f"resp: {{host: 127.0.0.4, port: {cluster.port}}}\n{fixture.SMALL_STORAGE}")
+    cluster.start([4], "--join", f"127.0.0.1:{cluster.port + 1}", "--token", token)
+    until("a replica moves to node 4", has_moved)
+    cluster.kvctl("node", "drain", 4, timeout="60s")
+    until("node 4 is removed", lambda: cluster.kvctl("node", "remove", 4) is not None)
+    same("the replicas after the removal", [1, 2, 3], holders())
+    cluster.stop(4)
+    shutil.rmtree(cluster.home(4))
+    same("the keys after the moves", facts["keys"], fixture.read_keys(cluster, facts["keyspaces"], facts["level"]))
+
+
 def write_and_finalize(cluster, facts):
     keyspaces = facts["keyspaces"]
-    fixture.fill(cluster, "upgraded", keyspaces, 4)
-    same("the level", 4, cluster.ask("upgrade", "status")[0]["level"])
+    fixture.fill(cluster, "upgraded", keyspaces, LEVEL_OLDEST)
+    same("the level", LEVEL_OLDEST, cluster.ask("upgrade", "status")[0]["level"])
     dead = ["--without", 4] if "stuck" in facts["states"] else []
     until("finalizing", lambda: cluster.kvctl("upgrade", "finalize", *dead) is not None)
     if dead:
@@ -101,22 +134,105 @@ def write_and_finalize(cluster, facts):
     cluster.stop(how=signal.SIGTERM)
 
 
-def check_backup(backup, facts, keys):
+@contextlib.contextmanager
+def restored(backup, facts, *options):
+    """Gives a new node into which the backup has been restored."""
     root = backup.with_suffix(".restored")
     with Cluster(root, facts["port"], fixture.BUILD) as cluster:
         cluster.create(1)
         cluster.serve([1])
-        cluster.kvctl("backup", "restore", backup)
+        cluster.kvctl("backup", "verify", backup, *(options if "--key-file" in options else ()))
+        cluster.kvctl("backup", "restore", backup, *options)
+        yield cluster
+    shutil.rmtree(root)
+
+
+def keys_of(keyspaces, keys):
+    return {key: value for key, value in keys.items() if key.split()[0] in keyspaces}
+
+
+def check_encrypted(root, facts):
+    with restored(root / "encrypted", facts, "--key-file", root / "backup.key") as cluster:
+        same("the decrypted keys", keys_of(["cache"], facts["backup"]), fixture.read_keys(cluster, ["cache"], 5))
+
+
+def check_archive(primary, facts):
+    """The archive restores and promotes as it is. Then the archiver and the standby go on where they were killed."""
+    def keys(cluster):
+        return fixture.read_keys(cluster, logged, facts["level"])
+
+    def check_whole(what, cluster, wanted):
+        same(f"the keys of {what}", wanted, keys(cluster))
+        same(f"the catalog of {what}", facts["catalog"], fixture.read_catalog(cluster))
+        same(f"the user of {what}", facts["access"][:2], fixture.read_access(cluster)[:2])
+        in_base = {key: value for key, value in keys_of(unlogged, facts["keys"]).items() if "first" in key}
+        same(f"the AP keys of {what}", in_base, fixture.read_keys(cluster, unlogged, facts["level"]))
+
+    def promote(standby, archive, wanted):
+        standby.kvctl("backup", "promote", archive)
+        check_whole("the promoted standby", standby, wanted)
+        same("a write after the promotion", b"OK", standby.connect()("SET", "promoted", "yes"))
+
+    def follows(standby):
+        wanted = keys(primary)
+        until("the standby catches up", lambda: keys(standby) == wanted)
+        return wanted
+
+    unlogged = [keyspace for keyspace in facts["keyspaces"] if keyspace in fixture.AP_KEYSPACES]
+    logged = [keyspace for keyspace in facts["keyspaces"] if keyspace not in unlogged]
+    root = primary.root
+    with restored(root / "archive", facts) as cluster:
+        check_whole("the newest moment", cluster, facts["archived"])
+    with restored(root / "archive", facts, "--at", facts["moment"]) as cluster:
+        same("the keys of an earlier moment", facts["replayed"], keys(cluster))
+    for name in "archive", "standby":
+        shutil.copytree(root / name, root / f"{name}-copy")
+    with primary.standby("standby-copy") as standby:
+        standby.start([1])
+        promote(standby, "../archive-copy", facts["archived"])
+
+    with primary.standby() as standby:
+        standby.start([1])
+        until("the standby serves what it had replayed", lambda: keys(standby) == facts["replayed"])
+        try:
+            raise AssertionError(f"the standby takes a write: {standby.connect()('SET', 'refused', 1)}")
+        except redis.ReadOnlyError:
+            pass
+        primary.serve([1])
+        check_data(primary, facts)
+        first = primary.ask("backup", "list", "archive")[0]["ranges"][0]["from"]
+        with standby.kvctl_running("backup", "restore", "../archive", "--follow"):
+            with primary.kvctl_running("backup", "follow", "archive"):
+                follows(standby)
+                for name, cluster in ("primary", primary), ("standby", standby):
+                    until(f"finalizing the {name}", lambda: cluster.kvctl("upgrade", "finalize") is not None)
+                    fixture.fill(primary, f"finalized-{name}", logged, LEVEL_TOP)
+                    wanted = follows(standby)
+                same("the beginnings of the archive's ranges, of which a gap adds one", [first],
+                     [each["from"] for each in primary.ask("backup", "list", "archive")[0]["ranges"]])
+            primary.stop()
+            promote(standby, "../archive", wanted)
+        same("rebuilt replicas", [], primary.logged(fixture.REBUILT) + standby.logged(fixture.REBUILT))
+    with restored(root / "archive", facts) as cluster:
+        check_whole("the continued archive", cluster, wanted)
+
+
+def check_backup(backup, facts, keys):
+    with restored(backup, facts) as cluster:
         same(f"the keys from {backup.name}", keys, fixture.read_keys(cluster, facts["keyspaces"], facts["level"]))
-        if facts["writer"] != "cbd3178":  # its backups have no users
+        if not facts["name"].startswith("cbd3178"):  # its backups have no users
             same("the restored user", facts["access"][:2], fixture.read_access(cluster)[:2])
         if "board" in facts["states"]:
             until("the restored set gains a rank tree", lambda: fixture.has_rank_tree(cluster))
-    shutil.rmtree(root)
+        if "catalog" in facts:
+            same("the restored catalog", facts["catalog"], fixture.read_catalog(cluster))
 
 
 def check(cluster, facts):
     open_once(cluster, facts)
+    if "archive" in facts["states"]:
+        check_archive(cluster, facts)
+        return
     is_stuck = "stuck" in facts["states"]
     if is_stuck:
         heal(cluster)
@@ -134,18 +250,24 @@ def check(cluster, facts):
         for backup in "by-kvctl", "by-kvlog":
             check_backup(cluster.root / backup, facts, facts["keys"])
         cluster.serve([1])
+    same("replicas that got a snapshot, which would hide unreadable data", [],
+         [] if is_stuck else cluster.logged("snapshot-installed"))
+    check_ownership(cluster, facts)
     check_keyspaces(cluster, facts)
     write_and_finalize(cluster, facts)
+    has_moved = is_stuck or facts["name"] in JOINED
     same("replicas that differed or were rebuilt, which would hide unreadable data", [],
-         cluster.logged(fixture.REBUILT if is_stuck else fixture.REBUILT + "|snapshot-installed"))
+         cluster.logged(fixture.REBUILT if has_moved else fixture.REBUILT + "|snapshot-installed"))
     if "backup" in facts:
         check_backup(cluster.root / "backup", facts, facts["backup"])
+    if "encrypted" in facts["states"]:
+        check_encrypted(cluster.root, facts)
 
 
 def passes(name):
     began = time.monotonic()
     cluster, facts = Cluster.unpack(name, Path(sys.argv[1]) / name)
-    facts["writer"] = name.split("-")[0]
+    facts["name"] = name
     try:
         with cluster:
             check(cluster, facts)

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Data directories and backups that earlier releases wrote (tests/fixtures) open whole. FIXTURES="NAME.." selects some.
+# Data directories, backups and archives that earlier releases wrote (tests/fixtures) open whole.
+# FIXTURES="NAME.." selects some.
 # test: quick long seconds=600
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
