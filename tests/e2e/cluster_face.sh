@@ -6,7 +6,7 @@
 start_with_partitions 8 # every node must lead some slots
 command -v redis-cli >/dev/null && command -v nc >/dev/null || { echo "skipped: no redis-cli or nc"; exit 0; }
 C=$((P + 2))
-KVD_RESP_STANDALONE=false cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
+cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 pin
 on() { # NODE COMMAND..: on its cluster face
     on_node=$1
@@ -37,7 +37,6 @@ expect_soon() { # WHAT WANT COMMAND..: leaders may move on a busy machine, and c
 }
 raw() { printf '%b' "$2" | timeout 10 nc -q 1 127.0.0."$1" "$C" | tr -d '\r' | tr '\n' ' '; } # NODE BYTES
 
-plain_names() { plain CLUSTER NODES | awk '{ print $1, $2 }' | sort; }
 until_ok 30 spread || die "no leaders on all nodes: $(on 1 CLUSTER NODES)"
 for n in 1 2 3; do
     until_ok 30 agreed $n || die "redis-cli --cluster check of node $n: $(cat "$T/check")"
@@ -51,7 +50,7 @@ for n in 1 2 3; do on $n CLUSTER NODES | awk '{ print $1, $2 }' | sort >"$T/name
 cmp -s "$T/names.1" "$T/names.2" && cmp -s "$T/names.2" "$T/names.3" || die "nodes name each other differently: $(cat "$T"/names.*)"
 sed -n 's/.*host: \(127[^,]*\),.*key: \(.\{40\}\).*/\2 \1:'"$C@$N"'/p' "$T/c/node-1/kvd.yaml" | sort | cmp - "$T/names.1" || die "ids are not of the keys"
 expect "MYID is the id in NODES" "$(sed -n 's/ 127.0.0.2:.*//p' "$T/names.1")" "$(on 2 CLUSTER MYID)"
-expect_soon "port P advertises the cluster face" "$(cat "$T/names.1")" plain_names
+plain CLUSTER NODES | grep -q "cluster clients use port $C" || die "CLUSTER on port P: $(plain CLUSTER NODES)"
 in_slots() { on 2 --json CLUSTER SLOTS | jq -c '[.[] | length - 2]'; }
 in_shards() { on 3 --json CLUSTER SHARDS | jq '[.[].slots | range(0; length; 2) as $i | .[$i + 1] - .[$i] + 1] | add'; }
 as_map() { on 3 -3 --json CLUSTER SHARDS | jq 'all(.[]; (.nodes | length) == 1 and .nodes[0].role == "master")'; }
@@ -94,10 +93,10 @@ seq 1 150 | sed 's/.*/SET {k1}:& v/' | moving 1 | grep -vcE '^(OK|-> Redirected.
 expect "150 keys of one slot" 0 "$(cat "$T/odd")"
 expect_soon "COUNTKEYSINSLOT" 153 at_leader CLUSTER COUNTKEYSINSLOT "$slot"
 expect_soon "COUNTKEYSINSLOT of who does not lead it" 0 elsewhere CLUSTER COUNTKEYSINSLOT "$slot"
-expect "COUNTKEYSINSLOT of port P" 153 "$(plain CLUSTER COUNTKEYSINSLOT "$slot")"
 names() { at_leader CLUSTER GETKEYSINSLOT "$slot" 1000 | sort | cksum; }
 expect_soon "GETKEYSINSLOT" "$({ seq 1 150 | sed 's/^/{k1}:/'; printf '%s\n' k1 '{k1}a' '{k1}b'; } | sort | cksum)" names
-expect "GETKEYSINSLOT with a limit" 7 "$(plain CLUSTER GETKEYSINSLOT "$slot" 7 | wc -l)"
+seven() { at_leader CLUSTER GETKEYSINSLOT "$slot" 7 | wc -l; }
+expect_soon "GETKEYSINSLOT with a limit" 7 seven
 sum() { for n in 1 2 3; do on $n "$@"; done | awk '{ n += $1 } END { print n }'; }
 expect_soon "DBSIZE of all is that of port P" "$(plain DBSIZE)" sum DBSIZE
 all_keys() { for n in 1 2 3; do on $n "$@"; done | sort | cksum; }

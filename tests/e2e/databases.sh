@@ -2,6 +2,7 @@
 # What the numbers of SELECT mean, what FLUSHALL empties and what protection refuses: in a new cluster, in one that was
 # upgraded, and after a restore of each.
 . "$(dirname "$0")/lib.sh"
+. tests/e2e/lib_node.sh
 k() { kvctl "$@" --timeout 30s >"$T/said" 2>&1 || die "$*: $(cat "$T/said")"; }
 cli() { redis-cli -p "$P" --no-auth-warning "$@" 2>&1; }
 lines() { # DATABASE COMMAND..: the replies on one line
@@ -12,16 +13,16 @@ lines() { # DATABASE COMMAND..: the replies on one line
 says() { case $3 in *"$2"*) echo "ok: $1" ;; *) die "$1: want '$2' in '$3'" ;; esac; } # WHAT WANT GOT
 names() { kvctl keyspace list -o raw | paste -sd ' ' -; }
 create() { k keyspace create "$@" --partition hash:1; }
-begin() { # LEVEL
+begin() {
     [ ! -d "$T/c" ] || cluster down >/dev/null || die "down"
     rm -rf "$T/c"
-    KVD_CLUSTER_FEATURE_LEVEL=$1 cluster up --nodes 1 --base-port "$P" >/dev/null || die "up"
+    cluster up --nodes 1 --base-port "$P" >/dev/null || die "up"
     until_ok 20 has_layout || die "the cluster is not founded"
 }
 has_layout() { kvctl keyspace show default -o json | jq -e '.layout == "adaptive"' >/dev/null; }
 
 # --- numbers ---
-begin 5
+begin
 create orders
 k put order 1 --keyspace orders
 expect "reads of a database that does not exist" "0 -2 0 none 0" \
@@ -86,35 +87,10 @@ says "a number is the cluster's to give" "on all keyspaces" \
     "$("$B/kvctl" --addr "127.0.0.1:$N" --key "$T/app.key" keyspace alter carts --database 7 2>&1)"
 
 # --- an upgraded cluster ---
-begin 4
-create orders
-create carts
-create db3
-k put order 1 --keyspace orders
-expect "an id is a number, unless dbN exists" "1 OK OK" "$(lines 2 'GET order') $(lines 3 'SET n 3') $(lines 0 'SET n 0')"
-expect "SELECT creates its database, so that no later keyspace inherits the number" "OK 1" \
-    "$(lines 0 'SELECT 6') $(kvctl keyspace list -o raw | grep -c db6)"
-create sixth
-k put order 1 --keyspace sixth
-expect "a flush there spares it" "OK 1" "$(lines 6 FLUSHDB) $(kvctl dbsize --keyspace sixth -o raw)"
-mkfifo "$T/commands"
-cli -n 6 <"$T/commands" >"$T/replies" &
-client=$!
-started="$started $client"
-exec 7>"$T/commands"
-echo DBSIZE >&7
-until_ok 10 test -s "$T/replies" || die "no reply"
-k keyspace drop db6 --yes db6
-echo FLUSHDB >&7
-exec 7>&-
-wait $client
-expect "an open connection does not fall back to it" 1 "$(kvctl dbsize --keyspace sixth -o raw)"
-k keyspace drop sixth --yes sixth
-says "new settings wait" "upgrade finalize" "$(kvctl keyspace alter orders --protect 2>&1)"
-says "so do zones" "upgrade finalize" "$(kvctl keyspace create late --zones eu 2>&1)"
-says "also at creation" "upgrade finalize" "$(kvctl keyspace create late --database 9 2>&1)"
-k backup create "$T/old"
-k upgrade finalize
+cluster down >/dev/null && rm -rf "$T/c" && tar -xzf tests/fixtures/numbers.tar.gz -C "$T" || die "the fixture"
+node_start --cluster-upgrade-data true
+kvctl() { ctl "$@"; }
+expect "an id is a number, unless dbN exists" "1 3" "$(lines 2 'GET order') $(lines 3 'GET n')"
 expect "what it keeps" 'keyspace alter orders --database none,keyspace alter default --flushall allow' \
     "$(kvctl upgrade status -o json | jq -r '[.kept[].command[6:] | select(test("replicas") | not)] | join(",")')"
 says "FLUSHALL" "--flushall allow" "$(lines 0 FLUSHALL)"
@@ -125,16 +101,18 @@ expect "FLUSHALL beside empty databases" "OK OK" "$(lines 1 FLUSHDB) $(lines 0 F
 k keyspace alter default --flushall allow
 k keyspace alter orders --database none
 expect "both are changed" "0 OK OK 0" "$(lines 2 DBSIZE) $(lines 1 'SET n 1') $(lines 0 FLUSHALL) $(lines 1 DBSIZE)"
+node_stop
+kvctl() { "$B/kvctl" --cluster "$T/c/cluster.json" "$@"; }
 
 # --- restores into new clusters ---
-begin 5
+begin
 create first
 k backup restore "$T/old"
 expect "of an earlier release" "1 3" "$(lines 2 'GET order') $(lines 3 'GET n')"
 says "its FLUSHALL" "--flushall allow" "$(lines 0 FLUSHALL)"
 says "a number that is taken" "database 2, which here is keyspace orders" \
     "$(kvctl backup restore "$T/new" --keyspace db2 2>&1)"
-begin 5
+begin
 create orders
 k backup restore "$T/new"
 expect "of this release" "$saved 1 1" "$(settings) $(lines 5 'GET order') $(lines 40 'GET cart')"

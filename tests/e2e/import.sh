@@ -150,7 +150,7 @@ for options in 'sheet.csv' 'sheet.csv --delimiter ;' 'sheet.tsv' 'sheet.csv --no
     set -- $options
     file=$T/$1
     shift
-    ctl export "$file" --spreadsheet --absolute-expiry "$@" 2>"$T/err" || die "export $options"
+    ctl export "$file" --spreadsheet "$@" 2>"$T/err" || die "export $options"
     grep -q warning "$T/err" && die "$options: $(cat "$T/err")"
     grep -E '(^|[,;	])"? *([=+@-]|＝)' "$file" && die "$options: a formula is left"
     if [ "${1:-}" = --no-header ]; then set -- --no-header --spreadsheet; else set --; fi

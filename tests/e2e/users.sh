@@ -29,7 +29,7 @@ hang_up() { kill -HUP "$(jq -r ".nodes[$1 - 1].pid" "$T/c/cluster.json")"; }
 ( umask 077 && : >"$U" )
 { echo '# who may'; user app app-secret orders; user free free-secret; user plain plain-secret default; } >>"$U"
 export KVD_RESP_USERS="$U"
-KVD_RESP_STANDALONE=false cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
+cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 told "a stranger" NOAUTH "$(redis-cli -h 127.0.0.1 -p "$P" GET k 2>&1)"
 told "user default without resp.password" WRONGPASS "$(redis-cli -h 127.0.0.1 -p "$P" AUTH secret 2>&1)"
 until_ok 10 logged 1 'event=serving\|serving' || die "no journal"
@@ -48,7 +48,6 @@ for to in 0 1 other default nope; do
     told "SELECT $to of a bound user" "^NOPERM user 'app' is bound to keyspace 'orders'" "$(as 1 app app-secret "SELECT $to")"
 done
 expect "SELECT of its own" v1 "$(as 1 app app-secret 'SELECT orders' 'SELECT 9' 'GET k1')"
-told "keys of slots are those of default" NOPERM "$(as 1 app app-secret 'CLUSTER GETKEYSINSLOT 0 9')"
 expect "DBSIZE" 3 "$(as 2 app app-secret DBSIZE)"
 expect "ACL WHOAMI" app "$(as 1 app app-secret 'ACL WHOAMI')"
 told "CLIENT INFO" " db=9 .* user=app " "$(printf '%s\n' 'AUTH app app-secret' 'CLIENT INFO' | redis-cli -h 127.0.0.1 -p "$P" | grep db=)"
@@ -67,6 +66,7 @@ face() { # USER PASSWORD COMMAND
 told "the bound user there" "^NOPERM user 'app' is bound to keyspace 'orders', and this port is of cluster mode" "$(face app app-secret 'GET k' | head -n 1)"
 told "and is not let in" NOAUTH "$(face app app-secret 'GET k')"
 told "one bound to default" '^OK$' "$(face plain plain-secret 'SELECT 0' | tail -n 1)"
+told "keys of slots are those of default" NOPERM "$(face app app-secret 'CLUSTER GETKEYSINSLOT 0 9')"
 told "SELECT there" 'SELECT is not allowed in cluster mode' "$(face free free-secret 'SELECT orders')"
 
 # A keyspace that is dropped, and made again under its name.

@@ -9,15 +9,11 @@
 
 static const char *word_of(const struct kv_reply *r)
 {
-    /* A node that hears no peer at all speaks for itself, not for a partition. */
-    static const char alone[] = "no contact";
-    bool is_alone =
-        r->detail.size >= sizeof alone - 1 && memcmp(r->detail.data, alone, sizeof alone - 1) == 0;
     switch (r->err) {
-    case KV_NOT_LEADER: return "NOLEADER";
-    case KV_NO_LEADER: return is_alone ? "CLUSTERDOWN" : "NOLEADER";
-    case KV_UNAVAILABLE: return is_alone ? "CLUSTERDOWN" : "NOQUORUM";
-    case KV_TIMEOUT: return r->phase == KV_PHASE_WAIT_LEADER ? "NOLEADER" : "NOQUORUM";
+    case KV_NOT_LEADER:
+    case KV_NO_LEADER:
+    case KV_UNAVAILABLE:
+    case KV_TIMEOUT: return "CLUSTERDOWN";
     case KV_WRONG_SHARD: return "TRYAGAIN";
     case KV_LOADING: return "LOADING";
     case KV_NO_SPACE:
@@ -88,7 +84,6 @@ void resp_error_of(struct gate *g, const struct kv_reply *r, bool is_write, stru
     }
     bool is_maybe = is_write && r->applied != KV_APPLIED_NO;
     const char *word = is_maybe ? "UNCERTAIN" : word_of(r);
-    if (on_face && (strcmp(word, "NOLEADER") == 0 || strcmp(word, "NOQUORUM") == 0)) word = "CLUSTERDOWN";
     if (!on_face && !is_maybe) word = word_for_libraries(g, r, word);
     kv_buf_printf(out, "-%s ", word);
     if (r->err == KV_OVER_BUDGET && !is_maybe) {

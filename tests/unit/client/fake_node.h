@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/base/key.h"
+#include "client/base/version.h"
 #include "client/env/env_uv.h"
 #include "client/wire/channel.h"
 #include "client/wire/hello.h"
@@ -197,7 +198,8 @@ static void fake_start(struct fake *f, struct env *env, uint32_t node)
     memset(f, 0, sizeof *f);
     f->env = env;
     channel_identity_make(&f->identity, secret);
-    f->hello = (struct hello){.role = HELLO_NODE, .node = node, .store = node, .name = kv_str("test")};
+    f->hello = (struct hello){
+        .role = HELLO_NODE, .level = KV_FEATURE_LEVEL, .node = node, .store = node, .name = kv_str("test")};
     f->hello.cluster[0] = 0xC1;
     f->listener.accept = fake_accept;
     snprintf(f->addr.host, sizeof f->addr.host, "127.0.0.1");

@@ -110,7 +110,8 @@ static bool serve(struct fake *f, const struct kv_request *q, struct kv_reply *r
         row = row_of(q->args[0], true);
         row_set(row, q->args[1]);
         row->expire_ms = 0;
-        (void)kv_parse_u64(q->args[2], &row->expire_ms);
+        if (q->args[2].data[0] == '+') /* this node's clock stands at 0 */
+            (void)kv_parse_u64(kv_slice(q->args[2].data + 1, q->args[2].size - 1), &row->expire_ms);
         resp_put_status(value, "OK");
         break;
     case KV_OP_KVCAS: {
@@ -230,16 +231,12 @@ START_TEST(values_come_back)
 }
 END_TEST
 
-START_TEST(deadlines_are_absolute_on_the_wire)
+START_TEST(lifetimes_are_durations_on_the_wire)
 {
-    struct timespec t;
-    clock_gettime(CLOCK_REALTIME, &t);
-    uint64_t now_ms = (uint64_t)t.tv_sec * 1000u + (uint64_t)t.tv_nsec / 1000000u;
     struct kv_put_options o = {.ttl_ms = 60000};
     ck_assert_int_eq(kv_put(kv, kv_str("k"), kv_str("v"), &o, &result), KV_OK);
     ck_assert_int_eq(kv_get(kv, kv_str("k"), &result), KV_OK);
-    ck_assert_uint_ge(result.expire_ms, now_ms + 60000);
-    ck_assert_uint_lt(result.expire_ms, now_ms + 70000);
+    ck_assert_uint_eq(result.expire_ms, 60000);
     o.ttl_ms = UINT64_MAX; /* as far as there is */
     ck_assert_int_eq(kv_put(kv, kv_str("k"), kv_str("v"), &o, &result), KV_OK);
     ck_assert_uint_eq(result.expire_ms, INT64_MAX);
@@ -391,7 +388,7 @@ int main(void)
     tcase_set_timeout(t, 30);
     tcase_add_checked_fixture(t, setup, teardown);
     tcase_add_test(t, values_come_back);
-    tcase_add_test(t, deadlines_are_absolute_on_the_wire);
+    tcase_add_test(t, lifetimes_are_durations_on_the_wire);
     tcase_add_test(t, conditions_hold_or_say_so);
     tcase_add_test(t, counters_count);
     tcase_add_test(t, a_scan_gives_each_row_once_however_it_is_cut);

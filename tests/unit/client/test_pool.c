@@ -385,6 +385,18 @@ START_TEST(another_cluster_is_refused_by_name)
 }
 END_TEST
 
+START_TEST(a_node_of_an_unsupported_release_is_refused)
+{
+    struct call call;
+    node.hello.level = KV_FEATURE_LEVEL_OLDEST - 1;
+    call_start(&call, "x", KV_SECONDS(5));
+    RUN_UNTIL(uv, call.ended == 1);
+    ck_assert_int_eq(call.err, KV_VERSION);
+    ck_assert_ptr_nonnull(strstr(call.why, "a release before " KV_FEATURE_OLDEST_RELEASE));
+    ck_assert_uint_eq(node.requests, 0);
+}
+END_TEST
+
 START_TEST(a_node_with_another_key_than_the_map_says_is_refused)
 {
     static const uint8_t wrong[32] = {9};
@@ -507,6 +519,7 @@ int main(void)
     tcase_add_test(t, a_drained_connection_finishes_and_new_calls_dial_anew);
     tcase_add_test(t, a_refusal_carries_its_reason);
     tcase_add_test(t, another_cluster_is_refused_by_name);
+    tcase_add_test(t, a_node_of_an_unsupported_release_is_refused);
     tcase_add_test(t, a_node_with_another_key_than_the_map_says_is_refused);
     tcase_add_test(t, a_port_that_speaks_something_else_is_an_error_not_a_hang);
     tcase_add_test(t, a_handshake_that_never_ends_is_cut_off);

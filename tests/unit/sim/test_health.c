@@ -400,7 +400,7 @@ START_TEST(strict_partitions_that_wait_do_not_stop_a_drain)
 }
 END_TEST
 
-START_TEST(a_node_that_dies_before_finalize_is_left_out_and_removed)
+START_TEST(a_node_that_dies_before_finalize_can_be_removed)
 {
     start((struct cluster_options){.nodes = 4, .late = 1, .replicas = 3, .tune = stay_unfinalized});
     cluster_crash(cluster, 3, SIM_POWER);
@@ -412,11 +412,10 @@ START_TEST(a_node_that_dies_before_finalize_is_left_out_and_removed)
     ask(1, "KSNODE 3 draining JOB");
     ck_assert_int_eq(last.err, KV_OK);
     RUN_UNTIL(held_by(3) == 0)
-    ck_assert_str_eq(advice("node_unreachable"), "kvctl upgrade finalize --without 3");
-    ck_assert_ptr_nonnull(strstr(ask(1, "KSNODE 3 removed FORCE"), "next: kvctl upgrade finalize --without 3"));
-    ask(1, "KVFINALIZE 3");
     RUN_UNTIL(strcmp(advice("node_unreachable"), "kvctl node remove 3") == 0)
     RUN_UNTIL((ask(1, "KSNODE 3 removed"), last.err == KV_OK))
+    RUN_UNTIL((ask(1, "KVFINALIZE"), last.err == KV_OK))
+    RUN_UNTIL(feature_level(cluster_worker(cluster, 1)) == FEATURE_LEVEL_TOP)
     await_health();
     finish();
 }
@@ -1041,7 +1040,7 @@ int main(void)
     tcase_add_test(tc, a_move_to_a_hung_disk_gives_way_to_a_drain_unless_that_is_paused);
     tcase_add_test(tc, healing_outlasts_a_short_absence_of_its_target);
     tcase_add_test(tc, strict_partitions_that_wait_do_not_stop_a_drain);
-    tcase_add_test(tc, a_node_that_dies_before_finalize_is_left_out_and_removed);
+    tcase_add_test(tc, a_node_that_dies_before_finalize_can_be_removed);
     tcase_add_loop_test(tc, a_node_that_was_left_out_of_finalizing_catches_up, 0, 2);
     tcase_add_test(tc, a_drain_has_a_place_while_the_new_node_is_being_filled);
     tcase_add_test(tc, replicas_outside_their_zones_are_found_until_they_have_moved);

@@ -136,7 +136,7 @@ START_TEST(what_is_being_made_is_not_lost)
         ck_assert_ptr_null(worker_group(w, partition));
         peer_put_raft(&parts, partition, &(struct raft_msg){.type = RAFT_HEARTBEAT, .from = 1, .to = 3, .term = 1},
                       NULL, 0);
-        ck_assert_int_eq(peer_receive(w->peers, 1, kv_buf_slice(&parts), &reply), KV_OK);
+        ck_assert_int_eq(peer_receive(w, 1, kv_buf_slice(&parts), &reply), KV_OK);
         ck_assert_uint_eq(first->batch.size, before);
         kv_buf_free(&parts);
         kv_buf_free(&reply);

@@ -137,7 +137,7 @@ static int survey_table(struct kvctl *k, const struct survey *s, const char *sta
         }
     }
     output_table_print(&t, &out);
-    kept_text(kept, is_finalized(s), &out);
+    kept_text(kept, &out);
     kv_buf_printf(&out, "feature level %u, %s: %s\n", s->level_max, state, advice);
     return nodes_buf_print(k, &out);
 }

@@ -102,12 +102,11 @@ static bool kept_next(const struct kept_list *list, size_t *at, const char **wha
     return true;
 }
 
-void kept_text(const struct kept_list *list, bool is_finalized, struct kv_buf *out)
+void kept_text(const struct kept_list *list, struct kv_buf *out)
 {
     const char *what, *command;
     if (list->texts.size == 0) return;
-    kv_buf_printf(out, "kept from an earlier release, with the command that changes each%s:\n",
-                  is_finalized ? "" : " after finalizing");
+    kv_buf_append_text(out, "kept from an earlier release, with the command that changes each:\n");
     for (size_t at = 0; kept_next(list, &at, &what, &command);) kv_buf_printf(out, "  %s: %s\n", what, command);
 }
 

@@ -10,7 +10,7 @@ struct kept_list {
 };
 
 void kept_read(struct kvctl *k, struct kept_list *out);
-void kept_text(const struct kept_list *list, bool is_finalized, struct kv_buf *out);
+void kept_text(const struct kept_list *list, struct kv_buf *out);
 void kept_json(const struct kept_list *list, struct kv_json *json); /* the member "kept"; null unless it is whole */
 void kept_free(struct kept_list *list);
 #endif

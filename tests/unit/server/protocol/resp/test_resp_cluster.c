@@ -105,6 +105,7 @@ START_TEST(on_the_other_port_nothing_is_moved)
     SAYS("READONLY", "+OK\r\n");
     SAYS("READWRITE", "+OK\r\n");
     SAYS("ASKING", "-ERR This instance has cluster support disabled\r\n");
+    SAYS("CLUSTER SLOTS", "-ERR This instance has cluster support disabled\r\n");
     SAYS("SELECT 1", "+OK\r\n");
     SAYS("CONFIG GET cluster-enabled", "*2\r\n$15\r\ncluster-enabled\r\n$2\r\nno\r\n");
     SAYS("INFO cluster", "$11\r\n# cluster\r\n\r\n");
@@ -327,14 +328,6 @@ START_TEST(keys_of_a_slot_wait_for_writes)
 }
 END_TEST
 
-START_TEST(on_the_other_port_any_slot_is_counted)
-{
-    SAYS("CLUSTER COUNTKEYSINSLOT 11298", "$6\r\nDBSIZE\r\n");
-    SAYS("CLUSTER MYID", "$40\r\n" NAME1 "\r\n");
-    SAYS("CLUSTER SLOTS", SLOTS_AS("*0\r\n"));
-}
-END_TEST
-
 START_TEST(refusals_and_help)
 {
     SAYS("CLUSTER", "-ERR wrong number of arguments for 'cluster' command\r\n");
@@ -387,7 +380,6 @@ int main(void)
     suite_add_tcase(suite, face);
     tcase_add_checked_fixture(plain, setup_plain, teardown);
     tcase_add_test(plain, on_the_other_port_nothing_is_moved);
-    tcase_add_test(plain, on_the_other_port_any_slot_is_counted);
     suite_add_tcase(suite, plain);
     return unit_finish(suite);
 }

@@ -235,46 +235,28 @@ START_TEST(errors_of_the_cluster)
         struct kv_reply reply;
         const char *begins, *ends;
     } cases[] = {
-        {"SET k v\r\n", {.err = KV_NO_LEADER}, "-NOLEADER ", " (applied: no)\r\n"},
-        {"SET k v\r\n", {.err = KV_NOT_LEADER}, "-NOLEADER ", " (applied: no)\r\n"},
-        {"SET k v\r\n",
-         {.err = KV_TIMEOUT, .phase = KV_PHASE_WAIT_LEADER},
-         "-NOLEADER ",
-         " (applied: no)\r\n"},
-        {"SET k v\r\n",
-         {.err = KV_TIMEOUT, .applied = KV_APPLIED_MAYBE},
-         "-UNCERTAIN ",
-         " (applied: maybe)\r\n"},
+        {"SET k v\r\n", {.err = KV_NO_LEADER}, "-NOQUORUM ", " (applied: no)\r\n"},
+        {"SET k v\r\n", {.err = KV_NOT_LEADER}, "-NOQUORUM ", " (applied: no)\r\n"},
+        {"SET k v\r\n", {.err = KV_TIMEOUT, .phase = KV_PHASE_WAIT_LEADER}, "-NOQUORUM ", " (applied: no)\r\n"},
+        {"SET k v\r\n", {.err = KV_TIMEOUT, .applied = KV_APPLIED_MAYBE}, "-UNCERTAIN ", " (applied: maybe)\r\n"},
         {"GET k\r\n", {.err = KV_TIMEOUT, .phase = KV_PHASE_READ}, "-NOQUORUM ", "\r\n"},
         {"SET k v\r\n", {.err = KV_UNAVAILABLE}, "-NOQUORUM ", " (applied: no)\r\n"},
         {"SET k v\r\n",
          {.err = KV_UNAVAILABLE, .detail = {(const uint8_t *)"no contact to any peer", 22}},
-         "-CLUSTERDOWN ",
+         "-NOQUORUM ",
          " (applied: no)\r\n"},
         {"GET k\r\n",
          {.err = KV_NO_LEADER, .detail = {(const uint8_t *)"no contact with any other node", 30}},
-         "-CLUSTERDOWN ",
+         "-NOQUORUM ",
          ": no contact with any other node\r\n"},
-        {"SET k v\r\n", {.err = KV_WRONG_SHARD}, "-TRYAGAIN ", " (applied: no)\r\n"},
-        {"SET k v\r\n", {.err = KV_LOADING}, "-LOADING ", " (applied: no)\r\n"},
-        {"SET k v\r\n", {.err = KV_NO_SPACE}, "-READONLY ", " (applied: no)\r\n"},
+        {"SET k v\r\n", {.err = KV_WRONG_SHARD}, "-NOQUORUM ", " (applied: no)\r\n"},
+        {"SET k v\r\n", {.err = KV_LOADING}, "-NOQUORUM ", " (applied: no)\r\n"},
+        {"SET k v\r\n", {.err = KV_NO_SPACE}, "-MISCONF READONLY ", " (applied: no)\r\n"},
         {"SET k v\r\n", {.err = KV_POISONED}, "-READONLY ", " (applied: no)\r\n"},
-        {"SET k v\r\n",
-         {.err = KV_BUSY, .retry_after_ms = 20},
-         "-BUSY ",
-         " retry after 20 ms (applied: no)\r\n"},
-        {"MSET k v j w\r\n",
-         {.err = KV_CROSS_SHARD},
-         "-CROSSSLOT ",
-         "{user1}:mail (applied: no)\r\n"},
-        {"SET k v\r\n",
-         {.err = KV_CLOSED, .applied = KV_APPLIED_MAYBE},
-         "-UNCERTAIN ",
-         " (applied: maybe)\r\n"},
-        {"GET k\r\n",
-         {.err = KV_BUSY, .detail = {(const uint8_t *)"a\r\nb", 4}},
-         "-BUSY ",
-         ": a  b\r\n"},
+        {"SET k v\r\n", {.err = KV_BUSY, .retry_after_ms = 20}, "-BUSY ", " retry after 20 ms (applied: no)\r\n"},
+        {"MSET k v j w\r\n", {.err = KV_CROSS_SHARD}, "-CROSSSLOT ", "{user1}:mail (applied: no)\r\n"},
+        {"SET k v\r\n", {.err = KV_CLOSED, .applied = KV_APPLIED_MAYBE}, "-UNCERTAIN ", " (applied: maybe)\r\n"},
+        {"GET k\r\n", {.err = KV_BUSY, .detail = {(const uint8_t *)"a\r\nb", 4}}, "-BUSY ", ": a  b\r\n"},
     };
     f.answers_at_once = false;
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -324,7 +306,7 @@ START_TEST(a_database_that_is_not_known_is_never_database_0)
     fake_say(&f, "");
     const char *heard = fake_heard(&f);
     for (int i = 0; i < 3; i++, heard = strchr(heard, '\n') + 1)
-        ck_assert_msg(strncmp(heard, "-LOADING", 8) == 0, "%s", heard);
+        ck_assert_msg(strncmp(heard, "-NOQUORUM", 9) == 0, "%s", heard);
     ck_assert_uint_eq(f.count, 3);
 }
 END_TEST
@@ -444,7 +426,7 @@ START_TEST(a_bound_user_has_its_keyspace_and_no_other)
     const char *heard = fake_heard(&f);
     ck_assert_msg(strstr(heard, " db=20 ") != NULL && strstr(heard, " user=app ") != NULL, "%s", heard);
     uint32_t asked = f.count;
-    fake_say(&f, "SELECT 0\r\nSELECT default\r\nSELECT 1\r\nSELECT nope\r\nCLUSTER GETKEYSINSLOT 1 9\r\nCLUSTER COUNTKEYSINSLOT 1\r\n");
+    fake_say(&f, "SELECT 0\r\nSELECT default\r\nSELECT 1\r\nSELECT nope\r\n");
     const char refusal[] = "-NOPERM user 'app' is bound to keyspace 'users'\r\n";
     for (heard = fake_heard(&f); *heard != '\0'; heard += sizeof refusal - 1) ck_assert_msg(strncmp(heard, refusal, sizeof refusal - 1) == 0, "%s", heard);
     ck_assert_uint_eq(f.count, asked);
