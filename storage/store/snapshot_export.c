@@ -30,6 +30,9 @@ struct outgoing {
     struct checkpoint_mark mark;   /* descriptor owned */
     enum kv_err mark_err, refused; /* refused: known before the work began, told after it */
     uint64_t bytes, checksum;
+    enum snapshot_format format;
+    uint64_t plain_bytes;                /* The size of the rows that have been read, which bounds a step's work. */
+    uint64_t reserve_bytes, spare_bytes; /* snapshot_spare_bytes() is computed when the export begins. */
 };
 
 static void export_mark(void *context, const struct checkpoint_mark *m)
@@ -60,7 +63,7 @@ static enum kv_err export_begin(struct outgoing *e)
     e->to = d.to;
     if (MUTANT(snapshot_wrong_index)) e->mark.index++;
     e->begun = true;
-    return snapshot_begin(&e->writer, e->disk, e->file, &e->mark, export_range(e));
+    return snapshot_begin(&e->writer, e->disk, e->file, e->format, &e->mark, export_range(e));
 }
 
 /* One row, or the step to the next class. KV_NOT_FOUND: all classes are through. */
@@ -77,9 +80,12 @@ static enum kv_err export_row(struct outgoing *e)
     err = ops->next(e->cursor, &row);
     if (err == KV_OK && kv_range_has(export_range(e), row.key)) {
         kv_arena_reset(&e->plain);
-        if (!stored_row_decode(row.class, row.key, &row.value, &e->plain)) return KV_BUSY;
-        e->rotten = !row_is_intact(row.class, row.key, row.value);
+        struct kv_slice plain = row.value;
+        if (!stored_row_decode(row.class, row.key, &plain, &e->plain)) return KV_BUSY;
+        e->rotten = !row_is_intact(row.class, row.key, plain);
         if (e->rotten) return KV_CORRUPT; /* R21: bit rot is not passed on */
+        e->plain_bytes += row.key.size + plain.size;
+        if (e->format == SNAPSHOT_PLAIN) row.value = plain;
         return snapshot_put(&e->writer, &row);
     }
     if (err != KV_OK && err != KV_NOT_FOUND) return err;
@@ -89,6 +95,15 @@ static enum kv_err export_row(struct outgoing *e)
     return KV_OK;
 }
 
+/* Ends the export with KV_NO_SPACE before it has taken the room that the node needs for its writes. */
+static enum kv_err export_check_room(struct outgoing *e)
+{
+    uint64_t free_bytes;
+    if (e->disk->ops->space(e->disk, &free_bytes) != KV_OK) return KV_OK; /* A write to a full disk fails by itself. */
+    if (!e->begun) e->spare_bytes = snapshot_spare_bytes(free_bytes, e->reserve_bytes);
+    return free_bytes < e->spare_bytes ? KV_NO_SPACE : KV_OK;
+}
+
 static void export_run(struct job *j)
 {
     struct outgoing *e = container_of(j, struct outgoing, job);
@@ -96,13 +111,12 @@ static void export_run(struct job *j)
         j->err = e->refused;
         return;
     }
-    if (!e->begun) {
-        j->err = export_begin(e);
-        if (j->err != KV_OK) return;
-    }
-    uint64_t until = e->writer.offset + STEP_BYTES;
-    while (j->err == KV_OK && e->writer.offset < until)
-        j->err = export_row(e);
+    j->err = export_check_room(e);
+    if (j->err == KV_OK && !e->begun) j->err = export_begin(e);
+    if (j->err != KV_OK) return;
+    uint64_t step_bytes = e->spare_bytes / 4 < STEP_BYTES ? e->spare_bytes / 4 : STEP_BYTES;
+    uint64_t until = e->plain_bytes + step_bytes;
+    while (j->err == KV_OK && e->plain_bytes <= until) j->err = export_row(e);
     if (j->err == KV_NOT_FOUND) {
         j->err = snapshot_seal(&e->writer, &e->bytes, &e->checksum);
         e->sealed = j->err == KV_OK;
@@ -190,6 +204,8 @@ void store_export(struct store *s, struct store_export *user)
     e->user = user;
     e->disk = s->o.disk;
     e->checkpoint = s->o.checkpoint;
+    e->format = store_format(s) >= SNAPSHOT_STORED_STATE_FORMAT ? SNAPSHOT_STORED : SNAPSHOT_PLAIN;
+    e->reserve_bytes = s->o.reserve_bytes;
     e->group = user->group;
     snprintf(e->file, sizeof e->file, "export-%u-%llu.snap", user->group,
              (unsigned long long)++s->names);

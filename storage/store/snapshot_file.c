@@ -7,9 +7,9 @@
 #include "client/base/hash.h"
 #include "client/base/key.h"
 #include "storage/disk/mark.h"
+#include "storage/format/stored_row.h"
 
 enum {
-    FORMAT = 1,
     HEADER_BYTES = 48, /* then descriptor, from, to, u64 checksum */
     BLOCK_HEADER_BYTES = 16,
     ROW_HEADER_BYTES = 8,
@@ -30,14 +30,14 @@ static enum kv_err writer_write(struct snapshot_writer *w, struct kv_slice bytes
     return KV_OK;
 }
 
-static enum kv_err header_write(struct snapshot_writer *w, const struct checkpoint_mark *m,
+static enum kv_err header_write(struct snapshot_writer *w, enum snapshot_format format, const struct checkpoint_mark *m,
                                 struct kv_range range)
 {
     if (m->descriptor.size > DESCRIPTOR_BYTES_MAX) return KV_TOO_BIG;
     if (range.from.size > KV_KEY_BYTES_MAX || range.to.size > KV_KEY_BYTES_MAX) return KV_TOO_BIG;
     uint8_t h[HEADER_BYTES], sum[8];
     memcpy(h, magic, sizeof magic);
-    le32_put(h + 8, FORMAT);
+    le32_put(h + 8, format);
     le32_put(h + 12, m->group);
     le64_put(h + 16, m->index);
     le64_put(h + 24, m->term);
@@ -57,7 +57,7 @@ static enum kv_err header_write(struct snapshot_writer *w, const struct checkpoi
     return err;
 }
 
-enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name,
+enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name, enum snapshot_format format,
                            const struct checkpoint_mark *mark, struct kv_range range)
 {
     *w = (struct snapshot_writer){.disk = d, .file = {-1}};
@@ -72,7 +72,7 @@ enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char
         return err;
     }
     err = d->ops->truncate(d, w->file, 0);
-    return err == KV_OK ? header_write(w, mark, range) : err;
+    return err == KV_OK ? header_write(w, format, mark, range) : err;
 }
 
 static enum kv_err block_write(struct snapshot_writer *w)
@@ -155,7 +155,8 @@ static enum kv_err header_read(struct snapshot_reader *r)
     const uint8_t *h = kv_buf_slice(b).data;
     assert(h != NULL);
     if (memcmp(h, magic, sizeof magic) != 0) return KV_CORRUPT;
-    if (le32_get(h + 8) != FORMAT) return le32_get(h + 8) > FORMAT ? KV_VERSION : KV_CORRUPT;
+    if (le32_get(h + 8) > SNAPSHOT_STORED) return KV_VERSION;
+    if (le32_get(h + 8) < SNAPSHOT_PLAIN) return KV_CORRUPT;
     size_t descriptor = le32_get(h + 40), from = le16_get(h + 44), to = le16_get(h + 46);
     if (descriptor > DESCRIPTOR_BYTES_MAX || from > KV_KEY_BYTES_MAX || to > KV_KEY_BYTES_MAX)
         return KV_CORRUPT;
@@ -278,7 +279,11 @@ enum kv_err snapshot_next(struct snapshot_reader *r, struct store_row *row)
         enum kv_err err = block_read(r);
         if (err != KV_OK) return err;
     }
-    if (!row_parse(&r->rest, row) || !row_is_legal(r, row)) return KV_CORRUPT;
+    if (!row_parse(&r->rest, row)) return KV_CORRUPT;
+    kv_arena_reset(&r->plain);
+    if (!stored_row_decode(row->class, row->key, &row->value, &r->plain)) return KV_BUSY;
+    if (!row_is_legal(r, row)) return KV_CORRUPT;
+    r->plain_bytes += ROW_HEADER_BYTES + row->key.size + row->value.size;
     r->last = *row;
     r->rows++;
     return KV_OK;
@@ -299,4 +304,5 @@ void snapshot_finish(struct snapshot_reader *r)
     kv_buf_free(&r->header);
     kv_buf_free(&r->block);
     kv_buf_free(&r->last_copy);
+    kv_arena_free(&r->plain);
 }

@@ -1,11 +1,26 @@
 #ifndef STORAGE_SNAPSHOT_FILE_H
 #define STORAGE_SNAPSHOT_FILE_H
+#include "client/base/arena.h"
 #include "client/base/buf.h"
 #include "storage/checkpoint/checkpoint.h"
 #include "storage/disk/disk.h"
 
 /* Snapshot files: one group's rows and mark, sealed. Layout in docs/reference/storage-formats.md. All
  * calls block: on the checkpoint thread only. */
+enum snapshot_format : uint32_t {
+    SNAPSHOT_PLAIN = 1,  /* The rows are plain. Every release reads this format. */
+    SNAPSHOT_STORED = 2, /* The rows are as a checkpoint stores them (stored_row.h), so they may be compressed. */
+};
+/* A store writes SNAPSHOT_STORED from this state format on, which it has only if all nodes can read such a file. */
+constexpr uint32_t SNAPSHOT_STORED_STATE_FORMAT = 7;
+
+/* Returns how much of the free space snapshots must leave alone, so that the node keeps taking writes. That is as much
+ * again as the reserve, or half of what is free on a disk that is nearly full. */
+static inline uint64_t snapshot_spare_bytes(uint64_t free_bytes, uint64_t reserve_bytes)
+{
+    return reserve_bytes < free_bytes / 2 ? reserve_bytes : free_bytes / 2;
+}
+
 struct snapshot_writer {
     struct disk *disk;
     struct disk_file file;
@@ -14,7 +29,7 @@ struct snapshot_writer {
     struct kv_buf block;
     uint32_t block_rows;
 };
-enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name,
+enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name, enum snapshot_format format,
                            const struct checkpoint_mark *mark, struct kv_range range);
 /* Rows come in order of (class, key, sub). */
 enum kv_err snapshot_put(struct snapshot_writer *w, const struct store_row *row);
@@ -25,6 +40,8 @@ struct snapshot_reader {
     struct disk *disk;
     struct disk_file file;
     uint64_t offset, rows;
+    uint64_t plain_bytes; /* The size of the rows that have been read, which bounds the work of a step. */
+    struct kv_arena plain;
     void *hash;
     struct kv_buf header, block;
     struct kv_slice rest; /* of the block */
@@ -35,7 +52,7 @@ struct snapshot_reader {
 };
 /* KV_NOT_FOUND, KV_VERSION, KV_CORRUPT, KV_IO, KV_BUSY. */
 enum kv_err snapshot_open(struct snapshot_reader *r, struct disk *d, const char *name);
-/* The next row, valid until the next call. KV_NOT_FOUND: the sealed end. KV_CORRUPT: anything that
+/* The next row in its plain form, valid until the next call. KV_NOT_FOUND: the sealed end. KV_CORRUPT: anything that
  * a writer would not have written: sums, order, keys outside the range, damaged values. */
 enum kv_err snapshot_next(struct snapshot_reader *r, struct store_row *row);
 /* At the end: size and checksum of the whole file. */

@@ -80,8 +80,8 @@ static enum kv_err install_check(struct install *i)
         if (!slice_dup(i->reader.mark.descriptor, &i->mark.descriptor)) return KV_BUSY;
     }
     struct store_row row;
-    uint64_t until = i->reader.offset + STEP_BYTES;
-    while (i->reader.offset < until) {
+    uint64_t until = i->reader.plain_bytes + STEP_BYTES;
+    while (i->reader.plain_bytes < until) {
         enum kv_err err = snapshot_next(&i->reader, &row);
         if (err == KV_NOT_FOUND) {
             i->at_end = true;
@@ -96,8 +96,8 @@ static enum kv_err install_rows(struct install *i, struct indexer *x)
 {
     struct checkpoint *c = i->checkpoint;
     struct store_row row;
-    uint64_t until = i->reader.offset + STEP_BYTES;
-    while (i->reader.offset < until) {
+    uint64_t until = i->reader.plain_bytes + STEP_BYTES;
+    while (i->reader.plain_bytes < until) {
         enum kv_err err = snapshot_next(&i->reader, &row);
         if (err == KV_NOT_FOUND) {
             if (!install_is_as_announced(i)) return KV_CORRUPT; /* it was, a moment ago */

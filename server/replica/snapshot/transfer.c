@@ -5,7 +5,7 @@
 #include "server/replica/group/group.h"
 #include "server/replica/snapshot/state.h"
 
-enum { BUSY_MS = 250, CAUGHT_UP_ENTRIES = 64 };
+enum { BUSY_MS = 250, NO_ROOM_MS = 5000, CAUGHT_UP_ENTRIES = 64 };
 
 struct transfer {
     struct worker_job job; /* as long as it is there: a call for it may be under way when nobody can answer any more */
@@ -167,6 +167,7 @@ static void export_done(struct store_export *e, enum kv_err err)
     struct transfer *t = container_of(e, struct transfer, export);
     t->busy = false;
     t->exported = err == KV_OK;
+    if (t->g != NULL) room_note_export(t->g, err);
     if (t->g == NULL) transfer_free(t);
     else if (err != KV_OK) {
         if (err == KV_CORRUPT) group_corrupt(t->g, "a row is not what was written", t->g->applied);
@@ -212,7 +213,7 @@ void transfer_send(struct group *g, raft_id to)
 {
     uint32_t node = group_node_of(g, to);
     if (node == 0 || transfer_active(g, to)) return;
-    if (g->w->hooks->holds_snapshot(g, to) || !claim_node(g, node, to)) {
+    if (g->w->hooks->holds_snapshot(g, to) || !room_allows_export(g) || !claim_node(g, node, to)) {
         raft_snapshot_done(g->raft, to, false);
         return;
     }
@@ -287,8 +288,8 @@ void transfer_answered(struct worker *w, const struct peer_snapshot *s)
     if (t == NULL || t->busy || t->over_ns != 0 || t->is_installed) return;
     t->moved_ns = env_now_ns(w->env);
     if (s->err != KV_OK || s->installed || s->offset > t->export.out.bytes) {
-        if (s->err == KV_BUSY) {
-            t->over_ns = t->moved_ns + KV_MS(BUSY_MS);
+        if (s->err == KV_BUSY || s->err == KV_NO_SPACE) {
+            t->over_ns = t->moved_ns + KV_MS(s->err == KV_BUSY ? BUSY_MS : NO_ROOM_MS);
             return;
         }
         if (s->err == KV_CONFLICT) g->w->hooks->member_refused(g, t->to);

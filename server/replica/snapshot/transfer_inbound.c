@@ -394,6 +394,11 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
         answer_needless(in, g); /* installed, and the answer was lost; or caught up meanwhile */
         return;
     }
+    if (in->got == 0 && !room_allows_receiving(w, s->group, s->size, g != NULL && !g->rowless)) {
+        answer(in, false, KV_NO_SPACE);
+        inbound_remove(in);
+        return;
+    }
     if (s->offset != in->got || s->data.size > s->size - in->got) {
         answer(in, false, KV_OK); /* says where to go on */
         return;

@@ -13,6 +13,7 @@
 #include "server/control/jobs.h"
 #include "server/keys/eviction/quota.h"
 #include "server/protocol/admin/monitor/state.h"
+#include "server/replica/snapshot/room.h"
 
 /* The checks of a node's resources, of background work and of upkeep. A text goes to anybody who may monitor the
  * cluster, so it holds no key, no value and nothing of a saga but its id. */
@@ -148,6 +149,19 @@ static bool check_shortage(const struct examination *e, struct finding *f)
     return true;
 }
 
+/* Returns true if it has reported that a snapshot does not fit on this node's disk. */
+static bool check_snapshot_room(const struct examination *e, struct finding *f)
+{
+    const struct snapshot_shortage *s = room_shortage(e->w);
+    if (s == NULL) return false;
+    finding_append(f->text, "node %u lacks the room to %s a snapshot of partition %u: %s are free", e->status->node,
+                   s->needed_bytes == 0 ? "send" : "receive", s->group, size_words(e->status->free_bytes).text);
+    if (s->needed_bytes != 0) finding_append(f->text, ", and it needs %s", size_words(s->needed_bytes).text);
+    finding_report(e, f, "Enlarge its disk, or delete other files; the replica is then rebuilt. See what is free",
+                   "df -h %s", e->status->config->node_data);
+    return true;
+}
+
 static void check_disk_space(const struct examination *e)
 {
     const struct node_status *s = e->status;
@@ -159,6 +173,7 @@ static void check_disk_space(const struct examination *e)
                        "du -xh --max-depth=1 %s", s->config->node_data);
         return;
     }
+    if (check_snapshot_room(e, &f)) return;
     uint64_t full_in_ms = history_disk_full_in_ms(&e->w->monitor->history);
     bool is_low = s->free_bytes < s->config->doctor_disk_free || s->free_bytes < s->disk_bytes / FREE_SHARE_MIN;
     if (s->free_bytes == STATUS_UNKNOWN || (!is_low && full_in_ms > FULL_SOON_MS)) return;

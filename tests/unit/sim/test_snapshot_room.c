@@ -1,0 +1,129 @@
+/* A replica is rebuilt from a snapshot on disks that have little room. */
+#include "server/core/feature.h"
+#include "server/replica/group/group.h"
+#include "storage/disk/disk_mem.h"
+#include "tests/sim/world/disk_sim.h"
+#include "tests/unit/sim/commands.h"
+
+enum { KEYS = 400, VALUE_BYTES = 16000, DATA_BYTES = KEYS * VALUE_BYTES, RESERVE_BYTES = 1 << 20 };
+static uint32_t first_level, leader, wiped;
+
+static void tune(void *, struct config *c)
+{
+    c->cluster_feature_level = first_level;
+    c->storage_reserve = RESERVE_BYTES;
+    c->doctor_disk_free = 0;
+}
+
+static struct disk_mem *disk_of(uint32_t node)
+{
+    return disk_sim_mem(cluster_disk(cluster, node));
+}
+
+static void leave_room(uint32_t node, uint64_t bytes)
+{
+    disk_mem_capacity_set(disk_of(node), disk_mem_bytes(disk_of(node)) + bytes);
+}
+
+static void leave_senders_room(uint64_t bytes)
+{
+    for (uint32_t node = 1; node <= 3; node++)
+        if (node != wiped) leave_room(node, bytes);
+}
+
+/* Fills one partition, and wipes a follower. The caller starts that node again. */
+static void fill_and_wipe(uint32_t level, bool is_compressible)
+{
+    static uint8_t value[VALUE_BYTES];
+    first_level = level;
+    start((struct cluster_options){.nodes = 3, .partitions = 1, .tune = tune});
+    for (uint32_t i = 0; i < KEYS; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "key%u", i);
+        for (size_t at = 0; at < sizeof value; at++)
+            value[at] = is_compressible ? 'x' : (uint8_t)worker_random(cluster_worker(cluster, 1));
+        struct kv_slice args[] = {kv_str(key), kv_slice(value, sizeof value)};
+        ck_assert_str_eq(ask_args(1, KV_OP_SET, args, 2), "+OK\r\n");
+    }
+    for (uint32_t node = 1; node <= 3; node++) store_checkpoint(cluster_worker(cluster, node)->store, nullptr);
+    run_ms(5000);
+    leader = leader_of("key0");
+    wiped = (leader % 3) + 1;
+    cluster_crash(cluster, wiped, SIM_KILL);
+    cluster_wipe(cluster, wiped);
+}
+
+static bool is_rebuilt(void)
+{
+    const struct group *g = worker_group(cluster_worker(cluster, wiped), 1);
+    return g != nullptr && g->applied >= KEYS;
+}
+
+static bool doctor_says(uint32_t node, const char *text)
+{
+    const char *report = ask(node, "KVDOCTOR"), *found = strstr(report, text);
+    return found != nullptr && found < strstr(report, "\"events\""); /* The events also list resolved findings. */
+}
+
+START_TEST(a_snapshot_needs_no_more_room_than_its_compressed_rows)
+{
+    fill_and_wipe(FEATURE_LEVEL_TOP, true);
+    leave_senders_room(DATA_BYTES / 2);
+    ck_assert(cluster_start(cluster, wiped));
+    RUN_UNTIL(is_rebuilt())
+    char why[256];
+    settle();
+    ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
+    finish();
+}
+END_TEST
+
+/* In the second run the rows could be compressed, but a node of the previous release could not read them. */
+START_TEST(a_sender_without_room_keeps_taking_writes_and_is_named)
+{
+    fill_and_wipe(_i == 0 ? FEATURE_LEVEL_TOP : FEATURE_LEVEL_OLDEST, _i == 1);
+    leave_senders_room(DATA_BYTES / 2);
+    ck_assert(cluster_start(cluster, wiped));
+    for (int i = 0; i < 300; i++) {
+        ck_assert_str_eq(ask(leader, "SET small 1"), "+OK\r\n");
+        run_ms(100);
+    }
+    ck_assert(!is_rebuilt());
+    ck_assert(doctor_says(leader_of("key0"), "lacks the room to send a snapshot of partition 1"));
+    leave_senders_room(1 << 30);
+    RUN_UNTIL(is_rebuilt())
+    ck_assert(!doctor_says(leader_of("key0"), "lacks the room"));
+    finish();
+}
+END_TEST
+
+START_TEST(a_receiver_without_room_refuses_the_snapshot_and_is_named)
+{
+    fill_and_wipe(FEATURE_LEVEL_TOP, false);
+    leave_senders_room(DATA_BYTES / 2); /* This holds the snapshot back until the receiver has made its own files. */
+    ck_assert(cluster_start(cluster, wiped));
+    run_ms(10000);
+    leave_room(wiped, DATA_BYTES * 3 / 2);
+    leave_senders_room(1 << 30);
+    RUN_UNTIL(doctor_says(wiped, "lacks the room to receive a snapshot of partition 1"))
+    run_ms(20000);
+    ck_assert(!is_rebuilt() && !store_is_full(cluster_worker(cluster, wiped)->store));
+    ck_assert(doctor_says(wiped, "lacks the room to receive"));
+    disk_mem_capacity_set(disk_of(wiped), 0);
+    RUN_UNTIL(is_rebuilt())
+    ck_assert(!doctor_says(wiped, "lacks the room"));
+    finish();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("snapshot_room");
+    TCase *c = tcase_create("snapshot_room");
+    tcase_set_timeout(c, 60);
+    tcase_add_test(c, a_snapshot_needs_no_more_room_than_its_compressed_rows);
+    tcase_add_loop_test(c, a_sender_without_room_keeps_taking_writes_and_is_named, 0, 2);
+    tcase_add_test(c, a_receiver_without_room_refuses_the_snapshot_and_is_named);
+    suite_add_tcase(suite, c);
+    return unit_finish(suite);
+}
