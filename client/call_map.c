@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/base/version.h"
 #include "client/kv_client_impl.h"
 #include "client/wire/resp.h"
 
@@ -19,6 +20,10 @@ static enum kv_err map_read(struct kv_client *c, const struct kv_reply *reply)
     if (resp_next(&in, SIZE_MAX, &v) != KV_OK || v.type != RESP_BULK || v.is_null) return KV_MALFORMED;
     kv_arena_reset(&c->arena);
     enum kv_err err = kv_map_decode(v.text, &c->arena, &map);
+    /* An empty node has no partitions, and does not know the level of its cluster. */
+    if (err == KV_OK && map.partition_count > 0 && map.feature_level != 0 &&
+        map.feature_level < KV_FEATURE_LEVEL_OLDEST)
+        return KV_VERSION;
     if (err == KV_OK) err = router_learn_map(c->router, &map);
     if (err != KV_OK) return err;
     if (map.wall_ms != 0) {
@@ -57,7 +62,9 @@ static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply
         if (err == KV_OK) err = map_read(c, reply);
         if (err == KV_OK) c->map_node = reply->node;
         if (err == KV_OK) router_learn_admission(c->router, &c->map_from);
-        if (err != KV_OK)
+        if (err == KV_VERSION)
+            (void)snprintf(text, sizeof text, "the cluster was never finalized under " KV_FEATURE_OLDEST_RELEASE);
+        else if (err != KV_OK)
             snprintf(text, sizeof text, "%s:%u gave no partitions (%s)", c->map_from.host, (unsigned)c->map_from.port,
                      kv_err_text(err));
     }

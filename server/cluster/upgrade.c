@@ -71,6 +71,7 @@ static uint32_t level_needed(const struct worker *w)
 static void note_outdated(struct worker *w, struct peer_report peer)
 {
     uint32_t level = peer.beat->level != 0 ? peer.beat->level : peer.beat->bootstrap;
+    if (level == 0) level = peer.supported_level;
     if (feature_is_known(w) || w->outdated_level != 0 || level == 0 || level >= FEATURE_LEVEL_OLDEST) return;
     w->outdated_level = level;
     JOURNAL(w->journal, main, ERROR, "cluster-too-old", "node=%u feature_level=%u why=\"%s\"", peer.node->id, level,

@@ -182,7 +182,7 @@ static void tell(struct worker *w, const struct descriptor *d)
     kv_buf_free(&bytes);
 }
 
-/* A coordinator of an older release may have given it other members. */
+/* A partition that began below feature level 5 may have been given other members than `first` names. */
 static bool map_shows_begun(const struct worker *w, const struct descriptor *first)
 {
     const struct partition *p = map_find(w, kv_key_slice(&first->from));

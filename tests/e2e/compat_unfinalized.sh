@@ -16,6 +16,8 @@ is_unchanged() { # WHEN NODE..
 }
 KVD_CLUSTER_FEATURE_LEVEL=4 old_cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
 is_unchanged "at first" 1 2 3
+kvctl put key new 2>"$T/err" && die "this kvctl writes to a cluster below its oldest level"
+grep -q 'never finalized' "$T/err" || die "this kvctl does not say why it refuses: $(cat "$T/err")"
 
 cluster wipe 3 >/dev/null || die "wipe"
 for options in '' '--cluster-upgrade-data true' --bootstrap; do

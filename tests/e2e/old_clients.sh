@@ -1,6 +1,6 @@
 #!/bin/sh
 # The kvctl of 0.3.0 does not know all that a cluster stores, so it is refused a backup at each level, and is told why.
-# Its other commands and the libkv of that release still work.
+# Its other commands and the libkv of that release still work. Empty nodes found no cluster beside a node of 0.3.0.
 # test: soak long seconds=600
 . "$(dirname "$0")/lib.sh"
 # shellcheck disable=SC2034 # lib_release.sh reads it
@@ -28,3 +28,18 @@ check 5 1
 until_ok 20 kvctl upgrade finalize || die "finalize"
 check 6 2
 cluster down >/dev/null || die "down"
+
+rm -rf "$T/c"
+unset KVD_CLUSTER_PARTITIONS # 0.3.0 has no such setting.
+old_cluster up --nodes 3 --base-port "$P" >/dev/null && old_kvctl put key old >/dev/null || die "a cluster of 0.3.0"
+cluster wipe 2 >/dev/null && cluster wipe 3 >/dev/null || die "wipe"
+for node in 2 3; do
+    "$B/kvd" --config "$T/c/node-$node/kvd.yaml" --bootstrap 2>"$T/empty-$node.log" &
+    started="$started $!"
+done
+for node in 2 3; do
+    until_ok 20 grep -q cluster-too-old "$T/empty-$node.log" || die "empty node $node does not say why it stays out"
+done
+"$B/kvctl" --addr "127.0.0.2:$N" --key "$T/c/client.key" put key new --timeout 5s 2>/dev/null &&
+    die "the empty nodes have founded a second cluster"
+echo "ok: empty nodes stay out of a cluster of 0.3.0"

@@ -4,7 +4,6 @@
 
 #include "client/base/host.h"
 #include "client/base/text.h"
-#include "client/base/version.h"
 
 enum { NODES_TIMEOUT_MS = 1000 };
 
@@ -129,29 +128,6 @@ struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code)
     if (nodes == NULL) return NULL;
     nodes_ask(k, nodes, *count, KV_OP_KVSTATUS, NULL, 0, 0);
     *code = nodes_check_right(k, nodes, *count);
-    if (*code == EXIT_OK) return nodes;
-    nodes_free(nodes, *count);
-    return NULL;
-}
-
-/* The previous release also runs at a level that this one does not support. */
-static int level_check(const struct kvctl *k, const struct node *n)
-{
-    uint32_t level = (uint32_t)nodes_number(n->json, "feature_level");
-    bool has_joined = nodes_number(n->json, "feature_floor") != 0; /* until then, its level says nothing */
-    if (!has_joined || level == 0 || level >= KV_FEATURE_LEVEL_OLDEST) return EXIT_OK;
-    kvctl_say(k,
-              "node %u runs at feature level %u, and this kvctl needs %d; next: kvctl upgrade finalize, or use the "
-              "kvctl of its release",
-              n->id, level, KV_FEATURE_LEVEL_OLDEST);
-    return EXIT_CONDITION;
-}
-
-struct node *nodes_read_supported(struct kvctl *k, uint32_t *count, int *code)
-{
-    struct node *nodes = nodes_read_status(k, count, code);
-    if (nodes == NULL) return NULL;
-    for (uint32_t i = 0; i < *count && *code == EXIT_OK; i++) *code = level_check(k, &nodes[i]);
     if (*code == EXIT_OK) return nodes;
     nodes_free(nodes, *count);
     return NULL;

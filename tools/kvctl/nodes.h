@@ -38,8 +38,6 @@ bool nodes_map_hides_default(const struct kv_map_info *map); /* its partitions, 
 
 /* nodes_read(), then the status of each. A user who may not see it is told so, not that the nodes are down. */
 struct node *nodes_read_status(struct kvctl *k, uint32_t *count, int *code);
-/* The same, but a cluster below KV_FEATURE_LEVEL_OLDEST is refused with a message and EXIT_CONDITION. */
-struct node *nodes_read_supported(struct kvctl *k, uint32_t *count, int *code);
 /* After KVSTATUS: moves the nodes that answered to the front, in order, and counts them. Drops every status. */
 uint32_t nodes_select_answered(struct node *nodes, uint32_t count);
 /* Whether a node's status shows that it is empty, has heard of no cluster, and was not told to found one. */

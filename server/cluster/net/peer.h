@@ -142,7 +142,7 @@ struct peer_report {
     const struct nodes_entry *node; /* This is nullptr if no link leads to that node; the rest is then empty. */
     const struct peer_beat *beat;   /* The latest heartbeat. Its sequence is 0 if there has been none. */
     uint32_t supported_level;       /* The feature level in its latest handshake, or 0 if there has been none. */
-    uint64_t store;                 /* The id of its store, from that handshake. */
+    uint64_t store;                 /* The id of its store, from the connection that it has dialled. */
     bool is_unreachable;            /* A dial has failed, and the other node has no connection to this one. */
     const char *mismatch;           /* Why one of the two has refused the other; it may be empty. */
 };

@@ -171,6 +171,7 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
     err = node_match(peer->p->w, &h, peer->mismatch);
     bool is_other =
         h.role != HELLO_NODE || h.node != peer->node.id || memcmp(key, peer->node.key, CHANNEL_KEY_BYTES) != 0;
+    if (!is_other) peer->supported_level = h.level; /* A node that is refused for its level sends no heartbeat. */
     if (err == KV_OK && is_other) {
         (void)snprintf(peer->mismatch, sizeof peer->mismatch,
                        "it is not the node that the cluster knows by this id and key");

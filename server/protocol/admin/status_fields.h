@@ -50,7 +50,8 @@
     X(uint64_t, transactions_crossed, kv_json_u64, w->replicas->loads.crossed) \
     X(uint32_t, peers, kv_json_u64, peer_connected_count(w->peers)) \
     X(uint64_t, messages_lost, HIDDEN, pubsub_lost_count(w)) \
-    X(uint32_t, workers, kv_json_u64, 1) /* without it, 0.3.0's kvctl would never ask, and hear why not */ \
+    /* 0.3.0's kvctl asks each worker for a backup, and only by asking does it learn that it is too old. */ \
+    X(uint32_t, workers, kv_json_u64, 1) \
     X(uint64_t, directory, kv_json_u64, directory_of(w)) \
     X(struct node_served, served, put_served, node_served(w)) \
     X(struct node_reads, reads, put_reads, node_reads(w)) \

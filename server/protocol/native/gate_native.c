@@ -301,14 +301,12 @@ static bool refuse_surplus(struct gate *g, const struct kv_request *r)
     return true;
 }
 
-/* A client below the cluster's feature level would leave out of a backup whatever it does not know. A client that
- * states no level is known to have only that of the operation which it sends. */
+/* A client below the cluster's feature level would leave out of a backup whatever it does not know. */
 static bool refuse_outdated(struct gate *g, const struct kv_request *r)
 {
     const struct native *n = g->state;
     const struct worker *w = host_worker(g);
-    uint32_t level = n->client_level != 0 ? n->client_level : kv_op_feature(r->op);
-    if (!kv_op_has(r->op, KV_CMD_SAVES) || level >= feature_level(w)) return false;
+    if (!kv_op_has(r->op, KV_CMD_SAVES) || n->client_level >= feature_level(w)) return false;
     struct kv_reply reply = {
         .id = r->id,
         .err = KV_VERSION,

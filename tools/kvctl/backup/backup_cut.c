@@ -67,7 +67,7 @@ static int nodes_find(struct cut *c)
 {
     int code;
     uint32_t count;
-    struct node *nodes = nodes_read_supported(c->k, &count, &code);
+    struct node *nodes = nodes_read_status(c->k, &count, &code);
     if (nodes == NULL) return code;
     c->nodes = calloc(count, sizeof *c->nodes);
     for (uint32_t i = 0; i < count && c->nodes != NULL; i++) {

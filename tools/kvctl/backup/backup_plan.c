@@ -396,7 +396,7 @@ int restore_plan(struct restore *r)
     if (code == EXIT_OK) code = kvctl_open(r->k);
     if (code == EXIT_OK) code = value_probe(r->k, kv_str("key"), 0, &fits);
     if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &p.present, &p.present_count);
-    if (code == EXIT_OK) p.nodes = nodes_read_supported(r->k, &p.node_count, &code);
+    if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
     code = items_check(&p);
     if (code == EXIT_OK) code = restore_settings_plan(r, p.present, p.present_count);

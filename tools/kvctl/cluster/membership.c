@@ -307,7 +307,7 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
     uint32_t node_count;
     int code;
     if (!nodes_id(k, words[0], &r.id)) return EXIT_USAGE;
-    struct node *nodes = nodes_read_supported(k, &node_count, &code);
+    struct node *nodes = nodes_read_status(k, &node_count, &code);
     if (nodes == NULL) return code;
     for (uint32_t i = 0; i < node_count; i++) {
         if (nodes[i].id == r.id) old = &nodes[i];

@@ -47,7 +47,7 @@ static int survey_begin(struct kvctl *k, const char *partition, struct survey *s
     if (!kv_parse_u64(kv_str(partition), &id) || id > INT32_MAX)
         return kvctl_usage(k, "'%s' is not the id of a partition", partition);
     s->partition = (uint32_t)id;
-    s->nodes = nodes_read_supported(k, &s->count, &code);
+    s->nodes = nodes_read_status(k, &s->count, &code);
     return s->nodes == NULL ? code : EXIT_OK;
 }
 
