@@ -30,7 +30,7 @@ shared='backup/(archive/(client/[a-z_]+|protocol)|ap_catalog|ap_merge|restore_pl
 shared="$shared|node/migrate/worker_record|protocol/admin/survey|replica/quarantine/(suspects|voids)"
 shared="$shared|core/(archive_hold|passwd|users|config|access_table|keys)"
 shared="$shared|commands/(rdb/[a-z_]+|entry|dedup|keyed_records|clock_step|entry_rules|transitions|flush|exec|exec_setup)"
-shared="$shared|commands/(bulk/archive_load|types/pieces|collection/(backup_form|element_key|element_shape))"
+shared="$shared|commands/(strays|bulk/archive_load|types/pieces|collection/(backup_form|element_key|element_shape))"
 shared="$shared|commands/(txn/txn_(batch|plan|step)|catalog/exec_(access|directory|scripts))"
 allow() {
     case "$1" in

@@ -50,7 +50,7 @@ enum kv_err ap_table_next(struct ap_table *t, struct store_iterator *it, struct 
     do err = store_iterator_next(it, &row);
     while (err == KV_OK && stored_read(t, row.key, row.value, out) != KV_OK);
     if (err == KV_OK) *key = row.key;
-    return err;
+    return err == KV_NO_MEMORY ? KV_BUSY : err;
 }
 
 /* ---- changes ---- */

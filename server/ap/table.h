@@ -41,7 +41,7 @@ enum kv_err ap_table_room(const struct ap_table *t, bool frees);
 
 /* `out` is all zero if there is no row, and valid until the next change. KV_CORRUPT: the row is rotten; KV_IO. */
 enum kv_err ap_table_get(struct ap_table *t, struct kv_slice key, struct ap_stored *out);
-/* The next intact row. Errors as store_iterator_next(). */
+/* The next intact row. Errors as store_iterator_next(), but KV_BUSY if memory ran out. */
 enum kv_err ap_table_next(struct ap_table *t, struct store_iterator *it, struct kv_slice *key, struct ap_stored *out);
 /* Errors as store_append(); nothing has changed then. */
 enum kv_err ap_table_put(struct ap_table *t, struct kv_slice key, const struct ap_stored *stored);

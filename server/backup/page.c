@@ -7,6 +7,7 @@
 #include "server/backup/keyed_page.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/backup_form.h"
+#include "server/commands/strays.h"
 #include "server/commands/types/pieces.h"
 #include "server/request/node_command.h"
 #include "storage/format/backup_record.h"
@@ -27,6 +28,9 @@ struct page {
     bool is_full;
     struct kv_buf records;
     struct kv_arena plain_row, plain_element;
+    struct kv_key_rule rule; /* the keyspace's if it may have strays, with its labels in `labels`; else zero */
+    struct kv_arena labels;
+    struct kv_buf stray_name;
 };
 
 /* ---- off the loop ---- */
@@ -55,7 +59,7 @@ static enum kv_err put_elements(struct page *p, const struct checkpoint_ops *ops
         if (!element_suffix_for_backup(head, suffix, &kept)) continue;
         element_key_set(&next, row.key);
         kv_arena_reset(&p->plain_element);
-        if (!stored_row_decode(STORE_ELEMENTS, row.key, &row.value, &p->plain_element)) err = KV_BUSY;
+        if (!stored_row_decode(STORE_ELEMENTS, row.key, &row.value, &p->plain_element)) err = KV_NO_MEMORY;
         if (err != KV_OK) break;
         p->is_full = p->records.size > 0 && p->records.size + row.value.size > PAGE_BYTES;
         if (p->is_full) break;
@@ -101,7 +105,7 @@ static enum kv_err piece_read(struct exec_state *state, struct store_row *row)
     if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
     r->ops->touch(row->value);
     kv_arena_reset(r->memory);
-    return stored_row_decode(row->class, row->key, &row->value, r->memory) ? KV_OK : KV_BUSY;
+    return stored_row_decode(row->class, row->key, &row->value, r->memory) ? KV_OK : KV_NO_MEMORY;
 }
 
 static void pieces_read_ahead(struct exec_state *state, struct kv_range range)
@@ -122,7 +126,8 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
     }
     enum kv_err err = value_read(row->key, row->value, &v);
     if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
-    key = value_user_key(p->kind, row->key, &v);
+    key = stray_name_for_backup(&p->rule, row->key, value_user_key(p->kind, row->key, &v), &p->stray_name);
+    if (p->stray_name.failed) return KV_NO_MEMORY;
     if (value_has_pieces(&v)) {
         struct piece_reader reader = {
             {.get_passing = piece_read, .expect = pieces_read_ahead}, ops, view, &p->plain_element};
@@ -145,9 +150,9 @@ static enum kv_err page_read(struct store_pin_read *io, const struct checkpoint_
     while ((err = ops->next(cursor, &row)) == KV_OK && kv_slice_cmp(row.key, row_key_slice(&p->to)) < 0) {
         p->is_full = p->records.size >= PAGE_BYTES;
         kv_arena_reset(&p->plain_row);
-        if (!p->is_full)
-            err =
-                stored_row_decode(p->class, row.key, &row.value, &p->plain_row) ? put_row(p, ops, view, &row) : KV_BUSY;
+        if (p->is_full) break;
+        err = stored_row_decode(p->class, row.key, &row.value, &p->plain_row) ? put_row(p, ops, view, &row)
+                                                                              : KV_NO_MEMORY;
         if (p->is_full || err != KV_OK) break;
     }
     row_key_set(&p->from, p->is_full ? row.key : kv_slice(NULL, 0));
@@ -170,6 +175,8 @@ static void discard(struct worker_job *j)
     kv_buf_free(&p->records);
     kv_arena_free(&p->plain_row);
     kv_arena_free(&p->plain_element);
+    kv_arena_free(&p->labels);
+    kv_buf_free(&p->stray_name);
     free(p);
 }
 
@@ -203,6 +210,7 @@ static void page_done(struct store_pin_read *io, enum kv_err err)
     struct page *p = container_of(io, struct page, io);
     if (p->request != NULL) request_resume(p->request, p);
     if (p->request != NULL && err == KV_OK) reply_page(p);
+    else if (p->request != NULL && err == KV_NO_MEMORY) request_fail(p->request, KV_BUSY, "out of memory");
     else if (p->request != NULL) request_fail(p->request, err, "a row cannot be read");
     worker_job_end(&p->job);
     discard(&p->job);
@@ -214,6 +222,21 @@ static bool is_of_keyspace(struct kv_slice from, struct kv_slice to, const struc
     kv_key_start(k->kind, k->id, &start);
     kv_key_end(k->kind, k->id, &end);
     return kv_slice_cmp(from, kv_key_slice(&start)) >= 0 && kv_slice_cmp(to, kv_key_slice(&end)) <= 0;
+}
+
+/* The page is read off the loop, while the list of keyspaces may be replaced. False: out of memory. */
+static bool keep_rule(struct page *p, const struct kv_key_rule *rule)
+{
+    if (!strays_are_possible(rule) || rule->label_count == 0) return true;
+    struct kv_label *labels = kv_arena_alloc(&p->labels, rule->label_count * sizeof *labels);
+    if (labels == NULL) return false;
+    for (uint32_t i = 0; i < rule->label_count; i++) {
+        labels[i] = (struct kv_label){kv_arena_copy(&p->labels, rule->labels[i].text), rule->labels[i].bucket};
+        if (labels[i].text.data == NULL) return false;
+    }
+    p->rule = *rule;
+    p->rule.labels = labels;
+    return true;
 }
 
 void page_start(struct request *r, struct store_pin *pin, enum state_saving what)
@@ -239,9 +262,9 @@ void page_start(struct request *r, struct store_pin *pin, enum state_saving what
         row_key_set(&p->to, args[2]);
         row_key_set(&p->element, args[3]);
     }
-    enum kv_err err = p == NULL ? KV_BUSY : store_pin_read(pin, &p->io);
+    enum kv_err err = p == NULL || !keep_rule(p, &k->rule) ? KV_BUSY : store_pin_read(pin, &p->io);
     if (err != KV_OK) {
-        free(p);
+        if (p != NULL) discard(&p->job);
         request_fail(r, err, NULL);
         return;
     }

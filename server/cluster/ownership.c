@@ -125,7 +125,7 @@ static enum kv_err load_range(struct worker *w, const char *from, const char *to
                         STORE_ASCENDING);
     while ((err = store_iterator_next(&it, &row)) == KV_OK && (err = take(w, &row)) == KV_OK) continue;
     store_iterator_close(&it);
-    return err == KV_NOT_FOUND ? KV_OK : err == KV_BUSY ? KV_NO_SPACE : err;
+    return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
 enum kv_err ownership_load(struct worker *w)

@@ -60,6 +60,7 @@ enum entry_rule {
     ENTRY_GROUP_PROGRESS = 5,       /* a group's count of entries read survives trims; consumers have an active time */
     ENTRY_ONE_PARTITION = 5,        /* an adaptive keyspace starts with one partition */
     ENTRY_REMOVED_USERS = 5,        /* the access table records that it has had a user */
+    ENTRY_SMALL_LOGGED_READS = 6,   /* a logged read that needs much memory records no reply */
 };
 /* clang-format on */
 

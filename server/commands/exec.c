@@ -74,7 +74,7 @@ static void check_reply(struct exec *x)
 {
     if (!x->reply->failed || x->failed != KV_OK) return;
     if (x->reply->is_over_limit && entry_has(x, ENTRY_METERED_COMMANDS)) x->op_count = x->born_count = 0;
-    if (!x->reply->is_over_limit && x->is_write) x->failed = KV_IO;
+    if (!x->reply->is_over_limit && (x->is_write || !x->reply->has_bug)) x->failed = KV_NO_MEMORY;
 }
 
 /* Keeps (1): a command may well go on replying after it was refused. */
@@ -129,7 +129,8 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     return x->failed;
 }
 
-/* What the dedup record of a logged read holds. The read is metered as if it had nearly reached its limit. */
+/* What the dedup record of a logged read holds. The read is metered as if it had nearly reached its limit.
+ * A replica that lacks the memory for the read records no reply, which is always safe (logged_read.h). */
 void exec_kvread(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct kv_txn_command read = {0};
@@ -144,11 +145,14 @@ void exec_kvread(struct exec *x, const struct kv_slice *a, uint32_t n)
         x->is_metered = true;
         x->read_bytes = server_limits.command_read_bytes - LOGGED_READ_ROW_BYTES_MAX;
         x->reply->size_max = x->reply_start + (size_t)LOGGED_READ_ROW_BYTES_MAX;
+        if (entry_has(x, ENTRY_SMALL_LOGGED_READS)) x->scratch.size_max = LOGGED_READ_SCRATCH_BYTES_MAX;
         commands[read.op](x, read.args, read.arg_count);
-        x->reply->size_max = 0;
+        x->reply->size_max = x->scratch.size_max = 0;
         x->is_write = true;
-        bool is_long = x->reply->is_over_limit || x->reply->size - x->reply_start > DEDUP_LONG_REPLY_BYTES;
-        if (x->reply->is_over_limit) x->reply->failed = x->reply->is_over_limit = false;
+        bool is_long =
+            x->reply->failed || x->failed == KV_NO_MEMORY || x->reply->size - x->reply_start > DEDUP_LONG_REPLY_BYTES;
+        x->reply->failed = x->reply->is_over_limit = false;
+        if (x->failed == KV_NO_MEMORY) x->failed = KV_OK;
         bool depends_on_room = x->kept_bytes > server_limits.command_scratch_bytes / 4; /* exec_keep() */
         if (is_long || depends_on_room || x->refused == KV_TOO_BIG) x->reply->size = x->reply_end = x->reply_start;
         x->is_oversized = false;
@@ -278,7 +282,7 @@ static bool long_key_keep(struct exec *x, struct kv_slice user_key, const struct
 {
     struct exec_long_key *kept = kv_arena_alloc(&x->scratch, sizeof *kept);
     if (kept == NULL) {
-        x->failed = KV_IO;
+        x->failed = KV_NO_MEMORY;
         return false;
     }
     *kept = (struct exec_long_key){.older = x->long_keys, .user_key = user_key};
@@ -394,7 +398,7 @@ static bool ops_grow(struct exec *x)
     size_t *offsets = realloc(x->op_offsets, capacity * sizeof *offsets);
     if (offsets != NULL) x->op_offsets = offsets;
     if (ops == NULL || offsets == NULL) {
-        x->failed = KV_IO;
+        x->failed = KV_NO_MEMORY;
         return false;
     }
     x->op_capacity = capacity;
@@ -407,7 +411,7 @@ void exec_emit(struct exec *x, const struct store_op *op)
     const struct kv_slice parts[] = {op->row.key, op->row.sub, op->row.value, op->range.from, op->range.to};
     x->op_offsets[x->op_count] = x->rows->size;
     for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) kv_buf_append_slice(x->rows, parts[i]);
-    if (x->rows->failed) x->failed = KV_IO;
+    if (x->rows->failed) x->failed = KV_NO_MEMORY;
     else x->ops[x->op_count++] = *op;
 }
 
@@ -418,7 +422,7 @@ uint8_t *exec_add_change(struct exec *x, enum store_op_kind kind, enum store_cla
     if (x->op_count == x->op_capacity && !ops_grow(x)) return NULL;
     uint8_t *room = kv_buf_reserve(x->rows, key.size + size);
     if (room == NULL) {
-        x->failed = KV_IO;
+        x->failed = KV_NO_MEMORY;
         return NULL;
     }
     memcpy(room, key.data, key.size);

@@ -44,7 +44,7 @@ static inline bool exec_page_cut(struct exec_page *page, size_t value_bytes)
 }
 
 struct exec_state { /* where rows are read; implemented over store_get(), or by a test */
-    /* The live DATA row of an encoded key. KV_NOT_FOUND; KV_CORRUPT, KV_IO. The slices are
+    /* The live DATA row of an encoded key. KV_NOT_FOUND; KV_CORRUPT, KV_IO, KV_NO_MEMORY. The slices are
      * valid until exec_run() returns. */
     enum kv_err (*get)(struct exec_state *s, struct kv_slice key, struct kv_slice *row);
     /* The same, but the row may lack its payload; *row_bytes is its size with it. NULL: use get(). */
@@ -145,12 +145,12 @@ static inline bool entry_has(const struct exec *x, enum entry_rule rule)
 void exec_free(struct exec *x);
 
 /* Runs one command whose arity was checked with kv_op_info(). The return value is a
- * failure of the state only (KV_CORRUPT, KV_IO; KV_IO also when memory ran out, since a
- * replica that skips a write for want of memory would diverge); what the caller did wrong
+ * fault only (KV_CORRUPT, KV_IO; KV_NO_MEMORY, which is no refusal, since a replica that
+ * skips a write for want of memory would diverge); what the caller did wrong
  * is in the reply (a Redis error) and, for KV* operations, in x->err too. Writes with an
  * error reply change nothing. If the reply passes the buffer's size_max, the caller sees
- * that in reply->is_over_limit, replaces the reply and applies nothing. A read that runs out of
- * memory for its reply only leaves reply->failed. `ops` point into `rows` and stay valid until it is changed. */
+ * that in reply->is_over_limit, replaces the reply and applies nothing.
+ * `ops` point into `rows` and stay valid until it is changed. */
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 
 static inline uint64_t exec_seed_of_entry(uint64_t index, uint64_t stamp_ms)

@@ -22,7 +22,7 @@ static void remove_fields(struct exec *x, const struct exec_entry *e, struct rea
     struct collection c;
     uint64_t hash = kv_hash64(kv_key_slice(&e->key), 0);
     if (kv_map_get(&r->done, hash) != NULL) return;
-    if (!kv_map_put(&r->done, hash, r)) x->failed = KV_IO;
+    if (!kv_map_put(&r->done, hash, r)) x->failed = KV_NO_MEMORY;
     if (!collection_open_row(x, kv_key_slice(&e->key), &e->value, &c)) return;
     x->is_unlimited = true;
     uint64_t removed = fields_remove_due(&c, r->fields_left > r->share ? r->fields_left : r->share);

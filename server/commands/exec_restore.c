@@ -37,7 +37,7 @@ static struct pending *pending_of(struct restoring *r, struct kv_slice user_key,
     if (p != NULL) return p;
     p = kv_arena_alloc(&r->x->scratch, sizeof *p);
     if (p == NULL || !kv_map_put(&r->pending, hash, p)) {
-        r->x->failed = KV_IO;
+        r->x->failed = KV_NO_MEMORY;
         return NULL;
     }
     *p = (struct pending){0};

@@ -14,7 +14,7 @@ enum exec_scope {
 
 struct exec_setup { /* struct exec describes the fields */
     enum exec_scope scope;
-    const struct kv_key_rule *rule;
+    const struct kv_key_rule *rule; /* with EXEC_SCOPE_ALL_KEYS the keyspace's, and never a partition's */
     uint32_t feature, value_bytes_max;
     uint64_t clock_ms, latest_ms, dedup_retention_ms;
     bool has_feed;

@@ -175,7 +175,7 @@ static enum kv_err check_transaction(const struct worker *w, const struct kv_key
     }
     txn_plan_free(&plan);
     kv_arena_free(&arena);
-    return err == KV_IO ? KV_BUSY : err;
+    return err == KV_NO_MEMORY ? KV_BUSY : err;
 }
 
 static enum kv_err check_step(const struct worker *w, const struct kv_saga_step *step, char *why, size_t size)

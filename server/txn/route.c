@@ -7,15 +7,21 @@
 #include "server/txn/txn.h"
 
 /* The transaction path (request/path.h). A write without scripts in one partition is a log entry like any other
- * command, unless it is pipelined. All else goes to the scheduler. */
+ * command, unless it is pipelined. All else goes to the scheduler.
+ *
+ * Every replica executes such an entry, and must stop if it lacks the memory. So a transaction with a large read goes
+ * to the scheduler too, where a lack of memory fails only the transaction. */
 
-static bool is_one_entry(const struct worker *w, const struct txn_plan *plan, struct partition **out)
+static bool is_one_entry(const struct request *r, struct txn_plan *plan, struct partition **out)
 {
-    if (plan->finds_keys) return false;
+    const struct worker *w = r->w;
+    if (plan->finds_keys || r->body.is_pipelined) return false;
     *out = request_partition(w, plan->keys[0].key);
     for (uint32_t i = 1; i < plan->key_count; i++)
         if (request_partition(w, plan->keys[i].key) != *out) return false;
-    return !plan->is_read_only;
+    if (plan->is_read_only) return false;
+    plan->runs_at_leader = plan->has_large_read && r->body.hops == 0; /* the previous release forwards such entries */
+    return !plan->runs_at_leader;
 }
 
 static enum kv_err make_plan(const struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
@@ -36,7 +42,7 @@ static enum kv_err resolve_databases(struct request *r, const struct kv_key_rule
     if (body.size == 0 && !body.failed) return KV_OK;
     if (body.failed) {
         kv_buf_free(&body);
-        return KV_IO;
+        return KV_NO_MEMORY;
     }
     struct kv_slice args[] = {r->body.args[0], kv_buf_slice(&body)};
     void *before = r->memory;
@@ -65,7 +71,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
     enum route_choice route = ROUTE_TAKEN;
     if (err == KV_CLOSED) {
         route = ROUTE_TAKEN;
-    } else if (err == KV_IO) {
+    } else if (err == KV_NO_MEMORY) {
         request_fail(r, KV_BUSY, "out of memory");
     } else if (err != KV_OK) {
         txn_refuse(r, err, plan.error);
@@ -73,7 +79,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         route = ROUTE_TAKEN; /* an older replica could not decode it */
     } else if (plan.key_count == 0 && r->body.sequence != 0 && !plan.is_read_only) {
         txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
-    } else if (!r->body.is_pipelined && is_one_entry(r->w, &plan, out)) {
+    } else if (is_one_entry(r, &plan, out)) {
         route = ROUTE_TO;
     } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
         request_fail(r, KV_WRONG_SHARD, NULL);

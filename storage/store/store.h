@@ -168,14 +168,17 @@ void store_apply(struct store *s, uint32_t group, uint64_t index, uint64_t term,
                  const struct store_op *ops, uint32_t op_count);
 void store_describe(struct store *s, uint32_t group, struct kv_slice descriptor); /* part of the entry being applied */
 /* The row as of now. The slice is valid until the next store_apply, store_flush, store_rows_release or callback
- * on the loop. KV_NOT_FOUND; KV_CORRUPT, KV_IO: the checkpoint is damaged, and the store poisoned. */
+ * on the loop. KV_NOT_FOUND; KV_CORRUPT, KV_IO: the checkpoint is damaged, and the store poisoned.
+ * KV_NO_MEMORY poisons the store too, so that no caller goes on as if the row were missing. */
 enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key,
                       struct kv_slice sub, struct kv_slice *value);
+/* store_get() for a caller that handles KV_NO_MEMORY, which then leaves the store usable. Sets row->value. */
+enum kv_err store_read(struct store *s, struct store_row *row);
 
-/* store_get() in STORE_DATA that may leave out the payload. The row is intact either way, and *value_bytes is its size
+/* store_read() in STORE_DATA that may leave out the payload. The row is intact either way, and *value_bytes is its size
  * with the payload. */
 enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_slice *value, size_t *value_bytes);
-/* store_get() whose value is also invalidated by the next call of this function. */
+/* store_read() whose value is also invalidated by the next call of this function. */
 enum kv_err store_get_passing(struct store *s, struct store_row *row);
 /* Frees the rows that were decompressed for readers. Call it between reads, so that they do not add up. */
 void store_rows_release(struct store *s);

@@ -152,10 +152,7 @@ static enum kv_err get(struct store *s, enum store_class class, struct kv_slice 
     if (caches && err == KV_NOT_FOUND) row_cache_add(s->cache, hash, class, key, NULL);
     if (err != KV_OK) return err;
     struct kv_slice stored = *value;
-    if (!plain_decode(s, class, key, value, use)) {
-        store_poison(s, KV_NO_MEMORY);
-        return KV_IO;
-    }
+    if (!plain_decode(s, class, key, value, use)) return KV_NO_MEMORY;
     *plain_bytes = use == PLAIN_HEADER ? stored_row_plain_bytes(class, stored, stored.size) : value->size;
     if (!caches || *plain_bytes != value->size) return KV_OK;
     if (use == PLAIN_PEEKED && value->data == stored.data && value->size > PEEKED_BYTES_MAX) return KV_OK;
@@ -169,7 +166,14 @@ static enum kv_err get(struct store *s, enum store_class class, struct kv_slice 
 enum kv_err store_get(struct store *s, enum store_class class, struct kv_slice key, struct kv_slice sub,
                       struct kv_slice *value)
 {
-    return get(s, class, key, sub, PLAIN_WHOLE, value, &(size_t){0});
+    enum kv_err err = get(s, class, key, sub, PLAIN_WHOLE, value, &(size_t){0});
+    if (err == KV_NO_MEMORY) store_poison(s, err);
+    return err;
+}
+
+enum kv_err store_read(struct store *s, struct store_row *row)
+{
+    return get(s, row->class, row->key, row->sub, PLAIN_WHOLE, &row->value, &(size_t){0});
 }
 
 enum kv_err store_get_header(struct store *s, struct kv_slice key, struct kv_slice *value, size_t *value_bytes)

@@ -57,7 +57,8 @@ static void layer_seek(struct store_iterator *it, struct store_layer *l, struct 
     enum kv_err err = KV_OK;
     l->has_row = false;
     if (l->table != NULL) {
-        if (!(ascends ? memtable_seek : memtable_seek_before)(l->table, it->class, bound, &l->position)) err = KV_BUSY;
+        if (!(ascends ? memtable_seek : memtable_seek_before)(l->table, it->class, bound, &l->position))
+            err = KV_NO_MEMORY;
         l->has_any_row = l->has_any_row || table_has_any_row(it, l->position);
         if (!l->has_any_row && err == KV_OK) return;
     } else if (it->store->view == NULL) {
@@ -152,7 +153,7 @@ enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row
         if (front != it->layers && !MUTANT(shadow_spans_row)) run_end(it);
         *row = front->row;
         enum plain_use use = it->is_passing ? PLAIN_PASSING : PLAIN_WHOLE;
-        if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, use)) fail(it, KV_BUSY);
+        if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, use)) fail(it, KV_NO_MEMORY);
         for (struct store_layer *l = front; l != it->layers + it->layer_count; l++)
             if (l == front || (l->has_row && kv_slice_eq(l->row.key, key))) layer_step(it, l);
         break;

@@ -42,7 +42,7 @@ void store_iterator_open(struct store_iterator *it, struct store *s, enum store_
                          enum store_order order);
 /* Before the first row: its rows are also invalidated by the next call of this function. */
 void store_iterator_pass(struct store_iterator *it);
-/* KV_NOT_FOUND: the end. KV_BUSY: out of memory. KV_CORRUPT, KV_IO: the store is now poisoned. Row checksums are the
+/* KV_NOT_FOUND: the end. KV_NO_MEMORY. KV_CORRUPT, KV_IO: the store is now poisoned. Row checksums are the
  * caller's to verify. */
 enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row);
 void store_iterator_close(struct store_iterator *it);

@@ -36,6 +36,7 @@ WEIGHTED = [*ENTRANCES, "RESP3", "RESP3", "cluster port"]
 EVENTS = "Kg$lshzt"  # all but `expired`, which depends on the clock
 FINDINGS_MAX = 20
 SETS = 1  # GRAMMAR_SET
+FAMILY_NUMBERS = 1 << 30  # the helper takes them modulo the number of families
 STEPS, CROWD, CROWD_STEPS, ACCOUNTS, JOBS = 40, 8, 25, 5, 3
 
 
@@ -72,12 +73,13 @@ def draw(stream, path, count, wanted=lambda command: True):
 class Round(contextlib.ExitStack):
     """Rounds take turns in their family of commands, their database, and whether their keys share a slot."""
     PREFIXES = (b"%d:", b"{%d}")
+    DATABASE, SCRIPTS = None, SCRIPTS
 
     def __init__(self, seed, number):
         super().__init__()
         self.number, self.random = number, random.Random(f"{seed} {number}")
-        self.database = number // 2 % 2
-        self.prefix = self.PREFIXES[number % 2] % number
+        self.database = self.DATABASE or number // 2 % 2
+        self.prefix = self.PREFIXES[number % 2].replace(b"%d", b"%d" % number)
         self.keys = [self.prefix + name for name in (b"a", b"a", b"b", b"c")]
         self.doing = "setting up"
 
@@ -111,7 +113,7 @@ class Alone(Round):
     def run(self, family):
         self.begin()
         self.reference = self.own(Connection(REFERENCE, self.database))
-        self.reference.ask("FLUSHALL")
+        self.reference.ask("FLUSHDB")
         self.notifications = self.own(Notifications(self.node(), self.database))
         self.rows = {}
         client, self.cache = self.client()
@@ -121,7 +123,7 @@ class Alone(Round):
 
     def steps(self, client, stream):
         for _ in range(STEPS):
-            path = client.path(WEIGHTED)
+            path = client.path(WEIGHTED, self.SCRIPTS)
             if commands := draw(stream, path, self.random.randint(1, 5), self.is_in_one_slot_if(path)):
                 self.step(path, commands)
 
@@ -156,6 +158,17 @@ class Alone(Round):
                 self.notifications.expect(command, path.name)
         counts.update(path.parts)
         counts["commands"] += len(commands)
+
+
+class Listed(Alone):
+    """The same in a list keyspace. Each key lies in its own partition, and a script's anchor in the default group."""
+    DATABASE, OPTIONS = 2, ("--partition", "list:one=l:a,two=l:b,rest=", "--default", "rest")
+    PREFIXES = (b"l:",) * 2
+    SCRIPTS = (*SCRIPTS, SCRIPTS[-1], SCRIPTS[-1])
+
+
+class Ranged(Listed):
+    DATABASE, OPTIONS = 3, ("--partition", "range:l:b,l:c")
 
 
 class Large(Alone):
@@ -331,6 +344,8 @@ def check_coverage(rounds):
 
 def prepare():
     http_lib.kvctl("keyspace", "alter", "default", "--feed", "1h")
+    for kind in Listed, Ranged:
+        http_lib.kvctl("keyspace", "create", f"db{kind.DATABASE}", *kind.OPTIONS)
     for node in 1, REFERENCE, Notifications.REDIS:
         with contextlib.closing(Connection(node, 1)) as connection:
             assert connection.ask("CONFIG", "SET", "notify-keyspace-events", EVENTS) == b"OK"
@@ -339,13 +354,22 @@ def prepare():
 
 
 def kind_of(number):
-    """Of 16 rounds, four are crowds and one is large."""
-    return Crowd if number % 16 in (4, 7, 9, 14) else Large if number % 16 == 12 else Alone
+    kinds = {4: Crowd, 6: Listed, 7: Crowd, 9: Crowd, 10: Ranged, 11: Listed, 12: Large, 14: Crowd}
+    return kinds.get(number % 16, Alone)
+
+
+def family_of(seed, number):
+    """The rounds of one client take turns, and the seed decides which families the other kinds of keyspace get."""
+    if kind_of(number) is Large:
+        return SETS
+    is_crowd = kind_of(number) is Crowd
+    return seed * (not is_crowd) + sum(kind_of(earlier) is not Large and (kind_of(earlier) is Crowd) == is_crowd
+                                       for earlier in range(number))
 
 
 def passes(seed, number):
     kind = kind_of(number)
-    family = SETS if kind is Large else sum(kind_of(earlier) is kind for earlier in range(number))
+    family = family_of(seed, number) % FAMILY_NUMBERS
     one = kind(seed, number)
     try:
         try:

@@ -12,6 +12,7 @@
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/keyed_records.h"
+#include "server/commands/strays.h"
 #include "server/core/archive_hold.h"
 #include "tools/kvctl/backup/backup_catalog.h"
 #include "tools/kvlog/salvage.h"
@@ -32,7 +33,7 @@ struct saving {
     uint32_t keyspace_count;
     struct memtable *heads; /* STORE_DATA: their rows; STORE_ELEMENTS: prefix -> encoded key */
     struct kv_key open;     /* the collection whose elements are being written; empty: none */
-    struct kv_buf record;
+    struct kv_buf record, stray_name;
     uint64_t lost;
     uint64_t next_id;           /* of keyspaces, by partition 0: it knows nothing of this one or later ones */
     struct ap_catalog recalled; /* the latest list among AP rows */
@@ -271,7 +272,7 @@ static const struct kv_keyspace *row_keyspace(struct saving *x, struct kv_slice 
 
 static bool record_write(struct saving *x, const struct kv_keyspace *k)
 {
-    bool ok = !x->record.failed && backup_dir_write(&x->dir, k, kv_buf_slice(&x->record));
+    bool ok = !x->record.failed && !x->stray_name.failed && backup_dir_write(&x->dir, k, kv_buf_slice(&x->record));
     kv_buf_clear(&x->record);
     return ok;
 }
@@ -291,7 +292,8 @@ static bool head_write(struct saving *x, struct kv_slice key, struct kv_slice ro
     const struct kv_keyspace *k = row_keyspace(x, key, &kind);
     if (k == NULL) return true;
     value_peek(row, &v);
-    if (backup_form_put_value(&x->record, value_user_key(kind, key, &v), v)) return record_write(x, k);
+    struct kv_slice user_key = stray_name_for_backup(&k->rule, key, value_user_key(kind, key, &v), &x->stray_name);
+    if (backup_form_put_value(&x->record, user_key, v)) return record_write(x, k);
     kv_buf_clear(&x->record);
     lose(x, key);
     return true;
@@ -393,7 +395,7 @@ static bool element_row(void *context, struct kv_slice element, struct kv_slice 
     size_t skipped = element_prefix_size(kind);
     if (!element_suffix_for_backup(&head, kv_slice(element.data + skipped, element.size - skipped), &suffix))
         return true;
-    struct kv_slice user_key = value_user_key(kind, key, &head);
+    struct kv_slice user_key = stray_name_for_backup(&k->rule, key, value_user_key(kind, key, &head), &x->stray_name);
     if (backup_element_has_halves(user_key, payload)) {
         backup_put_half(&x->record, user_key, element_key_slice(&suffix), payload, false);
         backup_put_half(&x->record, user_key, element_key_slice(&suffix), payload, true);
@@ -505,6 +507,7 @@ int salvage_backup(const struct salvage *stores, uint32_t count, uint64_t damage
     backup_dir_close(&x.dir);
     dest_close(&dest);
     kv_buf_free(&x.record);
+    kv_buf_free(&x.stray_name);
     kv_arena_free(&x.arena);
     return code;
 }

@@ -101,6 +101,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} holds elements of collections that have no key. Run kvctl doctor."
+      - alert: KvdStrayKeys
+        expr: kvd_findings{check="stray_keys"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds keys that scripts wrote into the wrong group. Run kvctl doctor."
       - alert: KvdHintsUndelivered
         expr: kvd_findings{check="hints_old"} > 0
         labels: {severity: warning}

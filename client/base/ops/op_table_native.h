@@ -150,6 +150,8 @@
     X(KVRANKSTEP, 157, W, 1, 1, 1, 1, 1, kvrankstep, NONE, 3, WRITE, KEYS, ADDS, MULTI, ELEMENTS) \
     /* in the log only: the prefix of a collection's elements; deletes them unless they have an owner */ \
     X(SWEEP, 199, W, 1, 2, 0, 0, 0, none, NONE, 4, NODE, ENCODED, NODES) \
+    /* in the log only: encoded key, key, name; server/commands/strays.h */ \
+    X(SETASIDE, 155, W, 3, 3, 0, 0, 0, setaside, NONE, 6, NODE, ENCODED, NODES) \
     /* 0, [START]: the state of its compaction, as JSON */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED, POLLS) \
     /* 0, step, id, ..: server/backup/backup.h */ \

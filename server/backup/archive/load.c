@@ -10,7 +10,7 @@ void archive_load(struct applying *a)
     uint64_t hold;
     enum kv_err err = store_first(g->w->store, STORE_LOCKS, own, STORE_ASCENDING, &row);
     if (err != KV_OK && err != KV_NOT_FOUND) {
-        a->x->failed = KV_IO;
+        a->x->failed = err;
         return;
     }
     struct entry e = {

@@ -41,7 +41,7 @@ static bool is_empty(struct group *g, struct exec *x)
     struct store_row row;
     for (size_t i = 0; i < sizeof classes / sizeof classes[0]; i++) {
         enum kv_err err = store_first(g->w->store, classes[i], range_of(g), STORE_ASCENDING, &row);
-        if (err != KV_OK && err != KV_NOT_FOUND) x->failed = KV_IO;
+        if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;
         if (err != KV_NOT_FOUND) return false;
     }
     return true;
@@ -135,7 +135,7 @@ static void hold_append(struct segment *s, const struct group *g)
     kv_buf_append(&bytes, blank, sizeof blank);
     struct archive_hold hold = {hold_is_of_restore(g->descriptor.hold), {range_of(g).from, kv_key_slice(&end)}};
     archive_hold_encode(&hold, &bytes);
-    if (bytes.failed) s->x->failed = KV_IO;
+    if (bytes.failed) s->x->failed = KV_NO_MEMORY;
     else append(s, &bytes, (struct archive_record){.is_hold = true});
     kv_buf_free(&bytes);
 }
@@ -165,7 +165,7 @@ static void record(const struct applying *a)
     if (!begins && !archive_is_on(g->descriptor.archive_clock)) return;
     kv_buf_clear(bytes);
     effects_encode(x, bytes, &flushes); /* first, since emitting moves the rows that x->ops point to */
-    if (bytes->failed) x->failed = KV_IO;
+    if (bytes->failed) x->failed = KV_NO_MEMORY;
     if (begins ? !generation_begin(&s, g, x, a->command->archive_clock) : !archive_segment_current(&s, g, x)) return;
     if (x->failed != KV_OK) return;
     bool syncs = a->is_archive_sync;

@@ -50,7 +50,7 @@ static void take_pack(struct chunk_reader *r, const struct collection *c)
         row_seal(row.key, value, row.value.size);
         txn_change_put(r->page, &(struct store_op){.kind = STORE_PUT, .row = row});
     }
-    if (r->page->failed) c->x->failed = KV_IO;
+    if (r->page->failed) c->x->failed = KV_NO_MEMORY;
     r->to = r->from;
 }
 

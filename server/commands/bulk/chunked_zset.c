@@ -67,10 +67,10 @@ bool zset_walk_next(struct exec *x, struct zset_walk *w, struct member *out)
     if (w->order->size == 0) {
         bool has_row;
         while ((has_row = chunk_reader_peek(x, w->reader, &e)) && tie_add(w, e)) chunk_reader_skip(w->reader);
-        if (w->tied->failed) x->failed = KV_IO;
+        if (w->tied->failed) x->failed = KV_NO_MEMORY;
         if (!chunks_go_on(x) || (!has_row && w->tied->size == 0)) return false;
         if (w->tied->size > 0) tie_sort(w);
-        if (w->order->failed) x->failed = KV_IO;
+        if (w->order->failed) x->failed = KV_NO_MEMORY;
         if (!exec_is_running(x)) return false;
     }
     x->chunks->walked++;

@@ -111,7 +111,7 @@ void *chunks_alloc(struct exec *x, size_t size)
 {
     if (!exec_is_running(x)) return NULL;
     void *memory = kv_arena_alloc(&x->chunks->memory, size);
-    if (memory == NULL) x->failed = KV_IO;
+    if (memory == NULL) x->failed = KV_NO_MEMORY;
     return memory == NULL ? NULL : memset(memory, 0, size);
 }
 

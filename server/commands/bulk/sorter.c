@@ -54,7 +54,7 @@ static void write_run(struct sorter *s, struct collection *target)
         kv_buf_append(&index, &record, sizeof record);
         at += SIZE_BYTES + record.size;
     }
-    if (index.failed || s->records->failed) target->x->failed = KV_IO;
+    if (index.failed || s->records->failed) target->x->failed = KV_NO_MEMORY;
     struct kv_slice *records = (void *)index.data;
     uint32_t count = (uint32_t)(index.size / sizeof *records);
     if (count > 1) qsort(records, count, sizeof *records, record_order);

@@ -42,7 +42,7 @@ static const struct access_row *find(const struct edit *e, enum access_kind kind
 static bool put(struct edit *e, struct access_row row)
 {
     if (access_table_put(&e->table, row)) return true;
-    e->x->failed = KV_IO;
+    e->x->failed = KV_NO_MEMORY;
     return false;
 }
 
@@ -94,7 +94,7 @@ static bool attribute_put(struct edit *e, const char *prefix, const char *user, 
     size_t size = strlen(prefix) + strlen(user) + 1;
     char *name = kv_arena_alloc(&e->names, size);
     if (name == NULL) {
-        e->x->failed = KV_IO;
+        e->x->failed = KV_NO_MEMORY;
         return false;
     }
     (void)snprintf(name, size, "%s%s", prefix, user);
@@ -352,7 +352,7 @@ static bool load(struct edit *e, struct exec_entry *entry)
     if (!exec_load(e->x, kv_str(EXEC_ROW_ACCESS), entry)) return false;
     if (e->x->place == NULL) return exec_deny(e->x, KV_BAD_ARGUMENT, "users belong to partition 0");
     enum kv_err err = entry->live ? access_table_parse(entry->value.payload, &e->table) : KV_OK;
-    if (err != KV_OK) e->x->failed = err == KV_NO_MEMORY ? KV_IO : KV_CORRUPT;
+    if (err != KV_OK) e->x->failed = err == KV_NO_MEMORY ? err : KV_CORRUPT;
     return err == KV_OK;
 }
 
@@ -371,7 +371,7 @@ static bool store(struct edit *e, const struct exec_entry *entry, uint32_t bytes
     e->table.version = e->table.version < x->clock_ms ? x->clock_ms : e->table.version + 1;
     access_table_encode(&e->table, &text);
     if (text.failed) {
-        x->failed = KV_IO;
+        x->failed = KV_NO_MEMORY;
     } else if (text.size > bytes_max && (!entry->live || text.size > entry->value.payload.size)) {
         exec_deny(x, KV_TOO_BIG, "users, keys, grants and limits would take more than %u KiB; next: remove some",
                   bytes_max >> 10);
@@ -473,7 +473,7 @@ void exec_accessfiles(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry entry;
     if (!word_copy(x, a[0], node)) return;
     enum kv_err err = access_table_parse(a[1], &files);
-    if (err == KV_NO_MEMORY && !x->probing) x->failed = KV_IO;
+    if (err == KV_NO_MEMORY && !x->probing) x->failed = KV_NO_MEMORY;
     else if (err != KV_OK) exec_deny(x, err, "the files' keys and users are too many, or do not parse");
     else if (load(&e, &entry) && replace_files(&e, node, &files) && store(&e, &entry, FILES_BYTES_MAX))
         resp_put_integer(x->reply, (int64_t)e.table.version);
@@ -489,7 +489,7 @@ void exec_accesslist(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct kv_buf text = {0};
     if (load(&e, &entry)) {
         if (entry.live) access_table_encode(&e.table, &text);
-        if (text.failed) x->failed = KV_IO;
+        if (text.failed) x->failed = KV_NO_MEMORY;
         else resp_put_bulk(x->reply, kv_buf_slice(&text));
     }
     kv_buf_free(&text);

@@ -80,7 +80,7 @@ static bool number_new(struct exec *x, const struct kv_keyspace *old, struct kv_
                          SHOWN(old->default_group));
     k->rest = old->rest;
     if (kv_keyspace_rule(k, arena) == KV_OK) return true;
-    x->failed = KV_IO; /* duplicates were refused before: memory */
+    x->failed = KV_NO_MEMORY; /* duplicates were refused before: memory */
     return false;
 }
 
@@ -196,7 +196,7 @@ static bool load_row(struct exec *x, struct kv_slice name, struct kv_arena *aren
     if (e->live) return true;
     kv_keyspace_encode(&exec_keyspace_default, &bytes);
     *row = kv_arena_copy(arena, kv_buf_slice(&bytes));
-    if (bytes.failed || row->data == NULL) x->failed = KV_IO;
+    if (bytes.failed || row->data == NULL) x->failed = KV_NO_MEMORY;
     kv_buf_free(&bytes);
     return x->failed == KV_OK;
 }
@@ -205,7 +205,7 @@ static bool put_row(struct exec *x, const struct kv_key *key, const struct kv_ke
 {
     struct kv_buf row = {0};
     kv_keyspace_encode(k, &row);
-    if (row.failed) x->failed = KV_IO;
+    if (row.failed) x->failed = KV_NO_MEMORY;
     bool ok = !row.failed && exec_put(x, key, kv_buf_slice(&row), 0, 0) && directory_touch_names(x);
     kv_buf_free(&row);
     return ok;
@@ -314,7 +314,7 @@ static void alter(struct exec *x, const struct kv_slice *a, struct kv_arena *are
     next.group_count = k.group_count;
     kv_keyspace_encode(&next, &then);
     if (grows) j.after = kv_buf_slice(&then); /* whoever knew the labels before their partition does would be refused there */
-    if (before.failed || now.failed || then.failed) x->failed = KV_IO;
+    if (before.failed || now.failed || then.failed) x->failed = KV_NO_MEMORY;
     else if (exec_job_open(x, &b, &j) && exec_board_put(x, &b) && exec_put(x, &e.key, kv_buf_slice(&now), 0, 0) &&
              directory_touch_names(x))
         directory_reply(x, &next);

@@ -195,7 +195,7 @@ bool directory_put_names(struct exec *x, struct kv_slice names, struct kv_slice 
         kv_buf_append_slice(&text, add);
         kv_buf_append_u8(&text, '\n');
     }
-    if (text.failed) x->failed = KV_IO;
+    if (text.failed) x->failed = KV_NO_MEMORY;
     bool ok = !text.failed && put_row(x, EXEC_ROW_NAMES, kv_buf_slice(&text));
     kv_buf_free(&text);
     return ok;
@@ -205,7 +205,7 @@ void directory_reply(struct exec *x, const struct kv_keyspace *k)
 {
     struct kv_buf bytes = {0};
     kv_keyspace_encode(k, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     else resp_put_bulk(x->reply, kv_buf_slice(&bytes));
     kv_buf_free(&bytes);
 }
@@ -228,7 +228,7 @@ static bool number_buckets(struct exec *x, struct kv_keyspace *k, struct kv_aren
         if (kv_slice_eq(g->name, k->default_group)) k->rest = next++;
     }
     if (kv_keyspace_rule(k, arena) == KV_OK) return true;
-    x->failed = KV_IO; /* duplicates were refused before: memory */
+    x->failed = KV_NO_MEMORY; /* duplicates were refused before: memory */
     return false;
 }
 
@@ -317,7 +317,7 @@ static bool bear(struct exec *x, const struct kv_keyspace *k)
         }
         if (i + 1 == k->partitions) return true;
     }
-    x->failed = KV_IO;
+    x->failed = KV_NO_MEMORY;
     return false;
 }
 
@@ -414,7 +414,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (!list_owners(x, &k)) return;
     struct kv_buf bytes = {0};
     kv_keyspace_encode(&k, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     else exec_put(x, &e.key, kv_buf_slice(&bytes), 0, 0);
     put_number(x, EXEC_ROW_KEYSPACE, k.id + 1);
     put_number(x, EXEC_ROW_PARTITION, given + k.partitions);

@@ -42,6 +42,6 @@ bool exec_feed_keep(struct exec *x, struct kv_slice current, struct kv_slice row
         kv_keyspace_encode(&next, out);
     }
     kv_arena_free(&arena);
-    if (out->failed) x->failed = KV_IO;
+    if (out->failed) x->failed = KV_NO_MEMORY;
     return x->failed == KV_OK;
 }

@@ -94,7 +94,7 @@ static bool put(struct exec *x, struct kv_job *j)
     struct kv_buf bytes = {0};
     j->updated_ms = x->clock_ms;
     kv_job_encode(j, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     bool ok = !bytes.failed && exec_key(x, exec_job_row(j->id, row), &key) && exec_put(x, &key, kv_buf_slice(&bytes), 0, 0);
     kv_buf_free(&bytes);
     return ok;
@@ -104,7 +104,7 @@ static void reply_whole(struct exec *x, const struct kv_job *j)
 {
     struct kv_buf bytes = {0};
     kv_job_encode(j, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     else resp_put_bulk(x->reply, kv_buf_slice(&bytes));
     kv_buf_free(&bytes);
 }
@@ -573,7 +573,7 @@ void exec_joblist(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct kv_arena arena = {0};
     struct kv_job *listed = kv_arena_alloc(&arena, (b.open_count + b.ended_count + 1) * sizeof *listed);
     uint32_t count = 0;
-    if (listed == NULL) x->failed = KV_IO;
+    if (listed == NULL) x->failed = KV_NO_MEMORY;
     for (uint32_t i = 0; listed != NULL && i < b.ended_count + b.open_count; i++) {
         uint64_t id = i < b.ended_count ? b.ended[i] : b.open[i - b.ended_count];
         if (!exec_job_load(x, id, &arena, &listed[count])) break;

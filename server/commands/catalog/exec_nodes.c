@@ -102,7 +102,7 @@ static bool put_node(struct exec *x, const struct kv_node_info *n)
     struct kv_key key;
     struct kv_buf bytes = {0};
     kv_node_encode(n, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     bool ok = !bytes.failed && exec_key(x, exec_node_row(n->id, row), &key) && exec_put(x, &key, kv_buf_slice(&bytes), 0, 0);
     kv_buf_free(&bytes);
     return ok;
@@ -122,7 +122,7 @@ static void reply_roll(struct exec *x, const struct roll *r, uint64_t version)
 {
     struct kv_buf bytes = {0};
     kv_map_encode(&(struct kv_map_info){.nodes = (struct kv_node_info *)(uintptr_t)r->nodes, .node_count = r->count, .nodes_version = version}, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     else resp_put_bulk(x->reply, kv_buf_slice(&bytes));
     kv_buf_free(&bytes);
 }
@@ -399,7 +399,7 @@ static void reply_rejoin(struct exec *x, const struct roll *r, uint64_t version,
     for (uint32_t i = 0; i < table.count; i++)
         if (table.rows[i].kind == ACCESS_ROW_FILE_KEY && strcmp(table.rows[i].words[1], self) == 0)
             kv_buf_printf(&keys, "%s\n", table.rows[i].words[0]);
-    if (err != KV_OK || keys.failed) x->failed = err == KV_MALFORMED ? KV_CORRUPT : KV_IO;
+    if (err != KV_OK || keys.failed) x->failed = err == KV_MALFORMED ? KV_CORRUPT : KV_NO_MEMORY;
     if (keys.size > 0) resp_put_array(x->reply, 2);
     reply_roll(x, r, version);
     if (keys.size > 0) resp_put_bulk(x->reply, kv_buf_slice(&keys));

@@ -53,7 +53,7 @@ static bool row_put(struct exec *x, struct owner_row *row)
     kv_buf_append(&bytes, head, HEADER_BYTES + sizeof(uint32_t) * row->incoming_count);
     row->descriptor.list = kv_slice(NULL, 0);
     descriptor_encode(&row->descriptor, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     bool ok = !bytes.failed && exec_key(x, owner_row_name(&row->descriptor, name), &key) &&
               exec_put(x, &key, kv_buf_slice(&bytes), 0, 0);
     kv_buf_free(&bytes);

@@ -23,7 +23,7 @@ static bool catalog_load(struct exec *x, struct kv_arena *arena, struct catalog 
     struct exec_entry names, e;
     if (!exec_load(x, kv_str(EXEC_ROW_NAMES), &names)) return false;
     *out = (struct catalog){.list = kv_arena_alloc(arena, KV_KEYSPACES_MAX * sizeof *out->list)};
-    if (out->list == NULL) x->failed = KV_IO;
+    if (out->list == NULL) x->failed = KV_NO_MEMORY;
     struct kv_slice rest = names.live ? names.value.payload : kv_slice(NULL, 0), name = {0};
     while (x->failed == KV_OK && out->count < KV_KEYSPACES_MAX && exec_names_next(&rest, &name)) {
         uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
@@ -39,7 +39,7 @@ static bool put_keyspace(struct exec *x, const struct kv_keyspace *k)
     struct kv_key key;
     struct kv_buf bytes = {0};
     kv_keyspace_encode(k, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     bool ok = !bytes.failed && exec_key(x, exec_keyspace_row(k->name, row), &key) &&
               exec_put(x, &key, kv_buf_slice(&bytes), 0, 0);
     kv_buf_free(&bytes);

@@ -49,14 +49,14 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
     }
     void *memory = kv_arena_alloc(&x->scratch, count * size);
     if (memory == NULL && x->probing) exec_refuse(x, KV_BUSY, "BUSY out of memory%s", applied_no(x));
-    else if (memory == NULL) x->failed = KV_IO;
+    else if (memory == NULL) x->failed = KV_NO_MEMORY;
     return memory;
 }
 
 void *upkeep_alloc(struct exec *x, size_t size)
 {
     void *memory = exec_is_running(x) ? kv_arena_alloc(&x->scratch, size) : NULL;
-    if (memory == NULL && exec_is_running(x)) x->failed = KV_IO;
+    if (memory == NULL && exec_is_running(x)) x->failed = KV_NO_MEMORY;
     return memory;
 }
 

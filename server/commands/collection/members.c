@@ -270,7 +270,7 @@ static void sample_many(struct collection *c, struct members chosen, bool is_dis
         }
         uint64_t hash = kv_hash64(chosen.at[i].name, 0);
         if (is_distinct && kv_map_get(&seen, hash) != NULL) continue;
-        if (is_distinct && !kv_map_put(&seen, hash, c)) c->x->failed = KV_IO;
+        if (is_distinct && !kv_map_put(&seen, hash, c)) c->x->failed = KV_NO_MEMORY;
         i++;
     }
     if (lacks_rows && c->x->failed == KV_OK) c->x->failed = TXN_NOT_FETCHED;

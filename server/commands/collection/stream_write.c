@@ -54,7 +54,7 @@ static void put_row(struct collection *c, struct stream_id id, const struct kv_s
     struct kv_buf payload = {0};
     resp_put_array(&payload, count);
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&payload, words[i]);
-    if (payload.failed) c->x->failed = KV_IO;
+    if (payload.failed) c->x->failed = KV_NO_MEMORY;
     stream_entry_key(c, id, &key);
     element_put(c, &key, kv_buf_slice(&payload), kv_slice(NULL, 0));
     kv_buf_free(&payload);

@@ -381,7 +381,8 @@ static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
         next = c->next;
         free(c);
     }
-    return w.is_out_of_memory ? KV_IO : err; /* without the gap, this replica would charge more work than others */
+    /* Without the gap, this replica would charge more work than others. */
+    return w.is_out_of_memory ? KV_NO_MEMORY : err;
 }
 
 static void expect(struct exec_state *s, struct kv_range range)

@@ -84,7 +84,7 @@ static enum kv_err get_first(struct txn_reader *r, struct store_row *row, uint64
     }
     uintptr_t place = r->reads.size + 1;
     txn_change_put(&r->reads, &read);
-    return !r->reads.failed && kv_map_put(&r->seen, hash, (void *)place) ? err : KV_IO;
+    return !r->reads.failed && kv_map_put(&r->seen, hash, (void *)place) ? err : KV_NO_MEMORY;
 }
 
 /* A record that is retained never changes, so only its absence is listed. */
@@ -95,7 +95,7 @@ static enum kv_err get_record(struct txn_reader *r, struct store_row *row)
     if (err == KV_OK && dedup_is_retained(row->value, r->dedup_retention_ms, r->clock_ms)) return KV_OK;
     struct store_row name = {.class = STORE_DEDUP, .key = row->key, .sub = row->sub};
     txn_change_put(&r->reads, &(struct store_op){.kind = STORE_DELETE, .row = name});
-    return r->reads.failed ? KV_IO : err;
+    return r->reads.failed ? KV_NO_MEMORY : err;
 }
 
 static enum kv_err get_row(struct exec_state *s, struct store_row *row)

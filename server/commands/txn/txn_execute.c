@@ -60,7 +60,7 @@ static void keep_changes(struct txn_execution *r)
         const struct store_op *op = &x->ops[i];
         if (op->kind == STORE_DELETE_RANGE && kv_slice_cmp(op->range.from, op->range.to) >= 0) continue;
         struct overlay_change *c = overlay_apply(&r->result->effects, op);
-        if (c == NULL) x->failed = KV_IO;
+        if (c == NULL) x->failed = KV_NO_MEMORY;
         else if (c->op.kind == STORE_PUT && c->op.row.class == STORE_DATA) stamp_with_grant(r, c);
     }
     r->upkeep_bytes += x->upkeep_bytes;
@@ -153,7 +153,7 @@ static bool is_reply_cut(const struct txn_execution *r)
 static bool is_within_limits(struct txn_execution *r)
 {
     const struct txn_result *result = r->result;
-    if (result->value.failed && !result->value.is_over_limit) r->x.failed = KV_IO;
+    if (result->value.failed && !result->value.is_over_limit) r->x.failed = KV_NO_MEMORY;
     if (r->x.failed != KV_OK) return false;
     if (result->effects.size_bytes - result->effects.packed_bytes > r->upkeep_bytes + server_limits.txn_write_bytes)
         refuse_over_limit(r, "writes", server_limits.txn_write_bytes);
@@ -311,7 +311,7 @@ static bool run_script(struct txn_execution *r, const struct kv_txn_command *c)
     r->script_may_grow = false;
     enum kv_err err = r->plan->scripts->run(r->plan->scripts, r, c, &reply);
     r->script = NULL;
-    if (reply.failed) x->failed = KV_IO;
+    if (reply.failed) x->failed = KV_NO_MEMORY;
     struct kv_buf *value = err == KV_TOO_BIG ? roll_back(r, err) : &r->result->value;
     x->reply_start = value->size;
     x->refused = reply.size > 0 && reply.data[0] == RESP_ERROR ? KV_BAD_ARGUMENT : KV_OK;
@@ -447,7 +447,7 @@ static void run_once(struct txn_execution *r)
     uint8_t digest[DIGEST_BYTES];
     struct kv_reply request = {.value = kv_slice(digest, sizeof digest)}, earlier = {0};
     if (!request_digest(r->plan, digest)) {
-        r->x.failed = KV_IO;
+        r->x.failed = KV_NO_MEMORY;
         return;
     }
     if (records_find(&r->x, r->plan, &subs, &earlier)) {
@@ -473,8 +473,8 @@ void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const 
     struct kv_reply request = {.value = kv_slice(digest, sizeof digest)}, earlier = {0};
     uint64_t clock_ms = x->clock_ms;
     enum kv_err err = txn_plan_make(&plan, x->rule, txn);
-    if (err == KV_IO || (err == KV_OK && !request_digest(&plan, digest))) {
-        x->failed = KV_IO;
+    if (err == KV_NO_MEMORY || (err == KV_OK && !request_digest(&plan, digest))) {
+        x->failed = KV_NO_MEMORY;
     } else if (err == KV_OK && plan.idempotency_key.size > 0) {
         if (!records_find(x, &plan, &subs, &earlier)) {
             x->clock_ms = keyed_stamp_ms(&plan, exec_lifetime_start(x));
@@ -513,7 +513,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     out->reply.value = kv_buf_slice(&out->value);
     exec_free(&r.x);
     kv_buf_free(&r.rows);
-    return out->value.failed ? KV_IO : r.x.failed;
+    return out->value.failed ? KV_NO_MEMORY : r.x.failed;
 }
 
 void txn_result_free(struct txn_result *r)
@@ -538,7 +538,7 @@ void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
     /* It was decoded before it was logged, so a failure to do that now is a fault of this replica. */
     if (err == KV_BAD_ARGUMENT || (err == KV_TOO_BIG && !plan.is_undecoded))
         exec_deny(x, err, "%s (applied: no)", plan.error);
-    else x->failed = err == KV_OK ? txn_execute(&plan, x, NULL, &result) : KV_IO;
+    else x->failed = err == KV_OK ? txn_execute(&plan, x, NULL, &result) : KV_NO_MEMORY;
     if (err == KV_OK && x->failed == KV_OK) {
         for (const struct overlay_change *c = result.effects.first; c != NULL; c = c->next) exec_emit(x, &c->op);
         kv_buf_append_slice(x->reply, result.reply.value);

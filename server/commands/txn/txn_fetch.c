@@ -109,7 +109,7 @@ static bool put_range(struct exec *x, struct walk *w, struct kv_buf *changes)
         if (w->is_descending) covered.range.from = range_of(w).to;
         else covered.range.to = range_of(w).from;
     }
-    if (rows.failed) x->failed = KV_IO;
+    if (rows.failed) x->failed = KV_NO_MEMORY;
     if (kv_slice_cmp(covered.range.from, covered.range.to) < 0) txn_change_put(changes, &covered);
     kv_buf_append_slice(changes, kv_buf_slice(&rows));
     kv_buf_free(&rows);

@@ -55,7 +55,7 @@ static enum kv_err fill_answer(struct txn_listings *l, struct txn_listing *listi
     if (reply.size == 0) return KV_MALFORMED;
     listing->answer = kv_arena_copy(&l->memory, reply);
     l->fetched_count += listing->answer.data != NULL;
-    return listing->answer.data != NULL ? KV_OK : KV_IO;
+    return listing->answer.data != NULL ? KV_OK : KV_NO_MEMORY;
 }
 
 enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply)
@@ -76,7 +76,7 @@ enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply)
         if (l->size_bytes > server_limits.txn_read_bytes) return KV_TOO_BIG;
         reply = kv_arena_copy(&l->memory, reply);
         listing->names = kv_arena_alloc(&l->memory, listing->count * sizeof *listing->names);
-        if (reply.data == NULL || listing->names == NULL) return KV_IO;
+        if (reply.data == NULL || listing->names == NULL) return KV_NO_MEMORY;
         for (uint64_t i = 0; i < listing->count; i++) {
             if (resp_next(&reply, SIZE_MAX, &v) != KV_OK) return KV_MALFORMED;
             listing->names[i] = (struct txn_name){scan_position_of(v.text), v.text};
@@ -124,7 +124,7 @@ static const struct txn_listing *need(struct txn_listing_run *run, struct txn_li
         wanted.pattern = kv_arena_copy(&l->memory, wanted.pattern);
         bool is_kept = wanted.pattern.data != NULL && keep_question(l, &wanted.question);
         if (is_kept) kv_buf_append(&l->all, &wanted, sizeof wanted);
-        if (!is_kept || l->all.failed) run->x->failed = KV_IO;
+        if (!is_kept || l->all.failed) run->x->failed = KV_NO_MEMORY;
     }
     ++*l->miss_count;
     return &empty;
@@ -221,7 +221,7 @@ static bool collect(struct txn_listing_run *run, struct query *q)
     if (listing == NULL) return false;
     add_listed_keys(run, listing, q);
     add_planned_keys(run, q);
-    if (q->keys.failed) run->x->failed = KV_IO;
+    if (q->keys.failed) run->x->failed = KV_NO_MEMORY;
     return true;
 }
 

@@ -35,7 +35,7 @@ static inline bool txn_lists_keys(enum kv_op op)
 
 const struct txn_listing *txn_listings_wanted(const struct txn_listings *l); /* NULL: none is missing */
 /* Takes the reply of KEYS, DBSIZE or the trial of a flush for the wanted one. KV_TOO_BIG: over txn_read_bytes in all;
- * KV_IO: out of memory; KV_MALFORMED. */
+ * KV_NO_MEMORY; KV_MALFORMED. */
 enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply);
 void txn_listings_free(struct txn_listings *l);
 

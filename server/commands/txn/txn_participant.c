@@ -76,7 +76,7 @@ void txn_lock_put(struct exec *x, struct kv_slice key, const struct txn_lock *lo
 {
     struct kv_buf bytes = {0};
     txn_lock_encode(key, lock, &bytes);
-    if (bytes.failed) x->failed = KV_IO;
+    if (bytes.failed) x->failed = KV_NO_MEMORY;
     struct store_row row = {.class = STORE_LOCKS, .key = key, .value = kv_buf_slice(&bytes)};
     exec_emit(x, &(struct store_op){.kind = STORE_PUT, .row = row});
     kv_buf_free(&bytes);
@@ -139,7 +139,7 @@ static void answer_item(struct exec *x, struct txn_item item, struct kv_buf *row
 {
     item.data = kv_buf_slice(rows);
     txn_item_put(x->reply, &item);
-    if (rows->failed) x->failed = KV_IO;
+    if (rows->failed) x->failed = KV_NO_MEMORY;
     if (x->reply->size - x->reply_start > server_limits.txn_read_bytes)
         exec_deny(x, KV_TOO_BIG, "transaction reads too much");
     kv_buf_clear(rows);

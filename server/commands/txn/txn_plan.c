@@ -46,7 +46,7 @@ static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *reque
 {
     if (request->op != KV_OP_TXN) {
         struct kv_txn_command *only = kv_arena_alloc(&p->memory, sizeof *only);
-        if (only == NULL) return KV_IO;
+        if (only == NULL) return KV_NO_MEMORY;
         *only = *request;
         p->body = (struct kv_txn_body){.commands = only, .command_count = 1, .flags = KV_TXN_BARE};
         return KV_OK;
@@ -60,6 +60,11 @@ static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *reque
     if (err == KV_TOO_BIG) return refuse(p, err, "transaction has too many commands or arguments");
     if (err == KV_BAD_ARGUMENT) return refuse(p, err, "transaction has an unknown operation, condition or flag");
     return err == KV_OK ? KV_OK : refuse(p, KV_BAD_ARGUMENT, "transaction does not parse");
+}
+
+static bool is_large_read(enum kv_op op)
+{
+    return !kv_op_writes(op) && kv_op_has(op, KV_CMD_ELEMENTS | KV_CMD_COSTLY) && !kv_op_has(op, KV_CMD_FAST);
 }
 
 /* *mentions: how many keys it names, with repeats. */
@@ -85,6 +90,7 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         bool has_too_many = info->arity_max >= 0 && c->arg_count > (uint32_t)info->arity_max;
         bool needs_key = !kv_op_is_script(c->op) && !txn_lists_keys(c->op);
         if (txn_finds_keys(c)) p->finds_keys = true;
+        if (is_large_read(c->op)) p->has_large_read = true;
         if ((count == 0 && needs_key) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;
@@ -103,7 +109,7 @@ static enum kv_err add_encoded(struct txn_plan *p, const struct kv_key *key, boo
     struct kv_slice copy = kv_arena_copy(&p->memory, kv_key_slice(key));
     p->keys[p->key_count++] =
         (struct txn_key){.key = copy, .needs_value = with_value || p->finds_keys, .slot = TXN_NO_SLOT};
-    return copy.data == NULL ? KV_IO : KV_OK;
+    return copy.data == NULL ? KV_NO_MEMORY : KV_OK;
 }
 
 static enum kv_err add(struct txn_plan *p, const struct kv_key_rule *rule, struct kv_slice user_key, bool with_value)
@@ -186,7 +192,7 @@ static enum kv_err make(struct txn_plan *p, const struct kv_key_rule *rule, cons
     if (err != KV_OK) return err;
     p->key_capacity = (uint32_t)mentions + 2; /* first key and idempotency key */
     p->keys = kv_arena_alloc(&p->memory, p->key_capacity * sizeof *p->keys);
-    if (p->keys == NULL) return KV_IO;
+    if (p->keys == NULL) return KV_NO_MEMORY;
     bool is_keyless = mentions == 0 && p->finds_keys && p->body.idempotency_key.size == 0; /* its commands name none */
     if (is_keyless && !needs_first_key) return KV_OK;
     err = add_all(p, rule, request->op == KV_OP_TXN ? request->args[0] : kv_txn_first_key(&p->body));
@@ -212,11 +218,11 @@ enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items)
         if (p->key_count == p->key_capacity) {
             p->key_capacity *= 2;
             struct txn_key *keys = kv_arena_alloc(&p->memory, p->key_capacity * sizeof *keys);
-            if (keys == NULL) return KV_IO;
+            if (keys == NULL) return KV_NO_MEMORY;
             p->keys = memcpy(keys, p->keys, p->key_count * sizeof *keys);
         }
         struct kv_slice copy = kv_arena_copy(&p->memory, item.key);
-        if (copy.data == NULL) return KV_IO;
+        if (copy.data == NULL) return KV_NO_MEMORY;
         p->keys[p->key_count++] = (struct txn_key){.key = copy, .needs_value = true, .slot = TXN_NO_SLOT};
     }
     size_t key_bytes = 0;

@@ -32,13 +32,15 @@ struct txn_plan {
     struct txn_scripts *scripts;     /* set for a batch; apply runs no script */
     struct txn_listings *listings;   /* likewise (txn_listing.h) */
     bool finds_keys;                 /* some command finds or lists keys, so it needs a batch */
+    bool has_large_read;             /* a read may need much memory, which only a batch can refuse */
+    bool runs_at_leader;             /* set by the router: only that keeps it from being a log entry of its own */
     bool is_undecoded;               /* KV_TOO_BIG came from decoding, where it may also be a lack of memory */
     struct kv_arena memory;
     char error[160];
 };
 
 /* Plans the operation TXN, or any other command as a transaction of its own, which then borrows `args`.
- * KV_BAD_ARGUMENT and KV_TOO_BIG come with p->error; KV_IO: out of memory. Call txn_plan_free() in any case. */
+ * KV_BAD_ARGUMENT and KV_TOO_BIG come with p->error; KV_NO_MEMORY. Call txn_plan_free() in any case. */
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request);
 /* The same for a request without a sequence number. It has no dedup record, so it needs only the keys it names. */
 enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_rule *rule,

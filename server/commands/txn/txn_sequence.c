@@ -23,7 +23,7 @@ void txn_sequence_record(struct exec *x, struct dedup_id id, const struct txn_pl
     kv_buf_append_slice(&both, messages);
     if (reply.value.size <= DEDUP_LONG_REPLY_BYTES) kv_buf_append_slice(&both, reply.value);
     reply.value = kv_buf_slice(&both);
-    if (both.failed) x->failed = KV_IO;
+    if (both.failed) x->failed = KV_NO_MEMORY;
     else dedup_record(x, id, &reply, both.size);
     kv_buf_free(&both);
 }
@@ -42,7 +42,7 @@ bool txn_sequence_find(struct exec *x, struct dedup_id id, const struct txn_plan
         resp_put_bulk(messages, kv_str(""));
         resp_put_bulk(messages, kv_str(""));
         kv_buf_append(messages, all.data + HEAD_BYTES, size);
-        if (messages->failed) x->failed = KV_IO;
+        if (messages->failed) x->failed = KV_NO_MEMORY;
     }
     kv_buf_consume(&result->value, HEAD_BYTES + size);
     if (result->value.size == 0) result->reply.detail = kv_str("done before; the reply was too long to keep");

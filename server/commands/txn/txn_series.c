@@ -26,7 +26,7 @@ enum kv_err txn_series_run(struct txn_series *s, const struct txn_plan *p, const
 
 enum kv_err txn_series_keep(struct txn_series *s, struct txn_result *result)
 {
-    return overlay_take(&s->effects, &result->effects) ? KV_OK : KV_IO;
+    return overlay_take(&s->effects, &result->effects) ? KV_OK : KV_NO_MEMORY;
 }
 
 /* If `c` puts a key: what the series has done to that key, or NULL. */

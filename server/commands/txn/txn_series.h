@@ -18,7 +18,7 @@ void txn_series_free(struct txn_series *s);
 /* As txn_execute(), but over the series instead of context->state. Clears context->events first. */
 enum kv_err txn_series_run(struct txn_series *s, const struct txn_plan *p, const struct exec *context,
                            const uint8_t *sequence_sub, struct txn_result *out);
-/* Moves the effects of the last run into the series; the reply stays. KV_IO: out of memory, and the series is void. */
+/* Moves the effects of the last run into the series; the reply stays. KV_NO_MEMORY: the series is void. */
 enum kv_err txn_series_keep(struct txn_series *s, struct txn_result *result);
 /* Whether the last run creates a key that the series has deleted. Apply announces the new keys of a commit before its
  * other events, so while notifications are wanted, such a transaction belongs in the next commit. */

@@ -170,7 +170,7 @@ static void bitfield(struct exec *x, const struct kv_slice *a, uint32_t n, bool 
     if (read_end < end) end = read_end;
     size_t size = from < end ? end - from : 0;
     uint8_t *bytes = kv_arena_alloc(&x->scratch, size);
-    if (bytes == NULL) x->failed = KV_IO;
+    if (bytes == NULL) x->failed = KV_NO_MEMORY;
     string_expect(x, &e, from, size);
     if (bytes == NULL || !string_read(x, &e, from, size, bytes)) return;
     resp_put_array(x->reply, count);

@@ -136,7 +136,7 @@ void exec_dump(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (payload.is_over_limit)
         exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s; next: kvctl export",
                     limit_text(server_limits.command_reply_bytes).text);
-    else if (payload.failed) x->failed = KV_IO;
+    else if (payload.failed) x->failed = KV_NO_MEMORY;
     else resp_put_bulk(x->reply, kv_buf_slice(&payload));
     rdb_writer_free(&w);
     kv_buf_free(&payload);
@@ -328,7 +328,7 @@ void exec_restore(struct exec *x, const struct kv_slice *a, uint32_t n)
     uint64_t expanded = reader.expanded_bytes < reader.bytes_max ? reader.expanded_bytes : reader.bytes_max;
     x->work += (uint32_t)((reader.offset + expanded) / PARSED_BYTES_PER_WORK +
                           (x->rows->size - rows_before) / ROW_BYTES_PER_WORK);
-    if (err == KV_NO_MEMORY) x->failed = KV_IO;
+    if (err == KV_NO_MEMORY) x->failed = KV_NO_MEMORY;
     else if (err == KV_CORRUPT) args_refuse(x, "DUMP payload version or checksum are wrong");
     else if (err != KV_OK && exec_is_running(x)) refuse_format(x);
     if (err != KV_OK) return;

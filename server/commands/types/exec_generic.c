@@ -27,7 +27,7 @@ static bool seen_before(struct exec *x, struct kv_map *hashes, const struct kv_s
             uint64_t hash = kv_hash64(a[j], 0);
             if (kv_map_get(hashes, hash) == NULL &&
                 !kv_map_put(hashes, hash, (void *)(uintptr_t)&a[j])) {
-                x->failed = KV_IO;
+                x->failed = KV_NO_MEMORY;
                 return false;
             }
         }

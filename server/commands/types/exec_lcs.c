@@ -123,7 +123,7 @@ static void reply_walk(struct exec *x, const struct lcs *l, const struct lcs_opt
             resp_put_bulk(x->reply, kv_slice(result, length));
         }
     }
-    if (result == NULL || matches.failed) x->failed = KV_IO;
+    if (result == NULL || matches.failed) x->failed = KV_NO_MEMORY;
     kv_buf_free(&matches);
     free(result);
 }
@@ -151,7 +151,7 @@ void exec_lcs(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     l.table = malloc(cells * sizeof *l.table);
     if (l.table == NULL) {
-        x->failed = KV_IO;
+        x->failed = KV_NO_MEMORY;
         return;
     }
     table_fill(&l);

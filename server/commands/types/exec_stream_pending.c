@@ -250,7 +250,7 @@ void exec_xautoclaim(struct exec *x, const struct kv_slice *a, uint32_t n)
     exec_reply_header(x, start, RESP_SHAPE_ARRAY, 3);
     resp_put_array(x->reply, deleted_count);
     kv_buf_append_slice(x->reply, kv_buf_slice(&deleted));
-    if (deleted.failed) x->failed = KV_IO;
+    if (deleted.failed) x->failed = KV_NO_MEMORY;
     kv_buf_free(&deleted);
     save_if_changed(&claim.group);
 }

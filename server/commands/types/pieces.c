@@ -72,7 +72,7 @@ enum kv_err pieces_join(struct exec_state *state, enum kv_key_kind kind, struct 
     if (!pieces_open(&p, kind, encoded_key, v)) return KV_NOT_FOUND;
     size_t offset = VALUE_HEADER_BYTES + v->long_key.size; /* room for pieces_joined_row() */
     uint8_t *row = kv_arena_alloc(memory, offset + p.size);
-    if (row == NULL) return KV_IO;
+    if (row == NULL) return KV_NO_MEMORY;
     pieces_expect(&p, state, 0, p.size);
     for (uint32_t i = 0; i < pieces_count(&p); i++) {
         struct kv_slice piece;
@@ -124,7 +124,7 @@ static void split(struct exec *x, uint32_t op_index)
     name(&p, x->rule->kind, whole.key);
     size_t room = p.size + (size_t)pieces_count(&p) * (p.key.size + (size_t)ROW_CHECKSUM_BYTES);
     if (kv_buf_reserve(x->rows, room) == NULL) { /* so that the rows do not move while they are copied */
-        x->failed = KV_IO;
+        x->failed = KV_NO_MEMORY;
         return;
     }
     uint8_t *key = x->rows->data + x->rows->start + x->op_offsets[op_index], *row = key + whole.key.size;
@@ -168,7 +168,7 @@ void pieces_split(struct exec *x, struct kv_range range)
         const struct store_op *op = change_at(x, i);
         uint64_t hash = kv_hash64(op->row.key, 0);
         if (kv_map_get(&later, hash) != NULL) continue;
-        if (i > first && !kv_map_put(&later, hash, x)) x->failed = KV_IO;
+        if (i > first && !kv_map_put(&later, hash, x)) x->failed = KV_NO_MEMORY;
         else if (puts_long_string(op) && may_have_pieces(x->rule->kind, range, op->row.key)) split(x, i);
     }
     kv_map_free(&later);

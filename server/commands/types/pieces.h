@@ -36,7 +36,7 @@ void pieces_expect(struct pieces *p, struct exec_state *state, size_t offset, si
  * KV_CORRUPT, or what the state returns. */
 enum kv_err piece_get(struct pieces *p, struct exec_state *state, uint32_t index, struct kv_slice *out);
 /* If `v` is a head, gives it the whole string as its payload, in `memory`, and VALUE_FLAG_JOINED. Errors as above, and
- * KV_IO for lack of memory. */
+ * KV_NO_MEMORY. */
 enum kv_err pieces_join(struct exec_state *state, enum kv_key_kind kind, struct kv_slice encoded_key, struct value *v,
                         struct kv_arena *memory);
 /* The row of a value that pieces_join() has joined, in the same memory. */

@@ -91,7 +91,7 @@ static void record_changes(const struct applying *a)
     kv_map_free(&latest);
     struct segment s;
     if (events.failed) {
-        x->failed = KV_IO;
+        x->failed = KV_NO_MEMORY;
     } else if (events.size > 0 && open_current(&s, g, x)) {
         for (size_t at = 0, size = 0; at < events.size; at += sizeof size + size) {
             memcpy(&size, events.data + at, sizeof size);
@@ -114,7 +114,7 @@ static uint64_t seek(const struct segment *s, const struct group *g, uint64_t of
     struct kv_event e;
     *time_ms = UINT64_MAX;
     enum kv_err err = store_first(s->store, STORE_FEED, segment_range(s, offset, keys), STORE_ASCENDING, &row);
-    if (err != KV_OK && err != KV_NOT_FOUND) s->x->failed = KV_IO;
+    if (err != KV_OK && err != KV_NOT_FOUND) s->x->failed = err;
     if (err != KV_OK || !segment_event(s, &row, &offset, &bytes)) return s->head;
     if (kv_event_decode(bytes, g->rule.kind, &e)) *time_ms = e.time_ms;
     else s->x->failed = KV_CORRUPT;

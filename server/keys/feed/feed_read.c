@@ -74,7 +74,7 @@ static bool events_read(const struct segment *s, uint64_t *offset, struct kv_buf
     store_iterator_open(&it, s->store, STORE_FEED, segment_range(s, *offset, keys), STORE_ASCENDING);
     while (*offset < s->head && out->size < FEED_PAGE_BYTES && !out->failed) {
         enum kv_err err = store_iterator_next(&it, &row);
-        if (err == KV_BUSY) out->failed = true;
+        if (err == KV_NO_MEMORY) out->failed = true;
         else if (err != KV_OK && err != KV_NOT_FOUND) s->x->failed = err;
         if (err != KV_OK || !segment_event(s, &row, &at, &event) || at != *offset) break;
         kv_feed_put_bytes(out, event);

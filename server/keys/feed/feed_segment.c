@@ -26,7 +26,7 @@ static struct kv_range range_of(const struct group *g)
 
 static bool fail(const struct segment *s, enum kv_err err)
 {
-    s->x->failed = err == KV_BUSY ? KV_IO : err;
+    s->x->failed = err;
     return false;
 }
 
@@ -96,7 +96,7 @@ static void put(const struct segment *s, uint64_t place, struct kv_slice payload
     struct store_row row = {.class = STORE_FEED, .key = key, .value = kv_slice(blank, sizeof blank)};
     exec_emit(s->x, &(struct store_op){.kind = STORE_PUT, .row = row});
     kv_buf_append_slice(rows, payload);
-    if (rows->failed) s->x->failed = KV_IO;
+    if (rows->failed) s->x->failed = KV_NO_MEMORY;
     if (s->x->failed != KV_OK) return;
     size_t size = sizeof blank + payload.size;
     s->x->ops[s->x->op_count - 1].row.value.size = size;
@@ -117,7 +117,7 @@ void segment_save(const struct segment *s)
         kv_feed_put_number(&header, s->origin);
         kv_feed_put_bytes(&header, s->first_to);
     }
-    if (header.failed) s->x->failed = KV_IO;
+    if (header.failed) s->x->failed = KV_NO_MEMORY;
     put(s, HEADER_PLACE, kv_buf_slice(&header));
     kv_buf_free(&header);
 }

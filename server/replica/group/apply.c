@@ -255,10 +255,11 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
                          .x = begin(g, index, e, ahead),
                          .reply = {.applied = KV_APPLIED_YES, .phase = KV_PHASE_APPLY},
                          .range_epoch_before = g->descriptor.range_epoch,
-                         .is_upkeep = ahead->command.op == KV_OP_KVRANKSTEP};
+                         .is_upkeep = ahead->command.op == KV_OP_KVRANKSTEP || ahead->command.op == KV_OP_SETASIDE};
     enum outcome outcome = decide(&a, ahead);
     if (!commit(&a, outcome, e->term)) {
-        if (waiting != NULL) request_fail(waiting, KV_CORRUPT, "this replica cannot apply it; it is committed");
+        enum kv_err err = a.x->failed == KV_NO_MEMORY ? KV_NO_MEMORY : KV_CORRUPT;
+        if (waiting != NULL) request_fail(waiting, err, "this replica cannot apply it; it is committed");
         return false;
     }
     bool reserves = a.x->is_oversized; /* then too the writes behind it have no effect (commands/bulk/staging.h) */

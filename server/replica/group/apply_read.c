@@ -7,7 +7,7 @@
 
 static void read_failed(struct group *g, enum kv_err err, struct kv_reply *reply)
 {
-    if (err == KV_IO && !g->w->poisoned) { /* a failure of the disk would have poisoned the store */
+    if (err == KV_NO_MEMORY) {
         *reply = (struct kv_reply){.err = KV_BUSY, .phase = KV_PHASE_READ, .detail = kv_str("out of memory")};
         return;
     }
@@ -62,7 +62,7 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     const struct group_op *own = &g->w->group_ops[c.op];
     if (own->answer != NULL) {
         own->answer(g, x, c.args, reply);
-        if (x->failed != KV_OK) execute_fault(g, "read-failed", g->applied, x->failed);
+        if (x->failed != KV_OK) read_failed(g, x->failed, reply);
         return true;
     }
     enum kv_err err = run(g, &c, x);

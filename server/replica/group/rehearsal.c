@@ -30,7 +30,7 @@ static enum kv_err read_row(struct stage *s, struct store_row *row, struct kv_ar
     if (row->class == STORE_DEDUP) return KV_NOT_FOUND; /* the loop asks a filter first, and rarely the checkpoint */
     enum kv_err err = s->ops->get(s->view, row->class, row->key, row->sub, &row->value);
     if (err == KV_OK) s->ops->touch(row->value);
-    if (err == KV_OK && !stored_row_decode(row->class, row->key, &row->value, memory)) return KV_IO;
+    if (err == KV_OK && !stored_row_decode(row->class, row->key, &row->value, memory)) return KV_NO_MEMORY;
     return row->class == STORE_LOCKS ? KV_NOT_FOUND : err; /* a checkpointed lock is mostly gone by now */
 }
 
@@ -82,7 +82,7 @@ static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
         struct store_row *row = &page->rows[page->row_count];
         err = s->ops->next(cursor, row);
         if (err != KV_OK || !kv_range_has(page->range, row->key)) break;
-        if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, memory)) err = KV_IO;
+        if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, memory)) err = KV_NO_MEMORY;
         if (err != KV_OK) break;
         page->row_count++;
         if (exec_page_cut(page, row->value.size)) break;

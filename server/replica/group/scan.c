@@ -2,6 +2,8 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/commands/strays.h"
 #include "server/commands/types/pieces.h"
 #include "server/replica/group/group_impl.h"
 #include "server/replica/group/rehearsal.h"
@@ -97,6 +99,7 @@ static enum kv_err string_fetch(const struct scan *s, struct kv_slice key, struc
 static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, struct kv_arena *memory)
 {
     const struct store_scan *io = &s->io;
+    const struct kv_keyspace *k = s->kind == KV_KEY_LIST ? keyspaces_find(s->w, s->request->body.keyspace) : NULL;
     bool is_later = false;
     for (uint32_t i = 0; i < io->row_count && !is_later; s->rows_taken = ++i) {
         struct value v;
@@ -115,6 +118,7 @@ static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, 
         }
         if (i > 0 && memory->used > 0 && rows->size + v.payload.size > PAGE_BYTES_MAX) break;
         if ((v.flags & VALUE_FLAG_PLACEHOLDER) != 0) continue; /* its time may be later than the scan's clock */
+        if (k != NULL && stray_is(&k->rule, io->rows[i].key)) continue; /* an export would pass it off as the key */
         if (v.expire_ms != 0 && v.expire_ms <= s->clock_ms) continue;
         if (v.expire_ms != 0 && v.expire_ms <= s->request->scan_wall_ms) return KV_CONDITION;
         ++*live;
@@ -169,6 +173,7 @@ static void answer(struct scan *s, enum kv_err err)
     else if (err == KV_CONDITION && g != NULL && g->life == s->life) read_after_clock(g, r);
     else if (err == KV_CONDITION || err == KV_CORRUPT || err == KV_WRONG_SHARD)
         request_absent(r); /* another replica answers */
+    else if (err == KV_NO_MEMORY) request_fail(r, KV_BUSY, "out of memory");
     else request_fail(r, err, "scan");
     kv_buf_free(&rows);
 }

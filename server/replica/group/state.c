@@ -13,7 +13,10 @@ static enum kv_err note_use(const struct group_state *shared, struct kv_slice ke
 static enum kv_err exec_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
 {
     const struct group_state *shared = container_of(s, struct group_state, exec_state);
-    return note_use(shared, key, store_get(shared->w->store, STORE_DATA, key, kv_slice(NULL, 0), row));
+    struct store_row found = {.class = STORE_DATA, .key = key};
+    enum kv_err err = store_read(shared->w->store, &found);
+    *row = found.value;
+    return note_use(shared, key, err);
 }
 
 static enum kv_err exec_get_header(struct exec_state *s, struct kv_slice key, struct kv_slice *row, size_t *row_bytes)
@@ -24,8 +27,7 @@ static enum kv_err exec_get_header(struct exec_state *s, struct kv_slice key, st
 
 static enum kv_err exec_get_any(struct exec_state *s, struct store_row *row)
 {
-    struct worker *w = container_of(s, struct group_state, exec_state)->w;
-    return store_get(w->store, row->class, row->key, row->sub, &row->value);
+    return store_read(container_of(s, struct group_state, exec_state)->w->store, row);
 }
 
 static enum kv_err exec_get_passing(struct exec_state *s, struct store_row *row)
@@ -46,7 +48,6 @@ static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
         if (err != KV_OK || exec_page_cut(page, page->rows[page->row_count++].value.size)) break;
     }
     store_iterator_close(&it);
-    if (err == KV_BUSY) return KV_IO; /* out of memory */
     return err == KV_NOT_FOUND ? KV_OK : err;
 }
 

@@ -36,7 +36,7 @@ static enum kv_err check_collections(struct group *g, struct kv_slice key, bool 
         anchored.from = own.from; /* the rows before are another partition's */
     }
     enum kv_err err = store_first(g->w->store, STORE_ELEMENTS, anchored, STORE_ASCENDING, &row);
-    if (err == KV_BUSY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
+    if (err == KV_NO_MEMORY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
     /* Of the keys with this anchor only one can hold a pack, which would then have nowhere to spill. */
     struct kv_slice packable = element_safe_boundary(g->rule.kind, key);
     bool cuts_pack = kv_range_has(own, packable) && holds_pack(g, packable);

@@ -228,7 +228,7 @@ enum kv_err orphans_find_owner(const struct group *g, struct owner_search *s, ui
             if (err != KV_OK || may_own(class, row.value)) break;
         }
         store_iterator_close(&it);
-        if (err != KV_NOT_FOUND) return err == KV_BUSY ? KV_IO /* out of memory */ : err;
+        if (err != KV_NOT_FOUND) return err;
     }
     return KV_NOT_FOUND;
 }

@@ -26,5 +26,6 @@ struct snapshot_state {       /* worker.snapshots */
     struct scrub_job *scrubs; /* hashes under way */
     struct unowned *unowned;  /* the search for rows without an owner; NULL until the first tick */
     struct snapshot_shortage shortage;
+    uint64_t stray_keys;      /* that its last pass found in the partitions led here, set aside or not */
 };
 #endif

@@ -9,18 +9,20 @@
 #include "server/replica/group/rest.h"
 #include "server/replica/snapshot/orphans.h"
 #include "server/replica/snapshot/state.h"
+#include "server/replica/snapshot/stray_search.h"
 
 enum { PAGE_ROWS = 4096, PAGE_BYTES = 1 << 20, PROOF_WAIT_S = 60 };
 enum { SOON = 16 }; /* the first pass, and one that checks on orphans, begin after this fraction of the interval */
 
 struct unowned {
     struct worker *w;
-    enum { PASS_RESTS, PASS_WALKS, PASS_COUNTS, PASS_SEARCHES, PASS_PROVES } phase;
+    enum { PASS_RESTS, PASS_WALKS, PASS_COUNTS, PASS_STRAYS, PASS_SEARCHES, PASS_PROVES } phase;
     bool is_waiting; /* for the store */
     uint64_t due_ns;
 
     /* Of the pass under way, or else the last one: */
     uint64_t left;  /* rows that it cannot remove */
+    uint64_t stray_keys; /* also those that are set aside */
     bool has_found, has_checkpoint;
     struct store_wait checkpoint;
     struct row_key from, to; /* the interval that it is at: one owner's, or nobody's */
@@ -30,8 +32,11 @@ struct unowned {
     struct row_key page_from;
     uint64_t rows;
 
+    /* PASS_STRAYS */
+    struct stray_search strays;
+
     /* PASS_SEARCHES */
-    uint32_t group;
+    uint32_t group; /* also of PASS_STRAYS */
     struct store_pin_read read;
     struct orphan_search search;
 
@@ -50,6 +55,7 @@ static void interval_end(struct unowned *u)
     u->phase = u->to.size > 0 ? PASS_WALKS : PASS_RESTS;
     if (u->phase == PASS_WALKS) return;
     store_scrubbed(u->w->store, u->left);
+    u->w->snapshots->stray_keys = u->stray_keys;
     u->due_ns = env_now_ns(u->w->env) + (u->has_found ? interval_ns / SOON : interval_ns);
 }
 
@@ -207,6 +213,29 @@ static void search_step(struct unowned *u)
     worker_turn(u->w);
 }
 
+static void search_begin(struct unowned *u, const struct group *g)
+{
+    if (g == NULL || g->id == KV_PARTITION_SYSTEM || !store_may_have(u->w->store, STORE_ELEMENTS)) {
+        interval_end(u);
+        return;
+    }
+    u->phase = PASS_SEARCHES;
+    u->group = g->id;
+    u->search = (struct orphan_search){
+        .kind = g->rule.kind, .from = g->descriptor.from, .to = g->descriptor.to, .next = u->from};
+}
+
+static void strays_step(struct unowned *u)
+{
+    struct group *g = led_group(u->w, u->group);
+    if (g != NULL && stray_search_step(&u->strays, g)) return;
+    if (u->strays.strays > 0)
+        JOURNAL(u->w->journal, store, WARN, "stray-keys", "group=%u keys=%" PRIu64, u->group, u->strays.strays);
+    u->stray_keys += u->strays.strays + u->strays.set_aside;
+    u->has_found |= u->stray_keys > 0;
+    search_begin(u, g);
+}
+
 /* ---- the walk ---- */
 
 static void walk_step(struct unowned *u)
@@ -221,13 +250,12 @@ static void walk_step(struct unowned *u)
         u->scan = (struct store_scan){.done = counted, .rows_max = PAGE_ROWS, .bytes_max = PAGE_BYTES};
         u->page_from = u->from;
         u->rows = 0;
-    } else if (g != NULL && g->id != KV_PARTITION_SYSTEM && store_may_have(store, STORE_ELEMENTS)) {
-        u->phase = PASS_SEARCHES;
+    } else if (g != NULL && stray_search_applies(g)) {
+        u->phase = PASS_STRAYS;
         u->group = g->id;
-        u->search = (struct orphan_search){
-            .kind = g->rule.kind, .from = g->descriptor.from, .to = g->descriptor.to, .next = u->from};
+        u->strays = (struct stray_search){0};
     } else {
-        interval_end(u);
+        search_begin(u, g);
     }
 }
 
@@ -236,7 +264,7 @@ static void pass_begin_if_due(struct unowned *u, uint64_t now_ns)
     if (now_ns < u->due_ns) return;
     u->phase = PASS_WALKS;
     u->from.size = 0;
-    u->left = 0;
+    u->left = u->stray_keys = 0;
     u->has_found = u->has_checkpoint = false;
 }
 
@@ -257,6 +285,7 @@ void unowned_tick(struct worker *w, uint64_t now_ns)
     case PASS_RESTS: pass_begin_if_due(u, now_ns); break;
     case PASS_WALKS: walk_step(u); break;
     case PASS_COUNTS: count_step(u); break;
+    case PASS_STRAYS: strays_step(u); break;
     case PASS_SEARCHES: search_step(u); break;
     case PASS_PROVES: proof_step(u, now_ns); break;
     }

@@ -48,6 +48,8 @@ uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns);
 /* ---- one_phase.c ---- */
 
 struct group *one_phase_group(struct worker *w, uint32_t id); /* NULL: this worker can run no batch for it */
+/* Returns how the whole keyspace of `g` encodes keys. NULL: it is a list keyspace that this node does not know. */
+const struct kv_key_rule *one_phase_rule(const struct group *g);
 struct txn_batch *one_phase_make(struct group *g);            /* NULL: out of memory */
 /* Executes members until the batch is full, and lets the others go. turns_allow_batch() has said yes. */
 void one_phase_start(struct txn_batch *b, struct group *g);

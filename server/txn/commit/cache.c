@@ -86,13 +86,13 @@ static enum kv_err count_miss(struct txn_cache *c, uint64_t hash, bool *is_new)
         c->missed_wants.size > MISSED_WANTS_BYTES_MAX)
         return TOO_MANY_MISSES;
     c->miss_count++;
-    return kv_map_put(&c->missed, hash, c) ? KV_OK : KV_IO;
+    return kv_map_put(&c->missed, hash, c) ? KV_OK : KV_NO_MEMORY;
 }
 
 /* KV_OK: it is noted. KV_NOT_FOUND: there are no such elements, or their key itself is a miss. */
 static enum kv_err miss_elements(struct txn_cache *c, struct kv_slice element, const struct txn_need *need)
 {
-    if (c->plan->key_count > 0 && !index_digests(c)) return KV_IO;
+    if (c->plan->key_count > 0 && !index_digests(c)) return KV_NO_MEMORY;
     const struct txn_key *owner = element_owner(c, element);
     struct value head;
     if (owner == NULL || !peek(c, owner, &head) || !head_has_rows(&head)) return KV_NOT_FOUND;
@@ -101,7 +101,7 @@ static enum kv_err miss_elements(struct txn_cache *c, struct kv_slice element, c
     enum kv_err err = count_miss(c, kv_hash64(need->want.key, shape), &is_new);
     if (err != KV_OK || !is_new) return err;
     read_ahead_put(&c->missed_wants, owner->key, need);
-    return c->missed_wants.failed ? KV_IO : KV_OK;
+    return c->missed_wants.failed ? KV_NO_MEMORY : KV_OK;
 }
 
 static enum kv_err get_element(struct txn_cache *c, struct store_row *row)
@@ -124,7 +124,7 @@ static enum kv_err get_row(struct exec_state *s, struct store_row *row)
     if (c->found != NULL && kv_map_get(&c->missed, hash) != c->found && kv_map_put(&c->missed, hash, c->found))
         txn_item_put(c->found, &(struct txn_item){.key = row->key});
     if (is_new) txn_item_put(&c->missed_keys, &(struct txn_item){.key = row->key});
-    return c->missed_keys.failed ? KV_IO : KV_NOT_FOUND;
+    return c->missed_keys.failed ? KV_NO_MEMORY : KV_NOT_FOUND;
 }
 
 static enum kv_err get_page(struct exec_state *s, struct exec_page *page)
@@ -245,7 +245,7 @@ bool txn_cache_resume_fetch(struct txn_cache *c)
 static enum kv_err add_row(struct txn_cache *c, const struct store_op *change)
 {
     size_t before = c->rows.size_bytes;
-    if (overlay_apply(&c->rows, change) == NULL) return KV_IO;
+    if (overlay_apply(&c->rows, change) == NULL) return KV_NO_MEMORY;
     if (c->rows.size_bytes <= before) return KV_OK; /* it was known */
     size_t bytes = c->rows.size_bytes - before;
     if (change->row.class != STORE_ELEMENTS) {
@@ -257,7 +257,7 @@ static enum kv_err add_row(struct txn_cache *c, const struct store_op *change)
         return KV_OK;
     }
     size_t *read_bytes = read_ahead_counter(&c->ahead, change->row.key);
-    if (read_bytes == NULL) return KV_IO;
+    if (read_bytes == NULL) return KV_NO_MEMORY;
     *read_bytes += bytes;
     c->single_bytes += bytes + ROW_OVERHEAD_BYTES;
     return KV_OK;
@@ -290,7 +290,7 @@ static enum kv_err add_range(struct txn_cache *c, struct kv_range range, struct 
     }
     bool is_added = !list.failed && read_bytes != NULL && extents_add(&c->extents, range, rows, count, read_bytes);
     kv_buf_free(&list);
-    return is_added ? KV_OK : KV_IO;
+    return is_added ? KV_OK : KV_NO_MEMORY;
 }
 
 enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes)

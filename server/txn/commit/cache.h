@@ -39,7 +39,7 @@ struct txn_cache {
 void txn_cache_init(struct txn_cache *c, const struct txn_plan *plan, enum kv_key_kind kind);
 void txn_cache_clear(struct txn_cache *c); /* and frees its memory */
 void txn_cache_forget_misses(struct txn_cache *c);
-/* Takes the rows of a step's answer. KV_TOO_BIG: over a limit; KV_IO: out of memory. */
+/* Takes the rows of a step's answer. KV_TOO_BIG: over a limit; KV_NO_MEMORY. */
 enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes);
 size_t txn_cache_bytes(const struct txn_cache *c); /* its memory */
 /* Before a fetch: adds read-ahead to missed_wants. False: out of memory. */

@@ -305,7 +305,7 @@ static void go_on(struct large *b, enum kv_err err)
     } else if (err == KV_NOT_FOUND) {
         give_up(b, KV_BUSY, "it lost its locks");
     } else if (err != KV_OK) {
-        give_up(b, err == KV_IO ? KV_BUSY : err, NULL);
+        give_up(b, err == KV_NO_MEMORY ? KV_BUSY : err, err == KV_NO_MEMORY ? "out of memory" : NULL);
     } else if (d->phase == TXN_LOCK) {
         locked(b);
     } else if (!b->has_all_locks) {
@@ -341,7 +341,7 @@ static enum kv_err take_lock(struct large *b, uint32_t i, struct txn_item item, 
     if (i == 0 && kv_version_cmp(d->header.id.grant, item.grant) != 0) return KV_NOT_FOUND; /* no longer reserved */
     d->renews = true;
     for (struct store_op op; txn_change_next(&item.data, &op);)
-        if (op.row.class != STORE_ELEMENTS && overlay_apply(&b->chunks.rows, &op) == NULL) return KV_IO;
+        if (op.row.class != STORE_ELEMENTS && overlay_apply(&b->chunks.rows, &op) == NULL) return KV_NO_MEMORY;
     return KV_OK;
 }
 

@@ -93,7 +93,7 @@ void txn_member_learn(struct txn_member *m, struct kv_slice items)
 {
     if (m->request == NULL || items.size == 0) return;
     enum kv_err err = txn_plan_extend(&m->plan, items);
-    if (err != KV_OK && err != KV_IO) txn_member_refuse(m, err, m->plan.error);
+    if (err != KV_OK && err != KV_NO_MEMORY) txn_member_refuse(m, err, m->plan.error);
     else if (err != KV_OK || !hash_keys(m)) txn_member_fail(m, TXN_BUSY("out of memory"));
 }
 

@@ -56,6 +56,11 @@ struct group *one_phase_group(struct worker *w, uint32_t id)
     return group_is_frozen_for(g, KV_OP_TXBATCH) ? NULL : g;
 }
 
+const struct kv_key_rule *one_phase_rule(const struct group *g)
+{
+    return g->rule.kind == KV_KEY_LIST ? txn_rule(g->w, g->descriptor.keyspace) : &g->rule;
+}
+
 struct txn_batch *one_phase_make(struct group *g)
 {
     struct one_phase *o = calloc(1, sizeof *o);
@@ -304,7 +309,7 @@ static void judge(struct execution *e, struct txn_member *m, enum kv_err err)
     } else if (e->reader.obstacle == TXN_TOO_MANY_KEYS) {
         e->is_closed = true;
         txn_member_refuse(m, KV_TOO_BIG, "transaction exceeds the limit on the keys that it finds");
-    } else if (err == KV_IO && !m->w->poisoned) { /* a failure of the disk would have poisoned the store */
+    } else if (err == KV_NO_MEMORY) {
         e->is_closed = true;
         txn_member_fail(m, TXN_BUSY("out of memory"));
     } else if (err != KV_OK) {
@@ -335,7 +340,9 @@ static void take(struct execution *e, struct txn_member *m)
     }
 }
 
-static void begin(struct execution *e)
+/* `rule` is the keyspace's. A partition's own rule lacks the labels of other partitions, and would take their keys for
+ * keys of the default group. */
+static void begin(struct execution *e, const struct kv_key_rule *rule)
 {
     struct group *g = e->g;
     struct worker *w = g->w;
@@ -347,7 +354,7 @@ static void begin(struct execution *e)
     e->keeps_each = e->is_contested || has_events || d->feed_ms != 0; /* an entry before it may turn the feed on */
     exec_init(&e->context,
               &(struct exec_setup){.scope = EXEC_SCOPE_ALL_KEYS,
-                                   .rule = &g->rule,
+                                   .rule = rule,
                                    .feature = feature_level(w),
                                    .value_bytes_max = d->value_bytes_max,
                                    .clock_ms = group_time_ms(g),
@@ -378,10 +385,13 @@ void one_phase_start(struct txn_batch *b, struct group *g)
     uint64_t until_ns = env_now_ns(g->w->env) + KV_MS(RUN_MS), hash;
     b->is_started = true;
     turns_begin_batch(turns);
-    begin(&e);
+    const struct kv_key_rule *rule = one_phase_rule(g);
+    if (rule != NULL) begin(&e, rule);
+    else e.is_closed = true;
     kv_list_each(at, &b->members)
     {
         struct txn_member *m = txn_member_at(at);
+        m->needs_two_phases |= rule == NULL;
         if (!e.is_closed) take(&e, m);
         if (!m->is_settled) txn_batch_remove(m);
         e.is_closed = e.is_closed || entry_bytes(&e) + e.reply_bytes >= server_limits.batch_bytes ||

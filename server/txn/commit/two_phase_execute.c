@@ -176,7 +176,7 @@ static bool judge(struct coordinator *c, struct txn_member *m, enum kv_err err, 
     } else if (wants_locks || txn_listings_wanted(&m->listings) != NULL) { /* a listing would wait for its locks */
         if (wants_locks) m->is_reader = false;
         txn_member_learn(m, kv_buf_slice(&m->found));
-    } else if (err != KV_OK && (is_final || err == KV_IO)) {
+    } else if (err != KV_OK && (is_final || err == KV_NO_MEMORY)) {
         regroup_fail(c, m, err);
     } else if (is_final && txn_member_is_oversized(m)) {
         m->runs_alone = true;
@@ -205,7 +205,7 @@ static enum kv_err settle(struct coordinator *c, struct txn_member *m, const str
     if (c->events.list.size < EVENTS_BYTES_MAX) kv_buf_append_slice(&c->events.list, kv_buf_slice(&events->list));
     c->reply_bytes += m->result.value.size;
     m->is_settled = true;
-    if (c->writes.failed) return KV_IO;
+    if (c->writes.failed) return KV_NO_MEMORY;
     if (MUTANT(txn_batch_forgets_member) && m->in_batch.next != &c->batch.members &&
         m->in_batch.previous != &c->batch.members)
         return KV_OK;

@@ -26,7 +26,7 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
         if (!fan_start(r, rule)) request_park(r, 1); /* key by key; or its partitions have merged */
     } else if (err == KV_TOO_BIG || why[0] != 0) {
         txn_member_refuse(m, err, why[0] != 0 ? why : TXN_CACHE_TOO_BIG);
-    } else if (err == KV_IO) {
+    } else if (err == KV_NO_MEMORY) {
         txn_member_fail(m, TXN_BUSY("out of memory"));
     } else {
         txn_member_fail(m, d->failure.err == err ? d->failure : (struct kv_reply){.err = err});

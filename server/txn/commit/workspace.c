@@ -29,7 +29,7 @@ enum kv_err txn_workspace_reserve(struct txn_workspace *s, uint32_t key_count)
 {
     s->plan.key_capacity = key_count + 1; /* it grows by doubling */
     s->plan.keys = kv_arena_alloc(&s->plan.memory, s->plan.key_capacity * sizeof *s->plan.keys);
-    return s->plan.keys == NULL ? KV_IO : KV_OK;
+    return s->plan.keys == NULL ? KV_NO_MEMORY : KV_OK;
 }
 
 enum kv_err txn_workspace_add_plan(struct txn_workspace *s, const struct txn_plan *plan)
@@ -41,7 +41,7 @@ enum kv_err txn_workspace_add_plan(struct txn_workspace *s, const struct txn_pla
     all->finds_keys |= plan->finds_keys;
     for (const struct txn_key *k = plan->keys; k < plan->keys + plan->key_count; k++) {
         struct kv_slice copy = kv_arena_copy(&all->memory, k->key);
-        if (copy.data == NULL) return KV_IO;
+        if (copy.data == NULL) return KV_NO_MEMORY;
         all->keys[all->key_count++] = (struct txn_key){.key = copy, .needs_value = k->needs_value, .slot = TXN_NO_SLOT};
     }
     return KV_OK;
@@ -99,7 +99,7 @@ static enum kv_err add_slots(struct txn_workspace *s, uint32_t first)
     if (slots != NULL) d->slots = slots;
     struct slot_data *data = realloc(s->data, count * sizeof *data);
     if (data != NULL) s->data = data;
-    if (slots == NULL || data == NULL) return KV_IO;
+    if (slots == NULL || data == NULL) return KV_NO_MEMORY;
     if (d->slot_count == 0 && s->primary.size > 0) {
         slots[0] = (struct txn_slot){.item.key = kv_key_slice(&s->primary)};
         data[d->slot_count++] = (struct slot_data){0};
@@ -130,7 +130,7 @@ static enum kv_err data_attach(struct txn_workspace *s, bool may_divide)
     size_t key_bytes = 0, data_bytes = 0, item_bytes_max = 0;
     for (uint32_t i = 0; i < s->driver->slot_count; i++) {
         struct txn_item *item = &s->driver->slots[i].item;
-        if (s->data[i].bytes.failed) return KV_IO;
+        if (s->data[i].bytes.failed) return KV_NO_MEMORY;
         item->data = kv_buf_slice(&s->data[i].bytes);
         key_bytes += item->key.size + ITEM_OVERHEAD_BYTES;
         data_bytes += item->data.size;
@@ -183,7 +183,7 @@ enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)
 
 enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
 {
-    if (!txn_cache_plan_fetch(&s->cache)) return KV_IO;
+    if (!txn_cache_plan_fetch(&s->cache)) return KV_NO_MEMORY;
     data_clear(s);
     struct txn_item item;
     for (struct kv_slice rest = kv_buf_slice(&s->cache.missed_wants); txn_item_next(&rest, &item);)
@@ -203,9 +203,10 @@ enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay
 {
     data_clear(s);
     for (const struct overlay_change *change = effects->first; change != NULL; change = change->next)
-        if ((writes.size == 0 || change->op.row.class != STORE_DATA) && !add_change(s, &change->op)) return KV_IO;
+        if ((writes.size == 0 || change->op.row.class != STORE_DATA) && !add_change(s, &change->op))
+            return KV_NO_MEMORY;
     for (struct store_op change; txn_change_next(&writes, &change);)
-        if (!add_change(s, &change)) return KV_IO;
+        if (!add_change(s, &change)) return KV_NO_MEMORY;
     overlay_clear(effects);
     return data_attach(s, true);
 }

@@ -4,7 +4,7 @@
 #include "server/txn/commit/driver.h"
 
 /* A coordinator's keys: the plan, the rows fetched, and the driver's slots with what the next step carries for each.
- * Errors: KV_IO, out of memory; KV_TOO_BIG and KV_BAD_ARGUMENT, perhaps with plan.error. */
+ * Errors: KV_NO_MEMORY; KV_TOO_BIG and KV_BAD_ARGUMENT, perhaps with plan.error. */
 struct txn_workspace {
     struct txn_plan plan;
     struct txn_cache cache;

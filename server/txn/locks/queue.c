@@ -102,7 +102,7 @@ static struct lock_waiter *waiter_of_txn(struct group *g, const struct command *
 {
     struct txn_plan plan;
     enum kv_err err = txn_plan_make(&plan, &g->rule, &(struct kv_txn_command){c->op, c->args, c->arg_count});
-    struct lock_waiter *w = err == KV_IO || plan.is_undecoded ? NULL : waiter_make(g, c->op, plan.key_count);
+    struct lock_waiter *w = err == KV_NO_MEMORY || plan.is_undecoded ? NULL : waiter_make(g, c->op, plan.key_count);
     for (; w != NULL && w->count < plan.key_count; w->count++)
         w->hashes[w->count] = kv_hash64(plan.keys[w->count].key, 0);
     txn_plan_free(&plan);

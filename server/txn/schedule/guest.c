@@ -75,6 +75,7 @@ bool guest_take_across(struct request *r, const struct kv_key_rule *rule, const 
 
 void guest_take(struct group *g, struct request *r)
 {
-    if (g->role == RAFT_LEADER) take(r, &g->rule, g);
+    const struct kv_key_rule *rule = one_phase_rule(g);
+    if (g->role == RAFT_LEADER && rule != NULL) take(r, rule, g);
     else request_park(r, 1);
 }

@@ -108,7 +108,8 @@ static struct sequence *sequence_for(struct txn_scheduler *s, const struct reque
 void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
     struct worker *w = r->w;
-    bool may_be_sent = plan->finds_keys || r->body.is_pipelined || worker_event_now_ns(w) < w->txn->contended_until_ns;
+    bool may_be_in_one_partition = plan->finds_keys || plan->runs_at_leader || r->body.is_pipelined;
+    bool may_be_sent = may_be_in_one_partition || worker_event_now_ns(w) < w->txn->contended_until_ns;
     bool is_homebound = !may_be_sent && r->memory == NULL;
     bool may_restart = r->outlasts_elections && !w->is_alone; /* after a pause (request.c) */
     if ((may_be_sent || may_restart) && !request_own(r)) {
@@ -125,7 +126,6 @@ void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct tx
         return;
     }
     t->is_homebound = is_homebound;
-    bool may_be_in_one_partition = m->plan.finds_keys || r->body.is_pipelined;
     m->needs_two_phases = !may_be_in_one_partition;
     m->before = last_open(q);
     if (m->before != NULL) m->before->after = m;

@@ -19,24 +19,24 @@ static inline void old_rows_begin(void)
     for (uint32_t node = 1; node <= cluster_size(cluster); node++) cluster_crash(cluster, node, SIM_KILL);
 }
 
-/* What KVRESTORE wrote at level 2: elements that have no head, even where a partition boundary cuts their anchor. */
-static inline void old_rows_plant_restore(const char *key, struct kv_slice record)
+/* Plants what a command of that feature level writes into an empty keyspace with that rule. */
+static inline void old_rows_plant(struct kv_key_rule rule, uint32_t level, const struct kv_txn_command *c)
 {
     struct model m;
     struct kv_buf reply = {0}, rows = {0};
-    model_init(&m, old_rows_rule.kind);
-    m.rule = old_rows_rule;
+    model_init(&m, rule.kind);
+    m.rule = rule;
     struct exec x = model_context(&m);
-    x.feature = 2;
+    x.feature = level;
     x.reply = &reply;
     x.rows = &rows;
-    ck_assert_int_eq(exec_run(&x, KV_OP_KVRESTORE, (struct kv_slice[]){kv_str(key), record}, 2), KV_OK);
+    ck_assert_int_eq(exec_run(&x, c->op, c->args, c->arg_count), KV_OK);
     ck_assert_uint_gt(x.op_count, 0);
     for (uint32_t node = 1; node <= cluster_size(cluster); node++) {
         struct indexer indexer;
         ck_assert_int_eq(indexer_begin(&indexer, node_of(cluster, node)->checkpoint), KV_OK);
         for (const struct store_op *op = x.ops; op < x.ops + x.op_count; op++) {
-            ck_assert(op->kind == STORE_PUT && op->row.class == STORE_ELEMENTS);
+            ck_assert(op->kind == STORE_PUT && (c->op != KV_OP_KVRESTORE || op->row.class == STORE_ELEMENTS));
             ck_assert_int_eq(indexer_put(&indexer, &op->row), KV_OK);
         }
         ck_assert_int_eq(indexer_commit(&indexer), KV_OK);
@@ -45,6 +45,13 @@ static inline void old_rows_plant_restore(const char *key, struct kv_slice recor
     kv_buf_free(&reply);
     kv_buf_free(&rows);
     model_clear(&m);
+}
+
+/* What KVRESTORE wrote at level 2: elements that have no head, even where a partition boundary cuts their anchor. */
+static inline void old_rows_plant_restore(const char *key, struct kv_slice record)
+{
+    struct kv_slice args[] = {kv_str(key), record};
+    old_rows_plant(old_rows_rule, 2, &(struct kv_txn_command){KV_OP_KVRESTORE, args, 2});
 }
 
 static inline void old_rows_plant_element(const char *key, struct kv_slice suffix)

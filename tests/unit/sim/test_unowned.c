@@ -1,6 +1,7 @@
 /* Rows without an owner: a replica leaves none when it narrows, and the scrub removes those of earlier releases. */
 #include "client/base/endian.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/strays.h"
 #include "server/core/limits.h"
 #include "server/replica/snapshot/orphans.h"
 #include "storage/format/backup_record.h"
@@ -209,11 +210,16 @@ static const char *ask_about(const char *name, const char *key, const char *rest
     return ask(1, command);
 }
 
-static bool doctor_reports(void)
+static bool doctor_finds(const char *check)
 {
     for (uint32_t node = 1; node <= cluster_size(cluster); node++)
-        if (strstr(ask_args(node, KV_OP_KVDOCTOR, NULL, 0), "\"unowned_rows\"") != NULL) return true;
+        if (strstr(ask_args(node, KV_OP_KVDOCTOR, NULL, 0), check) != NULL) return true;
     return false;
+}
+
+static bool doctor_reports(void)
+{
+    return doctor_finds("\"unowned_rows\"");
 }
 
 static void scrub_never(void *context, struct config *c)
@@ -421,6 +427,49 @@ START_TEST(an_entry_removes_no_elements_that_have_a_head)
 }
 END_TEST
 
+static void plant_stray_key(enum kv_op op, const char *key, const char *value)
+{
+    struct kv_slice args[] = {kv_str(key), kv_str(value)};
+    old_rows_plant(stray_rule(old_rows_rule.keyspace, old_rows_rule.rest), 5, &(struct kv_txn_command){op, args, 2});
+}
+
+START_TEST(the_scrub_sets_stray_keys_aside)
+{
+    char long_member[1000] = {0};
+    memset(long_member, 'm', sizeof long_member - 1);
+    struct kv_label labels[] = {{.text = kv_str("de")}, {.text = kv_str("fr")}};
+    struct kv_label_group groups[] = {{.name = kv_str("eu"), .labels = labels, .label_count = 2},
+                                      {.name = kv_str("rest")}};
+    start((struct cluster_options){.nodes = 3, .tune = scrub_never});
+    define_keyspace(KV_OP_KSCREATE, &(struct kv_keyspace){.name = kv_str("users"),
+                                                          .kind = KV_KEY_LIST,
+                                                          .delimiter = '/',
+                                                          .groups = groups,
+                                                          .group_count = 2,
+                                                          .default_group = kv_str("rest")});
+    ck_assert_str_eq(ask(1, "MSET de/anna 100 dex/anna 1 de. 2"), "+OK\r\n");
+    old_rows_begin();
+    plant_stray_key(KV_OP_SET, "de/anna", "5");
+    plant_stray_key(KV_OP_SET, "fr", "6");
+    plant_stray_key(KV_OP_SADD, "fr/set", long_member);
+    old_rows_end();
+    ck_assert_str_eq(ask(1, "KEYS de/*"), "*1\r\n$7\r\nde/anna\r\n");
+
+    begin_scrub();
+    RUN_UNTIL(strcmp(ask(1, "EXISTS de~stray/anna fr~stray fr~stray/set"), ":3\r\n") == 0)
+    run_s(3);
+    ck_assert(doctor_finds("found 3 keys"));
+    ck_assert_str_eq(ask(1, "MGET de/anna de~stray/anna dex/anna"), "*3\r\n$3\r\n100\r\n$1\r\n5\r\n$1\r\n1\r\n");
+    ck_assert_str_eq(ask(1, "SCARD fr~stray/set"), ":1\r\n");
+    ck_assert_str_eq(ask(1, "DEL de~stray/anna fr~stray fr~stray/set"), ":3\r\n");
+    ck_assert_str_eq(ask(1, "DBSIZE"), ":3\r\n");
+    RUN_UNTIL(!doctor_finds("\"stray_keys\""))
+    ck_assert_uint_eq(sum_over_nodes(owner_count_orphans), 0);
+    assert_all_owned();
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("unowned");
@@ -435,6 +484,7 @@ int main(void)
     tcase_add_test(c, a_paused_restore_outlasts_the_scrub_or_fails);
     tcase_add_test(c, the_search_for_an_owner_counts_as_work);
     tcase_add_test(c, an_entry_removes_no_elements_that_have_a_head);
+    tcase_add_test(c, the_scrub_sets_stray_keys_aside);
     tcase_set_timeout(c, 120);
     suite_add_tcase(suite, c);
     return unit_finish(suite);

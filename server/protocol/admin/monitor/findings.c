@@ -14,6 +14,7 @@
 #include "server/keys/eviction/quota.h"
 #include "server/protocol/admin/monitor/state.h"
 #include "server/replica/snapshot/room.h"
+#include "server/replica/snapshot/state.h"
 
 /* The checks of a node's resources, of background work and of upkeep. A text goes to anybody who may monitor the
  * cluster, so it holds no key, no value and nothing of a saga but its id. */
@@ -314,6 +315,17 @@ static void check_purge(const struct examination *e)
 
 /* ---- upkeep ---- */
 
+static void check_stray_keys(const struct examination *e)
+{
+    uint64_t keys = e->w->snapshots->stray_keys;
+    if (keys == 0) return;
+    struct finding f = finding_of(FINDING_STRAY_KEYS, "node", e->status->node);
+    finding_append(f.text, "the last scrub of node %u found %" PRIu64 " keys that scripts wrote into the wrong group",
+                   e->status->node, keys);
+    finding_append(f.advice, "Once the upgrade is finalized, the scrub renames LABEL/x to LABEL~stray/x. ");
+    finding_report(e, &f, "Compare each with its real key, then delete it", "redis-cli -n DATABASE KEYS '*~stray*'");
+}
+
 static void check_unowned_rows(const struct examination *e)
 {
     const struct node_status *s = e->status;
@@ -492,6 +504,7 @@ void findings_each(const struct examination *e)
     check_hints(e);
     check_purge(e);
     check_unowned_rows(e);
+    check_stray_keys(e);
     check_versions(e);
     check_archive(e);
     check_restores(e);

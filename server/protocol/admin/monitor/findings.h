@@ -38,6 +38,7 @@
     X(PURGE_STUCK, "purge_stuck", "warning")                   \
     X(HINTS_OLD, "hints_old", "warning")                       \
     X(UNOWNED_ROWS, "unowned_rows", "warning")                 \
+    X(STRAY_KEYS, "stray_keys", "warning")                     \
     X(MIXED_VERSIONS, "mixed_versions", "warning")             \
     X(UPGRADE_UNFINISHED, "upgrade_unfinished", "warning")     \
     X(CERTIFICATE_EXPIRING, "certificate_expiring", "warning") \

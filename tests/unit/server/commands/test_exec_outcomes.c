@@ -62,10 +62,10 @@ START_TEST(a_write_whose_reply_lacks_memory_is_a_fault)
     reply.failed = true; /* as a failed allocation leaves it */
     const char *const writes[] = {"INCR s", "GETDEL s", "RPUSH l a b", "MSET a 1 b 2"};
     for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
-        ck_assert_int_eq(run(writes[i]), KV_IO);
+        ck_assert_int_eq(run(writes[i]), KV_NO_MEMORY);
         ck_assert_uint_eq(x.op_count, 0);
     }
-    ck_assert_int_eq(run("GET s"), KV_OK); /* its caller can answer with an error */
+    ck_assert_int_eq(run("GET s"), KV_NO_MEMORY); /* its caller can answer with an error */
     end();
 }
 END_TEST
