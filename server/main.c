@@ -25,6 +25,7 @@
 #include "server/core/config_paths.h"
 #include "server/core/crash.h"
 #include "server/core/node.h"
+#include "server/core/redis_files.h"
 #include "server/core/resources.h"
 #include "server/core/state_open.h"
 #include "server/node/keepalive_thread.h"
@@ -344,15 +345,28 @@ static enum kv_err fit_resources(struct process *p, char *why, size_t why_size)
     return err;
 }
 
+static bool is_first_start(const struct config *c)
+{
+    char identity[300];
+    snprintf(identity, sizeof identity, "%s/identity", c->node_data);
+    return !exists(identity);
+}
+
+/* Redis loads the files in its directory, so its users expect that of a new node. */
+static void redis_data_warn(struct process *p)
+{
+    char path[320];
+    const char *advice = redis_data_find(p->config.node_data, path, sizeof path);
+    if (advice != NULL) JOURNAL(&p->journal, main, WARN, "redis-data-ignored", "file=\"%s\" next=\"%s\"", path, advice);
+}
+
 /* A first start spends the join token or the bootstrap. It must not do so and then fail for a port in use. */
 static enum kv_err probe_ports(struct process *p, char *why, size_t why_size)
 {
     const struct config *c = &p->config;
     const struct config_node *self = config_node(c, (uint32_t)c->node_id);
     struct env *env = env_uv_env(p->uv);
-    char identity[300];
-    snprintf(identity, sizeof identity, "%s/identity", c->node_data);
-    if (exists(identity)) return KV_OK;
+    if (!is_first_start(c)) return KV_OK;
     uint32_t roles = config_roles(c) == 0 && self != NULL ? self->roles : config_roles(c);
     enum kv_err err = host_probe(env, c->native_host, c->native_port, why, why_size);
     if (err != KV_OK || (roles != 0 && !kv_node_has(roles, KV_NODE_GATEWAY))) return err;
@@ -419,6 +433,7 @@ static int run(struct process *p)
         snprintf(why, sizeof why, "data directory %s: %s", c->node_data, disk_uv_failure(err));
         goto close_env;
     }
+    if (is_first_start(c)) redis_data_warn(p);
     err = checkpoint_lmdb_check_host(c->node_data, why, sizeof why);
     if (err == KV_OK) err = first_start_check(c, disk_uv_disk(p->disk), why, sizeof why);
     if (err == KV_OK) err = data_level_check(c, disk_uv_disk(p->disk), &p->has_old_data, why, sizeof why);

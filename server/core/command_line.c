@@ -4,6 +4,7 @@
 
 #include "client/env/option.h"
 #include "server/core/config_paths.h"
+#include "server/core/redis_files.h"
 
 const char command_line_usage[] =
     "usage: kvd [--config FILE] [--bootstrap] [--KEY VALUE ...]\n"
@@ -77,13 +78,22 @@ static enum command_line_action mistake(const char *word, const char *what)
     return COMMAND_LINE_MISTAKE;
 }
 
+/* Redis takes its configuration file as the first argument. */
+static enum command_line_action stray_word(const char *word)
+{
+    char why[1024];
+    if (!redis_file_explain_path(word, why, sizeof why)) return mistake(word, "not an option");
+    fprintf(stderr, "kvd: %s\n", why);
+    return COMMAND_LINE_MISTAKE;
+}
+
 enum command_line_action command_line_action(int argc, char **argv, const char **file)
 {
     assert(argv[argc] == NULL);
     enum command_line_action action = COMMAND_LINE_RUN;
     for (int i = 1; i < argc; i++) {
         const char *word = argv[i];
-        if (strncmp(word, "--", 2) != 0) return mistake(word, "not an option");
+        if (strncmp(word, "--", 2) != 0) return stray_word(word);
         struct kv_option o = option_read(argc, argv, &i);
         if (o.value == NULL && (o.index == UNKNOWN || o.index > BOOTSTRAP)) return mistake(word, "needs a value");
         if (o.index == MAKE_KEY || o.index == SHOW_KEY || o.index == CONFIG) *file = o.value;

@@ -12,6 +12,7 @@
 #include "client/base/text.h"
 #include "client/wire/message.h"
 #include "server/core/config_paths.h"
+#include "server/core/redis_files.h"
 
 /* The configuration file: one YAML document, a mapping of keys. `log: {level: debug}` and
  * `log.level: debug` are the same key; giving a key twice, in either spelling, is an error, as
@@ -335,6 +336,7 @@ static enum kv_err file_read(struct config *c, const char *path, uint32_t faults
     r->faults_max = faults_max;
     r->why_size = why_size;
     err = parse(r);
+    if (err != KV_OK) (void)redis_file_explain(path, r->text, why, why_size);
     if (err == KV_NO_SPACE) (void)snprintf(why, why_size, "%s: out of memory", path);
     if (err == KV_OK || faults_max > 1) *c = *next;
 done:

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/env/secret.h"
+#include "server/core/redis_files.h"
 
 /* The file is read whole, then line by line. A line's text is never in an error: it may be a password somebody typed
  * where its hash belongs. */
@@ -156,6 +157,7 @@ enum kv_err users_load(const char *path, struct users *out, char *why, size_t wh
         err = file_read(fd, path, text, &size, why, why_size);
     }
     if (err == KV_OK) err = users_parse(path, kv_slice(text, size), out, why, why_size);
+    if (err == KV_MALFORMED || err == KV_DENIED) (void)redis_file_explain_path(path, why, why_size);
     if (text != NULL) explicit_bzero(text, size);
     free(text);
     close(fd);
