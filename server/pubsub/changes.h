@@ -2,6 +2,7 @@
 #define SERVER_PUBSUB_CHANGES_H
 #include "client/base/list.h"
 #include "server/core/node.h"
+#include "server/pubsub/notify_letters.h"
 
 /* Carries what happens anywhere in the cluster to the nodes whose clients listen: keyspace events, changed keys for
  * client tracking, and commands for MONITOR (docs/guide/notifications.md).
@@ -56,8 +57,5 @@ void changes_poll_start(struct request *r);
 /* ---- notify-keyspace-events ---- */
 
 #define NOTIFY_SETTING "notify-keyspace-events"
-enum { NOTIFY_TEXT_BYTES = 24 };
-/* Writes the letters as CONFIG GET shows them. Returns NULL, or why they are refused. */
-const char *notify_parse(struct kv_slice letters, char out[NOTIFY_TEXT_BYTES]);
 const char *notify_setting(const struct worker *w); /* as this node knows it; "": off */
 #endif

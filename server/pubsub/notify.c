@@ -6,32 +6,6 @@
 
 /* Keyspace notifications. The setting is applied where the subscriber is, since a source may learn of it later. */
 
-static const char all_classes[] = "g$lshzxetd"; /* what A stands for, in the order of CONFIG GET */
-
-static bool has(struct kv_slice letters, char letter)
-{
-    return letters.size > 0 && memchr(letters.data, letter, letters.size) != NULL;
-}
-
-const char *notify_parse(struct kv_slice letters, char out[NOTIFY_TEXT_BYTES])
-{
-    if (has(letters, 'm')) return "kvd sends no key-miss events (m)";
-    for (size_t i = 0; i < letters.size; i++)
-        if (!has(kv_str("Ag$lshzxetdnKE"), (char)letters.data[i]))
-            return "Invalid event class character. Use 'Ag$lshzxeKEtdn'.";
-    size_t size = 0;
-    for (const char *class = all_classes; *class != '\0'; class ++)
-        if (has(letters, *class) || has(letters, 'A')) out[size++] = *class;
-    if (size == sizeof all_classes - 1) {
-        out[0] = 'A';
-        size = 1;
-    }
-    for (const char *letter = "nKE"; *letter != '\0'; letter++)
-        if (has(letters, *letter)) out[size++] = *letter;
-    out[size] = '\0';
-    return NULL;
-}
-
 const char *notify_setting(const struct worker *w)
 {
     return access_setting(w, NOTIFY_SETTING);
@@ -64,7 +38,7 @@ static void publish(struct worker *w, const struct change_record *record, const 
 bool notify_is_on(const struct worker *w, char class)
 {
     struct kv_slice setting = kv_str(notify_setting(w));
-    return has(setting, class) || (has(setting, 'A') && has(kv_str(all_classes), class));
+    return notify_has_class(setting, class);
 }
 
 void notify_deliver(struct worker *w, uint32_t source, const struct change_record *record)
@@ -73,6 +47,6 @@ void notify_deliver(struct worker *w, uint32_t source, const struct change_recor
     struct event e;
     if (!events_next(&bytes, &e) || !notify_is_on(w, e.class)) return;
     bool is_own = cluster_face_for(w, source, source) == w->node_id;
-    if (has(setting, 'K')) publish(w, record, "keyspace", e.key, e.name, is_own);
-    if (has(setting, 'E')) publish(w, record, "keyevent", e.name, e.key, is_own);
+    if (notify_has(setting, 'K')) publish(w, record, "keyspace", e.key, e.name, is_own);
+    if (notify_has(setting, 'E')) publish(w, record, "keyevent", e.name, e.key, is_own);
 }
