@@ -30,6 +30,7 @@ started="$started $waiting"
 on 1 export "$T/one.rdb" --db 1 --level lease --timeout 1s 2>"$T/out" && die "an export without partition 0 succeeds"
 grep -q 'only partition 0 can say whether keyspace db1 exists' "$T/out" || die "export: $(cat "$T/out")"
 on 1 export "$T/any.rdb" --db 1 --level any 2>"$T/out" || die "--level any needs partition 0: $(cat "$T/out")"
+grep -q 'lacks any function libraries' "$T/out" || die "export: $(cat "$T/out")"
 
 # With node 2 it hears of the keyspace, whose partition has no leader that would announce it.
 sleep "$(sized 0 5)" # outlasts the default timeout

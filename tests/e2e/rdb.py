@@ -172,7 +172,9 @@ def round_trip(program):
         assert summary["rows"] == len(want) and summary["with_ttl"] == 4 and summary["complete"], summary
         same(want, contents(PORT, is_new))
         assert kvd("PEXPIRETIME", "list:many") == FAR
-        ctl("export", f"{TMP}/back.rdb")
+        name = "valkey" if "valkey" in os.path.basename(program) else "redis"
+        target = f"{name}-{server.version[0]}.{server.version[1]}" if is_new else "redis-7.0"
+        ctl("export", f"{TMP}/back.rdb", "--rdb-for", target)
         flush()
         if is_new:
             payloads(server, want)
@@ -217,7 +219,6 @@ def obstacles(program):
         x("XDEL", "jobs", "1-1")
         if server.knows("FUNCTION"):
             x("FUNCTION", "LOAD", "#!lua name=mine\nredis.register_function('f', function() return 1 end)")
-            want["functions"] = 1
         if server.knows("HPEXPIREAT"):
             for key in ("fields", "more fields"):
                 x("HPEXPIREAT", key, FAR, "FIELDS", 1, "f")
@@ -237,6 +238,7 @@ def obstacles(program):
         assert b"key large" in said and b"key late" in said and b"\x1b" not in said and kvd("DBSIZE") == 0, said
         summary = json.loads(ctl("import", server.path, "--skip-unsupported", "-o", "json").stdout)
         assert summary["unsupported"] == want and summary["warnings"] == {"deleted_pending": 1}, summary
+        assert not server.knows("FUNCTION") or kvd("FCALL", "f", 0) == 1
         assert sorted(kvd("KEYS", "*")) == [b"fields", b"jobs", b"kept", b"more fields"]
         assert kvd("HLEN", "more fields") == 2 and kvd("XPENDING", "jobs", "g")[0] == 1
         for key in ("fields", "more fields"):

@@ -20,6 +20,7 @@ static const struct {
     {"export", "columns", "CSV: any of key, value, ttl_ms, expires_at_ms, version and type"},
     {"export", "no-header", "CSV: write no header row"},
     {"import", "spreadsheet", "remove the apostrophes that export --spreadsheet added"},
+    {"export", "rdb-for", "the server that will load the file: valkey, redis, or a version, as in redis-8.8"},
     {"migrate", "from", "the source: redis://[[USER]:PASSWORD@]HOST[:PORT], or rediss://.. for TLS"},
     {"migrate", "restart", "delete the keys and copy them again"},
     {"migrate finish", "force", "accept what kvd has, if the source is lost"},

@@ -6,14 +6,18 @@ enum {
     FORMAT_VERSION_WRITTEN = 10, /* Redis 7.0 */
     FORMAT_VERSION_FIELDS = 12,  /* Redis 7.4, the first with field deadlines */
     FORMAT_VERSION_CHECKSUM = 5, /* the first whose files end in one */
-    FORMAT_VERSION_MAX = 14,     /* Redis 8.8 */
-    FORMAT_VERSION_VALKEY = 80,  /* Valkey 9, whose codes above 21 are its own */
+    FORMAT_VERSION_REDIS_8_8 = 14,
+    FORMAT_VERSION_TEMPLATES = 15, /* Redis 8.10 */
+    FORMAT_VERSION_BITMAPS = 16,
+    FORMAT_VERSION_MAX = 17,        /* Redis 8.12 */
+    FORMAT_VERSION_VALKEY = 80,     /* Valkey 9, whose codes above 21 are its own */
+    FORMAT_VERSION_VALKEY_MAX = 81, /* Valkey 9.2 */
     FORMAT_MAGIC_BYTES = 9,
     FORMAT_FOOTER_BYTES = 10, /* of a payload: version and checksum */
     FORMAT_ID_BYTES = 16
 };
 
-/* The first byte of a record: the encoding of a value, or one of the records from CODE_EXTENSION on. */
+/* The first byte of a record: the encoding of a value, or one of the records from CODE_NO_EVICTION on. */
 enum format_code {
     CODE_STRING = 0,
     CODE_LIST = 1,
@@ -36,12 +40,23 @@ enum format_code {
     CODE_SET_LISTPACK = 20,
     CODE_STREAM_3 = 21, /* adds when a consumer was active */
     CODE_VALKEY_HASH_DEADLINES = 22,
+    CODE_VALKEY_PATH_HASH = 23,
     CODE_HASH_DEADLINES = 24,
     CODE_HASH_LISTPACK_DEADLINES = 25,
     CODE_STREAM_4 = 26, /* adds idempotent producers */
     CODE_STREAM_5 = 27, /* adds pending entries without a consumer */
     CODE_ARRAY = 28,
-    CODE_EXTENSION = 243, /* Redis: a module's metadata of a key. Valkey: a slot that is being imported. */
+    CODE_TEMPLATE_LISTPACK = 29, /* reader_template.c shows these four */
+    CODE_TEMPLATE_LISTPACK_BY_ID = 30,
+    CODE_TEMPLATE_PLAIN = 31,
+    CODE_TEMPLATE_PLAIN_BY_ID = 32,
+    CODE_BITMAP = 33,
+    CODE_SET_LISTPACK_DEADLINES = 34,
+    CODE_SET_DEADLINES = 35,
+    CODE_VALUE_MAX = CODE_SET_DEADLINES,
+    CODE_NO_EVICTION = 241, /* Redis: marks the next key */
+    CODE_TEMPLATE = 242,    /* Redis. Valkey uses it only towards a replica that asks for that. */
+    CODE_EXTENSION = 243,   /* Redis: a module's metadata of a key. Valkey: a slot that is being imported. */
     CODE_SLOT_SIZES = 244,
     CODE_FUNCTIONS = 245,
     CODE_MODULE_DATA = 247,

@@ -10,6 +10,10 @@ static inline bool input_ok(const struct rdb_reader *r)
 {
     return r->err == KV_OK;
 }
+static inline bool input_is_valkey(const struct rdb_reader *r)
+{
+    return r->version >= FORMAT_VERSION_VALKEY;
+}
 void input_fail(struct rdb_reader *r, enum kv_err err, const char *format, ...) __attribute__((format(printf, 3, 4)));
 void input_malformed(struct rdb_reader *r, const char *what);
 
@@ -31,9 +35,12 @@ void input_emit(struct rdb_reader *r, const struct rdb_item *item);
 /* Emits RDB_UNSUPPORTED, and no further item of this value. */
 void input_pass_over(struct rdb_reader *r, enum rdb_unsupported what, struct kv_slice name);
 
-/* reader_value.c and reader_stream.c */
+/* reader_value.c, reader_stream.c and reader_template.c */
 bool rdb_value_type_of(const struct rdb_reader *r, uint8_t code, enum rdb_type *out);
 void rdb_value_read(struct rdb_reader *r, uint8_t code);
 void rdb_value_skip_module(struct rdb_reader *r, enum rdb_unsupported what);
 void rdb_value_read_stream(struct rdb_reader *r, uint8_t code);
+void rdb_value_read_templated(struct rdb_reader *r, uint8_t code);
+void rdb_template_read(struct rdb_reader *r); /* the record CODE_TEMPLATE */
+void rdb_templates_free(struct rdb_reader *r);
 #endif

@@ -4,6 +4,8 @@
 #include "client/base/text.h"
 #include "server/commands/rdb/format.h"
 
+enum { LONG_HEAD_BYTES = 5 }; /* of a listpack's string of 4,096 bytes or more */
+
 /* If the bytes are not there, the result is empty and the container malformed. */
 static struct kv_slice take(struct packed *p, uint64_t size)
 {
@@ -70,6 +72,17 @@ static size_t back_length_bytes(size_t size)
     return bytes;
 }
 
+static bool may_be_compact(size_t size)
+{
+    size_t width = back_length_bytes(size);
+    return width > 2 && size == ((size_t)1 << (7 * (width - 1))) - 1;
+}
+
+bool listpack_has_two_forms(size_t string_bytes)
+{
+    return may_be_compact(LONG_HEAD_BYTES + string_bytes);
+}
+
 static void listpack_next(struct packed *p, struct packed_value *v)
 {
     static const uint8_t widths[] = {2, 3, 4, 8};
@@ -84,8 +97,7 @@ static void listpack_next(struct packed *p, struct packed_value *v)
     else p->is_malformed = true;
     /* At the sizes where the width changes early, some versions write the shorter form: it has no leading zero. */
     size_t size = before - p->rest.size, width = back_length_bytes(size);
-    bool may_be_shorter = width > 2 && size == ((size_t)1 << (7 * (width - 1))) - 1;
-    if (may_be_shorter && p->rest.size > 0 && p->rest.data[0] != 0) width--;
+    if (may_be_compact(size) && p->rest.size > 0 && p->rest.data[0] != 0) width--;
     (void)take(p, width);
 }
 
@@ -134,9 +146,9 @@ struct kv_slice packed_text(struct packed_value *v)
     return v->is_number ? kv_slice(v->digits, kv_format_i64(v->number, v->digits)) : v->bytes;
 }
 
-static void listpack_put(struct kv_buf *out, struct kv_slice head, struct kv_slice body)
+static void listpack_put(struct kv_buf *out, struct kv_slice head, struct kv_slice body, bool is_compact)
 {
-    size_t size = head.size + body.size, width = back_length_bytes(size);
+    size_t size = head.size + body.size, width = back_length_bytes(size) - (is_compact && may_be_compact(size));
     kv_buf_append_slice(out, head);
     kv_buf_append_slice(out, body);
     for (size_t i = 0; i < width; i++)
@@ -153,20 +165,20 @@ void listpack_put_number(struct kv_buf *out, int64_t number)
         le64_put(head + 1, (uint64_t)number);
         size += is_short ? 2 : 8;
     }
-    listpack_put(out, kv_slice(head, size), kv_slice(NULL, 0));
+    listpack_put(out, kv_slice(head, size), kv_slice(NULL, 0), false);
 }
 
-void listpack_put_bytes(struct kv_buf *out, struct kv_slice bytes)
+void listpack_put_bytes(struct kv_buf *out, struct kv_slice bytes, bool is_compact)
 {
-    uint8_t head[5] = {(uint8_t)(0x80 | bytes.size)};
+    uint8_t head[LONG_HEAD_BYTES] = {(uint8_t)(0x80 | bytes.size)};
     size_t size = 1;
     if (bytes.size >= 4096) {
         head[0] = 0xf0;
         le32_put(head + 1, (uint32_t)bytes.size);
-        size = 5;
+        size = LONG_HEAD_BYTES;
     } else if (bytes.size >= 64) {
         be16_put(head, (uint16_t)(0xe000 | bytes.size));
         size = 2;
     }
-    listpack_put(out, kv_slice(head, size), bytes);
+    listpack_put(out, kv_slice(head, size), bytes, is_compact);
 }

@@ -31,5 +31,8 @@ int64_t packed_signed(struct kv_slice bytes);
 
 /* These append one element of a listpack. */
 void listpack_put_number(struct kv_buf *out, int64_t number);
-void listpack_put_bytes(struct kv_buf *out, struct kv_slice bytes);
+void listpack_put_bytes(struct kv_buf *out, struct kv_slice bytes, bool is_compact);
+/* An element ends in its own size. For strings of 16,378, 2,097,146 and 268,435,450 bytes that size has two forms, and
+ * most servers misread the one that they do not write. `is_compact` chooses the shorter form. */
+bool listpack_has_two_forms(size_t string_bytes);
 #endif

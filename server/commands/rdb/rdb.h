@@ -32,6 +32,7 @@ enum rdb_item_kind {
 enum rdb_unsupported {
     RDB_MODULE_VALUE, /* `name` is the module's type */
     RDB_ARRAY_VALUE,
+    RDB_OTHER_VALUE, /* `name` describes a type that kvd lacks */
     RDB_OVERSIZED,   /* over a limit of the reader */
     RDB_MODULE_DATA, /* between keys; `name` is the module's type */
     RDB_FUNCTIONS    /* between keys; `value` is a library, or empty if it is too large; `name` is its first line */

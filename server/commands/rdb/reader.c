@@ -17,9 +17,10 @@ static uint32_t magic_version(const uint8_t magic[FORMAT_MAGIC_BYTES])
     return version;
 }
 
-static bool version_is_known(uint32_t version)
+static bool version_is_known(const struct rdb_reader *r, uint32_t version)
 {
-    return version <= FORMAT_VERSION_MAX || version == FORMAT_VERSION_VALKEY;
+    if (r->refuses_recent) return version <= FORMAT_VERSION_REDIS_8_8 || version == FORMAT_VERSION_VALKEY;
+    return version <= FORMAT_VERSION_MAX || (version >= FORMAT_VERSION_VALKEY && version <= FORMAT_VERSION_VALKEY_MAX);
 }
 
 bool rdb_has_signature(struct kv_slice bytes)
@@ -86,10 +87,15 @@ static void record_read(struct rdb_reader *r, uint8_t code, struct rdb_item *key
     case CODE_AUX: aux_read(r); break;
     case CODE_FUNCTIONS: functions_read(r); break;
     case CODE_MODULE_DATA: rdb_value_skip_module(r, RDB_MODULE_DATA); break;
+    case CODE_NO_EVICTION: break;
+    case CODE_TEMPLATE:
+        if (input_is_valkey(r)) input_fail(r, KV_VERSION, "it holds commands between its keys");
+        else rdb_template_read(r);
+        break;
     case CODE_EXTENSION:
         input_fail(r, KV_VERSION, "%s",
-                   r->version == FORMAT_VERSION_VALKEY ? "it was saved during a slot migration"
-                                                       : "a module has attached metadata to a key");
+                   input_is_valkey(r) ? "it was saved during a slot migration"
+                                      : "a module has attached metadata to a key");
         break;
     default: key_read(r, code, key, true); key->time_ms = 0;
     }
@@ -100,6 +106,7 @@ static enum kv_err reader_end(struct rdb_reader *r)
 {
     struct kv_buf *buffers[] = {&r->key, &r->name, &r->value, &r->compressed, &r->words, &r->digits, &r->pending};
     for (size_t i = 0; i < sizeof buffers / sizeof buffers[0]; i++) kv_buf_free(buffers[i]);
+    rdb_templates_free(r);
     return r->err;
 }
 
@@ -109,10 +116,13 @@ enum kv_err rdb_read_file(struct rdb_reader *r)
     uint8_t magic[FORMAT_MAGIC_BYTES];
     input_bytes(r, magic, sizeof magic);
     r->version = magic_version(magic);
+    if (memcmp(magic, "VCS\1", 4) == 0)
+        input_fail(r, KV_VERSION,
+                   "it is compressed as a whole; next: in Valkey, CONFIG SET rdbcompression yes, and SAVE");
     if (r->version == 0) input_malformed(r, "it does not begin as an RDB file does");
-    if (!version_is_known(r->version))
-        input_fail(r, KV_VERSION, "its format has version %u; known are Redis's up to %d and Valkey's %d", r->version,
-                   FORMAT_VERSION_MAX, FORMAT_VERSION_VALKEY);
+    if (!version_is_known(r, r->version))
+        input_fail(r, KV_VERSION, "its format has version %u; known are Redis's up to %d and Valkey's %d and %d",
+                   r->version, FORMAT_VERSION_MAX, FORMAT_VERSION_VALKEY, FORMAT_VERSION_VALKEY_MAX);
     struct rdb_item key = {.kind = RDB_KEY};
     for (uint8_t code = input_byte(r); input_ok(r) && code != CODE_END; code = input_byte(r))
         record_read(r, code, &key);
@@ -122,25 +132,29 @@ enum kv_err rdb_read_file(struct rdb_reader *r)
     return reader_end(r);
 }
 
-bool rdb_payload_is_intact(struct kv_slice payload)
+static bool payload_is_intact(const struct rdb_reader *r, struct kv_slice payload)
 {
     if (payload.size < FORMAT_FOOTER_BYTES) return false;
     const uint8_t *footer = payload.data + payload.size - FORMAT_FOOTER_BYTES;
-    return version_is_known(le16_get(footer)) &&
-           le64_get(footer + 2) == rdb_checksum(0, kv_slice(payload.data, payload.size - 8));
+    uint32_t version = le16_get(footer);
+    uint64_t checksum = le64_get(footer + 2);
+    if (!version_is_known(r, version)) return false;
+    /* Since 8.10, Redis sends HIMPORT SET to its replicas as a RESTORE without a checksum. */
+    if (checksum == 0 && version >= FORMAT_VERSION_TEMPLATES && version <= FORMAT_VERSION_MAX) return true;
+    return checksum == rdb_checksum(0, kv_slice(payload.data, payload.size - 8));
 }
 
 /* Takes the footer off the input. False: it is wrong. */
 static bool payload_open(struct rdb_reader *r)
 {
     assert(r->bytes_max <= UINT_MAX && r->offset == 0 && r->fill == NULL);
-    if (!rdb_payload_is_intact(r->input)) {
+    if (!payload_is_intact(r, r->input)) {
         input_fail(r, KV_CORRUPT, "the version or the checksum is wrong");
         return false;
     }
     r->input.size -= FORMAT_FOOTER_BYTES;
     r->version = le16_get(r->input.data + r->input.size);
-    r->has_checksum = true;
+    r->has_checksum = le64_get(r->input.data + r->input.size + 2) != 0;
     return true;
 }
 

@@ -1,4 +1,4 @@
-/* The encodings of every value but a stream. */
+/* The encodings of every value but a stream and a hash with a template. */
 #include <math.h>
 #include <stdlib.h>
 
@@ -12,14 +12,16 @@ enum layout {
     LAYOUT_NODES,  /* a count, then containers */
     LAYOUT_STREAM,
     LAYOUT_MODULE,
-    LAYOUT_ARRAY
+    LAYOUT_ARRAY,
+    LAYOUT_TEMPLATE,
+    LAYOUT_OTHER
 };
 
 static const struct encoding {
     enum layout layout;
     enum rdb_type type;
     enum packed_kind container;
-} encodings[CODE_ARRAY + 1] = {
+} encodings[CODE_VALUE_MAX + 1] = {
     [CODE_STRING] = {LAYOUT_STRING, RDB_STRING, 0},
     [CODE_LIST] = {LAYOUT_PLAIN, RDB_LIST, 0},
     [CODE_LIST_ZIPLIST] = {LAYOUT_PACKED, RDB_LIST, PACKED_ZIPLIST},
@@ -46,13 +48,31 @@ static const struct encoding {
     [CODE_STREAM_5] = {LAYOUT_STREAM, RDB_STREAM, 0},
     [CODE_MODULE] = {LAYOUT_MODULE, RDB_OTHER, 0},
     [CODE_ARRAY] = {LAYOUT_ARRAY, RDB_OTHER, 0},
+    [CODE_TEMPLATE_LISTPACK] = {LAYOUT_TEMPLATE, RDB_HASH, 0},
+    [CODE_TEMPLATE_LISTPACK_BY_ID] = {LAYOUT_TEMPLATE, RDB_HASH, 0},
+    [CODE_TEMPLATE_PLAIN] = {LAYOUT_TEMPLATE, RDB_HASH, 0},
+    [CODE_TEMPLATE_PLAIN_BY_ID] = {LAYOUT_TEMPLATE, RDB_HASH, 0},
+    [CODE_BITMAP] = {LAYOUT_OTHER, RDB_OTHER, 0},
+    [CODE_SET_LISTPACK_DEADLINES] = {LAYOUT_OTHER, RDB_OTHER, 0},
+    [CODE_SET_DEADLINES] = {LAYOUT_OTHER, RDB_OTHER, 0},
+    [CODE_VALKEY_PATH_HASH] = {LAYOUT_OTHER, RDB_OTHER, 0},
 };
+
+/* Whether the reader's version of the format has the code with the meaning above. */
+static bool version_has(const struct rdb_reader *r, uint8_t code)
+{
+    if (code <= CODE_STREAM_3) return true;
+    if (code == CODE_VALKEY_HASH_DEADLINES) return input_is_valkey(r);
+    if (code == CODE_VALKEY_PATH_HASH) return r->version > FORMAT_VERSION_VALKEY;
+    if (input_is_valkey(r)) return false;
+    return code <= CODE_ARRAY || r->version >= (code < CODE_BITMAP ? FORMAT_VERSION_TEMPLATES : FORMAT_VERSION_BITMAPS);
+}
 
 bool rdb_value_type_of(const struct rdb_reader *r, uint8_t code, enum rdb_type *out)
 {
-    if (code > CODE_ARRAY || encodings[code].layout == LAYOUT_UNKNOWN) return false;
+    if (code > CODE_VALUE_MAX || encodings[code].layout == LAYOUT_UNKNOWN) return false;
     *out = encodings[code].type;
-    return code <= CODE_STREAM_3 || (code == CODE_VALKEY_HASH_DEADLINES) == (r->version == FORMAT_VERSION_VALKEY);
+    return version_has(r, code);
 }
 
 bool rdb_payload_has_field_deadlines(struct kv_slice payload)
@@ -180,9 +200,45 @@ static void array_skip(struct rdb_reader *r)
     }
 }
 
+static void path_hash_skip(struct rdb_reader *r)
+{
+    for (uint64_t paths = input_length(r); paths > 0 && input_ok(r); paths--) {
+        input_skip_string(r);
+        for (uint64_t fields = input_length(r); fields > 0 && input_ok(r); fields--) {
+            input_skip_string(r);
+            input_skip_string(r);
+        }
+    }
+}
+
+static void expiring_set_skip(struct rdb_reader *r, uint8_t code)
+{
+    input_skip(r, 8); /* the earliest deadline */
+    if (code == CODE_SET_LISTPACK_DEADLINES) input_skip_string(r);
+    for (uint64_t left = code == CODE_SET_DEADLINES ? input_length(r) : 0; left > 0 && input_ok(r); left--) {
+        input_skip_lengths(r, 1); /* the member's deadline */
+        input_skip_string(r);
+    }
+}
+
+static void other_skip(struct rdb_reader *r, uint8_t code)
+{
+    if (code == CODE_BITMAP) {
+        input_pass_over(r, RDB_OTHER_VALUE, kv_str("Roaring bitmap"));
+        input_skip_lengths(r, 1);
+        input_skip_string(r);
+    } else if (code == CODE_VALKEY_PATH_HASH) {
+        input_pass_over(r, RDB_OTHER_VALUE, kv_str("path hash"));
+        path_hash_skip(r);
+    } else {
+        input_pass_over(r, RDB_OTHER_VALUE, kv_str("set with member deadlines"));
+        expiring_set_skip(r, code);
+    }
+}
+
 void rdb_value_read(struct rdb_reader *r, uint8_t code)
 {
-    assert(code <= CODE_ARRAY);
+    assert(code <= CODE_VALUE_MAX);
     switch (encodings[code].layout) {
     case LAYOUT_STRING: string_read(r); break;
     case LAYOUT_PLAIN: plain_read(r, code); break;
@@ -191,6 +247,8 @@ void rdb_value_read(struct rdb_reader *r, uint8_t code)
     case LAYOUT_STREAM: rdb_value_read_stream(r, code); break;
     case LAYOUT_MODULE: rdb_value_skip_module(r, RDB_MODULE_VALUE); break;
     case LAYOUT_ARRAY: array_skip(r); break;
+    case LAYOUT_TEMPLATE: rdb_value_read_templated(r, code); break;
+    case LAYOUT_OTHER: other_skip(r, code); break;
     case LAYOUT_UNKNOWN: assert(false && "rdb_value_type_of() refuses it");
     }
 }

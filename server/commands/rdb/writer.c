@@ -104,6 +104,12 @@ static void node_end(struct rdb_writer *w)
     w->count++;
 }
 
+static void word_put(struct rdb_writer *w, struct kv_buf *out, struct kv_slice word)
+{
+    if (listpack_has_two_forms(word.size)) w->disputed_bytes = word.size;
+    listpack_put_bytes(out, word, w->dialect == RDB_REDIS_8_8 || w->dialect == RDB_VALKEY_9_1);
+}
+
 static void entry_write(struct rdb_writer *w, const struct rdb_item *entry)
 {
     struct rdb_stream_writer *s = &w->stream;
@@ -111,7 +117,7 @@ static void entry_write(struct rdb_writer *w, const struct rdb_item *entry)
     if (s->node_entries == NODE_ENTRIES || w->node.size >= NODE_BYTES) node_end(w);
     struct kv_buf *fields = s->node_entries == 0 ? &w->fields : &w->scratch;
     kv_buf_clear(fields);
-    for (size_t i = 0; i < pairs; i++) listpack_put_bytes(fields, entry->words[2 * i]);
+    for (size_t i = 0; i < pairs; i++) word_put(w, fields, entry->words[2 * i]);
     if (fields->failed) w->out->failed = true;
     if (s->node_entries++ == 0) {
         s->base = entry->id;
@@ -123,7 +129,7 @@ static void entry_write(struct rdb_writer *w, const struct rdb_item *entry)
     listpack_put_number(&w->node, (int64_t)(entry->id.sequence - s->base.sequence));
     if (!is_same) listpack_put_number(&w->node, (int64_t)pairs);
     for (size_t i = 0; i < 2 * pairs; i++)
-        if (!is_same || i % 2 == 1) listpack_put_bytes(&w->node, entry->words[i]);
+        if (!is_same || i % 2 == 1) word_put(w, &w->node, entry->words[i]);
     size_t elements = is_same ? 3 + pairs : 4 + 2 * pairs;
     listpack_put_number(&w->node, (int64_t)elements);
     s->node_elements += elements + 1;
@@ -252,6 +258,11 @@ static void group_write(struct rdb_writer *w, const struct rdb_item *group)
 
 #define REDIS_FIELD_MS_MAX ((UINT64_C(1) << 46) - 1) /* in the year 4199; Redis takes no later deadline */
 
+static bool is_valkey(enum rdb_dialect dialect)
+{
+    return dialect == RDB_VALKEY_9 || dialect == RDB_VALKEY_9_1;
+}
+
 static void key_write(struct rdb_writer *w, const struct rdb_item *key)
 {
     static const uint8_t codes[] = {[RDB_STRING] = CODE_STRING, [RDB_LIST] = CODE_LIST, [RDB_SET] = CODE_SET,
@@ -260,6 +271,7 @@ static void key_write(struct rdb_writer *w, const struct rdb_item *key)
     assert(key->type < RDB_OTHER);
     w->type = key->type;
     w->is_empty = true;
+    w->disputed_bytes = 0;
     w->stream = (struct rdb_stream_writer){0};
     kv_buf_clear(&w->node);
     if (!w->is_payload && key->time_ms != 0) {
@@ -268,11 +280,11 @@ static void key_write(struct rdb_writer *w, const struct rdb_item *key)
     }
     w->has_field_deadlines = key->type == RDB_HASH && key->has_field_deadlines;
     assert(!w->has_field_deadlines || w->dialect != RDB_REDIS_7_0);
-    uint8_t timed_code = w->dialect == RDB_VALKEY_9 ? CODE_VALKEY_HASH_DEADLINES : CODE_HASH_DEADLINES;
+    uint8_t timed_code = is_valkey(w->dialect) ? CODE_VALKEY_HASH_DEADLINES : CODE_HASH_DEADLINES;
     kv_buf_append_u8(w->out, w->has_field_deadlines ? timed_code : codes[key->type]);
     if (!w->is_payload) put_string(w->out, key->name);
     /* Redis adds each field's number to this one, less 1. */
-    if (w->has_field_deadlines && w->dialect == RDB_REDIS_7_4) put_le64(w->out, 1);
+    if (w->has_field_deadlines && !is_valkey(w->dialect)) put_le64(w->out, 1);
     if (key->type != RDB_STRING) count_begin(w);
 }
 
@@ -280,11 +292,11 @@ static void element_write(struct rdb_writer *w, const struct rdb_item *element)
 {
     uint64_t bits = 0;
     memcpy(&bits, &element->score, sizeof bits);
-    if (w->has_field_deadlines && w->dialect == RDB_REDIS_7_4)
+    if (w->has_field_deadlines && !is_valkey(w->dialect))
         put_length(w->out, element->time_ms < REDIS_FIELD_MS_MAX ? element->time_ms : REDIS_FIELD_MS_MAX);
     put_string(w->out, element->name);
     if (w->type == RDB_HASH) put_string(w->out, element->value);
-    if (w->has_field_deadlines && w->dialect == RDB_VALKEY_9)
+    if (w->has_field_deadlines && is_valkey(w->dialect))
         put_le64(w->out, element->time_ms == 0 ? UINT64_MAX : element->time_ms);
     if (w->type == RDB_ZSET) put_le64(w->out, bits);
     w->count++;
@@ -325,7 +337,9 @@ void rdb_write_library(struct kv_buf *out, struct kv_slice code)
 
 static const uint8_t versions[] = {[RDB_REDIS_7_0] = FORMAT_VERSION_WRITTEN,
                                    [RDB_REDIS_7_4] = FORMAT_VERSION_FIELDS,
-                                   [RDB_VALKEY_9] = FORMAT_VERSION_VALKEY};
+                                   [RDB_VALKEY_9] = FORMAT_VERSION_VALKEY,
+                                   [RDB_REDIS_8_8] = FORMAT_VERSION_REDIS_8_8,
+                                   [RDB_VALKEY_9_1] = FORMAT_VERSION_VALKEY};
 
 void rdb_write_payload_end(struct kv_buf *out, enum rdb_dialect dialect)
 {
@@ -335,7 +349,7 @@ void rdb_write_payload_end(struct kv_buf *out, enum rdb_dialect dialect)
 
 void rdb_write_file_begin(struct kv_buf *out, enum rdb_dialect dialect)
 {
-    if (dialect == RDB_VALKEY_9) kv_buf_printf(out, "VALKEY%03d", versions[dialect]);
+    if (is_valkey(dialect)) kv_buf_printf(out, "VALKEY%03d", versions[dialect]);
     else kv_buf_printf(out, "REDIS%04d", versions[dialect]);
 }
 

@@ -3,11 +3,14 @@
 #include "client/base/buf.h"
 #include "server/commands/rdb/rdb.h"
 
-/* Redis and Valkey each have their own format for field deadlines, and refuse the other's. */
+/* Redis and Valkey each have their own format for field deadlines, and refuse the other's. Their versions also differ
+ * in how a stream holds a field or value of some exact sizes (packed.h). */
 enum rdb_dialect {
     RDB_REDIS_7_0, /* version 10, which all later servers load too; it has no field deadlines */
     RDB_REDIS_7_4,
-    RDB_VALKEY_9
+    RDB_VALKEY_9,
+    RDB_REDIS_8_8, /* the last two write the compact form, which all later versions read too */
+    RDB_VALKEY_9_1
 };
 
 /* Turns items (rdb.h) into bytes. It does not compress, so the same items always give the same bytes. A lack of memory
@@ -30,6 +33,7 @@ struct rdb_writer {
     /* After RDB_KEY_END: the key had no element, or the stream no RDB_STATE. Its bytes must be thrown away. */
     bool is_empty;
     enum rdb_type type; /* of the last RDB_KEY */
+    size_t disputed_bytes; /* the size of a string in the last key that some servers would misread; 0: there is none */
 
     /* private */
     bool has_field_deadlines;

@@ -232,6 +232,9 @@ static void restore_unsupported(struct exec *x, const struct rdb_item *item)
         exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
                     limit_text(server_limits.command_write_bytes).text);
     else if (item->unsupported == RDB_ARRAY_VALUE) args_refuse(x, "the type array is not supported (applied: no)");
+    else if (item->unsupported == RDB_OTHER_VALUE)
+        exec_refuse(x, KV_BAD_ARGUMENT, "ERR a %.*s is not supported (applied: no)", (int)item->name.size,
+                    (const char *)item->name.data);
     else args_refuse(x, "the module type %.*s is not supported (applied: no)", ARGS_QUOTED(item->name));
 }
 
@@ -321,6 +324,7 @@ void exec_restore(struct exec *x, const struct kv_slice *a, uint32_t n)
                                 .context = &r,
                                 .bytes_max = server_limits.command_write_bytes,
                                 .expanded_bytes_max = server_limits.command_write_bytes,
+                                .refuses_recent = !entry_has(x, ENTRY_RECENT_PAYLOADS),
                                 .input = a[2]};
     size_t rows_before = x->rows->size;
     enum kv_err err = rdb_read_payload(&reader);

@@ -7,7 +7,7 @@
 #include "tests/sim/commands/model.h"
 #include "tests/sim/row_check.h"
 
-enum { FOOTER_BYTES = 10, VERSION_NEWEST = 14, VERSION_VALKEY = 80, CODE_OF_VALKEY = 22 };
+enum { FOOTER_BYTES = 10, VERSION_NEWEST = 17, VERSION_VALKEY = 81, CODE_OF_VALKEY = 22 };
 
 static bool rows_are_sound(const struct model *m)
 {
@@ -105,7 +105,7 @@ static uint64_t digest_file(struct kv_slice records, size_t step)
 {
     struct reading reading = {records, step, 0};
     struct rdb_reader r = {.fill = fill, .item = digest_item, .context = &reading, .bytes_max = 1024};
-    r.input = kv_str(records.size % 4 == 0 ? "VALKEY080" : "REDIS0014");
+    r.input = kv_str(records.size % 4 == 0 ? "VALKEY081" : "REDIS0017");
     enum kv_err err = rdb_read_file(&r);
     return reading.digest + (r.offset << 8 | err);
 }
@@ -117,7 +117,14 @@ const char *rdb_trial_file(struct kv_slice records)
 
 void rdb_trial_sample(uint64_t seed, struct kv_buf *value)
 {
+    /* The writer makes no hashes with templates. These have the fields a and b. */
+    static const char plain[] = "\37\1\2\1a\1b\1x\1y";
+    static const char packed[] = "\35\0\15\15\0\0\0\2\0\201a\2\201b\2\377\16\16\0\0\0\3\0\7\1\201z\2\5\1\377";
     static struct grammar_command c;
+    if (seed % 16 < 2) {
+        kv_buf_append(value, seed % 16 == 0 ? plain : packed, (seed % 16 == 0 ? sizeof plain : sizeof packed) - 1);
+        return;
+    }
     grammar_expand(&(struct grammar){.random = seed}, KV_OP_RESTORE,
                    "<dump_string>|<dump_set>|<dump_hash>|<dump_timed>|<dump_list>|<dump_zset>|<dump_stream>|"
                    "<dump_stream>",

@@ -1,5 +1,6 @@
 #include <sodium.h>
 
+#include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "server/commands/rdb/reader.h"
 #include "tests/sim/commands/model.h"
@@ -8,6 +9,7 @@
 
 /* tests/e2e/rdb.py covers what real servers write. Here are older encodings, and what no server writes. */
 #define BYTES(text) kv_slice(text, sizeof(text) - 1)
+#define NO_CHECKSUM "\0\0\0\0\0\0\0\0"
 
 static void restore_says(struct kv_slice value, const char *text)
 {
@@ -66,6 +68,89 @@ END_TEST
 START_TEST(the_value_of_a_module_is_passed_over)
 {
     file_holds(BYTES("REDIS0004\7\1k\201modules!\5\3abc\2\7\0\0\1n\1v\377"), "@0 !@0 v");
+}
+END_TEST
+
+/* Template 7 has the names a and b. */
+#define TEMPLATE "\362\7\2\1a\1b"
+
+START_TEST(hashes_get_the_names_of_their_templates)
+{
+    file_holds(
+        BYTES("REDIS0015" TEMPLATE "\40\1k\7\1x\1y\361\36\1n\16\16\0\0\0\3\0\7\1\201z\2\5\1\377\377" NO_CHECKSUM),
+        "@0 a=x b=y@0 a=z b=5");
+    file_holds(BYTES("REDIS0017\37\1k\1\1\1a\1x\35\1n\0\12\12\0\0\0\1\0\201b\2\377\13\13\0\0\0\2\0\0\1\5\1\377"
+                     "\377" NO_CHECKSUM),
+               "@0 a=x@0 b=5");
+    for (uint64_t seed = 0; seed < 2; seed++) {
+        struct kv_buf value = {};
+        rdb_trial_sample(seed, &value);
+        restore_says(kv_buf_slice(&value), "+OK");
+        kv_buf_free(&value);
+    }
+}
+END_TEST
+
+START_TEST(types_that_kvd_lacks_are_passed_over)
+{
+    file_holds(BYTES("REDIS0017\41\1k\11\3abc\43\1s12345678\1\0\1m\42\1t12345678\2lp\0\1n\1v\377" NO_CHECKSUM),
+               "@0 !@0 !@0 !@0 v");
+    file_holds(BYTES("VALKEY081\27\1k\1\1p\1\1f\1v\0\1n\1v\377" NO_CHECKSUM), "@0 !@0 v");
+}
+END_TEST
+
+START_TEST(recent_files_are_checked)
+{
+    const struct {
+        struct kv_slice file;
+        const char *why;
+    } cases[] = {
+        {BYTES("REDIS0015\40\1k\7\1x\1y\377"), "unknown template"},
+        {BYTES("REDIS0015" TEMPLATE TEMPLATE), "repeated"},
+        {BYTES("REDIS0015" TEMPLATE "\36\1n\13\13\0\0\0\2\0\7\1\5\1\377"), "does not match"},
+        {BYTES("REDIS0014\37\1k\1\1\1a\1x\377"), "unknown type 31"},
+        {BYTES("REDIS0015\41\1k\11\3abc\377"), "unknown type 33"},
+        {BYTES("VALKEY080\27\1k\0\377"), "unknown type 23"},
+        {BYTES("REDIS0018\377"), "version 18"},
+        {BYTES("VALKEY082\377"), "version 82"},
+        {BYTES("VCS\1\1\0\1abc"), "rdbcompression"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct kv_buf text = {};
+        struct rdb_reader r = {.item = show, .context = &text, .bytes_max = 400, .input = cases[i].file};
+        ck_assert_msg(rdb_read_file(&r) != KV_OK && strstr(r.why, cases[i].why) != NULL, "%zu: %s", i, r.why);
+        kv_buf_free(&text);
+    }
+}
+END_TEST
+
+START_TEST(level_5_refuses_recent_payloads)
+{
+    for (int is_level_5 = 0; is_level_5 < 2; is_level_5++) {
+        uint8_t payload[13] = {0, 1, 'v', 17};
+        struct kv_buf text = {};
+        le64_put(payload + 5, rdb_checksum(0, kv_slice(payload, 5)));
+        struct rdb_reader r = {.item = show,
+                               .context = &text,
+                               .bytes_max = 40,
+                               .refuses_recent = is_level_5,
+                               .input = kv_slice(payload, sizeof payload)};
+        ck_assert_int_eq(rdb_read_payload(&r), is_level_5 ? KV_CORRUPT : KV_OK);
+        kv_buf_free(&text);
+    }
+}
+END_TEST
+
+START_TEST(only_recent_redis_omits_the_checksum_of_a_payload)
+{
+    const uint8_t versions[] = {14, 15, 17, 80, 81};
+    for (size_t i = 0; i < sizeof versions; i++) {
+        const uint8_t payload[13] = {0, 1, 'v', versions[i]};
+        struct kv_buf text = {};
+        struct rdb_reader r = {.item = show, .context = &text, .bytes_max = 40, .input = kv_slice(payload, 13)};
+        ck_assert_int_eq(rdb_read_payload(&r), versions[i] == 15 || versions[i] == 17 ? KV_OK : KV_CORRUPT);
+        kv_buf_free(&text);
+    }
 }
 END_TEST
 
@@ -154,6 +239,11 @@ int main(void)
     tcase_add_test(tests, old_encodings_are_read);
     tcase_add_test(tests, a_key_over_the_limit_is_passed_over);
     tcase_add_test(tests, the_value_of_a_module_is_passed_over);
+    tcase_add_test(tests, hashes_get_the_names_of_their_templates);
+    tcase_add_test(tests, types_that_kvd_lacks_are_passed_over);
+    tcase_add_test(tests, recent_files_are_checked);
+    tcase_add_test(tests, level_5_refuses_recent_payloads);
+    tcase_add_test(tests, only_recent_redis_omits_the_checksum_of_a_payload);
     tcase_add_test(tests, malformed_collections_are_refused);
     tcase_add_test(tests, compression_gets_around_no_limit);
     tcase_add_test(tests, damaged_values_are_refused_or_sound);

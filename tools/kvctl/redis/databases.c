@@ -4,8 +4,6 @@
 #include "client/wire/database.h"
 #include "tools/kvctl/keyspace/zones.h"
 
-enum { CATALOG_TIMEOUT_MS = 30000 }; /* for partition 0: longer than a failover */
-
 static void holders_note(struct databases *d, const struct kv_keyspace *list, uint32_t count)
 {
     for (const struct kv_keyspace *s = list; s < list + count; s++) {

@@ -14,6 +14,8 @@ struct databases {
     char holders[KV_DATABASE_MAX + 1][KV_NAME_BYTES_MAX + 1]; /* private: named keyspaces with a number; "": none */
 };
 
+enum { CATALOG_TIMEOUT_MS = 30000 }; /* for partition 0: longer than a failover */
+
 struct database_limits {
     bool exists;
     bool is_ap, is_protected, evicts;

@@ -9,6 +9,7 @@
 #include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/load/load.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/redis/libraries.h"
 #include "tools/kvctl/redis/piece.h"
 
 enum {
@@ -276,14 +277,40 @@ static void key_end(struct run *run)
     results_update(run);
 }
 
+static void library_load(struct run *run, const struct rdb_item *library)
+{
+    struct loader *l = run->l;
+    struct kv_result r;
+    if (l->mode == LOADER_CHECK) return;
+    load_drain(&run->load);
+    if (libraries_call(run->k, (struct kv_slice[]){kv_str("LOAD"), kv_str("REPLACE"), library->value}, 3, &r) ==
+        KV_OK) {
+        l->libraries++;
+        return;
+    }
+    if (!libraries_is_refusal(&r)) {
+        run->load.code = kvctl_fail_at(run->k, "a function library: ", &r);
+        return;
+    }
+    struct kv_buf name = {};
+    char text[LOADER_EXAMPLE_BYTES];
+    output_name(&name, library->name);
+    text_take(&name, text, sizeof text);
+    bool skips = l->mode == LOADER_SKIP;
+    kvctl_say(run->k, "%s the function library %s: %s%s", skips ? "skipping" : "cannot load", text, r.text,
+              skips ? "" : "; next: --skip-unsupported leaves it out");
+    if (skips) obstacle_note(run, OBSTACLE_functions, library->name);
+    else run->load.code = r.err == KV_DENIED ? EXIT_AUTH : EXIT_CONDITION;
+}
+
 static void unsupported_note(struct run *run, const struct rdb_item *item)
 {
-    static const enum loader_obstacle obstacles[] = {[RDB_MODULE_VALUE] = OBSTACLE_module_values,
-                                                     [RDB_ARRAY_VALUE] = OBSTACLE_arrays,
-                                                     [RDB_OVERSIZED] = OBSTACLE_oversized,
-                                                     [RDB_MODULE_DATA] = OBSTACLE_module_data,
-                                                     [RDB_FUNCTIONS] = OBSTACLE_functions};
-    if (run->is_in_key) key_drop(run, obstacles[item->unsupported], item->name);
+    static const enum loader_obstacle obstacles[] = {
+        [RDB_MODULE_VALUE] = OBSTACLE_module_values, [RDB_ARRAY_VALUE] = OBSTACLE_arrays,
+        [RDB_OTHER_VALUE] = OBSTACLE_other_types,    [RDB_OVERSIZED] = OBSTACLE_oversized,
+        [RDB_MODULE_DATA] = OBSTACLE_module_data,    [RDB_FUNCTIONS] = OBSTACLE_functions};
+    if (item->unsupported == RDB_FUNCTIONS && item->value.size > 0) library_load(run, item);
+    else if (run->is_in_key) key_drop(run, obstacles[item->unsupported], item->name);
     else obstacle_note(run, obstacles[item->unsupported], item->name);
 }
 
@@ -370,6 +397,11 @@ void loader_report(const struct loader *l)
     if (l->pending_dropped > 0)
         kvctl_say(k, "note: left out %" PRIu64 " pending entries that were deleted from their streams",
                   l->pending_dropped);
+}
+
+const char *loader_obstacle_text(enum loader_obstacle obstacle)
+{
+    return obstacle_texts[obstacle].what;
 }
 
 const char *loader_obstacle_name(enum loader_obstacle obstacle)

@@ -10,12 +10,15 @@
  *     loader_report(&l);
  *
  * Each key replaces the one that is there, so a load may be repeated. A collection is stored in pieces, one after the
- * other, and gets its exact deadline with the last. A key whose deadline has passed is left out. */
+ * other, and gets its exact deadline with the last. A key whose deadline has passed is left out.
+ * A function library replaces the one of its name. Only kvd can tell whether it takes a library, so LOADER_CHECK does
+ * not find a bad one. Servers write the libraries before the keys. */
 #define LOADER_OBSTACLES(X)                                                                                            \
     X(module_values, "keys of module types", "are left out")                                                           \
     X(arrays, "keys of the type array", "are left out")                                                                \
+    X(other_types, "keys of other types", "are left out")                                                              \
     X(module_data, "records of modules", "are left out")                                                               \
-    X(functions, "function libraries", "are left out")                                                                 \
+    X(functions, "function libraries that it refuses", "are left out")                                                 \
     X(oversized, "keys with a name, value or element over the size limit", "are left out")                             \
     X(databases, "keys of databases that have no keyspace (see --db)", "are left out")                                 \
     X(ap_collections, "collections for an AP keyspace", "are left out")
@@ -54,7 +57,7 @@ struct loader {
     /* Results, which the callbacks may read too. */
     struct rdb_reader reader; /* `offset`, `has_checksum`, and in `input` the bytes that were filled behind the end */
     uint64_t keys_done;       /* the keys of the file up to here are all acknowledged or left out */
-    uint64_t stored, expiring, expired, bytes, tries;
+    uint64_t stored, expiring, expired, bytes, tries, libraries;
     uint64_t pending_dropped; /* pending entries that are no longer in their stream */
     struct {
         uint64_t count;
@@ -65,6 +68,7 @@ struct loader {
 /* Reads to the end of the file and waits for every request. Returns an exit code, and has explained a failure. */
 int loader_run(struct loader *l);
 uint64_t loader_obstacle_count(const struct loader *l);
+const char *loader_obstacle_text(enum loader_obstacle obstacle);
 /* Lists the obstacles on stderr. */
 void loader_report(const struct loader *l);
 const char *loader_obstacle_name(enum loader_obstacle obstacle);

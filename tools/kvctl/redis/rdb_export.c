@@ -2,7 +2,8 @@
  * key overflows from memory into a temporary file.
  *
  * Unless --rdb-for says otherwise, a file has the oldest format that holds its keys. So the first hash with field
- * deadlines changes the file's header to Valkey's. */
+ * deadlines changes the file's header to Valkey's. No format suits all servers if a stream has a string of some exact
+ * sizes (server/commands/rdb/packed.h), so such a stream needs a named server. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -13,12 +14,14 @@
 #include "client/wire/database.h"
 #include "client/wire/resp.h"
 #include "server/commands/rdb/writer.h"
+#include "tools/kvctl/output.h"
 #include "tools/kvctl/progress.h"
 #include "tools/kvctl/redis/databases.h"
+#include "tools/kvctl/redis/libraries.h"
 #include "tools/kvctl/redis/rdb_file.h"
 #include "tools/kvctl/transfer/collection_rows.h"
 
-enum { CHUNK_BYTES = 64 << 10, KEY_BYTES_HELD = 4 << 20 };
+enum { CHUNK_BYTES = 64 << 10, KEY_BYTES_HELD = 4 << 20, LIBRARIES_TIMEOUT_MS = 2500 };
 
 struct run {
     struct rdb_export *e;
@@ -33,6 +36,8 @@ struct run {
     FILE *spool; /* holds the first writer.taken bytes of the key */
     bool has_field_deadlines; /* the key has turned out to, and is written so from its start */
     bool must_repeat_key;
+    const char *server; /* --rdb-for, or NULL */
+    bool has_version;   /* it names one */
 };
 
 static void failed(struct run *run, const char *what, const char *why)
@@ -238,6 +243,36 @@ static enum kv_err key_write(struct run *run, struct rdb_item key, const struct 
     return err;
 }
 
+/* Ends the export at a key that the file's server could not read. */
+static void key_refuse(struct run *run, struct kv_slice key, const char *why)
+{
+    struct kv_buf name = {};
+    output_name(&name, key);
+    kvctl_say(run->e->k, "key %.*s: %s", (int)name.size, name.size == 0 ? "" : (const char *)name.data, why);
+    kv_buf_free(&name);
+    run->code = EXIT_CONDITION;
+}
+
+static void disputed_check(struct run *run, struct kv_slice key)
+{
+    char why[256];
+    bool is_compact = run->writer.dialect == RDB_VALKEY_9_1;
+    if (run->code != EXIT_OK || run->writer.disputed_bytes == 0 || run->has_version) return;
+    if (is_compact) {
+        kvctl_say(run->e->k,
+                  "warning: a stream has a string of %zu bytes, so the file needs Valkey 9.1 or later; for "
+                  "9.0, give --rdb-for valkey-9.0",
+                  run->writer.disputed_bytes);
+        run->has_version = true;
+        return;
+    }
+    (void)snprintf(why, sizeof why,
+                   "this stream has a string of %zu bytes, which versions of Redis and Valkey store differently; next: "
+                   "name yours, as in --rdb-for redis-8.8 or --rdb-for valkey-9.1",
+                   run->writer.disputed_bytes);
+    key_refuse(run, key, why);
+}
+
 static void key_export(struct run *run, const struct kv_row *row)
 {
     static const char *const types[] = {[RDB_STRING] = "",   [RDB_LIST] = "list", [RDB_SET] = "set",
@@ -251,13 +286,16 @@ static void key_export(struct run *run, const struct kv_row *row)
     enum kv_err err = key_write(run, key, row, false);
     if (run->must_repeat_key) {
         key_flush(run, false);
-        if (run->writer.dialect == RDB_REDIS_7_0) header_replace(run, RDB_VALKEY_9);
+        if (run->writer.dialect == RDB_REDIS_7_0 && run->server != NULL)
+            key_refuse(run, row->key, "this hash has field deadlines, which need Redis 7.4 or Valkey 9");
+        else if (run->writer.dialect == RDB_REDIS_7_0) header_replace(run, RDB_VALKEY_9);
         if (run->code == EXIT_OK) err = key_write(run, key, row, true);
     }
     if (err != KV_OK && run->result.err != KV_OK && run->code == EXIT_OK)
         run->code = collection_export_fail(run->e->k, row->key, &run->result);
     if (err == KV_CONFLICT && run->code == EXIT_OK) run->code = collection_export_conflict(run->e->k, row->key);
     if (err != KV_OK) failed(run, "a collection", kv_err_text(err));
+    disputed_check(run, row->key);
     run->e->keys += !run->writer.is_empty;
     key_flush(run, !run->writer.is_empty);
 }
@@ -298,6 +336,54 @@ static void databases_export(struct run *run, struct databases *d)
     }
 }
 
+/* The libraries are in partition 0. An export of one keyspace, or at the level `any`, can do without that partition. It
+ * then tries again behind the keys, and warns if that fails too. Returns whether the libraries were written. */
+static bool libraries_export(struct run *run, const struct databases *d, bool is_last_try)
+{
+    struct kvctl *k = run->e->k;
+    struct kv_result r;
+    if (run->code != EXIT_OK) return false;
+    bool is_optional = d->has_only || k->keyspace[0] != '\0' || k->level == KV_LEVEL_ANY;
+    if (!k->timeout_given) kv_set_timeout(k->kv, is_optional ? LIBRARIES_TIMEOUT_MS : CATALOG_TIMEOUT_MS);
+    bool is_dumped = libraries_dump(k, &run->key, &r) == KV_OK;
+    kv_set_timeout(k->kv, d->timeout_ms);
+    key_flush(run, is_dumped);
+    if (!is_dumped && !is_optional) run->code = kvctl_fail_at(k, "function libraries, which partition 0 holds: ", &r);
+    else if (!is_dumped && is_last_try)
+        kvctl_say(k, "warning: the file lacks any function libraries, which cannot be read now: %s", r.text);
+    return is_dumped;
+}
+
+/* Reads SERVER or SERVER-MAJOR.MINOR. False: it is neither, or the server is too old. */
+static bool server_parse(struct run *run, const char *server)
+{
+    static const struct {
+        const char *name;
+        uint64_t major, minor; /* the first version with this dialect */
+        enum rdb_dialect dialect;
+        bool is_default;
+    } servers[] = {{"valkey", 9, 1, RDB_VALKEY_9_1, true}, {"valkey", 9, 0, RDB_VALKEY_9, false},
+                   {"valkey", 7, 2, RDB_REDIS_7_0, false}, {"redis", 8, 8, RDB_REDIS_8_8, false},
+                   {"redis", 7, 4, RDB_REDIS_7_4, true},   {"redis", 7, 0, RDB_REDIS_7_0, false}};
+    size_t size = strcspn(server, "-");
+    uint64_t major = 0, minor = 0;
+    run->has_version = server[size] != '\0';
+    if (run->has_version) {
+        const char *version = server + size + 1, *dot = strchr(version, '.');
+        if (dot == NULL || !kv_parse_u64(kv_slice(version, (size_t)(dot - version)), &major) ||
+            !kv_parse_u64(kv_slice(dot + 1, strcspn(dot + 1, ".")), &minor))
+            return false;
+    }
+    for (size_t i = 0; i < sizeof servers / sizeof servers[0]; i++) {
+        bool is_as_new = major != servers[i].major ? major > servers[i].major : minor >= servers[i].minor;
+        if (!kv_slice_eq(kv_slice(server, size), kv_str(servers[i].name))) continue;
+        if (run->has_version ? !is_as_new : !servers[i].is_default) continue;
+        run->writer.dialect = servers[i].dialect;
+        return true;
+    }
+    return false;
+}
+
 static void others_report(struct kvctl *k)
 {
     const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
@@ -313,18 +399,19 @@ static void others_report(struct kvctl *k)
 int rdb_export(struct rdb_export *e, const struct args *a)
 {
     if (isatty(fileno(e->out))) return kvctl_usage(e->k, "an RDB file is binary; next: name a file or use a pipe");
-    const char *server = args_get(a, "rdb-for");
-    if (server != NULL && strcmp(server, "valkey") != 0 && strcmp(server, "redis") != 0)
-        return kvctl_usage(e->k, "--rdb-for takes valkey or redis");
     struct databases databases;
     struct run run = {.e = e, .exporter = {.call = call, .row = row_take, .is_for_rdb = true}};
     run.writer = (struct rdb_writer){.out = &run.key, .overwrite = spool_overwrite};
-    if (server != NULL) run.writer.dialect = strcmp(server, "valkey") == 0 ? RDB_VALKEY_9 : RDB_REDIS_7_4;
+    run.server = args_get(a, "rdb-for");
+    if (run.server != NULL && !server_parse(&run, run.server))
+        return kvctl_usage(e->k, "--rdb-for takes valkey or redis, or one with a version from 7.0 on, as in redis-8.8");
     run.code = databases_open(&databases, e->k, a);
     progress_start(&run.bar, e->k->progress && e->out != stdout, "export", 0);
     rdb_write_file_begin(&run.key, run.writer.dialect);
     key_flush(&run, true);
+    bool has_libraries = libraries_export(&run, &databases, false);
     databases_export(&run, &databases);
+    if (!has_libraries) (void)libraries_export(&run, &databases, true);
     rdb_write_file_end(&run.key, run.checksum);
     key_flush(&run, true);
     progress_end(&run.bar);

@@ -11,6 +11,7 @@
 #include "tools/kvctl/load/load.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/progress.h"
+#include "tools/kvctl/redis/append_only.h"
 #include "tools/kvctl/redis/loader.h"
 #include "tools/kvctl/redis/rdb_file.h"
 #include "tools/kvctl/transfer/journey.h"
@@ -28,6 +29,7 @@ struct rdb_import {
     struct progress bar;
     struct journey journey;
     uint64_t saved_ns;
+    bool is_base; /* of append-only files */
     uint8_t chunk[CHUNK_BYTES];
 };
 
@@ -80,11 +82,18 @@ static enum kv_err fill(void *context, struct kv_slice *bytes)
     return KV_IO;
 }
 
+static void aux(void *context, struct kv_slice name, struct kv_slice value)
+{
+    struct rdb_import *m = context;
+    m->is_base = m->is_base || append_only_is_marked(name, value);
+}
+
 static int pass_run(struct rdb_import *m, struct loader *l, const char *label)
 {
     l->databases = &m->databases;
     l->source = m->path;
     l->fill = fill;
+    l->aux = aux;
     l->tick = tick;
     l->context = m;
     m->running = l;
@@ -124,6 +133,8 @@ static int check(struct rdb_import *m, bool skips)
     m->size_bytes = (uint64_t)ftello(m->file);
     m->check.mode = LOADER_CHECK;
     int code = pass_run(m, &m->check, "check");
+    if (code == EXIT_OK && m->is_base) code = append_only_refuse(m->k, m->path);
+    if (code == EXIT_OK && m->journey_path != NULL) append_only_warn_if_newer(m->k, m->path);
     if (code == EXIT_OK && has_trailing_data(m))
         code = kvctl_usage(m->k, "%s goes on behind its snapshot, as an append-only file does; next: SAVE in Redis",
                            m->path);
@@ -174,12 +185,15 @@ static void summary_json(const struct rdb_import *m, bool is_complete)
     kv_json_bool(&json, "complete", is_complete);
     kv_json_u64(&json, "with_ttl", l->expiring);
     kv_json_u64(&json, "expired", l->expired);
+    kv_json_u64(&json, "libraries", l->libraries);
     kv_json_object(&json, "warnings");
     if (l->pending_dropped > 0) kv_json_u64(&json, "deleted_pending", l->pending_dropped);
     kv_json_object_end(&json);
     kv_json_object(&json, "unsupported");
-    for (enum loader_obstacle i = 0; i < OBSTACLE_COUNT; i++)
-        if (m->check.obstacles[i].count > 0) kv_json_u64(&json, loader_obstacle_name(i), m->check.obstacles[i].count);
+    for (enum loader_obstacle i = 0; i < OBSTACLE_COUNT; i++) {
+        uint64_t count = (i == OBSTACLE_functions ? l : &m->check)->obstacles[i].count;
+        if (count > 0) kv_json_u64(&json, loader_obstacle_name(i), count);
+    }
     kv_json_object_end(&json);
     (void)nodes_record_print(m->k, &json);
 }
@@ -190,6 +204,7 @@ static void summary_text(const struct rdb_import *m)
     double seconds = progress_seconds(&m->bar);
     fprintf(stderr, "imported %" PRIu64 " keys, %" PRIu64 " bytes in %.1f s (%.0f/s)", l->stored, l->bytes, seconds,
             seconds > 0 ? (double)l->stored / seconds : 0);
+    if (l->libraries > 0) fprintf(stderr, "; %" PRIu64 " function libraries", l->libraries);
     if (l->expiring > 0) fprintf(stderr, "; %" PRIu64 " keys have a deadline", l->expiring);
     if (l->expired > 0) fprintf(stderr, "; %" PRIu64 " keys had expired", l->expired);
     if (l->pending_dropped > 0)

@@ -11,6 +11,7 @@
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/nodes.h"
+#include "tools/kvctl/redis/append_only.h"
 #include "tools/kvctl/redis/rdb_file.h"
 #include "tools/kvctl/transfer/collection_rows.h"
 #include "tools/kvctl/transfer/import.h"
@@ -247,6 +248,8 @@ int import_run(struct kvctl *k, const struct args *a, const char *const *words, 
     m.load = (struct load){.k = k, .source = m.path, .tick = tick, .context = &m};
     const char *wrong = import_options(&m, a);
     if (wrong != NULL) return kvctl_usage(k, "%s", wrong);
+    bool is_text = args_get(a, "format") != NULL && !rdb_file_is_named(a, m.path);
+    if (!is_text && append_only_is_named(m.path)) return append_only_refuse(k, m.path);
     int code = import_file(&m);
     if (code != EXIT_OK) goto done;
     if (rdb_import_is_wanted(a, m.path, m.file)) {
