@@ -5,6 +5,8 @@ import json
 import os
 import pty
 import random
+import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -48,7 +50,11 @@ def spawn(words, **options):
 
 
 def ctl(*words, code=0, says=""):
-    done = subprocess.run(CTL + ["migrate", *words], capture_output=True, text=True, timeout=120)
+    return kvctl("migrate", *words, code=code, says=says)
+
+
+def kvctl(*words, code=0, says=""):
+    done = subprocess.run(CTL + list(words), capture_output=True, text=True, timeout=120)
     text = done.stdout + done.stderr
     assert done.returncode == code and says in text and "s3cr" not in text, (words, done.returncode, text)
     return done.stdout
@@ -58,7 +64,7 @@ class Server:
     def __init__(self, *options, number=0, password=None):
         self.port = PORT + 4 + number
         self.url = f"redis://127.0.0.1:{self.port}"
-        folder = f"{TMP}/redis-{time.time_ns()}"
+        self.folder = folder = f"{TMP}/redis-{time.time_ns()}"
         os.mkdir(folder)
         self.process = spawn([program, "--bind", "127.0.0.1", "--port", str(self.port), "--save", "", "--dir", folder,
                               "--logfile", f"{TMP}/redis.log", "--repl-diskless-sync-delay", "0",
@@ -254,9 +260,7 @@ def every_write():
     ctl("verify", "--from", s.url, code=4, says="value\t0\tlag\ncompared")
 
     m = Migrator(s.url, "--skip-unsupported")
-    s.call("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() end)")
-    s.run("FUNCTION DELETE lib")
-    names = list(samples_run(s, UNSUPPORTED, "u", used)) + ["FUNCTION LOAD"]
+    names = list(samples_run(s, UNSUPPORTED, "u", used))
     said = [line for line in m.has(s.call).text().splitlines() if "skipping" in line]
     assert all(any(name in line for line in said) for name in names), (names, said)
     listed = [row for command in s.call("COMMAND") for row in [command, *command[9]]]
@@ -542,20 +546,8 @@ def last_deletes():
     s.call("EVAL", "for i = 1, 3000 do redis.call('set', 'token' .. i, i) end", 0)
     Migrator(s.url).has(s.call)
     assert finish_beside(s, lambda: s.call("GETDEL", s.call("RANDOMKEY"))) == 4
-    s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'gone' .. i, i, 'px', 1) end", 0)
-    until("they expire", lambda: s.call("KEYS", "gone*") == [] and int(s.info("expired_keys")) > 0)
-    s.call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 100000)
-    s.call("SLOWLOG", "RESET")
-    finish = spawn(CTL + ["migrate", "finish", "--from", s.url], stderr=subprocess.PIPE, text=True)
-    until("it reads the counters", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and
-          [b"INFO", b"stats"] in [entry[3] for entry in s.call("SLOWLOG", "GET", -1)])
-    s.call("CONFIG", "RESETSTAT")
-    until("finish ends", lambda: s.call("GETDEL", s.call("RANDOMKEY")) and finish.poll() is not None)
-    assert finish.returncode == 4 and "INFO stats" in finish.stderr.read()
+    assert finish_beside(s, lambda: s.call("GETDEL", s.call("RANDOMKEY")) and s.call("SAVE")) == 4
     s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'brief' .. i, i, 'px', 10 * i) end", 0)
-    s.run("ACL SETUSER default -info +info|cluster +info|replication +info|stats")
-    ctl("finish", "--from", s.url, code=4, says="persistence failed")
-    s.run("ACL SETUSER default +info")
     ctl("finish", "--from", s.url)
     assert int(s.info("expired_keys")) > 0
 
@@ -583,6 +575,161 @@ def last_of_databases():
     assert finish_beside(s, lambda: s.call("SWAPDB", 0, 1), *options) == 4
     assert finish_beside(s, lambda: other("SET", "k", 1) and other("COPY", "k", "k", "DB", 0, "REPLACE"), *options) == 4
     assert finish_beside(s, lambda: other("SET", "k", 1) and other("FLUSHDB"), *options) == 0
+
+
+def own_deletes():
+    """With --db, only deletes before a key's deadline hold up the cut-over, whatever expires beside them."""
+    s, options = Server("--hz", "100"), ("--db", "0")
+    s.call("EVAL", "for i = 1, 3000 do redis.call('set', 'token' .. i, i, 'ex', 1000) end", 0)
+    Migrator(s.url, *options).has(s.call)
+    other, tokens = caller(s.port, 1), iter(range(1, 3001))
+
+    def busy():
+        return other("EVAL", "for i = 1, 50 do redis.call('set', 'brief' .. i, i, 'px', 1) end return 1", 0)
+
+    assert finish_beside(s, lambda: busy() and s.call("DEL", f"token{next(tokens)}"), *options) == 4
+    s.call("EVAL", "for i = 1, 1000 do redis.call('set', 'brief' .. i, i, 'px', 10 * i) end", 0)
+    assert finish_beside(s, lambda: busy() and s.call("KEYS", "brief*"), *options) == 0
+
+
+def library(name, result):
+    return f"#!lua name={name}\nredis.register_function('{name}', function() return {result} end)"
+
+
+def libraries(call):
+    return sorted((row[1], row[-1]) for row in call("FUNCTION", "LIST", "WITHCODE"))
+
+
+def functions():
+    """Libraries arrive with the snapshot and with the stream, and go back with an export."""
+    s = Server()
+    for name in ("kept", "replaced", "deleted"):
+        s.call("FUNCTION", "LOAD", library(name, 1))
+    m, dump = Migrator(s.url).follows(), s.call("FUNCTION", "DUMP")
+    assert kvd("FCALL", "kept", 0) == 1
+    s.run("FUNCTION FLUSH")
+    m.has(s.call)
+    assert libraries(kvd) == []
+    s.call("FUNCTION", "RESTORE", dump)
+    s.call("FUNCTION", "LOAD", "REPLACE", library("replaced", 2))
+    s.run("FUNCTION DELETE deleted")
+    m.has(s.call).stop()
+    want = libraries(s.call)
+    assert libraries(kvd) == want and len(want) == 2
+    huge = library("huge", 3) + "--" + "x" * (8 << 20)
+    s.call("FUNCTION", "LOAD", huge)
+    ctl("--from", s.url, code=4, says="cannot apply database 0, FUNCTION LOAD")
+    ctl("finish", "--from", s.url, "--skip-unsupported", says="skipping")
+
+    kvctl("export", f"{TMP}/back.rdb")
+    assert libraries(Server("--dir", TMP, "--dbfilename", "back.rdb", number=1).call) == want
+    kvd("FUNCTION", "FLUSH")
+    kvd("FLUSHDB")
+    s.call("SAVE")
+    kvctl("import", f"{s.folder}/dump.rdb", code=4, says="name=huge")
+    assert kvd("DBSIZE") == 0
+    summary = json.loads(kvctl("import", f"{s.folder}/dump.rdb", "--skip-unsupported", "-o", "json"))
+    assert (summary["libraries"], summary["unsupported"], libraries(kvd)) == (2, {"functions": 1}, want), summary
+
+    s.run("FUNCTION FLUSH")
+    m = Migrator(s.url, "--db", "0", "--force").follows()
+    s.run("FUNCTION FLUSH")
+    m.ends(4, "other keyspaces")
+    assert libraries(kvd) == want
+    kvd("FUNCTION", "FLUSH")
+
+
+def append_only():
+    """No part of an appendonlydir is imported as if it were the whole."""
+    s = Server("--appendonly", "yes", "--appendfsync", "always")
+    s.run("SET k old; SAVE; SET k new")
+    folder = f"{s.folder}/appendonlydir"
+    names = os.listdir(folder)
+    shutil.copy(f"{folder}/appendonly.aof.1.base.rdb", f"{TMP}/renamed.rdb")
+    assert len(names) == 3, names
+    for path in [s.folder, folder, f"{TMP}/renamed.rdb"] + [f"{folder}/{name}" for name in names]:
+        kvctl("import", path, code=2, says="append-only")
+    assert kvd("DBSIZE") == 0
+    os.utime(f"{s.folder}/dump.rdb", (1, 1))
+    kvctl("import", f"{s.folder}/dump.rdb", says="may lack writes")
+
+
+def idempotent():
+    """A repeated XADD adds and trims nothing."""
+    s = Server()
+    m = Migrator(s.url).follows()
+    s.run("XADD x IDMP p 1 * f v; XADD x IDMPAUTO p * f w; XADD x IDMP p 1 * f v; XADD x IDMPAUTO p MAXLEN 0 * f w")
+    m.has(s.call)
+    assert kvd("XRANGE", "x", "-", "+") == s.call("XRANGE", "x", "-", "+") and kvd("XLEN", "x") == 2
+
+
+def acked_trims():
+    """Redis stops a trim at the end of a node. Where that matters, the cut-over names the stream."""
+    s = Server("--stream-node-max-entries", "4")
+    m = Migrator(s.url).follows()
+    for key, trim in (("exact", "MAXLEN 10"), ("rough", "MAXLEN ~ 6"), ("by-id", "MINID ~ 7"), ("equal", "MINID 7")):
+        s.run(";".join(f"XADD {key} {i} f v" for i in range(1, 13)))
+        s.run(f"XGROUP CREATE {key} g 0; XREADGROUP GROUP g c STREAMS {key} >; XACK {key} g 4 5 6 7 8 9 10 11 12")
+        s.run(f"XTRIM {key} {trim} ACKED")
+    m.has(s.call)
+    keys = ("exact", "rough", "by-id", "equal")
+    different = {key for key in keys if kvd("XRANGE", key, "-", "+") != s.call("XRANGE", key, "-", "+")}
+    assert different == {"exact", "by-id"}, different
+    for key in different:
+        ctl("finish", "--from", s.url, code=4, says=f"stream {key} has other entries")
+    s.run("DEL exact by-id")
+    ctl("finish", "--from", s.url)
+
+
+def disputed_sizes():
+    """An export holds a stream's strings in the form that the named server reads."""
+    kvd("XADD", "x", "1-1", "f", "v" * 16378, "n" * 16378, "w" * 2097146, "last", 1)
+    kvd("XADD", "x", "2-1", "f", "v" * 16378)
+    want, is_valkey = kvd("XRANGE", "x", "-", "+"), "valkey" in os.path.basename(program)
+    for options in ((), ("--rdb-for", "redis")):
+        kvctl("export", f"{TMP}/sizes.rdb", *options, code=4, says="--rdb-for redis-8.8")
+    kvctl("export", f"{TMP}/sizes.rdb", "--rdb-for", "valkey" if is_valkey else "redis-8.8")
+    assert Server("--dir", TMP, "--dbfilename", "sizes.rdb").call("XRANGE", "x", "-", "+") == want
+
+
+def check():
+    """The check changes nothing, and kvd takes the commands that it prints."""
+    s = Server()
+    assert "problem" not in ctl("check", "--from", s.url)
+    until("the snapshot ends", lambda: s.info("rdb_bgsave_in_progress") == "0")
+    s.run("""
+        CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lfu notify-keyspace-events Ex$m; SET k v; MOVE k 1; SAVE
+        ACL SETUSER shop on >s3cr ~shop:* +@all; ACL SETUSER viewer on >s3cr ~* +@read; ACL SETUSER gone off +@all
+        ACL SETUSER app on >s3cr ~* +@all -@dangerous; ACL SETUSER 1st on +get; ACL SETUSER min on >s3cr ~* +info""")
+    s.call("SET", "large", b"x" * ((8 << 20) + 1))
+    with open(f"{TMP}/sentinel.conf", "w") as file:
+        file.write(f"bind 127.0.0.1\nport {PORT + 5}\nsentinel monitor orders 127.0.0.1 {s.port} 1\n")
+    spawn([program, file.name, "--sentinel", "--dir", TMP, "--logfile", f"{TMP}/redis.log"])
+    until("the Sentinel listens", lambda: s.call("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] == 1)
+    before = s.info("rdb_changes_since_last_save"), kvctl("keyspace", "list", "-o", "json").count('"name"')
+    rows = [json.loads(line) for line in ctl("check", "--from", s.url, "-o", "json", code=4).splitlines()]
+    assert before == (s.info("rdb_changes_since_last_save"), kvctl("keyspace", "list", "-o", "json").count('"name"'))
+    assert kvd("DBSIZE") == 0
+    problems = sorted((row["topic"], row["text"].split()[0]) for row in rows if row["level"] == "problem")
+    assert problems == [("commands", "MOVE"), ("keys", "kvd"), ("notifications", "kvd"), ("users", "1st"),
+                        ("users", "shop")], rows
+    setup = {row["text"] for row in rows if row["level"] == "run"}
+    budget = "kvctl keyspace alter default --max-bytes 104857600 --eviction lfu"
+    assert setup == {budget, "redis-cli -p 7400 config set notify-keyspace-events '$xE'", "kvctl sentinel set orders",
+                     "kvctl user add default admin '*'", "kvctl user add shop write '*'", "kvctl user add min read '*'",
+                     "kvctl user add app write '*'", "kvctl user add viewer read '*'"}, setup
+    kvctl(*shlex.split(budget)[1:])
+    assert kvd("CONFIG", "GET", "maxmemory-policy")[1] == b"allkeys-lfu"
+    kvctl("keyspace", "alter", "default", "--max-bytes", "none")
+
+    sentinel = f"redis://127.0.0.1:{PORT + 5}"
+    assert f"--from {s.url}" in ctl("check", "--from", sentinel, says="kvctl sentinel set orders")
+    ctl("--from", sentinel, code=2, says="Sentinel")
+    limited = ctl("check", "--from", s.url.replace("//", "//min:s3cr@"), code=4, says="MOVE")
+    assert {line.split()[1] for line in limited.splitlines() if line.startswith("unchecked")} == {
+        "notifications", "users", "master-names", "keys"}, limited
+    s.run("ACL SETUSER default -pubsub")  # so that the test does not wait for the Sentinel again
+    ctl("--from", s.url, code=4, says="problem: commands: MOVE")
 
 
 def rivals():
@@ -770,7 +917,8 @@ def cluster():
 
 
 listed = [path for path in os.environ.get("REDIS_SERVERS", "").split(":") if path]
-for program in [subprocess.check_output(["sh", "-c", "command -v redis-server"], text=True).strip()] + listed:
+debian = subprocess.check_output(["sh", "-c", "command -v redis-server"], text=True).strip()
+for program in [os.environ["ONLY_SERVER"]] if "ONLY_SERVER" in os.environ else [debian] + listed:
     for name in sys.argv[4:]:
         with stack:
             globals()[name]()

@@ -108,6 +108,7 @@ int repair_run(struct kvctl *k, const struct args *a, const char *const *words, 
 int import_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int export_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int migrate_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int migrate_check_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int migrate_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int migrate_finish_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

@@ -101,7 +101,7 @@ static int malformed(const struct snapshot *s)
 }
 
 /* A snapshot is "$SIZE\r\n" and so many bytes; or "$EOF:MARK\r\n", the bytes and the mark. Moves the link past it. */
-static int check(struct snapshot *s)
+static int receive(struct snapshot *s)
 {
     char header[HEADER_BYTES_MAX];
     size_t size = 0;
@@ -125,10 +125,30 @@ static int check(struct snapshot *s)
         if (!byte_read(s, &byte)) return s->code;
         if (byte != header[5 + i]) return malformed(s);
     }
+    return EXIT_OK;
+}
+
+static int check(struct snapshot *s)
+{
+    int code = receive(s);
+    if (code != EXIT_OK) return code;
     loader_report(&s->loader);
     if (s->m->skips || loader_obstacle_count(&s->loader) == 0) return EXIT_OK;
     kvctl_say(s->m->k, "nothing was stored; next: --skip-unsupported");
     return EXIT_CONDITION;
+}
+
+int migration_inspect(struct migration *m, uint32_t shard, struct loader *out)
+{
+    struct link *link = &m->shards[shard].link;
+    struct snapshot s = {.m = m, .link = link};
+    if (!link_open(link, m->k, &m->source, shard, NULL, 0)) return MIGRATION_REFUSED;
+    m->shown_ms = kvctl_now_ms();
+    int code = receive(&s);
+    *out = s.loader;
+    link_close(link);
+    kv_buf_free(&s.chunk);
+    return code;
 }
 
 static int row_refuse(struct migration *m, struct destination *d, const struct kv_row *row, void *context)
@@ -169,7 +189,7 @@ static int destinations_reset(struct migration *m)
 static int load(struct migration *m, struct snapshot *snapshots)
 {
     struct destination *home = &m->destinations[0];
-    uint64_t keys = 0;
+    uint64_t keys = 0, libraries = 0;
     int code = EXIT_OK;
     for (uint32_t i = 0; i < m->source.shard_count && code == EXIT_OK; i++) {
         struct snapshot *s = &snapshots[i];
@@ -177,6 +197,7 @@ static int load(struct migration *m, struct snapshot *snapshots)
         code = pass_run(s, m->skips ? LOADER_SKIP : LOADER_STRICT);
         s->link->position = end;
         keys += s->loader.stored;
+        if (i == 0) libraries = s->loader.libraries; /* every shard has them */
         if (s->loader.pending_dropped > 0)
             kvctl_say(m->k, "note: left out %" PRIu64 " pending entries that were deleted from their streams",
                       s->loader.pending_dropped);
@@ -193,6 +214,8 @@ static int load(struct migration *m, struct snapshot *snapshots)
     }
     if (code == MIGRATION_TAKEN) migration_void(m); /* the loader's writes have no condition */
     if (code == EXIT_OK && !m->k->quiet) kvctl_say(m->k, "copied %" PRIu64 " keys", keys);
+    if (code == EXIT_OK && !m->k->quiet && libraries > 0)
+        kvctl_say(m->k, "copied %" PRIu64 " function libraries", libraries);
     return code == EXIT_OK ? destinations_open(m) : code; /* the loader may have created keyspaces */
 }
 

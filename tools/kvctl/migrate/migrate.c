@@ -1,11 +1,11 @@
-/* The three commands, and who owns a migration. */
+/* The commands, and who owns a migration. */
 #include <inttypes.h>
 #include <poll.h>
 #include <sodium.h>
 #include <stdlib.h>
 
 #include "tools/kvctl/keyspace/budget.h"
-#include "tools/kvctl/migrate/migration.h"
+#include "tools/kvctl/migrate/check.h"
 #include "tools/kvctl/output.h"
 
 enum {
@@ -125,6 +125,7 @@ static int follow(struct migration *m, const struct args *a)
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
     code = eviction_check(m);
     if (code == EXIT_OK && resumes) code = layout_check(m);
+    if (code == EXIT_OK && c->phase == PHASE_NONE) code = migration_check_preface(m);
     if (code == EXIT_OK && c->phase != PHASE_NONE) code = claim(m);
     if (code == EXIT_OK && !resumes) code = migration_copy(m, must_be_empty);
     m->shows_lag = !m->k->quiet;
@@ -146,22 +147,15 @@ static int quiet_await(struct migration *m, bool is_followed)
     const struct checkpoint *c = &m->destinations[0].checkpoint;
     int code = layout_check(m);
     if (code == EXIT_OK && !is_followed) code = claim(m);
-    struct source_counters before = {0}, after = {0}; /* the stream does not tell expiry from the deletes of clients */
-    bool knows_own = code == EXIT_OK && source_count(&m->source, &before);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
-    uint64_t updates = c->updates, writes = c->writes;
+    uint64_t updates = c->updates;
     for (uint64_t start_ms = kvctl_now_ms(); code == EXIT_OK && kvctl_now_ms() - start_ms < QUIET_MS;)
         code = advance(m);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     if (code != EXIT_OK) return code;
-    knows_own = knows_own && source_count(&m->source, &after) && after.own_deletes >= before.own_deletes;
-    bool has_changes = c->selection == SELECTION_ALL && after.changes > before.changes;
-    uint64_t excused = has_changes ? 0 : after.own_deletes - before.own_deletes;
-    if (c->updates != updates || (knows_own && c->writes - writes > excused))
-        return refuse(m, "the source is still being written to; next: stop its clients");
-    if (!knows_own && c->writes != writes)
-        return refuse(m, "the source's INFO stats or persistence failed or was reset, so its deletes may be a "
-                         "client's; next: allow INFO, stop its clients and repeat");
+    if (c->updates != updates) return refuse(m, "the source is still being written to; next: stop its clients");
+    code = migration_verify_trims(m);
+    if (code != EXIT_OK) return code;
     if (!source_discover(&m->source) || !source_is_settled(&m->source, true))
         return migration_source_failed(m, &m->source.failed);
     return layout_check(m);
@@ -222,6 +216,11 @@ static int verify(struct migration *m, const struct args *a)
     return migration_verify(m);
 }
 
+static int check(struct migration *m, const struct args *)
+{
+    return migration_check(m);
+}
+
 /* ---- what they share ---- */
 
 /* Other users can read a process's arguments. The strings of argv, and of the prompt's line, are writable. */
@@ -275,9 +274,12 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
     (void)sigaction(SIGTERM, &action, &before[1]);
     if (code == EXIT_OK && needs_source && !source_discover(&m->source))
         code = migration_source_failed(m, &m->source.failed);
+    bool is_check = work == check; /* it opens no destination, since that could create a keyspace */
+    if (code == EXIT_OK && m->source.is_sentinel && !is_check)
+        code = kvctl_usage(k, "--from names a Sentinel; next: give its master, which kvctl migrate check shows");
     if (code == EXIT_OK) code = databases_open(&m->databases, k, a);
     m->databases.timeout_ms = migration_timeout_ms(m);
-    if (code == EXIT_OK) code = destinations_open(m);
+    if (code == EXIT_OK && !is_check) code = destinations_open(m);
     if (code == EXIT_OK) code = selection_check(m);
     if (code == EXIT_OK) code = work(m, a);
     if (m->is_owner) {
@@ -298,6 +300,11 @@ int migrate_run(struct kvctl *k, const struct args *a, const char *const *words,
 {
     (void)words, (void)count;
     return run(k, a, follow, true);
+}
+
+int migrate_check_run(struct kvctl *k, const struct args *a, const char *const *, uint32_t)
+{
+    return run(k, a, check, true);
 }
 
 int migrate_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

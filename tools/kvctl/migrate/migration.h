@@ -35,7 +35,7 @@ struct checkpoint {
     uint64_t layout;    /* source_layout() */
     uint64_t selection; /* migration_selection() */
     uint64_t writes;    /* applied since the copy */
-    uint64_t updates;   /* those that are not deletions, which expiry causes too */
+    uint64_t updates;   /* grows with those that are not expiries */
     uint32_t shard_count;
     struct position positions[SOURCE_SHARDS_MAX];
 };
@@ -133,6 +133,10 @@ void migration_describe(struct kv_buf *out, uint32_t database, struct kv_slice c
 
 /* copy.c: replaces the keys by a snapshot of each shard, and leaves the links open. */
 int migration_copy(struct migration *m, bool must_be_empty);
+/* copy.c: receives a snapshot of one shard and checks it, as the copy would. It stores nothing.
+ * MIGRATION_REFUSED: the shard sends none, and the connection of its link says why. */
+struct loader;
+int migration_inspect(struct migration *m, uint32_t shard, struct loader *out);
 /* follow.c: applies what has arrived, or waits a moment. */
 int migration_follow(struct migration *m);
 /* These two ask for --restart. */
@@ -160,11 +164,21 @@ int steps_apply(struct steps *s, const struct write *w, struct transaction *tran
 int value_copy(struct steps *s, struct kv_slice key, struct destination *from, struct kv_slice from_key);
 int value_restore(struct steps *s, const struct kv_txn_command *restore);
 
+/* functions.c. MIGRATION_REFUSED: kvd does not take the command. */
+int function_apply(struct migration *m, const struct write *w);
+
+/* expiry.c */
+bool expiry_may_cause(const struct write *w);
+/* Finds out whether all commands of d->txn, which are such writes, delete keys that have expired in the source. */
+int expiry_explains(struct migration *m, struct destination *d, bool *is_explained);
+
 /* deadlines.c: gives keys and fields the deadlines that were suspended, and counts those of keys. */
 int destination_resume_deadlines(struct migration *m, struct destination *d, uint64_t *count);
 
 /* verify.c */
 int migration_verify(struct migration *m);
+/* Compares the entries of the streams that a trim with ACKED may have left different. The source must be quiet. */
+int migration_verify_trims(struct migration *m);
 /* migrate.c: waits until kvd has what the source has now. Without `is_strict`, it gives up silently and soon. */
 int migration_catch_up(struct migration *m, bool is_strict);
 #endif

@@ -72,12 +72,25 @@ static uint64_t offset_of(const struct round *r, const struct destination *d)
     return d->checkpoint.positions[r->index].offset;
 }
 
+/* A round without other updates holds only deletes of single keys. They count as one update unless all are expiries. */
+static int deletes_count(struct round *r)
+{
+    int code = EXIT_OK;
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX && code == EXIT_OK && r->updates == 0; i++) {
+        struct destination *d = &r->m->destinations[i];
+        bool is_explained = true;
+        if (transaction_count(&d->txn) > 0) code = expiry_explains(r->m, d, &is_explained);
+        r->updates += !is_explained;
+    }
+    return code;
+}
+
 static int round_commit(struct round *r)
 {
     struct migration *m = r->m;
     struct destination *home = &m->destinations[0];
-    int code = EXIT_OK;
     if (r->at.offset == offset_of(r, home)) return EXIT_OK;
+    int code = deletes_count(r);
     for (struct destination *d = home + KV_DATABASE_MAX; d >= home; d--) {
         bool has_writes = transaction_count(&d->txn) > 0;
         bool ends_steps = d->checkpoint.positions[r->index].progress != 0 && offset_of(r, d) < r->at.offset;
@@ -105,7 +118,7 @@ static int round_halt(struct round *r)
 static void write_count(struct round *r, const struct write *w)
 {
     r->writes++;
-    r->updates += !word_is(w->name, "DEL") && !word_is(w->name, "UNLINK");
+    r->updates += !expiry_may_cause(w);
 }
 
 /* Names each key once for each command; after too many keys, each further command once. */
@@ -133,7 +146,7 @@ static int unsupported(struct round *r, const struct write *w, const char *why)
     return migration_unsupported(r->m, r->at.database, w->name, write_key(w), why);
 }
 
-/* ---- writes that span databases or slots ---- */
+/* ---- writes that span databases or slots, and functions ---- */
 
 static bool database_parse(struct kv_slice text, uint32_t *out)
 {
@@ -216,6 +229,15 @@ static int crossing_take(struct round *r, const struct write *w, uint32_t target
     return code;
 }
 
+static int function_take(struct round *r, const struct write *w)
+{
+    int code = round_halt(r);
+    if (code == EXIT_OK) code = function_apply(r->m, w);
+    if (code == MIGRATION_REFUSED && r->is_halted) code = unsupported(r, w, r->m->refusal);
+    write_count(r, w);
+    return code;
+}
+
 /* ---- writes to one keyspace ---- */
 
 static int steps_take(struct round *r, const struct write *w, struct destination *d)
@@ -229,6 +251,7 @@ static int steps_take(struct round *r, const struct write *w, struct destination
     if (code == EXIT_OK) code = steps_apply(&steps, w, &parts);
     transaction_free(&parts);
     write_count(r, w);
+    r->updates += expiry_may_cause(w); /* its key is gone, so its cause is unknown */
     r->skipped += why == NULL && steps.has_skipped;
     return code;
 }
@@ -265,6 +288,7 @@ static int write_take(struct round *r, const struct write *w)
     if (carries_no_data(w->name)) return EXIT_OK;
     if (word_is(w->name, "SELECT") && w->count == 1 && database_parse(w->args[0], &r->at.database)) return EXIT_OK;
     if (word_is(w->name, "FLUSHALL") || word_is(w->name, "FLUSHDB")) return flush(r, w, KV_SLOTS);
+    if (word_is(w->name, "FUNCTION")) return function_take(r, w);
     if (word_is(w->name, "SWAPDB")) return swap_take(r, w);
     if (word_is(w->name, "CLUSTER") || word_is(w->name, "TRIMSLOTS") ||
         (r->m->source.shard_count > 1 && word_is(w->name, "RESTORE-ASKING")))

@@ -1,6 +1,7 @@
 #include "tools/kvctl/migrate/source.h"
 
 #include <stdlib.h>
+#include <time.h>
 
 #include "client/base/hash.h"
 #include "client/base/text.h"
@@ -73,6 +74,36 @@ static bool slots_read(struct source *s, const struct endpoint *asked, struct sl
     return true;
 }
 
+static bool is_at_least(struct kv_slice version, unsigned long major, unsigned long minor)
+{
+    char text[32], *rest;
+    (void)snprintf(text, sizeof text, "%.*s", (int)version.size, (const char *)version.data);
+    unsigned long own_major = strtoul(text, &rest, 10), own_minor = *rest == '.' ? strtoul(rest + 1, NULL, 10) : 0;
+    return own_major != major ? own_major > major : own_minor >= minor;
+}
+
+/* Notes what kind of server answers, and its time. A user may lack the right to this section of INFO. */
+static void server_read(struct source *s)
+{
+    struct kv_slice info;
+    struct timespec now;
+    uint64_t now_us = 0;
+    if (!ask(&s->failed, "INFO", "server", &info)) info = kv_str("");
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    if (!kv_parse_u64(source_info_field(info, "server_time_usec"), &now_us))
+        now_us = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+    s->clock_start_ms = now_us / 1000 - kvctl_now_ms();
+    s->is_sentinel = kv_slice_eq(source_info_field(info, "redis_mode"), kv_str("sentinel")) ||
+                     kv_slice_eq(source_info_field(info, "server_mode"), kv_str("sentinel"));
+    s->has_acked_trims = info.size == 0 || is_at_least(source_info_field(info, "redis_version"), 8, 2) ||
+                         is_at_least(source_info_field(info, "valkey_version"), 9, 2);
+}
+
+uint64_t source_now_ms(const struct source *s)
+{
+    return s->clock_start_ms + kvctl_now_ms();
+}
+
 static bool discover_at(struct source *s, struct endpoint at)
 {
     struct connection *c = &s->failed;
@@ -89,6 +120,7 @@ static bool discover_at(struct source *s, struct endpoint at)
         s->shards[0] = at;
         memset(s->shard_of_slot, 0, sizeof s->shard_of_slot);
     }
+    if (is_ok) server_read(s);
     connection_close(c);
     return is_ok;
 }
@@ -159,25 +191,6 @@ static bool shard_ask(struct source *s, uint32_t shard, bool asks_primary, struc
     for (uint32_t hops = 0; is_ok && asks_primary && source_info_field(*info, "master_host").size > 0; hops++)
         is_ok = hops < REPLICA_CHAIN_MAX ? primary_ask(s, info)
                                          : connection_fail(c, EXIT_CONDITION, "its chain of replicas has no primary");
-    return is_ok;
-}
-
-bool source_count(struct source *s, struct source_counters *out)
-{
-    bool is_ok = true;
-    *out = (struct source_counters){0};
-    for (uint32_t i = 0; i < s->shard_count && is_ok; i++) {
-        struct kv_slice info;
-        uint64_t expired = 0, evicted = 0, changes = 0;
-        is_ok = shard_ask(s, i, true, &info) && ask(&s->failed, "INFO", "stats", &info) &&
-                kv_parse_u64(source_info_field(info, "expired_keys"), &expired) &&
-                kv_parse_u64(source_info_field(info, "evicted_keys"), &evicted) &&
-                ask(&s->failed, "INFO", "persistence", &info) &&
-                kv_parse_u64(source_info_field(info, "rdb_changes_since_last_save"), &changes);
-        out->own_deletes += expired + evicted;
-        out->changes += changes;
-        connection_close(&s->failed);
-    }
     return is_ok;
 }
 

@@ -279,15 +279,8 @@ static const char *translate_bitop(const struct write *w, uint64_t wall_ms, stru
     return NULL;
 }
 
-static const char *translate_function(const struct write *w, uint64_t wall_ms, struct transaction *out)
-{
-    (void)wall_ms, (void)out;
-    bool removes = w->count > 0 && (word_is(w->args[0], "FLUSH") || word_is(w->args[0], "DELETE"));
-    return removes ? NULL : "function libraries are not migrated; load them into kvd first";
-}
-
 /* Writes that kvd does not take as they are. A row without a function has no effect on what kvd stores, or else says
- * why kvd cannot apply it. round.c takes the writes that span databases or slots. */
+ * why kvd cannot apply it. round.c takes the writes that span databases or slots, and FUNCTION. */
 static const struct translation {
     const char *name;
     const char *(*run)(const struct write *w, uint64_t wall_ms, struct transaction *out);
@@ -321,7 +314,6 @@ static const struct translation {
     {"XCFGSET", NULL, NULL}, /* both are about the ids that XADD IDMP remembers */
     {"XIDMPRECORD", NULL, NULL},
     {"PFDEBUG", NULL, NULL}, /* changes only the encoding */
-    {"FUNCTION", translate_function, NULL},
 };
 
 const char *translate(const struct write *w, uint64_t wall_ms, struct transaction *out)

@@ -39,7 +39,8 @@ static const char delete_script[] =
                             "end\n";
 
 /* policy MAXLEN|MINID threshold. The entries before the first one that stays go with XTRIM, since XDEL would make the
- * lag of groups unknown. */
+ * lag of groups unknown. With ACKED, the source's result also depends on how it has packed its entries into nodes,
+ * which no command reveals. So `migrate finish` compares such streams (migration_verify_trims()). */
 static const char trim_script[] =
     LUA_PRELUDE LUA_RELEASE "local length, from, has_kept = call('XLEN', key), '-', false\n"
                             "local function is_due(id)\n"
@@ -105,15 +106,18 @@ static struct kv_slice one_of(struct kv_slice word, const char *a, const char *b
 }
 
 /* The source makes an approximate trim exact but leaves its LIMIT in, which only a replica accepts. KEEPREF is the
- * default, and the ids of IDMP only prevent duplicates. */
+ * default, and the ids of IDMP only prevent duplicates. The source replaces the id `*` if it has added the entry, and
+ * leaves it in a duplicate, which neither adds nor trims. */
 const char *translate_xadd(const struct write *w, uint64_t wall_ms, struct transaction *out)
 {
     (void)wall_ms;
     enum { POLICY, STRATEGY, THRESHOLD };
     struct kv_slice trim[] = {kv_str(""), kv_str(""), kv_str("")};
     uint32_t at = 1;
+    bool is_idempotent = false;
     for (; at < w->count; at++) {
         struct kv_slice word = w->args[at];
+        is_idempotent = is_idempotent || word_is(word, "IDMP") || word_is(word, "IDMPAUTO");
         if (word_is(word, "LIMIT") || word_is(word, "IDMPAUTO")) at++;
         else if (word_is(word, "IDMP")) at += 2;
         else if (word_is(word, "KEEPREF") || word_is(word, "NOMKSTREAM")) continue;
@@ -127,6 +131,7 @@ const char *translate_xadd(const struct write *w, uint64_t wall_ms, struct trans
     }
     bool adds = word_is(w->name, "XADD"), trims = trim[STRATEGY].size > 0;
     if (adds ? at >= w->count : !trims || at != w->count) return translate_malformed;
+    if (adds && is_idempotent && word_is(w->args[at], "*")) return NULL;
     bool needs_script = trims && trim[POLICY].size > 0;
     struct kv_slice head[] = {w->args[0], trim[STRATEGY], trim[THRESHOLD]};
     if (adds || !needs_script)

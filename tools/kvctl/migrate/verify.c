@@ -32,6 +32,7 @@ struct verifier {
     struct connection connections[SOURCE_SHARDS_MAX];
     bool is_redis_7; /* or later: it has PEXPIRETIME, and the counters of streams */
     bool has_field_deadlines; /* the source can tell them */
+    bool is_of_trims;         /* migration_verify_trims() */
     struct kv_buf reply, page, names, args;
     struct kv_arena keys;
     uint64_t compared, different, changing;
@@ -215,16 +216,16 @@ static uint64_t fields_hash(struct kv_slice *reply, bool with_counter, uint64_t 
     return hash;
 }
 
-static int64_t field_number(struct kv_slice reply, const char *wanted) /* -1: the flat map lacks it */
+static struct resp_value field_of(struct kv_slice reply, const char *wanted) /* the number -1: the flat map lacks it */
 {
     for (int64_t left = reply_take(&reply).number; left >= 2; left -= 2) {
-        if (word_is(reply_take(&reply).text, wanted)) return reply_take(&reply).number;
+        if (word_is(reply_take(&reply).text, wanted)) return reply_take(&reply);
         if (reply_skip(&reply, 1) != KV_OK) break;
     }
-    return -1;
+    return (struct resp_value){.number = -1};
 }
 
-static uint64_t stream_hash(const struct view *view)
+static uint64_t entries_hash(const struct view *view)
 {
     char from[ID_BYTES] = "-", limit[21];
     uint64_t hash = 0;
@@ -241,12 +242,18 @@ static uint64_t stream_hash(const struct view *view)
             hash = kv_hash64(id, hash);
             for (int64_t left = reply_take(&reply).number; left > 0; left--) hash = leaf_hash(reply_take(&reply), hash);
         }
-        if (count < size) break;
+        if (count < size) return hash;
         size = page_size(bytes, count);
     }
+}
+
+static uint64_t stream_hash(const struct view *view)
+{
+    uint64_t hash = entries_hash(view);
     struct kv_slice reply = ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("STREAM"), view->key}, 2);
     /* Versions of Redis differ in whether a group has read the entries that were trimmed or deleted ahead of it. */
-    bool counts_alike = view->v->is_redis_7 && field_number(reply, "entries-added") == field_number(reply, "length");
+    bool counts_alike =
+        view->v->is_redis_7 && field_of(reply, "entries-added").number == field_of(reply, "length").number;
     hash = fields_hash(&reply, view->v->is_redis_7, hash);
     reply = ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("GROUPS"), view->key}, 2);
     for (int64_t left = reply_take(&reply).number; left > 0; left--) hash += fields_hash(&reply, counts_alike, 0);
@@ -419,6 +426,35 @@ static void shard_scan(struct verifier *v, struct connection *c)
     } while (v->code == EXIT_OK && strcmp(cursor, "0") != 0);
 }
 
+/* A trim with ACKED can differ only by passing over an entry that a group still needs. Then either kvd has deleted
+ * from the middle of the stream, or the lengths differ. */
+static bool trim_differs(struct verifier *v, struct kv_slice key)
+{
+    const struct view copy = {v, NULL, key}, source = {v, connection_of(v, key), key};
+    struct kv_slice info = ask(&copy, KV_OP_XINFO, (struct kv_slice[]){kv_str("STREAM"), key}, 2);
+    int64_t length = field_of(info, "length").number;
+    if (length < 0) return false;
+    bool has_gaps = !word_is(field_of(info, "max-deleted-entry-id").text, "0-0");
+    struct kv_slice reply = ask(&source, KV_OP_XLEN, &key, 1);
+    bool differs = reply_take(&reply).number != length || (has_gaps && entries_hash(&source) != entries_hash(&copy));
+    if (!differs) return false;
+    reply = ask(&source, KV_OP_EXISTS, &key, 1); /* the stream may just have expired */
+    return reply_take(&reply).number == 1;
+}
+
+static int stream_visit(struct migration *m, struct destination *, const struct kv_row *row, void *context)
+{
+    struct verifier *v = context;
+    if (!kv_slice_eq(row->type, kv_str("stream")) || !trim_differs(v, row->key) || v->code != EXIT_OK) return v->code;
+    if (v->different++ >= SHOWN_MAX) return EXIT_OK;
+    struct kv_buf name = {};
+    migration_describe(&name, v->database, kv_str("stream"), row->key);
+    kvctl_say(m->k, "%.*s has other entries than in the source", (int)name.size,
+              name.failed ? "" : (const char *)name.data);
+    kv_buf_free(&name);
+    return EXIT_OK;
+}
+
 static void database_compare(struct verifier *v, uint32_t number)
 {
     struct migration *m = v->m;
@@ -436,7 +472,9 @@ static void database_compare(struct verifier *v, uint32_t number)
     v->d = NULL;
     for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
         if (m->destinations[i].kv != NULL && m->destinations[i].number == number) v->d = &m->destinations[i];
-    if (v->d != NULL && v->code == EXIT_OK) v->code = destination_scan(m, v->d, row_visit, v);
+    if (v->d != NULL && v->code == EXIT_OK)
+        v->code = destination_scan(m, v->d, v->is_of_trims ? stream_visit : row_visit, v);
+    if (v->is_of_trims) return;
     page_compare(v);
     for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++) shard_scan(v, &v->connections[i]);
 }
@@ -478,7 +516,16 @@ static int summary_print(const struct verifier *v)
     return code == EXIT_OK && v->different + v->changing > 0 ? EXIT_CONDITION : code;
 }
 
-int migration_verify(struct migration *m)
+static int trims_judge(const struct verifier *v)
+{
+    if (v->different == 0 || v->m->skips) return EXIT_OK;
+    kvctl_say(v->m->k, "a write was skipped, or a trim with ACKED, whose result depends on Redis's memory layout, has "
+                       "kept other acknowledged entries; next: finish --skip-unsupported accepts that, and kvctl "
+                       "migrate --restart copies again");
+    return EXIT_CONDITION;
+}
+
+static int compare(struct migration *m, bool is_of_trims)
 {
     struct verifier *v = calloc(1, sizeof *v);
     if (v == NULL) {
@@ -486,6 +533,7 @@ int migration_verify(struct migration *m)
         return EXIT_INTERNAL;
     }
     v->m = m;
+    v->is_of_trims = is_of_trims;
     for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++)
         if (!connection_open(&v->connections[i], &m->source.shards[i], &m->source.credentials))
             source_failed(v, &v->connections[i]);
@@ -495,7 +543,7 @@ int migration_verify(struct migration *m)
     v->has_field_deadlines =
         v->code == EXIT_OK && connection_call(connection_of(v, key), "HPEXPIRETIME", probe, 4, &reply);
     if (v->code == EXIT_OK) databases_compare(v);
-    int code = v->code == EXIT_OK ? summary_print(v) : v->code;
+    int code = v->code != EXIT_OK ? v->code : is_of_trims ? trims_judge(v) : summary_print(v);
     for (uint32_t i = 0; i < m->source.shard_count; i++) connection_close(&v->connections[i]);
     kv_buf_free(&v->reply);
     kv_buf_free(&v->page);
@@ -504,4 +552,14 @@ int migration_verify(struct migration *m)
     kv_arena_free(&v->keys);
     free(v);
     return code;
+}
+
+int migration_verify(struct migration *m)
+{
+    return compare(m, false);
+}
+
+int migration_verify_trims(struct migration *m)
+{
+    return m->source.has_acked_trims ? compare(m, true) : EXIT_OK;
 }

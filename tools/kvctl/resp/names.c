@@ -36,6 +36,32 @@ bool redis_name_find(const char *word, struct redis_name *out)
     return false;
 }
 
+static bool list_has(const char *list, struct kv_slice word)
+{
+    for (size_t size; *list != '\0'; list += size + (list[size] == ' ')) {
+        size = strcspn(list, " ");
+        if (kv_slice_eq(kv_slice(list, size), word)) return true;
+    }
+    return false;
+}
+
+const char *redis_name_lack(struct kv_slice command, struct kv_slice subcommand)
+{
+    static const struct {
+        const char *command, *names, *feature;
+    } rows[] = {
+#define X(command, names, feature) {command, names, feature},
+        RESP_UNSUPPORTED_SUBCOMMANDS(X)
+#undef X
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
+        if (kv_slice_eq(command, kv_str(rows[i].command)) && list_has(rows[i].names, subcommand))
+            return rows[i].feature;
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+        if (kv_slice_eq(command, kv_str(names[i].name))) return names[i].unsupported;
+    return memchr(command.data, '.', command.size) != NULL ? LACKS_MODULES : "";
+}
+
 void redis_name_help(const struct redis_name *n, FILE *out)
 {
     if (n->unsupported != NULL) {

@@ -14,6 +14,9 @@ struct redis_name {
 };
 bool redis_name_at(uint32_t index, struct redis_name *out);     /* false: past the last */
 bool redis_name_find(const char *word, struct redis_name *out); /* in any case; `out` may be NULL */
+/* Takes names in upper case; the subcommand may be empty. Returns NULL if kvd has the command. Otherwise returns the
+ * feature that kvd lacks, or "" if it does not know the command. */
+const char *redis_name_lack(struct kv_slice command, struct kv_slice subcommand);
 void redis_name_help(const struct redis_name *n, FILE *out);
 
 struct redis_call {

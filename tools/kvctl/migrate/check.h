@@ -1,0 +1,45 @@
+#ifndef KVCTL_CHECK_H
+#define KVCTL_CHECK_H
+#include "tools/kvctl/migrate/migration.h"
+
+/* `kvctl migrate check`: what a Redis server uses that kvd lacks or does differently, and the commands that set up the
+ * equivalent. It changes neither side. What kvd has comes from kvd's own tables and parsers. */
+enum check_level {
+    CHECK_PROBLEM,   /* it would not work */
+    CHECK_UNCHECKED, /* the source does not tell */
+    CHECK_NOTE,
+    CHECK_SETUP /* the text is a shell command */
+};
+
+struct check {
+    struct migration *m;
+    bool is_preface;                      /* of `migrate`, whose stdout shows the lag: findings go to stderr */
+    struct connection connection;         /* to the shard that is being asked */
+    char keyspace[KV_NAME_BYTES_MAX + 1]; /* of database 0, or of --db */
+    uint32_t counts[CHECK_SETUP + 1];
+    struct kv_buf text; /* of the next finding */
+    int code;
+};
+
+/* Both return an exit code. The preface leaves the keys to the copy, which checks them anyway, and does not fail
+ * because of a finding. */
+int migration_check(struct migration *m);
+int migration_check_preface(struct migration *m);
+
+/* ---- for check_*.c ---- */
+
+/* Prints c->text, followed by the formatted text, as one finding, and empties it. */
+void check_report(struct check *c, enum check_level level, const char *topic, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+/* Sends a command, given as words between blanks. False: the topic has been reported as unchecked. */
+bool check_ask(struct check *c, const char *topic, const char *command, struct kv_slice *reply);
+/* Takes the text up to the next separator off the front, and drops the separator. */
+struct kv_slice check_split(struct kv_slice *text, char separator);
+bool check_strip(struct kv_slice *text, const char *prefix); /* false: it has another beginning */
+/* Appends a word of a shell command. False: it has bytes that are unsafe to print, and nothing was appended. */
+bool check_quote(struct check *c, struct kv_slice word);
+
+void check_commands(struct check *c); /* of all shards */
+void check_users(struct check *c);
+void check_master_names(struct check *c); /* ends the connection */
+#endif

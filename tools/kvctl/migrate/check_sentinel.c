@@ -1,0 +1,83 @@
+/* The names by which Sentinel clients ask for the source. A Sentinel lists them. A master does not know them, but every
+ * Sentinel publishes them there every two seconds. */
+#include "tools/kvctl/migrate/check.h"
+#include "tools/kvctl/output.h"
+
+#define HELLO_CHANNEL "__sentinel__:hello"
+
+constexpr uint64_t LISTEN_MS = 2500;
+constexpr uint32_t NAMES_MAX = 64;
+static const char topic[] = "master-names";
+
+struct names {
+    struct kv_slice at[NAMES_MAX];
+    uint32_t count;
+    struct kv_arena memory;
+};
+
+static void name_add(struct names *n, struct kv_slice name)
+{
+    for (uint32_t i = 0; i < n->count; i++)
+        if (kv_slice_eq(n->at[i], name)) return;
+    if (name.size == 0 || n->count == NAMES_MAX) return;
+    n->at[n->count] = kv_arena_copy(&n->memory, name);
+    n->count += n->at[n->count].data != NULL;
+}
+
+static void masters_list(struct check *c, struct names *n)
+{
+    struct kv_slice reply;
+    if (!check_ask(c, topic, "SENTINEL MASTERS", &reply)) return;
+    for (int64_t masters = reply_take(&reply).number; masters > 0 && reply.size > 0; masters--) {
+        struct kv_slice name = {}, host = {}, port = {};
+        for (int64_t left = reply_take(&reply).number; left >= 2 && reply.size > 0; left -= 2) {
+            struct kv_slice field = reply_take(&reply).text, value = reply_take(&reply).text;
+            if (word_is(field, "name")) name = value;
+            if (word_is(field, "ip")) host = value;
+            if (word_is(field, "port")) port = value;
+        }
+        name_add(n, name);
+        kv_buf_append_text(&c->text, "this is a Sentinel; next: check its master ");
+        output_name(&c->text, name);
+        kv_buf_append_text(&c->text, " with --from redis://");
+        output_name(&c->text, host);
+        kv_buf_append_u8(&c->text, ':');
+        output_name(&c->text, port);
+        check_report(c, CHECK_UNCHECKED, "keys", "%s", "");
+    }
+}
+
+/* A message is "IP,PORT,ID,EPOCH,NAME,..". */
+static void hellos_hear(struct check *c, struct names *n)
+{
+    struct connection *connection = &c->connection;
+    struct kv_slice reply;
+    if (!check_ask(c, topic, "PUBSUB NUMSUB " HELLO_CHANNEL, &reply)) return;
+    (void)reply_take(&reply);
+    (void)reply_take(&reply);
+    if (reply_take(&reply).number == 0 || !check_ask(c, topic, "SUBSCRIBE " HELLO_CHANNEL, &reply)) return;
+    for (uint64_t start_ms = kvctl_now_ms(); kvctl_now_ms() - start_ms < LISTEN_MS && !migration_must_stop;)
+        if (!connection_receive(connection, 100)) break;
+    for (reply = kv_buf_slice(&connection->in); reply.size > 0 && reply_take(&reply).number == 3;) {
+        (void)reply_skip(&reply, 2);
+        struct kv_slice hello = reply_take(&reply).text;
+        for (int i = 0; i < 4; i++) (void)check_split(&hello, ',');
+        name_add(n, check_split(&hello, ','));
+    }
+    if (n->count == 0) check_report(c, CHECK_UNCHECKED, topic, "no Sentinel has spoken; next: give one as --from");
+}
+
+void check_master_names(struct check *c)
+{
+    struct names n = {};
+    if (c->m->source.is_sentinel) masters_list(c, &n);
+    else hellos_hear(c, &n);
+    connection_close(&c->connection);
+    uint32_t quoted = 0;
+    if (n.count > 0) kv_buf_append_text(&c->text, "kvctl sentinel set");
+    for (uint32_t i = 0; i < n.count; i++) quoted += check_quote(c, n.at[i]);
+    if (quoted > 0) check_report(c, CHECK_SETUP, topic, "%s", "");
+    kv_buf_clear(&c->text);
+    if (quoted < n.count) check_report(c, CHECK_PROBLEM, topic, "a name is not printable ASCII; next: choose another");
+    kv_arena_free(&n.memory);
+}

@@ -1,0 +1,103 @@
+/* Turns the rules of ACL LIST into kvd's rights. A right covers a whole keyspace and a whole class of commands, so a
+ * user with finer rules gets more than it had. Passwords are not copied, since Redis keeps only their SHA-256. */
+#include "client/base/op.h"
+#include "tools/kvctl/migrate/check.h"
+#include "tools/kvctl/output.h"
+
+struct rules {
+    bool is_on, needs_no_password;
+    bool has_commands, writes, administers; /* by the rules on commands */
+    bool has_all_keys, has_some_keys, has_writable_keys;
+    bool has_finer_rules; /* on commands, databases or selectors */
+};
+
+static void category_take(struct rules *r, struct kv_slice name, bool allows)
+{
+    bool is_all = word_is(name, "all"), is_admin = word_is(name, "admin");
+    if (is_all) r->has_commands = r->writes = r->administers = allows;
+    else if (word_is(name, "write")) r->writes = allows;
+    else if (is_admin || word_is(name, "dangerous")) r->administers = allows && (is_admin || r->administers);
+    if (is_all) return;
+    if (word_is(name, "write") || word_is(name, "read") || is_admin || word_is(name, "connection")) {
+        r->has_commands |= allows;
+        r->has_finer_rules |= !allows && !is_admin && !word_is(name, "write");
+        return;
+    }
+    /* Every other category has commands that need kvd's right `write`. */
+    r->has_finer_rules = true;
+    r->has_commands |= allows;
+    r->writes |= allows;
+}
+
+static void command_take(struct rules *r, struct kv_slice name, bool allows)
+{
+    struct kv_slice command = check_split(&name, '|');
+    enum kv_op op = kv_op_find(command);
+    bool is_write =
+        (kv_op_is_redis(op) && kv_op_writes(op)) || word_is(command, "publish") || word_is(command, "spublish");
+    r->has_finer_rules = true;
+    r->has_commands |= allows;
+    r->writes |= allows && is_write;
+}
+
+static void rule_take(struct rules *r, struct kv_slice rule)
+{
+    /* A selector stands in parentheses, and adds to the rest. */
+    if (check_strip(&rule, "(")) r->has_finer_rules = true;
+    if (rule.size > 0 && rule.data[rule.size - 1] == ')' && r->has_finer_rules) rule.size--;
+    bool allows = rule.size > 0 && rule.data[0] == '+', is_read_only = check_strip(&rule, "%R~");
+    if (is_read_only || check_strip(&rule, "~") || check_strip(&rule, "%W~") || check_strip(&rule, "%RW~")) {
+        *(word_is(rule, "*") ? &r->has_all_keys : &r->has_some_keys) = true;
+        r->has_writable_keys |= !is_read_only;
+    } else if (check_strip(&rule, "+@") || check_strip(&rule, "-@")) {
+        if (allows || !r->has_finer_rules || !word_is(rule, "all")) category_take(r, rule, allows);
+    } else if (check_strip(&rule, "+") || check_strip(&rule, "-")) {
+        command_take(r, rule, allows);
+    } else {
+        r->is_on |= word_is(rule, "on");
+        r->needs_no_password |= word_is(rule, "nopass");
+        r->has_finer_rules |= check_strip(&rule, "db=");
+    }
+}
+
+static void user_report(struct check *c, enum check_level level, struct kv_slice name, const char *what)
+{
+    output_name(&c->text, name);
+    check_report(c, level, "users", " %s", what);
+}
+
+/* A line is "user NAME RULE..". */
+static void user_check(struct check *c, struct kv_slice line)
+{
+    struct rules r = {};
+    if (!check_strip(&line, "user ")) return;
+    struct kv_slice name = check_split(&line, ' ');
+    while (line.size > 0) rule_take(&r, check_split(&line, ' '));
+    if (!r.is_on || !r.has_commands) return;
+    if (!kv_name_is_valid(name)) {
+        user_report(c, CHECK_PROBLEM, name, "is no name for a user of kvd; next: choose another for its application");
+        return;
+    }
+    if (r.needs_no_password)
+        user_report(c, CHECK_NOTE, name,
+                    "has no password; kvd needs one, unless it listens only on loopback and has no other user");
+    if (!r.has_all_keys)
+        user_report(c, CHECK_PROBLEM, name,
+                    "may use only some keys or none, but kvd's rights cover a whole keyspace; next: accept that, or "
+                    "give it a keyspace of its own");
+    else if (r.has_finer_rules)
+        user_report(c, CHECK_NOTE, name, "has finer rules than kvd's rights read, write and admin, so it gains some");
+    bool writes = r.writes && (r.has_writable_keys || (!r.has_all_keys && !r.has_some_keys));
+    const char *right = r.administers && writes && r.has_all_keys ? "admin" : writes ? "write" : "read";
+    bool is_shared = migration_selection(c->m) != SELECTION_ALL;
+    check_report(c, CHECK_SETUP, "users", "kvctl user add %.*s %s %s", (int)name.size, (const char *)name.data, right,
+                 is_shared ? c->keyspace : "'*'");
+}
+
+void check_users(struct check *c)
+{
+    struct kv_slice reply;
+    if (!check_ask(c, "users", "ACL LIST", &reply)) return;
+    for (int64_t left = reply_take(&reply).number; left > 0 && reply.size > 0; left--)
+        user_check(c, reply_take(&reply).text);
+}
