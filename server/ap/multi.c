@@ -3,6 +3,7 @@
 
 #include "client/wire/resp.h"
 #include "server/ap/operation.h"
+#include "server/request/subrequest.h"
 
 /* MGET, MSET, DEL, UNLINK, EXISTS and TOUCH with several keys: one request for each key, in waves. They are not atomic.
  * A wave of writes holds no key twice, so the last value of a key in an MSET wins, and DEL counts it once. */
@@ -41,7 +42,7 @@ static void multi_free(struct worker_job *j)
 static void abandon(struct request *r, void *holder)
 {
     ((struct multi *)holder)->parent = NULL;
-    r->maybe = true;
+    request_doubt(r);
 }
 
 static void note_failure(struct multi *m, const struct kv_reply *reply)
@@ -106,23 +107,26 @@ static bool repeats_key(const struct multi *m, const struct kv_slice *key)
 static void send_wave(struct multi *m, struct request *parent)
 {
     uint64_t now_ns = worker_event_now_ns(parent->w);
-    if (parent->body.deadline_ms == 0) parent->deadline_ns = now_ns + parent->w->config->resp_deadline;
+    request_update_deadline(parent, DEADLINE_PROGRESSED, now_ns);
     for (m->count = 0; m->count < WAVE_KEYS && m->next < parent->body.arg_count && !m->has_failed; m->next += m->step) {
         const struct kv_slice *key = &parent->body.args[m->next];
         if (parent->is_write && repeats_key(m, key)) return;
-        struct request *r = request_make(parent->w);
+        struct subrequest part = {.op = parent->body.op,
+                                  .args = key,
+                                  .arg_count = m->step,
+                                  .deadline_ms = deadline_left_ms(parent->deadline_ns, now_ns),
+                                  .shares_key = true,
+                                  .shares_level = true,
+                                  .done = part_done,
+                                  .owner = &m->parts[m->count]};
+        struct request *r = subrequest_make(parent, part);
         if (r == NULL) {
             note_failure(m, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
             return;
         }
-        r->body = parent->body;
-        r->body.args = key;
-        r->body.arg_count = m->step;
-        r->body.hops = 0;
-        r->body.deadline_ms =
-            parent->deadline_ns > now_ns ? (uint32_t)((parent->deadline_ns - now_ns) / KV_MS(1)) + 1 : 1;
-        r->done = part_done;
-        r->owner = &m->parts[m->count++];
+        r->body.write_quorum = parent->body.write_quorum;
+        r->patient_ns = 0; /* After a pause, the parent is retried as a whole. */
+        m->count++;
         m->open++;
         request_start(r);
     }

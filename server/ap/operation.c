@@ -44,7 +44,7 @@ static void finish(struct ap_operation *op, const struct ap_shard *s, const stru
     reply->range_epoch = s->descriptor.range_epoch;
     reply->phase = r->phase;
     if (!r->is_write) reply->level = KV_LEVEL_ANY;
-    if (reply->err != KV_OK) reply->applied = r->is_write && r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
+    if (reply->err != KV_OK) reply->applied = r->is_write ? request_applied(r) : KV_APPLIED_NO;
     if (reply->err != KV_OK && r->is_admitted) pace_excuse(r);
     ap_targets_receipt(&op->targets, k, &reply->quorum);
     if (reply->err == KV_OK && ap_targets_are_unsure(&op->targets)) reply->stale_ms = KV_STALE_UNSURE;
@@ -148,7 +148,7 @@ static void ask(struct ap_operation *op, struct ap_shard *s, struct ap_target *t
     if (op->targets.is_write) {
         m.kind = AP_PUT;
         m.body = kv_buf_slice(&op->row);
-        op->request->maybe = true;
+        request_doubt(op->request);
     }
     if (target->node == op->ap->w->node_id) ask_self(op, s, target, &m);
     else if (!ap_send(op->ap, target->node, &m) && op->targets.is_write) ap_gossip_missed(op->ap, target->node);

@@ -94,7 +94,8 @@ enum kv_err ap_outcome_write(struct ap_operation *op, struct ap_shard *s, const 
     else if (has_dots) err = ap_apart_admit_write(ap);
     if (err == KV_OK && has_dots) err = ap_replica_merge(ap, s, c.key, kv_buf_slice(&written), dot.actor);
     if (err != KV_OK) kv_buf_clear(&op->reply);
-    if (err == KV_OK || err == KV_POISONED) op->request->maybe |= has_dots; /* a store can fail after it has logged */
+    /* A store can fail after it has logged the write. */
+    if (has_dots && (err == KV_OK || err == KV_POISONED)) request_doubt(op->request);
     if (err == KV_TOO_BIG)
         return ap_command_refuse(&c, err,
                                  "concurrent writes have left more than %d MiB in the key; next: get it, then del "

@@ -123,7 +123,7 @@ static void end(struct merge *m)
         struct kv_buf out = {0};
         resp_put_integer(&out, m->words.name.left);
         request_resume(r, m);
-        r->maybe = m->err == KV_UNAVAILABLE; /* nobody knows */
+        if (m->err == KV_UNAVAILABLE) request_doubt(r); /* nobody knows */
         struct kv_reply reply = {.applied = KV_APPLIED_YES, .value = kv_buf_slice(&out), .node = m->w->node_id};
         if (m->err == KV_OK) request_finish(r, &reply);
         else request_fail(r, m->err, m->why[0] == '\0' ? NULL : m->why);

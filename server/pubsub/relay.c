@@ -212,7 +212,7 @@ static void relay_to(struct survey *s, uint32_t node, const struct question *q, 
     r->body = (struct kv_request){.op = KV_OP_KVRELAY, .args = q->args, .arg_count = q->arg_count};
     r->body.keyspace = q->keyspace;
     r->partition = UINT32_MAX;
-    r->deadline_ns = deadline_ns;
+    request_update_deadline(r, DEADLINE_AT, deadline_ns);
     r->is_unrepeatable = true;
     r->done = relayed;
     r->owner = s;
@@ -361,7 +361,8 @@ static void arrived_wait(struct request *r)
 {
     struct survey *s = request_own(r) ? survey_begin(r) : NULL;
     if (s == NULL) return;
-    r->deadline_ns = UINT64_MAX; /* its sender relies on the delivery, also if it waits no longer */
+    /* Its sender relies on the delivery, also if it waits no longer. */
+    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER);
     kv_list_append(&pubsub_relays(r->w)->arrived, &s->in_waiting);
 }
 

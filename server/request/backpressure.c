@@ -56,7 +56,7 @@ bool backpressure_delay(struct request *r, const struct kv_reply *reply)
     d->reply = *reply;
     uint8_t *at = slice_move(&d->reply.value, d->bytes);
     slice_move(&d->reply.detail, at);
-    r->state = REQUEST_PACED;
+    request_enter(r, REQUEST_PACED);
     r->w->routing->backpressure.delayed++;
     enqueue(&r->w->routing->backpressure, d);
     return true;

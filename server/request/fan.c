@@ -7,6 +7,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/request/led_slots.h"
+#include "server/request/subrequest.h"
 
 /* Operations over several partitions, as one request a partition. Each key is linearizable,
  * together they are not atomic: a reader may see some of a DEL's keys gone and others not.
@@ -48,7 +49,7 @@ void fan_free(struct fan *f)
 static void abandon(struct request *r, void *holder)
 {
     ((struct fan *)holder)->parent = NULL;
-    r->maybe = true; /* its parts go on */
+    request_doubt(r); /* its parts go on */
 }
 
 void fan_finish(struct fan *f)
@@ -58,7 +59,7 @@ void fan_finish(struct fan *f)
         struct kv_buf out = {0};
         request_resume(r, f);
         if (f->err != KV_OK) {
-            r->maybe = r->maybe || f->any_done || f->applied == KV_APPLIED_MAYBE;
+            if (f->any_done || f->applied == KV_APPLIED_MAYBE) request_doubt(r);
             request_fail(r, f->err, f->detail[0] != '\0' ? f->detail : NULL);
             fan_free(f);
             return;
@@ -119,9 +120,10 @@ static void part_done(struct request *r, const struct kv_reply *reply)
         if (f->err != KV_OK) again = false;
     }
     if (again) {
-        uint64_t until = f->patience_ns == 0 ? 0 : env_now_ns(f->w->env) + f->patience_ns;
-        if (f->parent->deadline_ns < until) f->parent->deadline_ns = until;
-        if (f->parent->patient_ns != 0 && !f->parent->is_write) f->parent->patient_ns = env_now_ns(f->w->env);
+        uint64_t now_ns = env_now_ns(f->w->env);
+        if (deadline_after(f->parent, DEADLINE_PROGRESSED, now_ns) > f->parent->deadline_ns)
+            request_update_deadline(f->parent, DEADLINE_PROGRESSED, now_ns);
+        if (f->parent->patient_ns != 0 && !f->parent->is_write) f->parent->patient_ns = now_ns;
         part_send(p);
         return;
     }
@@ -131,33 +133,18 @@ static void part_done(struct request *r, const struct kv_reply *reply)
 static void part_send(struct fan_part *p)
 {
     struct fan *f = p->fan;
-    struct request *r = request_make(f->w);
-    if (r == NULL || f->parent == NULL) {
+    struct subrequest part = {.shares_key = true, .shares_level = true, .done = part_done, .owner = p};
+    struct request *r = NULL;
+    if (f->parent != NULL) {
+        part.deadline_ms = deadline_left_ms(f->parent->deadline_ns, env_now_ns(f->w->env));
+        r = subrequest_make(f->parent, part);
+    }
+    if (r == NULL) {
         if (f->err == KV_OK) f->err = KV_BUSY;
-        if (r != NULL) {
-            r->done = part_done;
-            r->owner = p;
-            request_fail(r, KV_BUSY, NULL);
-        } else if (--f->open == 0) {
-            fan_finish(f);
-        }
+        if (--f->open == 0) fan_finish(f);
         return;
     }
-    r->done = part_done;
-    r->owner = p;
-    r->is_guarded = f->parent->is_guarded;
-    if (f->op != KV_OP_KVAWAIT) r->patient_ns = f->parent->patient_ns;
     struct kv_request *b = &r->body;
-    uint64_t now = env_now_ns(f->w->env), deadline = f->parent->deadline_ns;
-    uint64_t left = deadline > now ? deadline - now : 1;
-    *b = (struct kv_request){.keyspace = f->parent->body.keyspace,
-                             .level = f->parent->body.level,
-                             .bounded_ms = f->parent->body.bounded_ms,
-                             .sequence = f->parent->body.sequence,
-                             .roams = f->parent->body.roams,
-                             .read_quorum = f->parent->body.read_quorum,
-                             .deadline_ms = (uint32_t)(left / 1000000u + 1)};
-    memcpy(b->client, f->parent->body.client, sizeof b->client);
     if (p->args != NULL) {
         b->op = f->op;
         b->args = p->args;
@@ -174,6 +161,7 @@ static void part_send(struct fan_part *p)
         b->partition = p->partition;
         b->range_epoch = p->range_epoch;
         b->deadline_ms = (uint32_t)f->want + WAIT_GRACE_MS;
+        r->patient_ns = 0; /* WAIT has a timeout of its own. */
     } else if (f->op == KV_OP_FLUSHALL || f->op == KV_OP_FLUSHDB) {
         p->args_page[0] = kv_key_slice(&p->from);
         p->args_page[1] = kv_key_slice(&p->to);
@@ -215,7 +203,6 @@ struct fan *fan_make(struct request *r, const struct kv_key_rule *rule, uint32_t
     f->led_only = r->body.led_only;
     if (f->led_only) f->led_since_ns = led_slots_since_ns(r);
     f->keys_max = r->body.keys_max;
-    if (r->body.deadline_ms == 0) f->patience_ns = f->w->config->resp_deadline;
     for (uint32_t i = 0; i < parts; i++) f->parts[i].fan = f;
     request_suspend(r, f, abandon);
     return f;

@@ -50,7 +50,6 @@ struct fan {
     struct kv_slice pattern;
     bool has_pattern;
     uint64_t glob_steps;  /* taken beyond what its keys were allowed */
-    uint64_t patience_ns; /* for a page; 0: the asker's own deadline holds for all of it */
     uint64_t want;        /* SCAN: rows; KVAWAIT: ms */
     struct kv_slice type; /* SCAN TYPE, if has_type */
     bool has_type;

@@ -8,6 +8,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/request/request.h"
+#include "server/request/subrequest.h"
 
 enum { DETAIL_BYTES = 256 };
 
@@ -55,7 +56,7 @@ static void abandon(struct request *r, void *holder)
 {
     struct flush_all *f = holder;
     f->parent = NULL;
-    r->maybe = true; /* its parts go on */
+    request_doubt(r); /* its parts go on */
 }
 
 static void note_failure(struct flush_all *f, enum kv_err err, struct kv_slice detail)
@@ -70,7 +71,7 @@ static void finish(struct flush_all *f)
     struct request *r = f->parent;
     if (r != NULL) {
         request_resume(r, f);
-        r->maybe |= f->may_have_deleted;
+        if (f->may_have_deleted) request_doubt(r);
         if (f->err == KV_OK) succeed(r);
         else request_fail(r, f->err, f->detail[0] != '\0' ? f->detail : NULL);
     }
@@ -92,24 +93,16 @@ static void part_done(struct request *part, const struct kv_reply *reply)
 
 static void part_send(struct flush_all *f, enum kv_op op, uint32_t keyspace)
 {
-    const struct request *parent = f->parent;
-    struct request *part = request_make(parent->w);
+    uint64_t now_ns = env_now_ns(f->parent->w->env);
+    struct subrequest s = {.op = op, .shares_key = kv_op_writes(op), .done = part_done, .owner = f};
+    if (f->deadline_ns != 0) s.deadline_ms = deadline_left_ms(f->deadline_ns, now_ns);
+    struct request *part = subrequest_make(f->parent, s);
     if (part == NULL) {
         note_failure(f, KV_BUSY, kv_str("the node is over limit.queue"));
         return;
     }
-    uint64_t now_ns = env_now_ns(parent->w->env);
-    part->body = (struct kv_request){.op = op, .keyspace = keyspace, .roams = parent->body.roams};
-    if (f->deadline_ns != 0)
-        part->body.deadline_ms = 1 + (f->deadline_ns > now_ns ? (uint32_t)((f->deadline_ns - now_ns) / KV_MS(1)) : 0);
-    if (kv_op_writes(op)) { /* a retry meets the records of its first attempt, in each keyspace */
-        part->body.sequence = parent->body.sequence;
-        memcpy(part->body.client, parent->body.client, sizeof part->body.client);
-    }
-    part->done = part_done;
-    part->owner = f;
+    part->body.keyspace = keyspace;
     part->is_guarded = true;
-    part->patient_ns = parent->patient_ns;
     f->open++;
     request_start(part);
 }
@@ -176,7 +169,7 @@ static bool flush_all(struct request *r)
     }
     *f = plan;
     f->deadline_ns = r->body.deadline_ms != 0 ? r->deadline_ns : 0;
-    r->deadline_ns = UINT64_MAX; /* its parts always answer in time */
+    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER); /* its parts always answer in time */
     worker_job_begin(r->w, &f->job);
     request_suspend(r, f, abandon);
     advance(f);

@@ -44,7 +44,7 @@ bool lines_has(struct line_round round, const struct request *r)
 void lines_fail(struct request *failed, const struct kv_reply *reply)
 {
     bool is_due = failed->deadline_ns <= env_now_ns(failed->w->env) + KV_MS(LINES_TIMEOUT_MS);
-    if (is_due && failed->deadline_ns != 0 && !peer_refuses(reply)) { /* 0: cut short by worker_remove_group() */
+    if (is_due && failed->deadline_ns != DEADLINE_CANCELLED && !peer_refuses(reply)) {
         failed->body.round = 0;
         return;
     }

@@ -102,7 +102,7 @@ bool pace_hold(struct request *r, const struct kv_reply *reply)
     if (reply->value.size > 0) memcpy(h->bytes, reply->value.data, reply->value.size);
     if (reply->detail.size > 0) memcpy(h->bytes + reply->value.size, reply->detail.data, reply->detail.size);
     r->holder = h;
-    r->state = REQUEST_PACED;
+    request_enter(r, REQUEST_PACED);
     r->queue_next = NULL;
     if (p->tail != NULL) {
         p->tail->queue_next = r;

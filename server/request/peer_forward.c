@@ -22,11 +22,11 @@ void peer_forwards_park(struct worker *w, uint32_t node)
     kv_map_init(&forwards->open);
     while (kv_map_next(&old, &cursor, &id, &v)) {
         struct request *r = v;
-        if (r->is_write) r->maybe = true;
+        if (r->is_write) request_doubt(r);
         session_settle(r, false);
         if (request_is_anywhere(r)) kv_choice_forgotten(&forwards->choice);
         if (r->is_in_line && !MUTANT(resend_outlives_timeout)) {
-            if (r->resend_ns < r->deadline_ns) r->deadline_ns = r->resend_ns;
+            request_update_deadline(r, DEADLINE_AT_LATEST, r->resend_ns);
             r->has_lost_link = true;
         }
         request_returned(r, false);
@@ -66,7 +66,7 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
     r->wants_leader = r->wants_leader || (refuses && request_is_anywhere(r));
     request_returned(r, refuses);
     if (refuses) leader_doubted(w, node, r->partition);
-    if (refuses && r->stands) r->maybe = r->doubted;               /* this sending was never taken */
+    if (refuses && r->stands) request_attempt_refused(r);
     bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* who named the partition asks again by itself */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
@@ -75,7 +75,8 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
         worker_turn(w);
         return;
     }
-    if (r->is_write && reply->applied == KV_APPLIED_NO && r->doubted && reply->err != KV_OK && r->tries > 1)
+    bool is_in_doubt = r->outcome == REQUEST_IN_DOUBT;
+    if (r->is_write && reply->applied == KV_APPLIED_NO && is_in_doubt && reply->err != KV_OK && r->tries > 1)
         reply->applied = KV_APPLIED_MAYBE; /* an earlier sending may have taken effect */
     request_finish(r, reply);
 }
@@ -132,7 +133,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     struct kv_request body = r->body;
     body.id = ++forwards->last_id;
     body.hops = r->body.hops + 1;
-    body.is_poll = body.is_poll && (!r->maybe || MUTANT(poll_resent_unlogged));
+    body.is_poll = body.is_poll && (!request_may_have_applied(r) || MUTANT(poll_resent_unlogged));
     uint64_t left_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
     if (left_ns > 2 * round_trip_ns) left_ns -= round_trip_ns; /* so that its last answer comes in time */
     body.deadline_ms = (uint32_t)(left_ns / KV_MS(1) + 1);
@@ -145,17 +146,15 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     assert(frame.size > 0); /* it has its kind */
     flows_send(flows, flow_of(r), frame.data[0], kv_slice(frame.data + 1, frame.size - 1), now);
     if (r->is_write) {
-        uint64_t last = now + KV_MS(KV_REPEAT_MS_MAX); /* it is sent again only while it is surely remembered */
-        if (!r->maybe && r->deadline_ns > last) r->deadline_ns = last;
+        if (!request_may_have_applied(r)) request_update_deadline(r, DEADLINE_KEY_USED, now);
         r->resend_ns = now + before_timeout_ns(left_ns);
-        r->doubted = r->maybe;
-        r->maybe = true;
+        request_attempt_began(r);
     }
     if (request_is_anywhere(r)) {
         r->asked_ns = now;
         kv_choice_asked(&forwards->choice, now);
     }
-    r->state = REQUEST_FORWARDED;
+    request_enter(r, REQUEST_FORWARDED);
     r->context = body.id;
     r->forward_node = node;
     return KV_OK;

@@ -64,8 +64,8 @@ bool request_own(struct request *r)
 
 void request_suspend(struct request *r, void *holder, void (*abandon)(struct request *r, void *holder))
 {
-    assert(r->state != REQUEST_SUSPENDED && holder != NULL);
-    r->state = REQUEST_SUSPENDED;
+    assert(holder != NULL);
+    request_enter(r, REQUEST_SUSPENDED);
     r->holder = holder;
     r->abandon = abandon;
 }
@@ -73,7 +73,7 @@ void request_suspend(struct request *r, void *holder, void (*abandon)(struct req
 void request_resume(struct request *r, const void *holder)
 {
     assert(r->state == REQUEST_SUSPENDED && r->holder == holder);
-    r->state = REQUEST_NEW;
+    request_enter(r, REQUEST_ROUTING);
     r->holder = NULL;
 }
 
@@ -81,7 +81,7 @@ void request_abandon(struct request *r, void *holder)
 {
     assert(r->state == REQUEST_SUSPENDED && r->holder == holder);
     r->abandon(r, holder);
-    r->state = REQUEST_NEW;
+    request_enter(r, REQUEST_ROUTING);
     r->holder = NULL;
 }
 
@@ -105,7 +105,7 @@ static void tell_observers(struct request *r, struct kv_reply *reply)
 bool request_is_patient_still(const struct request *r)
 {
     if (keyspaces_is_ap(r->w, r->body.keyspace)) return patience_was_paused(r->w, r->patient_ns);
-    bool is_at_partition = r->state != REQUEST_SUSPENDED && r->state != REQUEST_NEW;
+    bool is_at_partition = r->state != REQUEST_SUSPENDED && r->state != REQUEST_ROUTING;
     const struct partition *p = is_at_partition ? map_get(r->w, r->partition) : NULL;
     return patience_lasts(r->w, p != NULL && !p->has_ended ? p : NULL, r->patient_ns);
 }
@@ -120,12 +120,13 @@ static bool restarts(struct request *r, const struct kv_reply *reply)
     bool is_timeout = reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY;
     if (!is_timeout || now_ns < r->patient_ns + half_ns || reply->applied != KV_APPLIED_NO) return false;
     bool keeps_order = r->is_write || r->body.is_pipelined;
-    if (keeps_order && (r->maybe || !r->outlasts_elections || w->routing->owner_has_others(r))) return false;
+    if (keeps_order && (request_may_have_applied(r) || !r->outlasts_elections || w->routing->owner_has_others(r)))
+        return false;
     if (r->is_large || r->is_admitted || r->body.hops > 0 || (r->memory == NULL && r->body.arg_count > 0)) return false;
     if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A || w->handlers[r->body.op].start != NULL) return false;
-    bool has_failed_in_parts = r->state == REQUEST_NEW; /* which have had their own patience */
+    bool has_failed_in_parts = r->state == REQUEST_ROUTING; /* which have had their own patience */
     if (has_failed_in_parts ? !patience_was_paused(w, r->patient_ns) : !request_is_patient_still(r)) return false;
-    r->deadline_ns = now_ns + 2 * half_ns;
+    request_update_deadline(r, DEADLINE_RETRIED, now_ns);
     request_park(r, KV_MS(RESTART_MS));
     return true;
 }
@@ -136,6 +137,7 @@ void request_finish(struct request *r, struct kv_reply *reply)
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
     if (reply->err != KV_OK && r->patient_ns != 0 && restarts(r, reply)) return;
+    if (reply->applied == KV_APPLIED_YES) request_advance(r, REQUEST_DECIDED);
     /* Its sender then asks another node. */
     if (reply->err == KV_POISONED && reply->applied == KV_APPLIED_NO && w->poisoned && r->body.hops > 0)
         reply->err = KV_NOT_LEADER;
@@ -145,6 +147,7 @@ void request_finish(struct request *r, struct kv_reply *reply)
     if (r->is_admitted && (breaks_line || peer_refuses(reply))) pace_excuse(r);
     if (r->is_admitted && pace_hold(r, reply)) return;
     if (w->routing->backpressure.is_on && backpressure_delay(r, reply)) return;
+    request_enter(r, REQUEST_ENDED);
     request_open_remove(r);
     reply->id = r->owner_id;
     if (r->is_observed) tell_observers(r, reply);
@@ -164,7 +167,7 @@ void request_fail(struct request *r, enum kv_err err, const char *detail)
 {
     if (r->is_admitted) pace_excuse(r);
     const struct partition *p = map_get(r->w, r->partition);
-    bool maybe = r->maybe && can_take_effect(r) && !MUTANT(maybe_said_no);
+    bool maybe = request_may_have_applied(r) && can_take_effect(r) && !MUTANT(maybe_said_no);
     struct kv_reply reply = {.err = err,
                              .applied = maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
                              .phase = r->phase,
@@ -238,31 +241,23 @@ void request_park(struct request *r, uint64_t delay_ns)
         p->line.is_held = true;
         p->line.blocked_walk = r->w->routing->walk;
     }
-    r->state = REQUEST_PARKED;
+    request_enter(r, REQUEST_PARKED);
     r->w->routing->has_parked = true;
     r->phase = KV_PHASE_WAIT_LEADER;
     r->retry_ns = env_now_ns(r->w->env) + (delay_ns == 0 ? KV_MS(UNWOKEN_MS) : delay_ns);
 }
 
-uint64_t request_patience_ns(const struct request *r)
-{
-    if (r->body.deadline_ms != 0) return KV_MS(r->body.deadline_ms);
-    return r->w->config->resp_deadline + KV_MS(r->body.arg_count / KEYS_PER_MILLISECOND);
-}
-
 bool request_prolong(struct request *r)
 {
     if (r->body.hops > 0) return false;
-    uint64_t until_ns = env_now_ns(r->w->env) + request_patience_ns(r) + KV_SECONDS(1);
-    bool is_remembered = r->trace.started_ns != 0 && until_ns < r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX);
-    if (r->body.deadline_ms == 0 && is_remembered) r->deadline_ns = until_ns;
+    request_update_deadline(r, DEADLINE_LOCK_HELD, env_now_ns(r->w->env));
     return true;
 }
 
 void request_send_back_to_wait(struct request *r)
 {
     struct kv_reply reply = {.err = KV_NOT_LEADER,
-                             .applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
+                             .applied = request_applied(r),
                              .phase = KV_PHASE_ROUTE,
                              .node = r->w->node_id,
                              .partition = r->body.line != 0 ? r->body.line : r->partition,
@@ -284,7 +279,7 @@ static void unqueue(struct request *r)
 {
     struct replica *replica = map_replica(r->w, r->partition);
     bool has_begun = r->state == REQUEST_FORWARDED || r->state == REQUEST_SUSPENDED;
-    if (has_begun && is_administration(r->body.op)) r->maybe = true;
+    if (has_begun && is_administration(r->body.op)) request_doubt(r);
     if (r->state == REQUEST_FORWARDED) {
         peer_forget(r->w->peers, r);
         request_returned(r, false);
@@ -330,16 +325,15 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     bool replicates = replica != NULL && replica->ops->leads(replica);
     if (!replicates && r->state != REQUEST_FORWARDED && r->state != REQUEST_SUSPENDED) return;
     r->allowed_ms += passed_ms;
-    r->deadline_ns += KV_MS(passed_ms);
+    request_update_deadline(r, DEADLINE_EXTENDED, KV_MS(passed_ms));
 }
 
 /* A write that is resent late could fall behind a later one of its connection (lines.h), so it must be the only one. */
 static void allow_for_failure(struct request *r, uint64_t now_ns)
 {
-    uint64_t until_ns = now_ns + r->w->config->resp_deadline / 2;
-    if (r->deadline_ns >= until_ns || r->deadline_ns == 0) return;
+    if (deadline_after(r, DEADLINE_FAILOVER, now_ns) == r->deadline_ns) return;
     if (r->has_lost_link && r->outlasts_elections && r->w->routing->owner_has_others(r)) return;
-    if (request_is_patient_still(r)) r->deadline_ns = until_ns;
+    if (request_is_patient_still(r)) request_update_deadline(r, DEADLINE_FAILOVER, now_ns);
 }
 
 void request_tick(struct worker *w, uint64_t now_ns)

@@ -1,7 +1,9 @@
 #ifndef SERVER_REQUEST_H
 #define SERVER_REQUEST_H
 #include "client/base/prefetch.h"
+#include "server/request/deadline.h"
 #include "server/request/handler.h"
+#include "server/request/lifecycle.h"
 #include "server/request/state.h"
 
 /* Hears how a request ends, before its owner does, and may change the reply. Embed it. */
@@ -40,10 +42,10 @@ struct request {
     uint64_t place; /* among the open ones */
 
     struct worker *w;
-    uint64_t deadline_ns;
+    uint64_t deadline_ns;  /* Only request_update_deadline() changes it. */
     bool is_write, stands; /* stands: in its partition's line of writes */
-    bool maybe;            /* bytes of it left and no answer proved it unapplied */
-    bool doubted;          /* PROPOSED, FORWARDED: it was so already before this attempt */
+    enum request_outcome outcome;
+    bool is_in_flight;     /* Its latest attempt has not been refused (lifecycle.h). */
     bool stamped;          /* its key is of a session, and its one sending is under way (session.h) */
     bool internal;         /* asked by the node itself: may use the system keyspace and what only nodes may write */
     bool is_in_line;       /* FORWARDED: a write, counted in its partition's line */
@@ -64,17 +66,7 @@ struct request {
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
     enum kv_phase phase;
-    enum request_state {
-        REQUEST_NEW,
-        REQUEST_PARKED,
-        REQUEST_COLLECTED,
-        REQUEST_PROPOSED,
-        REQUEST_READING,
-        REQUEST_FORWARDED,
-        REQUEST_SUSPENDED,
-        REQUEST_AWAITING,
-        REQUEST_PACED
-    } state;
+    enum request_state state;
     uint32_t forward_node;
     uint32_t partition;   /* where it was last sent */
     uint32_t range_epoch; /* READING: of the partition when it was routed there */
@@ -112,6 +104,57 @@ static inline const struct request *request_next_or_last(const struct request *r
     return r->queue_next != NULL ? r->queue_next : r;
 }
 
+/* ---- Life cycle: lifecycle.h and deadline.h have the rules. ---- */
+
+static inline void request_enter(struct request *r, enum request_state next)
+{
+    assert((request_transitions[r->state] >> next & 1) != 0);
+    r->state = next;
+}
+
+static inline void request_advance(struct request *r, enum request_outcome outcome)
+{
+    if (outcome > r->outcome) r->outcome = outcome;
+}
+
+/* Notes that the request may have taken effect, whatever happens to it later. */
+static inline void request_doubt(struct request *r)
+{
+    request_advance(r, REQUEST_IN_DOUBT);
+}
+
+/* Notes that the write was proposed or forwarded. An earlier attempt that was not refused leaves it in doubt. */
+static inline void request_attempt_began(struct request *r)
+{
+    assert(r->outcome != REQUEST_DECIDED);
+    if (r->is_in_flight) request_doubt(r);
+    r->is_in_flight = true;
+}
+
+/* Notes that the latest attempt has had no effect, and never will. */
+static inline void request_attempt_refused(struct request *r)
+{
+    r->is_in_flight = false;
+}
+
+static inline bool request_may_have_applied(const struct request *r)
+{
+    return r->is_in_flight || r->outcome != REQUEST_UNAPPLIED;
+}
+
+/* Returns what a failure must tell the client about the request's effect. */
+static inline enum kv_applied request_applied(const struct request *r)
+{
+    return request_may_have_applied(r) ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
+}
+
+static inline void request_update_deadline(struct request *r, enum deadline_event event, uint64_t ns)
+{
+    r->deadline_ns = deadline_after(r, event, ns);
+}
+
+/* ---- Routing ---- */
+
 enum { REQUEST_DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
 enum { KEYS_PER_MILLISECOND = 20 }; /* very many keys take time, so deadlines and locks grow at this rate */
 
@@ -124,12 +167,12 @@ struct request *request_open_next(const struct worker *w, uint64_t *place);
 void request_start(struct request *r);                                     /* routes and runs it */
 bool request_own(struct request *r);                                       /* copies the arguments; false: out of memory, and it has been answered */
 void request_finish(struct request *r, struct kv_reply *reply);            /* whose id becomes the one its owner asked under */
-void request_fail(struct request *r, enum kv_err err, const char *detail); /* applied: no, or maybe if r->maybe */
+void request_fail(struct request *r, enum kv_err err, const char *detail); /* says request_applied() */
 void request_absent(struct request *r);                                    /* no replica of its partition is here: waits for one, inside its deadline */
 /* Takes a request out of routing, to keep it beyond the current call. It must own its arguments if it still needs them.
  * Only its holder may resume it, and nobody may finish, park or route it before that. At its deadline, or when the node
- * stops, abandon() runs instead: the holder forgets the request, sets `maybe` if it may take effect, and does not
- * finish it. The holder need not resume it then, but may. */
+ * stops, abandon() runs instead: the holder forgets the request, calls request_doubt() if it may take effect,
+ * and does not finish it. The holder need not resume it then, but may. */
 void request_suspend(struct request *r, void *holder, void (*abandon)(struct request *r, void *holder));
 void request_resume(struct request *r, const void *holder);
 void request_abandon(struct request *r, void *holder); /* runs abandon(), and resumes it */
@@ -160,7 +203,6 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
                         struct kv_slice key);           /* as above */
 void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
-uint64_t request_patience_ns(const struct request *r);   /* from its start to its deadline */
 bool request_is_patient_still(const struct request *r);  /* patience_lasts(), where it waits now */
 /* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False:
  * it was forwarded, and must be sent back, so that its sender does the same and then asks again. */

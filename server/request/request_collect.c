@@ -51,7 +51,7 @@ bool request_collect(struct request *r, struct partition *p)
     bool is_free = p->replica != NULL && !l->is_held && l->sent.count == 0 && !l->is_fenced;
     if ((!is_free && p->collected == NULL) || !collects(r->w, p)) return false;
     if (!keep_arguments(r)) return true;
-    r->state = REQUEST_COLLECTED;
+    request_enter(r, REQUEST_COLLECTED);
     r->partition = p->id;
     r->queue_next = NULL;
     *p->collected_end = r;
@@ -91,7 +91,7 @@ void request_route_writes(struct partition *p)
         prefetch_behind(request_next_or_last(r));
         next = r->queue_next;
         r->queue_next = NULL;
-        r->state = REQUEST_NEW;
+        request_enter(r, REQUEST_ROUTING);
         request_route(r, p);
     }
 }

@@ -111,7 +111,7 @@ void request_dispatch(struct request *r)
 void request_reroute(struct request *r)
 {
     assert(r->state != REQUEST_SUSPENDED);
-    r->state = REQUEST_NEW;
+    request_enter(r, REQUEST_ROUTING);
     request_dispatch(r);
 }
 

@@ -10,7 +10,7 @@
  *   request_collect.c   holds writes until the end of the turn
  *   request_route.c     takes it to a replica, here or on another node
  *
- * request.c parks and ends requests, and request_open.c lists them. */
+ * request.c parks and ends requests, and request_open.c lists them. lifecycle.h has their states. */
 bool request_open_add(struct worker *w, struct request *r); /* false: out of memory */
 void request_open_remove(struct request *r);
 bool request_is_of_system(const struct request *r); /* of partition 0 */

@@ -106,7 +106,7 @@ void request_start(struct request *r)
         request_fail(r, KV_BAD_ARGUMENT, "no such operation");
         return;
     }
-    r->deadline_ns = worker_event_now_ns(w) + request_patience_ns(r);
+    request_update_deadline(r, DEADLINE_STARTED, worker_event_now_ns(w));
     r->is_write = info->kind == KV_OP_KIND_W;
     if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
     r->stands = r->is_write && !kv_op_is_of_merges(op);

@@ -2,6 +2,7 @@
 
 #include "client/wire/resp.h"
 #include "server/core/limits.h"
+#include "server/request/subrequest.h"
 #include "server/txn/commit/member.h"
 #include "server/txn/txn.h"
 
@@ -84,21 +85,18 @@ static void answered(struct request *asked, const struct kv_reply *reply)
 static void ask(struct watch *watch, enum kv_op op, uint32_t key)
 {
     const struct kv_request *parent = &watch->request->body;
-    struct request *r = request_make(watch->request->w);
+    struct subrequest s = {.op = op,
+                           .args = &parent->args[key],
+                           .arg_count = 1,
+                           .deadline_ms = parent->deadline_ms,
+                           .done = answered,
+                           .owner = watch,
+                           .owner_id = key};
+    struct request *r = subrequest_make(watch->request, s);
     if (r == NULL) {
         reply_with(watch, (struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
         return;
     }
-    r->body = (struct kv_request){.op = op,
-                                  .args = &parent->args[key],
-                                  .arg_count = 1,
-                                  .keyspace = parent->keyspace,
-                                  .deadline_ms = parent->deadline_ms,
-                                  .roams = parent->roams};
-    r->patient_ns = watch->request->patient_ns;
-    r->done = answered;
-    r->owner = watch;
-    r->owner_id = key;
     watch->open++;
     request_start(r);
 }

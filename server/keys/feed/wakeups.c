@@ -98,7 +98,7 @@ bool wakeups_may_wait(const struct request *r)
 void wakeups_forbid(struct request *r)
 {
     uint64_t deadline_ns = worker_event_now_ns(r->w) + KV_MS(ANSWER_MS - 1); /* forwarding rounds up */
-    if (deadline_ns < r->deadline_ns) r->deadline_ns = deadline_ns;
+    request_update_deadline(r, DEADLINE_AT_LATEST, deadline_ns);
 }
 
 void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t turn, uint32_t wait_ms)

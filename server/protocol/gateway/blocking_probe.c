@@ -189,7 +189,7 @@ static void claim_done(struct request_observer *o, struct request *r, struct kv_
 
 static void go_on(struct request *r)
 {
-    r->deadline_ns = worker_event_now_ns(r->w) + r->w->config->resp_deadline;
+    request_update_deadline(r, DEADLINE_PROGRESSED, worker_event_now_ns(r->w));
     request_reroute(r);
 }
 

@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/protocol/resp/gate_resp.h"
 #include "server/request/path.h"
+#include "server/request/subrequest.h"
 
 struct empty_poll {
     struct worker_job job;
@@ -65,7 +66,13 @@ bool empty_poll_start(struct request *r)
 {
     if (!request_own(r)) return true;
     struct empty_poll *p = malloc(sizeof *p);
-    struct request *read = p == NULL ? NULL : request_make(r->w);
+    struct kv_keys keys = keys_of(r);
+    struct subrequest exists = {.op = KV_OP_EXISTS,
+                                .args = &r->body.args[keys.first],
+                                .arg_count = kv_op_has(r->body.op, KV_CMD_MOVES) ? 1 : keys.count,
+                                .done = read_done,
+                                .owner = p};
+    struct request *read = p == NULL ? NULL : subrequest_make(r, exists);
     if (read == NULL) {
         free(p);
         return false;
@@ -74,14 +81,8 @@ bool empty_poll_start(struct request *r)
     worker_job_begin(r->w, &p->job);
     r->phase = KV_PHASE_READ;
     request_suspend(r, p, abandon);
-    struct kv_keys keys = keys_of(r);
-    read->body = (struct kv_request){.op = KV_OP_EXISTS,
-                                     .args = &r->body.args[keys.first],
-                                     .arg_count = kv_op_has(r->body.op, KV_CMD_MOVES) ? 1 : keys.count,
-                                     .keyspace = r->body.keyspace};
     read->internal = true;
-    read->done = read_done;
-    read->owner = p;
+    read->patient_ns = 0; /* The read does not wait for a failover. */
     if (request_own(read)) request_start(read);
     return true;
 }

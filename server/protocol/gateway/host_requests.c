@@ -70,7 +70,7 @@ void host_expire_closing(struct host *h)
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
         if (r->done != request_done || !((const struct conn *)r->owner)->gate.closing) continue;
-        r->deadline_ns = env_now_ns(h->w->env);
+        request_update_deadline(r, DEADLINE_AT, env_now_ns(h->w->env));
         r->outlasts_elections = false;
         r->patient_ns = 0;
     }
@@ -82,8 +82,8 @@ void host_expire_departed(struct host *h, uint64_t now_ns)
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
         if (r->done != request_done || !r->is_write || r->is_large || !conn_has_departed(r->owner)) continue;
-        if (now_ns < r->patient_ns + request_patience_ns(r) || !request_is_patient_still(r)) continue;
-        r->deadline_ns = now_ns;
+        if (now_ns < r->patient_ns + request_timeout_ns(r) || !request_is_patient_still(r)) continue;
+        request_update_deadline(r, DEADLINE_AT, now_ns);
         r->patient_ns = 0;
     }
 }

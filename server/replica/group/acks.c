@@ -57,7 +57,7 @@ void acks_await(struct group *g, struct request *r)
     }
     if (!request_own(r)) return;
     r->retry_ns = end;
-    r->state = REQUEST_AWAITING;
+    request_enter(r, REQUEST_AWAITING);
     r->phase = KV_PHASE_REPLICATE;
     r->partition = g->id;
     r->queue_next = g->acks_head;

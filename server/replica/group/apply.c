@@ -195,7 +195,7 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
  * meanwhile (deposed.h), and then this one cannot follow them. */
 static void route_again(const struct applying *a, struct request *waiting)
 {
-    waiting->maybe = waiting->doubted;
+    request_attempt_refused(waiting);
     bool leads_on = group_leads(a->g) && waiting->term == a->g->lead_term;
     if (!leads_on && waiting->stands && waiting->body.hops == 0 && !waiting->body.pinned) {
         if (deposed_may_resend(a->g, waiting)) request_park(waiting, 1);

@@ -324,7 +324,7 @@ static void apply_resume(struct group *g, uint64_t now_ns)
     g->awaits_memory = false;
     if (store_is_full(g->w->store)) return;
     for (struct request *r = g->waiting_head; r != NULL && r->index <= g->apply_to; r = r->queue_next)
-        if (r->body.deadline_ms == 0 && !r->internal) r->deadline_ns = now_ns + request_patience_ns(r);
+        request_update_deadline(r, DEADLINE_APPLY_BEGAN, now_ns);
 }
 
 /* The rows that a command reads before it turns out to be large can take longer to fetch than resp.deadline. */

@@ -194,7 +194,7 @@ static bool apply_one(struct group *g, const struct log_entry *e, const struct a
         if (r->term == e->term) {
             waiting = r;
         } else { /* another leader's entry stands at or before its index: it never took effect */
-            r->maybe = r->doubted;
+            request_attempt_refused(r);
             if (deposed_may_resend(g, r)) request_park(r, 1);
             else request_fail(r, KV_NOT_LEADER, "another leader took over before it was committed");
         }

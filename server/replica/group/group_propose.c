@@ -238,10 +238,9 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
         request_fail(r, err, NULL);
         return WRITE_FAILED;
     }
-    r->state = REQUEST_PROPOSED;
+    request_enter(r, REQUEST_PROPOSED);
     r->phase = KV_PHASE_REPLICATE;
-    r->doubted = r->maybe;
-    r->maybe = true;
+    request_attempt_began(r);
     r->index = index;
     r->term = raft_term_now(g->raft);
     r->partition = g->id;

@@ -26,7 +26,7 @@ enum proof {
 
 static void read_queue(struct group *g, struct request *r, uint64_t index)
 {
-    r->state = REQUEST_READING;
+    request_enter(r, REQUEST_READING);
     r->phase = KV_PHASE_READ;
     r->index = index;
     r->partition = g->id;

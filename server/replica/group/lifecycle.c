@@ -62,12 +62,12 @@ void worker_remove_group(struct worker *w, struct group *g)
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL;) {
         bool queued = r->state == REQUEST_PROPOSED || r->state == REQUEST_READING || r->state == REQUEST_AWAITING;
-        if (queued && r->partition == g->id) r->deadline_ns = 0; /* the next tick answers it */
+        if (queued && r->partition == g->id) request_update_deadline(r, DEADLINE_AT, DEADLINE_CANCELLED);
     }
     w->routing->deadlines_ns = 0;
-    for (struct request *r = g->waiting_head; r != NULL; r = r->queue_next) r->state = REQUEST_NEW;
-    for (struct request *r = g->reads_head; r != NULL; r = r->queue_next) r->state = REQUEST_NEW;
-    for (struct request *r = g->acks_head; r != NULL; r = r->queue_next) r->state = REQUEST_NEW;
+    for (struct request *r = g->waiting_head; r != NULL; r = r->queue_next) request_enter(r, REQUEST_ROUTING);
+    for (struct request *r = g->reads_head; r != NULL; r = r->queue_next) request_enter(r, REQUEST_ROUTING);
+    for (struct request *r = g->acks_head; r != NULL; r = r->queue_next) request_enter(r, REQUEST_ROUTING);
     kv_map_remove(&w->groups, g->id);
     map_remove_replica(w, g->at);
     group_close(g);

@@ -17,7 +17,7 @@ static bool holds_collection(const struct group *g, struct kv_slice user_key)
 bool poll_may_be_read(const struct request *r)
 {
     return kv_op_has(r->body.op, KV_CMD_POPS) && r->body.level == KV_LEVEL_LINEARIZABLE &&
-           (!r->maybe || MUTANT(poll_resent_unlogged));
+           (!request_may_have_applied(r) || MUTANT(poll_resent_unlogged));
 }
 
 /* Only a stream can exist and have nothing to take. */
@@ -43,7 +43,7 @@ void poll_write(struct group *g, struct request *r)
 {
     assert(r->is_write);
     r->body.is_poll = false;
-    r->state = REQUEST_NEW;
+    request_enter(r, REQUEST_ROUTING);
     if (g->dead || !group_leads(g)) request_park(r, 1);
     else group_write(g, r);
 }

@@ -164,7 +164,7 @@ static void answer(struct scan *s, enum kv_err err)
     struct kv_buf rows = {0};
     size_t live = 0;
     request_resume(r, s);
-    r->deadline_ns = s->deadline_ns;
+    request_update_deadline(r, DEADLINE_AT, s->deadline_ns);
     struct kv_arena memory = {0};
     if (err == KV_OK) err = take_rows(s, &rows, &live, &memory);
     kv_arena_free(&memory);
@@ -267,7 +267,7 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
                                 .keys_only = bytes_max == 0,
                                 .deletions_max = server_limits.scan_deletions};
     s->deadline_ns = r->deadline_ns;
-    r->deadline_ns = UINT64_MAX; /* the page is bounded; it always answers */
+    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER); /* the page is bounded; it always answers */
     s->job.discard = discard;
     worker_job_begin(w, &s->job);
     request_suspend(r, s, abandon);

@@ -109,7 +109,7 @@ bool merge_must_wait(const struct group *g, const struct command *c)
  * never takes effect. */
 static void requests_move(struct group *right)
 {
-    for (struct request *r = right->waiting_head; r != NULL; r = r->queue_next) r->maybe = r->doubted;
+    for (struct request *r = right->waiting_head; r != NULL; r = r->queue_next) request_attempt_refused(r);
     reads_park(right);
     acks_park(right);
 }

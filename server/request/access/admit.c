@@ -183,7 +183,7 @@ static void hold(struct request *r, struct access_caller *caller, const struct e
     uint64_t wait_ns = r->body.deadline_ms != 0 ? KV_MS(r->body.deadline_ms) : r->w->config->resp_deadline;
     *h = (struct held){.r = r, .caller = caller, .peer = peer};
     h->deadline_ns = env_now_ns(r->w->env) + wait_ns;
-    r->deadline_ns = UINT64_MAX;
+    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER);
     request_suspend(r, h, abandon);
     *(a->held == NULL ? &a->held : a->held_end) = h;
     a->held_end = &h->next;

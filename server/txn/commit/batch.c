@@ -37,7 +37,7 @@ void txn_batch_remove(struct txn_member *m)
     m->batch = NULL;
     m->is_settled = m->is_late = false;
     txn_result_free(&m->result);
-    if (m->request != NULL) m->request->deadline_ns = m->expiry_ns;
+    if (m->request != NULL) request_update_deadline(m->request, DEADLINE_AT, m->expiry_ns);
     if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = 0;
     txn_note_news(m->w);
 }
@@ -59,7 +59,7 @@ uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns)
         uint64_t own_ns = m->deadline_ns != 0 ? m->deadline_ns : due_ns;
         if (own_ns > last_ns) last_ns = own_ns;
         if (m->request != NULL && own_ns + KV_MS(TXN_GRACE_MS) < m->expiry_ns)
-            m->request->deadline_ns = own_ns + KV_MS(TXN_GRACE_MS);
+            request_update_deadline(m->request, DEADLINE_AT, own_ns + KV_MS(TXN_GRACE_MS));
         if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = m->patient_ns;
         if (m->patient_ns != 0 && (b->patient_ns == 0 || m->patient_ns < b->patient_ns)) b->patient_ns = m->patient_ns;
     }

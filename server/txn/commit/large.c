@@ -76,7 +76,7 @@ static struct request *detach(struct large *b)
 static void abandon(struct request *r, void *holder)
 {
     struct large *b = holder;
-    if (b->driver.phase == TXN_COMMIT) r->maybe = true;
+    if (b->driver.phase == TXN_COMMIT) request_doubt(r);
     (void)detach(b);
 }
 
@@ -97,8 +97,8 @@ static void reply_failure(struct large *b, enum kv_err err, const char *why)
     struct request *r = detach(b);
     struct kv_reply reply = {.err = err, .phase = r->phase, .detail = why == NULL ? kv_slice(NULL, 0) : kv_str(why)};
     if (why == NULL && d->failure.err == err) reply = d->failure;
-    if (err == KV_TOO_BIG && !r->maybe) reply.value = kv_buf_slice(&b->refusal);
-    reply.applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
+    if (err == KV_TOO_BIG && !request_may_have_applied(r)) reply.value = kv_buf_slice(&b->refusal);
+    reply.applied = request_applied(r);
     reply.node = d->w->node_id;
     request_finish(r, &reply);
 }
@@ -118,7 +118,7 @@ static void begin(struct large *b, enum txn_phase phase, uint32_t first, uint32_
     uint64_t step_ns = d->w->config->resp_deadline > KV_MS(STEP_MS) ? d->w->config->resp_deadline : KV_MS(STEP_MS);
     d->deadline_ns = worker_event_now_ns(d->w) + step_ns;
     if (d->deadline_ns > b->deadline_ns) d->deadline_ns = b->deadline_ns;
-    b->request->deadline_ns = d->deadline_ns + KV_MS(TXN_GRACE_MS);
+    request_update_deadline(b->request, DEADLINE_AT, d->deadline_ns + KV_MS(TXN_GRACE_MS));
     txn_driver_begin(d, phase, first, end);
 }
 
@@ -282,7 +282,7 @@ static void commit_ended(struct large *b, enum kv_err err)
     } else if (err == KV_NOT_FOUND) {
         give_up(b, KV_BUSY, "it lost its locks");
     } else { /* recovery decides from the primary's log */
-        if (b->request != NULL && d->is_in_doubt) b->request->maybe = true;
+        if (b->request != NULL && d->is_in_doubt) request_doubt(b->request);
         reply_failure(b, err, NULL);
         txn_driver_end(d);
     }
@@ -401,11 +401,12 @@ bool large_take(struct request *r, const struct kv_reply *refusal)
     static const struct txn_driver_ops ops = {.answered = answered, .phase_ended = phase_ended, .destroy = destroy};
     struct worker *w = r->w;
     const struct kv_key_rule *rule = txn_rule(w, r->body.keyspace);
-    if (!kv_op_has(r->body.op, KV_CMD_LARGE) || r->body.hops > 0 || r->is_large || r->deadline_ns == 0 ||
-        rule == NULL || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
+    if (!kv_op_has(r->body.op, KV_CMD_LARGE) || r->body.hops > 0 || r->is_large ||
+        r->deadline_ns == DEADLINE_CANCELLED || rule == NULL || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
         return false;
     r->is_large = true;
-    r->maybe = refusal->applied == KV_APPLIED_MAYBE;
+    if (refusal->applied == KV_APPLIED_MAYBE) request_doubt(r);
+    else request_attempt_refused(r);
     if (!request_own(r)) return true;
     struct large *b = calloc(1, sizeof *b);
     if (b == NULL) return false;

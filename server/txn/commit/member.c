@@ -40,11 +40,11 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     m->share_max = server_limits.txn_batch_requests;
     for (uint32_t i = 0; i < r->body.arg_count; i++) m->request_bytes += sizeof *r->body.args + r->body.args[i].size;
 
-    uint64_t last_ns = worker_event_now_ns(r->w) + KV_MS(KV_REPEAT_MS_MAX); /* a repeat must find its record */
     bool is_patient = m->guest.is_guest ? m->guest.header.is_patient : r->body.deadline_ms == 0;
-    if (r->deadline_ns > last_ns || (is_patient && !m->guest.is_guest)) r->deadline_ns = last_ns;
+    if (is_patient && !m->guest.is_guest) request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER);
+    request_update_deadline(r, DEADLINE_KEY_USED, worker_event_now_ns(r->w));
     if (!is_patient) m->deadline_ns = r->deadline_ns;
-    if (!m->guest.is_guest) r->deadline_ns += KV_MS(TXN_GRACE_MS);
+    if (!m->guest.is_guest) request_update_deadline(r, DEADLINE_EXTENDED, KV_MS(TXN_GRACE_MS));
     m->expiry_ns = r->deadline_ns;
     m->patient_ns = m->guest.is_guest && is_patient && !r->body.roams ? worker_event_now_ns(r->w) : r->patient_ns;
     txn_member_begin_wait(m);
@@ -222,7 +222,7 @@ static void answer_origin(struct txn_member *m, struct kv_reply reply, struct tx
     reply.err = KV_OK;
     reply.node = m->w->node_id;
     reply.value = kv_buf_slice(&bytes);
-    r->maybe |= reply.applied != KV_APPLIED_NO;
+    if (reply.applied != KV_APPLIED_NO) request_doubt(r);
     if (bytes.failed) request_fail(r, KV_BUSY, "out of memory");
     else request_finish(r, &reply);
     kv_buf_free(&bytes);
@@ -257,7 +257,7 @@ void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
 void txn_member_fail(struct txn_member *m, struct kv_reply failure)
 {
     assert(failure.err != KV_OK);
-    failure.applied = m->request->maybe && m->request->is_write ? KV_APPLIED_MAYBE : KV_APPLIED_NO;
+    failure.applied = m->request->is_write ? request_applied(m->request) : KV_APPLIED_NO;
     failure.node = m->w->node_id;
     if (m->guest.is_guest)
         answer_origin(m, failure, (struct txn_run_answer){.err = failure.err, .value = failure.value});
@@ -266,9 +266,9 @@ void txn_member_fail(struct txn_member *m, struct kv_reply failure)
 
 static struct kv_reply refusal(const struct request *r, enum kv_err err, const char *why, struct kv_buf *text)
 {
-    if (!r->maybe) resp_put_error(text, "ERR %s%s", why, r->is_write ? " (applied: no)" : "");
+    if (!request_may_have_applied(r)) resp_put_error(text, "ERR %s%s", why, r->is_write ? " (applied: no)" : "");
     return (struct kv_reply){.err = err,
-                             .applied = r->maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
+                             .applied = request_applied(r),
                              .phase = KV_PHASE_PARSE,
                              .node = r->w->node_id,
                              .value = kv_buf_slice(text),

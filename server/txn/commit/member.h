@@ -99,7 +99,7 @@ static inline bool txn_member_may_run_alone(const struct txn_member *m)
     if (m->plan.is_logged_read || !kv_op_writes(m->op)) return m->plan.is_logged_read;
     const struct request *r = m->request;
     return m->guest.is_guest ? m->guest.header.is_pipelined
-                             : r->body.is_pipelined && r->body.sequence == 0 && !r->maybe;
+                             : r->body.is_pipelined && r->body.sequence == 0 && !request_may_have_applied(r);
 }
 /* Its execution has broken a limit of transactions, which it would not have had outside its pipeline. */
 static inline bool txn_member_is_oversized(const struct txn_member *m)
@@ -137,7 +137,7 @@ struct request *txn_member_detach(struct txn_member *m); /* the caller finishes 
 /* Its batch has committed. `reply` says where; the result is filled in. Its messages are published
  * even if it has been answered. */
 void txn_member_succeed(struct txn_member *m, struct kv_reply reply);
-void txn_member_fail(struct txn_member *m, struct kv_reply failure); /* applied: no, or maybe if request.maybe */
+void txn_member_fail(struct txn_member *m, struct kv_reply failure); /* says request_applied() */
 void txn_member_refuse(struct txn_member *m, enum kv_err err, const char *why);
 void txn_member_return(struct txn_member *m); /* a guest, with its verdict */
 /* Finishes a request with an error that both kinds of clients can show. */

@@ -116,7 +116,7 @@ static void fail_members(struct one_phase *o, struct lock_turns *turns)
     {
         struct txn_member *m = txn_member_at(at);
         if (m->request == NULL) continue;
-        m->request->maybe |= is_in_doubt && m->has_effects;
+        if (is_in_doubt && m->has_effects) request_doubt(m->request);
         if (is_in_doubt) txn_member_fail(m, *outcome); /* run again, even a reader might see its follower's write */
         else if (outcome->err == KV_CONFLICT) note_conflict(m, turns);
         else if (is_elsewhere) m->retry_ns = worker_event_now_ns(m->w) + KV_MS(RETRY_MS);
@@ -230,7 +230,7 @@ static void commit(struct execution *e)
     r->internal = true;
     r->owner = o;
     r->done = entry_ended;
-    r->deadline_ns = txn_batch_begin_commit(&o->batch, txn_attempt_ns(w));
+    request_update_deadline(r, DEADLINE_AT, txn_batch_begin_commit(&o->batch, txn_attempt_ns(w)));
     r->patient_ns = o->batch.patient_ns;
     kv_list_each(at, &o->batch.members) r->body.wants_receipt |= txn_member_at(at)->request->body.wants_receipt;
     o->reply_bytes = e->reply_bytes;

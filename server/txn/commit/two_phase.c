@@ -344,7 +344,7 @@ static void commit_ended(struct coordinator *c, enum kv_err err)
         {
             struct txn_member *m = txn_member_at(at);
             if (m->request == NULL) continue;
-            m->request->maybe |= d->is_in_doubt && !m->plan.is_read_only;
+            if (d->is_in_doubt && !m->plan.is_read_only) request_doubt(m->request);
             regroup_fail(c, m, err);
         }
         let_members_go(c);

@@ -22,7 +22,7 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
         m->runs_alone = true;
     } else if (err == KV_TOO_BIG && txn_member_may_read_in_parts(m) && rule != NULL) {
         struct request *r = txn_member_detach(m);
-        if (m->deadline_ns == 0) r->deadline_ns = worker_event_now_ns(d->w) + request_patience_ns(r);
+        if (m->deadline_ns == 0) request_update_deadline(r, DEADLINE_STARTED, worker_event_now_ns(d->w));
         if (!fan_start(r, rule)) request_park(r, 1); /* key by key; or its partitions have merged */
     } else if (err == KV_TOO_BIG || why[0] != 0) {
         txn_member_refuse(m, err, why[0] != 0 ? why : TXN_CACHE_TOO_BIG);

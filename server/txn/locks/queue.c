@@ -383,7 +383,7 @@ static void fail_waiter(struct lock_waiter *w, enum kv_err err)
     static const char why[] = LINES_LOCKED_WHY;
     struct request *r = detach(w);
     w->g->locks->has_changed = true;
-    if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || r->maybe) {
+    if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || request_may_have_applied(r)) {
         request_fail(r, err, why);
         return;
     }

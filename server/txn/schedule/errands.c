@@ -1,6 +1,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/request/subrequest.h"
 #include "server/txn/schedule/scheduler.h"
 
 /* What a transaction needs before it joins a batch. It holds no lock meanwhile, and keeps no batch waiting. */
@@ -74,28 +75,27 @@ bool errands_list_keys(struct transaction *t)
     }
     if (wanted->flush != KV_OP_NONE) m->request->flush = wanted->flush;
     bool has_time = m->deadline_ns != 0 || txn_member_has_time(m);
-    struct request *r = has_time ? request_make(m->w) : NULL;
+    struct kv_slice pattern = wanted->pattern;
+    bool is_trial = wanted->flush != KV_OP_NONE;
+    enum kv_op op = wanted->is_count ? KV_OP_DBSIZE : KV_OP_KEYS;
+    struct subrequest listing = {.op = is_trial ? wanted->flush : op,
+                                 .args = &pattern,
+                                 .arg_count = is_trial || wanted->is_count ? 0 : 1,
+                                 .done = listed,
+                                 .owner = t};
+    struct request *r = has_time ? subrequest_make(m->request, listing) : NULL;
     if (r == NULL) {
         if (has_time) txn_member_fail(m, TXN_BUSY("the node is over limit.queue"));
         else txn_member_refuse(m, KV_TIMEOUT, TXN_LACKING_TEXT);
         return false;
     }
-    struct kv_slice pattern = wanted->pattern;
-    enum kv_op op = wanted->is_count ? KV_OP_DBSIZE : KV_OP_KEYS;
-    r->is_trial = wanted->flush != KV_OP_NONE;
-    r->body = (struct kv_request){.op = r->is_trial ? wanted->flush : op,
-                                  .args = &pattern,
-                                  .arg_count = r->is_trial || wanted->is_count ? 0 : 1,
-                                  .keyspace = m->request->body.keyspace,
-                                  .roams = m->request->body.roams};
+    r->is_trial = is_trial;
     if (wanted->question.op != KV_OP_NONE) {
         r->body.op = wanted->question.op;
         r->body.args = wanted->question.args;
         r->body.arg_count = wanted->question.arg_count;
     }
-    r->patient_ns = m->patient_ns;
-    r->done = listed;
-    r->owner = t;
+    r->patient_ns = m->patient_ns; /* A forwarded transaction is patient although its request is not. */
     t->errands.is_open = true;
     request_start(r);
     return false;
@@ -123,17 +123,14 @@ bool errands_run_alone(struct transaction *t)
         return false;
     }
     const struct kv_request *body = &m->request->body;
-    struct request *r = request_make(m->w);
+    struct subrequest alone = {
+        .op = body->op, .args = body->args, .arg_count = body->arg_count, .done = ran_alone, .owner = t};
+    struct request *r = subrequest_make(m->request, alone);
     if (r == NULL) {
         txn_member_fail(m, TXN_BUSY("the node is over limit.queue"));
         return false;
     }
-    r->body = (struct kv_request){
-        .op = body->op, .args = body->args, .arg_count = body->arg_count, .keyspace = body->keyspace};
-    r->patient_ns = m->patient_ns;
-    m->request->maybe |= kv_op_writes(body->op); /* if it is abandoned meanwhile */
-    r->done = ran_alone;
-    r->owner = t;
+    if (kv_op_writes(body->op)) request_doubt(m->request); /* if it is abandoned meanwhile */
     t->errands.is_open = true;
     if (request_own(r)) request_start(r);
     return false;

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/pubsub/pubsub.h"
+#include "server/request/subrequest.h"
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/script/lend.h"
 
@@ -22,7 +23,7 @@ static uint64_t *publisher_of(const struct txn_member *m)
 static void finish(struct txn_member *m, struct kv_reply reply)
 {
     struct request *r = txn_member_detach(m);
-    if (reply.applied != KV_APPLIED_YES && r->maybe) reply.applied = KV_APPLIED_MAYBE;
+    if (reply.applied != KV_APPLIED_YES && request_may_have_applied(r)) reply.applied = KV_APPLIED_MAYBE;
     if (reply.applied == KV_APPLIED_MAYBE && m->plan.is_read_only) reply.applied = KV_APPLIED_NO;
     if (reply.applied == KV_APPLIED_MAYBE) reply.value = kv_slice(NULL, 0); /* it may say "applied: no" */
     request_finish(r, &reply);
@@ -72,7 +73,7 @@ static void answered(struct request *sent, const struct kv_reply *reply)
         !MUTANT(batch_forgets_sequence)) { /* (2) */
         memcpy(r->body.client, sent->body.client, sizeof r->body.client);
         r->body.sequence = sent->body.sequence;
-        r->maybe = true;
+        request_doubt(r);
     }
     t->sending.request = NULL;
     if (r != NULL) take_answer(t, *reply);
@@ -82,7 +83,9 @@ static void answered(struct request *sent, const struct kv_reply *reply)
 void forward_note_routing(struct request *r)
 {
     struct txn_run_header header;
-    if (r->done != answered || !r->maybe || !txn_run_header_parse(r->body.args[TXN_RUN_HEADER], &header)) return;
+    if (r->done != answered || !request_may_have_applied(r) ||
+        !txn_run_header_parse(r->body.args[TXN_RUN_HEADER], &header))
+        return;
     ((struct transaction *)r->owner)->sending.was_resent = true;
     header.is_sole = false;
     size_t offset = (size_t)(r->body.args[TXN_RUN_HEADER].data - (const uint8_t *)r->memory);
@@ -100,7 +103,7 @@ void forward_tick(struct txn_scheduler *s, uint64_t now_ns)
         if (sent->state != REQUEST_PARKED || t->member.deadline_ns != 0) continue;
         t->sending.leaderless_ns += passed_ns;
         if (t->sending.leaderless_ns >= txn_attempt_ns(s->w) && !request_is_patient_still(sent))
-            sent->deadline_ns = now_ns; /* (3) */
+            request_update_deadline(sent, DEADLINE_AT, now_ns); /* (3) */
     }
 }
 
@@ -154,23 +157,12 @@ static uint64_t deadline_of(const struct txn_member *m)
     return m->deadline_ns == 0 && own_ns < last_ns ? own_ns : last_ns;
 }
 
-static void start_sending(struct transaction *t, struct request *sent, const struct kv_slice *args)
+static void start_sending(struct transaction *t, struct request *sent)
 {
-    const struct kv_request *body = &t->member.request->body;
-    sent->body = (struct kv_request){.op = KV_OP_TXRUN,
-                                     .args = args,
-                                     .arg_count = TXN_RUN_OWN + body->arg_count,
-                                     .keyspace = body->keyspace,
-                                     .sequence = body->sequence,
-                                     .wants_receipt = body->wants_receipt,
-                                     .roams = body->roams};
-    memcpy(sent->body.client, body->client, sizeof sent->body.client);
-    sent->deadline_ns = deadline_of(&t->member);
-    sent->patient_ns = t->member.patient_ns;
+    sent->body.wants_receipt = t->member.request->body.wants_receipt;
+    request_update_deadline(sent, DEADLINE_AT, deadline_of(&t->member));
     sent->is_write = sent->internal = true;
     sent->phase = KV_PHASE_ROUTE;
-    sent->done = answered;
-    sent->owner = t;
     t->stage = STAGE_AWAY;
     t->sending.request = sent;
     t->sending.was_resent = false;
@@ -178,7 +170,8 @@ static void start_sending(struct transaction *t, struct request *sent, const str
     kv_list_append(&sent->w->txn->scheduler->away, &t->in_stage);
     if (request_own(sent)) request_reroute(sent);
     /* It outlives the home's wait, whose error says more than its own timeout. */
-    if (t->stage == STAGE_AWAY && sent->state == REQUEST_FORWARDED) sent->deadline_ns += KV_MS(TXN_GRACE_MS / 2);
+    if (t->stage == STAGE_AWAY && sent->state == REQUEST_FORWARDED)
+        request_update_deadline(sent, DEADLINE_EXTENDED, KV_MS(TXN_GRACE_MS / 2));
 }
 
 bool forward_send(struct transaction *t, struct txn_home home, const struct transaction *before)
@@ -190,13 +183,19 @@ bool forward_send(struct transaction *t, struct txn_home home, const struct tran
     t->sending.home.key = kv_arena_copy(&t->member.plan.memory, home.key); /* it may be that of `before` */
     if (t->sending.home.key.data == NULL) return false;
     struct kv_slice *args = malloc((TXN_RUN_OWN + r->body.arg_count) * sizeof *args);
-    if (args != NULL && make_header(t, before, &header) && gather_sources(t, &sources)) sent = request_make(r->w);
+    struct subrequest run = {.op = KV_OP_TXRUN,
+                             .args = args,
+                             .arg_count = TXN_RUN_OWN + r->body.arg_count,
+                             .shares_key = true,
+                             .done = answered,
+                             .owner = t};
+    if (args != NULL && make_header(t, before, &header) && gather_sources(t, &sources)) sent = subrequest_make(r, run);
     if (sent != NULL) {
         args[TXN_RUN_KEY] = home.key;
         args[TXN_RUN_HEADER] = kv_buf_slice(&header);
         args[TXN_RUN_SOURCES] = kv_buf_slice(&sources);
         memcpy(args + TXN_RUN_OWN, r->body.args, r->body.arg_count * sizeof *args);
-        start_sending(t, sent, args);
+        start_sending(t, sent);
     }
     free(args);
     kv_buf_free(&header);

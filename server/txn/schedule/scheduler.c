@@ -54,7 +54,7 @@ static void abandon(struct request *r, void *holder)
     struct txn_member *m = holder;
     struct transaction *t = transaction_of(m);
     bool is_committing = m->batch != NULL && m->batch->is_committing && m->has_effects;
-    r->maybe |= is_committing || (t->stage == STAGE_AWAY && !m->plan.is_read_only);
+    if (is_committing || (t->stage == STAGE_AWAY && !m->plan.is_read_only)) request_doubt(r);
     (void)txn_member_detach(m);
     transaction_wake(t);
 }

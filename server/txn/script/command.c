@@ -42,7 +42,7 @@ static void abandon(struct request *r, void *holder)
 {
     struct script_call *c = holder;
     c->request = NULL;
-    r->maybe = c->may_change;
+    if (c->may_change) request_doubt(r);
 }
 
 void script_call_release(struct script_call *c)
@@ -81,7 +81,7 @@ void script_call_relay(struct script_call *c, const struct kv_slice *args, uint3
         if (r == NULL) continue;
         r->body = (struct kv_request){.op = KV_OP_SCRIPTRELAY, .args = args, .arg_count = count};
         r->partition = UINT32_MAX;
-        r->deadline_ns = env_now_ns(w->env) + peers_allow_distance(w, KV_MS(RELAY_MS));
+        request_update_deadline(r, DEADLINE_AT, env_now_ns(w->env) + peers_allow_distance(w, KV_MS(RELAY_MS)));
         r->done = relayed;
         r->owner = c;
         c->open++;
@@ -239,7 +239,7 @@ static void start(struct scripts *s, struct request *r, script_subcommand *subco
     *c = (struct script_call){.job.discard = discard, .errand.scripts = s, .request = r, .open = 1};
     worker_job_begin(r->w, &c->job);
     request_suspend(r, c, abandon);
-    r->deadline_ns += 2 * peers_allow_distance(r->w, KV_MS(RELAY_MS));
+    request_update_deadline(r, DEADLINE_EXTENDED, 2 * peers_allow_distance(r->w, KV_MS(RELAY_MS)));
     subcommand(c, r->body.args, r->body.arg_count);
     script_call_release(c);
 }

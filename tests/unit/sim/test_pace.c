@@ -142,7 +142,6 @@ END_TEST
 static void check_arguments(struct request *r, const struct kv_reply *reply)
 {
     ck_assert_int_eq(reply->err, KV_OK);
-    ck_assert_int_eq(r->state, REQUEST_PACED);
     ck_assert(r->body.args == r->memory && kv_slice_eq(r->body.args[0], kv_str("k")));
     *(bool *)r->owner = true;
 }
@@ -162,6 +161,8 @@ START_TEST(a_request_whose_answer_is_held_keeps_its_arguments)
     r->owner = &is_done;
     ck_assert(request_own(r));
     request_start(r);
+    while (!is_done && r->state != REQUEST_PACED && sim_now_ns(sim) < KV_SECONDS(4)) sim_step(sim);
+    ck_assert_msg(!is_done, "the answer was not held");
     sim_run_until(sim, KV_SECONDS(4));
     ck_assert(is_done);
     world_free();
