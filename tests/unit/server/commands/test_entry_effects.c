@@ -35,6 +35,7 @@ struct replay {
 
 static uint32_t draw(struct replay *r, uint32_t below)
 {
+    assert(below > 0);
     r->random = r->random * 6364136223846793005U + 1442695040888963407U;
     return (uint32_t)(r->random >> 33) % below;
 }
@@ -240,6 +241,7 @@ static void apply(struct replay *r, struct kv_txn_command command, const char *l
     if (getenv("ENTRY_TRANSCRIPT") != nullptr) {
         kv_buf_append_u8(&value, 0);
         const char *text = (const char *)kv_buf_slice(&value).data;
+        assert(text != nullptr);
         printf("%016" PRIx64 "\t%s\t%.*s\n", r->digest, line, (int)strcspn(text, "\r\n"), text);
     }
     exec_free(&x);
