@@ -491,6 +491,7 @@ static int run(struct process *p)
     env_uv_signal(p->uv, SIGTERM, on_signal, p);
     env_uv_signal(p->uv, SIGINT, on_signal, p);
     env_uv_signal(p->uv, SIGHUP, on_hangup, p);
+    address_discover_clients(&p->config);
     err = worker_start(p->worker, why, sizeof why);
     if (err == KV_OK && first_start_was_member(c, store_id(p->worker->store)))
         accident_outgrown(p->worker, "the file KEY.used beside its key says that the node had");

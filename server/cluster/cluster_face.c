@@ -3,6 +3,7 @@
 #include <sodium.h>
 
 #include "client/base/key.h"
+#include "server/cluster/client_address.h"
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
@@ -78,15 +79,13 @@ static void name_of(const uint8_t *key, char name[41])
 bool cluster_face_node_next(void *node, uint32_t *cursor, struct gate_node *out)
 {
     const struct worker *w = node;
-    const struct config *c = w->config;
     const struct nodes_entry *n;
     do n = nodes_at(w, (*cursor)++);
     while (n != NULL && (n->state == KV_NODE_REMOVED || (n->resp_cluster == 0 && n->id != w->node_id)));
     if (n == NULL) return false;
+    struct client_address address = client_address_of(w, n); /* gateway/own_address.h replaces a wildcard */
     n = peers_locate(w->peers, n);
-    *out = (struct gate_node){.id = n->id, .host = n->host, .native = n->native, .cluster = n->resp_cluster};
-    if (nodes_are_one(w) && c->native_advertise[0] == '\0') /* nobody else was told another */
-        out->host = c->resp_host;                           /* gateway/own_address.h replaces a wildcard */
+    *out = (struct gate_node){.id = n->id, .host = address.host, .native = n->native, .cluster = address.cluster};
     name_of(n->key, out->name);
     out->is_self = out->id == w->node_id;
     out->is_connected = out->is_self || peer_connected(w->peers, out->id);

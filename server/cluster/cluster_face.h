@@ -17,7 +17,7 @@ struct gate_range { /* slots that always have one leader: a partition's */
 };
 struct gate_node {
     uint32_t id;
-    const char *host;         /* where peers and clients find it; lives as long as the node */
+    const char *host;         /* where clients find it; lives as long as the node */
     uint16_t native, cluster; /* ports; cluster 0: it has no such face */
     char name[41];            /* 40 hex digits, the same whoever is asked */
     bool is_self, is_connected;

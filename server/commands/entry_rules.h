@@ -62,6 +62,7 @@ enum entry_rule {
     ENTRY_REMOVED_USERS = 5,        /* the access table records that it has had a user */
     ENTRY_SMALL_LOGGED_READS = 6,   /* a logged read that needs much memory records no reply */
     ENTRY_RECENT_PAYLOADS = 6,      /* RESTORE takes the payloads of Redis 8.10 and 8.12, and of Valkey 9.2 */
+    ENTRY_OWN_DATABASE_ZERO = 6,    /* a user's starting keyspace stays its database 0 despite a right on `default` */
 };
 /* clang-format on */
 

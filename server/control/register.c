@@ -66,6 +66,16 @@ static uint32_t all_of(uint32_t roles)
     return roles == 0 ? KV_NODE_ROLES_ALL : roles;
 }
 
+/* A port that cluster.nodes gives as 0 stays hidden from clients. */
+static void take_redis_ports(const struct config *c, struct nodes_entry *now)
+{
+    const struct config_node *listed = config_node(c, now->id);
+    bool hides_resp = listed != nullptr && listed->resp == 0;
+    bool hides_cluster = listed != nullptr && listed->resp_cluster == 0;
+    nodes_ports_set(now, hides_resp ? now->resp : (uint16_t)c->resp_port,
+                    hides_cluster ? now->resp_cluster : (uint16_t)c->resp_cluster_port);
+}
+
 /* As the row of this node would be if it had been started as it is now; false: it is. What nobody configured stays. */
 static bool is_otherwise(const struct worker *w, const struct nodes_entry *self, struct nodes_entry *now)
 {
@@ -84,7 +94,10 @@ static bool is_otherwise(const struct worker *w, const struct nodes_entry *self,
         now->native = address.port;
         nodes_ports_set(now, has_redis ? (uint16_t)c->resp_port : 0, has_redis ? (uint16_t)c->resp_cluster_port : 0);
     }
-    return has_others || has_moved || strcmp(now->zone, self->zone) != 0 || now->capacity != self->capacity;
+    if (address_reaches_redis(c)) take_redis_ports(c, now);
+    bool has_other_ports = now->resp != self->resp || now->resp_cluster != self->resp_cluster;
+    return has_others || has_moved || has_other_ports || strcmp(now->zone, self->zone) != 0 ||
+           now->capacity != self->capacity;
 }
 
 /* The rows are what counts for its replicas; it goes on asking until they say what it was started with. Only one of the nodes that

@@ -40,6 +40,7 @@ static int compare(const struct access_row *row, const struct access_row *key)
 {
     if (row->kind != key->kind) return row->kind < key->kind ? -1 : 1;
     for (uint32_t i = 0; i < kinds[row->kind].key_words && key->words[i] != NULL; i++) {
+        assert(row->words[i] != nullptr);
         int order = strcmp(row->words[i], key->words[i]);
         if (order != 0) return order;
     }
@@ -94,18 +95,45 @@ static bool is_anonymous(const struct access_table *t, const char *user)
     return row != NULL && strcmp(row->words[1], ACCESS_NO_PASSWORD) == 0;
 }
 
+static bool may_use_default(const struct access_table *t, const char *user)
+{
+    return access_table_find(t, ACCESS_ROW_GRANT, user, ACCESS_ALL) != NULL ||
+           access_table_find(t, ACCESS_ROW_GRANT, user, "default") != NULL;
+}
+
 const char *access_table_start_implied(const struct access_table *t, const char *user)
 {
     const struct access_row *first = access_table_find(t, ACCESS_ROW_GRANT, user, NULL);
-    bool uses_default = access_table_find(t, ACCESS_ROW_GRANT, user, ACCESS_ALL) != NULL ||
-                        access_table_find(t, ACCESS_ROW_GRANT, user, "default") != NULL;
-    return first == NULL || uses_default || is_anonymous(t, user) ? "default" : first->words[1];
+    return first == NULL || may_use_default(t, user) || is_anonymous(t, user) ? "default" : first->words[1];
 }
 
 const char *access_table_start(const struct access_table *t, const char *user)
 {
     const struct access_row *start = access_table_attribute(t, ACCESS_START, user);
     return start != NULL && !is_anonymous(t, user) ? start->words[1] : access_table_start_implied(t, user);
+}
+
+bool access_table_has_own_zero(const struct access_table *t, const char *user)
+{
+    return strcmp(access_table_start(t, user), "default") != 0 &&
+           (access_table_attribute(t, ACCESS_OWN_ZERO, user) != nullptr || !may_use_default(t, user));
+}
+
+const char *access_table_next_name(const struct access_table *t, const char *prefix, uint32_t *cursor)
+{
+    uint32_t at = *cursor != 0 ? *cursor : lower_bound(t, &(struct access_row){ACCESS_ROW_SETTING, {prefix}});
+    if (at == t->count || t->rows[at].kind != ACCESS_ROW_SETTING) return nullptr;
+    *cursor = at + 1;
+    const char *setting = t->rows[at].words[0];
+    return strncmp(setting, prefix, strlen(prefix)) == 0 ? setting + strlen(prefix) : nullptr;
+}
+
+/* A slash would make the setting a user's attribute, and a comma separates the fields of INFO. */
+bool access_is_master_name(struct kv_slice name)
+{
+    for (size_t i = 0; i < name.size; i++)
+        if (name.data[i] <= ' ' || name.data[i] > '~' || name.data[i] == '/' || name.data[i] == ',') return false;
+    return name.size > 0 && name.size <= ACCESS_MASTER_BYTES_MAX;
 }
 
 bool access_table_put(struct access_table *t, struct access_row row)

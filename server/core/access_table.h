@@ -26,8 +26,20 @@
 
 #define ACCESS_HAD_USERS "had-users" /* a setting from the first removal of a user on: a restore then adds none */
 
+/* Sentinel's master names are the settings PREFIX + NAME (protocol/sentinel/names.h). */
+#define ACCESS_MASTER         "master:"       /* the operator has set the name */
+#define ACCESS_MASTER_ASKED   "master-asked:" /* a client has used it while none was set */
+#define ACCESS_MASTER_DEFAULT "mymaster"
+enum {
+    ACCESS_MASTERS_MAX = 128,
+    ACCESS_MASTER_BYTES_MAX = 100,
+    ACCESS_MASTER_SETTING_BYTES = sizeof ACCESS_MASTER_ASKED + ACCESS_MASTER_BYTES_MAX
+};
+bool access_is_master_name(struct kv_slice name);
+
 /* A user's attribute is the setting PREFIX + USER. */
 #define ACCESS_START        "start/"        /* the keyspace in which its Redis connections start */
+#define ACCESS_OWN_ZERO     "own-zero/"     /* that keyspace is its database 0, even with a right on `default` */
 #define ACCESS_OLD_PASSWORD "old-password/" /* an Argon2id line that is still accepted */
 
 enum {
@@ -81,6 +93,10 @@ const char *access_row_user(const struct access_row *row);
 const char *access_table_start(const struct access_table *t, const char *user);
 /* `default` if the user may use that or has no grant, and else the first keyspace that it has a grant on. */
 const char *access_table_start_implied(const struct access_table *t, const char *user);
+/* Whether the user's database 0 is the keyspace that it starts in, and not `default`. */
+bool access_table_has_own_zero(const struct access_table *t, const char *user);
+/* Returns what follows `prefix` in the name of the next setting that has it, or NULL. *cursor starts at 0. */
+const char *access_table_next_name(const struct access_table *t, const char *prefix, uint32_t *cursor);
 
 /* Adds the row, or replaces the one with its key. The words are borrowed until the table is freed. False: no memory. */
 bool access_table_put(struct access_table *t, struct access_row row);

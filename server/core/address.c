@@ -75,6 +75,34 @@ bool address_discover(struct config *c, const struct nodes_entry *stored, char *
     return true;
 }
 
+/* True if `host` stands for an address of this machine, but not for the address `listening`. */
+static bool is_other_interface(const char *host, const char *listening)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_DGRAM}, *list, *own;
+    bool is_local = false, is_same = false;
+    if (getaddrinfo(listening, "0", &hints, &own) != 0) return false;
+    if (getaddrinfo(host, "0", &hints, &list) != 0) list = nullptr;
+    for (const struct addrinfo *a = list; a != nullptr; a = a->ai_next) {
+        int fd = socket(a->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+        is_local |= fd >= 0 && bind(fd, a->ai_addr, a->ai_addrlen) == 0;
+        is_same |= a->ai_addrlen == own->ai_addrlen && memcmp(a->ai_addr, own->ai_addr, a->ai_addrlen) == 0;
+        if (fd >= 0) close(fd);
+    }
+    if (list != nullptr) freeaddrinfo(list);
+    freeaddrinfo(own);
+    return is_local && !is_same;
+}
+
+/* The advertised address stays if it may lead to resp.host: certificates know it, and it may be that of a NAT. */
+void address_discover_clients(struct config *c)
+{
+    if (c->resp_advertise[0] != '\0' || kind_of(c->resp_host) == KV_HOST_WILDCARD || !address_reaches_redis(c)) return;
+    struct env_addr advertised = address_advertised(c);
+    const char *native = kind_of(c->native_host) != KV_HOST_WILDCARD ? c->native_host : kv_host_name(advertised.host);
+    if (kind_of(native) != KV_HOST_WILDCARD && is_other_interface(native, c->resp_host))
+        memcpy(c->resp_advertise, c->resp_host, sizeof c->resp_advertise);
+}
+
 struct env_addr address_advertised(const struct config *c)
 {
     const struct config_node *listed = config_node(c, (uint32_t)c->node_id);
@@ -86,7 +114,8 @@ struct env_addr address_advertised(const struct config *c)
 
 bool address_reaches_redis(const struct config *c)
 {
-    return kind_of(c->resp_host) != KV_HOST_LOOPBACK || kind_of(address_advertised(c).host) == KV_HOST_LOOPBACK;
+    return c->resp_advertise[0] != '\0' || kind_of(c->resp_host) != KV_HOST_LOOPBACK ||
+           kind_of(address_advertised(c).host) == KV_HOST_LOOPBACK;
 }
 
 struct env_addr address_dialled_from(const struct config *c)

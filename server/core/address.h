@@ -11,10 +11,12 @@ void address_defaults(struct config *c);
  * the route to cluster.join, else the address that it had. `stored` is its entry in the data directory, or NULL.
  * Blocking. False: cluster.join cannot be resolved or reached, and `why` says so. */
 bool address_discover(struct config *c, const struct nodes_entry *stored, char *why, size_t why_size);
+/* Sets resp.advertise to resp.host if it is empty and the Redis ports listen on a second network. Blocking. */
+void address_discover_clients(struct config *c);
 
 /* native.advertise, else the node's entry of cluster.nodes, else native.host. */
 struct env_addr address_advertised(const struct config *c);
-/* False: Redis listens on loopback although the node is advertised beyond it. */
+/* False: Redis listens on loopback although the node is advertised beyond it, and no proxy is announced. */
 bool address_reaches_redis(const struct config *c);
 struct env_addr address_dialled_from(const struct config *c); /* an empty host: any */
 /* Whether the configuration gives this node another address than the list of nodes has. */

@@ -331,6 +331,9 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
     if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] &&
         c->places[CONFIG_ROW_resp_sentinel_port] == CONFIG_PLACE_DEFAULT)
         c->resp_sentinel_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 4 ? 0 : c->resp_port + 4;
+    if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] &&
+        c->places[CONFIG_ROW_resp_replica_port] == CONFIG_PLACE_DEFAULT)
+        c->resp_replica_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 5 ? 0 : c->resp_port + 5;
     return err;
 }
 
@@ -606,8 +609,12 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->resp_cluster_port != 0 && c->resp_cluster_port == c->native_port && strcmp(c->resp_host, c->native_host) == 0)
         (void)refuse_at(c, CONFIG_ROW_resp_cluster_port, CONFIG_ROW_native_port, why, why_size,
                          "resp.cluster_port: the same as native.port; unless given it is resp.port + 2, 0 turns it off");
-    if ((c->resp_port | c->resp_cluster_port | c->resp_sentinel_port) != 0 && c->resp_password[0] == '\0' &&
-        c->resp_users[0] == '\0' && !c->resp_require_auth && !is_loopback(c->resp_host))
+    enum kv_host_kind announced = kv_host_kind(kv_str(c->resp_advertise));
+    if (c->resp_advertise[0] != '\0' && (announced == KV_HOST_INVALID || announced == KV_HOST_WILDCARD))
+        (void)refuse_at(c, CONFIG_ROW_resp_advertise, CONFIG_ROW_resp_advertise, why, why_size,
+                        "resp.advertise: not one host name or IP address; a port belongs in resp.advertise_port");
+    if ((c->resp_port | c->resp_cluster_port | c->resp_sentinel_port | c->resp_replica_port) != 0 &&
+        c->resp_password[0] == '\0' && c->resp_users[0] == '\0' && !c->resp_require_auth && !is_loopback(c->resp_host))
         (void)refuse_at(c, CONFIG_ROW_resp_host, CONFIG_ROW_resp_host, why, why_size,
                         "resp.host: %s is beyond loopback and neither resp.password nor resp.users is set; make a line "
                         "of either with `kvctl passwd`, or set resp.require_auth",

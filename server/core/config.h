@@ -81,8 +81,22 @@
     X(resp_sentinel_port, "resp.sentinel_port", NUMBER, "7404", 0, 65535,                                              \
       "port for Redis Sentinel clients, with the address and users of the Redis port; if not set, resp.port + 4 if "   \
       "that port is free; 0 turns it off")                                                                             \
-    X(resp_sentinel_names, "resp.sentinel_names", TEXT, "mymaster,myprimary,kvd", 1, 255,                              \
-      "comma-separated names that SENTINEL MASTERS lists; redis-py needs its own here, other clients may use any")     \
+    X(resp_replica_port, "resp.replica_port", NUMBER, "7405", 0, 65535,                                                \
+      "port on which Sentinel lists this node as a replica; if not set, resp.port + 5 if that port is free and the "   \
+      "cluster has other nodes; 0 turns it off")                                                                       \
+    X(resp_advertise, "resp.advertise", TEXT, "", 0, 254,                                                              \
+      "name or address that Sentinel, MOVED and CLUSTER give for this node; if empty, resp.host if that is on a "      \
+      "second network, and else the address that other nodes use")                                                     \
+    X(resp_advertise_port, "resp.advertise_port", NUMBER, "0", 0, 65535,                                               \
+      "port at which clients reach resp.port, behind NAT; 0 means resp.port")                                          \
+    X(resp_advertise_cluster_port, "resp.advertise_cluster_port", NUMBER, "0", 0, 65535,                               \
+      "port at which clients reach resp.cluster_port; 0 means that it is shifted as far as resp.port is")              \
+    X(resp_advertise_sentinel_port, "resp.advertise_sentinel_port", NUMBER, "0", 0, 65535,                             \
+      "port at which clients reach resp.sentinel_port; 0 means that it is shifted as far as resp.port is")             \
+    X(resp_advertise_replica_port, "resp.advertise_replica_port", NUMBER, "0", 0, 65535,                               \
+      "port at which clients reach resp.replica_port; 0 means that it is shifted as far as resp.port is")              \
+    X(resp_sentinel_names, "resp.sentinel_names", TEXT, "", 0, 255,                                                    \
+      "comma-separated master names that this node answers to while `kvctl sentinel set` has given the cluster none")  \
     X(resp_sentinel_open, "resp.sentinel_open", BOOL, "false", 0, 1,                                                   \
       "answer on the Sentinel port without a login; it tells only the addresses of the nodes")                         \
     X(resp_password, "resp.password", TEXT, "", 0, 255,                                                                \

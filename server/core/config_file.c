@@ -113,7 +113,7 @@ static bool join_words(struct reader *r, const yaml_node_t *value, char out[CONF
 static bool takes_list(const char *key)
 {
     return strcmp(key, "node.roles") == 0 || strcmp(key, "http.names") == 0 || strcmp(key, "http.origins") == 0 ||
-           strcmp(key, "log.level") == 0;
+           strcmp(key, "log.level") == 0 || strcmp(key, "resp.sentinel_names") == 0;
 }
 
 static enum kv_err roles_field(struct reader *r, struct config_node *out, const yaml_node_t *value)

@@ -32,7 +32,14 @@ static void publish(struct worker *w, const struct change_record *record, const 
     }
     kv_buf_append_slice(channel, suffix);
     struct pubsub_message m = {.keyspace = record->keyspace, .channel = kv_buf_slice(channel), .payload = payload};
-    if (!channel->failed) pubsub_deliver_event(w, &m, is_own);
+    if (channel->failed) return;
+    pubsub_deliver_event(w, &m, is_own);
+    if (record->keyspace == KV_KEYSPACE_DEFAULT || !pubsub_has_own_zero(w)) return;
+    struct kv_buf of_zero = {};
+    kv_buf_printf(&of_zero, "__%s@0__:", family);
+    kv_buf_append_slice(&of_zero, suffix);
+    if (!of_zero.failed) pubsub_deliver_event_of_zero(w, &m, kv_buf_slice(&of_zero));
+    kv_buf_free(&of_zero);
 }
 
 bool notify_is_on(const struct worker *w, char class)

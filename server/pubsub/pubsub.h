@@ -38,6 +38,7 @@ struct pubsub_change { /* every message to PUBSUB_KEY and the kinds after it */
 struct subscriber {    /* embed it; subscriber_init() first */
     uint32_t keyspace; /* PUBSUB lists the subscriptions that it adds from now on to the users of this one */
     bool hears_own_share; /* of keyspace events: a cluster client subscribes on every node */
+    uint32_t own_zero;    /* the keyspace whose events it hears as those of database 0; 0: `default` */
     bool (*may_hear)(struct subscriber *s, uint32_t keyspace);
     /* `pattern` is NULL unless it matched by one. Must not subscribe or unsubscribe. *copy is NULL for the first
      * receiver of a message, and keeps its value for the others. */
@@ -76,6 +77,10 @@ int64_t pubsub_deliver(struct worker *w, const struct pubsub_message *m);   /* r
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m); /* only counts them */
 /* A keyspace event. `is_own`: the cluster port of this node reports it, and not that of another. */
 void pubsub_deliver_event(struct worker *w, const struct pubsub_message *m, bool is_own);
+/* The same event on `channel`, its name in database 0, for the subscribers whose own_zero is its keyspace. A pattern
+ * that has matched the event already does not match again. */
+void pubsub_deliver_event_of_zero(struct worker *w, const struct pubsub_message *m, struct kv_slice channel);
+bool pubsub_has_own_zero(const struct worker *w); /* false: no subscriber has had one */
 /* Describes who would receive a keyspace's messages, so that another node can count them. It appends nothing
  * without subscribers. False: that takes more than bytes_max, or memory is out. */
 bool pubsub_audience(struct worker *w, uint32_t keyspace, size_t bytes_max, struct kv_buf *out);

@@ -36,6 +36,8 @@ struct pubsub { /* worker.pubsub; made by the first subscription or message */
     uint32_t tick_payers;      /* subscribers that those were charged to */
     struct kv_list costly;     /* subscribers that the message at hand has dropped */
     bool is_others_event;      /* that message is not for subscribers that hear only their node's share */
+    bool is_event, has_own_zero;
+    const struct pubsub_message *original; /* of the event that is being delivered as one of database 0 */
     struct pubsub_relays relays;
 };
 
@@ -147,6 +149,7 @@ enum kv_err subscriber_add(struct subscriber *s, enum pubsub_kind kind, struct k
 {
     struct pubsub *p = pubsub_of(s->w);
     if (p == NULL) return KV_NO_MEMORY;
+    p->has_own_zero |= s->own_zero != 0;
     struct topic *t = topic_find(p, kind, name);
     if (t != NULL && kv_map_get(&s->by_topic, t->id) != NULL) return KV_OK;
     if (s->size_bytes + name.size + SUBSCRIPTION_OVERHEAD_BYTES > SUBSCRIBER_BYTES_MAX) return KV_TOO_BIG;
@@ -311,6 +314,14 @@ static void forget_costly(struct pubsub *p)
 
 /* ---- messages ---- */
 
+/* A subscriber with a database 0 of its own hears that keyspace under the number, and not `default`. */
+static bool is_for_other_database(const struct subscriber *s, const struct pubsub_message *m)
+{
+    const struct pubsub *p = s->w->pubsub;
+    if (p->original != nullptr) return s->own_zero != m->keyspace;
+    return p->is_event && s->own_zero != 0 && m->keyspace == KV_KEYSPACE_DEFAULT;
+}
+
 /* With `copy` NULL, both only count. */
 static int64_t reach_topic(struct topic *t, const struct pubsub_message *m, struct host_shared **copy)
 {
@@ -319,6 +330,7 @@ static int64_t reach_topic(struct topic *t, const struct pubsub_message *m, stru
     {
         struct subscriber *s = container_of(at, struct subscription, in_topic)->subscriber;
         if ((s->hears_own_share && s->w->pubsub->is_others_event) || !s->may_hear(s, m->keyspace)) continue;
+        if (is_for_other_database(s, m)) continue;
         if (copy != NULL) s->deliver(s, m, t->kind == PUBSUB_PATTERN ? &t->name : NULL, copy);
         receivers++;
     }
@@ -333,6 +345,7 @@ static int64_t reach(struct worker *w, const struct pubsub_message *m, struct ho
     kv_list_each(at, &w->pubsub->topics[PUBSUB_PATTERN])
     {
         t = container_of(at, struct topic, in_kind);
+        if (w->pubsub->original != nullptr && topic_matches(w->pubsub, t, w->pubsub->original)) continue;
         if (topic_matches(w->pubsub, t, m)) receivers += reach_topic(t, m, copy);
     }
     forget_costly(w->pubsub);
@@ -349,8 +362,23 @@ void pubsub_deliver_event(struct worker *w, const struct pubsub_message *m, bool
 {
     if (w->pubsub == NULL) return;
     w->pubsub->is_others_event = !is_own;
+    w->pubsub->is_event = true;
     (void)pubsub_deliver(w, m);
-    w->pubsub->is_others_event = false;
+    w->pubsub->is_others_event = w->pubsub->is_event = false;
+}
+
+bool pubsub_has_own_zero(const struct worker *w)
+{
+    return w->pubsub != nullptr && w->pubsub->has_own_zero;
+}
+
+void pubsub_deliver_event_of_zero(struct worker *w, const struct pubsub_message *m, struct kv_slice channel)
+{
+    struct pubsub_message renamed = *m;
+    renamed.channel = channel;
+    w->pubsub->original = m;
+    (void)pubsub_deliver(w, &renamed);
+    w->pubsub->original = nullptr;
 }
 
 int64_t pubsub_receivers(struct worker *w, const struct pubsub_message *m)

@@ -45,9 +45,12 @@ def node_of(host):
 
 
 def master_by(node):
-    reply = Redis(node, port=SENTINEL)("SENTINEL", "get-master-addr-by-name", "any-name")
-    assert reply is None or int(reply[1]) == PORT, reply
-    return reply and node_of(reply[0])
+    try:
+        reply = Redis(node, port=SENTINEL)("SENTINEL", "get-master-addr-by-name", "orders")
+    except (EOFError, ConnectionResetError):  # it knows none
+        return None
+    assert int(reply[1]) == PORT, reply
+    return node_of(reply[0])
 
 
 def agreed_master(nodes):
@@ -75,10 +78,9 @@ def test_discovery():
     assert [m[b"name"] for m in masters] == [b"mymaster", b"orders"], masters
     for m in masters:
         assert (node_of(m[b"ip"]), m[b"flags"], m[b"num-other-sentinels"]) == (master, b"master", b"2"), m
-    assert fields(s("SENTINEL", "MASTER", "x"))[b"name"] == b"x"
-    others = [fields(other) for other in s("SENTINEL", "SENTINELS", "x")]
+    assert fields(s("SENTINEL", "MASTER", "orders"))[b"name"] == b"orders"
+    others = [fields(other) for other in s("SENTINEL", "SENTINELS", "orders")]
     assert [(node_of(o[b"ip"]), int(o[b"port"])) for o in others] == [(2, SENTINEL), (3, SENTINEL)], others
-    assert s("SENTINEL", "REPLICAS", "x") == s("SENTINEL", "SLAVES", "x") == []
     assert s("ROLE") == [b"sentinel", [b"mymaster", b"orders"]] and Redis(master)("ROLE")[0] == b"master"
     assert b"redis_mode:sentinel" in s("INFO") and b"sentinel_masters:2" in s("INFO", "sentinel")
     assert fields(s("HELLO", 2))[b"mode"] == b"sentinel"
@@ -87,7 +89,7 @@ def test_discovery():
     for words in ("SENTINEL FAILOVER x", "SENTINEL MASTER", "SENTINEL what", "CLIENT KILL TYPE normal", "CLIENT LIST"):
         assert s(*words.split()).startswith(b"-ERR"), words
     for number in range(300):  # more names than a node remembers
-        assert s("SENTINEL", "get-master-addr-by-name", f"name{number}")
+        assert s("SENTINEL", "get-master-addr-by-name", f"name{number}") is None
     assert s("SUBSCRIBE", "x" * 129).startswith(b"-ERR a connection")
     assert s("PSUBSCRIBE", "*") == [b"psubscribe", b"*", 1]
     assert Redis(1)("PUBLISH", "secret", "x") == 0 and s("PING") == [b"pong", b""]
@@ -180,7 +182,7 @@ def test_cut():
     master = agreed_master(rest)
     for node in rest:
         names = []
-        while b"any-name" not in names:
+        while b"orders" not in names:
             name, *addresses = watchers[node].read()[2].split()
             assert node_of(addresses[0]) == lost and node_of(addresses[2]) in rest, addresses
             names.append(name)
@@ -196,7 +198,7 @@ def test_cut():
     for words in ("PING", "ROLE", "GET k", "BRPOP jobs 1", "SUBSCRIBE news", "PUBLISH news x"):
         c = Redis(lost)
         assert c(*words.split()).startswith(b"-LOADING") and is_closed(c), words
-    assert master_by(lost) is None and Redis(lost, port=SENTINEL)("SENTINEL", "MASTERS") == []
+    assert master_by(lost) is None
     for method in ("GET", "OPTIONS"):
         assert [probe(node, method, "/readyz?exclude=partitions,catchup") for node in (lost, master)] == [503, 200]
     new = Redis(lost)

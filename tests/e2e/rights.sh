@@ -220,4 +220,4 @@ cluster kill 1 >/dev/null && cluster kill 2 >/dev/null && cluster kill 3 >/dev/n
 started="$started $!"
 until_ok 20 grep -q serving "$T/alone.log" || die "node 3 does not start"
 told "it still wants a password" NOAUTH "$(redis-cli -h 127.0.0.3 -p "$P" GET k)"
-told "and knows the rights" NOPERM "$(redis 3 clerk 'SELECT 0' 'GET k')"
+told "and knows the rights" NOPERM "$(redis 3 clerk 'SELECT default' 'GET k')"

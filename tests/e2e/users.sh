@@ -2,6 +2,7 @@
 # Users of the Redis ports: bound to a keyspace or not, known on every node, on both ports; read again on SIGHUP, which ends
 # the connections of those that are gone or are not what they were; and every line that is refused, with its place.
 . "$(dirname "$0")/lib.sh"
+export KVD_RESP_REPLICA_PORT=0 # another server takes P + 5
 U=$T/users
 user() { # NAME PASSWORD [KEYSPACE]
     printf '%s\n' "$2" | "$B/kvctl" passwd --user "$1" ${3+--keyspace "$3"} || die "passwd --user $1"
@@ -44,7 +45,8 @@ for n in 1 2 3; do
 done
 expect "and in no other" 3 "$(kvctl --keyspace default get k1 2>/dev/null; echo $?)"
 expect "HELLO" "v2" "$(printf '%s\n' 'HELLO 3 AUTH app app-secret SETNAME me' 'GET k2' | redis-cli -h 127.0.0.3 -p "$P" | tail -n 1)"
-for to in 0 1 other default nope; do
+expect "its database 0" v1 "$(as 1 app app-secret 'SELECT 0' 'GET k1')"
+for to in 1 other default nope; do
     told "SELECT $to of a bound user" "^NOPERM user 'app' is bound to keyspace 'orders'" "$(as 1 app app-secret "SELECT $to")"
 done
 expect "SELECT of its own" v1 "$(as 1 app app-secret 'SELECT orders' 'SELECT 9' 'GET k1')"

@@ -151,6 +151,9 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
 int user_right_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int user_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int user_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int sentinel_set_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int sentinel_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int sentinel_clear_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int limit_set_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int limit_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int limit_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

@@ -245,6 +245,20 @@ groups:
         annotations:
           summary: "A keyspace refuses commands until its restore ends. Run kvctl doctor."
           runbook: docs/guide/archive.md#restoring-a-moment
+      - alert: KvdMasterNameUnknown
+        expr: kvd_findings{check="master_name_unknown"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sentinel clients ask {{ $labels.instance }} for an unknown master name. Run kvctl doctor."
+          runbook: docs/guide/applications.md
+      - alert: KvdClientAddress
+        expr: kvd_findings{check="client_address"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients cannot use the address that {{ $labels.instance }} announces. Run kvctl doctor."
+          runbook: docs/guide/applications.md#behind-nat
       - alert: KvdBackupOld
         expr: kvd_findings{check="backup_old"} > 0
         for: 5m

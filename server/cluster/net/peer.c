@@ -373,10 +373,10 @@ const struct peer_beat *peer_latest_beat(const struct peers *p, uint32_t node)
     return peer != NULL && peer_is_heard(p, node) && peer->beat.sequence != 0 ? &peer->beat : NULL;
 }
 
-uint16_t peer_sentinel_port(const struct peers *p, uint32_t node)
+const struct peer_clients *peer_clients(const struct peers *p, uint32_t node)
 {
     const struct peer *peer = peer_find(p, node);
-    return peer != NULL ? (uint16_t)peer->beat.sentinel_port : 0;
+    return peer != nullptr ? &peer->clients : nullptr;
 }
 
 void peer_inbound_opened(struct peers *p, const struct hello *hello, struct gate *g)

@@ -134,7 +134,7 @@ bool peer_is_full(const struct peers *p, uint32_t node);     /* its disk (R15) *
 bool peers_any_full(const struct peers *p);                  /* that of any node, this one included */
 bool peer_is_stopping(const struct peers *p, uint32_t node); /* or has stopped: until it says otherwise */
 const struct peer_beat *peer_latest_beat(const struct peers *p, uint32_t node); /* NULL: it is not heard */
-uint16_t peer_sentinel_port(const struct peers *p, uint32_t node);              /* as it last said; 0: none */
+const struct peer_clients *peer_clients(const struct peers *p, uint32_t node); /* as it last said; NULL: no peer */
 bool peer_is_compacting(const struct peers *p, uint32_t node); /* another node, which is heard */
 
 /* What this node has learned from the connections of another one. The pointers are valid until the next turn. */

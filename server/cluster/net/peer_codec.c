@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "client/base/host.h"
 #include "client/base/proto.h"
 #include "client/base/proto_wire.h"
 #include "peer.pb-c.h"
@@ -37,6 +38,31 @@ static void put_field(struct kv_buf *b, uint32_t field, const ProtobufCMessage *
     if (to == NULL) return;
     protobuf_c_message_pack(m, to);
     kv_buf_commit(b, size);
+}
+
+static void put_clients(Kv__Peer__Beat *p, const struct peer_clients *clients)
+{
+    p->has_client_host = clients->host[0] != '\0';
+    if (p->has_client_host) p->client_host = kv_proto_bytes(kv_str(kv_host_name(clients->host)));
+    p->has_resp_port = clients->resp != 0;
+    p->resp_port = clients->resp;
+    p->has_cluster_port = clients->cluster != 0;
+    p->cluster_port = clients->cluster;
+    p->has_sentinel_port = clients->sentinel != 0;
+    p->sentinel_port = clients->sentinel;
+    p->has_replica_port = clients->replica != 0;
+    p->replica_port = clients->replica;
+}
+
+static struct peer_clients clients_of(const Kv__Peer__Beat *b)
+{
+    struct peer_clients clients = {.resp = (uint16_t)b->resp_port,
+                                   .cluster = (uint16_t)b->cluster_port,
+                                   .sentinel = (uint16_t)b->sentinel_port,
+                                   .replica = (uint16_t)b->replica_port};
+    struct kv_slice host = kv_proto_slice(b->client_host);
+    if (host.size > 0 && kv_host_kind(host) != KV_HOST_INVALID) (void)kv_host_set(clients.host, host);
+    return clients;
 }
 
 void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
@@ -91,8 +117,8 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.master = beat->master;
     p.has_master_epoch = beat->master_epoch != 0;
     p.master_epoch = beat->master_epoch;
-    p.has_sentinel_port = beat->sentinel_port != 0;
-    p.sentinel_port = beat->sentinel_port;
+    p.has_master_was_chosen = p.master_was_chosen = beat->master_was_chosen;
+    put_clients(&p, &beat->clients);
     p.has_walks = beat->walks != 0;
     p.walks = beat->walks;
     p.has_slot_maps = p.has_mapped_masters = beat->slot_maps != 0;
@@ -374,7 +400,8 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
                                  .serves_redis = b->serves_redis,
                                  .has_sentinel_subscribers = b->has_sentinel_subscribers,
                                  .master = b->master,
-                                 .sentinel_port = b->sentinel_port,
+                                 .master_was_chosen = b->master_was_chosen,
+                                 .clients = clients_of(b),
                                  .partitions = b->partitions,
                                  .has_room = b->has_room,
                                  .walks = b->walks,

@@ -7,6 +7,10 @@
 
 /* The messages of peer.proto and their plain structs. A batch is the concatenation of its
  * fields, so each writer appends one field and the frame needs no second pass. */
+struct peer_clients { /* what a node announces as its cluster/client_address.h; empty or 0: nothing */
+    char host[64];    /* by kv_host_set() */
+    uint16_t resp, cluster, sentinel, replica;
+};
 struct peer_beat {
     uint64_t sequence, answers, wall_ms, birthmark;
     bool full, stopping;
@@ -19,8 +23,9 @@ struct peer_beat {
     bool slow;
     uint64_t reaches, lost_channels;
     uint64_t floor_ms, directory;
-    bool serves_redis, has_sentinel_subscribers;
-    uint32_t master, sentinel_port, walks, slot_maps;
+    bool serves_redis, has_sentinel_subscribers, master_was_chosen;
+    struct peer_clients clients;
+    uint32_t master, walks, slot_maps;
     uint64_t master_epoch, mapped_masters;
     uint32_t partitions;
     bool has_room;

@@ -65,6 +65,7 @@ struct peer {
     bool is_full, is_stopping;
     uint32_t supported_level;        /* from its latest handshake; 0: none yet */
     uint64_t store;                  /* from the handshake of its latest inbound connection; 0: none yet */
+    struct peer_clients clients;     /* of the latest beat on any connection */
     struct peer_beat beat;           /* the latest on that connection; sequence 0: none */
     uint64_t seen_ns;                /* when its link was last up; 0: never */
     uint64_t birthmark;              /* of its directory, as its heartbeats say */

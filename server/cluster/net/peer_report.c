@@ -40,6 +40,7 @@ void peer_take_beat(struct peers *p, uint32_t node, const struct peer_beat *beat
     struct peer *peer = peer_find(p, node);
     if (peer == nullptr) return;
     peer->beat = *beat;
+    peer->clients = beat->clients;
     peer->is_full = beat->full;
     peer->is_stopping = beat->stopping;
     peer->birthmark = beat->birthmark;

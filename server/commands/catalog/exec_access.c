@@ -13,7 +13,8 @@
  * (2) Names and keys in the nodes' files take precedence, so the table does not accept them for a user.
  * (3) Removing the last password does not admit anonymous clients: the row `closed` stays.
  * (4) A user's first grants fix the keyspace that it starts in. For users from below feature level 5, the first change
- *     at that level records the keyspace that their grants imply. */
+ *     at that level records the keyspace that their grants imply.
+ * (5) No grant changes what a user's database 0 is. */
 
 enum {
     EDIT_WORDS_MAX = 3 + 3 * 64,
@@ -122,11 +123,19 @@ static bool starts_record(struct edit *e)
     return true;
 }
 
+/* (5) */
+static bool own_zero_record(struct edit *e, const char *user)
+{
+    return !entry_has(e->x, ENTRY_OWN_DATABASE_ZERO) || is(access_table_start(&e->table, user), "default") ||
+           attribute_put(e, ACCESS_OWN_ZERO, user, "yes");
+}
+
 static bool put_start(struct edit *e, const char *user, const char *keyspace)
 {
     if (is(find(e, ACCESS_ROW_USER, user, NULL)->words[1], ACCESS_NO_PASSWORD) && !is(keyspace, "default"))
         return exec_deny(e->x, KV_CONDITION, "anonymous clients always start in keyspace 'default'");
-    return check_name(e, "keyspace", keyspace) && attribute_put(e, ACCESS_START, user, keyspace);
+    return check_name(e, "keyspace", keyspace) && attribute_put(e, ACCESS_START, user, keyspace) &&
+           own_zero_record(e, user);
 }
 
 /* ---- users ---- */
@@ -236,7 +245,11 @@ static bool edit_remove_key(struct edit *e)
 
 static bool edit_grant(struct edit *e)
 {
-    return check_user(e, e->words[0]) && put_grant(e, e->words[0], e->words[1], e->words[2]);
+    const char *user = e->words[0], *keyspace = e->words[2];
+    if (!check_user(e, user)) return false;
+    bool covers_default = is(keyspace, ACCESS_ALL) || is(keyspace, "default");
+    if (covers_default && access_table_has_own_zero(&e->table, user) && !own_zero_record(e, user)) return false;
+    return put_grant(e, user, e->words[1], keyspace);
 }
 
 static enum access_right granted(const struct access_row *grant)

@@ -11,6 +11,7 @@
 #include "server/protocol/admin/status.h"
 #include "server/protocol/gateway/traffic.h"
 #include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/sentinel/sentinel.h"
 #include "server/pubsub/pubsub.h"
 #include "server/request/access/access.h"
 
@@ -20,7 +21,7 @@ struct info {
     const struct node_status *s;
     struct access_caller *caller; /* NULL: a script, whose client is known to read only `keyspace` */
     uint32_t keyspace; /* of the connection */
-    bool on_cluster_face;
+    bool on_cluster_face, on_replica_port;
     struct kv_buf *out;
 };
 
@@ -66,7 +67,8 @@ static void info_server(const struct info *i)
     number(i, "arch_bits", sizeof(void *) * CHAR_BIT);
     number(i, "process_id", (uint64_t)getpid());
     run_id(i);
-    number(i, "tcp_port", i->on_cluster_face ? i->s->config->resp_cluster_port : i->s->config->resp_port);
+    uint64_t port = i->on_replica_port ? i->s->config->resp_replica_port : i->s->config->resp_port;
+    number(i, "tcp_port", i->on_cluster_face ? i->s->config->resp_cluster_port : port);
     number(i, "server_time_usec", i->w->env->ops->wall_ns(i->w->env) / 1000);
     number(i, "uptime_in_seconds", uptime);
     number(i, "uptime_in_days", uptime / 86400);
@@ -131,8 +133,7 @@ static void info_persistence(const struct info *i)
 
 static void info_replication(const struct info *i)
 {
-    text(i, "role", "master");
-    number(i, "connected_slaves", i->s->peers);
+    sentinel_put_replication(i->w, i->on_replica_port, i->out);
     number(i, "kvd_groups", i->s->replicas.replicas);
     number(i, "kvd_groups_led", i->s->replicas.leads);
     number(i, "kvd_groups_with_leader", i->s->replicas.led_by);
@@ -231,7 +232,7 @@ static void info_keyspace(const struct info *i)
     }
 }
 
-void status_info(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
+void status_info(void *node, struct access_caller *caller, uint32_t keyspace, enum gate_port port, const char *section,
                  struct kv_buf *out)
 {
     static const struct {
@@ -257,7 +258,8 @@ void status_info(void *node, struct access_caller *caller, uint32_t keyspace, bo
         if (!is_collected) status_collect(node, (struct status_groups){0}, &status);
         is_collected = true;
         kv_buf_printf(out, "# %s\r\n", sections[k].title);
-        sections[k].write(&(struct info){node, &status, caller, keyspace, on_cluster_face, out});
+        sections[k].write(&(struct info){node, &status, caller, keyspace, port == GATE_PORT_CLUSTER,
+                                         port == GATE_PORT_REPLICA, out});
         kv_buf_append_text(out, "\r\n");
     }
 }
@@ -275,7 +277,7 @@ void status_info_reset(void *node, struct traffic *t)
 
 void status_script_info(struct worker *w, uint32_t keyspace, const char *section, struct kv_buf *out)
 {
-    status_info(w, NULL, keyspace, false, section, out);
+    status_info(w, NULL, keyspace, GATE_PORT_PLAIN, section, out);
 }
 
 /* Redis's other fields describe a data set in memory, or its allocator. */

@@ -87,7 +87,7 @@ struct roster status_roster(const struct group_status *g);
 
 void status_json(const struct node_status *s, struct kv_buf *out);
 struct access_caller;
-void status_info(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
+void status_info(void *node, struct access_caller *caller, uint32_t keyspace, enum gate_port port, const char *section,
                  struct kv_buf *out);
 void status_memory_stats(void *node, struct kv_buf *out);
 void status_script_info(struct worker *w, uint32_t keyspace, const char *section, struct kv_buf *out);

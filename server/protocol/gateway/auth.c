@@ -113,7 +113,7 @@ static void attempt_accept(const struct attempt *t, uint32_t password, struct ga
         return;
     }
     memcpy(g->last_login, &t->digests[password], sizeof g->last_login);
-    done(g, KV_OK, &(struct gate_user){l->name, l->bound, l->start, l->passwords[password].mark});
+    done(g, KV_OK, &(struct gate_user){l->name, l->bound, l->start, l->passwords[password].mark, l->has_own_zero});
 }
 
 static void attempt_refuse(const struct attempt *t, struct gate *g, gate_authenticated *done, enum kv_err err)

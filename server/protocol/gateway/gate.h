@@ -89,8 +89,11 @@ struct gate_user {               /* who has shown a password */
     const char *name, *keyspace; /* the one that it is bound to; "": none. Borrowed for the call */
     const char *start;           /* the keyspace that its connections start in; borrowed too */
     uint64_t mark;               /* another one once anything about the user changes */
+    bool has_own_zero;           /* its database 0 is `start`, and not `default` */
 };
 typedef void gate_authenticated(struct gate *g, enum kv_err err, const struct gate_user *user); /* user: NULL unless KV_OK */
+
+enum gate_port { GATE_PORT_PLAIN, GATE_PORT_CLUSTER, GATE_PORT_REPLICA }; /* INFO differs among the Redis ports */
 
 /* What a gate may ask of the node. */
 struct gate_services {
@@ -100,7 +103,7 @@ struct gate_services {
      * call. KV_BUSY: over the connection's limit of open requests, stop reading. */
     enum kv_err (*submit)(struct gate *g, const struct kv_request *request);
     /* INFO sections, CONFIG names, node facts; text is appended to `out`. */
-    void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
+    void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, enum gate_port port, const char *section,
                  struct kv_buf *out);
     void (*info_reset)(void *node, struct traffic *t); /* CONFIG RESETSTAT; `t` is `traffic` below */
     bool (*config_next)(void *node, uint32_t *cursor, const char **name, char value[256]);
@@ -151,6 +154,7 @@ static inline uint64_t gate_output_pause_bytes(const struct gate *g)
 extern const struct gate_ops gate_native, gate_resp;
 void gate_native_send(struct gate *g, struct kv_slice frame); /* on a connection of gate_native */
 extern const struct gate_ops gate_resp_cluster; /* RESP too, and foreign keys are moved, not fetched */
+extern const struct gate_ops gate_resp_replica; /* as gate_resp, but ROLE, INFO and HELLO say that it is a replica */
 extern const struct gate_ops gate_sentinel;     /* RESP too, with the commands of gateway/sentinel/ */
 bool gate_resp_is_welcome(struct gate *g);      /* the user it has authenticated as is still the same */
 #endif

@@ -9,7 +9,7 @@ struct host;
 struct request;
 /* What the host needs from higher folders. node/wiring.c fills in every member. */
 struct host_events {
-    void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face, const char *section,
+    void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, enum gate_port port, const char *section,
                  struct kv_buf *out); /* INFO */
     void (*memory_stats)(void *node, struct kv_buf *out);
     void (*info_reset)(void *node, struct traffic *t);

@@ -85,7 +85,7 @@ struct conn {
 
 static_assert(offsetof(struct conn, gate.id) == REQUEST_LINE_BYTES, "what every answer looks at is one line");
 
-enum { FRONT_NATIVE, FRONT_RESP, FRONT_RESP_CLUSTER, FRONT_ADDED, FRONTS_MAX = FRONT_ADDED + 2 };
+enum { FRONT_NATIVE, FRONT_RESP, FRONT_RESP_CLUSTER, FRONT_ADDED, FRONTS_MAX = FRONT_ADDED + 3 };
 enum { PROBATION_NODES = 16, PROBATION_PROBES = 8, PROBATION_MAX = PROBATION_NODES + PROBATION_PROBES };
 enum { UNCHARGED_BYTES_MAX = 1 << 10 }; /* of one reply or run of messages; less is charged at the end of the turn */
 struct front { /* one listening port */

@@ -164,7 +164,9 @@ static bool is_claimed(const struct worker *w, const char *host, uint64_t port)
 enum kv_err host_add_front(struct host *h, const struct gate_ops *ops, const char *host, uint64_t port,
                            bool is_optional, char *why, size_t why_size)
 {
-    struct front *front = &h->fronts[FRONT_ADDED + h->fronts[FRONT_ADDED].listening];
+    struct front *front = &h->fronts[FRONT_ADDED];
+    while (front->listening) front++;
+    assert(front < h->fronts + FRONTS_MAX);
     if (!is_optional || !is_claimed(h->w, host, port)) return front_listen(h, front, ops, host, port, why, why_size);
     (void)snprintf(why, why_size, "port %u belongs to another listener of this cluster", (unsigned)port);
     return KV_DENIED;

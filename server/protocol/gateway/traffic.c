@@ -32,7 +32,7 @@ static enum traffic_kind kind_of(enum kv_op op, const struct kv_op_info *info)
 
 static enum traffic_protocol protocol_of(const struct gate *g)
 {
-    if (g->ops == &gate_resp || g->ops == &gate_resp_cluster) return TRAFFIC_RESP;
+    if (g->ops == &gate_resp || g->ops == &gate_resp_cluster || g->ops == &gate_resp_replica) return TRAFFIC_RESP;
     return g->ops == &gate_native ? TRAFFIC_NATIVE : TRAFFIC_HTTP;
 }
 

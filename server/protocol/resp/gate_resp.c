@@ -315,6 +315,8 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
         enum resp_prepared prepared = resp_database_prepare(g, op, local, args + 1, n - 1);
         if (prepared != RESP_READY) return prepared == RESP_ANSWERED ? answer(g, &c->scratch) : KV_BUSY;
     }
+    struct kv_slice copy_words[RESP_COPY_WORDS_MAX];
+    if (c->zero[0] != '\0' && kv_op_has(op, KV_CMD_NAMES_DB)) args = resp_database_copy_words(g, args, &n, copy_words);
     if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
     if (local != NULL && c->publishers.first != NULL && !resp_multi_passes_publishers(local)) return KV_BUSY;
     if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return answer(g, &c->scratch);
@@ -432,4 +434,5 @@ static void resp_seal(struct gate *g)
     }
 const struct gate_ops gate_resp = RESP_OPS(resp_open, .name = "resp", .send_away = resp_send_away);
 const struct gate_ops gate_resp_cluster = RESP_OPS(resp_open_face, .name = "resp", .send_away = resp_send_away);
+const struct gate_ops gate_resp_replica = RESP_OPS(resp_open, .name = "resp", .send_away = resp_send_away);
 const struct gate_ops gate_sentinel = RESP_OPS(resp_open_sentinel, .name = "sentinel", .drain = sentinel_drain);

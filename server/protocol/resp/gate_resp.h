@@ -171,6 +171,8 @@ struct resp_conn { /* gate->state */
     } unblock;
     char user[KV_NAME_BYTES_MAX + 1], bound_name[KV_NAME_BYTES_MAX + 1];
     char start[KV_NAME_BYTES_MAX + 1]; /* the keyspace that its login has put it in */
+    char zero[KV_NAME_BYTES_MAX + 1];  /* the user's database 0; empty: `default` */
+    bool has_selected_zero;            /* so it moves to the database 0 of the next login */
     bool has_selected;                 /* by SELECT, so no login changes its keyspace */
     bool auth_has_user;                /* the pending login names one */
     uint64_t user_mark; /* what gate_services.user_is_current() is asked with */
@@ -306,7 +308,7 @@ typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_
       NOSCRIPT, NO_ASYNC, DANGEROUS) \
     X("LASTSAVE", lastsave, 0, 0, 0, 0, 0, SERVER, USER, "1.0.0", "When this node last ended a checkpoint", \
       MULTI, FAST, LOADING, STALE, ADMIN, DANGEROUS) \
-    X("ROLE", role, 0, 0, 0, 0, 0, SERVER, USER, "2.8.12", "Always master: every node accepts writes", \
+    X("ROLE", role, 0, 0, 0, 0, 0, SERVER, USER, "2.8.12", "Master, or slave on the replica port", \
       MULTI, FAST, NOSCRIPT, LOADING, STALE, ADMIN, DANGEROUS) \
     X("SLOWLOG", slowlog, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.2.12", "The slowest recent requests to this node", \
       SUBCOMMANDS) \

@@ -471,7 +471,7 @@ enum resp_ran resp_run_cluster(struct gate *g, const struct kv_slice *a, uint32_
         resp_bad_arity(out, "CLUSTER", subs[sub].name);
         return RESP_RAN;
     }
-    if (g->ops == &gate_resp) {
+    if (g->ops == &gate_resp || g->ops == &gate_resp_replica) {
         /* Programs that probe with CLUSTER INFO compare the whole text. */
         if (g->services->cluster_port == 0 || sub == INFO) resp_put_error(out, "%s", no_cluster);
         else resp_put_error(out, "%s on this port; cluster clients use port %u", no_cluster, g->services->cluster_port);

@@ -44,14 +44,52 @@ void resp_database_start(struct gate *g, const char *name)
     c->database = awaits_first_write ? number : 0;
 }
 
+static bool is_own_zero(const struct gate *g, uint32_t keyspace)
+{
+    const struct resp_conn *c = g->state;
+    return c->zero[0] != '\0' && keyspace == keyspace_named(g, kv_str(c->zero));
+}
+
 uint32_t resp_database_shown(const struct gate *g, struct resp_selection selection)
 {
     if (selection.database != 0) return selection.database;
     uint32_t number = g->services->database_of(g->services->node, selection.keyspace);
-    return number == KV_DATABASE_NONE ? INT32_MAX : number;
+    if (number != KV_DATABASE_NONE) return number;
+    return is_own_zero(g, selection.keyspace) ? 0 : INT32_MAX;
 }
 
 /* ---- SELECT ---- */
+
+static bool is_zero(struct kv_slice word)
+{
+    return kv_slice_eq(word, kv_str("0"));
+}
+
+/* (4). Returns the name or number that SELECT `word` means for this user. A dbN that does not exist yet is selected by
+ * its number, which ends its name. */
+static struct kv_slice users_word(const struct gate *g, struct kv_slice word)
+{
+    const struct resp_conn *c = g->state;
+    if (c->zero[0] == '\0' || !is_zero(word)) return word;
+    uint32_t number = kv_database_number(kv_str(c->zero));
+    bool awaits_first_write = number != 0 && keyspace_numbered(g, number) == RESP_KEYSPACE_PENDING;
+    return kv_str(c->zero + (awaits_first_write ? strlen("db") : 0));
+}
+
+const struct kv_slice *resp_database_copy_words(struct gate *g, const struct kv_slice *words, uint32_t *count,
+                                                struct kv_slice room[RESP_COPY_WORDS_MAX])
+{
+    enum { FIRST_OPTION = 3 };
+    struct resp_conn *c = resp_conn(g);
+    uint32_t keyspace = c->in_multi ? resp_multi_selection(c)->keyspace : c->keyspace, kept = 0;
+    if (*count > RESP_COPY_WORDS_MAX || !is_own_zero(g, keyspace)) return words;
+    for (uint32_t i = 0; i < *count; i++) {
+        if (i >= FIRST_OPTION && i + 1 < *count && resp_word(words[i], "DB") && is_zero(words[i + 1])) i++;
+        else room[kept++] = words[i];
+    }
+    *count = kept;
+    return room;
+}
 
 /* False: no keyspace could have that name or number. */
 static bool selection_find(const struct gate *g, struct kv_slice word, struct resp_selection *out)
@@ -79,6 +117,7 @@ bool resp_database_choose(struct gate *g, struct kv_slice word, struct resp_sele
     struct resp_conn *c = resp_conn(g);
     struct resp_selection s;
     int64_t number = 0;
+    word = users_word(g, word);
     bool is_name = kv_name_is_valid(word);
     if (!is_name && !resp_integer(word, &number, error)) return false;
     if (number < INT32_MIN || number > INT32_MAX) {
@@ -118,6 +157,7 @@ enum resp_ran resp_run_select(struct gate *g, const struct kv_slice *a, uint32_t
     c->keyspace = s.keyspace;
     c->database = s.database;
     c->has_selected = true;
+    c->has_selected_zero = is_zero(a[0]);
     c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
     resp_put_status(out, "OK");
     return RESP_RAN;
@@ -249,7 +289,7 @@ enum resp_prepared resp_database_prepare(struct gate *g, enum kv_op op, const st
     struct resp_selection s = follow_numbers(g);
     enum resp_prepared prepared = RESP_READY;
     if (local != NULL && local->run == resp_run_select) {
-        prepared = prepare_select(g, args[0]);
+        prepared = prepare_select(g, users_word(g, args[0]));
     } else if (s.keyspace == RESP_KEYSPACE_PENDING) {
         enum use use = local != NULL ? use_of_local(c, local, args) : use_of_operation(c, op);
         if (use != USE_NONE) prepared = prepare_use(g, &(struct kv_txn_command){op, args, count}, s.database, use);

@@ -7,6 +7,7 @@
  * (2) Any other SELECT is refused only on the word of partition 0. If that cannot be had, the connection is closed.
  * (3) A command that needs a keyspace never runs without one. While dbN does not exist, plain reads are answered as in
  *     an empty database, and all other commands create it.
+ * (4) Database 0 is the user's starting keyspace if access_table_has_own_zero() says so, and else `default`.
  *
  * What this node does not know it asks by a lookup (control/databases.h), which has no slot. Meanwhile the connection
  * takes no command. The outcome holds for the commands that had arrived when the lookup began. */
@@ -25,6 +26,11 @@ static inline struct resp_selection resp_selection(const struct resp_conn *c)
 void resp_database_start(struct gate *g, const char *name);
 /* What SELECT `word` would select. False: `error` says why not. */
 bool resp_database_choose(struct gate *g, struct kv_slice word, struct resp_selection *out, struct kv_buf *error);
+/* Returns the words of a COPY as the rest of the node must see them, which knows no user's database 0. They may be in
+ * `room`, and *count may change. */
+enum { RESP_COPY_WORDS_MAX = 6 };
+const struct kv_slice *resp_database_copy_words(struct gate *g, const struct kv_slice *words, uint32_t *count,
+                                                struct kv_slice room[RESP_COPY_WORDS_MAX]);
 /* For CLIENT LIST and MONITOR, whose readers expect a number. A keyspace without one gets one that SELECT refuses. */
 uint32_t resp_database_shown(const struct gate *g, struct resp_selection selection);
 

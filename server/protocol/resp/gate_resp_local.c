@@ -152,7 +152,7 @@ static void hello_answer(struct gate *g, struct kv_buf *out)
     resp_put_bulk(out, kv_str(c->is_face ? "cluster" : c->is_sentinel ? "sentinel" : "standalone"));
     if (!c->is_sentinel) {
         resp_put_bulk(out, kv_str("role"));
-        resp_put_bulk(out, kv_str("master"));
+        resp_put_bulk(out, kv_str(g->ops == &gate_resp_replica ? "replica" : "master"));
     }
     resp_put_bulk(out, kv_str("modules"));
     resp_put_array(out, 0);

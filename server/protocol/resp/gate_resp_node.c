@@ -5,6 +5,7 @@
 #include "server/protocol/gateway/traffic.h"
 #include "server/protocol/resp/gate_resp.h"
 #include "server/protocol/resp/gate_resp_listener.h"
+#include "server/protocol/sentinel/sentinel.h"
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -284,10 +285,11 @@ enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n
     char known[NAMES_MAX][NAME_BYTES];        /* the names answered so far: a repeat costs nothing */
     uint32_t known_count = 0;
     struct kv_buf text;
-    bool is_face = resp_conn(g)->is_face;
+    enum gate_port port = g->ops == &gate_resp_replica ? GATE_PORT_REPLICA : GATE_PORT_PLAIN;
+    if (resp_conn(g)->is_face) port = GATE_PORT_CLUSTER;
     uint32_t keyspace = selected_settings(g)->id;
     kv_buf_init(&text, 0);
-    if (n == 0) g->services->info(g->services->node, &g->caller, keyspace, is_face, "default", &text);
+    if (n == 0) g->services->info(g->services->node, &g->caller, keyspace, port, "default", &text);
     for (uint32_t i = 0; i < n; i++) {
         char section[NAME_BYTES] = "";
         if (a[i].size >= sizeof section) continue; /* no section has such a name */
@@ -298,7 +300,7 @@ enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n
         for (uint32_t k = 0; k < known_count; k++) is_repeat = is_repeat || strcmp(known[k], section) == 0;
         if (is_repeat) continue;
         size_t size = text.size;
-        g->services->info(g->services->node, &g->caller, keyspace, is_face, section, &text);
+        g->services->info(g->services->node, &g->caller, keyspace, port, section, &text);
         if (text.size > size && known_count < NAMES_MAX) memcpy(known[known_count++], section, NAME_BYTES);
     }
     kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);
@@ -342,11 +344,8 @@ enum resp_ran resp_run_lastsave(struct gate *g, const struct kv_slice *a, uint32
 /* No Redis server replicates a node, so there is no offset and no replica. */
 enum resp_ran resp_run_role(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
-    (void)g, (void)a, (void)n;
-    resp_put_array(out, 3);
-    resp_put_bulk(out, kv_str("master"));
-    resp_put_integer(out, 0);
-    resp_put_array(out, 0);
+    (void)a, (void)n;
+    sentinel_put_role(resp_worker(g), g->ops == &gate_resp_replica, out);
     return RESP_RAN;
 }
 

@@ -32,14 +32,17 @@ bool resp_user_enter(struct gate *g, const struct gate_user *who, struct kv_buf 
                            who->keyspace, who->name);
             return false;
         }
-        if (c->has_selected && c->keyspace != id && strcmp(c->bound_name, who->keyspace) != 0) {
+        bool is_fixed = c->has_selected && !c->has_selected_zero;
+        if (is_fixed && c->keyspace != id && strcmp(c->bound_name, who->keyspace) != 0) {
             resp_put_error(out, "NOPERM user '%s' is bound to keyspace '%s', and this connection has selected another",
                            who->name, who->keyspace);
             return false;
         }
     }
     bool is_same_user = c->user_mark != 0 && strcmp(c->user, who->name) == 0;
+    (void)snprintf(c->zero, sizeof c->zero, "%s", who->has_own_zero && !c->is_face ? who->start : "");
     if (id != 0 || !(c->is_face || c->has_selected || is_same_user)) resp_database_start(g, who->start);
+    else if (c->has_selected_zero && !is_same_user) resp_database_start(g, c->zero[0] != '\0' ? c->zero : "default");
     if (resp_is_tracking(c) && (strcmp(c->user, who->name) != 0 || c->bound != id)) resp_tracking_user_changed(g);
     g->caller = access_password_caller(who->name, who->mark);
     c->bound = id;
@@ -56,7 +59,8 @@ void resp_user_leave(struct gate *g)
     struct resp_conn *c = resp_conn(g);
     c->keyspace = KV_KEYSPACE_DEFAULT;
     c->database = 0;
-    c->has_selected = false;
+    c->has_selected = c->has_selected_zero = false;
+    c->zero[0] = '\0';
     c->read_quorum = c->write_quorum = KV_QUORUM_DEFAULT;
     c->bound = 0;
     c->bound_name[0] = '\0';

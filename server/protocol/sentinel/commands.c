@@ -1,14 +1,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/base/host.h"
 #include "client/base/text.h"
 #include "server/cluster/net/peer.h"
 #include "server/protocol/gateway/host.h"
+#include "server/protocol/resp/gate_resp_rights.h"
 #include "server/protocol/sentinel/sentinel_impl.h"
 #include "server/request/reach.h"
 
-/* The commands of the Sentinel port. Only the main side (reach.h) knows a master. Elsewhere each command answers in the
- * way that makes the libraries which send it ask their next Sentinel. */
+/* The commands of the Sentinel port. Only the main side (reach.h) knows a master. A node that knows none closes the
+ * connection instead of answering, because that is the only thing after which every library asks its next Sentinel:
+ * a null stops Lettuce, Predis and Redisson, and an error stops redis-py. */
 
 static struct sentinel *sentinel_of(struct gate *g)
 {
@@ -22,7 +25,7 @@ static const struct nodes_entry *master_of(struct gate *g)
 
 static bool is_other_sentinel(const struct worker *w, const struct nodes_entry *n)
 {
-    return n->state != KV_NODE_REMOVED && peer_sentinel_port(w->peers, n->id) != 0;
+    return n->id != w->node_id && n->state != KV_NODE_REMOVED && sentinel_address(w, n).sentinel != 0;
 }
 
 static uint32_t other_sentinels(const struct worker *w)
@@ -48,6 +51,7 @@ static void put_number(struct kv_buf *out, const char *name, uint64_t value)
 }
 
 enum { INSTANCE_FIELDS = 5 };
+/* Predis reads these fields by their positions. */
 static void put_instance(struct gate *g, const struct nodes_entry *n, struct kv_slice name, uint16_t port,
                          const char *flags, struct kv_buf *out)
 {
@@ -60,55 +64,83 @@ static void put_instance(struct gate *g, const struct nodes_entry *n, struct kv_
     put_field(out, "flags", kv_str(flags));
 }
 
+static uint32_t replica_count(const struct worker *w, const struct nodes_entry *master)
+{
+    struct sentinel_replicas replicas;
+    sentinel_replicas(w, master->id, &replicas);
+    return replicas.count;
+}
+
 static void put_master(struct gate *g, const struct nodes_entry *master, struct kv_slice name, struct kv_buf *out)
 {
     const struct worker *w = host_worker(g);
     resp_put_map(out, INSTANCE_FIELDS + 6);
-    put_instance(g, master, name, master->resp, "master", out);
+    put_instance(g, master, name, sentinel_address(w, master).resp, "master", out);
     put_field(out, "role-reported", kv_str("master"));
     put_number(out, "down-after-milliseconds", w->config->raft_election / KV_MS(1));
     put_number(out, "config-epoch", w->sentinel->master.epoch);
-    put_number(out, "num-slaves", 0);
+    put_number(out, "num-slaves", replica_count(w, master));
     put_number(out, "num-other-sentinels", other_sentinels(w));
     put_number(out, "quorum", (other_sentinels(w) + 1) / 2 + 1);
 }
 
-static void run_address(struct gate *g, struct kv_slice name, struct kv_buf *out)
+static void run_address(struct gate *g, struct kv_slice, struct kv_buf *out)
 {
     const struct nodes_entry *master = master_of(g);
-    char digits[21];
-    (void)name;
-    if (master == NULL) {
-        kv_buf_append_text(out, "*-1\r\n");
-        return;
-    }
     resp_put_array(out, 2);
     resp_put_bulk(out, kv_str(sentinel_host(g, master)));
-    resp_put_bulk(out, kv_slice(digits, kv_format_i64(master->resp, digits)));
+    sentinel_put_port(out, sentinel_address(host_worker(g), master).resp);
 }
 
 static void run_master(struct gate *g, struct kv_slice name, struct kv_buf *out)
 {
-    const struct nodes_entry *master = master_of(g);
-    if (master != NULL) put_master(g, master, name, out);
-    else resp_put_error(out, "LOADING this node knows no master that can serve; ask another");
+    put_master(g, master_of(g), name, out);
 }
 
-static void run_masters(struct gate *g, struct kv_slice name, struct kv_buf *out)
+static void run_masters(struct gate *g, struct kv_slice, struct kv_buf *out)
 {
-    const struct sentinel *s = sentinel_of(g);
-    const struct nodes_entry *master = master_of(g);
-    uint32_t count = master != NULL ? s->configured_count : 0;
-    (void)name;
-    resp_put_array(out, count);
-    for (uint32_t i = 0; i < count; i++) put_master(g, master, sentinel_name(&s->names[i]), out);
+    struct name_list names;
+    names_listed(host_worker(g), &names);
+    resp_put_array(out, names.count);
+    for (uint32_t i = 0; i < names.count; i++) put_master(g, master_of(g), names.at[i], out);
 }
 
-/* Clients check that a replica's ROLE says so, and no node's does. */
-static void run_replicas(struct gate *g, struct kv_slice name, struct kv_buf *out)
+/* Redisson uses a replica only if its master-host and master-port are those of the master. */
+static void put_replica(struct gate *g, const struct nodes_entry *n, const struct nodes_entry *master,
+                        struct kv_buf *out)
 {
-    (void)g, (void)name;
-    resp_put_array(out, 0);
+    char name[KV_HOST_NAME_BYTES_MAX + sizeof ":65535"];
+    uint16_t port = sentinel_address(host_worker(g), n).replica;
+    (void)snprintf(name, sizeof name, "%s:%u", sentinel_host(g, n), port);
+    resp_put_map(out, INSTANCE_FIELDS + 7);
+    put_instance(g, n, kv_str(name), port, "slave", out);
+    put_field(out, "role-reported", kv_str("slave"));
+    put_number(out, "master-link-down-time", 0);
+    put_field(out, "master-link-status", kv_str("ok"));
+    put_field(out, "master-host", kv_str(sentinel_host(g, master)));
+    put_number(out, "master-port", sentinel_address(host_worker(g), master).resp);
+    put_number(out, "slave-priority", 100);
+    put_number(out, "slave-repl-offset", 0);
+}
+
+static void run_replicas(struct gate *g, struct kv_slice, struct kv_buf *out)
+{
+    const struct nodes_entry *master = master_of(g);
+    struct sentinel_replicas replicas;
+    sentinel_replicas(host_worker(g), master->id, &replicas);
+    resp_put_array(out, replicas.count);
+    for (uint32_t i = 0; i < replicas.count; i++) put_replica(g, replicas.at[i], master, out);
+}
+
+static void run_failover(struct gate *g, struct kv_slice, struct kv_buf *out)
+{
+    struct worker *w = host_worker(g);
+    const struct kv_slice words[] = {kv_str("SENTINEL"), kv_str("FAILOVER")};
+    struct access_demand demand = {ACCESS_CLUSTER, RIGHT_ADMIN, .is_audited = true, .words = words, .word_count = 2};
+    if (!resp_conn(g)->is_authenticated) resp_put_error(out, "NOAUTH Authentication required.");
+    else if (!resp_rights_admit(g, &demand, 1, out)) return;
+    else if (master_fail_over(w, &w->sentinel->master)) resp_put_status(out, "OK");
+    else resp_put_error(out, "NOGOODSLAVE No suitable replica to promote");
 }
 
 static void run_sentinels(struct gate *g, struct kv_slice name, struct kv_buf *out)
@@ -121,7 +153,7 @@ static void run_sentinels(struct gate *g, struct kv_slice name, struct kv_buf *o
         if (!is_other_sentinel(w, n)) continue;
         const char *flags = peer_connected(w->peers, n->id) ? "sentinel" : "s_down,sentinel,disconnected";
         resp_put_map(out, INSTANCE_FIELDS);
-        put_instance(g, n, kv_slice(NULL, 0), peer_sentinel_port(w->peers, n->id), flags, out);
+        put_instance(g, n, kv_slice(NULL, 0), sentinel_address(w, n).sentinel, flags, out);
     }
 }
 
@@ -129,6 +161,7 @@ static void run_check_quorum(struct gate *g, struct kv_slice name, struct kv_buf
 {
     (void)name;
     if (master_of(g) != NULL) resp_put_status(out, "OK this node reaches a majority");
+    else if (reach_is_main_side(host_worker(g))) resp_put_error(out, "NOQUORUM no node can serve Redis clients");
     else resp_put_error(out, "NOQUORUM %s", reach_why_not(host_worker(g)));
 }
 
@@ -145,16 +178,18 @@ static void run_help(struct gate *g, struct kv_slice name, struct kv_buf *out)
 {
     static const char *const help[] = {"CKQUORUM <master-name>",
                                        "    Tell whether this node reaches a majority.",
+                                       "FAILOVER <master-name>",
+                                       "    Make another node the master.",
                                        "GET-MASTER-ADDR-BY-NAME <master-name>",
-                                       "    Return the address of a node that can serve. Any name is valid.",
+                                       "    Return the address of a node that can serve.",
                                        "MASTER <master-name>",
                                        "    Describe that node.",
                                        "MASTERS",
-                                       "    Describe it once for each name in resp.sentinel_names.",
+                                       "    Describe it once for each of the cluster's master names.",
                                        "MYID",
                                        "    Return the id of this node.",
                                        "REPLICAS <master-name>",
-                                       "    Return an empty list: every node accepts writes.",
+                                       "    List the replica ports of the other nodes that can serve.",
                                        "SENTINELS <master-name>",
                                        "    List the Sentinel ports of the other nodes.",
                                        NULL};
@@ -164,7 +199,7 @@ static void run_help(struct gate *g, struct kv_slice name, struct kv_buf *out)
 
 static bool is_administration(struct kv_slice word)
 {
-    static const char *const words[] = {"CONFIG", "FAILOVER", "FLUSHCONFIG", "MONITOR", "REMOVE", "RESET", "SET"};
+    static const char *const words[] = {"CONFIG", "FLUSHCONFIG", "MONITOR", "REMOVE", "RESET", "SET"};
     for (size_t i = 0; i < sizeof words / sizeof words[0]; i++)
         if (resp_word(word, words[i])) return true;
     return false;
@@ -186,6 +221,7 @@ static enum resp_ran run_sentinel(struct gate *g, const struct kv_slice *a, uint
                        {"SLAVES", true, run_replicas},
                        {"SENTINELS", true, run_sentinels},
                        {"CKQUORUM", true, run_check_quorum},
+                       {"FAILOVER", true, run_failover},
                        {"MYID", false, run_my_id},
                        {"HELP", false, run_help}};
     for (size_t i = 0; i < sizeof subcommands / sizeof subcommands[0]; i++) {
@@ -194,11 +230,12 @@ static enum resp_ran run_sentinel(struct gate *g, const struct kv_slice *a, uint
             resp_bad_arity(out, "SENTINEL", subcommands[i].name);
             return RESP_RAN;
         }
-        if (n > 1) sentinel_note_name(sentinel_of(g), a[1]);
-        subcommands[i].run(g, n > 1 ? a[1] : kv_str(""), out);
+        if (n == 1 || names_admit(host_worker(g), a[1])) subcommands[i].run(g, n > 1 ? a[1] : kv_str(""), out);
+        else if (subcommands[i].run == run_address) kv_buf_append_text(out, "*-1\r\n");
+        else resp_put_error(out, "ERR No such master with that name");
         return RESP_RAN;
     }
-    if (is_administration(a[0])) resp_put_error(out, "ERR this port only answers discovery; next: kvctl status");
+    if (is_administration(a[0])) resp_put_error(out, "ERR kvd configures its own Sentinels; next: kvctl sentinel list");
     else resp_bad_subcommand(out, "SENTINEL", a[0]);
     return RESP_RAN;
 }
@@ -216,18 +253,20 @@ static bool is_asked_for(const char *section, const struct kv_slice *a, uint32_t
 
 static enum resp_ran run_info(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
-    const struct sentinel *s = sentinel_of(g);
+    const struct worker *w = host_worker(g);
     const struct nodes_entry *master = master_of(g);
-    uint32_t count = master != NULL ? s->configured_count : 0;
+    struct name_list names;
     struct kv_buf text = {0};
+    names_listed(w, &names);
     if (is_asked_for("SERVER", a, n))
-        kv_buf_printf(&text, "# Server\r\nredis_version:7.4.0\r\nredis_mode:sentinel\r\ntcp_port:%u\r\n\r\n", s->port);
+        kv_buf_printf(&text, "# Server\r\nredis_version:7.4.0\r\nredis_mode:sentinel\r\ntcp_port:%" PRIu64 "\r\n\r\n",
+                      w->config->resp_sentinel_port);
     if (is_asked_for("SENTINEL", a, n)) {
-        kv_buf_printf(&text, "# Sentinel\r\nsentinel_masters:%u\r\nsentinel_tilt:0\r\n", count);
-        for (uint32_t i = 0; i < count; i++)
-            kv_buf_printf(&text, "master%u:name=%.*s,status=ok,address=%s:%u,slaves=0,sentinels=%u\r\n", i,
-                          (int)s->names[i].size, (const char *)s->names[i].bytes, sentinel_host(g, master),
-                          master->resp, other_sentinels(host_worker(g)) + 1);
+        kv_buf_printf(&text, "# Sentinel\r\nsentinel_masters:%u\r\nsentinel_tilt:0\r\n", names.count);
+        for (uint32_t i = 0; i < names.count; i++)
+            kv_buf_printf(&text, "master%u:name=%.*s,status=ok,address=%s:%u,slaves=%u,sentinels=%u\r\n", i,
+                          (int)names.at[i].size, (const char *)names.at[i].data, sentinel_host(g, master),
+                          sentinel_address(w, master).resp, replica_count(w, master), other_sentinels(w) + 1);
     }
     kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);
     kv_buf_append_slice(out, kv_buf_slice(&text));
@@ -239,12 +278,13 @@ static enum resp_ran run_info(struct gate *g, const struct kv_slice *a, uint32_t
 
 static enum resp_ran run_role(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
-    const struct sentinel *s = sentinel_of(g);
+    struct name_list names;
     (void)a, (void)n;
+    names_listed(host_worker(g), &names);
     resp_put_array(out, 2);
     resp_put_bulk(out, kv_str("sentinel"));
-    resp_put_array(out, s->configured_count);
-    for (uint32_t i = 0; i < s->configured_count; i++) resp_put_bulk(out, sentinel_name(&s->names[i]));
+    resp_put_array(out, names.count);
+    for (uint32_t i = 0; i < names.count; i++) resp_put_bulk(out, names.at[i]);
     return RESP_RAN;
 }
 
@@ -305,6 +345,12 @@ enum { COMMANDS = sizeof commands / sizeof commands[0] };
 
 enum resp_ran sentinel_run(struct gate *g, const struct kv_slice *words, uint32_t count, struct kv_buf *out)
 {
+    sentinel_of(g)->asked_ns = env_now_ns(g->services->env) | 1;
+    bool asks_why = count > 1 && resp_word(words[0], "SENTINEL") && resp_word(words[1], "CKQUORUM");
+    if (master_of(g) == nullptr && !asks_why) {
+        g->closing = true;
+        return RESP_WAITS;
+    }
     const struct sentinel_command *c = commands;
     while (c < commands + COMMANDS && !resp_word(words[0], c->name)) c++;
     if (c == commands + COMMANDS) resp_unknown_command(out, words, count);

@@ -3,10 +3,16 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
+#include "server/core/address.h"
 #include "server/replica/group/state.h"
 #include "server/request/reach.h"
 
-enum { LOOK_MS = 1000, BETTER_MS = 10000 };
+enum { LOOK_MS = 1000, BETTER_MS = 10000, CHOSEN_S = 600 };
+
+bool master_is_reachable(const struct worker *w)
+{
+    return nodes_are_one(w) || address_reaches_redis(w->config);
+}
 
 bool master_can_serve(const struct worker *w, uint32_t node)
 {
@@ -17,7 +23,7 @@ bool master_can_serve(const struct worker *w, uint32_t node)
         return beat != NULL && beat->serves_redis;
     }
     return nodes_takes_clients(w) && reach_is_main_side(w) && !w->stopping && !w->poisoned &&
-           w->replicas->stall.state == STALL_NONE;
+           w->replicas->stall.state == STALL_NONE && master_is_reachable(w);
 }
 
 static uint32_t partitions_led(const struct worker *w, uint32_t node)
@@ -30,18 +36,30 @@ static uint32_t partitions_led(const struct worker *w, uint32_t node)
 }
 
 /* Of equals the lowest id; 0: none can serve. */
-static uint32_t best_node(const struct worker *w)
+static uint32_t best_node_except(const struct worker *w, uint32_t excluded)
 {
     const struct nodes_entry *n;
     uint32_t best = 0, best_led = 0;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        if (!master_can_serve(w, n->id)) continue;
+        if (n->id == excluded || !master_can_serve(w, n->id)) continue;
         uint32_t led = partitions_led(w, n->id);
         if (best != 0 && led <= best_led) continue;
         best = n->id;
         best_led = led;
     }
     return best;
+}
+
+static uint32_t best_node(const struct worker *w)
+{
+    return best_node_except(w, 0);
+}
+
+static void adopt(const struct worker *w, struct sentinel_master *m, uint64_t epoch, uint32_t node, bool was_chosen)
+{
+    if (epoch == m->epoch && node == m->node) return;
+    *m = (struct sentinel_master){.epoch = epoch, .node = node, .vouches = m->vouches, .was_chosen = was_chosen};
+    if (was_chosen) m->look_ns = env_now_ns(w->env) + KV_SECONDS(CHOSEN_S);
 }
 
 struct hearsay {
@@ -62,8 +80,7 @@ static struct hearsay listen(const struct worker *w, struct sentinel_master *m)
         if (beat->master_epoch > h.epoch_max) h.epoch_max = beat->master_epoch;
         bool is_older = beat->master_epoch < m->epoch || (beat->master_epoch == m->epoch && beat->master < m->node);
         if (beat->master == 0 || is_older) continue;
-        m->epoch = beat->master_epoch;
-        m->node = beat->master;
+        adopt(w, m, beat->master_epoch, beat->master, beat->master_was_chosen);
         h.vouches = true;
     }
     return h;
@@ -89,10 +106,21 @@ void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribe
         bool is_informed = h.is_heard || nodes_are_one(w);
         takes_over = is_informed && !h.vouches && best_node(w) == w->node_id;
     }
-    if (takes_over) *m = (struct sentinel_master){.epoch = h.epoch_max + 1, .node = w->node_id};
+    if (takes_over) adopt(w, m, h.epoch_max + 1, w->node_id, false);
     m->vouches = master_can_serve(w, m->node);
     assert(m->epoch >= before.epoch);
     if (m->node != before.node || m->vouches != before.vouches) peers_beat_soon(w->peers);
+}
+
+bool master_fail_over(struct worker *w, struct sentinel_master *m)
+{
+    struct hearsay h = listen(w, m);
+    uint32_t successor = best_node_except(w, master_can_serve(w, m->node) ? m->node : best_node(w));
+    if (successor == 0) return false;
+    adopt(w, m, h.epoch_max + 1, successor, true);
+    m->vouches = true;
+    peers_beat_soon(w->peers);
+    return true;
 }
 
 const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m)

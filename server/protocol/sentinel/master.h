@@ -10,17 +10,22 @@
  * epoch. The best is the one that leads most partitions of `default`.
  *
  * Libraries that follow +switch-master drop their connections, with the commands under way. So a working master is
- * replaced by a better one only while no node has a subscriber on its Sentinel port. */
+ * replaced by a better one only while no node has a subscriber on its Sentinel port.
+ * SENTINEL FAILOVER names another node in the next epoch, which no better one replaces for ten minutes. */
 struct peer_beat;
 
 struct sentinel_master {
     uint64_t epoch;
     uint32_t node; /* 0: none was named yet */
     bool vouches;
+    bool was_chosen; /* by SENTINEL FAILOVER */
     uint64_t look_ns, better_ns; /* better_ns: since when this node would be the better master; 0: it is not */
 };
 
 bool master_can_serve(const struct worker *w, uint32_t node);
+bool master_is_reachable(const struct worker *w); /* false: only clients on this node's machine could use it */
+/* Names the best of the other nodes. False: none of them can serve. */
+bool master_fail_over(struct worker *w, struct sentinel_master *m);
 void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribers, uint64_t now_ns);
 /* Whom to send a client to. Between a failure and the next epoch, that is the best node. NULL: not known. */
 const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m);

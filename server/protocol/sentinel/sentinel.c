@@ -1,6 +1,8 @@
 #include <sodium.h>
 #include <stdlib.h>
 
+#include "client/base/host.h"
+#include "client/base/text.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/protocol/gateway/host.h"
@@ -8,44 +10,30 @@
 #include "server/protocol/sentinel/sentinel_impl.h"
 #include "server/request/reach.h"
 
-/* ---- names and addresses ---- */
+/* ---- addresses ---- */
 
-/* An event is a line of words, so only a word can be a name in it. */
-static bool is_word(struct kv_slice name)
+static struct client_address without_closed_ports(const struct sentinel *s, struct client_address own)
 {
-    for (size_t i = 0; i < name.size; i++)
-        if (name.data[i] <= ' ' || name.data[i] == 0x7F) return false;
-    return name.size > 0 && name.size <= SENTINEL_NAME_BYTES_MAX;
+    if (!s->is_listening) own.sentinel = 0;
+    if (!s->is_replica_listening) own.replica = 0;
+    return own;
 }
 
-void sentinel_note_name(struct sentinel *s, struct kv_slice name)
+struct client_address sentinel_address(const struct worker *w, const struct nodes_entry *n)
 {
-    uint32_t at = 0;
-    while (at < s->name_count && !kv_slice_eq(sentinel_name(&s->names[at]), name)) at++;
-    if (at < s->configured_count || !is_word(name)) return;
-    if (at == s->configured_count + SENTINEL_NAMES_MAX) at = s->configured_count; /* the oldest makes room */
-    if (at == s->name_count) s->name_count++;
-    memmove(&s->names[at], &s->names[at + 1], (s->name_count - 1 - at) * sizeof *s->names);
-    struct sentinel_name *last = &s->names[s->name_count - 1];
-    last->size = (uint32_t)name.size;
-    memcpy(last->bytes, name.data, name.size);
-}
-
-static void configure_names(struct sentinel *s, const char *list)
-{
-    for (const char *at = list + strspn(list, ", "); *at != '\0'; at += strspn(at, ", ")) {
-        size_t size = strcspn(at, ", ");
-        sentinel_note_name(s, kv_slice(at, size));
-        s->configured_count = s->name_count;
-        at += size;
-    }
+    struct client_address address = client_address_of(w, n);
+    return n->id == w->node_id ? without_closed_ports(w->sentinel, address) : address;
 }
 
 const char *sentinel_host(struct gate *g, const struct nodes_entry *n)
 {
-    const struct worker *w = host_worker(g);
-    bool is_untold = nodes_are_one(w) && w->config->native_advertise[0] == '\0';
-    return own_address_for(g, is_untold ? w->config->resp_host : peers_locate(w->peers, n)->host);
+    return own_address_for(g, client_address_of(host_worker(g), n).host);
+}
+
+void sentinel_put_port(struct kv_buf *out, uint16_t port)
+{
+    char digits[21];
+    resp_put_bulk(out, kv_slice(digits, kv_format_i64(port, digits)));
 }
 
 void sentinel_id(const struct nodes_entry *n, char id[SENTINEL_ID_BYTES])
@@ -63,40 +51,83 @@ bool sentinel_init(struct worker *w)
 
 void sentinel_free(struct worker *w)
 {
-    if (w->sentinel != NULL) free(w->sentinel->names);
+    if (w->sentinel != NULL) address_check_stop(w, &w->sentinel->address_check);
     free(w->sentinel);
+}
+
+struct port {
+    const struct gate_ops *ops;
+    const char *name;
+    uint64_t number;
+    enum config_row_index setting;
+    bool *is_listening;
+};
+
+static enum kv_err port_open(struct worker *w, struct port port, char *why, size_t why_size)
+{
+    const char *host = w->config->resp_host;
+    bool is_optional = w->config->places[port.setting] == CONFIG_PLACE_DEFAULT;
+    if (port.number == 0) return KV_OK;
+    enum kv_err err = host_add_front(w->host, port.ops, host, port.number, is_optional, why, why_size);
+    *port.is_listening = err == KV_OK;
+    if (err == KV_OK)
+        JOURNAL(w->journal, main, INFO, "sentinel-serving", "address=%s:%u role=%s", host, (unsigned)port.number,
+                port.name);
+    if (err == KV_OK || !is_optional) return err;
+    JOURNAL(w->journal, main, WARN, "sentinel-off", "why=\"%s\" next=\"set resp.%s_port\"", why, port.name);
+    why[0] = '\0';
+    return KV_OK;
+}
+
+static enum kv_err replica_port_open(struct worker *w, char *why, size_t why_size)
+{
+    struct port port = {&gate_resp_replica, "replica", w->config->resp_replica_port, CONFIG_ROW_resp_replica_port,
+                        &w->sentinel->is_replica_listening};
+    return port_open(w, port, why, why_size);
 }
 
 enum kv_err sentinel_listen(struct worker *w, char *why, size_t why_size)
 {
     const struct config *c = w->config;
     struct sentinel *s = w->sentinel;
-    if (c->resp_sentinel_port == 0 || !nodes_takes_clients(w)) return KV_OK;
-    s->names = calloc(CONFIG_TEXT_BYTES / 2 + SENTINEL_NAMES_MAX, sizeof *s->names);
-    if (s->names == NULL) {
-        (void)snprintf(why, why_size, "out of memory");
-        return KV_NO_MEMORY;
-    }
-    configure_names(s, c->resp_sentinel_names);
-    bool is_optional = c->places[CONFIG_ROW_resp_sentinel_port] == CONFIG_PLACE_DEFAULT;
-    enum kv_err err =
-        host_add_front(w->host, &gate_sentinel, c->resp_host, c->resp_sentinel_port, is_optional, why, why_size);
-    if (err == KV_OK) s->port = (uint16_t)c->resp_sentinel_port;
-    if (err == KV_OK) JOURNAL(w->journal, main, INFO, "sentinel-serving", "address=%s:%u", c->resp_host, s->port);
-    if (err == KV_OK || !is_optional) return err;
-    JOURNAL(w->journal, main, WARN, "sentinel-off", "why=\"%s\" next=\"set resp.sentinel_port\"", why);
-    why[0] = '\0';
-    return KV_OK;
+    if (!nodes_takes_clients(w)) return KV_OK;
+    struct port port = {&gate_sentinel, "sentinel", c->resp_sentinel_port, CONFIG_ROW_resp_sentinel_port,
+                        &s->is_listening};
+    enum kv_err err = port_open(w, port, why, why_size);
+    if (c->places[CONFIG_ROW_resp_replica_port] != CONFIG_PLACE_DEFAULT)
+        return err == KV_OK ? replica_port_open(w, why, why_size) : err;
+    s->awaits_other_nodes = c->resp_sentinel_port != 0;
+    return err;
 }
 
 void sentinel_fill_beat(const struct worker *w, struct peer_beat *beat)
 {
     const struct sentinel *s = w->sentinel;
+    struct client_address own = without_closed_ports(s, client_address_configured(w->config));
+    beat->clients = (struct peer_clients){"", own.resp, own.cluster, own.sentinel, own.replica};
+    if (own.host[0] != '\0') (void)kv_host_set(beat->clients.host, kv_str(own.host));
     beat->serves_redis = master_can_serve(w, w->node_id);
-    beat->sentinel_port = s->port;
     beat->has_sentinel_subscribers = s->subscriber_count > 0;
     beat->master_epoch = s->master.epoch;
     beat->master = s->master.vouches ? s->master.node : 0;
+    beat->master_was_chosen = s->master.was_chosen;
+}
+
+/* ---- for doctor ---- */
+
+bool sentinel_is_recent(const struct worker *w, uint64_t asked_ns)
+{
+    return asked_ns != 0 && env_now_ns(w->env) < asked_ns + KV_SECONDS(SENTINEL_REFUSED_S);
+}
+
+bool sentinel_was_asked(const struct worker *w)
+{
+    return sentinel_is_recent(w, w->sentinel->asked_ns);
+}
+
+const struct address_check *sentinel_address_check(const struct worker *w)
+{
+    return &w->sentinel->address_check;
 }
 
 /* ---- events ---- */
@@ -104,38 +135,43 @@ void sentinel_fill_beat(const struct worker *w, struct peer_beat *beat)
 struct event {
     enum { EVENT_SWITCH, EVENT_DOWN, EVENT_UP } kind;
     const struct nodes_entry *node, *master; /* EVENT_SWITCH: the old master, and the new one */
+    bool is_of_replica;                      /* of the node's replica port, and not of its Sentinel port */
+    const struct name_list *names;
 };
 
 static void put_address(struct gate *g, const struct nodes_entry *n, struct kv_buf *out)
 {
-    kv_buf_printf(out, " %s %u", sentinel_host(g, n), n->resp);
+    kv_buf_printf(out, " %s %u", sentinel_host(g, n), sentinel_address(host_worker(g), n).resp);
 }
 
 static void put_event(struct gate *g, const struct event *e, struct kv_slice name, struct kv_buf *out)
 {
-    if (e->kind != EVENT_SWITCH && e->node == e->master) {
+    struct client_address address = sentinel_address(host_worker(g), e->node);
+    if (e->is_of_replica) {
+        const char *host = sentinel_host(g, e->node);
+        kv_buf_printf(out, "slave %s:%u %s %u @ ", host, address.replica, host, address.replica);
+    } else if (e->kind != EVENT_SWITCH && e->node == e->master) {
         kv_buf_append_text(out, "master ");
     } else if (e->kind != EVENT_SWITCH) {
         char id[SENTINEL_ID_BYTES];
         sentinel_id(e->node, id);
-        kv_buf_printf(out, "sentinel %s %s %u @ ", id, sentinel_host(g, e->node),
-                      peer_sentinel_port(host_worker(g)->peers, e->node->id));
+        kv_buf_printf(out, "sentinel %s %s %u @ ", id, sentinel_host(g, e->node), address.sentinel);
     }
     kv_buf_append_slice(out, name);
     if (e->kind == EVENT_SWITCH) put_address(g, e->node, out);
     put_address(g, e->master, out);
 }
 
+/* Clients ignore the events of other masters, so each event is sent once for every name. */
 static bool tell(void *context, struct gate *g)
 {
     static const char *const channels[] = {
         [EVENT_SWITCH] = "+switch-master", [EVENT_DOWN] = "+sdown", [EVENT_UP] = "-sdown"};
     const struct event *e = context;
-    const struct sentinel *s = host_worker(g)->sentinel;
     struct kv_buf payload = {0};
-    for (uint32_t i = 0; i < s->name_count && resp_conn(g)->sentinel_topics != NULL; i++) {
+    for (uint32_t i = 0; i < e->names->count && resp_conn(g)->sentinel_topics != NULL; i++) {
         kv_buf_clear(&payload);
-        put_event(g, e, sentinel_name(&s->names[i]), &payload);
+        put_event(g, e, e->names->at[i], &payload);
         if (!payload.failed) sentinel_deliver(g, channels[e->kind], kv_buf_slice(&payload));
     }
     kv_buf_free(&payload);
@@ -144,8 +180,13 @@ static bool tell(void *context, struct gate *g)
 
 static void publish(struct worker *w, struct event e)
 {
-    if (w->sentinel->subscriber_count > 0 && e.node != NULL && e.master != NULL)
-        host_each(w->host, gate_sentinel.name, tell, &e);
+    struct name_list names;
+    if (w->sentinel->subscriber_count == 0 || e.node == NULL || e.master == NULL) return;
+    names_announced(w, &names);
+    e.names = &names;
+    host_each(w->host, gate_sentinel.name, tell, &e);
+    e.is_of_replica = e.kind != EVENT_SWITCH && e.node != e.master && sentinel_address(w, e.node).replica != 0;
+    if (e.is_of_replica) host_each(w->host, gate_sentinel.name, tell, &e);
 }
 
 static bool was_serving(const struct sentinel *s, uint32_t node)
@@ -164,7 +205,8 @@ static void publish_failures(struct worker *w, const struct nodes_entry *master)
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         bool serves = master_can_serve(w, n->id);
         if (serves) serving[count++] = n->id;
-        if (serves != was_serving(s, n->id)) publish(w, (struct event){serves ? EVENT_UP : EVENT_DOWN, n, master});
+        if (serves != was_serving(s, n->id))
+            publish(w, (struct event){.kind = serves ? EVENT_UP : EVENT_DOWN, .node = n, .master = master});
     }
     memcpy(s->serving, serving, count * sizeof *serving);
     s->serving_count = count;
@@ -197,20 +239,37 @@ static bool awaits_stop(struct worker *w, uint64_t now_ns)
     return w->stopping || (is_stopping && now_ns - s->stopping_ns < KV_MS(STOP_MS_MAX));
 }
 
+static bool close_client(void *, struct gate *g)
+{
+    if (g->ops != &gate_resp) return true;
+    g->closing = true;
+    host_touch(g);
+    return true;
+}
+
 void sentinel_tick(struct worker *w, uint64_t now_ns)
 {
     struct sentinel *s = w->sentinel;
     uint32_t before = s->master.node;
+    if (s->awaits_other_nodes && !nodes_are_one(w) && !w->stopping) {
+        char why[256];
+        s->awaits_other_nodes = false;
+        (void)replica_port_open(w, why, sizeof why); /* it is optional */
+    }
     master_tick(w, &s->master, s->subscriber_count > 0, now_ns);
     if (s->master.node != before) JOURNAL(w->journal, client, INFO, "sentinel-master", "node=%u", s->master.node);
-    if (s->port == 0 || awaits_stop(w, now_ns)) return;
-    const struct nodes_entry *announced = nodes_find(w, s->announced);
+    names_tick(w, now_ns);
+    address_check_tick(w, &s->address_check, now_ns);
+    if (awaits_stop(w, now_ns)) return;
+    const struct nodes_entry *announced = nodes_find(w, s->announced), *master = nodes_find(w, s->master.node);
     if (!reach_is_main_side(w)) { /* they would hear nothing here, and the news later would be old */
         if (s->subscriber_count > 0) host_each(w->host, gate_sentinel.name, drop_subscriber, NULL);
     } else {
         publish_failures(w, announced);
-        if (s->master.node != s->announced)
-            publish(w, (struct event){EVENT_SWITCH, announced, nodes_find(w, s->master.node)});
+        if (master != announced) publish(w, (struct event){.kind = EVENT_SWITCH, .node = announced, .master = master});
     }
+    /* As in Redis, the old master ends its connections. Many libraries ask for the master only when they connect. */
+    if (s->master.was_chosen && master != announced && s->announced == w->node_id)
+        host_each(w->host, gate_resp.name, close_client, nullptr);
     s->announced = s->master.node;
 }

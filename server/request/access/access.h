@@ -73,6 +73,7 @@ struct access_login { /* valid until the next turn */
     } passwords[ACCESS_PASSWORDS_MAX]; /* the newest first */
     uint32_t password_count;
     bool is_of_file, is_of_own_file;
+    bool has_own_zero; /* its database 0 is `start`, and not `default` */
 };
 bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out); /* false: no password */
 bool access_login_accepts(const struct access_login *login, uint64_t mark);
@@ -135,6 +136,7 @@ void access_destroy(struct access_state *a);
 void access_tick(struct worker *w, uint64_t now_ns);
 uint64_t access_serial(const struct worker *w); /* changes whenever a caller's rights may have */
 uint64_t access_version(const struct worker *w);                      /* of this node's copy of the table */
+const struct access_table *access_table_of(const struct worker *w);   /* that copy; valid until the next turn */
 const char *access_setting(const struct worker *w, const char *name); /* "": not set. Valid until the next turn */
 void access_files_changed(struct worker *w);    /* client.keys or resp.users was read again */
 enum kv_err access_load(struct worker *w);      /* the local rows of partition 0 may have changed */

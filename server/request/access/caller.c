@@ -78,6 +78,7 @@ static bool file_login(const char *name, const char *line, const char *keyspace,
     const char *bound = strcmp(keyspace, ACCESS_ALL) == 0 ? "" : keyspace;
     *out = (struct access_login){.name = name, .bound = bound, .is_of_file = true, .is_of_own_file = is_own};
     out->start = bound[0] != '\0' ? bound : "default";
+    out->has_own_zero = strcmp(out->start, "default") != 0;
     password_add(out, line);
     return true;
 }
@@ -88,6 +89,7 @@ static bool table_login(const struct access_table *t, const struct access_row *u
     const struct access_row *old = access_table_attribute(t, ACCESS_OLD_PASSWORD, name);
     if (user->words[1][0] != '$') return false;
     *out = (struct access_login){.name = name, .bound = "", .start = access_table_start(t, name)};
+    out->has_own_zero = access_table_has_own_zero(t, name);
     password_add(out, user->words[1]);
     if (old != NULL) password_add(out, old->words[1]);
     return true;

@@ -217,6 +217,11 @@ uint64_t access_version(const struct worker *w)
     return w->access->table.version;
 }
 
+const struct access_table *access_table_of(const struct worker *w)
+{
+    return &w->access->table;
+}
+
 const char *access_setting(const struct worker *w, const char *name)
 {
     const struct access_row *row = access_table_find(&w->access->table, ACCESS_ROW_SETTING, name, NULL);

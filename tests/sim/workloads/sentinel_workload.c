@@ -8,16 +8,18 @@
 #include "tests/sim/workloads/workload_plugin.h"
 
 /* A client asks the Sentinel port of one node after the other for the master. Checked:
- * (1) The answer is null, or the Redis port of a node.
+ * (1) The answer is the Redis port of a node, or a closed connection. It is never null, which would stop some clients.
  * (2) No node goes on naming one that is down, once it has lost the link. An answer may be older than that.
- * (3) After healing, all nodes come to name the same, which runs and takes Redis clients. */
-enum { SENTINEL_PORT = CLUSTER_RESP_PORT + 4, TIMEOUT_MS = 500, STALE_ANSWERS_MAX = 3 };
+ * (3) After healing, all nodes come to name the same, which runs and takes Redis clients.
+ * Now and then it first sends SENTINEL FAILOVER, after which all this must hold too. */
+enum { SENTINEL_PORT = CLUSTER_RESP_PORT + 4, TIMEOUT_MS = 500, STALE_ANSWERS_MAX = 3, DRILL_ONE_IN = 100 };
 
 struct question {
     struct env_conn conn;
     struct env_write write;
     struct kv_slice part;
     struct kv_buf in;
+    bool is_drill;
     struct sentinel_client *client; /* NULL: abandoned */
 };
 
@@ -63,13 +65,18 @@ static void judge(struct sentinel_client *s, uint32_t master)
 /* UINT32_MAX: it names no node. */
 static uint32_t named_by(const struct sentinel_client *s, struct kv_slice reply)
 {
-    if (kv_slice_eq(reply, kv_str("*-1\r\n"))) return 0;
     for (uint32_t node = 1; node <= cluster_size(s->x->cluster); node++) {
         char address[64];
         (void)snprintf(address, sizeof address, "*2\r\n$8\r\n10.0.0.%u\r\n$4\r\n%d\r\n", node, CLUSTER_RESP_PORT);
         if (kv_slice_eq(reply, kv_str(address))) return node;
     }
     return UINT32_MAX;
+}
+
+static bool is_drill_answer(struct kv_slice reply)
+{
+    return kv_slice_eq(reply, kv_str("+OK\r\n")) ||
+           kv_slice_eq(reply, kv_str("-NOGOODSLAVE No suitable replica to promote\r\n"));
 }
 
 static bool is_whole(struct kv_slice in)
@@ -104,7 +111,8 @@ static void on_bytes(struct env_conn *conn, struct kv_slice bytes)
     if (s == NULL || !is_whole(in)) return;
     uint32_t master = named_by(s, in);
     if (master != UINT32_MAX) judge(s, master);
-    else if (!kv_slice_eq(in, kv_str("-ERR max number of clients reached\r\n")))
+    else if (!(q->is_drill && is_drill_answer(in)) &&
+             !kv_slice_eq(in, kv_str("-ERR max number of clients reached\r\n")))
         workload_fail(s->x, "node %u names %.*s", s->asked, (int)in.size, (const char *)in.data);
     hang_up(s);
     ask_soon(s);
@@ -119,7 +127,8 @@ static void on_open(struct env_conn *conn, enum kv_err err)
 {
     struct question *q = container_of(conn, struct question, conn);
     if (q->client == NULL || err != KV_OK) return;
-    q->part = kv_str("SENTINEL get-master-addr-by-name any\n");
+    q->is_drill = !q->client->is_stopped && workload_below(q->client->x, DRILL_ONE_IN) == 0;
+    q->part = kv_str(q->is_drill ? "SENTINEL FAILOVER any\n" : "SENTINEL get-master-addr-by-name any\n");
     q->write = (struct env_write){.done = on_written, .parts = &q->part, .part_count = 1};
     q->client->env->ops->write(q->client->env, conn, &q->write);
 }
@@ -130,6 +139,7 @@ static void on_close(struct env_conn *conn, enum kv_err err)
     (void)err;
     if (q->client != NULL) {
         q->client->open = NULL;
+        q->client->nodes[q->client->asked].master = 0;
         ask_soon(q->client);
     }
     kv_buf_free(&q->in);

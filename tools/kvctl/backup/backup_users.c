@@ -87,7 +87,9 @@ static bool is_of(const struct access_row *row, const char *user)
 {
     const char *owner = access_row_user(row);
     bool is_start = row->kind == ACCESS_ROW_SETTING && strncmp(row->words[0], ACCESS_START, strlen(ACCESS_START)) == 0;
-    return owner != NULL && strcmp(owner, user) == 0 && row->kind != ACCESS_ROW_LIMIT && !is_start;
+    bool is_zero =
+        row->kind == ACCESS_ROW_SETTING && strncmp(row->words[0], ACCESS_OWN_ZERO, strlen(ACCESS_OWN_ZERO)) == 0;
+    return owner != NULL && strcmp(owner, user) == 0 && row->kind != ACCESS_ROW_LIMIT && !is_start && !is_zero;
 }
 
 static const struct access_row *counterpart(const struct access_table *t, const struct access_row *row)
@@ -109,7 +111,8 @@ static bool has_rows_of(const struct access_table *t, const struct access_table 
 {
     for (const struct access_row *row = from->rows; row < from->rows + from->count; row++)
         if (is_of(row, user) && !has_row(t, row)) return false;
-    return strcmp(access_table_start(t, user), access_table_start(from, user)) == 0;
+    return strcmp(access_table_start(t, user), access_table_start(from, user)) == 0 &&
+           access_table_has_own_zero(t, user) == access_table_has_own_zero(from, user);
 }
 
 static void user_remove(struct walk *w, const char *user)
@@ -135,6 +138,22 @@ static void user_create(struct walk *w, const char *user, const char *password)
     if (password[0] == '$' || strcmp(user, USER_DEFAULT) == 0) put(w, &(struct access_row){.kind = ACCESS_ROW_CLOSED});
 }
 
+/* Adding a user makes its starting keyspace its database 0, which it was not for every user of 0.4.0. */
+static void zero_restore(struct walk *w, const char *user)
+{
+    enum { SETTING_BYTES = sizeof ACCESS_OWN_ZERO + KV_NAME_BYTES_MAX };
+    if (strcmp(access_table_start(&w->saved, user), "default") == 0) return;
+    char *setting = kv_arena_alloc(&w->r->arena, SETTING_BYTES); /* the edit is sent later */
+    if (setting == nullptr) {
+        kvctl_say(w->r->k, "out of memory");
+        w->code = EXIT_INTERNAL;
+        return;
+    }
+    (void)snprintf(setting, SETTING_BYTES, ACCESS_OWN_ZERO "%s", user);
+    bool is_saved = access_table_attribute(&w->saved, ACCESS_OWN_ZERO, user) != nullptr;
+    EDIT(w, "setting", setting, is_saved ? "yes" : ACCESS_UNSET);
+}
+
 static void user_add(struct walk *w, const char *user)
 {
     const struct access_row *old = access_table_attribute(&w->saved, ACCESS_OLD_PASSWORD, user);
@@ -155,6 +174,7 @@ static void user_add(struct walk *w, const char *user)
         }
         put(w, row);
     }
+    zero_restore(w, user);
 }
 
 static void user_restore(struct walk *w, const char *user)

@@ -509,4 +509,5 @@ void findings_each(const struct examination *e)
     check_archive(e);
     check_restores(e);
     check_backup(e);
+    findings_of_discovery(e);
 }

@@ -45,6 +45,8 @@
     X(ARCHIVE_BEHIND, "archive_behind", "warning")             \
     X(STANDBY_BEHIND, "standby_behind", "warning")             \
     X(RESTORE_UNFINISHED, "restore_unfinished", "warning")     \
+    X(MASTER_NAME_UNKNOWN, "master_name_unknown", "warning")   \
+    X(CLIENT_ADDRESS, "client_address", "warning")             \
     X(BACKUP_OLD, "backup_old", "warning")
 
 enum finding_check {
@@ -105,6 +107,9 @@ void finding_append(char text[FINDING_TEXT_BYTES], const char *format, ...) __at
 /* Adds the advice, formats the command and reports the finding. */
 void finding_report(const struct examination *e, struct finding *f, const char *advice, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
+
+/* findings_discovery.c */
+void findings_of_discovery(const struct examination *e);
 
 /* findings_partitions.c */
 void findings_of_partitions(const struct examination *e);

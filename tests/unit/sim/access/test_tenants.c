@@ -138,6 +138,8 @@ START_TEST(a_missing_starting_keyspace_is_not_replaced_by_default)
     socket_close(&two);
     ck_assert_int_eq(try_edit("add default open - start carts - write *"), KV_CONDITION);
     EXPECT(&one, "SELECT 0", "OK");
+    EXPECT(&one, "GET here", "later");
+    EXPECT(&one, "SELECT default", "OK");
     EXPECT(&one, "GET here", "default");
     socket_close(&one);
     finish();

@@ -117,12 +117,12 @@ static inline uint64_t fake_now(struct env *e)
     return container_of(e, struct fake, env)->now_ns;
 }
 
-static inline void fake_info(void *node, struct access_caller *caller, uint32_t keyspace, bool on_cluster_face,
+static inline void fake_info(void *node, struct access_caller *caller, uint32_t keyspace, enum gate_port port,
                              const char *section, struct kv_buf *out)
 {
     (void)caller, (void)keyspace;
     (void)node;
-    if (on_cluster_face) kv_buf_append_text(out, "cluster ");
+    if (port == GATE_PORT_CLUSTER) kv_buf_append_text(out, "cluster ");
     kv_buf_printf(out, "# %s\r\n", section);
 }
 
@@ -172,10 +172,10 @@ static inline bool fake_auth_required(void *node)
 /* User default has password secret; app, bound to keyspace users (id 7), app-secret; lost one that is not there. */
 static inline void fake_auth(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done)
 {
-    static const struct gate_user users[] = {{"default", "", "default", 0},
-                                             {"app", "users", "users", 1},
-                                             {"lost", "gone", "gone", 1},
-                                             {"plain", "default", "default", 1}};
+    static const struct gate_user users[] = {{"default", "", "default", 0, false},
+                                             {"app", "users", "users", 1, false},
+                                             {"lost", "gone", "gone", 1, false},
+                                             {"plain", "default", "default", 1, false}};
     static const char *const right[] = {"default/secret", "app/app-secret", "lost/lost-secret", "plain/plain-secret"};
     struct fake *f = fake_of(g);
     const struct gate_user *who = NULL;

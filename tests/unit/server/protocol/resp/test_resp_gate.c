@@ -400,7 +400,7 @@ START_TEST(nothing_is_taken_while_a_password_is_checked)
     ck_assert_str_eq(f.auth_text, "default/secret");
     ck_assert_int_eq(fake_say(&f, ""), KV_BUSY);
     HEARD("");
-    f.auth_done(&f.gate, KV_OK, &(struct gate_user){"default", "", "default", 0});
+    f.auth_done(&f.gate, KV_OK, &(struct gate_user){"default", "", "default", 0, false});
     ck_assert_int_eq(fake_say(&f, ""), KV_OK);
     const char *heard = fake_heard(&f);
     ck_assert_mem_eq(heard, "%7\r\n", 4); /* already in the protocol it asked for */
@@ -436,7 +436,7 @@ START_TEST(a_bound_user_has_its_keyspace_and_no_other)
     fake_say(&f, "AUTH default wrong\r\nGET k\r\n"); /* a failure changes nothing */
     ck_assert_ptr_nonnull(strstr(fake_heard(&f), "GET k"));
     ck_assert_uint_eq(f.requests[f.count - 1].keyspace, 7);
-    fake_say(&f, "HELLO 3 AUTH default secret\r\nSELECT 0\r\nGET k\r\n");
+    fake_say(&f, "HELLO 3 AUTH default secret\r\nSELECT default\r\nGET k\r\n");
     ck_assert_ptr_nonnull(strstr(fake_heard(&f), "+OK\r\n$5\r\nGET k\r\n"));
     ck_assert_uint_eq(f.requests[f.count - 1].keyspace, KV_KEYSPACE_DEFAULT);
     fake_say(&f, "AUTH app app-secret\r\n");
