@@ -1,7 +1,7 @@
 """Applications with the settings of docs/guide/applications.md, as they stand there.
 
 Each numbers its writes, and prints `ok N` or `error N TEXT` for each. It pushes N to the list that its argument names,
-or adds a job, whose worker prints `ran N`."""
+or adds a job, whose worker prints `ran N`. One whose name ends in -replica reads from a replica instead."""
 import os
 import re
 import signal
@@ -10,8 +10,11 @@ import threading
 import time
 from pathlib import Path
 
+from systems import MASTER, PASSWORD
+
 HERE = Path(__file__).parent
 PYTHON = os.environ.get("CELERY_PYTHON", "/usr/bin/python3")
+PHP = ["php", "-d", "error_reporting=E_ERROR"]  # Debian's Predis is older than its PHP
 # name: its heading in the guide, its source, how to run that, and how to run its worker
 LIBRARIES = {
     "redis-py": ("redis-py", "redis_py.py", [PYTHON], None),
@@ -22,22 +25,38 @@ LIBRARIES = {
     "sidekiq": ("Sidekiq", "sidekiq_jobs.rb", ["ruby", "-rsidekiq"], ["sidekiq", "-c", "2", "-r", "FILE"]),
     "go-redis": ("go-redis", "go_redis.go", [], None),
     "ioredis-cluster": ("Cluster clients", "push.js", ["node"], None),
+    "predis": ("Predis", "predis.php", PHP, None),
+    "phpredis": ("phpredis", "phpredis.php", PHP, None),
+    "complete": ("A complete example", "redis_py.py", [PYTHON], None),
+}
+# What the guide's section on replicas says to change in a library's settings.
+READERS = {
+    "redis-py": ("master_for", "slave_for"),
+    "ioredis": ("  name:", '  role: "slave",\n  name:'),
+    "node-redis": ("  name:", "  replicaPoolSize: 1,\n  name:"),
+    "predis": ("", ""),
 }
 
 
 def settings(heading, port):
     guide = (HERE / "../../../docs/guide/applications.md").read_text()
-    text = re.search(rf"^### {heading}\n.*?^```\w+\n(.*?)^```", guide, re.M | re.S)[1]
+    text = re.search(rf"^###? {heading}\n.*?^```(?!sh)\w+\n(.*?)^```", guide, re.M | re.S)[1]
+    text = text.replace("mymaster", MASTER).replace("/etc/kvd/ca.pem", "certificate.pem")
     return re.sub(r"\b740(\d)\b", lambda m: str(port + int(m[1])), re.sub(r"\bdb(\d)\b", r"127.0.0.\1", text))
 
 
 class App:
     def __init__(self, name, directory, port):
-        heading, source, interpreter, worker = LIBRARIES[name]
+        heading, source, interpreter, worker = LIBRARIES[name.removesuffix("-replica")]
+        self.only_reads = name.endswith("-replica")
         self.name, self.has_jobs = name, worker is not None
         self.acknowledged, self.errors, self.ran = [], [], []  # each as (time, number); errors have their text too
         file = Path(directory, "app_" + name.replace("-", "_")).with_suffix(Path(source).suffix)
         text, lines = (HERE / source).read_text(), settings(heading, port)
+        if self.only_reads:
+            lines = lines.replace(*READERS[name.removesuffix("-replica")])
+        if file.suffix == ".php":
+            lines = "<?php\nrequire 'Predis/autoload.php';\n" + lines
         file.write_text(text.replace("// SETTINGS", lines) if file.suffix == ".go" else lines + text)
         if file.suffix == ".go":
             subprocess.run(["go", "build", "-o", file.with_suffix(""), file], check=True, env=dict(
@@ -50,7 +69,7 @@ class App:
 
     def start(self, command, directory):
         process = subprocess.Popen(command, cwd=directory, stdout=subprocess.PIPE, stderr=self.log, text=True,
-                                   start_new_session=True)
+                                   start_new_session=True, env=os.environ | {"REDIS_PASSWORD": PASSWORD})
         threading.Thread(target=self.listen, args=(process.stdout,), daemon=True).start()
         return process
 

@@ -6,7 +6,8 @@ async function main() {
     const store = typeof client === 'undefined' ? new (require('ioredis'))(options) : client;
     store.on('error', (error) => console.error(error.message));
     if (store.rPush) await store.connect();
-    const push = (store.rPush ?? store.rpush).bind(store);
+    const read = () => (store.lLen ? store.lLen('redis-py') : store.llen('redis-py'));
+    const push = process.argv[2].endsWith('-replica') ? read : (store.rPush ?? store.rpush).bind(store);
     for (let n = 0; n < 1e6; n++) {
         await push(process.argv[2], String(n)).then(
             () => console.log('ok', n), (error) => console.log('error', n, error.message));
