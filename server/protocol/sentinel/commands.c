@@ -233,6 +233,7 @@ static enum resp_ran run_sentinel(struct gate *g, const struct kv_slice *a, uint
         if (n == 1 || names_admit(host_worker(g), a[1])) subcommands[i].run(g, n > 1 ? a[1] : kv_str(""), out);
         else if (subcommands[i].run == run_address) kv_buf_append_text(out, "*-1\r\n");
         else resp_put_error(out, "ERR No such master with that name");
+        names_tick(host_worker(g), env_now_ns(g->services->env)); /* this node may fail before its next tick */
         return RESP_RAN;
     }
     if (is_administration(a[0])) resp_put_error(out, "ERR kvd configures its own Sentinels; next: kvctl sentinel list");

@@ -104,7 +104,6 @@ bool names_admit(struct worker *w, struct kv_slice name)
     if (!is_word(name) || kv_slice_eq(name, kv_str(ACCESS_MASTER_DEFAULT))) return true;
     remember(w, names->answered, SENTINEL_NAMES_MAX, name)->needs_row = access_is_master_name(name);
     names->has_unstored = true;
-    names_tick(w, env_now_ns(w->env)); /* this node may fail before its next tick */
     return true;
 }
 
