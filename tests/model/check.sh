@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Checks the model of ownership with spin: it must hold, and each of its planted faults must break an assertion.
+# Checks the models with spin: each must hold, and each of its planted faults must break an assertion.
 #
-#   tests/model/check.sh [CHANGES]    how many membership changes a run may make
+#   tests/model/check.sh [CHANGES [MODEL..]]    CHANGES: how many membership changes a run of ownership may make
 set -euo pipefail
-model=$(realpath "$(dirname "$0")/ownership.pml")
+here=$(realpath "$(dirname "$0")")
 changes=${1:-2}
+names=("${@:2}")
+[ ${#names[@]} -gt 0 ] || names=(ownership timeline)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
@@ -18,17 +20,20 @@ search() {
     timeout 240 ./pan -E -w24 -m100000 >out || true
 }
 
-search -O2
-if ! grep -q 'errors: 0' out || grep -qiE 'not completed|too small|out of memory|MEMLIM bound|Interrupted' out; then
-    cat out
-    echo "model: the search failed" >&2
-    exit 1
-fi
-echo "model: holds in $(awk '/states, stored/ { print $1 }' out) states"
+for name in "${names[@]}"; do
+    model=$here/$name.pml
+    search -O2
+    if ! grep -q 'errors: 0' out || grep -qiE 'not completed|too small|out of memory|MEMLIM bound|Interrupted' out; then
+        cat out
+        echo "$name: the search failed" >&2
+        exit 1
+    fi
+    echo "$name: holds in $(awk '/states, stored/ { print $1 }' out) states"
 
-mapfile -t faults < <(grep -oE 'FAULT_[a-z_]+' "$model" | sort -u)
-for fault in "${faults[@]}"; do
-    search -O0 "-D$fault"
-    grep -q 'assertion violated' out || { cat out; echo "model: $fault was not found" >&2; exit 1; }
-    echo "model: $fault is found"
+    mapfile -t faults < <(grep -oE 'FAULT_[a-z_]+' "$model" | sort -u)
+    for fault in "${faults[@]}"; do
+        search -O0 "-D$fault"
+        grep -q 'assertion violated' out || { cat out; echo "$name: $fault was not found" >&2; exit 1; }
+        echo "$name: $fault is found"
+    done
 done
