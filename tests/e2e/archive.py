@@ -158,7 +158,7 @@ def a_moment_comes_back():
     assert (contents(connect("before")), contents(regions)) == wanted and contents(live) == newest
     assert kvctl("--keyspace", "before", "incr", "paid-early", "--idempotency-key", "order-0") == "1\n"
     fill(connect("before"), "f")
-    kvctl("backup", "restore", DEST, "--at", moment, "--keyspace", "carts", "--as", "carts2", says="bases only")
+    kvctl("backup", "restore", DEST, "--at", moment, "--keyspace", "carts", "--as", "carts2", says="only saved hourly")
     assert connect("carts2").get("cart") == b"full"
 
 
@@ -314,7 +314,8 @@ def a_gap_is_named():
     until("doctor", lambda: "archive_behind" in [finding["check"] for finding in findings()["findings"]])
     start("backup", "follow", DEST, *RESTART_POINTS)
     archived()
-    assert len(listing()["ranges"]) == 2
+    assert len(listing()["ranges"]) == 2 and listing()["keep_ms"] == 3600000
+    until("doctor names the gap", lambda: any("gap of" in finding["text"] for finding in findings()["findings"]))
     kvctl("backup", "restore", DEST, "--at", lost, code=4, says=", and ")
     until("doctor is content", lambda: findings()["archive_age_ms"] < 4000)
     with urllib.request.urlopen(f"http://127.0.0.1:{PORT + 3}/metrics") as metrics:
@@ -371,6 +372,12 @@ def damage_is_found():
             path.unlink() if damaged is None else path.write_bytes(damaged)
             kvctl("backup", "verify", DEST, code=4)
         path.write_bytes(saved)
+    whole, saved = listing()["ranges"], chunks[9].read_bytes()
+    chunks[9].unlink()
+    cut = listing()
+    assert cut["damaged"].endswith(chunks[9].name) and cut["ranges"][0]["to"] < whole[0]["to"], cut
+    kvctl("backup", "restore", DEST, "--at", cut["ranges"][0]["to"], "--keyspace", "default", "--as", "uncut")
+    chunks[9].write_bytes(saved)
     shutil.copy(chunks[2], chunks[3])
     before = contents(connect())
     kvctl("backup", "restore", DEST, "--at", listing()["ranges"][0]["to"], "--force", code=4, says=chunks[3].name)

@@ -165,8 +165,7 @@ def check_archive(primary, facts):
         same(f"the keys of {what}", wanted, keys(cluster))
         same(f"the catalog of {what}", facts["catalog"], fixture.read_catalog(cluster))
         same(f"the user of {what}", facts["access"][:2], fixture.read_access(cluster)[:2])
-        in_base = {key: value for key, value in keys_of(unlogged, facts["keys"]).items() if "first" in key}
-        same(f"the AP keys of {what}", in_base, fixture.read_keys(cluster, unlogged, facts["level"]))
+        same(f"the AP keys of {what}", saved_ap, fixture.read_keys(cluster, unlogged, facts["level"]))
 
     def promote(standby, archive, wanted):
         standby.kvctl("backup", "promote", archive)
@@ -180,6 +179,7 @@ def check_archive(primary, facts):
 
     unlogged = [keyspace for keyspace in facts["keyspaces"] if keyspace in fixture.AP_KEYSPACES]
     logged = [keyspace for keyspace in facts["keyspaces"] if keyspace not in unlogged]
+    saved_ap = {key: value for key, value in keys_of(unlogged, facts["keys"]).items() if "first" in key}
     root = primary.root
     with restored(root / "archive", facts) as cluster:
         check_whole("the newest moment", cluster, facts["archived"])
@@ -200,10 +200,14 @@ def check_archive(primary, facts):
             pass
         primary.serve([1])
         check_data(primary, facts)
-        first = primary.ask("backup", "list", "archive")[0]["ranges"][0]["from"]
+        before = primary.ask("backup", "list", "archive")[0]
+        first = before["ranges"][0]["from"]
         with standby.kvctl_running("backup", "restore", "../archive", "--follow"):
             with primary.kvctl_running("backup", "follow", "archive"):
                 follows(standby)
+                until("the AP keyspaces are saved again, since an hour has passed",
+                      lambda: primary.ask("backup", "list", "archive")[0]["ap_saved"] > before["ap_saved"])
+                saved_ap = fixture.read_keys(primary, unlogged, facts["level"])
                 for name, cluster in ("primary", primary), ("standby", standby):
                     until(f"finalizing the {name}", lambda: cluster.kvctl("upgrade", "finalize") is not None)
                     fixture.fill(primary, f"finalized-{name}", logged, LEVEL_TOP)

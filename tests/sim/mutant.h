@@ -144,6 +144,12 @@
     X(ttl_by_local_clock, "a replica whose own clock is far ahead applies by that, not by the stamp")                  \
     X(archive_by_wall_clock, "an entry is archived under its leader's time, whatever caused it")                       \
     X(archive_clock_stays_home, "a node does not raise its archive clock to those of replies")                         \
+    X(archive_trusts_cluster_id, "any cluster with the archive's cluster id may continue it")                          \
+    X(archive_copy_continues, "a copy at other addresses may continue the archive of an idle cluster")                 \
+    X(archive_forgets_claims, "an archiver's claim replaces that of a rival whose chunk is on its way")                \
+    X(archive_forgets_retention, "an archiver without --keep does not read the stored retention")                      \
+    X(archive_ignores_leases, "an archiver deletes chunks that a restore is reading")                                  \
+    X(archive_lag_ignored, "a restore takes the later changes of a keyspace of which one partition is behind")         \
     X(archive_complete_early, "an archiver calls a moment complete that only the catalog has reached")                 \
     X(archive_forgets_steps, "a restore leaves out the idempotency records, by which a saga runs each step once")      \
     X(archive_restart_lacks_locks, "a restart point holds no locks")                                                   \

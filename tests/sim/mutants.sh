@@ -60,6 +60,8 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     due_fields_show) echo sim/test_field_deadlines ;;
     work_limit_hides_rows) echo server/commands/test_exec_outcomes ;;
     credit_across_truncation) echo raft/test_steps ;;
+    archive_trusts_cluster_id | archive_copy_continues | archive_forgets_claims | archive_forgets_retention | \
+        archive_ignores_leases) echo sim/faults/test_careless_operator ;;
     split_leaves_rows) echo storage/store/test_birth ;;
     job_takes_late_reply) echo sim/test_saga ;;
     birth_forgets_commit | damaged_parent_ends | parent_ends_before_birth) echo sim/faults/test_heirs ;;

@@ -89,9 +89,10 @@
     X("as", 0, "NAME", "restore the keyspace under this name")                                                         \
     X("key-file", 0, "FILE", "encrypt or decrypt the backup with the 64 hex digits in FILE")                           \
     X("users", 0, "", "restore users although the cluster has had some; removed ones come back")                       \
-    X("keep", 0, "DURATION", "how far back the archive reaches (default 7d)")                                          \
+    X("keep", 0, "DURATION", "how far back the archive reaches; the archive remembers it (at first 7d)")               \
     X("base-every", 0, "DURATION", "how often it takes a new base (default 1d, or half of --keep)")                    \
     X("follow", 0, "", "keep restoring as the archive grows, as a read-only standby")                                  \
+    X("timeline", 0, "N", "with --follow: give up the standby's keys for those of timeline N")                         \
     X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "confirm with the keyspace's name, instead of being asked")
 

@@ -231,6 +231,27 @@ groups:
         annotations:
           summary: "The newest moment that the archive can restore is old. Run kvctl doctor."
           runbook: docs/guide/runbook.md#keep-an-archive
+      - alert: KvdArchiveRefused
+        expr: kvd_findings{check="archive_refused"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster is not archived, because the archive has another history. Run kvctl doctor."
+          runbook: docs/guide/archive.md#timelines
+      - alert: KvdArchiveGap
+        expr: kvd_findings{check="archive_gap"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive has a gap, in which no moment can be restored. Run kvctl doctor."
+          runbook: docs/guide/archive.md#gaps-and-damage
+      - alert: KvdArchiveDamaged
+        expr: kvd_findings{check="archive_damaged"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A chunk of the archive is missing or damaged. Run kvctl doctor."
+          runbook: docs/guide/archive.md#gaps-and-damage
       - alert: KvdStandbyBehind
         expr: kvd_findings{check="standby_behind"} > 0
         for: 1m

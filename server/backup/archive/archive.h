@@ -30,6 +30,8 @@ void archive_load(struct applying *a);
 void archive_note_apply(struct applying *a);
 /* From this node's replica of partition 0. False: it has none, or there is no such note. `rest` is left empty. */
 bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out);
+struct archive_report;
+bool archive_report_find(const struct worker *w, struct archive_report *out); /* likewise; client/report.h */
 /* op_handler.before_propose of the catalog's commands by which a client writes: refuses them on a standby. */
 bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument);
 bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is born held */

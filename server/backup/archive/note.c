@@ -1,5 +1,6 @@
 #include "client/wire/job.h"
 #include "server/backup/archive/archive.h"
+#include "server/backup/archive/client/report.h"
 #include "server/commands/exec_command.h"
 #include "server/request/request.h"
 
@@ -47,7 +48,8 @@ void archive_note_apply(struct applying *a)
     a->reply.value = kv_buf_slice(x->reply);
 }
 
-bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out)
+/* The bytes are borrowed from the store. */
+static bool note_get(const struct worker *w, const char *name, struct kv_slice *bytes)
 {
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     struct kv_key key;
@@ -55,10 +57,25 @@ bool archive_note_find(const struct worker *w, const char *name, struct archive_
     struct value v;
     if (g == NULL || g->dead || g->installing || g->rowless || w->poisoned) return false;
     archive_note_key(name, &key);
-    bool is_found = store_get(w->store, STORE_DATA, kv_key_slice(&key), kv_slice(NULL, 0), &row) == KV_OK &&
-                    value_read(kv_key_slice(&key), row, &v) == KV_OK && archive_note_decode(v.payload, out);
+    if (store_get(w->store, STORE_DATA, kv_key_slice(&key), kv_slice(NULL, 0), &row) != KV_OK ||
+        value_read(kv_key_slice(&key), row, &v) != KV_OK)
+        return false;
+    *bytes = v.payload;
+    return true;
+}
+
+bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out)
+{
+    struct kv_slice bytes;
+    bool is_found = note_get(w, name, &bytes) && archive_note_decode(bytes, out);
     out->rest = kv_slice(NULL, 0);
     return is_found;
+}
+
+bool archive_report_find(const struct worker *w, struct archive_report *out)
+{
+    struct kv_slice bytes;
+    return note_get(w, ARCHIVE_NOTE_ARCHIVER, &bytes) && archive_report_decode(bytes, out) && !out->is_retired;
 }
 
 static bool is_born_held(struct kv_slice keyspace)

@@ -29,8 +29,9 @@ static void records_check(struct check *c)
             workload_fail(c->x, "chunk %" PRIu64 " has a record of %" PRIu64 ", though %" PRIu64 " was complete",
                           s->sequence, first.time_ms, c->bound_ms);
     }
-    if (c->has_records && s->complete_ms > c->complete_ms) c->bound_ms = s->complete_ms;
-    c->complete_ms = s->complete_ms;
+    uint64_t complete_ms = archive_lags_moment_of(&s->lags, c->keyspace, s->complete_ms);
+    if (c->has_records && complete_ms > c->complete_ms) c->bound_ms = complete_ms;
+    c->complete_ms = complete_ms;
 }
 
 static uint64_t rows_digest(const struct archive_rows *rows)
@@ -59,6 +60,7 @@ static void restart_check(struct check *c, const struct archive_base *point)
     if (base == NULL || base->generation != point->generation || base->first > point->first) return;
     if (c->whole.base.first != base->first || c->whole.moment_ms > point->from_ms) replay_begin(&c->whole, base);
     enum kv_err err = replay_to(&c->whole, point->from_ms, &expected);
+    if (err == KV_OK && archive_lags_moment_of_all(&c->whole.lags, point->from_ms) < point->from_ms) return;
     if (err == KV_OK) err = replay_resume(&c->resumed, *base, point->last + 1, point->from_ms);
     if (err == KV_OK) err = replay_to(&c->resumed, point->from_ms, &found);
     if (err != KV_OK || found != expected || c->resumed.base.first != point->first)

@@ -10,6 +10,7 @@
 #include "server/core/feature.h"
 #include "tests/sim/swarm_impl.h"
 #include "tests/sim/workloads/archive_chunks.h"
+#include "tests/sim/workloads/archive_objects.h"
 #include "tests/sim/workloads/archive_sagas.h"
 #include "tests/sim/workloads/fiber.h"
 
@@ -22,6 +23,7 @@
  * (3) rows that pass row_check.h, also for a keyspace of another workload, and for a restored one.
  * After healing, the archive must reach the present, and sagas that are restored midway must run each step once. */
 enum { SAGA_RESTORES = 3, SAGA_MS = 40, HASTY_MS = 20 /* such a round reads only some partitions */ };
+enum { LAG_AFTER_MS_MAX = 400 }; /* so such rounds also leave keyspaces behind */
 enum { ACCOUNTS = 6, TELLERS = 4, TRANSFERS_MAX = 2048, ARCHIVERS = 2, SKEW_MS = 100, TURN_MS = 3, COPIES = 3 };
 static const char *const names[ACCOUNTS + 1] = {"a", "c", "e", "g", "i", "k", "m"}; /* the last is the summary */
 
@@ -47,11 +49,6 @@ struct process {
     bool may_crash;
 };
 
-struct object {
-    char name[ARCHIVE_NAME_BYTES];
-    struct kv_buf bytes;
-};
-
 struct archiving {
     struct workload_context *x;
     struct kv_client *admin, *ledger, *copy;
@@ -62,8 +59,7 @@ struct archiving {
     uint64_t sagas_ms[ARCHIVE_SAGAS_MAX]; /* when each was opened */
     uint32_t saga_count;
     struct process archivers[ARCHIVERS], restorer;
-    struct object *objects; /* by name */
-    uint32_t object_count;
+    struct archive_objects objects;
     uint64_t stopped_ms; /* 0: not yet */
     bool is_archived;    /* up to the stop */
     uint32_t turns_per_crash; /* in most seeds an archiver outlasts a fault */
@@ -161,14 +157,6 @@ static void teller_next(struct sim_event *event)
 
 /* ---- the store ---- */
 
-static uint32_t object_place(const struct archiving *a, const char *name, bool *exists)
-{
-    uint32_t at = 0;
-    while (at < a->object_count && strcmp(a->objects[at].name, name) < 0) at++;
-    *exists = at < a->object_count && strcmp(a->objects[at].name, name) == 0;
-    return at;
-}
-
 static bool strikes(struct process *p, uint64_t one_in)
 {
     return p->may_crash && p->all->stopped_ms == 0 && workload_below(p->all->x, one_in) == 0;
@@ -176,22 +164,9 @@ static bool strikes(struct process *p, uint64_t one_in)
 
 static enum kv_err object_write(struct process *p, const char *name, struct kv_slice bytes, bool replaces)
 {
-    struct archiving *a = p->all;
-    bool exists;
     if (strikes(p, 60)) return archive_fail(&p->link, KV_UNAVAILABLE, "the store has not written it");
-    uint32_t at = object_place(a, name, &exists);
-    if (exists && !replaces) return KV_CONFLICT;
-    if (!exists) {
-        struct object *all = realloc(a->objects, (a->object_count + 1) * sizeof *all);
-        assert(all != NULL);
-        memmove(all + at + 1, all + at, (a->object_count++ - at) * sizeof *all);
-        all[at] = (struct object){0};
-        (void)snprintf(all[at].name, sizeof all[at].name, "%s", name);
-        a->objects = all;
-    }
-    kv_buf_clear(&a->objects[at].bytes);
-    kv_buf_append_slice(&a->objects[at].bytes, bytes);
-    return strikes(p, 60) ? archive_fail(&p->link, KV_UNAVAILABLE, "the store has written it") : KV_OK;
+    enum kv_err err = archive_objects_write(&p->all->objects, name, bytes, replaces);
+    return err == KV_OK && strikes(p, 60) ? archive_fail(&p->link, KV_UNAVAILABLE, "the store has written it") : err;
 }
 
 static enum kv_err object_create(void *context, const char *name, struct kv_slice bytes)
@@ -206,32 +181,19 @@ static enum kv_err object_put(void *context, const char *name, struct kv_slice b
 
 static enum kv_err object_get(void *context, const char *name, struct kv_buf *out)
 {
-    const struct archiving *a = ((struct process *)context)->all;
-    bool exists;
-    uint32_t at = object_place(a, name, &exists);
-    kv_buf_clear(out);
-    if (exists) kv_buf_append_slice(out, kv_buf_slice(&a->objects[at].bytes));
-    return exists ? KV_OK : KV_NOT_FOUND;
+    return archive_objects_get(&((struct process *)context)->all->objects, name, out);
 }
 
 static enum kv_err object_remove(void *context, const char *name)
 {
-    struct archiving *a = ((struct process *)context)->all;
-    bool exists;
-    struct object *at = a->objects + object_place(a, name, &exists);
-    if (!exists) return KV_OK;
-    kv_buf_free(&at->bytes);
-    memmove(at, at + 1, (size_t)(a->objects + --a->object_count - at) * sizeof *at);
+    archive_objects_remove(&((struct process *)context)->all->objects, name);
     return KV_OK;
 }
 
 static enum kv_err objects_list(void *context, const char *prefix, const char *after,
                                 void (*each)(void *argument, const char *name), void *argument)
 {
-    const struct archiving *a = ((struct process *)context)->all;
-    for (const struct object *o = a->objects; o < a->objects + a->object_count; o++)
-        if (strncmp(o->name, prefix, strlen(prefix)) == 0 && (after == NULL || strcmp(o->name, after) > 0))
-            each(argument, o->name);
+    archive_objects_list(&((struct process *)context)->all->objects, prefix, after, each, argument);
     return KV_OK;
 }
 
@@ -250,16 +212,16 @@ static void archiver_run(struct fiber *f)
     struct archiver *r = calloc(1, sizeof *r);
     assert(r != NULL);
     r->link = &p->link;
-    r->keep_ms = 3600000;
-    r->base_every_ms = 2000 + workload_below(a->x, 20000);
+    r->options.wanted = (struct retention){3600000, 2000 + workload_below(a->x, 20000)};
+    r->options.lag_after_ms = 1 + (uint32_t)workload_below(a->x, LAG_AFTER_MS_MAX);
     bool is_wanted = p == a->archivers || workload_below(a->x, 3) == 0;
     while (is_wanted && !a->is_archived && fiber_sleep(f, KV_MS(100 + workload_below(a->x, 900)))) {
         enum kv_err err = archiver_open(r);
         while (err == KV_OK && !a->is_archived && (err = archiver_round(r)) == KV_OK) {
             const struct archive_base *b = archive_base_newest(&r->chunk.state);
             if (r->trouble[0] != '\0') sim_note(a->x->sim, a->x->host, "archive: %s", r->trouble);
-            a->is_archived |=
-                a->stopped_ms != 0 && b != NULL && (!a->x->wall_is_sane || b->to_ms > a->stopped_ms + SKEW_MS);
+            a->is_archived |= a->stopped_ms != 0 && b != NULL && r->chunk.state.lags.count == 0 &&
+                              (!a->x->wall_is_sane || b->to_ms > a->stopped_ms + SKEW_MS);
             p->link.timeout_ms_max = strikes(p, 3) ? 1 + (uint32_t)workload_below(a->x, HASTY_MS) : 0;
             if (!fiber_sleep(f, KV_MS(r->has_more ? 10 : 100 + workload_below(a->x, 500)))) break;
         }
@@ -398,6 +360,7 @@ static enum kv_err restore(struct process *p, struct replay *r, struct kv_arena 
     uint32_t count;
     bool is_ledger = is_last || workload_below(a->x, 4) != 0;
     r->goes_on = is_ledger && workload_below(a->x, 2) == 0;
+    r->horizon = r->goes_on && !is_last ? 0 : s->sequence;
     replay_begin(r, &base);
     err = replay_plan(r, r->goes_on ? moment_draw(a, base.from_ms, moment_ms) : moment_ms);
     if (err == KV_OK) err = replay_keyspaces(r, arena, &list, &count);
@@ -411,9 +374,9 @@ static enum kv_err restore(struct process *p, struct replay *r, struct kv_arena 
     if (err != KV_OK) return err;
     sim_note(a->x->sim, a->x->host, "archive: keyspace %u is restored to %" PRIu64, source->id, moment_ms);
     if (is_ledger && a->copy == NULL) a->copy = client_make(a, target.id);
-    if (is_ledger) ledger_check(p, moment_ms);
+    if (is_ledger) ledger_check(p, replay_moment_of(r, source->id));
     workload_check_rows(a->x, target.id);
-    if (!is_last) return KV_OK;
+    if (!is_last || replay_moment_of(r, source->id) < moment_ms) return KV_OK;
     struct archive_link link = p->link;
     link.client = a->copy;
     err = archive_sagas_check(a->x, &link, r, source->id, target.id);
@@ -524,8 +487,7 @@ static void archive_destroy(void *state)
         if (*clients[i] != NULL) kv_client_close(*clients[i], client_closed, (void *)clients[i]);
         while (*clients[i] != NULL && sim_step(a->x->sim)) continue;
     }
-    for (uint32_t i = 0; i < a->object_count; i++) kv_buf_free(&a->objects[i].bytes);
-    free(a->objects);
+    archive_objects_free(&a->objects);
     free(a);
 }
 

@@ -3,10 +3,11 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "server/backup/archive/client/archiver.h"
 #include "tools/kvctl/archive/archive.h"
 
-/* AP keyspaces have no order of changes to archive. They get an ordinary backup as often as the others get a base, and
- * when one is created. A thread makes it, so that the streams go on meanwhile. */
+/* AP keyspaces have no order of changes to archive. They get an ordinary backup every hour, or with each base if that
+ * is more often, and when one is created. A thread makes it, so that the streams go on meanwhile. */
 #define AP_PREFIX "ap/"
 enum { RETRY_MS = 60000 };
 
@@ -17,6 +18,7 @@ static bool name_parse(const char *name, struct ap_backup *out, const char **fil
     out->time_ms = strtoull(name + strlen(AP_PREFIX), &end, 10);
     if (*end != '.') return false;
     out->keyspace = (uint32_t)strtoul(end + 1, &end, 10);
+    out->timeline = *end == '.' ? (uint32_t)strtoul(end + 1, &end, 10) : 1;
     if (*end != '/' || (size_t)(end - name) + 2 > sizeof out->prefix) return false;
     *file = end + 1;
     (void)snprintf(out->prefix, sizeof out->prefix, "%.*s", (int)(*file - name), name);
@@ -42,6 +44,7 @@ enum kv_err ap_backups_list(struct session *s, void (*each)(void *context, const
 }
 
 struct choice {
+    uint32_t timeline;
     uint64_t time_ms;
     struct ap_backup *out;
 };
@@ -49,17 +52,18 @@ struct choice {
 static void choose(void *context, const struct ap_backup *b)
 {
     const struct choice *c = context;
-    if (b->time_ms <= c->time_ms) *c->out = *b;
+    if (b->timeline == c->timeline && b->time_ms <= c->time_ms) *c->out = *b;
 }
 
-enum kv_err ap_backup_at(struct session *s, uint64_t time_ms, struct ap_backup *out)
+enum kv_err ap_backup_at(struct session *s, uint32_t timeline, uint64_t time_ms, struct ap_backup *out)
 {
     *out = (struct ap_backup){0};
-    return ap_backups_list(s, choose, &(struct choice){time_ms, out});
+    return ap_backups_list(s, choose, &(struct choice){timeline, time_ms, out});
 }
 
 struct pruning {
     struct session *session;
+    uint32_t timeline;
     uint64_t before_ms;
     enum kv_err err;
 };
@@ -69,15 +73,16 @@ static void prune(void *argument, const char *name)
     struct pruning *p = argument;
     struct ap_backup b;
     const char *file;
-    if (p->err == KV_OK && name_parse(name, &b, &file) && b.time_ms < p->before_ms)
+    if (p->err != KV_OK || !name_parse(name, &b, &file)) return;
+    if (b.timeline < p->timeline || (b.timeline == p->timeline && b.time_ms < p->before_ms))
         p->err = p->session->link.store->remove(p->session, name);
 }
 
-enum kv_err ap_backups_prune(struct session *s, uint64_t oldest_ms)
+enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest)
 {
     struct ap_backup kept;
-    enum kv_err err = ap_backup_at(s, oldest_ms, &kept);
-    struct pruning p = {.session = s, .before_ms = kept.time_ms};
+    enum kv_err err = ap_backup_at(s, oldest->timeline, oldest->from_ms, &kept);
+    struct pruning p = {.session = s, .timeline = oldest->timeline, .before_ms = kept.time_ms};
     if (err == KV_OK) err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
     return err == KV_OK ? p.err : err;
 }
@@ -116,23 +121,42 @@ static void saver_join(struct ap_saver *v)
     else v->retry_ms = kvctl_now_ms() + RETRY_MS;
 }
 
-int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args *a, uint32_t keyspace,
-                  uint64_t round_ms, uint64_t every_ms)
+static void prefix_set(struct ap_backup *b)
 {
+    char timeline[12] = "";
+    if (b->timeline > 1) (void)snprintf(timeline, sizeof timeline, ".%u", b->timeline);
+    (void)snprintf(b->prefix, sizeof b->prefix, AP_PREFIX "%014" PRIu64 ".%u%s/", b->time_ms, b->keyspace, timeline);
+}
+
+/* Returns when the next backup is due. 0: there is no AP keyspace. */
+static uint64_t due_ms(const struct ap_saver *v, const struct archiver *archiver, uint64_t round_ms)
+{
+    uint64_t every_ms = retention_base_every_ms(archiver->retention), before_ms = archiver->options.ap_due_ms;
+    if (archiver->ap_keyspace == 0) return 0;
+    if (archiver->ap_keyspace > v->last.keyspace) return before_ms != 0 && before_ms < round_ms ? before_ms : round_ms;
+    return v->last.time_ms + (every_ms < AP_BACKUP_EVERY_MS ? every_ms : AP_BACKUP_EVERY_MS);
+}
+
+int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args *a, struct archiver *archiver,
+                  uint64_t round_ms)
+{
+    struct archiver_options *o = &archiver->options;
+    uint32_t timeline = archiver->chunk.state.timeline;
+    if (*saver == NULL && (archiver->ap_keyspace == 0 || (*saver = calloc(1, sizeof **saver)) == NULL)) return EXIT_OK;
     struct ap_saver *v = *saver;
-    if (v == NULL) {
-        struct ap_backup last;
-        if (keyspace == 0 || ap_backup_at(s, UINT64_MAX, &last) != KV_OK || (v = calloc(1, sizeof *v)) == NULL)
-            return EXIT_OK;
-        v->last = last;
-        *saver = v;
-    }
     if (v->is_running && atomic_load(&v->has_ended)) saver_join(v);
     if (!v->is_running && v->code == EXIT_INTERRUPTED) return v->code;
-    bool is_due = keyspace > v->last.keyspace || round_ms >= v->last.time_ms + every_ms;
-    if (v->is_running || keyspace == 0 || !is_due || kvctl_now_ms() < v->retry_ms) return EXIT_OK;
-    v->next = (struct ap_backup){.time_ms = round_ms, .keyspace = keyspace};
-    (void)snprintf(v->next.prefix, sizeof v->next.prefix, AP_PREFIX "%014" PRIu64 ".%u/", round_ms, keyspace);
+    if (v->last.timeline != timeline) {
+        struct ap_backup last;
+        if (ap_backup_at(s, timeline, UINT64_MAX, &last) != KV_OK) return EXIT_OK;
+        v->last = last;
+        v->last.timeline = timeline;
+    }
+    o->ap_saved_ms = v->last.time_ms;
+    o->ap_due_ms = due_ms(v, archiver, round_ms);
+    if (v->is_running || o->ap_due_ms == 0 || round_ms < o->ap_due_ms || kvctl_now_ms() < v->retry_ms) return EXIT_OK;
+    v->next = (struct ap_backup){.time_ms = round_ms, .keyspace = archiver->ap_keyspace, .timeline = timeline};
+    prefix_set(&v->next);
     v->k = *s->k;
     v->k.kv = NULL;
     v->k.progress = false;

@@ -7,8 +7,9 @@
  *
  *   session.c   joins that to kvctl's connection and to a dest
  *   moment.c    times as text
- *   follow.c    backup follow and unfollow, and what a drop waits for
+ *   follow.c    backup follow, adopt and unfollow, and what a drop waits for
  *   ap.c        the backups of AP keyspaces that an archive holds
+ *   lease.c     keeps the archiver from deleting what a restore reads
  *   inspect.c   backup list and verify
  *   restore.c   backup restore --at
  *   standby.c   backup restore --follow, and backup promote
@@ -16,6 +17,7 @@
  * Functions that return an exit code have explained it. */
 int archive_follow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int archive_adopt_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int archive_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int archive_promote_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 /* Before a drop: see archive_drain(). With `force`, a failure is only told. */
@@ -30,6 +32,7 @@ struct session {
     struct archive_link link;
     bool is_of_store;             /* the last error */
     char said[ARCHIVE_WHY_BYTES]; /* the last trouble */
+    bool has_told_of_lease;       /* that none can be taken */
 };
 void session_init(struct session *s, struct kvctl *k, struct dest *dest);
 int session_connect(struct session *s); /* to `default`; again after anything that may have closed the connection */
@@ -39,35 +42,49 @@ void session_warn(struct session *s, const char *text); /* unless it was the las
 int session_run(struct kvctl *k, const struct args *a, const char *location, bool creates,
                 int (*run)(struct session *s, const struct args *a));
 
+/* Takes a lease (client/retention.h), which a thread renews. NULL: there is none, because the archive cannot be read or
+ * written; the latter is told once. */
+struct lease *lease_take(struct session *s, const struct args *a);
+void lease_release(struct lease *lease); /* NULL: nothing */
+
 struct moment_text {
     char text[40];
 };
 struct moment_text moment_text(uint64_t time_ms); /* RFC 3339 in UTC */
+struct moment_text duration_text(uint64_t ms);    /* in the largest unit that divides it, such as 7d */
 bool moment_parse(const char *text, uint64_t now_ms, uint64_t *out_ms);
 uint64_t moment_now_ms(void);
-/* The next unbroken range of restorable moments. *at starts at 0. False: there is no more. */
+/* The next unbroken range of restorable moments. *at starts at 0, and ends behind a base of the range. False: there is
+ * no more. */
 bool moment_range_next(const struct archive_state *s, uint32_t *at, uint64_t *from_ms, uint64_t *to_ms);
 
-/* Backups of the AP keyspaces stand under ap/TIME.ID/, where ID is the highest of theirs. */
+/* Backups of the AP keyspaces stand under ap/TIME.ID/, where ID is the highest of theirs. After the first
+ * timeline, that is ap/TIME.ID.TIMELINE/. */
+enum { AP_BACKUP_EVERY_MS = 3600 * 1000 };
 struct ap_backup {
     char prefix[DEST_NAME_BYTES]; /* "": none */
     uint64_t time_ms;
-    uint32_t keyspace;
+    uint32_t keyspace, timeline;
 };
 /* Calls `each` for the complete ones, oldest first. */
 enum kv_err ap_backups_list(struct session *s, void (*each)(void *context, const struct ap_backup *b), void *context);
-enum kv_err ap_backup_at(struct session *s, uint64_t time_ms, struct ap_backup *out); /* the newest up to then */
+/* Finds the timeline's newest one up to that time. */
+enum kv_err ap_backup_at(struct session *s, uint32_t timeline, uint64_t time_ms, struct ap_backup *out);
 struct ap_saver;
-/* Begins a backup on another thread if one is due and none is running. Returns EXIT_INTERRUPTED after a signal. */
-int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args *a, uint32_t keyspace,
-                  uint64_t round_ms, uint64_t every_ms);
+struct archiver;
+/* Begins a backup on another thread if one is due and none is running, and gives the archiver the times to report.
+ * Returns EXIT_INTERRUPTED after a signal. */
+int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args *a, struct archiver *archiver,
+                  uint64_t round_ms);
 void ap_saver_free(struct ap_saver *saver); /* waits for it */
-enum kv_err ap_backups_prune(struct session *s, uint64_t oldest_ms);
+enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest);
 
 /* restore.c. Makes r->dir a backup without CP keys that describes these keyspaces at the replay's moment. With
  * `ap`, which must outlive it, it also has the AP keys, the users and the rest of the catalog. */
 int archive_describe(struct session *s, struct replay *replay, struct restore *r, const struct kv_keyspace *list,
                      uint32_t count, struct ap_backup *ap);
+/* Tells the user if the keyspace gets an earlier moment than the replay's. */
+void archive_lag_tell(const struct kvctl *k, const struct replay *replay, const struct kv_keyspace *keyspace);
 /* Makes a keyspace of the cluster, by its name, the loader's target for one of the archive. */
 int archive_target_add(struct session *s, struct loader *l, const struct kv_keyspace *source, struct kv_slice name);
 int standby_follow(struct session *s, const struct args *a);

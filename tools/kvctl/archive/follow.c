@@ -1,12 +1,14 @@
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "client/base/text.h"
 #include "server/backup/archive/client/archiver.h"
 #include "server/backup/archive/client/drain.h"
 #include "tools/kvctl/archive/archive.h"
+#include "tools/kvctl/output.h"
 
 /* The archiver keeps nothing in memory that it needs, so a signal simply ends the process. */
-enum { DAY_MS = 24 * 3600 * 1000, KEEP_MS_DEFAULT = 7 * DAY_MS, RETRY_MS = 2000, DRAIN_MS = 15000 };
+enum { RETRY_MS = 2000, DRAIN_MS = 15000 };
 
 struct follower {
     struct session *session;
@@ -14,6 +16,7 @@ struct follower {
     struct archiver archiver;
     struct ap_saver *saver;
     uint64_t oldest_ms, announced_ms; /* the start of the oldest base, and of the newest, as last seen */
+    uint64_t damaged;                 /* the chunk that was last told of */
 };
 
 static int duration_get(struct kvctl *k, const struct args *a, const char *name, uint64_t *ms)
@@ -27,17 +30,13 @@ static int duration_get(struct kvctl *k, const struct args *a, const char *name,
     return EXIT_OK;
 }
 
-static int options_read(struct kvctl *k, const struct args *a, struct archiver *out)
+static int options_read(struct kvctl *k, const struct args *a, struct retention *out)
 {
-    enum { BASES_MAX = ARCHIVE_BASES_MAX / 2 };
     if (args_get(a, "keyspace") != NULL) return kvctl_usage(k, "an archive holds all keyspaces: leave out --keyspace");
-    out->keep_ms = KEEP_MS_DEFAULT;
     int code = duration_get(k, a, "keep", &out->keep_ms);
-    out->base_every_ms = out->keep_ms / 2 < DAY_MS ? out->keep_ms / 2 : DAY_MS;
-    if (out->base_every_ms < out->keep_ms / BASES_MAX) out->base_every_ms = out->keep_ms / BASES_MAX;
     if (code == EXIT_OK) code = duration_get(k, a, "base-every", &out->base_every_ms);
-    if (code != EXIT_OK || out->keep_ms / out->base_every_ms <= BASES_MAX) return code;
-    return kvctl_usage(k, "--keep may be at most %d times --base-every", BASES_MAX);
+    if (code != EXIT_OK || retention_is_valid(*out)) return code;
+    return kvctl_usage(k, "--keep may be at most %d times --base-every", RETENTION_BASES_MAX);
 }
 
 static bool object_found(void *context, const struct dest_object *object)
@@ -63,21 +62,34 @@ static void event_prune(void *argument, const char *name)
     if (archive_event_parse(name, &e) && e.time_ms + 1 < f->oldest_ms) (void)dest_delete(f->session->dest, name);
 }
 
-/* What fails to be deleted is tried again with the next base. */
-static void bases_note(struct follower *f)
+/* Events and AP backups are deleted after the chunks of their time, so a lease keeps them too. What fails to be deleted
+ * is tried again with the next base. */
+static void objects_prune(struct follower *f)
 {
     const struct archive_state *state = &f->archiver.chunk.state;
-    const struct archive_base *newest = archive_base_newest(state);
     struct session *s = f->session;
+    if (archive_base_newest(state) == NULL || retention_has_deletions(state) || state->bases[0].from_ms == f->oldest_ms)
+        return;
+    f->oldest_ms = state->bases[0].from_ms;
+    (void)s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_prune, f);
+    (void)ap_backups_prune(s, state->bases);
+}
+
+static void news_tell(struct follower *f)
+{
+    struct archiver *a = &f->archiver;
+    const struct archive_base *newest = archive_base_newest(&a->chunk.state);
+    struct session *s = f->session;
+    if (a->has_gap) kvctl_say(s->k, "the archive has a gap, and a new base begins: %s", a->trouble);
+    else session_warn(s, a->trouble);
+    if (a->audit.damaged > f->damaged)
+        kvctl_say(s->k, "chunk %" PRIu64 " is missing or damaged; next: kvctl backup verify", a->audit.damaged);
+    f->damaged = a->audit.damaged;
     if (newest == NULL) return;
-    if (newest->from_ms != f->announced_ms && newest->generation == state->generation && !s->k->quiet)
+    if (newest->from_ms != f->announced_ms && newest->generation == a->chunk.state.generation && !s->k->quiet)
         kvctl_say(s->k, "archiving to %s; its newest base is of %s", s->dest->location,
                   moment_text(newest->from_ms).text);
     f->announced_ms = newest->from_ms;
-    if (state->bases[0].from_ms == f->oldest_ms) return;
-    f->oldest_ms = state->bases[0].from_ms;
-    (void)s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_prune, f);
-    (void)ap_backups_prune(s, f->oldest_ms);
 }
 
 /* Returns KV_CLOSED after a signal. */
@@ -86,16 +98,18 @@ static enum kv_err rounds_run(struct follower *f)
     struct archiver *a = &f->archiver;
     struct session *s = f->session;
     enum kv_err err = KV_OK;
+    if (a->replaced.keep_ms != 0)
+        kvctl_say(s->k, "the archive now reaches back %s instead of %s", duration_text(a->retention.keep_ms).text,
+                  duration_text(a->replaced.keep_ms).text);
+    if (a->trouble[0] != '\0') session_warn(s, a->trouble);
+    if (a->lacks_room) objects_prune(f);
     while (err == KV_OK) {
         uint64_t began_ms = kvctl_now_ms(), wall_ms = kv_client_wall_ms(s->link.client);
         err = archiver_round(a);
         if (err != KV_OK) break;
-        if (a->has_gap) kvctl_say(s->k, "the archive has a gap, and a new base begins: %s", a->trouble);
-        else session_warn(s, a->trouble);
-        bases_note(f);
-        if (a->chunk.state.sequence > 0 &&
-            ap_saver_tick(&f->saver, s, f->args, a->ap_keyspace, wall_ms, a->base_every_ms) != EXIT_OK)
-            return KV_CLOSED;
+        news_tell(f);
+        if (a->has_proof) objects_prune(f);
+        if (a->has_proof && ap_saver_tick(&f->saver, s, f->args, a, wall_ms) != EXIT_OK) return KV_CLOSED;
         uint64_t took_ms = kvctl_now_ms() - began_ms;
         if (!a->has_more && took_ms < ARCHIVER_ROUND_MS)
             err = archive_pause(&s->link, (uint32_t)(ARCHIVER_ROUND_MS - took_ms));
@@ -109,7 +123,6 @@ static int archive(struct follower *f)
     struct session *s = f->session;
     for (bool has_run = false;;) {
         randombytes_buf(f->archiver.new_id, sizeof f->archiver.new_id);
-        f->archiver.has_had_note = has_run;
         enum kv_err err = archiver_open(&f->archiver);
         has_run |= err == KV_OK;
         if (err == KV_OK) err = rounds_run(f);
@@ -131,7 +144,7 @@ static int follow(struct session *s, const struct args *a)
     f->session = s;
     f->args = a;
     f->archiver.link = &s->link;
-    int code = options_read(s->k, a, &f->archiver);
+    int code = options_read(s->k, a, &f->archiver.options.wanted);
     if (code == EXIT_OK) code = place_check(s);
     if (code == EXIT_OK) code = session_connect(s);
     if (code == EXIT_OK) code = archive(f);
@@ -144,6 +157,40 @@ int archive_follow_run(struct kvctl *k, const struct args *a, const char *const 
 {
     (void)count;
     return session_run(k, a, words[0], true, follow);
+}
+
+static int adoption_print(struct kvctl *k, uint32_t timeline, bool has_forked)
+{
+    if (k->format == FORMAT_JSON) {
+        struct kv_buf line = {0};
+        struct kv_json json = output_record(&line);
+        kv_json_u64(&json, "timeline", timeline);
+        kv_json_bool(&json, "new", has_forked);
+        return nodes_record_print(k, &json);
+    }
+    if (has_forked) printf("timeline %u begins, and earlier moments stay; next: kvctl backup follow\n", timeline);
+    else printf("nothing is changed: timeline %u is this cluster's already\n", timeline);
+    return EXIT_OK;
+}
+
+static int adopt(struct session *s, const struct args *)
+{
+    bool has_forked = false;
+    struct archiver *archiver = calloc(1, sizeof *archiver);
+    if (archiver == NULL) return EXIT_INTERNAL;
+    archiver->link = &s->link;
+    int code = session_connect(s);
+    enum kv_err err = code == EXIT_OK ? archiver_adopt(archiver, &has_forked) : KV_OK;
+    if (err != KV_OK) code = session_fail(s, err);
+    if (code == EXIT_OK) code = adoption_print(s->k, archiver->chunk.state.timeline, has_forked);
+    archiver_close(archiver);
+    free(archiver);
+    return code;
+}
+
+int archive_adopt_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
+{
+    return session_run(k, a, words[0], false, adopt);
 }
 
 static int unfollow(struct kvctl *k, const struct args *a, const char *path)

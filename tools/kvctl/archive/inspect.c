@@ -1,6 +1,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "server/backup/archive/client/audit.h"
+#include "server/backup/archive/client/cursors.h"
+#include "server/backup/archive/client/retention.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/output.h"
 
@@ -41,20 +44,70 @@ static void event_print(void *argument, const char *name)
 static void ranges_print(struct listing *l)
 {
     uint64_t from_ms, to_ms, last_ms = 0;
+    uint32_t last_timeline = 0;
     for (uint32_t at = 0; moment_range_next(l->state, &at, &from_ms, &to_ms); last_ms = to_ms) {
+        uint32_t timeline = l->state->bases[at - 1].timeline;
         if (l->is_json) {
             kv_json_object(&l->json, NULL);
             kv_json_bytes(&l->json, "from", kv_str(moment_text(from_ms).text));
             kv_json_bytes(&l->json, "to", kv_str(moment_text(to_ms).text));
+            kv_json_u64(&l->json, "timeline", timeline);
             kv_json_object_end(&l->json);
             continue;
         }
-        if (last_ms != 0)
+        if (timeline == last_timeline)
             kv_buf_printf(&l->text, "gap         %s  to %s\n", moment_text(last_ms).text, moment_text(from_ms).text);
-        kv_buf_printf(&l->text, "restorable  %s  to %s\n", moment_text(from_ms).text, moment_text(to_ms).text);
+        kv_buf_printf(&l->text, "restorable  %s  to %s", moment_text(from_ms).text, moment_text(to_ms).text);
+        if (l->state->timeline > 1) kv_buf_printf(&l->text, "  in timeline %u", timeline);
+        kv_buf_append_u8(&l->text, '\n');
+        last_timeline = timeline;
     }
-    if (last_ms == 0 && !l->is_json)
-        kv_buf_append_text(&l->text, "no moment is restorable yet: the first base is not complete\n");
+    if (last_ms == 0 && !l->is_json) kv_buf_append_text(&l->text, "no moment is restorable yet: no base is complete\n");
+}
+
+static void lags_print(struct listing *l, struct kv_slice encoded_cursors)
+{
+    struct archive_cursors cursors = {0};
+    (void)archive_cursors_decode(encoded_cursors, &cursors);
+    for (const struct archive_keyspace *k = cursors.keyspaces; k < cursors.keyspaces + cursors.count; k++) {
+        const struct archive_lag *lag = archive_lag_find(&l->state->lags, k->id);
+        if (lag == NULL || !kv_name_is_valid(kv_str(k->name))) continue;
+        if (!l->is_json) {
+            kv_buf_printf(&l->text, "behind      %s  is the newest moment of %s\n", moment_text(lag->complete_ms).text,
+                          k->name);
+            continue;
+        }
+        kv_json_object(&l->json, NULL);
+        kv_json_bytes(&l->json, "keyspace", kv_str(k->name));
+        kv_json_bytes(&l->json, "to", kv_str(moment_text(lag->complete_ms).text));
+        kv_json_object_end(&l->json);
+    }
+    archive_cursors_free(&cursors);
+}
+
+/* Prints the newest AP backup, the retention and the newest damaged chunk, as far as there are any. */
+static enum kv_err summary_print(struct listing *l, struct session *s, uint64_t damaged)
+{
+    struct ap_backup ap;
+    struct retention retention = {0};
+    char chunk[ARCHIVE_NAME_BYTES];
+    enum kv_err err = ap_backup_at(s, l->state->timeline, UINT64_MAX, &ap);
+    if (err == KV_OK) err = retention_read(&s->link, &retention);
+    archive_chunk_name(damaged, chunk);
+    if (l->is_json) {
+        kv_json_u64(&l->json, "timeline", l->state->timeline);
+        if (ap.time_ms != 0) kv_json_bytes(&l->json, "ap_saved", kv_str(moment_text(ap.time_ms).text));
+        if (retention.keep_ms != 0) kv_json_u64(&l->json, "keep_ms", retention.keep_ms);
+        if (damaged != 0) kv_json_bytes(&l->json, "damaged", kv_str(chunk));
+    } else {
+        if (ap.time_ms != 0)
+            kv_buf_printf(&l->text, "ap          %s  is the newest moment of the AP keyspaces\n",
+                          moment_text(ap.time_ms).text);
+        if (retention.keep_ms != 0) kv_buf_printf(&l->text, "keep        %s\n", duration_text(retention.keep_ms).text);
+        if (damaged != 0)
+            kv_buf_printf(&l->text, "damaged     %s is missing or damaged; next: kvctl backup verify\n", chunk);
+    }
+    return err == KV_NOT_FOUND || err == KV_CORRUPT ? KV_OK : err;
 }
 
 static int list(struct session *s, const struct args *a)
@@ -64,13 +117,19 @@ static int list(struct session *s, const struct args *a)
     if (newest == NULL) return EXIT_INTERNAL;
     struct listing l = {.state = &newest->state, .is_json = s->k->format == FORMAT_JSON};
     enum kv_err err = archive_chunk_read_newest(&s->link, newest);
+    uint64_t damaged = 0;
+    if (err == KV_OK) err = archive_survey(&s->link, &newest->state, &damaged);
     if (l.is_json) l.json = output_record(&l.text);
     if (l.is_json) kv_json_array(&l.json, "ranges");
     if (err == KV_OK) ranges_print(&l);
     if (l.is_json) kv_json_array_end(&l.json);
+    if (l.is_json) kv_json_array(&l.json, "behind");
+    if (err == KV_OK) lags_print(&l, newest->cursors);
+    if (l.is_json) kv_json_array_end(&l.json);
     if (l.is_json) kv_json_array(&l.json, "events");
     if (err == KV_OK) err = s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_print, &l);
     if (l.is_json) kv_json_array_end(&l.json);
+    if (err == KV_OK) err = summary_print(&l, s, damaged);
     if (l.is_json) output_record_end(&l.json);
     int code = err == KV_OK ? kvctl_print(s->k, &l.text) : session_fail(s, err);
     kv_buf_free(&l.text);
@@ -205,6 +264,7 @@ int archive_verify(struct kvctl *k, struct dest *dest)
     if (err == KV_OK) err = l->store->list(l->context, ARCHIVE_EVENTS, NULL, event_check, c);
     if (err == KV_OK) chunks_check(c, head > newest ? head : newest);
     if (err == KV_OK) err = ap_backups_list(&c->session, ap_check, c);
+    if (err == KV_OK && (err = retention_read(l, &(struct retention){0})) == KV_NOT_FOUND) err = KV_OK;
     if (c->code == EXIT_OK || c->code == EXIT_CONDITION) (void)passes(c, err);
     int code = c->code == EXIT_OK ? report(c) : c->code;
     kv_map_free(&c->events);

@@ -1,4 +1,5 @@
 #include <ctype.h>
+#include <inttypes.h>
 #include <time.h>
 
 #include "client/base/text.h"
@@ -10,6 +11,19 @@ struct moment_text moment_text(uint64_t time_ms)
     struct tm utc;
     size_t size = strftime(out.text, sizeof out.text, "%FT%T", gmtime_r(&(time_t){(time_t)(time_ms / 1000)}, &utc));
     (void)snprintf(out.text + size, sizeof out.text - size, ".%03uZ", (unsigned)(time_ms % 1000));
+    return out;
+}
+
+struct moment_text duration_text(uint64_t ms)
+{
+    static const struct {
+        uint64_t ms;
+        const char *name;
+    } units[] = {{86400000, "d"}, {3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
+    struct moment_text out;
+    size_t i = 0;
+    while (ms % units[i].ms != 0) i++;
+    (void)snprintf(out.text, sizeof out.text, "%" PRIu64 "%s", ms / units[i].ms, units[i].name);
     return out;
 }
 
@@ -59,6 +73,11 @@ bool moment_range_next(const struct archive_state *s, uint32_t *at, uint64_t *fr
     const struct archive_base *first = &s->bases[*at];
     *from_ms = first->from_ms;
     *to_ms = first->to_ms;
-    while (*at < s->base_count && s->bases[*at].generation == first->generation) ++*at;
+    for (; *at < s->base_count && s->bases[*at].generation == first->generation; ++*at) {
+        const struct archive_base *b = &s->bases[*at];
+        if (!archive_base_is_ready(b)) continue;
+        if (b->from_ms > *to_ms + 1) break; /* damage has cut the earlier bases short */
+        archive_clock_raise(to_ms, b->to_ms);
+    }
     return true;
 }

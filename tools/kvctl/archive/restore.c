@@ -27,9 +27,9 @@ static void ap_match(struct restore *r, const struct kv_keyspace *k, const struc
         if (backup_dir_is_of(&r->dir, i, k->name)) json_object_del(backup_dir_item(&r->dir, "files", i), "keyspace");
     if (k->mode != KV_MODE_AP || (only != NULL && !kv_slice_eq(k->name, kv_str(only)))) return;
     if (is_saved)
-        kvctl_say(r->k, "keyspace %.*s is AP, so it is in the bases only: it has its keys of %s", NAME(k),
+        kvctl_say(r->k, "keyspace %.*s is AP, so it is only saved hourly: it has its keys of %s", NAME(k),
                   moment_text(ap->time_ms).text);
-    else kvctl_say(r->k, "keyspace %.*s is AP, so it is in the bases only: none had it yet, and it is empty", NAME(k));
+    else kvctl_say(r->k, "keyspace %.*s is AP, and had not been saved yet, so it is empty", NAME(k));
 }
 
 static int row_order(const void *a, const void *b)
@@ -74,7 +74,7 @@ static int catalog_describe(struct replay *replay, struct restore *r)
 int archive_describe(struct session *s, struct replay *replay, struct restore *r, const struct kv_keyspace *list,
                      uint32_t count, struct ap_backup *ap)
 {
-    enum kv_err err = ap != NULL ? ap_backup_at(s, replay->moment_ms, ap) : KV_OK;
+    enum kv_err err = ap != NULL ? ap_backup_at(s, replay->base.timeline, replay->moment_ms, ap) : KV_OK;
     if (err != KV_OK) return session_fail(s, err);
     if (ap != NULL && ap->prefix[0] != '\0') {
         if (!backup_dir_open(&r->dir, s->dest, ap->prefix)) return backup_fail(s->k, &r->dir);
@@ -112,6 +112,14 @@ int archive_target_add(struct session *s, struct loader *l, const struct kv_keys
     enum kv_err err = code == EXIT_OK ? loader_add_target(l, source, target) : KV_OK;
     kv_arena_free(&arena);
     return err == KV_OK ? code : session_fail(s, err);
+}
+
+void archive_lag_tell(const struct kvctl *k, const struct replay *replay, const struct kv_keyspace *keyspace)
+{
+    uint64_t moment_ms = replay_moment_of(replay, keyspace->id);
+    if (moment_ms < replay->moment_ms)
+        kvctl_say(k, "keyspace %.*s was unavailable to the archiver: it has its keys of %s", NAME(keyspace),
+                  moment_text(moment_ms).text);
 }
 
 /* ---- to one moment ---- */
@@ -200,6 +208,7 @@ static int plan(struct job *j, const char *at)
     const struct archive_state *state = &r->chunk.state;
     const struct archive_base *base = at != NULL ? archive_base_at(state, moment_ms) : archive_base_newest(state);
     if (base == NULL) return uncovered(s, state, moment_ms);
+    r->horizon = state->sequence;
     replay_begin(r, base);
     err = replay_plan(r, at != NULL ? moment_ms : base->to_ms);
     return err == KV_OK ? EXIT_OK : session_fail(s, err);
@@ -232,6 +241,7 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
                       NAME(s));
             return EXIT_CONDITION;
         }
+        archive_lag_tell(k, &j->replay, s);
         if (!replay_lacks(&j->replay, s->id, &last_ms)) continue;
         char why[128] = "changes were archived; next: choose another moment, or another --keyspace";
         if (last_ms != 0)
@@ -252,6 +262,9 @@ static int restore_at(struct job *j, const struct args *a)
     struct kv_keyspace *list = NULL;
     struct ap_backup ap;
     uint32_t count = 0;
+    if (args_get(a, "timeline") != NULL)
+        return kvctl_usage(s->k, "--timeline needs --follow; --at chooses a moment of any timeline");
+    struct lease *lease = lease_take(s, a);
     int code = plan(j, args_get(a, "at"));
     enum kv_err err = code == EXIT_OK ? replay_keyspaces(&j->replay, &arena, &list, &count) : KV_OK;
     if (err != KV_OK) code = session_fail(s, err);
@@ -260,6 +273,7 @@ static int restore_at(struct job *j, const struct args *a)
     if (code == EXIT_OK) code = restore_run(&r, a);
     if (code == EXIT_OK && !s->k->quiet)
         kvctl_say(s->k, "the restored moment is %s", moment_text(j->replay.moment_ms).text);
+    lease_release(lease);
     backup_dir_close(&r.dir);
     kv_arena_free(&r.arena);
     kv_arena_free(&arena);

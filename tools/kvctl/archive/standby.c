@@ -2,12 +2,13 @@
 
 #include <stdlib.h>
 
+#include "client/base/text.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/settings.h"
 #include "tools/kvctl/output.h"
 
-enum { STEP_MS = 250, RETRY_MS = 2000, PATIENCE_MS = 60000 };
+enum { STEP_MS = 250, WAIT_MS = 1000, RETRY_MS = 2000, PATIENCE_MS = 60000 };
 
 struct job {
     struct standby standby;
@@ -70,10 +71,15 @@ static int run(struct session *s, const struct args *a, int (*work)(struct job *
     if (args_get(a, "keyspace") != NULL || args_get(a, "as") != NULL || args_get(a, "at") != NULL)
         return kvctl_usage(s->k,
                            "a standby holds all keyspaces at the newest moment: leave out --keyspace, --as and --at");
+    const char *text = args_get(a, "timeline");
+    uint64_t timeline = 0;
+    if (text != NULL && (!kv_parse_u64(kv_str(text), &timeline) || timeline == 0 || timeline > INT32_MAX))
+        return kvctl_usage(s->k, "--timeline %s: not the number of a timeline; next: kvctl backup list", text);
     struct job *j = calloc(1, sizeof *j);
     if (j == NULL) return EXIT_INTERNAL;
     j->session = s;
     j->args = a;
+    j->standby.wanted_timeline = (uint32_t)timeline;
     j->standby.create = keyspaces_create;
     j->standby.drop = keyspace_drop;
     j->standby.renumber = keyspace_renumber;
@@ -88,6 +94,18 @@ static int run(struct session *s, const struct args *a, int (*work)(struct job *
 
 /* ---- following ---- */
 
+static void waiting_tell(struct job *j)
+{
+    char text[ARCHIVE_WHY_BYTES] = "";
+    if (j->standby.left_for != 0)
+        (void)snprintf(text, sizeof text,
+                       "a cluster has adopted the archive, and the standby keeps its keys; next: kvctl backup promote, "
+                       "or add --timeline %u to give them up",
+                       j->standby.left_for);
+    else if (j->standby.moment_ms == 0) (void)snprintf(text, sizeof text, "waiting for a base of the archive");
+    session_warn(j->session, text);
+}
+
 static enum kv_err steps_run(struct job *j)
 {
     struct standby *standby = &j->standby;
@@ -95,13 +113,18 @@ static enum kv_err steps_run(struct job *j)
     enum kv_err err = KV_OK;
     for (bool has_told = false; err == KV_OK;) {
         uint64_t before_ms = standby->moment_ms;
-        if ((err = standby_step(standby)) != KV_OK) break;
+        /* Only a first step reads old chunks. */
+        struct lease *lease = standby->has_begun ? NULL : lease_take(s, j->args);
+        err = standby_step(standby);
+        lease_release(lease);
+        if (err != KV_OK) break;
         if (standby->has_begun && (standby->has_reloaded || !has_told) && !s->k->quiet)
             kvctl_say(s->k, "the standby holds %s, and follows %s", moment_text(standby->moment_ms).text,
                       s->dest->location);
         has_told |= standby->has_begun;
-        session_warn(s, standby->moment_ms != 0 ? "" : "waiting for a base of the archive");
-        if (standby->moment_ms == before_ms) err = archive_pause(&s->link, STEP_MS);
+        waiting_tell(j);
+        bool is_waiting = !standby->has_begun || standby->left_for != 0;
+        if (standby->moment_ms == before_ms) err = archive_pause(&s->link, is_waiting ? WAIT_MS : STEP_MS);
     }
     return err;
 }
@@ -140,6 +163,7 @@ static int rest_restore(struct job *j)
     uint32_t count = 0;
     enum kv_err err = replay_keyspaces(&j->standby.replay, &arena, &list, &count);
     for (uint32_t i = count; err == KV_OK && i-- > 0;) {
+        archive_lag_tell(s->k, &j->standby.replay, &list[i]);
         if (!replay_is_held(&j->standby.replay, list[i].id)) continue;
         kvctl_say(s->k,
                   "keyspace %.*s was being restored at that moment, and refuses commands; next: drop it, or "
@@ -180,7 +204,10 @@ static int promote(struct job *j)
 
 static int promotion_run(struct session *s, const struct args *a)
 {
-    return run(s, a, promote);
+    struct lease *lease = lease_take(s, a);
+    int code = run(s, a, promote);
+    lease_release(lease);
+    return code;
 }
 
 int archive_promote_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

@@ -227,7 +227,7 @@ static int restore(struct kvctl *k, const struct args *a, const char *location)
     struct dest dest;
     struct restore r = {.k = k};
     int code = backup_dest_open(k, a, location, false, &dest);
-    bool is_archive = args_get(a, "at") != NULL || args_get(a, "follow") != NULL;
+    bool is_archive = args_get(a, "at") != NULL || args_get(a, "follow") != NULL || args_get(a, "timeline") != NULL;
     if (code == EXIT_OK && !is_archive) code = archive_detect(k, &dest, &is_archive);
     if (code == EXIT_OK && is_archive) code = archive_restore(k, a, &dest);
     else if (code == EXIT_OK) code = backup_dir_open(&r.dir, &dest, "") ? restore_run(&r, a) : backup_fail(k, &r.dir);

@@ -13,6 +13,7 @@ struct diagnosis {
     json_t *findings;      /* by check and subject, in the order they came */
     json_t *backup_age_ms; /* borrowed: the lowest that a node reports; NULL: none does */
     json_t *archive_age_ms, *standby_age_ms; /* likewise: of the newest moment that each holds */
+    json_t *archive_ap_age_ms;               /* and of the archive's newest backup of AP keyspaces */
     uint32_t answered;
     bool is_failed; /* out of memory */
 };
@@ -120,6 +121,7 @@ static void diagnosis_collect(struct diagnosis *d, const struct node *nodes, uin
         d->answered += n->json != NULL;
         age_lower(&d->backup_age_ms, json_object_get(n->json, "backup_age_ms"));
         age_lower(&d->archive_age_ms, json_object_get(n->json, "archive_age_ms"));
+        age_lower(&d->archive_ap_age_ms, json_object_get(n->json, "archive_ap_age_ms"));
         age_lower(&d->standby_age_ms, json_object_get(n->json, "standby_age_ms"));
         for (size_t i = 0; i < json_array_size(findings); i++) finding_add(d, json_array_get(findings, i), n->id);
     }
@@ -175,6 +177,8 @@ static int diagnosis_print(const struct kvctl *k, const struct diagnosis *d, jso
     kv_buf_printf(&out, "; %u of %u nodes examined; ", d->answered, node_count);
     if (d->archive_age_ms != NULL)
         kv_buf_printf(&out, "archived up to %lld s ago; ", json_integer_value(d->archive_age_ms) / 1000);
+    if (d->archive_ap_age_ms != NULL)
+        kv_buf_printf(&out, "AP keyspaces up to %lld min ago; ", json_integer_value(d->archive_ap_age_ms) / 60000);
     if (d->standby_age_ms != NULL)
         kv_buf_printf(&out, "a standby, %lld s behind; ", json_integer_value(d->standby_age_ms) / 1000);
     kv_buf_append_text(&out, "last backup: ");
@@ -234,6 +238,7 @@ static int diagnose(struct kvctl *k, const struct node *nodes, uint32_t count)
         kv_json_u64(&json, "examined", d.answered);
         nodes_json_put(&json, "backup_age_ms", d.backup_age_ms != NULL ? d.backup_age_ms : json_null());
         if (d.archive_age_ms != NULL) nodes_json_put(&json, "archive_age_ms", d.archive_age_ms);
+        if (d.archive_ap_age_ms != NULL) nodes_json_put(&json, "archive_ap_age_ms", d.archive_ap_age_ms);
         if (d.standby_age_ms != NULL) nodes_json_put(&json, "standby_age_ms", d.standby_age_ms);
         nodes_json_put(&json, "findings", list);
         code = nodes_record_print(k, &json);

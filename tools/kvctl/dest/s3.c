@@ -172,7 +172,8 @@ static enum kv_err status_explain(struct dest *d, const struct request *r)
     }
     struct s3_reply reply;
     s3_reply_parse(&reply, kv_buf_slice(r->out));
-    bool is_transient = (status >= 500 && status != 501) || status == 408 || status == 429 ||
+    bool is_full = status == 507;
+    bool is_transient = (status >= 500 && status != 501 && !is_full) || status == 408 || status == 429 ||
                         strcmp(reply.code, "ConditionalRequestConflict") == 0 ||
                         strcmp(reply.code, "RequestTimeout") == 0;
     enum kv_err err = is_transient ? KV_UNAVAILABLE : KV_IO;

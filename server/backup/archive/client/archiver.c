@@ -3,16 +3,21 @@
 #include <stdio.h>
 
 #include "client/base/mutant.h"
+#include "server/backup/archive/client/fetch.h"
 
 enum {
     CHUNK_BYTES = 8 << 20,
     SPARE_MS = 5000,
-    PAGES_MS = 700,        /* of a round */
-    DELETIONS_MAX = 16,    /* of a round */
-    RESTART_MS = 300000,   /* between restart points, */
-    RESTARTS_MIN = 8,      /* unless that leaves fewer between two bases */
-    CLOCK_AHEAD_MS = 60000 /* beyond it a new generation takes the time anew */
+    PAGES_MS = 700,      /* of a round */
+    UPKEEP_MS = 5000,    /* between looks at the addresses, the retention and the stored chunks */
+    RESTART_MS = 300000, /* between restart points, */
+    RESTARTS_MIN = 8     /* unless that leaves fewer between two bases */
 };
+
+static uint64_t wall_ms(const struct archiver *a)
+{
+    return env_wall_ms(kv_client_env(a->link->client));
+}
 
 static enum kv_err out_of_memory(struct archiver *a)
 {
@@ -28,7 +33,26 @@ static enum kv_err event_write(struct archiver *a, const struct archive_keyspace
     memcpy(e.keyspace, k->name, sizeof e.keyspace);
     archive_event_name(&e, name);
     enum kv_err err = a->link->store->create(a->link->context, name, kv_str("\n"));
+    a->lacks_room |= err == KV_IO;
     return err == KV_CONFLICT ? KV_OK : err;
+}
+
+static enum kv_err chunk_claim(struct archiver *a)
+{
+    if (a->chunk.state.sequence == 1) return KV_OK;
+    return (a->chunk.state.timeline == a->timeline.number ? timeline_claim : timeline_fork)(&a->timeline, &a->chunk);
+}
+
+static enum kv_err chunk_store(struct archiver *a)
+{
+    enum kv_err err = archive_chunk_seal(a->link, &a->chunk);
+    if (err == KV_OK) err = chunk_claim(a);
+    if (err != KV_OK) return err;
+    err = archive_chunk_create(a->link, &a->chunk);
+    a->lacks_room = err == KV_IO;
+    if (err == KV_OK) timeline_set_head(&a->timeline, &a->chunk);
+    archive_audit_credit(&a->audit, a->chunk.bytes.size);
+    return err;
 }
 
 /* Between generations a chunk must prove that no other process has taken over, whose generation this one would end. */
@@ -46,7 +70,7 @@ static enum kv_err chunk_write(struct archiver *a)
     memcpy(c->state.previous, c->hash, sizeof c->hash);
     c->cursors = kv_buf_slice(&cursors);
     c->frames = kv_buf_slice(&a->frames);
-    if (err == KV_OK) err = cursors.failed || a->frames.failed ? out_of_memory(a) : archive_chunk_write(a->link, c);
+    if (err == KV_OK) err = cursors.failed || a->frames.failed ? out_of_memory(a) : chunk_store(a);
     if (err == KV_OK && a->cursors.count == 0) err = archive_chunk_confirm(a->link, c);
     if (err == KV_OK) archive_cursors_mark_stored(&a->cursors);
     a->has_failed |= err != KV_OK;
@@ -61,43 +85,35 @@ enum kv_err archiver_write_if_full(struct archiver *a)
     return a->frames.size < CHUNK_BYTES ? KV_OK : chunk_write(a);
 }
 
-/* ---- the note ---- */
+/* ---- the report ---- */
 
-/* KV_CONDITION: the note is another archive's, and fresh. */
-static enum kv_err rival_check(struct archiver *a)
+/* Finds the newest gap of the present timeline. */
+static void gap_find(const struct archiver *a, struct archive_health *out)
 {
-    struct archive_note other;
-    uint64_t now_ms = kv_client_wall_ms(a->link->client);
-    if (!archive_note_decode(kv_buf_slice(&a->note), &other) ||
-        memcmp(other.id, a->chunk.state.id, sizeof other.id) == 0 || other.heard_ms + ARCHIVER_SILENCE_MS <= now_ms ||
-        other.heard_ms >= now_ms + CLOCK_AHEAD_MS)
-        return KV_OK;
-    return archive_fail(a->link, KV_CONDITION,
-                        "the cluster is being archived to another place; next: kvctl backup unfollow");
+    const struct archive_state *s = &a->chunk.state;
+    uint32_t generation = a->cursors.count > 0 ? s->generation : 0;
+    uint64_t to_ms = 0;
+    for (uint32_t i = s->base_count; i-- > 0 && s->bases[i].timeline == s->timeline && out->gap_from_ms == 0;) {
+        const struct archive_base *b = &s->bases[i];
+        if (!archive_base_is_ready(b)) continue;
+        if (b->generation == generation) to_ms = b->from_ms;
+        else out->gap_from_ms = b->to_ms;
+    }
+    if (out->gap_from_ms != 0) out->gap_to_ms = to_ms;
 }
 
-/* Writes the note unless another archive's is fresh, or it has been removed since this one wrote it. */
-static enum kv_err note_write(struct archiver *a)
+/* While the newest base is damaged, the reported moment stands still. */
+static enum kv_err report_write(struct archiver *a)
 {
-    struct archive_link *l = a->link;
-    const struct archive_base *newest = archive_base_newest(&a->chunk.state);
-    struct archive_note own = {.heard_ms = kv_client_wall_ms(l->client), .moment_ms = newest ? newest->to_ms : 0};
-    struct kv_buf bytes = {0};
-    memcpy(own.id, a->chunk.state.id, sizeof own.id);
-    archive_note_encode(&own, &bytes);
-    struct kv_slice wanted = kv_buf_slice(&bytes);
-    enum kv_err err = bytes.failed ? out_of_memory(a) : KV_OK;
-    if (a->has_had_note && a->note.size == 0) kv_buf_append_u8(&a->note, 0); /* matches no note, nor the lack of one */
-    for (uint32_t tries = 0; err == KV_OK && tries < 2; tries++) {
-        err = archive_note_swap(l, ARCHIVE_NOTE_ARCHIVER, kv_buf_slice(&a->note), &wanted, &a->note);
-        if (err != KV_OK || kv_slice_eq(kv_buf_slice(&a->note), wanted)) break;
-        if (a->note.size == 0 && a->has_had_note)
-            err = archive_fail(l, KV_CONDITION, "kvctl backup unfollow has ended it");
-        else err = rival_check(a);
-    }
-    a->has_had_note |= err == KV_OK;
-    kv_buf_free(&bytes);
-    return err;
+    const struct archive_state *s = &a->chunk.state;
+    const struct archive_base *newest = archive_base_newest_of(s, s->timeline);
+    struct archive_health health = {.lags = s->lags,
+                                    .damaged = a->audit.damaged,
+                                    .ap_saved_ms = a->options.ap_saved_ms,
+                                    .ap_due_ms = a->options.ap_due_ms};
+    gap_find(a, &health);
+    bool is_restorable = newest != NULL && a->audit.damaged < newest->first;
+    return timeline_report(&a->timeline, is_restorable ? newest->to_ms : 0, &health);
 }
 
 /* ---- generations and keyspaces ---- */
@@ -112,7 +128,7 @@ static enum kv_err generation_begin(struct archiver *a)
     if (generation + 2 >= ARCHIVE_GENERATION_MAX)
         return archive_fail(a->link, KV_TOO_BIG, "the cluster has used up its archive generations");
     s->generation = (generation + 1) | 1;
-    s->complete_ms = 0;
+    s->complete_ms = s->lags.count = 0;
     err = chunk_write(a);
     struct archive_keyspace *catalog = err == KV_OK ? archive_keyspace_add(&a->cursors) : NULL;
     if (catalog == NULL) return err == KV_OK ? out_of_memory(a) : err;
@@ -121,7 +137,7 @@ static enum kv_err generation_begin(struct archiver *a)
     return err;
 }
 
-static enum kv_err generation_end(struct archiver *a)
+static void generation_end(struct archiver *a)
 {
     struct archive_state *s = &a->chunk.state;
     memcpy(a->trouble, a->link->why, sizeof a->trouble);
@@ -129,7 +145,6 @@ static enum kv_err generation_end(struct archiver *a)
     a->base_first = 0;
     if (s->base_count > 0 && !archive_base_is_ready(&s->bases[s->base_count - 1])) s->base_count--;
     archive_cursors_free(&a->cursors);
-    return KV_OK;
 }
 
 static const struct archive_base *base_current(const struct archiver *a)
@@ -146,7 +161,7 @@ static enum kv_err keyspace_dropped(struct archiver *a, uint32_t index)
     if (err != KV_OK || a->trouble[0] != '\0') return err == KV_OK ? KV_UNAVAILABLE : err;
     struct archive_keyspace *k = &a->cursors.keyspaces[index];
     uint64_t clock_ms = archive_keyspace_clock_ms(k), last_ms = clock_ms > 0 ? clock_ms - 1 : 0;
-    if (last_ms < a->chunk.state.complete_ms) last_ms = a->chunk.state.complete_ms;
+    archive_clock_raise(&last_ms, archive_lags_moment_of(&a->chunk.state.lags, k->id, a->chunk.state.complete_ms));
     archive_frame_put_record(&a->frames, ARCHIVE_FRAME_DROPPED, k->id, &(struct archive_record){.time_ms = last_ms});
     a->cursors.resume_ms = archive_keyspace_clock_ms(a->cursors.keyspaces);
     if (k->flush_ms != 0) err = event_write(a, k, k->flush_ms - 1, false);
@@ -194,27 +209,13 @@ static enum kv_err keyspaces_update(struct archiver *a)
     return err;
 }
 
-/* Records of a cursor's own millisecond may still come. */
-static void complete_advance(struct archiver *a, uint64_t catalog_ms)
-{
-    struct archive_state *s = &a->chunk.state;
-    uint64_t clock_ms = catalog_ms;
-    for (uint32_t i = 0; i < a->cursors.count; i++) {
-        uint64_t own_ms = archive_keyspace_clock_ms(&a->cursors.keyspaces[i]);
-        if (own_ms < clock_ms && !MUTANT(archive_complete_early)) clock_ms = own_ms;
-    }
-    if (clock_ms <= s->complete_ms || clock_ms <= a->cursors.resume_ms) return;
-    s->complete_ms = clock_ms - 1;
-    for (struct archive_base *b = s->bases; b < s->bases + s->base_count; b++)
-        if (b->generation == s->generation) b->to_ms = s->complete_ms;
-}
-
 /* ---- bases ---- */
 
 static bool is_restart_due(const struct archiver *a, const struct archive_base *current)
 {
     const struct archive_state *s = &a->chunk.state;
-    uint64_t every_ms = a->base_every_ms / RESTARTS_MIN < RESTART_MS ? a->base_every_ms / RESTARTS_MIN : RESTART_MS;
+    uint64_t every_ms = retention_base_every_ms(a->retention) / RESTARTS_MIN;
+    if (every_ms > RESTART_MS) every_ms = RESTART_MS;
     return s->complete_ms >= (s->restart.first > current->first ? &s->restart : current)->from_ms + every_ms;
 }
 
@@ -222,8 +223,10 @@ static enum kv_err base_advance(struct archiver *a)
 {
     struct archive_state *s = &a->chunk.state;
     const struct archive_base *current = base_current(a);
+    if (current != NULL && !archive_base_is_ready(current)) return KV_OK;
     if (a->base_first == 0) {
-        bool needs_base = current == NULL || s->complete_ms >= current->from_ms + a->base_every_ms;
+        bool needs_base = current == NULL || a->audit.damaged >= current->first ||
+                          s->complete_ms >= current->from_ms + retention_base_every_ms(a->retention);
         if (!needs_base && !is_restart_due(a, current)) return KV_OK;
         a->base_first = s->sequence + 1;
         memset(&a->scan, 0, sizeof a->scan);
@@ -238,35 +241,50 @@ static enum kv_err base_advance(struct archiver *a)
         memmove(s->bases, s->bases + 1, --s->base_count * sizeof *s->bases);
     uint64_t from_ms = a->scan.latest_ms > s->complete_ms ? a->scan.latest_ms : s->complete_ms + 1;
     struct archive_base *taken = a->scan.is_restart ? &s->restart : &s->bases[s->base_count++];
-    *taken = (struct archive_base){s->generation, a->base_first, s->sequence + 1, from_ms, 0};
+    *taken = (struct archive_base){s->generation, a->base_first, s->sequence + 1, from_ms, 0, s->timeline};
     a->base_first = 0;
     return KV_OK;
 }
 
-/* The newest base that is ready stays. One wrong clock, here or in the cluster, deletes nothing early. */
-static void bases_expire(struct archiver *a)
+/* ---- retention ---- */
+
+/* Sets a->retention to the stored one, as `wanted` changes it. *read is the result of reading the stored one. */
+static enum kv_err retention_choose(struct archiver *a, enum kv_err *read)
 {
-    struct archive_state *s = &a->chunk.state;
-    uint64_t now_ms = env_wall_ms(kv_client_env(a->link->client));
-    if (s->complete_ms < now_ms) now_ms = s->complete_ms;
-    while (s->base_count > 1 && archive_base_is_ready(&s->bases[1])) {
-        uint64_t needed_ms = s->bases[0].to_ms < s->bases[1].from_ms ? s->bases[0].to_ms : s->bases[1].from_ms;
-        if (needed_ms + a->keep_ms >= now_ms) break;
-        memmove(s->bases, s->bases + 1, --s->base_count * sizeof *s->bases);
-    }
+    struct retention wanted = a->options.wanted, stored = a->retention;
+    if (stored.keep_ms == 0) stored = retention_infer(&a->chunk.state);
+    *read = MUTANT(archive_forgets_retention) ? KV_NOT_FOUND : retention_read(a->link, &stored);
+    if (*read != KV_OK && *read != KV_NOT_FOUND && *read != KV_CORRUPT) return *read;
+    struct retention r = stored;
+    if (wanted.keep_ms != 0) r.keep_ms = wanted.keep_ms;
+    if (wanted.base_every_ms != 0) r.base_every_ms = wanted.base_every_ms;
+    if (!retention_is_valid(r) && wanted.keep_ms != 0 && wanted.base_every_ms == 0) r.base_every_ms = 0;
+    if (!retention_is_valid(r) && wanted.keep_ms == 0 && wanted.base_every_ms != 0)
+        return archive_fail(a->link, KV_BAD_ARGUMENT, "--keep may be at most %d times --base-every",
+                            RETENTION_BASES_MAX);
+    if (*read == KV_OK && r.keep_ms != stored.keep_ms) a->replaced = stored;
+    a->retention = r;
+    return KV_OK;
 }
 
-/* Only what the stored state no longer needs. */
-static enum kv_err chunks_delete(struct archiver *a)
+/* Only a wanted retention may replace a stored one. */
+static enum kv_err retention_store(struct archiver *a, enum kv_err read)
+{
+    bool is_wanted = a->options.wanted.keep_ms != 0 || a->options.wanted.base_every_ms != 0;
+    if (read == KV_OK && !is_wanted) return KV_OK;
+    enum kv_err err = retention_write(a->link, a->retention, is_wanted || read == KV_CORRUPT);
+    if (err == KV_OK) a->options.wanted = (struct retention){0};
+    a->lacks_room |= err == KV_IO;
+    return err == KV_CONFLICT ? KV_OK : err;
+}
+
+/* Deletes all expired chunks before a stored chunk says that they have expired: see (2) of retention.h. */
+static enum kv_err room_make(struct archiver *a)
 {
     struct archive_state *s = &a->chunk.state;
-    char name[ARCHIVE_NAME_BYTES];
     enum kv_err err = KV_OK;
-    for (uint32_t i = 0; err == KV_OK && i < DELETIONS_MAX && s->base_count > 0 && s->oldest < s->bases[0].first; i++) {
-        archive_chunk_name(s->oldest, name);
-        err = a->link->store->remove(a->link->context, name);
-        s->oldest += err == KV_OK;
-    }
+    retention_expire(s, a->retention, wall_ms(a));
+    while (err == KV_OK && retention_has_deletions(s)) err = retention_delete(a->link, s, wall_ms(a));
     return err;
 }
 
@@ -278,9 +296,9 @@ static enum kv_err round_fetch(struct archiver *a)
     if (err == KV_OK) err = fetch_streams(a, 0, 1);
     if (err != KV_OK) return err;
     uint64_t catalog_ms = archive_keyspace_clock_ms(a->cursors.keyspaces);
-    if (catalog_ms > kv_client_wall_ms(a->link->client) + CLOCK_AHEAD_MS &&
+    if (catalog_ms > kv_client_wall_ms(a->link->client) + TIMELINE_CLOCK_AHEAD_MS &&
         (err = archive_map_refresh(a->link)) == KV_OK &&
-        catalog_ms > kv_client_wall_ms(a->link->client) + CLOCK_AHEAD_MS)
+        catalog_ms > kv_client_wall_ms(a->link->client) + TIMELINE_CLOCK_AHEAD_MS)
         return archive_fail(a->link, KV_CURSOR_EXPIRED, "the cluster's time has been set back");
     if (err == KV_OK) err = keyspaces_update(a);
     bool has_all_keyspaces = err == KV_OK;
@@ -290,8 +308,7 @@ static enum kv_err round_fetch(struct archiver *a)
     }
     if (err == KV_OK) err = fetch_streams(a, 1, a->cursors.count);
     if (err != KV_OK || !has_all_keyspaces) return err;
-    complete_advance(a, catalog_ms);
-    return base_advance(a);
+    return complete_advance(a, catalog_ms) ? base_advance(a) : KV_OK;
 }
 
 /* What the cluster refuses for now is only trouble. A chunk that was not written leaves the cursors ahead of the
@@ -303,70 +320,161 @@ static enum kv_err tolerate(struct archiver *a, enum kv_err err)
     return KV_OK;
 }
 
-enum kv_err archiver_round(struct archiver *a)
+/* Runs when the state is as stored. */
+static enum kv_err upkeep(struct archiver *a)
 {
-    assert(!a->has_failed);
-    a->has_more = a->has_gap = false;
-    a->trouble[0] = '\0';
-    uint64_t complete_ms = a->chunk.state.complete_ms;
-    enum kv_err err = round_fetch(a);
-    if (err == KV_CURSOR_EXPIRED) { /* `unfollow`, or another archive, may be the cause */
-        (void)generation_end(a);
-        err = note_write(a);
-    }
+    enum kv_err read = KV_OK;
+    if (archive_now_ms(a->link) < a->upkeep_ms) return KV_OK;
+    enum kv_err err = retention_choose(a, &read);
+    if (err == KV_OK) err = retention_store(a, read);
+    if (err == KV_OK) err = archive_audit_step(&a->audit, a->link, &a->chunk.state);
     err = tolerate(a, err);
-    bool has_news = a->frames.size > 0 || a->chunk.state.complete_ms != complete_ms || a->has_more || a->has_gap;
-    if (err != KV_OK || !has_news) return err;
-    bases_expire(a);
-    err = chunk_write(a);
-    if (err == KV_OK) err = tolerate(a, archive_head_write(a->link, a->chunk.state.sequence));
-    if (err == KV_OK) err = tolerate(a, chunks_delete(a));
-    return err == KV_OK ? tolerate(a, note_write(a)) : err;
+    if (err == KV_OK) err = timeline_locate(&a->timeline);
+    a->upkeep_ms = archive_now_ms(a->link) + UPKEEP_MS;
+    return err;
 }
 
-/* A new archive's first chunk comes before its note. So a note that was there before the place was found empty is that
- * of another place, and of two processes that begin together, one becomes the spare. */
-enum kv_err archiver_open(struct archiver *a)
+static enum kv_err round_store(struct archiver *a)
+{
+    struct archive_state *s = &a->chunk.state;
+    retention_expire(s, a->retention, wall_ms(a));
+    enum kv_err err = chunk_write(a);
+    if (err == KV_OK) err = tolerate(a, archive_head_write(a->link, s->sequence));
+    if (err == KV_OK) err = tolerate(a, retention_delete(a->link, s, wall_ms(a)));
+    return err == KV_OK ? tolerate(a, upkeep(a)) : err;
+}
+
+enum kv_err archiver_round(struct archiver *a)
+{
+    const struct archive_state *s = &a->chunk.state;
+    assert(!a->has_failed);
+    a->has_more = a->has_gap = a->has_proof = false;
+    a->trouble[0] = '\0';
+    uint64_t complete_ms = s->complete_ms, common_ms = archive_lags_moment_of_all(&s->lags, complete_ms);
+    enum kv_err err = round_fetch(a);
+    if (err == KV_CURSOR_EXPIRED) { /* if the cause is `unfollow` or another history, the chunk's claim fails */
+        generation_end(a);
+        err = KV_OK;
+    }
+    err = tolerate(a, err);
+    bool has_news = a->frames.size > 0 || s->complete_ms != complete_ms || a->has_more || a->has_gap ||
+                    archive_lags_moment_of_all(&s->lags, s->complete_ms) != common_ms;
+    if (err == KV_OK && has_news) err = round_store(a);
+    if (err != KV_OK) return err;
+    err = report_write(a);
+    a->has_proof = err == KV_OK;
+    return tolerate(a, err);
+}
+
+/* ---- opening ---- */
+
+static bool is_of_cluster(const struct archiver *a)
+{
+    uint8_t cluster[sizeof a->chunk.state.cluster] = {0};
+    (void)kv_client_cluster(a->link->client, cluster);
+    return memcmp(a->chunk.state.cluster, cluster, sizeof cluster) == 0;
+}
+
+/* Reads the newest chunk, and then the report. KV_NOT_FOUND: there is no archive. */
+static enum kv_err head_read(struct archiver *a)
 {
     struct archive_link *l = a->link;
-    struct archive_state *s = &a->chunk.state;
-    uint8_t cluster[sizeof s->cluster] = {0};
-    enum kv_err err = archive_map_refresh(l);
-    if (err == KV_OK) err = archive_note_swap(l, ARCHIVE_NOTE_ARCHIVER, kv_str(""), NULL, &a->note);
-    if (err != KV_OK) return err;
-    (void)kv_client_cluster(l->client, cluster);
-    uint64_t newest;
-    err = archive_newest_find(l, &newest);
-    if (err == KV_NOT_FOUND) {
-        *s = (struct archive_state){.oldest = 1};
-        memcpy(s->id, a->new_id, sizeof s->id);
-        memcpy(s->cluster, cluster, sizeof cluster);
-        err = rival_check(a);
-        if (err == KV_OK) err = chunk_write(a);
-        if (err == KV_OK) err = archive_head_write(l, s->sequence);
-        return err == KV_OK ? note_write(a) : err;
-    }
-    uint64_t head = 0;
+    uint64_t newest, head = 0;
+    enum kv_err err = archive_newest_find(l, &newest);
     if (err == KV_OK && archive_head_read(l, &head) == KV_OK && head > newest &&
         (err = archive_newest_find(l, &newest)) == KV_OK && head > newest)
         return archive_fail(l, KV_CORRUPT, "the newest chunks are missing; next: archive to a new place");
-    if (err == KV_OK) err = archive_chunk_read(l, newest, &a->chunk);
-    kv_buf_clear(&a->note); /* note_write() judges only a note that it has not expected */
     if (err != KV_OK) return err;
-    if (memcmp(s->cluster, cluster, sizeof cluster) != 0)
-        return archive_fail(l, KV_WRONG_CLUSTER, "the archive is of another cluster; next: choose a new place");
-    if (!archive_cursors_decode(a->chunk.cursors, &a->cursors))
-        return archive_fail(l, KV_CORRUPT, "the newest chunk does not parse");
-    return note_write(a);
+    err = archive_chunk_read(l, newest, &a->chunk);
+    if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
+    timeline_set_head(&a->timeline, &a->chunk);
+    return timeline_read(&a->timeline);
+}
+
+/* A new archive's first chunk comes before its report. So a report that was there before the place was found empty is
+ * that of another place, and of two processes that begin together, one becomes the spare. */
+static enum kv_err archive_begin(struct archiver *a)
+{
+    struct archive_state *s = &a->chunk.state;
+    *s = (struct archive_state){.oldest = 1, .timeline = 1};
+    memcpy(s->id, a->new_id, sizeof s->id);
+    (void)kv_client_cluster(a->link->client, s->cluster);
+    enum kv_err err = timeline_rival_check(&a->timeline, s->id);
+    if (err == KV_OK) err = chunk_write(a);
+    return err == KV_OK ? archive_head_write(a->link, s->sequence) : err;
+}
+
+static enum kv_err archive_resume(struct archiver *a)
+{
+    if (!is_of_cluster(a))
+        return archive_fail(a->link, KV_WRONG_CLUSTER,
+                            "the archive is of another cluster; next: choose a new place, or kvctl backup adopt");
+    if (archive_cursors_decode(a->chunk.cursors, &a->cursors)) return KV_OK;
+    return archive_fail(a->link, KV_CORRUPT, "the newest chunk does not parse");
+}
+
+enum kv_err archiver_open(struct archiver *a)
+{
+    enum kv_err read = KV_OK;
+    a->timeline.link = a->link;
+    enum kv_err err = timeline_locate(&a->timeline);
+    if (err == KV_OK) err = timeline_read(&a->timeline);
+    if (err != KV_OK) return err;
+    err = head_read(a);
+    bool is_new = err == KV_NOT_FOUND;
+    if (err == KV_OK || is_new) err = retention_choose(a, &read);
+    if (err == KV_OK) err = is_new ? archive_begin(a) : archive_resume(a);
+    if (err == KV_OK) err = timeline_prove(&a->timeline);
+    if (err == KV_OK) err = tolerate(a, retention_store(a, read));
+    return err == KV_OK && a->lacks_room ? tolerate(a, room_make(a)) : err;
 }
 
 void archiver_close(struct archiver *a)
 {
     archive_cursors_free(&a->cursors);
     kv_buf_free(&a->frames);
-    kv_buf_free(&a->note);
     kv_buf_free(&a->chunk.bytes);
-    *a = (struct archiver){.link = a->link, .keep_ms = a->keep_ms, .base_every_ms = a->base_every_ms};
+    timeline_close(&a->timeline);
+    archive_audit_close(&a->audit);
+    *a = (struct archiver){.link = a->link,
+                           .options = a->options,
+                           .timeline = a->timeline,
+                           .audit = a->audit,
+                           .lacks_room = a->lacks_room};
+}
+
+static enum kv_err adoption_check(struct archiver *a)
+{
+    struct archive_link *l = a->link;
+    struct kv_buf standby = {0};
+    uint64_t before = 0;
+    enum kv_err err = archive_note_swap(l, ARCHIVE_NOTE_STANDBY, kv_str(""), NULL, &standby);
+    if (err == KV_OK && standby.size > 0)
+        err = archive_fail(l, KV_CONDITION, "nothing is adopted: the cluster is a standby; next: kvctl backup promote");
+    kv_buf_free(&standby);
+    if (err == KV_OK) err = archive_newest_find(l, &before);
+    if (err == KV_OK) err = archive_pause(l, SPARE_MS);
+    if (err == KV_OK) err = timeline_locate(&a->timeline);
+    if (err == KV_OK) err = head_read(a);
+    if (err == KV_OK && a->chunk.state.sequence != before)
+        err = archive_fail(l, KV_CONDITION, "nothing is adopted: the archive still grows; next: stop its archiver");
+    return err == KV_OK ? timeline_rival_check(&a->timeline, a->chunk.state.id) : err;
+}
+
+/* The chunk has no cursors, so the next archiver begins a generation, and takes a base. */
+enum kv_err archiver_adopt(struct archiver *a, bool *has_forked)
+{
+    struct archive_state *s = &a->chunk.state;
+    a->timeline.link = a->link;
+    enum kv_err err = adoption_check(a);
+    *has_forked = err == KV_OK && (!is_of_cluster(a) || timeline_judge(&a->timeline) != TIMELINE_OWN);
+    if (!*has_forked) return err;
+    generation_end(a);
+    s->timeline++;
+    s->fork_generation = s->generation;
+    (void)kv_client_cluster(a->link->client, s->cluster);
+    err = chunk_write(a);
+    return err == KV_OK ? archive_head_write(a->link, s->sequence) : err;
 }
 
 enum kv_err archiver_await_turn(struct archive_link *l)
@@ -381,19 +489,12 @@ enum kv_err archiver_await_turn(struct archive_link *l)
     return err;
 }
 
-/* The note goes first, so that a running archiver stops instead of beginning a generation. */
+/* The report goes first, so that a running archiver stops instead of beginning a generation. */
 enum kv_err archiver_retire(struct archive_link *l)
 {
-    enum { TRIES_MAX = 10 };
-    struct kv_buf note = {0};
-    struct kv_slice none = kv_str("");
     struct kv_key key;
-    uint32_t generation = 0, tries = 0;
-    enum kv_err err;
-    do err = archive_note_swap(l, ARCHIVE_NOTE_ARCHIVER, kv_buf_slice(&note), &none, &note);
-    while (err == KV_OK && note.size > 0 && ++tries < TRIES_MAX);
-    if (err == KV_OK && note.size > 0) err = archive_fail(l, KV_BUSY, "the archiver goes on; next: stop it first");
-    kv_buf_free(&note);
+    uint32_t generation = 0;
+    enum kv_err err = timeline_retire(l);
     if (err == KV_OK) err = fetch_generation(l, &generation);
     if (err != KV_OK || generation == 0) return err;
     err = archive_map_refresh(l);

@@ -8,9 +8,11 @@
 #include "client/base/endian.h"
 #include "client/wire/feed.h"
 
-#define MAGIC     "kvarchive\n"
-#define RIVAL_WHY "another process is writing this archive"
-enum { FORMAT = 1, MAGIC_BYTES = sizeof MAGIC - 1, SEQUENCE_DIGITS = 12, TIME_DIGITS = 14 };
+#define MAGIC "kvarchive\n"
+enum { MAGIC_BYTES = sizeof MAGIC - 1, TIME_DIGITS = 14 };
+
+/* A chunk has the lowest format that can hold its state, so the kvctl of 0.4.0 reads all that it would understand. */
+enum { FORMAT_PLAIN = 1, FORMAT_TIMELINES = 2 };
 
 const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms)
 {
@@ -24,6 +26,21 @@ const struct archive_base *archive_base_newest(const struct archive_state *s)
     for (uint32_t i = s->base_count; i-- > 0;)
         if (archive_base_is_ready(&s->bases[i])) return &s->bases[i];
     return NULL;
+}
+
+const struct archive_base *archive_base_newest_of(const struct archive_state *s, uint32_t timeline)
+{
+    for (uint32_t i = s->base_count; i-- > 0;)
+        if (s->bases[i].timeline == timeline && archive_base_is_ready(&s->bases[i])) return &s->bases[i];
+    return NULL;
+}
+
+uint32_t archive_timeline_of(const struct archive_state *s, uint32_t generation)
+{
+    if (generation > s->fork_generation) return s->timeline;
+    for (uint32_t i = 0; i < s->base_count; i++)
+        if (s->bases[i].generation == generation) return s->bases[i].timeline;
+    return 0;
 }
 
 /* ---- frames ---- */
@@ -62,7 +79,14 @@ bool archive_frame_next(struct kv_slice *frames, struct archive_frame *out)
 
 void archive_chunk_name(uint64_t sequence, char out[ARCHIVE_NAME_BYTES])
 {
-    (void)snprintf(out, ARCHIVE_NAME_BYTES, ARCHIVE_LOG "%0*" PRIu64, SEQUENCE_DIGITS, sequence);
+    (void)snprintf(out, ARCHIVE_NAME_BYTES, ARCHIVE_LOG "%0*" PRIu64, ARCHIVE_SEQUENCE_DIGITS, sequence);
+}
+
+uint64_t archive_sequence_parse(const char *name, const char *folder)
+{
+    const char *digits = name + strlen(folder);
+    bool is_number = strlen(digits) == ARCHIVE_SEQUENCE_DIGITS && strspn(digits, "0123456789") == strlen(digits);
+    return is_number ? strtoull(digits, NULL, 10) : 0;
 }
 
 static void base_put(struct kv_buf *out, const struct archive_base *b)
@@ -78,10 +102,13 @@ static void base_get(struct kv_feed_input *in, uint64_t sequence, struct archive
     b->last = kv_feed_get_number(in, sequence);
     b->from_ms = kv_feed_get_number(in, ARCHIVE_TIME_MS_MAX);
     b->to_ms = kv_feed_get_number(in, ARCHIVE_TIME_MS_MAX);
+    b->timeline = 1;
 }
 
 static void state_put(struct kv_buf *out, const struct archive_state *s)
 {
+    bool is_plain = s->timeline == 1 && s->lags.count == 0;
+    kv_feed_put_number(out, is_plain ? FORMAT_PLAIN : FORMAT_TIMELINES);
     kv_feed_put_bytes(out, kv_slice(s->id, sizeof s->id));
     kv_feed_put_bytes(out, kv_slice(s->cluster, sizeof s->cluster));
     kv_feed_put_bytes(out, kv_slice(s->previous, sizeof s->previous));
@@ -89,6 +116,12 @@ static void state_put(struct kv_buf *out, const struct archive_state *s)
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) kv_feed_put_number(out, numbers[i]);
     for (const struct archive_base *b = s->bases; b < s->bases + s->base_count; b++) base_put(out, b);
     base_put(out, &s->restart);
+    if (is_plain) return;
+    kv_feed_put_number(out, s->timeline);
+    kv_feed_put_number(out, s->fork_generation);
+    for (uint32_t i = 0; i < s->base_count; i++) kv_feed_put_number(out, s->bases[i].timeline);
+    kv_feed_put_number(out, s->restart.timeline);
+    archive_lags_put(out, &s->lags);
 }
 
 static void array_get(struct kv_feed_input *in, uint8_t *out, size_t size)
@@ -98,7 +131,7 @@ static void array_get(struct kv_feed_input *in, uint8_t *out, size_t size)
     else in->failed = true;
 }
 
-static void state_get(struct kv_feed_input *in, struct archive_state *s)
+static void state_get(struct kv_feed_input *in, uint64_t format, struct archive_state *s)
 {
     array_get(in, s->id, sizeof s->id);
     array_get(in, s->cluster, sizeof s->cluster);
@@ -110,6 +143,15 @@ static void state_get(struct kv_feed_input *in, struct archive_state *s)
     s->base_count = (uint32_t)kv_feed_get_number(in, ARCHIVE_BASES_MAX);
     for (struct archive_base *b = s->bases; b < s->bases + s->base_count; b++) base_get(in, s->sequence, b);
     base_get(in, s->sequence, &s->restart);
+    s->timeline = 1;
+    s->fork_generation = s->lags.count = 0;
+    if (format == FORMAT_PLAIN) return;
+    s->timeline = (uint32_t)kv_feed_get_number(in, INT32_MAX);
+    s->fork_generation = (uint32_t)kv_feed_get_number(in, s->generation);
+    for (uint32_t i = 0; i < s->base_count; i++) s->bases[i].timeline = (uint32_t)kv_feed_get_number(in, s->timeline);
+    s->restart.timeline = (uint32_t)kv_feed_get_number(in, s->timeline);
+    archive_lags_get(in, &s->lags);
+    in->failed |= s->timeline == 0;
 }
 
 static void hash_of(struct kv_slice bytes, uint8_t out[ARCHIVE_HASH_BYTES])
@@ -117,21 +159,24 @@ static void hash_of(struct kv_slice bytes, uint8_t out[ARCHIVE_HASH_BYTES])
     (void)crypto_generichash(out, ARCHIVE_HASH_BYTES, bytes.data, bytes.size, NULL, 0);
 }
 
-enum kv_err archive_chunk_write(struct archive_link *l, struct archive_chunk *c)
+enum kv_err archive_chunk_seal(struct archive_link *l, struct archive_chunk *c)
 {
-    char name[ARCHIVE_NAME_BYTES];
     kv_buf_clear(&c->bytes);
     kv_buf_append_text(&c->bytes, MAGIC);
-    kv_feed_put_number(&c->bytes, FORMAT);
     state_put(&c->bytes, &c->state);
     kv_feed_put_bytes(&c->bytes, c->cursors);
     kv_buf_append_slice(&c->bytes, c->frames);
     hash_of(kv_buf_slice(&c->bytes), c->hash);
     kv_buf_append(&c->bytes, c->hash, sizeof c->hash);
-    if (c->bytes.failed) return archive_fail(l, KV_NO_MEMORY, "out of memory");
-    archive_chunk_name(c->state.sequence, name);
-    enum kv_err err = l->store->create(l->context, name, kv_buf_slice(&c->bytes));
-    return err == KV_CONFLICT ? archive_fail(l, err, RIVAL_WHY) : err;
+    return c->bytes.failed ? archive_fail(l, KV_NO_MEMORY, "out of memory") : KV_OK;
+}
+
+enum kv_err archive_chunk_create(struct archive_link *l, const struct archive_chunk *sealed)
+{
+    char name[ARCHIVE_NAME_BYTES];
+    archive_chunk_name(sealed->state.sequence, name);
+    enum kv_err err = l->store->create(l->context, name, kv_buf_slice(&sealed->bytes));
+    return err == KV_CONFLICT ? archive_fail(l, err, ARCHIVE_RIVAL_WHY) : err;
 }
 
 static enum kv_err chunk_decode(struct archive_link *l, const char *name, struct archive_chunk *c)
@@ -143,9 +188,10 @@ static enum kv_err chunk_decode(struct archive_link *l, const char *name, struct
     if (memcmp(c->hash, bytes.data + bytes.size, sizeof c->hash) != 0 || memcmp(bytes.data, MAGIC, MAGIC_BYTES) != 0)
         return archive_fail(l, KV_CORRUPT, "%s is cut short or altered: its checksum does not match", name);
     struct kv_feed_input in = {.rest = kv_slice(bytes.data + MAGIC_BYTES, bytes.size - MAGIC_BYTES)};
-    if (kv_feed_get_number(&in, UINT32_MAX) != FORMAT)
+    uint64_t format = kv_feed_get_number(&in, UINT32_MAX);
+    if (format != FORMAT_PLAIN && format != FORMAT_TIMELINES)
         return archive_fail(l, KV_VERSION, "%s was written by a later version of kvctl", name);
-    state_get(&in, &c->state);
+    state_get(&in, format, &c->state);
     c->cursors = kv_feed_get_bytes(&in, SIZE_MAX);
     c->frames = in.rest;
     return in.failed ? archive_fail(l, KV_CORRUPT, "%s does not parse", name) : KV_OK;
@@ -178,38 +224,52 @@ enum kv_err archive_chunk_read(struct archive_link *l, uint64_t sequence, struct
 
 static void newest_note(void *argument, const char *name)
 {
-    uint64_t *newest = argument;
-    const char *digits = name + sizeof ARCHIVE_LOG - 1;
-    if (strlen(digits) == SEQUENCE_DIGITS && strspn(digits, "0123456789") == SEQUENCE_DIGITS)
-        *newest = strtoull(digits, NULL, 10);
+    uint64_t sequence = archive_sequence_parse(name, ARCHIVE_LOG);
+    if (sequence != 0) *(uint64_t *)argument = sequence;
 }
 
-enum { HEAD_BYTES = sizeof(uint64_t) + ARCHIVE_HASH_BYTES };
+enum { NUMBERS_MAX = 2, NUMBERS_BYTES_MAX = NUMBERS_MAX * sizeof(uint64_t) + ARCHIVE_HASH_BYTES };
 
-static struct kv_slice head_encode(uint64_t sequence, uint8_t out[HEAD_BYTES])
+static struct kv_slice numbers_encode(const uint64_t *numbers, uint32_t count, uint8_t out[NUMBERS_BYTES_MAX])
 {
-    le64_put(out, sequence);
-    hash_of(kv_slice(out, sizeof sequence), out + sizeof sequence);
-    return kv_slice(out, HEAD_BYTES);
+    size_t size = count * sizeof *numbers;
+    assert(count <= NUMBERS_MAX);
+    for (uint32_t i = 0; i < count; i++) le64_put(out + i * sizeof *numbers, numbers[i]);
+    hash_of(kv_slice(out, size), out + size);
+    return kv_slice(out, size + ARCHIVE_HASH_BYTES);
+}
+
+enum kv_err archive_numbers_write(struct archive_link *l, const char *name, const uint64_t *numbers, uint32_t count,
+                                  bool replaces)
+{
+    uint8_t bytes[NUMBERS_BYTES_MAX];
+    return (replaces ? l->store->put : l->store->create)(l->context, name, numbers_encode(numbers, count, bytes));
+}
+
+enum kv_err archive_numbers_read(struct archive_link *l, const char *name, uint64_t *numbers, uint32_t count)
+{
+    struct kv_buf bytes = {0};
+    uint8_t expected[NUMBERS_BYTES_MAX];
+    enum kv_err err = l->store->get(l->context, name, &bytes);
+    bool has_size = err == KV_OK && bytes.size == count * sizeof *numbers + ARCHIVE_HASH_BYTES;
+    for (uint32_t i = 0; i < count; i++)
+        numbers[i] = has_size ? le64_get(kv_buf_slice(&bytes).data + i * sizeof *numbers) : 0;
+    if (err == KV_NOT_FOUND) err = archive_fail(l, err, "%s is missing", name);
+    if (err == KV_OK &&
+        (numbers[0] == 0 || !kv_slice_eq(kv_buf_slice(&bytes), numbers_encode(numbers, count, expected))))
+        err = archive_fail(l, KV_CORRUPT, "%s is cut short or altered", name);
+    kv_buf_free(&bytes);
+    return err;
 }
 
 enum kv_err archive_head_write(struct archive_link *l, uint64_t sequence)
 {
-    uint8_t bytes[HEAD_BYTES];
-    return l->store->put(l->context, ARCHIVE_HEAD, head_encode(sequence, bytes));
+    return archive_numbers_write(l, ARCHIVE_HEAD, &sequence, 1, true);
 }
 
 enum kv_err archive_head_read(struct archive_link *l, uint64_t *sequence)
 {
-    struct kv_buf bytes = {0};
-    uint8_t expected[HEAD_BYTES];
-    enum kv_err err = l->store->get(l->context, ARCHIVE_HEAD, &bytes);
-    *sequence = err == KV_OK && bytes.size == HEAD_BYTES ? le64_get(kv_buf_slice(&bytes).data) : 0;
-    if (err == KV_NOT_FOUND) err = archive_fail(l, err, ARCHIVE_HEAD " is missing");
-    if (err == KV_OK && (*sequence == 0 || !kv_slice_eq(kv_buf_slice(&bytes), head_encode(*sequence, expected))))
-        err = archive_fail(l, KV_CORRUPT, ARCHIVE_HEAD " is cut short or altered");
-    kv_buf_free(&bytes);
-    return err;
+    return archive_numbers_read(l, ARCHIVE_HEAD, sequence, 1);
 }
 
 enum kv_err archive_newest_find(struct archive_link *l, uint64_t *sequence)
@@ -254,7 +314,7 @@ enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *
         archive_chunk_name(stray, name);
         err = l->store->remove(l->context, name);
     }
-    return archive_fail(l, KV_CONFLICT, RIVAL_WHY);
+    return archive_fail(l, KV_CONFLICT, ARCHIVE_RIVAL_WHY);
 }
 
 /* ---- events ---- */

@@ -1,5 +1,6 @@
 #ifndef SERVER_ARCHIVE_CLIENT_CHUNK_H
 #define SERVER_ARCHIVE_CLIENT_CHUNK_H
+#include "server/backup/archive/client/lags.h"
 #include "server/backup/archive/client/link.h"
 
 /* An archive is a chain of *chunks*, the objects log/SEQUENCE. Each holds frames, and the archiver's whole state after
@@ -8,8 +9,11 @@
  * (1) A chunk is never replaced, and created only after the one before it. That excludes a second writer, unless it
  *     is so far behind that its next chunk has been deleted again: see archive_chunk_confirm().
  * (2) The frames of one key stand in the order in which the cluster applied them.
- * (3) Every record of the generation up to `complete_ms` is in this chunk or an earlier one. */
-enum { ARCHIVE_BASES_MAX = 256, ARCHIVE_HASH_BYTES = 16, ARCHIVE_NAME_BYTES = 128 };
+ * (3) Every record of the generation up to `complete_ms` is in this chunk or an earlier one. For a keyspace in `lags`,
+ *     that holds up to its own moment.
+ * (4) A generation lies in one timeline (timeline.h), and generations rise through all timelines. */
+enum { ARCHIVE_BASES_MAX = 256, ARCHIVE_HASH_BYTES = 16, ARCHIVE_NAME_BYTES = 128, ARCHIVE_SEQUENCE_DIGITS = 12 };
+#define ARCHIVE_RIVAL_WHY "another process is writing this archive"
 
 /* A scan of all rows while they change, which the records from `first` on bring up to any moment that it covers. */
 struct archive_base {
@@ -17,6 +21,7 @@ struct archive_base {
     uint64_t first, last; /* the chunks that hold its pages */
     uint64_t from_ms;     /* the time of its latest page */
     uint64_t to_ms;       /* below `from_ms` until the stream has got that far */
+    uint32_t timeline;
 };
 static inline bool archive_base_is_ready(const struct archive_base *b)
 {
@@ -35,10 +40,15 @@ struct archive_state {
     /* The newest *restart point*: a base of only the catalog and the locks, which is all that a standby needs to go on
      * with the rows that it has. `first` 0: none. */
     struct archive_base restart;
+    uint32_t timeline;        /* from 1 */
+    uint32_t fork_generation; /* the last one of the earlier timelines */
+    struct archive_lags lags;
 };
 /* The newest base that covers the moment; NULL: none. */
 const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms);
 const struct archive_base *archive_base_newest(const struct archive_state *s); /* that is ready; NULL: none */
+const struct archive_base *archive_base_newest_of(const struct archive_state *s, uint32_t timeline);
+uint32_t archive_timeline_of(const struct archive_state *s, uint32_t generation); /* 0: its bases have expired */
 
 enum archive_frame_kind {
     ARCHIVE_FRAME_RECORDS, /* of one partition's stream */
@@ -64,10 +74,17 @@ struct archive_chunk {
     struct kv_buf bytes; /* owned */
 };
 void archive_chunk_name(uint64_t sequence, char out[ARCHIVE_NAME_BYTES]);
-/* Encodes the chunk into its `bytes`, sets its hash, and creates the object. KV_CONFLICT: (1). */
-enum kv_err archive_chunk_write(struct archive_link *l, struct archive_chunk *c);
+/* Returns the number in the name of a chunk, or of a like object in another folder. 0: it is no such name. */
+uint64_t archive_sequence_parse(const char *name, const char *folder);
+/* Encodes the chunk into its `bytes`, and sets its hash. */
+enum kv_err archive_chunk_seal(struct archive_link *l, struct archive_chunk *c);
+enum kv_err archive_chunk_create(struct archive_link *l, const struct archive_chunk *sealed); /* KV_CONFLICT: (1) */
 /* KV_NOT_FOUND; KV_CORRUPT: it is cut or altered, or does not follow the chunk that `c` held; KV_VERSION. */
 enum kv_err archive_chunk_read(struct archive_link *l, uint64_t sequence, struct archive_chunk *c);
+/* Small objects hold one or two numbers and a checksum. Reading one gives KV_NOT_FOUND or KV_CORRUPT. */
+enum kv_err archive_numbers_write(struct archive_link *l, const char *name, const uint64_t *numbers, uint32_t count,
+                                  bool replaces);
+enum kv_err archive_numbers_read(struct archive_link *l, const char *name, uint64_t *numbers, uint32_t count);
 /* The object `head` names a recent chunk. That shortens the search for the newest, and shows if it is missing. */
 #define ARCHIVE_HEAD "head"
 #define ARCHIVE_LOG  "log/"

@@ -25,6 +25,11 @@ struct archive_keyspace {
     struct archive_cursor *cursors; /* in key order */
     uint32_t count;
     uint64_t flush_ms; /* the first flush that no event names yet; 0: none */
+    /* These are not stored. */
+    bool is_unavailable;    /* a partition has not answered in this round */
+    bool is_left_behind;    /* the archive's moment does not wait for it in this round */
+    uint64_t available_ms;  /* when all its partitions last answered, by archive_now_ms() */
+    uint64_t fetched_bytes; /* since its lag was last updated */
 };
 
 struct archive_cursors {

@@ -1,3 +1,5 @@
+#include "server/backup/archive/client/fetch.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -18,6 +20,15 @@ static void call_set(struct archive_call *c, enum kv_op op, struct kv_slice key,
     c->args[1] = kv_buf_slice(&c->own);
     c->arg_count = 2;
     c->timeout_ms = CALL_MS;
+}
+
+static void scan_set(struct archive_call *c, struct kv_range range, struct archive_position p)
+{
+    call_set(c, KV_OP_ARCHIVESCAN, range.from, p);
+    c->args[2] = c->args[1];
+    c->args[1] = range.to;
+    c->arg_count = 3;
+    c->timeout_ms = 0;
 }
 
 static enum kv_err page_of(struct archive_link *l, const struct archive_call *c, struct archive_page *out)
@@ -56,6 +67,28 @@ enum kv_err fetch_sync_one(struct archive_link *l, struct kv_slice key, uint32_t
     enum kv_err err = archive_call_run(l, &c);
     archive_call_free(&c);
     return err;
+}
+
+enum kv_err fetch_catalog_row(struct archive_link *l, struct kv_slice name, struct kv_buf *out)
+{
+    struct archive_position p = {.epoch = STORE_DATA};
+    struct archive_call c = {0};
+    struct archive_page page = {0};
+    struct element_key end;
+    struct kv_key key;
+    struct store_op op;
+    struct value v;
+    enum kv_err err = kv_key_encode(&kv_key_rule_system, name, &key);
+    assert(err == KV_OK);
+    element_key_set(&end, kv_key_slice(&key));
+    element_key_advance(&end);
+    err = fetch_generation(l, &p.generation);
+    scan_set(&c, (struct kv_range){kv_key_slice(&key), element_key_slice(&end)}, p);
+    if (err == KV_OK) err = page_read(l, &c, &page);
+    if (err == KV_OK && txn_change_next(&page.bytes, &op) && value_read(op.row.key, op.row.value, &v) == KV_OK)
+        kv_buf_append_slice(out, v.payload);
+    archive_call_free(&c);
+    return err == KV_CURSOR_EXPIRED ? archive_fail(l, KV_BUSY, "a generation of the archive has just begun") : err;
 }
 
 enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool must_be_empty)
@@ -104,6 +137,7 @@ static enum kv_err page_take(struct archiver *a, struct archive_keyspace *k, uin
     struct kv_slice whole = kv_slice(kv_buf_slice(&c->partial).data, c->partial.size - rest.size);
     if (whole.size > 0) archive_frame_put(&a->frames, &(struct archive_frame){ARCHIVE_FRAME_RECORDS, k->id, whole});
     c->offset += whole.size;
+    k->fetched_bytes += whole.size;
     if (rest.size == 0) kv_buf_free(&c->partial);
     else kv_buf_consume(&c->partial, whole.size);
     if (!page->is_last) return KV_OK;
@@ -137,6 +171,7 @@ static enum kv_err window_run(struct archiver *a, struct window *w)
         } else if (archive_is_transient(err)) {
             memcpy(a->trouble, a->link->why, sizeof a->trouble);
             w->of[i].keyspace->cursors[w->of[i].index].is_at_head = true;
+            w->of[i].keyspace->is_unavailable = true;
             err = KV_OK;
         }
     }
@@ -170,6 +205,7 @@ enum kv_err fetch_streams(struct archiver *a, uint32_t first, uint32_t end)
     struct window *w = calloc(1, sizeof *w);
     if (w == NULL) return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
     bool has_asked = false;
+    for (uint32_t i = first; i < end; i++) a->cursors.keyspaces[i].is_unavailable = false;
     enum kv_err err = pass_run(a, w, first, end, &has_asked);
     w->reads = true;
     for (uint32_t pass = 0; err == KV_OK && has_asked && pass < PASSES_MAX; pass++) {
@@ -221,11 +257,7 @@ enum kv_err fetch_page(struct archiver *a)
     struct archive_position p = {.generation = a->chunk.state.generation, .epoch = classes[a->scan.class_index]};
     uint32_t class_count = a->scan.is_restart ? 1 : sizeof classes / sizeof classes[0];
     if (a->scan.is_restart && k->id != KV_KEYSPACE_SYSTEM) p.epoch = STORE_LOCKS;
-    call_set(&c, KV_OP_ARCHIVESCAN, element_key_slice(&a->scan.from), p);
-    c.args[2] = c.args[1];
-    c.args[1] = kv_key_slice(&end);
-    c.arg_count = 3;
-    c.timeout_ms = 0;
+    scan_set(&c, (struct kv_range){element_key_slice(&a->scan.from), kv_key_slice(&end)}, p);
     enum kv_err err = page_read(a->link, &c, &page);
     if (err == KV_OK && page.from.size > STORE_KEY_BYTES_MAX)
         err = archive_fail(a->link, KV_MALFORMED, "a node's reply does not parse");

@@ -39,14 +39,15 @@ static void forget(struct replay *r)
 void replay_begin(struct replay *r, const struct archive_base *base)
 {
     forget(r);
-    r->base = *base;
+    r->base = r->root = *base;
     r->plan = r->load = (struct replay_pass){.next = base->first};
     r->moment_ms = r->last = r->complete_ms = r->looked = r->sends_from = 0;
-    r->keyspace_next = 0;
+    r->keyspace_next = r->lags.count = 0;
 }
 
 enum kv_err replay_resume(struct replay *r, struct archive_base base, uint64_t position, uint64_t moment_ms)
 {
+    struct archive_base root = base;
     for (uint64_t before = position; before > base.first;) {
         enum kv_err err = archive_chunk_read(r->link, before - 1, &r->chunk);
         if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
@@ -56,7 +57,8 @@ enum kv_err replay_resume(struct replay *r, struct archive_base base, uint64_t p
             base = *point;
     }
     replay_begin(r, &base);
-    r->sends_from = position;
+    r->root = root;
+    r->sends_from = r->resumed_at = position;
     return KV_OK;
 }
 
@@ -66,6 +68,11 @@ void replay_close(struct replay *r)
     loader_close(&r->loader);
     kv_buf_free(&r->chunk.bytes);
     r->chunk.state.sequence = 0;
+}
+
+uint64_t replay_moment_of(const struct replay *r, uint32_t keyspace)
+{
+    return archive_lags_moment_of(&r->lags, keyspace, r->moment_ms);
 }
 
 /* ---- passes ---- */
@@ -78,11 +85,12 @@ static enum kv_err frame_run(struct replay *r, struct replay_pass *p, struct arc
                              take_fn *take)
 {
     bool is_known = p == &r->plan || f.keyspace < r->keyspace_next;
+    uint64_t moment_ms = p == &r->plan || MUTANT(archive_lag_ignored) ? r->moment_ms : replay_moment_of(r, f.keyspace);
     struct kv_slice rest = f.records;
     enum kv_err err = KV_OK;
     for (struct archive_record record; is_known && err == KV_OK && rest.size > 0; f.records = rest) {
         if (!archive_record_next(&rest, &record)) return malformed(r);
-        if (record.time_ms > r->moment_ms) break;
+        if (record.time_ms > moment_ms) break;
         err = take(r, f.keyspace, &record, sequence);
     }
     if (err != KV_OK || f.records.size == 0 || !r->goes_on) return err;
@@ -207,9 +215,58 @@ static enum kv_err followed_note(struct replay *r)
     return !parses ? malformed(r) : r->followed.failed ? out_of_memory(r) : KV_OK;
 }
 
-static bool is_planned(const struct replay *r)
+static bool drop_find(const struct replay *r, uint32_t keyspace, struct replay_drop *out)
+{
+    for (size_t at = 0; at < r->dropped.size; at += sizeof *out) {
+        memcpy(out, r->dropped.data + at, sizeof *out);
+        if (out->keyspace == keyspace) return true;
+    }
+    return false;
+}
+
+static bool has_moment(const struct replay *r)
 {
     return r->last >= r->base.last && r->complete_ms >= r->moment_ms;
+}
+
+/* Takes the lags of the chunk that has just been read. A keyspace that lagged at the moment, and was then dropped,
+ * keeps its own moment. */
+static void lags_note(struct replay *r, bool had_moment)
+{
+    struct archive_lags lags = r->chunk.state.lags;
+    struct replay_drop drop;
+    for (const struct archive_lag *old = r->lags.at; had_moment && old < r->lags.at + r->lags.count; old++)
+        if (old->complete_ms >= r->base.from_ms && drop_find(r, old->keyspace, &drop) &&
+            archive_lag_find(&lags, old->keyspace) == NULL && lags.count < sizeof lags.at / sizeof lags.at[0])
+            lags.at[lags.count++] = *old;
+    r->lags = lags;
+}
+
+/* A chunk without cursors ends its generation. */
+static bool is_planned(const struct replay *r)
+{
+    uint64_t common_ms = archive_lags_moment_of_all(&r->lags, r->moment_ms);
+    if (!has_moment(r) || common_ms < r->base.from_ms) return false;
+    return common_ms == r->moment_ms || r->last >= r->horizon || r->followed.size == 0;
+}
+
+static enum kv_err plan_step(struct replay *r)
+{
+    uint64_t moment_ms = r->moment_ms, common_ms = archive_lags_moment_of_all(&r->lags, moment_ms);
+    bool had_moment = has_moment(r);
+    enum kv_err err;
+    if (had_moment && common_ms < r->base.from_ms && r->base.first != r->root.first) {
+        /* The locks of this restart point are later than the moment of a lagging keyspace. */
+        err = replay_resume(r, r->root, r->resumed_at, common_ms);
+        r->moment_ms = moment_ms;
+        return err;
+    }
+    err = chunk_run(r, &r->plan, catalog_take);
+    if (err != KV_OK) return err;
+    r->last = r->plan.next - 1;
+    r->complete_ms = r->chunk.state.complete_ms;
+    lags_note(r, had_moment);
+    return has_moment(r) ? followed_note(r) : KV_OK;
 }
 
 enum kv_err replay_plan(struct replay *r, uint64_t moment_ms)
@@ -217,12 +274,7 @@ enum kv_err replay_plan(struct replay *r, uint64_t moment_ms)
     assert(moment_ms >= r->moment_ms && moment_ms >= r->base.from_ms);
     r->moment_ms = moment_ms;
     enum kv_err err = later_run(r, &r->plan, catalog_take);
-    while (err == KV_OK && !is_planned(r)) {
-        err = chunk_run(r, &r->plan, catalog_take);
-        r->last = r->plan.next - 1;
-        r->complete_ms = r->chunk.state.complete_ms;
-        if (err == KV_OK && is_planned(r)) err = followed_note(r);
-    }
+    while (err == KV_OK && !is_planned(r)) err = plan_step(r);
     struct kv_slice digits;
     uint64_t next = EXEC_KEYSPACE_FIRST;
     if (err == KV_OK && replay_catalog_get(r, kv_str(EXEC_ROW_KEYSPACE), &digits) && !kv_parse_u64(digits, &next))
@@ -276,12 +328,9 @@ enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv
 bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms)
 {
     struct replay_drop drop;
-    for (size_t at = 0; at < r->dropped.size; at += sizeof drop) {
-        memcpy(&drop, r->dropped.data + at, sizeof drop);
-        *last_ms = drop.last_ms;
-        if (drop.keyspace == keyspace) return drop.last_ms < r->moment_ms;
-    }
-    *last_ms = 0;
+    bool is_dropped = drop_find(r, keyspace, &drop);
+    *last_ms = is_dropped ? drop.last_ms : 0;
+    if (is_dropped) return drop.last_ms < replay_moment_of(r, keyspace);
     for (size_t at = 0; at < r->followed.size; at += sizeof keyspace)
         if (memcmp(r->followed.data + at, &keyspace, sizeof keyspace) == 0) return false;
     return r->followed.size > 0; /* else that chunk ended the generation, and has no cursors */

@@ -27,12 +27,16 @@ struct replay {
     struct loader loader;
     bool goes_on;        /* later moments will follow */
     uint64_t sends_from; /* the cluster has the changes of the chunks before it already */
+    uint64_t horizon;    /* a plan reads on up to this chunk for the changes of lagging keyspaces */
     /* out */
     struct archive_base base;
     uint64_t moment_ms;
     struct archive_rows catalog; /* its rows of STORE_DATA at the moment */
     /* private */
     struct archive_chunk chunk;
+    struct archive_base root;   /* `base`, or the base that this restart point follows */
+    uint64_t resumed_at;        /* the position of replay_resume() */
+    struct archive_lags lags;   /* as of the chunk `last` */
     uint64_t last, complete_ms; /* the first chunk that completes the moment, and up to when it does */
     uint64_t looked;            /* no chunk before it completes a later moment */
     struct replay_pass plan, load;
@@ -53,6 +57,8 @@ enum kv_err replay_plan(struct replay *r, uint64_t moment_ms);
 /* The latest moment of its generation in the next chunks, or else the present one. *has_ended: another has begun. */
 enum kv_err replay_look_ahead(struct replay *r, uint64_t *moment_ms, bool *has_ended);
 
+/* The moment that the keyspace gets. It is before the planned one if the keyspace lags. */
+uint64_t replay_moment_of(const struct replay *r, uint32_t keyspace);
 /* The value of a row of the catalog, by its user key. False: there is none. */
 bool replay_catalog_get(const struct replay *r, struct kv_slice key, struct kv_slice *value);
 /* The keyspaces at the moment, `default` first, in the arena. */

@@ -113,7 +113,9 @@ static enum kv_err pairs_prune(struct standby *s, const struct catalogs *c, bool
     for (uint32_t i = s->pair_count; err == KV_OK && i-- > 0;) {
         const struct kv_keyspace *source = by_id(c->sources, c->source_count, s->pairs[i].source);
         const struct kv_keyspace *present = by_id(c->present, c->present_count, s->pairs[i].id);
-        if (source != NULL && present != NULL && loader_fits(source, present)) continue;
+        if (source != NULL && present != NULL && kv_slice_eq(source->name, present->name) &&
+            loader_fits(source, present))
+            continue;
         if (source != NULL && s->position != 0) {
             *needs_base = true;
             return KV_OK;
@@ -187,10 +189,19 @@ static enum kv_err keyspaces_match(struct standby *s, bool *needs_base, bool *ha
 
 /* ---- moments ---- */
 
+/* Returns the newest base of the timeline that the standby follows, and sets `left_for`. NULL: none is ready. */
+static const struct archive_base *base_newest(struct standby *s, const struct archive_state *state)
+{
+    bool is_free = s->generation == 0 || s->wanted_timeline == state->timeline;
+    uint32_t timeline = is_free ? state->timeline : archive_timeline_of(state, s->generation);
+    s->left_for = timeline != state->timeline ? state->timeline : 0;
+    return archive_base_newest_of(state, timeline);
+}
+
 /* A base from which the replay reaches the rows as they are, if there is one. Else the newest. NULL: none is ready. */
 static const struct archive_base *base_choose(struct standby *s, const struct archive_state *state)
 {
-    const struct archive_base *newest = archive_base_newest(state);
+    const struct archive_base *newest = base_newest(s, state);
     bool is_fixed = s->phase != STANDBY_FOLLOWING;
     for (uint32_t i = state->base_count; newest != NULL && s->position != 0 && i-- > 0;) {
         const struct archive_base *b = &state->bases[i];
@@ -253,7 +264,7 @@ static enum kv_err recheck(struct standby *s, bool has_ended)
     if (!has_ended && archive_now_ms(r->link) < s->advanced_ms + RECHECK_MS) return KV_OK;
     s->advanced_ms = archive_now_ms(r->link);
     enum kv_err err = archive_chunk_read_newest(r->link, &r->chunk);
-    const struct archive_base *newest = err == KV_OK ? archive_base_newest(&r->chunk.state) : NULL;
+    const struct archive_base *newest = err == KV_OK ? base_newest(s, &r->chunk.state) : NULL;
     uint64_t moment_ms = 0;
     if (newest == NULL || (newest->generation == s->generation && newest->to_ms <= s->moment_ms)) return err;
     if (newest->generation == s->generation) err = replay_look_ahead(r, &moment_ms, &has_ended);
@@ -282,6 +293,9 @@ enum kv_err standby_open(struct standby *s, enum standby_intent intent)
     if (err == KV_OK) err = archive_map_refresh(r->link);
     if (err != KV_OK) return err;
     memcpy(s->id, r->chunk.state.id, sizeof s->id);
+    if (s->wanted_timeline > r->chunk.state.timeline)
+        return archive_fail(r->link, KV_BAD_ARGUMENT, "the archive has no timeline %u; next: kvctl backup list",
+                            s->wanted_timeline);
     if (kv_client_cluster(r->link->client, cluster) && memcmp(cluster, r->chunk.state.cluster, sizeof cluster) == 0)
         return archive_fail(r->link, KV_WRONG_CLUSTER,
                             "this is the archived cluster itself; next: name the standby's nodes");
@@ -336,5 +350,5 @@ void standby_close(struct standby *s)
     kv_buf_free(&s->note);
     s->has_begun = false;
     s->phase = STANDBY_FOLLOWING;
-    s->position = s->moment_ms = s->pair_count = 0;
+    s->position = s->moment_ms = s->pair_count = s->generation = 0;
 }

@@ -8,7 +8,7 @@
  *     standby_open(&s);  standby_step(&s) about once a second;
  *     to promote:  standby_open(&s);  standby_promote(&s);  the rest of the catalog;  standby_end(&s);
  *
- * After an error, close it and open it again. */
+ * A standby stays on its timeline, since another one may lack its keys. After an error, close it and open it again. */
 enum standby_phase {
     STANDBY_FOLLOWING,
     STANDBY_SETTLING,  /* the moment of the promotion is fixed */
@@ -22,10 +22,12 @@ struct standby {
     enum kv_err (*create)(struct standby *s, const struct kv_keyspace *list, uint32_t count);
     enum kv_err (*drop)(struct standby *s, const struct kv_keyspace *present);
     enum kv_err (*renumber)(struct standby *s, const struct kv_keyspace *present, uint32_t database);
+    uint32_t wanted_timeline; /* if this is the archive's present one, the standby changes to it */
     /* out */
     enum standby_phase phase;
     uint64_t moment_ms; /* that the cluster holds; 0: it is being loaded */
     bool has_reloaded;  /* this step began again from a base */
+    uint32_t left_for;  /* the archive's present timeline, if the standby's has ended; else 0 */
     /* private */
     uint8_t id[ARCHIVE_ID_BYTES];
     uint32_t generation;

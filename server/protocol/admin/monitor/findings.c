@@ -366,32 +366,6 @@ static void check_versions(const struct examination *e)
     finding_report(e, &f, "Once you need no rollback, enable the new features", "kvctl upgrade finalize");
 }
 
-/* A first base, or a standby's first load, is no finding while its process reports. */
-static bool is_behind(const struct examination *e, const char *name, const char *what, struct finding *f)
-{
-    struct archive_note note;
-    uint64_t allowed_ms = e->status->config->doctor_archive_age / KV_MS(1), now_ms = monitor_time_ms(e->w);
-    if (allowed_ms == 0 || !archive_note_find(e->w, name, &note)) return false;
-    if (now_ms <= (note.moment_ms != 0 ? note.moment_ms : note.heard_ms) + allowed_ms) return false;
-    if (note.moment_ms == 0) finding_append(f->text, "%s holds no moment yet", what);
-    else
-        finding_append(f->text, "the newest moment of %s is %s old", what,
-                       finding_duration(now_ms - note.moment_ms).text);
-    return true;
-}
-
-static void check_archive(const struct examination *e)
-{
-    struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
-    if (is_behind(e, ARCHIVE_NOTE_ARCHIVER, "the archive", &f))
-        finding_report(e, &f, "Read the archiver's messages, end it with kvctl backup unfollow, or start it",
-                       "kvctl backup follow DEST");
-    f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
-    if (is_behind(e, ARCHIVE_NOTE_STANDBY, "this standby", &f))
-        finding_report(e, &f, "Check that the archive grows, and that this is running",
-                       "kvctl backup restore DEST --follow");
-}
-
 static void check_restores(const struct examination *e)
 {
     struct archive_note note;
@@ -506,7 +480,7 @@ void findings_each(const struct examination *e)
     check_unowned_rows(e);
     check_stray_keys(e);
     check_versions(e);
-    check_archive(e);
+    findings_of_archive(e);
     check_restores(e);
     check_backup(e);
     findings_of_discovery(e);

@@ -43,6 +43,9 @@
     X(UPGRADE_UNFINISHED, "upgrade_unfinished", "warning")     \
     X(CERTIFICATE_EXPIRING, "certificate_expiring", "warning") \
     X(ARCHIVE_BEHIND, "archive_behind", "warning")             \
+    X(ARCHIVE_REFUSED, "archive_refused", "warning")           \
+    X(ARCHIVE_GAP, "archive_gap", "warning")                   \
+    X(ARCHIVE_DAMAGED, "archive_damaged", "warning")           \
     X(STANDBY_BEHIND, "standby_behind", "warning")             \
     X(RESTORE_UNFINISHED, "restore_unfinished", "warning")     \
     X(MASTER_NAME_UNKNOWN, "master_name_unknown", "warning")   \
@@ -110,6 +113,9 @@ void finding_report(const struct examination *e, struct finding *f, const char *
 
 /* findings_discovery.c */
 void findings_of_discovery(const struct examination *e);
+
+/* findings_archive.c */
+void findings_of_archive(const struct examination *e);
 
 /* findings_partitions.c */
 void findings_of_partitions(const struct examination *e);

@@ -4,6 +4,7 @@
 
 #include "client/base/text.h"
 #include "server/backup/archive/archive.h"
+#include "server/backup/archive/client/report.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/protocol/admin/monitor/state.h"
@@ -167,6 +168,9 @@ static void doctor_json(const struct request *r, const struct node_status *s, st
     if (s->backup_ms == STATUS_UNKNOWN) kv_json_null(j, "backup_age_ms");
     else kv_json_u64(j, "backup_age_ms", now_ms > s->backup_ms ? now_ms - s->backup_ms : 0);
     moment_age_json(j, "archive_age_ms", s->archive_ms, now_ms);
+    struct archive_report archive;
+    if (archive_report_find(w, &archive) && archive.health.ap_due_ms != 0)
+        moment_age_json(j, "archive_ap_age_ms", archive.health.ap_saved_ms, now_ms);
     moment_age_json(j, "standby_age_ms", s->standby_ms, now_ms);
     kv_json_u64(j, "wall_ms", env_wall_ms(w->env));
     kv_json_array(j, "findings");

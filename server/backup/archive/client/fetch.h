@@ -1,0 +1,18 @@
+#ifndef SERVER_ARCHIVE_CLIENT_FETCH_H
+#define SERVER_ARCHIVE_CLIENT_FETCH_H
+#include "server/backup/archive/client/cursors.h"
+
+/* An archiver's requests to the cluster. Each returns KV_CURSOR_EXPIRED if the generation cannot go on. */
+struct archiver;
+
+enum kv_err fetch_generation(struct archive_link *l, uint32_t *generation); /* of partition 0 */
+enum kv_err fetch_sync_one(struct archive_link *l, struct kv_slice key, uint32_t generation);
+/* Appends the value of a row of partition 0 to `out`, if there is such a row. It works in any generation. */
+enum kv_err fetch_catalog_row(struct archive_link *l, struct kv_slice name, struct kv_buf *out);
+/* Makes the cursors of a keyspace, which begin with the generation. */
+enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool must_be_empty);
+/* Logs the time in the partitions of these keyspaces, and appends their streams to a->frames. */
+enum kv_err fetch_streams(struct archiver *a, uint32_t first, uint32_t end);
+/* Appends the next page of the base. KV_NOT_FOUND: there is no more. */
+enum kv_err fetch_page(struct archiver *a);
+#endif

@@ -1,0 +1,116 @@
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "server/backup/archive/archive.h"
+#include "server/backup/archive/client/report.h"
+#include "server/cluster/keyspaces.h"
+#include "server/protocol/admin/monitor/findings.h"
+#include "server/protocol/admin/monitor/state.h"
+
+/* The checks of the archive and the standby. A node cannot read the archive, so it goes by their notes. */
+enum { GAP_SHOWN_MS = 24 * 3600 * 1000, AP_LATE_MS = 3600 * 1000 };
+
+static uint64_t age_ms(const struct examination *e, uint64_t time_ms)
+{
+    uint64_t now_ms = monitor_time_ms(e->w);
+    return now_ms > time_ms ? now_ms - time_ms : 0;
+}
+
+static bool is_old(const struct examination *e, uint64_t time_ms)
+{
+    uint64_t allowed_ms = e->status->config->doctor_archive_age / KV_MS(1);
+    return allowed_ms != 0 && age_ms(e, time_ms) > allowed_ms;
+}
+
+/* A first base, or a standby's first load, is no finding while its process reports. */
+static bool is_behind(const struct examination *e, const struct archive_note *note, const char *what, struct finding *f)
+{
+    if (!is_old(e, note->moment_ms != 0 ? note->moment_ms : note->heard_ms)) return false;
+    if (note->moment_ms == 0) finding_append(f->text, "%s holds no moment yet", what);
+    else
+        finding_append(f->text, "the newest moment of %s is %s old", what,
+                       finding_duration(age_ms(e, note->moment_ms)).text);
+    return true;
+}
+
+static void check_lags(const struct examination *e, const struct archive_lags *lags)
+{
+    for (const struct archive_lag *lag = lags->at; lag < lags->at + lags->count; lag++) {
+        const struct kv_keyspace *k = keyspaces_find(e->w, lag->keyspace);
+        if (k == NULL || !is_old(e, lag->complete_ms)) continue;
+        struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, "keyspace", k->id);
+        finding_append(f.text, "the newest archived moment of keyspace %.*s is %s old, and no new base is taken",
+                       (int)k->name.size, (const char *)k->name.data,
+                       finding_duration(age_ms(e, lag->complete_ms)).text);
+        finding_report(e, &f, "Bring its partitions back, or drop it", "kvctl keyspace show %.*s", (int)k->name.size,
+                       (const char *)k->name.data);
+    }
+}
+
+static void check_ap(const struct examination *e, const struct archive_health *h)
+{
+    if (h->ap_due_ms == 0 || !is_old(e, h->ap_due_ms + AP_LATE_MS)) return;
+    struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
+    (void)snprintf(f.subject, sizeof f.subject, "AP keyspaces");
+    finding_append(f.text, "saving the AP keyspaces into the archive is %s overdue",
+                   finding_duration(age_ms(e, h->ap_due_ms)).text);
+    finding_report(e, &f, "Read the archiver's messages", "journalctl -u kvd-archive");
+}
+
+/* A node ends the generation by itself if its archiver stays away, and that archiver reports nothing. */
+static void check_gap(const struct examination *e, const struct archive_report *r)
+{
+    const struct archive_health *h = &r->health;
+    struct finding f = finding_of(FINDING_ARCHIVE_GAP, NULL, 0);
+    bool has_ended = r->note.moment_ms != 0 && e->w->archive_clock != 0 && !archive_is_on(e->w->archive_clock);
+    if (has_ended || (h->gap_from_ms != 0 && h->gap_to_ms == 0)) {
+        finding_append(f.text, "the archive has a gap: no moment of the last %s can be restored",
+                       finding_duration(age_ms(e, r->note.moment_ms)).text);
+        finding_report(e, &f, "The gap ends with the next base. Check that this is running",
+                       "kvctl backup follow DEST");
+    } else if (h->gap_from_ms != 0 && age_ms(e, h->gap_to_ms) < GAP_SHOWN_MS) {
+        finding_append(f.text, "the archive has a gap of %s, which ended %s ago",
+                       finding_duration(h->gap_to_ms > h->gap_from_ms ? h->gap_to_ms - h->gap_from_ms : 0).text,
+                       finding_duration(age_ms(e, h->gap_to_ms)).text);
+        finding_report(e, &f, "If the archiver was away, raise archive.backlog. This shows the restorable moments",
+                       "kvctl backup list DEST");
+    }
+}
+
+static void check_report(const struct examination *e, const struct archive_report *r)
+{
+    struct finding f = finding_of(FINDING_ARCHIVE_REFUSED, NULL, 0);
+    if (r->refusal != TIMELINE_OWN) {
+        finding_append(f.text, "an archiver was refused: %s", timeline_verdict_text(r->refusal));
+        finding_report(e, &f,
+                       "If the cluster has lost data, restore it or promote its standby. On a test copy, run kvctl "
+                       "backup unfollow. To continue the archive with this cluster's data",
+                       "kvctl backup adopt DEST");
+        return;
+    }
+    f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
+    if (is_behind(e, &r->note, "the archive", &f)) {
+        finding_report(e, &f, "Read the archiver's messages, end it with kvctl backup unfollow, or start it",
+                       "kvctl backup follow DEST");
+    } else {
+        check_lags(e, &r->health.lags);
+        check_ap(e, &r->health);
+    }
+    check_gap(e, r);
+    if (r->health.damaged == 0) return;
+    f = finding_of(FINDING_ARCHIVE_DAMAGED, NULL, 0);
+    finding_append(f.text, "chunk %" PRIu64 " of the archive is missing or damaged, so some moments cannot be restored",
+                   r->health.damaged);
+    finding_report(e, &f, "Put it back if you have a copy. This names all damaged objects", "kvctl backup verify DEST");
+}
+
+void findings_of_archive(const struct examination *e)
+{
+    struct archive_report report;
+    struct archive_note standby;
+    struct finding f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
+    if (archive_report_find(e->w, &report)) check_report(e, &report);
+    if (archive_note_find(e->w, ARCHIVE_NOTE_STANDBY, &standby) && is_behind(e, &standby, "this standby", &f))
+        finding_report(e, &f, "Check that the archive grows, and that this is running",
+                       "kvctl backup restore DEST --follow");
+}
