@@ -183,7 +183,9 @@ enum kv_eviction {
     KV_EVICTION_NONE, /* refuses growth */
     KV_EVICTION_LRU,
     KV_EVICTION_LFU,
-    KV_EVICTION_TTL /* evicts the keys with the nearest deadlines, and no key without one */
+    KV_EVICTION_TTL,          /* evicts the keys with the nearest deadlines, and no key without one */
+    KV_EVICTION_VOLATILE_LRU, /* these two evict no key without a deadline either; from feature level 6 */
+    KV_EVICTION_VOLATILE_LFU
 };
 struct kv_keyspace {
     uint32_t id;

@@ -73,7 +73,9 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->has_max_bytes = kv_keyspace_budget(k) != 0;
     m->max_bytes = kv_keyspace_budget(k);
     m->has_eviction = k->eviction != KV_EVICTION_NONE;
-    m->eviction = k->eviction;
+    m->has_later_eviction = k->eviction > KV_EVICTION_TTL;
+    m->later_eviction = k->eviction;
+    m->eviction = m->has_later_eviction ? KV_EVICTION_TTL : k->eviction;
     m->has_based_on = k->based_on != 0;
     m->based_on = k->based_on;
     m->has_former_replicas = k->former_replicas != 0;
@@ -176,6 +178,12 @@ static enum kv_err group_read(const Kv__Wire__Group *m, struct kv_arena *arena, 
     return KV_OK;
 }
 
+static uint8_t eviction_of(const Kv__Wire__Keyspace *m)
+{
+    bool is_known = m->later_eviction > KV_EVICTION_TTL && m->later_eviction <= KV_EVICTION_VOLATILE_LFU;
+    return (uint8_t)(is_known && m->eviction == KV_EVICTION_TTL ? m->later_eviction : m->eviction);
+}
+
 enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *arena, struct kv_keyspace *out)
 {
     uint32_t labels = 0;
@@ -212,7 +220,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .is_born_held = m->is_born_held,
                                 .is_protected = m->is_protected,
                                 .allows_flushall = m->allows_flushall,
-                                .eviction = (uint8_t)m->eviction,
+                                .eviction = eviction_of(m),
                                 .based_on = m->based_on,
                                 .former_replicas = (uint8_t)m->former_replicas,
                                 .partitions = m->partitions,

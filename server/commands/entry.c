@@ -36,7 +36,8 @@ void entry_exec_init(struct exec *x, const struct entry_partition *p, enum kv_op
                                                       : EXEC_ABSENT,
                                    .locked = EXEC_ABSENT,
                                    .events = p->events != NULL ? p->events : EXEC_ABSENT,
-                                   .unranked = p->unranked != NULL ? p->unranked : EXEC_ABSENT});
+                                   .unranked = p->unranked != NULL ? p->unranked : EXEC_ABSENT,
+                                   .uses = p->uses != NULL ? p->uses : EXEC_ABSENT});
 }
 
 bool entry_first_key(const struct kv_key_rule *rule, const struct command *c, struct kv_slice *user_key,

@@ -14,6 +14,7 @@ struct entry_partition {
     struct exec_place *place;       /* room for it if this is partition 0; else NULL */
     struct exec_events *events;     /* may be NULL */
     struct exec_unranked *unranked; /* may be NULL */
+    struct exec_uses *uses;         /* may be NULL */
 };
 /* exec_init() for an entry or a read of that operation. */
 void entry_exec_init(struct exec *x, const struct entry_partition *p, enum kv_op op, uint64_t clock_ms);

@@ -115,8 +115,9 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     x->probing = false;
     x->is_write = kv_op_writes(op);
     x->is_metered = kv_op_is_redis(op) && entry_has(x, ENTRY_METERED_COMMANDS);
+    x->is_use = x->uses != NULL && !kv_op_has(op, KV_CMD_NO_TOUCH);
     run(x, op, args, arg_count);
-    x->is_metered = false;
+    x->is_metered = x->is_use = false;
     x->work += x->glob_steps / EXEC_GLOB_STEPS_PER_WORK;
     check_reply(x);
     if (x->events != NULL) {
@@ -154,6 +155,7 @@ void exec_kvread(struct exec *x, const struct kv_slice *a, uint32_t n)
         x->reply->failed = x->reply->is_over_limit = false;
         if (x->failed == KV_NO_MEMORY) x->failed = KV_OK;
         bool depends_on_room = x->kept_bytes > server_limits.command_scratch_bytes / 4; /* exec_keep() */
+        is_long |= read_may_ask_about_uses(read.op) && entry_has(x, ENTRY_SMALL_LOGGED_READS);
         if (is_long || depends_on_room || x->refused == KV_TOO_BIG) x->reply->size = x->reply_end = x->reply_start;
         x->is_oversized = false;
         x->read_version = version;
@@ -256,7 +258,8 @@ enum kv_err exec_check(enum kv_op op, const struct kv_slice *args, uint32_t arg_
                                        .range = EXEC_ABSENT,
                                        .locked = EXEC_ABSENT,
                                        .events = EXEC_ABSENT,
-                                       .unranked = EXEC_ABSENT});
+                                       .unranked = EXEC_ABSENT,
+                                       .uses = EXEC_ABSENT});
     begin(&x);
     x.probing = true;
     run(&x, op, args, arg_count);
@@ -372,6 +375,7 @@ static bool load(struct exec *x, struct kv_slice user_key, struct exec_entry *e,
     uint64_t deadline = e->value.expire_ms;
     e->live = deadline == 0 || deadline > x->clock_ms;
     if (!e->live) events_mark(x, &e->key, EVENT_MARK_DEAD);
+    else if (x->is_use) x->uses->note(x->uses, kv_key_slice(&e->key), exec_runs_here_alone(x) ? 0 : x->clock_ms);
     if (deadline > x->clock_ms && deadline <= x->wall_ms) x->needs_clock = true; /* R14 */
     x->read_version = (struct kv_version){0};
     if (e->live)

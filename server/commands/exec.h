@@ -76,6 +76,19 @@ struct exec_unranked { /* a sorted set that needs KVRANKSTEP (group/ranking.h) *
     struct kv_buf key;
 };
 
+struct exec_use {    /* what eviction knows of a key */
+    bool is_counted; /* its policy goes by frequency, and not by idle time */
+    uint32_t count;
+    uint64_t idle_ms;
+};
+/* This node's record of when keys were used (eviction/uses.h). Keys are encoded. */
+struct exec_uses {
+    /* `logged_ms` is the clock of the entry that uses the key on every replica; 0: only this node runs the command. */
+    void (*note)(struct exec_uses *u, struct kv_slice key, uint64_t logged_ms);
+    /* False: the key's keyspace tracks no uses. */
+    bool (*find)(struct exec_uses *u, struct kv_slice key, struct exec_use *out);
+};
+
 struct exec {
     /* in: exec_init() sets them (exec_setup.h) */
     struct exec_state *state;
@@ -101,6 +114,7 @@ struct exec {
     bool has_feed;                     /* the partition has, so a string is written whole (types/pieces.h) */
     struct exec_events *events;        /* writes add to these (events.h); NULL: nobody listens */
     struct exec_unranked *unranked;    /* any command may set it; no result depends on it; may be NULL */
+    struct exec_uses *uses;            /* hears of each live key that a command loads; may be NULL */
     struct slot_span *used_slots;      /* widened by the slot of each key that a command uses; may be NULL */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
@@ -127,6 +141,7 @@ struct exec {
     size_t reply_start, reply_end; /* private: where the reply begins; where a refusal ends */
     bool probing;                  /* private: exec_check() runs the command up to its first read */
     bool is_write;                 /* private: what exceeds a limit of ours then says that nothing was applied */
+    bool is_use;                   /* private: loading a key counts as a use of it */
     bool is_unlimited;             /* private: it bounds its own work, and no limit of a command refuses it */
     /* Large commands (bulk/chunks.h). A nested run inherits none of these. */
     struct chunks *chunks;         /* in: the command runs a chunk at a time */

@@ -102,6 +102,11 @@ static inline bool exec_is_unlogged(const struct exec *x)
 {
     return x->wall_ms != 0;
 }
+/* Such a read, or a command of a batch, of which only the effects are logged. */
+static inline bool exec_runs_here_alone(const struct exec *x)
+{
+    return exec_is_unlogged(x) || x->reaches_all_keys;
+}
 
 void exec_reply_value(struct exec *x, const struct exec_entry *e); /* bulk, or null if not live */
 static inline void exec_reply_ok(struct exec *x)

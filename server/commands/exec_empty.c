@@ -57,7 +57,8 @@ void exec_empty_run(const struct kv_txn_command *c, uint32_t value_bytes_max, st
                                        .range = EXEC_ABSENT,
                                        .locked = EXEC_ABSENT,
                                        .events = EXEC_ABSENT,
-                                       .unranked = EXEC_ABSENT});
+                                       .unranked = EXEC_ABSENT,
+                                       .uses = EXEC_ABSENT});
     if (exec_run(&x, c->op, c->args, c->arg_count) != KV_OK) reply->failed = true;
     exec_free(&x);
     kv_buf_free(&rows);

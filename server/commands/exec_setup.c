@@ -28,6 +28,7 @@ void exec_init(struct exec *x, const struct exec_setup *setup)
     x->locked = is_provided(setup->locked) ? setup->locked : NULL;
     x->events = is_provided(setup->events) ? setup->events : NULL;
     x->unranked = is_provided(setup->unranked) ? setup->unranked : NULL;
+    x->uses = is_provided(setup->uses) ? setup->uses : NULL;
 
     x->wall_ms = 0;
     x->known_key = NULL;

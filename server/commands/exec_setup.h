@@ -24,6 +24,7 @@ struct exec_setup { /* struct exec describes the fields */
     const struct txn_plan *locked;
     struct exec_events *events;
     struct exec_unranked *unranked;
+    struct exec_uses *uses;
 };
 
 /* `x` is zeroed, or has been used before and keeps its memory. What belongs to one command is left to the caller:

@@ -22,6 +22,12 @@ static inline bool logged_read_allows(enum kv_op op)
     return kv_op_route(op) == KV_CMD_ROUTE_KEYS && kv_op_has(op, KV_CMD_MULTI) && !kv_op_writes(op);
 }
 
+/* OBJECT does, and replicas differ in the answer, so no log entry may depend on it. */
+static inline bool read_may_ask_about_uses(enum kv_op op)
+{
+    return kv_op_has(op, KV_CMD_SUBCOMMANDS) && kv_op_has(op, KV_CMD_NO_TOUCH);
+}
+
 /* The read inside the arguments of a KVREAD, which it borrows. False: there is none. */
 static inline bool logged_read_parse(const struct kv_slice *args, uint32_t count, struct kv_txn_command *out)
 {

@@ -157,7 +157,7 @@ static const struct group_hooks hooks = {
     .clock_fence = clock_reset_fence,
     .budgets.admit = quota_admit,
     .budgets.is_spent = quota_is_spent,
-    .budgets.note_use = quota_note_use,
+    .budgets.batch_bytes = quota_batch_bytes,
     .locks.blocks = locks_block,
     .locks.renew = locks_renew,
     .locks.queue_write = locks_queue_write,
@@ -175,7 +175,7 @@ bool worker_wire_groups(struct worker *w)
     w->snapshots = calloc(1, sizeof *w->snapshots);
     w->reshape = calloc(1, sizeof *w->reshape);
     w->expiry = calloc(1, sizeof *w->expiry);
-    w->quotas = quotas_create();
+    w->quotas = quotas_create(w);
     return w->snapshots != NULL && w->reshape != NULL && w->expiry != NULL && w->quotas != NULL;
 }
 

@@ -160,6 +160,12 @@ static void got_usage(void *context, const struct peer_usage *u)
     quota_learn(v->w, u);
 }
 
+static void got_uses(void *context, struct kv_slice message)
+{
+    struct receiver *v = context;
+    quota_receive_uses(v->w, v->node, message);
+}
+
 static void got_scrub(void *context, const struct peer_scrub *s)
 {
     struct receiver *v = context;
@@ -191,6 +197,7 @@ enum kv_err peer_receive(struct worker *w, uint32_t node, struct kv_slice bytes,
     reader.access = got_access;
     reader.restoring = got_restoring;
     reader.usage = got_usage;
+    reader.uses = got_uses;
     reader.quorum = got_quorum;
     reader.address = got_address;
     return peer_read_batch(w->peers, node, bytes, &reader);

@@ -1,13 +1,17 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "server/core/feature.h"
 #include "server/core/limits.h"
 #include "server/request/subrequest.h"
 #include "server/txn/commit/member.h"
 #include "server/txn/txn.h"
 
 /* TXWATCH returns for each key a condition that holds until the key is written or expires. That takes a read for a
- * key that exists, and a log entry (TXMARK) for one that does not. */
+ * key that exists, and a log entry (TXMARK) for one that does not.
+ *
+ * The condition also fails once a field of the key has expired. So fields that have expired before are removed first,
+ * as they would abort the transaction for no reason. */
 struct watch {
     struct worker_job job;
     struct request *request; /* NULL: answered */
@@ -63,7 +67,12 @@ static void take(struct watch *watch, const struct request *asked, struct kv_rep
 {
     uint32_t key = (uint32_t)asked->owner_id;
     bool exists = kv_slice_eq(reply.value, kv_str(":1\r\n"));
-    if (reply.err != KV_OK || (!exists && !kv_slice_eq(reply.value, kv_str(":0\r\n")))) {
+    bool is_removal = asked->is_write && !kv_op_has(asked->body.op, KV_CMD_ADDS);
+    if (is_removal) { /* if it failed, the transaction is only more likely to abort */
+        ask(watch, KV_OP_EXISTS, key);
+    } else if (reply.err == KV_OK && kv_slice_eq(reply.value, kv_str(":2\r\n"))) {
+        ask(watch, KV_OP_KVEXPIRE, key);
+    } else if (reply.err != KV_OK || (!exists && !kv_slice_eq(reply.value, kv_str(":0\r\n")))) {
         if (reply.err == KV_OK) reply.err = KV_BAD_ARGUMENT; /* the value is a Redis error */
         reply.applied = KV_APPLIED_NO;
         reply_with(watch, reply);
@@ -119,6 +128,7 @@ void txn_watch_start(struct request *r)
     watch->open = 1;
     worker_job_begin(r->w, &watch->job);
     request_suspend(r, watch, abandon);
-    for (uint32_t i = 0; i < count && watch->request != NULL; i++) ask(watch, KV_OP_EXISTS, i);
+    enum kv_op look = feature_level(r->w) >= kv_op_feature(KV_OP_TXPEEK) ? KV_OP_TXPEEK : KV_OP_EXISTS;
+    for (uint32_t i = 0; i < count && watch->request != NULL; i++) ask(watch, look, i);
     release(watch);
 }

@@ -239,7 +239,6 @@ struct store_usage {
     uint32_t scans;          /* of its elements */
     struct store_tally live; /* its bytes include the elements */
     int64_t growth;          /* in bytes, since the last call */
-    uint64_t added;          /* likewise, but only by rows that are new or have grown */
 };
 struct store_usage store_usage_take(struct store *s, uint32_t group);
 
@@ -266,6 +265,7 @@ bool store_count_at_once(struct store *s, uint32_t group, struct kv_range range,
 enum { STORE_PLACEHOLDER_MS = 3600 * 1000 }; /* a WATCH placeholder may be removed so long after it was last watched */
 typedef void store_expired_fn(void *context, struct kv_slice *keys, uint32_t count); /* may reorder them */
 void store_find_expired(struct store *s, uint64_t now_ms, store_expired_fn *found, void *context);
+void store_hurry_expiry(struct store *s); /* the next search begins without the usual rest after the last one */
 
 /* A scan sees one instant (R6): memtables are copied within the budget on the loop, the
  * checkpoint's part is read in work(), and the merge is done before `done`. */

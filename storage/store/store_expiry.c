@@ -87,6 +87,11 @@ static void paged(struct store_scan *scan, enum kv_err err)
     store_scan_free(scan);
 }
 
+void store_hurry_expiry(struct store *s)
+{
+    s->expiry.rest_until_ns = 0;
+}
+
 void store_find_expired(struct store *s, uint64_t now_ms, store_expired_fn *found, void *context)
 {
     struct expiry *e = &s->expiry;

@@ -37,7 +37,6 @@ void store_refuse(struct store *s, struct disk_request *io,
 struct meter { /* of a group (store_size.c) */
     bool is_known;
     int64_t element_bytes, growth;
-    uint64_t added;
     uint64_t uncounted;  /* deleted ranges that element_bytes still includes */
     uint64_t generation; /* changes when a scan under way becomes worthless */
     uint32_t scans;

@@ -13,7 +13,6 @@ enum { ENTRY_ROWS_MAX = 8192, ENTRY_BYTES_MAX = 16 << 20 };
 void meter_note(struct group *g, int64_t bytes)
 {
     g->meter.growth += bytes;
-    if (bytes > 0) g->meter.added += (uint64_t)bytes;
 }
 
 static void add(struct group *g, int64_t bytes)
@@ -45,11 +44,9 @@ struct store_usage store_usage_take(struct store *s, uint32_t group)
                             .is_overstated = g->meter.uncounted > 0,
                             .scans = g->meter.scans,
                             .live = store_tally(s, group),
-                            .growth = g->meter.growth,
-                            .added = g->meter.added};
+                            .growth = g->meter.growth};
     if (g->meter.element_bytes > 0) u.live.bytes += (uint64_t)g->meter.element_bytes;
     g->meter.growth = 0;
-    g->meter.added = 0;
     return u;
 }
 

@@ -153,6 +153,44 @@ def full_speed():
     assert r("DBSIZE") * 1040 > budget * 0.9
 
 
-for part in mistakes, refusals, observers, backups, restores_into_existing_keyspaces, loads, full_speed:
+def pipelines():
+    """Each pipeline of short commands would fill the budget several times."""
+    budget, size, count = 4 * KIB * KIB, 64 * KIB, 200
+    kvctl("keyspace", "create", "tight", "--max-bytes", str(budget), "--partition", "hash:1")
+    r, nodes = connect("tight", 2), [connect("tight", node) for node in (1, 2, 3)]
+    assert r("SETBIT", "dumped", 8 * size // 4, 1) == 0
+    payload = r("DUMP", "dumped")
+    string, members = [("SETRANGE", "{t}source", size, "x")], [("SADD", "{t}source", *range(size // 64))]
+    for before, make in (([], lambda key: [("SETBIT", key, 8 * size, 1)]),
+                         ([], lambda key: [("BITFIELD", key, "SET", "u8", f"#{size}", 1)]),
+                         ([], lambda key: [("MULTI",), ("SETRANGE", key, size, "x"), ("EXEC",)]),
+                         ([], lambda key: [("EVAL", f"return redis.call('setrange', KEYS[1], {size}, 'x')", 1, key)]),
+                         ([], lambda key: [("RESTORE", f"{key}.{i}", 0, payload) for i in range(2)]),
+                         (string, lambda key: [("COPY", "{t}source", "{t}" + key)]),
+                         (members, lambda key: [("ZUNIONSTORE", "{t}" + key, 1, "{t}source")])):
+        assert r("FLUSHDB") == b"OK"
+        until(lambda: all(other.info("used_memory") < size for other in nodes))
+        requests = before + [words for i in range(count) for words in make(f"k{i}")]
+        r.socket.sendall(b"".join(command(*words) for words in requests))
+        replies = [r.read() for _ in requests]
+        used = sum(r("MEMORY", "USAGE", key) for key in r("KEYS", "*"))
+        assert 0.9 * budget < used < 1.1 * budget and OOM in replies[-1], (requests[-1][:2], used, replies[-1])
+
+
+def policies():
+    kvctl("keyspace", "create", "mixed", "--max-bytes", "1MiB", "--eviction", "volatile-lfu")
+    r = connect("mixed")
+    assert r("CONFIG", "GET", "maxmemory-policy")[1] == b"volatile-lfu" and show("mixed")["eviction"] == "volatile-lfu"
+    until(lambda: r("SET", "k", 1) and r("OBJECT", "FREQ", "k") in (5, 6))
+    until(lambda: r("GET", "k") and r("OBJECT", "FREQ", "k") == 7)
+    assert r("OBJECT", "IDLETIME", "k").startswith(b"-ERR An LFU maxmemory policy is selected")
+    for name, own in ("allkeys-lru", "lru"), ("volatile-ttl", "ttl"), ("noeviction", "none"), ("volatile-lru",) * 2:
+        assert f"eviction: {own}\n" in kvctl("keyspace", "alter", "mixed", "--eviction", name)
+    until(lambda: r("OBJECT", "IDLETIME", "k") in range(30))
+    assert r("OBJECT", "FREQ", "k").startswith(b"-ERR An LFU maxmemory policy is not selected")
+
+
+for part in (mistakes, refusals, observers, backups, restores_into_existing_keyspaces, loads, full_speed, pipelines,
+             policies):
     part()
     print("ok:", part.__name__, flush=True)

@@ -9,6 +9,7 @@ replies, rows   a lone client gets the replies and leaves the rows that it would
 failures        a request that is said to have failed had a reason, and changed nothing
 totals          transfers of several clients keep their sum, and each is applied as often as its reply said
 tracking, feed  a tracking cache, and a copy built from the feed, end equal to the data
+recency         a read counts as a use of its keys, and EXISTS does not
 notifications   each key's events are those of Valkey
 """
 import concurrent.futures
@@ -26,7 +27,8 @@ import time
 
 import http_lib
 from cross_path_clients import (LIBRARY, NODES, SCRIPTS, T, UNSEEN, Client, ClusterPort, Command, Connection, Error,
-                                Failed, Http, Kvctl, Libkv, Outage, RedisPort, WebSocket, Wrong, counts, generated)
+                                Failed, Http, Kvctl, Libkv, Outage, Path, RedisPort, WebSocket, Wrong, counts,
+                                generated)
 from cross_path_observers import LARGE, Cache, Feed, Notifications, rows, rows_difference
 
 REFERENCE = 8  # a single node that gets plain commands only
@@ -187,6 +189,41 @@ class Large(Alone):
             commands = None
 
 
+class Recency(Round):
+    """Every path reads keys of its own in a cache of several partitions."""
+    DATABASE, OPTIONS = 4, ("--partition", "hash:4", "--max-bytes", "1GiB", "--eviction", "allkeys-lru")
+
+    def run(self, _):
+        self.begin()
+        client, _ = self.client()
+        paths = [Path(name, entrance, wrapper, scripts, client.anchor)
+                 for name, entrance in client.entrances.items() if name in ("RESP3", "libkv", "HTTP")
+                 for wrapper in entrance.wrappers if not wrapper.startswith(("key", "command_keyed"))
+                 for scripts in dict.fromkeys(SCRIPTS)]
+        keys = {path: [b"%d:%d" % (i, n) for n in range(5)] for i, path in enumerate(paths)}
+        self.reader.pipeline([["SET", key, 1] for own in keys.values() for key in own])
+        time.sleep(1.05)
+        for path, (alone, first, second, unused, asked) in keys.items():
+            self.doing, began = path.name, time.monotonic()
+            commands = [Command.on_key("GET", alone, traits=["lua"]), Command.on_key("EXISTS", unused, traits=["lua"]),
+                        Command([b"MGET", first, second], [first, second], frozenset(["lua"])),
+                        Command([b"OBJECT", b"IDLETIME", asked], [asked], frozenset(["lua"]))]
+            if not isinstance(idle := path.run(commands)[-1], int) or idle < 1:
+                raise Wrong("recency", f"OBJECT IDLETIME of an idle key is {idle}")
+
+            def difference():
+                idle = self.reader.pipeline([["OBJECT", "IDLETIME", key] for key in (alone, first, second, unused)])
+                if idle[3] < 1 or max(idle[:3]) > time.monotonic() - began:
+                    return f"after GET, MGET of two keys and EXISTS, the idle times are {idle}"
+            for _ in range(100):  # a coordinator tells the leader at its next tick
+                if not (wrong := difference()):
+                    break
+                time.sleep(0.005)
+            if wrong:
+                raise Wrong("recency", wrong)
+            counts["recency"] += 1
+
+
 class Crowd(Round):
     """Several clients on few keys, among them workers that block, while an operator looks at the nodes."""
 
@@ -336,7 +373,7 @@ def check_coverage(rounds):
     restarts = ["restarts"] if http_lib.PARTITIONS > 1 else []  # only a transaction across partitions can restart
     missing = [name for name in (*ENTRANCES, *wrappers, *filter(None, SCRIPTS), "failures", "transfers", *restarts,
                                  "blocking moves", "node commands", "large commands", "invalidations", "feed events",
-                                 "notifications") if not counts[name]]
+                                 "notifications", "recency") if not counts[name]]
     print(", ".join(f"{name} {count}" for name, count in sorted(counts.items())))
     assert not missing, f"never exercised: {missing}"
     assert counts["rounds cut short"] <= rounds // 8, "the cluster is unavailable too often"
@@ -344,7 +381,7 @@ def check_coverage(rounds):
 
 def prepare():
     http_lib.kvctl("keyspace", "alter", "default", "--feed", "1h")
-    for kind in Listed, Ranged:
+    for kind in Listed, Ranged, Recency:
         http_lib.kvctl("keyspace", "create", f"db{kind.DATABASE}", *kind.OPTIONS)
     for node in 1, REFERENCE, Notifications.REDIS:
         with contextlib.closing(Connection(node, 1)) as connection:
@@ -354,8 +391,8 @@ def prepare():
 
 
 def kind_of(number):
-    kinds = {4: Crowd, 6: Listed, 7: Crowd, 9: Crowd, 10: Ranged, 11: Listed, 12: Large, 14: Crowd}
-    return kinds.get(number % 16, Alone)
+    kinds = {4: Crowd, 6: Listed, 7: Crowd, 9: Crowd, 10: Ranged, 11: Listed, 12: Large, 14: Crowd, 16: Recency}
+    return kinds.get(number % 17, Alone)
 
 
 def family_of(seed, number):

@@ -11,8 +11,8 @@ started="$started $!"
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin
 until_ok 30 sh -c "redis-cli -h 127.0.0.8 -p $P dbsize | grep -qx 0" || die "the reference does not start"
-rounds=16
-is_quick || [ -n "${SANITIZED:-}" ] || rounds=48 # `make cross-path` is the long run under sanitizers
+rounds=17
+is_quick || [ -n "${SANITIZED:-}" ] || rounds=51 # `make cross-path` is the long run under sanitizers
 /usr/bin/python3 tests/e2e/cross_path.py "${TEST_SEED:-1}" $rounds "${CROSS_PATH_SECONDS:-0}" ||
     die "the paths disagree"
 has_one_partition || crossed 1 2 3

@@ -1,6 +1,7 @@
 """Transactions through redis-py, against three nodes on 127.0.0.1 to 127.0.0.3. usage: multi.py PORT ROUNDS"""
 import random
 import sys
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from typing import Callable
@@ -45,6 +46,32 @@ class Transactions(unittest.TestCase):
         self.assertTrue(self.commits_after("foo", lambda: other.pipeline().get("foo").incr("a").execute()))
         self.assertFalse(self.commits_after("foo", lambda: other.mset({"foo": 1, "a": 1})))
         self.assertEqual(other.get("bar"), b"3")
+
+    def test_watch_notices_the_deadline_of_a_field(self) -> None:
+        def lease(key: str, ms: int) -> None:
+            self.other.hset(key, "state", "open")
+            self.other.execute_command("HSETEX", key, "PX", ms, "FIELDS", 1, "lease", "me")
+
+        def await_expiry(key: str) -> None:
+            for _ in range(5000):
+                if self.other.hget(key, "lease") is None:
+                    return
+                time.sleep(0.002)
+
+        for key in "{bar}job", "job":  # in the partition of the write, and perhaps in another
+            lease(key, 60000)
+            self.assertTrue(self.commits_after(key, lambda: None))
+            with self.client.pipeline() as pipe:
+                lease(key, 200)
+                pipe.watch(key)
+                was_held = pipe.hexists(key, "lease")
+                await_expiry(key)
+                pipe.multi()
+                if was_held:
+                    self.assertRaises(redis.WatchError, pipe.incr("bar").execute)
+            lease(key, 1)
+            await_expiry(key)
+            self.assertTrue(self.commits_after(key, lambda: None), "it had expired before the WATCH")
 
     def test_a_refused_watch_aborts_only_what_was_pipelined_behind_it(self) -> None:
         for keys in (["k" * 100000], [f"key{i}" for i in range(20001)]):

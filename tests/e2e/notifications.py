@@ -291,6 +291,17 @@ def track_keys():
     writer("SET", "brief", 1, "PX", 300)
     if reader("GET", "brief"):
         assert reader.invalidated() == "brief"
+    delays = []
+    while len(delays) < 20 and min(delays, default=1) > 0.15:  # a busy machine delays some
+        key = f"leased{len(delays)}"
+        writer("HSET", key, "state", 1)
+        writer("HSETEX", key, "PX", 100, "FIELDS", 1, "lease", 1)
+        deadline = time.monotonic() + 0.1
+        is_cached = reader("HGET", key, "lease")
+        if is_cached:
+            reader.until_invalidated(key)
+        delays.append(time.monotonic() - deadline if is_cached else 1)
+    assert min(delays) <= 0.15, f"the expiry of a field invalidates after {delays} s"
     reader("GET", "own")
     reader("SET", "own", 1)
     reader("PING")

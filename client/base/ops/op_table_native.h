@@ -195,6 +195,8 @@
     X(TXWATCH, 161, R, 1, -1, 1, -1, 1, none, NONE, 2, READ, OWN, NONE) \
     /* key; gives it a version if it is missing */ \
     X(TXMARK, 162, W, 1, 1, 1, 1, 1, txmark, NONE, 2, WRITE, KEYS, ADDS) \
+    /* nodes only: key; as EXISTS, but 2 for a hash with fields that have expired and are still stored */ \
+    X(TXPEEK, 154, R, 1, 1, 1, 1, 1, txpeek, NONE, 6, READ, KEYS, NODES, NO_TOUCH) \
     /* cursor or ""; the next one, then [id, key, state, age ms, node].. */ \
     X(TXLIST, 163, R, 1, 1, 0, 0, 0, none, NONE, 2, ADMIN, OWN, NONE) \
     X(TXLOCK, 164, W, 2, 2, 0, 0, 0, txlock, NONE, 2, ADMIN, STEP, ADDS, FETCHES, SAMPLED) \

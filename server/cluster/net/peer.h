@@ -102,6 +102,8 @@ void peer_send_merge(struct peers *p, uint32_t node, const struct peer_merge *m)
 void peer_send_nodes(struct peers *p, uint32_t node); /* the list of nodes */
 /* Sends one message about users and rights. Returns false if it was dropped. */
 bool peer_send_access(struct peers *p, uint32_t node, struct kv_slice message);
+/* Sends one message of server/keys/eviction/uses.h, unless the link is busy. Returns false if it was dropped. */
+bool peer_send_uses(struct peers *p, uint32_t node, struct kv_slice message);
 /* One message of server/ap/message.h, in parts. False: it was dropped. */
 bool peer_send_quorum(struct peers *p, uint32_t node, const struct kv_slice *parts, uint32_t count);
 /* One frame on the connection of link_events.handover, if that is still open. */

@@ -21,6 +21,7 @@ enum {
     FIELD_ADDRESS = 151,
     FIELD_RESTORING = 152,
     FIELD_USAGE = 160,
+    FIELD_USES = 161,
     FIELD_LOAD = 14
 };
 
@@ -267,6 +268,12 @@ void peer_put_access(struct kv_buf *b, struct kv_slice message)
     kv_buf_append_slice(b, message);
 }
 
+void peer_put_uses(struct kv_buf *b, struct kv_slice message)
+{
+    put_head(b, FIELD_USES, message.size);
+    kv_buf_append_slice(b, message);
+}
+
 void peer_put_nodes(struct kv_buf *b, struct kv_slice map)
 {
     put_head(b, FIELD_NODES, map.size);
@@ -371,6 +378,8 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
         reader->access(reader->context, kv_proto_slice(batch->access[i]));
     for (size_t i = 0; i < batch->n_restoring && reader->restoring != NULL; i++)
         reader->restoring(reader->context, batch->restoring[i]);
+    for (size_t i = 0; i < batch->n_uses && reader->uses != NULL; i++)
+        reader->uses(reader->context, kv_proto_slice(batch->uses[i]));
     for (size_t i = 0; i < batch->n_usages && reader->usage != NULL; i++) {
         const Kv__Peer__Usage *u = batch->usages[i];
         reader->usage(reader->context,

@@ -93,6 +93,7 @@ void peer_put_usage(struct kv_buf *b, const struct peer_usage *u);
 void peer_put_nodes(struct kv_buf *b, struct kv_slice map);
 void peer_put_restoring(struct kv_buf *b, uint32_t keyspace);
 void peer_put_access(struct kv_buf *b, struct kv_slice message);
+void peer_put_uses(struct kv_buf *b, struct kv_slice message);
 void peer_put_quorum(struct kv_buf *b, const struct kv_slice *parts, uint32_t count);
 void peer_put_address(struct kv_buf *b, struct kv_slice address);
 
@@ -112,6 +113,7 @@ struct peer_reader { /* what peer_batch_read() calls for each part, in this orde
     void (*address)(void *context, struct kv_slice address);                /* first; NULL: ignored */
     void (*access)(void *context, struct kv_slice message);                 /* first; NULL: ignored */
     void (*usage)(void *context, const struct peer_usage *u);               /* first; NULL: ignored */
+    void (*uses)(void *context, struct kv_slice message);                   /* first; NULL: ignored */
     void (*restoring)(void *context, uint32_t keyspace);                    /* first; NULL: ignored */
     void (*quorum)(void *context, struct kv_slice message);                 /* behind told; NULL: ignored */
     void (*load)(void *context, const struct peer_load *l);                 /* behind told; NULL: ignored */

@@ -137,6 +137,13 @@ bool peer_send_access(struct peers *p, uint32_t node, struct kv_slice message)
     return peer != nullptr;
 }
 
+bool peer_send_uses(struct peers *p, uint32_t node, struct kv_slice message)
+{
+    struct peer *peer = peer_ready_for_data(p, node);
+    if (peer != nullptr) peer_put_uses(&peer->batch, message);
+    return peer != nullptr;
+}
+
 struct flows *peer_flows_with_room(struct peers *p, uint32_t node)
 {
     struct peer *peer = peer_ready_for_data(p, node);

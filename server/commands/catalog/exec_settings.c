@@ -102,6 +102,8 @@ bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_are
         k->eviction = KV_EVICTION_NONE;
         return true;
     }
+    if (k->eviction > KV_EVICTION_TTL && !entry_has(x, ENTRY_VOLATILE_POLICIES))
+        k->eviction = KV_EVICTION_TTL; /* as the previous release decodes it */
     if (k->database == 0) k->database = kv_is_plain_database(k) ? kv_database_number(k->name) : KV_DATABASE_NONE;
     return check_budget(x, k) && check_number(x, k, arena);
 }
@@ -158,6 +160,15 @@ static bool release(struct exec *x, struct kv_keyspace *k, struct kv_slice versi
     return true;
 }
 
+static bool parse_policy(struct exec *x, struct kv_slice text, enum kv_eviction *out)
+{
+    bool is_known = kv_eviction_parse(text, out);
+    if (entry_has(x, ENTRY_VOLATILE_POLICIES))
+        return is_known || exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not " KV_EVICTION_NAMES, SHOWN(text));
+    return (is_known && *out <= KV_EVICTION_TTL && kv_slice_eq(text, kv_str(kv_eviction_text(*out)))) ||
+           exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not none, lru, lfu or ttl", SHOWN(text));
+}
+
 /* "BYTES,POLICY". An empty part stays as it is, except that the policy ends with the budget. */
 static bool set_budget(struct exec *x, struct kv_keyspace *k, struct kv_slice text)
 {
@@ -169,8 +180,7 @@ static bool set_budget(struct exec *x, struct kv_keyspace *k, struct kv_slice te
     if (bytes.size > 0 && !kv_parse_u64(bytes, &budget))
         return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no number of bytes", SHOWN(bytes));
     enum kv_eviction eviction = budget == 0 ? KV_EVICTION_NONE : k->eviction;
-    if (policy.size > 0 && !kv_eviction_parse(policy, &eviction))
-        return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is not none, lru, lfu or ttl", SHOWN(policy));
+    if (policy.size > 0 && !parse_policy(x, policy, &eviction)) return false;
     kv_keyspace_set_budget(k, budget);
     k->eviction = (uint8_t)eviction;
     return check_budget(x, k);

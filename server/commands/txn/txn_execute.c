@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "client/base/mutant.h"
+#include "server/commands/collection/field_deadlines.h"
 #include "server/commands/dedup.h"
 #include "server/commands/events.h"
 #include "server/commands/evict.h"
@@ -97,6 +98,14 @@ static void expire_early(struct txn_execution *r)
     }
 }
 
+/* A field expires under the same version of its hash, until KVEXPIRE removes it. */
+static bool has_due_fields(struct exec *x, const struct exec_entry *e)
+{
+    struct collection c;
+    return e->live && value_has_field_deadlines(&e->value) &&
+           collection_open_row(x, kv_key_slice(&e->key), &e->value, &c) && fields_may_be_due(&c);
+}
+
 static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
 {
     struct exec_entry e;
@@ -106,7 +115,9 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
     if (compares && !string_join(x, &e)) return false;
     int64_t number = 0;
     switch (c->test) {
-    case KV_TXN_VERSION: return kv_version_cmp(x->read_version, c->version) == 0;
+    case KV_TXN_VERSION:
+        return kv_version_cmp(x->read_version, c->version) == 0 &&
+               !(entry_has(x, ENTRY_WATCHED_FIELDS) && has_due_fields(x, &e));
     case KV_TXN_PLACEHOLDER:
         return e.is_placeholder && e.value.version_epoch == c->version.epoch &&
                e.value.version_index == c->version.index;
@@ -570,4 +581,10 @@ void exec_txmark(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (is_pending_head) exec_put_row(x, &e.key, &e.value);
     else exec_put(x, &e.key, kv_str(""), VALUE_FLAG_PLACEHOLDER, x->clock_ms);
     x->version = own;
+}
+
+void exec_txpeek(struct exec *x, const struct kv_slice *a, uint32_t)
+{
+    struct exec_entry e;
+    if (exec_load_header(x, a[0], &e)) resp_put_integer(x->reply, e.live + has_due_fields(x, &e));
 }

@@ -8,6 +8,7 @@
 #include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "server/commands/full_disk.h"
+#include "server/commands/logged_read.h"
 #include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_step.h"
 
@@ -62,9 +63,10 @@ static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *reque
     return err == KV_OK ? KV_OK : refuse(p, KV_BAD_ARGUMENT, "transaction does not parse");
 }
 
-static bool is_large_read(enum kv_op op)
+static bool is_unloggable_read(enum kv_op op)
 {
-    return !kv_op_writes(op) && kv_op_has(op, KV_CMD_ELEMENTS | KV_CMD_COSTLY) && !kv_op_has(op, KV_CMD_FAST);
+    bool may_be_large = kv_op_has(op, KV_CMD_ELEMENTS | KV_CMD_COSTLY) && !kv_op_has(op, KV_CMD_FAST);
+    return !kv_op_writes(op) && (read_may_ask_about_uses(op) || may_be_large);
 }
 
 /* *mentions: how many keys it names, with repeats. */
@@ -90,7 +92,7 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         bool has_too_many = info->arity_max >= 0 && c->arg_count > (uint32_t)info->arity_max;
         bool needs_key = !kv_op_is_script(c->op) && !txn_lists_keys(c->op);
         if (txn_finds_keys(c)) p->finds_keys = true;
-        if (is_large_read(c->op)) p->has_large_read = true;
+        if (is_unloggable_read(c->op)) p->has_unloggable_read = true;
         if ((count == 0 && needs_key) || c->arg_count < (uint32_t)info->arity_min || has_too_many)
             return refuse(p, KV_BAD_ARGUMENT, "command %u: wrong number of arguments for %s", i + 1, info->name);
         *mentions += count;

@@ -165,6 +165,34 @@ static const char *encoding(const struct value *v)
     return v->payload.size <= EMBEDDED_BYTES_MAX ? "embstr" : "raw";
 }
 
+#define POLICY_NOTE                                                                                                    \
+    " Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
+
+/* Returns what Redis's logarithmic counter shows on average after so many uses, with its default settings. */
+static int64_t frequency_of(uint32_t count)
+{
+    enum { FIRST = 5, FACTOR = 10 };
+    int64_t steps = 0;
+    if (count == 0) return 0;
+    for (uint32_t next = 2; next <= count; next += 1 + FACTOR * (uint32_t)steps) steps++;
+    return FIRST + steps;
+}
+
+/* Nodes differ in what they know of a key's uses, so a log entry must not ask. */
+static void reply_use(struct exec *x, const struct kv_key *key, bool wants_count)
+{
+    struct exec_use use;
+    bool is_tracked = x->uses != NULL && exec_runs_here_alone(x) && x->uses->find(x->uses, kv_key_slice(key), &use);
+    if (is_tracked && use.is_counted == wants_count)
+        resp_put_integer(x->reply, wants_count ? frequency_of(use.count) : (int64_t)(use.idle_ms / 1000));
+    else if (wants_count)
+        exec_refuse(x, KV_BAD_ARGUMENT,
+                    "ERR An LFU maxmemory policy is not selected, access frequency not tracked." POLICY_NOTE);
+    else if (is_tracked)
+        exec_refuse(x, KV_BAD_ARGUMENT, "ERR An LFU maxmemory policy is selected, idle time not tracked." POLICY_NOTE);
+    else exec_refuse(x, KV_BAD_ARGUMENT, "ERR idle times are not tracked");
+}
+
 /* OBJECT HELP has no key and is answered elsewhere (help.h). */
 void exec_object(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
@@ -194,11 +222,5 @@ void exec_object(struct exec *x, const struct kv_slice *a, uint32_t n)
         resp_put_bulk(x->reply, kv_str(encoding(&e.value)));
     else if (which == REFCOUNT)
         resp_put_integer(x->reply, 1); /* no two keys share a value */
-    else if (which == FREQ)
-        exec_refuse(x, KV_BAD_ARGUMENT,
-                    "ERR An LFU maxmemory policy is not selected, access frequency not tracked. "
-                    "Please note that when switching between policies at runtime LRU and LFU data "
-                    "will take some time to adjust.");
-    else
-        exec_refuse(x, KV_BAD_ARGUMENT, "ERR idle times are not tracked");
+    else reply_use(x, &e.key, which == FREQ);
 }

@@ -4,12 +4,15 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "client/wire/eviction.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/full_disk.h"
+#include "server/keys/eviction/growth.h"
+#include "server/keys/eviction/uses.h"
 #include "server/keys/eviction/victims.h"
 #include "server/replica/group/apply.h"
 #include "server/replica/group/group.h"
@@ -18,24 +21,27 @@
 
 enum {
     SLACK_SHARE = 20,      /* writes wait at this part of the budget above it */
+    FREE_SHARE = 4,        /* several leaders take this part of the free budget at a time, as reports may be late */
     ROUND_SHARE = 32,      /* one round of evictions takes at most this part of the keyspace */
     LEVEL_TICKS = 256,     /* a level above the budget falls by at least the budget in so many ticks with room */
     RECENCY_SHARE = 16,    /* of the node's memory, for all keyspaces */
     WORTH_POWER = 6,       /* keys of twice the worth go 64 times as slowly */
-    ARGUMENT_BYTES = 24,   /* about what its row adds to an argument */
+    BATCH_SHARE = 64,      /* a batch of transactions ends once it adds this part of the budget */
     TELL_MS = 1000,        /* between reports that say nothing new, */
     TELL_EVICTING_MS = 50, /* and while the keyspace is over its budget */
     EVICTS_MS = 250,       /* a leader that has been silent for longer is not counted on to evict */
     SAMPLING_MS = 100,     /* eviction begins after so long, even if some partition has not told its worth */
     REPORT_MS = 30000,     /* a size is believed for so long, and so is the last total */
     WAIT_MS_MAX = 1000,    /* writes wait for so long without room */
-    DEADLINE_MS = 250,     /* a write with less time left does not wait */
+    DEADLINE_MS = 250,     /* a write with less time left does not wait, unless evictions are under way */
+    EVICTING_MS = 500,     /* they are, for so long after the last */
 };
 
 struct share {               /* a partition's part in its keyspace's budget */
     struct peer_usage usage; /* as its leader last measured it */
     uint64_t measured_ns;    /* 0: never */
     uint64_t visit;          /* the last survey that met it */
+    uint64_t asked_life;     /* of the replica here for which this node has asked others about uses */
 
     /* While this node leads it. */
     struct group *g;          /* NULL: it does not. Valid only during a tick */
@@ -43,15 +49,14 @@ struct share {               /* a partition's part in its keyspace's budget */
     struct peer_usage told;
     uint64_t told_ns;
     struct victims *victims;
-    uint32_t evicted_at_scan;               /* store_usage.scans at its last eviction */
-    uint64_t admitted_bytes;                /* of writes proposed behind those of the next line */
-    uint64_t unapplied_bytes, unapplied_to; /* of writes up to that index */
+    uint32_t evicted_at_scan; /* store_usage.scans at its last eviction */
+    struct growth growth;
 };
 
 struct quota {
     struct quota_status status;
     struct kv_map shares; /* by partition id */
-    struct recency recency;
+    struct uses uses;
 
     uint64_t used_bytes;  /* as of the last survey, as are the next four */
     uint64_t held_keys;   /* of the replicas here */
@@ -59,18 +64,19 @@ struct quota {
     int64_t room_bytes;   /* what this node may still propose; may be negative */
     uint64_t surveyed_in; /* worker.turns */
 
-    /* Of the latest writes that were applied here: their arguments, and what they added. */
-    uint64_t argument_bytes, added_bytes;
     int64_t growth[2];    /* of the partitions led here, since the last tick and in the one before */
     uint64_t whole_ns;    /* when the sizes of all partitions were last known, or else the first survey */
     bool was_whole;       /* they have been */
     uint64_t level_bytes; /* the budget, or more while evictions are still working it down to that */
     uint64_t over_ns;     /* since when it is over its budget; 0: it is not */
+    uint64_t evicted_ns;  /* when a replica here last applied an eviction; 0: never */
     uint64_t waiting_ns;  /* since when there is no room; 0: there is */
-    bool is_stuck;        /* the policy ttl has made no room for WAIT_MS_MAX */
+    bool is_stuck;        /* a policy that spares keys has made no room for WAIT_MS_MAX */
 };
 
 struct quotas {
+    struct worker *w;
+    struct exec_uses uses;
     struct kv_map by_keyspace;
     uint64_t surveys, evicted_keys;
 };
@@ -111,13 +117,8 @@ static void quota_destroy(struct quota *q)
     struct share *s;
     for (uint32_t cursor = 0; share_next(q, &cursor, &s); free(s)) end_victims(s);
     kv_map_free(&q->shares);
-    recency_free(&q->recency);
+    uses_free(&q->uses);
     free(q);
-}
-
-struct quotas *quotas_create(void)
-{
-    return calloc(1, sizeof(struct quotas));
 }
 
 void quotas_destroy(struct quotas *all)
@@ -134,7 +135,12 @@ void quotas_destroy(struct quotas *all)
 
 static bool counts_uses(const struct quota *q)
 {
-    return q->status.policy == KV_EVICTION_LRU || q->status.policy == KV_EVICTION_LFU;
+    return q->status.policy != KV_EVICTION_NONE && q->status.policy != KV_EVICTION_TTL;
+}
+
+static bool evicts_any_key(const struct quota *q)
+{
+    return q->status.policy != KV_EVICTION_NONE && !kv_eviction_needs_deadline(q->status.policy);
 }
 
 static void adopt(struct worker *w, const struct kv_keyspace *k)
@@ -154,9 +160,12 @@ static void adopt(struct worker *w, const struct kv_keyspace *k)
     for (uint32_t cursor = 0; share_next(q, &cursor, &s);) end_victims(s);
     q->status.keyspace = k->id;
     q->status.max_bytes = kv_keyspace_budget(k);
-    q->status.policy = q->recency.policy = k->eviction;
+    if (!counts_uses(q)) q->uses.since_ns = worker_event_now_ns(w);
+    q->status.policy = k->eviction;
     q->level_bytes = UINT64_MAX;
-    if (!counts_uses(q)) recency_free(&q->recency);
+    q->uses.keyspace = k->id;
+    q->uses.recency.is_counted = kv_eviction_counts(k->eviction);
+    if (!counts_uses(q)) uses_free(&q->uses);
 }
 
 static void end(struct worker *w, struct quota *q)
@@ -181,6 +190,7 @@ static void follow_catalog(struct worker *w)
         cursor = 0;
     }
     w->replicas->has_budgets = w->quotas->by_keyspace.count > 0;
+    w->replicas->uses = &w->quotas->uses;
 }
 
 /* (1) */
@@ -206,16 +216,7 @@ static bool knows_policies(struct worker *w, uint64_t now_ns)
 static uint64_t evictable_keys(const struct quota *q, const struct share *s)
 {
     if (q->status.policy == KV_EVICTION_NONE) return 0;
-    return q->status.policy == KV_EVICTION_TTL ? s->local.live.expiring : s->local.live.keys;
-}
-
-static void note_applied(struct share *s, const struct group *g)
-{
-    if (g->waiting_head == NULL) s->admitted_bytes = s->unapplied_bytes = 0;
-    if (s->unapplied_bytes != 0 && g->applied < s->unapplied_to) return;
-    s->unapplied_bytes = s->admitted_bytes;
-    s->unapplied_to = g->waiting_last;
-    s->admitted_bytes = 0;
+    return evicts_any_key(q) ? s->local.live.keys : s->local.live.expiring;
 }
 
 static void measure(struct quota *q, struct share *s, struct group *g, uint64_t now_ns)
@@ -227,10 +228,7 @@ static void measure(struct quota *q, struct share *s, struct group *g, uint64_t 
     store_meter(g->w->store, g->id, true);
     s->local = store_usage_take(g->w->store, g->id);
     q->held_keys += s->local.live.keys;
-    q->added_bytes += s->local.added;
-    if (!leads) return;
-    note_applied(s, g);
-    if (!s->local.is_known) return;
+    if (!leads || !s->local.is_known) return;
     bool can_evict = evictable_keys(q, s) > 0, may_propose = !group_is_frozen_for(g, KV_OP_KVEVICT);
     s->measured_ns = now_ns;
     s->usage = (struct peer_usage){.keyspace = q->status.keyspace,
@@ -241,20 +239,6 @@ static void measure(struct quota *q, struct share *s, struct group *g, uint64_t 
     if (can_evict && may_propose && s->victims != NULL) s->usage.worth = victims_worth(s->victims);
 }
 
-/* Commands such as SETBIT and COPY add far more than their arguments. */
-static int64_t expected_bytes(const struct quota *q, uint64_t argument_bytes)
-{
-    if (q->added_bytes <= q->argument_bytes || q->argument_bytes == 0) return (int64_t)argument_bytes;
-    return (int64_t)((double)argument_bytes * (double)q->added_bytes / (double)q->argument_bytes);
-}
-
-static uint64_t argument_bytes_of(const struct kv_slice *args, uint32_t count)
-{
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < count; i++) bytes += args[i].size + ARGUMENT_BYTES;
-    return bytes;
-}
-
 static void set_room(struct worker *w, struct quota *q, uint64_t unapplied_bytes)
 {
     uint64_t max_bytes = q->status.max_bytes;
@@ -262,10 +246,12 @@ static void set_room(struct worker *w, struct quota *q, uint64_t unapplied_bytes
     while (nodes < q->shares.count && nodes_at(w, nodes) != NULL) nodes++;
     if (q->level_bytes > q->used_bytes) q->level_bytes = q->used_bytes;
     if (q->level_bytes < max_bytes) q->level_bytes = max_bytes;
-    int64_t room = (int64_t)(q->level_bytes - q->used_bytes) + (int64_t)(max_bytes / SLACK_SHARE);
+    int64_t room = (int64_t)(q->level_bytes - q->used_bytes);
+    if (room > 0 && nodes > 1) room /= FREE_SHARE;
+    room += (int64_t)(max_bytes / SLACK_SHARE);
     int64_t unreported = q->growth[0] + (q->growth[1] > 0 ? q->growth[1] : 0); /* other nodes may have grown alike */
     if (unreported > 0 && nodes > 1) room -= unreported * (nodes - 1);
-    q->room_bytes = room / (nodes > 0 ? nodes : 1) - expected_bytes(q, unapplied_bytes);
+    q->room_bytes = room / (nodes > 0 ? nodes : 1) - (int64_t)unapplied_bytes;
 }
 
 static void survey(struct worker *w, struct quota *q, uint64_t now_ns)
@@ -287,7 +273,7 @@ static void survey(struct worker *w, struct quota *q, uint64_t now_ns)
         s->visit = visit;
         measure(q, s, group_of(p), now_ns);
         if (s->g != NULL) growth += s->local.growth;
-        if (s->g != NULL) unapplied_bytes += s->admitted_bytes + s->unapplied_bytes;
+        if (s->g != NULL) unapplied_bytes += growth_unapplied_bytes(&s->growth, s->g);
         bool overlaps = previous != NULL && kv_slice_cmp(kv_key_slice(&d->from), kv_key_slice(&previous->to)) < 0;
         bool is_known = s->measured_ns != 0 && now_ns < s->measured_ns + KV_MS(REPORT_MS) &&
                         s->usage.range_epoch == d->range_epoch && !overlaps;
@@ -297,12 +283,7 @@ static void survey(struct worker *w, struct quota *q, uint64_t now_ns)
         known_bytes += s->usage.bytes;
         q->can_evict |= s->usage.can_evict;
     }
-    q->can_evict = q->status.policy == KV_EVICTION_TTL ? q->can_evict || !is_whole : counts_uses(q);
-    while (q->added_bytes + q->argument_bytes > q->status.max_bytes / SLACK_SHARE &&
-           q->argument_bytes / 2 > ARGUMENT_BYTES) {
-        q->added_bytes /= 2;
-        q->argument_bytes /= 2;
-    }
+    q->can_evict = kv_eviction_needs_deadline(q->status.policy) ? q->can_evict || !is_whole : evicts_any_key(q);
     q->growth[0] += growth;
     if (is_whole || q->whole_ns == 0) q->whole_ns = now_ns;
     int64_t carried = (int64_t)before_bytes + growth; /* (3) */
@@ -385,7 +366,7 @@ static void evict(struct quota *q, uint64_t now_ns)
     for (uint32_t cursor = 0; share_next(q, &cursor, &s);) weights += weight_of(s, least_worth, now_ns);
     for (uint32_t cursor = 0; share_next(q, &cursor, &s);) {
         if (s->g == NULL || !s->local.is_known || evictable_keys(q, s) == 0) continue;
-        if (s->victims == NULL) s->victims = victims_create(s->g, &q->recency, q->status.policy);
+        if (s->victims == NULL) s->victims = victims_create(s->g, &q->uses.recency, q->status.policy);
         if (s->victims == NULL) continue;
         double weight = weight_of(s, least_worth, now_ns);
         bool awaits_count = s->local.is_overstated && s->local.scans == s->evicted_at_scan; /* of its last victim */
@@ -407,9 +388,23 @@ static void limit_waiting(struct quota *q, uint64_t now_ns)
     } else if (q->waiting_ns == 0) {
         q->waiting_ns = now_ns;
     } else if (now_ns >= q->waiting_ns + KV_MS(WAIT_MS_MAX)) {
-        if (counts_uses(q)) q->level_bytes = q->used_bytes;
+        if (evicts_any_key(q)) q->level_bytes = q->used_bytes;
         else q->is_stuck = true;
     }
+}
+
+/* A replica asks once its keys are counted, since the table must have room for the answer. */
+static void share_uses(struct worker *w, struct quota *q, size_t recency_bytes)
+{
+    struct share *s;
+    recency_reserve(&q->uses.recency, q->held_keys, recency_bytes);
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) {
+        const struct group *g = s->local.is_known ? worker_group(w, s->usage.group) : NULL;
+        if (g != NULL && g->life != s->asked_life && group_is_running(g) && !g->installing && !g->rowless &&
+            uses_ask(&q->uses, g))
+            s->asked_life = g->life;
+    }
+    uses_send(&q->uses, w);
 }
 
 void quota_tick(struct worker *w, uint64_t now_ns)
@@ -430,7 +425,7 @@ void quota_tick(struct worker *w, uint64_t now_ns)
         q->growth[0] = 0;
         drop_unvisited(w, q, now_ns);
         limit_waiting(q, now_ns);
-        if (counts_uses(q)) recency_reserve(&q->recency, q->held_keys, recency_bytes);
+        if (counts_uses(q)) share_uses(w, q, recency_bytes);
         for (uint32_t at = 0; share_next(q, &at, &s);)
             if (s->g != NULL && s->local.is_known) tell(w, q, s, now_ns);
         if (!is_over(q) || q->over_ns == 0) q->over_ns = is_over(q) ? now_ns : 0;
@@ -469,36 +464,68 @@ enum kv_err quota_admit(struct group *g, const struct request *r)
     if (adds) {
         look_again(g->w, q);
         if (is_spent(q) && source == WRITE_OF_CLIENT) return KV_OVER_BUDGET;
-        bool has_time = worker_event_now_ns(g->w) + KV_MS(DEADLINE_MS) < r->deadline_ns;
-        if (!is_spent(q) && q->room_bytes <= 0 && has_time) return KV_THROTTLED;
+        uint64_t now_ns = worker_event_now_ns(g->w);
+        bool must_wait = !is_spent(q) && q->room_bytes <= 0;
+        bool is_evicting = q->evicted_ns != 0 && now_ns < q->evicted_ns + KV_MS(EVICTING_MS);
+        if (must_wait && now_ns + KV_MS(DEADLINE_MS) < r->deadline_ns) return KV_THROTTLED;
+        if (must_wait && is_evicting && source == WRITE_OF_CLIENT) return KV_BUSY; /* writers outrun evictions */
     }
     struct share *s = adds || source == WRITE_OF_TXN ? kv_map_get(&q->shares, g->id) : NULL;
     if (s == NULL) return KV_OK;
-    uint64_t bytes = argument_bytes_of(b->args, b->arg_count);
-    s->admitted_bytes += bytes;
-    q->room_bytes -= expected_bytes(q, bytes);
+    q->room_bytes -= (int64_t)growth_admit(&s->growth, g, &(struct kv_txn_command){b->op, b->args, b->arg_count});
     return KV_OK;
+}
+
+size_t quota_batch_bytes(const struct worker *w, uint32_t keyspace)
+{
+    const struct quota *q = quota_of(w, keyspace);
+    return q == NULL ? SIZE_MAX : q->status.max_bytes / BATCH_SHARE;
 }
 
 /* ---- uses ---- */
 
-void quota_note_use(struct worker *w, struct kv_slice key)
+/* NULL: the keyspace tracks none. */
+static struct uses *uses_of(const struct worker *w, uint32_t keyspace)
 {
-    struct quota *q = quota_of(w, kv_key_keyspace(key));
-    if (q != NULL && counts_uses(q)) recency_use(&q->recency, key, (uint32_t)(worker_event_now_ns(w) / KV_MS(1)));
+    struct quota *q = quota_of(w, keyspace);
+    return q != NULL && counts_uses(q) ? &q->uses : NULL;
+}
+
+static void note_use(struct exec_uses *port, struct kv_slice key, uint64_t logged_ms)
+{
+    struct worker *w = container_of(port, struct quotas, uses)->w;
+    struct uses *u = uses_of(w, kv_key_keyspace(key));
+    if (u != NULL) uses_note(u, w, key, logged_ms);
+}
+
+static bool find_use(struct exec_uses *port, struct kv_slice key, struct exec_use *out)
+{
+    struct worker *w = container_of(port, struct quotas, uses)->w;
+    const struct uses *u = uses_of(w, kv_key_keyspace(key));
+    if (u != NULL) *out = uses_find(u, w, key);
+    return u != NULL;
+}
+
+struct quotas *quotas_create(struct worker *w)
+{
+    struct quotas *all = malloc(sizeof *all);
+    if (all != NULL) *all = (struct quotas){.w = w, .uses = {.note = note_use, .find = find_use}};
+    return all;
+}
+
+void quota_receive_uses(struct worker *w, uint32_t node, struct kv_slice message)
+{
+    struct uses *u = uses_of(w, uses_keyspace_of(message));
+    if (u != NULL) uses_receive(u, w, node, message);
 }
 
 void quota_observe(const struct applying *a)
 {
-    struct worker *w = a->g->w;
-    struct quota *q = quota_of(w, a->g->descriptor.keyspace);
-    if (q == NULL) return;
-    if (kv_op_has(a->command->op, KV_CMD_ADDS) && a->x->op_count > 0)
-        q->argument_bytes += argument_bytes_of(a->command->args, a->command->arg_count);
-    for (const struct store_op *op = a->x->ops; op < a->x->ops + a->x->op_count; op++) {
+    struct uses *u = uses_of(a->g->w, a->g->descriptor.keyspace);
+    for (const struct store_op *op = a->x->ops; u != NULL && op < a->x->ops + a->x->op_count; op++) {
         if (op->row.class != STORE_DATA) continue;
-        if (op->kind == STORE_PUT && !a->is_upkeep) quota_note_use(w, op->row.key);
-        if (op->kind == STORE_DELETE) recency_forget(&q->recency, op->row.key);
+        if (op->kind == STORE_PUT && !a->is_upkeep) uses_note(u, a->g->w, op->row.key, a->g->clock_ms);
+        if (op->kind == STORE_DELETE) recency_forget(&u->recency, op->row.key);
     }
 }
 
@@ -510,6 +537,7 @@ enum kv_err quota_execute_evict(struct group *g, const struct command *c, struct
     struct quota *q = quota_of(g->w, g->descriptor.keyspace);
     struct kv_slice reply = kv_buf_slice(x->reply);
     struct resp_value count;
+    if (q != NULL && x->op_count > 0) q->evicted_ns = worker_event_now_ns(g->w);
     if (err != KV_OK || !group_leads(g) || resp_next(&reply, SIZE_MAX, &count) != KV_OK) return err;
     if (count.type == RESP_INTEGER && q != NULL) q->status.evicted_keys += (uint64_t)count.number;
     if (count.type == RESP_INTEGER) g->w->quotas->evicted_keys += (uint64_t)count.number;

@@ -11,7 +11,8 @@
  * (1) Only a keyspace whose policy is not `none` loses keys, and only by a list of keyspaces that this node has
  *     confirmed since its start and that no connected node knows to be outdated.
  * (2) Writes that add data wait while they would take the keyspace 5 % over its budget. They are refused only if it is
- *     over its budget and cannot evict.
+ *     over its budget and cannot evict. Writes that are not applied yet count by an estimate (growth.h).
+ *     A write whose time runs out while evictions make room for others fails as busy.
  * (3) While a partition's size is unknown, as after a split, a node goes by the last total plus what the partitions
  *     that it leads have grown since. */
 struct quota_status {
@@ -25,17 +26,18 @@ struct quota_status {
     uint64_t evicted_keys; /* by its leaders */
 };
 
-struct quotas *quotas_create(void); /* NULL: out of memory */
+struct quotas *quotas_create(struct worker *w); /* NULL: out of memory */
 void quotas_destroy(struct quotas *all);
 void quota_tick(struct worker *w, uint64_t now_ns);
 
 struct peer_usage;
 void quota_learn(struct worker *w, const struct peer_usage *usage);
+void quota_receive_uses(struct worker *w, uint32_t node, struct kv_slice message); /* uses.h */
 
 /* group_hooks, while group_state.has_budgets. */
 enum kv_err quota_admit(struct group *g, const struct request *r);
 bool quota_is_spent(struct worker *w, uint32_t keyspace);
-void quota_note_use(struct worker *w, struct kv_slice key);
+size_t quota_batch_bytes(const struct worker *w, uint32_t keyspace);
 void quota_observe(const struct applying *a);
 
 enum kv_err quota_execute_evict(struct group *g, const struct command *c, struct exec *x); /* KVEVICT, as exec_run() */

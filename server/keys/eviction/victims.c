@@ -3,10 +3,10 @@
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
-#include "client/wire/resp.h"
+#include "client/wire/eviction.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/evict.h"
-#include "server/replica/group/execute.h"
+#include "server/keys/eviction/growth.h"
 #include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/txn/locks/locks.h"
@@ -117,9 +117,9 @@ static double worth_of(const struct victims *v, const struct group *g, struct kv
     if (row.size < VALUE_HEADER_BYTES) return 0;
     value_peek(row, &value);
     bool is_placeholder = (value.flags & VALUE_FLAG_PLACEHOLDER) != 0;
-    if (is_placeholder && (value.type != VALUE_STRING || v->policy == KV_EVICTION_TTL)) return 0;
-    if (v->policy == KV_EVICTION_TTL && !has_own_deadline(v, key, &value) && !MUTANT(eviction_ignores_deadline))
-        return 0;
+    bool needs_deadline = kv_eviction_needs_deadline(v->policy);
+    if (is_placeholder && (value.type != VALUE_STRING || needs_deadline)) return 0;
+    if (needs_deadline && !has_own_deadline(v, key, &value) && !MUTANT(eviction_ignores_deadline)) return 0;
     if (v->policy == KV_EVICTION_TTL) {
         uint64_t now_ms = worker_event_wall_ms(v->w);
         return 1 + (value.expire_ms > now_ms ? (double)(value.expire_ms - now_ms) : 0);
@@ -242,16 +242,6 @@ struct entry {
     size_t key_bytes;
 };
 
-/* With its elements, as MEMORY USAGE estimates it. 0: not known. */
-static uint64_t usage_of(struct group *g, struct kv_slice user_key)
-{
-    struct resp_value size;
-    struct exec *x = execute_prepare(g, KV_OP_KVUSAGE, g->clock_ms, NULL);
-    if (execute_run(g, &(struct command){.op = KV_OP_KVUSAGE, .args = &user_key, .arg_count = 1}, x) != KV_OK) return 0;
-    struct kv_slice reply = kv_buf_slice(x->reply);
-    return resp_next(&reply, SIZE_MAX, &size) == KV_OK && size.type == RESP_INTEGER ? (uint64_t)size.number : 0;
-}
-
 /* Puts the key behind the entry's last, and returns its size. 0: it is gone, locked or has been used since. */
 static uint64_t name_candidate(struct victims *v, struct group *g, const struct candidate *c, struct entry *e)
 {
@@ -268,7 +258,7 @@ static uint64_t name_candidate(struct victims *v, struct group *g, const struct 
     pair[0] = kv_arena_copy(&e->memory, value_user_key(g->rule.kind, key, &value));
     pair[1] = kv_arena_copy(&e->memory, kv_slice(version, sizeof version));
     if (pair[0].data == NULL || pair[1].data == NULL) return 0;
-    uint64_t bytes = head_has_rows(&value) ? usage_of(g, pair[0]) : 0;
+    uint64_t bytes = head_has_rows(&value) ? growth_key_bytes(g, pair[0]) : 0;
     return bytes > key.size + row_bytes ? bytes : key.size + row_bytes;
 }
 

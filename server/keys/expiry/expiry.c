@@ -4,6 +4,7 @@
 
 #include "server/cluster/net/peer.h"
 #include "server/core/feature.h"
+#include "server/pubsub/changes.h"
 #include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/request/request.h"
@@ -159,7 +160,11 @@ void expiry_tick(struct worker *w, uint64_t now_ns)
     if (!feature_is_known(w) || w->clock.trust == CLOCK_UNKNOWN) return;
     if (now_ns < e->wait_until_ns && !last_page_is_applied(w)) return;
     e->proposals = 0;
-    store_find_expired(w->store, clock_believed_ms(&w->clock, now_ns, env_wall_ms(w->env)) - GRACE_MS, found, w);
+    /* A client that tracks keys serves an expired key or field from its cache until it hears of the removal. */
+    bool is_urgent = changes_are_wanted(w, CHANGES_KEYS);
+    if (is_urgent) store_hurry_expiry(w->store);
+    uint64_t now_ms = clock_believed_ms(&w->clock, now_ns, env_wall_ms(w->env));
+    store_find_expired(w->store, is_urgent ? now_ms : now_ms - GRACE_MS, found, w);
 }
 
 enum kv_err expiry_execute(struct group *g, const struct command *c, struct exec *x)

@@ -15,7 +15,8 @@ struct exec *execute_prepare(struct group *g, enum kv_op op, uint64_t clock_ms, 
                                               .state = &shared->exec_state,
                                               .place = g->id == KV_PARTITION_SYSTEM ? &shared->place : NULL,
                                               .events = events,
-                                              .unranked = &shared->ranking.wanted},
+                                              .unranked = &shared->ranking.wanted,
+                                              .uses = shared->has_budgets ? shared->uses : NULL},
                     op, clock_ms);
     x->reply = &shared->exec_reply;
     x->rows = &shared->exec_rows;
@@ -37,9 +38,7 @@ enum kv_err execute_run(struct group *g, const struct command *c, struct exec *x
 {
     assert(x == &g->w->replicas->exec && x->op_count == 0);
     const struct group_op *own = &g->w->group_ops[c->op];
-    g->w->replicas->is_inspecting = kv_op_has(c->op, KV_CMD_NO_TOUCH);
     enum kv_err err = own->execute != NULL ? own->execute(g, c, x) : exec_run(x, c->op, c->args, c->arg_count);
-    g->w->replicas->is_inspecting = false;
     work_charge(g, x);
     return err;
 }

@@ -45,7 +45,8 @@ struct budget_hooks {
     /* Before a write is proposed. KV_THROTTLED: it has to wait; KV_OVER_BUDGET. */
     enum kv_err (*admit)(struct group *g, const struct request *r);
     bool (*is_spent)(struct worker *w, uint32_t keyspace);   /* it refuses growth */
-    void (*note_use)(struct worker *w, struct kv_slice key); /* a command has read the row of this encoded key */
+    /* The effects from which on a batch takes no further transaction; SIZE_MAX: the keyspace has no budget. */
+    size_t (*batch_bytes)(const struct worker *w, uint32_t keyspace);
 };
 
 /* How far a leader is with setting its group clock back (expiry/clock_reset.h). */

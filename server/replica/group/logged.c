@@ -2,10 +2,10 @@
 
 #include "server/commands/logged_read.h"
 
-enum kv_err logged_read_execute(struct group *g, const struct command *c, struct exec *x)
+enum kv_err logged_read_execute(struct group *, const struct command *c, struct exec *x)
 {
     if (c->sequence == 0) return KV_OK;
-    g->w->replicas->is_inspecting = true; /* eviction hears of the use where the read is answered */
+    x->uses = NULL; /* eviction hears of the use where the read is answered */
     return exec_run(x, c->op, c->args, c->arg_count);
 }
 

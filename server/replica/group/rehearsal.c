@@ -120,7 +120,8 @@ static void perform(const struct script *script, const struct command *c, struct
                                        .range = &range,
                                        .locked = EXEC_ABSENT,
                                        .events = EXEC_ABSENT,
-                                       .unranked = EXEC_ABSENT});
+                                       .unranked = EXEC_ABSENT,
+                                       .uses = EXEC_ABSENT});
     x.deletions = &(struct deletions){0};
     (void)exec_run(&x, c->op, c->args, c->arg_count);
     exec_free(&x);

@@ -3,26 +3,17 @@
 #include "server/replica/group/group.h"
 #include "storage/store/store_iterator.h"
 
-static enum kv_err note_use(const struct group_state *shared, struct kv_slice key, enum kv_err err)
-{
-    if (shared->has_budgets && err == KV_OK && !shared->is_inspecting)
-        shared->w->hooks->budgets.note_use(shared->w, key);
-    return err;
-}
-
 static enum kv_err exec_get(struct exec_state *s, struct kv_slice key, struct kv_slice *row)
 {
-    const struct group_state *shared = container_of(s, struct group_state, exec_state);
     struct store_row found = {.class = STORE_DATA, .key = key};
-    enum kv_err err = store_read(shared->w->store, &found);
+    enum kv_err err = store_read(container_of(s, struct group_state, exec_state)->w->store, &found);
     *row = found.value;
-    return note_use(shared, key, err);
+    return err;
 }
 
 static enum kv_err exec_get_header(struct exec_state *s, struct kv_slice key, struct kv_slice *row, size_t *row_bytes)
 {
-    const struct group_state *shared = container_of(s, struct group_state, exec_state);
-    return note_use(shared, key, store_get_header(shared->w->store, key, row, row_bytes));
+    return store_get_header(container_of(s, struct group_state, exec_state)->w->store, key, row, row_bytes);
 }
 
 static enum kv_err exec_get_any(struct exec_state *s, struct store_row *row)

@@ -17,7 +17,6 @@ struct group_state {
     bool is_fenced;      /* a backup pauses writes (backup/backup.h) */
     bool has_full;       /* some node's disk is, this one's included, as of the last tick */
     bool has_budgets;    /* some keyspace has, likewise */
-    bool is_inspecting;  /* the running command has the flag NO_TOUCH */
     uint8_t scan_depth;  /* calls of scan_start() on the stack */
     struct kv_slab appends;             /* on their way to the disk (group_log.c) */
     uint32_t appender, appends_in_row;  /* the group that appended last, and how often in a row (pace.c) */
@@ -28,6 +27,7 @@ struct group_state {
     struct exec exec;        /* reused for every command */
     struct exec_place place; /* of partition 0's commands */
     struct exec_state exec_state;
+    struct exec_uses *uses; /* while has_budgets is set */
     struct kv_buf exec_reply, exec_rows;
     struct kv_buf archive_record; /* being encoded (archive/stream.c) */
     struct kv_arena arena;       /* of the commands being applied */

@@ -171,7 +171,8 @@ static bool context_init(struct large *b, struct exec *context)
                                             .range = EXEC_ABSENT,
                                             .locked = &b->plan,
                                             .events = changes_are_wanted(w, CHANGES_EVENTS) ? &b->events : EXEC_ABSENT,
-                                            .unranked = &w->replicas->ranking.wanted});
+                                            .unranked = &w->replicas->ranking.wanted,
+                                            .uses = w->replicas->has_budgets ? w->replicas->uses : EXEC_ABSENT});
     return true;
 }
 

@@ -135,6 +135,11 @@ void txn_member_end_wait(struct txn_member *m)
 
 /* ---- executing ---- */
 
+size_t txn_budgeted_bytes(const struct worker *w, uint32_t keyspace)
+{
+    return w->replicas->has_budgets ? w->hooks->budgets.batch_bytes(w, keyspace) : SIZE_MAX;
+}
+
 static bool has_sources(const struct txn_member *m)
 {
     struct scripts *scripts = m->w->txn->scripts;

@@ -121,6 +121,8 @@ uint64_t txn_attempt_ns(const struct worker *w); /* for a step and a script, if 
 
 /* ---- executing ---- */
 
+/* Returns how many bytes of effects the keyspace's budget lets the members of one batch add together. */
+size_t txn_budgeted_bytes(const struct worker *w, uint32_t keyspace);
 bool txn_member_may_run(struct txn_member *m); /* now, in its batch. False: it has to leave */
 /* Runs `plan`, which is its own but perhaps for the keys, into m->result. Errors as from txn_series_run().
  * Ask txn_member_may_stay() before looking at either. */

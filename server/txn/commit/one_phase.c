@@ -366,7 +366,8 @@ static void begin(struct execution *e, const struct kv_key_rule *rule)
                                    .range = &(struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)},
                                    .locked = EXEC_ABSENT,
                                    .events = has_events ? &e->member_events : EXEC_ABSENT,
-                                   .unranked = &w->replicas->ranking.wanted});
+                                   .unranked = &w->replicas->ranking.wanted,
+                                   .uses = w->replicas->has_budgets ? w->replicas->uses : EXEC_ABSENT});
     e->context.version = (struct kv_version){d->range_epoch, last + 1};
     e->reader.base = &w->replicas->exec_state;
     e->reader.range = e->context.range;
@@ -383,6 +384,7 @@ void one_phase_start(struct txn_batch *b, struct group *g)
     struct execution e = {.o = container_of(b, struct one_phase, batch), .g = g};
     struct lock_turns *turns = locks_of(g)->turns;
     uint64_t until_ns = env_now_ns(g->w->env) + KV_MS(RUN_MS), hash;
+    size_t effect_bytes_max = txn_budgeted_bytes(g->w, g->descriptor.keyspace);
     b->is_started = true;
     turns_begin_batch(turns);
     const struct kv_key_rule *rule = one_phase_rule(g);
@@ -395,7 +397,7 @@ void one_phase_start(struct txn_batch *b, struct group *g)
         if (!e.is_closed) take(&e, m);
         if (!m->is_settled) txn_batch_remove(m);
         e.is_closed = e.is_closed || entry_bytes(&e) + e.reply_bytes >= server_limits.batch_bytes ||
-                      env_now_ns(g->w->env) >= until_ns;
+                      e.effect_bytes >= effect_bytes_max || env_now_ns(g->w->env) >= until_ns;
     }
     worker_clock_forget(g->w);
 

@@ -194,6 +194,7 @@ static bool fits_commit(const struct coordinator *c, const struct exec *context,
 {
     if (context->events != NULL && txn_series_recreates_key(&c->series, result)) return false;
     size_t write_bytes = c->series.effects.size_bytes + c->writes.size + result->effects.size_bytes;
+    if (write_bytes > txn_budgeted_bytes(c->driver.w, c->driver.keyspace)) return false;
     return write_bytes <= server_limits.txn_write_bytes / 2 &&
            c->reply_bytes + result->value.size <= server_limits.txn_reply_bytes;
 }
@@ -280,7 +281,8 @@ enum kv_err coordinator_execute(struct coordinator *c)
                                              .range = EXEC_ABSENT,
                                              .locked = &c->space.plan,
                                              .events = changes_are_wanted(w, CHANGES_EVENTS) ? &c->events : EXEC_ABSENT,
-                                             .unranked = &w->replicas->ranking.wanted});
+                                             .unranked = &w->replicas->ranking.wanted,
+                                             .uses = w->replicas->has_budgets ? w->replicas->uses : EXEC_ABSENT});
     txn_cache_forget_misses(&c->space.cache);
     c->execution_count++;
     c->batch.wait = (struct txn_wait){0}; /* its wait is over */

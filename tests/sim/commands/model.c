@@ -33,7 +33,8 @@ struct exec model_context(struct model *m)
                                        .range = EXEC_ABSENT,
                                        .locked = EXEC_ABSENT,
                                        .events = EXEC_ABSENT,
-                                       .unranked = EXEC_ABSENT});
+                                       .unranked = EXEC_ABSENT,
+                                       .uses = EXEC_ABSENT});
     return x;
 }
 

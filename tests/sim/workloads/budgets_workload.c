@@ -15,7 +15,10 @@
  * (3) A replica's meter has the exact size of its elements.
  * (4) In the end a keyspace that evicts any key is within a tenth of its budget. */
 enum { WRITERS = 2, KEYS_MAX = 4096, LIST_ELEMENTS = 6, VALUE_BYTES = 60 };
-enum { EVICTS_ANY = 1 << KV_EVICTION_LRU | 1 << KV_EVICTION_LFU };
+enum {
+    EVICTS_ANY = 1 << KV_EVICTION_LRU | 1 << KV_EVICTION_LFU,
+    EVICTS_VOLATILE = 1 << KV_EVICTION_TTL | 1 << KV_EVICTION_VOLATILE_LRU | 1 << KV_EVICTION_VOLATILE_LFU
+};
 
 struct key {
     enum { KEY_UNSURE, KEY_WRITTEN, KEY_REFUSED } state;
@@ -43,7 +46,7 @@ struct budgets {
 
 static bool may_be_evicted(const struct budgets *b, const struct key *k)
 {
-    return (b->policies & EVICTS_ANY) != 0 || (k->has_deadline && (b->policies & 1 << KV_EVICTION_TTL) != 0);
+    return (b->policies & EVICTS_ANY) != 0 || (k->has_deadline && (b->policies & EVICTS_VOLATILE) != 0);
 }
 
 static bool says_oom(const struct resp_value *v)
@@ -156,7 +159,7 @@ static void alter(struct budgets *b)
 {
     char text[32];
     enum kv_eviction policy;
-    do policy = (enum kv_eviction)workload_below(b->x, KV_EVICTION_TTL + 1);
+    do policy = (enum kv_eviction)workload_below(b->x, KV_EVICTION_VOLATILE_LFU + 1);
     while ((b->policies & 1U << policy) == 0);
     uint32_t max_bytes = workload_below(b->x, 8) == 0 ? 0 : (uint32_t)KV_BUDGET_BYTES_MIN << workload_below(b->x, 4);
     (void)snprintf(text, sizeof text, "%u,%s", max_bytes, max_bytes == 0 ? "" : kv_eviction_text(policy));
@@ -185,8 +188,8 @@ static void admin_next(struct sim_event *event)
 
 static void *budgets_start(struct workload_context *x)
 {
-    static const uint32_t choices[] = {1 << KV_EVICTION_NONE, 1 << KV_EVICTION_NONE | 1 << KV_EVICTION_TTL,
-                                       1 << KV_EVICTION_TTL, EVICTS_ANY, EVICTS_ANY | 1 << KV_EVICTION_NONE};
+    static const uint32_t choices[] = {1 << KV_EVICTION_NONE, 1 << KV_EVICTION_NONE | EVICTS_VOLATILE, EVICTS_VOLATILE,
+                                       EVICTS_ANY, EVICTS_ANY | 1 << KV_EVICTION_NONE};
     struct budgets *b = calloc(1, sizeof *b);
     assert(b != NULL);
     b->x = x;

@@ -189,6 +189,47 @@ START_TEST(the_policy_ttl_takes_only_keys_with_deadlines_and_the_nearest_first)
 }
 END_TEST
 
+START_TEST(volatile_policies_take_the_coldest_keys_with_deadlines)
+{
+    begin(_i == 0 ? "volatile-lru" : "volatile-lfu");
+    write_keys((struct writes){.initials = "ahp", .count = FITTING / 2});
+    write_keys((struct writes){.initials = "biq", .count = 30, .seconds = "600"});
+    for (uint32_t round = 0; round < 24; round++) {
+        ck_assert_uint_ge(count_keys(KV_OP_STRLEN, "biq", 0, 30), 28);
+        ck_assert_uint_eq(write_keys((struct writes){"cjr", round * FITTING / 12, FITTING / 12, "9000", false}), 0);
+    }
+    ck_assert_uint_gt(write_keys((struct writes){.initials = "d", .count = FITTING}), 0);
+    assert_near_budget(BUDGET);
+    ck_assert_uint_eq(count_keys(KV_OP_EXISTS, "ahp", 0, FITTING / 2), FITTING / 2);
+    end();
+}
+END_TEST
+
+/* The keys in use are the oldest by their writes, and are not read again under the new leader. In the first run the
+ * leader crashes. In the second each node restarts in turn. */
+START_TEST(a_new_leader_knows_which_keys_were_read)
+{
+    begin("lru");
+    write_keys((struct writes){.initials = "h", .count = 40});
+    write_keys((struct writes){.initials = "i", .count = FITTING - 80});
+    run_ms(100);
+    ck_assert_uint_eq(count_keys(KV_OP_STRLEN, "h", 0, 40), 40);
+    run_ms(100);
+    for (uint32_t turn = 1; turn <= (_i == 0 ? 1 : 3); turn++) {
+        uint32_t node = _i == 0 ? leader_of("h") : turn;
+        cluster_crash(cluster, node, SIM_KILL);
+        run_ms(3000);
+        ck_assert(cluster_start(cluster, node));
+        run_ms(3000);
+    }
+    ck_assert_uint_eq(write_keys((struct writes){.initials = "j", .count = FITTING / 3}), 0);
+    run_ms(500);
+    ck_assert_uint_ge(count_keys(KV_OP_EXISTS, "h", 0, 40), 38);
+    assert_near_budget(BUDGET);
+    end();
+}
+END_TEST
+
 START_TEST(elements_count_and_go_with_their_keys)
 {
     begin("lru");
@@ -203,8 +244,6 @@ START_TEST(short_commands_that_add_much_are_paced_too)
 {
     static struct answer answers[WINDOW];
     begin("lru");
-    ask(1, "SETRANGE a 2000 x");
-    run_ms(20);
     for (uint32_t first = 0; first < 4 * WINDOW; first += WINDOW) {
         for (uint32_t i = 0; i < WINDOW; i++)
             send_args(1, KV_OP_SETRANGE,
@@ -214,6 +253,25 @@ START_TEST(short_commands_that_add_much_are_paced_too)
             ck_assert_uint_le(stored_bytes(1), BUDGET + BUDGET / 10);
             kv_buf_free(&a->text);
         }
+    }
+    end();
+}
+END_TEST
+
+/* All are sent at once, to the leaders of all partitions. The second run adds more than can be evicted in time. */
+START_TEST(a_flood_of_short_commands_stays_within_the_budget)
+{
+    enum { COUNT = 1500 };
+    static struct answer answers[COUNT];
+    begin(_i == 0 ? "none" : "lru");
+    for (uint32_t i = 0; i < COUNT; i++)
+        send_args(1, KV_OP_SETBIT, (struct kv_slice[]){kv_str(key_of("ahp", i)), kv_str("12000"), kv_str("1")}, 3,
+                  &answers[i]);
+    for (struct answer *a = answers; a < answers + COUNT; a++) {
+        const char *text = wait_for(a);
+        ck_assert_msg(a->err == KV_OK || a->err == (_i == 0 ? KV_OVER_BUDGET : KV_BUSY), "%s", text);
+        if ((a - answers) % 50 == 0) ck_assert_uint_le(stored_bytes(1), BUDGET + BUDGET / 10);
+        kv_buf_free(&a->text);
     }
     end();
 }
@@ -354,8 +412,11 @@ int main(void)
     tcase_add_test(tc, without_a_policy_growth_is_refused_and_nothing_is_lost);
     tcase_add_loop_test(tc, keys_in_use_stay_wherever_they_are, 0, 2);
     tcase_add_test(tc, the_policy_ttl_takes_only_keys_with_deadlines_and_the_nearest_first);
+    tcase_add_loop_test(tc, volatile_policies_take_the_coldest_keys_with_deadlines, 0, 2);
+    tcase_add_loop_test(tc, a_new_leader_knows_which_keys_were_read, 0, 2);
     tcase_add_test(tc, elements_count_and_go_with_their_keys);
     tcase_add_test(tc, short_commands_that_add_much_are_paced_too);
+    tcase_add_loop_test(tc, a_flood_of_short_commands_stays_within_the_budget, 0, 2);
     tcase_add_test(tc, a_very_large_victim_is_the_only_one);
     tcase_add_test(tc, it_holds_through_a_split_a_merge_and_a_failover);
     tcase_add_test(tc, a_lowered_budget_is_reached_under_traffic);
