@@ -90,6 +90,17 @@ return {cjson.encode({id = 1, name = 'n', data = {}, opts = {delay = 0}}), cjson
 return cjson.encode({0, -0.1, 1e14, 1e14 - 1, -2^53, 1 / 3, 1e300, cjson.null, '\0\1\8\9\10\12\13\31"\\/\127\255'})
 return {cjson.encode({[1.5] = 1, [-1] = 2, x = 3}), cjson.encode({[1.7e12] = 1}), cjson.encode(nil)}
 return cjson.encode({[11] = 1})
+local j = cjson.new() j.encode_sparse_array(true) return {j.encode({[99] = 1}), (pcall(cjson.encode, {[99] = 1}))}
+local j = cjson.new() j.encode_sparse_array('off', 0) return {j.encode({[12] = 1}), j.encode_sparse_array()}
+local j = cjson.new() return {j.encode_max_depth(2), j.encode({{1}}), select(2, pcall(j.encode, {{{1}}}))}
+local j = cjson.new() return {j.decode_max_depth(1), j.decode('[1]'), select(2, pcall(j.decode, '[[1]]'))}
+local j = cjson.new() return {j.encode_number_precision(3), j.encode({1234, 1 / 3}), j.encode_keep_buffer('off')}
+local j = cjson.new() return {j.encode_invalid_numbers('null'), j.encode({1 / 0, 0 / 0})}
+local j = cjson.new() return {j.encode_invalid_numbers(true), j.encode({1 / 0, -1 / 0, 0 / 0})}
+local j = cjson.new() j.decode_invalid_numbers(false) return {j.decode('-0.5'), select(2, pcall(j.decode, '0x1'))}
+local j = cjson.new() j.decode_invalid_numbers(false) return select(2, pcall(j.decode, 'nan'))
+return {select(2, pcall(cjson.encode_number_precision, 15)), select(2, pcall(cjson.encode_max_depth, 1, 2))}
+return {redis.call('memory', 'usage', 'none'), redis.pcall('memory', 'usage', 'a', 'samples').err}
 return cjson.encode({[true] = 1})
 return cjson.encode({type})
 return cjson.encode(1, 2)
@@ -164,7 +175,7 @@ REFUSED = [
     "return os", "return io", "return debug", "return require", "return load", "return dofile", "return loadfile",
     "return getfenv", "return setfenv", "return newproxy", "return print", "return string.dump(function() end)",
     "setmetatable(_G, nil)", "getmetatable('').__index.rep = nil",
-    "collectgarbage('stop')", "return unpack({}, -2^31, 2^31 - 1)", "cjson.encode_keep_buffer(true)",
+    "collectgarbage('stop')", "return unpack({}, -2^31, 2^31 - 1)",
     "return string.find('a', string.rep('a?', 2e5))", "return string.gfind('a', string.rep('a?', 2e5))",
     "return unpack({}, 0 / 0)", "return unpack({}, -2^31)", "return unpack({}, 1, 2^53)", "return unpack()",
     "local t = {} t[1] = t return cjson.encode(t)", r"return cmsgpack.unpack(('\145'):rep(1e5))",
@@ -218,6 +229,27 @@ class Scripts(unittest.TestCase):
                             ("FCALL", "f", 1, "a", "x"), ("FCALL_RO", "f", 0)):
                 with self.subTest((code, command)):
                     self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
+
+    def test_a_library_name_may_be_quoted(self):
+        for option in 'name="lib"', "name='lib'", '"name=lib"':
+            code = f"#!lua {option}\nredis.register_function('f', function() end)"
+            for command in ("FUNCTION", "FLUSH"), ("FUNCTION", "LOAD", code), ("FCALL", "f", 0):
+                self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
+
+    def test_the_settings_of_cjson_end_with_the_script(self):
+        self.assertEqual(self.client.eval("cjson.encode_number_precision(2) return cjson.encode(1 / 3)", 0), b"0.33")
+        self.assertEqual(self.client.eval("return cjson.encode_number_precision()", 0), 14)
+
+    def test_memory_usage_is_the_same_in_scripts_and_transactions(self):
+        self.client.set("string", "x" * 100)
+        self.client.rpush("list", *range(500))
+        sizes = [self.client.memory_usage(key) for key in ("string", "list", "none")]
+        together = self.client.pipeline().set("other", 1)
+        for key in "string", "list", "none":
+            together.memory_usage(key, samples=5)
+        self.assertEqual(together.execute()[1:], sizes)
+        script = "return {redis.call('memory', 'usage', 'string'), redis.call('MEMORY', 'USAGE', 'list')}"
+        self.assertEqual(self.client.eval(script, 0), sizes[:2])
 
     def test_libraries_travel_between_kvd_and_redis(self):
         real = redis.Redis(port=REDIS_PORT)

@@ -1,6 +1,23 @@
+#include "server/commands/types/exec_usage.h"
+
 #include "server/commands/collection/collection.h"
 #include "server/commands/exec_command.h"
 #include "server/commands/types/string_access.h"
+
+bool usage_is_meant(const struct kv_slice *a, uint32_t n)
+{
+    return n > 0 && exec_word(a[0], "USAGE");
+}
+
+bool usage_check(const struct kv_slice *a, uint32_t n, struct kv_buf *reply)
+{
+    int64_t samples;
+    if (n == 1) resp_put_error(reply, "ERR wrong number of arguments for 'memory|usage' command");
+    else if (n != 2 && (n != 4 || !exec_word(a[2], "SAMPLES"))) resp_put_error(reply, "ERR " ARGS_SYNTAX_TEXT);
+    else if (n == 4 && !kv_parse_i64(a[3], &samples)) resp_put_error(reply, "ERR " ARGS_INTEGER_TEXT);
+    else return true;
+    return false;
+}
 
 /* MEMORY USAGE: the size of a key's rows, without the storage engine's own overhead. */
 void exec_kvusage(struct exec *x, const struct kv_slice *a, uint32_t n)

@@ -232,9 +232,9 @@ static enum use use_of_local(const struct resp_conn *c, const struct resp_comman
 {
     if (command->row.right == KV_CMD_RIGHT_WRITE) return USE_WRITE;
     if (command->row.right == KV_CMD_RIGHT_READ) return USE_READ;
+    if (command->run == resp_run_memory && resp_word(a[0], "USAGE")) return USE_READ;
     if (c->in_multi) return USE_NONE;
     bool needs_id = command->run == resp_run_watch || command->run == resp_run_quorum ||
-                    (command->run == resp_run_memory && resp_word(a[0], "USAGE")) ||
                     (command->run == resp_run_client && resp_word(a[0], "TRACKING"));
     return needs_id ? USE_READ : USE_NONE;
 }

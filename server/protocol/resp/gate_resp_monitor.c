@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "client/base/text.h"
+#include "server/commands/types/exec_usage.h"
 #include "server/protocol/gateway/traffic.h"
 #include "server/protocol/resp/gate_resp.h"
 
@@ -166,18 +167,13 @@ enum resp_ran resp_run_memory(struct gate *g, const struct kv_slice *a, uint32_t
     static const char *const help[] = {"USAGE <key> [SAMPLES <count>]",
                                        "    The bytes that one replica stores for the key. SAMPLES is ignored.",
                                        "STATS", "    What this node's memory holds.", NULL};
-    int64_t samples;
     if (resp_word(a[0], "HELP") && n == 1) {
         resp_help(out, "MEMORY", help);
     } else if (resp_word(a[0], "STATS") && n == 1 && resp_worker(g) != NULL) {
         g->services->memory_stats(g->services->node, out);
-    } else if (!resp_word(a[0], "USAGE")) {
+    } else if (!usage_is_meant(a, n)) {
         resp_bad_subcommand(out, "MEMORY", a[0]);
-    } else if (n == 1) {
-        resp_bad_arity(out, "MEMORY", "USAGE");
-    } else if (n != 2 && (n != 4 || !resp_word(a[2], "SAMPLES"))) {
-        resp_put_error(out, "ERR syntax error");
-    } else if (n == 2 || resp_integer(a[3], &samples, out)) {
+    } else if (usage_check(a, n, out)) {
         struct kv_request request = {
             .op = KV_OP_KVUSAGE, .args = a + 1, .arg_count = 1, .keyspace = resp_conn(g)->keyspace};
         return resp_submit(g, kv_op_info(KV_OP_KVUSAGE), &request) == KV_OK ? RESP_LATER : RESP_WAITS;

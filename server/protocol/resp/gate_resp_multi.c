@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "server/commands/txn/txn_plan.h"
+#include "server/commands/types/exec_usage.h"
 #include "server/core/limits.h"
 #include "server/protocol/resp/gate_resp_database.h"
 #include "server/protocol/resp/gate_resp_pubsub.h"
@@ -242,8 +243,12 @@ bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *
         queued.command = resp_command_find(kv_str("PING"));
         queued.help_of = op;
     }
-    bool is_queued = queued.command != NULL ? queue_local(g, queued, &c->scratch)
-                                            : queue_data(g, (struct kv_txn_command){op, args, count}, &c->scratch);
+    bool is_queued;
+    if (local != NULL && local->run == resp_run_memory && usage_is_meant(args, count))
+        is_queued = usage_check(args, count, &c->scratch) &&
+                    queue_data(g, (struct kv_txn_command){KV_OP_KVUSAGE, args + 1, 1}, &c->scratch);
+    else if (queued.command != NULL) is_queued = queue_local(g, queued, &c->scratch);
+    else is_queued = queue_data(g, (struct kv_txn_command){op, args, count}, &c->scratch);
     if (is_queued) resp_put_status(&c->scratch, "QUEUED");
     else resp_multi_fail(c);
     return true;

@@ -4,6 +4,7 @@
 #include "client/wire/resp.h"
 #include "server/commands/exec_command.h"
 #include "server/commands/help.h"
+#include "server/commands/types/exec_usage.h"
 #include "server/core/feature.h"
 #include "server/request/copy_db.h"
 #include "server/txn/script/script_impl.h"
@@ -20,6 +21,9 @@ static struct script_run *run_of(lua_State *L)
 static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t count, struct kv_buf *reply)
 {
     struct kv_txn_command c = {kv_op_find(words[0]), words + 1, count - 1};
+    if (exec_word(words[0], "MEMORY") && usage_is_meant(c.args, c.arg_count))
+        return !usage_check(c.args, c.arg_count, reply) ||
+               txn_execution_call(r->execution, &(struct kv_txn_command){KV_OP_KVUSAGE, c.args + 1, 1}, reply);
     if (!kv_op_has(c.op, KV_CMD_LUA)) return script_run_keyless(r, words, count, reply);
     if (help_answer(c.op, c.args, c.arg_count, reply)) return true;
     const struct kv_op_info *info = kv_op_info(c.op);

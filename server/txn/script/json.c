@@ -7,14 +7,27 @@
 #include "client/base/text.h"
 #include "server/txn/script/sandbox.h"
 
-/* The interface of Redis's cjson, with its default settings and its error texts. It allocates only from the sandbox,
+/* The interface of Redis's cjson, with its settings and its error texts. It allocates only from the sandbox,
  * and so can be ended anywhere. lua-cjson cannot: it calls malloc() itself, and exit() when that fails. Like it, and
  * unlike client/base/json.h, this passes bytes that are not UTF-8, and reads every number that strtod() does. */
-enum {
-    DEPTH_MAX = 1000,
-    SPARSE_LENGTH_MAX = 10 /* a longer array must be at least half full */
-};
+enum { DEPTH_MAX = 1000 }; /* whatever the settings say, since it bounds the C stack */
+enum { PRECISION_MAX = 14 };
+enum { SWITCH_OFF, SWITCH_ON, SWITCH_NULL };
 static const char ESCAPED[] = "\"\\/\b\f\n\r\t", ESCAPE_LETTERS[] = "\"\\/bfnrt";
+
+const struct json_settings json_defaults = {.encode_sparse_ratio = 2,
+                                            .encode_sparse_safe = 10,
+                                            .encode_max_depth = DEPTH_MAX,
+                                            .decode_max_depth = DEPTH_MAX,
+                                            .encode_number_precision = PRECISION_MAX,
+                                            .encode_keep_buffer = SWITCH_ON,
+                                            .decode_invalid_numbers = SWITCH_ON};
+
+/* Every function of the library has the settings as its upvalue. */
+static struct json_settings *settings_of(lua_State *L)
+{
+    return lua_touserdata(L, lua_upvalueindex(1));
+}
 
 /* ---- encode ---- */
 
@@ -50,11 +63,18 @@ static void refuse_value(lua_State *L, int index, const char *why)
 static void put_number(lua_State *L, int index)
 {
     lua_Number number = lua_tonumber(L, index);
-    if (!isfinite(number)) refuse_value(L, index, "must not be NaN or Inf");
+    const struct json_settings *s = settings_of(L);
+    if (!isfinite(number)) {
+        if (s->encode_invalid_numbers == SWITCH_OFF) refuse_value(L, index, "must not be NaN or Inf");
+        put(L, s->encode_invalid_numbers == SWITCH_NULL ? "null" : isnan(number) ? "nan" : number < 0 ? "-inf" : "inf");
+        return;
+    }
     char text[32];
+    int precision = s->encode_number_precision;
     bool is_integer = number == trunc(number) && fabs(number) < 1e14 && number != 0; /* zero has a sign */
-    size_t size =
-        is_integer ? kv_format_i64((int64_t)number, text) : (size_t)snprintf(text, sizeof text, "%.14g", number);
+    size_t size = is_integer && precision == PRECISION_MAX
+                      ? kv_format_i64((int64_t)number, text)
+                      : (size_t)snprintf(text, sizeof text, "%.*g", precision, number);
     sandbox_text_append(L, text, size);
 }
 
@@ -72,8 +92,11 @@ static int array_length(lua_State *L)
         highest = fmax(highest, key);
     }
     if (highest > INT_MAX) return 0; /* keys such as times in milliseconds */
-    if (highest > 2.0 * count && highest > SPARSE_LENGTH_MAX) refuse_value(L, -1, "excessively sparse array");
-    return (int)highest;
+    const struct json_settings *s = settings_of(L);
+    bool is_sparse = s->encode_sparse_ratio > 0 && highest > (double)s->encode_sparse_ratio * count &&
+                     highest > s->encode_sparse_safe;
+    if (is_sparse && s->encode_sparse_convert == SWITCH_OFF) refuse_value(L, -1, "excessively sparse array");
+    return is_sparse ? 0 : (int)highest;
 }
 
 static void put_key(lua_State *L, int index)
@@ -93,7 +116,8 @@ static void put_value(lua_State *L, int depth);
 
 static void put_table(lua_State *L, int depth) // NOLINT(misc-no-recursion): bounded by DEPTH_MAX
 {
-    if (depth > DEPTH_MAX || !lua_checkstack(L, 3)) luaL_error(L, "Cannot serialise, excessive nesting (%d)", depth);
+    if (depth > DEPTH_MAX || depth > settings_of(L)->encode_max_depth || !lua_checkstack(L, 3))
+        luaL_error(L, "Cannot serialise, excessive nesting (%d)", depth);
     int length = array_length(L);
     if (length > 0) {
         for (int i = 1; i <= length; i++) {
@@ -213,11 +237,21 @@ static bool take_word(struct parser *p, const char *word)
     return true;
 }
 
+/* Returns whether strtod() would read more here than JSON allows. */
+static bool is_invalid_number(const char *at)
+{
+    if (*at == '+') return true;
+    at += *at == '-';
+    if (*at == '0') return at[1] == 'x' || at[1] == 'X' || isdigit((unsigned char)at[1]);
+    return strncasecmp(at, "inf", 3) == 0 || strncasecmp(at, "nan", 3) == 0;
+}
+
 static void take_number(struct parser *p)
 {
-    bool may_be_number = isdigit((unsigned char)*p->at) || *p->at == '-' || *p->at == '+' ||
-                         strncasecmp(p->at, "inf", 3) == 0 || strncasecmp(p->at, "nan", 3) == 0;
-    if (!may_be_number) refuse_text(p, "invalid token", p->at);
+    bool begins_number = isdigit((unsigned char)*p->at) || *p->at == '-';
+    bool is_lenient = settings_of(p->L)->decode_invalid_numbers == SWITCH_ON;
+    if (!begins_number && !(is_lenient && is_invalid_number(p->at))) refuse_text(p, "invalid token", p->at);
+    if (!is_lenient && is_invalid_number(p->at)) refuse_text(p, "invalid number", p->at);
     char *end;
     lua_pushnumber(p->L, strtod(p->at, &end));
     if (end == p->at) refuse_text(p, "invalid number", p->at);
@@ -291,7 +325,7 @@ static void finish_value(struct parser *p, enum token first) // NOLINT(misc-no-r
 {
     if (first >= TOKEN_STRING) return;
     if (first != TOKEN_ARR_BEGIN) require(p, first, TOKEN_OBJ_BEGIN);
-    if (++p->depth > DEPTH_MAX || !lua_checkstack(p->L, 4))
+    if (++p->depth > DEPTH_MAX || p->depth > settings_of(p->L)->decode_max_depth || !lua_checkstack(p->L, 4))
         luaL_error(p->L, "Found too many nested data structures (%d) at character %d", p->depth,
                    (int)(p->at - p->text));
     lua_newtable(p->L);
@@ -313,11 +347,114 @@ static int decode(lua_State *L)
     return 1;
 }
 
-void sandbox_open_json(lua_State *L)
+/* ---- settings: each takes new values or nil, and returns the present ones ---- */
+
+static struct json_settings *expect_arguments(lua_State *L, int count)
 {
-    static const luaL_Reg functions[] = {{"encode", encode}, {"decode", decode}, {NULL, NULL}};
+    luaL_argcheck(L, lua_gettop(L) <= count, count + 1, "found too many arguments");
+    lua_settop(L, count);
+    return settings_of(L);
+}
+
+static int set_integer(lua_State *L, int index, int *setting, int least, int most)
+{
+    if (!lua_isnil(L, index)) {
+        lua_Number number = trunc(luaL_checknumber(L, index));
+        if (!(number >= least && number <= most))
+            return luaL_argerror(L, 1, lua_pushfstring(L, "expected integer between %d and %d", least, most));
+        *setting = (int)number;
+    }
+    lua_pushinteger(L, *setting);
+    return 1;
+}
+
+static int set_switch(lua_State *L, int index, int *setting, bool takes_null)
+{
+    const char *const names[] = {"off", "on", takes_null ? "null" : NULL, NULL};
+    if (lua_isboolean(L, index)) *setting = lua_toboolean(L, index) ? SWITCH_ON : SWITCH_OFF;
+    else if (!lua_isnil(L, index)) *setting = luaL_checkoption(L, index, NULL, names);
+    if (*setting == SWITCH_NULL) lua_pushliteral(L, "null");
+    else lua_pushboolean(L, *setting);
+    return 1;
+}
+
+static int encode_sparse_array(lua_State *L)
+{
+    struct json_settings *s = expect_arguments(L, 3);
+    (void)set_switch(L, 1, &s->encode_sparse_convert, false);
+    (void)set_integer(L, 2, &s->encode_sparse_ratio, 0, INT_MAX);
+    (void)set_integer(L, 3, &s->encode_sparse_safe, 0, INT_MAX);
+    return 3;
+}
+
+static int encode_max_depth(lua_State *L)
+{
+    return set_integer(L, 1, &expect_arguments(L, 1)->encode_max_depth, 1, INT_MAX);
+}
+
+static int decode_max_depth(lua_State *L)
+{
+    return set_integer(L, 1, &expect_arguments(L, 1)->decode_max_depth, 1, INT_MAX);
+}
+
+static int encode_number_precision(lua_State *L)
+{
+    return set_integer(L, 1, &expect_arguments(L, 1)->encode_number_precision, 1, PRECISION_MAX);
+}
+
+/* It changes no result, and the sandbox keeps no buffer either way. */
+static int encode_keep_buffer(lua_State *L)
+{
+    return set_switch(L, 1, &expect_arguments(L, 1)->encode_keep_buffer, false);
+}
+
+static int encode_invalid_numbers(lua_State *L)
+{
+    return set_switch(L, 1, &expect_arguments(L, 1)->encode_invalid_numbers, true);
+}
+
+static int decode_invalid_numbers(lua_State *L)
+{
+    return set_switch(L, 1, &expect_arguments(L, 1)->decode_invalid_numbers, false);
+}
+
+/* ---- the library ---- */
+
+static int new_library(lua_State *L);
+
+/* Replaces the settings on top with a library that uses them. */
+static void make_library(lua_State *L)
+{
+    static const luaL_Reg functions[] = {{"encode", encode},
+                                         {"decode", decode},
+                                         {"encode_sparse_array", encode_sparse_array},
+                                         {"encode_max_depth", encode_max_depth},
+                                         {"decode_max_depth", decode_max_depth},
+                                         {"encode_number_precision", encode_number_precision},
+                                         {"encode_keep_buffer", encode_keep_buffer},
+                                         {"encode_invalid_numbers", encode_invalid_numbers},
+                                         {"decode_invalid_numbers", decode_invalid_numbers},
+                                         {"new", new_library}};
     lua_newtable(L);
-    luaL_register(L, NULL, functions);
+    for (size_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {
+        lua_pushvalue(L, -2);
+        lua_pushcclosure(L, functions[i].func, 1);
+        lua_setfield(L, -2, functions[i].name);
+    }
     lua_pushlightuserdata(L, NULL);
     lua_setfield(L, -2, "null");
+    lua_remove(L, -2);
+}
+
+static int new_library(lua_State *L)
+{
+    *(struct json_settings *)lua_newuserdata(L, sizeof json_defaults) = json_defaults;
+    make_library(L);
+    return 1;
+}
+
+void sandbox_open_json(lua_State *L)
+{
+    lua_pushlightuserdata(L, &sandbox_of(L)->json);
+    make_library(L);
 }

@@ -339,6 +339,7 @@ enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void
 {
     s->function = function;
     s->context = context;
+    s->json = json_defaults;
     s->outcome = SANDBOX_RETURNED;
     struct crash_hook *outer = crash_hook_set(&s->crash_hook);
     bool is_late = !watchdog_run(&s->watchdog, time, run_watched);

@@ -21,7 +21,15 @@ enum sandbox_outcome {
     SANDBOX_BROKEN     /* an error outside the script's own protected call */
 };
 
+struct json_settings { /* of cjson, or of what cjson.new() returns. The names are those of its functions */
+    int encode_sparse_convert, encode_sparse_ratio, encode_sparse_safe;
+    int encode_max_depth, decode_max_depth, encode_number_precision, encode_keep_buffer;
+    int encode_invalid_numbers, decode_invalid_numbers;
+};
+extern const struct json_settings json_defaults;
+
 struct sandbox {
+    struct json_settings json; /* each run begins with the defaults */
     struct watchdog watchdog;
     uint64_t random; /* of math.random */
     void *context;   /* of the current sandbox_run() */
