@@ -194,8 +194,9 @@ static bool pack_of_rows(struct pack_draft *d, struct kv_slice body, const struc
     struct kv_slice suffix, payload;
     uint32_t rows = 0;
     for (; backup_element_next(&body, &suffix, &payload); rows++) {
-        if (!element_is_well_formed(head->type, suffix, payload)) return false;
-        size_t cut = head->type == VALUE_HASH && suffix.data[0] == TAG_MEMBER ? MEMBER_SEQUENCE_BYTES : payload.size;
+        if (!element_is_well_formed(d->stored.type, suffix, payload)) return false;
+        size_t cut =
+            d->stored.type == VALUE_HASH && suffix.data[0] == TAG_MEMBER ? MEMBER_SEQUENCE_BYTES : payload.size;
         if (!pack_draft_put(d, suffix, kv_slice(payload.data, cut), kv_slice(payload.data + cut, payload.size - cut)))
             return false;
     }
@@ -214,13 +215,15 @@ static bool restore_pack(struct restoring *r, struct kv_slice user_key, struct k
     if (elements.data[0] != BACKUP_ELEMENTS || value.data[0] != BACKUP_VALUE) return false;
     if (!backup_value_read(backup_body(value), &v)) return false;
     bool has_deadlines = value_has_field_deadlines(&v) && fields_head_is_sound(&v);
-    if ((v.flags & ~COLLECTION_FLAG_LARGE) != (has_deadlines ? VALUE_FLAG_FIELD_DEADLINES : 0)) return false;
+    int kept_flags = COLLECTION_FLAG_LARGE;
+    if (v.type == VALUE_SET && entry_has(x, ENTRY_LISTPACKS)) kept_flags |= COLLECTION_FLAG_NUMBERED;
+    if ((v.flags & ~kept_flags) != (has_deadlines ? VALUE_FLAG_FIELD_DEADLINES : 0)) return false;
     if (kv_map_get(&r->pending, kv_hash64(user_key, 0)) != NULL || !exec_load(x, user_key, &e) || e.stored)
         return false;
     if (!collection_may_pack(x, &e.key, v.type) || element_range_cuts(x->rule->kind, x->range, kv_key_slice(&e.key)))
         return false;
     uint8_t bytes[PACK_BYTES_MAX];
-    struct pack_draft draft = {.x = x, .stored.type = v.type};
+    struct pack_draft draft = {.x = x, .stored.type = head_form(v.type, v.flags)};
     if (!pack_of_rows(&draft, backup_body(elements), &v)) return false;
     union collection_head words = head_words_get(&v), derived;
     v.flags |= COLLECTION_FLAG_PACKED;

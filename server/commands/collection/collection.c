@@ -235,7 +235,7 @@ void collection_save_until(struct collection *c, uint64_t expire_ms)
         head.payload.size = pack_draft_encode(&c->pack, &c->head.trailer, bytes);
         if (c->pack.count != c->head.count || head.payload.size == 0) element_missing(c);
     } else {
-        head.payload.size = head_words_put(c->type, &c->head, bytes);
+        head.payload.size = head_words_put(head_form(c->type, c->flags), &c->head, bytes);
         if (c->tail.size > 0) memcpy(bytes + head.payload.size, c->tail.data, c->tail.size);
         head.payload.size += c->tail.size;
     }
@@ -463,7 +463,7 @@ static void spill(struct collection *c)
     for (uint32_t i = MUTANT(spill_drops_first); i < c->pack.count; i++) {
         struct pack_item item = pack_draft_item(&c->pack, i);
         for (uint32_t k = 0; k < pack_rows_of_item(c->type); k++) {
-            pack_row(c->type, tags[k], &item, pack_draft_place(&c->pack, i), memory, &row);
+            pack_row(c->pack.stored.type, tags[k], &item, pack_draft_place(&c->pack, i), memory, &row);
             put_spilled(c, row);
         }
     }

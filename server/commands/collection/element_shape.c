@@ -101,7 +101,7 @@ size_t head_words_put(enum value_type type, const union collection_head *words, 
 union collection_head head_words_get(const struct value *head)
 {
     union collection_head words = {0};
-    size_t count = head_words(head->type, value_has_field_deadlines(head));
+    size_t count = head_words(head_form(head->type, head->flags), value_has_field_deadlines(head));
     for (size_t i = 0; i < count && (i + 1) * WORD_BYTES <= head->payload.size; i++)
         words.words[i] = le64_get(head->payload.data + i * WORD_BYTES);
     return words;

@@ -57,7 +57,16 @@ union collection_head {
     };
 };
 
-/* Returns the size of what it wrote. */
+/* In the flags of a set: it has had a member that is no integer while it was small. Its head and its pack then have the
+ * form of a hash's, whose values are empty, so that its members are numbered in the order of their arrival. */
+enum { COLLECTION_FLAG_NUMBERED = 1 };
+/* Returns the type whose form of head and pack a collection has. */
+static inline enum value_type head_form(enum value_type type, uint8_t flags)
+{
+    return type == VALUE_SET && (flags & COLLECTION_FLAG_NUMBERED) != 0 ? VALUE_HASH : type;
+}
+
+/* `type` is the head's form. Returns the size of what it wrote. */
 size_t head_words_put(enum value_type type, const union collection_head *words, uint8_t *to);
 /* Of a head that is no pack. Words that it lacks are 0. */
 union collection_head head_words_get(const struct value *head);

@@ -14,7 +14,7 @@ enum {
     HASH_BYTES = 4,
     /* Redis's defaults for its compact encodings. */
     COMPACT_COUNT_MAX = 512,
-    COMPACT_ZSET_COUNT_MAX = 128,
+    COMPACT_ZSET_COUNT_MAX = 128, /* also of a numbered set */
     COMPACT_BYTES_MAX = 64,
     SAMPLE_ROWS = 16, /* a random member is one of so many neighbours, which evens out the gaps between hashes */
     FEW_MEMBERS = 64  /* are all read to choose among them */
@@ -55,9 +55,11 @@ bool member_remove(struct collection *c, struct kv_slice name)
 void member_weigh(struct collection *c, struct kv_slice name, struct kv_slice value)
 {
     int64_t number;
-    bool fits = c->type == VALUE_SET ? kv_parse_i64(name, &number)
-                                     : name.size <= COMPACT_BYTES_MAX && value.size <= COMPACT_BYTES_MAX;
-    if (!fits || c->head.count > (c->type == VALUE_ZSET ? COMPACT_ZSET_COUNT_MAX : COMPACT_COUNT_MAX))
+    enum value_type form = head_form(c->type, c->flags);
+    bool fits = form == VALUE_SET ? kv_parse_i64(name, &number)
+                                  : name.size <= COMPACT_BYTES_MAX && value.size <= COMPACT_BYTES_MAX;
+    if (!fits ||
+        c->head.count > (c->type == VALUE_ZSET || form != c->type ? COMPACT_ZSET_COUNT_MAX : COMPACT_COUNT_MAX))
         c->flags |= COLLECTION_FLAG_LARGE;
 }
 
@@ -111,6 +113,19 @@ static int sequence_order(const void *a, const void *b)
     uint32_t first = le32_get(((const struct member *)a)->payload.data);
     uint32_t second = le32_get(((const struct member *)b)->payload.data);
     return (first > second) - (first < second);
+}
+
+/* Members without a number come first: integers by their values, and then the others by their names. */
+static int set_order(const void *a, const void *b)
+{
+    const struct member *first = a, *second = b;
+    int64_t number;
+    bool has_number[] = {first->payload.size >= MEMBER_SEQUENCE_BYTES, second->payload.size >= MEMBER_SEQUENCE_BYTES};
+    if (has_number[0] || has_number[1])
+        return has_number[0] == has_number[1] ? sequence_order(a, b) : has_number[0] - has_number[1];
+    bool is_integer[] = {kv_parse_i64(first->name, &number), kv_parse_i64(second->name, &number)};
+    if (is_integer[0] != is_integer[1]) return is_integer[1] - is_integer[0];
+    return is_integer[0] ? integer_order(a, b) : kv_slice_cmp(first->name, second->name);
 }
 
 static int score_order(const void *a, const void *b)
@@ -188,7 +203,8 @@ struct members members_all(struct collection *c)
     if (fields_have_deadlines(c) && fields_may_be_due(c)) drop_due(c, &all);
     if (!exec_is_running(c->x)) return (struct members){0};
     if ((c->flags & COLLECTION_FLAG_LARGE) != 0 || all.count < 2) return all;
-    if (c->type == VALUE_SET) members_sort_integers(all);
+    if (head_form(c->type, c->flags) == VALUE_SET) members_sort_integers(all);
+    else if (c->type == VALUE_SET) qsort(all.at, all.count, sizeof *all.at, set_order);
     else qsort(all.at, all.count, sizeof *all.at, c->type == VALUE_HASH ? sequence_order : score_order);
     return all;
 }
@@ -234,6 +250,54 @@ uint64_t members_count_common(struct collection *const *sets, uint32_t count, ui
         common += k == count;
     }
     return common;
+}
+
+/* ---- adding to a set ---- */
+
+static void put_numbered(struct collection *c, const struct element_key *key)
+{
+    uint8_t sequence[MEMBER_SEQUENCE_BYTES];
+    le32_put(sequence, (uint32_t)c->head.next_sequence++);
+    element_put(c, key, kv_slice(sequence, sizeof sequence), kv_slice(NULL, 0));
+}
+
+/* A set of integers gets another member. Rows stay as they are, but a pack is made anew in the other form. */
+static void begin_numbers(struct collection *c)
+{
+    struct members all = {0};
+    c->flags |= COLLECTION_FLAG_NUMBERED;
+    if (!c->is_packed || !pack_draft_begin(&c->pack)) return;
+    all.at = upkeep_alloc(c->x, (c->pack.count + 1) * sizeof *all.at);
+    for (; all.at != NULL && all.count < c->pack.count; all.count++)
+        all.at[all.count] = (struct member){.name = pack_draft_item(&c->pack, (uint32_t)all.count).name};
+    members_sort_integers(all);
+    c->pack = (struct pack_draft){.x = c->x, .stored.type = VALUE_HASH};
+    for (size_t i = 0; i < all.count; i++) {
+        struct element_key key;
+        member_key(c, all.at[i].name, &key);
+        put_numbered(c, &key);
+    }
+}
+
+void member_add_to_set(struct collection *c, const struct element_key *key, struct kv_slice name, bool keeps_order)
+{
+    int64_t number;
+    bool is_of_integers = (c->flags & (COLLECTION_FLAG_NUMBERED | COLLECTION_FLAG_LARGE)) == 0;
+    bool stays_small = name.size <= COMPACT_BYTES_MAX && c->head.count < COMPACT_ZSET_COUNT_MAX;
+    if (is_of_integers && stays_small && entry_has(c->x, ENTRY_LISTPACKS) && !kv_parse_i64(name, &number))
+        begin_numbers(c);
+    bool needs_number = c->is_packed || (keeps_order && (c->flags & COLLECTION_FLAG_LARGE) == 0);
+    if ((c->flags & COLLECTION_FLAG_NUMBERED) != 0 && needs_number) put_numbered(c, key);
+    else element_put(c, key, kv_slice(NULL, 0), kv_slice(NULL, 0));
+    c->head.count++;
+    member_weigh(c, name, kv_slice(NULL, 0));
+}
+
+void members_sort_for_set(struct members m)
+{
+    if (m.count < 2 || m.count > COMPACT_ZSET_COUNT_MAX) return;
+    for (size_t i = 0; i < m.count; i++) m.at[i].payload.size = 0;
+    qsort(m.at, m.count, sizeof *m.at, set_order);
 }
 
 /* ---- random members ---- */

@@ -6,7 +6,7 @@
  * A hash therefore serves as the cursor of a scan, and a random one leads to a random member.
  *
  *   type          payload
- *   set           empty
+ *   set           empty, or in a numbered set (element_shape.h) perhaps a u32 sequence number
  *   hash          u32 sequence number of the field, then its value
  *   sorted set    the score, a little-endian double */
 enum { MEMBER_SEQUENCE_BYTES = 4, MEMBER_SCORE_BYTES = 8 };
@@ -23,6 +23,8 @@ void member_key(struct collection *c, struct kv_slice name, struct element_key *
 void member_key_of_tag(struct collection *c, enum element_tag tag, struct kv_slice name, struct element_key *out);
 /* `payload` may be NULL. Like all that follow, it does not see the due fields of a hash (field_deadlines.h). */
 bool member_get(struct collection *c, struct kv_slice name, struct kv_slice *payload);
+/* Adds a member that the set lacks. With `keeps_order`, a small set lists it behind those that it has. */
+void member_add_to_set(struct collection *c, const struct element_key *key, struct kv_slice name, bool keeps_order);
 /* Deletes the member of a hash or set if it is there. */
 bool member_remove(struct collection *c, struct kv_slice name);
 /* Sets COLLECTION_FLAG_LARGE where Redis would change the encoding. Call it after counting a member that was put. */
@@ -56,6 +58,8 @@ void members_reverse(struct members m);
 void members_sort_by_name(struct members m);
 /* Sorts the members of a set as Redis lists them, if they are few and all integers. */
 void members_sort_integers(struct members m);
+/* Sorts few members as a small set lists those that were added without `keeps_order`. */
+void members_sort_for_set(struct members m);
 
 /* Commands that differ only in the type. */
 void members_reply_count(struct exec *x, struct kv_slice key, enum value_type type);

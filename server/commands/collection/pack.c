@@ -64,7 +64,7 @@ static bool open_deadlines(struct kv_slice *items, struct kv_slice *deadlines, u
 bool pack_open(const struct value *head, struct pack *out, union collection_head *words)
 {
     struct kv_slice payload = head->payload;
-    enum value_type type = head->type;
+    enum value_type type = head_form(head->type, head->flags);
     assert(head_is_pack(head));
     uint8_t options = value_has_field_deadlines(head) ? PACK_DEADLINES : 0;
     if (payload.size <= PACK_OPTIONS_BYTES || payload.size > PACK_BYTES_MAX || payload.data[0] != options) return false;
@@ -117,7 +117,7 @@ bool pack_plain_head(struct value *head, uint8_t memory[sizeof(union collection_
     union collection_head words;
     if (!pack_open(head, &p, &words)) return false;
     head->flags &= (uint8_t)~COLLECTION_FLAG_PACKED;
-    head->payload = kv_slice(memory, head_words_put(head->type, &words, memory));
+    head->payload = kv_slice(memory, head_words_put(p.type, &words, memory));
     return true;
 }
 

@@ -16,6 +16,8 @@
  *   set           name                        the hash of the name; ties by name
  *   sorted set    name, little-endian double  the sortable score; ties by name
  *
+ * A numbered set (element_shape.h) is packed as a hash.
+ *
  * A hash with field deadlines has the option PACK_DEADLINES. Before its items stand a u8 count and, for each such field
  * in their order, the u8 index of its item and its deadline as a varint. Behind them stands the trailer (value.h).
  *

@@ -177,8 +177,12 @@ static void restore_member(struct collection *c, const struct rdb_item *e)
         zset_put(c, e->name, e->score, NULL);
         return;
     }
-    if (c->type == VALUE_HASH) le32_put(sequence, (uint32_t)c->head.next_sequence++);
-    element_put(c, &key, kv_slice(sequence, c->type == VALUE_HASH ? sizeof sequence : 0), e->value);
+    if (c->type == VALUE_SET) {
+        member_add_to_set(c, &key, e->name, true);
+        return;
+    }
+    le32_put(sequence, (uint32_t)c->head.next_sequence++);
+    element_put(c, &key, kv_slice(sequence, sizeof sequence), e->value);
     c->head.count++;
     member_weigh(c, e->name, e->value);
     if (e->time_ms != 0) field_deadline_move(c, e->name, 0, e->time_ms);

@@ -2,6 +2,7 @@
 #include "client/base/map.h"
 #include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/field_deadlines.h"
+#include "server/commands/collection/list.h"
 #include "server/commands/types/string_access.h"
 
 /* Commands on keys as such: count, delete, rename, copy, look inside. */
@@ -145,15 +146,33 @@ void exec_copy(struct exec *x, const struct kv_slice *a, uint32_t n)
 
 enum { EMBEDDED_BYTES_MAX = 44 };
 
-/* What Redis would say of a value with this history (the flags) and these bytes. */
-static const char *encoding(const struct value *v)
+/* Redis keeps a list in one listpack up to 8 KiB, where each element takes about two bytes more than its text. */
+static bool fits_listpack(struct exec *x, const struct exec_entry *list)
 {
+    enum { LISTPACK_BYTES_MAX = 8 << 10, ELEMENT_BYTES = 2 };
+    struct collection c;
+    struct element_cursor cursor;
+    if (!entry_has(x, ENTRY_LISTPACKS) || !collection_open_row(x, kv_key_slice(&list->key), &list->value, &c))
+        return false;
+    uint64_t bytes = c.head.count * ELEMENT_BYTES;
+    if (bytes > LISTPACK_BYTES_MAX) return false;
+    list_cursor_open(&cursor, &c, 0, c.head.count, false);
+    cursor.is_passing = true;
+    for (struct element e; bytes <= LISTPACK_BYTES_MAX && element_next(&cursor, &e);) bytes += e.payload.size;
+    return bytes <= LISTPACK_BYTES_MAX;
+}
+
+/* What Redis would say of a value with this history (the flags) and these bytes. */
+static const char *encoding(struct exec *x, const struct exec_entry *e)
+{
+    const struct value *v = &e->value;
     int64_t number;
     bool is_compact = (v->flags & COLLECTION_FLAG_LARGE) == 0;
     switch (v->type) {
     case VALUE_STRING: break;
-    case VALUE_LIST: return "quicklist";
-    case VALUE_SET: return is_compact ? "intset" : "hashtable";
+    case VALUE_LIST: return fits_listpack(x, e) ? "listpack" : "quicklist";
+    case VALUE_SET:
+        return !is_compact ? "hashtable" : (v->flags & COLLECTION_FLAG_NUMBERED) != 0 ? "listpack" : "intset";
     case VALUE_ZSET: return is_compact ? "listpack" : "skiplist";
     case VALUE_HASH: return is_compact ? "listpack" : "hashtable";
     case VALUE_STREAM: return "stream";
@@ -218,8 +237,7 @@ void exec_object(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (string_size(&e) <= EMBEDDED_BYTES_MAX && !string_join(x, &e)) return;
     if (!e.live)
         resp_put_null(x->reply);
-    else if (which == ENCODING)
-        resp_put_bulk(x->reply, kv_str(encoding(&e.value)));
+    else if (which == ENCODING) resp_put_bulk(x->reply, kv_str(encoding(x, &e)));
     else if (which == REFCOUNT)
         resp_put_integer(x->reply, 1); /* no two keys share a value */
     else reply_use(x, &e.key, which == FREQ);

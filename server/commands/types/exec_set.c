@@ -2,21 +2,14 @@
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/members.h"
 
-/* Sets: members without a payload. */
-
-static void put_new(struct collection *c, const struct element_key *key, struct kv_slice name)
-{
-    element_put(c, key, kv_slice(NULL, 0), kv_slice(NULL, 0));
-    c->head.count++;
-    member_weigh(c, name, kv_slice(NULL, 0));
-}
+/* Sets: members without a value. */
 
 static bool add(struct collection *c, struct kv_slice name)
 {
     struct element_key key;
     member_key(c, name, &key);
     if (element_get(c, &key, NULL)) return false;
-    put_new(c, &key, name);
+    member_add_to_set(c, &key, name, true);
     return true;
 }
 
@@ -202,7 +195,7 @@ static void put_distinct(struct collection *c, struct kv_slice name)
 {
     struct element_key key;
     member_key(c, name, &key);
-    put_new(c, &key, name);
+    member_add_to_set(c, &key, name, c->x->chunks == NULL); /* chunks come in the order of their hashes */
 }
 
 static void store_in_chunks(struct exec *x, struct kv_slice key, struct member_merge *merge, uint32_t source_count,
@@ -234,6 +227,7 @@ static void store_result(struct exec *x, const struct kv_slice *a, uint32_t n, s
     }
     struct members result = operation(x, sets);
     if (!collection_replace(x, a[0], VALUE_SET, &target)) return;
+    if (entry_has(x, ENTRY_LISTPACKS)) members_sort_for_set(result);
     for (size_t i = 0; i < result.count && exec_is_running(x); i++) put_distinct(&target, result.at[i].name);
     resp_put_integer(x->reply, (int64_t)result.count);
     collection_save(&target);

@@ -42,9 +42,9 @@ static void end(void)
 static void run_plain(void)
 {
     uint32_t pack_rows = server_limits.pack_rows;
-    bool may_make_blocks = command.op == KV_OP_XADD || command.op == KV_OP_RESTORE;
-    if (command.op == KV_OP_RESTORE && command.arg_count > 2 && rdb_payload_has_field_deadlines(command.args[2]))
-        may_make_blocks = false;
+    bool may_make_blocks = command.op == KV_OP_XADD;
+    if (command.op == KV_OP_RESTORE && command.arg_count > 2 && command.args[2].size > 0)
+        may_make_blocks = strchr("\x0f\x13\x15", command.args[2].data[0]) != NULL; /* the types of streams */
     plain.feature = may_make_blocks ? PLAIN_LEVEL : packed.feature;
     server_limits.pack_rows = 0;
     ck_assert_msg(model_run(&plain, command.op, command.args, command.arg_count, &plain_reply), "%s", plain.why);
@@ -231,7 +231,7 @@ START_TEST(a_collection_is_one_row_until_it_spills_for_good)
             run(types[t].list, "%s", types[t].listing);
             if (i != types[t].count_max) continue;
             struct model restored;
-            restore(&packed, ENTRY_PACKS, &restored);
+            restore(&packed, packed.feature, &restored);
             ck_assert_uint_eq(bytes_of(&restored), bytes_of(&packed));
             model_clear(&restored);
         }
@@ -287,7 +287,8 @@ static uint64_t next_cursor(void)
 START_TEST(a_cursor_survives_the_spill)
 {
     begin(KV_KEY_HASH);
-    for (uint32_t i = 0; i < 40; i++) run(KV_OP_SADD, "k m%u", i);
+    run(KV_OP_SADD, "k %065u", 0); /* a smaller set is scanned in one step */
+    for (uint32_t i = 1; i < 40; i++) run(KV_OP_SADD, "k m%u", i);
     run(KV_OP_SSCAN, "k 0 COUNT 7");
     uint64_t cursor = next_cursor();
     ck_assert(cursor != 0 && rows_of(&packed, STORE_ELEMENTS) == 0);
