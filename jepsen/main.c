@@ -309,7 +309,9 @@ static int run_all(struct run *r)
 static int usage(void)
 {
     fputs("usage: kvjepsen --workload W --nemesis N [--doors resp|native|mixed] [--seed S] [--seconds T]\n"
-          "                [--nodes N] [--sabotage cut|node|read|lost|stale]..  --dir D --build B   one run; call it through "
+          "                [--order partition|connection]\n"
+          "                [--nodes N] [--sabotage cut|node|read|lost|stale]..  --dir D --build B   one run; call it "
+          "through "
           "jepsen/run\n"
           "       kvjepsen --list workloads|nemeses\n"
           "       kvjepsen --report DIR                         DIR/REPORT.md from DIR/*/result.json\n",
@@ -347,6 +349,7 @@ static bool *sabotage_find(struct run_options *o, const char *name)
     X("workload", VALUE, (o->workload = workload_find(value)) != NULL) \
     X("nemesis", VALUE, (o->nemesis = nemesis_find(value)) != NULL) \
     X("doors", VALUE, doors_find(value, &o->doors)) \
+    X("order", VALUE, check_order_find(value, &o->order)) \
     X("dir", VALUE, strlen(o->dir = value) < NODES_PATH_BYTES - 32 && value[0] == '/') \
     X("build", VALUE, strlen(o->build = value) < NODES_PATH_BYTES && value[0] == '/') \
     X("sabotage", VALUE, sabotage_find(o, value) != NULL && (*sabotage_find(o, value) = true)) \
@@ -386,6 +389,7 @@ int main(int argc, char **argv)
         goto out;
     }
     if (o->workload->is_native) r->options.doors = DOORS_NATIVE;
+    if (o->workload->is_pipelined) r->options.doors = DOORS_RESP;
     if (o->nodes < o->nemesis->nodes_min) {
         fprintf(stderr, "kvjepsen: nemesis %s needs %u nodes, so that a replica has somewhere to go\n", o->nemesis->name, o->nemesis->nodes_min);
         goto out;

@@ -30,6 +30,7 @@ struct run_options {
     const struct workload *workload;
     const struct nemesis_kind *nemesis;
     enum doors doors;
+    enum check_order order;
     uint64_t seed;
     uint32_t seconds; /* of the phase with faults */
     uint32_t nodes;

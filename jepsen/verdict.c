@@ -114,9 +114,9 @@ static json_t *reads_json(const struct run *r)
 static void replay_text(const struct run *r, char *out, size_t size)
 {
     const struct run_options *o = &r->options;
-    snprintf(out, size, "jepsen/run --workload %s --nemesis %s --doors %s --seed %llu --seconds %u --nodes %u",
+    snprintf(out, size, "jepsen/run --workload %s --nemesis %s --doors %s --seed %llu --seconds %u --nodes %u%s%s",
              o->workload->name, o->nemesis->name, doors_text(o->doors), (unsigned long long)o->seed, o->seconds,
-             o->nodes);
+             o->nodes, o->order != 0 ? " --order " : "", o->order != 0 ? check_order_text(o->order) : "");
 }
 
 static bool result_write(const struct run *r, const struct summary *s, const char *verdict, bool passed)
@@ -194,7 +194,8 @@ int run_judge(struct run *r)
     if (h == NULL || history_load(h, path, why, sizeof why) != KV_OK) {
         run_fail(r, "%s", why);
     } else {
-        check_history(h, &(struct check_options){.model = r->options.workload->model}, &result);
+        check_history(h, &(struct check_options){.model = r->options.workload->model, .order = r->options.order},
+                      &result);
         if (!summarize(r, h, &s)) run_fail(r, "out of memory");
         if (s.ok == 0) run_fail(r, "not one operation succeeded");
     }

@@ -19,7 +19,6 @@ struct resp {
     struct kv_buf in, out;
     enum resp_state state;
     uint32_t node; /* index */
-    uint32_t replies; /* to what was asked; all but the last acknowledge MULTI or a queued command */
     bool is_selecting; /* no operation is sent before that is answered: it might run in `default` */
     bool is_asked, is_writing, is_ending;
     const char *lost; /* why the connection was given up */
@@ -49,11 +48,12 @@ static void on_close(struct env_conn *c, enum kv_err err)
     kv_buf_clear(&s->in);
     w->run->env->ops->timer_stop(w->run->env, &s->timer);
     if (!s->is_ending) timer_set(s, REDIAL_NS);
-    if (!s->is_asked) return;
-    s->is_asked = false;
-    struct answer a = {.outcome = op_only_reads(&w->op) ? HISTORY_FAIL : HISTORY_INFO,
-                       .error = s->lost != NULL ? s->lost : "connection closed by the node"};
-    if (!s->is_ending) worker_answer(w, &a);
+    while (s->is_asked && !s->is_ending) {
+        struct answer a = {.outcome = op_only_reads(&w->op) ? HISTORY_FAIL : HISTORY_INFO,
+                           .error = s->lost != NULL ? s->lost : "connection closed by the node"};
+        worker_answer(w, &a);
+        s->is_asked = w->is_asking;
+    }
 }
 
 static void send_out(struct resp *s)
@@ -77,7 +77,6 @@ static void on_open(struct env_conn *c, enum kv_err err)
     if (!s->is_selecting) return;
     kv_buf_clear(&s->out);
     kv_buf_append_text(&s->out, "SELECT " WORKLOAD_KEYSPACE "\r\n");
-    s->replies = 1;
     send_out(s);
 }
 
@@ -104,8 +103,8 @@ static void answer(struct resp *s, const struct resp_value *v, struct kv_slice w
     struct worker *w = s->worker;
     struct answer a = {.outcome = HISTORY_OK};
     char words[RECORDER_ERROR_BYTES];
-    s->is_asked = false;
-    w->run->env->ops->timer_stop(w->run->env, &s->timer);
+    s->is_asked = w->behind_count > 0;
+    if (!s->is_asked) w->run->env->ops->timer_stop(w->run->env, &s->timer);
     if (v->type == RESP_ERROR) {
         answer_error(w, v->text, &a, words);
     } else if (w->op.f == HISTORY_TXN) {
@@ -132,38 +131,46 @@ static enum kv_err reply_next(struct kv_slice *in, struct resp_value *v)
     return err;
 }
 
-static void on_bytes(struct env_conn *c, struct kv_slice bytes)
+/* Handles the replies to the oldest open operation, or to SELECT. Returns true if those to the next may follow. */
+static bool take_replies(struct resp *s)
 {
-    struct resp *s = container_of(c, struct resp, conn);
-    if (s->state != RESP_OPEN) return;
-    kv_buf_append_slice(&s->in, bytes);
     struct kv_slice in = kv_buf_slice(&s->in), last;
     struct resp_value v;
     enum kv_err err;
-    uint32_t replies = 0;
+    uint32_t replies = 0, steps = s->is_selecting ? 0 : s->worker->op.step_count;
+    uint32_t wanted = steps > 1 ? steps + 2 : 1; /* All but the last acknowledge MULTI or a queued command. */
     do {
         last = in;
         err = reply_next(&in, &v);
-    } while (err == KV_OK && ++replies < s->replies && v.type == RESP_STATUS);
-    if (err == KV_BUSY && !s->in.failed) return;
+    } while (err == KV_OK && ++replies < wanted && v.type == RESP_STATUS);
+    if (err == KV_BUSY && !s->in.failed) return false;
     if (err == KV_OK && s->is_selecting) {
         s->is_selecting = false;
         s->worker->run->env->ops->timer_stop(s->worker->run->env, &s->timer);
         if (v.type != RESP_STATUS) give_up(s, "SELECT was refused");
         kv_buf_clear(&s->in);
-        return;
+        return false;
     }
-    if (err == KV_OK && replies < s->replies) {
+    if (err == KV_OK && replies < wanted) {
         give_up(s, "MULTI or a queued command was refused");
-        return;
+        return false;
     }
-    if (err != KV_OK || !s->is_asked || in.size != 0) { /* one operation is open, so its replies and no more */
+    if (err != KV_OK || !s->is_asked || (in.size != 0 && s->worker->behind_count == 0)) {
         run_fail(s->worker->run, "worker %u: node %u sent what is no reply", s->worker->number, s->node + 1);
         give_up(s, "malformed reply");
-        return;
+        return false;
     }
-    answer(s, &v, last); /* v points into s->in */
-    kv_buf_clear(&s->in);
+    answer(s, &v, kv_slice(last.data, last.size - in.size)); /* v points into s->in */
+    kv_buf_consume(&s->in, s->in.size - in.size);
+    return s->in.size > 0;
+}
+
+static void on_bytes(struct env_conn *c, struct kv_slice bytes)
+{
+    struct resp *s = container_of(c, struct resp, conn);
+    if (s->state != RESP_OPEN) return;
+    kv_buf_append_slice(&s->in, bytes);
+    while (take_replies(s)) continue;
 }
 
 static void timer_fire(struct env_timer *t)
@@ -229,9 +236,7 @@ static void put_steps(struct resp *s, const struct op *op)
         resp_put_bulk(&s->out, kv_str(kv_op_info(c.op)->name));
         for (uint32_t k = 0; k < c.arg_count; k++) resp_put_bulk(&s->out, c.args[k]);
     }
-    if (op->step_count == 1) return;
-    put_command(&s->out, 1, (const char *[]){"EXEC"});
-    s->replies += 1 + op->step_count;
+    if (op->step_count > 1) put_command(&s->out, 1, (const char *[]){"EXEC"});
 }
 
 static void resp_ask(struct worker *w)
@@ -242,7 +247,6 @@ static void resp_ask(struct worker *w)
     snprintf(value, sizeof value, "%lld%s", (long long)op->value, op->f == HISTORY_APPEND ? "," : "");
     snprintf(ttl, sizeof ttl, "%u", op->ttl_ms);
     kv_buf_clear(&s->out);
-    s->replies = 1;
     switch (op->f) {
     case HISTORY_READ: put_command(&s->out, 2, (const char *[]){"GET", op->key}); break;
     case HISTORY_WRITE:
@@ -254,6 +258,7 @@ static void resp_ask(struct worker *w)
     case HISTORY_APPEND: put_command(&s->out, 3, (const char *[]){"APPEND", op->key, value}); break;
     case HISTORY_TXN: put_steps(s, op); break;
     }
+    for (uint32_t i = 0; i < w->behind_count; i++) put_steps(s, &w->behind[i]);
     s->is_asked = true;
     send_out(s);
 }

@@ -154,6 +154,25 @@ static void ask(struct worker *w)
     w->door->ask(w);
 }
 
+/* A pipeline begins after the one before it has ended, so the history may treat each as a connection of its own. */
+static void ask_pipeline(struct worker *w)
+{
+    struct run *r = w->run;
+    struct chooser *ch = &w->chooser;
+    w->behind = &ch->script[ch->script_next];
+    w->behind_count = ch->script_count - ch->script_next;
+    ch->script_next = ch->script_count;
+    w->process = r->process_next;
+    for (uint32_t i = 0; i <= w->behind_count; i++) {
+        const struct op *op = i == 0 ? &w->op : &w->behind[i - 1];
+        struct history_event invoke = {
+            .process = process_new(r), .connection = w->process, .type = HISTORY_INVOKE, .f = op->f, .key = op->key};
+        recorder_event(&r->recorder, &invoke, op_value(op));
+    }
+    w->is_asking = true;
+    w->door->ask(w);
+}
+
 static uint32_t door_sharers(const struct run *r, const struct door *d)
 {
     uint32_t n = 0;
@@ -182,7 +201,8 @@ static void worker_fire(struct env_timer *t)
         return;
     }
     w->op = *plan_next(&r->plan, &w->chooser);
-    ask(w);
+    if (r->plan.workload->is_pipelined) ask_pipeline(w);
+    else ask(w);
 }
 
 /* Also corrects the answer by what the replies of the steps say. */
@@ -244,6 +264,13 @@ void worker_answer(struct worker *w, const struct answer *given)
     record(w, a->outcome, a->stale_ms, value);
     if (a->outcome == HISTORY_OK && w->op.f == HISTORY_READ) r->recorder.reads[w->op.level]++;
     if (a->error != NULL) recorder_error(&r->recorder, a->error);
+    if (w->behind_count > 0) {
+        w->op = *w->behind++;
+        w->behind_count--;
+        w->process++;
+        w->is_asking = true;
+        return;
+    }
     if (a->outcome == HISTORY_INFO) w->process = process_new(r);
     if (a->outcome == HISTORY_OK && r->plan.workload->shape == SHAPE_NUMBER) learn(w, a);
     if (a->outcome == HISTORY_OK && w->op.ttl_ms != 0) expiry_written(w);

@@ -2,8 +2,8 @@
 #define JEPSEN_WORKER_H
 #include "jepsen/clients/workload.h"
 
-/* A client: one operation at a time, each recorded before it is sent and when its outcome is
- * known. Worker C dials from 127.0.1.C, so that a cut between nodes is no cut of clients.
+/* A client: one operation or one pipeline at a time, each operation recorded before it is sent and when its outcome
+ * is known. Worker C dials from 127.0.1.C, so that a cut between nodes is no cut of clients.
  *
  * The run has two parts for it: plan_next() until told to stop, then the final reads: every key
  * once through every door in use, asked again until answered. */
@@ -29,7 +29,7 @@ struct door { /* door_native.c, door_resp.c */
     const char *name;
     bool (*open)(struct worker *w); /* false: out of memory */
     bool (*is_ready)(const struct worker *w);
-    /* Sends w->op; worker_answer() follows exactly once, later. */
+    /* Sends w->op and those pipelined behind it. Later, worker_answer() follows exactly once for each, in order. */
     void (*ask)(struct worker *w);
     void (*close)(struct worker *w); /* no callback of its runs after this */
 };
@@ -44,7 +44,9 @@ struct worker {
     int64_t process;
     struct chooser chooser;
     struct env_timer timer; /* think time */
-    struct op op;
+    struct op op;           /* the oldest that is not answered */
+    const struct op *behind; /* those that are pipelined behind it, with the process numbers after `process` */
+    uint32_t behind_count;
     bool is_asking, is_reading_final;
     uint32_t final_next; /* index of a key, then by steps of how many share the door */
 };
@@ -57,6 +59,7 @@ void workers_read_final(struct run *r);
 bool workers_have_read(struct run *r);
 void workers_close(struct run *r);
 
+/* Answers w->op. If w->is_asking stays true, w->op is now the next of the pipeline. */
 void worker_answer(struct worker *w, const struct answer *a);
 bool doors_find(const char *name, enum doors *out);
 const char *doors_text(enum doors d);

@@ -161,6 +161,8 @@ static const struct workload workloads[] = {
     {"ids", "blocks of unique ids by increments", SHAPE_NUMBER, 250, .choose = choose_ids},
     {"txn", "transactions that append to and read lists in several partitions", SHAPE_LIST, 100, .choose = choose_txn,
      .crosses = true},
+    {"pipeline", "pipelined appends, reads and transactions keep their connection's order", SHAPE_LIST, 100,
+     .choose = choose_pipeline, .needs_partitions = true, .is_pipelined = true},
     {"bank", "transfers between accounts in different partitions, and reads of all", SHAPE_NUMBER, UINT32_MAX,
      .choose = choose_bank, .model = CHECK_BANK, .crosses = true},
     {"queue", "RPUSH and LPOP: each element is delivered once, in order", SHAPE_NUMBER, 250, .choose = choose_queue,
@@ -191,6 +193,20 @@ const struct workload *workload_find(const char *name)
 
 /* ---- the plan ---- */
 
+static uint16_t slot_of_tag(uint32_t number)
+{
+    char tag[24];
+    snprintf(tag, sizeof tag, "t%u", number);
+    return kv_slot(kv_str(tag));
+}
+
+static uint32_t next_tag_in_slot(uint32_t number)
+{
+    uint16_t slot = slot_of_tag(number);
+    while (slot_of_tag(++number) != slot) continue;
+    return number;
+}
+
 /* Gives each lane its own partition of a cluster with eight, whose nodes cut the slots into equal runs. */
 void plan_init(struct plan *p, const struct workload *w, struct env *env, uint64_t seed)
 {
@@ -198,14 +214,13 @@ void plan_init(struct plan *p, const struct workload *w, struct env *env, uint64
     bool taken[KV_PARTITIONS_DEFAULT] = {false};
     for (uint32_t i = 0; i < LANES; i++)
         for (;;) {
-            char tag[24];
             p->lanes[i].tag = (uint32_t)(kv_random_next(&seed) % 1000);
-            snprintf(tag, sizeof tag, "t%u", p->lanes[i].tag);
-            uint32_t partition = kv_slot(kv_str(tag)) / (KV_SLOTS / KV_PARTITIONS_DEFAULT);
+            uint32_t partition = slot_of_tag(p->lanes[i].tag) / (KV_SLOTS / KV_PARTITIONS_DEFAULT);
             if (taken[partition]) continue;
             taken[partition] = true;
             break;
         }
+    for (uint32_t i = 1; w->is_pipelined && i < LANES; i += 2) p->lanes[i].tag = next_tag_in_slot(p->lanes[i - 1].tag);
 }
 
 const struct op *plan_next(struct plan *p, struct chooser *ch)

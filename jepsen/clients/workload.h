@@ -9,11 +9,7 @@
  * search of the checker short. All choices follow from the run's seed.
  *
  * The values a history shows are those of tools/check: numbers, lists of numbers, null. */
-enum { LANES = 4,
-       KEY_BYTES = 40,
-       SCRIPT_MAX = 2,
-       STEPS_MAX = 4,
-       CART_ELEMENTS_MAX = 100 };
+enum { LANES = 4, KEY_BYTES = 40, SCRIPT_MAX = 8, STEPS_MAX = 4, CART_ELEMENTS_MAX = 100 };
 #define WORKLOAD_KEYSPACE "ap" /* of workloads in an AP keyspace; the others use `default` */
 enum shape { SHAPE_NUMBER,
              SHAPE_BITS,
@@ -101,6 +97,7 @@ struct workload {
     const struct ap_keyspace *ap; /* NULL: it runs in `default` */
     bool crosses;                 /* its transactions span partitions */
     bool needs_partitions;        /* it compares keys of different partitions, without transactions */
+    bool is_pipelined;            /* Redis clients send each script at once. Lanes share slots in pairs. */
     bool is_native;               /* Redis clients have no such commands */
 };
 

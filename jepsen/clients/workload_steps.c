@@ -38,6 +38,21 @@ void choose_txn(struct plan *p, struct chooser *ch)
     }
 }
 
+/* Half of the pipelines have only plain commands, because a transaction makes its neighbours wait. */
+void choose_pipeline(struct plan *p, struct chooser *ch)
+{
+    bool is_plain = below(ch, 2) == 0;
+    for (uint64_t left = 1 + below(ch, SCRIPT_MAX); left > 0; left--) {
+        if (!is_plain && below(ch, 3) == 0) {
+            choose_txn(p, ch);
+            continue;
+        }
+        uint32_t lane = lane_choose(p, ch);
+        if (below(ch, 2) == 0) single(p, ch, STEP_GET, lane, 0);
+        else single(p, ch, STEP_APPEND, lane, p->lanes[lane].next_value++);
+    }
+}
+
 /* One account in each lane, for the whole run. They begin absent, which counts as 0, and may be overdrawn. */
 void choose_bank(struct plan *p, struct chooser *ch)
 {

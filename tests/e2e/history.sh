@@ -35,6 +35,13 @@ says '^violation: G2-item' "$T/out"
 says 'T2 -rw-> T1: T2 missed' "$T/out"
 check $H/txn/bad/G-single-realtime.stale-read.jsonl -o json
 expect "a cycle in JSON" '["G-single-realtime","realtime","rw"]' "$(jq -c '[.anomaly, .cycle[].type]' "$T/out")"
+sed 's/{a}last/{b}last/' $H/txn/bad/G-single-connection.second-write-seen-first.jsonl >"$T/across.jsonl"
+code "writes to two slots, by the order of partitions" 0 "$T/across.jsonl" --order partition
+code "by the order of the connection" 4 "$T/across.jsonl" --order connection
+says 'T1 -connection-> T2: T1 was sent before T2 on connection 1' "$T/out"
+code "no such order" 2 "$T/across.jsonl" --order random
+sed 's/"connection":1/"connection":"a"/' "$T/across.jsonl" >"$T/named.jsonl"
+code "a connection that is no number" 2 "$T/named.jsonl"
 code "no such file" 2 "$T/nothing.jsonl"
 code "a model that does not fit" 2 $H/register/good/sequential.jsonl --model set
 code "no such model" 2 $H/register/good/sequential.jsonl --model queue

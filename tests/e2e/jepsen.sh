@@ -44,7 +44,7 @@ grep -q "ownership: key .* 0 times" "$T/lost.log" || die "a key that is gone goe
 echo "ok: a key that was read and is gone fails the run"
 
 # In the workloads with checkers of their own, a spoilt final read is found, and nothing else.
-for workload in txn bank queue ap-set ap-counter ap-cart ap-strict; do
+for workload in txn pipeline bank queue ap-set ap-counter ap-cart ap-strict; do
     jepsen --workload $workload --nemesis kill --sabotage read >"$T/$workload.log"
     expect "a spoilt $workload run exits as a violation" 4 $?
     expect "and for no other reason" 0 "$(jq '.failures | length' "$T/run/result.json")"

@@ -43,6 +43,7 @@ static int usage(FILE *out)
           "  --nodes N       1, 3 or 5 .. (drawn from the seed)\n"
           "  --roles         no node need have all roles (else in some of the seeds)\n"
           "  --keep-limits   no seed shrinks limits\n"
+          "  --order SCOPE   workload connections demands the order of a partition (default) or connection\n"
           "  --clients N     at most so many clients (8)\n"
           "  --faults A,B    only these kinds may happen; none: no faults\n"
           "  --workloads A,B run these beside the single-key clients; all, none (drawn from the seed)\n"
@@ -113,6 +114,7 @@ static bool number_in(const char *text, uint64_t low, uint64_t high, uint32_t *o
     X("clients", VALUE, number_in(value, 1, WORKLOAD_CLIENTS_MAX, &a->run.swarm.clients_max)) \
     X("faults", VALUE, faults_parse(a->run.only = value, &a->run.swarm.faults)) \
     X("workloads", VALUE, workload_set_parse(a->run.swarm.workloads = value, &(uint32_t){0})) \
+    X("order", VALUE, check_order_find(value, &a->run.swarm.order)) \
     X("skip-faults", VALUE, skips_parse(value, a->run.skips.faults, SWARM_FAULTS_MAX)) \
     X("skip-ops", VALUE, skips_parse(value, a->run.skips.ops, SWARM_OPS_MAX)) \
     X("until", VALUE, (a->until = sim_mark_find(value)) != SIM_MARK_COUNT) \

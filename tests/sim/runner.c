@@ -114,6 +114,7 @@ void replay_print(const struct run_options *o, uint64_t seed, FILE *out)
     if (o->swarm.roles) fputs(" --roles", out);
     if (o->swarm.keeps_limits) fputs(" --keep-limits", out);
     if (o->swarm.workloads != NULL) fprintf(out, " --workloads %s", o->swarm.workloads);
+    if (o->swarm.order != 0) fprintf(out, " --order %s", check_order_text(o->swarm.order));
     if (o->only != NULL) fprintf(out, " --faults %s", o->only);
     skips_print(" --skip-faults ", o->skips.faults, SWARM_FAULTS_MAX, out);
     skips_print(" --skip-ops ", o->skips.ops, SWARM_OPS_MAX, out);

@@ -3,6 +3,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/marks.h"
 #include "tests/sim/workloads/workload_set.h"
+#include "tools/check/check.h"
 #include <stdio.h>
 
 /* One seed, one story: a cluster, clients and faults drawn from the seed; a phase under
@@ -73,6 +74,7 @@ struct swarm_options {
     uint32_t clients_max;            /* WORKLOAD_CLIENTS_MAX or fewer */
     const char *workloads;           /* as workload_set_parse() reads it; NULL: drawn */
     bool keeps_limits;               /* no seed shrinks them */
+    enum check_order order;          /* that the workload `connections` demands */
     const char *log_levels;
     const char *history_path; /* NULL, or where the history goes */
     struct sim_trace *trace;

@@ -40,6 +40,24 @@ bool check_model_find(const char *text, enum check_model *m)
     return false;
 }
 
+static const char *const order_texts[] = {[CHECK_ORDER_PARTITION] = "partition",
+                                          [CHECK_ORDER_CONNECTION] = "connection"};
+
+const char *check_order_text(enum check_order order)
+{
+    return order_texts[order];
+}
+
+bool check_order_find(const char *text, enum check_order *order)
+{
+    for (size_t i = 0; i < sizeof order_texts / sizeof order_texts[0]; i++) {
+        if (strcmp(text, order_texts[i]) != 0) continue;
+        *order = (enum check_order)i;
+        return true;
+    }
+    return false;
+}
+
 /* The model that has operation `f`; CHECK_INFER: any (read). */
 static enum check_model model_of(enum history_f f)
 {
@@ -193,7 +211,7 @@ void check_history(const struct history *h, const struct check_options *o, struc
         snprintf(out->why, sizeof out->why, "out of memory");
         goto out;
     }
-    if (o->model == CHECK_INFER || o->model == CHECK_LIST) txn_check(h, judged, out);
+    if (o->model == CHECK_INFER || o->model == CHECK_LIST) txn_check(h, o->order, judged, out);
     if (out->verdict != CHECK_VALID) goto out;
     for (uint32_t i = 0; i < h->op_count; i++) starts[h->ops[i].key + 1] += !judged[i];
     for (uint32_t k = 1; k <= h->key_count; k++) starts[k] += starts[k - 1];

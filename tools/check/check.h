@@ -33,15 +33,25 @@ enum check_verdict {
 };
 enum { CHECK_LIMIT_DEFAULT = 20000000 };
 
+/* Which acknowledged transactions of one connection must take effect in the order in which they were sent. The first
+ * value is the default of kvctl, the simulator and the fault tests, so it must be what kvd promises. */
+enum check_order : uint8_t {
+    /* Two that write to one hash slot, which always lies in one partition; and two that use one key, unless both only
+     * read it. */
+    CHECK_ORDER_PARTITION,
+    CHECK_ORDER_CONNECTION /* All of them. */
+};
+
 struct check_options {
     enum check_model model; /* CHECK_INFER: each key by the operations on it */
+    enum check_order order;
     uint64_t limit;         /* states of the search per key; 0 = CHECK_LIMIT_DEFAULT */
     bool (*stop)(void *);   /* NULL, or asked now and then: true ends the search of a key undecided */
     void *stop_arg;
     bool no_shrink; /* the whole key as failing sub-history */
 };
 struct check_edge {   /* why one transaction must precede another */
-    const char *kind; /* "ww", "wr", "rw" or "realtime" */
+    const char *kind; /* "ww", "wr", "rw", "realtime" or "connection" */
     char why[200];
 };
 struct check_result {
@@ -71,4 +81,6 @@ void check_print_json(const struct history *h, const struct check_result *r, FIL
 const char *check_verdict_text(enum check_verdict v);
 const char *check_model_text(enum check_model m);
 bool check_model_find(const char *text, enum check_model *m);
+const char *check_order_text(enum check_order order);
+bool check_order_find(const char *text, enum check_order *order);
 #endif

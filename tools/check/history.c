@@ -135,6 +135,7 @@ static enum kv_err invoke(struct history *h, const struct history_event *e, uint
     if (!grow((void **)&h->ops, &h->op_capacity, h->op_count, sizeof *h->ops)) return KV_NO_SPACE;
     struct history_op *op = &h->ops[h->op_count];
     *op = (struct history_op){.process = e->process, .f = e->f, .outcome = HISTORY_INFO, .call = h->event_count, .ret = HISTORY_NEVER, .completed = HISTORY_NEVER, .call_line = line, .call_ns = e->time_ns, .level = e->f == HISTORY_READ ? e->level : HISTORY_STRONG, .stale_ms = e->stale_ms};
+    op->connection = e->f == HISTORY_TXN ? e->connection : 0;
     if (!key_find(h, e->key == NULL ? "" : e->key, &op->key)) return KV_NO_SPACE;
     op->value = e->value == NULL ? json_null() : json_incref(e->value);
     o->op = h->op_count++;

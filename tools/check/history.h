@@ -18,7 +18,10 @@
  * read: what it returned, null for an absent key. The ok of an incr may carry
  * [delta, result], then the result is checked too. A read's `level` in its invoke is bounded or any, else (absent,
  * linearizable, lease) it must be linearizable; `stale_ms` says how old a bounded one may be: what was asked, and in the
- * completion what the reply claims, of which the lesser holds. */
+ * completion what the reply claims, of which the lesser holds.
+ *
+ * The invoke of a txn may name a `connection`, a number from 1 on. The transactions of one connection were sent in the
+ * order of their invokes. Those that are open at the same time are a pipeline, and each has a process of its own. */
 enum history_f {
     HISTORY_READ,
     HISTORY_WRITE,
@@ -50,10 +53,12 @@ struct history_event {
     uint64_t time_ns;
     enum history_level level; /* of the invoke of a read */
     uint32_t stale_ms;        /* of a bounded read; 0 in a completion: it claims to be current */
+    int64_t connection;       /* of the invoke of a txn; 0: none */
 };
 
 struct history_op { /* an invoke and its completion */
     int64_t process;
+    int64_t connection; /* 0: none */
     enum history_f f;
     enum history_type outcome;    /* OK, FAIL or INFO */
     uint32_t key;                 /* index into keys */

@@ -64,6 +64,7 @@ static enum kv_err event_read(struct loader *l, const json_t *o, uint32_t line, 
     const json_t *time = json_object_get(o, "time");
     if (json_is_string(process)) return KV_OK; /* the nemesis */
     const json_t *level = json_object_get(o, "level"), *stale = json_object_get(o, "stale_ms");
+    const json_t *connection = json_object_get(o, "connection");
     struct loaded x = {.line = line, .index = json_integer_value(index)};
     bool indexed = index != NULL && !json_is_null(index);
     const char *wrong = NULL;
@@ -83,6 +84,9 @@ static enum kv_err event_read(struct loader *l, const json_t *o, uint32_t line, 
     else if (stale != NULL && !json_is_null(stale) &&
              (!json_is_integer(stale) || json_integer_value(stale) < 0 || json_integer_value(stale) > UINT32_MAX))
         wrong = "stale_ms: milliseconds are needed";
+    else if (x.event.f == HISTORY_TXN && connection != NULL && !json_is_null(connection) &&
+             json_integer_value(connection) < 1)
+        wrong = "connection: a number from 1 on is needed";
     else if (l->count > 0 && indexed != l->indexed)
         wrong = indexed ? "index: the events before have none" : "index: is missing, the events before have one";
     if (wrong != NULL) {
@@ -95,6 +99,7 @@ static enum kv_err event_read(struct loader *l, const json_t *o, uint32_t line, 
     }
     if (!loader_grow(l)) return KV_NO_SPACE;
     x.event.process = json_integer_value(process);
+    x.event.connection = json_integer_value(connection);
     x.event.time_ns = (uint64_t)json_integer_value(time);
     x.event.stale_ms = json_is_integer(stale) ? (uint32_t)json_integer_value(stale) : x.event.type == HISTORY_INVOKE ? 0
                                                                                                                      : UINT32_MAX;
@@ -195,7 +200,7 @@ static enum kv_err load_edn(struct loader *l, FILE *f, uint32_t *line, char *why
         }
         size_t got = fread(into, 1, 65536, f);
         kv_buf_commit(&all, got);
-        if (got == 0) break;
+        if (feof(f) || ferror(f)) break;
     }
     const char *at = (const char *)kv_buf_slice(&all).data, *end = at == NULL ? at : at + all.size;
     if (err == KV_OK && ferror(f)) err = KV_IO;
@@ -242,7 +247,11 @@ enum kv_err history_load(struct history *h, const char *path, char *why, size_t 
     second = first == EOF ? EOF : fgetc(f);
     while (second != EOF && isspace(second)) second = fgetc(f);
     bool json = first == EOF || (first == '{' && (second == '"' || second == '}'));
-    rewind(f);
+    if (fseek(f, 0, SEEK_SET) != 0) {
+        snprintf(why, why_size, "%s: %s", path, strerror(errno));
+        fclose(f);
+        return KV_IO;
+    }
     char reason[256] = "";
     uint32_t line = 0;
     struct loader l = {0};
@@ -270,6 +279,7 @@ void history_write_json(FILE *out, uint64_t index, const struct history_event *e
     if (e->value == NULL || json_dumpf(e->value, out, JSON_ENCODE_ANY | JSON_COMPACT) != 0) fputs("null", out);
     if (e->level != HISTORY_STRONG) fprintf(out, ",\"level\":\"%s\"", level_text(e->level));
     if (e->level == HISTORY_BOUNDED) fprintf(out, ",\"stale_ms\":%u", (unsigned)e->stale_ms);
+    if (e->connection != 0) fprintf(out, ",\"connection\":%lld", (long long)e->connection);
     fprintf(out, ",\"time\":%llu}\n", (unsigned long long)e->time_ns);
 }
 
@@ -287,6 +297,7 @@ void history_write_edn(FILE *out, uint64_t index, const struct history_event *e)
     edn_write(out, e->value);
     if (e->level != HISTORY_STRONG) fprintf(out, ", :level :%s", level_text(e->level));
     if (e->level == HISTORY_BOUNDED) fprintf(out, ", :stale_ms %u", (unsigned)e->stale_ms);
+    if (e->connection != 0) fprintf(out, ", :connection %lld", (long long)e->connection);
     fprintf(out, ", :time %llu}\n", (unsigned long long)e->time_ns);
 }
 
@@ -324,6 +335,7 @@ void history_save(const struct history *h, FILE *out, bool edn)
             .time_ns = places[i].ret ? op->ret_ns : op->call_ns,
             .level = op->level,
             .stale_ms = op->stale_ms,
+            .connection = places[i].ret ? 0 : op->connection,
         };
         /* What only the reply knew is not in the invoke. */
         if (!places[i].ret && op->f == HISTORY_READ) e.value = NULL;

@@ -79,7 +79,7 @@ static bool read_check(struct txn_analysis *a, struct txn_step *read)
     return true;
 }
 
-void txn_check(const struct history *h, bool *judged, struct check_result *out)
+void txn_check(const struct history *h, enum check_order order, bool *judged, struct check_result *out)
 {
     uint32_t first = 0;
     while (first < h->op_count && h->ops[first].f != HISTORY_TXN) first++;
@@ -88,7 +88,7 @@ void txn_check(const struct history *h, bool *judged, struct check_result *out)
     out->model = CHECK_LIST;
     out->key = h->ops[first].key;
 
-    struct txn_analysis a = {.history = h, .result = out};
+    struct txn_analysis a = {.history = h, .order = order, .result = out};
     bool good = txn_parse(&a, judged);
     for (uint32_t i = 0; good && i < a.key_count; i++) good = order_infer(&a, &a.keys[i]);
     for (uint32_t i = 0; good && i < a.step_count; i++) good = !a.steps[i].is_read || read_check(&a, &a.steps[i]);

@@ -2,7 +2,8 @@
 #define CHECK_TXN_H
 #include "tools/check/check.h"
 
-/* Strict serializability of list-append transactions, by the method of Elle (Kingsbury and Alvaro).
+/* Strict serializability of list-append transactions, by the method of Elle (Kingsbury and Alvaro). The serial
+ * order must also keep the order of each connection (enum check_order).
  *
  * The value of a "txn" event is a list of steps: ["append", key, element] or ["r", key, list]. The list is null in an
  * invoke; in an ok, null is the empty list. No element may be appended to one key twice, except after a fail.
@@ -19,5 +20,5 @@ bool txn_steps_match(const json_t *invoked, const json_t *completed);
 
 /* The part of check_history() that judges transactions, together with the single appends and reads of their keys.
  * Sets judged[i] for each such operation i. Time and memory are about linear in the size of the history. */
-void txn_check(const struct history *h, bool *judged, struct check_result *out);
+void txn_check(const struct history *h, enum check_order order, bool *judged, struct check_result *out);
 #endif

@@ -7,7 +7,14 @@
  *
  * Junctions keep the number of edges linear: one for each transaction leads to all that were invoked from then on,
  * and one for each key leads to the writers of its unobserved appends. */
-enum dependency { WW = 1, WR = 2, RW = 4, REALTIME = 8, EVERY_DEPENDENCY = WW | WR | RW | REALTIME };
+enum dependency {
+    WW = 1,
+    WR = 2,
+    RW = 4,
+    REALTIME = 8,
+    CONNECTION = 16,
+    EVERY_DEPENDENCY = WW | WR | RW | REALTIME | CONNECTION
+};
 
 struct builder {
     struct txn_analysis *analysis;
@@ -48,6 +55,11 @@ static void add_realtime(struct builder *b)
         uint32_t later = first_invoked_after(h, h->ops[txn].ret);
         if (later < count) depend(b, txn, count + later, REALTIME, NULL);
     }
+}
+
+static void add_connection(void *builder, uint32_t earlier, uint32_t later)
+{
+    depend(builder, earlier, later, CONNECTION, NULL);
 }
 
 static void precede_unobserved(struct builder *b, uint32_t from, const struct txn_key *key, enum dependency kind)
@@ -98,6 +110,7 @@ static void build(struct builder *b)
         append->next_unobserved = append->key->unobserved;
         append->key->unobserved = append;
     }
+    if (!txn_connection_order(a, add_connection, b)) b->graph.failed = true;
     add_realtime(b);
     add_anti_dependencies(b);
     for (uint32_t i = 0; i < a->step_count; i++) {
@@ -122,11 +135,12 @@ static const char *anomaly_of(const struct graph_edge *cycle, uint32_t length)
         kinds |= cycle[i].kind;
         anti_dependencies += cycle[i].kind == RW;
     }
-    bool realtime = (kinds & REALTIME) != 0;
-    if (anti_dependencies > 1) return realtime ? "G2-item-realtime" : "G2-item";
-    if (anti_dependencies == 1) return realtime ? "G-single-realtime" : "G-single";
-    if ((kinds & WR) != 0) return realtime ? "G1c-realtime" : "G1c";
-    return realtime ? "G0-realtime" : "G0";
+    static const char *const names[][3] = {{"G0", "G0-realtime", "G0-connection"},
+                                           {"G1c", "G1c-realtime", "G1c-connection"},
+                                           {"G-single", "G-single-realtime", "G-single-connection"},
+                                           {"G2-item", "G2-item-realtime", "G2-item-connection"}};
+    uint32_t row = anti_dependencies > 1 ? 3 : anti_dependencies == 1 ? 2 : (kinds & WR) != 0;
+    return names[row][(kinds & CONNECTION) != 0 ? 2 : (kinds & REALTIME) != 0];
 }
 
 /* `from` and `to` are the numbers of the two transactions in the report. */
@@ -136,6 +150,12 @@ static void explain(const struct txn_analysis *a, struct graph_edge edge, uint32
     if (edge.kind == REALTIME) {
         out->kind = "realtime";
         snprintf(out->why, sizeof out->why, "T%u completed before T%u was invoked", from, to);
+        return;
+    }
+    if (edge.kind == CONNECTION) {
+        out->kind = "connection";
+        snprintf(out->why, sizeof out->why, "T%u was sent before T%u on connection %lld", from, to,
+                 (long long)a->history->ops[edge.from].connection);
         return;
     }
     const struct txn_step *append = &a->steps[edge.label];
@@ -179,7 +199,13 @@ static bool report(struct txn_analysis *a, const struct graph_edge *cycle, uint3
 bool txn_check_cycles(struct txn_analysis *a)
 {
     /* The fewer kinds of edges a cycle needs, the weaker the isolation level that it already violates. */
-    static const uint32_t subgraphs[] = {WW, WW | WR, WW | WR | RW, WW | REALTIME, WW | WR | REALTIME};
+    static const uint32_t subgraphs[] = {WW,
+                                         WW | WR,
+                                         WW | WR | RW,
+                                         WW | REALTIME,
+                                         WW | WR | REALTIME,
+                                         WW | WR | RW | REALTIME,
+                                         WW | WR | RW | CONNECTION};
     uint32_t count = a->history->op_count;
     struct graph_edge *cycle = calloc(count, sizeof *cycle);
     if (cycle == NULL) return txn_out_of_memory(a);

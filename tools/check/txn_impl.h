@@ -28,6 +28,7 @@ struct txn_key {
 
 struct txn_analysis {
     const struct history *history;
+    enum check_order order;
     struct check_result *result;
     struct txn_step *steps; /* by transaction; without the reads of those that are not ok */
     struct txn_key *keys;
@@ -40,6 +41,11 @@ struct txn_analysis {
 bool txn_parse(struct txn_analysis *a, bool *judged);
 bool txn_check_cycles(struct txn_analysis *a);
 bool txn_out_of_memory(struct txn_analysis *a);
+
+/* Reports pairs of transactions that one connection orders. Their transitive closure is all that a->order demands,
+ * and their number is linear. Returns false if memory runs out. */
+typedef void txn_order_visitor(void *context, uint32_t earlier, uint32_t later);
+[[nodiscard]] bool txn_connection_order(const struct txn_analysis *a, txn_order_visitor *visit, void *context);
 
 /* Sets *append to the step that appended `element` to `key`, or to NULL. */
 bool txn_find_append(struct txn_analysis *a, const struct txn_key *key, const json_t *element,

@@ -71,6 +71,9 @@ int history_check_run(struct kvctl *k, const struct args *a, const char *const *
     if (model != NULL && !check_model_find(model, &o.model))
         return kvctl_usage(k, "--model %.40s: not register, counter, set, list, bank, queue, eventual or quorum",
                            model);
+    const char *order = args_get(a, "order");
+    if (order != NULL && !check_order_find(order, &o.order))
+        return kvctl_usage(k, "--order %.40s: not partition or connection", order);
     if (limit != NULL && !limit_parse(limit, &deadline_ns))
         return kvctl_usage(k, "--limit %.40s: not a duration, as 60s", limit);
     if (ckd_add(&deadline_ns, deadline_ns, now_ns())) deadline_ns = UINT64_MAX;

@@ -25,6 +25,7 @@
     X(adaptive, 20, "the bank in an adaptive keyspace, whose partitions its transfers merge")                          \
     X(order, 20, "pipelines that arrive slowly, beside splits, merges and large commands; writes stay in order")       \
     X(pipelines, 25, "pipelines of reads, writes, MULTIs and scripts; a read sees just the writes before it")          \
+    X(connections, 25, "pipelines over shared lists; strict serializability in the order of each connection")          \
     X(databases, 20, "a numbered database: SETs pipelined behind FLUSHDB survive it; SELECT on starting nodes")        \
     X(budgets, 20, "changing budgets and policies; a key is evicted only if its keyspace asked for it")                \
     X(archive, 15, "archivers that crash and compete; a restore to any moment holds each transfer whole or not")       \

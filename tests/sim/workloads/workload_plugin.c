@@ -162,7 +162,7 @@ bool workload_has_crossed(struct workload_context *x, uint32_t keyspace)
 void workload_check_history(struct workload_context *x, const struct history *h)
 {
     struct check_result r;
-    check_history(h, &(struct check_options){.limit = CHECK_STATES_MAX}, &r);
+    check_history(h, &(struct check_options){.order = x->swarm->o.order, .limit = CHECK_STATES_MAX}, &r);
     if (r.verdict == CHECK_UNDECIDED) {
         x->swarm->out->undecided = true;
     } else if (r.verdict != CHECK_VALID) {
@@ -171,6 +171,7 @@ void workload_check_history(struct workload_context *x, const struct history *h)
         assert(f != NULL);
         check_print(h, &r, "history", f);
         fclose(f);
+        if (r.cycle != NULL) check_print(h, &r, "history", stderr); /* A cycle seldom fits into the text. */
         workload_fail(x, "%s", text);
     }
     check_result_free(&r);

@@ -62,7 +62,8 @@ void workload_check_rows(struct workload_context *x, uint32_t keyspace);
 /* For check(). Some node has coordinated a transaction across partitions since it started, or one of the keyspace's
  * first partitions has been split or merged. */
 bool workload_has_crossed(struct workload_context *x, uint32_t keyspace);
-/* For check(). Fails the seed unless the history (tools/check/history.h) is linearizable. */
+/* For check(). Fails the seed unless the history (tools/check/history.h) is linearizable, and its connections
+ * keep the order that `kvsim --order` demands. */
 struct history;
 void workload_check_history(struct workload_context *x, const struct history *h);
 /* For check(). Fails the seed unless every Raft replica of the key stores that string, or no row if it is NULL. */
