@@ -72,7 +72,7 @@ static enum path path_of(const struct request *r, const struct kv_key_rule *rule
 /* True: a higher folder has taken the request. */
 static bool is_intercepted(struct request *r, const struct op_handler *handler)
 {
-    if (kv_op_has(r->body.op, KV_CMD_POPS) && r->w->routers->pop(r)) return true;
+    if ((kv_op_has(r->body.op, KV_CMD_POPS) || r->is_probed) && r->w->routers->pop(r)) return true;
     return handler->refuse != NULL && handler->refuse(r);
 }
 

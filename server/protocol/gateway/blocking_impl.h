@@ -72,6 +72,7 @@ struct blocking { /* worker.blocking; made when it is first needed */
 
 /* Finds or adds the key. It lasts while a link or an ask refers to it. NULL: out of memory. */
 struct blocked_key *blocked_key_of(struct worker *w, uint32_t keyspace, struct kv_slice name, struct blocked_want want);
+bool blocked_key_has_clients(const struct blocked_key *k);
 void blocked_key_touch(struct blocked_key *k); /* the next blocking_run() looks at it */
 /* An internal request about the key, which is its owner. NULL: there is no room now. */
 struct request *blocked_key_request(struct blocked_key *k, enum kv_op op, const struct kv_slice *args, uint32_t count);

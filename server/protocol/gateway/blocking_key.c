@@ -70,14 +70,14 @@ static void key_free(struct blocked_key *k)
     free(k);
 }
 
-static bool has_clients(const struct blocked_key *k)
+bool blocked_key_has_clients(const struct blocked_key *k)
 {
     return !kv_list_is_empty(&k->links[0]) || !kv_list_is_empty(&k->links[1]);
 }
 
 static bool is_used(const struct blocked_key *k)
 {
-    return has_clients(k) || k->is_polling || k->is_reading || k->ask_count > 0;
+    return blocked_key_has_clients(k) || k->is_polling || k->is_reading || k->ask_count > 0;
 }
 
 void blocked_key_touch(struct blocked_key *k)
@@ -122,7 +122,7 @@ static void polled(struct request *r, const struct kv_reply *reply)
         k->is_worth_trying = !has_changed || type.number == k->want.type || blocked_want_hears_removal(k->want);
         k->news = ++k->w->blocking->clock;
         k->has_sleepers = true;
-        k->owes_turn = has_changed && k->is_worth_trying && !has_clients(k);
+        k->owes_turn = has_changed && k->is_worth_trying && !blocked_key_has_clients(k);
     }
     blocked_key_touch(k);
 }
@@ -178,7 +178,7 @@ static void admit_crowded(struct worker *w)
         struct blocked_key *k = container_of(at, struct blocked_key, in_crowded);
         assert(!k->is_polling);
         k->room_ns = worker_event_now_ns(w) + KV_MS(ROOM_MS);
-        if (has_clients(k)) key_poll(k, false);
+        if (blocked_key_has_clients(k)) key_poll(k, false);
     }
 }
 
@@ -195,7 +195,7 @@ static void key_run(struct blocked_key *k)
 {
     if (!k->w->stopping) blocked_wake(k);
     probes_read(k);
-    if (!k->is_polling && !kv_list_is_linked(&k->in_resting) && has_clients(k)) key_want_poll(k);
+    if (!k->is_polling && !kv_list_is_linked(&k->in_resting) && blocked_key_has_clients(k)) key_want_poll(k);
     else if (!k->is_polling && k->owes_turn && has_room(k->w)) key_poll(k, true);
     k->owes_turn = false;
     if (k->wants_read || k->has_sleepers || !kv_list_is_empty(&k->asks))

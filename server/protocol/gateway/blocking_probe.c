@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "client/wire/txn.h"
 #include "server/cluster/keyspaces.h"
 #include "server/protocol/gateway/blocking_command.h"
 #include "server/protocol/gateway/blocking_impl.h"
@@ -193,10 +194,21 @@ static void go_on(struct request *r)
     request_reroute(r);
 }
 
+/* Returns how many pops are to share the write, or 0 for a single pop. */
+static uint32_t batch_size(const struct probe *p, const struct blocked_key *k)
+{
+    if (k->want.type == VALUE_STREAM || blocked_key_has_clients(k)) return 0;
+    int64_t size = k->spare / p->command.count;
+    if (size > 1 + p->gate->pop_copies) size = 1 + p->gate->pop_copies;
+    return size > 1 ? (uint32_t)size : 0;
+}
+
 static void claim(struct probe *p, struct blocked_key *k)
 {
     struct request *r = p->pop;
     stop_asking(p);
+    p->gate->pop_batch = batch_size(p, k);
+    if (p->gate->pop_batch > 0) p->command.count *= p->gate->pop_batch;
     k->spare -= p->command.count;
     k->claimed += p->command.count;
     k->offer = k->spare;
@@ -276,6 +288,34 @@ static bool probe_start(struct request *r)
     return true;
 }
 
+/* Turns the pop into a transaction that runs it `count` times, and routes that. */
+static void route_as_batch(struct request *r, uint32_t count)
+{
+    struct kv_txn_command commands[BLOCKING_BATCH_MAX];
+    assert(count > 1 && count <= BLOCKING_BATCH_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        commands[i] = (struct kv_txn_command){r->body.op, r->body.args, r->body.arg_count};
+    struct kv_txn_body body = {.commands = commands, .command_count = count};
+    struct kv_buf encoded = {0};
+    kv_txn_encode(&body, &encoded);
+    if (encoded.failed) {
+        kv_buf_free(&encoded);
+        request_fail(r, KV_BUSY, "out of memory");
+        return;
+    }
+    struct kv_slice args[] = {kv_txn_first_key(&body), kv_buf_slice(&encoded)};
+    void *pop_memory = r->memory;
+    r->memory = NULL;
+    r->body.op = KV_OP_TXN;
+    r->body.args = args;
+    r->body.arg_count = 2;
+    r->body.is_poll = false;
+    bool is_owned = request_own(r);
+    free(pop_memory);
+    kv_buf_free(&encoded);
+    if (is_owned) request_reroute(r);
+}
+
 bool blocking_probe(struct request *r)
 {
     bool was_probed = r->is_probed;
@@ -289,10 +329,14 @@ bool blocking_probe(struct request *r)
         request_fail(r, KV_CLOSED, "the connection is closing");
         return true;
     }
-    if (gate_of(r)->pop_keys == 0) return false;
+    const struct gate *g = gate_of(r);
+    bool is_batch = !kv_op_has(r->body.op, KV_CMD_POPS);
+    if (is_batch || (g->pop_keys == 0 && g->pop_batch == 0)) return false;
     if (!request_own(r)) return true;
-    blocking_command_narrow(&r->body, r->memory, gate_of(r)->pop_keys);
-    return false;
+    if (g->pop_keys > 0) blocking_command_narrow(&r->body, r->memory, g->pop_keys);
+    if (g->pop_batch == 0) return false;
+    route_as_batch(r, g->pop_batch);
+    return true;
 }
 
 bool blocking_probe_cancel(struct gate *g)

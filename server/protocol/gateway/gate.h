@@ -82,6 +82,8 @@ struct gate {
     bool is_resending; /* set by the gate: that command's write may have been applied, so it is sent in any case */
     bool needs_all_keys; /* set by the gate: that command's next attempt is not narrowed (blocking_probe.h) */
     uint32_t pop_keys;   /* set by the probe: the last pop was narrowed to so many keys; 0: it was not */
+    uint32_t pop_copies; /* Set by the gate: so many identical pops may share the commit of this attempt. */
+    uint32_t pop_batch;  /* Set by the probe: the last write was a batch of so many pops; 0: it was a single pop. */
     struct probe *probe; /* kept by blocking_probe.c */
 };
 

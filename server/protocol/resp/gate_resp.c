@@ -1,5 +1,5 @@
-#include "server/protocol/gateway/traffic.h"
 #include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/gateway/traffic.h"
 #include "server/protocol/resp/gate_resp_blocking.h"
 #include "server/protocol/resp/gate_resp_database.h"
 #include "server/protocol/resp/gate_resp_listener.h"
@@ -11,6 +11,7 @@
 #include "server/protocol/resp/gate_resp_unsupported.h"
 #include "server/protocol/resp/order.h"
 #include "server/protocol/resp/poll.h"
+#include "server/protocol/resp/pop_batch.h"
 #include "server/protocol/resp/send_away.h"
 #include "server/protocol/sentinel/sentinel.h"
 #include <assert.h>
@@ -335,7 +336,9 @@ static enum kv_err dispatch_traced(struct gate *g, const struct kv_slice *args, 
 {
     uint64_t commands = g->commands;
     struct resp_selection selection = resp_selection(resp_conn(g));
-    enum kv_err err = dispatch(g, args, n);
+    enum kv_err err = KV_OK;
+    if (resp_conn(g)->pop_batch.answered > 0) pop_batch_skip(g, args[0]);
+    else err = dispatch(g, args, n);
     const struct worker *w = resp_worker(g);
     if (w != NULL && changes_are_wanted(w, CHANGES_COMMANDS) && err == KV_OK && g->commands != commands)
         resp_trace(g, resp_database_shown(g, selection), args, n);
@@ -380,6 +383,7 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
                 return g->closing ? KV_OK : err;
             }
             if (c->lookup.covered_bytes > 0) c->lookup.covered_bytes -= p->at;
+            if (c->blocked != NULL) g->pop_copies = pop_batch_count_copies(g, rest, p->at);
             break;
         case RESP_REFUSED:
         case RESP_BROKEN:

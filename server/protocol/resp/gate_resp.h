@@ -162,6 +162,10 @@ struct resp_conn { /* gate->state */
         bool has_found;       /* that pop took something */
         bool is_pipelining;   /* commands have overlapped since that pop began */
     } polls;
+    struct resp_pop_batch { /* pop_batch.h */
+        uint32_t answered;  /* The next so many commands of the input have their replies already. */
+        size_t reply_bytes; /* The expected size of a pop's reply is a maximum that decays; 0 before the first. */
+    } pop_batch;
     struct resp_consumer { /* of its latest blocking XREADGROUP, and when its group should hear of it again */
         uint64_t hash, due_ns;
     } consumer;

@@ -8,6 +8,7 @@
 #include "server/protocol/gateway/blocking.h"
 #include "server/protocol/gateway/blocking_probe.h"
 #include "server/protocol/gateway/host.h"
+#include "server/protocol/resp/pop_batch.h"
 
 /* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. Only the
  * first counts against rate limits. A timeout never interrupts one, so an element that was popped is always sent.
@@ -70,6 +71,7 @@ void resp_blocking_reset(struct gate *g)
     if (b == NULL) return;
     resp_conn(g)->blocked = NULL;
     g->is_parked = g->is_resending = false;
+    g->pop_batch = 0;
     tell_unblocker(b, false);
     blocked_end(&b->base);
     if (b->sent_type != 0) g->services->env->ops->timer_stop(g->services->env, &b->receipt_timer);
@@ -149,15 +151,24 @@ static bool may_resend(const struct resp_blocked *b)
     return worker_event_now_ns(w) + w->config->resp_deadline < b->sent_ns + KV_MS(KV_REPEAT_MS_MAX);
 }
 
-static void finish_uncertain(struct resp_blocked *b, struct kv_reply failure)
+/* Ends the command, and the other pops of its batch, with the error of a write that may have taken effect. */
+static void fail_batch(struct resp_blocked *b, const struct kv_reply *failure)
 {
+    struct gate *g = b->gate;
     struct kv_buf line = {0};
-    failure.applied = KV_APPLIED_MAYBE;
-    resp_error_of(b->gate, &failure, true, &line);
+    uint32_t count = g->pop_batch;
+    resp_error_of(g, failure, true, &line);
     kv_buf_append_u8(&line, 0);
     if (line.failed) cancel(b);
     else finish(b, (const char *)line.data);
+    for (uint32_t i = 1; i < count && !line.failed; i++) pop_batch_answer(g, kv_str((const char *)line.data));
     kv_buf_free(&line);
+}
+
+static void finish_uncertain(struct resp_blocked *b, struct kv_reply failure)
+{
+    failure.applied = KV_APPLIED_MAYBE;
+    fail_batch(b, &failure);
 }
 
 /* Lets the group note a consumer that has found nothing. It reads the consumer's history from the end on, so however
@@ -187,10 +198,11 @@ static void attempt(struct resp_blocked *b)
     while (b->unresolved < b->keys.count && !kv_slice_eq(*stream_id(b, b->unresolved), kv_str("$"))) b->unresolved++;
     b->is_resolving = b->unresolved < b->keys.count;
     blocked_try(&b->base);
+    b->gate->pop_copies = 0; /* A client that has waited takes one element in its turn. */
     if (!b->is_resolving) {
         b->request.is_poll = !b->is_in_doubt && kv_op_writes(b->request.op);
         if (b->request.is_poll) identify(b);
-        if (!b->is_in_doubt) b->gate->pop_keys = 0;
+        if (!b->is_in_doubt) b->gate->pop_keys = b->gate->pop_batch = 0;
         submit(b, &b->request);
         return;
     }
@@ -258,7 +270,7 @@ static bool outlasts(struct resp_blocked *b, const struct kv_reply *failure)
         blocked_rest(&b->base, true);
         return true;
     }
-    if (!b->is_in_doubt) return false;
+    if (!is_in_doubt || (!b->is_in_doubt && b->gate->pop_batch == 0)) return false;
     finish_uncertain(b, *failure);
     return true;
 }
@@ -337,9 +349,9 @@ static void found_nothing(struct resp_blocked *b)
     else blocked_rest(&b->base, may_be_old);
 }
 
-bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
+static bool attempt_replied(struct resp_blocked *b, const struct kv_reply *reply)
 {
-    struct resp_blocked *b = resp_conn(g)->blocked;
+    struct gate *g = b->gate;
     if (b->unblock_reply != NULL && has_taken_nothing(b, reply)) {
         unblock(b, b->unblock_reply);
         return true;
@@ -366,8 +378,63 @@ bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
         return true;
     }
     if (reply->err != KV_OK && outlasts(b, reply)) return true;
+    if (reply->err == KV_OK && kv_op_writes(b->request.op)) pop_batch_note_reply(resp_conn(g), reply->value.size);
     resp_blocking_reset(g);
     return false;
+}
+
+/* ---- batches ---- */
+
+/* Answers the pops that found an element. `replies` are those behind the first. */
+static void finish_batch(struct resp_blocked *b, struct kv_slice first, struct kv_slice replies)
+{
+    struct gate *g = b->gate;
+    uint64_t id = b->request.id;
+    size_t largest = first.size;
+    resp_blocking_reset(g);
+    resp_slot_answer(g, id, first);
+    for (struct kv_slice next; (next = pop_batch_next_reply(&replies)).size > 0 && !is_null(next);) {
+        if (next.size > largest) largest = next.size;
+        pop_batch_answer(g, next);
+    }
+    pop_batch_note_reply(resp_conn(g), largest);
+}
+
+/* A limit may refuse a transaction and allow a single pop, so the command gets no error before it has run alone. */
+static void retry_alone(struct resp_blocked *b)
+{
+    b->gate->pop_batch = 0;
+    b->owes_attempt = true;
+    pop_batch_back_off(resp_conn(b->gate));
+    if (b->unblock_reply != NULL) unblock(b, b->unblock_reply);
+    else if (!is_registered(b)) finish(b, OUT_OF_MEMORY);
+    else blocked_hurry(&b->base);
+}
+
+static bool batch_replied(struct resp_blocked *b, const struct kv_reply *reply)
+{
+    if (reply->err != KV_OK) {
+        bool is_refused = !b->is_in_doubt && reply->applied != KV_APPLIED_MAYBE;
+        if (!is_refused || reply->err == KV_CLOSED || resp_is_outage(reply->err)) return attempt_replied(b, reply);
+        retry_alone(b);
+        return true;
+    }
+    struct kv_slice replies = reply->value;
+    struct resp_value header;
+    if (resp_next(&replies, SIZE_MAX, &header) != KV_OK) { /* The dedup record of a resent batch lacks the replies. */
+        fail_batch(b, reply);
+        return true;
+    }
+    struct kv_slice first = pop_batch_next_reply(&replies);
+    if (is_null(first)) return attempt_replied(b, &(struct kv_reply){.id = reply->id, .value = first});
+    finish_batch(b, first, replies);
+    return true;
+}
+
+bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply)
+{
+    struct resp_blocked *b = resp_conn(g)->blocked;
+    return g->pop_batch > 0 ? batch_replied(b, reply) : attempt_replied(b, reply);
 }
 
 /* ---- the command ---- */

@@ -3,7 +3,8 @@
 #include "server/protocol/resp/gate_resp.h"
 
 /* BLPOP and its kin, and XREAD and XREADGROUP with BLOCK, as a loop over attempts that never wait. While
- * resp_conn.blocked is set, that command is the only one open on the connection. */
+ * resp_conn.blocked is set, that command is the only one open on the connection. Its first attempt may also serve
+ * identical pops behind it (pop_batch.h). */
 
 /* As resp_submit(), for a command with KV_CMD_BLOCKS. */
 enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request);

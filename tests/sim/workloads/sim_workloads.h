@@ -7,6 +7,7 @@
     X(feed, 20, "a change feed through splits, merges and moves; no gap and no repeat")                                \
     X(queue, 20, "a job queue on lists, a sorted set and a stream; no job lost, repeated or overtaken")                \
     X(blocking, 25, "blocking pops and consumer groups; a client that has closed takes no later job")                  \
+    X(pops, 20, "pipelines of identical blocking pops, which share commits; each job arrives once, in order")          \
     X(clocks, 40, "one wall clock a day off, and clock resets; no key or field expires early, and none returns")       \
     X(bank, 20, "transfers across partitions over libkv, with idempotency keys")                                       \
     X(saga, 15, "sagas over two keyspaces: all steps done, or all compensated, each once")                             \

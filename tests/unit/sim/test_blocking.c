@@ -1,4 +1,6 @@
 /* Blocking commands and polls over Redis connections: what they cost, and what a fault at each step does to them. */
+#include "client/wire/resp.h"
+#include "server/core/limits.h"
 #include "server/keys/feed/wakeups.h"
 #include "server/protocol/gateway/blocking_impl.h"
 #include "server/replica/group/group.h"
@@ -262,6 +264,95 @@ START_TEST(a_poll_stops_at_its_first_entry)
 }
 END_TEST
 
+/* ---- pipelined pops ---- */
+
+static void say_repeated(struct client *c, const char *command, uint32_t count, const char *behind)
+{
+    struct kv_buf text = {0};
+    for (uint32_t i = 0; i < count; i++) kv_buf_append_text(&text, command);
+    kv_buf_append(&text, behind, strlen(behind) + 1);
+    say(c, (const char *)text.data);
+    kv_buf_free(&text);
+}
+
+/* `reply` has a '#' for the job's number. */
+static void expect_jobs(struct client *c, const char *reply, uint32_t count)
+{
+    struct kv_buf text = {0};
+    int before = (int)strcspn(reply, "#");
+    for (uint32_t i = 0; i < count; i++) kv_buf_printf(&text, "%.*s%03u%s", before, reply, i, reply + before + 1);
+    kv_buf_append_u8(&text, 0);
+    expect(c, (const char *)text.data);
+    kv_buf_free(&text);
+}
+
+static void push_jobs(const char *push, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        char command[32];
+        (void)snprintf(command, sizeof command, "%s %03u", push, i);
+        ask(1, command);
+    }
+}
+
+static const struct pipelined_pop {
+    const char *push, *pop, *reply;
+} pipelined_pops[] = {
+    {"LPUSH a", "BRPOPLPUSH a b 5\n", "$3\r\n#\r\n"},
+    {"LPUSH a", "BRPOPLPUSH a w 5\n", "$3\r\n#\r\n"},
+    {"RPUSH h", "BLPOP a h w 0\n", "*2\r\n$1\r\nh\r\n$3\r\n#\r\n"},
+    {"ZADD a 1", "BZPOPMIN a 0\n", "*3\r\n$1\r\na\r\n$3\r\n#\r\n$1\r\n1\r\n"},
+};
+
+START_TEST(pipelined_pops_share_entries)
+{
+    enum { JOBS = 200 };
+    const struct pipelined_pop *p = &pipelined_pops[_i / 2];
+    begin(3);
+    push_jobs(p->push, JOBS);
+    struct client *c = dial(_i % 2 == 0 ? leader_of("a") : follower_of("a"));
+    uint64_t before = entries();
+    say_repeated(c, p->pop, JOBS, "");
+    expect_jobs(c, p->reply, JOBS);
+    ck_assert_uint_le(entries() - before, JOBS / 10);
+    end();
+}
+END_TEST
+
+START_TEST(pipelined_pops_stop_at_the_first_that_must_wait)
+{
+    begin(3);
+    push_jobs("LPUSH a", 5);
+    struct client *c = dial(follower_of("a")), *later = dial(follower_of("a"));
+    say_repeated(c, "BRPOPLPUSH a b 0\n", 7, "RPUSH behind 1\n");
+    run_us(300000);
+    expect_jobs(c, "$3\r\n#\r\n", 5);
+    say(later, "BRPOP a 0\n");
+    run_us(300000);
+    ask(1, "LPUSH a 005 next");
+    expect(later, "*2\r\n$1\r\na\r\n$4\r\nnext\r\n"); /* It waited before the seventh pop began. */
+    expect_jobs(c, "$3\r\n#\r\n", 6);
+    ck_assert_str_eq(ask(1, "LLEN behind"), ":0\r\n");
+    kv_buf_clear(&c->in);
+    ask(1, "LPUSH a last");
+    expect(c, "$4\r\nlast\r\n:1\r\n");
+    end();
+}
+END_TEST
+
+START_TEST(pipelined_pops_beyond_the_limits_of_a_transaction_run_alone)
+{
+    begin(3);
+    push_jobs("LPUSH a", 30);
+    server_limits.txn_items = 4;
+    struct client *c = dial(follower_of("a"));
+    say_repeated(c, "BRPOPLPUSH a b 0\n", 30, "");
+    expect_jobs(c, "$3\r\n#\r\n", 30);
+    server_limits = server_limits_default;
+    end();
+}
+END_TEST
+
 /* ---- a fault at each step ---- */
 
 enum fault { FAULT_CUT, FAULT_LOST_REPLY, FAULT_CRASH, FAULTS };
@@ -287,6 +378,8 @@ static const struct story {
 } stories[] = {
     {"RPUSH a job", "LPOP a\n", "$3\r\njob\r\n", ":0\r\n"},
     {"RPUSH a job", "BLPOP a w 0\n", "*2\r\n$1\r\na\r\n$3\r\njob\r\n", ":0\r\n"},
+    {"RPUSH a 5 4 3 2 1", "BRPOPLPUSH a b 0\nBRPOPLPUSH a b 0\nBRPOPLPUSH a b 0\nBRPOPLPUSH a b 0\n",
+     "$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n$1\r\n4\r\n", ":1\r\n"},
     {"LLEN a", "LPOP a\nRPUSH a job\n", "$-1\r\n:1\r\n", ":1\r\n"},
 };
 
@@ -323,6 +416,29 @@ START_TEST(a_pop_in_doubt_is_not_sent_again_for_ever)
     run_us((KV_REPEAT_MS_MAX + UINT64_C(5000)) * 1000);
     ck_assert(has(c, "-UNCERTAIN") && has(c, "(applied: maybe)"));
     RUN_UNTIL(strcmp(ask(leader, "LINDEX a -1"), "$6\r\nsecond\r\n") == 0)
+    end();
+}
+END_TEST
+
+/* Else its later pops would run again, and the elements that they have taken would be lost without a word. */
+START_TEST(each_pop_of_a_batch_in_doubt_is_uncertain)
+{
+    begin_with(3, (struct cluster_options){.replicas = 1, .tune = read_by_leases});
+    uint32_t leader = leader_of("a");
+    struct client *c = dial(leader);
+    push_jobs("LPUSH a", 5);
+    say(c, "BRPOPLPUSH a b 0\n");
+    expect_jobs(c, "$3\r\n#\r\n", 1);
+    for (uint32_t node = 1; node <= 3; node++)
+        if (node != leader) sim_host_pause(cluster_host(cluster, node), KV_MS(KV_REPEAT_MS_MAX + 5000));
+    say_repeated(c, "BRPOPLPUSH a b 0\n", 3, "ECHO end\n");
+    run_us((KV_REPEAT_MS_MAX + UINT64_C(5000)) * 1000);
+    struct kv_slice replies = kv_buf_slice(&c->in);
+    struct resp_value v;
+    for (uint32_t i = 0; i < 3; i++)
+        ck_assert(resp_next(&replies, SIZE_MAX, &v) == KV_OK && memcmp(v.text.data, "UNCERTAIN", 9) == 0);
+    ck_assert(kv_slice_eq(replies, kv_str("$3\r\nend\r\n")));
+    RUN_UNTIL(strcmp(ask(leader, "LINDEX a 0"), "$3\r\n004\r\n") == 0)
     end();
 }
 END_TEST
@@ -567,9 +683,13 @@ int main(void)
     tcase_add_test(t, waiters_outlast_a_pause_beyond_their_probes_deadlines);
     tcase_add_test(t, empty_polls_log_nothing);
     tcase_add_test(t, a_poll_stops_at_its_first_entry);
+    tcase_add_loop_test(t, pipelined_pops_share_entries, 0, 2 * sizeof pipelined_pops / sizeof pipelined_pops[0]);
+    tcase_add_test(t, pipelined_pops_stop_at_the_first_that_must_wait);
+    tcase_add_test(t, pipelined_pops_beyond_the_limits_of_a_transaction_run_alone);
     tcase_add_loop_test(t, a_pop_that_is_sent_again_runs_once_and_in_order, 0,
                         FAULTS * sizeof stories / sizeof stories[0]);
     tcase_add_test(t, a_pop_in_doubt_is_not_sent_again_for_ever);
+    tcase_add_test(t, each_pop_of_a_batch_in_doubt_is_uncertain);
     tcase_add_loop_test(t, no_wakeup_is_lost, 0, FAULTS);
     tcase_add_test(t, news_during_an_attempt_is_kept);
     tcase_add_test(t, a_narrowed_pop_that_loses_its_element_tries_the_other_keys);
