@@ -62,7 +62,7 @@ static void map_done(struct pool_call *w, enum kv_err err, const struct kv_reply
         if (err == KV_OK) err = map_read(c, reply);
         if (err == KV_OK) c->map_node = reply->node;
         if (err == KV_OK) router_learn_admission(c->router, &c->map_from);
-        if (err == KV_VERSION)
+        if (err == KV_VERSION && reply->err == KV_OK)
             (void)snprintf(text, sizeof text, "the cluster was never finalized under " KV_FEATURE_OLDEST_RELEASE);
         else if (err != KV_OK)
             snprintf(text, sizeof text, "%s:%u gave no partitions (%s)", c->map_from.host, (unsigned)c->map_from.port,

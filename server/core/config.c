@@ -289,6 +289,13 @@ static enum kv_err set_number(struct config *c, const struct config_row *row, co
     return KV_OK;
 }
 
+/* The replica port lies far from the others, because a second server on the machine often takes the next free ports. */
+static uint64_t replica_port_of(uint64_t resp)
+{
+    enum { OFFSET = 10005 };
+    return resp == 0 || resp + OFFSET > UINT16_MAX ? 0 : resp + OFFSET;
+}
+
 uint16_t config_cluster_port(uint64_t resp)
 {
     return resp == 0 || resp + 2 > UINT16_MAX ? 0 : (uint16_t)(resp + 2);
@@ -333,7 +340,7 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
         c->resp_sentinel_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 4 ? 0 : c->resp_port + 4;
     if (err == KV_OK && row == &rows[CONFIG_ROW_resp_port] &&
         c->places[CONFIG_ROW_resp_replica_port] == CONFIG_PLACE_DEFAULT)
-        c->resp_replica_port = c->resp_port == 0 || c->resp_port > UINT16_MAX - 5 ? 0 : c->resp_port + 5;
+        c->resp_replica_port = replica_port_of(c->resp_port);
     return err;
 }
 

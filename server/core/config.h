@@ -81,9 +81,9 @@
     X(resp_sentinel_port, "resp.sentinel_port", NUMBER, "7404", 0, 65535,                                              \
       "port for Redis Sentinel clients, with the address and users of the Redis port; if not set, resp.port + 4 if "   \
       "that port is free; 0 turns it off")                                                                             \
-    X(resp_replica_port, "resp.replica_port", NUMBER, "7405", 0, 65535,                                                \
-      "port on which Sentinel lists this node as a replica; if not set, resp.port + 5 if that port is free and the "   \
-      "cluster has other nodes; 0 turns it off")                                                                       \
+    X(resp_replica_port, "resp.replica_port", NUMBER, "17405", 0, 65535,                                               \
+      "port on which Sentinel lists this node as a replica; if not set, resp.port + 10005 if that port is free and "   \
+      "the cluster has other nodes; 0 turns it off")                                                                   \
     X(resp_advertise, "resp.advertise", TEXT, "", 0, 254,                                                              \
       "name or address that Sentinel, MOVED and CLUSTER give for this node; if empty, resp.host if that is on a "      \
       "second network, and else the address that other nodes use")                                                     \

@@ -38,7 +38,7 @@ struct pubsub_change { /* every message to PUBSUB_KEY and the kinds after it */
 struct subscriber {    /* embed it; subscriber_init() first */
     uint32_t keyspace; /* PUBSUB lists the subscriptions that it adds from now on to the users of this one */
     bool hears_own_share; /* of keyspace events: a cluster client subscribes on every node */
-    uint32_t own_zero;    /* the keyspace whose events it hears as those of database 0; 0: `default` */
+    const char *own_zero; /* names the keyspace that it hears as database 0; nullptr or empty: `default` */
     bool (*may_hear)(struct subscriber *s, uint32_t keyspace);
     /* `pattern` is NULL unless it matched by one. Must not subscribe or unsubscribe. *copy is NULL for the first
      * receiver of a message, and keeps its value for the others. */

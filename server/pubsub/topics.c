@@ -3,6 +3,7 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
 #include "server/core/limits.h"
 #include "server/pubsub/pubsub.h"
 
@@ -145,11 +146,16 @@ void subscriber_init(struct subscriber *s, struct worker *w)
     for (int kind = 0; kind < PUBSUB_KINDS; kind++) kv_list_init(&s->subscriptions[kind]);
 }
 
+static bool has_own_zero(const struct subscriber *s)
+{
+    return s->own_zero != nullptr && s->own_zero[0] != '\0';
+}
+
 enum kv_err subscriber_add(struct subscriber *s, enum pubsub_kind kind, struct kv_slice name)
 {
     struct pubsub *p = pubsub_of(s->w);
     if (p == NULL) return KV_NO_MEMORY;
-    p->has_own_zero |= s->own_zero != 0;
+    p->has_own_zero |= has_own_zero(s);
     struct topic *t = topic_find(p, kind, name);
     if (t != NULL && kv_map_get(&s->by_topic, t->id) != NULL) return KV_OK;
     if (s->size_bytes + name.size + SUBSCRIPTION_OVERHEAD_BYTES > SUBSCRIBER_BYTES_MAX) return KV_TOO_BIG;
@@ -318,8 +324,9 @@ static void forget_costly(struct pubsub *p)
 static bool is_for_other_database(const struct subscriber *s, const struct pubsub_message *m)
 {
     const struct pubsub *p = s->w->pubsub;
-    if (p->original != nullptr) return s->own_zero != m->keyspace;
-    return p->is_event && s->own_zero != 0 && m->keyspace == KV_KEYSPACE_DEFAULT;
+    if (p->original == nullptr) return p->is_event && has_own_zero(s) && m->keyspace == KV_KEYSPACE_DEFAULT;
+    const struct kv_keyspace *k = has_own_zero(s) ? keyspaces_find(s->w, m->keyspace) : nullptr;
+    return k == nullptr || !kv_slice_eq(k->name, kv_str(s->own_zero));
 }
 
 /* With `copy` NULL, both only count. */

@@ -1,7 +1,6 @@
 #!/bin/sh
 # The archive: restores to a moment, a standby and its promotion, crashes of the archiver, gaps and damage.
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_REPLICA_PORT=0 # another server takes P + 5
 trap 'BUILD=$B tools/cluster kill all --dir "$T/far" >/dev/null 2>&1; (exit $ended_with); cleanup' EXIT
 ended_with=1
 export KVD_ARCHIVE_BACKLOG=2MiB KVD_DOCTOR_ARCHIVE_AGE=4s

@@ -2,7 +2,6 @@
 # An archive under a careless operator: an emptied primary, an adoption, a lost keyspace, damage and a slow restore.
 # test: soak seconds=400
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_REPLICA_PORT=0 # another server takes P + 5
 sites_kill() { for site in far spare; do BUILD=$B tools/cluster kill all --dir "$T/$site" >/dev/null 2>&1; done; }
 trap 'sites_kill; (exit $ended_with); cleanup' EXIT
 ended_with=1

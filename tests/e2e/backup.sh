@@ -2,7 +2,6 @@
 # Backups of three nodes under transactions restore onto one node with every type, deadline and keyspace, and the bank's
 # total. A damaged backup restores nothing. One survivor of a crash rebuilds a cluster.
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_REPLICA_PORT=0 # another server takes P + 5
 client() { # VERB PORT [STOP_FILE]
     verb=$1
     shift

@@ -8,7 +8,6 @@ if [ -z "${KVD_TEST_NAMESPACE:-}" ]; then
     exec env KVD_TEST_NAMESPACE=1 unshare -rm sh "$0" "$@"
 fi
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_REPLICA_PORT=0 # another server takes P + 5
 let_go() {
     status=$?
     umount -l "$T/small"

@@ -2,7 +2,6 @@
 # test: soak
 # Backups on a real S3 server. It needs SeaweedFS's `weed` in PATH; conda-forge has it.
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_REPLICA_PORT=0 # another server takes P + 5
 command -v weed >/dev/null || { echo "skipped: no weed in PATH" && exit 0; }
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "up"
 rm -f "$port_lock" && reserve_ports # ten more, for the store

@@ -13,7 +13,7 @@ from pathlib import Path
 from resp_lib import PORT, Redis
 
 NODES = (1, 2, 3)
-CLUSTER, SENTINEL, REPLICA = PORT + 2, PORT + 4, PORT + 5
+CLUSTER, SENTINEL, REPLICA = PORT + 2, PORT + 4, PORT + 10005
 HOME = Path(sys.argv[1])
 
 
@@ -212,7 +212,7 @@ def test_announced_addresses():
     def is_told(host, port, sentinel_port):
         ports, in_cluster = told()
         return in_cluster == f"{host}:{port + 2}" and ports in (
-            {(host, port + offset), (host, sentinel_port)} for offset in (0, 5))
+            {(host, port + offset), (host, sentinel_port)} for offset in (0, REPLICA - PORT))
 
     its_id = sentinel(3, "MYID").decode()
     restart(resp_host="127.0.0.13")
@@ -276,6 +276,13 @@ def test_database_zero():
         assert login(user)("SET", f"by-{user}", 1) == b"OK"
     assert [by_number.read()[2] for _ in range(2)] == [b"by-shop"] * 2
     assert [by_pattern.read()[2:] for _ in range(2)] == [[b"__keyevent@orders__:set", b"by-shop"]] * 2
+    of_carts = login("cart")
+    of_carts("SUBSCRIBE", "__keyevent@0__:set")
+    kvctl("user", "grant", "cart", "write", "*")
+    kvctl("keyspace", "drop", "carts", "--yes", "carts")
+    kvctl("keyspace", "create", "carts")
+    assert login("cart")("SET", "where", "carts") == b"OK"
+    assert of_carts.read()[2] == b"where", "a subscriber does not hear the successor of its keyspace"
 
     kvctl("backup", "create", HOME / "backup")
     for user in ("shop", "old"):

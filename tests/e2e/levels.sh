@@ -5,7 +5,6 @@
 # test: quick timed
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
-export KVD_RESP_REPLICA_PORT=0 # another server takes P + 5
 ip route replace table local local 127.0.0.1 dev lo proto kernel scope host src 127.0.1.1 || die "ip" # clients of node 1 too
 slow_port=$((P + 5))
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

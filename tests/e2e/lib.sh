@@ -237,12 +237,12 @@ clients_end() { # WHAT went on meanwhile
 }
 # A base port P with P..P+9 unused on this machine, and nobody else's until this test and all that it started
 # have ended: tests may run beside each other, and their nodes are away for a while. All of them lie below the
-# ports that the kernel gives to connections.
+# ports that the kernel gives to connections, and so does the replica port P+10005.
 reserve_ports() {
     tries=0
     while [ $tries -lt 300 ]; do
         tries=$((tries + 1))
-        P=$((20000 + $(od -An -N2 -tu2 /dev/urandom) % 1200 * 10))
+        P=$((20000 + $(od -An -N2 -tu2 /dev/urandom) % 276 * 10))
         port_lock=/tmp/kvd-test-port-$P
         true 2>/dev/null 8>"$port_lock" || continue # another user's
         exec 8>"$port_lock"

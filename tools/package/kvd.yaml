@@ -11,6 +11,6 @@ native:
 
 # Redis clients. With native.advertise they need a password: see `kvctl user add`.
 resp:
-  port: 7400 # Cluster clients use 7402, HTTP 7403, and Sentinel clients 7404 and 7405
+  port: 7400 # Cluster clients use 7402, HTTP 7403, and Sentinel clients 7404 and 17405
 
 # tls: {cert: /etc/kvd/cert.pem, key: /etc/kvd/key.pem}

@@ -176,7 +176,7 @@ static enum kv_err subscribe_one(struct gate *g, enum pubsub_kind kind, struct k
     struct resp_conn *c = resp_conn(g);
     if (!become_subscriber(g)) return KV_NO_MEMORY;
     c->subscriber->base.keyspace = c->keyspace; /* RESP3 and MULTI allow SELECT between subscriptions */
-    c->subscriber->base.own_zero = c->zero[0] == '\0' ? 0 : g->services->keyspace(g->services->node, kv_str(c->zero));
+    c->subscriber->base.own_zero = c->zero;
     return subscriber_add(&c->subscriber->base, kind, name);
 }
 

@@ -6,6 +6,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/entry_rules.h"
 #include "server/core/feature.h"
 #include "server/request/access/access_impl.h"
 
@@ -83,13 +84,16 @@ static bool file_login(const char *name, const char *line, const char *keyspace,
     return true;
 }
 
-static bool table_login(const struct access_table *t, const struct access_row *user, struct access_login *out)
+static bool table_login(const struct worker *w, const struct access_row *user, struct access_login *out)
 {
+    const struct access_table *t = &w->access->table;
     const char *name = user->words[0];
     const struct access_row *old = access_table_attribute(t, ACCESS_OLD_PASSWORD, name);
     if (user->words[1][0] != '$') return false;
     *out = (struct access_login){.name = name, .bound = "", .start = access_table_start(t, name)};
-    out->has_own_zero = access_table_has_own_zero(t, name);
+    /* Before the upgrade is finalized a grant could move database 0, because the table cannot record it yet. */
+    bool is_stable = feature_level(w) >= ENTRY_OWN_DATABASE_ZERO || access_table_attribute(t, ACCESS_OWN_ZERO, name);
+    out->has_own_zero = is_stable && access_table_has_own_zero(t, name);
     password_add(out, user->words[1]);
     if (old != NULL) password_add(out, old->words[1]);
     return true;
@@ -106,7 +110,7 @@ bool access_login(const struct worker *w, struct kv_slice name, struct access_lo
     const struct user *own = w->o.users == NULL ? NULL : users_find(w->o.users, name);
     if (own != NULL) return file_login(own->name, own->line, own->keyspace, true, out);
     const struct access_row *row = find(w, ACCESS_ROW_USER, text, NULL);
-    if (row != NULL) return table_login(&w->access->table, row, out);
+    if (row != NULL) return table_login(w, row, out);
     row = has_own_passwords(w) ? NULL : find(w, ACCESS_ROW_FILE_USER, text, NULL);
     return row != NULL && file_login(row->words[0], row->words[3], row->words[2], false, out);
 }
