@@ -15,7 +15,7 @@ refused() { # TEXT COMMAND..
 }
 until_ok 20 sh -c "redis-cli -p $P set ready yes | grep -q OK" || die "the cluster does not serve"
 
-expect "ROLE" "master 0" "$(ask ROLE)"
+expect "ROLE, before its list of replicas" "master 0" "$(ask ROLE | cut -d " " -f 1,2)"
 expect "WAITAOF" "OK 1 2 1 2 2" "$(printf 'SET a 1\nWAITAOF 1 2 0\nWAITAOF 0 2 0\nWAIT 2 0\n' | ask)"
 refused "between 0 and 1" WAITAOF 2 0 0
 
