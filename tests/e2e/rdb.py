@@ -192,8 +192,13 @@ def payloads(server, want):
     for db in DATABASES:
         source, target = caller(server.port, db), caller(PORT, db)
         keys = source("KEYS", "*")
+        disputed = source("DUMP", "stream:long") if server.version < (8,) else None
         source("MIGRATE", "127.0.0.1", PORT, "", db, 60000, "KEYS", *keys)
         assert source("DBSIZE") == 0
+        if disputed:
+            refused(target, "16378 bytes", "DUMP", "stream:long")
+            source("RESTORE", "stream:long", 0, disputed)
+            keys.remove(b"stream:long")
         for key in keys:
             source("RESTORE", key, max(target("PEXPIRETIME", key), 0), target("DUMP", key), "ABSTTL")
     same(want, contents(PORT))

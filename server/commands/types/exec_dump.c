@@ -137,6 +137,11 @@ void exec_dump(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s; next: kvctl export",
                     limit_text(server_limits.command_reply_bytes).text);
     else if (payload.failed) x->failed = KV_NO_MEMORY;
+    else if (w.disputed_bytes != 0 && entry_has(x, ENTRY_RECENT_PAYLOADS))
+        exec_refuse(x, KV_BAD_ARGUMENT,
+                    "ERR the stream has a string of %zu bytes, and each form of that crashes some Redis or Valkey "
+                    "servers; next: kvctl export --rdb-for",
+                    w.disputed_bytes);
     else resp_put_bulk(x->reply, kv_buf_slice(&payload));
     rdb_writer_free(&w);
     kv_buf_free(&payload);

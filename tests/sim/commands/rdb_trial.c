@@ -39,7 +39,9 @@ static const char *round_trip(struct model *m)
     struct kv_buf first = {0}, second = {0}, reply = {0};
     const char *why = NULL;
     struct kv_slice payload = dump(m, &first);
-    if (payload.size == 0) why = reply_is_error_with(kv_buf_slice(&first), "more than") ? NULL : "DUMP failed";
+    bool is_refused = reply_is_error_with(kv_buf_slice(&first), "more than") ||
+                      reply_is_error_with(kv_buf_slice(&first), "crashes some");
+    if (payload.size == 0) why = is_refused ? NULL : "DUMP failed";
     else if (!restore(m, payload, &reply)) why = "RESTORE of a DUMP failed, or left bad rows";
     else if (!kv_slice_eq(kv_buf_slice(&reply), kv_str("+OK\r\n"))) why = "RESTORE refused a DUMP";
     else if (!kv_slice_eq(dump(m, &second), payload)) why = "a round trip changed the value";
