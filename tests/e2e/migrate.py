@@ -626,7 +626,7 @@ def functions():
     kvd("FUNCTION", "FLUSH")
     kvd("FLUSHDB")
     s.call("SAVE")
-    kvctl("import", f"{s.folder}/dump.rdb", code=4, says="name=huge")
+    kvctl("import", f"{s.folder}/dump.rdb", code=4, says="huge: all libraries")
     assert kvd("DBSIZE") == 0
     summary = json.loads(kvctl("import", f"{s.folder}/dump.rdb", "--skip-unsupported", "-o", "json"))
     assert (summary["libraries"], summary["unsupported"], libraries(kvd)) == (2, {"functions": 1}, want), summary
@@ -636,6 +636,73 @@ def functions():
     s.run("FUNCTION FLUSH")
     m.ends(4, "other keyspaces")
     assert libraries(kvd) == want
+    kvd("FUNCTION", "FLUSH")
+
+
+def shared_libraries():
+    """A second server changes only the libraries that it has brought."""
+    s, db = Server(), ("--db", "0")
+    for call, name, result in ((kvd, "clash", 1), (kvd, "common", 1), (s.call, "common", 1), (s.call, "own", 1)):
+        call("FUNCTION", "LOAD", library(name, result))
+    s.call("FUNCTION", "LOAD", library("clash", 2).replace("name=clash", 'NAME="clash"'))
+    s.run("SET k v; SAVE")
+    before = libraries(kvd)
+    for options in (db, ("--keyspace", "default")):
+        kvctl("import", f"{s.folder}/dump.rdb", *options, code=4, says="clash: kvd has other code")
+    ctl("check", "--from", s.url, *db, code=4, says="clash: kvd has other code")
+    ctl("--from", s.url, *db, code=4, says="clash: kvd has other code")
+    assert (libraries(kvd), kvd("DBSIZE")) == (before, 0)
+    s.run("FUNCTION DELETE clash")
+    m = Migrator(s.url, *db).follows()
+    s.call("FUNCTION", "LOAD", library("later", 1))
+    m.has(s.call).stop()
+    for name in ("own", "later"):
+        s.call("FUNCTION", "LOAD", "REPLACE", library(name, 2))
+    s.run("FUNCTION DELETE common")
+    m = Migrator(s.url, *db).has(s.call)
+    ctl("verify", "--from", s.url, *db)
+    s.call("FUNCTION", "LOAD", library("clash", 2))
+    m.ends(4, "clash: kvd has other code")
+    s.call("FUNCTION", "RESTORE", s.call("FUNCTION", "DUMP"), "REPLACE")
+    ctl("finish", "--from", s.url, *db, "--skip-unsupported", says="FUNCTION RESTORE")
+    assert [kvd("FCALL", name, 0) for name in ("clash", "common", "own", "later")] == [1, 1, 2, 2]
+    kvd("FUNCTION", "FLUSH")
+
+
+def compared_libraries():
+    """A restart deletes what the source has deleted, and verify and finish name any other difference."""
+    s = Server()
+    for name in ("a", "b", "gone"):
+        s.call("FUNCTION", "LOAD", library(name, 1))
+    Migrator(s.url).follows().stop()
+    s.run("FUNCTION DELETE gone")
+    m = Migrator(s.url, "--restart").follows()
+    assert libraries(kvd) == libraries(s.call)
+    kvd("FUNCTION", "DELETE", "a")
+    for name in ("b", "c"):
+        kvd("FUNCTION", "LOAD", "REPLACE", library(name, 2))
+    found = sorted(ctl("verify", "--from", s.url, code=4).splitlines()[:-1])
+    assert found == ["extra\tlibrary\tc", "missing\tlibrary\ta", "value\tlibrary\tb"], found
+    ctl("finish", "--from", s.url, code=4, says="library c")
+    ctl("finish", "--from", s.url, "--skip-unsupported", says="finished")
+    m.ends(0, "finish")
+    kvd("FUNCTION", "FLUSH")
+
+
+def refused_libraries():
+    """The check finds libraries that do not fit, and import then stores none."""
+    s = Server()
+    kvd("FUNCTION", "LOAD", library("first", 1))
+    s.call("FUNCTION", "LOAD", library("first", 1).replace("name=first", "name=second"))
+    ctl("check", "--from", s.url, code=4, says="the function first")
+    s.run("FUNCTION FLUSH")
+    for name in "abc":
+        s.call("FUNCTION", "LOAD", library(name, 1) + "--" + "x" * 3000000)
+    ctl("check", "--from", s.url, code=4, says="8 MiB")
+    until("the snapshot ends", lambda: s.info("rdb_bgsave_in_progress") == "0")
+    s.run("SAVE")
+    kvctl("import", f"{s.folder}/dump.rdb", code=4, says="nothing was stored")
+    assert len(libraries(kvd)) == 1
     kvd("FUNCTION", "FLUSH")
 
 
@@ -692,6 +759,24 @@ def disputed_sizes():
     assert Server("--dir", TMP, "--dbfilename", "sizes.rdb").call("XRANGE", "x", "-", "+") == want
 
 
+def disputed_dumps():
+    """DUMP refuses exactly the sizes that have no form which all servers read."""
+    s = Server()
+    for size in (16377, 16378, 16379, 2097145, 2097146, 2097147):
+        for pair in (("f", "v" * size), ("f" * size, "v")):
+            kvd("DEL", "x")
+            kvd("XADD", "x", "1-1", *pair)
+            for words in (("DUMP", "x"), ("EVAL", "redis.call('set', 'k', 1) return redis.call('dump', 'x')", 0)):
+                try:
+                    payload = kvd(*words)
+                except redis.ResponseError as error:
+                    assert size in (16378, 2097146) and "--rdb-for" in str(error), error
+                    continue
+                assert size not in (16378, 2097146)
+                s.call("RESTORE", "x", 0, payload, "REPLACE")
+                assert s.call("XRANGE", "x", "-", "+") == kvd("XRANGE", "x", "-", "+")
+
+
 def check():
     """The check changes nothing, and kvd takes the commands that it prints."""
     s = Server()
@@ -730,6 +815,35 @@ def check():
         "notifications", "users", "master-names", "keys"}, limited
     s.run("ACL SETUSER default -pubsub")  # so that the test does not wait for the Sentinel again
     ctl("--from", s.url, code=4, says="problem: commands: MOVE")
+
+
+def least_rights():
+    s = Server()
+    rules = {"+@all -@write +@pubsub": "read", "+@read +@connection +@transaction": "read", "+@hash": "write",
+             "+@read +@scripting": "read", "+@all -@write +set": "write", "+@all": "admin"}
+    for i, rule in enumerate(rules):
+        s.run(f"ACL SETUSER u{i} on >s3cr ~* {rule}")
+    text = ctl("check", "--from", s.url)
+    assert all(f"user add u{i} {right} " in text for i, right in enumerate(rules.values())), text
+
+
+def second_server():
+    """The check's commands keep what the cluster has. This scenario leaves a user behind, so it runs last."""
+    s = Server()
+    with open(f"{TMP}/second.conf", "w") as file:
+        file.write(f"bind 127.0.0.1\nport {PORT + 5}\nsentinel monitor orders 127.0.0.1 {s.port} 1\n")
+    spawn([program, file.name, "--sentinel", "--dir", TMP, "--logfile", f"{TMP}/redis.log"])
+    until("the Sentinel listens", lambda: s.call("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] == 1)
+    kvctl("sentinel", "set", "first")
+    ctl("check", "--from", f"redis://127.0.0.1:{PORT + 5}", says="kvctl sentinel set first orders")
+    s.run("SET k v; ACL SETUSER default -pubsub")  # so that the test does not wait for the Sentinel again
+    s.call("FUNCTION", "LOAD", library("own", 1))
+    text = ctl("check", "--from", s.url, "--keyspace", "second", says="problems: 0")
+    assert text.index("kvctl keyspace create second") < text.index("user add"), text
+    kvctl("keyspace", "create", "second")
+    subprocess.run(CTL + ["user", "add", "default", "admin", "*", "--password"], input=b"s3cret-s3cret\n", check=True)
+    text = ctl("check", "--from", s.url, "--keyspace", "second", code=4, says="default is already a user")
+    assert "user add default" not in text and "keyspace create" not in text, text
 
 
 def rivals():
@@ -922,7 +1036,7 @@ for program in [os.environ["ONLY_SERVER"]] if "ONLY_SERVER" in os.environ else [
     for name in sys.argv[4:]:
         with stack:
             globals()[name]()
-        for db in (0, 1, 2, 3, 5):
+        for db in (0, 1, 2, 3, 5) if name != "second_server" else ():
             if db == 0 or f"db{db}" in subprocess.check_output(CTL + ["keyspace", "list"], text=True):
                 caller(PORT, db)("FLUSHDB")
         print(f"ok: {name}, from {program}", flush=True)

@@ -29,10 +29,11 @@ node_start --resp-sentinel-port 0
 expect "hints at the first start only" 1 "$(grep -c 'd/dump.rdb.*kvctl import' "$T/kvd.log")"
 
 scenarios() { KVD_PID=$pid /usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" "$@" || die "migrate.py"; }
-scenarios functions append_only own_deletes check
+scenarios functions shared_libraries compared_libraries refused_libraries append_only own_deletes check least_rights
 if redis=$(sh tools/deps redis); then
-    ONLY_SERVER=$redis scenarios idempotent acked_trims disputed_sizes
+    ONLY_SERVER=$redis scenarios idempotent acked_trims disputed_sizes disputed_dumps
 else
     echo "skipped: no Redis 8.8 to migrate from; see docs/dev/testing.md"
 fi
-if has_valkey; then ONLY_SERVER=$valkey scenarios disputed_sizes; fi
+if has_valkey; then ONLY_SERVER=$valkey scenarios disputed_sizes disputed_dumps; fi
+scenarios second_server

@@ -110,15 +110,6 @@ static void modules_check(struct check *c)
     }
 }
 
-static bool policy_find(struct kv_slice name, enum kv_eviction *out)
-{
-    for (int policy = KV_EVICTION_NONE; policy <= KV_EVICTION_TTL; policy++) {
-        *out = (enum kv_eviction)policy;
-        if (word_is(name, kv_eviction_redis_text(*out))) return true;
-    }
-    return kv_eviction_parse(name, out);
-}
-
 static void eviction_check(struct check *c)
 {
     struct kv_slice info;
@@ -127,7 +118,7 @@ static void eviction_check(struct check *c)
     if (!check_ask(c, "eviction", "INFO memory", &info)) return;
     struct kv_slice name = source_info_field(info, "maxmemory_policy");
     if (!kv_parse_u64(source_info_field(info, "maxmemory"), &bytes) || bytes == 0) return;
-    if (!policy_find(name, &policy)) {
+    if (!kv_eviction_parse(name, &policy)) {
         policy = KV_EVICTION_LRU;
         output_name(&c->text, name);
         check_report(c, CHECK_PROBLEM, "eviction",
@@ -180,6 +171,7 @@ static void settings_check(struct check *c)
         modules_check(c);
         eviction_check(c);
         notifications_check(c);
+        check_functions(c);
         check_users(c);
     }
     if (s->is_cluster) check_report(c, CHECK_NOTE, "cluster", "give Redis Cluster clients kvd's port 7402, not 7400");
@@ -197,7 +189,8 @@ static void obstacles_report(struct check *c, const struct loader *l)
         kv_buf_printf(&c->text, "kvd cannot hold %s: %" PRIu64 " (", loader_obstacle_text(i), count);
         for (uint64_t n = 0; n < count && n < LOADER_EXAMPLES; n++)
             kv_buf_printf(&c->text, "%s%s", n == 0 ? "" : "; ", l->obstacles[i].examples[n]);
-        check_report(c, CHECK_PROBLEM, "keys", "%s); next: change them, or migrate with --skip-unsupported",
+        check_report(c, CHECK_PROBLEM, i == OBSTACLE_functions ? "functions" : "keys",
+                     "%s); next: change them, or migrate with --skip-unsupported",
                      count > LOADER_EXAMPLES ? "; .." : "");
     }
 }
@@ -216,11 +209,43 @@ static void keys_check(struct check *c)
 
 /* ---- the whole ---- */
 
+/* kvd refuses even FUNCTION through the handle of a missing keyspace, so the check goes on with another handle. */
+static void keyspace_propose(struct check *c)
+{
+    struct kvctl *k = c->m->k, other = *k;
+    check_report(c, CHECK_SETUP, "keyspace", "kvctl keyspace create %s", c->keyspace);
+    other.kv = NULL;
+    other.keyspace[0] = '\0';
+    if (c->code == EXIT_OK) c->code = kvctl_open(&other);
+    if (other.kv == NULL) return;
+    c->set_aside = k->kv;
+    k->kv = other.kv;
+}
+
+static void destination_check(struct check *c)
+{
+    struct databases *d = &c->m->databases;
+    struct database_limits limits = {};
+    struct kv_result r;
+    d->may_lack_keyspace = !c->is_preface;
+    if (c->m->k->keyspace[0] != '\0' && !c->m->source.is_sentinel) {
+        c->code = databases_limits(d, d->only, &limits);
+        if (c->code == EXIT_OK && !limits.exists) keyspace_propose(c);
+    }
+    if (kv_command(c->m->k->kv, KV_OP_ACCESSLIST, NULL, 0, &r) != KV_OK ||
+        access_table_parse(r.value, &c->access) != KV_OK)
+        check_report(c, CHECK_UNCHECKED, "users",
+                     "kvd does not list its users and master names, which the commands below may replace; next: "
+                     "repeat the check as kvd's administrator");
+}
+
 static struct check check_begin(struct migration *m, bool is_preface)
 {
     struct check c = {.m = m, .is_preface = is_preface};
     (void)databases_name(&m->databases, m->databases.only, c.keyspace);
-    settings_check(&c);
+    destination_check(&c);
+    if (c.code == EXIT_OK) settings_check(&c);
+    access_table_free(&c.access);
     return c;
 }
 
@@ -228,6 +253,10 @@ int migration_check(struct migration *m)
 {
     struct check c = check_begin(m, false);
     if (!m->source.is_sentinel) keys_check(&c);
+    if (c.set_aside != NULL) {
+        kv_close(m->k->kv);
+        m->k->kv = c.set_aside;
+    }
     kv_buf_free(&c.text);
     if (c.code != EXIT_OK) return c.code;
     if (!m->k->quiet)

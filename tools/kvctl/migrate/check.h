@@ -1,5 +1,6 @@
 #ifndef KVCTL_CHECK_H
 #define KVCTL_CHECK_H
+#include "server/core/access_table.h"
 #include "tools/kvctl/migrate/migration.h"
 
 /* `kvctl migrate check`: what a Redis server uses that kvd lacks or does differently, and the commands that set up the
@@ -16,6 +17,8 @@ struct check {
     bool is_preface;                      /* of `migrate`, whose stdout shows the lag: findings go to stderr */
     struct connection connection;         /* to the shard that is being asked */
     char keyspace[KV_NAME_BYTES_MAX + 1]; /* of database 0, or of --db */
+    struct access_table access;           /* kvd's users and master names */
+    struct kv *set_aside;                 /* kvctl's handle for a --keyspace that does not exist */
     uint32_t counts[CHECK_SETUP + 1];
     struct kv_buf text; /* of the next finding */
     int code;
@@ -40,6 +43,7 @@ bool check_strip(struct kv_slice *text, const char *prefix); /* false: it has an
 bool check_quote(struct check *c, struct kv_slice word);
 
 void check_commands(struct check *c); /* of all shards */
+void check_functions(struct check *c);
 void check_users(struct check *c);
 void check_master_names(struct check *c); /* ends the connection */
 #endif

@@ -6,7 +6,7 @@
 #define HELLO_CHANNEL "__sentinel__:hello"
 
 constexpr uint64_t LISTEN_MS = 2500;
-constexpr uint32_t NAMES_MAX = 64;
+constexpr uint32_t NAMES_MAX = ACCESS_MASTERS_MAX + 1; /* one too many shows that the limit is exceeded */
 static const char topic[] = "master-names";
 
 struct names {
@@ -67,17 +67,40 @@ static void hellos_hear(struct check *c, struct names *n)
     if (n->count == 0) check_report(c, CHECK_UNCHECKED, topic, "no Sentinel has spoken; next: give one as --from");
 }
 
+/* `kvctl sentinel set` replaces the cluster's names. If none is set, it shuts out those that clients have asked for. */
+static void present_add(const struct check *c, struct names *n)
+{
+    uint32_t first = 0;
+    const char *name, *prefix = access_table_next_name(&c->access, ACCESS_MASTER, &first) != NULL ? ACCESS_MASTER
+                                                                                                  : ACCESS_MASTER_ASKED;
+    for (uint32_t cursor = 0; (name = access_table_next_name(&c->access, prefix, &cursor)) != NULL;)
+        name_add(n, kv_str(name));
+}
+
 void check_master_names(struct check *c)
 {
-    struct names n = {};
-    if (c->m->source.is_sentinel) masters_list(c, &n);
-    else hellos_hear(c, &n);
+    struct names found = {}, all = {};
+    if (c->m->source.is_sentinel) masters_list(c, &found);
+    else hellos_hear(c, &found);
     connection_close(&c->connection);
-    uint32_t quoted = 0;
-    if (n.count > 0) kv_buf_append_text(&c->text, "kvctl sentinel set");
-    for (uint32_t i = 0; i < n.count; i++) quoted += check_quote(c, n.at[i]);
-    if (quoted > 0) check_report(c, CHECK_SETUP, topic, "%s", "");
-    kv_buf_clear(&c->text);
-    if (quoted < n.count) check_report(c, CHECK_PROBLEM, topic, "a name is not printable ASCII; next: choose another");
-    kv_arena_free(&n.memory);
+    present_add(c, &all);
+    uint32_t valid = 0;
+    for (uint32_t i = 0; i < found.count; i++) {
+        if (access_is_master_name(found.at[i])) {
+            name_add(&all, found.at[i]);
+            valid++;
+            continue;
+        }
+        output_name(&c->text, found.at[i]);
+        check_report(c, CHECK_PROBLEM, topic, " is no master name for kvd; next: choose another");
+    }
+    if (valid > 0 && all.count > ACCESS_MASTERS_MAX) {
+        check_report(c, CHECK_PROBLEM, topic, "a cluster has at most %d names; next: use fewer", ACCESS_MASTERS_MAX);
+    } else if (valid > 0) {
+        kv_buf_append_text(&c->text, "kvctl sentinel set");
+        for (uint32_t i = 0; i < all.count; i++) (void)check_quote(c, all.at[i]);
+        check_report(c, CHECK_SETUP, topic, "%s", "");
+    }
+    kv_arena_free(&found.memory);
+    kv_arena_free(&all.memory);
 }

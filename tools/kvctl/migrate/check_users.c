@@ -7,26 +7,26 @@
 struct rules {
     bool is_on, needs_no_password;
     bool has_commands, writes, administers; /* by the rules on commands */
+    bool has_all_writes;
+    bool publishes_or_scripts; /* kvd allows these only with the right `write` */
     bool has_all_keys, has_some_keys, has_writable_keys;
     bool has_finer_rules; /* on commands, databases or selectors */
 };
 
 static void category_take(struct rules *r, struct kv_slice name, bool allows)
 {
-    bool is_all = word_is(name, "all"), is_admin = word_is(name, "admin");
-    if (is_all) r->has_commands = r->writes = r->administers = allows;
-    else if (word_is(name, "write")) r->writes = allows;
-    else if (is_admin || word_is(name, "dangerous")) r->administers = allows && (is_admin || r->administers);
-    if (is_all) return;
-    if (word_is(name, "write") || word_is(name, "read") || is_admin || word_is(name, "connection")) {
-        r->has_commands |= allows;
-        r->has_finer_rules |= !allows && !is_admin && !word_is(name, "write");
-        return;
-    }
-    /* Every other category has commands that need kvd's right `write`. */
-    r->has_finer_rules = true;
+    bool is_all = word_is(name, "all"), is_admin = word_is(name, "admin"), is_write = word_is(name, "write");
+    bool is_read = word_is(name, "read") || word_is(name, "connection");
+    bool is_pubsub_or_scripting = word_is(name, "pubsub") || word_is(name, "scripting");
+    if (is_all) r->has_commands = r->administers = r->publishes_or_scripts = allows;
+    if (is_all || is_write) r->writes = r->has_all_writes = allows;
+    if (is_admin || word_is(name, "dangerous")) r->administers = allows && (is_admin || r->administers);
     r->has_commands |= allows;
-    r->writes |= allows;
+    if (is_all || is_write || is_admin) return;
+    r->has_finer_rules |= !allows || !is_read;
+    r->publishes_or_scripts |= allows && is_pubsub_or_scripting;
+    /* The remaining categories, such as `hash` and `fast`, have commands that write keys. */
+    if (!is_read && !is_pubsub_or_scripting && !word_is(name, "transaction")) r->writes |= allows;
 }
 
 static void command_take(struct rules *r, struct kv_slice name, bool allows)
@@ -66,6 +66,16 @@ static void user_report(struct check *c, enum check_level level, struct kv_slice
     check_report(c, level, "users", " %s", what);
 }
 
+static bool is_present(const struct check *c, struct kv_slice name)
+{
+    for (uint32_t i = 0; i < c->access.count; i++) {
+        const struct access_row *row = &c->access.rows[i];
+        bool is_user = row->kind == ACCESS_ROW_USER || row->kind == ACCESS_ROW_FILE_USER;
+        if (is_user && kv_slice_eq(kv_str(row->words[0]), name)) return true;
+    }
+    return false;
+}
+
 /* A line is "user NAME RULE..". */
 static void user_check(struct check *c, struct kv_slice line)
 {
@@ -78,6 +88,12 @@ static void user_check(struct check *c, struct kv_slice line)
         user_report(c, CHECK_PROBLEM, name, "is no name for a user of kvd; next: choose another for its application");
         return;
     }
+    if (is_present(c, name)) {
+        user_report(c, CHECK_PROBLEM, name,
+                    "is already a user of kvd; next: unless you added it for this server, give the application a user "
+                    "of another name with kvctl user add");
+        return;
+    }
     if (r.needs_no_password)
         user_report(c, CHECK_NOTE, name,
                     "has no password; kvd needs one, unless it listens only on loopback and has no other user");
@@ -88,7 +104,11 @@ static void user_check(struct check *c, struct kv_slice line)
     else if (r.has_finer_rules)
         user_report(c, CHECK_NOTE, name, "has finer rules than kvd's rights read, write and admin, so it gains some");
     bool writes = r.writes && (r.has_writable_keys || (!r.has_all_keys && !r.has_some_keys));
-    const char *right = r.administers && writes && r.has_all_keys ? "admin" : writes ? "write" : "read";
+    if (!writes && r.publishes_or_scripts)
+        user_report(c, CHECK_NOTE, name, "writes no keys, so it gets read; give it write if it uses PUBLISH or EVAL");
+    const char *right = r.administers && writes && r.has_all_writes && r.has_all_keys ? "admin"
+                        : writes                                                      ? "write"
+                                                                                      : "read";
     bool is_shared = migration_selection(c->m) != SELECTION_ALL;
     check_report(c, CHECK_SETUP, "users", "kvctl user add %.*s %s %s", (int)name.size, (const char *)name.data, right,
                  is_shared ? c->keyspace : "'*'");

@@ -14,6 +14,7 @@ struct snapshot {
     struct migration *m;
     struct link *link;
     struct loader loader;
+    struct library_names *own; /* as in the loader */
     struct kv_buf chunk;
     uint64_t start, size_bytes; /* in the link's file; the size is 0 until it is known */
     uint32_t database;          /* that the commands begin in */
@@ -90,6 +91,8 @@ static int pass_run(struct snapshot *s, enum loader_mode mode)
                                 .aux = aux,
                                 .tick = tick,
                                 .deadline = deadline_suspend,
+                                .brought = &s->m->destinations[0].checkpoint.brought,
+                                .own = s->own,
                                 .context = s};
     int code = loader_run(&s->loader);
     return s->code != EXIT_OK ? s->code : code;
@@ -176,7 +179,8 @@ static int destinations_reset(struct migration *m)
                                            .owner = m->owner,
                                            .sequence = copies * SEQUENCES_PER_COPY,
                                            .layout = source_layout(&m->source),
-                                           .selection = migration_selection(m)};
+                                           .selection = migration_selection(m),
+                                           .brought = home->checkpoint.brought};
     int code = destination_commit(m, home, DIVIDE_NEVER);
     m->is_owner = code == EXIT_OK;
     for (struct destination *d = home; d <= home + KV_DATABASE_MAX && code == EXIT_OK; d++) {
@@ -227,11 +231,12 @@ int migration_copy(struct migration *m, bool must_be_empty)
         kvctl_say(m->k, "out of memory");
         return EXIT_INTERNAL;
     }
+    struct library_names own = {};
     int code = must_be_empty ? emptiness_check(m) : EXIT_OK;
     if (code == EXIT_OK && !source_is_settled(&m->source, true)) code = migration_source_failed(m, &m->source.failed);
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) {
         struct link *link = &m->shards[i].link;
-        snapshots[i] = (struct snapshot){.m = m, .link = link};
+        snapshots[i] = (struct snapshot){.m = m, .link = link, .own = &own};
         if (!m->k->quiet)
             kvctl_say(m->k, "asking %s:%u for a snapshot", m->source.shards[i].host, m->source.shards[i].port);
         bool is_open = link_open(link, m->k, &m->source, i, NULL, 0);
@@ -241,6 +246,7 @@ int migration_copy(struct migration *m, bool must_be_empty)
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) code = check(&snapshots[i]);
     if (code == EXIT_OK && must_be_empty) code = emptiness_check(m); /* a snapshot can take many minutes */
     if (code == EXIT_OK) code = destinations_reset(m);
+    if (code == EXIT_OK) code = functions_reset(m, &own);
     if (code == EXIT_OK) code = load(m, snapshots);
     for (uint32_t i = 0; i < count; i++) kv_buf_free(&snapshots[i].chunk);
     free(snapshots);

@@ -77,12 +77,13 @@ bool migration_waits_out(const struct migration *m, const struct kv_result *r)
 
 /* ---- the checkpoint: a list of RESP values ---- */
 
-/* Released versions read only a checkpoint without the last part, so it is there only during a write in steps. */
-static bool has_steps(const struct checkpoint *c)
+/* Released versions read only a checkpoint without the last parts, so those are there only during a write in steps, and
+ * if the migration has brought libraries. */
+static bool has_last_parts(const struct checkpoint *c)
 {
     for (uint32_t i = 0; i < c->shard_count; i++)
         if (c->positions[i].progress != 0) return true;
-    return false;
+    return c->brought.count > 0;
 }
 
 static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
@@ -95,11 +96,12 @@ static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
         resp_put_integer(out, (int64_t)c->positions[i].offset);
         resp_put_integer(out, c->positions[i].database);
     }
-    if (!has_steps(c)) return;
+    if (!has_last_parts(c)) return;
     for (uint32_t i = 0; i < c->shard_count; i++) {
         resp_put_integer(out, (int64_t)c->positions[i].progress);
         resp_put_integer(out, (int64_t)c->positions[i].witness);
     }
+    for (uint32_t i = 0; i < c->brought.count; i++) resp_put_integer(out, (int64_t)c->brought.hashes[i]);
 }
 
 static bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
@@ -121,6 +123,11 @@ static bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
     for (struct position *p = c->positions; p < c->positions + count; p++) {
         p->progress = (uint64_t)reply_take(&bytes).number;
         p->witness = (uint64_t)reply_take(&bytes).number;
+    }
+    for (c->brought.count = 0; bytes.size > 0 && c->brought.count < LIBRARY_FUNCTIONS_MAX;) {
+        struct resp_value hash = reply_take(&bytes);
+        if (hash.type != RESP_INTEGER) return false;
+        c->brought.hashes[c->brought.count++] = (uint64_t)hash.number;
     }
     return bytes.size == 0;
 }

@@ -154,7 +154,7 @@ static int quiet_await(struct migration *m, bool is_followed)
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     if (code != EXIT_OK) return code;
     if (c->updates != updates) return refuse(m, "the source is still being written to; next: stop its clients");
-    code = migration_verify_trims(m);
+    code = migration_verify_cut_over(m);
     if (code != EXIT_OK) return code;
     if (!source_discover(&m->source) || !source_is_settled(&m->source, true))
         return migration_source_failed(m, &m->source.failed);

@@ -7,6 +7,7 @@
 #include "tools/kvctl/migrate/link.h"
 #include "tools/kvctl/migrate/translate.h"
 #include "tools/kvctl/redis/databases.h"
+#include "tools/kvctl/redis/libraries.h"
 
 /* `kvctl migrate` (docs/guide/migration.md). Each keyspace holds a checkpoint under CHECKPOINT_KEY.
  * (1) A transaction that applies writes also replaces the checkpoint of its keyspace, on the condition that nobody else
@@ -38,6 +39,7 @@ struct checkpoint {
     uint64_t updates;   /* grows with those that are not expiries */
     uint32_t shard_count;
     struct position positions[SOURCE_SHARDS_MAX];
+    struct library_names brought; /* of the home: the libraries that this migration may replace and delete */
 };
 
 struct destination {
@@ -166,6 +168,11 @@ int value_restore(struct steps *s, const struct kv_txn_command *restore);
 
 /* functions.c. MIGRATION_REFUSED: kvd does not take the command. */
 int function_apply(struct migration *m, const struct write *w);
+/* Before a copy: deletes the brought libraries that are not among `own`, and records `own` as brought. */
+int functions_reset(struct migration *m, const struct library_names *own);
+/* Calls `report` for each library that is "missing" in kvd, is "extra" there, or has another "value". */
+typedef int function_difference(void *context, const char *difference, struct kv_slice library);
+int functions_compare(struct migration *m, struct connection *source, function_difference *report, void *context);
 
 /* expiry.c */
 bool expiry_may_cause(const struct write *w);
@@ -177,8 +184,8 @@ int destination_resume_deadlines(struct migration *m, struct destination *d, uin
 
 /* verify.c */
 int migration_verify(struct migration *m);
-/* Compares the entries of the streams that a trim with ACKED may have left different. The source must be quiet. */
-int migration_verify_trims(struct migration *m);
+/* Compares the libraries, and the streams that a trim with ACKED may have left different. The source must be quiet. */
+int migration_verify_cut_over(struct migration *m);
 /* migrate.c: waits until kvd has what the source has now. Without `is_strict`, it gives up silently and soon. */
 int migration_catch_up(struct migration *m, bool is_strict);
 #endif

@@ -32,10 +32,11 @@ struct verifier {
     struct connection connections[SOURCE_SHARDS_MAX];
     bool is_redis_7; /* or later: it has PEXPIRETIME, and the counters of streams */
     bool has_field_deadlines; /* the source can tell them */
-    bool is_of_trims;         /* migration_verify_trims() */
+    bool is_cut_over;         /* migration_verify_cut_over() */
     struct kv_buf reply, page, names, args;
     struct kv_arena keys;
     uint64_t compared, different, changing;
+    uint64_t different_libraries;
 };
 
 /* One side's view of a key. */
@@ -473,8 +474,8 @@ static void database_compare(struct verifier *v, uint32_t number)
     for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
         if (m->destinations[i].kv != NULL && m->destinations[i].number == number) v->d = &m->destinations[i];
     if (v->d != NULL && v->code == EXIT_OK)
-        v->code = destination_scan(m, v->d, v->is_of_trims ? stream_visit : row_visit, v);
-    if (v->is_of_trims) return;
+        v->code = destination_scan(m, v->d, v->is_cut_over ? stream_visit : row_visit, v);
+    if (v->is_cut_over) return;
     page_compare(v);
     for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++) shard_scan(v, &v->connections[i]);
 }
@@ -498,6 +499,47 @@ static void databases_compare(struct verifier *v)
     free(info);
 }
 
+static int library_count(void *context, const char *, struct kv_slice)
+{
+    ((struct verifier *)context)->different_libraries++;
+    return EXIT_OK;
+}
+
+static int library_report(void *context, const char *difference, struct kv_slice name)
+{
+    struct verifier *v = context;
+    struct kv_buf line = {};
+    if (v->different_libraries++ >= SHOWN_MAX) return EXIT_OK;
+    if (v->is_cut_over) {
+        output_name(&line, name);
+        kvctl_say(v->m->k, "the function library %.*s differs from the source (%s)", (int)line.size,
+                  line.size == 0 ? "" : (const char *)line.data, difference);
+    } else if (v->m->k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&line);
+        kv_json_bytes_member(&json, "library", name);
+        kv_json_str(&json, "difference", difference);
+        output_record_end(&json);
+    } else {
+        kv_buf_printf(&line, "%s\tlibrary\t", difference);
+        output_escaped(&line, name);
+        kv_buf_append_text(&line, "\n");
+    }
+    int code = v->is_cut_over ? EXIT_OK : kvctl_print(v->m->k, &line);
+    kv_buf_free(&line);
+    return code;
+}
+
+/* A library that differs may just have been loaded, so only a second comparison reports it. */
+static int libraries_compare(struct verifier *v)
+{
+    const struct checkpoint *checkpoint = &v->m->destinations[0].checkpoint;
+    int code = functions_compare(v->m, &v->connections[0], library_count, v);
+    if (code != EXIT_OK || v->different_libraries == 0) return code;
+    v->different_libraries = 0;
+    if (checkpoint->phase == PHASE_FOLLOW && checkpoint->owner != 0) code = migration_catch_up(v->m, false);
+    return code == EXIT_OK ? functions_compare(v->m, &v->connections[0], library_report, v) : code;
+}
+
 static int summary_print(const struct verifier *v)
 {
     struct kv_buf line = {0};
@@ -506,26 +548,33 @@ static int summary_print(const struct verifier *v)
         kv_json_u64(&json, "keys", v->compared);
         kv_json_u64(&json, "different", v->different);
         kv_json_u64(&json, "changing", v->changing);
+        kv_json_u64(&json, "different_libraries", v->different_libraries);
         output_record_end(&json);
     } else {
-        kv_buf_printf(&line, "compared %" PRIu64 " keys: %" PRIu64 " differ, %" PRIu64 " kept changing\n", v->compared,
+        kv_buf_printf(&line, "compared %" PRIu64 " keys: %" PRIu64 " differ, %" PRIu64 " kept changing", v->compared,
                       v->different, v->changing);
+        if (v->different_libraries > 0)
+            kv_buf_printf(&line, "; %" PRIu64 " function libraries differ", v->different_libraries);
+        kv_buf_append_text(&line, "\n");
     }
     int code = kvctl_print(v->m->k, &line);
     kv_buf_free(&line);
-    return code == EXIT_OK && v->different + v->changing > 0 ? EXIT_CONDITION : code;
+    return code == EXIT_OK && v->different + v->changing + v->different_libraries > 0 ? EXIT_CONDITION : code;
 }
 
-static int trims_judge(const struct verifier *v)
+static int cut_over_judge(const struct verifier *v)
 {
-    if (v->different == 0 || v->m->skips) return EXIT_OK;
+    if (v->different + v->different_libraries == 0 || v->m->skips) return EXIT_OK;
+    if (v->different_libraries > 0)
+        kvctl_say(v->m->k, "next: load or delete these libraries in kvd; finish --skip-unsupported accepts them");
+    if (v->different == 0) return EXIT_CONDITION;
     kvctl_say(v->m->k, "a write was skipped, or a trim with ACKED, whose result depends on Redis's memory layout, has "
                        "kept other acknowledged entries; next: finish --skip-unsupported accepts that, and kvctl "
                        "migrate --restart copies again");
     return EXIT_CONDITION;
 }
 
-static int compare(struct migration *m, bool is_of_trims)
+static int compare(struct migration *m, bool is_cut_over)
 {
     struct verifier *v = calloc(1, sizeof *v);
     if (v == NULL) {
@@ -533,7 +582,7 @@ static int compare(struct migration *m, bool is_of_trims)
         return EXIT_INTERNAL;
     }
     v->m = m;
-    v->is_of_trims = is_of_trims;
+    v->is_cut_over = is_cut_over;
     for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++)
         if (!connection_open(&v->connections[i], &m->source.shards[i], &m->source.credentials))
             source_failed(v, &v->connections[i]);
@@ -542,8 +591,9 @@ static int compare(struct migration *m, bool is_of_trims)
     const struct kv_slice probe[] = {key, kv_str("FIELDS"), kv_str("1"), key};
     v->has_field_deadlines =
         v->code == EXIT_OK && connection_call(connection_of(v, key), "HPEXPIRETIME", probe, 4, &reply);
-    if (v->code == EXIT_OK) databases_compare(v);
-    int code = v->code != EXIT_OK ? v->code : is_of_trims ? trims_judge(v) : summary_print(v);
+    if (v->code == EXIT_OK && (!is_cut_over || m->source.has_acked_trims)) databases_compare(v);
+    if (v->code == EXIT_OK) v->code = libraries_compare(v);
+    int code = v->code != EXIT_OK ? v->code : is_cut_over ? cut_over_judge(v) : summary_print(v);
     for (uint32_t i = 0; i < m->source.shard_count; i++) connection_close(&v->connections[i]);
     kv_buf_free(&v->reply);
     kv_buf_free(&v->page);
@@ -559,7 +609,7 @@ int migration_verify(struct migration *m)
     return compare(m, false);
 }
 
-int migration_verify_trims(struct migration *m)
+int migration_verify_cut_over(struct migration *m)
 {
-    return m->source.has_acked_trims ? compare(m, true) : EXIT_OK;
+    return compare(m, true);
 }

@@ -138,7 +138,7 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
     }
     out->exists = out->exists || strcmp(name, "default") == 0;
     if (out->exists) return EXIT_OK;
-    if (is_own_keyspace(d, number)) return keyspace_missing(d->k, name);
+    if (is_own_keyspace(d, number)) return d->may_lack_keyspace ? EXIT_OK : keyspace_missing(d->k, name);
     return d->k->level == KV_LEVEL_ANY ? EXIT_OK : limits_confirm(d, number, name, out);
 }
 

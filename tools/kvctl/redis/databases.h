@@ -8,6 +8,7 @@
 struct databases {
     struct kvctl *k;
     bool has_only; /* --db: the others are left out */
+    bool may_lack_keyspace; /* a missing --keyspace is no error for databases_limits() */
     uint32_t only;
     uint32_t timeout_ms;                     /* of k->kv, which gets it back after a request to partition 0 */
     struct kv *handles[KV_DATABASE_MAX + 1]; /* private */

@@ -9,7 +9,6 @@
 #include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/load/load.h"
 #include "tools/kvctl/output.h"
-#include "tools/kvctl/redis/libraries.h"
 #include "tools/kvctl/redis/piece.h"
 
 enum {
@@ -36,6 +35,11 @@ struct run {
     struct rdb_item key;
     bool is_in_key, is_dropped, has_items, has_pieces;
     struct piece piece;
+
+    bool has_present;
+    struct library_list present; /* kvd's libraries before the first of the file */
+    size_t library_bytes;        /* of all code that kvd has once the libraries so far are stored */
+    struct kv_buf library_name;
 };
 
 static const struct {
@@ -277,30 +281,63 @@ static void key_end(struct run *run)
     results_update(run);
 }
 
-static void library_load(struct run *run, const struct rdb_item *library)
+static bool present_read(struct run *run)
+{
+    struct kv_result r;
+    if (run->has_present) return true;
+    run->has_present = library_list_read(run->k, &run->present, &r) == KV_OK;
+    if (!run->has_present) run->load.code = kvctl_fail_at(run->k, "kvd's function libraries: ", &r);
+    for (uint32_t i = 0; i < run->present.count; i++)
+        if (!library_names_has(run->l->brought, run->present.at[i].name))
+            run->library_bytes += run->present.at[i].code.size;
+    return run->has_present;
+}
+
+static void library_refuse(struct run *run, const char *why, int code)
 {
     struct loader *l = run->l;
-    struct kv_result r;
-    if (l->mode == LOADER_CHECK) return;
-    load_drain(&run->load);
-    if (libraries_call(run->k, (struct kv_slice[]){kv_str("LOAD"), kv_str("REPLACE"), library->value}, 3, &r) ==
-        KV_OK) {
-        l->libraries++;
-        return;
-    }
-    if (!libraries_is_refusal(&r)) {
-        run->load.code = kvctl_fail_at(run->k, "a function library: ", &r);
-        return;
-    }
     struct kv_buf name = {};
     char text[LOADER_EXAMPLE_BYTES];
-    output_name(&name, library->name);
+    output_name(&name, kv_buf_slice(&run->library_name));
     text_take(&name, text, sizeof text);
-    bool skips = l->mode == LOADER_SKIP;
-    kvctl_say(run->k, "%s the function library %s: %s%s", skips ? "skipping" : "cannot load", text, r.text,
-              skips ? "" : "; next: --skip-unsupported leaves it out");
-    if (skips) obstacle_note(run, OBSTACLE_functions, library->name);
-    else run->load.code = r.err == KV_DENIED ? EXIT_AUTH : EXIT_CONDITION;
+    if (l->mode == LOADER_STRICT) {
+        kvctl_say(run->k, "cannot load the function library %s: %s; next: --skip-unsupported leaves it out", text, why);
+        run->load.code = code;
+        return;
+    }
+    if (l->mode == LOADER_SKIP) kvctl_say(run->k, "skipping the function library %s: %s", text, why);
+    uint64_t index = l->obstacles[OBSTACLE_functions].count++;
+    if (index >= LOADER_EXAMPLES) return;
+    kv_buf_printf(&name, "%s: %s", text, why);
+    text_take(&name, l->obstacles[OBSTACLE_functions].examples[index], LOADER_EXAMPLE_BYTES);
+}
+
+static void library_load(struct run *run, const struct rdb_item *library)
+{
+    static_assert(LIBRARIES_BYTES_MAX == 8 << 20, "a message states it");
+    struct loader *l = run->l;
+    struct kv_result r;
+    load_drain(&run->load);
+    if (!present_read(run)) return;
+    library_name_of(library->value, &run->library_name);
+    struct kv_slice name = kv_buf_slice(&run->library_name), code = library->value;
+    struct kv_slice args[] = {kv_str("LOAD"), kv_str("REPLACE"), code};
+    enum library_effect effect = library_effect_of(l->databases, &run->present, l->brought, name, code);
+    const struct listed_library *old = library_list_find(&run->present, name);
+    size_t freed = old == NULL || library_names_has(l->brought, name) ? 0 : old->code.size;
+    if (effect == LIBRARY_CLASH) {
+        library_refuse(run, LIBRARY_CLASH_TEXT, EXIT_CONDITION);
+    } else if (run->library_bytes + code.size > LIBRARIES_BYTES_MAX + freed) {
+        library_refuse(run, "all libraries together would exceed 8 MiB", EXIT_CONDITION);
+    } else if (l->mode == LOADER_CHECK || libraries_call(run->k, args, 3, &r) == KV_OK) {
+        run->library_bytes += code.size - freed;
+        l->libraries++;
+        if (effect == LIBRARY_OWN && l->own != NULL) library_names_add(l->own, name);
+    } else if (libraries_is_refusal(&r)) {
+        library_refuse(run, r.text, r.err == KV_DENIED ? EXIT_AUTH : EXIT_CONDITION);
+    } else {
+        run->load.code = kvctl_fail_at(run->k, "a function library: ", &r);
+    }
 }
 
 static void unsupported_note(struct run *run, const struct rdb_item *item)
@@ -372,6 +409,8 @@ int loader_run(struct loader *l)
     }
     load_free(&run.load);
     piece_free(&run.piece);
+    library_list_free(&run.present);
+    kv_buf_free(&run.library_name);
     l->reader.context = NULL;
     return run.load.code;
 }

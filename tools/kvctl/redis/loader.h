@@ -2,6 +2,7 @@
 #define KVCTL_LOADER_H
 #include "server/commands/rdb/reader.h"
 #include "tools/kvctl/redis/databases.h"
+#include "tools/kvctl/redis/libraries.h"
 
 /* Stores the keys of an RDB file, from any source of bytes:
  *
@@ -11,8 +12,8 @@
  *
  * Each key replaces the one that is there, so a load may be repeated. A collection is stored in pieces, one after the
  * other, and gets its exact deadline with the last. A key whose deadline has passed is left out.
- * A function library replaces the one of its name. Only kvd can tell whether it takes a library, so LOADER_CHECK does
- * not find a bad one. Servers write the libraries before the keys. */
+ * A function library replaces the one of its name, if library_effect_of() allows that. LOADER_CHECK finds those that
+ * clash or do not fit, but only kvd can tell whether the code loads. Servers write the libraries before the keys. */
 #define LOADER_OBSTACLES(X)                                                                                            \
     X(module_values, "keys of module types", "are left out")                                                           \
     X(arrays, "keys of the type array", "are left out")                                                                \
@@ -53,6 +54,10 @@ struct loader {
     /* May be NULL. LOADER_CHECK lists here the collections that turn out to be oversized. A later run then leaves them
      * out from their first element, and so does not replace the keys of those names. The caller frees it. */
     struct kv_buf *oversized;
+    /* Both may be NULL. The caller deletes those of the `brought` libraries that the file lacks. The loader adds to
+     * `own` the libraries of the file that have the effect LIBRARY_OWN. */
+    const struct library_names *brought;
+    struct library_names *own;
 
     /* Results, which the callbacks may read too. */
     struct rdb_reader reader; /* `offset`, `has_checksum`, and in `input` the bytes that were filled behind the end */
