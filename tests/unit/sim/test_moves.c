@@ -195,7 +195,8 @@ END_TEST
 static void fill(uint32_t node, uint32_t partition)
 {
     char *value = malloc(VALUE_BYTES + 1), key[16];
-    memset(value, 'x', VALUE_BYTES);
+    for (uint32_t i = 0; i < VALUE_BYTES; i++) /* A snapshot is as large as its rows are after compression. */
+        value[i] = (char)('0' + worker_random(cluster_worker(cluster, node)) % 64);
     value[VALUE_BYTES] = '\0';
     for (uint32_t i = 0, found = 0; found < 4; i++) {
         snprintf(key, sizeof key, "k%u", i);
