@@ -26,8 +26,9 @@ apps: deps-test ## Redis libraries and job queues on three nodes, also through k
 	+@$(call run_tests,soak,applications)
 # These tests need no helper programs. They cover the embedded files, the wrapped function of Lua, and libkv.
 clang_tests = e2e/rights e2e/http_api e2e/make_install
-check: layers ## layers, and the build of a bare Debian: clang with ThinLTO, without a warning, and some tests on it
+clang-built:
 	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 all
+check: layers clang-built ## layers, and the build of a bare Debian: clang with ThinLTO, no warning, and some tests
 	@[ ! -e $(BUILD)/clang/kvd.no-lto ] || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
 	@BUILD=$(BUILD)/clang CC=$(CLANG) JOBS=$(JOBS) bash tests/run.sh $(clang_tests)
 layers: ## fail if a file reaches above its layer
@@ -118,5 +119,5 @@ $(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
 	@mkdir -p $(@D)
 	$(CC) $(DIALECT) -g -O2 $(WARN) -fPIC -shared -o $@ $<
 
-.PHONY: e2e-built tests-built unit soak compat check layers sanitize sanitize-quick tsan bench bench-bounds
+.PHONY: e2e-built tests-built unit soak compat clang-built check layers sanitize sanitize-quick tsan bench bench-bounds
 .PHONY: apps bench-all bench-failover coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants
