@@ -22,6 +22,8 @@ cluster up --base-port "$P" >/dev/null || die "the cluster does not start"
 kvctl keyspace create rng --partition range:g,p --replicas 3 >/dev/null &&
     kvctl keyspace create lst --partition 'list:a=x|y,b=z' --replicas 3 >/dev/null &&
     kvctl keyspace create one --partition range:m --replicas 1 >/dev/null || die "create"
+is_known() { kvctl keyspace list -o json | jq -es 'all(.[1:][]; .current_partitions == .partitions)' >/dev/null; }
+until_ok 10 is_known || die "a node does not hear of the new partitions"
 seen >"$T/before"
 
 # Ranges that overlap or are empty, lists, numbers, names.
