@@ -141,7 +141,7 @@ struct exec {
     size_t reply_start, reply_end; /* private: where the reply begins; where a refusal ends */
     bool probing;                  /* private: exec_check() runs the command up to its first read */
     bool is_write;                 /* private: what exceeds a limit of ours then says that nothing was applied */
-    bool is_use;                   /* private: loading a key counts as a use of it */
+    bool is_use;                   /* private: eviction counts each key that this command loads as used */
     bool is_unlimited;             /* private: it bounds its own work, and no limit of a command refuses it */
     /* Large commands (bulk/chunks.h). A nested run inherits none of these. */
     struct chunks *chunks;         /* in: the command runs a chunk at a time */

@@ -13,7 +13,8 @@
 enum { LOGGED_READ_KEY, LOGGED_READ_OP, LOGGED_READ_OWN };
 enum {
     LOGGED_READ_OP_BYTES = 2,
-    LOGGED_READ_ROW_BYTES_MAX = 2 * DEDUP_LONG_REPLY_BYTES, /* that a replica reads for it */
+    /* A replica reads at most so many bytes of rows for one logged read. */
+    LOGGED_READ_ROW_BYTES_MAX = 2 * DEDUP_LONG_REPLY_BYTES,
     LOGGED_READ_SCRATCH_BYTES_MAX = 4 << 20                 /* the working memory that a replica spends on it */
 };
 

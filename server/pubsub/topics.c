@@ -38,7 +38,7 @@ struct pubsub { /* worker.pubsub; made by the first subscription or message */
     struct kv_list costly;     /* subscribers that the message at hand has dropped */
     bool is_others_event;      /* that message is not for subscribers that hear only their node's share */
     bool is_event, has_own_zero;
-    const struct pubsub_message *original; /* of the event that is being delivered as one of database 0 */
+    const struct pubsub_message *original; /* The event that is being delivered again under the name of database 0. */
     struct pubsub_relays relays;
 };
 

@@ -53,7 +53,7 @@ struct history_event {
     uint64_t time_ns;
     enum history_level level; /* of the invoke of a read */
     uint32_t stale_ms;        /* of a bounded read; 0 in a completion: it claims to be current */
-    int64_t connection;       /* of the invoke of a txn; 0: none */
+    int64_t connection;       /* The connection that invoked a transaction, or 0. */
 };
 
 struct history_op { /* an invoke and its completion */

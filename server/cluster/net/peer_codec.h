@@ -7,7 +7,8 @@
 
 /* The messages of peer.proto and their plain structs. A batch is the concatenation of its
  * fields, so each writer appends one field and the frame needs no second pass. */
-struct peer_clients { /* what a node announces as its cluster/client_address.h; empty or 0: nothing */
+/* The address that a node announces to clients (cluster/client_address.h). Unset fields are empty or 0. */
+struct peer_clients {
     char host[64];    /* by kv_host_set() */
     uint16_t resp, cluster, sentinel, replica;
 };

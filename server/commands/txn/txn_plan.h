@@ -32,7 +32,8 @@ struct txn_plan {
     struct txn_scripts *scripts;     /* set for a batch; apply runs no script */
     struct txn_listings *listings;   /* likewise (txn_listing.h) */
     bool finds_keys;                 /* some command finds or lists keys, so it needs a batch */
-    bool has_unloggable_read;        /* it may need more memory than a replica has, or ask when a key was used */
+    /* A read in the plan may need more memory than a replica has, or may ask when a key was used. */
+    bool has_unloggable_read;
     bool runs_at_leader;             /* set by the router: only that keeps it from being a log entry of its own */
     bool is_undecoded;               /* KV_TOO_BIG came from decoding, where it may also be a lack of memory */
     struct kv_arena memory;

@@ -12,7 +12,7 @@ struct growth_batch {
     uint64_t bytes;
     uint32_t by_key[GROWTH_KEY_BUCKETS];
 };
-struct growth {                  /* of the writes that one leader has proposed; zero: none */
+struct growth {                  /* What the proposed writes of one leader may add. A zeroed struct holds no write. */
     struct growth_batch earlier; /* up to the index `earlier_to` */
     struct growth_batch later;
     uint64_t earlier_to;

@@ -34,14 +34,14 @@ enum {
     REPORT_MS = 30000,     /* a size is believed for so long, and so is the last total */
     WAIT_MS_MAX = 1000,    /* writes wait for so long without room */
     DEADLINE_MS = 250,     /* a write with less time left does not wait, unless evictions are under way */
-    EVICTING_MS = 500,     /* they are, for so long after the last */
+    EVICTING_MS = 500,     /* Evictions count as under way for so long after the last one. */
 };
 
 struct share {               /* a partition's part in its keyspace's budget */
     struct peer_usage usage; /* as its leader last measured it */
     uint64_t measured_ns;    /* 0: never */
     uint64_t visit;          /* the last survey that met it */
-    uint64_t asked_life;     /* of the replica here for which this node has asked others about uses */
+    uint64_t asked_life;     /* The life of the local replica for which this node has asked the others about uses. */
 
     /* While this node leads it. */
     struct group *g;          /* NULL: it does not. Valid only during a tick */

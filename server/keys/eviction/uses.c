@@ -11,7 +11,8 @@ enum kind : uint8_t { KIND_USES, KIND_TABLE, KIND_TABLE_WANTED };
 constexpr size_t HEADER_BYTES = 5;
 constexpr size_t ENTRY_BYTES = 12;
 constexpr size_t MESSAGE_BYTES = 96 << 10; /* to one node at one tick; further uses are dropped */
-constexpr uint64_t REPLAY_MS = 1000;       /* an older entry is being replayed, and its use lies in the past */
+/* An entry that is older than this is being replayed, so the use of its keys is dated by its stamp. */
+constexpr uint64_t REPLAY_MS = 1000;
 constexpr uint32_t AGE_MS_MAX = UINT32_MAX / 2;
 
 struct outbox {

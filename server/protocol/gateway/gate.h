@@ -91,7 +91,7 @@ struct gate_user {               /* who has shown a password */
     const char *name, *keyspace; /* the one that it is bound to; "": none. Borrowed for the call */
     const char *start;           /* the keyspace that its connections start in; borrowed too */
     uint64_t mark;               /* another one once anything about the user changes */
-    bool has_own_zero;           /* its database 0 is `start`, and not `default` */
+    bool has_own_zero;           /* The user's database 0 is `start`, and not `default`. */
 };
 typedef void gate_authenticated(struct gate *g, enum kv_err err, const struct gate_user *user); /* user: NULL unless KV_OK */
 

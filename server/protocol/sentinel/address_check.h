@@ -7,7 +7,7 @@
 struct address_check {
     struct address_dial *dial; /* under way; NULL: none */
     uint32_t next_port;        /* an index into the announced ports */
-    uint64_t due_ns;           /* of the next dial, or of the end of the one under way */
+    uint64_t due_ns;           /* When the next dial begins, or when the open one times out. */
     const char *fault;         /* static text; NULL: the last round met none */
     uint16_t faulty_port;
 };

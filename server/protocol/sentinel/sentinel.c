@@ -135,7 +135,7 @@ const struct address_check *sentinel_address_check(const struct worker *w)
 struct event {
     enum { EVENT_SWITCH, EVENT_DOWN, EVENT_UP } kind;
     const struct nodes_entry *node, *master; /* EVENT_SWITCH: the old master, and the new one */
-    bool is_of_replica;                      /* of the node's replica port, and not of its Sentinel port */
+    bool is_of_replica;                      /* This describes the node's replica port, and not its Sentinel port. */
     const struct name_list *names;
 };
 

@@ -26,6 +26,7 @@ struct snapshot_state {       /* worker.snapshots */
     struct scrub_job *scrubs; /* hashes under way */
     struct unowned *unowned;  /* the search for rows without an owner; NULL until the first tick */
     struct snapshot_shortage shortage;
-    uint64_t stray_keys;      /* that its last pass found in the partitions led here, set aside or not */
+    /* The stray keys that the last pass found in the partitions led here, including those set aside. */
+    uint64_t stray_keys;
 };
 #endif

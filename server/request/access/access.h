@@ -73,7 +73,7 @@ struct access_login { /* valid until the next turn */
     } passwords[ACCESS_PASSWORDS_MAX]; /* the newest first */
     uint32_t password_count;
     bool is_of_file, is_of_own_file;
-    bool has_own_zero; /* its database 0 is `start`, and not `default` */
+    bool has_own_zero; /* The user's database 0 is `start`, and not `default`. */
 };
 bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out); /* false: no password */
 bool access_login_accepts(const struct access_login *login, uint64_t mark);

@@ -32,7 +32,7 @@ struct session {
     struct archive_link link;
     bool is_of_store;             /* the last error */
     char said[ARCHIVE_WHY_BYTES]; /* the last trouble */
-    bool has_told_of_lease;       /* that none can be taken */
+    bool has_told_of_lease;       /* The user has been told that no lease can be taken. */
 };
 void session_init(struct session *s, struct kvctl *k, struct dest *dest);
 int session_connect(struct session *s); /* to `default`; again after anything that may have closed the connection */

@@ -14,7 +14,8 @@ enum check_level {
 
 struct check {
     struct migration *m;
-    bool is_preface;                      /* of `migrate`, whose stdout shows the lag: findings go to stderr */
+    /* The check runs before `migrate`, whose stdout shows the lag, so findings go to stderr. */
+    bool is_preface;
     struct connection connection;         /* to the shard that is being asked */
     char keyspace[KV_NAME_BYTES_MAX + 1]; /* of database 0, or of --db */
     struct access_table access;           /* kvd's users and master names */

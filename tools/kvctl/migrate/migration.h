@@ -39,7 +39,8 @@ struct checkpoint {
     uint64_t updates;   /* grows with those that are not expiries */
     uint32_t shard_count;
     struct position positions[SOURCE_SHARDS_MAX];
-    struct library_names brought; /* of the home: the libraries that this migration may replace and delete */
+    /* The libraries that this migration may replace and delete. Only the home destination has them. */
+    struct library_names brought;
 };
 
 struct destination {

@@ -38,7 +38,8 @@ struct run {
 
     bool has_present;
     struct library_list present; /* kvd's libraries before the first of the file */
-    size_t library_bytes;        /* of all code that kvd has once the libraries so far are stored */
+    /* The size of all library code in kvd, including the libraries that were read so far. */
+    size_t library_bytes;
     struct kv_buf library_name;
 };
 

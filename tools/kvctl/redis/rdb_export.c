@@ -37,7 +37,7 @@ struct run {
     bool has_field_deadlines; /* the key has turned out to, and is written so from its start */
     bool must_repeat_key;
     const char *server; /* --rdb-for, or NULL */
-    bool has_version;   /* it names one */
+    bool has_version;   /* --rdb-for names a version of that server. */
 };
 
 static void failed(struct run *run, const char *what, const char *why)

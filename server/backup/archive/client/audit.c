@@ -8,7 +8,7 @@ enum {
     PAGE_DIGITS = 3, /* a step lists the chunks whose names differ only in so many last digits */
     PAGE_CHUNKS = 1000,
     READS_MAX = 16,
-    MARKS_MAX = 16, /* that a step deletes */
+    MARKS_MAX = 16, /* One step deletes at most so many marks. */
     STEP_BYTES = 64 << 10,
     CREDIT_BYTES_MAX = 16 << 20
 };

@@ -13,7 +13,7 @@ enum {
 struct archive_lag {
     uint32_t keyspace;
     uint64_t complete_ms; /* the keyspace's newest moment */
-    uint64_t bytes;       /* of changes that were archived for it since it began to lag */
+    uint64_t bytes;       /* The size of the changes that were archived for the keyspace since it began to lag. */
 };
 
 struct archive_lags {

@@ -9,7 +9,7 @@ enum { ARCHIVE_CLAIMS_MAX = 32 };
 enum timeline_verdict : uint8_t {
     TIMELINE_OWN,        /* the archive's newest chunk is in the cluster's past */
     TIMELINE_UNKNOWN,    /* the cluster has no record of the archive */
-    TIMELINE_DIVERGED,   /* it has one, but not of the newest chunk */
+    TIMELINE_DIVERGED,   /* the cluster has a record of the archive, but not of its newest chunk */
     TIMELINE_COPIED,     /* all its nodes have other addresses */
     TIMELINE_SUPERSEDED, /* a later timeline has begun */
 };
@@ -30,7 +30,8 @@ struct archive_addresses {
 
 struct archive_health {
     struct archive_lags lags;
-    uint64_t gap_from_ms, gap_to_ms; /* of the newest gap. From 0: there is none; to 0: it has not ended */
+    /* The newest gap. A start of 0 means that there is none, and an end of 0 that it has not ended. */
+    uint64_t gap_from_ms, gap_to_ms;
     uint64_t damaged;                /* the newest chunk that is missing or damaged; 0: none is known */
     uint64_t ap_saved_ms, ap_due_ms; /* the newest backup of the AP keyspaces, and when the next is due; 0: none */
 };

@@ -42,6 +42,6 @@ struct archive_lease {
 };
 /* Prepares a lease on all the bases of that state, which keeps later bases too. */
 struct archive_lease archive_lease_make(const struct archive_state *s, uint64_t random);
-/* Takes or renews it for ARCHIVE_LEASE_MS. Read the newest chunk again after taking it. */
+/* Takes or renews the lease for ARCHIVE_LEASE_MS. After taking it, the caller must read the newest chunk again. */
 enum kv_err archive_lease_write(struct archive_link *l, const struct archive_lease *lease, uint64_t now_ms);
 #endif

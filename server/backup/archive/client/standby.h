@@ -22,7 +22,7 @@ struct standby {
     enum kv_err (*create)(struct standby *s, const struct kv_keyspace *list, uint32_t count);
     enum kv_err (*drop)(struct standby *s, const struct kv_keyspace *present);
     enum kv_err (*renumber)(struct standby *s, const struct kv_keyspace *present, uint32_t database);
-    uint32_t wanted_timeline; /* if this is the archive's present one, the standby changes to it */
+    uint32_t wanted_timeline; /* The standby changes to this timeline, provided that it is the archive's present one. */
     /* out */
     enum standby_phase phase;
     uint64_t moment_ms; /* that the cluster holds; 0: it is being loaded */

@@ -28,7 +28,7 @@ struct timeline {
     struct archive_claim head; /* the newest chunk that is known to be stored */
     uint64_t head_ms;
     struct archive_addresses addresses;
-    uint64_t lone_address; /* of a cluster of one node, as last looked up in its catalog */
+    uint64_t lone_address; /* The address of a one-node cluster, as last looked up in its catalog. */
     bool is_lone_address_own;
     struct kv_buf note; /* as last seen */
 };

@@ -6,7 +6,7 @@
 #include "server/protocol/admin/monitor/findings.h"
 #include "server/protocol/sentinel/sentinel.h"
 
-/* The checks of what Sentinel and cluster clients are told. */
+/* Doctor's checks of the master names and the addresses that this node gives to Sentinel and cluster clients. */
 
 /* A client has chosen the name, so only plain characters reach a terminal. */
 static void append_name(char text[FINDING_TEXT_BYTES], struct kv_slice name)
