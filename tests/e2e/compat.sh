@@ -93,6 +93,10 @@ stays_equal 2
 replace_node cluster 3
 fill three
 works upgraded
+# An older archiver could not save the AP keyspaces, so it must not begin at all.
+timeout 20 "$old/kvctl" --cluster "$T/c/cluster.json" backup follow "$T/archive" >"$T/err" 2>&1
+case $? in 0 | 124) die "upgraded nodes serve the old archiver: $(cat "$T/err")" ;; esac
+grep -q 'too old' "$T/err" || die "the old archiver is not told why: $(cat "$T/err")"
 kvctl upgrade status | grep -q 'rollback is still possible' || die "status: $(kvctl upgrade status)"
 
 replace_node old_cluster 1
