@@ -122,7 +122,7 @@ as lead keyspace create reports --partition hash:1 >/dev/null || die "an adminis
 as lead --keyspace reports put k v >/dev/null || die "admin does not include write"
 denied "another keyspace's administrator" lead keyspace create mine --partition range
 denied "who is no administrator of the cluster" lead node cordon 3
-denied "readiness, which writes" lead ready
+denied "readiness, which reads default" lead ready
 must user add probe write default --new-key "$T/probe.key"
 denied "readiness, which reads the status" probe ready
 as probe export "$T/own.rdb" >/dev/null || die "an RDB export of the only database: $(as probe export "$T/own.rdb")"

@@ -17,6 +17,7 @@ struct peer *peer_find(const struct peers *p, uint32_t node)
 
 bool peer_add(struct peers *p, const struct nodes_entry *node)
 {
+    enum { STARTING_S = 10 };
     struct peer *peer = calloc(1, sizeof *peer);
     if (peer != NULL) peer->channel_memory = calloc(1, channel_memory());
     if (peer == NULL || peer->channel_memory == NULL || p->count == KV_NODES_MAX) {
@@ -26,6 +27,8 @@ bool peer_add(struct peers *p, const struct nodes_entry *node)
     peer->p = p;
     peer->node = *node;
     peer->seen_ns = env_now_ns(p->w->env); /* its absence counts from here on */
+    /* A node that joins is listed before it listens. */
+    if (p->w->tick_ns != 0) peer->starting_until_ns = peer->seen_ns + KV_SECONDS(STARTING_S);
     p->list[p->count++] = peer;
     return true;
 }

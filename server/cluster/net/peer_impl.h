@@ -69,6 +69,7 @@ struct peer {
     struct peer_beat beat;           /* the latest on that connection; sequence 0: none */
     uint64_t seen_ns;                /* when its link was last up; 0: never */
     uint64_t birthmark;              /* of its directory, as its heartbeats say */
+    uint64_t starting_until_ns;      /* It has just joined, and failed dials are not logged until then. */
     bool reported, refusal_reported; /* since the link was up: said once is enough */
     bool stranger;                   /* refused, by us or by it: no hurry to ask again */
     bool shuns;                      /* it refused us, or we it, and the link was not up since */

@@ -70,8 +70,10 @@ void link_drop(struct peer *peer, const char *why)
     if (peer->socket == NULL) return;
     bool silent = peer->state == LINK_DIALLING && env_now_ns(w->env) - peer->beat_ns >= KV_MS(100);
     struct link *l = container_of(peer->socket, struct link, socket);
-    if (peer->state == LINK_UP || !peer->reported)
+    bool is_starting = env_now_ns(w->env) < peer->starting_until_ns;
+    if (!is_starting && (peer->state == LINK_UP || !peer->reported || peer->starting_until_ns != 0))
         JOURNAL(w->journal, peer, WARN, "link-down", "node=%u why=\"%s\"", peer->node.id, why);
+    if (!is_starting) peer->starting_until_ns = 0;
     peer->reported = true;
     bool was_up = peer->state == LINK_UP;
     if (was_up) peer->seen_ns = env_now_ns(w->env);
@@ -270,7 +272,7 @@ static void link_up(struct peer *peer)
     peer->state = LINK_UP;
     peer->is_tried = true;
     peer->reported = peer->refusal_reported = peer->shuns = peer->expels = false;
-    peer->beat_ns = 0;
+    peer->beat_ns = peer->starting_until_ns = 0;
     peer->dials = 0;
     peer->link = ++peer->p->links;
     peer->tunnel.failures = 0;

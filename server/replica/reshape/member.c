@@ -67,7 +67,7 @@ void member_lost(struct group *g, raft_id replica)
     bool is_new = r->role == DESCRIPTOR_LEARNER || r->role == DESCRIPTOR_VOTER_INCOMING;
     if (is_new) transfer_send(g, replica);
     else if (birth_excuses(g)) return;
-    if (!g->reshape->lost[at])
+    if (!g->reshape->lost[at] && !is_new)
         JOURNAL(g->w->journal, raft, WARN, "replica-lost", "group=%u replica=%u node=%u", g->id, replica, r->node);
     g->reshape->lost[at] = true;
     rest_wake(g);

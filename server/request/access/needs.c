@@ -81,10 +81,18 @@ static bool changes_libraries(const struct kv_request *q)
            (begins_with(q, "load") || begins_with(q, "restore") || begins_with(q, "delete") || begins_with(q, "flush"));
 }
 
+/* `kvctl ready` counts an empty range. That is no access to data, so no rate limit applies. */
+static bool is_probe(const struct kv_request *q)
+{
+    return q->op == KV_OP_KVCOUNT && q->arg_count == 2 && kv_slice_eq(q->args[0], q->args[1]) &&
+           keyspace_of_key(q) == need_data(q, RIGHT_READ).keyspace;
+}
+
 struct need need_of(const struct kv_request *q)
 {
     if (q->op == KV_OP_JOBOPEN && q->arg_count == 2 && begins_with(q, kv_job_kind_text(KV_JOB_SAGA)))
         return (struct need){.scope = NEED_SAGA};
+    if (is_probe(q)) return need_on(q, RIGHT_READ, keyspace_of_key(q));
     if (q->op == KV_OP_JOBLIST && q->arg_count > 0) return need_on(q, RIGHT_READ, ACCESS_CLUSTER);
     if (q->op == KV_OP_SCRIPT && begins_with(q, "flush")) return need_data(q, RIGHT_WRITE);
     if (changes_libraries(q))

@@ -3,41 +3,33 @@
 #include <sodium.h>
 #include <stdlib.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "client/base/host.h"
 #include "client/base/text.h"
 #include "client/kv_client.h"
-#include "server/core/archive_hold.h"
 #include "server/protocol/admin/survey.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/wrong_port.h"
 
 /* ready: whether nodes really serve. For every node named by the target, through that node
- * alone: its map tiles the whole keyspace, each partition takes a write and reads it back, and every
- * replica on the node is whole, by its own word and by its leader's. Waits for that until the deadline; there
- * is nothing to subscribe to, so it asks again after PAUSE_MS.
+ * alone: its map tiles the whole keyspace, each partition answers a linearizable read, its disk and those of its
+ * leaders take writes, and every replica on the node is whole, by its own word and by its leader's. Waits for that
+ * until the deadline; there is nothing to subscribe to, so it asks again after PAUSE_MS.
  *
- * The probes are keys "kvd:ready:PID:NODE:{n}", removed at once; should that fail, they expire. */
+ * A probe counts the keys of an empty range. That takes a leader that has committed an entry and still has its
+ * majority, but reads and writes no key. */
 enum {
-    PROBE_KEY_BYTES = 64,
-    TRIES_MAX = 1 << 22,
     LOOK_MS = 1000, /* of each call of one look at a node; doubled after a slow look, since nodes may be far */
     LOOK_MS_MAX = 4000,
     PAUSE_MS = 20, /* until the next */
     WHY_BYTES = 400
 };
 
-enum step { STEP_PUT,
-            STEP_GET,
-            STEP_DEL,
-            STEP_DONE };
 struct probe { /* one partition, through one node */
     struct kv_call call;
-    struct kv_slice args[3];
-    char key[PROBE_KEY_BYTES];
+    struct kv_slice args[2];
+    struct kv_key start; /* The map may be replaced while the probe is under way. */
     uint32_t partition;
-    enum step step;
     struct check *check;
 };
 struct check { /* one node */
@@ -62,75 +54,36 @@ static void fail(struct check *c, const char *format, ...)
 
 /* --- the probes ------------------------------------------------------------------------------ */
 
-static void probe_start(struct probe *p)
-{
-    static const enum kv_op ops[] = {KV_OP_SETEX, KV_OP_KVGET, KV_OP_KVDEL};
-    static const uint32_t counts[] = {3, 1, 1};
-    p->call.op = ops[p->step];
-    p->call.args = p->args;
-    p->call.arg_count = counts[p->step];
-    p->call.node = p->check->node;
-    p->call.timeout_ms = p->check->timeout_ms;
-    kv_client_call(kv_client_of(p->check->kvctl->kv), &p->call);
-}
-
 static void probe_done(struct kv_call *call)
 {
     struct probe *p = container_of(call, struct probe, call);
     const struct kv_result *r = &call->result;
-    if (r->err == KV_DENIED && strstr(r->text, HOLD_READ_ONLY_WHY) != NULL) {
-        p->step = STEP_DONE; /* only a leader that has caught up says so */
-    } else if (r->err != KV_OK) {
+    if (r->err != KV_OK) {
         p->check->is_denied |= r->err == KV_DENIED && p->check->why[0] == '\0';
         fail(p->check, "partition %" PRIu32 ": %s", p->partition, r->text);
-    } else if (p->step == STEP_GET && !kv_slice_eq(r->value, p->args[2])) {
-        fail(p->check, "partition %" PRIu32 ": reads another value than was written", p->partition);
-    } else if (++p->step != STEP_DONE) {
-        probe_start(p);
-        return;
     }
     p->check->open--;
 }
 
-/* One user key for each partition, found by trying hashtags. */
-static bool find_keys(struct check *c, const struct kv_map_info *map)
-{
-    uint32_t found = 0;
-    for (uint32_t n = 0; n < TRIES_MAX && found < c->count; n++) {
-        char text[PROBE_KEY_BYTES];
-        struct kv_key key;
-        (void)snprintf(text, sizeof text, "kvd:ready:%ld:%" PRIu32 ":{%" PRIu32 "}", (long)getpid(),
-                       c->node, n);
-        if (kv_key_hash(KV_KEYSPACE_DEFAULT, kv_str(text), &key) != KV_OK) return false;
-        for (uint32_t i = 0, at = 0; i < map->partition_count; i++) {
-            const struct kv_partition_info *p = &map->partitions[i];
-            if (p->keyspace != KV_KEYSPACE_DEFAULT) continue;
-            struct probe *probe = &c->probes[at++];
-            struct kv_range range = {p->from, p->to};
-            if (probe->key[0] != '\0' || !kv_range_has(range, kv_key_slice(&key))) continue;
-            memcpy(probe->key, text, sizeof text);
-            probe->partition = p->id;
-            found++;
-        }
-    }
-    return found == c->count;
-}
-
 static void run_probes(struct check *c, const struct kv_map_info *map)
 {
-    if (!find_keys(c, map)) {
-        fail(c, "no probe key found for every partition");
-        return;
+    for (uint32_t i = 0; i < map->partition_count; i++) {
+        const struct kv_partition_info *partition = &map->partitions[i];
+        if (partition->keyspace != KV_KEYSPACE_DEFAULT || partition->from.size > sizeof c->probes->start.bytes)
+            continue;
+        struct probe *p = &c->probes[c->open++];
+        *p = (struct probe){.start.size = (uint16_t)partition->from.size, .partition = partition->id, .check = c};
+        memcpy(p->start.bytes, partition->from.data, partition->from.size);
     }
-    for (uint32_t i = 0; i < c->count; i++) {
-        struct probe *p = &c->probes[i];
-        p->check = c;
-        p->call.done = probe_done;
-        p->args[0] = kv_str(p->key);
-        p->args[1] = kv_str("60"); /* seconds to live, counted by the cluster's clock */
-        p->args[2] = kv_str(p->key);
-        c->open++;
-        probe_start(p);
+    for (struct probe *p = c->probes, *end = p + c->open; p < end; p++) {
+        p->args[0] = p->args[1] = kv_key_slice(&p->start);
+        p->call = (struct kv_call){.op = KV_OP_KVCOUNT,
+                                   .args = p->args,
+                                   .arg_count = 2,
+                                   .node = c->node,
+                                   .timeout_ms = c->timeout_ms,
+                                   .done = probe_done};
+        kv_client_call(kv_client_of(c->kvctl->kv), &p->call);
     }
     while (c->open > 0) kv_turn(c->kvctl->kv);
 }
@@ -204,6 +157,15 @@ static json_t *status_read(struct check *c, uint32_t node, struct kv_result *r)
     return json_loadb((const char *)r->value.data, r->value.size, 0, NULL);
 }
 
+/* A node with such a disk hands its leaderships over, unless no majority has a better one. */
+static void check_disk(struct check *c, json_t *status)
+{
+    uint64_t node = nodes_number(status, "node");
+    const char *stall = nodes_text(status, "disk_stall");
+    if (json_is_true(json_object_get(status, "full"))) fail(c, "the disk of node %" PRIu64 " is full", node);
+    if (stall[0] != '\0' && strcmp(stall, "none") != 0) fail(c, "the disk of node %" PRIu64 " does not answer", node);
+}
+
 /* A leader that this machine cannot reach is passed over: the node may be the only one with a published port. */
 static void check_replicas(struct check *c, json_t *own)
 {
@@ -212,6 +174,7 @@ static void check_replicas(struct check *c, json_t *own)
     json_t *group;
     size_t i;
     survey_add(survey, own);
+    check_disk(c, own);
     json_array_foreach(json_object_get(own, "groups"), i, group)
     {
         struct kv_result r;
@@ -222,6 +185,7 @@ static void check_replicas(struct check *c, json_t *own)
         asked[asked_count++] = leader;
         json_t *status = status_read(c, leader, &r);
         survey_add(survey, status);
+        check_disk(c, status);
         json_decref(status);
     }
     struct survey_answer answer = survey_is_whole(survey, c->node);
@@ -285,7 +249,7 @@ static uint32_t node_at(const struct kv_map_info *map, const struct env_addr *ad
     return 0;
 }
 
-/* One without the role gateway would refuse the probes: others write to what it holds. */
+/* One without the role gateway would refuse the probes: others read what it holds. */
 static bool takes_clients(const struct kv_map_info *map, uint32_t node)
 {
     for (uint32_t i = 0; i < map->node_count; i++)
@@ -309,7 +273,7 @@ static enum kv_err look(struct kvctl *k, const char *address_text, uint32_t time
         return r.err;
     }
     if (nodes_map_hides_default(map)) {
-        fail(&c, "the user lacks the right write on keyspace 'default'");
+        fail(&c, "the user lacks the right read on keyspace 'default'");
         return KV_DENIED;
     }
     if (*node == 0) *node = r.node; /* the first answer is the seed's, which may be listed under another name */
@@ -391,6 +355,6 @@ int ready_run(struct kvctl *k, const struct args *a, const char *const *words, u
         text += size + (text[size] == ',');
     }
     if (code == EXIT_OK && !k->quiet)
-        (void)fprintf(stderr, "ready: every partition of keyspace default was written to and read from\n");
+        (void)fprintf(stderr, "ready: caught up, and every partition of keyspace default answers\n");
     return code;
 }
