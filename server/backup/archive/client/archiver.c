@@ -7,11 +7,11 @@
 
 enum {
     CHUNK_BYTES = 8 << 20,
-    SPARE_MS = 5000,
-    PAGES_MS = 700,      /* of a round */
-    UPKEEP_MS = 5000,    /* between looks at the addresses, the retention and the stored chunks */
-    RESTART_MS = 300000, /* between restart points, */
-    RESTARTS_MIN = 8     /* unless that leaves fewer between two bases */
+    PAGES_MS = 700,         /* of a round */
+    UPKEEP_MS = 5000,       /* between looks at the addresses, the retention and the stored chunks */
+    IDLE_UPKEEP_MS = 60000, /* The store is looked at this seldom once the cluster has long been idle. */
+    RESTART_MS = 300000,    /* between restart points, */
+    RESTARTS_MIN = 8        /* unless that leaves fewer between two bases */
 };
 
 static uint64_t wall_ms(const struct archiver *a)
@@ -55,6 +55,22 @@ static enum kv_err chunk_store(struct archiver *a)
     return err;
 }
 
+static uint64_t ready_first(const struct archive_state *s)
+{
+    const struct archive_base *newest = archive_base_newest(s);
+    return newest != NULL ? newest->first : 0;
+}
+
+static void stored_note(struct archiver *a)
+{
+    const struct archive_state *s = &a->chunk.state;
+    archive_cursors_mark_stored(&a->cursors);
+    a->idle_due_ms = archive_idle_due_ms(&a->chunk, a->stored.complete_ms);
+    a->stored.complete_ms = s->complete_ms;
+    a->stored.ready_first = ready_first(s);
+    a->stored.lag_count = s->lags.count;
+}
+
 /* Between generations a chunk must prove that no other process has taken over, whose generation this one would end. */
 static enum kv_err chunk_write(struct archiver *a)
 {
@@ -72,7 +88,7 @@ static enum kv_err chunk_write(struct archiver *a)
     c->frames = kv_buf_slice(&a->frames);
     if (err == KV_OK) err = cursors.failed || a->frames.failed ? out_of_memory(a) : chunk_store(a);
     if (err == KV_OK && a->cursors.count == 0) err = archive_chunk_confirm(a->link, c);
-    if (err == KV_OK) archive_cursors_mark_stored(&a->cursors);
+    if (err == KV_OK) stored_note(a);
     a->has_failed |= err != KV_OK;
     c->cursors = c->frames = kv_slice(NULL, 0);
     kv_buf_clear(&a->frames);
@@ -102,7 +118,8 @@ static void gap_find(const struct archiver *a, struct archive_health *out)
     if (out->gap_from_ms != 0) out->gap_to_ms = to_ms;
 }
 
-/* While the newest base is damaged, the reported moment stands still. */
+/* The reported moment is the one up to which the archive has every change. In an idle cluster it is ahead of the newest
+ * chunk. While the newest base is damaged, it stands still. */
 static enum kv_err report_write(struct archiver *a)
 {
     const struct archive_state *s = &a->chunk.state;
@@ -328,10 +345,23 @@ static enum kv_err upkeep(struct archiver *a)
     enum kv_err err = retention_choose(a, &read);
     if (err == KV_OK) err = retention_store(a, read);
     if (err == KV_OK) err = archive_audit_step(&a->audit, a->link, &a->chunk.state);
-    err = tolerate(a, err);
-    if (err == KV_OK) err = timeline_locate(&a->timeline);
-    a->upkeep_ms = archive_now_ms(a->link) + UPKEEP_MS;
+    uint64_t now_ms = archive_now_ms(a->link), pause_ms = (now_ms - a->changed_ms) / 2;
+    a->upkeep_ms = now_ms + (pause_ms < UPKEEP_MS ? UPKEEP_MS : pause_ms < IDLE_UPKEEP_MS ? pause_ms : IDLE_UPKEEP_MS);
     return err;
+}
+
+static enum kv_err locate(struct archiver *a)
+{
+    if (archive_now_ms(a->link) < a->locate_ms) return KV_OK;
+    a->locate_ms = archive_now_ms(a->link) + UPKEEP_MS;
+    return tolerate(a, timeline_locate(&a->timeline));
+}
+
+static bool has_news(const struct archiver *a)
+{
+    const struct archive_state *s = &a->chunk.state;
+    return a->frames.size > 0 || a->has_more || a->has_gap || ready_first(s) != a->stored.ready_first ||
+           s->lags.count != a->stored.lag_count || (s->complete_ms != 0 && s->complete_ms >= a->idle_due_ms);
 }
 
 static enum kv_err round_store(struct archiver *a)
@@ -346,20 +376,17 @@ static enum kv_err round_store(struct archiver *a)
 
 enum kv_err archiver_round(struct archiver *a)
 {
-    const struct archive_state *s = &a->chunk.state;
     assert(!a->has_failed);
     a->has_more = a->has_gap = a->has_proof = false;
     a->trouble[0] = '\0';
-    uint64_t complete_ms = s->complete_ms, common_ms = archive_lags_moment_of_all(&s->lags, complete_ms);
     enum kv_err err = round_fetch(a);
     if (err == KV_CURSOR_EXPIRED) { /* if the cause is `unfollow` or another history, the chunk's claim fails */
         generation_end(a);
         err = KV_OK;
     }
     err = tolerate(a, err);
-    bool has_news = a->frames.size > 0 || s->complete_ms != complete_ms || a->has_more || a->has_gap ||
-                    archive_lags_moment_of_all(&s->lags, s->complete_ms) != common_ms;
-    if (err == KV_OK && has_news) err = round_store(a);
+    if (err == KV_OK && has_news(a)) err = round_store(a);
+    if (err == KV_OK) err = locate(a);
     if (err != KV_OK) return err;
     err = report_write(a);
     a->has_proof = err == KV_OK;
@@ -417,6 +444,7 @@ enum kv_err archiver_open(struct archiver *a)
 {
     enum kv_err read = KV_OK;
     a->timeline.link = a->link;
+    a->changed_ms = archive_now_ms(a->link);
     enum kv_err err = timeline_locate(&a->timeline);
     if (err == KV_OK) err = timeline_read(&a->timeline);
     if (err != KV_OK) return err;
@@ -447,17 +475,16 @@ static enum kv_err adoption_check(struct archiver *a)
 {
     struct archive_link *l = a->link;
     struct kv_buf standby = {0};
-    uint64_t before = 0;
+    bool grows = false;
     enum kv_err err = archive_note_swap(l, ARCHIVE_NOTE_STANDBY, kv_str(""), NULL, &standby);
     if (err == KV_OK && standby.size > 0)
         err = archive_fail(l, KV_CONDITION, "nothing is adopted: the cluster is a standby; next: kvctl backup promote");
     kv_buf_free(&standby);
-    if (err == KV_OK) err = archive_newest_find(l, &before);
-    if (err == KV_OK) err = archive_pause(l, SPARE_MS);
+    if (err == KV_OK) err = archive_watch_growth(l, &grows);
+    if (err == KV_OK && grows)
+        err = archive_fail(l, KV_CONDITION, "nothing is adopted: the archive still grows; next: stop its archiver");
     if (err == KV_OK) err = timeline_locate(&a->timeline);
     if (err == KV_OK) err = head_read(a);
-    if (err == KV_OK && a->chunk.state.sequence != before)
-        err = archive_fail(l, KV_CONDITION, "nothing is adopted: the archive still grows; next: stop its archiver");
     return err == KV_OK ? timeline_rival_check(&a->timeline, a->chunk.state.id) : err;
 }
 
@@ -479,13 +506,8 @@ enum kv_err archiver_adopt(struct archiver *a, bool *has_forked)
 
 enum kv_err archiver_await_turn(struct archive_link *l)
 {
-    uint64_t seen = 0, newest = 0;
-    enum kv_err err = archive_newest_find(l, &newest);
-    while (err == KV_OK && newest != seen) {
-        seen = newest;
-        err = archive_pause(l, SPARE_MS);
-        if (err == KV_OK) err = archive_newest_find(l, &newest);
-    }
+    enum kv_err err = KV_OK;
+    for (bool grows = true; err == KV_OK && grows;) err = archive_watch_growth(l, &grows);
     return err;
 }
 

@@ -2,6 +2,7 @@
 #define SERVER_ARCHIVE_CLIENT_ARCHIVER_H
 #include "server/backup/archive/client/audit.h"
 #include "server/backup/archive/client/cursors.h"
+#include "server/backup/archive/client/pace.h"
 #include "server/backup/archive/client/retention.h"
 #include "server/backup/archive/client/timeline.h"
 #include "server/commands/collection/element_key.h"
@@ -18,8 +19,8 @@
  *
  *   archiver.c    rounds, generations, bases        timeline.h    which cluster may continue the archive
  *   fetch.h       requests to the cluster           retention.h   what may be deleted
- *   complete.c    the newest moments                audit.h       missing and damaged chunks */
-enum { ARCHIVER_ROUND_MS = 1000 };
+ *   complete.c    the newest moments                audit.h       missing and damaged chunks
+ *   pace.h        when an idle cluster gets a chunk */
 
 struct archiver_options {            /* they outlast archiver_close() */
     struct retention wanted;         /* to be stored; a member that is 0 stays as it is. Cleared once it is stored */
@@ -47,7 +48,13 @@ struct archiver {
     struct archive_audit audit;
     struct archive_cursors cursors;
     struct kv_buf frames;
-    uint64_t upkeep_ms; /* when it is due */
+    struct {
+        uint64_t complete_ms, ready_first; /* the newest moment, and the first chunk of the newest base that is ready */
+        uint32_t lag_count;
+    } stored;                      /* as of the newest chunk */
+    uint64_t idle_due_ms;          /* see archive_idle_due_ms() */
+    uint64_t changed_ms;           /* when changes were last read, by archive_now_ms() */
+    uint64_t upkeep_ms, locate_ms; /* when they are due */
     bool has_failed;    /* a chunk was not stored, so the cursors are ahead of the archive */
     bool lacks_room;    /* the store has refused a write. This outlasts archiver_close() */
     struct {

@@ -122,7 +122,23 @@ enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool 
 
 /* ---- streams ---- */
 
-/* Whole records go into a frame, and the rest waits for the next page. */
+static bool is_report(const struct archive_record *r)
+{
+    struct kv_slice changes = r->changes;
+    struct store_op op;
+    return !r->is_hold && txn_change_next(&changes, &op) && changes.size == 0 && archive_report_is_changed_by(&op);
+}
+
+static void records_put(struct archiver *a, uint32_t keyspace, const uint8_t *from, const uint8_t *to)
+{
+    if (from == to) return;
+    struct archive_frame f = {ARCHIVE_FRAME_RECORDS, keyspace, kv_slice(from, (size_t)(to - from))};
+    archive_frame_put(&a->frames, &f);
+    a->changed_ms = archive_now_ms(a->link);
+}
+
+/* Whole records go into frames, and the rest waits for the next page. The archiver's own reports are left out, or no
+ * cluster would ever be idle. */
 static enum kv_err page_take(struct archiver *a, struct archive_keyspace *k, uint32_t index,
                              const struct archive_page *page)
 {
@@ -130,12 +146,16 @@ static enum kv_err page_take(struct archiver *a, struct archive_keyspace *k, uin
     kv_buf_append_slice(&c->partial, page->bytes);
     if (c->partial.failed) return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
     struct kv_slice rest = kv_buf_slice(&c->partial);
-    for (struct archive_record r; archive_record_next(&rest, &r);) {
+    const uint8_t *unwritten = rest.data, *start = rest.data;
+    for (struct archive_record r; archive_record_next(&rest, &r); start = rest.data) {
         c->clock_ms = r.time_ms;
         if (r.flushes && (k->flush_ms == 0 || r.time_ms < k->flush_ms)) k->flush_ms = r.time_ms;
+        if (k->id != KV_KEYSPACE_SYSTEM || !is_report(&r)) continue;
+        records_put(a, k->id, unwritten, start);
+        unwritten = rest.data;
     }
+    records_put(a, k->id, unwritten, start);
     struct kv_slice whole = kv_slice(kv_buf_slice(&c->partial).data, c->partial.size - rest.size);
-    if (whole.size > 0) archive_frame_put(&a->frames, &(struct archive_frame){ARCHIVE_FRAME_RECORDS, k->id, whole});
     c->offset += whole.size;
     k->fetched_bytes += whole.size;
     if (rest.size == 0) kv_buf_free(&c->partial);

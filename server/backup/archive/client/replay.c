@@ -3,6 +3,7 @@
 #include "client/base/mutant.h"
 #include "client/base/text.h"
 #include "server/backup/archive/client/cursors.h"
+#include "server/backup/archive/client/report.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_step.h"
@@ -189,7 +190,8 @@ static enum kv_err catalog_take(struct replay *r, uint32_t keyspace, const struc
     if (record->is_hold) return hold_take(r, changes);
     if (keyspace != KV_KEYSPACE_SYSTEM) return KV_OK;
     for (struct store_op op; txn_change_next(&changes, &op);)
-        if (op.row.class == STORE_DATA && !archive_rows_apply(&r->catalog, &op)) return out_of_memory(r);
+        if (op.row.class == STORE_DATA && !archive_report_is_changed_by(&op) && !archive_rows_apply(&r->catalog, &op))
+            return out_of_memory(r);
     return changes.size == 0 ? KV_OK : malformed(r);
 }
 

@@ -1,5 +1,7 @@
 #include "server/backup/archive/client/report.h"
 
+#include "storage/store/store.h"
+
 enum { RETIRED_MARK = 0 }; /* stands before a retired note, where a note has the size of its id */
 
 const char *timeline_verdict_text(enum timeline_verdict verdict)
@@ -71,4 +73,11 @@ bool archive_report_decode(struct kv_slice bytes, struct archive_report *out)
     out->note.rest = kv_slice(NULL, 0);
     if (!parses) *out = (struct archive_report){0};
     return parses;
+}
+
+bool archive_report_is_changed_by(const struct store_op *op)
+{
+    struct kv_key key;
+    archive_note_key(ARCHIVE_NOTE_ARCHIVER, &key);
+    return op->kind != STORE_DELETE_RANGE && kv_slice_eq(op->row.key, kv_key_slice(&key));
 }

@@ -2,6 +2,8 @@
 #define SERVER_ARCHIVE_CLIENT_REPORT_H
 #include "server/backup/archive/client/chunk.h"
 
+struct store_op;
+
 /* The archiver's *report* is the note ARCHIVE_NOTE_ARCHIVER. It proves which history the cluster has (timeline.h), and
  * tells doctor how the archive is. All but `note` lies in the note's `rest`, which the nodes of 0.4.0 ignore. */
 enum { ARCHIVE_CLAIMS_MAX = 32 };
@@ -49,4 +51,6 @@ struct archive_report {
 void archive_report_encode(const struct archive_report *r, struct kv_buf *out);
 /* False: the bytes are no report, and `out` is all zero. `note.rest` is left empty. */
 bool archive_report_decode(struct kv_slice bytes, struct archive_report *out);
+/* Whether the change of the catalog sets or deletes the report. A replay has no use for those. */
+bool archive_report_is_changed_by(const struct store_op *op);
 #endif
