@@ -136,7 +136,7 @@ static enum kv_err parse_set(struct ap_command *c)
     if (!args_parse_set(c->request->args, c->request->arg_count, lifetime_start(c), &set, &error))
         return refuse_args(c, &error);
     if (set.if_absent || set.if_present || set.returns_old) return needs_consensus(c, "SET with NX, XX or GET");
-    if (set.if_equal != NULL) return needs_consensus(c, "SET with IFEQ");
+    if (set.compared != NULL) return needs_consensus(c, "SET with IFEQ, IFNE, IFDEQ or IFDNE");
     return assign(c, &set);
 }
 

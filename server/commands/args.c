@@ -84,6 +84,18 @@ static bool take_time(const struct kv_slice *a, uint32_t n, uint32_t *i, const s
     return false;
 }
 
+bool args_find_comparison(struct kv_slice option, enum args_comparison *out)
+{
+    static const char *const names[] = {
+        [ARGS_IFEQ] = "IFEQ", [ARGS_IFNE] = "IFNE", [ARGS_IFDEQ] = "IFDEQ", [ARGS_IFDNE] = "IFDNE"};
+    for (enum args_comparison comparison = ARGS_IFEQ; comparison <= ARGS_IFDNE; comparison++) {
+        if (!exec_word(option, names[comparison])) continue;
+        *out = comparison;
+        return true;
+    }
+    return false;
+}
+
 static bool parse_set_options(const char *command, const struct kv_slice *a, uint32_t n, uint64_t now_ms,
                               struct args_set *out, struct args_error *error)
 {
@@ -91,10 +103,11 @@ static bool parse_set_options(const char *command, const struct kv_slice *a, uin
     enum args_time form = ARGS_EX;
     bool is_set = strcmp(command, "set") == 0;
     for (uint32_t i = 0; i < n; i++) {
-        bool has_condition = out->if_absent || out->if_present || out->if_equal != NULL;
+        bool has_condition = out->if_absent || out->if_present || out->compared != NULL;
         if (exec_word(a[i], "NX") && (out->if_absent || !has_condition)) out->if_absent = true;
         else if (exec_word(a[i], "XX") && (out->if_present || !has_condition)) out->if_present = true;
-        else if (is_set && exec_word(a[i], "IFEQ") && !has_condition && i + 1 < n) out->if_equal = &a[++i];
+        else if (is_set && !has_condition && i + 1 < n && args_find_comparison(a[i], &out->comparison))
+            out->compared = &a[++i];
         else if (is_set && exec_word(a[i], "GET")) out->returns_old = true;
         else if (exec_word(a[i], "KEEPTTL") && time == NULL) out->keeps_deadline = true;
         else if (out->keeps_deadline || !take_time(a, n, &i, &time, &form)) return refuse(error, ARGS_SYNTAX_TEXT);
@@ -236,6 +249,39 @@ bool args_parse_decrement(const struct kv_slice *a, uint32_t n, int64_t *out, st
     if (*out == INT64_MIN) return refuse(error, "decrement would overflow");
     *out = -*out;
     return true;
+}
+
+/* Takes a[*i] and the argument behind it if they are that option and its value, and the option is not repeated. */
+static bool take_once(const struct kv_slice *a, uint32_t n, uint32_t *i, const char *option,
+                      const struct kv_slice **value)
+{
+    if (*value != NULL || *i + 1 == n || !exec_word(a[*i], option)) return false;
+    *value = &a[++*i];
+    return true;
+}
+
+bool args_parse_increx(const struct kv_slice *a, uint32_t n, struct args_increx *out, struct args_error *error)
+{
+    *out = (struct args_increx){0};
+    for (uint32_t i = 1; i < n; i++) {
+        bool has_expiry = out->time != NULL || out->persists;
+        if (take_once(a, n, &i, "BYINT", &out->increment) || take_once(a, n, &i, "LBOUND", &out->lower_bound) ||
+            take_once(a, n, &i, "UBOUND", &out->upper_bound))
+            continue;
+        if (take_once(a, n, &i, "BYFLOAT", &out->increment)) out->is_float = true;
+        else if (exec_word(a[i], "SATURATE") && !out->saturates) out->saturates = true;
+        else if (exec_word(a[i], "ENX") && !out->spares_deadline && !out->persists) out->spares_deadline = true;
+        else if (exec_word(a[i], "PERSIST") && !has_expiry && !out->spares_deadline) out->persists = true;
+        else if (has_expiry || !take_time(a, n, &i, &out->time, &out->form)) return refuse(error, ARGS_SYNTAX_TEXT);
+    }
+    return true;
+}
+
+bool args_increx_deadline(const struct args_increx *increx, uint64_t now_ms, uint64_t *out, struct args_error *error)
+{
+    *out = 0;
+    if (increx->time == NULL) return !increx->spares_deadline || refuse(error, "ENX flag requires an expiration");
+    return parse_positive_time("increx", *increx->time, increx->form, now_ms, out, error);
 }
 
 /* ---- native operations ---- */

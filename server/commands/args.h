@@ -29,10 +29,15 @@ static inline bool args_time_is_relative(enum args_time form)
 /* The reply of TTL, PTTL, EXPIRETIME or PEXPIRETIME for a key that exists. `expire_ms` 0: it has no deadline. */
 int64_t args_time_reply(enum args_time form, uint64_t expire_ms, uint64_t now_ms);
 
+/* The conditions of SET and DELEX on the old value, named after their options. */
+enum args_comparison { ARGS_IFEQ, ARGS_IFNE, ARGS_IFDEQ, ARGS_IFDNE };
+bool args_find_comparison(struct kv_slice option, enum args_comparison *out); /* false: it is none of them */
+
 struct args_set {
     struct kv_slice value;
     uint64_t expire_ms; /* 0: none */
-    const struct kv_slice *if_equal; /* NULL: no IFEQ. Also set if a later argument is refused */
+    const struct kv_slice *compared; /* a value or a digest; NULL: none. Also set if a later argument is refused */
+    enum args_comparison comparison;
     bool if_absent, if_present, returns_old, keeps_deadline;
 };
 bool args_parse_set(const struct kv_slice *a, uint32_t n, uint64_t now_ms, struct args_set *out,
@@ -84,6 +89,15 @@ bool args_parse_hsetex(const struct kv_slice *a, uint32_t n, struct args_hsetex 
 /* What INCR, INCRBY and KVINCR add, and what DECR and DECRBY add. */
 bool args_parse_increment(const struct kv_slice *a, uint32_t n, int64_t *out, struct args_error *error);
 bool args_parse_decrement(const struct kv_slice *a, uint32_t n, int64_t *out, struct args_error *error);
+
+/* INCREX. Its numbers stay text, since their kind is known only after the last option. NULL: not given. */
+struct args_increx {
+    const struct kv_slice *increment, *lower_bound, *upper_bound, *time;
+    enum args_time form;
+    bool is_float, saturates, persists, spares_deadline;
+};
+bool args_parse_increx(const struct kv_slice *a, uint32_t n, struct args_increx *out, struct args_error *error);
+bool args_increx_deadline(const struct args_increx *increx, uint64_t now_ms, uint64_t *out, struct args_error *error);
 
 /* KVDEL and KVCAS. A version is "epoch:index" as receipts show it; "0:0" is that of an absent key. */
 struct args_expected {

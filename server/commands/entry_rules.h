@@ -65,6 +65,7 @@ enum entry_rule {
     ENTRY_SMALL_LOGGED_READS = 6,   /* a logged read records no reply if it needs much memory, or is OBJECT */
     ENTRY_WATCHED_FIELDS = 6,       /* a condition on the version of a hash fails once one of its fields is due */
     ENTRY_VOLATILE_POLICIES = 6,    /* the eviction policies volatile-lru and volatile-lfu */
+    ENTRY_REDIS_8_OPTIONS = 6,      /* the options that Redis 8 added to SET, BITOP, XADD and XTRIM */
     ENTRY_LISTPACKS = 6,            /* a small set keeps its order; it and a small list have the encoding listpack */
 };
 /* clang-format on */

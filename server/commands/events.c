@@ -148,6 +148,15 @@ static void name_getex(const struct change *c)
     emit(c, 'g', c->is_deleted ? "del" : c->x->expire_ms == 0 ? "persist" : "expire");
 }
 
+static void name_increx(const struct change *c)
+{
+    struct change named = *c;
+    named.name = has_word(c, 1, "BYFLOAT") ? "incrbyfloat" : "incrby";
+    name_store(&named);
+    if (has_mark(c->x, c->encoded, EVENT_MARK_PERSISTED)) emit(c, 'g', "persist");
+    if (has_mark(c->x, c->encoded, EVENT_MARK_TIMED)) emit(c, 'g', "expire");
+}
+
 static void name_hexpire(const struct change *c)
 {
     struct change named = *c;
@@ -285,11 +294,13 @@ static const struct naming {
     [KV_OP_GETEX] = {.each = name_getex},
     [KV_OP_GETDEL] = {.each = name_store},
     [KV_OP_DELIFEQ] = {.each = name_store},
+    [KV_OP_DELEX] = {.each = name_store},
     [KV_OP_DEL] = {.each = name_store},
     [KV_OP_UNLINK] = {.each = name_store},
     [KV_OP_INCR] = {.name = "incrby"},
     [KV_OP_DECR] = {.name = "incrby"},
     [KV_OP_DECRBY] = {.name = "incrby"},
+    [KV_OP_INCREX] = {.each = name_increx},
     [KV_OP_EXPIRE] = {.each = name_store},
     [KV_OP_PEXPIRE] = {.each = name_store, .name = "expire"},
     [KV_OP_EXPIREAT] = {.each = name_store, .name = "expire"},
@@ -350,6 +361,9 @@ static const struct naming {
     [KV_OP_XCLAIM] = {.each = name_delivery},
     [KV_OP_XAUTOCLAIM] = {.each = name_delivery},
     [KV_OP_XACK] = {.is_silent = true},
+    [KV_OP_XNACK] = {.is_silent = true},
+    [KV_OP_XDELEX] = {.name = "xdel"},
+    [KV_OP_XACKDEL] = {.name = "xdel"},
 
     [KV_OP_KVPUT] = {.each = name_set, .name = "set", .class = '$'},
     [KV_OP_KVCAS] = {.each = name_store, .name = "set", .class = '$'},

@@ -26,6 +26,8 @@ enum event_mark {
     EVENT_MARK_NEW_CONSUMER,
     EVENT_MARK_TRIMMED,
     EVENT_MARK_UNCHANGED,
+    EVENT_MARK_TIMED,         /* the key got a deadline */
+    EVENT_MARK_PERSISTED,     /* the key lost its deadline */
     EVENT_MARK_FIELDS_TIMED,  /* fields got a deadline */
     EVENT_MARK_FIELDS_EXPIRED /* they got one that has passed */
 };

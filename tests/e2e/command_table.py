@@ -1,9 +1,14 @@
-"""Usage: command_table.py KVD_PORT VALKEY_PORT. Prints each difference between the two servers' command tables."""
+"""Usage: command_table.py KVD_PORT REFERENCE_PORT [redis-8]
+
+Prints each difference between the two servers' command tables. The reference is Valkey, or Redis 8.8 for the commands
+that Valkey lacks."""
 import sys
 
 import redis
 
 OWN_COMMANDS = {"kv.quorum"}
+OF_REDIS_8 = {"delex", "digest", "increx", "xackdel", "xdelex", "xnack"}
+IS_REDIS_8 = sys.argv[3:] == ["redis-8"]
 # As in Redis: MULTI and WATCH do not abort a transaction, scripts cannot call WAIT, and the slow log keeps its name.
 UNLIKE_VALKEY = {"multi, flags", "watch, flags", "select, flags", "exec, flags", "wait, flags", "wait, categories",
                  "waitaof, flags", "waitaof, categories"}
@@ -34,7 +39,7 @@ def by_name(rows):
 
 def compare(what, got, wanted):
     if (got != wanted) != (what in UNLIKE_VALKEY):
-        differences.append(f"{what}: kvd has {got}, Valkey has {wanted}")
+        differences.append(f"{what}: kvd has {got}, the reference has {wanted}")
 
 
 def compare_info(got, wanted):
@@ -50,8 +55,9 @@ def compare_info(got, wanted):
 infos, wanted_infos = (by_name(ask(server, "COMMAND", "INFO")) for server in (kvd, reference))
 docs, wanted_docs = (pairs(ask(server, "COMMAND", "DOCS")) for server in (kvd, reference))
 assert len(infos) > 190 and infos.keys() == docs.keys()
-assert infos.keys() - wanted_infos.keys() == OWN_COMMANDS, infos.keys() - wanted_infos.keys()
-for command in sorted(infos.keys() - OWN_COMMANDS):
+compared = OF_REDIS_8 if IS_REDIS_8 else infos.keys() - OWN_COMMANDS - OF_REDIS_8
+assert IS_REDIS_8 or infos.keys() - wanted_infos.keys() == OWN_COMMANDS | OF_REDIS_8, infos.keys() - wanted_infos.keys()
+for command in sorted(compared):
     compare_info(infos[command], wanted_infos[command])
     compare(f"{command}, group", pairs(docs[command])["group"], pairs(wanted_docs[command])["group"])
 
@@ -66,16 +72,16 @@ def sample(name, arity):
     words = name.split("|")
     rest = {"xread": "STREAMS a 0", "xreadgroup": "GROUP g c STREAMS a >", "blmpop": "0 1 a LEFT", "sort": "a STORE b",
             "bzmpop": "0 1 a MIN", "georadius": "a 0 0 1 m STORE b", "georadiusbymember": "a x 1 m STORE b",
-            "bitfield": "a GET u8 0", "zrank": "a m", "zrevrank": "a m"}.get(name)
+            "bitfield": "a GET u8 0", "delex": "a IFEQ v", "zrank": "a m", "zrevrank": "a m"}.get(name)
     return words + (rest.split() if rest else ["1"] * (abs(arity) - len(words) + 2 * (arity < 0)))
 
 
-for row in infos.values():
+for row in map(infos.get, compared):
     for name, arity, flags, first_key, *_ in row[SUBCOMMANDS] or [row]:
         if first_key or "movablekeys" in flags:
             words = ["COMMAND", "GETKEYSANDFLAGS", *sample(name, arity)]
             compare(" ".join(words), ask(kvd, *words), ask(reference, *words))
-for category in "bitmap", "GEO", "hash", "list", "none":
+for category in () if IS_REDIS_8 else ("bitmap", "GEO", "hash", "list", "none"):
     compare(f"@{category}", *(sorted(ask(server, "COMMAND", "LIST", "FILTERBY", "ACLCAT", category))
                               for server in (kvd, reference)))
 

@@ -48,7 +48,8 @@ static int generate(char **words, int count)
     struct grammar g = {.random = strtoull(words[0], NULL, 10),
                         .keys = keys,
                         .mistake_percent = MISTAKE_PERCENT,
-                        .is_repeatable = true};
+                        .is_repeatable = true,
+                        .is_for_valkey = true};
     for (int i = 2; i < count && g.key_count < sizeof keys / sizeof keys[0]; i++)
         keys[g.key_count++] = kv_str(words[i]);
     for (int i = 0; i < GENERATED_MAX; i++) {

@@ -17,11 +17,13 @@
 /* Sends the same commands to Valkey and kvd and compares the replies byte for byte, in
  * RESP2 and in RESP3, pipelined in batches. It also compares the keyspace notifications of generated commands.
  *
- *   differential REDIS_HOST:PORT KVD_HOST:PORT COMMANDS EXCEPTIONS [GENERATED [SEED]]
+ *   differential [--redis-8] REDIS_HOST:PORT KVD_HOST:PORT COMMANDS EXCEPTIONS [GENERATED [SEED]]
  *
  * COMMANDS holds one command a line, words as redis-cli takes them; EXCEPTIONS holds
  * `mode | pattern | reason` lines, see that file. An exception that no command needed is a
  * failure too, so that the table cannot rot. With GENERATED 0 only COMMANDS are sent.
+ * With --redis-8 the reference is Redis 8.8, and the generated commands are those that Valkey lacks, among some that
+ * set up and show their keys.
  * Prints the differences and `N passed, N failed`; exits 1 if any failed, 2 if it could not run. */
 enum { BATCH = 50, WORDS_MAX = 1 + GRAMMAR_ARGS_MAX, EXCEPTIONS_MAX = 128, SHOWN_MAX = 30, RESYNC_EVERY = 250 };
 
@@ -342,6 +344,7 @@ struct run {
     struct command batch[BATCH];
     uint32_t batched;
     int protocol;
+    bool is_redis_8;
     uint64_t passed, failed;
 };
 
@@ -464,7 +467,7 @@ static void run_flush(struct run *r)
         } else if (r->failed++ < SHOWN_MAX) {
             printf("RESP%d  %.*s\n", r->protocol, (int)(text.size < 300 ? text.size : 300),
                    (const char *)kv_buf_slice(&text).data);
-            show("valkey", a, b);
+            show(r->redis.name, a, b);
             show("kvd", b, a);
         }
     }
@@ -656,6 +659,30 @@ static void take_from_grammar(struct grammar *g, struct command *c)
     kv_buf_free(&generated.bytes);
 }
 
+static bool concerns_redis_8(enum kv_op op)
+{
+    static const enum kv_op helpers[] = {KV_OP_GET,        KV_OP_DEL,        KV_OP_EXPIRE,   KV_OP_EXPIRETIME,
+                                         KV_OP_XRANGE,     KV_OP_XDEL,       KV_OP_XPENDING, KV_OP_XGROUP,
+                                         KV_OP_XREADGROUP, KV_OP_XAUTOCLAIM, KV_OP_XACK,     KV_OP_XCLAIM};
+    for (size_t i = 0; i < sizeof helpers / sizeof helpers[0]; i++)
+        if (helpers[i] == op) return true;
+    for (const struct grammar_rule *rule = grammar_rules; rule->op != KV_OP_NONE; rule++)
+        if (rule->op == op && rule->is_of_redis_8) return true;
+    return false;
+}
+
+/* The generator of one round, with the commands that the reference has. The caller gives it keys. */
+static struct grammar grammar_of_round(const struct run *r, uint64_t round, uint64_t *seed)
+{
+    struct grammar g = {.random = kv_random_next(seed), .is_repeatable = true, .is_for_valkey = !r->is_redis_8};
+    g.family = (enum grammar_family)(round % GRAMMAR_FAMILY_COUNT);
+    if (r->is_redis_8) {
+        g.family = round % 4 == 0 ? GRAMMAR_STRING : GRAMMAR_STREAM;
+        g.accepts = concerns_redis_8;
+    }
+    return g;
+}
+
 static void run_grammar_transaction(struct run *r, struct grammar *g)
 {
     run_line(r, "MULTI");
@@ -674,11 +701,9 @@ static void run_grammar(struct run *r, uint64_t count, uint64_t seed)
     const struct kv_slice pools[][KEYS] = {{TEXT("{t}a"), TEXT("{t}a"), TEXT("{t}b"), TEXT("{t}c")},
                                            {TEXT("foo"), TEXT("foo"), TEXT("bar"), TEXT("baz")}};
     for (uint64_t round = 0; round < count / ROUND * GRAMMAR_FAMILY_COUNT; round++) {
-        struct grammar g = {.random = kv_random_next(&seed),
-                            .keys = pools[round % 3 == 0],
-                            .key_count = KEYS,
-                            .family = (enum grammar_family)(round % GRAMMAR_FAMILY_COUNT),
-                            .is_repeatable = true};
+        struct grammar g = grammar_of_round(r, round, &seed);
+        g.keys = pools[round % 3 == 0];
+        g.key_count = KEYS;
         run_line(r, "FLUSHALL");
         run_line(r, "MSET {t}as text foos text");
         for (int i = 0; i < ROUND; i++) {
@@ -730,11 +755,13 @@ static void compare_events(struct run *r, struct server listeners[2], const stru
     bool is_idle_trim = events[1].size == 0 && kv_glob_match(kv_str("ltrim {t}?;"), kv_buf_slice(&events[0]), false);
     /* Valkey calls a deadline in the past `expired`. kvd notifies of the command, as Redis does. */
     bool is_past = events[0].size == 0 && is_past_deadline(kv_buf_slice(command));
+    /* Redis 8 calls such a SET `del`. kvd keeps the name of Redis 7. */
+    is_past |= r->is_redis_8 && kv_glob_match(kv_str("SET * [EP]XAT 1*"), kv_buf_slice(command), false);
     if (is_idle_trim || is_past || kv_slice_eq(kv_buf_slice(&events[0]), kv_buf_slice(&events[1]))) {
         r->passed++;
     } else if (r->failed++ < SHOWN_MAX) {
         printf("events of %.*s\n", (int)(command->size < 300 ? command->size : 300), (const char *)command->data);
-        show("valkey", kv_buf_slice(&events[0]), kv_buf_slice(&events[1]));
+        show(r->redis.name, kv_buf_slice(&events[0]), kv_buf_slice(&events[1]));
         show("kvd", kv_buf_slice(&events[1]), kv_buf_slice(&events[0]));
     }
     kv_buf_free(&events[0]);
@@ -779,18 +806,16 @@ static void run_events(struct run *r, char **addresses, uint64_t count, uint64_t
     run_line(r, "FLUSHALL");
     run_flush(r);
     for (int i = 0; i < 2; i++) {
-        server_dial(&listeners[i], i == 0 ? "valkey" : "kvd", addresses[i]);
+        server_dial(&listeners[i], i == 0 ? r->redis.name : "kvd", addresses[i]);
         kv_buf_append_text(&listeners[i].out, "PSUBSCRIBE __keyevent@0__:*\r\n");
         server_send(&listeners[i]);
         server_receive(&listeners[i], &shown[0], kv_str("PSUBSCRIBE"));
     }
     for (uint64_t round = 0; round < count / ROUND * GRAMMAR_FAMILY_COUNT; round++) {
-        struct grammar g = {.random = kv_random_next(&seed),
-                            .keys = pool,
-                            .key_count = sizeof pool / sizeof pool[0],
-                            .family = (enum grammar_family)(round % GRAMMAR_FAMILY_COUNT),
-                            .is_repeatable = true,
-                            .accepts = gives_events};
+        struct grammar g = grammar_of_round(r, round, &seed);
+        g.keys = pool;
+        g.key_count = sizeof pool / sizeof pool[0];
+        if (g.accepts == NULL) g.accepts = gives_events;
         for (int i = 0; i < ROUND; i++) {
             kv_buf_clear(&shown[i]);
             run_marked(r, &g, &shown[i]);
@@ -803,12 +828,20 @@ static void run_events(struct run *r, char **addresses, uint64_t count, uint64_t
     for (int i = 0; i < 2; i++) server_hang_up(&listeners[i]);
 }
 
+static bool valkey_lacks(enum kv_op op)
+{
+    for (const struct grammar_rule *rule = grammar_rules; rule->op != KV_OP_NONE; rule++)
+        if (rule->op == op && !rule->is_of_redis_8) return false;
+    return true;
+}
+
 /* Every command with no arguments and with too many. */
 static void run_arity(struct run *r)
 {
     for (uint32_t code = 1; code <= KV_OP_COLLECTIONS_LAST; code++) {
         const struct kv_op_info *info = kv_op_info(code);
         if (info == NULL || !kv_op_is_redis((enum kv_op)code)) continue;
+        if (r->is_redis_8 ? !concerns_redis_8((enum kv_op)code) : valkey_lacks((enum kv_op)code)) continue;
         for (uint32_t n = 0; n <= 5; n++) {
             bool fits = n >= (uint32_t)info->arity_min &&
                         (info->arity_max < 0 || n <= (uint32_t)info->arity_max);
@@ -833,6 +866,7 @@ static void run_all_generated(struct run *r, uint64_t generated, uint64_t seed)
     run_grammar(r, generated * 2 / 5, seed << 2 | (uint64_t)r->protocol);
     run_line(r, "FLUSHALL");
     run_arity(r);
+    if (r->is_redis_8) return;
     run_generated(r, generated, seed + (uint64_t)r->protocol);
     run_transactions(r, generated / 25, ~seed + (uint64_t)r->protocol);
 }
@@ -841,14 +875,16 @@ int main(int argc, char **argv)
 {
     static struct run r;
     static struct exceptions exceptions;
-    if (argc < 5 || argc > 7)
-        die("usage", "differential REDIS KVD COMMANDS EXCEPTIONS [GENERATED [SEED]]");
+    r.is_redis_8 = argc > 1 && strcmp(argv[1], "--redis-8") == 0;
+    argc -= r.is_redis_8;
+    argv += r.is_redis_8;
+    if (argc < 5 || argc > 7) die("usage", "differential [--redis-8] REDIS KVD COMMANDS EXCEPTIONS [GENERATED [SEED]]");
     uint64_t generated = argc > 5 ? strtoull(argv[5], NULL, 10) : 5000;
     uint64_t seed = argc > 6 ? strtoull(argv[6], NULL, 10) : 1;
     exceptions_load(&exceptions, argv[4]);
     r.exceptions = &exceptions;
     for (r.protocol = 2; r.protocol <= 3; r.protocol++) {
-        server_dial(&r.redis, "valkey", argv[1]);
+        server_dial(&r.redis, r.is_redis_8 ? "redis" : "valkey", argv[1]);
         server_dial(&r.kvd, "kvd", argv[2]);
         run_line(&r, r.protocol == 2 ? "HELLO 2" : "HELLO 3");
         run_line(&r, "FLUSHALL");

@@ -96,6 +96,13 @@ start_valkey() { # HOST PORT [OPTION..]; without it the test ends
     started="$started $!"
     until_ok 10 redis-cli -h "$valkey_host" -p "$valkey_port" ping || die "Valkey does not start"
 }
+start_redis_8() { # PORT; without Redis 8.8 the test ends
+    redis_8=$(sh tools/deps redis) || { echo "skipped: no Redis 8.8; see docs/dev/testing.md"; exit 0; }
+    mkdir -p "$T/redis"
+    "$redis_8" --bind 127.0.0.1 --port "$1" --save '' --dir "$T/redis" >"$T/redis.log" 2>&1 &
+    started="$started $!"
+    until_ok 10 redis-cli -p "$1" ping || die "Redis does not start"
+}
 pace() { # in a background client's loop: leaves the processor to the other tests of `make test`
     ! is_quick || sleep 0.1
 }

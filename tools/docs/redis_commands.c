@@ -2,6 +2,7 @@
  * refuses by name. Used by tools/docs/generate. */
 #include <assert.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "client/base/op.h"
 #include "server/protocol/resp/gate_resp.h"
@@ -33,9 +34,18 @@ static void print_row(const char *name, int arity_min, int arity_max, const stru
 
 static int print_unsupported(void)
 {
-#define X(name, feature) printf("| `%s` | %s |\n", name, feature);
-    RESP_UNSUPPORTED_COMMANDS(X)
+    static const struct {
+        const char *name, *feature;
+    } rows[] = {
+#define X(name, feature) {name, feature},
+        RESP_UNSUPPORTED_COMMANDS(X)
 #undef X
+    };
+    for (size_t i = 0, count = sizeof rows / sizeof rows[0]; i < count; i++) { /* one line for each feature */
+        printf("| `%s`", rows[i].name);
+        while (i + 1 < count && strcmp(rows[i + 1].feature, rows[i].feature) == 0) printf(", `%s`", rows[++i].name);
+        printf(" | %s |\n", rows[i].feature);
+    }
 #define X(command, names, feature) printf("| `%s` with %s | %s |\n", command, names, feature);
     RESP_UNSUPPORTED_SUBCOMMANDS(X)
 #undef X

@@ -63,7 +63,8 @@ static bool save_consumers(struct group_rewrite *r)
 static void keep(struct group_rewrite *r, const struct stream_pending *p)
 {
     struct stream_consumer *consumer = *slot_of(r, p->consumer);
-    if (consumer == NULL) element_missing(r->group.c);
+    if (stream_pending_is_released(p)) stream_pending_add(&r->group, p, NULL);
+    else if (consumer == NULL) element_missing(r->group.c);
     else stream_pending_add(&r->group, p, consumer);
 }
 
@@ -121,7 +122,7 @@ static bool step_again(struct group_rewrite *r, const struct group_change *chang
 {
     struct collection *c = r->group.c;
     struct stream_pending p = *old;
-    if (!r->has_stopped && kv_slice_eq(p.consumer, change->consumer) && stream_id_cmp(p.id, change->after) > 0) {
+    if (!r->has_stopped && stream_pending_belongs_to(&p, change->consumer) && stream_id_cmp(p.id, change->after) > 0) {
         struct element_key key;
         struct stream_entry e;
         stream_entry_key(c, p.id, &key);
@@ -132,7 +133,9 @@ static bool step_again(struct group_rewrite *r, const struct group_change *chang
         if (!exists) e = (struct stream_entry){.id = p.id, .fields = kv_str("*-1\r\n")};
         if (may_deliver(r, change, &e)) {
             deliver(r, change, &e);
-            if (exists) p = (struct stream_pending){p.id, c->x->clock_ms, p.deliveries + 1, p.consumer};
+            if (exists)
+                p = (struct stream_pending){p.id, c->x->clock_ms, stream_count_delivery(c->x, p.deliveries),
+                                            p.consumer};
         }
     }
     keep(r, &p);
@@ -150,7 +153,7 @@ static bool step(struct group_rewrite *r, const struct group_change *change)
     if (change->kind == GROUP_DELIVER_NEW) return step_new(r, change, has_pending ? &p : NULL);
     if (!has_pending) return false;
     if (change->kind == GROUP_DELIVER_AGAIN) return step_again(r, change, &p);
-    if (!kv_slice_eq(p.consumer, change->consumer)) keep(r, &p);
+    if (!stream_pending_belongs_to(&p, change->consumer)) keep(r, &p);
     chunk_reader_skip(r->pendings);
     return true;
 }

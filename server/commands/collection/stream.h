@@ -48,7 +48,7 @@ void stream_entry_key(struct collection *c, struct stream_id id, struct element_
 struct stream_row stream_row_of(struct element e);
 /* Whether an entry with this id or a higher one could only be in the open block. */
 bool stream_is_beyond_rows(const struct collection *c, struct stream_id id);
-/* In a stream with blocks: the first row whose last id is `id` or higher. */
+/* The first row whose last id is `id` or higher. */
 bool stream_row_from(struct collection *c, struct stream_id id, struct stream_row *out);
 /* The row's first entry from `id` on. */
 bool stream_row_find(struct collection *c, const struct stream_row *row, struct stream_id id, struct stream_entry *out);
@@ -90,6 +90,6 @@ bool stream_append(struct collection *c, struct stream_id id, const struct kv_sl
 void stream_trim_entry(struct collection *c, struct stream_id id, enum stream_place place);
 void stream_trim_through(struct collection *c, struct stream_id id);
 void stream_trim_end(struct collection *c);
-/* Deletes those entries of a stream with blocks that exist, and updates the head. It sorts `ids`. */
+/* Deletes those entries that exist, and updates the head. It sorts `ids`. */
 void stream_delete(struct collection *c, struct stream_id *ids, size_t count);
 #endif

@@ -322,12 +322,14 @@ bool stream_pending_get(const struct stream_group *g, struct stream_id id, struc
     return true;
 }
 
+const struct stream_consumer stream_nobody = {.number = UINT64_MAX};
+
 /* Adds the entry to its consumer's index and count, or removes it. */
 static void set_owned(struct stream_group *g, const struct stream_pending *p, bool is_owned)
 {
-    struct stream_consumer consumer;
+    struct stream_consumer consumer = stream_nobody;
     struct element_key key;
-    if (!stream_consumer_get(g, p->consumer, &consumer)) {
+    if (!stream_pending_is_released(p) && !stream_consumer_get(g, p->consumer, &consumer)) {
         element_missing(g->c);
         return;
     }
@@ -335,6 +337,7 @@ static void set_owned(struct stream_group *g, const struct stream_pending *p, bo
     stream_id_add_to_key(&key, p->id);
     if (is_owned) element_put(g->c, &key, kv_slice(NULL, 0), kv_slice(NULL, 0));
     else element_delete(g->c, &key);
+    if (stream_pending_is_released(p)) return;
     consumer.pending_count = is_owned ? consumer.pending_count + 1 : consumer.pending_count - 1;
     stream_consumer_save(g, &consumer);
 }
@@ -351,17 +354,20 @@ void stream_pending_add(struct stream_group *g, const struct stream_pending *p, 
 {
     struct element_key key;
     pending_save(g, p);
-    owned_start(g, consumer, &key);
+    assert((consumer == NULL) == stream_pending_is_released(p));
+    owned_start(g, consumer == NULL ? &stream_nobody : consumer, &key);
     stream_id_add_to_key(&key, p->id);
     element_put(g->c, &key, kv_slice(NULL, 0), kv_slice(NULL, 0));
-    consumer->pending_count++;
+    if (consumer != NULL) consumer->pending_count++;
     g->pending_count++;
 }
 
 void stream_pending_put(struct stream_group *g, const struct stream_pending *p, const struct stream_pending *old)
 {
     pending_save(g, p);
-    if (old != NULL && kv_slice_eq(old->consumer, p->consumer)) return;
+    if (old != NULL && kv_slice_eq(old->consumer, p->consumer) &&
+        stream_pending_is_released(old) == stream_pending_is_released(p))
+        return;
     if (old != NULL) set_owned(g, old, false);
     else g->pending_count++;
     set_owned(g, p, true);

@@ -11,6 +11,9 @@
  *   G     group, 'p', id                    pending entry; its consumer's name follows the words
  *   G     group, 'o', consumer, id          empty: the index of a consumer's pending entries
  *
+ * A pending entry that XNACK has released has no consumer. Its time of delivery is STREAM_NEVER, its consumer's name is
+ * empty, and its row of the index has the consumer number of `stream_nobody`.
+ *
  * A command that changes pending entries must call collection_read_own_writes(), and stream_group_save() at the end. */
 enum { STREAM_READ_UNKNOWN = -1 };
 enum { STREAM_SEEN_STEP_MS = 5000 }; /* a consumer that gets nothing is noted this often, since that is a write */
@@ -36,6 +39,21 @@ struct stream_pending {
     uint64_t delivered_ms, deliveries;
     struct kv_slice consumer;
 };
+
+extern const struct stream_consumer stream_nobody; /* for stream_pendings_open(): the released entries */
+static inline bool stream_pending_is_released(const struct stream_pending *p)
+{
+    return p->delivered_ms == STREAM_NEVER;
+}
+static inline bool stream_pending_belongs_to(const struct stream_pending *p, struct kv_slice consumer)
+{
+    return !stream_pending_is_released(p) && kv_slice_eq(p->consumer, consumer);
+}
+/* Counts one more delivery. The count stops at the highest, which is how XNACK marks a fatal failure. */
+static inline uint64_t stream_count_delivery(const struct exec *x, uint64_t deliveries)
+{
+    return deliveries + (deliveries != INT64_MAX || !entry_has(x, ENTRY_REDIS_8_OPTIONS));
+}
 
 bool stream_group_get(struct collection *c, struct kv_slice name, struct stream_group *out);
 /* Refuses with NOGROUP; `suffix` ends the text. */
@@ -69,7 +87,8 @@ bool stream_consumers_next(struct element_cursor *cursor, struct stream_consumer
 bool stream_pending_get(const struct stream_group *g, struct stream_id id, struct stream_pending *out);
 /* Makes the entry pending for p->consumer, which exists. `old`: as it is pending now; NULL: it is not. */
 void stream_pending_put(struct stream_group *g, const struct stream_pending *p, const struct stream_pending *old);
-/* The same for an entry that is not pending, without reading. The caller saves the consumer. */
+/* The same for an entry that is not pending, without reading. The caller saves the consumer, which is NULL for a
+ * released entry. */
 void stream_pending_add(struct stream_group *g, const struct stream_pending *p, struct stream_consumer *consumer);
 void stream_pending_of_element(struct element e, struct stream_pending *out);
 void stream_pending_delete(struct stream_group *g, const struct stream_pending *p);

@@ -1,5 +1,6 @@
 #include "server/commands/types/exec_bits.h"
 #include "client/base/endian.h"
+#include "server/commands/collection/collection.h"
 #include "server/commands/events.h"
 
 #include <stdckdint.h>
@@ -242,15 +243,21 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
     resp_put_integer(x->reply, found);
 }
 
-enum bitop { BITOP_AND, BITOP_OR, BITOP_XOR, BITOP_NOT };
+/* DIFF, DIFF1 and ANDOR combine the first source with the union of the others. ONE keeps the bits of exactly one. */
+enum bitop { BITOP_AND, BITOP_OR, BITOP_XOR, BITOP_NOT, BITOP_ONE, BITOP_DIFF, BITOP_DIFF1, BITOP_ANDOR, BITOP_COUNT };
 
 static inline block block_combine(block so_far, block next, enum bitop op)
 {
     switch (op) {
-    case BITOP_AND: return so_far & next;
+    case BITOP_AND:
+    case BITOP_ANDOR: return so_far & next;
     case BITOP_OR: return so_far | next;
-    case BITOP_XOR: return so_far ^ next;
-    case BITOP_NOT: break;
+    case BITOP_XOR:
+    case BITOP_ONE: return so_far ^ next;
+    case BITOP_DIFF: return next & ~so_far;
+    case BITOP_DIFF1: return so_far & ~next;
+    case BITOP_NOT:
+    case BITOP_COUNT: break;
     }
     return ~next;
 }
@@ -265,14 +272,27 @@ static void bits_combine(uint8_t *into, struct kv_slice s, enum bitop op)
     for (; i < s.size; i++) into[i] = (uint8_t)block_combine((block){into[i]}, (block){s.data[i]}, op)[0];
 }
 
+/* Adds a source of BITOP ONE. `seen` has the bits of all earlier sources, and `once` those of only one of them. */
+static void bits_count_once(uint8_t *restrict once, uint8_t *restrict seen, struct kv_slice s)
+{
+    for (size_t i = 0; i < s.size; i++) {
+        once[i] = (uint8_t)((once[i] & ~s.data[i]) | (s.data[i] & ~seen[i]));
+        seen[i] |= s.data[i];
+    }
+}
+
 void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    static const char *const names[] = {"AND", "OR", "XOR", "NOT"};
+    static const char *const names[] = {"AND", "OR", "XOR", "NOT", "ONE", "DIFF", "DIFF1", "ANDOR"};
     unsigned op = 0;
-    while (op < 4 && !exec_word(a[0], names[op]))
-        op++;
-    if (op == 4) {
+    while (op < BITOP_COUNT && !exec_word(a[0], names[op])) op++;
+    if (op == BITOP_COUNT || (op > BITOP_NOT && !entry_has(x, ENTRY_REDIS_8_OPTIONS))) {
         exec_refuse_syntax(x);
+        return;
+    }
+    bool takes_first_last = op >= BITOP_DIFF;
+    if (takes_first_last && n < 4) {
+        exec_refuse(x, KV_BAD_ARGUMENT, "ERR BITOP %s must be called with at least two source keys.", names[op]);
         return;
     }
     if (op == BITOP_NOT && n != 3) {
@@ -294,19 +314,24 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (!exec_charge(x, (uint64_t)size * (n - 2))) return; /* a shorter source counts as padded */
-    uint8_t *payload = exec_put_begin(x, &target, size);
+    uint8_t *seen = op == BITOP_ONE ? upkeep_alloc(x, size) : NULL;
+    uint8_t *payload = exec_is_running(x) ? exec_put_begin(x, &target, size) : NULL;
     if (payload == NULL) return;
     for (uint32_t i = 2; i < n; i++) {
-        if (!string_open(x, a[i], &e)) return;
-        bool is_copied = i == 2 && op != BITOP_NOT;
+        bool is_last = i + 1 == n, is_copied = i == 2 && op != BITOP_NOT;
+        enum bitop step = takes_first_last && !is_last ? BITOP_OR : (enum bitop)op;
+        if (!string_open(x, a[!takes_first_last ? i : is_last ? 2 : i + 1], &e)) return;
         size_t at = 0;
         string_expect(x, &e, 0, string_size(&e));
         for (struct kv_slice part; at < string_size(&e); at += part.size) {
             if (!string_part(x, &e, at, &part)) return;
             if (is_copied) memcpy(payload + at, part.data, part.size);
-            else bits_combine(payload + at, part, (enum bitop)op);
+            else if (seen != NULL) bits_count_once(payload + at, seen + at, part);
+            else bits_combine(payload + at, part, step);
         }
-        if (is_copied || op == BITOP_AND) memset(payload + at, 0, size - at);
+        if (is_copied || step == BITOP_AND || step == BITOP_ANDOR || step == BITOP_DIFF)
+            memset(payload + at, 0, size - at);
+        if (is_copied && seen != NULL) memcpy(seen, payload, size);
     }
     exec_put_end(x, &target, VALUE_FLAG_RAW, 0);
     resp_put_integer(x->reply, (int64_t)size);

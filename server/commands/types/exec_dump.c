@@ -76,26 +76,34 @@ static void dump_entries(struct rdb_writer *w, struct collection *c)
     kv_buf_free(&fields);
 }
 
+/* The format has no pending entry without a consumer, so a released one goes to the empty name, idle since 1970. */
+static void dump_pending(struct rdb_writer *w, const struct stream_group *g, const struct stream_consumer *consumer)
+{
+    struct pending_cursor owned;
+    struct rdb_item item = {.kind = RDB_PENDING, .name = consumer->name};
+    stream_pendings_open(&owned, g, consumer, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, 0);
+    for (struct stream_pending p; !w->out->failed && stream_pendings_next(&owned, &p);) {
+        item.id = to_rdb(p.id);
+        item.time_ms = stream_pending_is_released(&p) ? 0 : p.delivered_ms;
+        item.count = (int64_t)p.deliveries;
+        rdb_write(w, &item);
+    }
+}
+
 /* By consumer, so that the writer keeps each name once. */
 static void dump_group(struct rdb_writer *w, const struct stream_group *g)
 {
     struct element_cursor cursor;
-    struct pending_cursor owned;
     struct rdb_item item = {.kind = RDB_GROUP, .name = g->name, .id = to_rdb(g->last_id), .count = g->entries_read};
+    uint64_t owned_count = 0;
     rdb_write(w, &item);
     stream_consumers_open(&cursor, g);
     for (struct stream_consumer consumer; !w->out->failed && stream_consumers_next(&cursor, &consumer);) {
-        item = (struct rdb_item){.kind = RDB_CONSUMER, .name = consumer.name, .time_ms = consumer.seen_ms};
-        rdb_write(w, &item);
-        item.kind = RDB_PENDING;
-        stream_pendings_open(&owned, g, &consumer, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, 0);
-        for (struct stream_pending p; !w->out->failed && stream_pendings_next(&owned, &p);) {
-            item.id = to_rdb(p.id);
-            item.time_ms = p.delivered_ms;
-            item.count = (int64_t)p.deliveries;
-            rdb_write(w, &item);
-        }
+        rdb_write(w, &(struct rdb_item){.kind = RDB_CONSUMER, .name = consumer.name, .time_ms = consumer.seen_ms});
+        dump_pending(w, g, &consumer);
+        owned_count += consumer.pending_count;
     }
+    if (owned_count < g->pending_count && !w->out->failed) dump_pending(w, g, &stream_nobody);
 }
 
 static void dump_stream(struct rdb_writer *w, struct collection *c)

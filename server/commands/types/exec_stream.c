@@ -1,5 +1,5 @@
 #include "server/commands/collection/collection_args.h"
-#include "server/commands/collection/stream.h"
+#include "server/commands/collection/stream_references.h"
 #include "server/commands/events.h"
 
 /* Streams: adding, trimming, deleting and listing entries. */
@@ -15,7 +15,8 @@ enum id_kind { ID_AUTOMATIC, ID_AUTOMATIC_SEQUENCE, ID_GIVEN };
 
 struct add_options {
     enum trim_kind trim;
-    bool is_approximate, has_limit, only_if_exists;
+    bool is_approximate, has_limit, only_if_exists, has_policy;
+    enum reference_policy policy;
     int64_t length_max, limit; /* limit 0: none */
     struct stream_id id_min;
     enum id_kind id_kind;
@@ -55,6 +56,8 @@ static bool parse_options(struct exec *x, const struct kv_slice *a, uint32_t n, 
             if (!exec_integer(x, a[++i], &o->limit)) return false;
             if (o->limit < 0) return args_refuse(x, "The LIMIT argument must be >= 0.");
             o->has_limit = true;
+        } else if (!o->has_policy && entry_has(x, ENTRY_REDIS_8_OPTIONS) && references_find_policy(a[i], &o->policy)) {
+            o->has_policy = true;
         } else if (!adds) {
             return exec_refuse_syntax(x);
         } else if (exec_word(a[i], "NOMKSTREAM")) {
@@ -117,10 +120,9 @@ static uint64_t count_excess(struct collection *c, const struct add_options *o, 
     return o->is_approximate && excess < c->head.count ? excess - excess % TRIM_BATCH : excess;
 }
 
-static uint64_t trim(struct collection *c, const struct add_options *o, const struct stream_id *added)
+static void remove_oldest(struct collection *c, uint64_t excess, const struct stream_id *added)
 {
-    uint64_t excess = count_excess(c, o, added);
-    if (excess == 0) return 0;
+    if (excess == 0) return;
     struct ids ids;
     struct stream_id id = c->head.last_id;
     bool is_all = excess == c->head.count;
@@ -131,6 +133,59 @@ static uint64_t trim(struct collection *c, const struct add_options *o, const st
     if (is_all || !ids_next(&ids, &c->head.first_id)) c->head.first_id = STREAM_ID_MIN;
     c->head.count -= excess;
     stream_trim_end(c);
+}
+
+/* DELREF: the oldest entries stop being pending. */
+static void release_oldest(struct collection *c, const struct references *r, uint64_t excess,
+                           const struct stream_id *added)
+{
+    struct ids ids;
+    struct stream_range range = {c->head.first_id, c->head.last_id};
+    ids_open(&ids, c, added, excess);
+    for (uint64_t i = 0; excess < c->head.count && i < excess && ids_next(&ids, &range.end);) i++;
+    references_delete_range(r, range);
+    references_save(r);
+}
+
+/* ACKED: removes up to `excess` of the oldest entries that no group refers to, and returns how many. */
+static uint64_t remove_acknowledged(struct collection *c, const struct add_options *o, const struct references *r,
+                                    uint64_t excess, const struct stream_id *added)
+{
+    struct ids ids;
+    struct kv_buf holes = {0};        /* the ids behind the first entry that stays */
+    uint64_t oldest = 0, removed = 0; /* `oldest` lie before that entry */
+    uint64_t seen_max = o->limit == 0 ? UINT64_MAX : (uint64_t)o->limit;
+    bool removes_added = false;
+    struct stream_id id;
+    ids_open(&ids, c, added, excess);
+    for (uint64_t seen = 0; removed < excess && seen < seen_max && ids_next(&ids, &id); seen++) {
+        if (stream_id_cmp(id, r->delivered) > 0 || (o->trim == TRIM_MINID && stream_id_cmp(id, o->id_min) >= 0)) break;
+        if (references_exist(r, id)) continue;
+        if (removed++ == seen) oldest++;
+        else if (added != NULL && stream_id_cmp(id, *added) == 0) removes_added = true;
+        else kv_buf_append(&holes, &id, sizeof id);
+    }
+    if (holes.failed) c->x->failed = KV_NO_MEMORY;
+    struct stream_id max_deleted_id = c->head.max_deleted_id; /* no trim moves it */
+    remove_oldest(c, oldest, added);
+    stream_delete(c, (struct stream_id *)(void *)holes.data, holes.size / sizeof id);
+    if (removes_added) stream_trim_entry(c, *added, STREAM_IN_ROW);
+    c->head.count -= removes_added;
+    c->head.max_deleted_id = max_deleted_id;
+    kv_buf_free(&holes);
+    return removed;
+}
+
+static uint64_t trim(struct collection *c, const struct add_options *o, const struct stream_id *added)
+{
+    struct references r;
+    uint64_t excess = count_excess(c, o, added);
+    if (excess > 0 && o->policy != REFERENCES_KEEPREF && c->head.group_count > 0) {
+        if (!references_open(&r, c)) return 0;
+        if (o->policy == REFERENCES_ACKED) return remove_acknowledged(c, o, &r, excess, added);
+        release_oldest(c, &r, excess, added);
+    }
+    remove_oldest(c, excess, added);
     return excess;
 }
 

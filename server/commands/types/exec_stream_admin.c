@@ -254,7 +254,7 @@ static void put_pending(const struct stream_group *g, const struct stream_consum
         resp_put_array(x->reply, consumer == NULL ? 4 : 3);
         stream_id_reply(x, p.id);
         if (consumer == NULL) resp_put_bulk(x->reply, p.consumer);
-        resp_put_integer(x->reply, (int64_t)p.delivered_ms);
+        resp_put_integer(x->reply, stream_pending_is_released(&p) ? 0 : (int64_t)p.delivered_ms);
         resp_put_integer(x->reply, (int64_t)p.deliveries);
     }
     exec_reply_header(x, start, RESP_SHAPE_ARRAY, count);

@@ -16,6 +16,12 @@ static void save_if_changed(const struct stream_group *g)
     collection_save(g->c);
 }
 
+/* An entry that XNACK has released counts as idle for any time. */
+static bool is_idle_for(const struct exec *x, const struct stream_pending *p, int64_t idle_min_ms)
+{
+    return stream_pending_is_released(p) || stream_idle_ms(x, p->delivered_ms) >= idle_min_ms;
+}
+
 void exec_xack(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct collection c;
@@ -79,7 +85,7 @@ static void reply_summary(struct exec *x, const struct stream_group *g)
         resp_put_bulk(x->reply, kv_slice(text, kv_format_i64((int64_t)consumer.pending_count, text)));
         count++;
     }
-    if (count == 0) resp_put_null_array(x->reply);
+    if (g->pending_count == 0) resp_put_null_array(x->reply);
     else exec_reply_header(x, start, RESP_SHAPE_ARRAY, count);
 }
 
@@ -94,11 +100,11 @@ static void reply_listing(struct exec *x, const struct stream_group *g, const st
     size_t start = x->reply->size, count = 0;
     stream_pendings_open(&cursor, g, l->consumer == NULL ? NULL : &consumer, l->range, (uint64_t)l->count);
     for (struct stream_pending p; count < (size_t)l->count && stream_pendings_next(&cursor, &p);) {
-        if (stream_idle_ms(x, p.delivered_ms) < l->idle_min_ms) continue;
+        if (!is_idle_for(x, &p, l->idle_min_ms)) continue;
         resp_put_array(x->reply, 4);
         stream_id_reply(x, p.id);
         resp_put_bulk(x->reply, p.consumer);
-        resp_put_integer(x->reply, stream_idle_ms(x, p.delivered_ms));
+        resp_put_integer(x->reply, stream_pending_is_released(&p) ? -1 : stream_idle_ms(x, p.delivered_ms));
         resp_put_integer(x->reply, (int64_t)p.deliveries);
         count++;
     }
@@ -138,11 +144,11 @@ static enum claim_outcome claim_one(struct claim *claim, struct stream_id id, co
         if (old != NULL) stream_pending_delete(g, old);
         return CLAIM_DELETED;
     }
-    if (old == NULL ? !claim->is_forced : stream_idle_ms(x, old->delivered_ms) < claim->idle_min_ms)
-        return CLAIM_SKIPPED;
+    if (old == NULL ? !claim->is_forced : !is_idle_for(x, old, claim->idle_min_ms)) return CLAIM_SKIPPED;
     if (claim->claimed++ == 0) stream_consumer_touch(g, claim->consumer, true);
     struct stream_pending p = {id, claim->delivered_ms, old == NULL ? 1 : old->deliveries, claim->consumer};
-    p.deliveries = claim->deliveries >= 0 ? (uint64_t)claim->deliveries : p.deliveries + !claim->replies_ids;
+    if (claim->deliveries >= 0) p.deliveries = (uint64_t)claim->deliveries;
+    else if (!claim->replies_ids) p.deliveries = stream_count_delivery(x, p.deliveries);
     stream_pending_put(g, &p, old);
     if (claim->replies_ids) stream_id_reply(x, id);
     else stream_reply_entry(g->c, &e);

@@ -145,7 +145,7 @@ static size_t deliver_again(struct stream_group *g, const struct read_options *o
         struct stream_entry e;
         if (stream_entry_get(g->c, p.id, &e)) {
             p.delivered_ms = x->clock_ms;
-            p.deliveries++;
+            p.deliveries = stream_count_delivery(x, p.deliveries);
             stream_pending_put(g, &p, &p);
         } else {
             e.fields = kv_str("*-1\r\n");

@@ -1,3 +1,4 @@
+#include "server/commands/types/comparison.h"
 #include "server/commands/types/string_access.h"
 
 /* Commands on whole strings and ranges of them. */
@@ -30,7 +31,7 @@ static void set_plain(struct exec *x, struct kv_slice key, struct kv_slice value
 
 static bool is_plain(const struct args_set *set)
 {
-    return !set->if_absent && !set->if_present && set->if_equal == NULL && !set->returns_old && !set->keeps_deadline;
+    return !set->if_absent && !set->if_present && set->compared == NULL && !set->returns_old && !set->keeps_deadline;
 }
 
 bool exec_overwrites(enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
@@ -42,17 +43,13 @@ bool exec_overwrites(enum kv_op op, const struct kv_slice *args, uint32_t arg_co
     return op == KV_OP_SETEX || op == KV_OP_PSETEX || op == KV_OP_MSET;
 }
 
-static bool holds(struct exec *x, struct exec_entry *e, struct kv_slice value)
-{
-    return e->live && string_size(e) == value.size && string_join(x, e) && kv_slice_eq(e->value.payload, value);
-}
-
 void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct args_set set;
     struct args_error error;
-    bool is_parsed = args_parse_set(a, n, exec_lifetime_start(x), &set, &error), compares = set.if_equal != NULL;
-    if (compares && !entry_has(x, ENTRY_LATER_OPTIONS)) exec_refuse_syntax(x);
+    bool is_parsed = args_parse_set(a, n, exec_lifetime_start(x), &set, &error), compares = set.compared != NULL;
+    enum entry_rule needed = set.comparison == ARGS_IFEQ ? ENTRY_LATER_OPTIONS : ENTRY_REDIS_8_OPTIONS;
+    if (compares && !entry_has(x, needed)) exec_refuse_syntax(x);
     else if (!is_parsed) exec_refuse_args(x, &error);
     if (x->refused != KV_OK || !value_fits(x, set.value)) return;
     if (is_plain(&set)) {
@@ -62,7 +59,7 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e;
     if (!(set.returns_old || compares ? string_open : exec_load_header)(x, a[0], &e)) return;
     bool is_refused = e.live ? set.if_absent : set.if_present;
-    if (compares) is_refused = !holds(x, &e, *set.if_equal);
+    if (compares) is_refused = !comparison_holds(x, &e, set.comparison, *set.compared);
     if (set.returns_old) exec_reply_value(x, &e);
     else if (is_refused) resp_put_null(x->reply);
     else exec_reply_ok(x);
@@ -123,8 +120,34 @@ void exec_delifeq(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct exec_entry e;
     if (!string_open(x, a[0], &e)) return;
-    bool is_equal = holds(x, &e, a[1]);
+    bool is_equal = comparison_holds(x, &e, ARGS_IFEQ, a[1]);
     if (!is_equal || exec_delete(x, &e.key)) resp_put_integer(x->reply, is_equal);
+}
+
+/* As in Redis, the condition is checked only if the key exists. */
+void exec_delex(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct exec_entry e;
+    enum args_comparison comparison = ARGS_IFEQ;
+    if (n == 1) exec_del(x, a, n);
+    else if (n != 3) exec_refuse_arity(x, "delex");
+    if (n != 3 || !exec_load(x, a[0], &e)) return;
+    if (e.live && e.value.type != VALUE_STRING)
+        exec_refuse(x, KV_WRONG_TYPE, "ERR Key should be of string type if conditions are specified");
+    else if (e.live && !args_find_comparison(a[1], &comparison))
+        exec_refuse(x, KV_BAD_ARGUMENT, "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
+    bool deletes = e.live && exec_is_running(x) && comparison_holds(x, &e, comparison, a[2]);
+    if (!deletes || exec_delete(x, &e.key)) resp_put_integer(x->reply, deletes);
+}
+
+void exec_digest(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    (void)n;
+    struct exec_entry e;
+    char digest[COMPARISON_DIGEST_BYTES + 1];
+    if (!string_open(x, a[0], &e)) return;
+    if (!e.live) resp_put_null(x->reply);
+    else if (comparison_digest(x, &e, digest)) resp_put_bulk(x->reply, kv_str(digest));
 }
 
 void exec_getex(struct exec *x, const struct kv_slice *a, uint32_t n)

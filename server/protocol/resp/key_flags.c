@@ -20,11 +20,12 @@ static const struct {
     {"RW access insert", READS, "PFMERGE"},
     {"RW update", NULL,
      "EXPIRE EXPIREAT GEOADD HEXPIRE HEXPIREAT HMSET HPERSIST HPEXPIRE HPEXPIREAT HSET LSET PERSIST PEXPIRE "
-     "PEXPIREAT SETRANGE XACK XADD XCLAIM XGROUP|SETID XSETID ZADD"},
+     "PEXPIREAT SETRANGE XACK XADD XCLAIM XGROUP|SETID XNACK XSETID ZADD"},
+    {"RW update delete", NULL, "XACKDEL"},
     {"RW insert", NULL,
      "APPEND HSETEX HSETNX LINSERT LPUSH LPUSHX PFADD RPUSH RPUSHX SADD XGROUP|CREATE XGROUP|CREATECONSUMER"},
     {"RW delete", NULL,
-     "HDEL LREM LTRIM SREM XAUTOCLAIM XDEL XGROUP|DELCONSUMER XGROUP|DESTROY XTRIM ZREM ZREMRANGEBYLEX "
+     "DELEX HDEL LREM LTRIM SREM XAUTOCLAIM XDEL XDELEX XGROUP|DELCONSUMER XGROUP|DESTROY XTRIM ZREM ZREMRANGEBYLEX "
      "ZREMRANGEBYRANK ZREMRANGEBYSCORE"},
     {"RW access delete", NULL,
      "BLMPOP BLPOP BRPOP BZMPOP BZPOPMAX BZPOPMIN GETDEL HGETDEL LMPOP LPOP RPOP SPOP ZMPOP ZPOPMAX ZPOPMIN"},
@@ -47,6 +48,7 @@ static bool has_option(const struct kv_slice *args, uint32_t arg_count, uint32_t
 static const char *flags_of(const char *name, bool writes, const struct kv_slice *args, uint32_t n, uint32_t index)
 {
     if (strcmp(name, "SET") == 0) return has_option(args, n, 2, "GET") ? UPDATES : STORES;
+    if (strcmp(name, "DELEX") == 0 && n == 1) name = "DEL";
     if (strcmp(name, "BITFIELD") == 0) writes = has_option(args, n, 1, "SET") || has_option(args, n, 1, "INCRBY");
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
         if (resp_list_has(kinds[i].commands, kv_str(name)))

@@ -241,6 +241,7 @@ void grammar_next(struct grammar *g, struct grammar_command *out)
         if (form.data[0] == ' ') form = after(form, 1);
         uint8_t mark = form.data[0];
         if ((g->accepts != NULL && !g->accepts(r->op)) || (mark == '?' && g->is_repeatable)) continue;
+        if (r->is_of_redis_8 && g->is_for_valkey) continue;
         bool has_mistake = chance(g, g->mistake_percent) && !(mark == '!' && g->is_repeatable);
         build(g, r->op, after(form, mark == '?' || mark == '!'), has_mistake, out);
         return;

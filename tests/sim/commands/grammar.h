@@ -30,6 +30,7 @@ struct grammar {
     uint32_t family_length;         /* the family changes after so many commands, on average; 0: never */
     uint32_t mistake_percent;       /* of commands that lose, gain or change an argument */
     bool is_repeatable;             /* no command's effect depends on the clock or on the server's random choices */
+    bool is_for_valkey;             /* leaves out the commands and options that only Redis 8 has */
     bool (*accepts)(enum kv_op op); /* NULL: all. It must accept some command of each family */
     uint32_t count;                 /* private: commands of this family so far */
 };
@@ -58,6 +59,7 @@ struct grammar_rule {
     enum grammar_family family;
     uint32_t weight;
     const char *forms;
+    bool is_of_redis_8; /* Valkey 9.1 lacks the command or an option */
 };
 struct grammar_class {
     const char *name, *words;

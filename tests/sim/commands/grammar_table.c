@@ -26,6 +26,9 @@ const struct grammar_class grammar_classes[] = {
     {"pad", "m m m m^60 m^300", NULL},
     {"v", "a a b b c 1 2 7 1.5 9223372036854775807 ''", "v^200 v^3000"},
     {"text", "foobar 10 3.25 -1 '' %ff%f0%00 9223372036854775807 ab^40", "v^3000"},
+    {"digest", "d78fda63144c5c84 D78FDA63144C5C84 2d06800538d394c2 0^16", NULL}, /* of foobar, and of '' */
+    {"step", "1 1 -1 5 -7 100 9223372036854775807 -9223372036854775808", NULL},
+    {"policy", "KEEPREF DELREF DELREF ACKED ACKED", NULL},
     {"offset", "0 1 7 8 100", "4095 20000 160000 4294967296"},
     {"bits", "u1 u8 i5 i16 u63 i64", NULL},
     {"field", "0 3 #1 100", "160000"},
@@ -111,7 +114,8 @@ const struct grammar_class grammar_classes[] = {
      "<k> <m>"},
     {NULL, NULL, NULL}};
 
-#define RULE(op, family, weight, forms) {KV_OP_##op, GRAMMAR_##family, weight, forms}
+#define RULE(op, family, weight, forms) {KV_OP_##op, GRAMMAR_##family, weight, forms, false}
+#define RULE_8(op, family, weight, forms) {KV_OP_##op, GRAMMAR_##family, weight, forms, true}
 #define COMBINE "2 <k> <k> [WEIGHTS <int> <int>] [AGGREGATE SUM|MIN|MAX]"
 #define COMBINE_INTO "<k> <counted>; <k> 3 <k> <k> <k> [WEIGHTS 1 2 0.5] [AGGREGATE SUM|MIN|MAX]"
 #define SORT_BY "!<k> BY <weights> [LIMIT <i> <n>] [DESC] {GET <get>}; " \
@@ -184,6 +188,14 @@ const struct grammar_rule grammar_rules[] = {
                          "<k> <text> EXAT <at>; <k> <text> [GET] PXAT <at_ms>"),
     RULE(SET, STRING, 2, "<k> <text> IFEQ <text> [GET] [KEEPTTL]; <k> <text> EX <seconds> IFEQ <text>"),
     RULE(DELIFEQ, STRING, 1, "<k> <text>"),
+    /* With GET and a digest of the wrong length, Redis sends two replies. */
+    RULE_8(SET, STRING, 2, "<k> <text> IFNE <text> [GET] [KEEPTTL]; <k> <text> IFDEQ|IFDNE <digest>|abc [PX <ms>]; "
+                           "!<k> <text> GET IFDEQ|IFDNE <digest>"),
+    RULE_8(DELEX, STRING, 2, "<k>; <k> IFEQ|IFNE <text>; <k> IFDEQ|IFDNE <digest>|abc"),
+    RULE_8(DIGEST, STRING, 1, "<k>"),
+    RULE_8(INCREX, STRING, 4, "<k> [BYINT <step>] [LBOUND <step>] [UBOUND <step>] [SATURATE] [PERSIST]; "
+                              "<k> [LBOUND <score>] [SATURATE] BYFLOAT <score> [UBOUND <score>] [PXAT <at_ms>]; "
+                              "<k> [ENX] EX <seconds> [UBOUND <i>]; <k> PX <ms> [ENX]; <k> EXAT <at> [ENX]"),
     RULE(SETNX, STRING, 1, "<k> <text>"),
     RULE(SETEX, STRING, 1, "!<k> <seconds> <text>"),
     RULE(PSETEX, STRING, 1, "!<k> <ms> <text>"),
@@ -210,6 +222,7 @@ const struct grammar_rule grammar_rules[] = {
     RULE(BITCOUNT, STRING, 1, "<k> [<i> [<i> [BIT|BYTE]]]"),
     RULE(BITPOS, STRING, 1, "<k> 0|1 [<i> [<i> [BIT|BYTE]]]"),
     RULE(BITOP, STRING, 1, "AND|OR|XOR <k> {<k>}; NOT <k> <k>"),
+    RULE_8(BITOP, STRING, 2, "DIFF|DIFF1|ANDOR|ONE <k> {<k>}"),
     /* A mistake may SET the lowest integer, which Valkey saturates to the highest value of a signed field. */
     RULE(BITFIELD, STRING, 2, "<k> {[OVERFLOW WRAP|FAIL] SET|INCRBY <bits> <field> <i>} [GET <bits> <field>];"
          "!<k> {[OVERFLOW WRAP|SAT|SAT|FAIL] SET|INCRBY <bits> <field> <i>} [GET <bits> <field>]"),
@@ -352,6 +365,12 @@ const struct grammar_rule grammar_rules[] = {
     RULE(XREVRANGE, STREAM, 1, "<k> <to> <from> [COUNT <n>]"),
     RULE(XDEL, STREAM, 1, "<k> {<id>}"),
     RULE(XTRIM, STREAM, 1, "<k> MAXLEN|MINID [=] <int>"),
+    RULE_8(XADD, STREAM, 2, "<k> <policy> MAXLEN 0|3|9|9 <next> f <m>; <k> MINID <id> <policy> <next> f v; "
+                            "?<k> <policy> MAXLEN ~ <n> [LIMIT <n>] <next> f v"),
+    RULE_8(XTRIM, STREAM, 2, "<k> MAXLEN|MINID [=] <int> <policy>"),
+    RULE_8(XDELEX, STREAM, 2, "<k> [<policy>] IDS 3 <id> <id> <id>; <k> IDS 1 <id> [<policy>]"),
+    RULE_8(XACKDEL, STREAM, 2, "<k> <group> [<policy>] IDS 4 <id> <id> <id> <id>; <k> g1 IDS 1 <id> [<policy>]"),
+    RULE_8(XNACK, STREAM, 3, "<k> <group> SILENT|FAIL|FATAL IDS 3 <id> <id> <id> [RETRYCOUNT <n>] [FORCE]"),
     RULE(XSETID, STREAM, 1, "<k> <id> [ENTRIESADDED <n>] [MAXDELETEDID <id>]"),
     RULE(XREAD, STREAM, 1, "[COUNT <n>] STREAMS <k> <k> <id> 0|$; ?BLOCK 1|50 STREAMS <k> <id>|$"),
     /* With +, Valkey misses the last entry if the stream's last id is a later one. */
@@ -410,5 +429,5 @@ const struct grammar_rule grammar_rules[] = {
     RULE(OBJECT, GATEWAY, 1, "HELP"),
     RULE(XINFO, GATEWAY, 1, "HELP"),
     RULE(XGROUP, GATEWAY, 1, "HELP"),
-    {KV_OP_NONE, GRAMMAR_ANY, 0, NULL}};
+    {KV_OP_NONE, GRAMMAR_ANY, 0, NULL, false}};
 /* clang-format on */

@@ -282,8 +282,11 @@ static void export_consumers(struct walk *w, struct kv_slice group)
     }
 }
 
+/* An entry that XNACK has released shows the idle time -1. It is exported as idle for decades, so that any consumer
+ * can still claim it at once. */
 static void export_pending(struct walk *w, struct kv_slice group)
 {
+    const int64_t released_idle_ms = 1'000'000'000'000;
     char start[ID_BYTES] = "-";
     for (int64_t count = w->page; count == w->page;) {
         struct kv_slice args[] = {w->key, group, kv_str(start), kv_str("+"), {0}};
@@ -296,7 +299,8 @@ static void export_pending(struct walk *w, struct kv_slice group)
             put(w, group);
             put(w, take(w).text);
             put(w, id);
-            put_number(w, take(w).number);
+            int64_t idle_ms = take(w).number;
+            put_number(w, idle_ms < 0 ? released_idle_ms : idle_ms);
             put_number(w, take(w).number);
         }
     }

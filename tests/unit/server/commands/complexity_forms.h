@@ -47,6 +47,7 @@ static const struct form forms[] = {
     O_1("PSETEX key:# 9 v"), O_1("GETSET key:# v"), O_1("GETDEL key:#"), O_1("GETEX key:# EX 9"),
     O_1("MGET key:0 key:#"), O_1("MSET key:0 v key:# v"), O_1("MSETNX new v newer v"), O_1("DELIFEQ key:# 1"),
     O_1("MSETEX 2 key:0 v key:# v XX KEEPTTL"),
+    O_1("INCREX key:# UBOUND 9 EX 9"), O_1("DELEX key:# IFNE 1"), O_1("DIGEST key:#"),
     O_1("INCR key:#"), O_1("DECR key:#"), O_1("INCRBY key:# 2"), O_1("DECRBY key:# 2"), O_1("INCRBYFLOAT key:# 0.5"),
     O_1("APPEND key:# v"), O_1("RENAME key:# new"), O_1("COPY key:# new"), O_1("DEL key:0 key:#"),
     O_1("KVGET key:#"), O_1("KVPUT key:# v 0"), O_1("KVCAS key:# v OLD 1"), O_1("KVDEL key:#"),
@@ -181,7 +182,9 @@ static const struct form forms[] = {
     O_1("XAUTOCLAIM stream busy new 0 # COUNT 3"), O_1("XAUTOCLAIM stream busy new 9999 0 COUNT 3"),
     O_1("XGROUP CREATE stream new 0"), O_1("XGROUP SETID stream busy #"), BETTER("XGROUP DESTROY stream busy"),
     O_1("XGROUP CREATECONSUMER stream busy new"), O_1("XGROUP DELCONSUMER stream busy one"),
-    WORSE("XGROUP DELCONSUMER stream busy most"),
+    WORSE("XGROUP DELCONSUMER stream busy most"), O_1("XNACK stream busy FAIL IDS 1 #-1"),
+    O_1("XACKDEL stream busy ACKED IDS 1 #-1"), O_1("XDELEX stream DELREF IDS 1 #-1"),
+    O_1("XADD stream DELREF MAXLEN & * f v"), O_1("XADD stream ACKED MAXLEN & * f v"),
 
     /* many consumers, and many groups */
     O_1("XREADGROUP GROUP all @ STREAMS consumers >"), O_1("XACK consumers all 0-1"),

@@ -1,0 +1,47 @@
+#include "server/commands/types/comparison.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <strings.h>
+#include <xxhash.h>
+
+#include "server/commands/types/string_access.h"
+
+bool comparison_digest(struct exec *x, const struct exec_entry *e, char out[COMPARISON_DIGEST_BYTES + 1])
+{
+    XXH3_state_t *state = XXH3_createState();
+    if (state == NULL) {
+        x->failed = KV_NO_MEMORY;
+        return false;
+    }
+    (void)XXH3_64bits_reset(state);
+    size_t at = 0, size = string_size(e);
+    string_expect(x, e, 0, size);
+    for (struct kv_slice part; at < size && string_part(x, e, at, &part); at += part.size)
+        (void)XXH3_64bits_update(state, part.data, part.size);
+    (void)snprintf(out, COMPARISON_DIGEST_BYTES + 1, "%016" PRIx64, (uint64_t)XXH3_64bits_digest(state));
+    (void)XXH3_freeState(state);
+    return exec_is_running(x);
+}
+
+static bool has_digest(struct exec *x, const struct exec_entry *e, struct kv_slice wanted)
+{
+    char digest[COMPARISON_DIGEST_BYTES + 1];
+    if (wanted.size != COMPARISON_DIGEST_BYTES)
+        return exec_refuse(x, KV_BAD_ARGUMENT, "ERR must be exactly %d hexadecimal characters",
+                           COMPARISON_DIGEST_BYTES);
+    return comparison_digest(x, e, digest) && strncasecmp(digest, (const char *)wanted.data, wanted.size) == 0;
+}
+
+static bool has_value(struct exec *x, struct exec_entry *e, struct kv_slice wanted)
+{
+    return string_size(e) == wanted.size && string_join(x, e) && kv_slice_eq(e->value.payload, wanted);
+}
+
+bool comparison_holds(struct exec *x, struct exec_entry *e, enum args_comparison comparison, struct kv_slice operand)
+{
+    bool is_of_digest = comparison == ARGS_IFDEQ || comparison == ARGS_IFDNE;
+    bool wants_equal = comparison == ARGS_IFEQ || comparison == ARGS_IFDEQ;
+    bool is_equal = e->live && (is_of_digest ? has_digest(x, e, operand) : has_value(x, e, operand));
+    return is_equal == wants_equal && exec_is_running(x);
+}
