@@ -132,7 +132,7 @@ $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl tools/kvctl/*)) $(call libs,to
 	$(link) $(call pkg_libs,libedit expat) -lcsv -ldl
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
 	$(link) $(call pkg_libs,libnghttp2)
-$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) $(addprefix tools/kvctl/,output.c backup/backup_dir.c backup/backup_catalog.c dest/dest.c dest/directory.c)) \
+$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) $(addprefix tools/kvctl/,output.c backup/backup_dir.c backup/backup_catalog.c dest/dest.c dest/background.c dest/directory.c)) \
                 $(call libs,tools)
 	$(link)
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)

@@ -1,15 +1,17 @@
-"""A small S3 server on loopback, for one bucket. It checks signatures, has short pages, and fails on demand."""
+"""A small S3 server on loopback, for one bucket. It checks signatures, demands checksums as Object Lock does, has short
+pages, and fails on demand."""
+import base64
 import hashlib
 import hmac
 import re
 import ssl
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, quote, urlsplit
 from xml.sax.saxutils import escape
 
 KEY, SECRET, REGION, BUCKET = "test-key", "test/secret+", "eu-test-1", "bucket"
-PAGE = 2
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -30,21 +32,25 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(status, f"<Error><Code>{code}</Code><Message>{escape(message)}</Message></Error>".encode())
 
     def is_signed(self):
-        said = re.fullmatch(rf"AWS4-HMAC-SHA256 Credential={KEY}/(\d+/{REGION}/s3/aws4_request), ?"
+        said = re.fullmatch(rf"AWS4-HMAC-SHA256 Credential=([\w-]+)/(\d+/{REGION}/s3/aws4_request), ?"
                             r"SignedHeaders=(\S+), ?Signature=(\w+)", self.headers.get("Authorization", ""))
-        if not said or self.headers.get("x-amz-security-token") != self.server.token:
+        accounts = self.server.sessions | {KEY: (SECRET, self.server.token, float("inf"))}
+        if not said or said[1] not in accounts:
             return False
-        scope, names = said[1], said[2].split(";")
+        secret, token, self.expiry = accounts[said[1]]
+        if self.headers.get("x-amz-security-token") != token:
+            return False
+        scope, names = said[2], said[3].split(";")
         if any(name.lower().startswith("x-amz-") and name.lower() not in names for name in self.headers):
             return False
         query = "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(self.query.items()))
         headers = "".join(f"{name}:{self.headers[name]}\n" for name in names)
-        request = [self.command, self.place, query, headers, said[2], hashlib.sha256(self.body).hexdigest()]
+        request = [self.command, self.place, query, headers, said[3], hashlib.sha256(self.body).hexdigest()]
         digest = hashlib.sha256("\n".join(request).encode()).hexdigest()
-        signature = f"AWS4{SECRET}".encode()
+        signature = f"AWS4{secret}".encode()
         for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{self.headers['x-amz-date']}\n{scope}\n{digest}"]:
             signature = hmac.digest(signature, part.encode(), "sha256")
-        return signature.hex() == said[3]
+        return signature.hex() == said[4]
 
     def list(self):
         token = self.query.get("continuation-token")
@@ -52,7 +58,9 @@ class Handler(BaseHTTPRequestHandler):
             return self.refuse(403, "SignatureDoesNotMatch")
         after = bytes.fromhex(token[3:]).decode() if token else self.query.get("start-after", "")
         names = sorted(n for n in self.server.objects if n.startswith(self.query["prefix"]) and n > after)
-        page = names[:PAGE] if token or len(names) % 2 == 0 else []  # delete markers can leave a page empty
+        page = names[:self.server.page]
+        if page != names and not token and len(names) % 2:  # delete markers can leave a page empty
+            page = []
         text = "".join(f"<Contents><Key>{escape(n)}</Key><Size>{len(self.server.objects[n])}</Size></Contents>"
                        for n in page)
         text += f"<IsTruncated>{str(names != page).lower()}</IsTruncated>"
@@ -87,6 +95,15 @@ class Handler(BaseHTTPRequestHandler):
         self.server.requests += 1
         if not self.is_signed():
             return self.refuse(403, "SignatureDoesNotMatch")
+        if time.time() > self.expiry:
+            self.server.expired += 1
+            return self.refuse(400, "ExpiredToken")
+        if self.command == "PUT" and base64.b64decode(self.headers["Content-MD5"] or "") != hashlib.md5(self.body).digest():
+            return self.refuse(400, "InvalidRequest", "Content-MD5 is missing or wrong")
+        if self.server.delay:
+            began = time.monotonic()
+            time.sleep(self.server.delay)
+            self.server.times.append((began, time.monotonic()))
         if bucket != BUCKET:
             return self.refuse(404, "NoSuchBucket")
         if self.server.fault(self):
@@ -103,7 +120,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Store(ThreadingHTTPServer):
-    """`fault` gets each request first, and returns whether it has dealt with it."""
+    """`fault` gets each request first, and returns whether it has dealt with it. `sessions` has the secret, the token and
+    the expiry of each temporary key. With a `delay`, `times` has when each request began and ended."""
+    request_queue_size = 64
 
     def __init__(self, certificate=None):
         super().__init__(("127.0.0.1", 0), Handler)
@@ -113,6 +132,7 @@ class Store(ThreadingHTTPServer):
             context.load_cert_chain(certificate)
             self.socket = context.wrap_socket(self.socket, server_side=True)
         self.objects, self.requests, self.token, self.lock = {}, 0, None, threading.Lock()
+        self.page, self.delay, self.times, self.sessions, self.expired = 2, 0, [], {}, 0
         self.fault = lambda request: False
         threading.Thread(target=self.serve_forever, daemon=True).start()
 

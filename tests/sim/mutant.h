@@ -149,6 +149,7 @@
     X(archive_forgets_claims, "an archiver's claim replaces that of a rival whose chunk is on its way")                \
     X(archive_forgets_retention, "an archiver without --keep does not read the stored retention")                      \
     X(archive_ignores_leases, "an archiver deletes chunks that a restore is reading")                                  \
+    X(archive_misses_new_pack, "a reader does not look again for the pack of a chunk that has gone")                   \
     X(archive_lag_ignored, "a restore takes the later changes of a keyspace of which one partition is behind")         \
     X(archive_complete_early, "an archiver calls a moment complete that only the catalog has reached")                 \
     X(archive_forgets_steps, "a restore leaves out the idempotency records, by which a saga runs each step once")      \

@@ -57,6 +57,13 @@ void archive_objects_list(const struct archive_objects *all, const char *prefix,
     }
 }
 
+void archive_objects_list_sizes(const struct archive_objects *all, const char *prefix,
+                                void (*each)(void *argument, const char *name, uint64_t bytes), void *argument)
+{
+    for (const struct archive_object *o = all->at; o < all->at + all->count; o++)
+        if (strncmp(o->name, prefix, strlen(prefix)) == 0) each(argument, o->name, o->bytes.size);
+}
+
 void archive_objects_free(struct archive_objects *all)
 {
     for (uint32_t i = 0; i < all->count; i++) kv_buf_free(&all->at[i].bytes);

@@ -186,7 +186,10 @@ static enum kv_err object_get(void *context, const char *name, struct kv_buf *ou
 
 static enum kv_err object_remove(void *context, const char *name)
 {
-    archive_objects_remove(&((struct process *)context)->all->objects, name);
+    struct process *p = context;
+    if (strikes(p, 60)) return archive_fail(&p->link, KV_UNAVAILABLE, "the store has not deleted it");
+    if (strikes(p, 200)) return archive_fail(&p->link, KV_DENIED, "the store refuses deletions");
+    archive_objects_remove(&p->all->objects, name);
     return KV_OK;
 }
 
@@ -194,6 +197,13 @@ static enum kv_err objects_list(void *context, const char *prefix, const char *a
                                 void (*each)(void *argument, const char *name), void *argument)
 {
     archive_objects_list(&((struct process *)context)->all->objects, prefix, after, each, argument);
+    return KV_OK;
+}
+
+static enum kv_err sizes_list(void *context, const char *prefix,
+                              void (*each)(void *argument, const char *name, uint64_t bytes), void *argument)
+{
+    archive_objects_list_sizes(&((struct process *)context)->all->objects, prefix, each, argument);
     return KV_OK;
 }
 
@@ -221,6 +231,7 @@ static void archiver_run(struct fiber *f)
             const struct archive_base *b = archive_base_newest(&r->chunk.state);
             if (r->trouble[0] != '\0') sim_note(a->x->sim, a->x->host, "archive: %s", r->trouble);
             a->is_archived |= a->stopped_ms != 0 && b != NULL && r->chunk.state.lags.count == 0 &&
+                              !r->chunk.state.omits_keyspaces &&
                               (!a->x->wall_is_sane || b->to_ms > a->stopped_ms + SKEW_MS);
             p->link.timeout_ms_max = strikes(p, 3) ? 1 + (uint32_t)workload_below(a->x, HASTY_MS) : 0;
             if (!fiber_sleep(f, KV_MS(r->has_more ? 10 : 100 + workload_below(a->x, 500)))) break;
@@ -230,6 +241,7 @@ static void archiver_run(struct fiber *f)
             workload_fail(a->x, "the archiver fails: %s", p->link.why);
         archiver_close(r);
         p->link.timeout_ms_max = 0;
+        p->link.refuses_deletions = false;
         if (err == KV_CONFLICT) (void)archiver_await_turn(&p->link);
     }
     free(r);
@@ -411,10 +423,15 @@ static void restorer_run(struct fiber *f)
 
 static void process_start(struct archiving *a, struct process *p, void (*run)(struct fiber *f))
 {
-    static const struct archive_store store = {
-        .create = object_create, .put = object_put, .get = object_get, .remove = object_remove, .list = objects_list};
+    static const struct archive_store store = {.create = object_create,
+                                               .put = object_put,
+                                               .get = object_get,
+                                               .remove = object_remove,
+                                               .list = objects_list,
+                                               .list_sizes = sizes_list};
     *p = (struct process){.fiber = {.x = a->x, .run = run}, .all = a, .may_crash = run == archiver_run};
     p->link = (struct archive_link){.client = a->admin, .turn = process_turn, .store = &store, .context = p};
+    p->link.group_chunks = ARCHIVE_SIM_GROUP_CHUNKS;
     fiber_start(&p->fiber);
 }
 

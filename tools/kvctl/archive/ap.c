@@ -75,7 +75,7 @@ static void prune(void *argument, const char *name)
     const char *file;
     if (p->err != KV_OK || !name_parse(name, &b, &file)) return;
     if (b.timeline < p->timeline || (b.timeline == p->timeline && b.time_ms < p->before_ms))
-        p->err = p->session->link.store->remove(p->session, name);
+        p->err = archive_remove(&p->session->link, name);
 }
 
 enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest)

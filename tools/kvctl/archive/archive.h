@@ -9,6 +9,7 @@
  *   moment.c    times as text
  *   follow.c    backup follow, adopt and unfollow, and what a drop waits for
  *   ap.c        the backups of AP keyspaces that an archive holds
+ *   ap_thin.c   which of those backups are deleted early
  *   lease.c     keeps the archiver from deleting what a restore reads
  *   inspect.c   backup list and verify
  *   restore.c   backup restore --at
@@ -32,10 +33,12 @@ struct session {
     struct archive_link link;
     bool is_of_store;             /* the last error */
     char said[ARCHIVE_WHY_BYTES]; /* the last trouble */
+    bool is_exclusive;            /* The store has proved that it creates an object only once. */
     bool has_told_of_lease;       /* The user has been told that no lease can be taken. */
 };
 void session_init(struct session *s, struct kvctl *k, struct dest *dest);
 int session_connect(struct session *s); /* to `default`; again after anything that may have closed the connection */
+enum kv_err session_stored(struct session *s, enum kv_err err); /* takes over the result of a call of the dest */
 int session_fail(const struct session *s, enum kv_err err);
 void session_warn(struct session *s, const char *text); /* unless it was the last; "" ends a trouble */
 /* Opens the dest, and runs the command with `k` set to `default`. */
@@ -78,6 +81,8 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
                   uint64_t round_ms);
 void ap_saver_free(struct ap_saver *saver); /* waits for it */
 enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest);
+/* Deletes most of those that are no longer recent. KV_BUSY: a restore holds a lease. */
+enum kv_err ap_backups_thin(struct session *s, uint64_t base_every_ms);
 
 /* restore.c. Makes r->dir a backup without CP keys that describes these keyspaces at the replay's moment. With
  * `ap`, which must outlive it, it also has the AP keys, the users and the rest of the catalog. */

@@ -8,7 +8,9 @@
 #include "tools/kvctl/output.h"
 
 /* The archiver keeps nothing in memory that it needs, so a signal simply ends the process. */
-enum { RETRY_MS = 2000, DRAIN_MS = 15000 };
+enum { RETRY_MS = 2000, DRAIN_MS = 15000, THIN_RETRY_MS = 60000, DELETION_RETRY_MS = 3600 * 1000 };
+
+#define NO_OBJECT "deletion-check" /* Deleting it shows whether the store allows deletions. */
 
 struct follower {
     struct session *session;
@@ -17,6 +19,9 @@ struct follower {
     struct ap_saver *saver;
     uint64_t oldest_ms, announced_ms; /* the start of the oldest base, and of the newest, as last seen */
     uint64_t damaged;                 /* the chunk that was last told of */
+    uint64_t thinned_ms, thin_retry_ms; /* the newest AP backup when they were last thinned out, and the next attempt */
+    uint64_t refused_ms;                /* when the store last refused a deletion; 0: it has not */
+    uint32_t omitted_count;             /* of keyspaces, as last told */
 };
 
 static int duration_get(struct kvctl *k, const struct args *a, const char *name, uint64_t *ms)
@@ -55,11 +60,45 @@ static int place_check(struct session *s)
     return kvctl_usage(s->k, "%s is neither empty nor an archive; next: name a new directory", s->dest->location);
 }
 
+/* Checks that the store keeps two writers apart, before the archive or the cluster is changed. A new place or a full
+ * store gives no proof here, and then the session takes it from the first object that it creates. */
+static enum kv_err exclusion_check(struct session *s)
+{
+    char name[ARCHIVE_NAME_BYTES];
+    struct kv_buf chunk = {0};
+    uint64_t newest;
+    enum kv_err err = archive_newest_find(&s->link, &newest);
+    archive_chunk_name(newest, name);
+    if (err == KV_OK) err = s->link.store->get(s, name, &chunk);
+    if (err == KV_OK) err = session_stored(s, dest_prove_exclusive(s->dest, name, kv_buf_slice(&chunk)));
+    s->is_exclusive = err == KV_OK;
+    kv_buf_free(&chunk);
+    return err == KV_NOT_FOUND || err == KV_IO ? KV_OK : err;
+}
+
+/* The right to delete may be granted later, so it is tried again now and then. */
+static void deletions_review(struct follower *f)
+{
+    struct session *s = f->session;
+    if (!s->link.refuses_deletions) return;
+    if (f->refused_ms == 0) {
+        kvctl_say(s->k,
+                  "%s refuses deletions; archiving goes on, but expired objects stay; next: allow s3:DeleteObject, or "
+                  "let a lifecycle rule remove them",
+                  s->dest->location);
+        f->refused_ms = kvctl_now_ms();
+    } else if (kvctl_now_ms() >= f->refused_ms + DELETION_RETRY_MS) {
+        f->refused_ms = 0;
+        s->link.refuses_deletions = false;
+        (void)archive_remove(&s->link, NO_OBJECT);
+    }
+}
+
 static void event_prune(void *argument, const char *name)
 {
     const struct follower *f = argument;
     struct archive_event e;
-    if (archive_event_parse(name, &e) && e.time_ms + 1 < f->oldest_ms) (void)dest_delete(f->session->dest, name);
+    if (archive_event_parse(name, &e) && e.time_ms + 1 < f->oldest_ms) (void)archive_remove(&f->session->link, name);
 }
 
 /* Events and AP backups are deleted after the chunks of their time, so a lease keeps them too. What fails to be deleted
@@ -73,6 +112,27 @@ static void objects_prune(struct follower *f)
     f->oldest_ms = state->bases[0].from_ms;
     (void)s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_prune, f);
     (void)ap_backups_prune(s, state->bases);
+}
+
+static void ap_thin(struct follower *f)
+{
+    const struct archiver *a = &f->archiver;
+    if (a->options.ap_saved_ms == f->thinned_ms || kvctl_now_ms() < f->thin_retry_ms) return;
+    if (ap_backups_thin(f->session, retention_base_every_ms(a->retention)) == KV_OK)
+        f->thinned_ms = a->options.ap_saved_ms;
+    else f->thin_retry_ms = kvctl_now_ms() + THIN_RETRY_MS;
+}
+
+static void omissions_tell(struct follower *f)
+{
+    const struct archive_cursors *c = &f->archiver.cursors;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < c->count; i++) count += archive_keyspace_is_omitted(&c->keyspaces[i]);
+    for (uint32_t i = 0; i < c->count && count > f->omitted_count; i++)
+        if (archive_keyspace_is_omitted(&c->keyspaces[i]))
+            kvctl_say(f->session->k, "keyspace %s is unavailable, and is not archived until it is back",
+                      c->keyspaces[i].name);
+    f->omitted_count = count;
 }
 
 static void news_tell(struct follower *f)
@@ -103,13 +163,17 @@ static enum kv_err rounds_run(struct follower *f)
                   duration_text(a->replaced.keep_ms).text);
     if (a->trouble[0] != '\0') session_warn(s, a->trouble);
     if (a->lacks_room) objects_prune(f);
+    (void)archive_remove(&s->link, NO_OBJECT);
     while (err == KV_OK) {
         uint64_t began_ms = kvctl_now_ms(), wall_ms = kv_client_wall_ms(s->link.client);
         err = archiver_round(a);
         if (err != KV_OK) break;
+        deletions_review(f);
+        omissions_tell(f);
         news_tell(f);
         if (a->has_proof) objects_prune(f);
         if (a->has_proof && ap_saver_tick(&f->saver, s, f->args, a, wall_ms) != EXIT_OK) return KV_CLOSED;
+        if (a->has_proof) ap_thin(f);
         uint64_t took_ms = kvctl_now_ms() - began_ms;
         if (!a->has_more && took_ms < ARCHIVER_ROUND_MS)
             err = archive_pause(&s->link, (uint32_t)(ARCHIVER_ROUND_MS - took_ms));
@@ -123,7 +187,8 @@ static int archive(struct follower *f)
     struct session *s = f->session;
     for (bool has_run = false;;) {
         randombytes_buf(f->archiver.new_id, sizeof f->archiver.new_id);
-        enum kv_err err = archiver_open(&f->archiver);
+        enum kv_err err = exclusion_check(s);
+        if (err == KV_OK) err = archiver_open(&f->archiver);
         has_run |= err == KV_OK;
         if (err == KV_OK) err = rounds_run(f);
         archiver_close(&f->archiver);

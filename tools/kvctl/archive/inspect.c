@@ -71,7 +71,11 @@ static void lags_print(struct listing *l, struct kv_slice encoded_cursors)
     (void)archive_cursors_decode(encoded_cursors, &cursors);
     for (const struct archive_keyspace *k = cursors.keyspaces; k < cursors.keyspaces + cursors.count; k++) {
         const struct archive_lag *lag = archive_lag_find(&l->state->lags, k->id);
-        if (lag == NULL || !kv_name_is_valid(kv_str(k->name))) continue;
+        if ((lag == NULL && !archive_keyspace_is_omitted(k)) || !kv_name_is_valid(kv_str(k->name))) continue;
+        if (!l->is_json && lag == NULL) {
+            kv_buf_printf(&l->text, "omitted     %s is unavailable, and is not in the newest base\n", k->name);
+            continue;
+        }
         if (!l->is_json) {
             kv_buf_printf(&l->text, "behind      %s  is the newest moment of %s\n", moment_text(lag->complete_ms).text,
                           k->name);
@@ -79,7 +83,7 @@ static void lags_print(struct listing *l, struct kv_slice encoded_cursors)
         }
         kv_json_object(&l->json, NULL);
         kv_json_bytes(&l->json, "keyspace", kv_str(k->name));
-        kv_json_bytes(&l->json, "to", kv_str(moment_text(lag->complete_ms).text));
+        if (lag != NULL) kv_json_bytes(&l->json, "to", kv_str(moment_text(lag->complete_ms).text));
         kv_json_object_end(&l->json);
     }
     archive_cursors_free(&cursors);
@@ -222,11 +226,12 @@ static void chunks_check(struct check *c, uint64_t newest)
     struct progress bar;
     uint64_t first = c->newest.base_count > 0 ? c->newest.bases[0].first : c->newest.oldest;
     progress_start(&bar, c->session.k->progress, "verify", 0);
+    c->chunk.reading.until = newest;
     for (uint64_t n = first; n <= newest; n++) {
         enum kv_err err = archive_chunk_read(l, n, &c->chunk);
         if (err == KV_NOT_FOUND && has_expired(c, n)) continue;
         if (err == KV_OK) err = frames_check(c);
-        c->bytes += c->chunk.bytes.size;
+        c->bytes += c->chunk.stored.size;
         if (!passes(c, err)) break;
         progress_show(&bar, (double)(n - first) / (double)(newest - first + 1), n - first);
     }

@@ -25,7 +25,9 @@ static void *renew(void *argument)
         (void)clock_gettime(CLOCK_REALTIME, &until);
         until.tv_sec += ARCHIVE_LEASE_RENEW_MS / 1000;
         if (sem_timedwait(&lease->released, &until) == 0) return NULL;
-        if (errno == ETIMEDOUT) (void)archive_lease_write(&lease->session.link, &lease->held, moment_now_ms());
+        if (errno != ETIMEDOUT) continue;
+        bool is_renewed = archive_lease_write(&lease->session.link, &lease->held, moment_now_ms()) == KV_OK;
+        session_warn(&lease->session, is_renewed ? "" : "the lease cannot be renewed, so moments may expire meanwhile");
     }
 }
 
@@ -66,14 +68,15 @@ free:
     return NULL;
 }
 
-/* A lease that cannot be deleted lapses. */
+/* A lease that cannot be deleted is made to lapse at once. */
 void lease_release(struct lease *lease)
 {
     if (lease == NULL) return;
     (void)sem_post(&lease->released);
     (void)pthread_join(lease->thread, NULL);
     (void)sem_destroy(&lease->released);
-    (void)dest_delete(&lease->dest, lease->held.name);
+    if (dest_delete(&lease->dest, lease->held.name) == KV_DENIED)
+        (void)archive_lease_write(&lease->session.link, &lease->held, 0);
     dest_close(&lease->dest);
     free(lease);
 }

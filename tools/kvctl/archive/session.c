@@ -1,6 +1,6 @@
 #include "tools/kvctl/archive/archive.h"
 
-static enum kv_err stored(struct session *s, enum kv_err err)
+enum kv_err session_stored(struct session *s, enum kv_err err)
 {
     s->is_of_store = err != KV_OK && err != KV_NOT_FOUND && err != KV_CONFLICT;
     if (err != KV_OK) (void)archive_fail(&s->link, err, "%s", s->dest->why);
@@ -10,27 +10,27 @@ static enum kv_err stored(struct session *s, enum kv_err err)
 static enum kv_err object_create(void *context, const char *name, struct kv_slice bytes)
 {
     struct session *s = context;
-    char first[ARCHIVE_NAME_BYTES];
-    archive_chunk_name(1, first);
-    return stored(s, (strcmp(name, first) == 0 ? dest_claim : dest_create)(s->dest, name, bytes));
+    enum kv_err err = (s->is_exclusive ? dest_create : dest_claim)(s->dest, name, bytes);
+    s->is_exclusive |= err == KV_OK;
+    return session_stored(s, err);
 }
 
 static enum kv_err object_put(void *context, const char *name, struct kv_slice bytes)
 {
     struct session *s = context;
-    return stored(s, dest_put(s->dest, name, bytes));
+    return session_stored(s, dest_put(s->dest, name, bytes));
 }
 
 static enum kv_err object_get(void *context, const char *name, struct kv_buf *out)
 {
     struct session *s = context;
-    return stored(s, dest_get(s->dest, name, out));
+    return session_stored(s, dest_get(s->dest, name, out));
 }
 
 static enum kv_err object_remove(void *context, const char *name)
 {
     struct session *s = context;
-    return stored(s, dest_delete(s->dest, name));
+    return session_stored(s, dest_delete(s->dest, name));
 }
 
 struct listing {
@@ -50,7 +50,34 @@ static enum kv_err objects_list(void *context, const char *prefix, const char *a
 {
     struct session *s = context;
     struct listing l = {each, argument};
-    return stored(s, dest_list(s->dest, &(struct dest_listing){prefix, after, object_listed, &l}));
+    return session_stored(s, dest_list(s->dest, &(struct dest_listing){prefix, after, object_listed, &l}));
+}
+
+struct sized_listing {
+    void (*each)(void *argument, const char *name, uint64_t bytes);
+    void *argument;
+};
+
+static bool size_listed(void *context, const struct dest_object *object)
+{
+    const struct sized_listing *l = context;
+    l->each(l->argument, object->name, object->bytes);
+    return true;
+}
+
+static enum kv_err sizes_list(void *context, const char *prefix,
+                              void (*each)(void *argument, const char *name, uint64_t bytes), void *argument)
+{
+    struct session *s = context;
+    struct sized_listing l = {each, argument};
+    return session_stored(s, dest_list(s->dest, &(struct dest_listing){prefix, NULL, size_listed, &l}));
+}
+
+static void call_begin(void *context, enum archive_store_call call, const char *name)
+{
+    static const enum dest_call calls[] = {
+        [ARCHIVE_STORE_GET] = DEST_GET, [ARCHIVE_STORE_LIST] = DEST_LIST, [ARCHIVE_STORE_REMOVE] = DEST_DELETE};
+    dest_begin(((struct session *)context)->dest, calls[call], name);
 }
 
 static bool turn(void *context)
@@ -63,8 +90,13 @@ static bool turn(void *context)
 
 void session_init(struct session *s, struct kvctl *k, struct dest *dest)
 {
-    static const struct archive_store store = {
-        .create = object_create, .put = object_put, .get = object_get, .remove = object_remove, .list = objects_list};
+    static const struct archive_store store = {.create = object_create,
+                                               .put = object_put,
+                                               .get = object_get,
+                                               .remove = object_remove,
+                                               .list = objects_list,
+                                               .list_sizes = sizes_list,
+                                               .begin = call_begin};
     *s = (struct session){.k = k, .dest = dest, .link = {.turn = turn, .store = &store, .context = s}};
 }
 

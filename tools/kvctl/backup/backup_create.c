@@ -335,8 +335,10 @@ static int cut_save(struct creation *c, const struct backup_order *o)
     progress_end(&c->bar);
     cut_end(&c->cut);
     if (code == EXIT_OK && !backup_dir_finish(&c->dir)) code = backup_fail(k, &c->dir);
-    if (code != EXIT_OK) backup_dir_remove(&c->dir);
-    else if (!o->only_ap) backup_report(k, &c->dir, backup_totals_of(&c->dir), "saved", progress_seconds(&c->bar));
+    if (code != EXIT_OK && backup_dir_remove(&c->dir) == KV_DENIED)
+        kvctl_say(k, "the files of the failed backup stay: %s", o->dest->why);
+    if (code == EXIT_OK && !o->only_ap)
+        backup_report(k, &c->dir, backup_totals_of(&c->dir), "saved", progress_seconds(&c->bar));
     backup_dir_close(&c->dir);
     sigaction(SIGINT, &on_int, NULL);
     sigaction(SIGTERM, &on_term, NULL);

@@ -9,6 +9,7 @@ enum { FORMAT = 2, HASH_BYTES = 32, HASH_TEXT_BYTES = 2 * HASH_BYTES + 1 };
 /* A file ends once it has FILE_BYTES. Earlier releases had no limit, so a larger file is read in ranges of that
  * size. */
 enum { FILE_BYTES = 16 << 20, WHOLE_FILE_BYTES_MAX = FILE_BYTES + 3 * BACKUP_RECORD_BYTES_MAX };
+enum { AHEAD_FILES = 16, AHEAD_BYTES = 4 * FILE_BYTES, SMALL_FILE_BYTES = 1 << 20 };
 
 static bool dest_failed(struct backup_dir *d, enum kv_err err)
 {
@@ -186,11 +187,13 @@ void backup_dir_set_access(struct backup_dir *d, struct access_table *t)
     kv_buf_free(&text);
 }
 
-/* Exclusively, so that of two backups into one place only one goes on. */
+/* Exclusively if the store can, so that of two backups into one place only one goes on. */
 static bool object_create(struct backup_dir *d, const char *name, const struct kv_buf *bytes)
 {
     if (bytes->failed) return out_of_memory(d);
-    enum kv_err err = dest_create(d->dest, name, kv_buf_slice(bytes));
+    enum kv_err err = d->is_unconditional ? KV_VERSION : dest_create(d->dest, name, kv_buf_slice(bytes));
+    d->is_unconditional = err == KV_VERSION;
+    if (d->is_unconditional) err = dest_put(d->dest, name, kv_buf_slice(bytes));
     bool may_be_anothers = err != KV_OK && (d->objects == 0 || err == KV_CONFLICT);
     d->objects += !may_be_anothers;
     return err == KV_OK || dest_failed(d, err);
@@ -263,14 +266,16 @@ bool backup_dir_finish(struct backup_dir *d)
     return object_create(d, manifest_name(d, name), &d->file);
 }
 
-void backup_dir_remove(struct backup_dir *d)
+enum kv_err backup_dir_remove(struct backup_dir *d)
 {
     char name[DEST_NAME_BYTES];
-    if (d->err == KV_UNAVAILABLE) return; /* waiting for the store again would only delay the error */
+    if (d->err == KV_UNAVAILABLE) return d->err; /* waiting for the store again would only delay the error */
     bool has_manifest = d->manifest != NULL && d->objects > backup_dir_count(d, "files");
-    if (has_manifest && dest_delete(d->dest, manifest_name(d, name)) != KV_OK) return;
+    enum kv_err err = has_manifest ? dest_delete(d->dest, manifest_name(d, name)) : KV_OK;
+    if (err != KV_OK) return err;
     d->objects -= has_manifest;
-    while (d->objects > 0 && dest_delete(d->dest, file_name(d, d->objects - 1, name)) == KV_OK) d->objects--;
+    while (d->objects > 0 && (err = dest_delete(d->dest, file_name(d, d->objects - 1, name))) == KV_OK) d->objects--;
+    return err;
 }
 
 /* ---- reading ---- */
@@ -325,6 +330,21 @@ void backup_file_open(struct backup_file *f, struct backup_dir *d, size_t index)
     crypto_generichash_init(&f->hash, NULL, 0, HASH_BYTES);
 }
 
+/* Begins to read the files after that one. A large file is read ahead only for the same keyspace. */
+static void files_read_ahead(struct backup_dir *d, size_t index)
+{
+    char name[DEST_NAME_BYTES];
+    struct kv_slice keyspace = kv_str(text_of(backup_dir_item(d, "files", index), "keyspace"));
+    uint64_t bytes = 0;
+    for (size_t i = index + 1; i <= index + AHEAD_FILES && i < backup_dir_count(d, "files"); i++) {
+        uint64_t size = number_of(backup_dir_item(d, "files", i), "bytes");
+        bytes += size;
+        if (bytes > AHEAD_BYTES || size > (backup_dir_is_of(d, i, keyspace) ? WHOLE_FILE_BYTES_MAX : SMALL_FILE_BYTES))
+            return;
+        dest_begin(d->dest, DEST_GET, file_name(d, i, name));
+    }
+}
+
 /* Appends the file's next bytes to f->bytes. With the last of them it compares the size and the checksum. */
 static bool file_fetch(struct backup_file *f)
 {
@@ -334,6 +354,7 @@ static bool file_fetch(struct backup_file *f)
     json_t *entry = backup_dir_item(d, "files", f->index);
     uint64_t size = number_of(entry, "bytes");
     bool is_whole = size <= WHOLE_FILE_BYTES_MAX;
+    if (is_whole) files_read_ahead(d, f->index);
     enum kv_err err = is_whole ? dest_get(d->dest, file_name(d, f->index, name), &f->bytes)
                                : dest_get_range(d->dest, file_name(d, f->index, name), f->offset, FILE_BYTES, &range);
     struct kv_slice fetched = kv_buf_slice(is_whole ? &f->bytes : &range);

@@ -24,6 +24,7 @@ struct backup_dir {
     struct kv_buf file; /* its records */
     uint64_t file_keys;
     size_t objects; /* the first so many files, and then the manifest, may exist and are ours */
+    bool is_unconditional; /* The store takes no conditional writes. */
 };
 void backup_dir_close(struct backup_dir *d);
 bool backup_dir_fail(struct backup_dir *d, enum kv_err err, const char *cause); /* returns false */
@@ -39,7 +40,7 @@ void backup_dir_set_access(struct backup_dir *d, struct access_table *t);
 bool backup_dir_write(struct backup_dir *d, const struct kv_keyspace *k, struct kv_slice records);
 bool backup_dir_end_file(struct backup_dir *d);
 bool backup_dir_finish(struct backup_dir *d); /* all of it is durable then */
-void backup_dir_remove(struct backup_dir *d); /* what has been written */
+enum kv_err backup_dir_remove(struct backup_dir *d); /* what has been written */
 
 /* Reading. */
 bool backup_dir_open(struct backup_dir *d, struct dest *dest, const char *prefix);

@@ -16,9 +16,12 @@ struct dest_backend {
     enum kv_err (*read)(struct dest *d, const char *name, const struct dest_range *range, struct kv_buf *out);
     enum kv_err (*remove)(struct dest *d, const char *name);
     enum kv_err (*list)(struct dest *d, const struct dest_listing *l); /* `prefix` and `after` are not NULL */
+    bool is_remote; /* Its calls wait for the network, so dest_begin() runs them in parallel. */
 };
 enum { DEST_STORED_BYTES_MAX = DEST_OBJECT_BYTES_MAX + 64 };
 
 enum kv_err dest_open_on(struct dest *d, const struct dest_options *o, const struct dest_backend *backend);
-bool dest_name_is_valid(const char *name);
+enum kv_err dest_open_again(const struct dest *d, struct dest *out); /* for another thread */
+bool dest_goes_on(struct dest *d);                                   /* asks `waiting` */
+uint64_t dest_now_ms(void);                                          /* monotonic */
 #endif

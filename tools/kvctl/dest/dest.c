@@ -3,9 +3,11 @@
 #include <sodium.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <time.h>
 
 #include "client/base/text.h"
 #include "tools/kvctl/dest/backend.h"
+#include "tools/kvctl/dest/background.h"
 
 /* Names, limits and encryption, which are the same on every backend. An encrypted object is
  *
@@ -19,6 +21,7 @@ enum {
     HEADER_BYTES = MAGIC_BYTES + KEY_ID_BYTES + NONCE_BYTES,
     OVERHEAD_BYTES = HEADER_BYTES + crypto_aead_xchacha20poly1305_ietf_ABYTES,
     KEY_FILE_BYTES_MAX = 256,
+    PATIENCE_MS = 30000,
 };
 enum subkey { SUBKEY_CIPHER = 1, SUBKEY_ID = 2 };
 static_assert(DEST_OBJECT_BYTES_MAX + OVERHEAD_BYTES <= DEST_STORED_BYTES_MAX, "an encrypted object can be read");
@@ -42,6 +45,18 @@ enum kv_err dest_fail(struct dest *d, enum kv_err err, const char *name, const c
     kv_buf_free(&text);
     d->error = 0;
     return err;
+}
+
+bool dest_goes_on(struct dest *d)
+{
+    return d->waiting == NULL || d->waiting(d->context);
+}
+
+uint64_t dest_now_ms(void)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
 }
 
 bool dest_name_is_valid(const char *name)
@@ -141,13 +156,24 @@ static enum kv_err unseal(struct dest *d, const char *name, struct kv_buf *objec
 enum kv_err dest_open_on(struct dest *d, const struct dest_options *o, const struct dest_backend *backend)
 {
     *d = (struct dest){.location = o->location, .backend = backend};
+    d->patience_ms = o->patience_ms != 0 ? o->patience_ms : PATIENCE_MS;
     if (sodium_init() < 0) return dest_fail(d, KV_IO, "", "libsodium does not start");
     enum kv_err err = o->key_file == NULL ? KV_OK : key_read(d, o->key_file);
     return err == KV_OK ? backend->open(d, o) : err;
 }
 
+enum kv_err dest_open_again(const struct dest *d, struct dest *out)
+{
+    struct dest_options o = {.location = d->location, .patience_ms = d->patience_ms};
+    enum kv_err err = dest_open_on(out, &o, d->backend);
+    out->has_key = d->has_key;
+    memcpy(out->key, d->key, sizeof out->key);
+    return err;
+}
+
 void dest_close(struct dest *d)
 {
+    background_stop(d);
     if (d->state != NULL) d->backend->close(d);
     d->state = NULL;
     sodium_memzero(d->key, sizeof d->key);
@@ -178,28 +204,42 @@ enum kv_err dest_create(struct dest *d, const char *name, struct kv_slice bytes)
     return err == KV_OK ? stored_create(d, name, bytes) : err;
 }
 
-enum kv_err dest_claim(struct dest *d, const char *name, struct kv_slice bytes)
+static enum kv_err stored_create_again(struct dest *d, const char *name, struct kv_slice stored)
 {
-    enum kv_err err = seal(d, name, &bytes);
-    if (err == KV_OK) err = stored_create(d, name, bytes);
-    if (err != KV_OK) return err;
-    err = d->backend->write(d, name, bytes, true);
+    enum kv_err err = d->backend->write(d, name, stored, true);
     if (err == KV_CONFLICT || err == KV_CONDITION) return KV_OK;
     if (err != KV_OK) return err;
     return dest_fail(d, KV_VERSION, name, "the store ignores If-None-Match, so it cannot keep two writers apart");
 }
 
+enum kv_err dest_claim(struct dest *d, const char *name, struct kv_slice bytes)
+{
+    enum kv_err err = seal(d, name, &bytes);
+    if (err == KV_OK) err = stored_create(d, name, bytes);
+    return err == KV_OK ? stored_create_again(d, name, bytes) : err;
+}
+
+enum kv_err dest_prove_exclusive(struct dest *d, const char *name, struct kv_slice bytes)
+{
+    enum kv_err err = seal(d, name, &bytes);
+    return err == KV_OK ? stored_create_again(d, name, bytes) : err;
+}
+
 enum kv_err dest_delete(struct dest *d, const char *name)
 {
     assert(dest_name_is_valid(name));
-    return d->backend->remove(d, name);
+    struct kv_buf none = {0};
+    enum kv_err err = background_collect(d, DEST_DELETE, name, &none);
+    return err == KV_NOT_FOUND ? d->backend->remove(d, name) : err;
 }
 
 enum kv_err dest_get(struct dest *d, const char *name, struct kv_buf *out)
 {
     assert(dest_name_is_valid(name));
     kv_buf_clear(out);
-    enum kv_err err = d->backend->read(d, name, NULL, out);
+    enum kv_err err = background_collect(d, DEST_GET, name, out);
+    if (err != KV_NOT_FOUND) return err;
+    err = d->backend->read(d, name, NULL, out);
     if (err == KV_OK) err = unseal(d, name, out);
     if (err != KV_OK) kv_buf_clear(out);
     return err;
@@ -218,5 +258,9 @@ enum kv_err dest_list(struct dest *d, const struct dest_listing *l)
     struct dest_listing whole = *l;
     if (whole.prefix == NULL) whole.prefix = "";
     if (whole.after == NULL) whole.after = "";
-    return d->backend->list(d, &whole);
+    struct kv_buf result = {0};
+    enum kv_err err = whole.after[0] == '\0' ? background_collect(d, DEST_LIST, whole.prefix, &result) : KV_NOT_FOUND;
+    if (err == KV_OK) background_listing_run(kv_buf_slice(&result), &whole);
+    kv_buf_free(&result);
+    return err == KV_NOT_FOUND ? d->backend->list(d, &whole) : err;
 }

@@ -19,7 +19,7 @@
  * Every error puts a message into `why`, which begins with the place. Any call may return:
  *   KV_IO           the file system or the store refused
  *   KV_UNAVAILABLE  the store did not answer in time; a write may have happened
- *   KV_DENIED       the store refused the credentials
+ *   KV_DENIED       the store refused the credentials, or they lack the right, or none can be had
  *   KV_CLOSED       `waiting` returned false; a write may have happened
  *   KV_NO_MEMORY */
 enum {
@@ -46,6 +46,8 @@ struct dest {
     /* private */
     const struct dest_backend *backend;
     void *state;
+    uint32_t patience_ms;
+    struct dest_background *background;
     bool has_key;
     uint8_t key[DEST_KEY_BYTES];
     struct kv_buf sealed;
@@ -56,6 +58,8 @@ enum kv_err dest_open(struct dest *d, const struct dest_options *o);
 enum kv_err dest_open_directory(struct dest *d, const struct dest_options *o); /* for programs without S3 */
 void dest_close(struct dest *d); /* removes a directory that it made, if that is empty */
 
+bool dest_name_is_valid(const char *name);
+
 /* Writes "LOCATION/NAME: cause" into d->why, with control characters escaped, and returns `err`. `name` may be "". */
 enum kv_err dest_fail(struct dest *d, enum kv_err err, const char *name, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
@@ -63,12 +67,16 @@ enum kv_err dest_fail(struct dest *d, enum kv_err err, const char *name, const c
 /* Writes or replaces an object. KV_TOO_BIG: over DEST_OBJECT_BYTES_MAX. KV_BAD_ARGUMENT: it begins as encrypted objects
  * do, with four bytes 0xff and "kvd". */
 enum kv_err dest_put(struct dest *d, const char *name, struct kv_slice bytes);
-/* The same, but KV_CONFLICT if the object exists. Of concurrent callers with different bytes, one succeeds. */
+/* The same, but KV_CONFLICT if the object exists. Of concurrent callers with different bytes, one succeeds.
+ * KV_VERSION: the store refuses conditional writes. */
 enum kv_err dest_create(struct dest *d, const char *name, struct kv_slice bytes);
 /* The same, and proves that the store refuses a second creation. KV_VERSION: it does not, so it cannot fence writers.
  * `bytes` must be unique to the caller. */
 enum kv_err dest_claim(struct dest *d, const char *name, struct kv_slice bytes);
-enum kv_err dest_delete(struct dest *d, const char *name); /* KV_OK also if there is none */
+/* Gives the same proof with an object that exists and holds these bytes, so that no store changes its content. */
+enum kv_err dest_prove_exclusive(struct dest *d, const char *name, struct kv_slice bytes);
+/* KV_OK also if there is no such object. KV_DENIED also if the store deletes nothing at all. */
+enum kv_err dest_delete(struct dest *d, const char *name);
 
 /* Replaces the content of `out` with the object. KV_NOT_FOUND; KV_TOO_BIG; KV_CORRUPT: it fails authentication;
  * KV_AUTH: it needs a key, another key, or none. */
@@ -89,4 +97,11 @@ struct dest_listing {
 /* Lists objects in strcmp() order, page by page. Objects that are written meanwhile may be left out. Some stores sort
  * folder by folder, so the order of `a/x` and `a.x` or `a-x` is not defined. */
 enum kv_err dest_list(struct dest *d, const struct dest_listing *l);
+
+/* Begins a call in the background, if the store is remote. The next dest_get() or dest_delete() of that name, or
+ * dest_list() of that prefix from its start, takes the result instead of waiting for the store. It repeats a call that
+ * has failed. A result is as old as its call, so begin to read only what does not change any more. A deletion that
+ * has begun may happen even if its result is never taken. */
+enum dest_call : uint8_t { DEST_GET, DEST_LIST, DEST_DELETE };
+void dest_begin(struct dest *d, enum dest_call call, const char *name);
 #endif

@@ -269,8 +269,8 @@ static enum kv_err directory_list(struct dest *d, const struct dest_listing *l)
     return folder_list(d, l, "", &(bool){true});
 }
 
-static const struct dest_backend backend = {directory_open, directory_close,  directory_write,
-                                            directory_read, directory_remove, directory_list};
+static const struct dest_backend backend = {directory_open,   directory_close, directory_write,   directory_read,
+                                            directory_remove, directory_list,  .is_remote = false};
 
 enum kv_err dest_open_directory(struct dest *d, const struct dest_options *o)
 {

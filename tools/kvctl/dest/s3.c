@@ -1,19 +1,18 @@
 #include <inttypes.h>
+#include <openssl/evp.h>
 #include <sodium.h>
 #include <stdlib.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "tools/kvctl/dest/aws_credentials.h"
 #include "tools/kvctl/dest/backend.h"
 #include "tools/kvctl/dest/libcurl.h"
-#include "tools/kvctl/dest/s3_address.h"
 #include "tools/kvctl/dest/s3_reply.h"
 
 /* A dest in an S3 bucket. libcurl signs the requests. Old versions sign the query as it stands, so it is written
  * sorted and escaped. They also sign a header that is given only to remove it, so none is. Redirects are not followed:
  * credentials go to the one endpoint. */
 enum {
-    PATIENCE_MS = 30000,
     STALL_SECONDS = 15,       /* an attempt ends if, for this long, ... */
     STALL_BYTES_PER_S = 1024, /* ... it moves less than this */
     BACKOFF_MS_MIN = 50,
@@ -26,7 +25,7 @@ enum {
 struct s3 {
     struct s3_address address;
     CURL *curl; /* keeps the connection */
-    uint32_t patience_ms;
+    struct aws_credentials credentials;
     bool has_answered;
     char curl_error[CURL_ERROR_SIZE];
 };
@@ -39,26 +38,21 @@ struct request {
     const struct dest_range *range;
     struct kv_buf *out; /* the body of the answer */
     size_t out_bytes_max;
+    char hash[2 * crypto_hash_sha256_BYTES + 1]; /* of the body, in hex */
+    const char *checksum_name;                   /* NULL: it has no body */
+    char checksum[sodium_base64_ENCODED_LEN(EVP_MAX_MD_SIZE, sodium_base64_VARIANT_ORIGINAL)];
 
     /* of the last attempt */
-    uint32_t attempts;
+    uint32_t attempts; /* that were sent */
     CURLcode result;
     long status;
     bool is_too_big;
 };
 
-static uint64_t now_ms(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
-
-static enum kv_err s3_open(struct dest *d, const struct dest_options *o)
+static enum kv_err s3_open(struct dest *d, const struct dest_options *)
 {
     struct s3 *s = d->state = calloc(1, sizeof *s);
     if (s == NULL) return dest_fail(d, KV_NO_MEMORY, "", "out of memory");
-    s->patience_ms = o->patience_ms != 0 ? o->patience_ms : PATIENCE_MS;
     enum kv_err err = s3_address_read(d, &s->address);
     if (err != KV_OK) return err;
     const char *why = libcurl_load();
@@ -71,6 +65,8 @@ static void s3_close(struct dest *d)
 {
     struct s3 *s = d->state;
     if (s->curl != NULL) libcurl.easy_cleanup(s->curl);
+    s3_address_free(&s->address);
+    sodium_memzero(&s->credentials, sizeof s->credentials);
     free(s);
 }
 
@@ -85,18 +81,13 @@ static size_t answer_add(char *bytes, size_t one, size_t size, void *context)
     return r->is_too_big || r->out->failed ? 0 : size;
 }
 
-static bool goes_on(struct dest *d)
-{
-    return d->waiting == NULL || d->waiting(d->context);
-}
-
 static int transfer_tick(void *context, curl_off_t to_get, curl_off_t got, curl_off_t to_send, curl_off_t sent)
 {
     (void)to_get;
     (void)got;
     (void)to_send;
     (void)sent;
-    return goes_on(context) ? 0 : 1;
+    return dest_goes_on(context) ? 0 : 1;
 }
 
 static bool header_add(struct curl_slist **list, const char *name, const char *value)
@@ -109,15 +100,29 @@ static bool header_add(struct curl_slist **list, const char *name, const char *v
     return longer != NULL;
 }
 
-/* The store compares the body with its signed hash, so it keeps nothing that was damaged on the way. */
+/* The store compares the body with its signed hash, so it keeps nothing that was damaged on the way. Object Lock also
+ * demands a checksum. Every store knows Content-MD5, so the newer header is sent only where a policy forbids MD5. */
+static void body_digest(struct request *r)
+{
+    uint8_t sha256[crypto_hash_sha256_BYTES], md5[EVP_MAX_MD_SIZE];
+    unsigned md5_size = 0;
+    if (r->body.size == 0 || EVP_Digest(r->body.data, r->body.size, sha256, NULL, EVP_sha256(), NULL) != 1)
+        crypto_hash_sha256(sha256, r->body.data, r->body.size); /* It is slower, but cannot fail. */
+    (void)sodium_bin2hex(r->hash, sizeof r->hash, sha256, sizeof sha256);
+    if (r->body.data == NULL) return;
+    bool has_md5 = EVP_Digest(r->body.data, r->body.size, md5, &md5_size, EVP_md5(), NULL) == 1;
+    r->checksum_name = has_md5 ? "Content-MD5" : "x-amz-checksum-sha256";
+    (void)sodium_bin2base64(r->checksum, sizeof r->checksum, has_md5 ? md5 : sha256, has_md5 ? md5_size : sizeof sha256,
+                            sodium_base64_VARIANT_ORIGINAL);
+}
+
 static bool headers_make(const struct s3 *s, const struct request *r, struct curl_slist **list)
 {
-    uint8_t hash[crypto_hash_sha256_BYTES];
-    char hex[2 * sizeof hash + 1];
-    crypto_hash_sha256(hash, r->body.data, r->body.size);
-    return header_add(list, "x-amz-content-sha256", sodium_bin2hex(hex, sizeof hex, hash, sizeof hash)) &&
-           (s->address.token == NULL || header_add(list, "x-amz-security-token", s->address.token)) &&
+    const char *token = s->credentials.token;
+    return header_add(list, "x-amz-content-sha256", r->hash) &&
+           (token[0] == '\0' || header_add(list, "x-amz-security-token", token)) &&
            (r->body.data == NULL || header_add(list, "Content-Type", "application/octet-stream")) &&
+           (r->checksum_name == NULL || header_add(list, r->checksum_name, r->checksum)) &&
            (!r->is_exclusive || header_add(list, "If-None-Match", "*"));
 }
 
@@ -126,12 +131,12 @@ static bool options_set(struct dest *d, struct request *r, const char *url, stru
     struct s3 *s = d->state;
     CURL *c = s->curl;
     char signing[DEST_NAME_BYTES + 16], range[48];
-    long stall_seconds = s->patience_ms / 1000 < STALL_SECONDS ? s->patience_ms / 1000 + 1 : STALL_SECONDS;
+    long stall_seconds = d->patience_ms / 1000 < STALL_SECONDS ? d->patience_ms / 1000 + 1 : STALL_SECONDS;
     (void)snprintf(signing, sizeof signing, "aws:amz:%s:s3", s->address.region);
     libcurl.easy_reset(c);
 #define SET(option, value) (libcurl.easy_setopt(c, CURLOPT_##option, value) == CURLE_OK)
     bool ok = SET(URL, url) && SET(CUSTOMREQUEST, r->method) && SET(HTTPHEADER, headers) && SET(AWS_SIGV4, signing) &&
-              SET(USERNAME, s->address.key) && SET(PASSWORD, s->address.secret) && SET(NOSIGNAL, 1L) &&
+              SET(USERNAME, s->credentials.key) && SET(PASSWORD, s->credentials.secret) && SET(NOSIGNAL, 1L) &&
               SET(ERRORBUFFER, s->curl_error) && SET(WRITEFUNCTION, answer_add) && SET(WRITEDATA, r) &&
               SET(XFERINFOFUNCTION, transfer_tick) && SET(XFERINFODATA, d) && SET(NOPROGRESS, 0L) &&
               SET(CONNECTTIMEOUT, stall_seconds) && SET(LOW_SPEED_TIME, stall_seconds) &&
@@ -160,7 +165,41 @@ static enum kv_err transfer_explain(struct dest *d, const struct request *r)
                      s->curl_error[0] != '\0' ? s->curl_error : libcurl.easy_strerror(r->result));
 }
 
+static bool is_method(const struct request *r, const char *method)
+{
+    return strcmp(r->method, method) == 0;
+}
+
+static bool is_expiry(const char *code)
+{
+    return strcmp(code, "ExpiredToken") == 0 || strcmp(code, "TokenRefreshRequired") == 0;
+}
+
 /* KV_UNAVAILABLE: worth another attempt. */
+static enum kv_err refusal_classify(const struct request *r, const char *code)
+{
+    long status = r->status;
+    bool is_unknown = status == 501 || strcmp(code, "NotImplemented") == 0, is_full = status == 507;
+    if (status == 401 || status == 403 || is_expiry(code) || strcmp(code, "InvalidToken") == 0) return KV_DENIED;
+    if (is_method(r, "DELETE") && (is_unknown || status == 405)) return KV_DENIED;
+    if (is_unknown) return r->is_exclusive ? KV_VERSION : KV_IO;
+    bool is_transient = (status >= 500 && !is_full) || status == 408 || status == 429 ||
+                        strcmp(code, "ConditionalRequestConflict") == 0 || strcmp(code, "RequestTimeout") == 0 ||
+                        strcmp(code, "BadDigest") == 0 || strcmp(code, "XAmzContentSHA256Mismatch") == 0;
+    return is_transient ? KV_UNAVAILABLE : KV_IO;
+}
+
+static const char *refusal_advice(const struct request *r, const char *code, enum kv_err err)
+{
+    if (r->status >= 300 && r->status < 400) return "; next: check AWS_REGION and AWS_ENDPOINT_URL";
+    if (err == KV_VERSION) return "; it takes no If-None-Match, so it cannot keep two writers apart";
+    if (is_expiry(code)) return "; the credentials have expired; next: give new ones, or a source that renews them";
+    if (strcmp(code, "AccessDenied") != 0) return "";
+    if (is_method(r, "PUT")) return "; this needs the right s3:PutObject";
+    if (is_method(r, "DELETE")) return "; this needs the right s3:DeleteObject";
+    return r->query != NULL ? "; this needs the right s3:ListBucket" : "; this needs the right s3:GetObject";
+}
+
 static enum kv_err status_explain(struct dest *d, const struct request *r)
 {
     long status = r->status;
@@ -172,38 +211,60 @@ static enum kv_err status_explain(struct dest *d, const struct request *r)
     }
     struct s3_reply reply;
     s3_reply_parse(&reply, kv_buf_slice(r->out));
-    bool is_full = status == 507;
-    bool is_transient = (status >= 500 && status != 501 && !is_full) || status == 408 || status == 429 ||
-                        strcmp(reply.code, "ConditionalRequestConflict") == 0 ||
-                        strcmp(reply.code, "RequestTimeout") == 0;
-    enum kv_err err = is_transient ? KV_UNAVAILABLE : KV_IO;
-    if (status == 401 || status == 403) err = KV_DENIED;
+    enum kv_err err = refusal_classify(r, reply.code);
     if (status == 404 && strcmp(reply.code, "NoSuchKey") == 0 && r->name[0] != '\0')
         err = dest_fail(d, KV_NOT_FOUND, r->name, "it is missing");
     else
         (void)dest_fail(d, err, r->name, "the store answers %ld %.60s%s%.200s%s", status, reply.code,
-                        reply.message[0] != '\0' ? ": " : "", reply.message,
-                        status >= 300 && status < 400 ? "; next: check AWS_REGION and AWS_ENDPOINT_URL" : "");
+                        reply.message[0] != '\0' ? ": " : "", reply.message, refusal_advice(r, reply.code, err));
     s3_reply_free(&reply);
     return err;
 }
 
-static enum kv_err attempts_run(struct dest *d, struct request *r)
+static enum kv_err attempt_send(struct dest *d, struct request *r, const char *url)
 {
     struct s3 *s = d->state;
-    uint64_t deadline_ms = now_ms() + s->patience_ms;
-    for (uint32_t backoff_ms = BACKOFF_MS_MIN;; backoff_ms *= 2) {
-        kv_buf_clear(r->out);
+    struct curl_slist *headers = NULL;
+    enum kv_err err;
+    kv_buf_clear(r->out);
+    if (!headers_make(s, r, &headers)) {
+        err = dest_fail(d, KV_NO_MEMORY, r->name, "out of memory");
+    } else if (!options_set(d, r, url, headers)) {
+        err = dest_fail(d, KV_IO, r->name, "S3 needs libcurl 7.75 or later");
+    } else {
         r->attempts++;
         r->result = libcurl.easy_perform(s->curl);
         (void)libcurl.easy_getinfo(s->curl, CURLINFO_RESPONSE_CODE, &r->status);
         s->has_answered |= r->status != 0;
-        enum kv_err err = r->result == CURLE_OK ? status_explain(d, r) : transfer_explain(d, r);
-        if (err != KV_UNAVAILABLE || (!s->has_answered && r->attempts == FIRST_CONTACT_ATTEMPTS)) return err;
-        if (r->attempts > 1 && now_ms() >= deadline_ms) return err; /* a long transfer gets a second attempt too */
+        err = r->result == CURLE_OK ? status_explain(d, r) : transfer_explain(d, r);
+    }
+    libcurl.slist_free_all(headers);
+    return err;
+}
+
+/* Stores name expired credentials in many ways, so any refusal is answered with new ones, once. */
+static enum kv_err attempt_run(struct dest *d, struct request *r, const char *url)
+{
+    struct s3 *s = d->state;
+    enum kv_err err = aws_credentials_get(d, &s->address, false, &s->credentials);
+    if (err != KV_OK) return err;
+    err = attempt_send(d, r, url);
+    if (err != KV_DENIED || s->address.source == AWS_SOURCE_VARIABLES) return err;
+    err = aws_credentials_get(d, &s->address, true, &s->credentials);
+    return err == KV_OK ? attempt_send(d, r, url) : err;
+}
+
+static enum kv_err attempts_run(struct dest *d, struct request *r, const char *url)
+{
+    const struct s3 *s = d->state;
+    uint64_t deadline_ms = dest_now_ms() + d->patience_ms;
+    for (uint32_t backoff_ms = BACKOFF_MS_MIN, count = 1;; backoff_ms *= 2, count++) {
+        enum kv_err err = attempt_run(d, r, url);
+        if (err != KV_UNAVAILABLE || (!s->has_answered && count == FIRST_CONTACT_ATTEMPTS)) return err;
+        if (count > 1 && dest_now_ms() >= deadline_ms) return err; /* a long transfer gets a second attempt too */
         if (backoff_ms > BACKOFF_MS_MAX) backoff_ms = BACKOFF_MS_MAX;
         (void)usleep(1000 * (backoff_ms / 2 + randombytes_uniform(backoff_ms / 2)));
-        if (!goes_on(d)) return dest_fail(d, KV_CLOSED, r->name, "interrupted");
+        if (!dest_goes_on(d)) return dest_fail(d, KV_CLOSED, r->name, "interrupted");
     }
 }
 
@@ -211,18 +272,14 @@ static enum kv_err request_run(struct dest *d, struct request *r)
 {
     const struct s3 *s = d->state;
     struct kv_buf url = {0}, unused = {0};
-    struct curl_slist *headers = NULL;
     if (r->out == NULL) r->out = &unused;
     if (r->out_bytes_max < DOCUMENT_BYTES_MAX) r->out_bytes_max = DOCUMENT_BYTES_MAX;
     if (r->query != NULL) kv_buf_printf(&url, "%s/?%s%c", s->address.bucket_url, r->query, 0);
     else kv_buf_printf(&url, "%s/%s%s%c", s->address.bucket_url, s->address.prefix, r->name, 0);
-    enum kv_err err;
-    if (url.failed || !headers_make(s, r, &headers)) err = dest_fail(d, KV_NO_MEMORY, r->name, "out of memory");
-    else if (!options_set(d, r, (const char *)url.data, headers))
-        err = dest_fail(d, KV_IO, r->name, "S3 needs libcurl 7.75 or later");
-    else err = attempts_run(d, r);
+    body_digest(r);
+    enum kv_err err =
+        url.failed ? dest_fail(d, KV_NO_MEMORY, r->name, "out of memory") : attempts_run(d, r, (const char *)url.data);
     if (r->out == &unused) r->out = NULL;
-    libcurl.slist_free_all(headers);
     kv_buf_free(&url);
     kv_buf_free(&unused);
     return err;
@@ -337,7 +394,8 @@ static enum kv_err s3_list(struct dest *d, const struct dest_listing *l)
     return err;
 }
 
-static const struct dest_backend backend = {s3_open, s3_close, s3_write, s3_read, s3_remove, s3_list};
+static const struct dest_backend backend = {s3_open,   s3_close, s3_write,         s3_read,
+                                            s3_remove, s3_list,  .is_remote = true};
 
 enum kv_err dest_open(struct dest *d, const struct dest_options *o)
 {

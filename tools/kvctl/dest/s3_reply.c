@@ -4,6 +4,8 @@
 
 #include "client/base/text.h"
 
+#define CREDENTIALS "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials/"
+
 struct parsing {
     struct s3_reply *reply;
     XML_Parser parser;
@@ -53,10 +55,18 @@ static void element_end(void *context, const char *name)
     struct s3_reply *r = p->reply;
     struct kv_slice text = kv_buf_slice(&p->text);
     if (p->path.failed) return;
-    if (is_at(p, "/Error/Code")) {
+    if (is_at(p, "/Error/Code") || is_at(p, "/ErrorResponse/Error/Code")) {
         r->code = text_keep(p);
-    } else if (is_at(p, "/Error/Message")) {
+    } else if (is_at(p, "/Error/Message") || is_at(p, "/ErrorResponse/Error/Message")) {
         r->message = text_keep(p);
+    } else if (is_at(p, CREDENTIALS "AccessKeyId")) {
+        r->key = text_keep(p);
+    } else if (is_at(p, CREDENTIALS "SecretAccessKey")) {
+        r->secret = text_keep(p);
+    } else if (is_at(p, CREDENTIALS "SessionToken")) {
+        r->session_token = text_keep(p);
+    } else if (is_at(p, CREDENTIALS "Expiration")) {
+        r->expiration = text_keep(p);
     } else if (is_at(p, "/ListBucketResult/NextContinuationToken")) {
         r->token = text_keep(p);
     } else if (is_at(p, "/ListBucketResult/IsTruncated")) {

@@ -3,7 +3,7 @@
 #include "client/base/arena.h"
 #include "tools/kvctl/dest/dest.h"
 
-/* The two XML documents that S3 answers with: an error, and a page of ListObjectsV2. */
+/* The XML documents that S3 and its token service answer with: an error, a page of ListObjectsV2, and credentials. */
 struct s3_reply {
     enum { S3_REPLY_OTHER, S3_REPLY_ERROR, S3_REPLY_PAGE } kind;
     const char *code, *message;  /* of an error; "" if it has none */
@@ -11,12 +11,13 @@ struct s3_reply {
     size_t object_count;
     bool is_truncated;
     const char *token; /* of the next page, or "" */
+    const char *key, *secret, *session_token, *expiration; /* of credentials; NULL: it has none */
     /* private */
     struct kv_arena arena;
     struct kv_buf list;
 };
 
-/* Anything that is not one of the two, whole and well-formed, is S3_REPLY_OTHER. Free the reply in any case. */
+/* Anything that is not an error of S3 or a page, whole and well-formed, is S3_REPLY_OTHER. Free the reply in any case. */
 void s3_reply_parse(struct s3_reply *r, struct kv_slice body);
 void s3_reply_free(struct s3_reply *r);
 #endif

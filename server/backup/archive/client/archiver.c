@@ -7,6 +7,7 @@
 
 enum {
     CHUNK_BYTES = 8 << 20,
+    FEATURE_LEVEL_FINALIZED = 6,
     PAGES_MS = 700,         /* of a round */
     UPKEEP_MS = 5000,       /* between looks at the addresses, the retention and the stored chunks */
     IDLE_UPKEEP_MS = 60000, /* The store is looked at this seldom once the cluster has long been idle. */
@@ -22,6 +23,17 @@ static uint64_t wall_ms(const struct archiver *a)
 static enum kv_err out_of_memory(struct archiver *a)
 {
     return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
+}
+
+bool archiver_is_finalized(const struct archiver *a)
+{
+    const struct kv_map_info *map = kv_client_map(a->link->client);
+    return map != NULL && map->feature_level >= FEATURE_LEVEL_FINALIZED;
+}
+
+uint64_t archiver_lag_after_ms(const struct archiver *a)
+{
+    return a->options.lag_after_ms != 0 ? a->options.lag_after_ms : ARCHIVE_LAG_AFTER_MS;
 }
 
 /* ---- chunks ---- */
@@ -69,6 +81,7 @@ static void stored_note(struct archiver *a)
     a->stored.complete_ms = s->complete_ms;
     a->stored.ready_first = ready_first(s);
     a->stored.lag_count = s->lags.count;
+    a->has_stored = true;
 }
 
 /* Between generations a chunk must prove that no other process has taken over, whose generation this one would end. */
@@ -77,7 +90,9 @@ static enum kv_err chunk_write(struct archiver *a)
     struct archive_chunk *c = &a->chunk;
     struct kv_buf cursors = {0};
     enum kv_err err = KV_OK;
+    c->state.omits_keyspaces = false;
     for (struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++) {
+        c->state.omits_keyspaces |= archive_keyspace_is_omitted(k);
         if (k->flush_ms != 0 && err == KV_OK) err = event_write(a, k, k->flush_ms - 1, false);
         k->flush_ms = 0;
     }
@@ -129,6 +144,9 @@ static enum kv_err report_write(struct archiver *a)
                                     .ap_saved_ms = a->options.ap_saved_ms,
                                     .ap_due_ms = a->options.ap_due_ms};
     gap_find(a, &health);
+    for (const struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++)
+        if (archive_keyspace_is_omitted(k) && health.lags.count <= KV_KEYSPACES_MAX)
+            health.lags.at[health.lags.count++] = (struct archive_lag){.keyspace = k->id};
     bool is_restorable = newest != NULL && a->audit.damaged < newest->first;
     return timeline_report(&a->timeline, is_restorable ? newest->to_ms : 0, &health);
 }
@@ -179,6 +197,7 @@ static enum kv_err keyspace_dropped(struct archiver *a, uint32_t index)
     struct archive_keyspace *k = &a->cursors.keyspaces[index];
     uint64_t clock_ms = archive_keyspace_clock_ms(k), last_ms = clock_ms > 0 ? clock_ms - 1 : 0;
     archive_clock_raise(&last_ms, archive_lags_moment_of(&a->chunk.state.lags, k->id, a->chunk.state.complete_ms));
+    if (archive_keyspace_is_omitted(k)) last_ms = 0;
     archive_frame_put_record(&a->frames, ARCHIVE_FRAME_DROPPED, k->id, &(struct archive_record){.time_ms = last_ms});
     a->cursors.resume_ms = archive_keyspace_clock_ms(a->cursors.keyspaces);
     if (k->flush_ms != 0) err = event_write(a, k, k->flush_ms - 1, false);
@@ -188,16 +207,48 @@ static enum kv_err keyspace_dropped(struct archiver *a, uint32_t index)
     return err;
 }
 
-static enum kv_err keyspace_found(struct archiver *a, const struct kv_keyspace *found)
+/* Opens the streams of a new or pending keyspace. It stays pending if they do not answer. */
+static enum kv_err keyspace_open(struct archiver *a, struct archive_keyspace *k)
 {
-    for (uint32_t i = 0; i < a->cursors.count; i++)
-        if (a->cursors.keyspaces[i].id == found->id) return KV_OK;
-    struct archive_keyspace *k = archive_keyspace_add(&a->cursors);
-    if (k == NULL) return out_of_memory(a);
-    *k = (struct archive_keyspace){.id = found->id, .kind = found->kind};
-    (void)snprintf(k->name, sizeof k->name, "%.*s", (int)found->name.size, (const char *)found->name.data);
+    archive_keyspace_clear(k);
     enum kv_err err = fetch_discover(a, k, a->base_first != 0 || base_current(a) != NULL);
-    if (err != KV_OK) archive_keyspace_remove(&a->cursors, a->cursors.count - 1);
+    if (err == KV_OK) return KV_OK;
+    archive_keyspace_clear(k);
+    struct archive_cursor *whole = archive_cursor_insert(k, 0);
+    a->has_failed |= whole == NULL;
+    if (whole == NULL) return out_of_memory(a);
+    kv_key_start(k->kind, k->id, &whole->from);
+    kv_key_end(k->kind, k->id, &whole->to);
+    return err;
+}
+
+/* No base of this generation holds an omitted keyspace, so its return ends the generation. */
+static enum kv_err keyspace_probe(struct archiver *a, struct archive_keyspace *k)
+{
+    enum kv_err err = fetch_discover(a, k, false);
+    archive_keyspace_clear(k);
+    if (err == KV_OK || err == KV_CURSOR_EXPIRED)
+        return archive_fail(a->link, KV_CURSOR_EXPIRED, "keyspace %s is available again", k->name);
+    return archive_is_transient(err) ? KV_OK : err;
+}
+
+static enum kv_err keyspace_found(struct archiver *a, const struct kv_keyspace *found, bool probes)
+{
+    struct archive_keyspace *k = a->cursors.keyspaces;
+    while (k < a->cursors.keyspaces + a->cursors.count && k->id != found->id) k++;
+    bool is_new = k == a->cursors.keyspaces + a->cursors.count;
+    if (!is_new && archive_keyspace_is_omitted(k)) return probes ? keyspace_probe(a, k) : KV_OK;
+    if (!is_new && !archive_keyspace_is_pending(k)) return KV_OK;
+    if (is_new && (k = archive_keyspace_add(&a->cursors)) == NULL) return out_of_memory(a);
+    k->id = found->id;
+    k->kind = found->kind;
+    (void)snprintf(k->name, sizeof k->name, "%.*s", (int)found->name.size, (const char *)found->name.data);
+    enum kv_err err = keyspace_open(a, k);
+    if (archive_is_transient(err) && archiver_is_finalized(a) && !a->has_failed) {
+        memcpy(a->trouble, a->link->why, sizeof a->trouble);
+        return KV_OK;
+    }
+    if (err != KV_OK && is_new) archive_keyspace_remove(&a->cursors, a->cursors.count - 1);
     return err;
 }
 
@@ -217,10 +268,12 @@ static enum kv_err keyspaces_update(struct archiver *a)
         if (!is_listed) err = keyspace_dropped(a, i);
     }
     if (err == KV_OK) a->ap_keyspace = 0;
+    bool probes = archive_now_ms(a->link) >= a->probe_ms;
     for (uint32_t n = 0; err == KV_OK && n < count; n++) {
-        if (list[n].mode == KV_MODE_CP) err = keyspace_found(a, &list[n]);
+        if (list[n].mode == KV_MODE_CP) err = keyspace_found(a, &list[n], probes);
         else if (list[n].id > a->ap_keyspace) a->ap_keyspace = list[n].id;
     }
+    if (probes) a->probe_ms = archive_now_ms(a->link) + 2 * archiver_lag_after_ms(a);
     kv_arena_free(&arena);
     archive_call_free(&c);
     return err;
@@ -301,7 +354,8 @@ static enum kv_err room_make(struct archiver *a)
     struct archive_state *s = &a->chunk.state;
     enum kv_err err = KV_OK;
     retention_expire(s, a->retention, wall_ms(a));
-    while (err == KV_OK && retention_has_deletions(s)) err = retention_delete(a->link, s, wall_ms(a));
+    while (err == KV_OK && retention_has_deletions(s) && !a->link->refuses_deletions)
+        err = retention_delete(a->link, s, wall_ms(a));
     return err;
 }
 
@@ -345,7 +399,7 @@ static enum kv_err upkeep(struct archiver *a)
     enum kv_err err = retention_choose(a, &read);
     if (err == KV_OK) err = retention_store(a, read);
     if (err == KV_OK) err = archive_audit_step(&a->audit, a->link, &a->chunk.state);
-    uint64_t now_ms = archive_now_ms(a->link), pause_ms = (now_ms - a->changed_ms) / 2;
+    uint64_t now_ms = archive_now_ms(a->link), pause_ms = now_ms - a->changed_ms;
     a->upkeep_ms = now_ms + (pause_ms < UPKEEP_MS ? UPKEEP_MS : pause_ms < IDLE_UPKEEP_MS ? pause_ms : IDLE_UPKEEP_MS);
     return err;
 }
@@ -386,6 +440,8 @@ enum kv_err archiver_round(struct archiver *a)
     }
     err = tolerate(a, err);
     if (err == KV_OK && has_news(a)) err = round_store(a);
+    if (err == KV_OK && !a->has_more && a->has_stored && archiver_is_finalized(a))
+        err = tolerate(a, archive_packer_step(&a->packer, a->link, &a->chunk.state));
     if (err == KV_OK) err = locate(a);
     if (err != KV_OK) return err;
     err = report_write(a);
@@ -412,6 +468,7 @@ static enum kv_err head_read(struct archiver *a)
         (err = archive_newest_find(l, &newest)) == KV_OK && head > newest)
         return archive_fail(l, KV_CORRUPT, "the newest chunks are missing; next: archive to a new place");
     if (err != KV_OK) return err;
+    a->chunk.reading.unpacked = archive_group_of(l, newest).last;
     err = archive_chunk_read(l, newest, &a->chunk);
     if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
     timeline_set_head(&a->timeline, &a->chunk);
@@ -461,7 +518,7 @@ void archiver_close(struct archiver *a)
 {
     archive_cursors_free(&a->cursors);
     kv_buf_free(&a->frames);
-    kv_buf_free(&a->chunk.bytes);
+    archive_chunk_forget(&a->chunk);
     timeline_close(&a->timeline);
     archive_audit_close(&a->audit);
     *a = (struct archiver){.link = a->link,

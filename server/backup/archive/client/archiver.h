@@ -3,6 +3,7 @@
 #include "server/backup/archive/client/audit.h"
 #include "server/backup/archive/client/cursors.h"
 #include "server/backup/archive/client/pace.h"
+#include "server/backup/archive/client/pack.h"
 #include "server/backup/archive/client/retention.h"
 #include "server/backup/archive/client/timeline.h"
 #include "server/commands/collection/element_key.h"
@@ -20,7 +21,7 @@
  *   archiver.c    rounds, generations, bases        timeline.h    which cluster may continue the archive
  *   fetch.h       requests to the cluster           retention.h   what may be deleted
  *   complete.c    the newest moments                audit.h       missing and damaged chunks
- *   pace.h        when an idle cluster gets a chunk */
+ *   pace.h        when an idle cluster gets a chunk   pack.h        combining small chunks */
 
 struct archiver_options {            /* they outlast archiver_close() */
     struct retention wanted;         /* to be stored; a member that is 0 stays as it is. Cleared once it is stored */
@@ -46,6 +47,7 @@ struct archiver {
     /* private */
     struct timeline timeline;
     struct archive_audit audit;
+    struct archive_packer packer;
     struct archive_cursors cursors;
     struct kv_buf frames;
     struct {
@@ -55,6 +57,8 @@ struct archiver {
     uint64_t idle_due_ms;          /* see archive_idle_due_ms() */
     uint64_t changed_ms;           /* when changes were last read, by archive_now_ms() */
     uint64_t upkeep_ms, locate_ms; /* when they are due */
+    uint64_t probe_ms;             /* when omitted keyspaces are next tried */
+    bool has_stored;               /* a chunk, since it was opened. That shows that the archive is its own. */
     bool has_failed;    /* a chunk was not stored, so the cursors are ahead of the archive */
     bool lacks_room;    /* the store has refused a write. This outlasts archiver_close() */
     struct {
@@ -83,6 +87,9 @@ enum kv_err archiver_retire(struct archive_link *l);
 /* ---- between the archiver's files ---- */
 
 enum kv_err archiver_write_if_full(struct archiver *a);
+/* Until the cluster's upgrade is finalized, the archive gets nothing that the kvctl of 0.4.0 cannot read. */
+bool archiver_is_finalized(const struct archiver *a);
+uint64_t archiver_lag_after_ms(const struct archiver *a);
 /* Raises the state's moments after the streams were fetched. False: a base would now wait for some keyspace. */
 bool complete_advance(struct archiver *a, uint64_t catalog_ms);
 #endif

@@ -4,13 +4,14 @@
 
 /* Finds chunks that are missing or damaged. The archiver goes round the archive: it lists the chunks, and reads back
  * about as many bytes as it writes. It marks a bad chunk with the object damage/SEQUENCE, which it deletes once the
- * chunk has been put back or has expired. */
+ * chunk has been put back or has expired. A mark may outlast that where nothing can be deleted, so readers check it. */
 #define ARCHIVE_DAMAGE "damage/"
 
 struct archive_audit {
     uint64_t damaged; /* out: the newest marked chunk; 0: none */
     /* private */
     uint64_t next_listed, next_read;
+    uint64_t mended_from, mended_to; /* The marks in this range are of mended chunks, but could not be deleted. */
     int64_t credit_bytes;
     struct archive_chunk chunk;
 };

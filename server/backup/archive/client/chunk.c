@@ -7,6 +7,7 @@
 
 #include "client/base/endian.h"
 #include "client/wire/feed.h"
+#include "server/backup/archive/client/pack.h"
 
 #define MAGIC "kvarchive\n"
 enum { MAGIC_BYTES = sizeof MAGIC - 1, TIME_DIGITS = 14 };
@@ -107,7 +108,7 @@ static void base_get(struct kv_feed_input *in, uint64_t sequence, struct archive
 
 static void state_put(struct kv_buf *out, const struct archive_state *s)
 {
-    bool is_plain = s->timeline == 1 && s->lags.count == 0;
+    bool is_plain = s->timeline == 1 && s->lags.count == 0 && !s->omits_keyspaces;
     kv_feed_put_number(out, is_plain ? FORMAT_PLAIN : FORMAT_TIMELINES);
     kv_feed_put_bytes(out, kv_slice(s->id, sizeof s->id));
     kv_feed_put_bytes(out, kv_slice(s->cluster, sizeof s->cluster));
@@ -181,7 +182,7 @@ enum kv_err archive_chunk_create(struct archive_link *l, const struct archive_ch
 
 static enum kv_err chunk_decode(struct archive_link *l, const char *name, struct archive_chunk *c)
 {
-    struct kv_slice bytes = kv_buf_slice(&c->bytes);
+    struct kv_slice bytes = c->stored;
     if (bytes.size < MAGIC_BYTES + ARCHIVE_HASH_BYTES) return archive_fail(l, KV_CORRUPT, "%s is cut short", name);
     bytes.size -= ARCHIVE_HASH_BYTES;
     hash_of(bytes, c->hash);
@@ -206,20 +207,21 @@ enum kv_err archive_chunk_read(struct archive_link *l, uint64_t sequence, struct
     bool follows = c->state.sequence != 0 && c->state.sequence + 1 == sequence;
     memcpy(before, c->hash, sizeof before);
     archive_chunk_name(sequence, name);
-    struct kv_buf bytes = {0};
-    enum kv_err err = l->store->get(l->context, name, &bytes);
-    if (err != KV_OK) { /* `c` stays as it was */
-        kv_buf_free(&bytes);
-        return err == KV_NOT_FOUND ? archive_fail(l, err, "%s is missing", name) : err;
-    }
-    kv_buf_free(&c->bytes);
-    c->bytes = bytes;
+    enum kv_err err = archive_chunk_fetch(l, sequence, c);
+    if (err != KV_OK) return err; /* `c` stays as it was */
     err = chunk_decode(l, name, c);
     if (err == KV_OK &&
         (c->state.sequence != sequence || (follows && memcmp(before, c->state.previous, sizeof before) != 0)))
         err = archive_fail(l, KV_CORRUPT, "%s does not follow the chunk before it", name);
     if (err != KV_OK) c->state.sequence = 0;
     return err;
+}
+
+void archive_chunk_forget(struct archive_chunk *c)
+{
+    kv_buf_free(&c->bytes);
+    c->state.sequence = 0;
+    c->reading = (struct archive_reading){0};
 }
 
 static void newest_note(void *argument, const char *name)
@@ -291,7 +293,10 @@ enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chu
 {
     uint64_t sequence;
     enum kv_err err = archive_newest_find(l, &sequence);
-    return err == KV_OK ? archive_chunk_read(l, sequence, c) : err;
+    if (err != KV_OK) return err;
+    c->reading.unpacked = archive_group_of(l, sequence).last; /* (4) of pack.h */
+    c->reading.next = 0;                                      /* There is nothing to read ahead. */
+    return archive_chunk_read(l, sequence, c);
 }
 
 static void oldest_note(void *argument, const char *name)
@@ -312,7 +317,7 @@ enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *
     uint64_t needed = c->state.base_count > 0 ? c->state.bases[0].first : 0;
     for (uint64_t stray = oldest; err == KV_OK && stray <= own && stray < needed; stray++) {
         archive_chunk_name(stray, name);
-        err = l->store->remove(l->context, name);
+        err = archive_remove(l, name);
     }
     return archive_fail(l, KV_CONFLICT, ARCHIVE_RIVAL_WHY);
 }

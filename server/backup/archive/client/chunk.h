@@ -4,7 +4,8 @@
 #include "server/backup/archive/client/link.h"
 
 /* An archive is a chain of *chunks*, the objects log/SEQUENCE. Each holds frames, and the archiver's whole state after
- * them, so the newest one describes the archive. Layout: docs/reference/storage-formats.md.
+ * them, so the newest one describes the archive. Small chunks are later moved into packs (pack.h).
+ * Layout: docs/reference/storage-formats.md.
  *
  * (1) A chunk is never replaced, and created only after the one before it. That excludes a second writer, unless it
  *     is so far behind that its next chunk has been deleted again: see archive_chunk_confirm().
@@ -43,6 +44,7 @@ struct archive_state {
     uint32_t timeline;        /* from 1 */
     uint32_t fork_generation; /* the last one of the earlier timelines */
     struct archive_lags lags;
+    bool omits_keyspaces; /* See cursors.h. It is not stored, but keeps the kvctl of 0.4.0 from reading the chunk. */
 };
 /* The newest base that covers the moment; NULL: none. */
 const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms);
@@ -66,12 +68,21 @@ void archive_frame_put_record(struct kv_buf *out, enum archive_frame_kind kind, 
                               const struct archive_record *r);
 bool archive_frame_next(struct kv_slice *frames, struct archive_frame *out);
 
+struct archive_reading {     /* what archive_chunk_fetch() remembers of a reader */
+    uint64_t until;          /* in: no later chunk is read ahead; 0: no limit */
+    uint64_t next, streak;   /* the chunk after the last one that was asked for, and how many came in order before */
+    uint64_t unpacked;       /* the last chunk of a group that had no pack */
+    uint64_t missed, misses; /* the chunk that was last missing, and how often it was asked for again */
+};
+
 struct archive_chunk {
     struct archive_state state;
     struct kv_slice cursors; /* the archiver's own */
     struct kv_slice frames;
     uint8_t hash[ARCHIVE_HASH_BYTES];
-    struct kv_buf bytes; /* owned */
+    struct kv_slice stored; /* its whole encoding, if it has been read */
+    struct kv_buf bytes;    /* owned: the chunk, or its pack */
+    struct archive_reading reading;
 };
 void archive_chunk_name(uint64_t sequence, char out[ARCHIVE_NAME_BYTES]);
 /* Returns the number in the name of a chunk, or of a like object in another folder. 0: it is no such name. */
@@ -81,6 +92,7 @@ enum kv_err archive_chunk_seal(struct archive_link *l, struct archive_chunk *c);
 enum kv_err archive_chunk_create(struct archive_link *l, const struct archive_chunk *sealed); /* KV_CONFLICT: (1) */
 /* KV_NOT_FOUND; KV_CORRUPT: it is cut or altered, or does not follow the chunk that `c` held; KV_VERSION. */
 enum kv_err archive_chunk_read(struct archive_link *l, uint64_t sequence, struct archive_chunk *c);
+void archive_chunk_forget(struct archive_chunk *c); /* frees it, so that the next read asks the store */
 /* Small objects hold one or two numbers and a checksum. Reading one gives KV_NOT_FOUND or KV_CORRUPT. */
 enum kv_err archive_numbers_write(struct archive_link *l, const char *name, const uint64_t *numbers, uint32_t count,
                                   bool replaces);

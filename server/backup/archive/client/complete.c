@@ -1,8 +1,8 @@
 #include "client/base/mutant.h"
 #include "server/backup/archive/client/archiver.h"
 
-/* Decides up to which moment the archive is complete, and which keyspaces lag behind that (lags.h). */
-enum { LAG_FEATURE_LEVEL = 6 }; /* the kvctl of 0.4.0 cannot read a chunk with lags */
+/* Decides up to which moment the archive is complete, and which keyspaces lag behind that (lags.h) or are omitted
+ * (cursors.h). */
 
 static bool has_base(const struct archive_state *s)
 {
@@ -16,18 +16,24 @@ static bool allows_lags(const struct archiver *a)
     const struct archive_state *s = &a->chunk.state;
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < s->lags.count; i++) bytes += s->lags.at[i].bytes;
-    const struct kv_map_info *map = kv_client_map(a->link->client);
-    return map != NULL && map->feature_level >= LAG_FEATURE_LEVEL && has_base(s) && bytes < ARCHIVE_LAG_BYTES_MAX;
+    return archiver_is_finalized(a) && has_base(s) && bytes < ARCHIVE_LAG_BYTES_MAX;
 }
 
 /* A keyspace that is available again stays behind until it has nearly caught up. */
 static bool is_left_behind(const struct archiver *a, const struct archive_keyspace *k, uint64_t catalog_ms)
 {
-    uint64_t after_ms = a->options.lag_after_ms != 0 ? a->options.lag_after_ms : ARCHIVE_LAG_AFTER_MS;
+    uint64_t after_ms = archiver_lag_after_ms(a);
     if (k->id == KV_KEYSPACE_SYSTEM) return false;
     if (archive_lag_find(&a->chunk.state.lags, k->id) != NULL)
         return k->is_unavailable || archive_keyspace_clock_ms(k) + after_ms < catalog_ms;
     return k->is_unavailable && archive_now_ms(a->link) >= k->available_ms + after_ms;
+}
+
+static void omit(struct archiver *a, struct archive_keyspace *k)
+{
+    archive_keyspace_clear(k);
+    k->is_unavailable = false;
+    a->probe_ms = archive_now_ms(a->link) + 2 * archiver_lag_after_ms(a);
 }
 
 /* `before_ms` was complete for every keyspace that did not lag. */
@@ -53,10 +59,13 @@ bool complete_advance(struct archiver *a, uint64_t catalog_ms)
 {
     struct archive_state *s = &a->chunk.state;
     uint64_t clock_ms = catalog_ms, before_ms = s->complete_ms;
-    bool may_lag = allows_lags(a), are_all_available = true;
+    bool may_lag = allows_lags(a), may_omit = archiver_is_finalized(a) && !has_base(s);
+    bool are_all_available = true, is_any_pending = false;
     for (struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++) {
-        uint64_t own_ms = archive_keyspace_clock_ms(k);
         if (!k->is_unavailable || k->available_ms == 0) k->available_ms = archive_now_ms(a->link);
+        if (may_omit && is_left_behind(a, k, catalog_ms)) omit(a, k);
+        uint64_t own_ms = archive_keyspace_clock_ms(k);
+        is_any_pending |= archive_keyspace_is_pending(k);
         are_all_available &= !k->is_unavailable;
         k->is_left_behind = may_lag && is_left_behind(a, k, catalog_ms);
         if (own_ms < clock_ms && !k->is_left_behind && !MUTANT(archive_complete_early)) clock_ms = own_ms;
@@ -68,5 +77,5 @@ bool complete_advance(struct archiver *a, uint64_t catalog_ms)
     uint64_t common_ms = archive_lags_moment_of_all(&s->lags, s->complete_ms);
     for (struct archive_base *b = s->bases; b < s->bases + s->base_count; b++)
         if (b->generation == s->generation && b->from_ms <= common_ms) b->to_ms = s->complete_ms;
-    return s->lags.count == 0 && (are_all_available || !has_base(s));
+    return s->lags.count == 0 && !is_any_pending && (are_all_available || !has_base(s));
 }

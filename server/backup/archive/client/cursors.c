@@ -20,11 +20,28 @@ struct archive_keyspace *archive_keyspace_add(struct archive_cursors *c)
     return &all[c->count++];
 }
 
+bool archive_keyspace_is_pending(const struct archive_keyspace *k)
+{
+    return k->count == 1 && k->cursors[0].epoch == 0;
+}
+
+bool archive_keyspace_is_omitted(const struct archive_keyspace *k)
+{
+    return k->count == 0;
+}
+
+void archive_keyspace_clear(struct archive_keyspace *k)
+{
+    for (uint32_t i = 0; i < k->count; i++) kv_buf_free(&k->cursors[i].partial);
+    free(k->cursors);
+    k->cursors = NULL;
+    k->count = 0;
+}
+
 void archive_keyspace_remove(struct archive_cursors *c, uint32_t index)
 {
     struct archive_keyspace *k = &c->keyspaces[index];
-    for (uint32_t i = 0; i < k->count; i++) kv_buf_free(&k->cursors[i].partial);
-    free(k->cursors);
+    archive_keyspace_clear(k);
     memmove(k, k + 1, (--c->count - index) * sizeof *k);
 }
 

@@ -3,7 +3,11 @@
 #include "server/backup/archive/client/chunk.h"
 
 /* Where an archiver stands in the stream of each partition. The cursors of a keyspace tile its range, and one moves on
- * to a successor only when all predecessors of that have been read to their ends. */
+ * to a successor only when all predecessors of that have been read to their ends.
+ *
+ * A keyspace whose streams could not be opened yet is *pending*: it has one cursor, of epoch 0, and lags like any other.
+ * One that is unavailable before the generation has a base is *omitted*: it has no cursor, and none of the generation's
+ * moments holds it. */
 struct archive_cursor {
     struct kv_key from, to;
     uint32_t epoch;
@@ -46,6 +50,9 @@ void archive_cursors_mark_stored(struct archive_cursors *c);
 struct archive_keyspace *archive_keyspace_add(struct archive_cursors *c);
 void archive_keyspace_remove(struct archive_cursors *c, uint32_t index);
 struct archive_cursor *archive_cursor_insert(struct archive_keyspace *k, uint32_t index);
+bool archive_keyspace_is_pending(const struct archive_keyspace *k);
+bool archive_keyspace_is_omitted(const struct archive_keyspace *k);
+void archive_keyspace_clear(struct archive_keyspace *k);              /* removes its cursors */
 uint64_t archive_keyspace_clock_ms(const struct archive_keyspace *k); /* the earliest of its cursors' */
 /* Moves the cursor at `index` past the last page of a closed segment. Cursors before it stay where they are, except
  * the left side of a merge. False: out of memory. */

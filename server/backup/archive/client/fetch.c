@@ -204,6 +204,7 @@ static enum kv_err pass_run(struct archiver *a, struct window *w, uint32_t first
     enum kv_err err = KV_OK;
     for (uint32_t n = end; n-- > first && err == KV_OK;) {
         struct archive_keyspace *k = &a->cursors.keyspaces[n];
+        if (archive_keyspace_is_pending(k)) continue;
         for (uint32_t i = k->count; i-- > 0 && err == KV_OK;) {
             struct archive_cursor *c = &k->cursors[i];
             if (!w->reads) c->is_at_head = false;
@@ -225,7 +226,8 @@ enum kv_err fetch_streams(struct archiver *a, uint32_t first, uint32_t end)
     struct window *w = calloc(1, sizeof *w);
     if (w == NULL) return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
     bool has_asked = false;
-    for (uint32_t i = first; i < end; i++) a->cursors.keyspaces[i].is_unavailable = false;
+    for (uint32_t i = first; i < end; i++)
+        a->cursors.keyspaces[i].is_unavailable = archive_keyspace_is_pending(&a->cursors.keyspaces[i]);
     enum kv_err err = pass_run(a, w, first, end, &has_asked);
     w->reads = true;
     for (uint32_t pass = 0; err == KV_OK && has_asked && pass < PASSES_MAX; pass++) {
@@ -245,7 +247,8 @@ static const struct archive_keyspace *keyspace_to_scan(struct archiver *a)
 {
     const struct archive_keyspace *next = NULL, *all = a->cursors.keyspaces;
     for (const struct archive_keyspace *k = all; k < all + a->cursors.count; k++)
-        if (k->id >= a->scan.keyspace && (next == NULL || k->id < next->id)) next = k;
+        if (k->id >= a->scan.keyspace && !archive_keyspace_is_omitted(k) && (next == NULL || k->id < next->id))
+            next = k;
     if (next != NULL && next->id != a->scan.keyspace) {
         a->scan.keyspace = next->id;
         a->scan.class_index = a->scan.from.size = 0;

@@ -22,6 +22,23 @@ bool archive_is_transient(enum kv_err err)
     return true;
 }
 
+bool archive_is_damage(enum kv_err err)
+{
+    return err == KV_CORRUPT || err == KV_NOT_FOUND || err == KV_AUTH || err == KV_TOO_BIG;
+}
+
+void archive_store_begin(struct archive_link *l, enum archive_store_call call, const char *name)
+{
+    if (l->store->begin != NULL) l->store->begin(l->context, call, name);
+}
+
+enum kv_err archive_remove(struct archive_link *l, const char *name)
+{
+    enum kv_err err = l->refuses_deletions ? KV_OK : l->store->remove(l->context, name);
+    l->refuses_deletions |= err == KV_DENIED;
+    return err == KV_DENIED ? KV_OK : err;
+}
+
 /* A node's own trouble is no reason to give up, whatever it calls it. */
 static void call_done(struct kv_call *call)
 {

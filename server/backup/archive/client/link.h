@@ -7,6 +7,8 @@
  * the cause of an error into `why`. KV_CLOSED means that `turn` asked them to stop. */
 enum { ARCHIVE_WHY_BYTES = 1024 };
 
+enum archive_store_call : uint8_t { ARCHIVE_STORE_GET, ARCHIVE_STORE_LIST, ARCHIVE_STORE_REMOVE };
+
 struct archive_store { /* objects appear whole, and are durable once written. Errors set the link's `why` */
     enum kv_err (*create)(void *context, const char *name, struct kv_slice bytes); /* KV_CONFLICT: it exists */
     enum kv_err (*put)(void *context, const char *name, struct kv_slice bytes);
@@ -15,6 +17,12 @@ struct archive_store { /* objects appear whole, and are durable once written. Er
     enum kv_err (*list)(void *context, const char *prefix, const char *after,
                         void (*each)(void *argument, const char *name),
                         void *argument); /* in order; `after` may be NULL */
+    /* Optional, but without it no chunks are combined. It lists a whole prefix, with the stored sizes. */
+    enum kv_err (*list_sizes)(void *context, const char *prefix,
+                              void (*each)(void *argument, const char *name, uint64_t bytes), void *argument);
+    /* Optional. Says that this call will follow, so that a slow store can make several at once. A list begins at the
+     * start of its prefix. The result of the call may be as old as this. */
+    void (*begin)(void *context, enum archive_store_call call, const char *name);
 };
 
 struct archive_link {
@@ -23,12 +31,20 @@ struct archive_link {
     const struct archive_store *store;
     void *context;
     uint32_t timeout_ms_max; /* of a call that sets its own; 0: none */
+    uint32_t group_chunks;   /* 0: ARCHIVE_GROUP_CHUNKS. The simulator shrinks it to 10. */
+    bool refuses_deletions;  /* see archive_remove() */
     char why[ARCHIVE_WHY_BYTES];
 };
 enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Waiting, or another node, may help. */
 bool archive_is_transient(enum kv_err err);
+/* An object is missing or damaged. This is for callers that have read another object with the same key. */
+bool archive_is_damage(enum kv_err err);
+void archive_store_begin(struct archive_link *l, enum archive_store_call call, const char *name);
+/* Deletes an object if the store allows that. A refusal is no error: it sets `refuses_deletions`, and no deletion is
+ * tried until that is cleared. */
+enum kv_err archive_remove(struct archive_link *l, const char *name);
 
 struct archive_call {
     enum kv_op op;

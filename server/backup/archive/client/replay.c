@@ -35,6 +35,7 @@ static void forget(struct replay *r)
     kv_buf_free(&r->load.later);
     kv_buf_free(&r->dropped);
     kv_buf_free(&r->followed);
+    kv_buf_free(&r->omitted);
 }
 
 void replay_begin(struct replay *r, const struct archive_base *base)
@@ -67,8 +68,7 @@ void replay_close(struct replay *r)
 {
     forget(r);
     loader_close(&r->loader);
-    kv_buf_free(&r->chunk.bytes);
-    r->chunk.state.sequence = 0;
+    archive_chunk_forget(&r->chunk);
 }
 
 uint64_t replay_moment_of(const struct replay *r, uint32_t keyspace)
@@ -128,6 +128,7 @@ static enum kv_err drop_note(struct replay *r, struct archive_frame f)
 static enum kv_err chunk_run(struct replay *r, struct replay_pass *p, take_fn *take)
 {
     uint64_t sequence = p->next++;
+    r->chunk.reading.until = p == &r->load ? r->last : r->horizon >= sequence ? r->horizon : 0;
     enum kv_err err = archive_chunk_read(r->link, sequence, &r->chunk);
     if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
     if (r->chunk.state.generation != r->base.generation)
@@ -174,9 +175,22 @@ static enum kv_err hold_take(struct replay *r, struct kv_slice bytes)
     return !hold.is_held || held_put(r, hold.range.from, hold.range.to) ? KV_OK : out_of_memory(r);
 }
 
+static bool has_id(const struct kv_buf *ids, uint32_t keyspace)
+{
+    for (size_t at = 0; at < ids->size; at += sizeof keyspace)
+        if (memcmp(ids->data + at, &keyspace, sizeof keyspace) == 0) return true;
+    return false;
+}
+
+bool replay_omits(const struct replay *r, uint32_t keyspace)
+{
+    return has_id(&r->omitted, keyspace);
+}
+
 bool replay_is_held(const struct replay *r, uint32_t keyspace)
 {
     struct kv_key start, end;
+    if (replay_omits(r, keyspace)) return true;
     kv_key_start(KV_KEY_RANGE, keyspace, &start);
     kv_key_end(KV_KEY_RANGE, keyspace, &end);
     return held_overlap(r, (struct kv_range){kv_key_slice(&start), kv_key_slice(&end)}) != NULL;
@@ -211,10 +225,11 @@ static enum kv_err followed_note(struct replay *r)
     struct archive_cursors cursors = {0};
     bool parses = archive_cursors_decode(r->chunk.cursors, &cursors);
     kv_buf_clear(&r->followed);
-    for (uint32_t i = 0; i < cursors.count; i++)
-        kv_buf_append(&r->followed, &cursors.keyspaces[i].id, sizeof(uint32_t));
+    if (cursors.count > 0) kv_buf_clear(&r->omitted);
+    for (const struct archive_keyspace *k = cursors.keyspaces; k < cursors.keyspaces + cursors.count; k++)
+        kv_buf_append(archive_keyspace_is_omitted(k) ? &r->omitted : &r->followed, &k->id, sizeof k->id);
     archive_cursors_free(&cursors);
-    return !parses ? malformed(r) : r->followed.failed ? out_of_memory(r) : KV_OK;
+    return !parses ? malformed(r) : r->followed.failed || r->omitted.failed ? out_of_memory(r) : KV_OK;
 }
 
 static bool drop_find(const struct replay *r, uint32_t keyspace, struct replay_drop *out)
@@ -290,6 +305,7 @@ enum kv_err replay_look_ahead(struct replay *r, uint64_t *moment_ms, bool *has_e
     *moment_ms = r->complete_ms > r->moment_ms ? r->complete_ms : r->moment_ms;
     *has_ended = false;
     archive_clock_raise(&r->looked, r->plan.next);
+    r->chunk.reading.until = 0;
     for (uint64_t n = r->looked; n < r->looked + LOOK_AHEAD_CHUNKS; n++) {
         enum kv_err err = archive_chunk_read(r->link, n, &r->chunk);
         if (err != KV_OK) return err == KV_NOT_FOUND ? KV_OK : err;
@@ -333,8 +349,7 @@ bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms)
     bool is_dropped = drop_find(r, keyspace, &drop);
     *last_ms = is_dropped ? drop.last_ms : 0;
     if (is_dropped) return drop.last_ms < replay_moment_of(r, keyspace);
-    for (size_t at = 0; at < r->followed.size; at += sizeof keyspace)
-        if (memcmp(r->followed.data + at, &keyspace, sizeof keyspace) == 0) return false;
+    if (has_id(&r->followed, keyspace)) return false;
     return r->followed.size > 0; /* else that chunk ended the generation, and has no cursors */
 }
 
@@ -346,7 +361,7 @@ static enum kv_err rows_take(struct replay *r, uint32_t keyspace, const struct a
     struct loader_target *t = loader_target(&r->loader, keyspace);
     struct kv_slice changes = record->changes;
     enum kv_err err = KV_OK;
-    if (t == NULL) return KV_OK;
+    if (t == NULL || replay_omits(r, keyspace)) return KV_OK;
     t->is_hidden |= record->is_hold;
     if (record->is_hold) return KV_OK;
     for (struct store_op op; err == KV_OK && txn_change_next(&changes, &op);) {

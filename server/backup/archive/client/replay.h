@@ -44,6 +44,7 @@ struct replay {
     struct archive_rows held; /* ranges, as key and value, into which the source was itself replaying an archive */
     struct kv_buf dropped;    /* struct replay_drop */
     struct kv_buf followed;   /* the ids of the keyspaces whose streams the chunk `last` has */
+    struct kv_buf omitted;    /* the ids of those that it omits */
     uint32_t keyspace_next;   /* no keyspace of the catalog has had this id or a higher one */
 };
 
@@ -66,7 +67,10 @@ enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv
 /* True if the keyspace was dropped with only its changes up to *last_ms archived, which is before the moment.
  * *last_ms is 0 if the archiver never saw it. */
 bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms);
-/* True if the keyspace was being restored at the moment, so that its rows make no sense. A load leaves it hidden. */
+/* True if the keyspace was unavailable while the base was taken, so that the replay has none of its rows. */
+bool replay_omits(const struct replay *r, uint32_t keyspace);
+/* True if the keyspace was being restored at the moment, or is omitted, so that its rows make no sense. A load leaves
+ * it hidden. */
 bool replay_is_held(const struct replay *r, uint32_t keyspace);
 
 enum kv_err replay_load(struct replay *r);

@@ -31,7 +31,7 @@ struct archive_addresses {
 };
 
 struct archive_health {
-    struct archive_lags lags;
+    struct archive_lags lags; /* An omitted keyspace stands here too, with the moment 0. */
     /* The newest gap. A start of 0 means that there is none, and an end of 0 that it has not ended. */
     uint64_t gap_from_ms, gap_to_ms;
     uint64_t damaged;                /* the newest chunk that is missing or damaged; 0: none is known */

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "client/base/mutant.h"
+#include "server/backup/archive/client/pack.h"
 
 enum { DELETIONS_MAX = 16, LEASE_ID_DIGITS = 16 };
 
@@ -93,8 +94,7 @@ static enum kv_err lease_consider(struct leases *all, const char *name)
 {
     uint64_t numbers[2];
     enum kv_err err = archive_numbers_read(all->link, name, numbers, 2);
-    if (err == KV_CORRUPT || (err == KV_OK && numbers[1] < all->now_ms))
-        return all->link->store->remove(all->link->context, name);
+    if (err == KV_CORRUPT || (err == KV_OK && numbers[1] < all->now_ms)) return archive_remove(all->link, name);
     if (err == KV_OK && numbers[0] < all->earliest.first && !MUTANT(archive_ignores_leases)) {
         all->earliest.first = numbers[0];
         memcpy(all->earliest.name, name, sizeof all->earliest.name);
@@ -115,6 +115,14 @@ static enum kv_err lease_earliest(struct archive_link *l, uint64_t now_ms, struc
     return err;
 }
 
+enum kv_err archive_is_leased(struct archive_link *l, uint64_t now_ms, bool *is_leased)
+{
+    struct archive_lease lease;
+    enum kv_err err = lease_earliest(l, now_ms, &lease);
+    *is_leased = lease.first != UINT64_MAX;
+    return err;
+}
+
 /* ---- deleting ---- */
 
 bool retention_has_deletions(const struct archive_state *s)
@@ -122,19 +130,52 @@ bool retention_has_deletions(const struct archive_state *s)
     return s->base_count > 0 && s->oldest < s->bases[0].first;
 }
 
+struct listed_group {
+    struct archive_group group;
+    bool exists[ARCHIVE_GROUP_CHUNKS]; /* as an object of its own, by its distance from the first */
+    bool has_pack;
+};
+
+static void chunk_found(void *argument, const char *name)
+{
+    struct listed_group *g = argument;
+    uint64_t sequence = archive_sequence_parse(name, ARCHIVE_LOG);
+    if (sequence >= g->group.first && sequence <= g->group.last) g->exists[sequence - g->group.first] = true;
+}
+
+static void pack_found(void *argument, const char *)
+{
+    ((struct listed_group *)argument)->has_pack = true;
+}
+
+/* Deletes chunks before `end` in the group of the oldest one. It lists them first, since most groups are packed. */
+static enum kv_err group_delete(struct archive_link *l, struct archive_state *s, uint64_t end)
+{
+    char name[ARCHIVE_NAME_BYTES], pack[ARCHIVE_NAME_BYTES];
+    struct listed_group g = {.group = archive_group_of(l, s->oldest)};
+    archive_group_prefix(g.group, name);
+    archive_pack_name(g.group, pack);
+    enum kv_err err = l->store->list(l->context, name, NULL, chunk_found, &g);
+    if (err == KV_OK && g.group.last < end) err = l->store->list(l->context, pack, NULL, pack_found, &g);
+    for (uint32_t count = 0; err == KV_OK && count < DELETIONS_MAX && s->oldest < end && s->oldest <= g.group.last;) {
+        bool exists = g.exists[s->oldest - g.group.first];
+        archive_chunk_name(s->oldest, name);
+        if (exists) err = archive_remove(l, name);
+        if (err == KV_OK && s->oldest == g.group.last && g.has_pack) err = archive_remove(l, pack);
+        if (err != KV_OK || l->refuses_deletions) break;
+        count += exists;
+        s->oldest++;
+    }
+    return err;
+}
+
 enum kv_err retention_delete(struct archive_link *l, struct archive_state *s, uint64_t now_ms)
 {
     struct archive_lease lease;
-    char name[ARCHIVE_NAME_BYTES];
-    if (!retention_has_deletions(s)) return KV_OK;
+    if (!retention_has_deletions(s) || l->refuses_deletions) return KV_OK;
     enum kv_err err = lease_earliest(l, now_ms, &lease);
-    if (err == KV_OK && lease.first <= s->oldest)
+    if (err != KV_OK) return err;
+    if (lease.first <= s->oldest)
         return archive_fail(l, KV_BUSY, "expired chunks are kept for a restore, until %s ends", lease.name);
-    for (uint32_t i = 0; err == KV_OK && i < DELETIONS_MAX && retention_has_deletions(s) && s->oldest < lease.first;
-         i++) {
-        archive_chunk_name(s->oldest, name);
-        err = l->store->remove(l->context, name);
-        s->oldest += err == KV_OK;
-    }
-    return err;
+    return group_delete(l, s, lease.first < s->bases[0].first ? lease.first : s->bases[0].first);
 }

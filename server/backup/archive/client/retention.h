@@ -8,7 +8,8 @@
  * (1) A reader writes its lease before it chooses a base. An archiver looks for leases after it has stored a chunk that
  *     lists the base no more. So either the reader does not see the base, or the archiver sees the lease.
  * (2) A full store takes no such chunk. Its archiver then deletes expired chunks first, and still honours leases.
- * (3) Chunks are deleted in order, so a base is whole as long as its first chunk exists. */
+ * (3) Chunks are deleted in order, so a base is whole as long as its first chunk exists.
+ * (4) Where the store refuses deletions, bases still expire, and their chunks are left to its own rules. */
 #define ARCHIVE_RETENTION "retention"
 #define ARCHIVE_LEASES    "leases/"
 enum {
@@ -32,7 +33,8 @@ struct retention retention_infer(const struct archive_state *s);
 
 /* Takes the expired bases out of the state. The newest base that is ready stays. */
 void retention_expire(struct archive_state *s, struct retention r, uint64_t now_ms);
-/* Deletes a few of the chunks before the state's first base, and raises `oldest`. KV_BUSY: a lease keeps them. */
+/* Deletes a few of the chunks before the state's first base, and raises `oldest`. A pack goes with its last chunk.
+ * KV_BUSY: a lease keeps them. It does nothing while the store refuses deletions. */
 enum kv_err retention_delete(struct archive_link *l, struct archive_state *s, uint64_t now_ms);
 bool retention_has_deletions(const struct archive_state *s);
 
@@ -44,4 +46,5 @@ struct archive_lease {
 struct archive_lease archive_lease_make(const struct archive_state *s, uint64_t random);
 /* Takes or renews the lease for ARCHIVE_LEASE_MS. After taking it, the caller must read the newest chunk again. */
 enum kv_err archive_lease_write(struct archive_link *l, const struct archive_lease *lease, uint64_t now_ms);
+enum kv_err archive_is_leased(struct archive_link *l, uint64_t now_ms, bool *is_leased); /* by any reader */
 #endif

@@ -39,9 +39,13 @@ static void check_lags(const struct examination *e, const struct archive_lags *l
         const struct kv_keyspace *k = keyspaces_find(e->w, lag->keyspace);
         if (k == NULL || !is_old(e, lag->complete_ms)) continue;
         struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, "keyspace", k->id);
-        finding_append(f.text, "the newest archived moment of keyspace %.*s is %s old, and no new base is taken",
-                       (int)k->name.size, (const char *)k->name.data,
-                       finding_duration(age_ms(e, lag->complete_ms)).text);
+        if (lag->complete_ms == 0)
+            finding_append(f.text, "keyspace %.*s is not archived, because it was unavailable for the base",
+                           (int)k->name.size, (const char *)k->name.data);
+        else
+            finding_append(f.text, "the newest archived moment of keyspace %.*s is %s old, and no new base is taken",
+                           (int)k->name.size, (const char *)k->name.data,
+                           finding_duration(age_ms(e, lag->complete_ms)).text);
         finding_report(e, &f, "Bring its partitions back, or drop it", "kvctl keyspace show %.*s", (int)k->name.size,
                        (const char *)k->name.data);
     }

@@ -120,6 +120,13 @@ static enum kv_err objects_list(void *, const char *prefix, const char *after,
     return KV_OK;
 }
 
+static enum kv_err sizes_list(void *, const char *prefix,
+                              void (*each)(void *argument, const char *name, uint64_t bytes), void *argument)
+{
+    archive_objects_list_sizes(&world.objects, prefix, each, argument);
+    return KV_OK;
+}
+
 /* ---- sites and their processes ---- */
 
 static bool turn(void *context)
@@ -131,10 +138,15 @@ static bool turn(void *context)
 
 static void process_init(struct process *p, struct kv_client *client)
 {
-    static const struct archive_store store = {
-        .create = object_create, .put = object_put, .get = object_get, .remove = object_remove, .list = objects_list};
+    static const struct archive_store store = {.create = object_create,
+                                               .put = object_put,
+                                               .get = object_get,
+                                               .remove = object_remove,
+                                               .list = objects_list,
+                                               .list_sizes = sizes_list};
     archiver_close(&p->archiver);
     *p = (struct process){.link = {.client = client, .turn = turn, .store = &store, .context = p}};
+    p->link.group_chunks = ARCHIVE_SIM_GROUP_CHUNKS;
     p->archiver.link = &p->link;
 }
 
@@ -211,18 +223,15 @@ static uint64_t writes_archived(const struct archive_base *base, uint64_t head)
             if (memmem(chunk.frames.data, chunk.frames.size, key, strlen(key)) != NULL) writes |= UINT64_C(1) << i;
         }
     }
-    kv_buf_free(&chunk.bytes);
-    chunk.state.sequence = 0;
+    archive_chunk_forget(&chunk);
     return writes;
 }
 
 static bool has_chunk(uint64_t sequence)
 {
-    char name[ARCHIVE_NAME_BYTES];
-    struct kv_buf bytes = {0};
-    archive_chunk_name(sequence, name);
-    bool exists = archive_objects_get(&world.objects, name, &bytes) == KV_OK;
-    kv_buf_free(&bytes);
+    static struct archive_chunk chunk;
+    bool exists = archive_chunk_read(&world.reader.link, sequence, &chunk) == KV_OK;
+    archive_chunk_forget(&chunk);
     return exists;
 }
 

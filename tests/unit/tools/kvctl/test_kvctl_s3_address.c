@@ -1,15 +1,20 @@
 /* Which URL a location and the AWS variables give. Nothing here can send a request. */
 #include "tests/unit/unit.h"
+#include "tools/kvctl/dest/aws_profile.c" /* NOLINT(bugprone-suspicious-include) */
+#include "tools/kvctl/dest/background.c"  /* NOLINT(bugprone-suspicious-include) */
 #include "tools/kvctl/dest/dest.c"       /* NOLINT(bugprone-suspicious-include) */
 #include "tools/kvctl/dest/s3_address.c" /* NOLINT(bugprone-suspicious-include) */
+
+static struct s3_address address;
 
 static const char *url_of(const char *location)
 {
     static char url[S3_URL_BYTES + DEST_NAME_BYTES + 2];
     static struct dest d;
-    struct s3_address address;
     d = (struct dest){.location = location};
-    if (s3_address_read(&d, &address) != KV_OK) return d.why;
+    enum kv_err err = s3_address_read(&d, &address);
+    s3_address_free(&address);
+    if (err != KV_OK) return d.why;
     (void)snprintf(url, sizeof url, "%s/%s", address.bucket_url, address.prefix);
     return url;
 }
@@ -35,4 +40,25 @@ START_TEST(variables_have_the_precedence_of_aws)
 }
 END_TEST
 
-UNIT_MAIN("kvctl_s3_address", variables_have_the_precedence_of_aws)
+START_TEST(credentials_come_only_from_a_given_address)
+{
+    ck_assert_int_eq(clearenv(), 0);
+    setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/credentials", 1);
+    ck_assert_ptr_nonnull(strstr(url_of("s3://b"), "names no host"));
+    setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://127.0.0.1:9001/credentials", 1);
+    (void)url_of("s3://b");
+    ck_assert_str_eq(address.source_url, "http://127.0.0.1:9001/credentials");
+    setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "token", 1);
+    setenv("AWS_ROLE_ARN", "role", 1);
+    setenv("AWS_REGION", "eu-west-1", 1);
+    (void)url_of("s3://b");
+    ck_assert_str_eq(address.source_url, "https://sts.eu-west-1.amazonaws.com/");
+    setenv("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:9000", 1);
+    ck_assert_ptr_nonnull(strstr(url_of("s3://b"), "needs AWS_ENDPOINT_URL_STS"));
+    setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:9002", 1);
+    (void)url_of("s3://b");
+    ck_assert_str_eq(address.source_url, "http://127.0.0.1:9002");
+}
+END_TEST
+
+UNIT_MAIN("kvctl_s3_address", variables_have_the_precedence_of_aws, credentials_come_only_from_a_given_address)
