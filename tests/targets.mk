@@ -76,7 +76,7 @@ LDFLAGS += -fprofile-instr-generate
 endif
 bench: ## ratios against Valkey and etcd, then bench-bounds; ROW=name ROUNDS=n for one row
 	@$(MAKE) --no-print-directory -s deps-dev
-	@$(MAKE) --no-print-directory -s -j$(JOBS) all $(BUILD)/splits
+	@$(MAKE) --no-print-directory -s -j$(JOBS) all $(BUILD)/splits $(BUILD)/archive_extend
 	@status=0; BUILD=$(BUILD) tools/bench/bench.py $(ROW) || status=$$?; \
 	    $(if $(ROW),,$(submake) bench-bounds &&) exit $$status
 bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about an hour; SECTIONS="apps ap" selects

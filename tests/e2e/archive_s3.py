@@ -40,7 +40,8 @@ def until(what, condition):
 @contextlib.contextmanager
 def archiver(*options, dest=DEST, **variables):
     with open(LOG, "w") as log:
-        process = subprocess.Popen([*KVCTL, "backup", "follow", dest, *options], env=ENVIRONMENT | variables, stderr=log)
+        words = *KVCTL, "backup", "follow", dest, *options
+        process = subprocess.Popen(words, env=ENVIRONMENT | variables, stderr=log)
     try:
         until("the archiver has a base", lambda: "archiving to" in LOG.read_text())
         yield process
@@ -89,7 +90,8 @@ class Issuer(BaseHTTPRequestHandler):
         body = "<ErrorResponse><Error><Code>InvalidIdentityToken</Code></Error></ErrorResponse>"
         if status == 200:
             Issuer.count += 1
-            key, secret, token, end = f"key{Issuer.count}", f"secret/{Issuer.count}", "t+" * 900, time.time() + self.life
+            key, secret, token = f"key{Issuer.count}", f"secret/{Issuer.count}", "t+" * 900
+            end = time.time() + self.life
             store.sessions[key] = secret, token, end
             fields = {"AccessKeyId": key, "SecretAccessKey": secret, "Token": token, "SessionToken": token,
                       "Expiration": datetime.fromtimestamp(end, timezone.utc).isoformat(), "Version": 1}
@@ -116,7 +118,8 @@ CONTAINER = NO_KEYS | {"AWS_CONTAINER_CREDENTIALS_FULL_URI": ISSUER,
 
 def profile(text):
     (ROOT / ".aws").mkdir(exist_ok=True)
-    (ROOT / ".aws/config").write_text(f"[default]\nregion = other\n# kvd\n[profile kvd]\r\ns3 =\n  region = x\n{text}\n")
+    start = "[default]\nregion = other\n# kvd\n[profile kvd]\r\n"
+    (ROOT / ".aws/config").write_text(f"{start}{text}\ns3 =\n  region = nested\n")
     return NO_KEYS | {"AWS_PROFILE": "kvd"}
 
 

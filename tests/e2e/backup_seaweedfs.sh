@@ -1,17 +1,19 @@
 #!/bin/sh
-# test: soak
-# Backups on a real S3 server. It needs SeaweedFS's `weed` in PATH; conda-forge has it.
+# test: soak seconds=900
+# Follows docs/guide/s3.md on a real S3 server, with its profile and its policy. `tools/deps soak` installs SeaweedFS.
 . "$(dirname "$0")/lib.sh"
-command -v weed >/dev/null || { echo "skipped: no weed in PATH" && exit 0; }
+weed=$(sh tools/deps seaweedfs) || { echo "skipped: SeaweedFS is missing" && exit 0; }
+guide() { awk -v fence="\`\`\`$1" '/^```/ { is_in = $0 == fence; next } is_in' docs/guide/s3.md; }
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "up"
 rm -f "$port_lock" && reserve_ports # ten more, for the store
-unset AWS_ENDPOINT_URL_S3 AWS_SESSION_TOKEN
+for name in $(env | sed -n 's/^\(AWS_[A-Z0-9_]*\)=.*/\1/p'); do unset "$name"; done
 export AWS_ENDPOINT_URL="http://127.0.0.1:$P" AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=secret AWS_REGION=us-east-1
-export no_proxy='*'
-mkdir "$T/weed"
-echo '{"identities": [{"name": "test", "credentials": [{"accessKey": "key", "secretKey": "secret"}],
-    "actions": ["Admin", "Read", "Write", "List"]}]}' >"$T/weed/s3.json"
-weed -logtostderr server -dir "$T/weed" -ip 127.0.0.1 -ip.bind 127.0.0.1 -master.telemetry=false -master.peers none \
+export no_proxy='*' AWS_CONFIG_FILE="$T/aws.config" AWS_SHARED_CREDENTIALS_FILE="$T/none"
+mkdir "$T/weed" "$T/bin"
+jq -n '{identities: [("key", "kvd", "keeper", "reader") |
+    {name: ., credentials: [{accessKey: ., secretKey: "secret"}], actions: [select(. == "key") | "Admin"]}]}' >"$T/weed/s3.json"
+"$weed" -logtostderr server -dir "$T/weed" -ip 127.0.0.1 -ip.bind 127.0.0.1 -master.telemetry=false -master.peers none \
+    -volume.max 100 \
     -master.volumeSizeLimitMB 100 -s3 -s3.config "$T/weed/s3.json" -s3.port.iceberg 0 \
     -s3.port "$P" -s3.port.grpc $((P + 1)) -master.port $((P + 2)) -master.port.grpc $((P + 3)) \
     -volume.port $((P + 4)) -volume.port.grpc $((P + 5)) -filer.port $((P + 6)) -filer.port.grpc $((P + 7)) \
@@ -50,3 +52,42 @@ kvctl keyspace drop copy --yes copy >/dev/null || die "drop"
 kvctl backup restore s3://bucket/archive --key-file "$T/key" --at "$moment" --keyspace copy || die "restore a moment"
 expect "the last write before the drop is back" word "$(kvctl get last --keyspace copy)"
 kvctl backup verify s3://bucket/archive --key-file "$T/key" || die "verify the archive"
+kvctl backup unfollow >/dev/null || die "unfollow"
+
+s3 -H 'x-amz-bucket-object-lock-enabled: true' "$AWS_ENDPOINT_URL/backups" || die "cannot make the guide's bucket"
+s3 "$AWS_ENDPOINT_URL/backups?object-lock=" -H 'Content-Type: application/xml' -d '<ObjectLockConfiguration>
+    <ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days>
+    </DefaultRetention></Rule></ObjectLockConfiguration>' || die "cannot lock the bucket"
+# The user `kvd` has the guide's policy, `keeper` may not delete, and `reader` may only list and read.
+guide json | jq '.Statement |= ({kvd: ., keeper: .[:2], reader: (.[:2] | .[1].Action = ["s3:GetObject"])} |
+    [to_entries[] | .value[] + {Principal: ["arn:aws:iam::*:user/" + .key]}])' >"$T/policy" || die "the guide's policy"
+s3 "$AWS_ENDPOINT_URL/backups?policy=" -H 'Content-Type: application/json' -d "@$T/policy" || die "the policy is refused"
+guide ini >"$AWS_CONFIG_FILE"
+printf '#!/bin/sh\necho %s\n' "'{\"Version\": 1, \"AccessKeyId\": \"kvd\", \"SecretAccessKey\": \"secret\"}'" >"$T/bin/aws"
+printf '#!/bin/sh\nexec "%s" --cluster "%s" "$@"\n' "$(realpath "$B/kvctl")" "$T/c/cluster.json" >"$T/bin/kvctl"
+chmod +x "$T/bin/aws" "$T/bin/kvctl"
+guide sh | sed "s|https://s3.example.com|$AWS_ENDPOINT_URL|" >"$T/guide.sh"
+grep -q "^export AWS_ENDPOINT_URL=$AWS_ENDPOINT_URL " "$T/guide.sh" || die "the guide names no server to replace"
+AWS_ACCESS_KEY_ID='' AWS_SECRET_ACCESS_KEY='' PATH="$T/bin:$PATH" sh -e "$T/guide.sh" || die "the guide's commands"
+expect "the guide restores the keys" "$(kvctl get row7)" "$(kvctl get row7 --keyspace monday)"
+
+archive_as() { # USER; until its archive has a new write, and it has combined the first chunks
+    AWS_ACCESS_KEY_ID=$1 "$B/kvctl" --cluster "$T/c/cluster.json" backup follow "s3://backups/$1" 2>"$T/$1.log" &
+    archiver=$!
+    started="$started $archiver"
+    until_ok 300 writes_until_packed "$1" || die "$1 combines no chunks: $(cat "$T/$1.log")"
+    kvctl put last "$1" >/dev/null && sleep 3 && kvctl backup unfollow >/dev/null
+    wait "$archiver"
+    AWS_ACCESS_KEY_ID=reader "$B/kvctl" --cluster "$T/c/cluster.json" backup restore "s3://backups/$1" \
+        --keyspace default --as "$1" 2>"$T/restore.log" || die "restore: $(cat "$T/restore.log")"
+    grep -q 'without a lease' "$T/restore.log" || die "a reader is not told that it has no lease"
+    expect "the archive of $1 has the last write" "$1" "$(kvctl get last --keyspace "$1")"
+    AWS_ACCESS_KEY_ID=reader "$B/kvctl" backup verify "s3://backups/$1" || die "verify"
+}
+objects() { "$B/dest_check" "s3://backups/$1" list; }
+writes_until_packed() { kvctl incr ticks && objects "$1" | grep -q '^packs/'; }
+archive_as kvd
+objects kvd | grep -q 'log/000000000150' && die "a combined chunk stays"
+archive_as keeper
+objects keeper | grep -q 'log/000000000001' || die "a chunk is deleted without the right"
+grep -q 'refuses deletions' "$T/keeper.log" || die "the archiver does not say that it cannot delete"

@@ -98,7 +98,8 @@ class Handler(BaseHTTPRequestHandler):
         if time.time() > self.expiry:
             self.server.expired += 1
             return self.refuse(400, "ExpiredToken")
-        if self.command == "PUT" and base64.b64decode(self.headers["Content-MD5"] or "") != hashlib.md5(self.body).digest():
+        checksum = base64.b64decode(self.headers.get("Content-MD5", ""))
+        if self.command == "PUT" and checksum != hashlib.md5(self.body).digest():
             return self.refuse(400, "InvalidRequest", "Content-MD5 is missing or wrong")
         if self.server.delay:
             began = time.monotonic()
@@ -120,8 +121,8 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Store(ThreadingHTTPServer):
-    """`fault` gets each request first, and returns whether it has dealt with it. `sessions` has the secret, the token and
-    the expiry of each temporary key. With a `delay`, `times` has when each request began and ended."""
+    """`fault` gets each request first, and returns whether it has dealt with it. `sessions` has the secret, token
+    and expiry of each temporary key. With a `delay`, `times` has when each request began and ended."""
     request_queue_size = 64
 
     def __init__(self, certificate=None):

@@ -26,6 +26,7 @@ import failover
 import followers
 import node
 import rates
+import s3
 import targets
 import web
 import width
@@ -34,7 +35,8 @@ from systems import BUILD, ROOT, Failure
 ROWS: dict[str, Callable[[], object]] = {
     "width": width.width, "targets": targets.targets, "restart": node.restart, "idle": node.idle,
     "elements": node.elements, "fields": node.fields, "cache": cache.cache, "ap": ap.ap, "http": web.http,
-    "migration": followers.migration, "archive": followers.archive, "failover": failover.failover}
+    "migration": followers.migration, "archive": followers.archive, "s3": s3.s3,
+    "failover": failover.failover}
 SECTIONS = {
     "million": "put1 put64 put256 get64 set1 set16 set64 rget1 rget16 rget64 rank mixed restart",
     "apps": " ".join(rates.APPS),
@@ -44,7 +46,7 @@ SECTIONS = {
 # What `all` runs: every part of docs/dev/benchmarks.md, with its command.
 BENCH = "tools/bench/bench.py"
 PARTS = {name: f"{BENCH} {name}"
-         for name in "million apps replicas idle collections cache ap http migration archive width".split()}
+         for name in "million apps replicas idle collections cache ap http migration archive s3 width".split()}
 PARTS |= {"pinned": f"LAYOUT=pinned {BENCH} apps", "ycsb": f"ROUNDS=1 {BENCH} ycsb",
           "ten-million": f"KEYS=10000000 SECONDS_PER_CELL=10 {BENCH} zipf16 set16 restart",
           "bounds": "bash tests/run.sh --mode bench failover quiet scale reshape zipf feed_load"}

@@ -65,6 +65,7 @@ struct pruning {
     struct session *session;
     uint32_t timeline;
     uint64_t before_ms;
+    const char *only_file; /* NULL: all */
     enum kv_err err;
 };
 
@@ -74,15 +75,20 @@ static void prune(void *argument, const char *name)
     struct ap_backup b;
     const char *file;
     if (p->err != KV_OK || !name_parse(name, &b, &file)) return;
+    if (p->only_file != NULL && strcmp(file, p->only_file) != 0) return;
     if (b.timeline < p->timeline || (b.timeline == p->timeline && b.time_ms < p->before_ms))
         p->err = archive_remove(&p->session->link, name);
 }
 
+/* The manifests go first, so that an interruption leaves no backup that lacks files. */
 enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest)
 {
     struct ap_backup kept;
     enum kv_err err = ap_backup_at(s, oldest->timeline, oldest->from_ms, &kept);
     struct pruning p = {.session = s, .timeline = oldest->timeline, .before_ms = kept.time_ms};
+    p.only_file = "manifest.json";
+    if (err == KV_OK) err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
+    p.only_file = NULL;
     if (err == KV_OK) err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
     return err == KV_OK ? p.err : err;
 }

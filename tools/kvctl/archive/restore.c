@@ -122,6 +122,26 @@ void archive_lag_tell(const struct kvctl *k, const struct replay *replay, const 
                   moment_text(moment_ms).text);
 }
 
+/* Takes the keyspaces that the base omits out of the list. Returns EXIT_NO_QUORUM if one of them was wanted among
+ * others, and EXIT_CONDITION if it was the only one. */
+static int omitted_remove(const struct kvctl *k, const struct replay *replay, const char *only,
+                          struct kv_keyspace *list, uint32_t *count)
+{
+    int code = EXIT_OK;
+    for (uint32_t i = *count; i-- > 0;) {
+        if (!replay_omits(replay, list[i].id)) continue;
+        if (only == NULL || kv_slice_eq(list[i].name, kv_str(only))) {
+            kvctl_say(k,
+                      "keyspace %.*s was unavailable when the base was taken, so it is not restored; next: restore it "
+                      "--at a moment of another range of kvctl backup list",
+                      NAME(&list[i]));
+            code = only == NULL ? EXIT_NO_QUORUM : EXIT_CONDITION;
+        }
+        memmove(list + i, list + i + 1, (--*count - i) * sizeof *list);
+    }
+    return code;
+}
+
 /* ---- to one moment ---- */
 
 struct job {
@@ -267,6 +287,8 @@ static int restore_at(struct job *j, const struct args *a)
     struct lease *lease = lease_take(s, a);
     int code = plan(j, args_get(a, "at"));
     enum kv_err err = code == EXIT_OK ? replay_keyspaces(&j->replay, &arena, &list, &count) : KV_OK;
+    int omission = code == EXIT_OK && err == KV_OK ? omitted_remove(s->k, &j->replay, r.only, list, &count) : EXIT_OK;
+    if (omission == EXIT_CONDITION) code = omission;
     if (err != KV_OK) code = session_fail(s, err);
     if (code == EXIT_OK) code = keyspaces_check(j, a, list, count, &arena);
     if (code == EXIT_OK) code = archive_describe(s, &j->replay, &r, list, count, &ap);
@@ -277,7 +299,7 @@ static int restore_at(struct job *j, const struct args *a)
     backup_dir_close(&r.dir);
     kv_arena_free(&r.arena);
     kv_arena_free(&arena);
-    return code;
+    return code == EXIT_OK ? omission : code;
 }
 
 int archive_restore(struct kvctl *k, const struct args *a, struct dest *dest)

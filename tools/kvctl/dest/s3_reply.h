@@ -17,7 +17,7 @@ struct s3_reply {
     struct kv_buf list;
 };
 
-/* Anything that is not an error of S3 or a page, whole and well-formed, is S3_REPLY_OTHER. Free the reply in any case. */
+/* Anything but a whole and well-formed error of S3 or page is S3_REPLY_OTHER. Free the reply in any case. */
 void s3_reply_parse(struct s3_reply *r, struct kv_slice body);
 void s3_reply_free(struct s3_reply *r);
 #endif

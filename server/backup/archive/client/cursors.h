@@ -5,9 +5,9 @@
 /* Where an archiver stands in the stream of each partition. The cursors of a keyspace tile its range, and one moves on
  * to a successor only when all predecessors of that have been read to their ends.
  *
- * A keyspace whose streams could not be opened yet is *pending*: it has one cursor, of epoch 0, and lags like any other.
- * One that is unavailable before the generation has a base is *omitted*: it has no cursor, and none of the generation's
- * moments holds it. */
+ * A keyspace whose streams could not be opened yet is *pending*: it has one cursor, of epoch 0, and can lag like any
+ * other. A keyspace that is unavailable before the generation has a base is *omitted*: it has no cursor, and none of
+ * the generation's moments holds it. */
 struct archive_cursor {
     struct kv_key from, to;
     uint32_t epoch;
