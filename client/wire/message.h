@@ -70,6 +70,9 @@ static inline int kv_version_cmp(struct kv_version a, struct kv_version b)
     return a.index < b.index ? -1 : a.index > b.index;
 }
 
+/* Which earlier requests of its connection a request must not overtake (server/request/order.h). */
+enum kv_order { KV_ORDER_NONE, KV_ORDER_CONNECTION, KV_ORDER_PARTITION };
+
 struct kv_request {
     /* One line of memory: what each is asked on its way. */
     uint64_t id; /* chosen by the sender, returned in the reply */
@@ -81,23 +84,25 @@ struct kv_request {
     uint64_t sequence; /* 0 = no idempotency key */
     uint8_t client[KV_CLIENT_BYTES];
     uint32_t hops;
-    uint32_t line; /* see `round` */
+    union {
+        uint32_t predecessor_gap; /* Forwarded: it follows the request whose id is so much lower; 0: it follows none. */
+        uint32_t line;            /* With `round`: the partition whose writes keep their order. */
+    };
 
     bool wants_receipt : 1; /* CP keyspaces fill kv_reply.quorum only on request */
     bool pinned : 1;        /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
     bool is_poll : 1;       /* a pop, sent for the first time, and alone on its connection until it ends */
     bool expects_empty : 1; /* not on the wire: such a pop, and the one before it found nothing */
-    bool is_pipelined : 1;  /* not on the wire: it joins its connection's sequence, even in one partition */
+    bool is_pipelined : 1;  /* not on the wire: it runs in a batch, even in one partition */
     bool is_logged : 1;     /* not on the wire: a read that keeps its place among writes, as if it were one */
-    bool follows_failure : 1;          /* not on the wire: an earlier write of its round has failed */
+    bool is_read_only : 1;  /* Not on the wire: it is an EXEC without writes. */
+    bool is_unbatched : 1;  /* Not on the wire: it is never batched or logged for the sake of its pipeline. */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
-    uint8_t stream; /* hash of the client connection, whose writes keep their order behind a lock; 0: none */
+    uint8_t order; /* enum kv_order */
     uint32_t partition, range_epoch;
     uint32_t bounded_ms;
     uint32_t deadline_ms; /* time left; 0 = the node's default */
-    /* Writes that a node forwards: what is refused of a round of a line keeps all behind it in that
-     * round from being taken, or a later write could overtake an earlier one that has to be sent again. */
-    uint32_t round; /* from 1, 0 = in no line; `line`: its partition */
+    uint32_t round;       /* Only a node of 0.4.0 sends it (server/request/order_link.c). */
     /* Not on the wire: */
     bool roams;        /* it came from a client that asks another node when this one cannot help */
     bool led_only;     /* of all keys only those of partitions that this node leads */

@@ -59,11 +59,8 @@ void kv_request_encode(const struct kv_request *r, struct kv_buf *out)
     m.hops = r->hops;
     m.has_bounded_ms = r->bounded_ms != 0;
     m.bounded_ms = r->bounded_ms;
-    m.has_line = m.has_round = r->round != 0;
-    m.line = r->line;
-    m.round = r->round;
-    m.has_stream = r->stream != 0;
-    m.stream = r->stream;
+    m.has_predecessor_gap = r->order != KV_ORDER_NONE;
+    m.predecessor_gap = r->predecessor_gap;
     m.has_read_quorum = r->read_quorum != 0;
     m.read_quorum = r->read_quorum;
     m.has_write_quorum = r->write_quorum != 0;
@@ -111,9 +108,9 @@ enum kv_err kv_request_decode_clock(struct kv_slice bytes, struct kv_arena *aren
         .bounded_ms = m->bounded_ms,
         .deadline_ms = m->deadline_ms,
         .hops = m->hops,
-        .line = m->round != 0 ? m->line : 0,
+        .predecessor_gap = m->round != 0 ? m->line : m->predecessor_gap,
         .round = m->round,
-        .stream = (uint8_t)m->stream,
+        .order = m->has_predecessor_gap || m->round != 0 ? KV_ORDER_CONNECTION : KV_ORDER_NONE,
         .read_quorum = (uint8_t)m->read_quorum,
         .write_quorum = (uint8_t)m->write_quorum,
         .wants_receipt = m->wants_receipt,

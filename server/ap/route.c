@@ -154,7 +154,6 @@ void quorum_route(struct request *r, const struct kv_key_rule *rule)
         request_park(r, KV_MS(CLOCK_WAIT_MS)); /* its stamp would be one node's word */
         return;
     }
-    r->stands = false; /* there is no log whose order to keep */
     r->is_unrepeatable = r->is_write;
     if (!is_ap) {
         refuse_in_cp(r);

@@ -203,40 +203,6 @@ static bool is_overtaken(const struct worker *w, const struct partition *p)
     return p->replica == NULL && has_later_owners(w, range_of(p), p->told->range_epoch, map_descriptor);
 }
 
-static void fence(struct worker *w, struct partition *p)
-{
-    p->line.is_fenced = w->map->has_fences = !MUTANT(map_without_fences);
-    worker_turn(w);
-}
-
-static bool begins_before_end_of(const struct partition *p, const struct partition *other)
-{
-    return range_of(other).to.size == 0 || kv_slice_cmp(range_of(p).from, range_of(other).to) < 0;
-}
-
-static bool is_superseded(const struct worker *w, uint32_t index)
-{
-    struct partition **ranges = w->map->ranges;
-    const struct partition *p = ranges[index], *owner = map_find(w, range_of(p).from);
-    for (uint32_t i = index + 1; i < w->map->range_count && begins_before_end_of(ranges[i], p); i++)
-        if (ranges[i]->keyspace == p->keyspace && ranges[i]->range_epoch > p->range_epoch) return true;
-    return owner != NULL && owner->range_epoch > p->range_epoch;
-}
-
-/* A new owner may be announced before the former one says that its range has shrunk. */
-static void fence_former_owners(struct worker *w)
-{
-    struct partition **ranges = w->map->ranges;
-    for (uint32_t i = 0; w->map->has_fences && i < w->map->range_count; i++) {
-        struct partition *p = ranges[i];
-        p->line.is_superseded = p->replica != NULL && p->replica->ops->leads(p->replica) && is_superseded(w, i);
-        if (p->line.is_superseded) fence(w, p);
-        for (uint32_t j = 0; p->line.sent.count > 0 && !p->line.is_fenced && j < w->map->range_count; j++)
-            if (ranges[j]->line.is_fenced && begins_before_end_of(p, ranges[j]) && begins_before_end_of(ranges[j], p))
-                fence(w, p);
-    }
-}
-
 /* Else they would pile up behind merges, until map_find() does not look far enough back any more. */
 static void forget_overtaken(struct worker *w)
 {
@@ -254,7 +220,6 @@ static void forget_overtaken(struct worker *w)
             p->told = NULL;
             p->range_epoch = 0;
             p->has_ended = true;
-            fence(w, p);
         }
     }
 }
@@ -262,6 +227,7 @@ static void forget_overtaken(struct worker *w)
 void map_settle(struct worker *w)
 {
     w->map->is_stale = false;
+    w->map->generation++;
     w->observer->before_remap(w);
     struct partition **ranges = realloc(w->map->ranges, (w->map->partitions.count + 1) * sizeof *ranges);
     if (ranges == NULL) abort(); /* nothing could be found any more; the log replays all of it */
@@ -275,7 +241,6 @@ void map_settle(struct worker *w)
     while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
         struct partition *p = v;
         const struct descriptor *d = map_descriptor(p);
-        if (p->range_epoch != (d == NULL ? 0 : d->range_epoch)) fence(w, p);
         p->range_epoch = 0;
         if (d == NULL) continue;
         p->keyspace = d->keyspace;
@@ -284,7 +249,6 @@ void map_settle(struct worker *w)
     }
     qsort(ranges, w->map->range_count, sizeof *ranges, range_order);
     forget_overtaken(w);
-    fence_former_owners(w);
     for (uint32_t i = 0; i < w->map->range_count; i++) {
         struct partition *p = ranges[i];
         const struct descriptor *d = map_descriptor(p);

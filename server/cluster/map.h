@@ -9,19 +9,6 @@
  * is committed, but may be outdated: a request that it sends astray is refused there and routed again. So the map never
  * proves that a node holds no replica; ownership.h does. */
 
-/* A partition's writes are taken in the order they came, also those that have to wait or be sent again (request_route.c). */
-struct line {
-    bool is_held;           /* an earlier write is parked: later ones park behind it */
-    bool is_fenced;         /* keys have come or gone: nothing is sent until request_lift_fences() */
-    bool is_superseded;     /* its leader here has yet to apply a change that gave keys a later owner */
-    struct sent_writes {    /* forwarded writes under way, all to the same node */
-        uint32_t count, to;
-        uint32_t round;  /* kv_request.round, less one */
-        bool is_refused; /* one came back: nothing is sent until all have */
-    } sent;
-    uint64_t blocked_walk; /* the walk over open requests that met a parked write */
-};
-
 struct load_asked { /* for a split or a merge */
     uint64_t ns;    /* when it last was; 0: never */
     uint32_t times; /* and how often, to no avail: what is done makes another range */
@@ -68,7 +55,6 @@ struct partition { /* what each request looks at comes first, in one line of the
     struct request **collected_end; /* where the next one is linked */
     struct replica *replica;        /* the replica here; NULL: none */
     uint32_t keyspace, range_epoch; /* of its descriptor, as of the last map_settle(); range_epoch 0: it has none */
-    struct line line;
 
     struct descriptor *told;  /* without one, or newer than that: as its leader last told; NULL: never. Owned */
     uint32_t leader;          /* likewise: its node; 0: unknown */
@@ -92,7 +78,7 @@ struct shard_map { /* worker.map */
     struct partition **ranges;                       /* all whose ranges are known, by their start */
     uint32_t range_count;
     bool is_stale; /* the above is to be made anew */
-    bool has_fences; /* line.is_fenced of any partition */
+    uint64_t generation; /* It counts the times that it was. */
 };
 
 struct replica *map_replica(const struct worker *w, uint32_t id); /* on this node; NULL: none */

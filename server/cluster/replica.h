@@ -27,8 +27,6 @@ struct replica_ops {
     bool (*can_serve)(const struct replica *replica); /* reads below the linearizable level */
     enum obstacle (*obstacle)(const struct replica *replica);
     bool (*must_wait)(const struct replica *replica, enum kv_op op); /* frozen for a merge */
-    /* Proposed writes may still be routed again, as after a split: later writes must not overtake them. */
-    bool (*has_misrouted)(struct replica *replica);
     bool (*is_out_of_touch)(const struct replica *replica, uint64_t now_ns); /* with a quorum or a leader */
 
     bool (*refuse_leaderless)(struct replica *replica, struct request *r);  /* true: none will come; it is finished */

@@ -99,11 +99,13 @@ static void pump_dirty(struct worker *w)
  * tables of either are met at a stretch. */
 static void pump(struct worker *w)
 {
-    while (w->routing->collecting.count > 0 || !line_is_empty(&w->dirty) || !line_is_empty(&w->settling)) {
-        pump_dirty(w);
-        struct group *g = take_settling(w);
-        if (g != NULL) group_settle(g);
-    }
+    do {
+        while (w->routing->collecting.count > 0 || !line_is_empty(&w->dirty) || !line_is_empty(&w->settling)) {
+            pump_dirty(w);
+            struct group *g = take_settling(w);
+            if (g != NULL) group_settle(g);
+        }
+    } while (order_run(w));
     kv_arena_reset(&w->routing->turn_memory); /* nothing is collected any more */
 }
 
@@ -132,11 +134,11 @@ static void turn_run(struct worker *w, bool may_sync)
     worker_clock_forget(w);
     backpressure_step(w);
     if (w->map->is_stale) map_settle(w);
-    request_lift_fences(w);
     if (w->routing->woken) {
         w->routing->woken = false;
         request_tick(w, env_now_ns(w->env));
     }
+    (void)order_run(w);
     txn_run(w);
     if (is_large || !w->is_alone) { /* other members and the disk are at it while what they did before is applied */
         pump_dirty(w);
@@ -158,7 +160,7 @@ static void turn_run(struct worker *w, bool may_sync)
     w->idle_since_ns = env_now_ns(w->env);
     worker_clock_forget(w);
     if (feed_has_work(w) || blocking_has_work(w)) worker_turn(w);
-    if (txn_has_work(w)) worker_turn(w);
+    if (txn_has_work(w) || w->routing->ready != NULL) worker_turn(w);
     if (!line_is_empty(&w->dirty) || w->routing->collecting.count > 0 || w->routing->woken ||
         log_has_queued(store_log(w->store)))
         worker_turn(w);

@@ -27,6 +27,15 @@ static uint64_t during_failover(const struct request *r, uint64_t now_ns)
     return r->deadline_ns == DEADLINE_CANCELLED || r->deadline_ns > until_ns ? r->deadline_ns : until_ns;
 }
 
+/* A write that may have been applied must not be resent after its dedup record is gone. */
+static uint64_t behind_predecessor(const struct request *r, uint64_t now_ns)
+{
+    uint64_t until_ns = now_ns + request_timeout_ns(r);
+    bool is_forgotten = r->trace.started_ns != 0 && until_ns >= r->trace.started_ns + KV_MS(KV_REPEAT_MS_MAX);
+    if (r->deadline_ns == DEADLINE_CANCELLED || (is_forgotten && request_may_have_applied(r))) return r->deadline_ns;
+    return r->deadline_ns > until_ns ? r->deadline_ns : until_ns;
+}
+
 uint64_t deadline_after(const struct request *r, enum deadline_event event, uint64_t ns)
 {
     bool is_chosen = r->body.deadline_ms != 0;
@@ -37,6 +46,7 @@ uint64_t deadline_after(const struct request *r, enum deadline_event event, uint
     case DEADLINE_APPLY_BEGAN: return is_chosen || r->internal ? r->deadline_ns : ns + request_timeout_ns(r);
     case DEADLINE_LOCK_HELD: return is_chosen ? r->deadline_ns : after_lock_wait(r, ns);
     case DEADLINE_FAILOVER: return during_failover(r, ns);
+    case DEADLINE_QUEUED: return behind_predecessor(r, ns);
     case DEADLINE_KEY_USED: return earlier(r->deadline_ns, ns + KV_MS(KV_REPEAT_MS_MAX));
     case DEADLINE_AT: return ns;
     case DEADLINE_AT_LATEST: return earlier(r->deadline_ns, ns);

@@ -17,6 +17,7 @@ enum deadline_event {
     DEADLINE_APPLY_BEGAN, /* Its committed entry waited for memory. A client's default timeout begins anew. */
     DEADLINE_LOCK_HELD,   /* It waits for a lock that is held for long. A client's default timeout begins anew. */
     DEADLINE_FAILOVER,    /* It waits for a failover (patience.h), and keeps at least half of resp.deadline. */
+    DEADLINE_QUEUED,      /* It has a predecessor on its connection, so its time has not begun to run. */
     DEADLINE_KEY_USED,    /* Its idempotency key may get a dedup record now. The request must not outlive that. */
 
     /* These events come with a point in time, from code that schedules the request itself. */

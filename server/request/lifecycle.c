@@ -2,15 +2,16 @@
 
 #define TO(state) (1u << REQUEST_##state)
 
-/* A reply need not end a request. request_finish() may park it for a retry, hand it to the driver of large commands,
- * which suspends it, or delay the reply. */
-#define ON_REPLY (TO(PARKED) | TO(SUSPENDED) | TO(PACED) | TO(ENDED))
+/* A reply need not end a request. request_finish() may queue or park it for a retry, hand it to the driver of large
+ * commands, which suspends it, or delay the reply. */
+#define ON_REPLY (TO(QUEUED) | TO(PARKED) | TO(SUSPENDED) | TO(PACED) | TO(ENDED))
 
 const uint16_t request_transitions[REQUEST_ENDED + 1] = {
     [REQUEST_ROUTING] =
         TO(ROUTING) | TO(COLLECTED) | TO(PROPOSED) | TO(READING) | TO(FORWARDED) | TO(AWAITING) | ON_REPLY,
-    [REQUEST_PARKED] = TO(ROUTING) | TO(PARKED) | TO(ENDED),
-    [REQUEST_COLLECTED] = TO(ROUTING) | TO(PARKED) | TO(ENDED),
+    [REQUEST_QUEUED] = TO(ROUTING) | TO(QUEUED) | TO(PARKED) | TO(ENDED),
+    [REQUEST_PARKED] = TO(ROUTING) | TO(QUEUED) | TO(PARKED) | TO(ENDED),
+    [REQUEST_COLLECTED] = TO(ROUTING) | TO(QUEUED) | TO(PARKED) | TO(ENDED),
     [REQUEST_PROPOSED] = TO(ROUTING) | ON_REPLY,
     /* A read may wait again, for a clock entry. A follower passes a read that it cannot serve to the leader. */
     [REQUEST_READING] = TO(ROUTING) | TO(READING) | TO(FORWARDED) | ON_REPLY,

@@ -14,6 +14,7 @@
  *     puts the request in doubt, and no later refusal removes that doubt. */
 enum request_state : uint8_t {
     REQUEST_ROUTING,   /* The request is in no queue; the running code has it. */
+    REQUEST_QUEUED,    /* It waits for an earlier request of its connection (order.h). */
     REQUEST_PARKED,    /* It waits until it is routed again, usually for a leader. */
     REQUEST_COLLECTED, /* It waits with its partition's other writes for the end of the event-loop iteration. */
     REQUEST_PROPOSED,  /* It waits until its log entry is applied. */

@@ -4,7 +4,6 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/core/archive_clock.h"
-#include "server/request/lines.h"
 #include "server/request/request.h"
 
 /* Requests that another node is asked for, and what comes back for them. */
@@ -25,11 +24,6 @@ void peer_forwards_park(struct worker *w, uint32_t node)
         if (r->is_write) request_doubt(r);
         session_settle(r, false);
         if (request_is_anywhere(r)) kv_choice_forgotten(&forwards->choice);
-        if (r->is_in_line && !MUTANT(resend_outlives_timeout)) {
-            request_update_deadline(r, DEADLINE_AT_LATEST, r->resend_ns);
-            r->has_lost_link = true;
-        }
-        request_returned(r, false);
         if (kv_op_has(r->body.op, KV_CMD_NO_RESEND)) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
         else if (r->is_unrepeatable) request_fail(r, KV_UNAVAILABLE, "the link to the coordinating node broke");
         else request_park(r, KV_MS(20));
@@ -55,8 +49,15 @@ static void leader_doubted(const struct worker *w, uint32_t node, uint32_t parti
 static void wait_for_lock(struct request *r)
 {
     if (!request_prolong(r)) request_send_back_to_wait(r);
-    else if (r->deadline_ns > env_now_ns(r->w->env) + KV_MS(2 * LINES_TIMEOUT_MS)) request_park(r, KV_MS(5));
-    else request_fail(r, KV_BUSY, LINES_LOCKED_WHY);
+    else if (r->deadline_ns > env_now_ns(r->w->env) + KV_MS(2 * REQUEST_REPLY_MARGIN_MS)) request_park(r, KV_MS(5));
+    else request_fail(r, KV_BUSY, REQUEST_LOCKED_WHY);
+}
+
+/* The request may have been refused only because of its predecessor, so it needs no pause, and its time begins anew. */
+static void requeue(struct request *r)
+{
+    if (r->patient_ns != 0) request_update_deadline(r, DEADLINE_QUEUED, env_now_ns(r->w->env));
+    order_wait(r);
 }
 
 static void answered(struct worker *w, uint32_t node, struct request *r, struct kv_reply *reply)
@@ -64,13 +65,14 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
     bool refuses = peer_refuses(reply);
     session_settle(r, reply->applied != KV_APPLIED_MAYBE);
     r->wants_leader = r->wants_leader || (refuses && request_is_anywhere(r));
-    request_returned(r, refuses);
+    if (r->order.after != NULL && !order_has_succeeded(r, reply)) order_recall_successors(r);
     if (refuses) leader_doubted(w, node, r->partition);
-    if (refuses && r->stands) request_attempt_refused(r);
+    if (refuses && r->is_write) request_attempt_refused(r);
     bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* who named the partition asks again by itself */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
         if (reply_says_to_wait(reply)) wait_for_lock(r);
+        else if (r->body.predecessor_gap != 0) requeue(r);
         else request_park(r, KV_MS(5));
         worker_turn(w);
         return;
@@ -116,22 +118,19 @@ static uint64_t flow_of(const struct request *r)
     return flow_id(FLOW_REQUESTS, r->partition);
 }
 
-/* How long a request with that much time surely does not time out at the receiver. */
-static uint64_t before_timeout_ns(uint64_t left_ns)
-{
-    enum { DRIFT_SHARE = 64 };
-    uint64_t margin_ns = KV_MS(LINES_TIMEOUT_MS + REQUEST_DEADLINES_MS + NODE_TICK_MS) + left_ns / DRIFT_SHARE;
-    return left_ns > margin_ns ? left_ns - margin_ns : 0;
-}
-
 enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
 {
     struct flows *flows = peer_flows_with_room(p, node);
     if (flows == NULL) return KV_UNAVAILABLE;
     struct peer_forwards *forwards = peer_forwards(p, node);
     uint64_t now = env_now_ns(r->w->env), round_trip_ns = peer_round_trip_ns(p, node);
+    uint64_t id = ++forwards->last_id;
+    bool follows = r->order.may_overlap && r->order.before != NULL;
+    r->body.predecessor_gap = follows ? (uint32_t)(id - r->order.before->context) : 0;
+    r->order.follows_failure = false;
     struct kv_request body = r->body;
-    body.id = ++forwards->last_id;
+    body.id = id;
+    body.order = r->order.may_overlap ? KV_ORDER_CONNECTION : KV_ORDER_NONE;
     body.hops = r->body.hops + 1;
     body.is_poll = body.is_poll && (!request_may_have_applied(r) || MUTANT(poll_resent_unlogged));
     uint64_t left_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
@@ -147,7 +146,6 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     flows_send(flows, flow_of(r), frame.data[0], kv_slice(frame.data + 1, frame.size - 1), now);
     if (r->is_write) {
         if (!request_may_have_applied(r)) request_update_deadline(r, DEADLINE_KEY_USED, now);
-        r->resend_ns = now + before_timeout_ns(left_ns);
         request_attempt_began(r);
     }
     if (request_is_anywhere(r)) {

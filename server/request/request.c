@@ -9,12 +9,12 @@
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
 #include "server/request/led_slots.h"
-#include "server/request/lines.h"
 #include "server/request/pace.h"
 
 /* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
  * appears or its deadline passes. Where it goes: request_impl.h. */
 enum { UNWOKEN_MS = 500 };  /* one that waits for request_wake() looks for itself after this */
+#define SHARED_BUSY_WHY "an earlier command of this connection waited in vain for the same key or partition"
 
 struct request *request_make(struct worker *w)
 {
@@ -66,6 +66,7 @@ void request_suspend(struct request *r, void *holder, void (*abandon)(struct req
 {
     assert(holder != NULL);
     request_enter(r, REQUEST_SUSPENDED);
+    r->order.place = ORDER_NOWHERE;
     r->holder = holder;
     r->abandon = abandon;
 }
@@ -105,13 +106,13 @@ static void tell_observers(struct request *r, struct kv_reply *reply)
 bool request_is_patient_still(const struct request *r)
 {
     if (keyspaces_is_ap(r->w, r->body.keyspace)) return patience_was_paused(r->w, r->patient_ns);
-    bool is_at_partition = r->state != REQUEST_SUSPENDED && r->state != REQUEST_ROUTING;
+    bool is_at_partition = r->state != REQUEST_SUSPENDED && r->state != REQUEST_ROUTING && r->state != REQUEST_QUEUED;
     const struct partition *p = is_at_partition ? map_get(r->w, r->partition) : NULL;
     return patience_lasts(r->w, p != NULL && !p->has_ended ? p : NULL, r->patient_ns);
 }
 
 /* A patient request may time out where its deadline cannot be moved: on another node, or in a subrequest. If that left
- * no effect, it is routed again, unless a later write of its connection may have overtaken it. */
+ * no effect, it is routed again. That is not safe for a member of a batch, which may have committed its successors. */
 static bool restarts(struct request *r, const struct kv_reply *reply)
 {
     enum { RESTART_MS = 20 };
@@ -120,8 +121,8 @@ static bool restarts(struct request *r, const struct kv_reply *reply)
     bool is_timeout = reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY;
     if (!is_timeout || now_ns < r->patient_ns + half_ns || reply->applied != KV_APPLIED_NO) return false;
     bool keeps_order = r->is_write || r->body.is_pipelined;
-    if (keeps_order && (request_may_have_applied(r) || !r->outlasts_elections || w->routing->owner_has_others(r)))
-        return false;
+    if (keeps_order && (request_may_have_applied(r) || !r->outlasts_elections)) return false;
+    if (keeps_order && r->order.batch_turn != 0 && !order_is_last(r)) return false;
     if (r->is_large || r->is_admitted || r->body.hops > 0 || (r->memory == NULL && r->body.arg_count > 0)) return false;
     if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A || w->handlers[r->body.op].start != NULL) return false;
     bool has_failed_in_parts = r->state == REQUEST_ROUTING; /* which have had their own patience */
@@ -136,15 +137,15 @@ void request_finish(struct request *r, struct kv_reply *reply)
     struct worker *w = r->w;
     assert(r->state != REQUEST_SUSPENDED);
     if (reply->err == KV_TOO_BIG && w->routers->too_big(r, reply)) return;
+    if ((r->order.only_reads || r->body.is_logged) && r->order.connection != NULL && order_repeats_read(r, reply))
+        return;
     if (reply->err != KV_OK && r->patient_ns != 0 && restarts(r, reply)) return;
     if (reply->applied == KV_APPLIED_YES) request_advance(r, REQUEST_DECIDED);
     /* Its sender then asks another node. */
     if (reply->err == KV_POISONED && reply->applied == KV_APPLIED_NO && w->poisoned && r->body.hops > 0)
         reply->err = KV_NOT_LEADER;
-    bool breaks_line = lines_is_failure(&r->body, reply);
-    if (breaks_line) lines_fail(r, reply);
-    /* Neither is held, since later writes of its line would be taken meanwhile. */
-    if (r->is_admitted && (breaks_line || peer_refuses(reply))) pace_excuse(r);
+    if (r->order.connection != NULL) order_leave(r, reply);
+    if (r->is_admitted && peer_refuses(reply)) pace_excuse(r);
     if (r->is_admitted && pace_hold(r, reply)) return;
     if (w->routing->backpressure.is_on && backpressure_delay(r, reply)) return;
     request_enter(r, REQUEST_ENDED);
@@ -172,7 +173,7 @@ void request_fail(struct request *r, enum kv_err err, const char *detail)
                              .applied = maybe ? KV_APPLIED_MAYBE : KV_APPLIED_NO,
                              .phase = r->phase,
                              .node = r->w->node_id,
-                             .partition = r->body.line != 0 ? r->body.line : r->partition, /* as who sent it in line calls it */
+                             .partition = r->partition,
                              .leader = p != NULL && err != KV_NO_LEADER ? map_leader(p) : 0,
                              .retry_after_ms = err == KV_BUSY ? 20 : 0,
                              .detail = detail != NULL ? kv_str(detail) : kv_slice(NULL, 0)};
@@ -236,11 +237,6 @@ void request_park(struct request *r, uint64_t delay_ns)
         return;
     }
     if (!request_own(r)) return;
-    struct partition *p = r->stands ? map_get(r->w, r->partition) : NULL;
-    if (p != NULL) {
-        p->line.is_held = true;
-        p->line.blocked_walk = r->w->routing->walk;
-    }
     request_enter(r, REQUEST_PARKED);
     r->w->routing->has_parked = true;
     r->phase = KV_PHASE_WAIT_LEADER;
@@ -260,7 +256,7 @@ void request_send_back_to_wait(struct request *r)
                              .applied = request_applied(r),
                              .phase = KV_PHASE_ROUTE,
                              .node = r->w->node_id,
-                             .partition = r->body.line != 0 ? r->body.line : r->partition,
+                             .partition = r->partition,
                              .leader = r->w->node_id,
                              .retry_after_ms = 1};
     request_finish(r, &reply);
@@ -280,13 +276,22 @@ static void unqueue(struct request *r)
     struct replica *replica = map_replica(r->w, r->partition);
     bool has_begun = r->state == REQUEST_FORWARDED || r->state == REQUEST_SUSPENDED;
     if (has_begun && is_administration(r->body.op)) request_doubt(r);
-    if (r->state == REQUEST_FORWARDED) {
-        peer_forget(r->w->peers, r);
-        request_returned(r, false);
-    }
+    if (r->state == REQUEST_FORWARDED) peer_forget(r->w->peers, r);
     if (r->state == REQUEST_SUSPENDED) request_abandon(r, r->holder);
     if (r->state == REQUEST_COLLECTED) request_uncollect(r);
     if (replica != NULL) replica->ops->cancel(replica, r);
+}
+
+/* A forwarded request that has only waited for its predecessor goes back to its origin, where its time begins anew. */
+static void expire(struct request *r)
+{
+    enum request_state state = r->state;
+    enum kv_err shared_err = (enum kv_err)r->order.shared_err;
+    unqueue(r);
+    if (state == REQUEST_QUEUED && r->body.hops > 0) request_park(r, 0);
+    else if (shared_err != KV_OK) request_fail(r, shared_err, shared_err == KV_BUSY ? SHARED_BUSY_WHY : NULL);
+    else if (state == REQUEST_PARKED) expire_parked(r);
+    else request_fail(r, KV_UNAVAILABLE, NULL);
 }
 
 static bool waits_for_peers(const struct request *r)
@@ -302,17 +307,6 @@ void request_wake(struct worker *w)
     worker_turn(w);
 }
 
-static void lines_clear(struct worker *w)
-{
-    uint32_t cursor = 0;
-    uint64_t id;
-    void *v;
-    while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {
-        struct line *l = &((struct partition *)v)->line;
-        l->is_held = l->is_held && l->blocked_walk == w->routing->walk;
-    }
-}
-
 /* While data waits for a slow link, the clock stands still for the requests that may be behind it. Not for one whose
  * client has chosen the deadline, nor for one that could then outlive its dedup record. */
 static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t now_ns)
@@ -320,7 +314,7 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     enum { ALLOWANCE_MS_MAX = 45000, BRIEF_MS = 60000 };
     bool is_clients = r->trace.started_ns != 0;
     if (is_clients && (r->body.deadline_ms != 0 || now_ns > r->trace.started_ns + KV_MS(BRIEF_MS))) return;
-    if (r->deadline_ns > now_ns + KV_MS(BRIEF_MS) || r->allowed_ms >= ALLOWANCE_MS_MAX || r->has_lost_link) return;
+    if (r->deadline_ns > now_ns + KV_MS(BRIEF_MS) || r->allowed_ms >= ALLOWANCE_MS_MAX) return;
     const struct replica *replica = r->state == REQUEST_PROPOSED ? map_replica(r->w, r->partition) : NULL;
     bool replicates = replica != NULL && replica->ops->leads(replica);
     if (!replicates && r->state != REQUEST_FORWARDED && r->state != REQUEST_SUSPENDED) return;
@@ -328,18 +322,15 @@ static void allow_for_slow_link(struct request *r, uint16_t passed_ms, uint64_t 
     request_update_deadline(r, DEADLINE_EXTENDED, KV_MS(passed_ms));
 }
 
-/* A write that is resent late could fall behind a later one of its connection (lines.h), so it must be the only one. */
 static void allow_for_failure(struct request *r, uint64_t now_ns)
 {
     if (deadline_after(r, DEADLINE_FAILOVER, now_ns) == r->deadline_ns) return;
-    if (r->has_lost_link && r->outlasts_elections && r->w->routing->owner_has_others(r)) return;
     if (request_is_patient_still(r)) request_update_deadline(r, DEADLINE_FAILOVER, now_ns);
 }
 
 void request_tick(struct worker *w, uint64_t now_ns)
 {
     led_slots_tick(w, now_ns);
-    request_lift_fences(w);
     patience_tick(w, now_ns);
     if (!w->routing->has_parked && now_ns < w->routing->deadlines_ns) return;
     uint64_t passed_ms =
@@ -347,32 +338,26 @@ void request_tick(struct worker *w, uint64_t now_ns)
     bool is_link_slow = passed_ms <= INT16_MAX / 2 && peers_any_slow(w->peers);
     w->routing->has_parked = false;
     w->routing->deadlines_ns = now_ns + KV_MS(REQUEST_DEADLINES_MS);
-    w->routing->walk++;
     w->routing->open.is_walked = true;
     uint64_t place = 0, end = w->routing->open.tail; /* what is added meanwhile waits for the next tick */
     uint64_t floor = w->routing->sequence + 1;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL && place <= end;) {
         floor = session_floor_with(r, floor);
         if (is_link_slow) allow_for_slow_link(r, (uint16_t)passed_ms, now_ns);
+        if (r->patient_ns != 0 && r->order.before != NULL) request_update_deadline(r, DEADLINE_QUEUED, now_ns);
         if (r->patient_ns != 0) allow_for_failure(r, now_ns);
         if (r->deadline_ns <= now_ns && r->done != NULL && r->state != REQUEST_PACED) {
-            enum request_state state = r->state;
-            unqueue(r);
-            if (state == REQUEST_PARKED) expire_parked(r);
-            else request_fail(r, KV_UNAVAILABLE, NULL);
+            expire(r);
         } else if (waits_for_peers(r) && is_stranded(r, now_ns)) {
             unqueue(r);
             strand(r);
         } else if (r->state == REQUEST_PARKED) {
-            struct partition *p = r->stands ? map_get(w, r->partition) : NULL;
             w->routing->has_parked = true;
             if (r->retry_ns <= now_ns) request_reroute(r); /* parks again where it must */
-            else if (p != NULL) p->line.blocked_walk = w->routing->walk;
         }
     }
     w->routing->open.is_walked = false;
     session_raise_floor(w, floor);
-    lines_clear(w);
 }
 
 void request_drop_all(struct worker *w)

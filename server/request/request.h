@@ -4,6 +4,7 @@
 #include "server/request/deadline.h"
 #include "server/request/handler.h"
 #include "server/request/lifecycle.h"
+#include "server/request/order.h"
 #include "server/request/state.h"
 
 /* Hears how a request ends, before its owner does, and may change the reply. Embed it. */
@@ -30,10 +31,7 @@ struct request {
     void *owner;                                                   /* of done */
     uint64_t owner_id;
     struct request *queue_next; /* the group's queue it waits in */
-    union {
-        uint64_t index;     /* PROPOSED: of its entry; READING: to wait for */
-        uint64_t resend_ns; /* FORWARDED: its deadline if the link breaks (lines.h) */
-    };
+    uint64_t index;             /* PROPOSED: of its entry; READING: to wait for */
     union {
         uint64_t term;     /* PROPOSED: of its entry */
         uint64_t asked_ns; /* READING: before its index was asked for; FORWARDED: when it was */
@@ -43,12 +41,11 @@ struct request {
 
     struct worker *w;
     uint64_t deadline_ns;  /* Only request_update_deadline() changes it. */
-    bool is_write, stands; /* stands: in its partition's line of writes */
+    bool is_write;
     enum request_outcome outcome;
     bool is_in_flight;     /* Its latest attempt has not been refused (lifecycle.h). */
     bool stamped;          /* its key is of a session, and its one sending is under way (session.h) */
     bool internal;         /* asked by the node itself: may use the system keyspace and what only nodes may write */
-    bool is_in_line;       /* FORWARDED: a write, counted in its partition's line */
     bool wants_leader : 1; /* a read at a level that any replica serves, and the one asked could not */
     bool is_guarded : 1;   /* of a flush, or a part of one: the list of keyspaces was current (flush_guard.h) */
     bool is_admitted : 1;  /* counted by limit.service_rate: its answer has a turn (pace.h) */
@@ -59,7 +56,6 @@ struct request {
     bool is_observed : 1;     /* it has observers, which lie in a cold line */
     bool is_large : 1;        /* txn/commit/large.h has taken it */
     bool lacks_keyspace : 1;  /* this node did not know its keyspace, since asked_ns */
-    bool has_lost_link : 1;   /* slow links no longer extend its deadline (lines.h) */
     bool is_trial : 1;        /* of a flush: flush_guard.h */
     bool read_undeclared : 1; /* a transaction whose reply may depend on keys that it does not name */
     bool outlasts_elections : 1; /* of a client that can neither choose a deadline nor repeat a write safely */
@@ -69,7 +65,7 @@ struct request {
     enum request_state state;
     uint32_t forward_node;
     uint32_t partition;   /* where it was last sent */
-    uint32_t range_epoch; /* READING: of the partition when it was routed there */
+    uint32_t range_epoch; /* READING, PROPOSED: of the partition when it was routed there */
     struct {              /* FLUSHALL, KVDATABASE: bit N says that its client lacks the right on dbN; 0: on `default` */
         uint16_t read, write;
     } denied;
@@ -88,6 +84,7 @@ struct request {
     } rights;
     enum kv_op flush; /* that a transaction has reached, for the audit log; KV_OP_NONE: none */
     uint64_t patient_ns; /* since when it, or the request that it serves, is patient (patience.h); 0: it is not */
+    struct order_position order;
 };
 /* Thousands are open at a time, so each is met in memory again, not in the processor's cache. */
 enum { REQUEST_LINE_BYTES = 64,
@@ -97,6 +94,7 @@ static inline void request_prefetch(const struct request *r)
 {
     kv_prefetch(&r->done);
     kv_prefetch(&r->range_epoch);
+    kv_prefetch(&r->order);
 }
 /* The next in its queue, or itself at the end: to prefetch along a short queue without a branch. */
 static inline const struct request *request_next_or_last(const struct request *r)
@@ -110,6 +108,8 @@ static inline void request_enter(struct request *r, enum request_state next)
 {
     assert((request_transitions[r->state] >> next & 1) != 0);
     r->state = next;
+    bool may_be_followed = next != REQUEST_ROUTING && next != REQUEST_PARKED && next != REQUEST_QUEUED;
+    if (r->order.is_awaited && may_be_followed) order_wake_successor(r);
 }
 
 static inline void request_advance(struct request *r, enum request_outcome outcome)
@@ -158,6 +158,10 @@ static inline void request_update_deadline(struct request *r, enum deadline_even
 enum { REQUEST_DEADLINES_MS = 50 }; /* how often all open requests are walked if none of them is parked */
 enum { KEYS_PER_MILLISECOND = 20 }; /* very many keys take time, so deadlines and locks grow at this rate */
 
+/* A wait for a lock ends so long before the deadline, so that the reply reaches the node that forwarded the request. */
+enum { REQUEST_REPLY_MARGIN_MS = 40 };
+
+#define REQUEST_LOCKED_WHY    "a key stayed locked by a transaction; next: kvctl txn list"
 #define REQUEST_REPLY_TOO_BIG "the reply is over limit.output; ask for less at a time"
 
 struct group;
@@ -201,7 +205,7 @@ struct partition *request_partition(const struct worker *w, struct kv_slice enco
 enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rule *rule, struct kv_slice key, struct partition **out);
 void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum kv_err err,
                         struct kv_slice key);           /* as above */
-void request_forward(struct request *r, uint32_t node); /* one that stands in no line, to that node */
+void request_forward(struct request *r, uint32_t node); /* to that node, whatever its partition */
 void request_park(struct request *r, uint64_t delay_ns); /* waits for a leader inside its deadline */
 bool request_is_patient_still(const struct request *r);  /* patience_lasts(), where it waits now */
 /* It waits for a lock that is held for long. Without a deadline of its own, a client's request gets more time. False:
@@ -216,13 +220,10 @@ void request_reroute(struct request *r);                 /* after a wait, by its
 /* Its partition is not that of its keys any more, and nothing was done: routed anew by them, at once; a sender who named
  * the partition, or forwarded it, is told WRONG_SHARD. */
 void request_redirect(struct request *r);
-/* A forwarded one came back, was forgotten, or its link broke. Before it is parked or finished. */
-void request_returned(struct request *r, bool refused);
 void request_wake(struct worker *w); /* route again what is parked and due */
 /* request_collect.c: writes of this turn. All go on before anything is applied. */
 void request_route_writes(struct partition *p);
 bool request_route_next(struct worker *w);            /* those of another partition; false: there are none */
-void request_lift_fences(struct worker *w);           /* request_tick() must follow at once if it wakes any */
 void request_tick(struct worker *w, uint64_t now_ns); /* deadlines and due retries */
 void request_drop_all(struct worker *w);
 

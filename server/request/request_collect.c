@@ -4,12 +4,13 @@
 
 #include "client/base/prefetch.h"
 #include "server/cluster/map.h"
+#include "server/commands/txn/txn_step.h"
 
 /* Writes wait for the end of their turn, beside others of their partition, and are routed in a row: with many partitions each
  * write would else meet another one's group and core, and fetch both from memory.
  *
- * (1) The order of a partition's writes is that in which they came. So none is collected behind one that waits elsewhere, and
- *     what is collected goes on before anything is applied, and before the map changes by which its partition was found.
+ * (1) The collected writes go on in the order in which they came, before anything is applied, and before the map
+ *     changes by which their partition was found.
  * (2) Only the partition's first line of memory is looked at before.
  * (3) The arguments are copied for the turn: the bytes they lie in are overwritten by what the next client says.
  * (4) Nothing branches on whether a write is the first of its partition: with many partitions that cannot be predicted. */
@@ -46,10 +47,8 @@ static bool collects(struct worker *w, struct partition *p)
 
 bool request_collect(struct request *r, struct partition *p)
 {
-    if (!r->stands) return false;
-    const struct line *l = &p->line;
-    bool is_free = p->replica != NULL && !l->is_held && l->sent.count == 0 && !l->is_fenced;
-    if ((!is_free && p->collected == NULL) || !collects(r->w, p)) return false;
+    if (!r->is_write || p->replica == NULL || r->order.delegator != NULL) return false;
+    if (kv_op_is_of_merges(r->body.op) || txn_is_step(r->body.op) || !collects(r->w, p)) return false;
     if (!keep_arguments(r)) return true;
     request_enter(r, REQUEST_COLLECTED);
     r->partition = p->id;

@@ -82,6 +82,7 @@ void request_dispatch(struct request *r)
     const struct kv_op_info *info = kv_op_info(r->body.op);
     assert(info != NULL);
     if (w->map->is_stale) map_settle(w);
+    if (r->order.connection != NULL && !order_admit(r)) return;
     const struct op_handler *handler = &w->handlers[r->body.op];
     if (is_intercepted(r, handler)) return;
     if (info->kind == KV_OP_KIND_A) { /* was for another node, whose link broke */
@@ -102,7 +103,7 @@ void request_dispatch(struct request *r)
     case PATH_QUORUM: w->routers->quorum(r, rule); break;
     case PATH_TRANSACTION: choice = w->routers->transaction(r, rule, &p); break;
     }
-    if (choice == ROUTE_TAKEN) return;
+    if (choice == ROUTE_TAKEN || (r->order.before != NULL && !order_follow(r, p))) return;
     if (p == NULL) request_route_unknown(r);
     else if (!request_collect(r, p)) request_route(r, p);
 }

@@ -5,7 +5,7 @@
 /* What the request*.c files share. A request passes through them in this order:
  *
  *   request_start.c     checks it, once
- *   request_dispatch.c  chooses its path (path.h); it comes back here after every wait
+ *   request_dispatch.c  asks order.h, and chooses its path (path.h); it comes back here after every wait
  *   request_locate.c    finds its partition
  *   request_collect.c   holds writes until the end of the turn
  *   request_route.c     takes it to a replica, here or on another node

@@ -9,117 +9,21 @@
  * one to appear. It may go round several times inside its deadline, but never again once
  * its effect is uncertain and nothing makes a repeat harmless. */
 
-/* Proposed writes may come back: they are behind a split, a freeze or a large command, or of an earlier term. */
-static bool has_misrouted(const struct partition *p)
-{
-    return p->replica != NULL && p->replica->ops->has_misrouted(p->replica);
-}
-
-/* The same before the leader here has applied that entry, if another node has announced its result. */
-static bool will_misroute(const struct worker *w, const struct partition *p)
-{
-    if (!p->line.is_superseded || p->replica == NULL || !p->replica->ops->leads(p->replica)) return false;
-    uint64_t place = 0;
-    for (const struct request *r; (r = request_open_next(w, &place)) != NULL;)
-        if (r->stands && r->partition == p->id && r->state != REQUEST_PARKED) return !MUTANT(fence_ignores_leader);
-    return false;
-}
-
-/* What was sent to one place must be back before anything goes to another, or runs here. */
-static bool must_drain(const struct worker *w, const struct partition *p)
-{
-    const struct sent_writes *sent = &p->line.sent;
-    return sent->count > 0 && (sent->is_refused || sent->to != map_way(w, p));
-}
-
-/* A key's earlier writes may stand in the line of its former owner, or in none if it had no owner for a moment. So the
- * fences of a keyspace go together, once all of those writes are parked, and these are routed again oldest first. */
-void request_lift_fences(struct worker *w)
-{
-    if (!w->map->has_fences) return;
-    struct kv_map draining = {0}; /* by keyspace */
-    bool has_lifted = false, is_known = true;
-    uint64_t id;
-    void *v;
-    for (uint32_t cursor = 0; kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
-        struct partition *p = v;
-        if (p->line.is_fenced && (p->line.sent.count > 0 || has_misrouted(p) || will_misroute(w, p)))
-            is_known &= kv_map_put(&draining, p->keyspace, p);
-    }
-    for (uint32_t cursor = 0; is_known && kv_map_next(&w->map->partitions, &cursor, &id, &v);) {
-        struct partition *p = v;
-        if (!p->line.is_fenced || kv_map_get(&draining, p->keyspace) != NULL) continue;
-        p->line.is_fenced = false;
-        has_lifted = true;
-    }
-    w->map->has_fences = !is_known || draining.count > 0;
-    kv_map_free(&draining);
-    if (has_lifted) request_wake(w);
-}
-
-/* Must this write wait behind earlier ones? Those parked are walked in the order they came, so in a
- * walk only those met before count. Another node's write stands in that node's line. */
-static bool stands_in_line(const struct request *r, struct partition *p)
+void request_forward(struct request *r, uint32_t node)
 {
     struct worker *w = r->w;
-    const struct line *l = &p->line;
-    if (!r->stands) return false;
-    if (l->is_fenced || has_misrouted(p)) return true;
-    if (r->body.hops > 0) return false;
-    if (w->routing->open.is_walked ? l->is_held && l->blocked_walk == w->routing->walk : l->is_held) return true;
-    return must_drain(w, p);
-}
-
-static void send_to(struct request *r, struct partition *p, uint32_t node)
-{
-    struct worker *w = r->w;
-    struct sent_writes *sent = r->stands && p != NULL ? &p->line.sent : NULL;
     assert(node != 0);
-    assert(!r->is_in_line); /* it is counted in a line once, until request_returned() */
+    if (!order_may_send(r, node)) {
+        order_wait(r);
+        return;
+    }
     w->reads_sent += request_is_anywhere(r);
     if (!request_own(r)) return;
     if (r->is_write && r->body.sequence == 0) session_stamp(r); /* so that a repeat is harmless */
     r->phase = KV_PHASE_FORWARD;
-    uint32_t senders_line = r->body.line, senders_round = r->body.round; /* a refusal must name that line */
-    if (sent != NULL) {
-        assert(sent->count == 0 || sent->to == node);
-        r->body.line = p->id;
-        r->body.round = sent->round + 1;
-    }
-    enum kv_err err = peer_forward(w->peers, node, r);
-    r->body.line = senders_line;
-    r->body.round = senders_round;
-    if (err != KV_OK) {
-        session_settle(r, true);
-        request_park(r, KV_MS(20));
-    } else if (sent != NULL) {
-        r->is_in_line = true;
-        sent->count++;
-        sent->to = node;
-    }
-}
-
-void request_returned(struct request *r, bool refused)
-{
-    struct worker *w = r->w;
-    if (!r->is_in_line) return;
-    r->is_in_line = false;
-    struct partition *p = map_get(w, r->partition);
-    struct sent_writes *sent = &p->line.sent;
-    assert(sent->count > 0 && sent->to == r->forward_node);
-    sent->count--;
-    sent->is_refused |= refused;
-    if (sent->count > 0 || (!sent->is_refused && !p->line.is_held && !p->line.is_fenced)) return;
-    sent->round += sent->is_refused;
-    sent->is_refused = false;
-    w->routing->woken = true; /* who stands in line goes on */
-    worker_turn(w);
-}
-
-void request_forward(struct request *r, uint32_t node)
-{
-    assert(!r->stands);
-    send_to(r, NULL, node);
+    if (peer_forward(w->peers, node, r) == KV_OK) return;
+    session_settle(r, true);
+    request_park(r, KV_MS(20));
 }
 
 /* A read at level any needs one replica and no leader. Without a majority nobody announces the partition, and the
@@ -135,7 +39,7 @@ static bool offer_to_any_node(struct request *r)
         if (n->id == w->node_id || !peer_connected(w->peers, n->id)) continue;
         if (worker_random(w) % ++connected == 0) chosen = n->id;
     }
-    if (chosen != 0) send_to(r, NULL, chosen);
+    if (chosen != 0) request_forward(r, chosen);
     return chosen != 0;
 }
 
@@ -144,7 +48,6 @@ void request_route(struct request *r, struct partition *p)
     struct worker *w = r->w;
     struct replica *replica = p->replica;
     bool is_anywhere = request_is_anywhere(r) && !r->wants_leader;
-    assert(r->is_write || !r->stands);
     r->partition = p->id;
     r->tries++;
     if (w->poisoned) {
@@ -159,10 +62,6 @@ void request_route(struct request *r, struct partition *p)
     if (is_anywhere && map_serves(p)) {
         if (!pace_admit(r)) return;
         replica->ops->read(replica, r);
-        return;
-    }
-    if (stands_in_line(r, p)) {
-        request_park(r, 1);
         return;
     }
     if (replica != NULL && replica->ops->leads(replica)) {
@@ -183,7 +82,7 @@ void request_route(struct request *r, struct partition *p)
         request_park(r, replica != NULL ? 0 : KV_MS(50)); /* nobody says when one we have no replica of gets a leader */
         return;
     }
-    send_to(r, p, way);
+    request_forward(r, way);
 }
 
 void request_to_leader(struct request *r)

@@ -1,12 +1,9 @@
 #include "server/request/request_impl.h"
 
-#include <stdlib.h>
-
 #include "client/wire/resp.h"
 #include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
 #include "server/commands/exec.h"
-#include "server/commands/logged_read.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
 #include "server/request/copy_db.h"
@@ -72,30 +69,6 @@ static bool check_arguments(struct request *r)
     return false;
 }
 
-/* Turns a read into a KVREAD. False: the request has been answered. */
-static bool wrap_read(struct request *r)
-{
-    struct kv_keys keys = kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
-    assert(logged_read_allows(r->body.op) && keys.count == 1);
-    size_t bytes = request_args_bytes(r);
-    struct kv_slice *args = malloc(LOGGED_READ_OWN * sizeof *args + bytes + LOGGED_READ_OP_BYTES);
-    if (args == NULL) {
-        request_fail(r, KV_BUSY, "out of memory");
-        return false;
-    }
-    request_args_move(r, args + LOGGED_READ_OWN);
-    uint8_t *op = (uint8_t *)(args + LOGGED_READ_OWN) + bytes;
-    le16_put(op, (uint16_t)r->body.op);
-    args[LOGGED_READ_KEY] = r->body.args[keys.first];
-    args[LOGGED_READ_OP] = kv_slice(op, LOGGED_READ_OP_BYTES);
-    free(r->memory);
-    r->body.args = r->memory = args;
-    r->body.arg_count += LOGGED_READ_OWN;
-    r->body.op = KV_OP_KVREAD;
-    r->is_write = r->stands = true;
-    return true;
-}
-
 void request_start(struct request *r)
 {
     struct worker *w = r->w;
@@ -109,8 +82,6 @@ void request_start(struct request *r)
     request_update_deadline(r, DEADLINE_STARTED, worker_event_now_ns(w));
     r->is_write = info->kind == KV_OP_KIND_W;
     if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
-    r->stands = r->is_write && !kv_op_is_of_merges(op);
-    if (txn_is_step(op)) r->stands = false; /* the writes in line may be waiting for its locks */
     if (r->body.arg_count < (uint32_t)info->arity_min ||
         (info->arity_max >= 0 && r->body.arg_count > (uint32_t)info->arity_max)) {
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
@@ -122,7 +93,9 @@ void request_start(struct request *r)
     }
     if (request_needs_feature(r, kv_op_feature(op))) return;
     if (w->handlers[op].start != NULL) {
-        w->handlers[op].start(r);
+        r->order.awaits_start = r->order.connection != NULL && !order_may_start(r);
+        if (r->order.awaits_start) order_wait(r);
+        else w->handlers[op].start(r);
         return;
     }
     if (info->kind == KV_OP_KIND_A) {
@@ -135,5 +108,5 @@ void request_start(struct request *r)
         return;
     }
     if (r->body.hops == 0 && !check_arguments(r)) return;
-    if (!r->body.is_logged || r->body.is_pipelined || wrap_read(r)) request_dispatch(r);
+    request_dispatch(r);
 }

@@ -9,6 +9,7 @@ bool routing_init(struct worker *w)
     w->routing = calloc(1, sizeof *w->routing);
     if (w->routing == NULL) return false;
     w->routing->w = w;
+    w->routing->ready_end = &w->routing->ready;
     kv_slab_init(&w->routing->requests, sizeof(struct request));
     pace_init(w);
     for (size_t i = 0; i < sizeof w->routing->client_id; i += 8) {
@@ -27,6 +28,8 @@ void routing_discard(struct worker *w)
         free(r->memory);
         kv_slab_give(&w->routing->requests, r);
     }
+    w->routing->ready = NULL;
+    w->routing->ready_end = &w->routing->ready;
     backpressure_free(&w->routing->backpressure);
     free(w->routing->open.at);
     w->routing->open = (struct open_requests){0};

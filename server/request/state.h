@@ -28,7 +28,7 @@ struct routing {
     struct kv_slab requests;            /* they lie in it: request_make() */
     bool has_parked;                  /* or had, when they were last walked */
     uint64_t deadlines_ns;            /* the next walk in any case */
-    uint64_t walk;                    /* number of the last walk, or the one under way */
+    struct request *ready, **ready_end; /* The queued requests that order_run() will route. */
     bool woken;             /* parked requests are due now */
     uint8_t client_id[KV_CLIENT_BYTES]; /* of this process, for the writes it forwards */
     uint64_t sequence;                  /* of those writes */
@@ -44,7 +44,6 @@ struct routing {
     struct kv_arena turn_memory; /* arguments of collected writes */
     void (*prefetch_owner)(const struct request *r); /* cache hint before a reply; set by the connection host */
     bool (*owner_is_gone)(const struct request *r);  /* its connection is closed or closing; likewise */
-    bool (*owner_has_others)(const struct request *r); /* its connection has other open requests; likewise */
     struct kv_buf check_reply; /* the error text of exec_check() */
 };
 

@@ -84,7 +84,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
     } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
         request_fail(r, KV_WRONG_SHARD, NULL);
     } else {
-        sequencer_take(r, rule, &plan);
+        home_take(r, rule, &plan);
         return ROUTE_TAKEN;
     }
     txn_plan_free(&plan);

@@ -63,9 +63,3 @@ void txn_tick(struct worker *w, uint64_t now_ns)
     scheduler_tick(w->txn->scheduler, now_ns);
     recovery_tick(w, now_ns);
 }
-
-bool txn_takes_in_order(struct worker *w, const void *connection, uint32_t open_count, const struct kv_request *request,
-                        bool is_reader)
-{
-    return sequencer_admits(w, connection, open_count, request, is_reader);
-}

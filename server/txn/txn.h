@@ -19,11 +19,6 @@ bool txn_has_work(const struct worker *w);        /* for txn_run() */
 bool txn_is_driving(const struct worker *w);      /* it has steps to send, if only to unlock */
 void txn_tick(struct worker *w, uint64_t now_ns); /* retries, renewals and recovery */
 
-/* Whether a Redis connection may submit this request although `open_count` earlier ones are unanswered, because it will
- * run in order behind them. `connection` is the owner of its requests. `is_reader`: it is read-only, and not logged. */
-bool txn_takes_in_order(struct worker *w, const void *connection, uint32_t open_count,
-                        const struct kv_request *request, bool is_reader);
-
 /* routers.transaction, and op_handler.route of the steps, of TXRUN and of TXLIST. */
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out);
 enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out);

@@ -43,7 +43,7 @@ static int usage(FILE *out)
           "  --nodes N       1, 3 or 5 .. (drawn from the seed)\n"
           "  --roles         no node need have all roles (else in some of the seeds)\n"
           "  --keep-limits   no seed shrinks limits\n"
-          "  --order SCOPE   workload connections demands the order of a partition (default) or connection\n"
+          "  --order SCOPE   workload connections demands the order of a connection (default) or partition\n"
           "  --clients N     at most so many clients (8)\n"
           "  --faults A,B    only these kinds may happen; none: no faults\n"
           "  --workloads A,B run these beside the single-key clients; all, none (drawn from the seed)\n"

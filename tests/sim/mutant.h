@@ -12,7 +12,6 @@
 #define MUTANTS(X)                                                                                                     \
     X(eviction_ignores_deadline, "the policy ttl also evicts keys without a deadline")                                 \
     X(job_takes_late_reply, "a job takes a reply of an earlier term for that of its current step")                     \
-    X(flush_overtaken, "writes that are pipelined behind a flush do not wait for it")                                  \
     X(select_unknown_is_absent, "a node that has not heard from its cluster calls a database out of range")            \
     X(link_never_tunnels, "a broken link is not carried by a third node")                                              \
     X(ap_emptied_is_survivor, "an emptied AP owner counts as filled without an intact source")                         \
@@ -49,7 +48,6 @@
     X(batch_forgets_sequence, "a script that was resent and then returned goes on without its sequence number")        \
     X(batch_ignores_locks, "a script at the leader reads a key that a transaction has locked")                         \
     X(batch_overtakes_lock, "a batch is applied although a key that it read was locked meanwhile")                     \
-    X(batch_pipeline_unordered, "a script of a pipeline runs although the one before it was returned")                 \
     X(batch_reads_foreign_key, "a script at the leader takes a key of another partition for its own")                  \
     X(batch_shares_version, "a batch goes on behind a transaction that returns versions")                              \
     X(batch_unvalidated, "a batch is applied although a key has changed since it was read")                            \
@@ -100,7 +98,8 @@
     X(install_over_old_rows, "a snapshot is installed over the rows that were there")                                  \
     X(job_done_early, "a move is called done while its learner is only copying")                                       \
     X(job_target_shared, "a job is opened on a partition that another one changes")                                    \
-    X(map_without_fences, "writes go to a key's new partition while earlier ones are under way to its old one")        \
+    X(run_outlives_epoch, "a write is proposed behind a predecessor from an earlier term or range epoch")              \
+    X(read_overtakes_read, "a read is answered while the read before it on its connection is still open")              \
     X(behind_counts_as_whole, "a replica that answers is taken for caught up")                                         \
     X(learner_waits_for_dead_node, "a replacement puts learners on a dead node, where they hold all move slots")       \
     X(lost_owner_unnoticed, "a group without a leader does not notice that a member has lost its disk")                \
@@ -115,8 +114,6 @@
     X(move_in_one_step, "a replica is swapped at once, before the new one caught up and without joint")                \
     X(news_during_attempt_lost, "a blocked client sleeps on although its key changed during its attempt")              \
     X(write_overtakes_failure, "a forwarded write is proposed behind one that failed and may be sent again")           \
-    X(fence_ignores_leader, "writes go to a new partition before its parent's leader has applied the split")           \
-    X(resend_outlives_timeout, "a write is sent again although its first sending may have timed out")                  \
     X(poll_resent_unlogged, "a pop that is sent again is answered as a read, without its dedup record")                \
     X(logged_read_overtaken, "a logged read that failed is repeated although a later write has run")                   \
     X(logged_read_runs_late, "a resent read without a recorded reply sees the writes behind it")                       \

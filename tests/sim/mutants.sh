@@ -22,6 +22,7 @@ options() { # MUTANT: narrows the swarm, where one checker is to find it or its 
     gap_hides_put | shadow_spans_row | rank_cut_misses_own) echo --workloads agreement ;;
     eviction_*) echo --workloads budgets ;;
     logged_read_unrecorded) echo --workloads pipelines --nodes 3 --keep-limits --faults cut,kill,lag ;;
+    read_overtakes_read) echo --workloads connections ;;
     poll_overtaken) echo --workloads blocking ;;
     txn_batch_* | txn_pipeline_unordered | txn_try_reads_locked | txn_reply_before_commit)
         echo --workloads bank,append
@@ -69,8 +70,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     removal_told_early) echo sim/test_departure ;;
     merged_waits_for_later_left) echo sim/test_restored ;;
     apply_reads_freed_entries) echo sim/test_apply_ahead ;;
-    map_without_fences | fence_ignores_leader | write_overtakes_failure | \
-        resend_outlives_timeout) echo sim/test_write_order ;;
+    run_outlives_epoch | write_overtakes_failure) echo sim/test_request_order ;;
     clock_undoubted) echo sim/test_wall_clocks ;;
     fetch_gap_ends_page) echo sim/test_fetch ;;
     cache_*) echo storage/store/test_store_get ;;

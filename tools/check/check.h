@@ -36,10 +36,10 @@ enum { CHECK_LIMIT_DEFAULT = 20000000 };
 /* Which acknowledged transactions of one connection must take effect in the order in which they were sent. The first
  * value is the default of kvctl, the simulator and the fault tests, so it must be what kvd promises. */
 enum check_order : uint8_t {
+    CHECK_ORDER_CONNECTION, /* All of them, as on the Redis port. */
     /* Two that write to one hash slot, which always lies in one partition; and two that use one key, unless both only
      * read it. */
-    CHECK_ORDER_PARTITION,
-    CHECK_ORDER_CONNECTION /* All of them. */
+    CHECK_ORDER_PARTITION
 };
 
 struct check_options {

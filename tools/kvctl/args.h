@@ -56,7 +56,7 @@
     X("restart", 0, "", "start from the beginning, ignoring FILE.kvprogress")                                          \
     X("in-flight", 0, "N", "open requests, 1 to 1024 (default 256)")                                                   \
     X("model", 0, "MODEL", "register, counter, set, list (inferred); bank, queue, eventual, quorum")                   \
-    X("order", 0, "SCOPE", "where pipelined transactions keep their order: partition (default) or connection")         \
+    X("order", 0, "SCOPE", "where pipelined transactions keep their order: connection (default) or partition")         \
     X("keyspace", 0, "NAME", "the keyspace to use (default: default)")                                                 \
     X("layout", 0, "HOW", "adaptive: merge partitions that transactions keep crossing; or pinned")                     \
     X("database", 0, "N", "the number by which SELECT finds it, or none (default)")                                    \

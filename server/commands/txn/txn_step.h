@@ -59,7 +59,7 @@ enum txn_step_flag {
     TXN_STEP_MAY_BE_LARGE = 512, /* TXLOCK, and in a row: its command may turn out to be a large one */
     TXN_STEP_REHEARSAL = 32      /* TXFETCH, never sent: check neither locks nor versions */
 };
-/* From here on the flags of a TXSTAGE, and of a long lock, hold kv_request.stream. Later writes of it wait. */
+/* From this bit on, a TXSTAGE of 0.4.0 has a hash of its connection. The lock keeps it, so that all replicas agree. */
 enum { TXN_STEP_STREAM_SHIFT = 24 };
 
 /* A primary that is no user's key: the first bytes of one, a zero byte, and nonce[0] in little-endian order. */

@@ -12,7 +12,6 @@ enum kv_err host_create(struct worker *w, struct host **out)
     h->w = w;
     w->routing->prefetch_owner = host_prefetch;
     w->routing->owner_is_gone = host_owner_is_gone;
-    w->routing->owner_has_others = host_owner_has_others;
     host_services_init(h);
     *out = h;
     return KV_OK;

@@ -64,9 +64,6 @@ size_t host_queued_bytes(struct gate *g); /* its `out`, and the shared bytes tha
 /* True: the peer's machine has acknowledged all output, which it does not do for a closed socket. The next request then
  * runs even if the input has ended. */
 bool host_confirm_listener(struct gate *g);
-/* Whether a transaction would keep its order behind the connection's unanswered ones. */
-bool host_takes_in_order(struct gate *g, const struct kv_request *request, bool is_reader);
-bool host_may_log_reads(struct gate *g); /* no disk is full */
 /* Escaping can make one reply larger than limit.output. A gate announces it, and the largest does not count. */
 void host_excuse_reply(struct gate *g, size_t bytes);
 uint64_t host_stalled_ns(struct gate *g); /* how long output has waited without a sign that the peer reads */

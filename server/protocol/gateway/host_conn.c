@@ -38,7 +38,8 @@ static void conn_free(struct conn *c)
     h->count--;
     h->commands += c->gate.commands;
     buffers_free(c);
-    kv_map_free(&c->lines);
+    kv_map_free(&c->order.tails);
+    order_link_free(&c->link_order);
     tls_session_free(c->socket.filter);
     kv_colored_free(c);
 }
@@ -69,7 +70,6 @@ static void on_close(struct env_conn *s, enum kv_err err)
     c->open = false;
     c->dead = true;
     c->gate.ops->close(&c->gate);
-    host_reads_drop(c);
     buffers_free(c);
     host_conn_reap(c);
 }
@@ -79,7 +79,6 @@ void host_conn_destroy(struct conn *c)
     bool was_dead = c->dead;
     c->dead = true;
     if (!was_dead) c->gate.ops->close(&c->gate);
-    host_reads_drop(c);
     c->is_dirty = false;
     c->gate.pending = 0;
     c->h->window_bytes -= c->window_bytes;

@@ -13,7 +13,6 @@
  *   host_shared.c    output that it has in common with others
  *   host_budget.c    its part in limit.client_memory
  *   host_requests.c  its requests in flight, and their flow control
- *   host_reads.c     its logged reads that have failed
  *   host_stall.c     whether its peer still reads
  *   host_services.c  what a gate may ask of the node
  *
@@ -67,14 +66,8 @@ struct conn {
         size_t gap_bytes;    /* of `out`, before the last use */
         size_t held_bytes;
     } shared;
-    struct kv_map lines; /* of the writes that a node forwards (request/lines.h) */
-    struct {             /* host_reads.c. An `end` is the id behind that of a request */
-        struct failed_read *failed; /* the latest first; they count as pending */
-        uint32_t count, failed_count;
-        uint64_t end, doubted_end;
-        uint64_t written_end; /* of the latest write that may have taken effect */
-        bool is_repeating;
-    } logged;
+    struct order_connection order; /* The queues of a client. */
+    struct order_link link_order;  /* The queues that another node forwards. */
     struct budget_account account;
     size_t charged_out_bytes;                     /* out.size when it was last charged */
     bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */
@@ -181,15 +174,7 @@ static inline bool conn_has_departed(const struct conn *c)
 void host_expire_departed(struct host *h, uint64_t now_ns); /* their writes are patient no more (request/patience.h) */
 bool host_owner_is_gone(const struct request *r);
 void host_reply(struct conn *c, const struct kv_reply *reply);     /* gives it to the gate */
-void host_resubmit(struct gate *g, const struct kv_request *body); /* past the flow control */
 void host_uncount(struct conn *c);                                 /* one pending request less */
-
-/* host_reads.c */
-bool host_owner_has_others(const struct request *r);
-/* A logged read has ended. True: it has failed, and the gate hears of it later. */
-bool host_reads_keep(struct conn *c, struct request *r, const struct kv_reply *reply);
-void host_reads_repeat(struct conn *c); /* at the end of a turn, if some have failed */
-void host_reads_drop(struct conn *c);
 
 /* host_services.c */
 void host_services_init(struct host *h);

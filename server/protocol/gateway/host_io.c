@@ -155,7 +155,6 @@ size_t host_io_unsent_bytes(const struct conn *c)
 void host_io_flush(struct conn *c)
 {
     assert(c->open && !c->dead);
-    if (c->logged.failed != NULL) host_reads_repeat(c);
     /* A node's pending requests may be waiting for the Raft messages behind them on this connection. */
     bool node_has_room = c->gate.is_node && c->out.size == 0;
     if (c->blocked && (c->gate.pending == 0 || c->in.size > 0 || node_has_room)) conn_feed(c, kv_slice(NULL, 0));

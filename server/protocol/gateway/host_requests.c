@@ -2,8 +2,6 @@
 
 #include "client/base/prefetch.h"
 #include "server/protocol/gateway/host_impl.h"
-#include "server/request/lines.h"
-#include "server/txn/txn.h"
 
 /* Requests between gate_services.submit() and gate_ops.reply(). Replies reach the gate as they come; a gate that must
  * send them in order keeps that queue itself. */
@@ -52,12 +50,7 @@ static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
     if (r->needs_client) c->is_listening = false;
-    if (r->body.is_logged && host_reads_keep(c, r, reply)) return;
-    if (c->logged.count > 0 && r->is_write && !r->body.is_logged && reply->applied != KV_APPLIED_NO &&
-        reply->id >= c->logged.written_end)
-        c->logged.written_end = reply->id + 1;
-    if (c->gate.is_node) lines_note_reply(&c->lines, &r->body, reply);
-    else traffic_end(&c->h->traffic, &c->gate, r, reply);
+    if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
     /* This link is about to end. The other node then repeats what has no answer, but it would pass a "maybe" on. */
     if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
@@ -95,11 +88,6 @@ bool host_owner_is_gone(const struct request *r)
     return !c->is_listening && (c->has_input_ended || r->w->env->ops->is_hung_up(r->w->env, &c->socket));
 }
 
-bool host_takes_in_order(struct gate *g, const struct kv_request *request, bool is_reader)
-{
-    return txn_takes_in_order(conn_of(g)->h->w, conn_of(g), g->pending, request, is_reader);
-}
-
 bool host_confirm_listener(struct gate *g)
 {
     struct conn *c = conn_of(g);
@@ -135,7 +123,14 @@ static void note_connected(struct conn *c, struct request *r)
     if (is_flush) c->flushed_ns = env_now_ns(r->w->env);
 }
 
-static void start(struct gate *g, const struct kv_request *body, size_t cost)
+/* Returns false if memory is short. */
+static bool enter_queue(struct conn *c, struct request *r, uint64_t queue_id)
+{
+    if (r->body.order == KV_ORDER_NONE) return true;
+    return c->gate.is_node ? order_link_append(&c->link_order, r) : order_append(&c->order, r, queue_id);
+}
+
+static void start(struct gate *g, const struct kv_request *body, size_t cost, uint64_t queue_id)
 {
     struct conn *c = conn_of(g);
     struct worker *w = c->h->w;
@@ -146,12 +141,11 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost)
                                  .retry_after_ms = 50,
                                  .node = w->node_id,
                                  .detail = kv_str("the node is over limit.queue")};
-        lines_note_reply(&c->lines, body, &reply);
+        if (g->is_node && body->order != KV_ORDER_NONE) order_link_reject(&c->link_order, body);
         g->ops->reply(g, &reply);
         return;
     }
     r->body = *body;
-    if (!g->is_node) r->body.stream = (uint8_t)(1 + (g->id + (uint64_t)w->node_id * 97) % UINT8_MAX);
     r->done = request_done;
     r->owner = c;
     r->owner_id = body->id;
@@ -160,41 +154,25 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost)
     r->outlasts_elections = g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0;
     if (r->outlasts_elections) r->patient_ns = worker_event_now_ns(w);
     if (body->led_only) note_connected(c, r);
-    if (body->is_logged) {
-        c->logged.count++;
-        c->logged.end = body->id + 1;
-    }
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;
     if (!g->is_node) traffic_begin(r);
-    if (g->is_node) request_start(r);
+    if (!enter_queue(c, r, queue_id)) request_fail(r, KV_BUSY, "out of memory");
+    else if (g->is_node) request_start(r);
     else access_start(r, &g->caller, &g->peer);
-}
-
-void host_resubmit(struct gate *g, const struct kv_request *body)
-{
-    start(g, body, 0);
-}
-
-static enum kv_err submit(struct gate *g, const struct kv_request *body)
-{
-    struct conn *c = conn_of(g);
-    if (!g->is_node && g->pending >= c->h->w->config->requests_max) return KV_BUSY;
-    c->logged.is_repeating &= g->pending > 0;
-    if (c->logged.is_repeating) return KV_BUSY;
-    size_t cost = g->ops->ordered ? window_cost(body) : 0;
-    if (is_beyond_window(c, cost)) return KV_BUSY;
-    start(g, body, cost);
-    return KV_OK;
 }
 
 enum kv_err host_submit(struct gate *g, const struct kv_request *body)
 {
-    if (!g->is_node) return submit(g, body);
-    struct kv_request forwarded = *body;
-    struct kv_reply refusal;
-    if (lines_admit(&conn_of(g)->lines, &forwarded, &refusal)) return submit(g, &forwarded);
-    g->ops->reply(g, &refusal);
+    struct conn *c = conn_of(g);
+    struct worker *w = c->h->w;
+    uint64_t queue_id = 0;
+    if (!g->is_node && g->pending >= w->config->requests_max) return KV_BUSY;
+    size_t cost = g->ops->ordered ? window_cost(body) : 0;
+    if (is_beyond_window(c, cost)) return KV_BUSY;
+    if (!g->is_node && body->order != KV_ORDER_NONE && !order_choose_queue(&c->order, w, body, &queue_id))
+        return KV_BUSY;
+    start(g, body, cost, queue_id);
     return KV_OK;
 }

@@ -9,8 +9,6 @@
 #include "server/protocol/resp/gate_resp_rights.h"
 #include "server/protocol/resp/gate_resp_subcommand.h"
 #include "server/protocol/resp/gate_resp_unsupported.h"
-#include "server/protocol/resp/order.h"
-#include "server/protocol/resp/poll.h"
 #include "server/protocol/resp/pop_batch.h"
 #include "server/protocol/resp/send_away.h"
 #include "server/protocol/sentinel/sentinel.h"
@@ -20,8 +18,8 @@
 
 /* The Redis front door: RESP2 and RESP3, pipelined or typed by hand. Invariants:
  * (1) Replies leave in the order of the commands.
- * (2) Of two commands of one connection on one key, neither overtakes the other, unless both are reads. The later one
- *     is left unread until the earlier is answered, unless something else keeps their order (order.h).
+ * (2) The commands take effect in that order too. Requests keep it by request/order.h, and a command that the gateway
+ *     answers itself is left unread for as long as it could overtake one.
  * (3) An unauthenticated peer can have one small command in memory. */
 
 static enum kv_err resp_open(struct gate *g)
@@ -93,7 +91,7 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
     if (reply->err != KV_OK && c->blocked == NULL && resp_slot(c, reply->id)->is_write && resp_away_withholds(g, reply))
         return;
     if (reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write) mark(&c->marks, reply);
-    if (!resp_slot(c, reply->id)->is_write || reply->id < c->barrier) {
+    if (resp_slot(c, reply->id)->is_sized) {
         c->read_reply_bytes -= c->read_reply_bytes / 16;
         if (c->read_reply_bytes < reply->value.size) c->read_reply_bytes = reply->value.size;
     }
@@ -102,7 +100,6 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
         if (resp_is_tracking(c) && reply->applied == KV_APPLIED_YES && resp_slot(c, reply->id)->is_write)
             resp_tracking_written(g, reply);
     }
-    resp_poll_reply(c, reply);
     if (resp_slot(c, reply->id)->is_exec && resp_exec_reply(g, reply)) return;
     if (c->awaits_multi && resp_multi_reply(g, reply)) return;
     if (c->blocked != NULL && resp_blocking_reply(g, reply)) return;
@@ -124,29 +121,49 @@ static void resp_reply(struct gate *g, const struct kv_reply *reply)
 
 /* ---- one command ---- */
 
+/* A read that is answered at once slows its client down through the output buffer. Any other has no reply yet, so its
+ * expected size counts, since a long pipeline would otherwise overrun limit.output. */
+static bool replies_fill_output(const struct gate *g, const struct resp_conn *c)
+{
+    enum { OPEN_MIN = 4 };
+    size_t reply_bytes = c->read_reply_bytes > c->written_bytes ? c->read_reply_bytes : c->written_bytes;
+    uint64_t expected = (uint64_t)c->sized_count * reply_bytes, share = g->services->output_share_bytes;
+    return (share != 0 && expected > share) ||
+           (c->sized_count >= OPEN_MIN && expected > g->services->output_bytes_max / 4);
+}
+
 /* Nearly every command comes this way, so it costs no call of its own. */
 __attribute__((always_inline)) static inline enum kv_err
 start(struct gate *g, const struct kv_op_info *info, struct kv_request *request, bool is_reader, bool is_exec)
 {
     struct resp_conn *c = resp_conn(g);
     uint64_t id;
-    bool is_barrier;
-    if (!resp_order_admits(g, info, request, is_reader, &is_barrier)) return KV_BUSY;
+    bool is_sized = info->kind != KV_OP_KIND_W || kv_op_route(request->op) == KV_CMD_ROUTE_TXN;
+    if (c->head == c->tail) c->written_bytes = 0;
+    else if (is_sized && replies_fill_output(g, c)) return KV_BUSY;
+    /* Tracking must see a write's reply before a later read is submitted, and needs the write's own log entry. */
+    if (c->listener != NULL && c->head != c->tail && is_reader != c->was_reader) return KV_BUSY;
+    request->is_unbatched = c->listener != NULL && !is_reader;
+    request->is_read_only = is_exec && is_reader;
+    request->order = c->is_face ? KV_ORDER_PARTITION : KV_ORDER_CONNECTION;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
         request->read_quorum = c->read_quorum;
         request->write_quorum = c->write_quorum;
     }
     if (resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK) return KV_BUSY;
-    if (is_exec) resp_slot(c, id)->is_exec = true;
+    resp_slot(c, id)->is_exec = is_exec;
+    resp_slot(c, id)->is_sized = is_sized;
+    c->sized_count += is_sized;
+    size_t last_bytes = is_sized || request->arg_count == 0 ? 0 : request->args[request->arg_count - 1].size;
     request->id = id;
-    resp_poll_begin(c, request);
     enum kv_err err = g->services->submit(g, request);
     if (err != KV_OK) {
+        c->sized_count -= is_sized;
         resp_slot_cancel(c, id);
         return KV_BUSY;
     }
-    if (is_barrier) c->barrier = id + 1;
-    if (id >= c->head && !resp_slot(c, id)->is_done) resp_order_track(c, info, request, is_reader);
+    c->was_reader = is_reader;
+    if (c->written_bytes < last_bytes) c->written_bytes = last_bytes;
     if (resp_is_tracking(c)) resp_tracking_submitted(g, request);
     return KV_OK;
 }
@@ -182,6 +199,7 @@ static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info
     struct kv_request request = {.op = op, .args = args, .arg_count = n, .keyspace = c->keyspace};
     if (c->is_face && !resp_face_admits(g, info, &request)) return answer(g, &c->scratch);
     if (resp_is_tracking(c) && !resp_tracking_admits(g, &request, &c->scratch)) return answer(g, &c->scratch);
+    request.expects_empty = kv_op_has(op, KV_CMD_POPS) && !kv_op_has(op, KV_CMD_BLOCKS);
     if (!kv_op_has(op, KV_CMD_BLOCKS)) return start(g, info, &request, info->kind != KV_OP_KIND_W, false);
     enum kv_err err = resp_blocking_start(g, &request);
     if (err == KV_OK && resp_is_tracking(c)) resp_tracking_submitted(g, &request);
@@ -373,7 +391,6 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         case RESP_MORE: return KV_OK;
         case RESP_NOTHING: break;
         case RESP_PARSED:
-            c->order.has_input = *consumed + p->at < in.size;
             err = c->is_sentinel ? dispatch_sentinel(g, p->args, p->count) : dispatch_traced(g, p->args, p->count);
             if (err == KV_MALFORMED) *consumed = in.size;
             if (c->lookup.is_open) c->lookup.covered_bytes = in.size - *consumed;
@@ -409,7 +426,6 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
 static enum kv_err resp_feed(struct gate *g, struct kv_slice in, size_t *consumed)
 {
     struct resp_conn *c = resp_conn(g);
-    if (c->head == c->tail && !c->order.has_input) c->order = (struct resp_order){0};
     if (c->multi != NULL) resp_multi_input_begins(c);
     enum kv_err err = feed_commands(g, in, consumed);
     if (c->multi != NULL) resp_multi_input_ends(c, *consumed < in.size);

@@ -10,7 +10,6 @@
 /* What the files of the Redis front door share:
  *
  *   gate_resp.c          feed(), which command goes where
- *   order.c              what may not overtake what
  *   gate_resp_parse.c    bytes to arguments
  *   gate_resp_ring.c     replies in the order of the requests
  *   gate_resp_memory.c   what a connection holds, for limit.client_memory
@@ -30,7 +29,6 @@ enum {
     RESP_BULK_SLACK_BYTES = 1 << 10, /* over limit.value: refused by the command, not by the parser */
     RESP_RING_MAX = 1 << 16,         /* requests and local replies not yet sent */
     RESP_RING_FEW = GATE_SLOTS,      /* of them, without memory of their own */
-    RESP_BUCKETS = 256,
     RESP_NAME_BYTES = 128,
     RESP_WAIT_MS_MAX = 60 * 1000 /* WAIT with 0, or longer: for ever is not offered */
 };
@@ -70,22 +68,13 @@ void resp_parser_reset(struct resp_parser *p); /* for the next command */
 void resp_parser_free(struct resp_parser *p);
 
 /* ---- replies in order ---- */
-enum resp_track { RESP_TRACK_NONE,
-                  RESP_TRACK_BUCKET,
-                  RESP_TRACK_ALL };
 struct resp_slot { /* one command not yet answered on the wire; small, since thousands are */
     bool is_done, is_silent;
     bool is_write : 1;
-    bool is_logged : 1; /* a read that is tracked as a write */
+    bool is_sized : 1; /* Its reply may be large, so it counts in resp_conn.sized_count. */
     bool is_exec : 1;   /* its reply needs nothing of resp_conn.multi */
     uint8_t protocol; /* 2 or 3, as of the command */
-    uint8_t track;    /* enum resp_track */
-    uint8_t bucket;
-    uint8_t brief_size, brief[9]; /* its reply, while it waits for those before it, if it is short: "+OK" */
-};
-struct resp_pending { /* commands whose replies have not left, by hash of the key: false alarms only */
-    uint32_t total, all;
-    uint16_t buckets[RESP_BUCKETS];
+    uint8_t brief_size, brief[11]; /* its reply, while it waits for those before it, if it is short: "+OK" */
 };
 enum resp_reply_mode { RESP_REPLY_ON,
                        RESP_REPLY_OFF,
@@ -112,15 +101,9 @@ struct resp_conn { /* gate->state */
     alignas(64) struct resp_slot few[RESP_RING_FEW]; /* most pipelines are no longer: beside the rest */
 
     struct resp_parser parser;
-    struct resp_pending reads, writes;
-    uint32_t logged_reads; /* of `writes` */
-    struct resp_order {    /* order.c: of the commands that have come since the connection was idle */
-        bool has_input;    /* behind the current one */
-        uint8_t reads_left, joins_left;
-        uint32_t logged_reads;
-        uint32_t value_bytes;      /* the largest last argument of a write */
-        uint64_t waits, waited_id; /* how many had to wait for others; the last of them */
-    } order;
+    uint32_t sized_count;  /* So many reads, scripts and EXECs have replies that have not left. */
+    size_t written_bytes;  /* The largest value that was written since the connection was last idle. */
+    bool was_reader;       /* The latest request only reads. */
     size_t held_capacity;    /* of all buffers in `held` */
     size_t read_reply_bytes; /* the expected size of a read's reply: a maximum that decays */
     struct kv_buf scratch; /* of a local reply */
@@ -155,13 +138,6 @@ struct resp_conn { /* gate->state */
         size_t bytes;
     } publishers;
     uint64_t waitaof_end;     /* the id behind that of the latest WAITAOF that was submitted */
-    uint64_t barrier;         /* no request starts before the commands below this id are answered */
-    bool pipelines_barriers;  /* a barrier has come before the reply to another */
-    struct resp_polls {       /* poll.h */
-        uint64_t end;         /* the id behind that of the latest pop */
-        bool has_found;       /* that pop took something */
-        bool is_pipelining;   /* commands have overlapped since that pop began */
-    } polls;
     struct resp_pop_batch { /* pop_batch.h */
         uint32_t answered;  /* The next so many commands of the input have their replies already. */
         size_t reply_bytes; /* The expected size of a pop's reply is a maximum that decays; 0 before the first. */

@@ -488,7 +488,8 @@ static enum kv_err start_without_timeout(struct gate *g, const struct blocking_c
 {
     struct resp_conn *c = resp_conn(g);
     struct resp_consumer before = c->consumer;
-    c->polls.has_found |= command->keys.count > 1 && is_consumer_due(g, command, request);
+    bool is_due = command->keys.count > 1 && is_consumer_due(g, command, request);
+    request->expects_empty = kv_op_has(request->op, KV_CMD_POPS) && !is_due;
     enum kv_err err = resp_submit(g, kv_op_info(request->op), request);
     if (err != KV_OK) c->consumer = before; /* it is started again later */
     return err;

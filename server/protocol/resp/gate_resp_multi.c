@@ -449,7 +449,7 @@ static bool admit_whole(struct gate *g, const struct kv_txn_body *body, struct k
     return is_admitted;
 }
 
-/* Its reply needs nothing of the connection's state. Messages keep their order only among writers (host_reads.c). */
+/* Its reply needs nothing of the connection's state. A reader may be repeated, and would publish late. */
 static bool may_pipeline(const struct resp_conn *c, const struct resp_multi *m, bool is_reader)
 {
     if (m->keyspace == 0 || m->conditions.size > 0 || m->needs_gateway || c->listener != NULL) return false;

@@ -352,6 +352,13 @@ enum resp_ran resp_run_role(struct gate *g, const struct kv_slice *a, uint32_t n
 /* The first number of WAITAOF's reply is 1, because a write is acknowledged only when a majority has synced it. */
 static const char waitaof_head[] = "*2\r\n:1\r\n";
 
+static bool has_open_write(struct resp_conn *c)
+{
+    for (uint64_t id = c->head; id != c->tail; id++)
+        if (resp_slot(c, id)->is_write && !resp_slot(c, id)->is_done) return true;
+    return false;
+}
+
 /* How many followers hold what this connection has written, asked of the partitions' leaders once the
  * connection's own writes are answered. */
 static enum resp_ran await_followers(struct gate *g, const struct kv_slice a[2], bool is_waitaof, struct kv_buf *out)
@@ -370,7 +377,7 @@ static enum resp_ran await_followers(struct gate *g, const struct kv_slice a[2],
     else if (resp_ap_keyspace(g) != NULL)
         resp_put_error(out, "ERR an AP write already waits for W nodes; next: KV.QUORUM r w");
     if (out->size > 0) return RESP_RAN;
-    if (c->writes.total > 0) return RESP_WAITS;
+    if (has_open_write(c)) return RESP_WAITS;
     if (c->marks.count == 0 && !c->marks.all) {
         if (is_waitaof) kv_buf_append_text(out, waitaof_head);
         resp_put_integer(out, g->services->replicas_connected(g->services->node));

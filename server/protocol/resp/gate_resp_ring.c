@@ -43,10 +43,9 @@ enum kv_err resp_slot_open(struct resp_conn *c, bool is_write, uint64_t *id)
     struct resp_slot *s = resp_slot(c, *id);
     s->is_done = false;
     s->is_write = is_write;
-    s->is_logged = s->is_exec = false;
+    s->is_sized = s->is_exec = false;
     s->is_silent = c->mode != RESP_REPLY_ON;
     s->protocol = c->protocol;
-    s->track = RESP_TRACK_NONE;
     s->brief_size = 0;
     return KV_OK;
 }
@@ -55,22 +54,6 @@ void resp_slot_cancel(struct resp_conn *c, uint64_t id)
 {
     assert(id + 1 == c->tail && !resp_slot(c, id)->is_done);
     c->tail--;
-}
-
-static void untrack(struct resp_conn *c, struct resp_slot *s)
-{
-    struct resp_pending *p = s->is_write || s->is_logged ? &c->writes : &c->reads;
-    switch ((enum resp_track)s->track) {
-    case RESP_TRACK_NONE: return;
-    case RESP_TRACK_BUCKET:
-        assert(p->buckets[s->bucket] > 0);
-        p->buckets[s->bucket]--;
-        break;
-    case RESP_TRACK_ALL: p->all--; break;
-    }
-    p->total--;
-    c->logged_reads -= s->is_logged;
-    s->track = RESP_TRACK_NONE;
 }
 
 /* Most replies are the same in both protocols; null differs in its bytes alone. */
@@ -119,7 +102,7 @@ static void release(struct gate *g, uint64_t id)
 {
     struct resp_conn *c = resp_conn(g);
     struct resp_slot *s = resp_slot(c, id);
-    untrack(c, s);
+    c->sized_count -= s->is_sized;
     if (s->brief_size > 0) {
         c->held_bytes -= s->brief_size;
         kv_buf_append(g->out, s->brief, s->brief_size);
@@ -144,7 +127,7 @@ void resp_slot_answer(struct gate *g, uint64_t id, struct kv_slice value)
         if (!s->is_silent) hold(g, id, value);
         return;
     }
-    untrack(c, s);
+    c->sized_count -= s->is_sized;
     if (!s->is_silent) render(value, s->protocol, g->out);
     for (c->head++; c->head != c->tail && resp_slot(c, c->head)->is_done; c->head++) release(g, c->head);
 }

@@ -8,7 +8,6 @@
 #include "server/commands/entry.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
-#include "server/replica/group/deposed.h"
 #include "server/replica/group/execute.h"
 #include "server/replica/group/logged.h"
 #include "server/replica/group/witnesses.h"
@@ -191,17 +190,10 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
 
 /* ---- answer ---- */
 
-/* Its own entry did nothing, but an earlier sending may have. Later writes may have gone to this leader's successor
- * meanwhile (deposed.h), and then this one cannot follow them. */
+/* Its own entry did nothing, but an earlier sending may have. */
 static void route_again(const struct applying *a, struct request *waiting)
 {
     request_attempt_refused(waiting);
-    bool leads_on = group_leads(a->g) && waiting->term == a->g->lead_term;
-    if (!leads_on && waiting->stands && waiting->body.hops == 0 && !waiting->body.pinned) {
-        if (deposed_may_resend(a->g, waiting)) request_park(waiting, 1);
-        else request_fail(waiting, KV_NOT_LEADER, "another leader took over while its partition changed");
-        return;
-    }
     if (waiting->memory == NULL) waiting->body.args = a->command->args; /* the lender has gone on; the entry has them */
     if (request_own(waiting)) request_redirect(waiting);
 }
@@ -223,15 +215,6 @@ static void answer(struct applying *a, const struct apply_ahead *ahead, struct r
     reply->node = g->w->node_id;
     if (waiting->body.wants_receipt) witnesses_of_write(g, a->index, &reply->quorum);
     request_finish(waiting, reply);
-}
-
-/* What was proposed behind this entry has no effect, whoever leads: its range epoch is over (R12). Each such request
- * goes to where its keys are now when its entry is applied. Until the last has come back, no other write of either side
- * may overtake them (replica_ops.has_misrouted). */
-static void range_changed(struct group *g)
-{
-    g->astray_until = g->waiting_tail == NULL ? 0 : g->waiting_tail->index;
-    request_wake(g->w); /* those parked are routed by their keys again, the oldest first */
 }
 
 bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, const struct apply_ahead *ahead,
@@ -268,6 +251,6 @@ bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, con
     if (waiting != NULL && outcome == OUTCOME_MISROUTED) route_again(&a, waiting);
     else if (waiting != NULL) answer(&a, ahead, waiting);
     if (g->descriptor.range_epoch != a.range_epoch_before || g->descriptor.frozen_merge != frozen_before || reserves)
-        range_changed(g);
+        request_wake(g->w); /* The parked requests are routed by their keys again. */
     return !reads || !g->dead; /* the read may have met a damaged row */
 }

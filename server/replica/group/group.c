@@ -7,7 +7,6 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/replica/group/deposed.h"
 #include "server/replica/group/quarantine.h"
 #include "server/replica/group/rest.h"
 #include "server/replica/group/rollback.h"
@@ -39,7 +38,6 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         g->lead_index = 0;
         g->clock_index = 0;
         group_members_reset(g);
-        deposed_begin(g);
         reads_park(g);
         acks_park(g);
         g->w->hooks->locks.park(g);
@@ -49,7 +47,6 @@ static void role_changed(struct group *g, const struct raft_ready *rd)
         g->lead_term = raft_term_now(g->raft);
         g->lead_index = 0;
         g->clock_index = 0;
-        if (g->waiting_tail != NULL) g->astray_until = g->waiting_tail->index; /* proposed in an earlier term */
         g->leader_since_ns = g->led_ns = env_now_ns(w->env);
         map_tell(g);
     }

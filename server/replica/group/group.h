@@ -98,13 +98,11 @@ struct group {
     struct partition *at;  /* in the node's map */
     uint64_t lead_index;   /* our term's first entry; reads need it applied */
     uint64_t clock_index;  /* a CLOCK entry under way, 0 = none */
-    uint64_t astray_until; /* what waits up to that index may come back (replica_ops.has_misrouted); 0: nothing */
+    uint64_t read_context;
     struct load load;      /* its front */
     uint32_t active_at;    /* its place in worker.active */
 
     struct replica base;
-    uint64_t deposed_term, deposed_ns; /* deposed.h: whose proposals hold writes back, 0: none; and since when */
-    uint64_t read_context;
     uint64_t warmed_to; /* the rows of entries up to this index have been fetched (cold.c) */
     uint64_t replay_to; /* the last entry of its log when it was opened */
     uint64_t read_ns; /* a leader's last read, if it was not since the last heartbeat */
@@ -277,8 +275,7 @@ static inline bool group_is_running(const struct group *g)
 }
 
 /* What group_write() and group_read() do once no lock is in the way. */
-enum write_outcome { WRITE_PROPOSED, WRITE_PARKED, WRITE_FAILED };
-enum write_outcome group_propose_write(struct group *g, struct request *r);
+bool group_propose_write(struct group *g, struct request *r); /* It takes the request. True: it was proposed. */
 void group_read_unlocked(struct group *g, struct request *r);
 /* What group_read() does once the rows of the read are in memory. */
 void group_read_warm(struct group *g, struct request *r);

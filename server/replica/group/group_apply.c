@@ -7,7 +7,6 @@
 #include "server/commands/entry.h"
 #include "server/commands/full_disk.h"
 #include "server/replica/group/apply.h"
-#include "server/replica/group/deposed.h"
 #include "server/replica/group/quarantine.h"
 #include "server/request/request.h"
 #include "storage/store/store_fold.h"
@@ -179,6 +178,12 @@ static const struct foreseen *foreseen(const struct group *g)
 
 /* ---- applying ---- */
 
+/* A Redis client cannot retry safely by itself, so group_propose_write() has kept the arguments of its write. */
+static bool may_resend(const struct request *r)
+{
+    return r->patient_ns != 0 && r->body.hops == 0 && (r->memory != NULL || r->body.arg_count == 0);
+}
+
 /* Applies the next entry and answers whoever waits for its index. Terms never fall along a log, so what was proposed
  * further on in an older term can no longer be committed either. */
 static bool apply_one(struct group *g, const struct log_entry *e, const struct apply_ahead *a)
@@ -195,7 +200,7 @@ static bool apply_one(struct group *g, const struct log_entry *e, const struct a
             waiting = r;
         } else { /* another leader's entry stands at or before its index: it never took effect */
             request_attempt_refused(r);
-            if (deposed_may_resend(g, r)) request_park(r, 1);
+            if (may_resend(r)) request_park(r, 1);
             else request_fail(r, KV_NOT_LEADER, "another leader took over before it was committed");
         }
     }

@@ -194,25 +194,39 @@ static void waiting_add(struct group *g, struct request *r)
     if (is_last) g->waiting_last = r->index;
 }
 
-enum write_outcome group_propose_write(struct group *g, struct request *r)
+/* Returns the final error that a write would get even without the failure before it, or KV_OK. */
+static enum kv_err own_refusal(struct group *g, struct request *r, const struct command *c)
 {
-    struct command c = {.op = r->body.op, .arg_count = r->body.arg_count, .sequence = r->body.sequence};
+    if (propose_refusal(g, c) == KV_NO_SPACE) return store_is_full(g->w->store) ? store_shortage(g->w->store) : KV_NO_SPACE;
+    bool is_over_budget = g->w->replicas->has_budgets && g->w->hooks->budgets.admit(g, r) == KV_OVER_BUDGET;
+    return is_over_budget ? KV_OVER_BUDGET : KV_OK;
+}
+
+bool group_propose_write(struct group *g, struct request *r)
+{
+    struct command c = {.op = r->body.op, .args = r->body.args, .arg_count = r->body.arg_count, .sequence = r->body.sequence};
     memcpy(c.client, r->body.client, sizeof c.client);
     rest_wake(g); /* also for what is refused: member.c may have to find a leader that can take it */
     if (request_is_orphan(r)) { /* it may have waited for a lock */
         request_fail(r, KV_CLOSED, "the connection is closing");
-        return WRITE_FAILED;
+        return false;
     }
-    if (r->patient_ns != 0 && r->body.hops == 0 && !g->w->is_alone && !request_own(r))
-        return WRITE_FAILED; /* deposed.h */
-    c.args = r->body.args;
+    uint64_t term = raft_term_now(g->raft);
+    if (!order_may_propose(r, g->id, term, g->descriptor.range_epoch)) {
+        enum kv_err own_err = r->order.follows_failure ? own_refusal(g, r, &c) : KV_OK;
+        if (own_err == KV_OK) order_wait(r);
+        else request_fail(r, own_err, NULL);
+        return false;
+    }
+    /* The write is routed again if another leader overwrites its entry. */
+    if (r->patient_ns != 0 && r->body.hops == 0 && !g->w->is_alone && !request_own(r)) return false;
     uint64_t index = 0;
     struct kv_buf chosen = {0};
     struct kv_slice args[3];
     const struct op_handler *handler = &g->w->handlers[c.op];
     if (handler->before_propose != NULL && !handler->before_propose(g, r, &chosen)) {
         kv_buf_free(&chosen);
-        return WRITE_FAILED;
+        return false;
     }
     if (chosen.size > 0) {
         assert(c.arg_count == 2);
@@ -222,31 +236,30 @@ enum write_outcome group_propose_write(struct group *g, struct request *r)
         args[c.arg_count - 1] = kv_buf_slice(&chosen);
         c.args = args;
     }
-    bool may_overtake = r->body.follows_failure && !MUTANT(write_overtakes_failure); /* request/lines.h */
     enum kv_err err = g->w->replicas->has_budgets ? g->w->hooks->budgets.admit(g, r) : KV_OK;
-    if (err == KV_OK)
-        err = may_overtake && propose_refusal(g, &c) == KV_OK ? KV_THROTTLED : propose(g, &c, false, &index);
+    if (err == KV_OK) err = propose(g, &c, false, &index);
     kv_buf_free(&chosen);
     /* The store has no room: the write waits for as long as it could still commit in time. */
     if (err == KV_BUSY && worker_event_now_ns(g->w) + KV_MS(COMMIT_MS) < r->deadline_ns) err = KV_THROTTLED;
     if (err == KV_NOT_LEADER || err == KV_THROTTLED) {
         request_park(r, err == KV_THROTTLED ? KV_MS(5) : 0);
-        return WRITE_PARKED;
+        return false;
     }
     if (err == KV_NO_SPACE && store_is_full(g->w->store)) err = store_shortage(g->w->store);
     if (err != KV_OK) {
         request_fail(r, err, NULL);
-        return WRITE_FAILED;
+        return false;
     }
     request_enter(r, REQUEST_PROPOSED);
     r->phase = KV_PHASE_REPLICATE;
     request_attempt_began(r);
     r->index = index;
-    r->term = raft_term_now(g->raft);
+    r->term = term;
+    r->range_epoch = g->descriptor.range_epoch;
     r->partition = g->id;
     if (kv_op_has(c.op, KV_CMD_RESHAPES)) g->reshape_index = index;
     waiting_add(g, r);
-    return WRITE_PROPOSED;
+    return true;
 }
 
 void group_write(struct group *g, struct request *r)

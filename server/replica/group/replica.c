@@ -1,4 +1,3 @@
-#include "server/replica/group/deposed.h"
 #include "server/replica/group/quarantine.h"
 #include "server/replica/group/rest.h"
 #include "server/request/request.h"
@@ -87,17 +86,6 @@ static bool replica_must_wait(const struct replica *replica, enum kv_op op)
     return group_holds_back(group(replica), op);
 }
 
-static bool replica_has_misrouted(struct replica *replica)
-{
-    struct group *g = group(replica);
-    if (!group_leads(g) && deposed_holds_writes(g)) return true;
-    if (g->astray_until == 0) return false;
-    if (g->waiting_head != NULL && g->waiting_head->index <= g->astray_until) return true;
-    g->astray_until = 0;
-    request_wake(g->w);
-    return false;
-}
-
 static bool replica_is_out_of_touch(const struct replica *replica, uint64_t now_ns)
 {
     return group_is_out_of_touch(group(replica), now_ns);
@@ -136,7 +124,6 @@ const struct replica_ops group_replica_ops = {
     .can_serve = replica_can_serve,
     .obstacle = replica_obstacle,
     .must_wait = replica_must_wait,
-    .has_misrouted = replica_has_misrouted,
     .is_out_of_touch = replica_is_out_of_touch,
     .refuse_leaderless = replica_refuse_leaderless,
     .wake = replica_wake,

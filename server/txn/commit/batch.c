@@ -9,7 +9,7 @@ void txn_batch_init(struct txn_batch *b, struct worker *w)
 void txn_batch_add(struct txn_batch *b, struct txn_member *m)
 {
     assert(m->batch == NULL && m->request != NULL && !b->is_committing);
-    assert(m->before == NULL || m->before->batch == b || MUTANT(txn_pipeline_unordered));
+    assert(txn_member_is_in_order(m, b));
     kv_list_append(&b->members, &m->in_batch);
     b->member_count++;
     m->batch = b;

@@ -182,7 +182,6 @@ static void mark_locks(struct large *b, uint32_t count, uint32_t flags)
     struct txn_driver *d = &b->driver;
     for (uint32_t i = 0; i < count; i++) d->slots[i].item.data = kv_slice(NULL, 0);
     d->header.flags = (d->header.flags & ~(uint32_t)TXN_STEP_YIELDS) | flags;
-    d->header.flags |= (uint32_t)b->request->body.stream << TXN_STEP_STREAM_SHIFT;
     begin(b, TXN_STAGE, 0, count);
 }
 

@@ -152,8 +152,7 @@ static bool has_sources(const struct txn_member *m)
 bool txn_member_may_run(struct txn_member *m)
 {
     if (m->guest.is_guest && txn_member_may_stay(m) && !has_sources(m)) m->guest.verdict = TXN_NO_SOURCE;
-    bool is_in_order = m->before == NULL || m->before->batch == m->batch || MUTANT(txn_pipeline_unordered);
-    return txn_member_may_stay(m) && is_in_order;
+    return txn_member_may_stay(m) && txn_member_is_in_order(m, m->batch);
 }
 
 /* A guest has a sequence number only because it was forwarded. If it writes nothing, and no other sending of it and no
@@ -161,7 +160,7 @@ bool txn_member_may_run(struct txn_member *m)
 static bool needs_no_record(const struct txn_member *m)
 {
     const struct overlay_change *change = m->result.effects.first;
-    if (!m->guest.header.is_sole || m->after != NULL || m->plan.idempotency_key.size > 0) return false;
+    if (!m->guest.header.is_sole || m->request->order.after != NULL || m->plan.idempotency_key.size > 0) return false;
     while (change != NULL && change->op.row.class == STORE_DEDUP) change = change->next;
     return change == NULL && m->result.effects.first != NULL;
 }
@@ -172,7 +171,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     struct worker *w = m->w;
     uint8_t sub[STORE_SUB_BYTES];
     const uint8_t *record = txn_member_record(m, sub);
-    assert(m->before == NULL || m->before->batch == m->batch || MUTANT(txn_pipeline_unordered));
+    assert(txn_member_is_in_order(m, m->batch));
     if (MUTANT(logged_read_unrecorded) && m->plan.is_logged_read) record = NULL;
     if (MUTANT(batch_without_record) && !m->needs_two_phases) record = NULL;
     context->seed = m->seed;
@@ -207,13 +206,6 @@ struct request *txn_member_detach(struct txn_member *m)
     struct request *r = m->request;
     request_resume(r, m);
     m->request = NULL;
-    /* Its origin may run it again, which its follower must not overtake. */
-    if (m->guest.is_guest && !m->guest.is_followable && m->after != NULL) m->after->guest.verdict = TXN_OUT_OF_ORDER;
-    if (m->after != NULL && m->after->batch == NULL) txn_member_begin_wait(m->after);
-    if (m->before != NULL) m->before->after = m->after;
-    if (m->after != NULL) m->after->before = m->before;
-    m->before = m->after = NULL;
-    if (m->open_count != NULL) (*m->open_count)--;
     txn_note_news(m->w);
     return r;
 }
@@ -255,7 +247,7 @@ void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
     struct txn_run_answer answer = {TXN_DONE, reply.err, .value = reply.value};
     if (reply.err == KV_OK) answer.messages = script_session_messages(&m->scripts);
     answer.kept_to_declared = m->result.kept_to_declared;
-    m->guest.is_followable = !m->is_unrecorded;
+    m->request->order.is_unrecorded = m->is_unrecorded;
     answer_origin(m, reply, answer);
 }
 

@@ -39,13 +39,8 @@ struct txn_member {
     uint64_t expiry_ns;   /* the deadline of its request, except during a commit */
     uint64_t patient_ns;  /* as in a request; a guest's request has it only during a commit */
 
-    /* The nearest unanswered ones of its connection. It executes behind `before` in one batch, or after its reply. */
-    struct txn_member *before, *after;
-    uint32_t *open_count; /* of its connection, which its reply lowers; may be NULL */
-
     struct { /* of a guest: another node has received it, and has sent it here as TXRUN */
         bool is_guest;
-        bool is_followable;       /* it has committed, and if it is sent again it finds its record */
         enum txn_verdict verdict; /* unless TXN_DONE, it is to be returned */
         struct txn_run_header header;
     } guest;
@@ -96,10 +91,9 @@ static inline bool txn_member_may_read_in_parts(const struct txn_member *m)
 static inline bool txn_member_may_run_alone(const struct txn_member *m)
 {
     if (kv_op_route(m->op) != KV_CMD_ROUTE_KEYS) return false;
-    if (m->plan.is_logged_read || !kv_op_writes(m->op)) return m->plan.is_logged_read;
+    if (m->guest.is_guest) return m->guest.header.is_pipelined;
     const struct request *r = m->request;
-    return m->guest.is_guest ? m->guest.header.is_pipelined
-                             : r->body.is_pipelined && r->body.sequence == 0 && !request_may_have_applied(r);
+    return r->body.is_pipelined && (!kv_op_writes(m->op) || (r->body.sequence == 0 && !request_may_have_applied(r)));
 }
 /* Its execution has broken a limit of transactions, which it would not have had outside its pipeline. */
 static inline bool txn_member_is_oversized(const struct txn_member *m)
@@ -109,6 +103,26 @@ static inline bool txn_member_is_oversized(const struct txn_member *m)
 /* The subkey of its record for retries, written to `sub`. NULL: it has none. */
 const uint8_t *txn_member_record(const struct txn_member *m, uint8_t sub[STORE_SUB_BYTES]);
 void txn_member_learn(struct txn_member *m, struct kv_slice items); /* adds keys to its plan, or refuses it */
+
+/* ---- the order of its connection (request/order.h) ---- */
+
+static inline bool txn_member_is_first(const struct txn_member *m)
+{
+    return m->request == NULL || m->request->order.before == NULL || MUTANT(txn_pipeline_unordered);
+}
+/* Returns its predecessor, if it has one and this node's scheduler holds it. */
+static inline struct txn_member *txn_member_before(const struct txn_member *m)
+{
+    const struct request *before = txn_member_is_first(m) ? NULL : m->request->order.before;
+    bool is_member = before != NULL && before->state == REQUEST_SUSPENDED && before->order.place == ORDER_IN_BATCH;
+    return is_member ? before->holder : NULL;
+}
+/* A member executes after its predecessor has ended, or behind it in the same batch. */
+static inline bool txn_member_is_in_order(const struct txn_member *m, const struct txn_batch *b)
+{
+    const struct txn_member *before = txn_member_before(m);
+    return txn_member_is_first(m) || (before != NULL && b != NULL && before->batch == b);
+}
 
 /* ---- time ---- */
 
@@ -130,7 +144,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
                            struct exec *context, enum txn_lane lane);
 static inline bool txn_member_may_stay(const struct txn_member *m)
 {
-    return m->request != NULL && m->guest.verdict == TXN_DONE;
+    return m->request != NULL && m->guest.verdict == TXN_DONE && !m->request->order.follows_failure;
 }
 
 /* ---- answering ---- */

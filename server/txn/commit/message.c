@@ -15,8 +15,7 @@ void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEAD
     out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | FLAG_TAKES_FLAGS |
              (h->is_across ? FLAG_ACROSS : 0) | (h->is_patient ? FLAG_PATIENT : 0) |
              (h->is_pipelined ? FLAG_PIPELINED : 0) | (h->is_logged ? FLAG_LOGGED : 0);
-    le64_put(out + 3, h->token);
-    le64_put(out + 11, h->after);
+    memset(out + 3, 0, TXN_RUN_HEADER_BYTES - 3);
 }
 
 bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
@@ -25,8 +24,7 @@ bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
     uint8_t flags = bytes.data[2];
     *out = (struct txn_run_header){.op = (enum kv_op)le16_get(bytes.data),
                                    .is_sole = (flags & FLAG_SOLE) != 0,
-                                   .token = le64_get(bytes.data + 3),
-                                   .after = le64_get(bytes.data + 11),
+                                   .names_predecessor = le64_get(bytes.data + 11) != 0,
                                    .has_audience = (flags & FLAG_AUDIENCE) != 0,
                                    .audience = {bytes.data + TXN_RUN_HEADER_BYTES, bytes.size - TXN_RUN_HEADER_BYTES},
                                    .is_across = (flags & FLAG_ACROSS) != 0,

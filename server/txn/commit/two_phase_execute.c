@@ -139,9 +139,7 @@ static void remove_ended_members(struct coordinator *c)
         struct txn_member *m = txn_member_at(at);
         if (m->request != NULL && request_is_orphan(m->request))
             txn_member_fail(m, (struct kv_reply){.err = KV_CLOSED});
-        if (!txn_member_may_stay(m) ||
-            (m->before != NULL && m->before->batch != m->batch && !MUTANT(txn_pipeline_unordered)))
-            txn_batch_remove(m);
+        if (!txn_member_may_stay(m) || !txn_member_is_in_order(m, m->batch)) txn_batch_remove(m);
     }
     if (c->batch.has_lost_effects && !MUTANT(txn_batch_keeps_failed)) coordinator_drop_results(c);
 }

@@ -75,7 +75,7 @@ void regroup_passed_over(struct coordinator *c)
         const struct txn_key *k = MUTANT(txn_batch_ignores_conflict) ? NULL : missing_key(c, m);
         if (k != NULL && c->driver.phase == TXN_READ) m->wait = (struct txn_wait){TXN_WAIT_LOCK, kv_hash64(k->key, 0)};
         else if (k != NULL) count_conflict(m, c->batch.is_mixed || !c->is_locking ? 1 : TXN_CONFLICTS_MAX);
-        if (k != NULL || (m->before != NULL && m->before->batch != m->batch)) txn_batch_remove(m);
+        if (k != NULL || !txn_member_is_in_order(m, m->batch)) txn_batch_remove(m);
     }
 }
 

@@ -3,7 +3,6 @@
 #include "server/commands/txn/deletions.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/replica/group/group.h"
-#include "server/request/lines.h"
 
 /* The transaction locks of one replica. The rows of STORE_LOCKS are the truth. The lock table is an index of them in
  * memory, and the lock queue is where requests wait for them at the leader. While both are empty, group.is_unlocked
@@ -45,9 +44,7 @@ struct group_locks {
     struct kv_list primaries; /* of the table, which may hold thousands of other locks for each */
     struct deletions deletions;
     uint32_t long_count, reserving_count; /* locks of large commands (commands/bulk/staging.h) */
-    uint64_t long_streams[4];             /* a bit for the connection of each, until all have ended */
     uint64_t prolong_ns;
-    struct line_round sent_back; /* the last refused round: its waiters have left the queue */
     struct lock_turns *turns; /* turns.h; NULL: no one-phase batch has run lately */
 
     struct lock_waiter *waiting, **waiting_end; /* in order of arrival */

@@ -5,15 +5,14 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/replica/group/group.h"
-#include "server/request/lines.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/locks/turns.h"
 
 /* Requests wait here for locks, first come first served for each key. Invariants:
  * (1) No ordinary write is proposed behind a lock on one of its keys, whether that is applied or only proposed. It
- *     would be refused at apply, and a later write of the same client could overtake its retry. Nor does a write
- *     overtake a waiting one of the same connection.
+ *     would be refused at apply, and a later write of the same client could overtake its retry. A write also
+ *     stays behind its predecessor on the connection (request/order.h), if that one waits here.
  * (2) A transaction that holds a lock here never waits behind another waiter, which may be waiting for that lock.
  * (3) A scan waits only for the locks it found when it came.
  * (4) A lock that is asked for out of key order waits only for locks that go by themselves, so there is no
@@ -43,7 +42,6 @@ struct lock_waiter {
     struct txn_awaited awaited; /* when it was last looked at */
     uint64_t kept_ns; /* (6): without a request it stays until then; 0: it does not */
     uint64_t record_ns; /* (7): when it gives up on the commit record that it has met; 0: it has met none */
-    uint8_t stream; /* of a write; claimed like the hash of a key */
     uint32_t range_epoch;
     uint64_t index; /* applied when it came; once proposed, that of its entry */
     uint32_t count;
@@ -140,7 +138,6 @@ static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
     if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
     w->awaits_records = kv_op_has(r->body.op, KV_CMD_LARGE); /* (7) */
     w->request = r;
-    w->stream = r->is_write ? r->body.stream : 0;
     return w;
 }
 
@@ -251,33 +248,35 @@ static bool is_claimed(struct lock_waiter *w)
         w->awaited.hash = w->hashes[i];
         return true;
     }
-    return l->is_all_claimed || (w->stream != 0 && kv_map_get(&l->claims, w->stream) != NULL);
+    return l->is_all_claimed;
 }
 
-/* (8). A write still holds back its own connection. */
+/* (8) */
 static void claim(struct lock_waiter *w)
 {
     struct group_locks *l = w->g->locks;
-    bool may_wait_long = w->access == ACCESS_WRITE ? l->long_count > 0 && w->stream != 0 : w->awaited.is_long;
+    bool may_wait_long = w->access == ACCESS_WRITE ? l->long_count > 0 : w->awaited.is_long;
     uint32_t count = may_wait_long ? 0 : w->count;
-    bool is_noted = w->stream == 0 || kv_map_put(&l->claims, w->stream, l);
+    bool is_noted = true;
     for (uint32_t i = 0; is_noted && i < count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
     if (w->access == ACCESS_FLUSH || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
-/* (1): its connection may have sent a large command before it. */
-static bool follows_long_lock(const struct lock_waiter *w)
+/* (1). A node of 0.4.0 resends the successors of a large command at once, so its writes wait for all such commands. */
+static bool follows_waiter(const struct lock_waiter *w)
 {
-    const struct group_locks *l = w->g->locks;
-    return l->long_count > 0 && w->access == ACCESS_WRITE && w->stream != 0 &&
-           (l->long_streams[w->stream / 64] >> w->stream % 64 & 1) != 0;
+    const struct request *before = w->request->order.before;
+    if (w->request->body.round != 0 && w->g->locks->long_count > 0) return true;
+    return before != NULL && before->state == REQUEST_SUSPENDED && before->order.place == ORDER_IN_LOG &&
+           before->partition == w->g->id;
 }
 
 static bool must_wait(struct lock_waiter *w)
 {
     struct group *g = w->g;
     const struct kv_slice *args = w->request->body.args;
-    if (follows_long_lock(w)) return true;
+    if (w->request->order.follows_failure) return false; /* It will be refused anyway. */
+    if (w->access == ACCESS_WRITE && follows_waiter(w)) return true;
     if (w->tries && w->access == ACCESS_LOCK) /* before its first lock it may wait for a flush */
         return !knows_all_locks(g) || has_leaving_lock(w) || turns_hold(g, w->hashes, w->count) ||
                (w->id.grant.index == 0 && g->locks->is_all_claimed);
@@ -380,7 +379,7 @@ struct txn_awaited txn_awaited_of(const struct kv_reply *failure)
 
 static void fail_waiter(struct lock_waiter *w, enum kv_err err)
 {
-    static const char why[] = LINES_LOCKED_WHY;
+    static const char why[] = REQUEST_LOCKED_WHY;
     struct request *r = detach(w);
     w->g->locks->has_changed = true;
     if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || request_may_have_applied(r)) {
@@ -432,6 +431,7 @@ static void enqueue(struct lock_waiter *w)
         return;
     }
     request_suspend(r, w, abandon);
+    if (w->access == ACCESS_WRITE) r->order.place = ORDER_IN_LOG;
     struct lock_waiter **link = place_of(w);
     w->next = *link;
     *link = w;
@@ -442,39 +442,24 @@ static void enqueue(struct lock_waiter *w)
     if (!knows_all_locks(w->g)) l->has_changed = true;
 }
 
-/* Lets a waiter that is in no list go on. False: its request was parked, so later ones must not go on either. */
-static bool admit(struct lock_waiter *w, struct request *r)
+/* Lets a waiter that is in no list go on. */
+static void admit(struct lock_waiter *w, struct request *r)
 {
     struct group *g = w->g;
     w->request = NULL;
-    enum write_outcome outcome = WRITE_FAILED;
+    bool is_proposed = false;
     g->locks->admits_rival = w->access == ACCESS_LOCK && w->has_rival;
-    if (r->is_write) outcome = group_propose_write(g, r);
+    if (r->is_write) is_proposed = group_propose_write(g, r);
     else group_read_unlocked(g, r);
-    if (outcome != WRITE_PROPOSED || w->access != ACCESS_LOCK) {
+    if (!is_proposed || w->access != ACCESS_LOCK) {
         free(w);
-        return outcome != WRITE_PARKED;
+        return;
     }
     w->index = r->index;
     w->next = g->locks->proposed;
     g->locks->proposed = w;
     g->is_unlocked = false;
     claim(w);
-    return true;
-}
-
-/* After a refusal, a sender holds its line until all of it has come back (request/lines.h). Waiting for the lock would
- * hold up its writes of other keys. */
-static void send_line_back(struct group_locks *l, struct line_round round)
-{
-    if (l->sent_back.link == round.link && l->sent_back.line == round.line && l->sent_back.number == round.number)
-        return; /* the rest of a refused round never waits */
-    l->sent_back = round;
-    for (struct lock_waiter *w = l->waiting; w != NULL; w = w->next) {
-        if (w->request == NULL || !lines_has(round, w->request)) continue;
-        l->has_changed = true;
-        request_park(detach(w), 1);
-    }
 }
 
 void locks_queue_write(struct group *g, struct request *r)
@@ -490,11 +475,10 @@ void locks_queue_write(struct group *g, struct request *r)
     if (would_deadlock(w)) {
         free(w);
         request_fail(r, KV_CONFLICT, NULL);
-    } else if (!r->body.follows_failure && (l->is_serving || must_wait(w))) {
+    } else if (l->is_serving || must_wait(w)) {
         enqueue(w);
-    } else { /* nothing is in its way, or it follows a failure and will be refused anyway */
-        struct line_round round = lines_round_of(r);
-        if (!admit(w, r) && round.number != 0) send_line_back(g->locks, round);
+    } else {
+        admit(w, r);
     }
 }
 
@@ -543,7 +527,7 @@ static bool admit_all(struct group *g)
         *link = w->next;
         if (*link == NULL) l->waiting_end = link;
         if (w->request == NULL) free(w);
-        else if (!admit(w, detach(w))) return false;
+        else admit(w, detach(w));
     }
     return true;
 }
@@ -598,27 +582,25 @@ static void prolong_waiters(struct group *g, uint64_t now_ns)
     }
 }
 
-/* Also its sendings over a link that has broken: if one timed out, the writes behind it would go on (lines.h). */
-static void send_back_all_sendings(struct lock_waiter *last)
-{
-    struct group_locks *l = last->g->locks;
-    const struct kv_request *body = &last->request->body;
-    l->has_changed = true;
-    for (struct lock_waiter *w = l->waiting; w != last; w = w->next) {
-        const struct kv_request *other = w->request != NULL ? &w->request->body : NULL;
-        if (other == NULL || other->hops == 0 || other->sequence != body->sequence) continue;
-        if (memcmp(other->client, body->client, sizeof body->client) == 0) request_send_back_to_wait(detach(w));
-    }
-    request_send_back_to_wait(detach(last));
-}
-
 /* The lock may be that of a node that has failed. For a forwarded write, the sender decides how long it waits. */
 static bool outlasts_failure(struct lock_waiter *w, uint64_t now_ns)
 {
     struct request *r = w->request;
     if (w->access != ACCESS_WRITE || r->body.roams || r->internal) return false;
     if (!patience_lasts(r->w, NULL, r->body.hops > 0 ? now_ns : r->patient_ns)) return false;
-    if (!request_prolong(r)) send_back_all_sendings(w);
+    if (request_prolong(r)) return true;
+    w->g->locks->has_changed = true;
+    request_send_back_to_wait(detach(w));
+    return true;
+}
+
+/* A forwarded write that has spent its time behind its predecessor gets a new deadline at its origin. */
+static bool returns_to_origin(struct lock_waiter *w)
+{
+    const struct request *r = w->request;
+    if (r->body.hops == 0 || (r->order.before == NULL && !r->order.follows_failure)) return false;
+    w->g->locks->has_changed = true;
+    request_park(detach(w), 0);
     return true;
 }
 
@@ -641,8 +623,8 @@ void locks_tick(struct group *g, uint64_t now_ns)
             l->has_changed = true;
         }
         if (w->request != NULL && must_yield(w)) fail_waiter(w, KV_CONFLICT);
-        if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(LINES_TIMEOUT_MS)) continue;
-        if (outlasts_failure(w, now_ns)) continue;
+        if (w->request == NULL || w->request->deadline_ns > now_ns + KV_MS(REQUEST_REPLY_MARGIN_MS)) continue;
+        if (returns_to_origin(w) || outlasts_failure(w, now_ns)) continue;
         if (w->access == ACCESS_LOCK && !w->tries && !w->never_waits) {
             w->kept_ns = now_ns + KV_MS(KEEP_MS);
             l->kept_count++;

@@ -25,9 +25,6 @@ static bool row_parse(struct group *g, const struct store_row *row, struct txn_l
 
 static void count_large(struct group_locks *l, const struct lock *lock, uint32_t delta)
 {
-    uint32_t stream = lock->flags >> TXN_STEP_STREAM_SHIFT;
-    if (l->long_count == 0) memset(l->long_streams, 0, sizeof l->long_streams);
-    l->long_streams[stream / 64] |= UINT64_C(1) << stream % 64;
     if ((lock->flags & TXN_STEP_LONG) != 0) l->long_count += delta;
     if ((lock->flags & TXN_STEP_RESERVES) != 0) l->reserving_count += delta;
 }

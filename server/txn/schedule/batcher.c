@@ -84,8 +84,8 @@ static void leave(struct transaction *t)
 {
     struct txn_member *m = &t->member;
     budget_charge(&m->w->budget, &t->account, 0);
-    if (t->sequence != NULL) {
-        sequencer_return(t);
+    if (!m->guest.is_guest) {
+        home_return(t);
         return;
     }
     if (m->request != NULL) request_park(txn_member_detach(m), KV_MS(2));
@@ -139,7 +139,7 @@ static bool place_in_one_phase(struct pass *p, struct transaction *t, struct sta
     if (p->is_resting[TXN_LANE_SLOW] && txn_member_lane(m) == TXN_LANE_SLOW) return true;
     x->has_waiter = true;
     if (!x->is_open || t->errands.warming != NULL || t->commit_index > x->g->applied) return true;
-    if (m->before != NULL && m->before->batch != x->batch && !MUTANT(txn_pipeline_unordered)) return true; /* (1) */
+    if (!txn_member_is_in_order(m, x->batch)) return true; /* (1) */
     if (x->batch == NULL) x->batch = one_phase_make(x->g);
     if (x->batch == NULL) txn_member_fail(m, TXN_BUSY("out of memory"));
     else txn_batch_add(x->batch, m);
@@ -330,7 +330,7 @@ static void judge(const struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
     const struct txn_state *s = m->w->txn;
-    bool is_reader = kv_op_is_script(m->op) && m->request->body.sequence == 0 && m->before == NULL &&
+    bool is_reader = kv_op_is_script(m->op) && m->request->body.sequence == 0 && txn_member_is_first(m) &&
                      txn_habit_of(&s->pacing, m->habit, &m->plan).read_streak >= READ_STREAK;
     for (uint32_t i = 0; is_reader && i < m->hash_count; i++) is_reader = kv_map_get(&p->held, m->hashes[i]) == NULL;
     m->is_reader |= is_reader && m->conflict_count == 0;
@@ -409,9 +409,10 @@ static bool dismiss(const struct pass *p, struct transaction *t)
     if (m->request != NULL && t->is_evicted) txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
     if (m->request != NULL && m->guest.is_guest) {
         if (is_late_guest(p, t) && m->guest.verdict == TXN_DONE) m->guest.verdict = TXN_GIVEN_UP;
-        if (m->guest.verdict != TXN_DONE) txn_member_return(m);
+        if (m->request->order.follows_failure) order_wait(txn_member_detach(m));
+        else if (m->guest.verdict != TXN_DONE) txn_member_return(m);
     }
-    bool follows_out = m->before != NULL && transaction_of(m->before)->stage != STAGE_QUEUED;
+    bool follows_out = !m->guest.is_guest && !txn_member_is_first(m) && !transaction_follows_here(t);
     if (m->request != NULL && !follows_out) return false;
     leave(t);
     return true;
@@ -421,11 +422,12 @@ static bool dismiss(const struct pass *p, struct transaction *t)
 static bool place(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
-    assert(m->after == NULL || m->after->batch == NULL || MUTANT(txn_pipeline_unordered)); /* (1) */
-    if (dismiss(p, t) || (m->before == NULL && (!errands_list_keys(t) || !errands_run_alone(t)))) return false;
+    if (dismiss(p, t) || (txn_member_is_first(m) && (!errands_list_keys(t) || !errands_run_alone(t)))) return false;
     if (m->runs_alone) return true;
-    bool follows = m->before != NULL && !MUTANT(txn_pipeline_unordered);
-    struct txn_batch *b = follows ? m->before->batch : NULL;
+    home_look_ahead(t);
+    bool follows = !txn_member_is_first(m);
+    const struct txn_member *before = txn_member_before(m);
+    struct txn_batch *b = before != NULL ? before->batch : NULL;
     if (follows) { /* its time begins with its turn */
         t->queued_ns = p->now_ns;
         txn_member_begin_wait(m);
@@ -462,7 +464,7 @@ void batcher_run(struct txn_scheduler *s)
         struct transaction *t = transaction_at(at);
         struct txn_member *m = &t->member;
         if (m->batch != NULL || t->errands.is_open || !place(&p, t) || txn_member_has_time(m)) continue;
-        if (m->before != NULL || p.now_ns >= t->queued_ns + KV_MS(BRIEF_MS)) txn_member_end_wait(m);
+        if (!txn_member_is_first(m) || p.now_ns >= t->queued_ns + KV_MS(BRIEF_MS)) txn_member_end_wait(m);
     }
     kv_map_free(&p.held);
     kv_map_free(&p.claims);

@@ -10,7 +10,7 @@ enum { EVAL_ERRANDS_MAX = 32 }; /* further scripts that bring their source run w
 static void errand_ended(struct transaction *t)
 {
     t->errands.is_open = false;
-    transaction_wake(t);
+    txn_note_news(t->member.w);
 }
 
 /* ---- scripts ---- */
@@ -107,12 +107,12 @@ static void ran_alone(struct request *r, const struct kv_reply *reply)
 {
     struct transaction *t = r->owner;
     struct kv_reply own = *reply;
-    if (t->member.plan.is_logged_read) own.applied = KV_APPLIED_YES; /* so its gateway does not repeat it */
+    if (t->member.request != NULL) t->member.request->body.is_logged = false; /* It is not repeated once more. */
     if (t->member.request != NULL) request_finish(txn_member_detach(&t->member), &own);
     errand_ended(t);
 }
 
-/* It keeps its place in its sequence meanwhile. */
+/* Its successors wait meanwhile. */
 bool errands_run_alone(struct transaction *t)
 {
     struct txn_member *m = &t->member;
@@ -162,7 +162,7 @@ static void discard(struct worker_job *job)
 static void warmed(struct store_warm *io)
 {
     struct warming *x = container_of(io, struct warming, io);
-    if (x->transaction != NULL) transaction_wake(x->transaction);
+    if (x->transaction != NULL) txn_note_news(x->transaction->member.w);
     worker_job_end(&x->job);
     discard(&x->job);
 }

@@ -6,8 +6,7 @@
 #include "server/txn/script/lend.h"
 
 /* The origin keeps a transaction's request, and sends TXRUN (commit/message.h) to its home, like any forwarded write.
- * (1) Each sending has a token, and names that of the one before it. The home runs it only behind that one, so it
- *     overtakes none, however they are routed and resent.
+ * (1) The sending takes the position of the request in its connection's queue (request/order.h).
  * (2) If a sending may have been applied, all later attempts use its sequence number.
  * (3) A sending gets the rest of the transaction's wait, and time for one attempt. Without a leader to send it to, it
  *     gets only the latter. */
@@ -59,7 +58,7 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
         break;
     case TXN_OUT_OF_ORDER: break;
     case TXN_GIVEN_UP:
-        if (m->deadline_ns == 0 && m->before == NULL && !txn_member_has_time(m)) txn_member_end_wait(m);
+        if (m->deadline_ns == 0 && txn_member_is_first(m) && !txn_member_has_time(m)) txn_member_end_wait(m);
         break;
     }
     if (stays) t->is_homebound = m->needs_two_phases = true;
@@ -77,7 +76,15 @@ static void answered(struct request *sent, const struct kv_reply *reply)
     }
     t->sending.request = NULL;
     if (r != NULL) take_answer(t, *reply);
-    sequencer_return(t);
+    home_return(t);
+}
+
+void forward_abandon(struct transaction *t)
+{
+    struct request *sent = t->sending.request;
+    order_undelegate(sent);
+    sent->patient_ns = 0;
+    request_update_deadline(sent, DEADLINE_AT, env_now_ns(sent->w->env));
 }
 
 void forward_note_routing(struct request *r)
@@ -127,17 +134,13 @@ static bool gather_sources(struct transaction *t, struct kv_buf *out)
 }
 
 /* Any script gets an empty audience, since that costs nothing. False: it needs one that is too large. */
-static bool make_header(struct transaction *t, const struct transaction *before, struct kv_buf *out)
+static bool make_header(struct transaction *t, struct kv_buf *out)
 {
     const struct txn_member *m = &t->member;
     const struct kv_request *body = &m->request->body;
     size_t audience_max = t->sending.publishes || *publisher_of(m) == m->habit ? AUDIENCE_BYTES_MAX : 0;
-    t->sending.token = body->stream == 0 || body->roams ? 0 : worker_random(m->w) | 1;
     struct txn_run_header header = {.op = m->op,
-                                    .is_sole = body->sequence == 0 && m->after == NULL,
-                                    .token = t->sending.token,
-                                    .after =
-                                        before == NULL || MUTANT(batch_pipeline_unordered) ? 0 : before->sending.token,
+                                    .is_sole = body->sequence == 0 && m->request->order.after == NULL,
                                     .is_across = t->sending.home.is_across,
                                     .is_patient = m->deadline_ns == 0,
                                     .is_pipelined = body->is_pipelined,
@@ -168,19 +171,20 @@ static void start_sending(struct transaction *t, struct request *sent)
     t->sending.was_resent = false;
     t->sending.leaderless_ns = 0;
     kv_list_append(&sent->w->txn->scheduler->away, &t->in_stage);
+    order_delegate(t->member.request, sent);
     if (request_own(sent)) request_reroute(sent);
     /* It outlives the home's wait, whose error says more than its own timeout. */
     if (t->stage == STAGE_AWAY && sent->state == REQUEST_FORWARDED)
         request_update_deadline(sent, DEADLINE_EXTENDED, KV_MS(TXN_GRACE_MS / 2));
 }
 
-bool forward_send(struct transaction *t, struct txn_home home, const struct transaction *before)
+bool forward_send(struct transaction *t, struct txn_home home)
 {
     struct request *r = t->member.request, *sent = NULL;
     struct kv_buf header = {0}, sources = {0};
-    assert(r->memory != NULL && r->body.hops == 0 && (before == NULL || before->sending.token != 0));
+    assert(r->memory != NULL && r->body.hops == 0);
     t->sending.home = home;
-    t->sending.home.key = kv_arena_copy(&t->member.plan.memory, home.key); /* it may be that of `before` */
+    t->sending.home.key = kv_arena_copy(&t->member.plan.memory, home.key); /* it may be that of its predecessor */
     if (t->sending.home.key.data == NULL) return false;
     struct kv_slice *args = malloc((TXN_RUN_OWN + r->body.arg_count) * sizeof *args);
     struct subrequest run = {.op = KV_OP_TXRUN,
@@ -189,7 +193,7 @@ bool forward_send(struct transaction *t, struct txn_home home, const struct tran
                              .shares_key = true,
                              .done = answered,
                              .owner = t};
-    if (args != NULL && make_header(t, before, &header) && gather_sources(t, &sources)) sent = subrequest_make(r, run);
+    if (args != NULL && make_header(t, &header) && gather_sources(t, &sources)) sent = subrequest_make(r, run);
     if (sent != NULL) {
         args[TXN_RUN_KEY] = home.key;
         args[TXN_RUN_HEADER] = kv_buf_slice(&header);

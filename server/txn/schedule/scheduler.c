@@ -7,7 +7,7 @@ struct txn_scheduler *scheduler_create(struct worker *w)
     struct txn_scheduler *s = calloc(1, sizeof *s);
     if (s == NULL) return NULL;
     s->w = w;
-    struct kv_list *lists[] = {&s->idle, &s->due, &s->away, &s->queue, &s->stations};
+    struct kv_list *lists[] = {&s->homeless, &s->away, &s->queue, &s->stations};
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) kv_list_init(lists[i]);
     return s;
 }
@@ -15,24 +15,22 @@ struct txn_scheduler *scheduler_create(struct worker *w)
 void scheduler_destroy(struct txn_scheduler *s)
 {
     if (s == NULL) return;
-    sequencer_free(s);
+    kv_list_each(at, &s->homeless) transaction_free(transaction_at(at));
+    kv_list_each(at, &s->away) transaction_free(transaction_at(at));
     batcher_free(s);
-    kv_map_free(&s->guests);
-    kv_map_free(&s->followable[0]);
-    kv_map_free(&s->followable[1]);
     free(s);
 }
 
 bool scheduler_has_work(const struct txn_scheduler *s)
 {
-    return s->w->txn->has_news || !kv_list_is_empty(&s->due);
+    return s->w->txn->has_news;
 }
 
 void scheduler_run(struct txn_scheduler *s)
 {
     one_phase_run(s->w);
-    sequencer_run(s);
     if (!s->w->txn->has_news) return;
+    home_run(s);
     s->w->txn->has_news = false;
     batcher_run(s);
 }
@@ -41,12 +39,7 @@ void scheduler_tick(struct txn_scheduler *s, uint64_t now_ns)
 {
     forward_tick(s, now_ns);
     batcher_tick(s, now_ns);
-}
-
-void transaction_wake(struct transaction *t)
-{
-    if (t->stage == STAGE_QUEUED) txn_note_news(t->member.w);
-    else sequencer_wake(t->sequence);
+    if (!kv_list_is_empty(&s->homeless)) txn_note_news(s->w);
 }
 
 static void abandon(struct request *r, void *holder)
@@ -55,8 +48,8 @@ static void abandon(struct request *r, void *holder)
     struct transaction *t = transaction_of(m);
     bool is_committing = m->batch != NULL && m->batch->is_committing && m->has_effects;
     if (is_committing || (t->stage == STAGE_AWAY && !m->plan.is_read_only)) request_doubt(r);
+    if (t->stage == STAGE_AWAY) forward_abandon(t);
     (void)txn_member_detach(m);
-    transaction_wake(t);
 }
 
 struct transaction *transaction_make(struct request *r, enum kv_key_kind kind, struct txn_plan *plan,
@@ -75,6 +68,7 @@ struct transaction *transaction_make(struct request *r, enum kv_key_kind kind, s
         plan->body.retention_ms = txn_retention_ms(r->w, r->body.keyspace);
     if (txn_member_init(m, r, kind, plan)) {
         request_suspend(r, m, abandon);
+        order_enter_batch(r);
         return t;
     }
     txn_member_free(m);
@@ -85,9 +79,7 @@ struct transaction *transaction_make(struct request *r, enum kv_key_kind kind, s
 
 void transaction_free(struct transaction *t)
 {
-    if (t->member.guest.is_guest) guest_forget(t);
     kv_list_remove(&t->in_stage);
-    kv_list_remove(&t->in_sequence);
     budget_charge(&t->member.w->budget, &t->account, 0);
     errands_free(t);
     txn_member_free(&t->member);

@@ -4,7 +4,7 @@
 
 /* The scheduler decides where, when and with whom a transaction runs (docs/design/transactions.md).
  *
- *   origin   sequencer.c   keeps the order of its connection, and chooses its home
+ *   origin   home.c        chooses the node that runs it, which is its home
  *            forward.c     sends it there, if that is another node
  *   home     guest.c       takes it from another node
  *            batcher.c     keeps it in the queue until a batch has answered it
@@ -12,7 +12,7 @@
  *
  * A transaction that is answered keeps its memory until the file whose stage it is in comes across it. */
 enum txn_stage {
-    STAGE_SEQUENCED, /* it waits in its sequence */
+    STAGE_HOMELESS, /* Its home is yet to be chosen. */
     STAGE_AWAY,      /* its TXRUN is under way */
     STAGE_QUEUED     /* it is in the batcher's queue, and perhaps in a batch */
 };
@@ -26,9 +26,8 @@ struct txn_home {
 struct transaction {
     struct txn_member member;
     enum txn_stage stage;
-    struct kv_list in_stage;   /* txn_scheduler.away or .queue */
-    struct sequence *sequence; /* NULL: it is a guest */
-    struct kv_list in_sequence;
+    struct kv_list in_stage;   /* txn_scheduler.homeless, .away or .queue */
+    bool has_looked_ahead; /* See home_look_ahead(). */
     bool is_homebound; /* it is not sent to another node */
 
     struct { /* errands.c */
@@ -40,7 +39,6 @@ struct transaction {
 
     struct { /* forward.c */
         struct request *request;
-        uint64_t token;
         struct txn_home home;
         bool was_resent;
         bool lends, publishes; /* it is sent with its sources; with its audience */
@@ -66,22 +64,24 @@ static inline struct transaction *transaction_at(struct kv_list *in_stage)
     return container_of(in_stage, struct transaction, in_stage);
 }
 
+/* Returns whether its predecessor on the connection has its home here. */
+static inline bool transaction_follows_here(const struct transaction *t)
+{
+    struct txn_member *before = txn_member_before(&t->member);
+    return before != NULL && transaction_of(before)->stage == STAGE_QUEUED;
+}
+
 enum { TXN_PUBLISHERS = 256 };
 struct txn_scheduler { /* txn_state.scheduler */
     struct worker *w;
 
-    /* sequencer.c */
-    struct kv_map sequences; /* by connection */
-    struct kv_list idle, due;
+    /* home.c */
+    struct kv_list homeless;
 
     /* forward.c */
     struct kv_list away;
     uint64_t ticked_ns;
     uint64_t publishers[TXN_PUBLISHERS]; /* habits (pacing.h) that have needed an audience */
-
-    /* guest.c */
-    struct kv_map guests;        /* by token */
-    struct kv_map followable[2]; /* tokens of guests that have left: the newer ones, the older ones */
 
     /* batcher.c */
     struct kv_list queue; /* in order of arrival */
@@ -103,32 +103,27 @@ void scheduler_tick(struct txn_scheduler *s, uint64_t now_ns);
 struct transaction *transaction_make(struct request *r, enum kv_key_kind kind, struct txn_plan *plan,
                                      const struct txn_run_header *header);
 void transaction_free(struct transaction *t);
-void transaction_wake(struct transaction *t); /* its stage looks at it again */
 
-/* ---- sequencer.c ---- */
+/* ---- home.c ---- */
 
 /* Takes the request and its plan, as transaction_make() does, and finishes the request sooner or later. */
-void sequencer_take(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan);
-/* Whether a connection with so many open requests may add this one, because all of them will keep their order. */
-bool sequencer_admits(struct worker *w, const void *connection, uint32_t open_count, const struct kv_request *request,
-                      bool is_reader);
-void sequencer_return(struct transaction *t); /* from another stage, with nothing applied, or answered */
-void sequencer_wake(struct sequence *q);
-void sequencer_run(struct txn_scheduler *s);
-void sequencer_free(struct txn_scheduler *s);
+void home_take(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan);
+void home_return(struct transaction *t); /* It comes from another stage, with nothing applied, or answered. */
+/* Once it is the first of its connection, it takes two phases if its successors could then share its batch. */
+void home_look_ahead(struct transaction *t);
+void home_run(struct txn_scheduler *s);
 
 /* ---- forward.c ---- */
 
-/* `before` is away at the same home, or NULL. False: it cannot be sent. */
-bool forward_send(struct transaction *t, struct txn_home home, const struct transaction *before);
+bool forward_send(struct transaction *t, struct txn_home home); /* False: it cannot be sent. */
 void forward_note_routing(struct request *r); /* each time any TXRUN is routed */
+void forward_abandon(struct transaction *t); /* Its request ends before its TXRUN has come back. */
 void forward_tick(struct txn_scheduler *s, uint64_t now_ns);
 
 /* ---- guest.c ---- */
 
 bool guest_take_across(struct request *r, const struct kv_key_rule *rule, const struct partition *p); /* true: taken */
 void guest_take(struct group *g, struct request *r); /* group_op.write of TXRUN */
-void guest_forget(struct transaction *t);
 
 /* ---- batcher.c ---- */
 

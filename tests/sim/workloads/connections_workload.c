@@ -6,9 +6,9 @@
 #include "tools/check/txn.h"
 
 /* Several connections pipeline transactions over shared lists. A list is a string of numbers, each followed by a comma.
- * A transaction is an APPEND, a GET, an MGET or a MULTI. Checked: the history is strictly serializable, in an order
- * that keeps each connection's order as far as `kvsim --order` demands. */
-enum { CLIENTS = 4, DEPTH_MAX = 10, STEPS_MAX = 2, LISTS = 6, APPENDS_MAX = 30, KEY_BYTES = 24 };
+ * A transaction is an APPEND, a GET, a script, an MGET or a MULTI. Checked: the history is strictly serializable, in an
+ * order that keeps each connection's order as far as `kvsim --order` demands. */
+enum { CLIENTS = 4, DEPTH_MAX = 16, STEPS_MAX = 2, LISTS = 6, APPENDS_MAX = 30, KEY_BYTES = 24 };
 enum form { FORM_SINGLE, FORM_MGET, FORM_MULTI };
 
 /* Each hash tag has two lists, and lies in another of the keyspace's first three partitions. */
@@ -17,6 +17,7 @@ static const char tags[LISTS / 2] = {'b', 'c', 'a'};
 struct transaction {
     int64_t process;
     enum form form;
+    bool is_script; /* A single step runs inside EVAL or EVAL_RO. */
     uint32_t step_count;
     struct step {
         char key[KEY_BYTES];
@@ -116,14 +117,15 @@ static void replied(void *context, enum sim_redis_outcome outcome, struct kv_sli
 
 /* ---- generating ---- */
 
-static void draw(struct connections *all, struct transaction *t, bool is_plain)
+static void draw(struct connections *all, struct transaction *t, bool is_plain, uint32_t list_count)
 {
     struct workload_context *x = all->x;
     *t = (struct transaction){.process = ++all->last_process};
     if (!is_plain && workload_below(x, 3) == 0) t->form = workload_below(x, 2) == 0 ? FORM_MGET : FORM_MULTI;
+    t->is_script = !is_plain && t->form == FORM_SINGLE && workload_below(x, 3) == 0;
     t->step_count = t->form == FORM_SINGLE ? 1 : STEPS_MAX;
     for (struct step *s = t->steps; s < t->steps + t->step_count; s++) {
-        uint32_t list = (uint32_t)workload_below(x, LISTS);
+        uint32_t list = (uint32_t)workload_below(x, list_count);
         (void)snprintf(s->key, sizeof s->key, "{%c}%u.%u", tags[list / 2], list, all->appended[list] / APPENDS_MAX);
         if (t->form == FORM_MGET || workload_below(x, 2) == 0) continue;
         s->element = ++all->last_element;
@@ -136,6 +138,14 @@ static void put(const struct transaction *t, struct kv_buf *out)
 {
     if (t->form == FORM_MGET) {
         kv_buf_printf(out, "MGET %s %s\n", t->steps[0].key, t->steps[1].key);
+        return;
+    }
+    if (t->is_script) {
+        const struct step *s = t->steps;
+        if (s->element == 0) kv_buf_printf(out, "EVAL_RO return(redis.call([[GET]],KEYS[1])) 1 %s\n", s->key);
+        else
+            kv_buf_printf(out, "EVAL return(redis.call([[APPEND]],KEYS[1],ARGV[1])) 1 %s %" PRId64 ",\n", s->key,
+                          s->element);
         return;
     }
     if (t->form == FORM_MULTI) kv_buf_append_text(out, "MULTI\n");
@@ -151,9 +161,10 @@ static void send_pipeline(struct client *c)
     struct workload_context *x = c->all->x;
     struct kv_buf text = {0};
     bool is_plain = workload_below(x, 2) == 0;
+    uint32_t list_count = workload_below(x, 3) == 0 ? 2 : LISTS; /* The first two lists share a partition. */
     c->depth = 1 + (uint32_t)workload_below(x, DEPTH_MAX);
     for (struct transaction *t = c->pipeline; t < c->pipeline + c->depth; t++) {
-        draw(c->all, t, is_plain);
+        draw(c->all, t, is_plain, list_count);
         put(t, &text);
         record(c, t, HISTORY_INVOKE, NULL);
     }

@@ -14,6 +14,9 @@ static struct sim *sim;
 static struct cluster *cluster;
 static struct kv_request defaults; /* keyspace, level and idempotency key of the commands that follow */
 static uint32_t links_dropped;
+/* Unless it is 0, the commands that follow keep their order with the others of that number, as on a Redis connection. */
+static uint32_t connection_number;
+static struct order_connection connection_queues[8][64]; /* by node and number */
 
 struct answer {
     bool done;
@@ -73,7 +76,8 @@ static inline void start(struct cluster_options o)
     sim_run_until(sim, KV_SECONDS(10)); /* leaders are balanced by then */
     settle();
     defaults = (struct kv_request){.keyspace = KV_KEYSPACE_DEFAULT};
-    links_dropped = 0;
+    links_dropped = connection_number = 0;
+    memset(connection_queues, 0, sizeof connection_queues);
 }
 
 static inline void finish(void)
@@ -92,6 +96,20 @@ static inline void keep_answer(struct request *r, const struct kv_reply *reply)
     kv_buf_append_u8(&a->text, 0);
 }
 
+/* Does for a request what a gateway does, and starts it. */
+static inline void start_on_connection(struct request *r, uint32_t number)
+{
+    if (number != 0) {
+        struct order_connection *c = &connection_queues[r->w->node_id][number];
+        if (r->owner_id == 0) r->owner_id = c->last_id + 1;
+        r->trace.started_ns = env_now_ns(r->w->env);
+        r->outlasts_elections = r->body.deadline_ms == 0;
+        if (r->outlasts_elections) r->patient_ns = r->trace.started_ns;
+        ck_assert(order_append(c, r, 0));
+    }
+    request_start(r);
+}
+
 static inline void send_args(uint32_t node, enum kv_op op, const struct kv_slice *args, uint32_t count,
                              struct answer *a)
 {
@@ -105,7 +123,7 @@ static inline void send_args(uint32_t node, enum kv_op op, const struct kv_slice
     r->done = keep_answer;
     r->owner = a;
     a->done = false;
-    request_start(r);
+    start_on_connection(r, connection_number);
 }
 
 static inline const char *wait_for(const struct answer *a)

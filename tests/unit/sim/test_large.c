@@ -220,10 +220,11 @@ START_TEST(a_pipeline_keeps_its_order)
     enum { STEPS = sizeof steps / sizeof steps[0] };
     struct answer answers[STEPS] = {0};
     start_small();
-    defaults.stream = 7;
     for (uint32_t node = 1; node <= 3; node++) {
+        connection_number = 7;
         for (int i = 0; i < STEPS; i++) send_words(node, steps[i][0], &answers[i]);
         RUN_UNTIL(answers[3].done)
+        connection_number = 0;
         ck_assert_str_eq(ask(node, "EXISTS a b"), ":0\r\n"); /* no write of another key overtakes it either */
         for (int i = 0; i < STEPS; i++) ck_assert_str_eq(wait_for(&answers[i]), steps[i][1]);
     }
@@ -315,10 +316,10 @@ START_TEST(a_waiting_pipeline_holds_back_no_other_connection)
     run_for(KV_MS(50));
     ck_assert_int_gt(usage, 0);
     ck_assert_int_eq(strtol(ask(leader, "KVUSAGE b") + 1, NULL, 10), usage);
-    defaults.stream = 7;
+    connection_number = 7;
     send_words(leader, "ZADD b 1 new", &added);
     send_words(leader, "INCR c", &counted);
-    defaults.stream = 8;
+    connection_number = 8;
     ck_assert_str_eq(ask(leader, "INCR c"), ":1\r\n");
     ck_assert(!added.done && !counted.done);
     set_held(leader, false);

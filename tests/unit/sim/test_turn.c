@@ -44,27 +44,6 @@ START_TEST(writes_keep_their_order)
 }
 END_TEST
 
-/* Where one waits, what comes behind it waits there too, and does not overtake it from here. */
-START_TEST(none_is_collected_behind_one_that_waits)
-{
-    begin_tuned(1, NULL);
-    struct partition *p = map_slot(cluster_worker(cluster, 1), kv_slot(kv_str("k")));
-    ask(1, KV_OP_APPEND, "k", "0", NULL);
-    ck_assert_ptr_nonnull(p->collected);
-    run(1000);
-    p->line.is_held = true; /* as if there were one already */
-    ask(1, KV_OP_APPEND, "k", "1", NULL);
-    ask(1, KV_OP_APPEND, "k", "2", NULL);
-    ck_assert_ptr_null(p->collected);
-    run(1000);
-    ck_assert_uint_eq(answers, 3);
-    ask(1, KV_OP_GET, "k", NULL, NULL);
-    run(1000);
-    ck_assert_str_eq(said, "$3\r\n012\r\n");
-    end();
-}
-END_TEST
-
 /* Their turn comes late, if the node stands still: the others go on in the order they came. */
 START_TEST(what_is_collected_can_expire)
 {
@@ -233,6 +212,6 @@ START_TEST(writes_wait_while_the_log_is_busy)
 }
 END_TEST
 
-UNIT_MAIN("turn", writes_keep_their_order, none_is_collected_behind_one_that_waits, what_is_collected_can_expire, a_new_map_is_for_later_ones,
+UNIT_MAIN("turn", writes_keep_their_order, what_is_collected_can_expire, a_new_map_is_for_later_ones,
           a_turn_ends_when_it_has_taken_enough, a_large_turn_writes_first, a_loaded_turn_looks_for_more,
           writes_wait_while_the_log_is_busy)

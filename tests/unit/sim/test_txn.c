@@ -177,12 +177,12 @@ START_TEST(a_connection_keeps_its_order_across_keys)
     struct answer holder = {0}, blocked = {0};
     for (uint32_t node = 1; node <= 3; node++) {
         hold_first_lock("SET a -;SET z -", KV_MS(500), &holder);
-        defaults.stream = 1;
+        connection_number = 1;
         send_args(node, KV_OP_SET, (struct kv_slice[]){kv_str("a"), kv_str("data")}, 2, &blocked);
-        defaults.stream = 2;
+        connection_number = 2;
         ask(node, "SET b unrelated");
         ck_assert(!blocked.done);
-        defaults.stream = 1;
+        connection_number = 1;
         ask(node, "SET b ready");
         ck_assert(blocked.done);
     }

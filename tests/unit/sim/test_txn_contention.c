@@ -70,6 +70,8 @@ static struct client {
 static uint32_t client_count, done[KINDS];
 static uint64_t slowest_ns[KINDS], draws;
 
+static uint32_t client_number;
+
 static void send_text(uint32_t node, const char *text, struct answer *a)
 {
     static const uint8_t padding[TXN_SHARING_BYTES_MAX];
@@ -87,7 +89,7 @@ static void send_text(uint32_t node, const char *text, struct answer *a)
     if (kv_slice_eq(words[count - 1], kv_str("PAD"))) words[count - 1] = kv_slice(padding, sizeof padding);
     bool is_wide = kv_slice_eq(words[count - 1], kv_str("WIDE"));
     for (int i = 0; is_wide && i < TXN_SHARING_KEYS_MAX; i++) {
-        (void)snprintf(keys[i], sizeof keys[i], "e%u-%d", defaults.stream, i);
+        (void)snprintf(keys[i], sizeof keys[i], "e%u-%d", client_number, i);
         words[i == 0 ? count - 1 : count++] = kv_str(keys[i]);
     }
     send_args(node, kv_op_find(words[0]), words + 1, count - 1, a);
@@ -100,11 +102,10 @@ static void send_next(uint32_t i)
     if (mark == NULL) (void)snprintf(text, sizeof text, "%s", form);
     else (void)snprintf(text, sizeof text, "%.*s%u%s", (int)(mark - form), form, i, mark + 1);
     for (char *at; (at = strchr(text, '?')) != NULL;) *at = (char)('0' + kv_random_next(&draws) % 10);
-    defaults.stream = (uint8_t)(1 + i);
+    client_number = 1 + i;
     clients[i].sent_ns = sim_now_ns(sim);
     clients[i].is_open = true;
     send_text(1 + i % 3, text, &clients[i].answer);
-    defaults.stream = 0;
     uint64_t place = 0;
     for (struct request *r;
          clients[i].kind == LARGE && (r = request_open_next(cluster_worker(cluster, 1 + i % 3), &place)) != NULL;)

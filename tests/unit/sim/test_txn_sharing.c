@@ -341,11 +341,12 @@ static void send_pipelined(uint64_t id, const char *first, const char *second)
     struct kv_slice args[] = {kv_str(first), kv_str(text("%d", (int)id)), kv_str(second), kv_str("v")};
     struct request *r = request_make(cluster_worker(cluster, 1));
     r->body =
-        (struct kv_request){.op = KV_OP_MSET, .args = args, .arg_count = 4, .keyspace = defaults.keyspace, .stream = 1};
+        (struct kv_request){.op = KV_OP_MSET, .args = args, .arg_count = 4, .keyspace = defaults.keyspace};
     r->done = keep_numbered;
     r->owner = answers;
     r->owner_id = id;
     answers[id].done = false;
+    ck_assert(order_append(&connection_queues[1][1], r, 0));
     request_start(r);
 }
 

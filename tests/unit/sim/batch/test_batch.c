@@ -190,7 +190,7 @@ START_TEST(a_batch_behind_a_write_to_its_key_runs_again)
 }
 END_TEST
 
-START_TEST(pipelined_msets_and_dels_of_one_partition_share_entries)
+START_TEST(pipelined_msets_and_dels_of_one_partition_share_commits)
 {
     struct test_socket s;
     struct kv_buf expected = {0};
@@ -200,7 +200,7 @@ START_TEST(pipelined_msets_and_dels_of_one_partition_share_entries)
     redis_text(&s, "SELECT t");
     ck_assert(leader_of("a") != 1 || leader_of("z") != 1); /* so that one pipeline is sent to its home */
     for (const char *key = "a"; key != NULL; key = *key == 'a' ? "z" : NULL) {
-        uint64_t before = applied_at(key);
+        uint64_t began_ns = sim_now_ns(sim);
         kv_buf_clear(&expected);
         for (int i = 0; i < 20; i++) {
             kv_buf_printf(&s.out, "DEL %s0 %s1 %s2\r\nMSET %s0 v %s1 %d\r\n", key, key, key, key, key, i);
@@ -211,7 +211,7 @@ START_TEST(pipelined_msets_and_dels_of_one_partition_share_entries)
         socket_flush(&s);
         RUN_UNTIL(s.in.size >= expected.size)
         ck_assert(kv_slice_eq(kv_buf_slice(&s.in), kv_buf_slice(&expected)));
-        ck_assert_uint_le(applied_at(key) - before, 3);
+        ck_assert_uint_le(sim_now_ns(sim) - began_ns, KV_MS(8)); /* A simulated sync takes 1 ms. */
     }
     kv_buf_free(&expected);
     socket_close(&s);
@@ -412,5 +412,5 @@ UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_
           scripts_that_return_versions_of_different_keys_share_an_entry, a_feed_gets_the_events_of_each_member,
           waiting_scripts_keep_no_loop_busy, a_refused_script_lets_no_later_one_overtake,
           a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited,
-          pipelined_msets_and_dels_of_one_partition_share_entries,
+          pipelined_msets_and_dels_of_one_partition_share_commits,
           a_large_pipelined_mset_of_one_partition_is_no_transaction)

@@ -79,57 +79,6 @@ START_TEST(any_order_of_replies)
 }
 END_TEST
 
-START_TEST(a_read_does_not_overtake_a_write)
-{
-    f.answers_at_once = false;
-    ck_assert_int_eq(fake_say(&f, "SET k 1\r\nSET k 2\r\nGET other\r\nGET k\r\nGET z\r\n"),
-                     KV_BUSY);
-    ck_assert_int_eq(f.count, 3); /* writes follow writes, other slots go on, GET k waits */
-    fake_answer(&f, 0);
-    ck_assert_int_eq(fake_say(&f, ""), KV_BUSY);
-    ck_assert_int_eq(f.count, 3);
-    fake_answer(&f, 1);
-    ck_assert_int_eq(fake_say(&f, ""), KV_OK);
-    ck_assert_int_eq(f.count, 5);
-    ck_assert_str_eq(f.requests[3].text, "GET k");
-    for (uint32_t i = 2; i < 5; i++)
-        fake_answer(&f, i);
-    HEARD("$7\r\nSET k 1\r\n$7\r\nSET k 2\r\n$9\r\nGET other\r\n$5\r\nGET k\r\n$5\r\nGET z\r\n");
-}
-END_TEST
-
-START_TEST(a_write_does_not_overtake_a_read)
-{
-    f.answers_at_once = false;
-    ck_assert_int_eq(fake_say(&f, "GET k\r\nSET k 2\r\n"), KV_BUSY);
-    ck_assert_int_eq(f.count, 1);
-    fake_answer(&f, 0);
-    ck_assert_int_eq(fake_say(&f, ""), KV_OK);
-    ck_assert_int_eq(f.count, 2);
-}
-END_TEST
-
-START_TEST(wide_commands_wait_for_all)
-{
-    static const char *const reads[] = {"DBSIZE\r\n", "MGET a b\r\n", "KEYS *\r\n", "SCAN 0\r\n"};
-    f.answers_at_once = false;
-    for (size_t i = 0; i < sizeof reads / sizeof reads[0]; i++) {
-        f.count = 0;
-        fake_say(&f, "SET k 1\r\n");
-        ck_assert_int_eq(fake_say(&f, reads[i]), KV_BUSY);
-        fake_answer(&f, 0);
-        ck_assert_int_eq(fake_say(&f, ""), KV_OK);
-        fake_answer(&f, 1);
-        fake_heard(&f);
-    }
-    f.count = 0;
-    fake_say(&f, "FLUSHALL\r\n");
-    ck_assert_int_eq(fake_say(&f, "GET anything\r\n"), KV_BUSY);
-    fake_answer(&f, 0);
-    ck_assert_int_eq(fake_say(&f, ""), KV_OK);
-}
-END_TEST
-
 START_TEST(a_full_node_stops_the_reading)
 {
     f.is_full = true;
@@ -322,17 +271,6 @@ START_TEST(a_select_in_doubt_closes_the_connection)
     fake_fail(&f, 1, (struct kv_reply){.err = KV_LOADING});
     fake_say(&f, "");
     ck_assert(f.gate.closing);
-    ck_assert_uint_eq(f.count, 2);
-}
-END_TEST
-
-START_TEST(writes_wait_behind_a_flush)
-{
-    f.answers_at_once = false;
-    fake_say(&f, "FLUSHDB\r\nSET a 1\r\n");
-    ck_assert_uint_eq(f.count, 1);
-    fake_answer(&f, 0);
-    fake_say(&f, "");
     ck_assert_uint_eq(f.count, 2);
 }
 END_TEST
@@ -604,9 +542,6 @@ int main(void)
     tcase_add_test(t, answers_at_once);
     tcase_add_test(t, replies_keep_the_order);
     tcase_add_test(t, any_order_of_replies);
-    tcase_add_test(t, a_read_does_not_overtake_a_write);
-    tcase_add_test(t, a_write_does_not_overtake_a_read);
-    tcase_add_test(t, wide_commands_wait_for_all);
     tcase_add_test(t, a_full_node_stops_the_reading);
     tcase_add_test(t, full_output_stops_the_reading);
     tcase_add_test(t, resp2_lacks_types);
@@ -623,7 +558,6 @@ int main(void)
     tcase_add_test(t, strangers_cannot_make_us_remember);
     tcase_add_test(t, a_database_that_is_not_known_is_never_database_0);
     tcase_add_test(t, a_select_in_doubt_closes_the_connection);
-    tcase_add_test(t, writes_wait_behind_a_flush);
     tcase_add_test(t, client_list_and_kill);
     tcase_add_test(t, quit_answers_and_closes);
     tcase_add_test(t, wait_waits_for_the_writes);

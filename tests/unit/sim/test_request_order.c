@@ -1,6 +1,6 @@
-/* Writes that follow each other through one node keep their order, and succeed, whatever their partition does. */
+/* The requests of a connection keep their order, and succeed, whatever their partitions do. */
 #include "server/cluster/net/peer.h"
-#include "server/request/pace.h"
+#include "server/replica/group/group.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -10,26 +10,17 @@ static const char *const keys[KEYS] = {"a", "j", "t"};
 /* A client that increments a key of its own without waiting for replies. */
 static struct stream {
     char key[8];
-    uint64_t sent, answered, refused;
-    uint64_t latest, highest; /* the latest write that has succeeded, and its count */
+    uint64_t sent, answered;
 } streams[NODES][KEYS];
-static uint32_t only_writer; /* it may refuse writes once it leads no more; 0: all nodes write */
+static uint32_t only_writer; /* 0: all nodes write */
 
 static void check_count(struct request *r, const struct kv_reply *reply)
 {
     struct stream *s = r->owner;
     s->answered++;
-    if (only_writer != 0 && reply->err == KV_NOT_LEADER && reply->applied == KV_APPLIED_NO) {
-        s->refused++;
-        return;
-    }
     ck_assert_msg(reply->err == KV_OK, "%s: %s", s->key, kv_err_name(reply->err));
     uint64_t count = strtoull((const char *)reply->value.data + 1, NULL, 10);
-    bool is_in_order = only_writer == 0 ? count == r->owner_id : (r->owner_id > s->latest) == (count > s->highest);
-    ck_assert_msg(is_in_order, "write %d of %s ran as number %d", (int)r->owner_id, s->key, (int)count);
-    if (r->owner_id < s->latest) return;
-    s->latest = r->owner_id;
-    s->highest = count;
+    ck_assert_msg(count == r->owner_id, "write %d of %s ran as number %d", (int)r->owner_id, s->key, (int)count);
 }
 
 static void increment_all(void)
@@ -41,11 +32,10 @@ static void increment_all(void)
         struct request *r = request_make(cluster_worker(cluster, 1 + i / KEYS));
         worker_clock_forget(r->w);
         r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
-        r->body.roams = i % KEYS == KEYS - 1; /* as over HTTP: refused at once if the node seems cut off */
         r->done = check_count;
         r->owner = s;
         r->owner_id = ++s->sent;
-        request_start(r);
+        start_on_connection(r, 1 + i % KEYS);
     }
 }
 
@@ -174,7 +164,7 @@ START_TEST(through_a_split_that_the_leader_applies_last)
     start_writing();
     uint32_t leader = leader_of("a");
     struct group *g = worker_group(cluster_worker(cluster, leader), partition_at(leader, "a"));
-    only_writer = leader; /* the others would fence the new partition for their own writes */
+    only_writer = leader;
     run_for(KV_MS(100));
     g->fetching = true;
     send_reshape(leader, KV_OP_KVSPLIT, "h", &split);
@@ -207,75 +197,11 @@ START_TEST(through_a_split_that_a_former_leader_applies_late)
     write_for(100);
     ck_assert_uint_eq(leader_of("a"), 1 + leader % 3);
     ck_assert(!split.done);
-    ck_assert_uint_gt(streams[leader - 1][0].latest, streams[leader - 1][0].sent - 20); /* later ones do not wait */
     g->fetching = false;
     write_for(100);
     ck_assert(split.done && split.err == KV_OK);
-    ck_assert_uint_gt(streams[leader - 1][0].refused, 0);
     kv_buf_free(&split.text);
     finish_writing();
-}
-END_TEST
-
-enum { SENDERS_LINE = 999 };
-
-static void check_line(struct request *r, const struct kv_reply *reply)
-{
-    if (reply->err == KV_OK) return;
-    ck_assert_uint_eq(r->body.line, SENDERS_LINE);
-    ck_assert_uint_eq(reply->partition, SENDERS_LINE);
-    ++*(uint32_t *)r->owner;
-}
-
-/* The sender may know the key's partition by an older id. Only by that id are the writes behind it refused too. */
-START_TEST(a_refusal_names_the_senders_line)
-{
-    uint32_t refused = 0;
-    start_writing();
-    reshape_under_writes(KV_OP_KVSPLIT, "h");
-    run_for(KV_SECONDS(10));
-    for (uint32_t target = 1; target <= 3; target++, run_for(KV_MS(100))) {
-        transfer_all(target);
-        for (uint32_t i = 0; i < 3 * KEYS; i++) {
-            struct kv_slice key = kv_str(keys[i % KEYS]);
-            struct request *r = request_make(cluster_worker(cluster, 1 + i / KEYS));
-            worker_clock_forget(r->w);
-            r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .hops = 1};
-            r->body.keyspace = defaults.keyspace;
-            r->body.line = SENDERS_LINE;
-            r->done = check_line;
-            r->owner = &refused;
-            request_start(r);
-        }
-    }
-    ck_assert_uint_gt(refused, 0);
-    finish_writing();
-}
-END_TEST
-
-static void limit_rate(void *context, struct config *c)
-{
-    (void)context;
-    c->service_rate = 100;
-}
-
-/* The writes behind a failed one are held back only from its reply on. */
-START_TEST(a_limited_rate_delays_no_refusal)
-{
-    start((struct cluster_options){.nodes = 1, .tune = limit_rate});
-    for (uint32_t i = 0; i < 2; i++) {
-        struct request *r = request_make(cluster_worker(cluster, 1));
-        r->body = (struct kv_request){.op = KV_OP_INCR, .keyspace = defaults.keyspace, .hops = 1, .round = i};
-        r->done = keep_answer;
-        r->owner = &last;
-        r->deadline_ns = UINT64_MAX;
-        last.done = false;
-        ck_assert(pace_admit(r) && r->is_admitted);
-        if (i == 0) request_send_back_to_wait(r);
-        else request_finish(r, &(struct kv_reply){.err = KV_NO_SPACE});
-        ck_assert(last.done && last.err == (i == 0 ? KV_NOT_LEADER : KV_NO_SPACE));
-    }
-    finish();
 }
 END_TEST
 
@@ -286,9 +212,11 @@ static void send_to_each_key(enum kv_op op, struct answer answers[SPREAD_KEYS])
     for (uint32_t i = 0; i < SPREAD_KEYS; i++) {
         char key[8];
         (void)snprintf(key, sizeof key, "k%u", i);
+        connection_number = 1 + i;
         if (leader_of(key) != 1) send_args(1, op, (struct kv_slice[]){kv_str(key)}, 1, &answers[i]);
         else answers[i] = (struct answer){.done = true, .err = KV_CLOSED};
     }
+    connection_number = 0;
 }
 
 static uint32_t count_answers(struct answer answers[SPREAD_KEYS], enum kv_err err)
@@ -337,10 +265,6 @@ static void check_lost_failures(bool fills_disks, uint32_t gap_ms)
     else set_queues_full(true, 1);
     send_to_each_key(KV_OP_INCR, increments);
     ck_assert_uint_gt(count_answers(increments, fills_disks ? KV_NO_SPACE : KV_BUSY), SPREAD_KEYS / 4);
-    if (fills_disks) { /* begins a new round */
-        send_to_each_key(KV_OP_DEL, deletes);
-        ck_assert_uint_gt(count_answers(deletes, KV_OK), SPREAD_KEYS / 4);
-    }
 
     struct sim_host *sender = cluster_host(cluster, 1);
     for (uint32_t node = 2; node <= 3; node++) sim_link_block(sim, cluster_host(cluster, node), sender);
@@ -377,40 +301,6 @@ START_TEST(behind_a_lost_failure_for_a_full_queue)
 }
 END_TEST
 
-static void check_not_applied(struct request *r, const struct kv_reply *reply)
-{
-    ck_assert_int_eq(reply->err, KV_NO_SPACE);
-    ck_assert_int_eq(reply->applied, KV_APPLIED_NO);
-    ck_assert_uint_eq(r->tries, 1);
-    *(uint32_t *)r->owner += 1;
-}
-
-/* Each DEL behind a failed INCR is refused. The INCRs behind that must not need another round to fail. */
-START_TEST(a_full_disk_fails_a_mixed_pipeline_in_one_round)
-{
-    struct answer deletes[SPREAD_KEYS] = {0};
-    uint32_t failed = 0;
-    start((struct cluster_options){.nodes = 3});
-    run_for(KV_SECONDS(10));
-    set_disks_full(true);
-    struct kv_slice key = kv_str("a");
-    uint32_t sender = leader_of("a") % 3 + 1;
-    sim_link_delay(sim, cluster_host(cluster, leader_of("a")), cluster_host(cluster, sender), KV_MS(80));
-    for (uint32_t i = 0; i < SPREAD_KEYS; i++, run_for(KV_MS(2))) {
-        struct request *r = request_make(cluster_worker(cluster, sender));
-        worker_clock_forget(r->w);
-        r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
-        r->done = check_not_applied;
-        r->owner = &failed;
-        request_start(r);
-        send_args(sender, KV_OP_DEL, &key, 1, &deletes[i]);
-    }
-    ck_assert_uint_eq(count_answers(deletes, KV_OK), SPREAD_KEYS);
-    ck_assert_uint_eq(failed, SPREAD_KEYS);
-    finish();
-}
-END_TEST
-
 struct outcome {
     uint32_t tries; /* 0: it is open */
     enum kv_err err;
@@ -432,7 +322,7 @@ static struct request *increment_a(uint32_t node, uint32_t deadline_ms, struct o
     r->done = keep_outcome;
     r->owner = out;
     *out = (struct outcome){0};
-    request_start(r);
+    start_on_connection(r, 1);
     return r;
 }
 
@@ -457,77 +347,6 @@ static void finish_locked(void)
     kv_buf_free(&locking.text);
     finish();
 }
-
-START_TEST(a_timeout_behind_a_lock_disturbs_no_other_write)
-{
-    struct outcome brief, patient;
-    uint32_t sender = start_locked(900);
-    increment_a(sender, 100, &brief);
-    increment_a(sender, 10000, &patient);
-    RUN_UNTIL(brief.tries != 0)
-    ck_assert_int_eq(brief.err, KV_BUSY);
-    ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
-    ck_assert_uint_eq(patient.tries, 0);
-    RUN_UNTIL(patient.tries != 0)
-    ck_assert(patient.err == KV_OK && patient.tries == 1);
-    finish_locked();
-}
-END_TEST
-
-START_TEST(a_refused_line_waits_for_no_lock_and_leaves_no_doubt)
-{
-    struct outcome waiter;
-    uint32_t sender = start_locked(900);
-    increment_a(sender, 400, &waiter);
-    run_ms(20);
-    set_queues_full(true, sender);
-    ck_assert_int_eq((ask(sender, "INCR b"), last.err), KV_BUSY);
-    set_queues_full(false, sender);
-    ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
-    ck_assert_uint_eq(waiter.tries, 0);
-    RUN_UNTIL(waiter.tries != 0)
-    ck_assert(waiter.tries > 1 && waiter.err == KV_BUSY && waiter.applied == KV_APPLIED_NO);
-    finish_locked();
-}
-END_TEST
-
-START_TEST(behind_a_lost_timeout)
-{
-    struct outcome first, second;
-    uint32_t sender = start_locked(150), leader = leader_of("a");
-    sim_link_block(sim, cluster_host(cluster, leader), cluster_host(cluster, sender));
-    increment_a(sender, 10000, &second); /* so that the next one is sent at once */
-    run_ms(1);
-    increment_a(sender, 100, &first)->deadline_ns += KV_SECONDS(5); /* as for a slow link */
-    increment_a(sender, 10000, &second);
-    run_ms(250);
-    ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n3\r\n");
-    sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
-    sim_link_open(sim, cluster_host(cluster, leader), cluster_host(cluster, sender));
-    run_ms(1000);
-    ck_assert(second.tries > 1 && second.err == KV_OK && first.applied == KV_APPLIED_MAYBE);
-    ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n3\r\n");
-    finish_locked();
-}
-END_TEST
-
-START_TEST(a_resent_write_may_still_wait_for_a_large_command)
-{
-    struct outcome waiter;
-    uint32_t sender = start_locked(900);
-    struct request *r = increment_a(sender, 0, &waiter);
-    uint64_t deadline_ns = r->deadline_ns;
-    r->trace.started_ns = env_now_ns(r->w->env);
-    run_ms(20);
-    sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
-    RUN_UNTIL(r->deadline_ns < deadline_ns)
-    ck_assert(request_prolong(r));
-    ck_assert_uint_gt(r->deadline_ns, deadline_ns);
-    RUN_UNTIL(waiter.tries != 0)
-    ck_assert_int_eq(waiter.err, KV_OK);
-    finish_locked();
-}
-END_TEST
 
 static void keep_count(struct request *r, const struct kv_reply *reply)
 {
@@ -565,36 +384,121 @@ START_TEST(a_resent_write_that_is_told_to_wait_is_not_overtaken)
 }
 END_TEST
 
-/* Returns what the request's deadline gains in 200 ms during which its node sees a slow link. */
-static uint64_t gain_from_slow_link(const struct request *r, uint32_t node)
+START_TEST(a_timeout_behind_a_lock_fails_no_other_key)
 {
-    uint64_t before_ns = r->deadline_ns;
-    peer_inbound_slow(r->w->peers, node, env_now_ns(r->w->env));
-    run_ms(200);
-    return r->deadline_ns - before_ns;
-}
-
-START_TEST(a_slow_link_gives_a_resent_write_no_more_time)
-{
-    struct outcome waiter;
-    uint32_t sender = start_locked(900), leader = leader_of("a");
-    const struct request *r = increment_a(sender, 0, &waiter);
-    ck_assert_uint_gt(gain_from_slow_link(r, leader), 0);
-    sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
-    RUN_UNTIL(r->tries > 1 && r->state == REQUEST_FORWARDED)
-    ck_assert_uint_eq(gain_from_slow_link(r, leader), 0);
-    ck_assert_uint_eq(waiter.tries, 0);
-    RUN_UNTIL(waiter.tries != 0)
-    ck_assert_int_eq(waiter.err, KV_OK);
+    struct answer locked[3] = {}, others[3] = {};
+    uint32_t sender = start_locked(900);
+    connection_number = 1;
+    for (int i = 0; i < 3; i++) {
+        defaults.deadline_ms = 100;
+        send_args(sender, KV_OP_INCR, (struct kv_slice[]){kv_str("a")}, 1, &locked[i]);
+        defaults.deadline_ms = 0;
+        send_args(sender, KV_OP_INCR, (struct kv_slice[]){kv_str("b")}, 1, &others[i]);
+    }
+    for (int i = 0; i < 3; i++) {
+        ck_assert_int_eq(atoi(wait_for(&others[i]) + 1), i + 1);
+        ck_assert(locked[i].done && locked[i].err != KV_OK);
+        kv_buf_free(&locked[i].text);
+        kv_buf_free(&others[i].text);
+    }
     finish_locked();
 }
 END_TEST
 
-UNIT_MAIN("write order", through_splits_and_merges, beside_a_large_command, through_changes_of_leader,
-          through_a_split_that_a_former_leader_applies_late, a_refusal_names_the_senders_line,
-          a_limited_rate_delays_no_refusal, behind_a_lost_failure_in_the_same_turn,
+/* Each write would wait for resp.deadline by itself. */
+START_TEST(a_lost_partition_fails_only_its_own_commands_and_all_at_once)
+{
+    enum { COUNT = 60 };
+    static const char *const names[] = {"a", "j", "t"};
+    struct answer answers[COUNT] = {};
+    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
+    struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
+    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 3, .splits = splits, .split_count = 2, .replicas = 1};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    uint32_t lost = leader_of("j"), sender = leader_of("a");
+    ck_assert(lost != sender && lost != leader_of("t"));
+    sim_host_pause(cluster_host(cluster, lost), KV_SECONDS(60));
+    run_for(KV_SECONDS(12));
+    uint64_t began_ns = sim_now_ns(sim);
+    connection_number = 1;
+    for (int i = 0; i < COUNT; i++) send_args(sender, KV_OP_INCR, (struct kv_slice[]){kv_str(names[i % 3])}, 1, &answers[i]);
+    for (int i = 0; i < COUNT; i++) {
+        const char *reply = wait_for(&answers[i]);
+        if (i % 3 == 1) ck_assert(answers[i].err != KV_OK && answers[i].applied == KV_APPLIED_NO);
+        else ck_assert_msg(answers[i].err == KV_OK && atoi(reply + 1) == 1 + i / 3, "command %d: %s", i, reply);
+        kv_buf_free(&answers[i].text);
+    }
+    ck_assert_uint_lt(sim_now_ns(sim) - began_ns, KV_SECONDS(8));
+    finish();
+}
+END_TEST
+
+static uint64_t log_entries(uint32_t node)
+{
+    uint64_t count = 0;
+    struct worker *w = cluster_worker(cluster, node);
+    for (uint32_t i = 0; i < w->map->range_count; i++) count += worker_group(w, w->map->ranges[i]->id)->applied;
+    return count;
+}
+
+START_TEST(a_scattered_pipeline_shares_a_commit)
+{
+    enum { COUNT = 90 };
+    static const char *const names[] = {"a", "j", "t"};
+    struct answer answers[COUNT] = {};
+    start_partitioned();
+    run_for(KV_SECONDS(1));
+    uint64_t entries = log_entries(1);
+    connection_number = 1;
+    for (int i = 0; i < COUNT; i++)
+        send_args(1, i % 2 == 0 ? KV_OP_INCR : KV_OP_GET, (struct kv_slice[]){kv_str(names[i / 2 % 3])}, 1, &answers[i]);
+    for (int i = 0; i < COUNT; i++) {
+        const char *reply = wait_for(&answers[i]);
+        ck_assert_int_eq(atoi(i % 2 == 0 ? reply + 1 : strchr(reply, '\n') + 1), 1 + i / 6);
+        kv_buf_free(&answers[i].text);
+    }
+    ck_assert_uint_lt(log_entries(1) - entries, 16);
+    finish();
+}
+END_TEST
+
+/* Sends a write to the leader as a node of 0.4.0 does. */
+static void send_in_line(struct order_link *link, uint64_t id, uint32_t round, const char *key, struct answer *a)
+{
+    struct request *r = request_make(cluster_worker(cluster, leader_of("a")));
+    struct kv_slice arg = kv_str(key);
+    worker_clock_forget(r->w);
+    r->body = (struct kv_request){.id = id, .op = KV_OP_INCR, .args = &arg, .arg_count = 1, .hops = 1, .round = round};
+    r->body.keyspace = defaults.keyspace;
+    r->body.deadline_ms = 100 * (uint32_t)id;
+    r->done = keep_answer;
+    r->owner = a;
+    r->owner_id = id;
+    ck_assert(order_link_append(link, r));
+    request_start(r);
+}
+
+START_TEST(a_round_of_the_previous_release_ends_with_its_first_failure)
+{
+    struct order_link link = {};
+    struct answer answers[4] = {};
+    (void)start_locked(900);
+    send_in_line(&link, 1, 1, "a", &answers[0]);
+    send_in_line(&link, 2, 1, "b", &answers[1]);
+    RUN_UNTIL(answers[0].done && answers[1].done)
+    send_in_line(&link, 3, 1, "b", &answers[2]);
+    send_in_line(&link, 4, 2, "b", &answers[3]);
+    ck_assert_str_eq(wait_for(&answers[3]), ":1\r\n");
+    ck_assert(answers[0].err == KV_BUSY && answers[1].err == KV_NOT_LEADER && answers[2].err == KV_NOT_LEADER);
+    for (int i = 0; i < 4; i++) kv_buf_free(&answers[i].text);
+    order_link_free(&link);
+    finish_locked();
+}
+END_TEST
+
+UNIT_MAIN("request order", through_splits_and_merges, beside_a_large_command, through_changes_of_leader,
+          through_a_split_that_a_former_leader_applies_late, behind_a_lost_failure_in_the_same_turn,
           behind_a_lost_failure_for_a_full_disk, behind_a_lost_failure_for_a_full_queue,
-          through_a_split_that_the_leader_applies_last, a_full_disk_fails_a_mixed_pipeline_in_one_round,
-          a_timeout_behind_a_lock_disturbs_no_other_write, a_refused_line_waits_for_no_lock_and_leaves_no_doubt,
-          behind_a_lost_timeout, a_resent_write_may_still_wait_for_a_large_command,
-          a_resent_write_that_is_told_to_wait_is_not_overtaken, a_slow_link_gives_a_resent_write_no_more_time)
+          through_a_split_that_the_leader_applies_last, a_resent_write_that_is_told_to_wait_is_not_overtaken,
+          a_timeout_behind_a_lock_fails_no_other_key, a_lost_partition_fails_only_its_own_commands_and_all_at_once,
+          a_scattered_pipeline_shares_a_commit, a_round_of_the_previous_release_ends_with_its_first_failure)
