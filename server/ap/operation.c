@@ -5,6 +5,7 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
+#include "server/request/access/access.h"
 
 /* Every event ends in advance(), which looks up the shard and the keyspace anew, asks whom it must, and counts. If the
  * shard's epoch has changed, the phase starts again with the same row. */
@@ -35,10 +36,20 @@ static void abandon(struct request *r, void *holder)
     operation_free(op);
 }
 
+bool ap_is_refused_by_role(const struct request *r)
+{
+    bool is_load = kv_op_right(r->body.op) == KV_CMD_RIGHT_ADMIN; /* The follower loads backups with these. */
+    return r->is_write && !is_load && strcmp(access_setting(r->w, ACCESS_ROLE), ACCESS_STANDBY) == 0;
+}
+
 static void finish(struct ap_operation *op, const struct ap_shard *s, const struct kv_keyspace *k,
                    struct kv_reply *reply)
 {
     struct request *r = op->request;
+    if (reply->err == KV_OK && ap_is_refused_by_role(r)) { /* a switchover may have saved the rows without this write */
+        request_doubt(r);
+        *reply = (struct kv_reply){.err = KV_UNAVAILABLE, .detail = kv_str("the cluster has just become a standby")};
+    }
     reply->node = r->w->node_id;
     reply->partition = s->descriptor.id;
     reply->range_epoch = s->descriptor.range_epoch;

@@ -107,4 +107,6 @@ uint32_t ap_route_elsewhere(struct ap *ap, const struct request *r, const struct
 
 /* ---- multi.c ---- */
 bool ap_multi_start(struct request *r); /* false: it is no command with several keys */
+/* AP keyspaces have no log in which a hold could stand, so on a standby each coordinator refuses their writes. */
+bool ap_is_refused_by_role(const struct request *r);
 #endif

@@ -4,6 +4,7 @@
 #include "server/ap/operation.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer_clock.h"
+#include "server/core/archive_hold.h"
 
 /* Any node coordinates reads and last-write-wins writes. A write that makes a dot needs the stored row of its actor, so
  * it goes to the first node of the preference list that is within reach and has room. */
@@ -157,6 +158,8 @@ void quorum_route(struct request *r, const struct kv_key_rule *rule)
     r->is_unrepeatable = r->is_write;
     if (!is_ap) {
         refuse_in_cp(r);
+    } else if (ap_is_refused_by_role(r)) {
+        request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
     } else if (w->poisoned) {
         request_fail(r, KV_POISONED, "this node's disk failed; ask another node");
     } else if (w->ap->gossip.is_outcast) {

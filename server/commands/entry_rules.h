@@ -67,6 +67,7 @@ enum entry_rule {
     ENTRY_VOLATILE_POLICIES = 6,    /* the eviction policies volatile-lru and volatile-lfu */
     ENTRY_REDIS_8_OPTIONS = 6,      /* the options that Redis 8 added to SET, BITOP, XADD and XTRIM */
     ENTRY_LISTPACKS = 6,            /* a small set keeps its order; it and a small list have the encoding listpack */
+    ENTRY_ROLES = 6,                /* a standby's note has rows of its own, and an open saga can be forgotten */
 };
 /* clang-format on */
 

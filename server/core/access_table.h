@@ -26,6 +26,11 @@
 
 #define ACCESS_HAD_USERS "had-users" /* a setting from the first removal of a user on: a restore then adds none */
 
+/* The setting that tells every node the cluster's role (backup/archive/client/role.h). A primary has none. */
+#define ACCESS_ROLE    "role"
+#define ACCESS_STANDBY "standby"
+#define ACCESS_DRILL   "drill"
+
 /* Sentinel's master names are the settings PREFIX + NAME (protocol/sentinel/names.h). */
 #define ACCESS_MASTER         "master:"       /* the operator has set the name */
 #define ACCESS_MASTER_ASKED   "master-asked:" /* a client has used it while none was set */

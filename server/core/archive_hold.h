@@ -10,7 +10,7 @@ enum hold_state {
     HOLD_READABLE, /* each key is whole */
     HOLD_LOADING,  /* a key may lack its elements, which a command would take for damage */
     HOLD_FILLING,  /* a plain restore has not ended. It loads by commands, so none is refused */
-    HOLD_CLOSED,   /* about to be dropped, and no replay's. The round is the second since 1970 at which this lapses */
+    HOLD_CLOSED,   /* no replay's. Except on a standby, it lapses at the second since 1970 that its round names */
 };
 enum { HOLD_STATES = HOLD_CLOSED + 1, HOLD_ROUND_BITS = 36, HOLD_CLOSED_SECONDS = 4 };
 #define HOLD_ROUND_MASK    ((UINT64_C(1) << HOLD_ROUND_BITS) - 1)

@@ -52,6 +52,21 @@ static bool before_create(struct group *g, struct request *r, struct kv_buf *arg
     return archive_before_create(g, r, argument) && place_before_create(g, r, argument);
 }
 
+static bool before_alter(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return archive_before_setting(g, r, argument) && place_before_alter(g, r, argument);
+}
+
+static bool before_drop(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return archive_before_ksdrop(g, r, argument) && numbers_before_drop(g, r, argument);
+}
+
+static bool before_set(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return archive_before_setting(g, r, argument) && numbers_before_set(g, r, argument);
+}
+
 static void relay_start(struct request *r)
 {
     if (kv_slice_eq(r->body.args[0], kv_str(RESP_FORM_CLIENTS))) resp_clients_relay_start(r);
@@ -124,9 +139,10 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_JOBOPEN] = {.refuse = jobs_refuse_saga, .before_propose = archive_before_job},
     [KV_OP_FUNCTIONSTORE] = {.before_propose = archive_before_catalog_write},
     [KV_OP_KSCREATE] = {.refuse = txn_refuse_retention, .before_propose = before_create},
-    [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = place_before_alter},
-    [KV_OP_KSDROP] = {.before_propose = numbers_before_drop},
-    [KV_OP_KSSET] = {.before_propose = numbers_before_set},
+    [KV_OP_KSALTER] = {.refuse = txn_refuse_retention, .before_propose = before_alter},
+    [KV_OP_KSDROP] = {.before_propose = before_drop},
+    [KV_OP_KSSET] = {.before_propose = before_set},
+    [KV_OP_ACCESSEDIT] = {.before_propose = archive_before_setting},
 };
 
 static const struct routers routers = {

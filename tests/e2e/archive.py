@@ -275,7 +275,7 @@ def a_standby_follows():
     kvctl("backup", "restore", DEST, "--keyspace", "default", "--force", site="far", code=4, says="is a standby")
     for mode in "cp", "ap":
         kvctl("keyspace", "create", "own", "--mode", mode, site="far", code=5, says="standby")
-    kvctl("backup", "create", ROOT / "of-standby", site="far", code=4, says="nothing is saved")
+    kvctl("backup", "create", ROOT / "of-standby", site="far", code=6, says="is incomplete")
     kvctl("keyspace", "alter", "regions", "--database", "none")
     connect(3).set("which", "db3")
     kvctl("keyspace", "alter", "regions", "--database", "4")
@@ -307,7 +307,7 @@ def a_gap_is_named():
     for process in running:
         if "follow" in process.args:
             kill(process)
-    for i in range(30):
+    for i in range(80):
         connect().set("bulk", os.urandom(100000))
     until("a node gives up", lambda: any("archive-gap" in log.read_text() for log in ROOT.glob("c/node-*/log")))
     lost = now()
@@ -344,7 +344,8 @@ def a_promotion_ends_it(follower):
     kvctl("incr", "paid", "--idempotency-key", "order-1")
     assert numbered_incr() == numbered_incr() == 1
     moment = archived()
-    assert json.loads(kvctl("backup", "promote", without_old_chunks(), "-o", "json", site="far"))["promoted"] >= moment
+    promotion = json.loads(kvctl("backup", "promote", without_old_chunks(), "--force", "-o", "json", site="far"))
+    assert promotion["promoted"] >= moment and promotion["timeline"] == 2
     for name, setting in ("regions", "idempotency_retention_ms"), ("default", "flushall"):
         here, there = (json.loads(kvctl("keyspace", "show", name, "-o", "json", site=site)) for site in ("c", "far"))
         assert here[setting] == there[setting], (here, there)

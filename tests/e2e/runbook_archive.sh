@@ -1,5 +1,6 @@
 #!/bin/sh
-# Follows "Go back to 14:02" and "Lose a site" of docs/guide/runbook.md: a flush is undone, then all nodes are lost.
+# Follows the runbook's sections on the archive: a flush is undone, the sites are switched and switched back, then all
+# nodes are lost, and the old site returns.
 # test: soak no-sanitizer
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
@@ -27,8 +28,18 @@ expect "the last write before the flush" kept "$(admin --keyspace orders get lat
 expect "another keyspace" new "$(admin get untouched)"
 runbook_is_healthy
 
+admin --keyspace carts put fresh cart >/dev/null || die "put"
+runbook_follow 'Switch sites and back'
+expect "an AP write after the switchover" cart "$(runbook_on far kvctl --keyspace carts get fresh)"
+runbook_on far kvctl put away written >/dev/null || die "the second site takes no writes"
+admin put refused 1 >/dev/null 2>&1 && die "the first site takes writes"
+runbook_follow 'Switch back'
+expect "a write of the second site" written "$(admin get away)"
+runbook_has_rows "after switching back"
+
 admin --keyspace orders put last word >/dev/null || die "put"
 until_ok 60 standby_has last word || die "the standby does not follow"
+until_ok 60 runbook_on far kvctl --keyspace carts get fresh || die "the standby lacks the AP keys"
 for machine in db1 db2 db3; do node_kill $machine; done
 runbook_follow 'Lose a site'
 for keyspace in default orders carts; do
@@ -37,3 +48,11 @@ for keyspace in default orders carts; do
 done
 runbook_on far kvctl --keyspace orders put order:1 again >/dev/null || die "the second site takes no writes"
 on admin kvctl --addr far:7401 --key alice.key get untouched >/dev/null || die "the users have not come"
+
+for machine in db1 db2 db3; do node_start $machine kvd --advertise $machine; done
+is_fenced() { admin doctor | grep 'another cluster was promoted'; }
+until_ok 120 is_fenced || die "the old site does not learn of the promotion: $(admin doctor)"
+runbook_follow 'Fail back'
+runbook_follow 'Switch back'
+expect "a write of the second site" again "$(admin --keyspace orders get order:1)"
+admin put back 1 >/dev/null || die "the first site takes no writes"

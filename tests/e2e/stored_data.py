@@ -167,8 +167,8 @@ def check_archive(primary, facts):
         same(f"the user of {what}", facts["access"][:2], fixture.read_access(cluster)[:2])
         same(f"the AP keys of {what}", saved_ap, fixture.read_keys(cluster, unlogged, facts["level"]))
 
-    def promote(standby, archive, wanted):
-        standby.kvctl("backup", "promote", archive)
+    def promote(standby, archive, wanted, *options):
+        standby.kvctl("backup", "promote", archive, *options)
         check_whole("the promoted standby", standby, wanted)
         same("a write after the promotion", b"OK", standby.connect()("SET", "promoted", "yes"))
 
@@ -189,7 +189,7 @@ def check_archive(primary, facts):
         shutil.copytree(root / name, root / f"{name}-copy")
     with primary.standby("standby-copy") as standby:
         standby.start([1])
-        promote(standby, "../archive-copy", facts["archived"])
+        promote(standby, "../archive-copy", facts["archived"], "--force")
 
     with primary.standby() as standby:
         standby.start([1])

@@ -98,8 +98,8 @@ static void node_configure(struct cluster *c, struct node *n)
         k->node_capacity = UINT64_C(25) << n->id % 4;
         config_place(k, "node.capacity", CONFIG_PLACE_OPTION);
     }
-    snprintf(k->native_host, sizeof k->native_host, "10.0.0.%u", n->id);
-    snprintf(k->resp_host, sizeof k->resp_host, "10.0.0.%u", n->id);
+    snprintf(k->native_host, sizeof k->native_host, "10.%u.0.%u", c->o.site, n->id);
+    snprintf(k->resp_host, sizeof k->resp_host, "10.%u.0.%u", c->o.site, n->id);
     k->native_port = CLUSTER_NATIVE_PORT;
     k->resp_port = CLUSTER_RESP_PORT;
     k->bootstrap = true;
@@ -111,7 +111,7 @@ static void node_configure(struct cluster *c, struct node *n)
     for (uint32_t i = 0; i < k->node_count; i++) {
         struct config_node *x = &k->nodes[i];
         x->id = i + 1;
-        snprintf(x->host, sizeof x->host, "10.0.0.%u", i + 1);
+        snprintf(x->host, sizeof x->host, "10.%u.0.%u", c->o.site, i + 1);
         x->native = CLUSTER_NATIVE_PORT;
         x->resp = CLUSTER_RESP_PORT;
         x->roles = c->roles[i + 1];
@@ -122,7 +122,8 @@ static void node_configure(struct cluster *c, struct node *n)
         k->node_count = 0;
         k->node_id = 1;
         k->cluster_id[0] = '\0';
-        snprintf(k->cluster_join, sizeof k->cluster_join, "10.0.0.%u:%u", 1 + n->id % founders, CLUSTER_NATIVE_PORT);
+        snprintf(k->cluster_join, sizeof k->cluster_join, "10.%u.0.%u:%u", c->o.site, 1 + n->id % founders,
+                 CLUSTER_NATIVE_PORT);
     }
     if (c->o.tune != NULL) c->o.tune(c->o.context, k);
 }
@@ -147,7 +148,7 @@ struct cluster *cluster_create(const struct cluster_options *o)
     for (uint32_t i = 0; i < o->nodes; i++) {
         struct node *n = &c->nodes[i];
         char address[32];
-        snprintf(address, sizeof address, "10.0.0.%u", i + 1);
+        snprintf(address, sizeof address, "10.%u.0.%u", c->o.site, i + 1);
         n->cluster = c;
         n->id = i + 1;
         n->host = sim_host_add(o->sim, address);

@@ -17,6 +17,7 @@ struct cluster_options {
     bool has_capacities;      /* 50, 100 and 200 by their ids, and every fourth node is told none */
     uint32_t late;            /* so many of them, the last, join when they are started, by a token (cluster_invite()) */
     uint32_t partitions;      /* that `default` starts with; 0: eight, as in a cluster that has grown */
+    uint32_t site;            /* Its nodes have the addresses 10.SITE.0.NODE. Faults and clones know only site 0. */
     uint64_t seed;
     void (*tune)(void *context, struct config *c); /* NULL, or changes every node's configuration */
     void *context;

@@ -147,6 +147,12 @@
     X(archive_forgets_retention, "an archiver without --keep does not read the stored retention")                      \
     X(archive_ignores_leases, "an archiver deletes chunks that a restore is reading")                                  \
     X(archive_misses_new_pack, "a reader does not look again for the pack of a chunk that has gone")                   \
+    X(standby_shows_rows_early, "a partition of a standby serves a moment before the others have it")                  \
+    X(standby_leaves_commits_open, "a standby shows a committed transaction before all its keys are resolved")         \
+    X(standby_forgets_promotion, "a restarted follower replays into the cluster that was promoted")                    \
+    X(standby_fences_nobody, "a superseded primary goes on taking writes")                                             \
+    X(standby_offers_early, "a primary offers a chunk before it has archived its last writes")                         \
+    X(standby_resumes_without_chunk, "a primary takes writes again while its offer can still be accepted")             \
     X(archive_lag_ignored, "a restore takes the later changes of a keyspace of which one partition is behind")         \
     X(archive_complete_early, "an archiver calls a moment complete that only the catalog has reached")                 \
     X(archive_forgets_steps, "a restore leaves out the idempotency records, by which a saga runs each step once")      \

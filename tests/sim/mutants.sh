@@ -64,6 +64,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     archive_trusts_cluster_id | archive_copy_continues | archive_forgets_claims | archive_forgets_retention | \
         archive_ignores_leases) echo sim/faults/test_careless_operator ;;
     archive_misses_new_pack) echo sim/faults/test_archive_packs ;;
+    standby_*) echo sim/faults/test_careless_sites ;;
     split_leaves_rows) echo storage/store/test_birth ;;
     job_takes_late_reply) echo sim/test_saga ;;
     birth_forgets_commit | damaged_parent_ends | parent_ends_before_birth) echo sim/faults/test_heirs ;;

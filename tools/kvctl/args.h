@@ -94,6 +94,7 @@
     X("base-every", 0, "DURATION", "how often it takes a new base (default 1d, or half of --keep)")                    \
     X("follow", 0, "", "keep restoring as the archive grows, as a read-only standby")                                  \
     X("timeline", 0, "N", "with --follow: give up the standby's keys for those of timeline N")                         \
+    X("drill", 0, "", "promote only to try the standby out, and leave the primary alone")                              \
     X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "confirm with the keyspace's name, instead of being asked")
 

@@ -80,7 +80,8 @@
     X(JOBSTEP, 92, W, 2, 2, 1, 1, 1, jobstep, NONE, 1, ADMIN, CATALOG, NODES, OF_JOBS, AUDIT) \
     /* id, pause | resume | cancel */ \
     X(JOBSET, 93, W, 2, 2, 1, 1, 1, jobset, NONE, 1, ADMIN, CATALOG, OF_JOBS, AUDIT) \
-    /* "add", a saga of a backup: it gets a new id, and goes on where it was. Or "forget", the id of one that ended */ \
+    /* "add", a saga of a backup: it gets a new id, and goes on where it was. Or "forget", the id of one that ended. \
+     * Or "drop", the id of any saga, which is forgotten without being undone */ \
     X(SAGARESTORE, 218, W, 2, 2, 1, 1, 1, sagarestore, NONE, 5, ADMIN, CATALOG, ADDS, OF_JOBS, SAMPLED) \
     /* ["saga": those alone]; encoded Jobs */ \
     X(JOBLIST, 94, R, 0, 1, 0, 0, 0, joblist, NONE, 1, MONITOR, CATALOG, OF_JOBS) \
@@ -304,7 +305,7 @@
     X(ARCHIVEREAD, 189, R, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAVES) \
     X(ARCHIVESCAN, 190, R, 3, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAMPLED, SAVES) \
     X(ARCHIVELOAD, 191, W, 4, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, ADDS, HELD) \
-    X(ARCHIVENOTE, 192, W, 1, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP)
+    X(ARCHIVENOTE, 192, W, 1, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP)
 
 #define KV_TABLE_NATIVE(X) \
     KV_TABLE_DATA(X) KV_TABLE_KEYSPACES(X) KV_TABLE_NODES(X) KV_TABLE_JOBS(X) KV_TABLE_LOG(X) KV_TABLE_ADMIN(X) \

@@ -15,7 +15,8 @@
  *   read.c      ARCHIVEREAD and ARCHIVESCAN
  *   load.c      ARCHIVELOAD
  *   note.c      ARCHIVENOTE, and what a standby's note forbids
- *   tick.c      ends a generation that nobody fetches, and reopens a keyspace that was not dropped after all */
+ *   role_rows.c the rows that come with that note
+ *   tick.c      ends a generation that nobody fetches, closes a standby's partitions, and reopens others */
 void archive_before_reshape(struct applying *a);
 void archive_record(struct applying *a);
 void archive_sync(struct applying *a);
@@ -28,6 +29,17 @@ void archive_scan(struct group *g, struct request *r, uint32_t stale_ms);
 void archive_load(struct applying *a);
 
 void archive_note_apply(struct applying *a);
+/* These read and write the payload of a row of partition 0 during apply. An empty payload stands for no row. */
+struct kv_slice archive_row_get(struct exec *x, struct kv_slice key);
+void archive_row_put(const struct applying *a, struct kv_slice key, struct kv_slice payload);
+/* Makes the changes that come with a standby's new note. Returns NULL, or why it has made none. */
+const char *archive_role_apply(struct applying *a, struct kv_slice note, struct kv_slice changes);
+struct role;
+bool archive_role_find(const struct worker *w, struct role *out); /* as archive_note_find(); client/role.h */
+/* Whether the cluster is read-only by its role. Below feature level 6, only the replicas of partition 0 know. */
+bool archive_is_standby(const struct worker *w);
+/* Whether Sentinel may lead clients here. It does not during a drill, while the real primary serves elsewhere. */
+bool archive_is_master(const struct worker *w);
 /* From this node's replica of partition 0. False: it has none, or there is no such note. `rest` is left empty. */
 bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out);
 struct archive_report;
@@ -36,6 +48,9 @@ bool archive_report_find(const struct worker *w, struct archive_report *out); /*
 bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument);
 bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is born held */
 bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument);    /* if it is a saga */
+bool archive_before_ksdrop(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is forced */
+/* Refuses changes of users and settings while a primary hands over, since they would not reach its successor. */
+bool archive_before_setting(struct group *g, struct request *r, struct kv_buf *argument);
 
 void archive_tick(struct worker *w, uint64_t now_ns);
 #endif

@@ -2,6 +2,8 @@
 #include "server/commands/bulk/archive_load.h"
 #include "storage/store/store_iterator.h"
 
+enum { READS_WAIT_MS = 1000 };
+
 void archive_load(struct applying *a)
 {
     struct group *g = a->g;
@@ -18,6 +20,8 @@ void archive_load(struct applying *a)
     if (!archive_load_run(&e, err == KV_OK, &hold)) return;
     a->is_replay = hold_is_of_restore(g->descriptor.hold) || hold_is_of_restore(hold);
     if (hold % HOLD_STATES != g->descriptor.hold % HOLD_STATES) map_tell(g);
+    if (hold % HOLD_STATES == HOLD_LOADING && !group_hides_rows(g) && archive_is_standby(g->w))
+        g->hidden_until_ns = env_now_ns(g->w->env) + KV_MS(READS_WAIT_MS);
     g->descriptor.hold = hold;
     apply_store_descriptor(g, &g->descriptor);
 }

@@ -1,50 +1,69 @@
 #include "client/wire/job.h"
 #include "server/backup/archive/archive.h"
 #include "server/backup/archive/client/report.h"
+#include "server/backup/archive/client/role.h"
 #include "server/commands/exec_command.h"
+#include "server/core/feature.h"
+#include "server/request/access/access.h"
 #include "server/request/request.h"
+
+static bool is_note_named(struct kv_slice key, const char *name)
+{
+    struct kv_key own;
+    archive_note_key(name, &own);
+    return kv_slice_eq(key, kv_key_slice(&own));
+}
 
 static bool is_note(struct kv_slice key)
 {
-    static const char *const names[] = {ARCHIVE_NOTE_ARCHIVER, ARCHIVE_NOTE_STANDBY, ARCHIVE_NOTE_REPLAYS};
-    struct kv_key own;
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        archive_note_key(names[i], &own);
-        if (kv_slice_eq(key, kv_key_slice(&own))) return true;
-    }
-    return false;
+    return is_note_named(key, ARCHIVE_NOTE_ARCHIVER) || is_note_named(key, ARCHIVE_NOTE_STANDBY) ||
+           is_note_named(key, ARCHIVE_NOTE_REPLAYS);
 }
 
-static void note_put(const struct applying *a, struct kv_slice key, struct kv_slice note)
+struct kv_slice archive_row_get(struct exec *x, struct kv_slice key)
 {
-    struct value v = {.type = VALUE_STRING, .version_epoch = a->g->descriptor.range_epoch, .payload = note};
+    struct store_row row = {.class = STORE_DATA, .key = key};
+    struct value v = {0};
+    if (exec_get_row(x, &row) && value_read(row.key, row.value, &v) != KV_OK) x->failed = KV_CORRUPT;
+    return v.payload;
+}
+
+void archive_row_put(const struct applying *a, struct kv_slice key, struct kv_slice payload)
+{
+    struct value v = {.type = VALUE_STRING, .version_epoch = a->g->descriptor.range_epoch, .payload = payload};
     v.version_index = a->index;
-    if (note.size == 0) {
+    if (payload.size == 0) {
         exec_emit(a->x, &(struct store_op){.kind = STORE_DELETE, .row = {.class = STORE_DATA, .key = key}});
         return;
     }
-    uint8_t *row = exec_add_change(a->x, STORE_PUT, STORE_DATA, key, VALUE_HEADER_BYTES + note.size);
+    uint8_t *row = exec_add_change(a->x, STORE_PUT, STORE_DATA, key, VALUE_HEADER_BYTES + payload.size);
     if (row == NULL) return;
     value_header_write(key, &v, row);
-    memcpy(row + VALUE_HEADER_BYTES, note.data, note.size);
+    memcpy(row + VALUE_HEADER_BYTES, payload.data, payload.size);
 }
 
 void archive_note_apply(struct applying *a)
 {
     const struct command *c = a->command;
     struct exec *x = a->x;
-    struct value v = {0};
-    bool sets = c->arg_count == 3;
+    bool is_role = c->arg_count > 0 && entry_has(x, ENTRY_ROLES) && is_note_named(c->args[0], ARCHIVE_NOTE_STANDBY);
+    bool sets = c->arg_count == 3 || (is_role && c->arg_count == 4);
     if ((!sets && c->arg_count != 1) || !is_note(c->args[0]) || (sets && c->args[2].size > ARCHIVE_NOTE_BYTES_MAX)) {
         apply_refuse(a, KV_BAD_ARGUMENT, "ARCHIVENOTE key [old new]");
         return;
     }
-    struct store_row row = {.class = STORE_DATA, .key = c->args[0]};
-    if (exec_get_row(x, &row) && value_read(row.key, row.value, &v) != KV_OK) x->failed = KV_CORRUPT;
-    sets = sets && kv_slice_eq(v.payload, c->args[1]);
-    if (sets) note_put(a, row.key, c->args[2]);
+    struct kv_slice note = archive_row_get(x, c->args[0]);
+    if (sets && kv_slice_eq(note, c->args[1])) {
+        note = c->args[2];
+        const char *why = is_role ? archive_role_apply(a, note, c->arg_count == 4 ? c->args[3] : kv_str("")) : NULL;
+        if (why != NULL) {
+            apply_refuse(a, KV_BAD_ARGUMENT, why);
+            return;
+        }
+        archive_row_put(a, c->args[0], note);
+    }
     exec_seal(x);
-    resp_put_bulk(x->reply, sets ? c->args[2] : v.payload);
+    resp_put_bulk(x->reply, note);
     a->reply.value = kv_buf_slice(x->reply);
 }
 
@@ -78,11 +97,29 @@ bool archive_report_find(const struct worker *w, struct archive_report *out)
     return note_get(w, ARCHIVE_NOTE_ARCHIVER, &bytes) && archive_report_decode(bytes, out) && !out->is_retired;
 }
 
+bool archive_is_standby(const struct worker *w)
+{
+    struct archive_note note;
+    if (feature_level(w) >= ENTRY_ROLES) return strcmp(access_setting(w, ACCESS_ROLE), ACCESS_STANDBY) == 0;
+    return archive_note_find(w, ARCHIVE_NOTE_STANDBY, &note) && note.is_read_only;
+}
+
+bool archive_is_master(const struct worker *w)
+{
+    return access_setting(w, ACCESS_ROLE)[0] == '\0' && !archive_is_standby(w);
+}
+
+bool archive_role_find(const struct worker *w, struct role *out)
+{
+    struct kv_slice bytes;
+    return note_get(w, ARCHIVE_NOTE_STANDBY, &bytes) && role_decode(bytes, out);
+}
+
 static bool is_born_held(struct kv_slice keyspace)
 {
     struct kv_arena arena = {0};
     struct kv_keyspace k;
-    bool is_held = kv_keyspace_decode(keyspace, &arena, &k) == KV_OK && k.is_born_held && k.mode == KV_MODE_CP;
+    bool is_held = kv_keyspace_decode(keyspace, &arena, &k) == KV_OK && k.is_born_held;
     kv_arena_free(&arena);
     return is_held;
 }
@@ -104,5 +141,18 @@ bool archive_before_create(struct group *g, struct request *r, struct kv_buf *ar
 bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument)
 {
     return !kv_slice_eq(r->body.args[0], kv_str(kv_job_kind_text(KV_JOB_SAGA))) ||
+           archive_before_catalog_write(g, r, argument);
+}
+
+bool archive_before_ksdrop(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return (r->body.arg_count == 2 && exec_word(r->body.args[1], "FORCE")) ||
+           archive_before_catalog_write(g, r, argument);
+}
+
+bool archive_before_setting(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    struct role role;
+    return !archive_role_find(g->w, &role) || role.state != ROLE_YIELDING ||
            archive_before_catalog_write(g, r, argument);
 }

@@ -19,7 +19,9 @@
  *                                Applies the changes from `from` on that lie in the partition, and sets its hold
  *                                (core/archive_hold.h). Replies with the key where it stopped. KV_CONDITION: a higher
  *                                token has come. Deleting a lock row stands for aborting the rows staged under it.
- *   ARCHIVENOTE key [old new]    Sets a note if it is `old`, and replies with what it is then. Empty: there is none. */
+ *   ARCHIVENOTE key [old new [changes]]
+ *                                Sets a note if it is `old`, and replies with what it is then. Empty: there is none.
+ *                                The changes come with ARCHIVE_NOTE_STANDBY, and are made only if it is set. */
 
 struct archive_position {
     uint32_t generation, epoch;
@@ -71,6 +73,13 @@ bool archive_hold_decode(struct kv_slice bytes, struct archive_hold *out);
 #define ARCHIVE_NOTE_ARCHIVER "a/archiver"
 #define ARCHIVE_NOTE_STANDBY  "a/standby"
 #define ARCHIVE_NOTE_REPLAYS  "a/replays"
+/* The rows of the role, from feature level 6 on. Their changes carry bare payloads. Setting or deleting the copy of the
+ * source's users, or of its functions, also changes the cluster's own (core/access_mirror.h). */
+#define ARCHIVE_ROLE_ROWS   ARCHIVE_NOTE_STANDBY "/"
+#define ARCHIVE_ROLE_COPY   ARCHIVE_ROLE_ROWS "c/" /* The name of a row of the source's catalog follows. */
+#define ARCHIVE_ROLE_STAGED ARCHIVE_ROLE_ROWS "s/" /* The number of a piece of the staged moment follows. */
+/* One of these stands before the note of a cluster that is no standby any more, so that it does not decode. */
+enum { ARCHIVE_MARK_PRIMARY = 0, ARCHIVE_MARK_DRILL = 1 };
 enum { ARCHIVE_ID_BYTES = 16, ARCHIVE_NOTE_BYTES_MAX = 8 << 10 };
 struct archive_note {
     uint8_t id[ARCHIVE_ID_BYTES]; /* of the archive */

@@ -4,6 +4,8 @@
 #include "server/backup/archive/archive.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer_clock.h"
+#include "server/commands/entry_rules.h"
+#include "server/core/feature.h"
 #include "server/request/request.h"
 
 /* An absent archiver never fills a disk. A node whose replicas keep too much for it ends the generation. Its clock
@@ -82,26 +84,37 @@ static bool has_lapsed(const struct group *g)
     return now_s > lapse_s || now_s + LAPSE_SECONDS_MAX < lapse_s;
 }
 
-/* The release has the next token, so it undoes no later hold. */
-static void reopen(struct group *g)
+/* The new hold has the next token, so it undoes no later one. */
+static void hold_change(struct group *g, enum hold_state state)
 {
     char digits[21];
     struct kv_key end;
     kv_key_end(g->rule.kind, g->descriptor.keyspace, &end);
-    struct kv_slice hold = kv_slice(digits, kv_format_i64((int64_t)g->descriptor.hold + 1, digits));
+    uint64_t next = (g->descriptor.hold / HOLD_STATES + 1) * HOLD_STATES + state;
+    struct kv_slice hold = kv_slice(digits, kv_format_i64((int64_t)next, digits));
     ask(g->w, KV_OP_ARCHIVELOAD,
         (struct kv_slice[]){kv_key_slice(&g->descriptor.from), kv_key_slice(&end), hold, kv_str("")}, 4);
 }
 
+/* A standby is read-only as a whole, also where no replay has come, and even if kvctl was killed while it closed it. */
+static bool is_open_on_standby(const struct group *g)
+{
+    return g->descriptor.hold % HOLD_STATES == HOLD_RELEASED && g->id != KV_PARTITION_SYSTEM &&
+           feature_level(g->w) >= ENTRY_ROLES && keyspaces_find(g->w, g->descriptor.keyspace) != NULL &&
+           !keyspaces_is_ap(g->w, g->descriptor.keyspace);
+}
+
 void archive_tick(struct worker *w, uint64_t now_ns)
 {
-    if (w->archive_clock == 0 || now_ns < w->archive_check_ns || w->stopping || w->poisoned) return;
+    if (now_ns < w->archive_check_ns || w->stopping || w->poisoned) return;
     w->archive_check_ns = now_ns + KV_MS(CHECK_MS);
     if (archive_is_on(w->archive_clock)) backlog_limit(w);
+    bool is_standby = archive_is_standby(w);
     uint32_t cursor = 0;
     for (struct group *g; (g = group_next(w, &cursor)) != NULL;) {
         uint64_t clock = g->descriptor.archive_clock;
         if (!archive_is_on(w->archive_clock) && archive_is_on(clock) && clock < w->archive_clock) end_stream(g);
-        if (group_leads(g) && has_lapsed(g)) reopen(g);
+        if (group_leads(g) && (is_standby ? is_open_on_standby(g) : has_lapsed(g)))
+            hold_change(g, is_standby ? HOLD_CLOSED : HOLD_RELEASED);
     }
 }

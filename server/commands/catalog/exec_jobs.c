@@ -532,12 +532,14 @@ static void saga_add(struct exec *x, struct kv_slice bytes, struct kv_arena *are
     if ((kv_job_has_ended(&j) ? exec_job_end(x, &b, &j, j.state) : put(x, &j)) && exec_board_put(x, &b)) reply(x, &j);
 }
 
-static void saga_forget(struct exec *x, struct kv_slice id, struct kv_arena *arena)
+static void saga_forget(struct exec *x, struct kv_slice id, bool drops_open, struct kv_arena *arena)
 {
     char row[EXEC_ROW_JOB_BYTES_MAX];
     struct exec_board b = {0};
     struct kv_job j = {.id = 0};
     if (!find(x, id, arena, &b, &j)) return;
+    if (drops_open && j.kind == KV_JOB_SAGA && !kv_job_has_ended(&j) && !exec_job_end(x, &b, &j, KV_JOB_CANCELLED))
+        return;
     uint32_t at = 0;
     while (at < b.ended_count && b.ended[at] != j.id) at++;
     if (j.kind != KV_JOB_SAGA || at == b.ended_count) {
@@ -554,7 +556,8 @@ void exec_sagarestore(struct exec *x, const struct kv_slice *a, uint32_t n)
     (void)n;
     struct kv_arena arena = {0};
     if (kv_slice_eq(a[0], kv_str("add"))) saga_add(x, a[1], &arena);
-    else if (kv_slice_eq(a[0], kv_str("forget"))) saga_forget(x, a[1], &arena);
+    else if (kv_slice_eq(a[0], kv_str("forget"))) saga_forget(x, a[1], false, &arena);
+    else if (kv_slice_eq(a[0], kv_str("drop")) && entry_has(x, ENTRY_ROLES)) saga_forget(x, a[1], true, &arena);
     else exec_deny(x, KV_BAD_ARGUMENT, "SAGARESTORE add|forget ..");
     kv_arena_free(&arena);
 }

@@ -229,7 +229,8 @@ static void measure(struct quota *q, struct share *s, struct group *g, uint64_t 
     s->local = store_usage_take(g->w->store, g->id);
     q->held_keys += s->local.live.keys;
     if (!leads || !s->local.is_known) return;
-    bool can_evict = evictable_keys(q, s) > 0, may_propose = !group_is_frozen_for(g, KV_OP_KVEVICT);
+    bool can_evict = evictable_keys(q, s) > 0 && !hold_refuses(g->descriptor.hold, KV_OP_KVEVICT);
+    bool may_propose = !group_is_frozen_for(g, KV_OP_KVEVICT);
     s->measured_ns = now_ns;
     s->usage = (struct peer_usage){.keyspace = q->status.keyspace,
                                    .group = g->id,

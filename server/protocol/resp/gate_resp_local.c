@@ -5,6 +5,7 @@
 #include "server/protocol/resp/gate_resp.h"
 #include "server/protocol/resp/gate_resp_listener.h"
 #include "server/protocol/resp/gate_resp_multi.h"
+#include "server/protocol/sentinel/sentinel.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -152,7 +153,8 @@ static void hello_answer(struct gate *g, struct kv_buf *out)
     resp_put_bulk(out, kv_str(c->is_face ? "cluster" : c->is_sentinel ? "sentinel" : "standalone"));
     if (!c->is_sentinel) {
         resp_put_bulk(out, kv_str("role"));
-        resp_put_bulk(out, kv_str(g->ops == &gate_resp_replica ? "replica" : "master"));
+        resp_put_bulk(out,
+                      kv_str(sentinel_is_replica(resp_worker(g), g->ops == &gate_resp_replica) ? "replica" : "master"));
     }
     resp_put_bulk(out, kv_str("modules"));
     resp_put_array(out, 0);

@@ -3,6 +3,7 @@
 
 #include "client/base/host.h"
 #include "client/base/text.h"
+#include "server/backup/archive/archive.h"
 #include "server/cluster/net/peer.h"
 #include "server/protocol/gateway/host.h"
 #include "server/protocol/resp/gate_resp_rights.h"
@@ -161,6 +162,7 @@ static void run_check_quorum(struct gate *g, struct kv_slice name, struct kv_buf
 {
     (void)name;
     if (master_of(g) != NULL) resp_put_status(out, "OK this node reaches a majority");
+    else if (!archive_is_master(host_worker(g))) resp_put_error(out, "NOQUORUM this is a standby, or in a drill");
     else if (reach_is_main_side(host_worker(g))) resp_put_error(out, "NOQUORUM no node can serve Redis clients");
     else resp_put_error(out, "NOQUORUM %s", reach_why_not(host_worker(g)));
 }

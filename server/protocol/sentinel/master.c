@@ -1,5 +1,6 @@
 #include "server/protocol/sentinel/master.h"
 
+#include "server/backup/archive/archive.h"
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
@@ -125,7 +126,7 @@ bool master_fail_over(struct worker *w, struct sentinel_master *m)
 
 const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m)
 {
-    if (!reach_is_main_side(w)) return NULL;
+    if (!reach_is_main_side(w) || !archive_is_master(w)) return NULL;
     const struct nodes_entry *n = nodes_find(w, master_can_serve(w, m->node) ? m->node : best_node(w));
     return n == NULL ? NULL : peers_locate(w->peers, n);
 }

@@ -27,6 +27,7 @@ bool master_is_reachable(const struct worker *w); /* false: only clients on this
 /* Names the best of the other nodes. False: none of them can serve. */
 bool master_fail_over(struct worker *w, struct sentinel_master *m);
 void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribers, uint64_t now_ns);
-/* Whom to send a client to. Between a failure and the next epoch, that is the best node. NULL: not known. */
+/* Whom to send a client to. Between a failure and the next epoch, that is the best node. NULL: it is not known,
+ * or the cluster is a standby or in a drill. */
 const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m);
 #endif

@@ -1,12 +1,19 @@
 #include <inttypes.h>
 
 #include "client/base/host.h"
+#include "server/backup/archive/archive.h"
 #include "server/protocol/sentinel/sentinel_impl.h"
 
 /* The other nodes as replicas, in Sentinel's answers and in ROLE and INFO.
  *
  * Some libraries read only from a server that calls itself a replica, and others refuse to write to one. So a node is
- * a master on its Redis port, and a replica on resp.replica_port. The two ports differ in nothing else. */
+ * a master on its Redis port, and a replica on resp.replica_port. The two ports differ in nothing else. A standby is a
+ * replica on both. */
+
+bool sentinel_is_replica(const struct worker *w, bool is_replica_port)
+{
+    return is_replica_port || (w != nullptr && archive_is_standby(w));
+}
 
 void sentinel_replicas(const struct worker *w, uint32_t master, struct sentinel_replicas *out)
 {
@@ -28,7 +35,7 @@ static struct client_address followed(const struct worker *w, bool *is_up)
 
 void sentinel_put_role(const struct worker *w, bool is_replica, struct kv_buf *out)
 {
-    if (is_replica) {
+    if (sentinel_is_replica(w, is_replica)) {
         bool is_up;
         struct client_address master = followed(w, &is_up);
         resp_put_array(out, 5);
@@ -58,13 +65,13 @@ void sentinel_put_role(const struct worker *w, bool is_replica, struct kv_buf *o
 void sentinel_put_replication(const struct worker *w, bool is_replica, struct kv_buf *out)
 {
     struct sentinel_replicas replicas = {};
-    if (is_replica) {
+    if (sentinel_is_replica(w, is_replica)) {
         bool is_up;
         struct client_address master = followed(w, &is_up);
         kv_buf_printf(out,
                       "role:slave\r\nmaster_host:%s\r\nmaster_port:%u\r\nmaster_link_status:%s\r\n"
-                      "master_sync_in_progress:0\r\nslave_repl_offset:0\r\nslave_read_only:0\r\n",
-                      kv_host_name(master.host), master.resp, is_up ? "up" : "down");
+                      "master_sync_in_progress:0\r\nslave_repl_offset:0\r\nslave_read_only:%d\r\n",
+                      kv_host_name(master.host), master.resp, is_up ? "up" : "down", archive_is_standby(w));
     } else {
         kv_buf_append_text(out, "role:master\r\n");
         sentinel_replicas(w, w->node_id, &replicas);

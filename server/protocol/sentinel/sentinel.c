@@ -3,6 +3,7 @@
 
 #include "client/base/host.h"
 #include "client/base/text.h"
+#include "server/backup/archive/archive.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/protocol/gateway/host.h"
@@ -262,14 +263,16 @@ void sentinel_tick(struct worker *w, uint64_t now_ns)
     address_check_tick(w, &s->address_check, now_ns);
     if (awaits_stop(w, now_ns)) return;
     const struct nodes_entry *announced = nodes_find(w, s->announced), *master = nodes_find(w, s->master.node);
-    if (!reach_is_main_side(w)) { /* they would hear nothing here, and the news later would be old */
+    bool is_master = archive_is_master(w);
+    if (!reach_is_main_side(w) || !is_master) { /* they would hear nothing here, and the news later would be old */
         if (s->subscriber_count > 0) host_each(w->host, gate_sentinel.name, drop_subscriber, NULL);
     } else {
         publish_failures(w, announced);
         if (master != announced) publish(w, (struct event){.kind = EVENT_SWITCH, .node = announced, .master = master});
     }
     /* As in Redis, the old master ends its connections. Many libraries ask for the master only when they connect. */
-    if (s->master.was_chosen && master != announced && s->announced == w->node_id)
-        host_each(w->host, gate_resp.name, close_client, nullptr);
+    bool is_replaced = (s->master.was_chosen && master != announced) || (s->was_master && !is_master);
+    if (is_replaced && s->announced == w->node_id) host_each(w->host, gate_resp.name, close_client, nullptr);
+    s->was_master = is_master;
     s->announced = s->master.node;
 }

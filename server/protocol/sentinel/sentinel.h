@@ -36,4 +36,5 @@ bool sentinel_was_asked(const struct worker *w); /* a client has recently sent a
 resp_run sentinel_run;
 void sentinel_drain(struct gate *g); /* gate_ops.drain */
 void sentinel_unsubscribe_all(struct gate *g);
+bool sentinel_is_replica(const struct worker *w, bool is_replica_port); /* Says what the port calls itself. */
 #endif

@@ -9,6 +9,7 @@ struct sentinel { /* worker.sentinel */
     struct sentinel_master master;
     bool is_listening, is_replica_listening;
     bool awaits_other_nodes; /* before it opens the default replica port */
+    bool was_master;         /* At the last tick, the cluster was a primary. */
     uint64_t asked_ns;       /* of the latest command; 0: there was none */
     uint32_t subscriber_count;
     uint32_t announced;                            /* the master, as subscribers know it */

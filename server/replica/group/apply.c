@@ -168,9 +168,9 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
         w->hooks->derive(a);
         if (!is_sound(a)) return false;
     }
-    a->changes_catalog = g->id == KV_PARTITION_SYSTEM && outcome == OUTCOME_EXECUTED &&
-                         kv_op_is_directory(a->command->op) && !kv_op_has(a->command->op, KV_CMD_OF_SCRIPTS) &&
-                         x->op_count > 0;
+    a->changes_catalog |= g->id == KV_PARTITION_SYSTEM && outcome == OUTCOME_EXECUTED &&
+                          kv_op_is_directory(a->command->op) && !kv_op_has(a->command->op, KV_CMD_OF_SCRIPTS) &&
+                          x->op_count > 0;
     w->hooks->observe(a);
     struct entry e = entry_of(a);
     entry_finish(&e);

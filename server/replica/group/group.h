@@ -105,6 +105,7 @@ struct group {
     struct replica base;
     uint64_t warmed_to; /* the rows of entries up to this index have been fetched (cold.c) */
     uint64_t replay_to; /* the last entry of its log when it was opened */
+    uint64_t hidden_until_ns; /* Until then, reads wait for a load that hides the rows. */
     uint64_t read_ns; /* a leader's last read, if it was not since the last heartbeat */
     /* Who spoke last, and from where: a replica that is far behind knows no member that came
      * since, and has to answer it all the same. */
@@ -193,6 +194,11 @@ static inline bool group_holds_back(const struct group *g, enum kv_op op)
 static inline bool group_hides_rows(const struct group *g)
 {
     return g->descriptor.hold % HOLD_STATES == HOLD_LOADING;
+}
+/* A standby hides its rows for a few milliseconds with each moment, so a read waits before it is refused. */
+static inline bool group_may_soon_show_rows(const struct group *g)
+{
+    return env_now_ns(g->w->env) < g->hidden_until_ns;
 }
 static inline enum obstacle group_obstacle(const struct group *g)
 {

@@ -111,6 +111,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     }
     if (group_hides_rows(g) && hold_refuses(g->descriptor.hold, r->body.op)) {
         if (r->is_write) request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
+        else if (group_may_soon_show_rows(g)) request_park(r, KV_MS(2));
         else request_fail(r, KV_LOADING, HOLD_LOADING_WHY);
         return true;
     }

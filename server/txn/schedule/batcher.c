@@ -439,7 +439,7 @@ static bool place(struct pass *p, struct transaction *t)
         struct station *x = station_of(p, t);
         if (x == NULL && b == NULL) {
             const struct group *g = worker_group(p->s->w, t->group);
-            if (g != NULL && group_hides_rows(g))
+            if (g != NULL && group_hides_rows(g) && !group_may_soon_show_rows(g))
                 txn_member_fail(m, (struct kv_reply){.err = KV_LOADING, .detail = kv_str(HOLD_LOADING_WHY)});
             leave(t);
             return false;

@@ -242,7 +242,7 @@ static void archiver_run(struct fiber *f)
         archiver_close(r);
         p->link.timeout_ms_max = 0;
         p->link.refuses_deletions = false;
-        if (err == KV_CONFLICT) (void)archiver_await_turn(&p->link);
+        if (err == KV_CONFLICT) (void)archiver_await_turn(&p->link, 1);
     }
     free(r);
 }

@@ -174,8 +174,50 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
     return EXIT_OK;
 }
 
-void ap_saver_free(struct ap_saver *saver)
+void ap_saver_await(struct ap_saver *saver)
 {
     if (saver != NULL && saver->is_running) saver_join(saver);
+}
+
+int ap_require_nodes(struct kvctl *k)
+{
+    uint32_t count = 0;
+    int code = EXIT_OK;
+    struct node *nodes = nodes_read_status(k, &count, &code);
+    if (nodes == NULL) return code;
+    code = EXIT_OK;
+    for (const struct node *n = nodes; n < nodes + count && code == EXIT_OK; n++) {
+        if (n->json != NULL || n->state == KV_NODE_REMOVED) continue;
+        kvctl_say(k, "AP keyspaces need all nodes, and node %u does not answer; next: start or remove it", n->id);
+        code = EXIT_NO_QUORUM;
+    }
+    nodes_free(nodes, count);
+    return code;
+}
+
+/* Its name must sort behind that of every earlier backup, whatever the clock has done. */
+int ap_save_now(struct ap_saver *saver, struct session *s, const struct archiver *archiver)
+{
+    struct ap_backup b;
+    struct kvctl k = *s->k;
+    bool is_incomplete = false;
+    uint32_t timeline = archiver->chunk.state.timeline;
+    ap_saver_await(saver);
+    enum kv_err err = ap_backup_at(s, timeline, UINT64_MAX, &b);
+    if (err != KV_OK) return session_fail(s, err);
+    b = (struct ap_backup){.time_ms = b.time_ms + 1, .keyspace = archiver->ap_keyspace, .timeline = timeline};
+    archive_clock_raise(&b.time_ms, kv_client_wall_ms(s->link.client));
+    prefix_set(&b);
+    k.kv = NULL;
+    k.progress = false;
+    int code =
+        backup_save(&k, &(struct backup_order){.dest = s->dest, .prefix = b.prefix, .only_ap = true}, &is_incomplete);
+    kvctl_close(&k);
+    return code == EXIT_OK && is_incomplete ? EXIT_NO_QUORUM : code;
+}
+
+void ap_saver_free(struct ap_saver *saver)
+{
+    ap_saver_await(saver);
     free(saver);
 }

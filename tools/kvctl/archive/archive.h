@@ -13,7 +13,9 @@
  *   lease.c     keeps the archiver from deleting what a restore reads
  *   inspect.c   backup list and verify
  *   restore.c   backup restore --at
- *   standby.c   backup restore --follow, and backup promote
+ *   standby.c   backup restore --follow; standby_job.h has what it shares with the next
+ *   promote.c   backup promote, switchover and demote
+ *   site.c      turns the archiver into the follower after a switchover, and back
  *
  * Functions that return an exit code have explained it. */
 int archive_follow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
@@ -21,6 +23,8 @@ int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *cons
 int archive_adopt_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int archive_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int archive_promote_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int archive_switchover_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int archive_demote_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 /* Before a drop: see archive_drain(). With `force`, a failure is only told. */
 int archive_before_drop(struct kvctl *k, const struct kv_keyspace *keyspace, bool force);
 int archive_detect(const struct kvctl *k, struct dest *dest, bool *is_archive);
@@ -79,6 +83,10 @@ struct archiver;
  * Returns EXIT_INTERRUPTED after a signal. */
 int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args *a, struct archiver *archiver,
                   uint64_t round_ms);
+/* Waits for a running backup. Then it makes one on this thread, and fails if that may lack a write. */
+int ap_save_now(struct ap_saver *saver, struct session *s, const struct archiver *archiver);
+void ap_saver_await(struct ap_saver *saver); /* NULL: nothing */
+int ap_require_nodes(struct kvctl *k);       /* AP rows are saved from all their owners, and loaded into all. */
 void ap_saver_free(struct ap_saver *saver); /* waits for it */
 enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest);
 /* Deletes most of those that are no longer recent. KV_BUSY: a restore holds a lease. */
@@ -93,4 +101,13 @@ void archive_lag_tell(const struct kvctl *k, const struct replay *replay, const 
 /* Makes a keyspace of the cluster, by its name, the loader's target for one of the archive. */
 int archive_target_add(struct session *s, struct loader *l, const struct kv_keyspace *source, struct kv_slice name);
 int standby_follow(struct session *s, const struct args *a);
+
+/* site.c. The archiver and the follower return SITE_SWAPS when the cluster's role asks for the other one. */
+enum { SITE_SWAPS = -1 };
+int site_serve(struct session *s, const struct args *a, bool archives);
+int archiver_serve(struct session *s, const struct args *a);
+int standby_serve(struct session *s, const struct args *a);
+bool session_must_swap(struct session *s, const uint8_t id[ARCHIVE_ID_BYTES], bool archives);
+bool session_sees_promotion(struct session *s);            /* One has taken the standby over, or has tried to. */
+int session_await_role(struct session *s, bool needs_all); /* Waits until the nodes that answer know the role. */
 #endif

@@ -4,6 +4,7 @@
 #include "client/base/text.h"
 #include "server/backup/archive/client/archiver.h"
 #include "server/backup/archive/client/drain.h"
+#include "server/backup/archive/client/handover.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/output.h"
 
@@ -18,6 +19,7 @@ struct follower {
     struct archiver archiver;
     struct ap_saver *saver;
     uint64_t oldest_ms, announced_ms; /* the start of the oldest base, and of the newest, as last seen */
+    bool has_yielded;                 /* A switchover has begun, so the archiver is opened again at once. */
     uint64_t damaged;                 /* the chunk that was last told of */
     uint64_t thinned_ms, thin_retry_ms; /* the newest AP backup when they were last thinned out, and the next attempt */
     uint64_t refused_ms;                /* when the store last refused a deletion; 0: it has not */
@@ -152,6 +154,30 @@ static void news_tell(struct follower *f)
     f->announced_ms = newest->from_ms;
 }
 
+static enum kv_err handover_result(struct follower *f, int code)
+{
+    if (code == EXIT_OK) return KV_OK;
+    return archive_fail(&f->session->link, code == EXIT_INTERRUPTED ? KV_CLOSED : KV_UNAVAILABLE,
+                        "its AP keyspaces cannot be saved whole");
+}
+
+static enum kv_err handover_prepare(void *context)
+{
+    struct follower *f = context;
+    ap_saver_await(f->saver);
+    kvctl_say(f->session->k, "a standby asks for a switchover");
+    return handover_result(f, f->archiver.ap_keyspace != 0 ? ap_require_nodes(f->session->k) : EXIT_OK);
+}
+
+/* Once every node knows the role, none acknowledges an AP write any more. */
+static enum kv_err handover_save_ap(void *context)
+{
+    struct follower *f = context;
+    int code = session_await_role(f->session, f->archiver.ap_keyspace != 0);
+    if (code == EXIT_OK && f->archiver.ap_keyspace != 0) code = ap_save_now(f->saver, f->session, &f->archiver);
+    return handover_result(f, code);
+}
+
 /* Returns KV_CLOSED after a signal. */
 static enum kv_err rounds_run(struct follower *f)
 {
@@ -174,6 +200,9 @@ static enum kv_err rounds_run(struct follower *f)
         if (a->has_proof) objects_prune(f);
         if (a->has_proof && ap_saver_tick(&f->saver, s, f->args, a, wall_ms) != EXIT_OK) return KV_CLOSED;
         if (a->has_proof) ap_thin(f);
+        if (a->has_proof) err = handover_offer(a, &(struct handover_ops){handover_prepare, handover_save_ap, f});
+        f->has_yielded = err != KV_OK;
+        if (err != KV_OK) break;
         uint64_t took_ms = kvctl_now_ms() - began_ms;
         if (!a->has_more && took_ms < ARCHIVER_ROUND_MS)
             err = archive_pause(&s->link, (uint32_t)(ARCHIVER_ROUND_MS - took_ms));
@@ -191,18 +220,24 @@ static int archive(struct follower *f)
         if (err == KV_OK) err = archiver_open(&f->archiver);
         has_run |= err == KV_OK;
         if (err == KV_OK) err = rounds_run(f);
+        uint8_t id[ARCHIVE_ID_BYTES];
+        uint32_t timeline = f->archiver.chunk.state.timeline;
+        bool has_ended = false, has_yielded = f->has_yielded;
+        memcpy(id, f->archiver.chunk.state.id, sizeof id);
         archiver_close(&f->archiver);
-        if (err == KV_CONFLICT)
+        f->has_yielded = false;
+        if (err == KV_CONFLICT && timeline_find_end(&s->link, timeline, &has_ended) == KV_OK && !has_ended)
             kvctl_say(s->k, "another process is writing this archive; this one takes over if it stops");
-        if (err == KV_CONFLICT && (err = archiver_await_turn(&s->link)) == KV_OK) continue;
+        if (err == KV_CONFLICT && (err = archiver_await_turn(&s->link, timeline)) == KV_OK) continue;
         if (err == KV_CLOSED) return EXIT_INTERRUPTED;
+        if (err == KV_CONDITION && session_must_swap(s, id, true)) return SITE_SWAPS;
         if (!has_run || !archive_is_transient(err)) return session_fail(s, err);
         session_warn(s, s->link.why);
-        (void)archive_pause(&s->link, RETRY_MS);
+        if (!has_yielded) (void)archive_pause(&s->link, RETRY_MS);
     }
 }
 
-static int follow(struct session *s, const struct args *a)
+int archiver_serve(struct session *s, const struct args *a)
 {
     struct follower *f = calloc(1, sizeof *f);
     if (f == NULL) return EXIT_INTERNAL;
@@ -216,6 +251,11 @@ static int follow(struct session *s, const struct args *a)
     ap_saver_free(f->saver);
     free(f);
     return code;
+}
+
+static int follow(struct session *s, const struct args *a)
+{
+    return site_serve(s, a, true);
 }
 
 int archive_follow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)

@@ -182,20 +182,12 @@ static int keys_replay(struct restore *r, struct backup_totals *sent)
     return err == KV_OK ? keys_count(r, sent) : session_fail(s, err);
 }
 
-/* A restore would release a standby's keyspace to clients, and leave it unlike its source. */
 static int present_inspect(struct restore *r, struct restore_item *item)
 {
     struct session *s = &((struct job *)r->context)->session;
-    struct kv_buf note = {0};
     int code = session_connect(s);
     if (code != EXIT_OK) return code;
-    enum kv_err err = archive_note_swap(&s->link, ARCHIVE_NOTE_STANDBY, kv_str(""), NULL, &note);
-    if (err == KV_OK && note.size > 0)
-        err = archive_fail(&s->link, KV_CONDITION,
-                           "nothing is restored: the cluster is a standby; next: restore one --keyspace --as a new "
-                           "name, or kvctl backup promote");
-    if (err == KV_OK) err = loader_find_unfinished(&s->link, item->present, &item->is_empty);
-    kv_buf_free(&note);
+    enum kv_err err = loader_find_unfinished(&s->link, item->present, &item->is_empty);
     return err == KV_OK ? EXIT_OK : session_fail(s, err);
 }
 

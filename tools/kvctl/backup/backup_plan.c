@@ -3,10 +3,11 @@
 
 #include "client/wire/resp.h"
 #include "client/wire/zone.h"
+#include "server/backup/archive/client/role.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
 #include "server/core/archive_hold.h"
-#include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/keyspace/zones.h"
 
 /* Everything that a restore needs of the backup and of the cluster is checked here, before anything is changed. */
@@ -386,6 +387,16 @@ static int items_check(struct plan *p)
     return code;
 }
 
+/* A promoted cluster still has a role note, so only role_require_primary() can tell a standby. */
+static int standby_check(struct restore *r)
+{
+    struct session s;
+    session_init(&s, r->k, NULL);
+    s.link.client = kv_client_of(r->k->kv);
+    enum kv_err err = role_require_primary(&s.link, "nothing is restored");
+    return err == KV_CONDITION ? session_fail(&s, err) : EXIT_OK;
+}
+
 int restore_plan(struct restore *r)
 {
     struct plan p = {.r = r};
@@ -394,6 +405,7 @@ int restore_plan(struct restore *r)
     int code = backup_check(r->k, &r->dir, r->only);
     if (code == EXIT_OK) code = items_read(r);
     if (code == EXIT_OK) code = kvctl_open(r->k);
+    if (code == EXIT_OK) code = standby_check(r);
     if (code == EXIT_OK) code = value_probe(r->k, kv_str("key"), 0, &fits);
     if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &p.present, &p.present_count);
     if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);

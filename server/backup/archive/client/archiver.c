@@ -4,6 +4,7 @@
 
 #include "client/base/mutant.h"
 #include "server/backup/archive/client/fetch.h"
+#include "server/backup/archive/client/handover.h"
 
 enum {
     CHUNK_BYTES = 8 << 20,
@@ -114,6 +115,12 @@ static enum kv_err chunk_write(struct archiver *a)
 enum kv_err archiver_write_if_full(struct archiver *a)
 {
     return a->frames.size < CHUNK_BYTES ? KV_OK : chunk_write(a);
+}
+
+enum kv_err archiver_store(struct archiver *a)
+{
+    enum kv_err err = chunk_write(a);
+    return err == KV_OK ? archive_head_write(a->link, a->chunk.state.sequence) : err;
 }
 
 /* ---- the report ---- */
@@ -507,9 +514,11 @@ enum kv_err archiver_open(struct archiver *a)
     if (err != KV_OK) return err;
     err = head_read(a);
     bool is_new = err == KV_NOT_FOUND;
-    if (err == KV_OK || is_new) err = retention_choose(a, &read);
+    if (err == KV_OK || is_new) err = handover_check_role(a, !is_new);
+    if (err == KV_OK) err = retention_choose(a, &read);
     if (err == KV_OK) err = is_new ? archive_begin(a) : archive_resume(a);
     if (err == KV_OK) err = timeline_prove(&a->timeline);
+    if (err == KV_OK) err = handover_withdraw(a);
     if (err == KV_OK) err = tolerate(a, retention_store(a, read));
     return err == KV_OK && a->lacks_room ? tolerate(a, room_make(a)) : err;
 }
@@ -531,12 +540,8 @@ void archiver_close(struct archiver *a)
 static enum kv_err adoption_check(struct archiver *a)
 {
     struct archive_link *l = a->link;
-    struct kv_buf standby = {0};
     bool grows = false;
-    enum kv_err err = archive_note_swap(l, ARCHIVE_NOTE_STANDBY, kv_str(""), NULL, &standby);
-    if (err == KV_OK && standby.size > 0)
-        err = archive_fail(l, KV_CONDITION, "nothing is adopted: the cluster is a standby; next: kvctl backup promote");
-    kv_buf_free(&standby);
+    enum kv_err err = role_require_primary(l, "nothing is adopted");
     if (err == KV_OK) err = archive_watch_growth(l, &grows);
     if (err == KV_OK && grows)
         err = archive_fail(l, KV_CONDITION, "nothing is adopted: the archive still grows; next: stop its archiver");
@@ -545,27 +550,64 @@ static enum kv_err adoption_check(struct archiver *a)
     return err == KV_OK ? timeline_rival_check(&a->timeline, a->chunk.state.id) : err;
 }
 
+static bool is_own_timeline(const struct archiver *a)
+{
+    return is_of_cluster(a) && timeline_judge(&a->timeline) == TIMELINE_OWN;
+}
+
 /* The chunk has no cursors, so the next archiver begins a generation, and takes a base. */
-enum kv_err archiver_adopt(struct archiver *a, bool *has_forked)
+static enum kv_err fork_write(struct archiver *a, enum timeline_cause cause)
 {
     struct archive_state *s = &a->chunk.state;
-    a->timeline.link = a->link;
-    enum kv_err err = adoption_check(a);
-    *has_forked = err == KV_OK && (!is_of_cluster(a) || timeline_judge(&a->timeline) != TIMELINE_OWN);
-    if (!*has_forked) return err;
     generation_end(a);
     s->timeline++;
     s->fork_generation = s->generation;
     (void)kv_client_cluster(a->link->client, s->cluster);
-    err = chunk_write(a);
-    return err == KV_OK ? archive_head_write(a->link, s->sequence) : err;
+    enum kv_err err = timeline_cause_write(a->link, s->timeline, cause);
+    return err == KV_OK ? archiver_store(a) : err;
 }
 
-enum kv_err archiver_await_turn(struct archive_link *l)
+enum kv_err archiver_adopt(struct archiver *a, bool *has_forked)
 {
-    enum kv_err err = KV_OK;
-    for (bool grows = true; err == KV_OK && grows;) err = archive_watch_growth(l, &grows);
+    a->timeline.link = a->link;
+    enum kv_err err = adoption_check(a);
+    *has_forked = err == KV_OK && !is_own_timeline(a);
+    return *has_forked ? fork_write(a, TIMELINE_BY_ADOPTION) : err;
+}
+
+/* A primary that has yielded forks even from its own timeline, since that withdraws its offer. */
+enum kv_err archiver_succeed(struct archiver *a, uint64_t offered)
+{
+    enum { TRIES_MAX = 20 };
+    const struct archive_state *s = &a->chunk.state;
+    enum kv_err err = KV_CONFLICT;
+    for (uint32_t tries = 0; err == KV_CONFLICT && tries < (offered != 0 ? 1 : TRIES_MAX); tries++) {
+        archiver_close(a);
+        a->timeline.link = a->link;
+        err = timeline_locate(&a->timeline);
+        if (err == KV_OK) err = head_read(a);
+        if (err != KV_OK || (is_own_timeline(a) && s->fork_generation == s->generation)) break;
+        if (offered != 0 && s->sequence != offered) err = KV_CONFLICT;
+        else err = fork_write(a, offered != 0 ? TIMELINE_BY_SWITCHOVER : TIMELINE_BY_PROMOTION);
+    }
+    if (err == KV_CONFLICT)
+        err = archive_fail(a->link, err, offered != 0 ? "the primary has withdrawn its offer" : ARCHIVE_RIVAL_WHY);
+    if (err != KV_CLOSED && a->timeline.note.size > 0) {
+        char why[ARCHIVE_WHY_BYTES];
+        memcpy(why, a->link->why, sizeof why);
+        (void)timeline_retire(a->link);
+        memcpy(a->link->why, why, sizeof why);
+    }
     return err;
+}
+
+enum kv_err archiver_await_turn(struct archive_link *l, uint32_t timeline)
+{
+    for (bool grows = true, has_ended = false;;) {
+        enum kv_err err = timeline_find_end(l, timeline, &has_ended);
+        if (err == KV_OK && !has_ended) err = archive_watch_growth(l, &grows);
+        if (err != KV_OK || has_ended || !grows) return err;
+    }
 }
 
 /* The report goes first, so that a running archiver stops instead of beginning a generation. */

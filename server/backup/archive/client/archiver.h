@@ -21,7 +21,8 @@
  *   archiver.c    rounds, generations, bases        timeline.h    which cluster may continue the archive
  *   fetch.h       requests to the cluster           retention.h   what may be deleted
  *   complete.c    the newest moments                audit.h       missing and damaged chunks
- *   pace.h        when an idle cluster gets a chunk   pack.h        combining small chunks */
+ *   pace.h        when an idle cluster gets a chunk   pack.h        combining small chunks
+ *   handover.h    how a primary ends */
 
 struct archiver_options {            /* they outlast archiver_close() */
     struct retention wanted;         /* to be stored; a member that is 0 stays as it is. Cleared once it is stored */
@@ -59,6 +60,7 @@ struct archiver {
     uint64_t upkeep_ms, locate_ms; /* when they are due */
     uint64_t probe_ms;             /* when omitted keyspaces are next tried */
     bool has_stored;               /* a chunk, since it was opened. That shows that the archive is its own. */
+    uint64_t handover_ms;          /* when handover_offer() next looks for a request */
     bool has_failed;    /* a chunk was not stored, so the cursors are ahead of the archive */
     bool lacks_room;    /* the store has refused a write. This outlasts archiver_close() */
     struct {
@@ -75,17 +77,21 @@ struct archiver {
 enum kv_err archiver_open(struct archiver *a);
 enum kv_err archiver_round(struct archiver *a); /* has the same errors */
 void archiver_close(struct archiver *a);
-/* After KV_CONFLICT: returns once the archive has stopped growing. */
-enum kv_err archiver_await_turn(struct archive_link *l);
+/* After KV_CONFLICT in that timeline: returns once the archive has stopped growing, or has a later timeline. */
+enum kv_err archiver_await_turn(struct archive_link *l, uint32_t timeline);
 
 /* In place of archiver_open(): begins a new timeline for this cluster, unless the present one is its own. No moment is
  * deleted. KV_CONDITION: the archive still grows, or the cluster is a standby or is being archived elsewhere. */
 enum kv_err archiver_adopt(struct archiver *a, bool *has_forked);
+/* Likewise for a promotion, which stops a running archiver. With `offered`, it is a switchover, and fails with
+ * KV_CONFLICT unless that chunk is the newest. The cluster stays free to be archived to another place. */
+enum kv_err archiver_succeed(struct archiver *a, uint64_t offered);
 /* Tells the cluster to record no more, and stops its archivers. */
 enum kv_err archiver_retire(struct archive_link *l);
 
 /* ---- between the archiver's files ---- */
 
+enum kv_err archiver_store(struct archiver *a); /* writes a chunk, even if nothing has changed */
 enum kv_err archiver_write_if_full(struct archiver *a);
 /* Until the cluster's upgrade is finalized, the archive gets nothing that the kvctl of 0.4.0 cannot read. */
 bool archiver_is_finalized(const struct archiver *a);

@@ -69,26 +69,58 @@ enum kv_err fetch_sync_one(struct archive_link *l, struct kv_slice key, uint32_t
     return err;
 }
 
-enum kv_err fetch_catalog_row(struct archive_link *l, struct kv_slice name, struct kv_buf *out)
+enum kv_err fetch_hold(struct archive_link *l, struct kv_slice key, enum hold_state *state)
+{
+    struct archive_call c = {0};
+    struct archive_page page = {0};
+    call_set(&c, KV_OP_ARCHIVEREAD, key, (struct archive_position){0});
+    enum kv_err err = page_read(l, &c, &page);
+    *state = (enum hold_state)(page.epoch % HOLD_STATES);
+    archive_call_free(&c);
+    return err;
+}
+
+enum kv_err fetch_catalog_rows(struct archive_link *l, struct kv_range names,
+                               enum kv_err (*each)(void *context, struct kv_slice name, struct kv_slice value),
+                               void *context)
 {
     struct archive_position p = {.epoch = STORE_DATA};
     struct archive_call c = {0};
-    struct archive_page page = {0};
-    struct element_key end;
-    struct kv_key key;
-    struct store_op op;
-    struct value v;
-    enum kv_err err = kv_key_encode(&kv_key_rule_system, name, &key);
+    struct element_key from;
+    struct kv_key start, end;
+    enum kv_err err = kv_key_encode(&kv_key_rule_system, names.from, &start);
+    if (err == KV_OK) err = kv_key_encode(&kv_key_rule_system, names.to, &end);
     assert(err == KV_OK);
-    element_key_set(&end, kv_key_slice(&key));
-    element_key_advance(&end);
+    element_key_set(&from, kv_key_slice(&start));
     err = fetch_generation(l, &p.generation);
-    scan_set(&c, (struct kv_range){kv_key_slice(&key), element_key_slice(&end)}, p);
-    if (err == KV_OK) err = page_read(l, &c, &page);
-    if (err == KV_OK && txn_change_next(&page.bytes, &op) && value_read(op.row.key, op.row.value, &v) == KV_OK)
-        kv_buf_append_slice(out, v.payload);
+    while (err == KV_OK && kv_slice_cmp(element_key_slice(&from), kv_key_slice(&end)) < 0) {
+        struct archive_page page = {0};
+        struct value v;
+        scan_set(&c, (struct kv_range){element_key_slice(&from), kv_key_slice(&end)}, p);
+        err = page_read(l, &c, &page);
+        if (err == KV_OK && (page.from.size > STORE_KEY_BYTES_MAX || kv_slice_cmp(page.from, c.args[0]) <= 0))
+            err = archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+        for (struct store_op op; err == KV_OK && txn_change_next(&page.bytes, &op);)
+            if (value_read(op.row.key, op.row.value, &v) == KV_OK)
+                err = each(context, value_user_key(KV_KEY_RANGE, op.row.key, &v), v.payload);
+        if (err == KV_OK) element_key_set(&from, page.from);
+    }
     archive_call_free(&c);
     return err == KV_CURSOR_EXPIRED ? archive_fail(l, KV_BUSY, "a generation of the archive has just begun") : err;
+}
+
+static enum kv_err value_append(void *out, struct kv_slice, struct kv_slice value)
+{
+    kv_buf_append_slice(out, value);
+    return KV_OK;
+}
+
+enum kv_err fetch_catalog_row(struct archive_link *l, struct kv_slice name, struct kv_buf *out)
+{
+    uint8_t next[KV_SHORT_KEY_BYTES_MAX] = {0};
+    assert(name.size < sizeof next);
+    memcpy(next, name.data, name.size);
+    return fetch_catalog_rows(l, (struct kv_range){name, kv_slice(next, name.size + 1)}, value_append, out);
 }
 
 enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool must_be_empty)

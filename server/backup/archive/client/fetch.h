@@ -9,6 +9,11 @@ enum kv_err fetch_generation(struct archive_link *l, uint32_t *generation); /* o
 enum kv_err fetch_sync_one(struct archive_link *l, struct kv_slice key, uint32_t generation);
 /* Appends the value of a row of partition 0 to `out`, if there is such a row. It works in any generation. */
 enum kv_err fetch_catalog_row(struct archive_link *l, struct kv_slice name, struct kv_buf *out);
+/* Likewise calls `each` with the name and the value of every row whose name is in the range, until it fails. */
+enum kv_err fetch_catalog_rows(struct archive_link *l, struct kv_range names,
+                               enum kv_err (*each)(void *context, struct kv_slice name, struct kv_slice value),
+                               void *context);
+enum kv_err fetch_hold(struct archive_link *l, struct kv_slice key, enum hold_state *state); /* of its partition */
 /* Makes the cursors of a keyspace, which begin with the generation. */
 enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool must_be_empty);
 /* Logs the time in the partitions of these keyspaces, and appends their streams to a->frames. */

@@ -137,3 +137,15 @@ enum kv_err archive_map_refresh(struct archive_link *l)
     archive_call_free(&c);
     return err;
 }
+
+enum kv_err archive_keyspaces_read(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
+                                   uint32_t *count)
+{
+    struct archive_call c = {.op = KV_OP_KSLIST};
+    enum kv_err err = archive_call_run(l, &c);
+    if (err == KV_OK &&
+        kv_keyspace_list_decode(kv_arena_copy(arena, kv_buf_slice(&c.reply)), arena, list, count) != KV_OK)
+        err = archive_fail(l, KV_MALFORMED, "the list of keyspaces does not parse");
+    archive_call_free(&c);
+    return err;
+}

@@ -64,6 +64,8 @@ enum kv_err archive_calls_run(struct archive_link *l, struct archive_call *calls
 enum kv_err archive_call_run(struct archive_link *l, struct archive_call *call); /* returns its error */
 void archive_call_free(struct archive_call *call);
 enum kv_err archive_map_refresh(struct archive_link *l); /* and the cluster's time */
+enum kv_err archive_keyspaces_read(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
+                                   uint32_t *count); /* The arena holds them. */
 enum kv_err archive_pause(struct archive_link *l, uint32_t ms);
 uint64_t archive_now_ms(struct archive_link *l); /* monotonic */
 

@@ -218,6 +218,13 @@ static enum kv_err pass_run(struct loader *l, struct round *r)
     return err == KV_OK ? window_run(l, r) : err;
 }
 
+static void unfinished_skip(struct loader *l)
+{
+    for (struct loader_target *t = l->targets; t < l->targets + l->target_count; t++)
+        for (const struct loader_range *at = t->ranges; at < t->ranges + t->range_count; at++)
+            t->is_skipped |= kv_slice_cmp(kv_key_slice(&at->next), kv_key_slice(&at->to)) < 0;
+}
+
 static enum kv_err round_run(struct loader *l, enum hold_state state, bool reaches_all)
 {
     struct round *r = calloc(1, sizeof *r);
@@ -227,12 +234,16 @@ static enum kv_err round_run(struct loader *l, enum hold_state state, bool reach
     r->holds[1] = kv_slice(r->digits[1], kv_format_i64(token + HOLD_LOADING, r->digits[1]));
     for (struct loader_target *t = l->targets; t < l->targets + l->target_count; t++)
         for (struct loader_range *at = t->ranges; at < t->ranges + t->range_count; at++)
-            at->next = reaches_all || at->changes.size > 0 || at->changes.failed ? at->from : at->to;
-    uint64_t until_ms = archive_now_ms(l->link) + l->patience_ms;
+            at->next =
+                !t->is_skipped && (reaches_all || at->changes.size > 0 || at->changes.failed) ? at->from : at->to;
+    uint64_t until_ms = archive_now_ms(l->link) + (l->absence_ms != 0 ? l->absence_ms : l->patience_ms);
     enum kv_err err;
     while ((err = pass_run(l, r)) == KV_OK && r->has_rest) {
-        if (r->waits != KV_OK) err = archive_now_ms(l->link) < until_ms ? archive_pause(l->link, RETRY_MS) : r->waits;
-        if (err != KV_OK) break;
+        if (r->waits == KV_OK) continue;
+        if (archive_now_ms(l->link) >= until_ms) err = l->absence_ms != 0 ? KV_OK : r->waits;
+        else if ((err = archive_pause(l->link, RETRY_MS)) == KV_OK) continue;
+        if (err == KV_OK) unfinished_skip(l);
+        break;
     }
     for (struct loader_target *t = l->targets; t < l->targets + l->target_count; t++)
         for (struct loader_range *at = t->ranges; at < t->ranges + t->range_count; at++) kv_buf_free(&at->changes);
@@ -250,6 +261,7 @@ enum kv_err loader_flush(struct loader *l)
 
 enum kv_err loader_relieve(struct loader *l)
 {
+    if (l->diverted != NULL) return l->relieve_diverted != NULL ? l->relieve_diverted(l) : KV_OK;
     return l->range_bytes_max < RANGE_BYTES && l->queued_bytes < QUEUE_BYTES ? KV_OK : loader_flush(l);
 }
 
@@ -333,9 +345,32 @@ static void queue(struct loader *l, struct loader_range *range, const struct sto
     if (range->changes.size > l->range_bytes_max) l->range_bytes_max = range->changes.size;
 }
 
-static void range_queue(struct loader *l, struct loader_target *t, const struct store_op *op)
+/* The change has this cluster's keys. */
+static void own_queue(struct loader *l, struct loader_target *t, const struct store_op *op)
 {
-    for (uint32_t i = range_find(t, op->range.from); i <= range_find(t, op->range.to); i++) queue(l, &t->ranges[i], op);
+    if (l->diverted != NULL) {
+        txn_change_put(l->diverted, op);
+        t->has_diverted = true;
+    } else if (op->kind != STORE_DELETE_RANGE) {
+        queue(l, &t->ranges[range_find(t, op->row.key)], op);
+    } else {
+        for (uint32_t i = range_find(t, op->range.from); i <= range_find(t, op->range.to); i++)
+            queue(l, &t->ranges[i], op);
+    }
+}
+
+static enum kv_err room_make(struct loader *l, const struct store_op *op)
+{
+    if (l->range_bytes_max == 0 || l->range_bytes_max + op->row.value.size <= RANGE_BYTES_MAX) return KV_OK;
+    l->is_loading = true;
+    return loader_flush(l);
+}
+
+enum kv_err loader_put_own(struct loader *l, struct loader_target *t, const struct store_op *op)
+{
+    enum kv_err err = room_make(l, op);
+    if (err == KV_OK) own_queue(l, t, op);
+    return err;
 }
 
 /* The buckets of a range need not be neighbours here. Its keys have this cluster's id already. */
@@ -358,7 +393,7 @@ static void buckets_queue(struct loader *l, struct loader_target *t, const struc
         be16_put(keys[1] + sizeof t->id, (uint16_t)(t->buckets[bucket] + (kv_key_slot(to) != bucket)));
         struct store_op part = *op;
         part.range = (struct kv_range){kv_slice(keys[0], from.size), kv_slice(keys[1], to.size)};
-        range_queue(l, t, &part);
+        own_queue(l, t, &part);
     }
 }
 
@@ -381,20 +416,17 @@ enum kv_err loader_put(struct loader *l, struct loader_target *t, const struct s
     if (is_range ? !is_key(own.range.from) || !is_key(own.range.to)
                  : !is_key(own.row.key) || (t->buckets != NULL && !has_bucket(t, own.row.key)))
         return archive_fail(l->link, KV_CORRUPT, "a key of the archive is malformed");
-    if (l->range_bytes_max > 0 && l->range_bytes_max + op->row.value.size > RANGE_BYTES_MAX) {
-        l->is_loading = true;
-        enum kv_err err = loader_flush(l);
-        if (err != KV_OK) return err;
-    }
+    enum kv_err err = room_make(l, op);
+    if (err != KV_OK) return err;
     l->rows++;
     if (!is_range) {
         own.row.key = rekey(t, own.row.key, keys[0]);
         if (t->buckets != NULL) be16_put(keys[0] + sizeof t->id, t->buckets[kv_key_slot(op->row.key)]);
-        queue(l, &t->ranges[range_find(t, own.row.key)], &own);
+        own_queue(l, t, &own);
         return KV_OK;
     }
     own.range = (struct kv_range){rekey(t, own.range.from, keys[0]), rekey(t, own.range.to, keys[1])};
-    (t->buckets != NULL ? buckets_queue : range_queue)(l, t, &own);
+    (t->buckets != NULL ? buckets_queue : own_queue)(l, t, &own);
     return KV_OK;
 }
 

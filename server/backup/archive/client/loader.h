@@ -10,6 +10,8 @@ struct loader_target {
     uint32_t source, id; /* the keyspace's id in the archive, and in this cluster */
     enum kv_key_kind kind;
     bool is_hidden; /* it stays in HOLD_LOADING, whatever state the others get */
+    bool is_skipped;   /* Rounds leave it out, and drop its changes. */
+    bool has_diverted; /* One of its changes has gone into loader.diverted. */
     /* private */
     uint16_t *buckets; /* of a list keyspace: its own for each of the archive's */
     uint32_t bucket_count;
@@ -21,6 +23,10 @@ struct loader {
     /* in */
     struct archive_link *link;
     uint32_t patience_ms; /* for a partition that does not answer */
+    uint32_t absence_ms;  /* If this is set, a target that does not answer for so long is skipped instead of failing. */
+    /* If `diverted` is set, changes are appended to it with this cluster's keys, and are not sent. */
+    struct kv_buf *diverted;
+    enum kv_err (*relieve_diverted)(struct loader *l); /* It stands in for loader_relieve(), and may be NULL. */
     /* out */
     struct loader_target *targets;
     uint32_t target_count;
@@ -42,6 +48,7 @@ struct loader_target *loader_target(const struct loader *l, uint32_t source); /*
 
 /* Queues a change, whose keys are the archive's. It sends the queue only if it must, and then sets `is_loading`. */
 enum kv_err loader_put(struct loader *l, struct loader_target *t, const struct store_op *op);
+enum kv_err loader_put_own(struct loader *l, struct loader_target *t, const struct store_op *op); /* a diverted one */
 enum kv_err loader_clear(struct loader *l, struct loader_target *t); /* queues the deletion of all its rows */
 /* Call these between records. The first sends the queue if it is long. */
 enum kv_err loader_relieve(struct loader *l);

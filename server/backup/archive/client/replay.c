@@ -10,7 +10,7 @@
 
 /* Effects are idempotent. So the pages of a base, and then every record since its scan began, give the exact rows of
  * any moment after its last page, and repeating records from an earlier position gives them again. */
-enum { LOOK_AHEAD_CHUNKS = 256 };
+enum { LOOK_AHEAD_CHUNKS = 256, LOOK_AHEAD_BYTES = 16 << 20 /* keeps the steps of a standby small */ };
 
 struct replay_drop {
     uint64_t keyspace, last_ms;
@@ -306,13 +306,14 @@ enum kv_err replay_look_ahead(struct replay *r, uint64_t *moment_ms, bool *has_e
     *has_ended = false;
     archive_clock_raise(&r->looked, r->plan.next);
     r->chunk.reading.until = 0;
-    for (uint64_t n = r->looked; n < r->looked + LOOK_AHEAD_CHUNKS; n++) {
+    for (uint64_t n = r->looked, bytes = 0; n < r->looked + LOOK_AHEAD_CHUNKS && bytes < LOOK_AHEAD_BYTES; n++) {
         enum kv_err err = archive_chunk_read(r->link, n, &r->chunk);
         if (err != KV_OK) return err == KV_NOT_FOUND ? KV_OK : err;
         *has_ended = r->chunk.state.generation != r->base.generation;
         if (*has_ended) break;
         archive_clock_raise(moment_ms, r->chunk.state.complete_ms);
         if (*moment_ms == r->moment_ms) r->looked = n + 1;
+        else bytes += r->chunk.frames.size;
     }
     return KV_OK;
 }
@@ -438,6 +439,16 @@ static enum kv_err locks_settle(struct replay *r, bool drops_staged)
         else if (!drops_staged && !MUTANT(archive_commit_unsettled)) err = commit_finish(r, t, &lock);
     }
     return err == KV_OK ? loader_flush(&r->loader) : err;
+}
+
+enum kv_err replay_finish_commits(struct replay *r)
+{
+    return locks_settle(r, false);
+}
+
+enum kv_err replay_abort_staged(struct replay *r)
+{
+    return locks_settle(r, true);
 }
 
 enum kv_err replay_settle(struct replay *r)

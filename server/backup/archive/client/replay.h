@@ -75,5 +75,9 @@ bool replay_is_held(const struct replay *r, uint32_t keyspace);
 
 enum kv_err replay_load(struct replay *r);
 uint64_t replay_position(const struct replay *r); /* after a load: what `sends_from` may be in a later process */
+/* Settling has two parts. The first gives committed transactions all their effects, and later moments may follow it.
+ * The second deletes the rows that open large commands have staged. */
 enum kv_err replay_settle(struct replay *r);
+enum kv_err replay_finish_commits(struct replay *r);
+enum kv_err replay_abort_staged(struct replay *r);
 #endif

@@ -117,6 +117,13 @@ enum timeline_verdict timeline_judge(const struct timeline *t)
     return r.timeline < t->number ? TIMELINE_SUPERSEDED : TIMELINE_DIVERGED;
 }
 
+uint32_t timeline_of_cluster(const struct timeline *t)
+{
+    struct archive_report r;
+    if (!report_get(t, &r) || have_all_moved(&r.addresses, &t->addresses)) return 0;
+    return r.timeline == 0 ? 1 : r.claim_count > 0 ? r.timeline : 0;
+}
+
 enum kv_err timeline_rival_check(struct timeline *t, const uint8_t id[ARCHIVE_ID_BYTES])
 {
     struct archive_report r;
@@ -270,4 +277,13 @@ enum kv_err timeline_retire(struct archive_link *l)
     }
     timeline_close(&t);
     return err == KV_BUSY ? archive_fail(l, err, "the archiver goes on; next: stop it first") : err;
+}
+
+enum kv_err timeline_forget(struct archive_link *l)
+{
+    struct timeline t = {.link = l};
+    enum kv_err err = timeline_read(&t);
+    if (err == KV_OK && t.note.size > 0) err = report_swap(&t, NULL);
+    timeline_close(&t);
+    return err;
 }

@@ -43,6 +43,8 @@ void timeline_close(struct timeline *t);
 /* These two judge the report as it was last seen. KV_CONDITION: the cluster is being archived to another place. */
 enum kv_err timeline_rival_check(struct timeline *t, const uint8_t id[ARCHIVE_ID_BYTES]);
 enum timeline_verdict timeline_judge(const struct timeline *t);
+/* Returns the last timeline that the cluster has written, or 0 if it has written none or is taken for a copy. */
+uint32_t timeline_of_cluster(const struct timeline *t);
 
 /* Each of these proves that the head is in the cluster's past, and updates the report. KV_CONFLICT: another process has
  * stored a later chunk. KV_CONDITION: the cluster is refused, retired, or archived to another place. */
@@ -54,4 +56,6 @@ enum kv_err timeline_report(struct timeline *t, uint64_t moment_ms, const struct
 enum kv_err timeline_fork(struct timeline *t, const struct archive_chunk *sealed);
 /* Stops running archivers, and hides the report from the nodes. A later archiver can still use its claims. */
 enum kv_err timeline_retire(struct archive_link *l);
+/* Deletes the report of a cluster whose keys are being replaced, since it has no history of its own any more. */
+enum kv_err timeline_forget(struct archive_link *l);
 #endif

@@ -3,6 +3,7 @@
 
 #include "server/backup/archive/archive.h"
 #include "server/backup/archive/client/report.h"
+#include "server/backup/archive/client/role.h"
 #include "server/cluster/keyspaces.h"
 #include "server/protocol/admin/monitor/findings.h"
 #include "server/protocol/admin/monitor/state.h"
@@ -108,13 +109,40 @@ static void check_report(const struct examination *e, const struct archive_repor
     finding_report(e, &f, "Put it back if you have a copy. This names all damaged objects", "kvctl backup verify DEST");
 }
 
+static void check_role(const struct examination *e, const struct role *role)
+{
+    struct archive_note note = {.heard_ms = role->heard_ms, .moment_ms = role->moment_ms};
+    struct finding f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
+    switch (role->state) {
+    case ROLE_PRIMARY: return;
+    case ROLE_FOLLOWING:
+    case ROLE_DEMOTED:
+        if (is_behind(e, &note, "this standby", &f))
+            finding_report(e, &f, "Check that the archive grows, and that this is running",
+                           "kvctl backup restore DEST --follow");
+        return;
+    case ROLE_SETTLING:
+    case ROLE_RELEASING:
+        if (role->is_claimed && age_ms(e, role->heard_ms) < ROLE_CLAIM_MS) return;
+        finding_append(f.text, "a promotion is not finished, so %u keyspaces take no writes", role->pair_count);
+        finding_report(e, &f, "Run it again once they answer", "kvctl backup promote DEST");
+        return;
+    case ROLE_YIELDING:
+        finding_append(f.text, "the cluster has stopped its writes for a switchover");
+        finding_report(e, &f, "Its archiver ends that, so check that this is running", "kvctl backup follow DEST");
+        return;
+    case ROLE_FENCED:
+        finding_append(f.text, "another cluster was promoted, so this one takes no writes");
+        finding_report(e, &f, "Save the last writes if you need them, and then make it the standby",
+                       "kvctl backup demote DEST --force");
+        return;
+    }
+}
+
 void findings_of_archive(const struct examination *e)
 {
     struct archive_report report;
-    struct archive_note standby;
-    struct finding f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
-    if (archive_report_find(e->w, &report)) check_report(e, &report);
-    if (archive_note_find(e->w, ARCHIVE_NOTE_STANDBY, &standby) && is_behind(e, &standby, "this standby", &f))
-        finding_report(e, &f, "Check that the archive grows, and that this is running",
-                       "kvctl backup restore DEST --follow");
+    struct role role = {.state = ROLE_PRIMARY};
+    if (archive_role_find(e->w, &role)) check_role(e, &role);
+    if (!role_is_read_only(&role) && archive_report_find(e->w, &report)) check_report(e, &report);
 }

@@ -1,0 +1,164 @@
+#include "server/backup/archive/client/role.h"
+
+#include "client/wire/feed.h"
+
+/* The role follows an archive_note. The form of 0.4.0 has a state up to ROLE_RELEASING, and lacks all flags. A standby
+ * keeps that form below ROLE_FEATURE_LEVEL, so that the older kvctl can go on after a rollback. */
+enum { NEW_FORM = 16 /* is added to the state */, RETRY_MS = 100, PATIENCE_MS = 60000 };
+enum {
+    IS_DRILL = 1,
+    IS_CLAIMED = 2,
+    IS_PAIRED = 4,
+    IS_WHOLE = 8,
+    IS_REPLACING = 16,
+    WAS_CLAIMED = 32,
+    WAS_PROMOTED = 64
+};
+enum { IS_STAGED = 1, IS_HIDDEN = 2, IS_BEHIND = 4, IS_STALE = 8 };
+
+static void role_encode(const struct role *r, bool is_new_form, struct kv_buf *out)
+{
+    struct archive_note note = {.heard_ms = r->heard_ms, .moment_ms = r->moment_ms};
+    note.is_read_only = role_is_read_only(r);
+    memcpy(note.id, r->id, sizeof note.id);
+    if (r->is_drill && !note.is_read_only) kv_buf_append_u8(out, ARCHIVE_MARK_DRILL);
+    else if (r->state == ROLE_PRIMARY) kv_buf_append_u8(out, ARCHIVE_MARK_PRIMARY);
+    archive_note_encode(&note, out);
+    kv_feed_put_number(out, r->token);
+    kv_feed_put_number(out, r->state + (is_new_form ? NEW_FORM : 0U));
+    kv_feed_put_number(out, r->generation);
+    kv_feed_put_number(out, r->position);
+    kv_feed_put_number(out, r->keyspace_next);
+    if (is_new_form) {
+        kv_feed_put_number(out, (r->is_drill ? IS_DRILL : 0U) | (r->is_claimed ? IS_CLAIMED : 0U) |
+                                    (r->is_paired ? IS_PAIRED : 0U) | (r->is_whole ? IS_WHOLE : 0U) |
+                                    (r->is_replacing ? IS_REPLACING : 0U) | (r->was_claimed ? WAS_CLAIMED : 0U) |
+                                    (r->was_promoted ? WAS_PROMOTED : 0U));
+        kv_feed_put_number(out, r->piece_count);
+        kv_feed_put_number(out, r->applied_count);
+        kv_feed_put_number(out, r->ap_ms);
+    }
+    for (const struct role_pair *p = r->pairs; p < r->pairs + r->pair_count; p++) {
+        kv_feed_put_number(out, p->source);
+        kv_feed_put_number(out, p->id);
+        uint32_t flags = (p->is_staged ? IS_STAGED : 0U) | (p->is_hidden ? IS_HIDDEN : 0U) |
+                         (p->is_behind ? IS_BEHIND : 0U) | (p->is_stale ? IS_STALE : 0U);
+        if (is_new_form) kv_feed_put_number(out, flags);
+    }
+}
+
+static void additions_decode(struct kv_feed_input *in, struct role *r)
+{
+    uint64_t flags = kv_feed_get_number(in, UINT32_MAX);
+    r->is_drill = (flags & IS_DRILL) != 0;
+    r->is_claimed = (flags & IS_CLAIMED) != 0;
+    r->was_claimed = (flags & WAS_CLAIMED) != 0;
+    r->was_promoted = (flags & WAS_PROMOTED) != 0;
+    r->is_paired = (flags & IS_PAIRED) != 0;
+    r->is_whole = (flags & IS_WHOLE) != 0;
+    r->is_replacing = (flags & IS_REPLACING) != 0;
+    r->piece_count = (uint32_t)kv_feed_get_number(in, UINT32_MAX);
+    r->applied_count = (uint32_t)kv_feed_get_number(in, r->piece_count);
+    r->ap_ms = kv_feed_get_number(in, INT64_MAX);
+}
+
+bool role_decode(struct kv_slice bytes, struct role *out)
+{
+    struct archive_note note;
+    *out = (struct role){.state = ROLE_PRIMARY};
+    if (bytes.size == 0) return true;
+    if (bytes.data[0] <= ARCHIVE_MARK_DRILL) bytes = kv_slice(bytes.data + 1, bytes.size - 1);
+    if (!archive_note_decode(bytes, &note)) return false;
+    struct kv_feed_input in = {.rest = note.rest};
+    memcpy(out->id, note.id, sizeof out->id);
+    out->heard_ms = note.heard_ms;
+    out->moment_ms = note.moment_ms;
+    out->token = kv_feed_get_number(&in, UINT64_MAX);
+    uint64_t state = kv_feed_get_number(&in, NEW_FORM + ROLE_DEMOTED);
+    bool is_new_form = state >= NEW_FORM;
+    out->state = (enum role_state)(state % NEW_FORM);
+    out->generation = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
+    out->position = kv_feed_get_number(&in, INT64_MAX);
+    out->keyspace_next = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
+    if (is_new_form) additions_decode(&in, out);
+    while (!in.failed && in.rest.size > 0 && out->pair_count <= KV_KEYSPACES_MAX) {
+        struct role_pair *p = &out->pairs[out->pair_count++];
+        p->source = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
+        p->id = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
+        uint64_t flags = is_new_form ? kv_feed_get_number(&in, UINT32_MAX) : 0;
+        p->is_staged = (flags & IS_STAGED) != 0;
+        p->is_behind = (flags & IS_BEHIND) != 0;
+        p->is_stale = (flags & IS_STALE) != 0;
+        p->is_hidden = (flags & IS_HIDDEN) != 0;
+    }
+    return !in.failed && (is_new_form || state <= ROLE_RELEASING);
+}
+
+void role_leave_replay(struct role *r, enum role_state state)
+{
+    r->state = state;
+    assert(!role_is_of_replay(r));
+    r->position = r->ap_ms = 0;
+    r->generation = r->keyspace_next = r->piece_count = r->applied_count = r->pair_count = 0;
+    r->is_claimed = r->was_claimed = r->is_whole = r->is_replacing = false;
+}
+
+enum kv_err role_read(struct archive_link *l, struct role_row *row)
+{
+    enum kv_err err = archive_note_swap(l, ARCHIVE_NOTE_STANDBY, kv_str(""), nullptr, &row->bytes);
+    if (err != KV_OK || role_decode(kv_buf_slice(&row->bytes), &row->role)) return err;
+    return archive_fail(l, KV_VERSION, "the cluster's role does not parse; next: use the kvctl of the nodes' version");
+}
+
+bool role_has_level(struct archive_link *l)
+{
+    const struct kv_map_info *map = kv_client_map(l->client);
+    return map != nullptr && map->feature_level >= ROLE_FEATURE_LEVEL;
+}
+
+/* An unanswered write may have happened, so the same one is sent until it is answered. */
+enum kv_err role_write(struct archive_link *l, struct role_row *row, struct kv_slice changes)
+{
+    struct role *r = &row->role;
+    struct env *env = kv_client_env(l->client);
+    struct kv_key key;
+    struct archive_call c = {.op = KV_OP_ARCHIVENOTE, .arg_count = changes.size > 0 ? 4 : 3};
+    uint64_t until_ms = archive_now_ms(l) + PATIENCE_MS;
+    enum kv_err err;
+    r->heard_ms = kv_client_wall_ms(l->client);
+    r->token = env->ops->random(env);
+    role_encode(r, r->state != ROLE_FOLLOWING || r->is_claimed || r->was_claimed || r->is_whole || role_has_level(l),
+                &c.own);
+    archive_note_key(ARCHIVE_NOTE_STANDBY, &key);
+    c.args[0] = kv_key_slice(&key);
+    c.args[1] = kv_buf_slice(&row->bytes);
+    c.args[2] = kv_buf_slice(&c.own);
+    c.args[3] = changes;
+    while (archive_is_transient(err = archive_call_run(l, &c)))
+        if (archive_now_ms(l) >= until_ms || (err = archive_pause(l, RETRY_MS)) != KV_OK) break;
+    if (err == KV_OK && !kv_slice_eq(kv_buf_slice(&c.reply), c.args[2]))
+        err = archive_fail(l, KV_CONDITION, "a promotion, or another process, has taken the cluster over");
+    if (err == KV_OK) {
+        kv_buf_free(&row->bytes);
+        row->bytes = c.reply;
+        c.reply = (struct kv_buf){};
+    }
+    archive_call_free(&c);
+    return err;
+}
+
+void role_close(struct role_row *row)
+{
+    kv_buf_free(&row->bytes);
+    row->role = (struct role){.state = ROLE_PRIMARY};
+}
+
+enum kv_err role_require_primary(struct archive_link *l, const char *refusal)
+{
+    struct role_row row = {};
+    enum kv_err err = role_read(l, &row);
+    if (err == KV_OK && role_is_read_only(&row.role))
+        err = archive_fail(l, KV_CONDITION, "%s: the cluster is a standby; next: kvctl backup promote", refusal);
+    role_close(&row);
+    return err;
+}

@@ -1,0 +1,335 @@
+"""standby.py BUILD DIRECTORY: run by standby.sh. The site `c` is the first primary, and `far` the first standby."""
+import itertools
+import json
+import os
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+import redis
+
+BUILD, ROOT = Path(sys.argv[1]), Path(sys.argv[2])
+DEST = ROOT / "archive"
+LIBRARY = "#!lua name=lib\nredis.register_function{function_name='f', callback=function() return %d end, " \
+          "flags={'no-writes'}}"
+services = {}
+
+
+def command(site, words):
+    return [BUILD / "kvctl", "--cluster", ROOT / site / "cluster.json", *map(str, words)]
+
+
+def run(site, *words, given=""):
+    return subprocess.run(command(site, words), input=given, capture_output=True, text=True, timeout=150)
+
+
+def logs():
+    return "".join(f"\n{path.name}:\n{path.read_text()[-2000:]}" for path in ROOT.glob("service-*.log"))
+
+
+def kvctl(site, *words, code=0, says="", given=""):
+    done = run(site, *words, given=given)
+    assert done.returncode == code and says in done.stdout + done.stderr, f"{words} {done} {logs()}"
+    return done.stdout
+
+
+def serve(site, *words):
+    stop(site)
+    with open(ROOT / f"service-{site}.log", "a") as log:
+        services[site] = subprocess.Popen(command(site, words), stderr=log)
+
+
+def stop(site):
+    if site in services:
+        services[site].kill()
+        services.pop(site).wait()
+
+
+def cluster(site, *words):
+    subprocess.run(["tools/cluster", *map(str, words), "--dir", ROOT / site], env={**os.environ, "BUILD": str(BUILD)},
+                   check=True, stdout=subprocess.DEVNULL)
+
+
+def until(what, condition):
+    end = time.monotonic() + 90
+    while True:
+        try:
+            if condition():
+                return
+        except redis.RedisError:
+            pass
+        assert time.monotonic() < end, f"{what} {logs()}"
+        time.sleep(0.1)
+
+
+def nodes(site):
+    return json.loads((ROOT / site / "cluster.json").read_text())["nodes"]
+
+
+def connect(site, keyspace="default", user="shop", node=0):
+    where = nodes(site)[node]
+    client = redis.Redis(where["host"], where["resp"], username=user, password=f"{user}-password", socket_timeout=20,
+                         single_connection_client=True)
+    client.execute_command("SELECT", keyspace)
+    return client
+
+
+def refuses(call, error=redis.ReadOnlyError):
+    try:
+        call()
+    except error:
+        return True
+    return False
+
+
+def is_unknown(site, user):
+    try:
+        connect(site, user=user)
+    except redis.RedisError as error:
+        return "invalid username" in str(error)
+    return False
+
+
+def keyspaces(site):
+    return {json.loads(line)["name"] for line in kvctl(site, "keyspace", "list", "-o", "json").splitlines()}
+
+
+def show(site, name):
+    return json.loads(kvctl(site, "keyspace", "show", name, "-o", "json"))
+
+
+def follows(standby, primary):
+    mark = str(time.time_ns())
+    until("the primary takes a write", lambda: run(primary, "put", "mark", mark).returncode == 0)
+    until(f"{standby} follows {primary}", lambda: run(standby, "get", "mark").stdout.strip() == mark)
+
+
+def sentinel_master():
+    ports = [(each["host"], each["resp"] + 4) for site in ("far", "c") for each in nodes(site)]
+    login = {"username": "shop", "password": "shop-password", "socket_timeout": 5}
+    address = redis.Sentinel(ports, sentinel_kwargs=login).discover_master("mymaster")
+    return next(site for site in ("c", "far") if address in [(each["host"], each["resp"]) for each in nodes(site)])
+
+
+class Application(threading.Thread):
+    """Writes numbered keys to whichever site takes them, and notes the longest time between two writes."""
+
+    def __init__(self, keyspace):
+        super().__init__()
+        self.keyspace, self.written, self.wait, self.goes_on = keyspace, [], 0.0, True
+        self.start()
+
+    def run(self):
+        sites, client, last, prefix = itertools.cycle(("c", "far")), None, time.monotonic(), time.time_ns()
+        for number in itertools.takewhile(lambda _: self.goes_on, range(10 ** 6)):
+            keys = [f"{prefix}:{number}:{part}" for part in ("abc" if self.keyspace == "bank" else "a")]
+            try:
+                client = client or connect(next(sites), self.keyspace)
+                client.mset(dict.fromkeys(keys, number)) if len(keys) > 1 else client.set(keys[0], number)
+                self.written += keys
+                self.wait, last = max(self.wait, time.monotonic() - last), time.monotonic()
+            except redis.RedisError:
+                client = None
+                time.sleep(0.02)
+            time.sleep(0.002)
+
+    def finish(self, site):
+        count = len(self.written)
+        try:
+            until("the application goes on", lambda: len(self.written) > count + 3)
+        finally:
+            self.goes_on = False
+            self.join()
+        client = connect(site, self.keyspace).pipeline(transaction=False)
+        for key in self.written:
+            client.get(key)
+        lost = [key for key, value in zip(self.written, client.execute()) if value is None]
+        assert not lost, (self.keyspace, len(lost), lost[:5])
+
+
+def a_standby_mirrors():
+    kvctl("far", "put", "junk", 1)
+    kvctl("far", "backup", "restore", DEST, "--follow", code=4, says="is not empty")
+    serve("far", "backup", "restore", DEST, "--follow", "--force")
+    follows("far", "c")
+    assert connect("far", user="monitor").get("junk") is None and connect("far", user="intern").get("mark")
+    near = connect("c")
+    near.function_load(LIBRARY % 1)
+    script = near.script_load("return 7")
+    kvctl("c", "user", "remove", "intern")
+    kvctl("c", "keyspace", "alter", "bank", "--protect")
+    kvctl("c", "keyspace", "alter", "bank", "--max-bytes", "64MiB")
+    kvctl("c", "keyspace", "drop", "brief", "--yes", "brief")
+    near.set("large", os.urandom(700000))
+    follows("far", "c")
+    far = connect("far")
+    until("the function", lambda: far.fcall_ro("f", 0) == 1)
+    until("the removal", lambda: is_unknown("far", "intern"))
+    until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
+    assert far.evalsha(script, 0) == 7 and far.get("large") == near.get("large") and keyspaces("far") == keyspaces("c")
+    assert all(show("far", "bank")[name] == show("c", "bank")[name] for name in ("protected", "max_bytes"))
+    kvctl("c", "user", "add", "intern", "read", "*", given="intern-password")
+
+
+def a_standby_says_so():
+    for node in range(3):
+        assert refuses(lambda: connect("far", node=node).set("k", 1))
+        assert refuses(lambda: connect("far", "carts", node=node).set("k", 1))
+        far = connect("far", node=node)
+        assert far.info("replication")["role"] == "slave" and far.execute_command("ROLE")[0] == b"slave"
+    kvctl("far", "keyspace", "drop", "carts", "--yes", "carts", code=5, says="standby")
+    kvctl("far", "backup", "follow", ROOT / "other", code=4, says="is a standby")
+    kvctl("far", "backup", "promote", DEST, code=4, says="still grows")
+    kvctl("c", "backup", "switchover", DEST, code=4, says="no standby")
+    assert sentinel_master() == "c"
+
+
+def transactions_show_whole():
+    accounts, end, totals = "abcdefgh", time.monotonic() + 6, []
+    connect("c", "bank").mset(dict.fromkeys(accounts, 0))
+    follows("far", "c")
+
+    def transfer(pair):
+        client = connect("c", "bank")
+        while time.monotonic() < end:
+            client.eval("redis.call('decr', KEYS[1]) redis.call('incr', KEYS[2])", 2, *pair)
+
+    writers = [threading.Thread(target=transfer, args=(pair,)) for pair in ("ab", "cd", "ef", "gh")]
+    far = connect("far", "bank")
+    for writer in writers:
+        writer.start()
+    while time.monotonic() < end:
+        totals.append(sum(map(int, far.mget(*accounts))))
+    for writer in writers:
+        writer.join()
+    assert set(totals) == {0} and int(far.get("b")) > 0, set(totals)
+
+
+def a_switchover_loses_nothing(old, new):
+    applications = [Application("bank"), Application("carts")]
+    try:
+        kvctl(new, "backup", "switchover", DEST, says="switched over")
+        for each in applications:
+            each.finish(new)
+    finally:
+        for each in applications:
+            each.goes_on = False
+    print("applications waited", ", ".join(f"{each.wait:.2f} s in {each.keyspace}" for each in applications))
+    kvctl(new, "backup", "switchover", DEST, says="nothing is changed")
+    follows(old, new)
+    assert sentinel_master() == new and refuses(lambda: connect(old).set("k", 1))
+    assert connect(new, user="monitor").ping() and show(new, "bank")["protected"] and show(new, "carts")["protected"]
+    serve("far", "backup", "restore", DEST, "--follow", "--force")
+    serve("c", "backup", "follow", DEST)
+    follows(old, new)
+
+
+def open_sagas(site):
+    return [saga for saga in map(json.loads, kvctl(site, "saga", "list", "-o", "json").splitlines())
+            if saga["state"] == "stuck"]
+
+
+def switching_back_ends_a_saga_once():
+    """The saga is stuck when the first site hands over, and ends at the second."""
+    saga = "step one in bank\n incr paid 1\nundo\n if mended >= 1\n incr paid -1\nstep two\n if never >= 1\n incr x 1\n"
+    (ROOT / "saga").write_text(saga)
+    kvctl("c", "saga", "run", ROOT / "saga", code=4, says="stuck")
+    step(a_switchover_loses_nothing, "c", "far")
+    connect("far", "bank").set("mended", 1)
+    (stuck,) = open_sagas("far")
+    kvctl("far", "saga", "retry", stuck["id"], code=4, says="compensated")
+    step(a_switchover_loses_nothing, "far", "c")
+    assert not open_sagas("c") and connect("c", "bank").get("paid") == b"0"
+    kvctl("c", "backup", "restore", DEST, "--keyspace", "erased", "--as", "copy")
+
+
+def a_drill_leaves_the_primary_alone():
+    kvctl("far", "backup", "promote", DEST, "--drill", says="for a drill")
+    assert connect("far").set("trial", 1) and connect("c").set("real", 1) and sentinel_master() == "c"
+    assert services["far"].wait(60) == 4 and services["c"].poll() is None
+    kvctl("far", "backup", "restore", DEST, "--follow", "--force", code=4, says="was promoted")
+    kvctl("far", "backup", "demote", DEST, code=4, says="--force")
+    kvctl("c", "backup", "demote", DEST, "--force", code=4, says="is the archive's primary")
+    kvctl("far", "backup", "demote", DEST, "--force")
+    serve("far", "backup", "restore", DEST, "--follow")
+    follows("far", "c")
+    assert connect("far").mget("trial", "real") == [None, b"1"]
+
+
+def a_forced_promotion_fences_the_primary():
+    kvctl("far", "backup", "promote", DEST, "--force", says="takes writes")
+    assert services["c"].wait(60) == 4
+    for keyspace in "default", "carts":
+        until("the old primary refuses writes", lambda: refuses(lambda: connect("c", keyspace, node=2).set("k", 1)))
+    assert "another cluster was promoted" in run("c", "doctor").stdout and sentinel_master() == "far"
+    kvctl("c", "backup", "promote", DEST, code=4, says="former primary")
+    kvctl("c", "backup", "create", ROOT / "last-writes")
+    kvctl("c", "backup", "restore", ROOT / "last-writes", "--keyspace", "default", "--force", code=4, says="standby")
+
+
+def failing_back_revives_nothing():
+    kvctl("far", "user", "remove", "intern")
+    kvctl("far", "keyspace", "drop", "erased", "--yes", "erased")
+    connect("far").function_load(LIBRARY % 2, replace=True)
+    kvctl("c", "backup", "demote", DEST, "--force")
+    serve("c", "backup", "restore", DEST, "--follow")
+    follows("c", "far")
+    kvctl("c", "backup", "switchover", DEST)
+    assert is_unknown("c", "intern") and "erased" not in keyspaces("c")
+    until("the function", lambda: connect("c").fcall("f", 0) == 2)
+    follows("far", "c")
+
+
+def a_promotion_needs_neither_archive_nor_every_node():
+    """The standby has the only replica of `lone` on the node that is down."""
+    kvctl("c", "keyspace", "create", "lone", "--replicas", 1, "--partition", "hash:1")
+    follows("far", "c")
+    until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
+    down = show("far", "lone")["ranges"][0]["nodes"][0]
+    cluster("far", "kill", down)
+    connect("c", "lone").set("late", 1)
+    follows("far", "c")
+    follows("far", "c")
+    stop("c")
+    stop("far")
+    DEST.rename(ROOT / "lost")
+    kvctl("far", "backup", "promote", DEST, code=4, says="--force")
+    kvctl("far", "backup", "promote", DEST, "--force", says="take no writes yet: 1")
+    assert connect("far", "bank", node=down % 3).set("k", 1) and connect("far", "carts", node=down % 3).get("cart")
+    cluster("far", "start", down)
+    until("doctor", lambda: "promotion is not finished" in run("far", "doctor").stdout)
+    again = "backup", "promote", DEST, "-o", "json"
+    until("the second promotion", lambda: '"held_keyspaces":0' in run("far", *again).stdout)
+    assert connect("far", "lone").incr("late") == 2 and connect("far", "bank").get("k") == b"1"
+
+
+def step(function, *arguments):
+    function(*arguments)
+    print("ok:", function.__name__.replace("_", " "), flush=True)
+
+
+try:
+    kvctl("c", "keyspace", "create", "bank", "--partition", "hash:4")
+    kvctl("c", "keyspace", "create", "carts", "--mode", "ap", "--partition", "hash:1", "--protect")
+    for name in "brief", "erased":
+        kvctl("c", "keyspace", "create", name, "--partition", "hash:1")
+    kvctl("c", "put", "cart", "full", "--keyspace", "carts")
+    kvctl("c", "user", "add", "shop", "admin", "*", given="shop-password")
+    kvctl("c", "user", "add", "intern", "read", "*", given="intern-password")
+    kvctl("far", "user", "add", "monitor", "read", "*", given="monitor-password")
+    serve("c", "backup", "follow", DEST)
+    until("a base", lambda: "restorable" in run("c", "backup", "list", DEST).stdout)
+    step(a_standby_mirrors)
+    step(a_standby_says_so)
+    step(transactions_show_whole)
+    step(switching_back_ends_a_saga_once)
+    step(a_drill_leaves_the_primary_alone)
+    step(a_forced_promotion_fences_the_primary)
+    step(failing_back_revives_nothing)
+    step(a_promotion_needs_neither_archive_nor_every_node)
+    kvctl("c", "backup", "verify", ROOT / "lost", says="intact")
+finally:
+    for each_site in list(services):
+        stop(each_site)

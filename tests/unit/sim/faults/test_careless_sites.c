@@ -1,0 +1,615 @@
+/* The careless operator of test_careless_operator.c, with two sites. A supervisor keeps restarting an archiver and a
+ * follower at each, and the second site's follower has --force. The operator switches over, promotes and drills, gives
+ * each command twice and at the wrong site, and kills processes at any point. Clients write to both sites all along.
+ *
+ * (1) No read sees half of a transaction, at either site.
+ * (2) The primary has every acknowledged write, except those that a forced promotion or a drill has given up.
+ * (3) A superseded primary stops taking writes, and keeps those that it has until it is demoted.
+ * (4) A drill changes nothing for the primary. */
+/* test: no-sanitizer */
+#include <stdio.h>
+#include <ucontext.h>
+
+#include "client/base/hash.h"
+#include "client/base/text.h"
+#include "server/backup/archive/archive.h"
+#include "server/backup/archive/client/archiver.h"
+#include "server/backup/archive/client/handover.h"
+#include "server/backup/archive/client/promotion.h"
+#include "tests/sim/workloads/archive_objects.h"
+#include "tests/unit/sim/commands.h"
+
+enum { ACCOUNTS = 6, WRITES_MAX = 1 << 15, TEXT_BYTES = 24, STACK_BYTES = 1 << 20, TURN_MS = 2, RESTART_MS = 700 };
+static const char *const accounts[ACCOUNTS] = {"a", "b", "c", "d", "e", "f"};
+
+/* A process blocks, so it runs on a stack of its own. */
+struct process {
+    struct site *site;
+    void (*run)(struct process *p);
+    ucontext_t context;
+    void *stack;
+    bool is_running, is_killed;
+    uint64_t kill_ns, start_ns; /* 0: it is not killed; when the supervisor starts it again */
+    struct archive_link link;
+    struct archiver archiver;
+    struct standby standby;
+    struct promotion promotion;
+    enum kv_err err;
+};
+
+struct errand {
+    struct site *site;
+    struct kv_call call;
+    struct kv_slice args[2 * ACCOUNTS + 2];
+    char text[TEXT_BYTES];
+    uint32_t write;
+    bool is_open;
+    uint64_t due_ns;
+};
+
+struct site {
+    struct cluster *cluster;
+    struct kv_client *client;
+    struct process archiver, follower;
+    struct errand writer, reader;
+    uint64_t written_ns; /* when it last acknowledged a write */
+    uint32_t read_count;
+};
+
+static struct {
+    uint64_t random;
+    struct sim_host *host;
+    struct site sites[2], *primary;
+    struct process command, *current;
+    ucontext_t scheduler;
+    struct archive_objects objects;
+    bool is_archive_lost, is_quiet;
+    struct site *written_at[WRITES_MAX]; /* NULL: it was not acknowledged, or is given up */
+    uint32_t write_count;
+} world;
+
+static uint64_t draw(uint64_t n)
+{
+    return kv_random_next(&world.random) % n;
+}
+
+static struct site *other(const struct site *s)
+{
+    return &world.sites[s == world.sites];
+}
+
+/* ---- the store ---- */
+
+static bool turn(void *context)
+{
+    struct process *p = context;
+    if (!p->is_killed) ck_assert_int_eq(swapcontext(&p->context, &world.scheduler), 0);
+    return !p->is_killed;
+}
+
+/* Each request takes a turn, so a process can be killed or overtaken between any two. */
+static enum kv_err store_reach(struct process *p)
+{
+    if (!turn(p)) return archive_fail(&p->link, KV_CLOSED, "killed");
+    return world.is_archive_lost ? archive_fail(&p->link, KV_IO, "the store does not answer") : KV_OK;
+}
+
+static enum kv_err object_create(void *context, const char *name, struct kv_slice bytes)
+{
+    enum kv_err err = store_reach(context);
+    return err == KV_OK ? archive_objects_write(&world.objects, name, bytes, false) : err;
+}
+
+static enum kv_err object_put(void *context, const char *name, struct kv_slice bytes)
+{
+    enum kv_err err = store_reach(context);
+    return err == KV_OK ? archive_objects_write(&world.objects, name, bytes, true) : err;
+}
+
+static enum kv_err object_get(void *context, const char *name, struct kv_buf *out)
+{
+    enum kv_err err = store_reach(context);
+    return err == KV_OK ? archive_objects_get(&world.objects, name, out) : err;
+}
+
+static enum kv_err object_remove(void *context, const char *name)
+{
+    enum kv_err err = store_reach(context);
+    if (err == KV_OK) archive_objects_remove(&world.objects, name);
+    return err;
+}
+
+static enum kv_err objects_list(void *context, const char *prefix, const char *after,
+                                void (*each)(void *argument, const char *name), void *argument)
+{
+    enum kv_err err = store_reach(context);
+    if (err == KV_OK) archive_objects_list(&world.objects, prefix, after, each, argument);
+    return err;
+}
+
+/* ---- processes ---- */
+
+static enum kv_err keys_refuse(struct standby *s)
+{
+    return archive_fail(s->replay.link, KV_CONDITION, "the cluster is not empty");
+}
+
+static enum kv_err nothing_to_do(struct standby *)
+{
+    return KV_OK;
+}
+
+static enum kv_err settings_keep(struct standby *, const struct kv_keyspace *, const struct kv_keyspace *)
+{
+    return KV_OK;
+}
+
+static void process_main(void)
+{
+    struct process *p = world.current;
+    p->run(p);
+    archiver_close(&p->archiver);
+    standby_close(&p->standby);
+    p->is_running = false;
+    p->start_ns = sim_now_ns(sim) + KV_MS(RESTART_MS);
+}
+
+/* Only `default` exists, so no keyspace is ever created or dropped. */
+static void process_start(struct process *p, struct site *s, void (*run)(struct process *p))
+{
+    static const struct archive_store store = {
+        .create = object_create, .put = object_put, .get = object_get, .remove = object_remove, .list = objects_list};
+    static const struct standby_ops ops = {.require_empty = keys_refuse,
+                                           .configure = settings_keep,
+                                           .load_scripts = nothing_to_do,
+                                           .complete = nothing_to_do,
+                                           .spread_role = nothing_to_do};
+    if (p->stack == nullptr) p->stack = malloc(STACK_BYTES);
+    ck_assert(p->stack != nullptr && !p->is_running);
+    *p = (struct process){.site = s, .run = run, .stack = p->stack, .is_running = true};
+    p->link = (struct archive_link){.client = s->client, .turn = turn, .store = &store, .context = p};
+    p->archiver.link = p->standby.replay.link = p->standby.replay.loader.link = &p->link;
+    p->standby.replay.loader.patience_ms = 20000;
+    p->standby.ops = &ops;
+    ck_assert_int_eq(getcontext(&p->context), 0);
+    p->context.uc_stack = (stack_t){.ss_sp = p->stack, .ss_size = STACK_BYTES};
+    p->context.uc_link = &world.scheduler;
+    makecontext(&p->context, process_main, 0);
+}
+
+static void process_turn(struct process *p)
+{
+    if (!p->is_running) return;
+    p->is_killed |= p->kill_ns != 0 && sim_now_ns(sim) >= p->kill_ns;
+    world.current = p;
+    ck_assert_int_eq(swapcontext(&world.scheduler, &p->context), 0);
+}
+
+static void archiver_main(struct process *p)
+{
+    p->archiver.new_id[0] = 1;
+    if (world.objects.count == 0 && p->site != world.primary) return;
+    p->err = archiver_open(&p->archiver);
+    while (p->err == KV_OK && (p->err = archiver_round(&p->archiver)) == KV_OK) {
+        if (p->archiver.has_proof) p->err = handover_offer(&p->archiver, &(struct handover_ops){});
+        if (p->err == KV_OK && !p->archiver.has_more) p->err = archive_pause(&p->link, ARCHIVER_ROUND_MS);
+    }
+}
+
+static void follower_main(struct process *p)
+{
+    p->standby.replaces = p->site == &world.sites[1];
+    p->err = standby_open(&p->standby, STANDBY_BEGINS);
+    while (p->err == KV_OK && (p->err = standby_step(&p->standby)) == KV_OK) p->err = archive_pause(&p->link, 250);
+}
+
+static void promotion_main(struct process *p)
+{
+    p->err = promotion_run(&p->standby, &p->promotion);
+}
+
+static void demotion_main(struct process *p)
+{
+    p->err = standby_demote(&p->link);
+}
+
+/* ---- clients ---- */
+
+static void write_done(struct kv_call *call)
+{
+    struct errand *e = container_of(call, struct errand, call);
+    e->is_open = false;
+    e->due_ns = sim_now_ns(sim) + KV_MS(call->result.err == KV_OK ? draw(20) : 100);
+    if (call->result.err != KV_OK) return;
+    world.written_at[e->write] = e->site;
+    e->site->written_ns = sim_now_ns(sim);
+}
+
+static struct kv_slice write_text(uint32_t write, char out[TEXT_BYTES])
+{
+    (void)snprintf(out, TEXT_BYTES, "write %u", write);
+    return kv_str(out);
+}
+
+/* One transaction gives all accounts the same value, and adds a key that names the write. */
+static void write_send(struct errand *e)
+{
+    ck_assert_uint_lt(world.write_count, WRITES_MAX);
+    e->write = world.write_count++;
+    for (size_t i = 0; i < 2 * ACCOUNTS + 2; i++)
+        e->args[i] = i % 2 == 0 && i / 2 < ACCOUNTS ? kv_str(accounts[i / 2]) : write_text(e->write, e->text);
+    e->call = (struct kv_call){.op = KV_OP_MSET, .args = e->args, .arg_count = 2 * ACCOUNTS + 2, .done = write_done};
+}
+
+static void read_done(struct kv_call *call)
+{
+    struct errand *e = container_of(call, struct errand, call);
+    struct kv_slice rest = call->result.value;
+    struct resp_value first, v;
+    e->is_open = false;
+    e->due_ns = sim_now_ns(sim) + KV_MS(e->site == world.primary ? 200 : 0);
+    if (call->result.err != KV_OK) return;
+    ck_assert(resp_next(&rest, SIZE_MAX, &v) == KV_OK && resp_next(&rest, SIZE_MAX, &first) == KV_OK);
+    for (uint32_t i = 1; i < ACCOUNTS; i++)
+        ck_assert_msg(resp_next(&rest, SIZE_MAX, &v) == KV_OK && kv_slice_eq(v.text, first.text),
+                      "a read has seen half of a transaction");
+    e->site->read_count++;
+}
+
+static void read_send(struct errand *e)
+{
+    for (uint32_t i = 0; i < ACCOUNTS; i++) e->args[i] = kv_str(accounts[i]);
+    e->call = (struct kv_call){.op = KV_OP_MGET, .args = e->args, .arg_count = ACCOUNTS, .done = read_done};
+}
+
+static void errand_turn(struct site *s, struct errand *e, void (*fill)(struct errand *e))
+{
+    if (e->is_open || world.is_quiet || sim_now_ns(sim) < e->due_ns) return;
+    e->site = s;
+    e->is_open = true;
+    fill(e);
+    kv_client_call(s->client, &e->call);
+}
+
+/* ---- the supervisor ---- */
+
+static void world_turn(void)
+{
+    run_ms(TURN_MS);
+    for (struct site *s = world.sites; s < world.sites + 2; s++) {
+        if (!s->archiver.is_running && !world.is_quiet && sim_now_ns(sim) >= s->archiver.start_ns)
+            process_start(&s->archiver, s, archiver_main);
+        if (!s->follower.is_running && !world.is_quiet && sim_now_ns(sim) >= s->follower.start_ns)
+            process_start(&s->follower, s, follower_main);
+        process_turn(&s->archiver);
+        process_turn(&s->follower);
+        errand_turn(s, &s->writer, write_send);
+        errand_turn(s, &s->reader, read_send);
+    }
+    process_turn(&world.command);
+}
+
+static void world_run(uint64_t ms)
+{
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_MS(ms); sim_now_ns(sim) < end_ns;) world_turn();
+}
+
+#define WORLD_UNTIL(condition)                                                                                         \
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(120); !(condition); world_turn())                              \
+        if (sim_now_ns(sim) >= end_ns) ck_abort_msg("never happened: %s", #condition);
+
+static struct role role_of(const struct site *s)
+{
+    struct role role = {.state = ROLE_PRIMARY};
+    const struct worker *w = cluster_worker(s->cluster, 1);
+    if (w != nullptr) (void)archive_role_find(w, &role);
+    return role;
+}
+
+static bool follows(const struct site *s)
+{
+    struct role role = role_of(s);
+    return role.state == ROLE_FOLLOWING && role.is_whole && !role.is_claimed &&
+           role.moment_ms + 3000 > env_wall_ms(sim_host_env(world.host));
+}
+
+/* ---- checks ---- */
+
+static void exists_done(struct kv_call *call)
+{
+    struct errand *e = container_of(call, struct errand, call);
+    struct kv_slice reply = call->result.value;
+    struct resp_value count = {};
+    e->is_open = false;
+    e->write = call->result.err == KV_OK && resp_next(&reply, 0, &count) == KV_OK ? (uint32_t)count.number : UINT32_MAX;
+}
+
+/* Checks the writes before `end` that were acknowledged at `origin`, or anywhere if that is NULL. */
+static void writes_check(struct site *s, const struct site *origin, uint32_t end)
+{
+    enum { BATCH = 256 };
+    static char texts[BATCH][TEXT_BYTES];
+    struct kv_slice keys[BATCH];
+    for (uint32_t next = 0; next < end;) {
+        uint32_t count = 0;
+        for (; next < end && count < BATCH; next++) {
+            if (world.written_at[next] == nullptr || (origin != nullptr && world.written_at[next] != origin)) continue;
+            keys[count] = write_text(next, texts[count]);
+            count++;
+        }
+        if (count == 0) break;
+        struct errand e = {.is_open = true};
+        e.call = (struct kv_call){.op = KV_OP_EXISTS, .args = keys, .arg_count = count, .done = exists_done};
+        kv_client_call(s->client, &e.call);
+        WORLD_UNTIL(!e.is_open)
+        ck_assert_msg(e.write == count, "a site has %u of %u acknowledged writes", e.write, count);
+    }
+}
+
+static void writes_give_up(const struct site *origin, uint32_t first)
+{
+    for (uint32_t i = first; i < world.write_count; i++)
+        if (world.written_at[i] == origin) world.written_at[i] = nullptr;
+}
+
+/* (2). Waits until one site takes writes and the other follows it. */
+static void primary_check(void)
+{
+    uint64_t since_ns = sim_now_ns(sim);
+    WORLD_UNTIL(world.primary->written_ns > since_ns && follows(other(world.primary)))
+    writes_check(world.primary, nullptr, world.write_count);
+}
+
+/* ---- the operator's steps ---- */
+
+/* The command is killed after that time, unless it is 0. */
+static enum kv_err promote(struct site *s, enum promotion_kind kind, uint64_t kill_ms)
+{
+    struct process *p = &world.command;
+    process_start(p, s, promotion_main);
+    p->promotion = (struct promotion){.kind = kind, .wait_ms = 25000};
+    if (kill_ms != 0) p->kill_ns = sim_now_ns(sim) + KV_MS(kill_ms);
+    WORLD_UNTIL(!p->is_running)
+    return p->err;
+}
+
+static void promote_twice(struct site *s, enum promotion_kind kind)
+{
+    (void)promote(s, kind, 1 + draw(400));
+    for (uint32_t i = 0; i < 2; i++) ck_assert_msg(promote(s, kind, 0) == KV_OK, "%s", world.command.link.why);
+    ck_assert(world.command.promotion.was_primary);
+}
+
+static enum kv_err demote(struct site *s)
+{
+    process_start(&world.command, s, demotion_main);
+    WORLD_UNTIL(!world.command.is_running)
+    return world.command.err;
+}
+
+static void kill_soon(struct process *p, uint64_t within_ms)
+{
+    p->kill_ns = sim_now_ns(sim) + KV_MS(1 + draw(within_ms));
+}
+
+/* Either process may be killed, and the operator then tries again. */
+static void switch_over(bool has_kills)
+{
+    struct site *old = world.primary, *next = other(old);
+    enum kv_err err = KV_CLOSED;
+    if (has_kills && draw(2) == 0) kill_soon(&old->archiver, 4000);
+    if (has_kills) err = promote(next, PROMOTION_SWITCHOVER, draw(2) * (1 + draw(4000)));
+    if (has_kills) world_run(draw(2) * draw(20000));
+    for (uint32_t tries = 0; err != KV_OK && tries < 3; tries++) err = promote(next, PROMOTION_SWITCHOVER, 0);
+    ck_assert_msg(err == KV_OK, "%s", world.command.link.why);
+    world.primary = next;
+    ck_assert_int_eq(promote(next, PROMOTION_SWITCHOVER, 0), KV_OK);
+}
+
+static void promote_by_force(void)
+{
+    struct site *old = world.primary, *next = other(old);
+    uint32_t archived = world.write_count;
+    world_run(2500);
+    promote_twice(next, PROMOTION_FORCED);
+    world.primary = next;
+    WORLD_UNTIL(role_of(old).state == ROLE_FENCED)
+    world_run(2000);
+    uint64_t fenced_ns = old->written_ns;
+    world_run(3000);
+    ck_assert_msg(old->written_ns == fenced_ns, "a superseded primary takes writes");
+    writes_check(old, old, world.write_count);
+    ck_assert_int_eq(promote(old, PROMOTION_PLAIN, 0), KV_CONDITION);
+    writes_give_up(old, archived);
+    ck_assert_int_eq(demote(old), KV_OK);
+}
+
+static void drill(void)
+{
+    struct site *s = other(world.primary);
+    uint32_t first = world.write_count;
+    promote_twice(s, PROMOTION_DRILL);
+    world_run(3000);
+    writes_check(s, s, world.write_count);
+    ck_assert(role_of(world.primary).state == ROLE_PRIMARY && world.primary->archiver.is_running);
+    ck_assert_int_eq(demote(s), KV_OK);
+    WORLD_UNTIL(follows(s))
+    writes_give_up(s, first > 0 ? first - 1 : 0);
+}
+
+static void mistakes_make(void)
+{
+    ck_assert_int_eq(promote(other(world.primary), PROMOTION_PLAIN, 0), KV_CONDITION);
+    ck_assert_int_eq(demote(world.primary), KV_CONDITION);
+    for (enum promotion_kind kind = PROMOTION_PLAIN; kind <= PROMOTION_SWITCHOVER; kind++)
+        ck_assert(promote(world.primary, kind, 0) == KV_CONDITION || world.command.promotion.was_primary);
+}
+
+static void processes_kill(void)
+{
+    struct site *s = other(world.primary);
+    for (uint32_t i = 0; i < 4; i++) {
+        kill_soon(draw(4) == 0 ? &world.primary->archiver : &s->follower, 1000);
+        world_run(1500);
+    }
+    cluster_crash(s->cluster, 1, SIM_KILL);
+    ck_assert(cluster_start(s->cluster, 1));
+    world_run(3000);
+}
+
+/* ---- tests ---- */
+
+static void site_tune(void *context, struct config *c)
+{
+    if (context == &world.sites[1]) c->cluster_id[0] = 'f';
+}
+
+static void site_start(struct site *s, uint32_t number, uint64_t seed)
+{
+    struct kv_client_options o = {.env = sim_host_env(world.host), .seed_count = 1};
+    s->cluster = cluster_create(&(struct cluster_options){.sim = sim,
+                                                          .site = number,
+                                                          .nodes = 1,
+                                                          .partitions = 2 + (uint32_t)draw(3),
+                                                          .seed = 2 * seed + number,
+                                                          .tune = site_tune,
+                                                          .context = s,
+                                                          .sync_min_ns = KV_MS(1),
+                                                          .sync_max_ns = KV_MS(4)});
+    ck_assert(s->cluster != nullptr && cluster_start(s->cluster, 1));
+    (void)snprintf(o.seeds[0].host, sizeof o.seeds[0].host, "10.%u.0.1", number);
+    o.seeds[0].port = CLUSTER_NATIVE_PORT;
+    cluster_client_identity(s->cluster, &o.identity);
+    ck_assert_int_eq(kv_client_create(&o, &s->client), KV_OK);
+}
+
+static void world_begin(uint64_t seed)
+{
+    memset(&world, 0, sizeof world);
+    world.random = seed;
+    ck_assert_int_ge(sodium_init(), 0);
+    sim = sim_create(&(struct sim_options){
+        .seed = seed + 1, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = KV_MS(3)}});
+    world.host = sim_host_add(sim, "10.9.0.1");
+    for (uint32_t i = 0; i < 2; i++) site_start(&world.sites[i], i, seed);
+    world.primary = world.sites;
+    world.sites[1].writer.due_ns = UINT64_MAX;
+    run_ms(2000);
+    primary_check();
+    world.sites[1].writer.due_ns = 0;
+}
+
+static void client_closed(void *context)
+{
+    ((struct site *)context)->client = nullptr;
+}
+
+static void processes_end(void)
+{
+    world.is_quiet = true;
+    for (struct site *s = world.sites; s < world.sites + 2; s++) {
+        s->archiver.is_killed = s->follower.is_killed = true;
+        WORLD_UNTIL(!s->archiver.is_running && !s->follower.is_running && !s->writer.is_open && !s->reader.is_open)
+    }
+}
+
+static void world_end(void)
+{
+    processes_end();
+    for (struct site *s = world.sites; s < world.sites + 2; s++) {
+        ck_assert_uint_gt(s->read_count, 0);
+        kv_client_close(s->client, client_closed, s);
+        RUN_UNTIL(s->client == nullptr)
+        cluster_destroy(s->cluster);
+        free(s->archiver.stack);
+        free(s->follower.stack);
+    }
+    free(world.command.stack);
+    archive_objects_free(&world.objects);
+    sim_destroy(sim);
+}
+
+enum step { SWITCH, SWITCH_WITH_KILLS, FORCE, DRILL, MISTAKES, KILLS, STEP_COUNT };
+
+static void step(enum step which)
+{
+    switch (which) {
+    case SWITCH: switch_over(false); break;
+    case SWITCH_WITH_KILLS: switch_over(true); break;
+    case FORCE: promote_by_force(); break;
+    case DRILL: drill(); break;
+    case MISTAKES: mistakes_make(); break;
+    case KILLS:
+    case STEP_COUNT: processes_kill(); break;
+    }
+    primary_check();
+}
+
+/* The first seeds begin with each step in turn. */
+START_TEST(no_mistake_costs_an_acknowledged_write)
+{
+    world_begin((uint64_t)_i);
+    step((enum step)(_i % STEP_COUNT));
+    for (int i = 0; i < unit_sized(1, 5); i++) step((enum step)draw(STEP_COUNT));
+    world_end();
+}
+END_TEST
+
+/* The follower is killed soon after it has staged a moment, and then the primary and the archive are lost. */
+START_TEST(a_promotion_needs_no_archive)
+{
+    world_begin((uint64_t)_i);
+    struct site *s = &world.sites[1];
+    uint32_t archived = world.write_count;
+    world_run(2500);
+    WORLD_UNTIL(role_of(s).piece_count > 0)
+    world_run(draw(30));
+    processes_end();
+    world.is_archive_lost = true;
+    ck_assert_int_eq(promote(s, PROMOTION_PLAIN, 0), KV_CONDITION);
+    promote_twice(s, PROMOTION_FORCED);
+    writes_check(s, nullptr, archived);
+    uint32_t reads = s->read_count;
+    read_send(&s->reader);
+    kv_client_call(s->client, &s->reader.call);
+    WORLD_UNTIL(s->read_count > reads)
+    world.is_quiet = false;
+    WORLD_UNTIL(s->written_ns != 0)
+    world_end();
+}
+END_TEST
+
+/* The standby's command stalls from the offer until the primary has withdrawn it. */
+START_TEST(a_withdrawn_offer_cannot_be_accepted)
+{
+    struct site *old = world.sites;
+    struct process stalled = {};
+    world_begin(1);
+    process_start(&stalled, other(old), promotion_main);
+    stalled.promotion.kind = PROMOTION_SWITCHOVER;
+    WORLD_UNTIL((process_turn(&stalled), role_of(old).state == ROLE_YIELDING))
+    world_run(3000);
+    old->archiver.is_killed = true;
+    WORLD_UNTIL((process_turn(&stalled), role_of(other(old)).is_paired))
+    WORLD_UNTIL(role_of(old).state == ROLE_PRIMARY)
+    old->archiver.is_killed = true;
+    WORLD_UNTIL((old->archiver.start_ns = UINT64_MAX, process_turn(&stalled), !stalled.is_running))
+    ck_assert_int_eq(stalled.err, KV_CONFLICT);
+    old->archiver.start_ns = 0;
+    free(stalled.stack);
+    primary_check();
+    world_end();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("careless sites");
+    TCase *c = tcase_create("roles");
+    tcase_set_timeout(c, 240);
+    tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(STEP_COUNT, 60));
+    tcase_add_loop_test(c, a_promotion_needs_no_archive, 0, unit_sized(3, 30));
+    tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
+    suite_add_tcase(suite, c);
+    return unit_finish(suite);
+}
