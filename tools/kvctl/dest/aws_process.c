@@ -9,8 +9,8 @@
 #include "tools/kvctl/dest/aws_credentials.h"
 #include "tools/kvctl/dest/backend.h"
 
-/* Runs a profile's credential_process. Its errors go to kvctl's standard error, and it has no input. It leads a process
- * group of its own, so that all of it can be ended if it hangs. */
+/* Runs a profile's credential_process. Its errors go to kvctl's standard error. On a terminal it may ask the user for
+ * a code. Elsewhere it has no input, and leads a process group, so that all of it can be ended if it hangs. */
 enum { POLL_MS = 20 };
 
 /* Returns 0 or an errno. */
@@ -19,15 +19,18 @@ static int spawn(const char *command, int output, pid_t *pid)
     posix_spawn_file_actions_t files;
     posix_spawnattr_t attributes;
     sigset_t none, all;
+    bool may_ask = tcgetpgrp(STDIN_FILENO) == getpgrp();
     (void)sigemptyset(&none);
     (void)sigfillset(&all);
     (void)posix_spawn_file_actions_init(&files);
     (void)posix_spawnattr_init(&attributes);
     (void)posix_spawnattr_setsigmask(&attributes, &none);
     (void)posix_spawnattr_setsigdefault(&attributes, &all);
-    (void)posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
+    (void)posix_spawnattr_setflags(
+        &attributes, (short)(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (may_ask ? 0 : POSIX_SPAWN_SETPGROUP)));
     int error = posix_spawn_file_actions_adddup2(&files, output, STDOUT_FILENO);
-    if (error == 0) error = posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    if (error == 0 && !may_ask)
+        error = posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
     char *const words[] = {"sh", "-c", (char *)command, NULL};
     if (error == 0) error = posix_spawn(pid, "/bin/sh", &files, &attributes, words, environ);
     (void)posix_spawnattr_destroy(&attributes);
@@ -60,7 +63,7 @@ static enum kv_err exit_await(struct dest *d, pid_t pid, int input, struct kv_bu
             err = dest_fail(d, KV_IO, "", "credential_process has not ended within %g s", d->patience_ms / 1000.0);
         if (!dest_goes_on(d)) err = dest_fail(d, KV_CLOSED, "", "interrupted");
     }
-    (void)kill(-pid, SIGKILL);
+    if (kill(-pid, SIGKILL) != 0) (void)kill(pid, SIGKILL);
     (void)waitpid(pid, status, 0);
     return err;
 }

@@ -91,9 +91,8 @@ static enum kv_err chunk_write(struct archiver *a)
     struct archive_chunk *c = &a->chunk;
     struct kv_buf cursors = {0};
     enum kv_err err = KV_OK;
-    c->state.omits_keyspaces = false;
+    c->state.omits_keyspaces = archive_cursors_omit(&a->cursors);
     for (struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++) {
-        c->state.omits_keyspaces |= archive_keyspace_is_omitted(k);
         if (k->flush_ms != 0 && err == KV_OK) err = event_write(a, k, k->flush_ms - 1, false);
         k->flush_ms = 0;
     }
@@ -500,7 +499,9 @@ static enum kv_err archive_resume(struct archiver *a)
     if (!is_of_cluster(a))
         return archive_fail(a->link, KV_WRONG_CLUSTER,
                             "the archive is of another cluster; next: choose a new place, or kvctl backup adopt");
-    if (archive_cursors_decode(a->chunk.cursors, &a->cursors)) return KV_OK;
+    bool parses = archive_cursors_decode(a->chunk.cursors, &a->cursors);
+    a->chunk.state.omits_keyspaces = archive_cursors_omit(&a->cursors);
+    if (parses) return KV_OK;
     return archive_fail(a->link, KV_CORRUPT, "the newest chunk does not parse");
 }
 

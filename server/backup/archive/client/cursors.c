@@ -30,6 +30,13 @@ bool archive_keyspace_is_omitted(const struct archive_keyspace *k)
     return k->count == 0;
 }
 
+bool archive_cursors_omit(const struct archive_cursors *c)
+{
+    for (uint32_t i = 0; i < c->count; i++)
+        if (archive_keyspace_is_omitted(&c->keyspaces[i])) return true;
+    return false;
+}
+
 void archive_keyspace_clear(struct archive_keyspace *k)
 {
     for (uint32_t i = 0; i < k->count; i++) kv_buf_free(&k->cursors[i].partial);

@@ -45,6 +45,7 @@ void archive_cursors_free(struct archive_cursors *c);
 void archive_cursors_encode(const struct archive_cursors *c, struct kv_buf *out);
 bool archive_cursors_decode(struct kv_slice bytes, struct archive_cursors *out);
 void archive_cursors_mark_stored(struct archive_cursors *c);
+bool archive_cursors_omit(const struct archive_cursors *c); /* some keyspace */
 
 /* NULL, here and below: out of memory. Pointers to its other elements become invalid. */
 struct archive_keyspace *archive_keyspace_add(struct archive_cursors *c);

@@ -53,6 +53,7 @@ struct retention retention_infer(const struct archive_state *s)
 void retention_expire(struct archive_state *s, struct retention r, uint64_t now_ms)
 {
     const struct archive_base *newest = archive_base_newest(s);
+    if (newest != NULL && s->omits_keyspaces && s->bases[0].generation != s->generation) return;
     if (newest != NULL && newest->to_ms < now_ms) now_ms = newest->to_ms;
     while (now_ms > r.keep_ms && oldest_needed_ms(s) < now_ms - r.keep_ms)
         memmove(s->bases, s->bases + 1, --s->base_count * sizeof *s->bases);

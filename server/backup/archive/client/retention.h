@@ -31,7 +31,8 @@ enum kv_err retention_write(struct archive_link *l, struct retention r, bool rep
 /* For an archive that stores none, as one of 0.4.0: the default, or as many days as keep all its bases. */
 struct retention retention_infer(const struct archive_state *s);
 
-/* Takes the expired bases out of the state. The newest base that is ready stays. */
+/* Takes the expired bases out of the state. The newest base that is ready stays. While a keyspace is omitted, the
+ * bases of earlier generations stay too, since they may hold its last copy. */
 void retention_expire(struct archive_state *s, struct retention r, uint64_t now_ms);
 /* Deletes a few of the chunks before the state's first base, and raises `oldest`. A pack goes with its last chunk.
  * KV_BUSY: a lease keeps them. It does nothing while the store refuses deletions. */

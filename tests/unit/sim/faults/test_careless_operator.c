@@ -518,6 +518,20 @@ START_TEST(an_unknown_retention_keeps_every_base)
 }
 END_TEST
 
+START_TEST(the_last_copy_of_an_omitted_keyspace_does_not_expire)
+{
+    static struct archive_state s = {.generation = 3, .base_count = 2, .omits_keyspaces = true};
+    struct retention r = {.keep_ms = SHORT_MS};
+    s.bases[0] = (struct archive_base){.generation = 1, .from_ms = 1, .to_ms = 2};
+    s.bases[1] = (struct archive_base){.generation = 3, .from_ms = 3, .to_ms = LONG_MS};
+    retention_expire(&s, r, LONG_MS);
+    ck_assert_uint_eq(s.base_count, 2);
+    s.omits_keyspaces = false;
+    retention_expire(&s, r, LONG_MS);
+    ck_assert_uint_eq(s.base_count, 1);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("careless operator");
@@ -527,6 +541,7 @@ int main(void)
     tcase_add_loop_test(c, another_history_is_refused_until_it_adopts, 0, MISTAKE_COUNT);
     tcase_add_test(c, a_full_store_is_pruned_unless_a_lease_keeps_it);
     tcase_add_test(c, an_unknown_retention_keeps_every_base);
+    tcase_add_test(c, the_last_copy_of_an_omitted_keyspace_does_not_expire);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
