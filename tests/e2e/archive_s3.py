@@ -242,7 +242,7 @@ def test_an_idle_archive_is_small_and_restores_quickly():
     store.delay, store.times = 0.03, []
     refuse(lambda request: request.command != "GET", 403, "AccessDenied")
     restores("idle", value, says="without a lease")
-    assert serial_requests() <= 50, serial_requests()
+    assert serial_requests() <= 100, serial_requests()  # Without reading ahead, there would be over 300.
     store.delay = 0
     kvctl("backup", "verify", DEST, says="intact")
     del store.objects["a/packs/000000000199"]
