@@ -216,6 +216,8 @@ enum raft_log_fault {
     RAFT_LOG_STILL_DIVERGED /* the same, and it was said before */
 };
 enum raft_log_fault raft_log_fault_take(struct raft *r);
+/* Has the next Ready store the commit index, so that a restarted replica can tell a contradiction up to there. */
+void raft_store_commit(struct raft *r);
 
 /* Quiet groups (quiet.c). Of a leader: nothing of the owner's needs this group awake; once nothing of the core's does
  * either, for quiet_ns, its followers are asked to be quiet, and when all are it sends nothing any more. The owner sees

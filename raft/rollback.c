@@ -61,6 +61,12 @@ enum raft_log_fault raft_log_fault_take(struct raft *r)
     return fault;
 }
 
+void raft_store_commit(struct raft *r)
+{
+    if (r->quiet) return; /* A group is quiet only if all members have its entries. */
+    r->hard_dirty = r->stirred = true;
+}
+
 bool rollback_shuns(const struct raft *r, raft_id candidate)
 {
     return candidate == r->shunned && r->now < r->shunned_until;

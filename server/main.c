@@ -24,6 +24,7 @@
 #include "server/core/command_line.h"
 #include "server/core/config_paths.h"
 #include "server/core/crash.h"
+#include "server/core/file_watch.h"
 #include "server/core/node.h"
 #include "server/core/redis_files.h"
 #include "server/core/resources.h"
@@ -57,6 +58,9 @@ struct process {
     struct users users;
     struct tls *tls; /* NULL: tls.cert is not set */
     char clients_path[300];
+    struct file_watch clients_watch, users_watch, tls_watch;
+    struct env_timer watch_timer;
+    uint64_t tls_retry_ns; /* When files that were refused are tried again; 0: the last ones were taken. */
     struct journal journal;
     _Atomic uint64_t log_drops_told;
     struct worker *worker;
@@ -162,8 +166,14 @@ static enum kv_err load_keys(struct process *p, char *why, size_t why_size)
         err = keys_allowed_make(allowed_path, client.public_key, why, why_size);
         if (err != KV_OK) return err;
     }
+    p->clients_watch = (struct file_watch){.paths = {allowed_path}};
+    p->users_watch = (struct file_watch){.paths = {c->resp_users}};
+    p->tls_watch = (struct file_watch){.paths = {c->tls_cert, c->tls_key, c->tls_client_ca}};
+    file_watch_reset(&p->clients_watch);
+    file_watch_reset(&p->users_watch);
+    file_watch_reset(&p->tls_watch);
     if (c->resp_users[0] != '\0') err = users_load(c->resp_users, &p->users, why, why_size);
-    if (err == KV_OK && c->tls_cert[0] != '\0') err = tls_load(c->tls_cert, c->tls_key, &p->tls, why, why_size);
+    if (err == KV_OK && c->tls_cert[0] != '\0') err = tls_load(c, &p->tls, why, why_size);
     return err == KV_OK ? keys_allowed_load(allowed_path, &p->clients, why, why_size) : err;
 }
 
@@ -202,11 +212,12 @@ static void on_signal(void *context, int signum)
     stop(p);
 }
 
-/* SIGHUP: clients and users come and go without a restart. A file that does not parse changes nothing. */
+/* Clients and users come and go without a restart. A file that does not parse changes nothing. */
 static void clients_read(struct process *p)
 {
     struct keys_allowed next;
     char why[512];
+    file_watch_reset(&p->clients_watch);
     if (keys_allowed_load(p->clients_path, &next, why, sizeof why) != KV_OK) {
         JOURNAL(&p->journal, main, ERROR, "clients-kept", "why=\"%s\"", why);
         return;
@@ -221,6 +232,7 @@ static void users_read(struct process *p)
     struct users next;
     char why[512];
     if (p->config.resp_users[0] == '\0') return;
+    file_watch_reset(&p->users_watch);
     if (users_load(p->config.resp_users, &next, why, sizeof why) != KV_OK) {
         JOURNAL(&p->journal, main, ERROR, "users-kept", "why=\"%s\"", why);
         return;
@@ -238,12 +250,16 @@ static void certificate_warn(struct process *p)
         JOURNAL(&p->journal, main, ERROR, "tls-out-of-date", "why=\"%s\"", why);
 }
 
+/* A renewed certificate may not be valid yet by this machine's clock, so files that are refused are tried again. */
 static void certificate_read(struct process *p)
 {
+    constexpr uint64_t RETRY_S = 30;
     char why[512];
     if (p->tls == NULL) return;
-    if (tls_reload(p->tls, why, sizeof why) == KV_OK)
-        JOURNAL(&p->journal, main, INFO, "tls-read", "file=\"%s\"", p->config.tls_cert);
+    file_watch_reset(&p->tls_watch);
+    bool is_read = tls_reload(p->tls, why, sizeof why) == KV_OK;
+    p->tls_retry_ns = is_read ? 0 : env_now_ns(env_uv_env(p->uv)) + KV_SECONDS(RETRY_S);
+    if (is_read) JOURNAL(&p->journal, main, INFO, "tls-read", "file=\"%s\"", p->config.tls_cert);
     else JOURNAL(&p->journal, main, ERROR, "tls-kept", "why=\"%s\"", why);
     certificate_warn(p);
 }
@@ -256,6 +272,20 @@ static void on_hangup(void *context, int signum)
     users_read(p);
     certificate_read(p);
     worker_recheck_clients(p->worker);
+}
+
+static void files_poll(struct env_timer *timer)
+{
+    struct process *p = container_of(timer, struct process, watch_timer);
+    struct env *env = env_uv_env(p->uv);
+    if (p->stopping) return;
+    bool has_new_clients = file_watch_poll(&p->clients_watch), has_new_users = file_watch_poll(&p->users_watch);
+    if (has_new_clients) clients_read(p);
+    if (has_new_users) users_read(p);
+    if (has_new_clients || has_new_users) worker_recheck_clients(p->worker);
+    bool is_retry_due = p->tls_retry_ns != 0 && env_now_ns(env) >= p->tls_retry_ns;
+    if (file_watch_poll(&p->tls_watch) || is_retry_due) certificate_read(p);
+    env->ops->timer_start(env, timer, KV_SECONDS(1));
 }
 
 static void stop_wanted(void *context)
@@ -510,6 +540,8 @@ static int run(struct process *p)
                 address_advertised(c).host, c->native_host,
                 "other machines cannot reach loopback; set native.host to :: or to this machine's address");
     certificate_warn(p);
+    p->watch_timer.fire = files_poll;
+    env->ops->timer_start(env, &p->watch_timer, KV_SECONDS(1));
     if (p->failed) stop(p);
     run_worker(p);
     p->failed |= crash_was_contained();
@@ -554,7 +586,7 @@ static void configure(struct config *c, const char *file, char **argv, bool is_c
     struct tls *tls = NULL;
     (void)config_paths_check(c, problems, size);
     bool has_tls = c->tls_cert[0] != '\0' && c->tls_key[0] != '\0';
-    if (has_tls && tls_load(c->tls_cert, c->tls_key, &tls, why, sizeof why) != KV_OK)
+    if (has_tls && tls_load(c, &tls, why, sizeof why) != KV_OK)
         config_problem(problems, size, "%s", why);
     if (tls != NULL && tls_is_out_of_date(tls, why, sizeof why)) fprintf(stderr, "kvd: warning: %s\n", why);
     tls_free(tls);

@@ -231,7 +231,6 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
 {
     struct dialled *d = context;
     struct hello self = {.role = HELLO_JOIN}, peer;
-    (void)key; /* not known beforehand; that it is of the token's cluster is all that can be asked */
     memcpy(self.cluster, d->j->token.cluster, sizeof self.cluster);
     enum kv_err err = hello_decode(payload, &peer);
     if (err != KV_OK) return err;
@@ -240,7 +239,10 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         *why = d->mismatch;
         return KV_WRONG_CLUSTER;
     }
-    return KV_OK;
+    if (join_token_trusts(&d->j->token, kv_slice(key, CHANNEL_KEY_BYTES))) return KV_OK;
+    *why = "the token was not sent, because it does not have the key of the node at this address; next: join through "
+           "a node that was a member when the token was made, or make a new token";
+    return KV_AUTH;
 }
 
 static void on_open(struct env_conn *s, enum kv_err err)

@@ -574,12 +574,29 @@ static enum kv_err check_nodes(const struct config *c, char *why, size_t why_siz
     return KV_OK;
 }
 
+bool config_requires_login(const struct config *c)
+{
+    return c->resp_require_auth || c->tls_client_user;
+}
+
 enum kv_err config_check(const struct config *c, char *why, size_t why_size)
 {
     why[0] = '\0';
     if ((c->tls_cert[0] == '\0') != (c->tls_key[0] == '\0'))
         (void)refuse_at(c, CONFIG_ROW_tls_cert, CONFIG_ROW_tls_key, why, why_size,
                         "tls.cert and tls.key: give both or neither");
+    if (c->tls_cert[0] == '\0' && c->tls_allow_plain)
+        (void)refuse_at(c, CONFIG_ROW_tls_allow_plain, CONFIG_ROW_tls_cert, why, why_size,
+                        "tls.allow_plain: needs tls.cert and tls.key");
+    if (c->tls_cert[0] == '\0' && c->tls_client_ca[0] != '\0')
+        (void)refuse_at(c, CONFIG_ROW_tls_client_ca, CONFIG_ROW_tls_cert, why, why_size,
+                        "tls.client_ca: needs tls.cert and tls.key");
+    if (c->tls_client_ca[0] == '\0' && c->tls_client_optional)
+        (void)refuse_at(c, CONFIG_ROW_tls_client_optional, CONFIG_ROW_tls_client_ca, why, why_size,
+                        "tls.client_optional: needs tls.client_ca");
+    if (c->tls_client_ca[0] == '\0' && c->tls_client_user)
+        (void)refuse_at(c, CONFIG_ROW_tls_client_user, CONFIG_ROW_tls_client_ca, why, why_size,
+                        "tls.client_user: needs tls.client_ca");
     /* A lease must outlive some heartbeats, and no one may stand for election before the
      * promise to the old leader has run out (R2, R13). */
     if (c->raft_lease < 2 * c->raft_heartbeat)
@@ -621,7 +638,8 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
         (void)refuse_at(c, CONFIG_ROW_resp_advertise, CONFIG_ROW_resp_advertise, why, why_size,
                         "resp.advertise: not one host name or IP address; a port belongs in resp.advertise_port");
     if ((c->resp_port | c->resp_cluster_port | c->resp_sentinel_port | c->resp_replica_port) != 0 &&
-        c->resp_password[0] == '\0' && c->resp_users[0] == '\0' && !c->resp_require_auth && !is_loopback(c->resp_host))
+        c->resp_password[0] == '\0' && c->resp_users[0] == '\0' && !config_requires_login(c) &&
+        !is_loopback(c->resp_host))
         (void)refuse_at(c, CONFIG_ROW_resp_host, CONFIG_ROW_resp_host, why, why_size,
                         "resp.host: %s is beyond loopback and neither resp.password nor resp.users is set; make a line "
                         "of either with `kvctl passwd`, or set resp.require_auth",

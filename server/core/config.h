@@ -47,7 +47,7 @@
       "average requests per second per node from which leaders are balanced by load instead of by count")              \
     X(cluster_join, "cluster.join", TEXT, "", 0, 255,                                                                  \
       "HOST:PORT of a member's native port; this node joins that cluster on its first start; also --join")             \
-    X(cluster_token, "cluster.token", TEXT, "", 0, 127,                                                                \
+    X(cluster_token, "cluster.token", TEXT, "", 0, 255,                                                                \
       "single-use token that admits this node to the cluster, from `kvctl node token`; also --token")                  \
     X(cluster_join_time, "cluster.join_time", DURATION, "60s", 100000000, 3600000000000,                               \
       "how long a node tries to join before it gives up")                                                              \
@@ -103,12 +103,24 @@
       "password hash of the user default, from `kvctl passwd`; on an address other than loopback, clients need a "     \
       "password from here, resp.users or `kvctl user add`")                                                            \
     X(resp_users, "resp.users", TEXT, "", 0, 255,                                                                      \
-      "private file of further users, with one line from `kvctl passwd --user` for each; reloaded on SIGHUP")          \
+      "private file of further users, with one line from `kvctl passwd --user` for each; reloaded when it changes")    \
     X(resp_require_auth, "resp.require_auth", BOOL, "false", 0, 1,                                                     \
       "refuse anonymous Redis and HTTP clients even while the cluster has no passwords")                               \
     X(tls_cert, "tls.cert", TEXT, "", 0, 255,                                                                          \
-      "PEM certificate chain; if set, the Redis and HTTP ports accept only TLS; reloaded on SIGHUP")                   \
-    X(tls_key, "tls.key", TEXT, "", 0, 255, "unencrypted PEM private key for tls.cert; reloaded on SIGHUP")            \
+      "PEM certificate chain; if set, the Redis and HTTP ports accept only TLS; reloaded when it changes")             \
+    X(tls_key, "tls.key", TEXT, "", 0, 255, "unencrypted PEM private key for tls.cert; reloaded when it changes")      \
+    X(tls_allow_plain, "tls.allow_plain", BOOL, "false", 0, 1,                                                         \
+      "accept plain text beside TLS on the same ports, while clients move to TLS")                                     \
+    X(tls_client_ca, "tls.client_ca", TEXT, "", 0, 255,                                                                \
+      "PEM certificates of authorities; if set, TLS clients must show a certificate from one of them; reloaded "       \
+      "when it changes")                                                                                               \
+    X(tls_client_optional, "tls.client_optional", BOOL, "false", 0, 1,                                                 \
+      "with tls.client_ca, also accept TLS clients that show no certificate")                                          \
+    X(tls_client_user, "tls.client_user", BOOL, "false", 0, 1,                                                         \
+      "with tls.client_ca, log a client in as the user that its certificate's common name (CN) names; implies "        \
+      "resp.require_auth")                                                                                             \
+    X(access_trust_time, "access.trust_time", DURATION, "15m", 1000000000, 31536000000000000,                          \
+      "how long a node that reaches no majority of the nodes still trusts its copy of the users' rights")              \
     X(resp_deadline, "resp.deadline", DURATION, "2s", 1000000, 3600000000000,                                          \
       "how long a Redis request may wait for a quorum, and a node without one keeps its Redis clients; elections and " \
       "very many arguments add to it")                                                                                 \
@@ -136,7 +148,7 @@
       "how long a job, hints or the purging of tombstones may wait before kvctl doctor warns")                         \
     X(client_keys, "client.keys", TEXT, "", 0, 255,                                                                    \
       "file of native clients' public keys, 64 hex digits per line; if empty, clients.keys in the data directory; "    \
-      "reloaded on SIGHUP")                                                                                            \
+      "reloaded when it changes")                                                                                      \
     X(fault_enabled, "fault.enabled", BOOL, "false", 0, 1,                                                             \
       "allow `kvctl fault` to cut and delay the links between nodes")                                                  \
     X(log_level, "log.level", TEXT, "info", 1, 255,                                                                    \
@@ -259,6 +271,7 @@ enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG
  * `why` begins with the place of the key at fault: "FILE:LINE: ", "KVD_RAFT_LEASE: ", "--raft-lease: ".
  * It has one line for each broken rule. */
 enum kv_err config_check(const struct config *c, char *why, size_t why_size);
+bool config_requires_login(const struct config *c); /* even while the cluster has no passwords */
 /* The largest value that this node takes from a client. An unset limit.value yields to limit.output and
  * limit.client_memory, so that what it stores can be read. */
 uint32_t config_value_accepted(const struct config *c);

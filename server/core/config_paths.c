@@ -52,6 +52,7 @@ static const struct {
     }
     PATH("node.data", node_data),   PATH("node.key", node_key), PATH("client.keys", client_keys),
     PATH("resp.users", resp_users), PATH("tls.cert", tls_cert), PATH("tls.key", tls_key),
+    PATH("tls.client_ca", tls_client_ca),
 #undef PATH
 };
 

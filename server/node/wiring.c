@@ -185,6 +185,7 @@ static void link_fill_beat(struct worker *w, uint32_t to, struct peer_beat *beat
     beat->has_room = saturation_has_room(w, w->node_id);
     memcpy(beat->session, w->routing->session.id, sizeof beat->session);
     beat->session_floor = w->routing->session.floor;
+    beat->access_version = access_saved_version(w);
     sentinel_fill_beat(w, beat);
     led_slots_fill_beat(w, beat);
 }

@@ -44,7 +44,7 @@ expect "what a fourth would come to" \
     "3 nodes would be 4, and $((replicas / 4)) of $replicas replicas go there; nothing was changed" "$(cat "$T/add")"
 expect "without a token" '["nodes","replicas","share","changed"]' "$(kvctl node add --dry-run -o json | jq -c keys_unsorted)"
 line=$(kvctl node add --ttl 1m -q) || die "node add"
-echo "$line" | grep -qE "^kvd --join 127\.0\.0\.[123]:$N --token kvd1-[0-9a-f-]+\$" || die "node add prints '$line'"
+echo "$line" | grep -qE "^kvd --join 127\.0\.0\.[123]:$N --token kvd2-[0-9a-f-]+\$" || die "node add prints '$line'"
 
 # Two more, under writes that must all be answered.
 i=0

@@ -40,7 +40,7 @@ until_ok 60 runbook_is_whole 2 || die "db3 does not get its replicas: $(admin st
 
 node_kill db2
 admin put last write >/dev/null || die "the new machines are no majority"
-expect "the first node's client key" write "$(admin --addr db3:7401 --key first.key get last)"
+told "the first node's client key" 'does not accept your key' "$(admin --addr db3:7401 --key first.key get last 2>&1)"
 for keyspace in default carts; do
     admin --keyspace $keyspace export - -q --prefix row | sort | cmp - "$T/admin/rows.tsv" || die "$keyspace differs"
 done

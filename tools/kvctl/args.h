@@ -75,7 +75,7 @@
     X("add-password", 0, "", "like --password, but the present one stays valid too")                                   \
     X("remove-old-password", 0, "", "end the older of two passwords, and close its connections")                       \
     X("start-in", 0, "KEYSPACE", "where the user's Redis connections start")                                           \
-    X("no-password", 0, "", "delete the user's password")                                                              \
+    X("no-password", 0, "", "leave the user without a password")                                                       \
     X("anonymous", 0, "", "user default only: local clients without a password act as it")                             \
     X("new-key", 0, "FILE", "write a new secret key for the user to FILE")                                             \
     X("public-key", 0, "HEX", "add a key that the user has already")                                                   \

@@ -27,6 +27,9 @@ static const char usage[] =
     "                                as a backup for kvctl backup restore\n"
     "       kvlog --help | --version\n"
     "\n"
+    "salvage --diverged and backup --diverged read the replicas that a node has set aside in its files\n"
+    "diverged-*, in place of those that replaced them. Without it, salvage adds the keys that only they have.\n"
+    "\n"
     "DIR is the data directory (node.data) of a stopped node, or a state.damaged in one. If a release before\n"
     "0.4.0 left worker-K/ in it, those are read too, and DIR may be one of them. Nothing in it is changed.\n"
     "exit codes: 0 ok, 1 cannot look, 2 usage, 4 damaged\n";
@@ -158,6 +161,23 @@ static int stores_open(const char *directory, struct kvlog *stores, uint32_t *co
     return code;
 }
 
+/* Appends the directory's diverged replicas as one more store, if it has any. */
+static bool diverged_add(struct kvlog *stores, uint32_t *count)
+{
+    if (*count == KVLOG_STORES_MAX || !kvlog_has_diverged(&stores[0])) return false;
+    struct kvlog *k = &stores[(*count)++];
+    *k = stores[0];
+    k->uv = NULL;
+    k->is_diverged = true;
+    return true;
+}
+
+static int diverged_missing(void)
+{
+    (void)fprintf(stderr, "kvlog: --diverged: no files diverged-*.rows; next: kvctl doctor names the node\n");
+    return KVLOG_FAILED;
+}
+
 static int look(struct kvlog *k, enum what what, const uint32_t *group)
 {
     if (what == PAGES) return kvlog_pages(k);
@@ -177,11 +197,15 @@ static void stores_close(struct kvlog *stores, size_t count)
         if (stores[i].uv != NULL) disk_uv_destroy(stores[i].uv);
 }
 
-static int run(const char *directory, struct kvlog *stores, enum what what, const uint32_t *group, const char *operand)
+static int run(const char *directory, struct kvlog *stores, enum what what, const uint32_t *group, const char *operand,
+               bool prefers_diverged)
 {
     uint32_t count = 0;
     int code = stores_open(directory, stores, &count);
-    if (code != KVLOG_FAILED && what == SALVAGE) code = worse(code, kvlog_salvage(stores, count, operand));
+    if (code != KVLOG_FAILED && what == SALVAGE && !diverged_add(stores, &count) && prefers_diverged)
+        code = diverged_missing();
+    if (code != KVLOG_FAILED && what == SALVAGE)
+        code = worse(code, kvlog_salvage(stores, count, operand, prefers_diverged));
     else if (code != KVLOG_FAILED)
         for (uint32_t i = 0; i < count; i++) code = worse(code, look(&stores[i], what, group));
     stores_close(stores, KVLOG_STORES_MAX);
@@ -229,12 +253,20 @@ static void unread_states_report(const struct kvlog *stores, uint32_t count)
     }
 }
 
-static int run_backup(char *const *directories, uint32_t nodes, struct kvlog *stores, const char *path)
+static int run_backup(char *const *directories, uint32_t nodes, struct kvlog *stores, const char *path,
+                      bool prefers_diverged)
 {
     uint32_t total = 0;
     int code = KVLOG_OK;
-    for (uint32_t i = 0, count = 0; i < nodes && code != KVLOG_FAILED; i++, total += count)
+    bool has_diverged = false;
+    for (uint32_t i = 0, count = 0; i < nodes && code != KVLOG_FAILED; i++, total += count) {
         code = worse(code, stores_open(directories[i], stores + total, &count));
+        if (code == KVLOG_FAILED) continue;
+        if (prefers_diverged) has_diverged |= diverged_add(stores + total, &count);
+        else if (kvlog_has_diverged(stores + total))
+            (void)fprintf(stderr, "kvlog: %s/diverged-* were not read; --diverged reads them\n", directories[i]);
+    }
+    if (code != KVLOG_FAILED && prefers_diverged && !has_diverged) code = diverged_missing();
     for (struct kvlog *k = stores; code != KVLOG_FAILED && nodes > 1 && k < stores + total; k++)
         (void)snprintf(k->place, sizeof k->place, "%.*s/", (int)sizeof k->place - 2, k->directory);
     if (code != KVLOG_FAILED && !are_of_one_cluster(stores, total)) code = KVLOG_FAILED;
@@ -258,6 +290,9 @@ static int run_arguments(int argc, char **argv)
         fputs(usage, stdout);
         return KVLOG_OK;
     }
+    bool prefers_diverged = (what == SALVAGE || what == BACKUP) && argc > 2 && strcmp(argv[2], "--diverged") == 0;
+    argv += prefers_diverged;
+    argc -= prefers_diverged;
     bool has_group = what == DUMP && argc == 4, has_operand = what == SALVAGE && argc == 4;
     if (what == BACKUP) has_operand = argc >= 4 && argc <= 3 + KV_NODES_MAX;
     if (what == BACKUP && !has_operand) what = NOTHING;
@@ -273,8 +308,9 @@ static int run_arguments(int argc, char **argv)
         fprintf(stderr, "kvlog: out of memory\n");
         return KVLOG_FAILED;
     }
-    int code = what == BACKUP ? run_backup(argv + 2, nodes, stores, argv[argc - 1])
-                              : run(argv[2], stores, what, has_group ? &only : NULL, has_operand ? argv[3] : NULL);
+    int code = what == BACKUP ? run_backup(argv + 2, nodes, stores, argv[argc - 1], prefers_diverged)
+                              : run(argv[2], stores, what, has_group ? &only : NULL, has_operand ? argv[3] : NULL,
+                                    prefers_diverged);
     free(stores);
     return code;
 }

@@ -41,6 +41,7 @@ static struct salvage_group *group_of(struct salvage *s, uint32_t id)
     }
     g->group = id;
     g->first = 1;
+    g->is_diverged = s->k->is_diverged;
     s->groups[s->group_count++] = g;
     return g;
 }
@@ -51,7 +52,8 @@ static void damage_tell(void *context, const struct lmdb_damage *d)
 {
     struct salvage *s = context;
     s->lost++;
-    kvlog_damage_print(stderr, s->k, d);
+    if (s->k->is_diverged) (void)fprintf(stderr, "%s%s: damaged: some of its rows are lost\n", s->k->place, d->what);
+    else kvlog_damage_print(stderr, s->k, d);
 }
 
 bool salvage_describe(struct salvage_group *g, struct kv_slice bytes)
@@ -106,6 +108,7 @@ static void damage_pass(void *context, const struct lmdb_damage *d)
 
 enum kv_err salvage_walk(const struct salvage *s, struct lmdb_walk *w)
 {
+    if (s->k->is_diverged) return kvlog_diverged_walk(s->k, w);
     struct lmdb_walk stored = {.context = w, .row = row_decode, .damage = damage_pass, .is_wanted = w->is_wanted};
     enum kv_err err = lmdb_walk(s->k->state_file, &stored);
     w->damages = stored.damages;
@@ -301,7 +304,9 @@ static enum kv_err salvage_read(struct salvage *s, bool is_alone)
     s->newer = memtable_create(TABLE_BYTES);
     if (s->wanted == NULL || s->base == NULL || s->newer == NULL) return KV_BUSY;
     enum kv_err err = salvage_walk(s, &first);
-    if (err == KV_OK) err = log_scan(s->k->disk, on_record, on_problem, s);
+    if (err == KV_OK)
+        err = s->k->is_diverged ? kvlog_diverged_scan(s->k, on_record, s, &s->lost)
+                                : log_scan(s->k->disk, on_record, on_problem, s);
     if (err != KV_OK) return err;
     if (s->k->is_set_aside && s->k->store_id == 0) {
         (void)fprintf(stderr, "%s: a checkpoint without its log: later writes are missing\n", s->k->directory);
@@ -396,15 +401,43 @@ int kvlog_backup(struct kvlog *stores, uint32_t count, const char *path)
     return code;
 }
 
-int kvlog_salvage(struct kvlog *stores, uint32_t count, const char *keyspace)
+/* Exports the keys that only the diverged store `s` has. */
+static enum kv_err missing_add(struct salvage *s, struct kvlog *k, struct salvage_rows *rows)
+{
+    uint32_t at;
+    enum kv_err err = replay_all(s, k, 1, &at);
+    struct salvage_rows more = {.wanted = rows->wanted, .exported = rows->exported, .adds_missing = true};
+    if (salvage_find(s, KV_PARTITION_SYSTEM) == NULL) { /* Otherwise its own catalog names the keyspace. */
+        more.keyspace = rows->keyspace;
+        more.kind = rows->kind;
+    }
+    if (err == KV_OK) err = salvage_rows_out(s, 1, &more, &at);
+    kv_buf_free(&more.names);
+    if (err != KV_OK) return err;
+    if (rows->keyspace == 0) rows->keyspace = more.keyspace;
+    rows->rows += more.rows;
+    rows->rotten += more.rotten + groups_report(s, 1);
+    (void)fprintf(stderr,
+                  "%" PRIu64 " keys come from replicas that were set aside, and may have been deleted since; %" PRIu64
+                  " others had another value there, and %" PRIu64 " collections are left out; for those, next: kvlog "
+                  "backup --diverged %s BACKUP\n",
+                  more.rows, more.differing, more.skipped, k->directory);
+    return KV_OK;
+}
+
+int kvlog_salvage(struct kvlog *stores, uint32_t count, const char *keyspace, bool prefers_diverged)
 {
     struct salvage s[KVLOG_STORES_MAX] = {0};
-    struct salvage_rows rows = {.wanted = keyspace == NULL ? "default" : keyspace};
-    uint32_t at = 0;
-    enum kv_err err = replay_all(s, stores, count, &at);
-    if (err == KV_OK) err = salvage_rows_out(s, count, &rows, &at);
-    int code = err == KV_OK ? report(s, count, &rows) : failed(&stores[at], err);
+    struct kv_map exported = {};
+    bool adds = stores[count - 1].is_diverged && !prefers_diverged;
+    struct salvage_rows rows = {.wanted = keyspace == NULL ? "default" : keyspace, .exported = adds ? &exported : NULL};
+    uint32_t at = 0, merged = count - adds;
+    enum kv_err err = replay_all(s, stores, merged, &at);
+    if (err == KV_OK) err = salvage_rows_out(s, merged, &rows, &at);
+    if (err == KV_OK && adds) err = missing_add(&s[merged], &stores[merged], &rows);
+    int code = err == KV_OK ? report(s, merged, &rows) : failed(&stores[at], err);
     kv_buf_free(&rows.names);
+    kv_map_free(&exported);
     for (uint32_t i = 0; i < count; i++) salvage_free(&s[i]);
     return code;
 }

@@ -1,5 +1,6 @@
 #ifndef TOOLS_KVLOG_SALVAGE_H
 #define TOOLS_KVLOG_SALVAGE_H
+#include "client/base/map.h"
 #include "client/wire/message.h"
 #include "storage/format/command.h"
 #include "storage/memtable/memtable.h"
@@ -15,6 +16,7 @@ struct salvage_entry {
 struct salvage_group {
     uint32_t group;
     bool has_mark, installing;
+    bool is_diverged; /* It was set aside, and counts before any other replica. */
     struct checkpoint_mark mark; /* without descriptor */
     struct descriptor descriptor;
     struct kv_key_rule rule; /* of the descriptor; both lie in memory */
@@ -116,10 +118,15 @@ int salvage_backup(const struct salvage *stores, uint32_t count, uint64_t damage
 struct salvage_rows {
     const char *wanted; /* the keyspace: name or id */
     uint32_t keyspace;  /* its id; 0: it was not met */
+    enum kv_key_kind kind;
     uint64_t rows, rotten;
     uint64_t skipped;    /* collections and AP rows, which JSON lines cannot hold */
     uint64_t others;     /* rows of other keyspaces, */
     struct kv_buf names; /* and what those are called */
+    /* To add a diverged store: hashes of the exported keys and of their values, or nullptr. */
+    struct kv_map *exported;
+    bool adds_missing; /* Keys that are in `exported` are left out, */
+    uint64_t differing; /* and so many of them have another value. */
 };
 enum kv_err salvage_rows_out(const struct salvage *stores, uint32_t count, struct salvage_rows *rows, uint32_t *at);
 /* Of two replicas of a partition, or of what was one: the first knows more. One without its rows knows nothing. */

@@ -58,6 +58,7 @@ static bool is_whole(const struct salvage_group *g)
 bool salvage_is_ahead(const struct salvage_group *a, const struct salvage_group *b)
 {
     if (!is_whole(a) || !is_whole(b)) return is_whole(a);
+    if (a->is_diverged != b->is_diverged) return a->is_diverged;
     if (a->descriptor.range_epoch != b->descriptor.range_epoch)
         return a->descriptor.range_epoch > b->descriptor.range_epoch;
     /* A longer log of an earlier term may end in entries that were replaced (Raft 5.4.1). */

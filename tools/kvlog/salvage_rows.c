@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "client/base/endian.h"
+#include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/message.h"
 #include "storage/checkpoint/lmdb_check.h"
@@ -19,11 +20,10 @@ struct out {
     const struct salvage *s; /* whose rows these are */
     struct kv_buf text;
     bool failed;
-    enum kv_key_kind kind;
     uint64_t wall_ms;
 };
 
-/* Rows of partition 0 come before all others, in the first store, and say what the keyspaces are called. */
+/* Rows of partition 0 are read before all others, and say what the keyspaces are called. */
 static void keyspace_note(struct out *o, struct kv_slice key, struct kv_slice row)
 {
     struct salvage_rows *rows = o->rows;
@@ -41,7 +41,7 @@ static void keyspace_note(struct out *o, struct kv_slice key, struct kv_slice ro
     if (is_id || kv_slice_eq(k.name, kv_str(rows->wanted))) {
         rows->keyspace = k.id;
         rows->skipped += k.mode == KV_MODE_AP;
-        o->kind = k.kind;
+        o->rows->kind = k.kind;
     } else if (k.id != KV_KEYSPACE_DEFAULT) { /* which is named already */
         kv_buf_printf(&rows->names, " %.*s", (int)k.name.size, (const char *)k.name.data);
     }
@@ -54,6 +54,23 @@ static bool text_flush(struct out *o)
     if (o->text.failed || (t.size > 0 && fwrite(t.data, 1, t.size, stdout) != t.size)) o->failed = true;
     kv_buf_clear(&o->text);
     return !o->failed;
+}
+
+/* Returns false if the key has been exported from the node's present replicas. */
+static bool is_new(struct out *o, struct kv_slice key, const struct value *v)
+{
+    struct salvage_rows *rows = o->rows;
+    if (rows->exported == NULL) return true;
+    uint64_t hash = kv_hash64(key, 0);
+    uintptr_t digest = (uintptr_t)kv_hash64(v->payload, v->type) | 1;
+    if (!rows->adds_missing) {
+        /* NOLINTNEXTLINE(performance-no-int-to-ptr): The map holds a number here. */
+        o->failed |= !kv_map_put(rows->exported, hash, (void *)digest);
+        return true;
+    }
+    uintptr_t known = (uintptr_t)kv_map_get(rows->exported, hash);
+    rows->differing += known != 0 && known != digest;
+    return known == 0;
 }
 
 static bool row_put(void *context, struct kv_slice key, struct kv_slice row)
@@ -78,9 +95,10 @@ static bool row_put(void *context, struct kv_slice key, struct kv_slice row)
         return true;
     }
     if (v.expire_ms != 0 && v.expire_ms <= o->wall_ms) return true;
+    if (!is_new(o, key, &v)) return true;
     o->rows->skipped += v.type != VALUE_STRING;
     if (v.type != VALUE_STRING) return true;
-    struct output_row out = {.key = value_user_key(o->kind, key, &v),
+    struct output_row out = {.key = value_user_key(o->rows->kind, key, &v),
                              .value = v.payload,
                              .version = {v.version_epoch, v.version_index},
                              .expire_ms = v.expire_ms};
@@ -100,13 +118,15 @@ enum kv_err salvage_rows_out(const struct salvage *stores, uint32_t count, struc
 {
     struct out o = {.rows = rows,
                     .owners = {.stores = stores, .count = count},
-                    .kind = KV_KEY_HASH,
                     .wall_ms = (uint64_t)time(NULL) * 1000};
     enum kv_err err = KV_OK;
     if (strcmp(rows->wanted, "default") == 0) rows->keyspace = KV_KEYSPACE_DEFAULT;
     else kv_buf_append_text(&rows->names, " default");
+    if (rows->keyspace <= KV_KEYSPACE_DEFAULT) rows->kind = KV_KEY_HASH;
+    const struct salvage *last = &stores[count - 1];
+    uint32_t first = last->k->is_diverged && salvage_find(last, KV_PARTITION_SYSTEM) != NULL ? count - 1 : 0;
     for (uint32_t i = 0; i < count && err == KV_OK; i++) {
-        o.s = &stores[ *at = i];
+        o.s = &stores[ *at = (first + i) % count];
         err = store_out(&o);
     }
     kv_buf_free(&o.text);

@@ -96,6 +96,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found a replica that had lost committed entries. Was a directory restored?"
+      - alert: KvdDiverged
+        expr: kvd_findings{check="diverged"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has set aside writes that the cluster has lost. Run kvctl doctor."
       - alert: KvdUnownedRows
         expr: kvd_findings{check="unowned_rows"} > 0
         labels: {severity: warning}
@@ -224,6 +229,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired. Run kvctl doctor."
+      - alert: KvdPlainText
+        expr: kvd_findings{check="plain_text"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} still accepts plain text. Run kvctl doctor."
+      - alert: KvdRightsUnconfirmed
+        expr: kvd_findings{check="rights_unconfirmed"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node has not confirmed that a right has ended. Run kvctl doctor."
+      - alert: KvdRightsDistrusted
+        expr: kvd_findings{check="rights_distrusted"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is cut off, and refuses the cluster's users. Run kvctl doctor."
       - alert: KvdArchiveBehind
         expr: kvd_findings{check="archive_behind"} > 0
         for: 1m

@@ -32,6 +32,7 @@ struct history {
         uint32_t node;
         uint64_t listed;
         struct history_mark mark;
+        bool was_rolled_back; /* This is not saved. */
     } witnesses[KV_NODES_MAX];
 
     bool has_changed, is_urgent, is_saving, has_failed;
@@ -99,7 +100,8 @@ static enum kv_err file_decode(struct history *h)
     for (; h->run_count < runs; p += RUN_BYTES) h->runs[h->run_count++] = (struct run){le64_get(p), le64_get(p + 8)};
     for (; h->witness_count < witnesses; p += WITNESS_BYTES)
         h->witnesses[h->witness_count++] =
-            (struct witness){le32_get(p), le64_get(p + 4), history_mark_decode(kv_slice(p + 12, HISTORY_MARK_BYTES))};
+            (struct witness){le32_get(p), le64_get(p + 4),
+                             .mark = history_mark_decode(kv_slice(p + 12, HISTORY_MARK_BYTES))};
     return KV_OK;
 }
 
@@ -227,7 +229,14 @@ void history_witness(struct history *h, uint32_t node, const struct history_mark
     bool is_new = m->run != x->mark.run || m->address != x->mark.address || m->epoch != x->mark.epoch;
     h->is_urgent |= is_new;
     h->has_changed |= is_new || m->position != x->mark.position || listed != x->listed;
-    *x = (struct witness){node, listed, *m};
+    bool is_rolled_back = x->mark.run != 0 && m->birthmark == x->mark.birthmark && m->epoch > x->mark.epoch;
+    *x = (struct witness){node, listed, *m, x->was_rolled_back || is_rolled_back};
+}
+
+bool history_saw_rollback(const struct history *h, uint32_t node)
+{
+    uint32_t i = witness_index(h, node);
+    return i < h->witness_count && h->witnesses[i].was_rolled_back;
 }
 
 struct history_mark history_mark_of(const struct history *h, uint32_t node)

@@ -44,6 +44,9 @@ void history_witness(struct history *h, uint32_t node, const struct history_mark
 /* Without an address if cluster.nodes has since been given another one for that node. */
 struct history_mark history_mark_of(const struct history *h, uint32_t node);
 
+/* Whether that node has raised its epoch since this process first had a mark of it, from the file or a heartbeat. */
+bool history_saw_rollback(const struct history *h, uint32_t node);
+
 /* ---- of this directory ---- */
 struct history_mark history_own_mark(const struct history *h);
 enum history_verdict {

@@ -120,6 +120,10 @@ void peer_put_beat(struct kv_buf *b, const struct peer_beat *beat)
     p.master_epoch = beat->master_epoch;
     p.has_master_was_chosen = p.master_was_chosen = beat->master_was_chosen;
     put_clients(&p, &beat->clients);
+    p.has_transports = beat->transports != 0;
+    p.transports = beat->transports;
+    p.has_access_version = beat->access_version != 0;
+    p.access_version = beat->access_version;
     p.has_walks = beat->walks != 0;
     p.walks = beat->walks;
     p.has_slot_maps = p.has_mapped_masters = beat->slot_maps != 0;
@@ -413,6 +417,8 @@ static enum kv_err read_before(const Kv__Peer__Batch *batch, const struct peer_r
                                  .clients = clients_of(b),
                                  .partitions = b->partitions,
                                  .has_room = b->has_room,
+                                 .transports = b->transports,
+                                 .access_version = b->access_version,
                                  .walks = b->walks,
                                  .slot_maps = b->slot_maps,
                                  .mapped_masters = b->mapped_masters,

@@ -33,6 +33,8 @@ struct peer_beat {
     uint8_t session[KV_CLIENT_BYTES];
     uint64_t session_floor; /* 0: no session */
     struct history_mark mark;
+    uint32_t transports;
+    uint64_t access_version;
 };
 enum { PEER_FIELD_RAFT = 1, PEER_FIELD_SNAPSHOT = 4, PEER_FIELD_QUORUM = 100 }; /* of a batch */
 void peer_put_raft(struct kv_buf *b, uint32_t group, const struct raft_msg *m, const struct log_entry *entries,

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "client/wire/channel.h"
+#include "server/commands/catalog/exec_nodes.h"
 #include "server/commands/exec_command.h"
 #include "server/core/access_table.h"
 #include "server/core/users.h"
@@ -465,6 +466,65 @@ bool exec_access_end_grants(struct exec *x, struct kv_slice keyspace)
     return is_done;
 }
 
+static bool is_administrator(const struct edit *e, const char *user)
+{
+    return granted(find(e, ACCESS_ROW_GRANT, user, ACCESS_ALL)) == RIGHT_ADMIN;
+}
+
+/* Only a key lets an administrator use kvctl, and so add further keys and users. */
+static bool has_other_admin_key(const struct edit *e, const char *node)
+{
+    for (uint32_t i = 0; i < e->table.count; i++) {
+        const struct access_row *row = &e->table.rows[i];
+        if (row->kind == ACCESS_ROW_FILE_KEY && !is(row->words[1], node)) return true;
+        if (row->kind == ACCESS_ROW_KEY && is_administrator(e, row->words[1])) return true;
+    }
+    return false;
+}
+
+static bool has_key_of(const struct edit *e, const char *node)
+{
+    for (const struct access_row *row = e->table.rows; row < e->table.rows + e->table.count; row++)
+        if (row->kind == ACCESS_ROW_FILE_KEY && is(row->words[1], node)) return true;
+    return false;
+}
+
+static bool end_files(struct edit *e, const char *node, bool keeps_keys, const struct exec_entry *entry)
+{
+    if (keeps_keys && !has_key_of(e, node)) return true; /* Its resp.password may be the last administrator. */
+    if (find(e, ACCESS_ROW_FILE_CLOSED, node, NULL) != NULL && !put(e, (struct access_row){.kind = ACCESS_ROW_CLOSED}))
+        return false;
+    uint32_t count = access_table_remove_where(&e->table, ACCESS_ROW_FILE_CLOSED, 0, node) +
+                     access_table_remove_where(&e->table, ACCESS_ROW_FILE_USER, 1, node);
+    if (!keeps_keys) count += access_table_remove_where(&e->table, ACCESS_ROW_FILE_KEY, 1, node);
+    return count == 0 || store(e, entry, ACCESS_TABLE_BYTES_MAX);
+}
+
+bool exec_access_end_files(struct exec *x, uint32_t node, bool *keeps_keys)
+{
+    char id[16];
+    struct edit e = {.x = x};
+    struct exec_entry entry;
+    *keeps_keys = true;
+    if (!entry_has(x, ENTRY_ENDED_FILES)) return true;
+    (void)snprintf(id, sizeof id, "%u", node);
+    bool is_done = load(&e, &entry);
+    *keeps_keys = !has_other_admin_key(&e, id);
+    if (is_done && entry.live) is_done = end_files(&e, id, *keeps_keys, &entry);
+    edit_free(&e);
+    return is_done;
+}
+
+/* A node that is removed while it runs sees its rows vanish, and would publish them again. */
+static bool check_publisher(struct exec *x, struct kv_slice node)
+{
+    uint64_t id;
+    bool is_removed = false;
+    if (!entry_has(x, ENTRY_ENDED_FILES) || !kv_parse_u64(node, &id) || id > UINT32_MAX) return true;
+    return exec_node_is_removed(x, (uint32_t)id, &is_removed) &&
+           (!is_removed || exec_deny(x, KV_CONDITION, "node %u was removed, for good", (uint32_t)id));
+}
+
 static bool replace_files(struct edit *e, const char *node, const struct access_table *files)
 {
     remove_files(e, node);
@@ -488,7 +548,8 @@ void exec_accessfiles(struct exec *x, const struct kv_slice *a, uint32_t n)
     enum kv_err err = access_table_parse(a[1], &files);
     if (err == KV_NO_MEMORY && !x->probing) x->failed = KV_NO_MEMORY;
     else if (err != KV_OK) exec_deny(x, err, "the files' keys and users are too many, or do not parse");
-    else if (load(&e, &entry) && replace_files(&e, node, &files) && store(&e, &entry, FILES_BYTES_MAX))
+    else if (load(&e, &entry) && check_publisher(x, a[0]) && replace_files(&e, node, &files) &&
+             store(&e, &entry, FILES_BYTES_MAX))
         resp_put_integer(x->reply, (int64_t)e.table.version);
     edit_free(&e);
     access_table_free(&files);

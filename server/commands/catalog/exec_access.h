@@ -24,4 +24,7 @@
 /* Removes all grants on a keyspace that is being dropped, and leaves the reply alone. False: the command has failed. */
 struct exec;
 bool exec_access_end_grants(struct exec *x, struct kv_slice keyspace);
+/* Removes the keys and users that a node has published, because it is being removed or replaced. Those without which no
+ * administrator would be left stay, as *keeps_keys tells. It leaves the reply alone. False: the command has failed. */
+bool exec_access_end_files(struct exec *x, uint32_t node, bool *keeps_keys);
 #endif

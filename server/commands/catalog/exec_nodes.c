@@ -477,8 +477,12 @@ static void join_instead(struct exec *x, struct roll *r, struct token *t, const 
     known->state = KV_NODE_UP;
     t->node = known->id;
     memcpy(t->key, j->key.data, sizeof t->key);
-    if (put_node(x, known) && token_put(x, t) && put_ids(x, r) && drain_job(x, known->id, KV_NODE_UP, false, arena))
-        reply_rejoin(x, r, x->version.index, known->id);
+    bool keeps_keys;
+    if (!put_node(x, known) || !token_put(x, t) || !put_ids(x, r) ||
+        !drain_job(x, known->id, KV_NODE_UP, false, arena) || !exec_access_end_files(x, known->id, &keeps_keys))
+        return;
+    if (keeps_keys) reply_rejoin(x, r, x->version.index, known->id);
+    else reply_roll(x, r, x->version.index); /* A command does not read its own writes. */
 }
 
 static void join_first(struct exec *x, struct roll *r, struct token *t, const struct kv_node_info *j)
@@ -628,6 +632,7 @@ static void set_state(struct exec *x, const struct kv_slice *a, uint32_t n, stru
         if (!check_state(x, r, node, to)) return;
         node->state = to;
         if (!put_node(x, node) || !put_ids(x, r) || !drain_job(x, node->id, to, n == 3, arena)) return;
+        if (to == KV_NODE_REMOVED && !exec_access_end_files(x, node->id, &(bool){})) return;
     }
     resp_put_bulk(x->reply, kv_str(kv_node_state_text(before)));
 }
@@ -650,6 +655,17 @@ bool exec_node_undrain(struct exec *x, uint32_t id)
         node->state = KV_NODE_UP;
         good = put_node(x, node) && put_ids(x, &r);
     }
+    kv_arena_free(&arena);
+    return good;
+}
+
+bool exec_node_is_removed(struct exec *x, uint32_t id, bool *is_removed)
+{
+    struct kv_arena arena = {};
+    struct roll r;
+    bool good = roll_load(x, &arena, &r);
+    const struct kv_node_info *node = good ? roll_find(&r, id) : nullptr;
+    *is_removed = node != nullptr && node->state == KV_NODE_REMOVED;
     kv_arena_free(&arena);
     return good;
 }

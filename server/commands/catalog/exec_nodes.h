@@ -45,6 +45,7 @@ uint32_t exec_token_replaces(struct kv_slice row, bool *is_guarded);
 bool exec_node_ids(struct kv_slice row, uint32_t *next, uint32_t ids[KV_NODES_MAX], uint32_t *count);
 /* For other commands: a draining node is up again; others stay as they are. False: stop. */
 bool exec_node_undrain(struct exec *x, uint32_t id);
+bool exec_node_is_removed(struct exec *x, uint32_t id, bool *is_removed); /* false: stop */
 /* Nodes that are not removed and have the role storage, in one of these zones; without zones all. False: stop. */
 bool exec_nodes_in(struct exec *x, const struct kv_slice *zones, uint32_t zone_count, uint32_t *count);
 #endif

@@ -387,6 +387,19 @@ void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, 
     else if (!enqueue(a, p, g, t.claims, done)) done(g, KV_NO_MEMORY, NULL);
 }
 
+bool auth_certified_user(struct gate *g, struct gate_user *out)
+{
+    struct access_login l;
+    if (g->certified == nullptr) return false;
+    if (!access_account(host_worker(g), kv_str(g->certified), &l)) {
+        JOURNAL(host_worker(g)->journal, client, WARN, "certificate-unknown", "peer=%s:%u protocol=%s user=%s",
+                g->peer.host, g->peer.port, g->ops->name, g->certified);
+        return false;
+    }
+    *out = (struct gate_user){l.name, l.bound, l.start, l.certificate_mark, l.has_own_zero};
+    return true;
+}
+
 uint32_t auth_retry_after_ms(struct gate *g)
 {
     const struct auth *a = host_worker(g)->auth;

@@ -12,5 +12,7 @@ void auth_destroy(struct auth *a);          /* logins that wait are not answered
  * the password or the keyspace that the user is bound to, but its lists may be out of date. */
 #define AUTH_UNINFORMED "this node has no contact with its cluster, and cannot tell whether the login is right"
 void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done);
+/* Finds the user that the client's certificate names. False: there is none. `out` is valid until the next turn. */
+bool auth_certified_user(struct gate *g, struct gate_user *out);
 uint32_t auth_retry_after_ms(struct gate *g); /* until its address may try again; 0: now */
 #endif

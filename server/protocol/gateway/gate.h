@@ -5,6 +5,7 @@
 #include "client/env/env.h"
 #include "client/wire/message.h"
 #include "server/cluster/cluster_face.h"
+#include "server/cluster/transport.h"
 #include "server/core/budget.h"
 #include "server/request/access/access.h"
 
@@ -34,6 +35,7 @@ struct gate_ops {
     bool is_encrypted;  /* by the protocol itself: the host adds no TLS */
     size_t state_bytes; /* zeroed memory the host gives to each connection */
     enum kv_err (*open)(struct gate *g);
+    void (*certify)(struct gate *g); /* gate.certified has been set, before any input. May be NULL */
     /* Takes what it can from `in` and sets *consumed. KV_OK: all whole commands taken;
      * KV_BUSY: stopped early (a read behind a pending write, output or request limit),
      * the host calls again after the next reply or write with what was not consumed and
@@ -76,7 +78,8 @@ struct gate {
     struct access_caller caller; /* set by the gate; every request is checked against it */
     struct env_addr peer, local;
     uint8_t last_login[32]; /* kept by auth.c */
-    bool is_tls;
+    enum transport transport; /* It is known before the first input. */
+    const char *certified;    /* The user that the client's certificate names; nullptr: none. */
     size_t shared_bytes; /* unsent output that is not in `out` (host_put_shared()); kept by the host */
     bool is_parked;      /* set by the gate: a command may wait for long, so the host reads on to notice a disconnect */
     bool is_resending; /* set by the gate: that command's write may have been applied, so it is sent in any case */
@@ -87,7 +90,7 @@ struct gate {
     struct probe *probe; /* kept by blocking_probe.c */
 };
 
-struct gate_user {               /* who has shown a password */
+struct gate_user {               /* who has shown a password or a certificate */
     const char *name, *keyspace; /* the one that it is bound to; "": none. Borrowed for the call */
     const char *start;           /* the keyspace that its connections start in; borrowed too */
     uint64_t mark;               /* another one once anything about the user changes */

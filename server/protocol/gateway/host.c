@@ -127,6 +127,14 @@ const struct traffic *host_traffic(const struct host *h)
     return &h->traffic;
 }
 
+void host_plain_clients(const struct host *h, struct plain_clients *out)
+{
+    uint64_t now_ns = env_now_ns(h->w->env);
+    *out = h->plain_clients;
+    for (const struct conn *c = h->conns; c != nullptr; c = c->next)
+        if (c->is_plain && !c->dead) plain_clients_note(out, &c->gate, now_ns);
+}
+
 uint32_t host_connections(const struct host *h)
 {
     return h->count;

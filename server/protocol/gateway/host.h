@@ -36,6 +36,8 @@ void host_prefetch(const struct request *r);
 bool host_answered(struct gate *g); /* one pending request less; false: whoever asked is gone, and the gate's state */
 struct worker *host_worker(struct gate *g);
 void host_recheck_clients(struct host *h); /* closes connections whose keys or users are not what they were */
+struct plain_clients;
+void host_plain_clients(const struct host *h, struct plain_clients *out); /* with those that are connected now */
 uint32_t host_connections(const struct host *h);
 /* For checkers, between events: limit.client_memory knows all that clients hold, and nothing of links to nodes. */
 bool host_is_charged(const struct host *h);

@@ -18,7 +18,7 @@ static size_t held_bytes(const struct conn *c)
 {
     const struct gate *g = &c->gate;
     if (c->dead || c->is_evicted || g->is_node) return 0;
-    size_t encrypted_bytes = g->is_tls && c->writing ? c->part.size : 0; /* the filter's copy */
+    size_t encrypted_bytes = c->socket.filter != NULL && c->writing ? c->part.size : 0; /* the filter's copy */
     size_t bytes = budget_buffer_bytes(&c->in) + budget_buffer_bytes(&c->out) + budget_buffer_bytes(&c->sending) +
                    c->shared.held_bytes + g->ops->held_bytes(g) + encrypted_bytes;
     bool may_be_node = g->ops->serves_nodes && g->is_stranger && bytes <= HANDSHAKE_BYTES;

@@ -67,6 +67,7 @@ static void on_close(struct env_conn *s, enum kv_err err)
         JOURNAL(c->h->w->journal, client, INFO, "client-lost", "peer=%s:%u why=\"%s\"", c->gate.peer.host,
                 c->gate.peer.port,
                 err == KV_TIMEOUT ? "its machine acknowledges nothing (limit.silence)" : kv_err_text(err));
+    if (c->is_plain) plain_clients_note(&c->h->plain_clients, &c->gate, env_now_ns(c->h->w->env));
     c->open = false;
     c->dead = true;
     c->gate.ops->close(&c->gate);
@@ -98,7 +99,15 @@ static uint64_t first_id(const struct worker *w)
 static void on_handshake(struct env_conn *s, enum kv_err err)
 {
     assert(err == KV_OK);
-    container_of(s, struct conn, socket)->awaits_handshake = false;
+    struct conn *c = container_of(s, struct conn, socket);
+    const struct tls_client *client = tls_session_client(s->filter);
+    c->awaits_handshake = false;
+    c->gate.transport = client->transport;
+    c->is_plain = client->transport == TRANSPORT_PLAIN;
+    if (c->is_plain) c->owes_alert = false;
+    if (!c->h->w->config->tls_client_user || client->name[0] == '\0') return;
+    c->gate.certified = client->name;
+    if (c->gate.ops->certify != nullptr) c->gate.ops->certify(&c->gate);
 }
 
 struct conn *host_conn_make(const struct front *front, const struct env_addr *peer)
@@ -134,10 +143,15 @@ struct conn *host_conn_make(const struct front *front, const struct env_addr *pe
 bool host_conn_open(struct conn *c)
 {
     struct tls *tls = c->h->w->o.tls;
-    c->gate.is_tls = tls != NULL && !c->gate.ops->is_encrypted;
-    c->awaits_handshake = c->owes_alert = c->gate.is_tls;
-    if (c->gate.is_tls) c->socket.filter = tls_accept(tls);
-    if ((c->gate.is_tls && c->socket.filter == NULL) || c->gate.ops->open(&c->gate) != KV_OK) {
+    bool has_filter = tls != NULL && !c->gate.ops->is_encrypted;
+    c->owes_alert = has_filter;
+    /* A pool of plain-text clients may leave a new connection idle. */
+    c->awaits_handshake = has_filter && !c->h->w->config->tls_allow_plain;
+    if (has_filter) {
+        c->gate.transport = TRANSPORT_TLS;
+        c->socket.filter = tls_accept(tls);
+    }
+    if ((has_filter && c->socket.filter == NULL) || c->gate.ops->open(&c->gate) != KV_OK) {
         c->dead = true;
         conn_free(c);
         return false;

@@ -1,6 +1,7 @@
 #ifndef SERVER_GATEWAY_HOST_IMPL_H
 #define SERVER_GATEWAY_HOST_IMPL_H
 #include "server/protocol/gateway/host.h"
+#include "server/protocol/gateway/plain_clients.h"
 #include "server/protocol/gateway/traffic.h"
 #include "server/request/request.h"
 
@@ -46,6 +47,7 @@ struct conn {
     struct conn *prev, *next;       /* all connections */
     struct kv_buf in, out, sending; /* never encrypted: TLS is socket.filter */
     bool awaits_handshake;          /* of TLS */
+    bool is_plain;                  /* It uses plain text on a port that offers TLS. */
     bool owes_alert;                /* the one that closes a TLS stream has not been written */
     bool is_sending_last;           /* no output follows `sending` */
     size_t window_bytes;            /* of its requests in flight */
@@ -111,6 +113,7 @@ struct host {
     } rate;
     bool stopping;
     struct traffic traffic;
+    struct plain_clients plain_clients; /* of connections that have closed */
 };
 
 static inline struct conn *conn_of(struct gate *g)

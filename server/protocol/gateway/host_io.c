@@ -97,7 +97,7 @@ static void write_done(struct env_write *write, enum kv_err err);
 static void write_next(struct conn *c)
 {
     assert(!c->writing && (c->sent < c->sending.size || c->owes_alert));
-    size_t rest = c->sending.size - c->sent, step = c->gate.is_tls ? WRITE_TLS_BYTES_MAX : WRITE_BYTES_MAX;
+    size_t rest = c->sending.size - c->sent, step = c->socket.filter != NULL ? WRITE_TLS_BYTES_MAX : WRITE_BYTES_MAX;
     c->part =
         rest == 0 ? kv_slice(NULL, 0) : kv_slice(kv_buf_slice(&c->sending).data + c->sent, rest < step ? rest : step);
     c->write = (struct env_write){

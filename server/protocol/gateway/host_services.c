@@ -63,7 +63,7 @@ static bool user_is_current(void *node, struct kv_slice user, uint64_t mark)
 {
     struct access_login login;
     if (mark == 0) return !access_needs_password(node); /* anonymous */
-    return access_login(node, user, &login) && access_login_accepts(&login, mark);
+    return access_account(node, user, &login) && access_login_accepts(&login, mark);
 }
 
 static uint32_t replicas_connected(void *node)

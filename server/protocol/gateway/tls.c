@@ -13,7 +13,7 @@ enum { RECORD_BYTES = 16 << 10, RECORD_HANDSHAKE = 22 };
 
 struct tls {
     SSL_CTX *context; /* each session holds a reference, so it can be replaced at any time */
-    const char *cert_path, *key_path;
+    const struct config *config;
 };
 
 struct tls_session {
@@ -21,6 +21,8 @@ struct tls_session {
     SSL *ssl;
     const char *refusal; /* for a client that does not speak TLS, in its own protocol; NULL: none, or sent */
     bool has_input, has_failed;
+    bool allows_plain, is_plain, is_established;
+    struct tls_client client;
 };
 
 static const char *last_error(void)
@@ -49,16 +51,37 @@ static void check_file(const char *key, const char *path, char *why, size_t why_
 
 static bool use_files(SSL_CTX *context, const struct tls *t, char *why, size_t why_size)
 {
-    if (SSL_CTX_use_certificate_chain_file(context, t->cert_path) != 1) {
-        (void)snprintf(why, why_size, "tls.cert: %s: not a usable PEM certificate (%s)", t->cert_path, last_error());
+    if (SSL_CTX_use_certificate_chain_file(context, t->config->tls_cert) != 1) {
+        (void)snprintf(why, why_size, "tls.cert: %s: not a usable PEM certificate (%s)", t->config->tls_cert,
+                       last_error());
         return false;
     }
-    if (SSL_CTX_use_PrivateKey_file(context, t->key_path, SSL_FILETYPE_PEM) == 1 &&
+    if (SSL_CTX_use_PrivateKey_file(context, t->config->tls_key, SSL_FILETYPE_PEM) == 1 &&
         SSL_CTX_check_private_key(context) == 1)
         return true;
-    (void)snprintf(why, why_size, "tls.key: %s: not the unencrypted PEM key of tls.cert (%s)", t->key_path,
+    (void)snprintf(why, why_size, "tls.key: %s: not the unencrypted PEM key of tls.cert (%s)", t->config->tls_key,
                    last_error());
     return false;
+}
+
+static bool use_authorities(SSL_CTX *context, const struct config *c, char *why, size_t why_size)
+{
+    static const uint8_t session_id[] = "kvd"; /* OpenSSL resumes no verified session without one. */
+    if (c->tls_client_ca[0] == '\0') return true;
+    STACK_OF(X509_NAME) *names = SSL_load_client_CA_file(c->tls_client_ca);
+    if (names != nullptr) SSL_CTX_set_client_CA_list(context, names);
+    if (names == nullptr || SSL_CTX_load_verify_file(context, c->tls_client_ca) != 1 ||
+        SSL_CTX_set_session_id_context(context, session_id, sizeof session_id) != 1) {
+        (void)snprintf(why, why_size, "tls.client_ca: %s: not usable PEM certificates (%s)", c->tls_client_ca,
+                       last_error());
+        return false;
+    }
+    /* An intermediate authority may be trusted without its root, which would admit that root's other clients. */
+    (void)X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
+    SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN); /* These authorities are no part of the node's own chain. */
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | (c->tls_client_optional ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT),
+                       nullptr);
+    return true;
 }
 
 /* Whether clients would reject a certificate of the chain for its dates. */
@@ -84,14 +107,15 @@ static bool is_out_of_date(SSL_CTX *context, const char *path, char *why, size_t
 
 bool tls_is_out_of_date(const struct tls *t, char *why, size_t why_size)
 {
-    return is_out_of_date(t->context, t->cert_path, why, why_size);
+    return is_out_of_date(t->context, t->config->tls_cert, why, why_size);
 }
 
 enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
 {
     why[0] = '\0';
-    check_file("tls.cert", t->cert_path, why, why_size);
-    check_file("tls.key", t->key_path, why, why_size);
+    check_file("tls.cert", t->config->tls_cert, why, why_size);
+    check_file("tls.key", t->config->tls_key, why, why_size);
+    if (t->config->tls_client_ca[0] != '\0') check_file("tls.client_ca", t->config->tls_client_ca, why, why_size);
     if (why[0] != '\0') return KV_BAD_ARGUMENT;
     SSL_CTX *context = SSL_CTX_new(TLS_server_method());
     if (context == NULL) {
@@ -104,7 +128,8 @@ enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF); /* tickets resume sessions without memory here */
     SSL_CTX_set_default_passwd_cb(context, no_passphrase);
     bool has_valid = t->context != NULL && !tls_is_out_of_date(t, NULL, 0);
-    if (!use_files(context, t, why, why_size) || (has_valid && is_out_of_date(context, t->cert_path, why, why_size))) {
+    if (!use_files(context, t, why, why_size) || !use_authorities(context, t->config, why, why_size) ||
+        (has_valid && is_out_of_date(context, t->config->tls_cert, why, why_size))) {
         SSL_CTX_free(context);
         return KV_BAD_ARGUMENT;
     }
@@ -113,12 +138,11 @@ enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
     return KV_OK;
 }
 
-enum kv_err tls_load(const char *cert_path, const char *key_path, struct tls **out, char *why, size_t why_size)
+enum kv_err tls_load(const struct config *c, struct tls **out, char *why, size_t why_size)
 {
     struct tls *t = calloc(1, sizeof *t);
     if (t == NULL) return KV_NO_MEMORY;
-    t->cert_path = cert_path;
-    t->key_path = key_path;
+    t->config = c;
     enum kv_err err = tls_reload(t, why, why_size);
     if (err == KV_OK) *out = t;
     else free(t);
@@ -155,7 +179,49 @@ static struct tls_session *session_of(struct env_filter *f)
 
 static bool tls_is_established(struct env_filter *f)
 {
-    return SSL_is_init_finished(session_of(f)->ssl) == 1;
+    return session_of(f)->is_established;
+}
+
+const struct tls_client *tls_session_client(struct env_filter *session)
+{
+    return &session_of(session)->client;
+}
+
+static void common_name_copy(const X509 *cert, char name[KV_NAME_BYTES_MAX + 1])
+{
+    const X509_NAME *subject = X509_get_subject_name(cert);
+    int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0) return;
+    uint8_t *text = nullptr;
+    int size = ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+    if (size > 0 && kv_name_is_valid(kv_slice(text, (size_t)size)))
+        (void)snprintf(name, KV_NAME_BYTES_MAX + 1, "%.*s", size, (const char *)text);
+    OPENSSL_free(text);
+}
+
+/* A certificate that does not verify fails the handshake, so one that is there afterwards is trusted. */
+static void note_handshake(struct tls_session *s)
+{
+    if (s->is_established || SSL_is_init_finished(s->ssl) != 1) return;
+    const X509 *cert = SSL_get0_peer_certificate(s->ssl);
+    s->client.transport = cert != nullptr ? TRANSPORT_MUTUAL_TLS : TRANSPORT_TLS;
+    if (cert != nullptr) common_name_copy(cert, s->client.name);
+    s->is_established = true;
+}
+
+static const char *failure_of(const struct tls_session *s)
+{
+    long verdict = SSL_get_verify_result(s->ssl);
+    const char *reason = last_error();
+    return verdict != X509_V_OK ? X509_verify_cert_error_string(verdict) : reason;
+}
+
+static void fall_back_to_plain(struct tls_session *s)
+{
+    SSL_free(s->ssl);
+    s->ssl = nullptr;
+    s->client.transport = TRANSPORT_PLAIN;
+    s->is_plain = s->is_established = true;
 }
 
 static const char *refusal_for(struct kv_slice bytes)
@@ -172,27 +238,36 @@ static enum kv_err tls_open(struct env_filter *f, struct kv_slice bytes, struct 
     struct tls_session *s = session_of(f);
     size_t size;
     if (bytes.size == 0) return KV_OK;
-    if (!s->has_input && bytes.data[0] != RECORD_HANDSHAKE) {
+    bool begins_plain = !s->has_input && bytes.data[0] != RECORD_HANDSHAKE;
+    s->has_input = true;
+    if (begins_plain && s->allows_plain) {
+        fall_back_to_plain(s);
+    } else if (begins_plain) {
         s->refusal = refusal_for(bytes);
         s->has_failed = true;
     }
-    s->has_input = true;
+    if (s->is_plain) {
+        kv_buf_append_slice(plain, bytes);
+        *why = "out of memory";
+        return plain->failed ? KV_MALFORMED : KV_OK;
+    }
     *why = "the client does not speak TLS";
     if (s->has_failed) return KV_MALFORMED;
     ERR_clear_error();
     bool has_memory = BIO_write_ex(SSL_get_rbio(s->ssl), bytes.data, bytes.size, &size) == 1;
     for (uint8_t *room; has_memory && (room = kv_buf_reserve(plain, RECORD_BYTES)) != NULL;) {
-        if (SSL_read_ex(s->ssl, room, RECORD_BYTES, &size) == 1) {
+        int error = SSL_get_error(s->ssl, SSL_read_ex(s->ssl, room, RECORD_BYTES, &size));
+        note_handshake(s);
+        if (error == SSL_ERROR_NONE) {
             kv_buf_commit(plain, size);
             continue;
         }
-        int error = SSL_get_error(s->ssl, 0);
         if (error == SSL_ERROR_WANT_READ) return KV_OK;
         if (error == SSL_ERROR_ZERO_RETURN) return KV_CLOSED;
         break;
     }
     s->has_failed = true;
-    *why = has_memory && !plain->failed ? last_error() : "out of memory";
+    *why = has_memory && !plain->failed ? failure_of(s) : "out of memory";
     return KV_MALFORMED;
 }
 
@@ -207,12 +282,16 @@ static void drain(struct tls_session *s, struct kv_buf *out)
 static size_t tls_pending(struct env_filter *f)
 {
     const struct tls_session *s = session_of(f);
-    return BIO_ctrl_pending(SSL_get_wbio(s->ssl));
+    return s->is_plain ? 0 : BIO_ctrl_pending(SSL_get_wbio(s->ssl));
 }
 
 static void tls_seal(struct env_filter *f, struct kv_slice plain, bool is_last, struct kv_buf *out)
 {
     struct tls_session *s = session_of(f);
+    if (s->is_plain) {
+        kv_buf_append_slice(out, plain);
+        return;
+    }
     if (s->refusal != NULL) kv_buf_append_text(out, s->refusal);
     s->refusal = NULL;
     ERR_clear_error();
@@ -244,6 +323,7 @@ struct env_filter *tls_accept(struct tls *t)
     SSL_set_bio(ssl, in, out);
     SSL_set_accept_state(ssl);
     s->ssl = ssl;
+    s->allows_plain = t->config->tls_allow_plain;
     s->filter.ops = &session_ops;
     return &s->filter;
 }

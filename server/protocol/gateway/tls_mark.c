@@ -24,6 +24,6 @@ bool tls_mark_check(const struct config *c, struct disk *d, char *why, size_t wh
 
 enum kv_err tls_mark_write(const struct config *c, struct disk *d)
 {
-    if (c->tls_cert[0] == '\0' || is_marked(d)) return KV_OK;
+    if (c->tls_cert[0] == '\0' || c->tls_allow_plain || is_marked(d)) return KV_OK;
     return disk_replace(d, file_name, file_new, kv_str("Delete this file to start without TLS.\n"));
 }

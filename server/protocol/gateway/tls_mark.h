@@ -8,5 +8,5 @@
 
 /* False, with `why`: the node has served TLS, and tls.cert is not set. */
 bool tls_mark_check(const struct config *c, struct disk *d, char *why, size_t why_size);
-enum kv_err tls_mark_write(const struct config *c, struct disk *d); /* if tls.cert is set */
+enum kv_err tls_mark_write(const struct config *c, struct disk *d); /* if the node serves only TLS */
 #endif

@@ -113,7 +113,7 @@ static void partitions_json(struct worker *w, struct access_caller *caller, stru
 static void user_json(const struct worker *w, struct access_caller *caller, struct kv_json *j)
 {
     struct access_login login;
-    bool has_login = caller->kind == CALLER_PASSWORD && access_login(w, kv_str(caller->name), &login);
+    bool has_login = caller->kind == CALLER_PASSWORD && access_account(w, kv_str(caller->name), &login);
     kv_json_object(j, "user");
     if (has_login) kv_json_str(j, "name", caller->name);
     kv_json_str(j, "start", has_login ? login.start : "default");

@@ -307,7 +307,7 @@ static bool target_admit(struct connection *c, struct http_target *out)
         return http_refuse(x, 400, KV_MALFORMED, "the Host header must be HOST or HOST:PORT");
     const char *fault = http_target_parse(kv_buf_slice(&c->target), out);
     if (fault != NULL) return http_refuse(x, 400, KV_MALFORMED, "%s", fault);
-    if (http_equals_nocase(out->scheme, "https") && !c->base.gate->is_tls) /* RFC 9110, 7.4 */
+    if (http_equals_nocase(out->scheme, "https") && c->base.gate->transport == TRANSPORT_PLAIN) /* RFC 9110, 7.4 */
         return http_refuse(x, 421, KV_BAD_ARGUMENT, "the URL says https, but the connection has no TLS");
     if (out->authority.size > 0) http_field_set(x, HTTP_HOST, out->authority);
     return true;

@@ -107,10 +107,13 @@ void http_guard_authenticate(struct http_exchange *x, gate_authenticated *done)
     struct gate *g = x->connection->gate;
     struct kv_slice encoded = http_field(x, HTTP_AUTHORIZATION), scheme = http_split(&encoded, ' ');
     struct kv_buf credentials = {0};
+    struct gate_user certified;
     const struct worker *w = x->connection->w;
     bool is_anonymous = !http_has(x, HTTP_AUTHORIZATION) || !access_may_have_passwords(w);
     if (x->route->is_public || (is_anonymous && !access_needs_password(w) && http_is_loopback(g->local.host))) {
         done(g, KV_OK, NULL);
+    } else if (!http_has(x, HTTP_AUTHORIZATION) && auth_certified_user(g, &certified)) {
+        done(g, KV_OK, &certified);
     } else if (!http_equals_nocase(scheme, "Basic") || !kv_base64_decode(&credentials, http_trim(encoded))) {
         done(g, KV_AUTH, NULL);
     } else {

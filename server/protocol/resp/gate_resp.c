@@ -449,7 +449,7 @@ static void resp_seal(struct gate *g)
         .ordered = true, .outlasts_elections = true, .state_bytes = sizeof(struct resp_conn), .open = (opens),         \
         .refusal = "-ERR max number of clients reached\r\n", .feed = resp_feed, .reply = resp_reply,                   \
         .close = resp_close, .is_welcome = gate_resp_is_welcome, .input_ended = resp_input_ended,                      \
-        .held_bytes = resp_held_bytes, .trim = resp_trim, .seal = resp_seal,                                           \
+        .held_bytes = resp_held_bytes, .trim = resp_trim, .seal = resp_seal, .certify = resp_user_leave,               \
         .read_undeclared = resp_tracking_read_undeclared, __VA_ARGS__                                                  \
     }
 const struct gate_ops gate_resp = RESP_OPS(resp_open, .name = "resp", .send_away = resp_send_away);

@@ -1,6 +1,7 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "server/core/users.h"
+#include "server/protocol/gateway/auth.h"
 #include "server/protocol/resp/gate_resp.h"
 #include "server/protocol/resp/gate_resp_database.h"
 #include "server/protocol/resp/gate_resp_listener.h"
@@ -68,6 +69,10 @@ void resp_user_leave(struct gate *g)
     c->user_mark = 0;
     c->is_authenticated = !g->services->auth_required(g->services->node);
     g->caller = c->is_authenticated ? access_anonymous() : (struct access_caller){.kind = CALLER_NOBODY};
+    struct gate_user certified;
+    struct kv_buf refusal = {}; /* The client has sent no command that this could answer. */
+    if (auth_certified_user(g, &certified)) (void)resp_user_enter(g, &certified, &refusal);
+    kv_buf_free(&refusal);
 }
 
 bool resp_has_passwords(struct gate *g)

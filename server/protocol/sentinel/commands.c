@@ -21,19 +21,22 @@ static struct sentinel *sentinel_of(struct gate *g)
 
 static const struct nodes_entry *master_of(struct gate *g)
 {
-    return master_address(host_worker(g), &sentinel_of(g)->master);
+    return master_address(host_worker(g), &sentinel_of(g)->master, g->transport);
 }
 
-static bool is_other_sentinel(const struct worker *w, const struct nodes_entry *n)
+static bool is_other_sentinel(struct gate *g, const struct nodes_entry *n)
 {
-    return n->id != w->node_id && n->state != KV_NODE_REMOVED && sentinel_address(w, n).sentinel != 0;
+    const struct worker *w = host_worker(g);
+    return n->id != w->node_id && n->state != KV_NODE_REMOVED && sentinel_address(w, n).sentinel != 0 &&
+           transport_is_accepted(w, n->id, g->transport);
 }
 
-static uint32_t other_sentinels(const struct worker *w)
+static uint32_t other_sentinels(struct gate *g)
 {
+    const struct worker *w = host_worker(g);
     const struct nodes_entry *n;
     uint32_t count = 0;
-    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) count += is_other_sentinel(w, n);
+    for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) count += is_other_sentinel(g, n);
     return count;
 }
 
@@ -65,10 +68,10 @@ static void put_instance(struct gate *g, const struct nodes_entry *n, struct kv_
     put_field(out, "flags", kv_str(flags));
 }
 
-static uint32_t replica_count(const struct worker *w, const struct nodes_entry *master)
+static uint32_t replica_count(struct gate *g, const struct nodes_entry *master)
 {
     struct sentinel_replicas replicas;
-    sentinel_replicas(w, master->id, &replicas);
+    sentinel_replicas(host_worker(g), master->id, g->transport, &replicas);
     return replicas.count;
 }
 
@@ -80,9 +83,9 @@ static void put_master(struct gate *g, const struct nodes_entry *master, struct 
     put_field(out, "role-reported", kv_str("master"));
     put_number(out, "down-after-milliseconds", w->config->raft_election / KV_MS(1));
     put_number(out, "config-epoch", w->sentinel->master.epoch);
-    put_number(out, "num-slaves", replica_count(w, master));
-    put_number(out, "num-other-sentinels", other_sentinels(w));
-    put_number(out, "quorum", (other_sentinels(w) + 1) / 2 + 1);
+    put_number(out, "num-slaves", replica_count(g, master));
+    put_number(out, "num-other-sentinels", other_sentinels(g));
+    put_number(out, "quorum", (other_sentinels(g) + 1) / 2 + 1);
 }
 
 static void run_address(struct gate *g, struct kv_slice, struct kv_buf *out)
@@ -128,7 +131,7 @@ static void run_replicas(struct gate *g, struct kv_slice, struct kv_buf *out)
 {
     const struct nodes_entry *master = master_of(g);
     struct sentinel_replicas replicas;
-    sentinel_replicas(host_worker(g), master->id, &replicas);
+    sentinel_replicas(host_worker(g), master->id, g->transport, &replicas);
     resp_put_array(out, replicas.count);
     for (uint32_t i = 0; i < replicas.count; i++) put_replica(g, replicas.at[i], master, out);
 }
@@ -149,9 +152,9 @@ static void run_sentinels(struct gate *g, struct kv_slice name, struct kv_buf *o
     const struct worker *w = host_worker(g);
     const struct nodes_entry *n;
     (void)name;
-    resp_put_array(out, other_sentinels(w));
+    resp_put_array(out, other_sentinels(g));
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        if (!is_other_sentinel(w, n)) continue;
+        if (!is_other_sentinel(g, n)) continue;
         const char *flags = peer_connected(w->peers, n->id) ? "sentinel" : "s_down,sentinel,disconnected";
         resp_put_map(out, INSTANCE_FIELDS);
         put_instance(g, n, kv_slice(NULL, 0), sentinel_address(w, n).sentinel, flags, out);
@@ -269,7 +272,7 @@ static enum resp_ran run_info(struct gate *g, const struct kv_slice *a, uint32_t
         for (uint32_t i = 0; i < names.count; i++)
             kv_buf_printf(&text, "master%u:name=%.*s,status=ok,address=%s:%u,slaves=%u,sentinels=%u\r\n", i,
                           (int)names.at[i].size, (const char *)names.at[i].data, sentinel_host(g, master),
-                          sentinel_address(w, master).resp, replica_count(w, master), other_sentinels(w) + 1);
+                          sentinel_address(w, master).resp, replica_count(g, master), other_sentinels(g) + 1);
     }
     kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);
     kv_buf_append_slice(out, kv_buf_slice(&text));

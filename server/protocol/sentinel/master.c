@@ -37,18 +37,25 @@ static uint32_t partitions_led(const struct worker *w, uint32_t node)
 }
 
 /* Of equals the lowest id; 0: none can serve. */
-static uint32_t best_node_except(const struct worker *w, uint32_t excluded)
+static uint32_t best_node_among(const struct worker *w, uint32_t excluded, uint32_t transports)
 {
     const struct nodes_entry *n;
     uint32_t best = 0, best_led = 0;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         if (n->id == excluded || !master_can_serve(w, n->id)) continue;
+        uint32_t accepted = transport_set_at(w, n->id);
+        if (accepted != 0 && (accepted & transports) == 0) continue;
         uint32_t led = partitions_led(w, n->id);
         if (best != 0 && led <= best_led) continue;
         best = n->id;
         best_led = led;
     }
     return best;
+}
+
+static uint32_t best_node_except(const struct worker *w, uint32_t excluded)
+{
+    return best_node_among(w, excluded, UINT32_MAX);
 }
 
 static uint32_t best_node(const struct worker *w)
@@ -124,9 +131,23 @@ bool master_fail_over(struct worker *w, struct sentinel_master *m)
     return true;
 }
 
-const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m)
+static bool serves_transport(const struct worker *w, uint32_t node, enum transport transport)
+{
+    return master_can_serve(w, node) && transport_is_accepted(w, node, transport);
+}
+
+uint32_t master_announced(const struct worker *w, const struct sentinel_master *m, enum transport transport,
+                          uint32_t before)
+{
+    if (!master_can_serve(w, m->node)) return before;
+    return serves_transport(w, m->node, transport) ? m->node : best_node_among(w, 0, 1U << transport);
+}
+
+const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m,
+                                         enum transport transport)
 {
     if (!reach_is_main_side(w) || !archive_is_master(w)) return NULL;
-    const struct nodes_entry *n = nodes_find(w, master_can_serve(w, m->node) ? m->node : best_node(w));
+    uint32_t node = serves_transport(w, m->node, transport) ? m->node : best_node_among(w, 0, 1U << transport);
+    const struct nodes_entry *n = nodes_find(w, node);
     return n == NULL ? NULL : peers_locate(w->peers, n);
 }

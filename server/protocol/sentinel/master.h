@@ -1,5 +1,6 @@
 #ifndef SERVER_GATEWAY_SENTINEL_MASTER_H
 #define SERVER_GATEWAY_SENTINEL_MASTER_H
+#include "server/cluster/transport.h"
 #include "server/core/members.h"
 
 /* Which node the Sentinel port names as the master. Every node takes writes, so the choice only gives clients a common,
@@ -28,6 +29,11 @@ bool master_is_reachable(const struct worker *w); /* false: only clients on this
 bool master_fail_over(struct worker *w, struct sentinel_master *m);
 void master_tick(struct worker *w, struct sentinel_master *m, bool has_subscribers, uint64_t now_ns);
 /* Whom to send a client to. Between a failure and the next epoch, that is the best node. NULL: it is not known,
- * or the cluster is a standby or in a drill. */
-const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m);
+ * or the cluster is a standby or in a drill.
+ * If the master refuses the client's transport, it is the best node that accepts it. */
+const struct nodes_entry *master_address(const struct worker *w, const struct sentinel_master *m,
+                                         enum transport transport);
+/* The master as subscribers with that transport are told it. Unlike master_address(), it waits for the next epoch. */
+uint32_t master_announced(const struct worker *w, const struct sentinel_master *m, enum transport transport,
+                          uint32_t before);
 #endif

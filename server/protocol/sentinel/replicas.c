@@ -15,19 +15,27 @@ bool sentinel_is_replica(const struct worker *w, bool is_replica_port)
     return is_replica_port || (w != nullptr && archive_is_standby(w));
 }
 
-void sentinel_replicas(const struct worker *w, uint32_t master, struct sentinel_replicas *out)
+void sentinel_replicas(const struct worker *w, uint32_t master, enum transport transport,
+                       struct sentinel_replicas *out)
 {
     const struct nodes_entry *n;
     out->count = 0;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != nullptr; i++)
-        if (n->id != master && master_can_serve(w, n->id) && sentinel_address(w, n).replica != 0)
+        if (n->id != master && master_can_serve(w, n->id) && transport_is_accepted(w, n->id, transport) &&
+            sentinel_address(w, n).replica != 0)
             out->at[out->count++] = n;
+}
+
+/* ROLE and INFO describe the node, so they go by the least that it asks of a client. */
+static enum transport own_transport(const struct worker *w)
+{
+    return (enum transport)__builtin_ctz(transport_set_of(w->config));
 }
 
 /* What a replica port follows: Sentinel's master, or else the Redis port of its own node. */
 static struct client_address followed(const struct worker *w, bool *is_up)
 {
-    const struct nodes_entry *master = master_address(w, &w->sentinel->master);
+    const struct nodes_entry *master = master_address(w, &w->sentinel->master, own_transport(w));
     *is_up = master != nullptr;
     if (master == nullptr) master = nodes_find(w, w->node_id);
     return master != nullptr ? client_address_of(w, master) : client_address_configured(w->config);
@@ -47,7 +55,7 @@ void sentinel_put_role(const struct worker *w, bool is_replica, struct kv_buf *o
         return;
     }
     struct sentinel_replicas replicas = {};
-    if (w != nullptr) sentinel_replicas(w, w->node_id, &replicas);
+    if (w != nullptr) sentinel_replicas(w, w->node_id, own_transport(w), &replicas);
     resp_put_array(out, 3);
     resp_put_bulk(out, kv_str("master"));
     resp_put_integer(out, 0);
@@ -74,7 +82,7 @@ void sentinel_put_replication(const struct worker *w, bool is_replica, struct kv
                       kv_host_name(master.host), master.resp, is_up ? "up" : "down", archive_is_standby(w));
     } else {
         kv_buf_append_text(out, "role:master\r\n");
-        sentinel_replicas(w, w->node_id, &replicas);
+        sentinel_replicas(w, w->node_id, own_transport(w), &replicas);
     }
     kv_buf_printf(out, "connected_slaves:%" PRIu32 "\r\n", replicas.count);
     for (uint32_t i = 0; i < replicas.count; i++) {

@@ -107,6 +107,7 @@ void sentinel_fill_beat(const struct worker *w, struct peer_beat *beat)
     struct client_address own = without_closed_ports(s, client_address_configured(w->config));
     beat->clients = (struct peer_clients){"", own.resp, own.cluster, own.sentinel, own.replica};
     if (own.host[0] != '\0') (void)kv_host_set(beat->clients.host, kv_str(own.host));
+    beat->transports = transport_set_of(w->config);
     beat->serves_redis = master_can_serve(w, w->node_id);
     beat->has_sentinel_subscribers = s->subscriber_count > 0;
     beat->master_epoch = s->master.epoch;
@@ -138,6 +139,7 @@ struct event {
     const struct nodes_entry *node, *master; /* EVENT_SWITCH: the old master, and the new one */
     bool is_of_replica;                      /* This describes the node's replica port, and not its Sentinel port. */
     const struct name_list *names;
+    enum transport transport; /* Only subscribers that use this one are told. */
 };
 
 static void put_address(struct gate *g, const struct nodes_entry *n, struct kv_buf *out)
@@ -170,6 +172,7 @@ static bool tell(void *context, struct gate *g)
         [EVENT_SWITCH] = "+switch-master", [EVENT_DOWN] = "+sdown", [EVENT_UP] = "-sdown"};
     const struct event *e = context;
     struct kv_buf payload = {0};
+    if (g->transport != e->transport) return true;
     for (uint32_t i = 0; i < e->names->count && resp_conn(g)->sentinel_topics != NULL; i++) {
         kv_buf_clear(&payload);
         put_event(g, e, e->names->at[i], &payload);
@@ -198,7 +201,7 @@ static bool was_serving(const struct sentinel *s, uint32_t node)
 }
 
 /* A client may use any node that was once named, and some look for the master again only on +sdown. */
-static void publish_failures(struct worker *w, const struct nodes_entry *master)
+static void publish_failures(struct worker *w)
 {
     struct sentinel *s = w->sentinel;
     uint32_t serving[KV_NODES_MAX], count = 0;
@@ -206,8 +209,12 @@ static void publish_failures(struct worker *w, const struct nodes_entry *master)
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         bool serves = master_can_serve(w, n->id);
         if (serves) serving[count++] = n->id;
-        if (serves != was_serving(s, n->id))
-            publish(w, (struct event){.kind = serves ? EVENT_UP : EVENT_DOWN, .node = n, .master = master});
+        if (serves == was_serving(s, n->id)) continue;
+        for (enum transport t = 0; t < TRANSPORT_COUNT; t++) {
+            const struct nodes_entry *master = nodes_find(w, s->announced[t]);
+            struct event e = {.kind = serves ? EVENT_UP : EVENT_DOWN, .node = n, .master = master, .transport = t};
+            if (!serves || transport_is_accepted(w, n->id, t)) publish(w, e);
+        }
     }
     memcpy(s->serving, serving, count * sizeof *serving);
     s->serving_count = count;
@@ -240,12 +247,24 @@ static bool awaits_stop(struct worker *w, uint64_t now_ns)
     return w->stopping || (is_stopping && now_ns - s->stopping_ns < KV_MS(STOP_MS_MAX));
 }
 
-static bool close_client(void *, struct gate *g)
+static bool close_client(void *transport, struct gate *g)
 {
-    if (g->ops != &gate_resp) return true;
+    if (g->ops != &gate_resp || g->transport != *(enum transport *)transport) return true;
     g->closing = true;
     host_touch(g);
     return true;
+}
+
+static void announce_master(struct worker *w, enum transport transport)
+{
+    struct sentinel *s = w->sentinel;
+    uint32_t old = s->announced[transport], next = master_announced(w, &s->master, transport, old);
+    if (next == old || next == 0) return;
+    s->announced[transport] = next;
+    if (reach_is_main_side(w) && archive_is_master(w))
+        publish(w, (struct event){EVENT_SWITCH, nodes_find(w, old), nodes_find(w, next), .transport = transport});
+    /* As in Redis, the old master ends its connections. Many libraries ask for the master only when they connect. */
+    if (s->master.was_chosen && old == w->node_id) host_each(w->host, gate_resp.name, close_client, &transport);
 }
 
 void sentinel_tick(struct worker *w, uint64_t now_ns)
@@ -262,17 +281,15 @@ void sentinel_tick(struct worker *w, uint64_t now_ns)
     names_tick(w, now_ns);
     address_check_tick(w, &s->address_check, now_ns);
     if (awaits_stop(w, now_ns)) return;
-    const struct nodes_entry *announced = nodes_find(w, s->announced), *master = nodes_find(w, s->master.node);
     bool is_master = archive_is_master(w);
-    if (!reach_is_main_side(w) || !is_master) { /* they would hear nothing here, and the news later would be old */
-        if (s->subscriber_count > 0) host_each(w->host, gate_sentinel.name, drop_subscriber, NULL);
-    } else {
-        publish_failures(w, announced);
-        if (master != announced) publish(w, (struct event){.kind = EVENT_SWITCH, .node = announced, .master = master});
+    if (reach_is_main_side(w) && is_master) publish_failures(w);
+    else if (s->subscriber_count > 0) /* they would hear nothing here, and the news later would be old */
+        host_each(w->host, gate_sentinel.name, drop_subscriber, NULL);
+    uint32_t accepted = transport_set_of(w->config);
+    for (enum transport t = 0; t < TRANSPORT_COUNT; t++) {
+        if (s->was_master && !is_master && s->announced[t] == w->node_id)
+            host_each(w->host, gate_resp.name, close_client, &t);
+        if ((accepted >> t & 1) != 0) announce_master(w, t);
     }
-    /* As in Redis, the old master ends its connections. Many libraries ask for the master only when they connect. */
-    bool is_replaced = (s->master.was_chosen && master != announced) || (s->was_master && !is_master);
-    if (is_replaced && s->announced == w->node_id) host_each(w->host, gate_resp.name, close_client, nullptr);
     s->was_master = is_master;
-    s->announced = s->master.node;
 }

@@ -12,7 +12,7 @@ struct sentinel { /* worker.sentinel */
     bool was_master;         /* At the last tick, the cluster was a primary. */
     uint64_t asked_ns;       /* of the latest command; 0: there was none */
     uint32_t subscriber_count;
-    uint32_t announced;                            /* the master, as subscribers know it */
+    uint32_t announced[TRANSPORT_COUNT];           /* the master, as subscribers know it */
     uint32_t serving[KV_NODES_MAX], serving_count; /* likewise the nodes that can serve */
     uint64_t stopping_ns;                          /* since when one of those is stopping; 0: none is */
     struct address_check address_check;
@@ -32,8 +32,9 @@ struct sentinel_replicas {
     uint32_t count;
     const struct nodes_entry *at[KV_NODES_MAX];
 };
-/* The nodes other than `master` that can serve and have a replica port. */
-void sentinel_replicas(const struct worker *w, uint32_t master, struct sentinel_replicas *out);
+/* The nodes other than `master` that can serve that transport, and have a replica port. */
+void sentinel_replicas(const struct worker *w, uint32_t master, enum transport transport,
+                       struct sentinel_replicas *out);
 
 /* events.c */
 void sentinel_subscribe(struct gate *g, bool is_pattern, const struct kv_slice *names, uint32_t count,

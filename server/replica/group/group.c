@@ -249,6 +249,7 @@ void group_step(struct group *g, const struct raft_msg *received, const struct l
         /* On a full disk the memtables may shrink only after a deletion, and that has to be committed first. */
         bool awaits_checkpoint = store_is_overrun(g->w->store) && !store_is_full(g->w->store);
         if (g->w->poisoned || log_is_short(l) || awaits_checkpoint) return; /* the leader asks again */
+        if (!rollback_allows_append(g, m, entries)) return;
         struct group_staged *in = staged_make(g->w);
         bool ok = true;
         for (uint32_t i = 0; i < m->entry_count && ok; i++) {

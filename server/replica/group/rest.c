@@ -3,6 +3,7 @@
 #include "client/base/prefetch.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
+#include "server/replica/group/rollback.h"
 #include "server/replica/group/stall.h"
 
 /*
@@ -123,11 +124,15 @@ static void fetch(const struct group *g)
 
 void rest_tick(struct worker *w, uint64_t now_ns)
 {
+    constexpr uint64_t COMMIT_STORE_MS = 500;
     const struct group_line *l = &w->active;
+    bool stores_commits = now_ns >= w->replicas->commit_store_ns;
+    if (stores_commits) w->replicas->commit_store_ns = now_ns + KV_MS(COMMIT_STORE_MS);
     for (uint32_t i = l->count; i-- > 0;) { /* downwards: in place of who leaves comes one that was looked at */
         if (i >= l->count) continue;
         struct group *g = l->at[i];
         if (i >= AHEAD) fetch(l->at[i - AHEAD]);
+        if (stores_commits) rollback_store_commit(g);
         group_tick(g, now_ns);
         if (g->is_dirty || !raft_is_quiet(g->raft) || !is_idle(g)) continue;
         rest_forget(g);

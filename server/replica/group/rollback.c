@@ -1,6 +1,7 @@
 #include "server/replica/group/rollback.h"
 
 #include "server/cluster/net/peer_codec.h"
+#include "server/replica/group/diverged.h"
 
 #define REBUILT "it is rebuilt from the other nodes"
 
@@ -19,6 +20,62 @@ static void ask_for_successor(struct group *g, raft_id leader)
     peer_send_lost(g->w->peers, group_node_of(g, leader), &(struct peer_lost){.group = g->id, .replica = g->replica});
 }
 
+/* ---- entries that may be committed ---- */
+
+/* The commit index on the disk lags behind the log. So after a restart, Raft may take committed entries for ones that
+ * were never committed. Two things narrow that gap: the index is stored soon, and the other nodes' marks are asked. */
+
+void rollback_store_commit(struct group *g)
+{
+    if (g->dead || g->rowless || g->installing || g->appends_open > 0 || g->w->poisoned) return;
+    if (g->applied <= g->commit_synced || g->applied <= g->checkpointed) return;
+    for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
+        uint32_t node = g->descriptor.replicas[i].node;
+        if (node == g->w->node_id || peer_is_heard(g->w->peers, node)) continue;
+        raft_store_commit(g->raft);
+        group_touch(g);
+        return;
+    }
+}
+
+static bool truncates_old_entry(const struct group *g, const struct raft_msg *m, const struct log_entry *entries)
+{
+    if (m->term < raft_term_now(g->raft)) return false;
+    for (uint64_t i = 0, index = m->index + 1; i < m->entry_count && index <= g->replay_to; i++, index++) {
+        uint64_t term = log_term(store_log(g->w->store), g->id, index);
+        if (term != 0 && term != entries[i].term) return index > g->apply_to;
+    }
+    return false;
+}
+
+enum copy_verdict { COPY_CURRENT, COPY_UNKNOWN, COPY_OLDER };
+
+/* A node learns that it is an older copy when it dials this one. It then sends no mark until its epoch is raised. */
+static enum copy_verdict verdict_on(const struct worker *w, uint32_t node)
+{
+    constexpr uint64_t WAIT_S = 2;
+    const struct history *h = peers_history(w->peers);
+    const struct peer_beat *beat = peer_latest_beat(w->peers, node);
+    if (history_saw_rollback(h, node)) return COPY_OLDER;
+    if (history_mark_of(h, node).run == 0 || (beat != nullptr && beat->mark.run != 0)) return COPY_CURRENT;
+    if (env_now_ns(w->env) - w->started_ns >= KV_SECONDS(WAIT_S)) return COPY_CURRENT;
+    return peer_connected(w->peers, node) || !peers_are_tried(w->peers) ? COPY_UNKNOWN : COPY_CURRENT;
+}
+
+bool rollback_allows_append(struct group *g, const struct raft_msg *m, const struct log_entry *entries)
+{
+    if (m->index >= g->replay_to || !truncates_old_entry(g, m, entries) || diverged_was_saved(g)) return true;
+    enum copy_verdict worst = COPY_CURRENT;
+    for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
+        uint32_t node = g->descriptor.replicas[i].node;
+        enum copy_verdict verdict = node == g->w->node_id ? COPY_CURRENT : verdict_on(g->w, node);
+        if (verdict > worst) worst = verdict;
+    }
+    return worst == COPY_CURRENT || (worst == COPY_OLDER && diverged_save(g));
+}
+
+/* ---- entries that are committed ---- */
+
 void rollback_check(struct group *g, const struct raft_msg *m)
 {
     switch (raft_log_fault_take(g->raft)) {
@@ -28,10 +85,14 @@ void rollback_check(struct group *g, const struct raft_msg *m)
         group_corrupt(g, "its log went backwards", g->applied);
         return;
     case RAFT_LOG_DIVERGED:
-        rollback_report(g, "the leader lacks entries committed here: some node was restored from an older copy",
-                        REBUILT);
-        ask_for_successor(g, m->from);
+        JOURNAL(g->w->journal, raft, ERROR, "replica-diverged",
+                "group=%u replica=%u applied=%llu why=\"%s\" action=\"%s\"", g->id, g->replica,
+                (unsigned long long)g->applied,
+                "the leader lacks entries committed here: another node was restored from an older copy",
+                "it is set aside, and then rebuilt from the other nodes");
+        [[fallthrough]];
+    case RAFT_LOG_STILL_DIVERGED:
+        if (diverged_save(g)) ask_for_successor(g, m->from);
         return;
-    case RAFT_LOG_STILL_DIVERGED: ask_for_successor(g, m->from); return;
     }
 }

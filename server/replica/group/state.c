@@ -1,5 +1,6 @@
 #include <stdlib.h>
 
+#include "server/replica/group/diverged.h"
 #include "server/replica/group/group.h"
 #include "storage/store/store_iterator.h"
 
@@ -79,6 +80,7 @@ bool replicas_init(struct worker *w)
 void replicas_free(struct worker *w)
 {
     if (w->replicas == NULL) return;
+    diverged_free(w);
     exec_free(&w->replicas->exec);
     kv_buf_free(&w->replicas->ranking.wanted.key);
     kv_buf_free(&w->replicas->exec_reply);

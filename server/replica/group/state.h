@@ -37,7 +37,10 @@ struct group_state {
     uint64_t told_ns;       /* when all nodes were last told of all partitions led here */
     bool is_telling;        /* some leader here has a descriptor to announce */
     struct stall_watch stall;
-    uint32_t rolled_back; /* replicas found to have lost or contradicted committed entries (rollback.h) */
+    struct diverged *diverged; /* diverged.h */
+    uint32_t diverged_saved;
+    uint64_t commit_store_ns; /* When rollback_store_commit() is called next. */
+    uint32_t rolled_back; /* replicas found to have lost committed entries (rollback.h) */
     uint32_t behind;      /* voters here that know that they are behind (catch_up.h) */
     uint64_t leaders_look_ns, leaders_excused_ns; /* admin/health.c: the next look; until when one may be missing */
 };

@@ -4,7 +4,9 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/owners.h"
+#include "server/replica/group/diverged.h"
 #include "server/replica/group/group.h"
+#include "server/replica/group/rollback.h"
 #include "server/replica/snapshot/state.h"
 #include "server/replica/snapshot/transfer.h"
 
@@ -239,6 +241,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     }
     if (other == UINT32_MAX) other = find_needed_victim(in, range);
     if (other == UINT32_MAX && in->w->hooks->heirs_need(in->w, &in->descriptor)) other = in->group;
+    if (other == UINT32_MAX && diverged_protects(in->w, range)) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
     JOURNAL(in->w->journal, raft, INFO, "snapshot-waits", "group=%u replica=%u for=%u", in->group, in->to, other);
     return KV_BUSY;
@@ -380,6 +383,8 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
                                 .index_term = s->index_term};
         raft_step(g->raft, &beat, env_now_ns(w->env));
         group_touch(g);
+        if (!group_leads(g)) rollback_check(g, &beat);
+        if (g->dead) return;
     }
     if (in != NULL && in->id != s->id) {
         inbound_remove(in); /* a newer transfer replaces it */

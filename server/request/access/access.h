@@ -14,7 +14,8 @@
  *   needs.c    the right that each operation needs          publish.c  the node's own files, for the others
  *   admit.c    the check                                    limits.c   rate limits
  *   audit.c    the audit log                                sagas.c    rights in the steps of a saga
- *   view.c     what a user sees of other keyspaces          owners.c   whose idempotency key a request has */
+ *   view.c     what a user sees of other keyspaces          owners.c   whose idempotency key a request has
+ *   trust.c    how long a cut-off node trusts its copy      revocation.c  which nodes have heard that rights ended */
 struct access_state;
 struct kv_reply;
 struct request;
@@ -28,7 +29,7 @@ enum caller_kind {
     CALLER_NOBODY,    /* not authenticated: everything is refused */
     CALLER_NODE,      /* a node, or one that asks to join: its gate decides what it may ask */
     CALLER_ANONYMOUS, /* a Redis or HTTP client, while no password is required */
-    CALLER_PASSWORD,
+    CALLER_PASSWORD,  /* or a client certificate */
     CALLER_KEY,
     CALLER_SAGA /* the user who started a saga, when one of its steps is due */
 };
@@ -72,10 +73,12 @@ struct access_login { /* valid until the next turn */
         uint64_t mark;                 /* changes with the password or the binding; never 0 */
     } passwords[ACCESS_PASSWORDS_MAX]; /* the newest first */
     uint32_t password_count;
+    uint64_t certificate_mark; /* The mark of a login by client certificate. */
     bool is_of_file, is_of_own_file;
     bool has_own_zero; /* The user's database 0 is `start`, and not `default`. */
 };
 bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out); /* false: no password */
+bool access_account(const struct worker *w, struct kv_slice name, struct access_login *out); /* false: no such user */
 bool access_login_accepts(const struct access_login *login, uint64_t mark);
 /* False: this node is empty or cut off, so the cluster may have users and passwords that it has not heard of. */
 bool access_is_informed(const struct worker *w);
@@ -129,6 +132,13 @@ struct access_quota {
 /* The tightest rate limit of the caller in that keyspace. False: none applies. */
 bool access_quota(const struct worker *w, struct access_caller *caller, uint32_t keyspace, struct access_quota *out);
 
+/* ---- rights that have ended ---- */
+
+/* Whether this node has been cut off for access.trust_time. Users of the cluster may then use only AP keyspaces. */
+bool access_is_distrusted(const struct worker *w);
+/* Returns for how long that node has not confirmed a change that ended some right, or 0. */
+uint64_t access_unconfirmed_ns(const struct worker *w, uint32_t node);
+
 /* ---- life ---- */
 
 enum kv_err access_create(struct worker *w, char *why, size_t why_size); /* reads the file `access`; blocking */
@@ -136,6 +146,7 @@ void access_destroy(struct access_state *a);
 void access_tick(struct worker *w, uint64_t now_ns);
 uint64_t access_serial(const struct worker *w); /* changes whenever a caller's rights may have */
 uint64_t access_version(const struct worker *w);                      /* of this node's copy of the table */
+uint64_t access_saved_version(const struct worker *w);                /* of the copy on its disk */
 const struct access_table *access_table_of(const struct worker *w);   /* that copy; valid until the next turn */
 const char *access_setting(const struct worker *w, const char *name); /* "": not set. Valid until the next turn */
 void access_files_changed(struct worker *w);    /* client.keys or resp.users was read again */

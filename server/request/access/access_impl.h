@@ -27,6 +27,22 @@ struct access_state {
     enum kv_err save_err;
     bool is_saving;
 
+    /* trust.c */
+    struct trust {
+        uint64_t until_ns; /* The copy is trusted until then, unless the node reaches a majority before. */
+        uint64_t look_ns, doubt_ns, save_ns;
+        bool has_expired, is_saving;
+        uint64_t saving_ms;
+        struct disk_request save;
+    } trust;
+
+    /* revocation.c */
+    struct unconfirmed {
+        uint32_t node;
+        uint64_t version, since_ns; /* The table that the node must have; when the first right ended. */
+    } unconfirmed[KV_NODES_MAX];
+    uint32_t unconfirmed_count;
+
     /* publish.c */
     uint64_t published_serial, publish_ns;
     bool is_publishing, publishes_flag_only;
@@ -47,6 +63,9 @@ struct access_state {
 /* caller.c */
 void caller_look_up(const struct worker *w, struct access_caller *caller, uint32_t keyspace);
 enum access_right caller_right_named(const struct worker *w, const struct access_caller *caller, const char *keyspace);
+/* Returns the right by this node's copy of the table, even if the node no longer trusts that. */
+enum access_right caller_right_listed(const struct worker *w, const struct access_caller *caller, const char *keyspace);
+bool caller_is_distrusted(const struct worker *w, const struct access_caller *caller); /* its rights rest on that */
 bool caller_is_of_file(const struct worker *w, const struct access_caller *caller);
 bool caller_is_user(const struct worker *w, const struct access_caller *caller); /* its rights are grants */
 /* Its user's name. All callers that have full rights without being a user share ACCESS_ALL. */
@@ -101,6 +120,14 @@ bool saga_admit(struct request *r, struct audit_actor actor);
 
 /* owners.c: request_start() for a TXN. */
 void owner_start(struct request *r, const struct access_caller *caller);
+
+/* trust.c */
+void trust_open(struct access_state *a); /* blocking */
+void trust_tick(struct access_state *a, uint64_t now_ns);
+
+/* revocation.c */
+void revocation_note(struct access_state *a, const struct access_table *next); /* before `next` replaces the table */
+void revocation_tick(struct access_state *a);
 
 /* publish.c */
 void publish_tick(struct access_state *a, uint64_t now_ns);

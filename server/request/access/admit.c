@@ -85,6 +85,10 @@ static struct kv_reply deny(struct worker *w, struct audit_actor actor, const st
         return keyspaces_is_gone(w, need->keyspace)
                    ? refusal_of(w, KV_NO_KEYSPACE, "it was dropped")
                    : refusal_of(w, KV_LOADING, "this node has not heard of the keyspace yet");
+    if (caller_is_distrusted(w, actor.caller)) /* Another node may well admit the client. */
+        return refusal_of(w, KV_UNAVAILABLE,
+                          "this node has been cut off for longer than access.trust_time, and no longer trusts its copy "
+                          "of the rights; next: ask another node, or use a key from this node's client.keys");
     audit_denial(w, actor, action, explain(w, actor.caller, need, false));
     /* The client may have given an id or a number, and learns no name that it may not list. */
     bool is_by_id = need->scope == NEED_DATA || need->scope == NEED_KEYSPACE;

@@ -89,17 +89,17 @@ static bool table_login(const struct worker *w, const struct access_row *user, s
     const struct access_table *t = &w->access->table;
     const char *name = user->words[0];
     const struct access_row *old = access_table_attribute(t, ACCESS_OLD_PASSWORD, name);
-    if (user->words[1][0] != '$') return false;
     *out = (struct access_login){.name = name, .bound = "", .start = access_table_start(t, name)};
     /* Before the upgrade is finalized a grant could move database 0, because the table cannot record it yet. */
     bool is_stable = feature_level(w) >= ENTRY_OWN_DATABASE_ZERO || access_table_attribute(t, ACCESS_OWN_ZERO, name);
     out->has_own_zero = is_stable && access_table_has_own_zero(t, name);
+    if (user->words[1][0] != '$') return true;
     password_add(out, user->words[1]);
     if (old != NULL) password_add(out, old->words[1]);
     return true;
 }
 
-bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out)
+static bool account_find(const struct worker *w, struct kv_slice name, struct access_login *out)
 {
     char text[KV_NAME_BYTES_MAX + 1] = {0};
     if (name.size == 0) name = kv_str(USER_DEFAULT);
@@ -115,8 +115,21 @@ bool access_login(const struct worker *w, struct kv_slice name, struct access_lo
     return row != NULL && file_login(row->words[0], row->words[3], row->words[2], false, out);
 }
 
+bool access_account(const struct worker *w, struct kv_slice name, struct access_login *out)
+{
+    if (!account_find(w, name, out)) return false;
+    out->certificate_mark = kv_hash64(kv_str(out->bound), out->is_of_file) << 2 | 2; /* Those of passwords are odd. */
+    return true;
+}
+
+bool access_login(const struct worker *w, struct kv_slice name, struct access_login *out)
+{
+    return access_account(w, name, out) && out->password_count > 0;
+}
+
 bool access_login_accepts(const struct access_login *login, uint64_t mark)
 {
+    if (mark == login->certificate_mark) return true;
     for (uint32_t i = 0; i < login->password_count; i++)
         if (login->passwords[i].mark == mark) return true;
     return false;
@@ -143,7 +156,7 @@ const char *access_any_password(const struct worker *w)
 
 bool access_has_passwords(const struct worker *w)
 {
-    return has_own_passwords(w) || w->config->resp_require_auth ||
+    return has_own_passwords(w) || config_requires_login(w->config) ||
            find(w, ACCESS_ROW_FILE_CLOSED, NULL, NULL) != NULL || find(w, ACCESS_ROW_CLOSED, NULL, NULL) != NULL;
 }
 
@@ -161,7 +174,7 @@ static bool is_local_only(const struct config *c)
 bool access_needs_password(const struct worker *w)
 {
     /* Also with an empty file: taking the last user out opens no door. */
-    if (has_own_passwords(w) || w->config->resp_require_auth) return true;
+    if (has_own_passwords(w) || config_requires_login(w->config)) return true;
     const struct access_row *anonymous = find(w, ACCESS_ROW_USER, USER_DEFAULT, NULL);
     bool is_open =
         anonymous != NULL && strcmp(anonymous->words[1], ACCESS_NO_PASSWORD) == 0 && is_local_only(w->config);
@@ -180,6 +193,7 @@ struct access_caller access_password_caller(const char *name, uint64_t mark)
 struct identity {
     enum { IDENTITY_GONE, IDENTITY_ROOT, IDENTITY_FILE_USER, IDENTITY_USER } kind;
     const char *bound; /* IDENTITY_FILE_USER */
+    bool is_local;     /* It does not rest on this node's copy of the table. */
 };
 
 static struct identity identity_of(const struct worker *w, const struct access_caller *caller)
@@ -188,21 +202,23 @@ static struct identity identity_of(const struct worker *w, const struct access_c
     struct access_login login;
     switch (caller->kind) {
     case CALLER_NOBODY: break;
-    case CALLER_NODE: return (struct identity){.kind = IDENTITY_ROOT};
+    case CALLER_NODE: return (struct identity){IDENTITY_ROOT, .is_local = true};
     case CALLER_ANONYMOUS:
         if (access_needs_password(w)) break;
-        return (struct identity){.kind = access_has_passwords(w) ? IDENTITY_USER : IDENTITY_ROOT};
+        if (access_has_passwords(w)) return (struct identity){.kind = IDENTITY_USER};
+        return (struct identity){IDENTITY_ROOT, .is_local = true};
     case CALLER_KEY:
         if (!access_key_caller(w, caller->key, &now) || strcmp(now.name, caller->name) != 0) break;
-        return (struct identity){.kind = kv_name_is_valid(kv_str(now.name)) ? IDENTITY_USER : IDENTITY_ROOT};
+        if (kv_name_is_valid(kv_str(now.name))) return (struct identity){.kind = IDENTITY_USER};
+        return (struct identity){IDENTITY_ROOT, .is_local = keys_allowed_has(w->o.clients, caller->key)};
     case CALLER_SAGA:
         if (find(w, ACCESS_ROW_USER, caller->name, NULL) == NULL) break;
         return (struct identity){.kind = IDENTITY_USER};
     case CALLER_PASSWORD:
-        if (!access_login(w, kv_str(caller->name), &login) || !access_login_accepts(&login, caller->mark)) break;
+        if (!access_account(w, kv_str(caller->name), &login) || !access_login_accepts(&login, caller->mark)) break;
         if (!login.is_of_file) return (struct identity){.kind = IDENTITY_USER};
-        if (strcmp(login.name, USER_DEFAULT) == 0) return (struct identity){.kind = IDENTITY_ROOT};
-        return (struct identity){IDENTITY_FILE_USER, login.bound};
+        if (strcmp(login.name, USER_DEFAULT) == 0) return (struct identity){IDENTITY_ROOT, "", login.is_of_own_file};
+        return (struct identity){IDENTITY_FILE_USER, login.bound, login.is_of_own_file};
     }
     return (struct identity){.kind = IDENTITY_GONE};
 }
@@ -212,9 +228,16 @@ bool access_is_current(const struct worker *w, const struct access_caller *calle
     return identity_of(w, caller).kind != IDENTITY_GONE;
 }
 
+bool caller_is_distrusted(const struct worker *w, const struct access_caller *caller)
+{
+    if (!access_is_distrusted(w)) return false;
+    struct identity who = identity_of(w, caller);
+    return who.kind != IDENTITY_GONE && !who.is_local;
+}
+
 bool caller_is_of_file(const struct worker *w, const struct access_caller *caller)
 {
-    return identity_of(w, caller).kind == IDENTITY_FILE_USER;
+    return identity_of(w, caller).kind == IDENTITY_FILE_USER && !caller_is_distrusted(w, caller);
 }
 
 bool caller_is_user(const struct worker *w, const struct access_caller *caller)
@@ -233,7 +256,7 @@ static enum access_right granted(const struct worker *w, const char *user, const
     return grant == NULL ? RIGHT_NONE : access_right_parse(grant->words[2]);
 }
 
-enum access_right caller_right_named(const struct worker *w, const struct access_caller *caller, const char *keyspace)
+enum access_right caller_right_listed(const struct worker *w, const struct access_caller *caller, const char *keyspace)
 {
     struct identity who = identity_of(w, caller);
     switch (who.kind) {
@@ -244,6 +267,16 @@ enum access_right caller_right_named(const struct worker *w, const struct access
     }
     enum access_right everywhere = granted(w, caller->name, ACCESS_ALL), here = granted(w, caller->name, keyspace);
     return here > everywhere ? here : everywhere;
+}
+
+/* AP keyspaces exist to be used on a node that is cut off. */
+enum access_right caller_right_named(const struct worker *w, const struct access_caller *caller, const char *keyspace)
+{
+    if (caller_is_distrusted(w, caller)) {
+        const struct kv_keyspace *k = keyspaces_named(w, kv_str(keyspace));
+        if (k == nullptr || k->mode != KV_MODE_AP) return RIGHT_NONE;
+    }
+    return caller_right_listed(w, caller, keyspace);
 }
 
 void caller_look_up(const struct worker *w, struct access_caller *caller, uint32_t keyspace)
@@ -267,7 +300,7 @@ bool access_allows(const struct worker *w, struct access_caller *caller, uint32_
 bool access_may_monitor(const struct worker *w, struct access_caller *caller)
 {
     if (access_allows(w, caller, ACCESS_CLUSTER, RIGHT_READ)) return true;
-    if (!caller_is_user(w, caller)) return false;
+    if (!caller_is_user(w, caller) || caller_is_distrusted(w, caller)) return false;
     const struct access_row *grant = find(w, ACCESS_ROW_GRANT, caller->name, NULL);
     for (; grant != NULL; grant = access_table_next(&w->access->table, grant, caller->name))
         if (access_right_parse(grant->words[2]) == RIGHT_ADMIN) return true;

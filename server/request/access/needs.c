@@ -74,9 +74,10 @@ static bool concerns_cluster(const struct kv_request *q)
     return takes_number;
 }
 
-/* A function runs with the rights of whoever calls it, in any keyspace. */
-static bool changes_libraries(const struct kv_request *q)
+/* A function runs with the rights of whoever calls it, in any keyspace. All keyspaces share the script cache. */
+static bool changes_shared_code(const struct kv_request *q)
 {
+    if (q->op == KV_OP_SCRIPT) return begins_with(q, "flush");
     return q->op == KV_OP_FUNCTION &&
            (begins_with(q, "load") || begins_with(q, "restore") || begins_with(q, "delete") || begins_with(q, "flush"));
 }
@@ -94,8 +95,7 @@ struct need need_of(const struct kv_request *q)
         return (struct need){.scope = NEED_SAGA};
     if (is_probe(q)) return need_on(q, RIGHT_READ, keyspace_of_key(q));
     if (q->op == KV_OP_JOBLIST && q->arg_count > 0) return need_on(q, RIGHT_READ, ACCESS_CLUSTER);
-    if (q->op == KV_OP_SCRIPT && begins_with(q, "flush")) return need_data(q, RIGHT_WRITE);
-    if (changes_libraries(q))
+    if (changes_shared_code(q))
         return (struct need){NEED_KEYSPACE, RIGHT_WRITE, .keyspace = ACCESS_CLUSTER, .audit = AUDIT_ALWAYS};
     if (q->op == KV_OP_KVDATABASE && q->arg_count == 2) return (struct need){.scope = NEED_NOTHING}; /* r->denied */
     if (kv_op_is_of_keyspaces(q->op) && concerns_cluster(q)) return need_on(q, RIGHT_ADMIN, ACCESS_CLUSTER);

@@ -76,6 +76,7 @@ static enum kv_err take(struct access_state *a, struct kv_slice text, uint32_t s
         access_table_free(&table);
         return is_newer ? KV_NO_MEMORY : KV_OK;
     }
+    revocation_note(a, &table);
     access_table_free(&a->table);
     a->table = table;
     a->serial++;
@@ -178,6 +179,7 @@ enum kv_err access_create(struct worker *w, char *why, size_t why_size)
     a->w = w;
     a->serial = 1;
     enum kv_err err = file_read(a);
+    trust_open(a);
     if (err != KV_OK)
         (void)snprintf(why, why_size,
                        "%s/%s, this node's copy of the users, cannot be read: %s; next: delete it, and the node takes "
@@ -202,6 +204,8 @@ void access_tick(struct worker *w, uint64_t now_ns)
     struct access_state *a = w->access;
     if (a->has_untold) tell_all(a);
     save(a, now_ns);
+    trust_tick(a, now_ns);
+    revocation_tick(a);
     admit_tick(a, now_ns);
     publish_tick(a, now_ns);
     limits_gossip(a, now_ns);
@@ -215,6 +219,11 @@ uint64_t access_serial(const struct worker *w)
 uint64_t access_version(const struct worker *w)
 {
     return w->access->table.version;
+}
+
+uint64_t access_saved_version(const struct worker *w)
+{
+    return w->access->saved_version;
 }
 
 const struct access_table *access_table_of(const struct worker *w)

@@ -4,6 +4,7 @@
 
 #include "client/wire/resp.h"
 #include "client/wire/saga.h"
+#include "server/cluster/keyspaces.h"
 #include "server/request/access/access_impl.h"
 #include "server/request/request.h"
 
@@ -26,7 +27,12 @@ struct view {
 
 static bool sees(const struct view *v, uint32_t keyspace)
 {
-    return access_allows(v->w, v->caller, keyspace, RIGHT_READ);
+    if (!access_is_distrusted(v->w)) return access_allows(v->w, v->caller, keyspace, RIGHT_READ);
+    /* Clients route by the map, and must still find the nodes that serve their keyspaces. */
+    char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
+    const struct kv_keyspace *k = keyspaces_find(v->w, keyspace);
+    if (k != nullptr) (void)snprintf(name, sizeof name, "%.*s", (int)k->name.size, (const char *)k->name.data);
+    return caller_right_listed(v->w, v->caller, name) >= RIGHT_READ;
 }
 
 /* By name, since this node may not know the keyspace yet. Clients expect `default` in every list. */
@@ -34,7 +40,7 @@ static bool lists(const struct view *v, const struct kv_keyspace *k)
 {
     char name[KV_NAME_BYTES_MAX + 1];
     (void)snprintf(name, sizeof name, "%.*s", (int)k->name.size, (const char *)k->name.data);
-    return k->id == KV_KEYSPACE_DEFAULT || caller_right_named(v->w, v->caller, name) >= RIGHT_READ;
+    return k->id == KV_KEYSPACE_DEFAULT || caller_right_listed(v->w, v->caller, name) >= RIGHT_READ;
 }
 
 static enum kv_err bulk_read(struct kv_slice *in, struct kv_slice *out)

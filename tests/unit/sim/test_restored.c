@@ -1,8 +1,11 @@
 #include "server/core/feature.h"
 #include "server/protocol/admin/health.h"
+#include "server/replica/group/diverged.h"
 #include "server/replica/group/group.h"
 #include "server/replica/reshape/leave.h"
 #include "server/replica/reshape/state.h"
+#include "storage/format/value.h"
+#include "storage/store/snapshot_file.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/sim/swarm_impl.h"
 #include "tests/unit/sim/commands.h"
@@ -38,6 +41,35 @@ static void expect_all(uint32_t node, enum kv_level level, const char *reply)
 static bool reports_rollback(uint32_t node)
 {
     return cluster_worker(cluster, node)->replicas->rolled_back > 0;
+}
+
+struct search {
+    struct disk *disk;
+    const char *value;
+    unsigned found;
+};
+
+static void search_file(void *context, const char *name, uint64_t)
+{
+    struct search *s = context;
+    struct snapshot_reader r = {};
+    struct store_row row;
+    if (!diverged_is_rows_file(name)) return;
+    ck_assert_int_eq(snapshot_open(&r, s->disk, name), KV_OK);
+    while (snapshot_next(&r, &row) == KV_OK) {
+        struct value v;
+        s->found += row.class == STORE_DATA && value_read(row.key, row.value, &v) == KV_OK &&
+                    kv_slice_eq(v.payload, kv_str(s->value));
+    }
+    snapshot_finish(&r);
+}
+
+/* Whether the node's files of diverged replicas have that value. The last write of a partition may be in a tail. */
+static bool has_set_aside(uint32_t node, const char *value)
+{
+    struct search s = {.disk = cluster_worker(cluster, node)->o.disk, .value = value};
+    ck_assert_int_eq(s.disk->ops->list(s.disk, search_file, &s), KV_OK);
+    return s.found >= KEYS - KV_PARTITIONS_DEFAULT;
 }
 
 static void expect_same_rows(void)
@@ -103,10 +135,37 @@ START_TEST(the_history_of_the_majority_replaces_a_contradicting_one)
         for (uint32_t node = 1; node <= 3; node++) expect_all(node, KV_LEVEL_LINEARIZABLE, "$3\r\ntwo\r\n");
         wait_seconds(10);
         expect_same_rows();
-        ck_assert(reports_rollback(1));
+        ck_assert(!reports_rollback(1) && has_set_aside(1, "one") && !has_set_aside(2, "two"));
         expect_all(1, KV_LEVEL_ANY, "$3\r\ntwo\r\n");
         finish();
     }
+}
+END_TEST
+
+/* Node 1 dies as soon as it has acknowledged a write, so only the mark of node 3 shows that this may be committed. */
+START_TEST(an_entry_whose_commit_was_not_stored_is_set_aside_too)
+{
+    start((struct cluster_options){.nodes = 3});
+    write_all(1, "old", 1);
+    settle();
+    struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+    wait_seconds(2);
+    write_all(1, "old", 1);
+    wait_seconds(12); /* Node 1 saves the mark. */
+    cluster_crash(cluster, 2, SIM_KILL);
+    wait_seconds(3);
+    ck_assert_str_eq(ask(1, "SET key0 last"), "+OK\r\n");
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_crash(cluster, 3, SIM_KILL);
+    cluster_copy_restore(cluster, copy);
+    cluster_copy_free(copy);
+    ck_assert(cluster_start(cluster, 2) && cluster_start(cluster, 3));
+    wait_seconds(5);
+    ck_assert(cluster_start(cluster, 1));
+    wait_seconds(10);
+    ck_assert_uint_gt(diverged_saved_count(cluster_worker(cluster, 1)), 0);
+    expect_same_rows();
+    finish();
 }
 END_TEST
 
@@ -564,7 +623,8 @@ END_TEST
 UNIT_MAIN(
     "restored", a_replica_whose_log_went_backwards_is_rebuilt, a_restored_node_does_not_begin_a_moved_partition_again,
     a_restored_node_does_not_begin_a_merged_partition_again, the_history_of_the_majority_replaces_a_contradicting_one,
-    a_minority_with_later_terms_does_not_replace_the_majority, a_node_restored_to_before_a_merge_and_a_split_catches_up,
+    an_entry_whose_commit_was_not_stored_is_set_aside_too, a_minority_with_later_terms_does_not_replace_the_majority,
+    a_node_restored_to_before_a_merge_and_a_split_catches_up,
     a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
     a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
     the_fault_restores_no_node_while_the_others_are_down, a_damaged_right_side_gives_way_to_several_successors,

@@ -5,7 +5,7 @@
 
 #include "tools/kvctl/nodes.h"
 
-enum { WORDS_MAX = 256, POLLS_MAX = 100, POLL_US = 20000 };
+enum { WORDS_MAX = 256, CONFIRM_MS = 2000, POLL_US = 20000 };
 
 int access_read(struct kvctl *k, struct access_table *out)
 {
@@ -18,31 +18,78 @@ int access_read(struct kvctl *k, struct access_table *out)
     return EXIT_INTERNAL;
 }
 
-static bool is_behind(const struct node *n, int64_t version)
+bool access_has_files_of(struct kvctl *k, uint32_t node)
 {
-    /* A node that refuses this client has heard that its user was removed. */
-    bool refuses = n->result.err == KV_AUTH || n->result.err == KV_DENIED;
-    return n->state != KV_NODE_REMOVED && !refuses && (n->result.err != KV_OK || n->number < version);
-}
-
-static void await_version(struct kvctl *k, struct node *nodes, uint32_t count, int64_t version)
-{
-    for (uint32_t polls = 0, waiting = 1; waiting > 0 && polls < POLLS_MAX; polls++) {
-        (void)usleep(POLL_US);
-        waiting = 0;
-        for (uint32_t i = 0; polls > 0 && i < count; i++)
-            if (nodes[i].result.err == KV_OK && is_behind(&nodes[i], version))
-                nodes_ask(k, &nodes[i], 1, KV_OP_KVACCESS, NULL, 0, 0);
-        if (polls == 0) nodes_ask(k, nodes, count, KV_OP_KVACCESS, NULL, 0, 0);
-        for (uint32_t i = 0; i < count; i++) waiting += nodes[i].result.err == KV_OK && is_behind(&nodes[i], version);
+    struct kv_result r;
+    struct access_table t;
+    char id[16];
+    bool has_files = false;
+    if (kv_command(k->kv, KV_OP_ACCESSLIST, nullptr, 0, &r) != KV_OK || access_table_parse(r.value, &t) != KV_OK)
+        return false;
+    (void)snprintf(id, sizeof id, "%u", node);
+    for (uint32_t i = 0; i < t.count && !has_files; i++) {
+        const struct access_row *row = &t.rows[i];
+        if (row->kind != ACCESS_ROW_FILE_KEY && row->kind != ACCESS_ROW_FILE_USER) continue;
+        const struct access_row *first = access_table_find(&t, row->kind, row->words[0], nullptr);
+        has_files = strcmp(first->words[1], id) == 0 && access_table_next(&t, first, row->words[0]) == nullptr;
     }
-    for (uint32_t i = 0; i < count; i++)
-        if (is_behind(&nodes[i], version))
-            kvctl_say(k, "node %u has not confirmed the change; it follows as soon as it reaches another node",
-                      nodes[i].id);
+    access_table_free(&t);
+    return has_files;
 }
 
-int access_edit(struct kvctl *k, const char *const *words, uint32_t count)
+static bool is_refusal(enum kv_err err)
+{
+    return err == KV_AUTH || err == KV_DENIED;
+}
+
+/* If the change has locked this client out, a refusal confirms it. Otherwise the node has not heard of the client. */
+static bool is_behind(const struct node *n, int64_t version, bool is_locked_out)
+{
+    if (n->state == KV_NODE_REMOVED) return false;
+    return is_refusal(n->result.err) ? !is_locked_out : n->result.err != KV_OK || n->number < version;
+}
+
+/* Returns how many nodes have not confirmed that version within `wait_ms`, after naming them. */
+static uint32_t await_version(struct kvctl *k, struct node *nodes, uint32_t count, int64_t version, uint64_t wait_ms)
+{
+    uint64_t end_ms = kvctl_now_ms() + wait_ms;
+    uint32_t unconfirmed = 0;
+    (void)usleep(POLL_US);
+    nodes_ask(k, nodes, count, KV_OP_KVACCESS, NULL, 0, 0);
+    for (struct node *n = nodes; n < nodes + count; n++) {
+        for (bool is_first = true; n->result.err == KV_OK && is_behind(n, version, false); is_first = false) {
+            if (!is_first && kvctl_now_ms() >= end_ms) break;
+            (void)usleep(POLL_US);
+            nodes_ask(k, n, 1, KV_OP_KVACCESS, NULL, 0, 0);
+        }
+    }
+    bool is_locked_out = false;
+    for (struct node *n = nodes; n < nodes + count && !is_locked_out; n++) {
+        struct kv_result r;
+        is_locked_out = is_refusal(n->result.err) && is_refusal(kv_command(k->kv, KV_OP_ACCESSLIST, NULL, 0, &r));
+    }
+    for (struct node *n = nodes; n < nodes + count; n++) {
+        n->number = is_behind(n, version, is_locked_out) ? 0 : version;
+        if (n->number == version) continue;
+        unconfirmed++;
+        kvctl_say(k, "node %u has not confirmed the change; it follows as soon as it reaches another node", n->id);
+    }
+    return unconfirmed;
+}
+
+static int edit_print(struct kvctl *k, const struct node *nodes, uint32_t count, int64_t version)
+{
+    struct kv_buf line = {};
+    struct kv_json json = output_record(&line);
+    kv_json_i64(&json, "version", version);
+    kv_json_array(&json, "unconfirmed");
+    for (const struct node *n = nodes; n < nodes + count; n++)
+        if (n->number != version) kv_json_u64(&json, nullptr, n->id);
+    kv_json_array_end(&json);
+    return nodes_record_print(k, &json);
+}
+
+static int edit(struct kvctl *k, const char *const *words, uint32_t count, bool revokes)
 {
     struct kv_slice args[WORDS_MAX];
     struct kv_result r;
@@ -57,16 +104,26 @@ int access_edit(struct kvctl *k, const char *const *words, uint32_t count)
         code = kvctl_fail(k, &r);
     } else {
         version = r.number;
-        await_version(k, nodes, node_count, version);
-        if (k->format == FORMAT_JSON) {
-            struct kv_buf line = {0};
-            struct kv_json json = output_record(&line);
-            kv_json_i64(&json, "version", version);
-            code = nodes_record_print(k, &json);
-        } else if (!k->quiet) {
-            puts("OK");
+        uint64_t wait_ms = revokes && k->timeout_ms > CONFIRM_MS ? k->timeout_ms : CONFIRM_MS;
+        bool is_pending = await_version(k, nodes, node_count, version, wait_ms) > 0 && revokes;
+        if (k->format == FORMAT_JSON) code = edit_print(k, nodes, node_count, version);
+        else if (!k->quiet && !is_pending) puts("OK");
+        if (is_pending) {
+            kvctl_say(k, "the change is made, but a node that is cut off still honours the old rights: in AP keyspaces "
+                         "until it reconnects, and otherwise for access.trust_time; next: reconnect or stop it");
+            code = EXIT_NO_QUORUM;
         }
     }
     nodes_free(nodes, node_count);
     return code;
+}
+
+int access_edit(struct kvctl *k, const char *const *words, uint32_t count)
+{
+    return edit(k, words, count, false);
+}
+
+int access_revoke(struct kvctl *k, const char *const *words, uint32_t count)
+{
+    return edit(k, words, count, true);
 }

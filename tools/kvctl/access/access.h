@@ -9,6 +9,10 @@
 int access_read(struct kvctl *k, struct access_table *out);
 /* Sends ACCESSEDIT with these words, then waits until the nodes that answer enforce the change. */
 int access_edit(struct kvctl *k, const char *const *words, uint32_t count);
+/* The same for a change that ends rights. It returns EXIT_NO_QUORUM unless every node has confirmed the change. */
+int access_revoke(struct kvctl *k, const char *const *words, uint32_t count);
+/* Whether the cluster admits a key or a user that is in the files of that node alone. False also if it cannot tell. */
+bool access_has_files_of(struct kvctl *k, uint32_t node);
 /* Asks for a new password, or reads one line of stdin, and hashes it. */
 int passwd_ask(const struct kvctl *k, char line[PASSWD_LINE_BYTES]);
 #endif

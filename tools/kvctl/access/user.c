@@ -101,7 +101,10 @@ int user_add_run(struct kvctl *k, const struct args *a, const char *const *words
         edit[5] = args_get(a, "start-in");
     }
     bool has_key = args_get(a, "public-key") != NULL || args_get(a, "new-key") != NULL;
-    int code = password_wanted(k, a, !has_key, line);
+    bool has_no_password = args_get(a, "no-password") != NULL;
+    if (has_no_password && (args_get(a, "password") != NULL || args_get(a, "anonymous") != NULL))
+        return kvctl_usage(k, "takes only one of --password, --no-password and --anonymous");
+    int code = password_wanted(k, a, !has_key && !has_no_password, line);
     if (code == EXIT_OK) code = key_wanted(k, a, key);
     if (code == EXIT_OK) code = edit_with_key(k, a, edit, used);
     if (code == EXIT_OK && count == 1 && !k->quiet && k->format == FORMAT_TABLE)
@@ -128,7 +131,7 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
     const char *edit[3] = {"password", words[0], value};
     int code = EXIT_OK;
     if (args_get(a, "remove-old-password") != NULL)
-        return access_edit(k, (const char *[]){"remove-old-password", words[0]}, 2);
+        return access_revoke(k, (const char *[]){"remove-old-password", words[0]}, 2);
     if (args_get(a, "start-in") != NULL) {
         edit[0] = "start";
         edit[2] = args_get(a, "start-in");
@@ -144,7 +147,9 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
     } else {
         code = password_wanted(k, a, false, value);
     }
-    return code == EXIT_OK ? edit_with_key(k, a, edit, 3) : code;
+    if (code != EXIT_OK) return code;
+    bool revokes = strcmp(edit[0], "password") == 0 || strcmp(edit[0], "remove-key") == 0;
+    return revokes ? access_revoke(k, edit, 3) : edit_with_key(k, a, edit, 3);
 }
 
 int user_right_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
@@ -153,14 +158,14 @@ int user_right_run(struct kvctl *k, const struct args *a, const char *const *wor
     if ((count == 3) == (option != NULL))
         return kvctl_usage(k, "takes a user, a right and one keyspace, or '*' in quotes for all keyspaces");
     const char *edit[4] = {k->command + strlen("user "), words[0], words[1], count == 3 ? words[2] : option};
-    return access_edit(k, edit, 4);
+    return strcmp(edit[0], "revoke") == 0 ? access_revoke(k, edit, 4) : access_edit(k, edit, 4);
 }
 
 int user_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)a, (void)count;
     const char *edit[2] = {k->command + strlen("user "), words[0]};
-    return access_edit(k, edit, 2);
+    return access_revoke(k, edit, 2);
 }
 
 /* ---- the list ---- */

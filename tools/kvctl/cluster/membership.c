@@ -7,6 +7,7 @@
 #include "client/base/text.h"
 #include "client/wire/join_token.h"
 #include "server/protocol/admin/survey.h"
+#include "tools/kvctl/access/access.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
@@ -15,15 +16,30 @@
 
 enum { TOKEN_TTL_MS = 3600000, REPLACE_POLL_MS = 50, REPLACE_WAIT_MS = 2000, REPLACE_ROUNDS = 8 };
 
+/* Pins the members, `contact` first. The old machine of a replacement may be in other hands, so it is left out. */
+static void token_pin_members(struct join_token *token, const struct kv_map_info *map, uint32_t contact,
+                              const char *replaces)
+{
+    constexpr uint32_t PINS_LEVEL = 6; /* Below it, the new node may run 0.4.0, which reads no pins. */
+    uint64_t replaced = 0;
+    if (map->feature_level < PINS_LEVEL) return;
+    if (replaces != nullptr) (void)kv_parse_u64(kv_str(replaces), &replaced);
+    for (int pass = 0; pass < 2; pass++)
+        for (const struct kv_node_info *n = map->nodes; n < map->nodes + map->node_count; n++)
+            if ((n->id == contact) == (pass == 0) && n->id != replaced && n->state != KV_NODE_REMOVED)
+                (void)join_token_pin(token, n->key);
+}
+
 /* The secret is made here and goes to nobody but who runs the new node: the cluster is told its hash. An exit code.
- * `replaces`: the id of the node whose place the token gives away, or NULL. */
-static int token_make(struct kvctl *k, const struct args *a, const char *replaces, char text[JOIN_TOKEN_TEXT_BYTES],
-                      uint64_t *ttl_ms)
+ * `replaces`: the id of the node whose place the token gives away, or NULL.
+ * `contact`: the node to join through, or 0. */
+static int token_make(struct kvctl *k, const struct args *a, const char *replaces, uint32_t contact,
+                      char text[JOIN_TOKEN_TEXT_BYTES], uint64_t *ttl_ms)
 {
     const char *ttl = args_get(a, "ttl");
     uint64_t ttl_ns = KV_MS(TOKEN_TTL_MS);
     const struct kv_map_info *map;
-    struct join_token token;
+    struct join_token token = {};
     struct kv_result r;
     uint8_t hash[JOIN_TOKEN_HASH_BYTES];
     char digits[21];
@@ -38,6 +54,7 @@ static int token_make(struct kvctl *k, const struct args *a, const char *replace
     }
     memcpy(token.cluster, map->cluster.data, sizeof token.cluster);
     randombytes_buf(token.secret, sizeof token.secret);
+    token_pin_members(&token, map, contact != 0 ? contact : r.node, replaces);
     join_token_hash(token.secret, hash);
     *ttl_ms = ttl_ns / 1000000u;
     struct kv_slice args[4] = {kv_slice(hash, sizeof hash), kv_slice(digits, kv_format_i64((int64_t)*ttl_ms, digits)),
@@ -56,7 +73,7 @@ int node_token_run(struct kvctl *k, const struct args *a, const char *const *wor
     (void)count;
     char text[JOIN_TOKEN_TEXT_BYTES];
     uint64_t ttl_ms = 0;
-    int code = token_make(k, a, NULL, text, &ttl_ms);
+    int code = token_make(k, a, NULL, 0, text, &ttl_ms);
     if (code != EXIT_OK) return code;
     if (k->format == FORMAT_JSON) {
         struct kv_buf line = {0};
@@ -139,7 +156,7 @@ int node_add_run(struct kvctl *k, const struct args *a, const char *const *words
     } else {
         nodes_ask(k, nodes, node_count, KV_OP_KVSTATUS, NULL, 0, 0);
         while (at + 1 < node_count && nodes[at].json == NULL) at++;
-        code = token_make(k, a, NULL, token, &ttl_ms);
+        code = token_make(k, a, NULL, nodes[at].id, token, &ttl_ms);
         struct join_address join = join_address_of(&nodes[at]);
         if (code == EXIT_OK && k->format == FORMAT_JSON) {
             struct kv_buf line = {0};
@@ -280,6 +297,9 @@ static int replace_print(struct kvctl *k, const struct replacement *r)
             "the machine that runs this command becomes node %u, and the old one is refused from then on; until then "
             "nothing changes\n",
             r->id);
+    if (access_has_files_of(k, r->id))
+        (void)fprintf(stderr, "the keys and users that only the files of node %u have end then too, unless no other "
+                              "administrator has a key; see kvctl user list\n", r->id);
     add_advice(r->contact, r->ttl_ms);
     return EXIT_OK;
 }
@@ -321,7 +341,7 @@ int node_replace_run(struct kvctl *k, const struct args *a, const char *const *w
     r.is_running = old->json != NULL;
     if (r.is_running)
         kvctl_say(k, "node %u is running and keeps its place; to put a new machine there, stop it first", r.id);
-    else if (r.contact != NULL) code = token_make(k, a, words[0], r.token, &r.ttl_ms);
+    else if (r.contact != NULL) code = token_make(k, a, words[0], r.contact->id, r.token, &r.ttl_ms);
     else code = kvctl_fail(k, &old->result);
     if (code == EXIT_OK && r.is_running) code = replace_replicas(k, nodes, node_count, old, words[0], &r);
     if (code == EXIT_OK) code = replace_print(k, &r);
@@ -442,6 +462,17 @@ static void removal_explain(struct kvctl *k, const struct removal *r, uint32_t i
     }
 }
 
+static void files_explain(struct kvctl *k, uint32_t id)
+{
+    if (access_has_files_of(k, id))
+        kvctl_say(k,
+                  "keys or users from the files of node %u stay valid, since no other administrator has a key or the "
+                  "upgrade is not finalized; next: kvctl user add NAME admin '*' --new-key FILE, then kvctl user "
+                  "forget %u",
+                  id, id);
+    else if (!k->quiet) kvctl_say(k, "the keys and users that only the files of node %u had have ended", id);
+}
+
 int node_state_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
@@ -476,6 +507,7 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
     bool is_blocked = stuck > 0 && !is_forced; /* a drain that cannot end does not begin */
     if (to == KV_NODE_REMOVED)                 /* which AP replicas may be given up is the coordinator's decision */
         is_blocked = is_forced ? replicas > removal.ap_replicas : replicas > 0 || removal_loses_rows(&removal);
+    bool had_files = to == KV_NODE_REMOVED && !is_dry && !is_blocked && access_has_files_of(k, id);
     if (!is_dry && !is_blocked &&
         kv_command(k->kv, KV_OP_KSNODE, args, to == KV_NODE_DRAINING || is_forced ? 3 : 2, &r) != KV_OK) {
         kv_buf_free(&list);
@@ -509,6 +541,7 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
     }
     kv_buf_free(&list);
     code = nodes_buf_print(k, &out);
+    if (had_files) files_explain(k, id);
     if (to == KV_NODE_REMOVED) removal_explain(k, &removal, id, replicas, is_blocked);
     else if (stuck > 0) kvctl_say(k, "%u replicas of node %u have nowhere to go; next: add a node with the role (kvctl node add), or kvctl node uncordon another, then again", stuck, id);
     if (to == KV_NODE_DRAINING && !removal.answers) advise_replace(k, id);

@@ -13,6 +13,7 @@
 #include "server/control/jobs.h"
 #include "server/keys/eviction/quota.h"
 #include "server/protocol/admin/monitor/state.h"
+#include "server/replica/group/diverged.h"
 #include "server/replica/snapshot/room.h"
 #include "server/replica/snapshot/state.h"
 
@@ -136,6 +137,29 @@ static void check_set_aside(const struct examination *e)
                    "rm -r %s/%s", e->status->config->node_data, name);
 }
 
+static void check_diverged(const struct examination *e)
+{
+    const struct node_status *s = e->status;
+    enum kv_err err = diverged_error(e->w);
+    const struct set_aside *files = &e->w->monitor->set_aside;
+    if (!set_aside_has_diverged(files) && !diverged_is_saving(e->w)) return;
+    struct finding f = finding_of(FINDING_DIVERGED, "node", s->node);
+    finding_append(f.text,
+                   "the cluster has lost writes that node %u still has: other nodes went on from an older "
+                   "copy of their data",
+                   s->node);
+    if (err != KV_OK) {
+        finding_append(f.text, ". It cannot set them aside (%s), so its replicas are not rebuilt",
+                       disk_error_text(err));
+        finding_report(e, &f, "Check its disk, and see what is free", "df -h %s", s->config->node_data);
+        return;
+    }
+    finding_report(e, &f,
+                   "They are set aside in its files " DIVERGED_PREFIX "*; delete those once you have restored what you "
+                   "need. Stop the node, and save them as a backup",
+                   "kvlog backup --diverged %s BACKUP", s->config->node_data);
+}
+
 /* A store that cannot write a checkpoint counts as full, whatever has run out. */
 static bool check_shortage(const struct examination *e, struct finding *f)
 {
@@ -229,7 +253,7 @@ static void check_certificate(const struct examination *e)
                    is_over ? "the certificate of node %u expired %s ago" : "the certificate of node %u expires in %s",
                    s->node, finding_duration(is_over ? now_ms - end_ms : end_ms - now_ms).text);
     finding_append(f.advice, "Renew %s. ", s->config->tls_cert);
-    finding_report(e, &f, "Then send the node SIGHUP", "systemctl reload kvd");
+    finding_report(e, &f, "The node reads it within seconds, or at once on SIGHUP", "systemctl reload kvd");
 }
 
 /* ---- background work ---- */
@@ -469,6 +493,7 @@ void findings_each(const struct examination *e)
     check_distance(e);
     check_service(e);
     check_set_aside(e);
+    check_diverged(e);
     check_disk_space(e);
     check_budgets(e);
     check_disk_stall(e);
@@ -484,4 +509,5 @@ void findings_each(const struct examination *e)
     check_restores(e);
     check_backup(e);
     findings_of_discovery(e);
+    findings_of_security(e);
 }

@@ -14,6 +14,7 @@
     X(MAJORITY_LOST, "majority_lost", "critical")              \
     X(LEADERLESS, "leaderless", "critical")                    \
     X(QUARANTINED, "quarantined", "critical")                  \
+    X(DIVERGED, "diverged", "critical")                        \
     X(DISK_FULL, "disk_full", "critical")                      \
     X(DISK_STALLED, "disk_stalled", "critical")                \
     X(CERTIFICATE_EXPIRED, "certificate_expired", "critical")  \
@@ -42,6 +43,9 @@
     X(MIXED_VERSIONS, "mixed_versions", "warning")             \
     X(UPGRADE_UNFINISHED, "upgrade_unfinished", "warning")     \
     X(CERTIFICATE_EXPIRING, "certificate_expiring", "warning") \
+    X(PLAIN_TEXT, "plain_text", "warning")                     \
+    X(RIGHTS_UNCONFIRMED, "rights_unconfirmed", "warning")     \
+    X(RIGHTS_DISTRUSTED, "rights_distrusted", "warning")       \
     X(ARCHIVE_BEHIND, "archive_behind", "warning")             \
     X(ARCHIVE_REFUSED, "archive_refused", "warning")           \
     X(ARCHIVE_GAP, "archive_gap", "warning")                   \
@@ -113,6 +117,9 @@ void finding_report(const struct examination *e, struct finding *f, const char *
 
 /* findings_discovery.c */
 void findings_of_discovery(const struct examination *e);
+
+/* findings_security.c */
+void findings_of_security(const struct examination *e);
 
 /* findings_archive.c */
 void findings_of_archive(const struct examination *e);

@@ -12,7 +12,7 @@ START_TEST(a_token_survives_the_round_trip)
     char text[JOIN_TOKEN_TEXT_BYTES];
     struct join_token back;
     join_token_print(&token, text);
-    ck_assert_uint_eq(strlen(text), JOIN_TOKEN_TEXT_BYTES - 1);
+    ck_assert_uint_eq(strlen(text), 79); /* as in 0.4.0 */
     ck_assert(join_token_parse(text, &back));
     ck_assert_mem_eq(&back, &token, sizeof back);
     ck_assert(strncmp(text, "kvd1-ab01020304", 15) == 0);
@@ -23,7 +23,11 @@ START_TEST(what_is_mistyped_is_no_token)
 {
     char text[JOIN_TOKEN_TEXT_BYTES], bad[JOIN_TOKEN_TEXT_BYTES + 1];
     struct join_token back;
-    join_token_print(&token, text);
+    struct join_token full = token;
+    while (join_token_pin(&full, kv_str("a key"))) continue;
+    join_token_print(&full, text);
+    ck_assert_uint_eq(strlen(text), JOIN_TOKEN_TEXT_BYTES - 1);
+    ck_assert(join_token_parse(text, &back));
     for (size_t i = 0; i < sizeof text - 1; i++) {
         memcpy(bad, text, sizeof text);
         bad[i] = bad[i] == '0' ? '1' : '0';
@@ -35,6 +39,21 @@ START_TEST(what_is_mistyped_is_no_token)
     ck_assert(!join_token_parse(bad, &back));
     snprintf(bad, sizeof bad, "%s0", text);
     ck_assert(!join_token_parse(bad, &back));
+}
+END_TEST
+
+START_TEST(a_token_trusts_only_its_keys)
+{
+    char text[JOIN_TOKEN_TEXT_BYTES];
+    struct join_token pinned = token, back;
+    ck_assert(join_token_trusts(&token, kv_str("any")));
+    ck_assert(join_token_pin(&pinned, kv_str("first")) && join_token_pin(&pinned, kv_str("second")));
+    join_token_print(&pinned, text);
+    ck_assert(join_token_parse(text, &back));
+    ck_assert(join_token_trusts(&back, kv_str("first")) && join_token_trusts(&back, kv_str("second")));
+    ck_assert(!join_token_trusts(&back, kv_str("third")));
+    back.secret[0] ^= 1;
+    ck_assert(!join_token_trusts(&back, kv_str("first")));
 }
 END_TEST
 
@@ -51,4 +70,5 @@ START_TEST(hashes_tell_secrets_apart)
 }
 END_TEST
 
-UNIT_MAIN("join_token", a_token_survives_the_round_trip, what_is_mistyped_is_no_token, hashes_tell_secrets_apart)
+UNIT_MAIN("join_token", a_token_survives_the_round_trip, what_is_mistyped_is_no_token, a_token_trusts_only_its_keys,
+          hashes_tell_secrets_apart)

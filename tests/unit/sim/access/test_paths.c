@@ -468,6 +468,7 @@ static void arguments_from_row(struct trial *t)
     const struct kv_op_info *info = kv_op_info(t->op);
     bool has_options = right == KV_CMD_RIGHT_READ_BY_ID || right == KV_CMD_RIGHT_WRITE_BY_KEY;
     while (t->count <= (uint32_t)(has_options ? info->arity_max : info->arity_min)) t->words[t->count++] = word;
+    if (t->op == KV_OP_KVCOUNT) t->words[t->count - 1] = kv_str(""); /* An empty range is a probe, which is free. */
 }
 
 static void try_operations(void)

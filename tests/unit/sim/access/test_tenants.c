@@ -438,6 +438,44 @@ START_TEST(an_empty_node_does_not_run_a_repeat_again)
 }
 END_TEST
 
+static void run_minutes(uint64_t minutes)
+{
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(60 * minutes));
+}
+
+static void slow_down(void *context, struct config *c)
+{
+    tune(context, c);
+    c->raft_heartbeat *= 20;
+    c->raft_lease *= 20;
+    c->raft_election *= 20;
+}
+
+/* Partition 0 is on nodes 1 to 3 of five. Node 4 keeps its trust without it, and loses it without a majority. */
+START_TEST(trust_lasts_while_a_majority_of_nodes_is_in_reach)
+{
+    start((struct cluster_options){.nodes = 5, .replicas = 3, .tune = slow_down});
+    RUN_UNTIL(try_edit("add shop - - write *") == KV_OK)
+    run_ms(5000);
+    struct worker *w = cluster_worker(cluster, 4);
+    struct access_login login;
+    ck_assert(access_account(w, kv_str("shop"), &login));
+    struct access_caller shop = access_password_caller("shop", login.certificate_mark);
+    cluster_crash(cluster, 1, SIM_KILL);
+    cluster_crash(cluster, 2, SIM_KILL);
+    run_minutes(16);
+    ck_assert(!access_is_informed(w) && access_allows(w, &shop, KV_KEYSPACE_DEFAULT, RIGHT_WRITE));
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_minutes(14);
+    ck_assert(access_allows(w, &shop, KV_KEYSPACE_DEFAULT, RIGHT_WRITE));
+    run_minutes(2);
+    ck_assert(!access_allows(w, &shop, KV_KEYSPACE_DEFAULT, RIGHT_READ) && !access_may_monitor(w, &shop));
+    ck_assert(cluster_start(cluster, 3));
+    RUN_UNTIL(access_allows(w, &shop, KV_KEYSPACE_DEFAULT, RIGHT_WRITE))
+    finish();
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("tenants");
@@ -455,6 +493,7 @@ int main(void)
     tcase_add_test(t, a_user_sees_only_its_keyspaces);
     tcase_add_loop_test(t, each_user_has_its_own_idempotency_keys, 0, 2);
     tcase_add_test(t, an_empty_node_does_not_run_a_repeat_again);
+    tcase_add_test(t, trust_lasts_while_a_majority_of_nodes_is_in_reach);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }
