@@ -59,6 +59,8 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXREAD] = {.execute = locks_execute_read},
     [KV_OP_TXFETCH] = {.execute = locks_execute_read},
     [KV_OP_TXSTATUS] = {.execute = locks_execute_read},
+    [KV_OP_TXPARTLOCK] = {.serve = partition_lock_serve},
+    [KV_OP_TXPARTCHECK] = {.execute = partition_lock_execute_check},
     [KV_OP_TXLIST] = {.execute = locks_execute_list},
     [KV_OP_TXRUN] = {.write = guest_take},
     [KV_OP_TXCONFIRM] = {.answer = one_phase_confirm},
@@ -127,7 +129,7 @@ static void observe(const struct applying *a)
     if (x->op_count > 0 && a->command->op == KV_OP_KVRESTORE) expiry_observe_restore(g, a->command);
     if (g->w->replicas->has_budgets) quota_observe(a);
     unowned_observe(a);
-    locks_observe(g, x->ops, x->op_count);
+    locks_observe(g, a->command->op, x->ops, x->op_count);
 }
 
 static const struct group_hooks hooks = {
@@ -155,6 +157,7 @@ static const struct group_hooks hooks = {
     .scrub_tick = scrub_tick,
     .log_floor = transfer_log_floor,
     .clock_fence = clock_reset_fence,
+    .budgets.lacks_room = quota_lacks_room,
     .budgets.admit = quota_admit,
     .budgets.is_spent = quota_is_spent,
     .budgets.batch_bytes = quota_batch_bytes,

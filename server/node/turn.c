@@ -1,6 +1,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
+#include "server/keys/eviction/quota.h"
 #include "server/keys/feed/feed.h"
 #include "server/node/loop.h"
 #include "server/protocol/gateway/blocking.h"
@@ -151,6 +152,7 @@ static void turn_run(struct worker *w, bool may_sync)
     pump(w);
     store_flush(w->store, may_sync);
     pump(w); /* what an inline sync made durable */
+    quota_run(w);
     feed_run(w);
     blocking_run(w);
     changes_run(w);

@@ -123,6 +123,8 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXSTATUS] = {.route = txn_route_step},
     [KV_OP_TXREAD] = {.route = txn_route_step},
     [KV_OP_TXFETCH] = {.route = txn_route_step},
+    [KV_OP_TXPARTLOCK] = {.route = txn_route_step},
+    [KV_OP_TXPARTCHECK] = {.route = txn_route_step},
     [KV_OP_TXRUN] = {.route = txn_route_run},
     [KV_OP_TXBATCH] = {.start = one_phase_refuse},
     [KV_OP_TXCONFIRM] = {.start = one_phase_refuse},

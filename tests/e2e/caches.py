@@ -84,9 +84,7 @@ def observers():
     while tracker.file.readline() != b":300\r\n":
         pass
     assert watcher("WATCH", "old") == b"OK"
-    for first in range(0, 300, 30):  # One pipeline of five times the budget could outrun eviction, and get BUSY.
-        assert set(fill(r, first, 30)) == {b"OK"}
-    assert r("EXISTS", "old") == 0
+    assert set(fill(r, 0, 300)) == {b"OK"} and r("EXISTS", "old") == 0
     assert [watcher("MULTI"), watcher("GET", "k1"), watcher("EXEC")] == [b"OK", b"QUEUED", None]
     while tracker.file.readline() not in (b"old\r\n", b""):
         pass

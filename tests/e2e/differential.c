@@ -411,6 +411,7 @@ static void shorten_scores(struct kv_buf *reply)
 static bool may_have_scores(const struct command *c)
 {
     struct kv_slice name = kv_slice(kv_buf_slice(&c->bytes).data, c->sizes[0]);
+    assert(name.data != NULL); /* a command has a name */
     return kv_op_group(kv_op_find(name)) == KV_CMD_GROUP_ZSET || kv_slice_eq(name, kv_str("EXEC"));
 }
 

@@ -169,6 +169,8 @@
     X(txn_pipeline_unordered, "a transaction does not wait for the one before it on its connection")                   \
     X(txn_read_past_lock, "a read does not wait for a lock")                                                           \
     X(txn_read_unvalidated, "a read across partitions trusts its first round")                                         \
+    X(txn_listing_unlocked, "a transaction lists keys without locking the partitions")                                 \
+    X(txn_listing_unchecked, "a transaction trusts partition locks that it may have lost")                             \
     X(txn_drops_prepared, "a resolve ignores the effects that were prepared in the lock")                              \
     X(txn_reply_before_commit, "a transaction is acknowledged before its decision is durable")                         \
     X(txn_retry_runs_again, "a coordinator does not look for the record of a retried transaction")                     \

@@ -46,6 +46,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     txn_batch_keeps_failed | txn_batch_repeats_doubt | txn_batch_shares_version | txn_late_member_unrecorded | \
         txn_home_runs_twice) echo sim/test_txn_sharing ;;
     session_outlives_doubt | waiting_records_lost) echo sim/test_sessions ;;
+    txn_listing_unlocked | txn_listing_unchecked) echo sim/test_listings ;;
     txn_drops_prepared) echo sim/test_txn_faults ;;
     batch_forgets_sequence) echo sim/batch/test_batch_faults ;;
     bulk_retry_runs_again | bulk_stages_unlocked) echo sim/test_large ;;

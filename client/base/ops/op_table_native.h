@@ -208,6 +208,8 @@
     X(TXSTATUS, 169, R, 2, 2, 0, 0, 0, txstatus, NONE, 2, ADMIN, STEP, SAMPLED) \
     X(TXREAD, 170, R, 2, 2, 0, 0, 0, txread, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
     X(TXFETCH, 171, R, 2, 2, 0, 0, 0, txfetch, NONE, 2, ADMIN, STEP, FETCHES, SAMPLED) \
+    X(TXPARTLOCK, 176, R, 2, 2, 0, 0, 0, none, NONE, 6, ADMIN, STEP, SAMPLED) \
+    X(TXPARTCHECK, 177, R, 2, 2, 0, 0, 0, none, NONE, 6, ADMIN, STEP, SAMPLED) \
     X(TXPREPARE, 141, W, 2, 2, 0, 0, 0, txprepare, NONE, 5, ADMIN, STEP, ADDS, SAMPLED) \
     X(TXSTAGE, 179, W, 2, 2, 0, 0, 0, txstage, NONE, 3, ADMIN, STEP, ADDS, SAMPLED) \
     /* a transaction to its home (txn/commit/message.h); the entry of a one-phase batch; its read instead */ \

@@ -36,9 +36,27 @@ static struct txn_listing *listing_at(const struct txn_listings *l, uint32_t i)
     return (i + 1) * sizeof(struct txn_listing) <= l->all.size ? (struct txn_listing *)(void *)l->all.data + i : NULL;
 }
 
+static bool is_of_keys(const struct txn_listing *listing)
+{
+    return listing->question.op == KV_OP_NONE || listing->question.op == KV_OP_RANDOMKEY;
+}
+
+static struct txn_listing *first_wanted(const struct txn_listings *l, bool of_keys)
+{
+    struct txn_listing *listing;
+    for (uint32_t i = 0; (listing = listing_at(l, i)) != NULL; i++)
+        if (!listing->is_fetched && is_of_keys(listing) == of_keys) break;
+    return listing;
+}
+
 const struct txn_listing *txn_listings_wanted(const struct txn_listings *l)
 {
-    return l->wants_permit ? &l->permit : listing_at(l, l->fetched_count);
+    return l->wants_permit ? &l->permit : first_wanted(l, false);
+}
+
+const struct txn_listing *txn_listings_wanted_keys(const struct txn_listings *l)
+{
+    return first_wanted(l, true);
 }
 
 static int name_order(const void *a, const void *b)
@@ -48,49 +66,75 @@ static int name_order(const void *a, const void *b)
     return kv_slice_cmp(x->key, y->key);
 }
 
-static enum kv_err fill_answer(struct txn_listings *l, struct txn_listing *listing, struct kv_slice reply)
+static enum kv_err keep_answer(struct txn_listings *l, struct txn_listing *listing, struct kv_slice reply)
 {
-    l->size_bytes += reply.size;
-    if (l->size_bytes > server_limits.txn_read_bytes) return KV_TOO_BIG;
+    *(is_of_keys(listing) ? &l->key_bytes : &l->size_bytes) += reply.size;
+    if (l->size_bytes + l->key_bytes > server_limits.txn_read_bytes) return KV_TOO_BIG;
     if (reply.size == 0) return KV_MALFORMED;
-    listing->answer = kv_arena_copy(&l->memory, reply);
-    l->fetched_count += listing->answer.data != NULL;
+    listing->answer = kv_arena_copy(is_of_keys(listing) ? &l->key_memory : &l->memory, reply);
     return listing->answer.data != NULL ? KV_OK : KV_NO_MEMORY;
 }
 
 enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply)
 {
-    struct txn_listing *listing = listing_at(l, l->fetched_count);
-    struct resp_value v;
+    struct txn_listing *listing = first_wanted(l, false);
     if (l->wants_permit) {
         l->wants_permit = false;
         return KV_OK;
     }
     assert(listing != NULL);
-    if (listing->question.op != KV_OP_NONE) return fill_answer(l, listing, reply);
+    enum kv_err err = keep_answer(l, listing, reply);
+    listing->is_fetched = err == KV_OK;
+    return err;
+}
+
+static enum kv_err keep_names(struct txn_listings *l, struct txn_listing *listing, struct kv_slice reply)
+{
+    struct resp_value v;
     if (resp_next(&reply, SIZE_MAX, &v) != KV_OK || v.type != (listing->is_count ? RESP_INTEGER : RESP_ARRAY))
         return KV_MALFORMED;
     listing->count = (uint64_t)v.number;
-    if (!listing->is_count && listing->count > 0) {
-        l->size_bytes += reply.size;
-        if (l->size_bytes > server_limits.txn_read_bytes) return KV_TOO_BIG;
-        reply = kv_arena_copy(&l->memory, reply);
-        listing->names = kv_arena_alloc(&l->memory, listing->count * sizeof *listing->names);
-        if (reply.data == NULL || listing->names == NULL) return KV_NO_MEMORY;
-        for (uint64_t i = 0; i < listing->count; i++) {
-            if (resp_next(&reply, SIZE_MAX, &v) != KV_OK) return KV_MALFORMED;
-            listing->names[i] = (struct txn_name){scan_position_of(v.text), v.text};
-        }
-        qsort(listing->names, listing->count, sizeof *listing->names, name_order);
+    if (listing->is_count || listing->count == 0) return KV_OK;
+    enum kv_err err = keep_answer(l, listing, reply);
+    if (err != KV_OK) return err;
+    listing->names = kv_arena_alloc(&l->key_memory, listing->count * sizeof *listing->names);
+    if (listing->names == NULL) return KV_NO_MEMORY;
+    reply = listing->answer;
+    for (uint64_t i = 0; i < listing->count; i++) {
+        if (resp_next(&reply, SIZE_MAX, &v) != KV_OK) return KV_MALFORMED;
+        listing->names[i] = (struct txn_name){scan_position_of(v.text), v.text};
     }
-    l->fetched_count++;
+    qsort(listing->names, listing->count, sizeof *listing->names, name_order);
     return KV_OK;
+}
+
+enum kv_err txn_listings_fill_keys(struct txn_listings *l, struct kv_slice reply)
+{
+    struct txn_listing *listing = first_wanted(l, true);
+    assert(listing != NULL);
+    enum kv_err err = (listing->question.op == KV_OP_NONE ? keep_names : keep_answer)(l, listing, reply);
+    listing->is_fetched = err == KV_OK;
+    return err;
+}
+
+void txn_listings_forget_keys(struct txn_listings *l)
+{
+    struct txn_listing *listing;
+    if (l->all.size == 0) return;
+    for (uint32_t i = 0; (listing = listing_at(l, i)) != NULL; i++)
+        if (is_of_keys(listing))
+            *listing = (struct txn_listing){
+                .pattern = listing->pattern, .is_count = listing->is_count, .question = listing->question};
+    kv_arena_free(&l->key_memory);
+    l->key_memory = (struct kv_arena){0};
+    l->key_bytes = 0;
 }
 
 void txn_listings_free(struct txn_listings *l)
 {
     kv_buf_free(&l->all);
     kv_arena_free(&l->memory);
+    kv_arena_free(&l->key_memory);
     *l = (struct txn_listings){.miss_count = l->miss_count};
 }
 
@@ -117,7 +161,7 @@ static const struct txn_listing *need(struct txn_listing_run *run, struct txn_li
            (known->is_count != wanted.is_count || known->question.op != wanted.question.op ||
             !kv_slice_eq(known->pattern, wanted.pattern)))
         i++;
-    if (i < l->fetched_count) return known;
+    if (known != NULL && known->is_fetched) return known;
     if (known == NULL) {
         l->size_bytes += wanted.pattern.size;
         if (i >= server_limits.txn_listings || l->size_bytes > server_limits.txn_read_bytes) return NULL;
@@ -274,8 +318,9 @@ static bool run_scan(struct txn_listing_run *run, const struct kv_slice *a, uint
 
 static bool has_all_names(const struct txn_listings *l)
 {
-    for (uint32_t i = 0; i < l->fetched_count; i++)
-        if (kv_slice_eq(listing_at(l, i)->pattern, EVERY_KEY)) return true;
+    const struct txn_listing *listing;
+    for (uint32_t i = 0; (listing = listing_at(l, i)) != NULL; i++)
+        if (listing->is_fetched && kv_slice_eq(listing->pattern, EVERY_KEY)) return true;
     return false;
 }
 

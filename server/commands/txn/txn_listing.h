@@ -3,15 +3,18 @@
 #include "client/wire/txn.h"
 #include "server/commands/exec.h"
 
-/* KEYS, SCAN, DBSIZE, RANDOMKEY and the flushes in a transaction. They run over listings, which a coordinator fetches
- * while it holds no lock and keeps for all executions. A listing speaks only for the keys outside the plan. Those in it
- * are judged by their rows, so the transaction sees its own writes. */
+/* KEYS, SCAN, DBSIZE, RANDOMKEY and the flushes in a transaction. They run over listings of keys, which a coordinator
+ * fetches anew for each attempt (txn/commit/listing.h). A listing speaks only for the keys outside the plan. Those in
+ * it are judged by their rows, so the transaction sees its own writes.
+ *
+ * What else a transaction needs to know of the cluster is fetched once, before it joins a batch. */
 struct txn_listing {
     struct kv_slice pattern;
     bool is_count;    /* it has only the number of all keys */
     enum kv_op flush; /* unless KV_OP_NONE, it is only the permission for that flush (request/flush_guard.h) */
     /* Unless its op is KV_OP_NONE, it is only the reply to this request, and `pattern` tells it from others. */
     struct kv_txn_command question;
+    bool is_fetched;
     struct kv_slice answer;
     uint64_t count;
     struct txn_name *names; /* private: in the order of SCAN */
@@ -20,12 +23,11 @@ struct txn_listing {
 struct txn_listings {     /* zeroed at first, but for miss_count */
     uint32_t *miss_count; /* raised by a command that needs a listing which is not here yet */
     /* private */
-    struct kv_buf all; /* of txn_listing; those from fetched_count on are wanted */
-    uint32_t fetched_count;
+    struct kv_buf all; /* of txn_listing */
     struct txn_listing permit;
     bool wants_permit;
-    size_t size_bytes;
-    struct kv_arena memory;
+    size_t size_bytes, key_bytes; /* of patterns and answers; of the listings of keys */
+    struct kv_arena memory, key_memory;
 };
 
 static inline bool txn_lists_keys(enum kv_op op)
@@ -33,10 +35,17 @@ static inline bool txn_lists_keys(enum kv_op op)
     return kv_op_route(op) == KV_CMD_ROUTE_FAN_OUT && kv_op_has(op, KV_CMD_MULTI);
 }
 
-const struct txn_listing *txn_listings_wanted(const struct txn_listings *l); /* NULL: none is missing */
-/* Takes the reply of KEYS, DBSIZE or the trial of a flush for the wanted one. KV_TOO_BIG: over txn_read_bytes in all;
- * KV_NO_MEMORY; KV_MALFORMED. */
+/* The next permission or question that is missing; the next listing of keys. NULL: none. */
+const struct txn_listing *txn_listings_wanted(const struct txn_listings *l);
+const struct txn_listing *txn_listings_wanted_keys(const struct txn_listings *l);
+/* These take the reply for that one. KV_TOO_BIG: over txn_read_bytes in all; KV_NO_MEMORY; KV_MALFORMED. */
 enum kv_err txn_listings_fill(struct txn_listings *l, struct kv_slice reply);
+enum kv_err txn_listings_fill_keys(struct txn_listings *l, struct kv_slice reply);
+void txn_listings_forget_keys(struct txn_listings *l); /* they are all wanted again */
+static inline size_t txn_listings_bytes(const struct txn_listings *l)
+{
+    return l->memory.size + l->key_memory.size;
+}
 void txn_listings_free(struct txn_listings *l);
 
 struct txn_plan;

@@ -22,6 +22,7 @@
  *                                              without a lock KV_CONFLICT if the key has changed since TXREAD
  *   TXSTAGE     element rows                   writes rows that the key's head hides, and makes the lock a long one
  *
+ * txn/locks/partition_lock.h has the two steps on whole partitions.
  * Every step may be repeated or arrive late. Fields are varints and length-prefixed bytes, in a fixed order. */
 static inline bool txn_is_step(enum kv_op op)
 {
@@ -39,6 +40,10 @@ struct txn_id {
     struct kv_version grant; /* of the primary's lock; zero until it is known. A late TXLOCK gets another one */
 };
 bool txn_id_eq(const struct txn_id *a, const struct txn_id *b);
+static inline bool txn_id_same_attempt(const struct txn_id *a, const struct txn_id *b)
+{
+    return a->nonce[0] == b->nonce[0] && a->nonce[1] == b->nonce[1];
+}
 
 enum txn_step_flag {
     TXN_STEP_ENDS = 0x1000,     /* TXSTAGE, and in a row: the commit may follow, so reads wait for this long lock */

@@ -18,11 +18,12 @@
 #include "server/replica/group/group.h"
 #include "server/request/catalog_check.h"
 #include "server/request/request.h"
+#include "server/txn/locks/locks.h"
 
 enum {
     SLACK_SHARE = 20,      /* writes wait at this part of the budget above it */
     FREE_SHARE = 4,        /* several leaders take this part of the free budget at a time, as reports may be late */
-    ROUND_SHARE = 32,      /* one round of evictions takes at most this part of the keyspace */
+    ROUND_SHARE = 16,      /* one round of evictions takes at most this part of the keyspace */
     LEVEL_TICKS = 256,     /* a level above the budget falls by at least the budget in so many ticks with room */
     RECENCY_SHARE = 16,    /* of the node's memory, for all keyspaces */
     WORTH_POWER = 6,       /* keys of twice the worth go 64 times as slowly */
@@ -72,6 +73,11 @@ struct quota {
     uint64_t evicted_ns;  /* when a replica here last applied an eviction; 0: never */
     uint64_t waiting_ns;  /* since when there is no room; 0: there is */
     bool is_stuck;        /* a policy that spares keys has made no room for WAIT_MS_MAX */
+
+    bool has_waiters; /* A write has lacked room since room was last offered. */
+    bool is_offering; /* Room is being offered, so a write that still lacks it is no news. */
+    bool is_due;      /* Its size may have changed, and that cannot wait for the next tick. */
+    bool is_starved;  /* The last round lacked candidates, so the next follows as soon as there are some. */
 };
 
 struct quotas {
@@ -79,6 +85,7 @@ struct quotas {
     struct exec_uses uses;
     struct kv_map by_keyspace;
     uint64_t surveys, evicted_keys;
+    bool may_evict; /* (1), as of the last tick */
 };
 
 static struct quota *quota_of(const struct worker *w, uint32_t keyspace)
@@ -230,7 +237,7 @@ static void measure(struct quota *q, struct share *s, struct group *g, uint64_t 
     q->held_keys += s->local.live.keys;
     if (!leads || !s->local.is_known) return;
     bool can_evict = evictable_keys(q, s) > 0 && !hold_refuses(g->descriptor.hold, KV_OP_KVEVICT);
-    bool may_propose = !group_is_frozen_for(g, KV_OP_KVEVICT);
+    bool may_propose = !group_is_frozen_for(g, KV_OP_KVEVICT) && !partition_is_locked(g);
     s->measured_ns = now_ns;
     s->usage = (struct peer_usage){.keyspace = q->status.keyspace,
                                    .group = g->id,
@@ -321,7 +328,8 @@ static void tell(struct worker *w, const struct quota *q, struct share *s, uint6
     const struct peer_usage *now = &s->usage, *told = &s->told;
     uint64_t change = now->bytes > told->bytes ? now->bytes - told->bytes : told->bytes - now->bytes;
     bool is_news = change > (is_over(q) ? 0 : q->status.max_bytes / 256 / q->shares.count) ||
-                   now->range_epoch != told->range_epoch || now->can_evict != told->can_evict;
+                   now->range_epoch != told->range_epoch || now->can_evict != told->can_evict ||
+                   (now->worth > 0 && told->worth == 0);
     bool is_evicting = is_over(q) && q->can_evict;
     if (!is_news && now_ns < s->told_ns + KV_MS(is_evicting ? TELL_EVICTING_MS : TELL_MS)) return;
     s->told = *now;
@@ -334,6 +342,10 @@ void quota_learn(struct worker *w, const struct peer_usage *usage)
     struct quota *q = quota_of(w, usage->keyspace);
     struct share *s = q == NULL || map_get(w, usage->group) == NULL ? NULL : share_make(q, usage->group);
     if (s == NULL || usage->range_epoch < s->usage.range_epoch) return;
+    if (usage->bytes != s->usage.bytes || (usage->worth > 0 && s->usage.worth == 0)) {
+        q->is_due = true;
+        worker_turn(w);
+    }
     s->usage = *usage;
     s->measured_ns = env_now_ns(w->env);
 }
@@ -352,12 +364,16 @@ static double weight_of(const struct share *s, double least_worth, uint64_t now_
     return (double)s->usage.bytes * pow(ratio, WORTH_POWER);
 }
 
-/* A round takes half of the excess, because other leaders' last rounds may not be reported yet. */
-static void evict(struct quota *q, uint64_t now_ns)
+/* Beside other leaders, a round takes half of the excess unless that is small, because their last rounds may not be
+ * reported yet. Returns whether some partition that is led here had no candidates. */
+static bool evict(struct quota *q, uint64_t now_ns)
 {
-    double least_worth = 0, weights = 0, bytes = (double)(q->used_bytes - q->status.max_bytes) / 2;
-    bool awaits_worths = false;
+    double least_worth = 0, weights = 0, bytes = (double)(q->used_bytes - q->status.max_bytes);
+    bool awaits_worths = false, leads_all = true, is_starved = false;
     struct share *s;
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);) leads_all &= s->g != NULL || !s->usage.can_evict;
+    double small_bytes = (double)q->status.max_bytes / SLACK_SHARE / 2;
+    if (!leads_all && bytes > small_bytes) bytes = bytes / 2 > small_bytes ? bytes / 2 : small_bytes;
     if (bytes > (double)q->used_bytes / ROUND_SHARE) bytes = (double)q->used_bytes / ROUND_SHARE;
     for (uint32_t cursor = 0; share_next(q, &cursor, &s);) {
         double worth = worth_now(s, now_ns);
@@ -371,12 +387,42 @@ static void evict(struct quota *q, uint64_t now_ns)
         if (s->victims == NULL) continue;
         double weight = weight_of(s, least_worth, now_ns);
         bool awaits_count = s->local.is_overstated && s->local.scans == s->evicted_at_scan; /* of its last victim */
+        is_starved |= !victims_are_ready(s->victims);
         if (weight > 0 && !awaits_count && !awaits_worths) {
             s->evicted_at_scan = s->local.scans;
             victims_evict(s->victims, s->g, bytes * weight / weights);
         }
         victims_look(s->victims, s->g, evictable_keys(q, s));
     }
+    return is_starved;
+}
+
+static bool must_evict(const struct worker *w, struct quota *q, uint64_t now_ns)
+{
+    if (!is_over(q) || q->over_ns == 0) q->over_ns = is_over(q) ? now_ns : 0;
+    return is_over(q) && q->can_evict && w->quotas->may_evict;
+}
+
+static void tell_all(struct worker *w, struct quota *q, uint64_t now_ns)
+{
+    struct share *s;
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);)
+        if (s->g != NULL && s->local.is_known) tell(w, q, s, now_ns);
+}
+
+/* Each offer begins with another partition, since the first may take all the room. */
+static void offer_room(struct worker *w, struct quota *q)
+{
+    struct share *s;
+    uint32_t first = q->shares.count > 1 ? (uint32_t)(worker_random(w) % q->shares.count) : 0;
+    q->has_waiters = false;
+    q->is_offering = true;
+    for (int pass = 0; pass < 2; pass++)
+        for (uint32_t cursor = 0, i = 0; share_next(q, &cursor, &s); i++) {
+            struct group *g = (i < first) == pass ? worker_group(w, s->usage.group) : NULL;
+            if (g != NULL && !g->is_unlocked && group_is_running(g) && locks_offer_room(g)) q->has_waiters = true;
+        }
+    q->is_offering = false;
 }
 
 /* Writes must not fail because nothing can be evicted just now, as when all keys are locked. */
@@ -417,21 +463,57 @@ void quota_tick(struct worker *w, uint64_t now_ns)
     uint64_t id;
     void *value;
     size_t recency_bytes = w->config->memory / RECENCY_SHARE / w->quotas->by_keyspace.count;
-    bool may_evict = knows_policies(w, now_ns);
+    w->quotas->may_evict = knows_policies(w, now_ns);
     for (uint32_t cursor = 0; kv_map_next(&w->quotas->by_keyspace, &cursor, &id, &value);) {
         struct quota *q = value;
-        struct share *s;
         survey(w, q, now_ns);
         q->growth[1] = q->growth[0];
         q->growth[0] = 0;
         drop_unvisited(w, q, now_ns);
         limit_waiting(q, now_ns);
         if (counts_uses(q)) share_uses(w, q, recency_bytes);
-        for (uint32_t at = 0; share_next(q, &at, &s);)
-            if (s->g != NULL && s->local.is_known) tell(w, q, s, now_ns);
-        if (!is_over(q) || q->over_ns == 0) q->over_ns = is_over(q) ? now_ns : 0;
-        if (is_over(q) && q->can_evict && may_evict) evict(q, now_ns);
+        tell_all(w, q, now_ns);
+        q->is_starved = must_evict(w, q, now_ns) && evict(q, now_ns) && q->has_waiters;
     }
+}
+
+/* ---- on demand ---- */
+
+static bool any_victims(const struct quota *q, bool (*test)(const struct victims *v))
+{
+    struct share *s;
+    for (uint32_t cursor = 0; share_next(q, &cursor, &s);)
+        if (s->victims != NULL && test(s->victims)) return true;
+    return false;
+}
+
+/* Writes are waiting, here or probably elsewhere. */
+static bool is_pressed(const struct quota *q)
+{
+    return q->has_waiters || q->used_bytes > q->level_bytes + q->status.max_bytes / SLACK_SHARE / 4;
+}
+
+/* A round waits for the entries of the last one. Otherwise the partitions with little to give, whose rounds mostly
+ * propose nothing, would get more rounds than the others. */
+static void run(struct worker *w, struct quota *q)
+{
+    bool is_retry = !q->is_due;
+    if (is_retry && (!q->is_starved || any_victims(q, victims_are_looking))) return;
+    uint64_t now_ns = worker_event_now_ns(w);
+    q->is_due = q->is_starved = false;
+    survey(w, q, now_ns);
+    tell_all(w, q, now_ns);
+    if (must_evict(w, q, now_ns) && is_pressed(q) && !any_victims(q, victims_are_evicting))
+        q->is_starved = evict(q, now_ns) && !is_retry;
+    if (q->has_waiters && (q->room_bytes > 0 || !q->can_evict)) offer_room(w, q);
+}
+
+void quota_run(struct worker *w)
+{
+    uint64_t id;
+    void *q;
+    if (!w->replicas->has_budgets || w->stopping || w->poisoned || w->map->is_stale) return;
+    for (uint32_t cursor = 0; kv_map_next(&w->quotas->by_keyspace, &cursor, &id, &q);) run(w, q);
 }
 
 /* ---- writes ---- */
@@ -454,6 +536,30 @@ bool quota_is_spent(struct worker *w, uint32_t keyspace)
     return q != NULL && is_spent(q);
 }
 
+static bool adds_data(const struct kv_request *b)
+{
+    return command_source(b->op) != WRITE_OF_UPKEEP && command_needs_budget(b->op, b->args, b->arg_count);
+}
+
+/* A locked partition evicts nothing, so the transaction that holds it does not wait. */
+bool quota_lacks_room(struct group *g, const struct request *r)
+{
+    struct quota *q = quota_of(g->w, g->descriptor.keyspace);
+    if (q == NULL || q->room_bytes > 0 || partition_is_locked(g) || !adds_data(&r->body)) return false;
+    look_again(g->w, q);
+    if (is_spent(q) || q->room_bytes > 0) return false;
+    uint64_t now_ns = worker_event_now_ns(g->w);
+    bool is_evicting = q->evicted_ns != 0 && now_ns < q->evicted_ns + KV_MS(EVICTING_MS);
+    bool has_time = now_ns + KV_MS(DEADLINE_MS) < r->deadline_ns;
+    if (!has_time && !(is_evicting && command_source(r->body.op) == WRITE_OF_CLIENT)) return false;
+    if (!q->has_waiters && !q->is_offering) {
+        q->is_due = true;
+        worker_turn(g->w);
+    }
+    q->has_waiters = true;
+    return true;
+}
+
 /* A transaction has met the budget where it ran (commands/txn/txn_plan.h), so its entries only wait. */
 enum kv_err quota_admit(struct group *g, const struct request *r)
 {
@@ -461,16 +567,10 @@ enum kv_err quota_admit(struct group *g, const struct request *r)
     struct quota *q = quota_of(g->w, g->descriptor.keyspace);
     if (q == NULL) return KV_OK;
     enum write_source source = command_source(b->op);
-    bool adds = source != WRITE_OF_UPKEEP && command_needs_budget(b->op, b->args, b->arg_count);
-    if (adds) {
-        look_again(g->w, q);
-        if (is_spent(q) && source == WRITE_OF_CLIENT) return KV_OVER_BUDGET;
-        uint64_t now_ns = worker_event_now_ns(g->w);
-        bool must_wait = !is_spent(q) && q->room_bytes <= 0;
-        bool is_evicting = q->evicted_ns != 0 && now_ns < q->evicted_ns + KV_MS(EVICTING_MS);
-        if (must_wait && now_ns + KV_MS(DEADLINE_MS) < r->deadline_ns) return KV_THROTTLED;
-        if (must_wait && is_evicting && source == WRITE_OF_CLIENT) return KV_BUSY; /* writers outrun evictions */
-    }
+    bool adds = adds_data(b);
+    if (adds) look_again(g->w, q);
+    if (adds && is_spent(q) && source == WRITE_OF_CLIENT) return KV_OVER_BUDGET;
+    if (quota_lacks_room(g, r)) return KV_THROTTLED;
     struct share *s = adds || source == WRITE_OF_TXN ? kv_map_get(&q->shares, g->id) : NULL;
     if (s == NULL) return KV_OK;
     q->room_bytes -= (int64_t)growth_admit(&s->growth, g, &(struct kv_txn_command){b->op, b->args, b->arg_count});
@@ -522,7 +622,9 @@ void quota_receive_uses(struct worker *w, uint32_t node, struct kv_slice message
 
 void quota_observe(const struct applying *a)
 {
-    struct uses *u = uses_of(a->g->w, a->g->descriptor.keyspace);
+    struct quota *q = quota_of(a->g->w, a->g->descriptor.keyspace);
+    struct uses *u = q != NULL && counts_uses(q) ? &q->uses : NULL;
+    if (q != NULL && q->has_waiters && group_leads(a->g)) q->is_due = true;
     for (const struct store_op *op = a->x->ops; u != NULL && op < a->x->ops + a->x->op_count; op++) {
         if (op->row.class != STORE_DATA) continue;
         if (op->kind == STORE_PUT && !a->is_upkeep) uses_note(u, a->g->w, op->row.key, a->g->clock_ms);
@@ -539,6 +641,7 @@ enum kv_err quota_execute_evict(struct group *g, const struct command *c, struct
     struct kv_slice reply = kv_buf_slice(x->reply);
     struct resp_value count;
     if (q != NULL && x->op_count > 0) q->evicted_ns = worker_event_now_ns(g->w);
+    if (q != NULL && group_leads(g)) q->is_due = true;
     if (err != KV_OK || !group_leads(g) || resp_next(&reply, SIZE_MAX, &count) != KV_OK) return err;
     if (count.type == RESP_INTEGER && q != NULL) q->status.evicted_keys += (uint64_t)count.number;
     if (count.type == RESP_INTEGER) g->w->quotas->evicted_keys += (uint64_t)count.number;

@@ -12,7 +12,8 @@
  *     confirmed since its start and that no connected node knows to be outdated.
  * (2) Writes that add data wait while they would take the keyspace 5 % over its budget. They are refused only if it is
  *     over its budget and cannot evict. Writes that are not applied yet count by an estimate (growth.h).
- *     A write whose time runs out while evictions make room for others fails as busy.
+ *     They wait in their leader's lock queue. While they do, each round of evictions follows the last at once, and
+ *     so do the writes for which it has made room. Otherwise there is a round in each tick.
  * (3) While a partition's size is unknown, as after a split, a node goes by the last total plus what the partitions
  *     that it leads have grown since. */
 struct quota_status {
@@ -29,12 +30,14 @@ struct quota_status {
 struct quotas *quotas_create(struct worker *w); /* NULL: out of memory */
 void quotas_destroy(struct quotas *all);
 void quota_tick(struct worker *w, uint64_t now_ns);
+void quota_run(struct worker *w); /* in each turn, after entries were applied */
 
 struct peer_usage;
 void quota_learn(struct worker *w, const struct peer_usage *usage);
 void quota_receive_uses(struct worker *w, uint32_t node, struct kv_slice message); /* uses.h */
 
 /* group_hooks, while group_state.has_budgets. */
+bool quota_lacks_room(struct group *g, const struct request *r);
 enum kv_err quota_admit(struct group *g, const struct request *r);
 bool quota_is_spent(struct worker *w, uint32_t keyspace);
 size_t quota_batch_bytes(const struct worker *w, uint32_t keyspace);

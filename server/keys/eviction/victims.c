@@ -95,6 +95,22 @@ double victims_worth(const struct victims *v)
     return worker_event_now_ns(v->w) - v->paged_ns < KV_MS(2 * FRESH_MS) ? v->bar : 0;
 }
 
+bool victims_are_ready(const struct victims *v)
+{
+    return v->count > 0 && victims_worth(v) > 0;
+}
+
+bool victims_are_looking(const struct victims *v)
+{
+    return v->page != NULL;
+}
+
+bool victims_are_evicting(const struct victims *v)
+{
+    const struct group *g = worker_group(v->w, v->group);
+    return g != NULL && g->applied < v->index;
+}
+
 static double random_fraction(struct worker *w)
 {
     return (double)(worker_random(w) >> 11) / (double)(UINT64_C(1) << 53);
@@ -201,10 +217,11 @@ static void paged(struct store_scan *io, enum kv_err err)
     struct victims *v = p->owner;
     struct group *g = v == NULL || err != KV_OK || v->w->stopping ? NULL : worker_group(v->w, v->group);
     double *worths = g != NULL && victims_are_of(v, g) ? malloc((io->row_count + 1) * sizeof *worths) : NULL;
-    bool goes_on = worths != NULL && io->more; /* a new sweep waits for the next tick */
+    bool goes_on = worths != NULL && io->more; /* a new sweep waits for the next round */
     if (worths != NULL) {
         worker_clock_forget(v->w);
         take_page(v, g, io, worths);
+        worker_turn(v->w);
     }
     free(worths);
     worker_job_end(&p->job);
@@ -265,7 +282,7 @@ static uint64_t name_candidate(struct victims *v, struct group *g, const struct 
 void victims_evict(struct victims *v, struct group *g, double bytes)
 {
     if (g->applied < v->index || v->count == 0) return;
-    struct entry e = {.args = malloc(2 * (size_t)v->count * sizeof *e.args)};
+    struct entry e = {.args = calloc(2 * (size_t)v->count, sizeof *e.args)};
     if (e.args == NULL) return;
     uint32_t before = v->count;
     while (bytes > 0 && v->count > 0 && e.keys < ENTRY_KEYS_MAX && e.key_bytes < ENTRY_BYTES) {

@@ -19,6 +19,9 @@ bool victims_are_of(const struct victims *v, const struct group *g); /* it has t
 void victims_look(struct victims *v, struct group *g, uint64_t keys);
 /* The worth up to which it would evict now; 0: it has not looked lately, or has found nothing. */
 double victims_worth(const struct victims *v);
+bool victims_are_ready(const struct victims *v);    /* it has candidates */
+bool victims_are_looking(const struct victims *v);  /* a page is being read; a turn follows its arrival */
+bool victims_are_evicting(const struct victims *v); /* its last entry is not applied yet */
 /* Proposes to evict `bytes` on average: a larger key goes with the matching probability. It does nothing until its last
  * entry is applied. */
 void victims_evict(struct victims *v, struct group *g, double bytes);

@@ -143,6 +143,7 @@ bool group_is_replaying_to(const struct group *g, uint64_t index);
 void group_close(struct group *g); /* frees; requests are answered */
 /* Takes a new descriptor, with a copy of what it borrows. KV_MALFORMED: its list of labels; nothing has changed. */
 enum kv_err group_describe(struct group *g, const struct descriptor *d);
+bool group_lacks_room(struct group *g, const struct request *r);    /* budget_hooks.lacks_room, of any request */
 void group_touch(struct group *g);                                  /* something changed: pump at the end of this turn */
 void group_touch_pumped(struct group *g);                           /* the same, and that is to be applied: the core has no more to say */
 void group_pump(struct group *g);                                   /* what the core has to say, to log and peers */

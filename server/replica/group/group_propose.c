@@ -262,6 +262,11 @@ bool group_propose_write(struct group *g, struct request *r)
     return true;
 }
 
+bool group_lacks_room(struct group *g, const struct request *r)
+{
+    return g->w->replicas->has_budgets && r->is_write && g->w->hooks->budgets.lacks_room(g, r);
+}
+
 void group_write(struct group *g, struct request *r)
 {
     r->phase = KV_PHASE_PROPOSE;
@@ -270,7 +275,7 @@ void group_write(struct group *g, struct request *r)
         request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
     else if (own->write != NULL) own->write(g, r);
     else if (r->body.is_poll && poll_may_be_read(r)) group_read(g, r);
-    else if (g->is_unlocked && group_has_caught_up(g)) (void)group_propose_write(g, r);
+    else if (g->is_unlocked && group_has_caught_up(g) && !group_lacks_room(g, r)) (void)group_propose_write(g, r);
     else g->w->hooks->locks.queue_write(g, r);
 }
 

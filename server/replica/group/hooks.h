@@ -42,6 +42,8 @@ struct lock_hooks {
 
 /* The budgets of keyspaces (eviction/quota.h). They are called only while group_state.has_budgets is set. */
 struct budget_hooks {
+    /* The write has to wait in the lock queue, which is woken when that may have changed. */
+    bool (*lacks_room)(struct group *g, const struct request *r);
     /* Before a write is proposed. KV_THROTTLED: it has to wait; KV_OVER_BUDGET. */
     enum kv_err (*admit)(struct group *g, const struct request *r);
     bool (*is_spent)(struct worker *w, uint32_t keyspace);   /* it refuses growth */

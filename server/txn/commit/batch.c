@@ -37,6 +37,7 @@ void txn_batch_remove(struct txn_member *m)
     m->batch = NULL;
     m->is_settled = m->is_late = false;
     txn_result_free(&m->result);
+    txn_listings_forget_keys(&m->listings);
     if (m->request != NULL) request_update_deadline(m->request, DEADLINE_AT, m->expiry_ns);
     if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = 0;
     txn_note_news(m->w);

@@ -18,12 +18,20 @@ static const struct {
     enum kv_op op;
     bool sends_data; /* item.data */
 } steps[TXN_PHASES] = {
-    [TXN_READ] = {KV_OP_TXREAD, false},      [TXN_VALIDATE] = {KV_OP_TXREAD, false},
-    [TXN_LOCK] = {KV_OP_TXLOCK, true},       [TXN_COMMIT] = {KV_OP_TXCOMMIT, true},
-    [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true}, [TXN_FORGET] = {KV_OP_TXFORGET, false},
-    [TXN_ABORT] = {KV_OP_TXABORT, false},    [TXN_STATUS] = {KV_OP_TXSTATUS, false},
-    [TXN_FETCH] = {KV_OP_TXFETCH, true},     [TXN_STAGE] = {KV_OP_TXSTAGE, true},
+    [TXN_READ] = {KV_OP_TXREAD, false},
+    [TXN_VALIDATE] = {KV_OP_TXREAD, false},
+    [TXN_LOCK] = {KV_OP_TXLOCK, true},
+    [TXN_COMMIT] = {KV_OP_TXCOMMIT, true},
+    [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true},
+    [TXN_FORGET] = {KV_OP_TXFORGET, false},
+    [TXN_ABORT] = {KV_OP_TXABORT, false},
+    [TXN_STATUS] = {KV_OP_TXSTATUS, false},
+    [TXN_FETCH] = {KV_OP_TXFETCH, true},
+    [TXN_STAGE] = {KV_OP_TXSTAGE, true},
     [TXN_PREPARE] = {KV_OP_TXPREPARE, true},
+    [TXN_PARTITION_LOCK] = {KV_OP_TXPARTLOCK, false},
+    [TXN_PARTITION_CHECK] = {KV_OP_TXPARTCHECK, false},
+    [TXN_PARTITION_UNLOCK] = {KV_OP_TXPARTLOCK, false},
 };
 
 void txn_drivers_free(struct worker *w)
@@ -287,7 +295,8 @@ static void advance(struct txn_driver *d)
     /* Locks that wait are taken in key order, so that no two transactions can wait for each other. The primary always
      * comes first, because recovery removes a lock whose primary is missing. */
     bool waits = (d->header.flags & (TXN_STEP_NO_WAIT | TXN_STEP_TRY)) == 0;
-    bool is_serial = d->phase == TXN_PREPARE || (d->phase == TXN_LOCK && (waits || d->header.id.grant.index == 0));
+    bool is_serial = d->phase == TXN_PREPARE || d->phase == TXN_PARTITION_LOCK ||
+                     (d->phase == TXN_LOCK && (waits || d->header.id.grant.index == 0));
     while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (!is_serial || d->open == 0)) {
         if (!has_time_at(d, now_ns)) d->err = d->failure.err;
         else send_next(d, now_ns);
@@ -313,12 +322,11 @@ static void renewed(struct request *r, const struct kv_reply *reply)
     (void)r, (void)reply;
 }
 
-static void renew(struct txn_driver *d, uint64_t now_ns)
+static void renew(struct txn_driver *d, enum txn_phase phase, uint32_t slot)
 {
-    d->renew_ns = now_ns + KV_MS(RENEW_MS);
     struct kv_slice args[2];
     struct txn_step header = {.id = d->header.id, .flags = TXN_STEP_RENEW, .ttl_ms = d->header.ttl_ms};
-    struct request *r = step_make(d, TXN_STATUS, &header, 0, 1, args);
+    struct request *r = step_make(d, phase, &header, slot, slot + 1, args);
     if (r == NULL) return;
     r->body.deadline_ms = 2 * RENEW_MS;
     r->done = renewed;
@@ -328,7 +336,11 @@ static void renew(struct txn_driver *d, uint64_t now_ns)
 void txn_drivers_tick(struct worker *w, uint64_t now_ns)
 {
     for (struct txn_driver *d = w->txn->all; d != NULL; d = d->next) {
-        if (d->renews && d->renew_ns <= now_ns) renew(d, now_ns);
+        if ((d->renews || d->renews_partitions) && d->renew_ns <= now_ns) {
+            d->renew_ns = now_ns + KV_MS(RENEW_MS);
+            if (d->renews) renew(d, TXN_STATUS, 0);
+            for (uint32_t i = 0; d->renews_partitions && i < d->slot_count; i++) renew(d, TXN_PARTITION_LOCK, i);
+        }
         if (d->retry_ns == 0 || d->retry_ns > now_ns) continue;
         d->retry_ns = 0;
         make_ready(d);

@@ -19,7 +19,10 @@ enum txn_phase {
     TXN_STATUS, /* the primary */
     TXN_FETCH,  /* the keys whose items have data */
     TXN_STAGE,
-    TXN_PREPARE, /* the keys whose items have data, one step after the other */
+    TXN_PREPARE,        /* the keys whose items have data, one step after the other */
+    TXN_PARTITION_LOCK, /* These three have a key of each partition (listing.h). One after the other. */
+    TXN_PARTITION_CHECK,
+    TXN_PARTITION_UNLOCK,
     TXN_PHASES
 };
 
@@ -28,7 +31,8 @@ struct txn_driver_ops {
     /* The step for the keys from `first` on has succeeded. An error ends the phase. May run while an entry is being
      * applied, so it must start no request. May be NULL. */
     enum kv_err (*answered)(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition);
-    /* No step of the phase is under way any more. Calls txn_driver_begin(), _defer() or _end(). */
+    /* No step of the phase is under way any more. Calls txn_driver_begin(), _defer() or _end(), or else is called again
+     * after txn_driver_wake(). */
     void (*phase_ended)(struct txn_driver *d, enum kv_err err);
     void (*destroy)(struct txn_driver *d);
     void (*woken)(struct txn_driver *d); /* before the driver goes on, also while steps are under way. May be NULL */
@@ -53,6 +57,7 @@ struct txn_driver {
     bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
     bool may_guess;       /* TXN_READ may use a replica here unconfirmed, since TXN_VALIDATE will check its rows */
     bool renews;          /* keep the primary lock from expiring */
+    bool renews_partitions; /* likewise the locks on the partitions of all slots */
 
     bool has_guessed; /* in any phase so far */
 

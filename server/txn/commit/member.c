@@ -62,8 +62,8 @@ void txn_member_free(struct txn_member *m)
 
 size_t txn_member_bytes(const struct txn_member *m)
 {
-    return sizeof *m + (m->request != NULL ? m->request_bytes : 0) + m->plan.memory.size + m->listings.memory.size +
-           m->found.size + m->result.effects.size_bytes + m->result.value.size +
+    return sizeof *m + (m->request != NULL ? m->request_bytes : 0) + m->plan.memory.size +
+           txn_listings_bytes(&m->listings) + m->found.size + m->result.effects.size_bytes + m->result.value.size +
            budget_buffer_bytes(&m->scripts.runner.messages);
 }
 
@@ -189,6 +189,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     txn_pacing_spent(&w->txn->pacing, lane, m->habit, began_ns, now_ns);
     if (now_ns - began_ns > KV_MS(1)) worker_clock_forget(w);
 
+    if (txn_listings_wanted_keys(&m->listings) != NULL) m->share_max = 1; /* a batch lists keys for one member */
     m->is_unrecorded = needs_no_record(m);
     if (m->is_unrecorded) overlay_clear(&m->result.effects);
     m->has_effects = m->result.effects.first != NULL;

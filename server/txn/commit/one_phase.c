@@ -115,7 +115,7 @@ static void fail_members(struct one_phase *o, struct lock_turns *turns)
     kv_list_each(at, &o->batch.members)
     {
         struct txn_member *m = txn_member_at(at);
-        if (m->request == NULL) continue;
+        if (m->request == NULL || outcome->err == KV_THROTTLED) continue;
         if (is_in_doubt && m->has_effects) request_doubt(m->request);
         if (is_in_doubt) txn_member_fail(m, *outcome); /* run again, even a reader might see its follower's write */
         else if (outcome->err == KV_CONFLICT) note_conflict(m, turns);
@@ -194,6 +194,13 @@ static void put_effects(struct kv_buf *out, const struct overlay *effects)
     for (const struct overlay_change *c = effects->first; c != NULL; c = c->next) txn_change_put(out, &c->op);
 }
 
+/* Its entry cannot wait, since it names its own index. The members run again once the budget has room. */
+static void await_room(struct group *g, struct request *r)
+{
+    g->locks->turns->awaits_room = true;
+    request_fail(r, KV_THROTTLED, NULL);
+}
+
 static void propose(struct execution *e, struct request *r)
 {
     uint8_t header[TXN_BATCH_HEADER_BYTES];
@@ -209,7 +216,8 @@ static void propose(struct execution *e, struct request *r)
     r->is_write = true;
     r->phase = KV_PHASE_PROPOSE;
     if (e->effects.failed || e->reader.reads.failed) request_fail(r, KV_BUSY, "out of memory");
-    else (void)group_propose_write(e->g, r);
+    else if (!group_lacks_room(e->g, r)) (void)group_propose_write(e->g, r);
+    else await_room(e->g, r);
 }
 
 /* Its request counts as forwarded, so it fails rather than go to another leader. */
@@ -245,7 +253,7 @@ static bool is_locked(struct txn_reader *reader, struct kv_slice key)
 {
     struct group *g = container_of(reader, struct execution, reader)->g;
     const struct lock *lock = g->locks->table.count == 0 ? NULL : locks_find(g, key);
-    return lock != NULL && !lock->is_committed;
+    return (lock != NULL && !lock->is_committed) || partition_is_locked(g);
 }
 
 static size_t encoded_bytes(const struct overlay *effects)

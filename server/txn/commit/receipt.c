@@ -26,6 +26,9 @@ static const char *phase_text(enum txn_phase phase)
     case TXN_FETCH: return "fetch";
     case TXN_STAGE: return "stage";
     case TXN_PREPARE: return "prepare";
+    case TXN_PARTITION_LOCK: return "list";
+    case TXN_PARTITION_CHECK: return "check";
+    case TXN_PARTITION_UNLOCK: return "unlock";
     case TXN_PHASES: break;
     }
     return NULL;

@@ -1,5 +1,6 @@
 #include "server/txn/commit/two_phase.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/hash.h"
@@ -17,6 +18,7 @@
  * each partition in key order. An execution that lacks elements is repeated after a FETCH. One that meets new keys is
  * repeated after they are read or locked; such locks are out of order, and so do not wait.
  * Effects that are too many for one log entry go into their keys' locks by a PREPARE, and the commit carries none.
+ * A member that lists keys has them listed before all this, and checked right after its execution (listing.h).
  * While the outcome of a commit is unknown, it releases no lock. Until then limit.client_memory may evict it. */
 enum {
     TTL_MS = 1000, /* of a member's first locks; it grows with each attempt */
@@ -118,8 +120,15 @@ static void stop_mixing(struct coordinator *c)
     txn_note_news(c->driver.w);
 }
 
+static void end_listing(struct coordinator *c)
+{
+    listing_end(c->listing);
+    c->listing = NULL;
+}
+
 static void let_members_go(struct coordinator *c)
 {
+    end_listing(c);
     coordinator_drop_results(c);
     txn_batch_dissolve(&c->batch);
     (void)coordinator_charge(c);
@@ -254,6 +263,21 @@ static bool take_turn(struct coordinator *c)
     return true;
 }
 
+/* All members are settled. */
+static enum kv_err commit_or_validate(struct coordinator *c)
+{
+    struct txn_driver *d = &c->driver;
+    if (c->is_locking) return commit(c);
+    txn_cache_clear(&c->space.cache);
+    if (!coordinator_charge(c)) return KV_BUSY;
+    coordinator_extend_deadline(c);
+    /* If every key is unlocked and unchanged in a second round, the first saw the state between the two. */
+    bool is_snapshot = c->execution_count == 1 && d->phase == TXN_READ && d->is_instant;
+    c->validates = d->has_guessed || (c->answer_count > 1 && !is_snapshot);
+    txn_driver_begin(d, TXN_VALIDATE, 0, c->validates ? d->slot_count : 0);
+    return KV_OK;
+}
+
 static enum kv_err go_on_with_rows(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
@@ -265,14 +289,9 @@ static enum kv_err go_on_with_rows(struct coordinator *c)
     budget_set_pinned(&d->w->budget, &c->account, false);
     if (err != KV_OK || !is_open(c)) return err != KV_OK ? err : KV_TIMEOUT;
     if (c->space.cache.miss_count > 0) return fetch_missed(c);
-    if (c->is_locking) return commit(c);
-    txn_cache_clear(&c->space.cache);
-    if (!coordinator_charge(c)) return KV_BUSY;
-    coordinator_extend_deadline(c);
-    /* If every key is unlocked and unchanged in a second round, the first saw the state between the two. */
-    bool is_snapshot = c->execution_count == 1 && d->phase == TXN_READ && d->is_instant;
-    c->validates = d->has_guessed || (c->answer_count > 1 && !is_snapshot);
-    txn_driver_begin(d, TXN_VALIDATE, 0, c->validates ? d->slot_count : 0);
+    if (c->listing == NULL) return commit_or_validate(c);
+    listing_check(c->listing);
+    txn_driver_begin(d, TXN_PARTITION_CHECK, 0, 0);
     return KV_OK;
 }
 
@@ -359,6 +378,30 @@ static void begin_forget(struct coordinator *c)
     if (txn_workspace_has_own_primary(&c->space)) txn_driver_linger(&c->driver); /* nobody waits for that key */
 }
 
+static enum kv_err begin_gathering(struct coordinator *c);
+
+/* After the keys have been listed, and after the check. The listing's own driver sends those steps. */
+static void listing_ended(struct coordinator *c)
+{
+    struct txn_driver *d = &c->driver;
+    enum kv_err err = c->is_evicted ? KV_BUSY : is_open(c) ? KV_OK : KV_TIMEOUT;
+    if (err == KV_OK && listing_is_pending(c->listing)) return;
+    if (err == KV_OK) {
+        d->failure = listing_result(c->listing);
+        err = d->failure.err;
+    }
+    if (err == KV_TOO_BIG)
+        (void)snprintf(c->space.plan.error, sizeof c->space.plan.error, "%.*s", (int)d->failure.detail.size,
+                       (const char *)d->failure.detail.data);
+    if (err == KV_OK && d->phase == TXN_PARTITION_LOCK) {
+        err = begin_gathering(c);
+    } else if (err == KV_OK) {
+        end_listing(c);
+        err = commit_or_validate(c);
+    }
+    if (err != KV_OK) give_up(c, err);
+}
+
 static void phase_ended(struct txn_driver *d, enum kv_err err)
 {
     struct coordinator *c = coordinator_of(d);
@@ -367,6 +410,7 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
     if (d->phase != TXN_VALIDATE || c->validates) c->phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
     c->phase_started_ns = now_ns;
     if (is_gathering) gathering_ended(c, err);
+    else if (d->phase == TXN_PARTITION_LOCK || d->phase == TXN_PARTITION_CHECK) listing_ended(c);
     else if (d->phase == TXN_PREPARE) prepare_ended(c, err);
     else if (d->phase == TXN_COMMIT) commit_ended(c, err);
     else if (d->phase == TXN_RESOLVE && err == KV_OK) begin_forget(c);
@@ -467,6 +511,8 @@ static enum kv_err begin_locking(struct coordinator *c)
     d->header = (struct txn_step){.node = d->w->node_id};
     d->header.id.nonce[0] = worker_random(d->w);
     d->header.id.nonce[1] = worker_random(d->w);
+    const struct txn_id *of_partitions = listing_lock_id(c->listing);
+    if (of_partitions != NULL) d->header.id = *of_partitions;
     kv_list_each(at, &b->members)
     {
         struct txn_member *m = txn_member_at(at);
@@ -479,7 +525,8 @@ static enum kv_err begin_locking(struct coordinator *c)
     uint32_t first = first_key(c), partitions = count_partitions(c); /* with two, key order is just as fast */
     d->waits_first = !b->is_mixed;
     d->phase = TXN_LOCK;
-    if (b->is_mixed || first > 0 || (!b->is_contended && partitions > 2)) d->header.flags |= TXN_STEP_TRY;
+    if (of_partitions != NULL) d->header.flags |= TXN_STEP_NO_WAIT; /* all writers are waiting for it */
+    else if (b->is_mixed || first > 0 || (!b->is_contended && partitions > 2)) d->header.flags |= TXN_STEP_TRY;
     else if (yields) d->header.flags |= TXN_STEP_YIELDS;
 
     enum kv_err err = txn_workspace_make_slots(&c->space, first, is_shared(c) || partitions > 1);
@@ -509,11 +556,29 @@ static enum kv_err begin_reading(struct coordinator *c)
     return err;
 }
 
+static enum kv_err begin_gathering(struct coordinator *c)
+{
+    enum kv_err err = c->is_locking ? begin_locking(c) : begin_reading(c);
+    coordinator_extend_deadline(c);
+    if (err == KV_OK) (void)coordinator_charge(c);
+    return err;
+}
+
+static enum kv_err begin_listing(struct coordinator *c, struct txn_member *m)
+{
+    c->listing = listing_begin(m, &c->driver);
+    if (c->listing == NULL) return KV_NO_MEMORY;
+    txn_driver_begin(&c->driver, TXN_PARTITION_LOCK, 0, 0);
+    coordinator_extend_deadline(c);
+    (void)coordinator_charge(c);
+    return KV_OK;
+}
+
 void two_phase_start(struct txn_batch *b)
 {
     struct coordinator *c = container_of(b, struct coordinator, batch);
     struct worker *w = b->w;
-    const struct txn_member *first = txn_member_at(b->members.next);
+    struct txn_member *first = txn_member_at(b->members.next);
     b->is_started = true;
     if (!b->finds_keys && b->share_max > 1 && b->wait.kind == TXN_WAIT_NONE && (b->is_mixed || !b->overlaps))
         c->mixing_count = b->member_count;
@@ -527,10 +592,9 @@ void two_phase_start(struct txn_batch *b)
     c->value_bytes_max = (uint32_t)w->config->value_max;
     enum kv_err err = gather_keys(c);
     c->is_locking = !b->is_reader && c->space.plan.key_count > 0;
-    if (err == KV_OK) err = c->is_locking ? begin_locking(c) : begin_reading(c);
-    coordinator_extend_deadline(c);
-    if (err == KV_OK) (void)coordinator_charge(c);
-    else give_up(c, err);
+    bool lists_keys = txn_listings_wanted_keys(&first->listings) != NULL;
+    if (err == KV_OK) err = lists_keys ? begin_listing(c, first) : begin_gathering(c);
+    if (err != KV_OK) give_up(c, err);
 }
 
 /* It executes over what is locked, and its other keys are found as a script's are. Idempotency records are not. */

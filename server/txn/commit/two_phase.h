@@ -2,6 +2,7 @@
 #define SERVER_TXN_TWO_PHASE_H
 #include "server/commands/events.h"
 #include "server/txn/commit/batch.h"
+#include "server/txn/commit/listing.h"
 #include "server/txn/commit/workspace.h"
 
 /* The coordinator of a two-phase batch. Its files:
@@ -13,6 +14,7 @@ struct coordinator {
     struct txn_driver driver;
     struct txn_batch batch;
     struct txn_workspace space; /* its plan has the keys of all members, and no commands */
+    struct txn_listing_attempt *listing; /* NULL: its member lists no keys, or the listings have been checked */
 
     /* Of the settled members. */
     struct txn_series series;

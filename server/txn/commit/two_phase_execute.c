@@ -171,7 +171,8 @@ static bool judge(struct coordinator *c, struct txn_member *m, enum kv_err err, 
         m->runs_alone = true;
     } else if (keeps_missing && m->deadline_ns == 0 && !txn_member_has_time(m)) {
         txn_member_refuse(m, KV_TIMEOUT, TXN_LACKING_TEXT);
-    } else if (wants_locks || txn_listings_wanted(&m->listings) != NULL) { /* a listing would wait for its locks */
+    } else if (wants_locks || txn_listings_wanted(&m->listings) != NULL ||
+               txn_listings_wanted_keys(&m->listings) != NULL) { /* a listing would wait for its locks */
         if (wants_locks) m->is_reader = false;
         txn_member_learn(m, kv_buf_slice(&m->found));
     } else if (err != KV_OK && (is_final || err == KV_NO_MEMORY)) {

@@ -3,6 +3,7 @@
 #include "server/commands/txn/deletions.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/replica/group/group.h"
+#include "server/txn/locks/partition_lock.h"
 
 /* The transaction locks of one replica. The rows of STORE_LOCKS are the truth. The lock table is an index of them in
  * memory, and the lock queue is where requests wait for them at the leader. While both are empty, group.is_unlocked
@@ -43,6 +44,7 @@ struct group_locks {
     struct kv_map table;      /* hash of the key -> struct lock */
     struct kv_list primaries; /* of the table, which may hold thousands of other locks for each */
     struct deletions deletions;
+    struct partition_lock whole;
     uint32_t long_count, reserving_count; /* locks of large commands (commands/bulk/staging.h) */
     uint64_t prolong_ns;
     struct lock_turns *turns; /* turns.h; NULL: no one-phase batch has run lately */
@@ -53,6 +55,8 @@ struct group_locks {
     bool is_all_claimed;                        /* a flush waits, or `claims` had no memory */
     uint32_t kept_count;                        /* of the waiters: places without a request */
     bool has_changed, is_serving;
+    bool awaits_room;     /* some waiter does, in its keyspace's budget */
+    bool has_passed_room; /* The last room that was offered went to a one-phase batch first. */
     bool admits_rival; /* the TXLOCK that is being proposed has waited for another node */
     bool may_inherit; /* unapplied locks, as of the beginning of inherited_term */
     raft_term inherited_term;
@@ -63,9 +67,10 @@ struct group_locks {
 struct group_locks *locks_of(struct group *g);                  /* loads the table if necessary */
 void locks_reload(struct group *g);                             /* the range changed, or a snapshot replaced the rows */
 void locks_free(struct group *g);                               /* waiting requests are not answered */
-void locks_observe(struct group *g, const struct store_op *ops, uint32_t count); /* the effects of every entry */
+void locks_observe(struct group *g, enum kv_op op, const struct store_op *ops, uint32_t count); /* of every entry */
 struct lock *locks_find(struct group *g, struct kv_slice key);
-bool locks_is_taken(struct group *g, uint64_t hash); /* by a lock that is no commit record */
+bool locks_is_taken(struct group *g, uint64_t hash); /* by a lock that is no commit record, or with its partition */
+bool locks_of_others_stop_reads(struct group *g, const struct txn_id *own);
 /* All locks, in no order: start with *cursor 0 and `previous` NULL. NULL at the end. */
 struct lock *locks_next(struct group *g, uint32_t *cursor, const struct lock *previous);
 /* The row of a lock, valid until the next entry is applied. False: the replica is damaged, and has been stopped. */
@@ -78,13 +83,16 @@ enum kv_err locks_execute_read(struct group *g, const struct command *c, struct 
 
 /* Whether the command touches a key that is locked in the applied state: the same on every replica. */
 bool locks_block(struct group *g, const struct command *c);
+bool locks_listings_ignore(enum kv_op op);                  /* no listing of keys shows what it changes */
 void locks_renew(struct group *g, const struct request *r); /* any read; a TXSTATUS may renew a lock */
 /* At the leader. Both take the request, and pass it on to group_propose_write() or group_read_unlocked(). */
 void locks_queue_write(struct group *g, struct request *r);
 void locks_queue_read(struct group *g, struct request *r);
+void locks_queue_partition_lock(struct group *g, struct request *r); /* passes it on to partition_lock_grant() */
 bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXLOCK */
 void locks_serve(struct group *g); /* after entries were applied */
-void locks_wake(struct group *g);  /* turns_hold() may have changed */
+void locks_wake(struct group *g);  /* turns_hold() or the partition lock may have changed */
+bool locks_offer_room(struct group *g); /* group_lacks_room() may have changed. True: a request still waits for room */
 void locks_tick(struct group *g, uint64_t now_ns);
 /* Sends all waiting requests back to the router: leadership is lost, or the range is about to change. */
 void locks_park(struct group *g);

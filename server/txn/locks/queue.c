@@ -5,6 +5,7 @@
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/replica/group/group.h"
+#include "server/replica/group/rest.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/locks/turns.h"
@@ -23,20 +24,23 @@
  *     reservation. Not for long, since that record stays while another partition is down.
  * (8) A waiter that may wait as long as a large command runs holds back no other key. If it yields, it does not wait
  *     for one while it holds locks, and for nobody while it holds a reservation.
+ * (9) A partition lock waits for the locks on keys, and claims all keys meanwhile and while it is held. Its own
+ *     transaction locks keys out of order, and so passes.
+ * (10) A write that adds data also waits here for room in its keyspace's budget (eviction/quota.h).
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum {
     KEEP_MS = 150,  /* (6) */
     RECORD_MS = 500 /* (7) */
 };
 
-enum access { ACCESS_NONE, ACCESS_READ, ACCESS_WRITE, ACCESS_LOCK, ACCESS_SCAN, ACCESS_FLUSH };
+enum access { ACCESS_NONE, ACCESS_READ, ACCESS_WRITE, ACCESS_LOCK, ACCESS_SCAN, ACCESS_FLUSH, ACCESS_PARTITION };
 
 struct lock_waiter {
     struct lock_waiter *next;
     struct group *g;
     struct request *request; /* NULL: it has ended, or has been proposed */
     enum access access;
-    struct txn_id id; /* ACCESS_LOCK */
+    struct txn_id id; /* ACCESS_LOCK, ACCESS_PARTITION */
     uint32_t node;
     bool holds_locks, never_waits, tries, yields, has_rival, awaits_records;
     struct txn_awaited awaited; /* when it was last looked at */
@@ -53,12 +57,18 @@ struct lock_waiter {
 static enum access access_of(enum kv_op op)
 {
     if (op == KV_OP_TXLOCK) return ACCESS_LOCK;
+    if (op == KV_OP_TXPARTLOCK) return ACCESS_PARTITION;
     if (op == KV_OP_TXREAD) return ACCESS_READ;
     if (kv_op_has(op, KV_CMD_FLUSH)) return ACCESS_FLUSH;
     if (kv_op_has(op, KV_CMD_RANGE)) return ACCESS_SCAN;
     const struct kv_op_info *info = kv_op_info(op);
     if (info->key_first == 0 || kv_op_is_directory(op)) return ACCESS_NONE;
     return info->kind == KV_OP_KIND_W ? ACCESS_WRITE : ACCESS_READ;
+}
+
+bool locks_listings_ignore(enum kv_op op)
+{
+    return op == KV_OP_KVEXPIRE || op == KV_OP_KVRANKSTEP;
 }
 
 /* NULL, here and below: out of memory. */
@@ -91,7 +101,7 @@ static struct lock_waiter *waiter_of_step(struct group *g, const struct command 
     w->tries = (step.flags & TXN_STEP_TRY) != 0;
     if (w->tries && w->access == ACCESS_READ) w->access = ACCESS_NONE;
     w->yields = (step.flags & TXN_STEP_YIELDS) != 0 && step.id.grant.index != 0;
-    w->never_waits = (step.flags & TXN_STEP_NO_WAIT) != 0;
+    w->never_waits = w->access == ACCESS_LOCK && (step.flags & TXN_STEP_NO_WAIT) != 0;
     w->holds_locks = w->never_waits || (step.held.size > 0 && is_local(g, step.held)); /* after a merge */
     return w;
 }
@@ -192,9 +202,9 @@ static bool is_range_locked(struct group *g, struct kv_range range, uint64_t ind
     return false;
 }
 
-static bool is_same_attempt(const struct txn_id *a, const struct txn_id *b)
+static bool holds_partition(const struct lock_waiter *w)
 {
-    return memcmp(a->nonce, b->nonce, sizeof a->nonce) == 0;
+    return partition_is_locked(w->g) && txn_id_same_attempt(&w->g->locks->whole.id, &w->id);
 }
 
 /* Prefers a long lock as what it waits for. */
@@ -211,7 +221,7 @@ static bool is_key_locked(struct lock_waiter *w)
             else if (w->record_ns == 0) w->record_ns = env_now_ns(w->g->w->env) + KV_MS(RECORD_MS);
             if (w->access == ACCESS_READ && !lock_stops_reads(lock)) continue;
             w->has_rival |= lock->node != w->node;
-            if (w->access == ACCESS_LOCK && is_same_attempt(&lock->id, &w->id)) {
+            if (w->access == ACCESS_LOCK && txn_id_same_attempt(&lock->id, &w->id)) {
                 w->holds_locks = true; /* a repeat */
                 continue;
             }
@@ -234,9 +244,10 @@ static bool has_leaving_lock(const struct lock_waiter *w)
 /* (4). A commit record goes by itself. */
 static bool would_deadlock(const struct lock_waiter *w)
 {
+    if (w->never_waits && partition_is_locked(w->g) && !holds_partition(w)) return true;
     for (uint32_t i = 0; i < w->count && w->never_waits; i++)
         for (const struct lock *lock = kv_map_get(&w->g->locks->table, w->hashes[i]); lock != NULL; lock = lock->chain)
-            if (!lock->is_committed && !lock->is_leaving && !is_same_attempt(&lock->id, &w->id)) return true;
+            if (!lock->is_committed && !lock->is_leaving && !txn_id_same_attempt(&lock->id, &w->id)) return true;
     return false;
 }
 
@@ -259,7 +270,8 @@ static void claim(struct lock_waiter *w)
     uint32_t count = may_wait_long ? 0 : w->count;
     bool is_noted = true;
     for (uint32_t i = 0; is_noted && i < count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
-    if (w->access == ACCESS_FLUSH || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
+    bool needs_all = w->access == ACCESS_FLUSH || w->access == ACCESS_PARTITION;
+    if (needs_all || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
 /* (1). A node of 0.4.0 resends the successors of a large command at once, so its writes wait for all such commands. */
@@ -271,11 +283,22 @@ static bool follows_waiter(const struct lock_waiter *w)
            before->partition == w->g->id;
 }
 
-static bool must_wait(struct lock_waiter *w)
+/* (9). It takes the lock as soon as it can, and then waits for the entries that are under way. */
+static bool awaits_partition(struct lock_waiter *w)
+{
+    struct group *g = w->g;
+    const struct group_locks *l = g->locks;
+    if (holds_partition(w)) return g->applied < l->whole.last_index;
+    if (!knows_all_locks(g) || l->is_all_claimed || l->proposed != NULL || locks_of_others_stop_reads(g, &w->id))
+        return true;
+    partition_lock_take(g, w->request);
+    return g->applied < l->whole.last_index;
+}
+
+static bool awaits_locks(struct lock_waiter *w)
 {
     struct group *g = w->g;
     const struct kv_slice *args = w->request->body.args;
-    if (w->request->order.follows_failure) return false; /* It will be refused anyway. */
     if (w->access == ACCESS_WRITE && follows_waiter(w)) return true;
     if (w->tries && w->access == ACCESS_LOCK) /* before its first lock it may wait for a flush */
         return !knows_all_locks(g) || has_leaving_lock(w) || turns_hold(g, w->hashes, w->count) ||
@@ -286,12 +309,22 @@ static bool must_wait(struct lock_waiter *w)
     case ACCESS_SCAN: return is_range_locked(g, (struct kv_range){args[0], args[1]}, w->index); /* (3) */
     case ACCESS_FLUSH:
         return !knows_all_locks(g) || g->locks->claims.count > 0 || g->locks->is_all_claimed || has_undecided_lock(g);
+    case ACCESS_PARTITION: return awaits_partition(w);
     case ACCESS_WRITE:
     case ACCESS_LOCK:
         return !knows_all_locks(g) || is_key_locked(w) || (!w->holds_locks && is_claimed(w)) ||
-               turns_hold(g, w->hashes, w->count);
+               (!holds_partition(w) && turns_hold(g, w->hashes, w->count));
     }
     return false;
+}
+
+static bool must_wait(struct lock_waiter *w)
+{
+    if (w->request->order.follows_failure) return false; /* It will be refused anyway. */
+    if (awaits_locks(w)) return true;
+    bool lacks_room = group_lacks_room(w->g, w->request); /* (10) */
+    w->g->locks->awaits_room |= lacks_room;
+    return lacks_room;
 }
 
 bool locks_block(struct group *g, const struct command *c)
@@ -353,7 +386,7 @@ static void note_leaving(struct group *g, const struct request *r)
     if (!txn_step_parse(r->body.args[1], &step)) return;
     for (struct txn_item item; txn_item_next(&step.items, &item) && is_local(g, item.key);) {
         struct lock *lock = locks_find(g, item.key);
-        if (lock == NULL || !is_same_attempt(&lock->id, &step.id)) continue;
+        if (lock == NULL || !txn_id_same_attempt(&lock->id, &step.id)) continue;
         if (lock->is_committed == (r->body.op == KV_OP_TXFORGET)) lock->is_leaving = true;
     }
 }
@@ -379,7 +412,8 @@ struct txn_awaited txn_awaited_of(const struct kv_reply *failure)
 
 static void fail_waiter(struct lock_waiter *w, enum kv_err err)
 {
-    static const char why[] = REQUEST_LOCKED_WHY;
+    const char *why =
+        w->g->locks->awaits_room && w->awaited.hash == 0 ? "eviction has not made room in time" : REQUEST_LOCKED_WHY;
     struct request *r = detach(w);
     w->g->locks->has_changed = true;
     if (!txn_is_step(r->body.op) || w->awaited.hash == 0 || request_may_have_applied(r)) {
@@ -411,7 +445,8 @@ static struct lock_waiter **place_of(const struct lock_waiter *w)
     struct group_locks *l = w->g->locks;
     if (l->kept_count == 0 || w->access != ACCESS_LOCK || l->is_serving) return l->waiting_end;
     struct lock_waiter **link = &l->waiting;
-    while (*link != NULL && ((*link)->kept_ns == 0 || !is_same_attempt(&(*link)->id, &w->id))) link = &(*link)->next;
+    while (*link != NULL && ((*link)->kept_ns == 0 || !txn_id_same_attempt(&(*link)->id, &w->id)))
+        link = &(*link)->next;
     return link;
 }
 
@@ -450,6 +485,7 @@ static void admit(struct lock_waiter *w, struct request *r)
     bool is_proposed = false;
     g->locks->admits_rival = w->access == ACCESS_LOCK && w->has_rival;
     if (r->is_write) is_proposed = group_propose_write(g, r);
+    else if (w->access == ACCESS_PARTITION) partition_lock_grant(g, r);
     else group_read_unlocked(g, r);
     if (!is_proposed || w->access != ACCESS_LOCK) {
         free(w);
@@ -464,7 +500,7 @@ static void admit(struct lock_waiter *w, struct request *r)
 
 void locks_queue_write(struct group *g, struct request *r)
 {
-    if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r)) {
+    if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r) && !group_lacks_room(g, r)) {
         if (txn_is_step(r->body.op) && txn_step_unlocks(r->body.op)) note_leaving(g, r);
         (void)group_propose_write(g, r);
         return;
@@ -488,6 +524,16 @@ void locks_queue_read(struct group *g, struct request *r)
     if (w != NULL) enqueue(w);
 }
 
+void locks_queue_partition_lock(struct group *g, struct request *r)
+{
+    const struct group_locks *l = locks_of(g);
+    struct lock_waiter *w = waiter_of_request(g, r);
+    if (w == NULL) return;
+    rest_wake(g);
+    if (l->is_serving || must_wait(w)) enqueue(w);
+    else admit(w, r);
+}
+
 static void forget_applied(struct group_locks *l, uint64_t applied)
 {
     for (struct lock_waiter **link = &l->proposed, *w; (w = *link) != NULL;) {
@@ -505,7 +551,8 @@ static void forget_applied(struct group_locks *l, uint64_t applied)
 static bool is_orphan(const struct lock_waiter *w)
 {
     const struct worker *worker = w->g->w;
-    return w->access == ACCESS_LOCK && w->node != worker->node_id && !peer_is_heard(worker->peers, w->node);
+    bool takes_lock = w->access == ACCESS_LOCK || w->access == ACCESS_PARTITION;
+    return takes_lock && w->node != worker->node_id && !peer_is_heard(worker->peers, w->node);
 }
 
 /* One pass in order of arrival, which also rebuilds the claims. False: the rest has to be parked. */
@@ -513,7 +560,8 @@ static bool admit_all(struct group *g)
 {
     struct group_locks *l = g->locks;
     kv_map_free(&l->claims);
-    l->is_all_claimed = false;
+    l->is_all_claimed = l->whole.is_held;
+    l->awaits_room = false;
     for (struct lock_waiter *w = l->proposed; w != NULL; w = w->next) claim(w);
     for (struct lock_waiter **link = &l->waiting, *w; (w = *link) != NULL;) {
         if (w->range_epoch != g->descriptor.range_epoch) return false;
@@ -537,6 +585,10 @@ void locks_serve(struct group *g)
     struct group_locks *l = locks_of(g);
     forget_applied(l, g->applied);
     turns_note_applied(g);
+    if (l->whole.is_held && l->whole.last_index != 0 && g->applied >= l->whole.last_index) {
+        l->whole.last_index = 0; /* its step may be answered now */
+        l->has_changed = true;
+    }
     if (l->has_changed && (l->waiting == NULL || knows_all_locks(g))) {
         l->has_changed = false;
         l->is_serving = true;
@@ -544,14 +596,23 @@ void locks_serve(struct group *g)
         l->is_serving = false;
         if (!is_in_order) locks_park(g);
     }
-    g->is_unlocked =
-        l->table.count == 0 && l->waiting == NULL && l->proposed == NULL && !l->has_changed && l->turns == NULL;
+    g->is_unlocked = l->table.count == 0 && l->waiting == NULL && l->proposed == NULL && !l->has_changed &&
+                     l->turns == NULL && !l->whole.is_held;
 }
 
 void locks_wake(struct group *g)
 {
     locks_of(g)->has_changed = true;
     locks_serve(g);
+}
+
+bool locks_offer_room(struct group *g)
+{
+    struct group_locks *l = locks_of(g);
+    bool has_batch = turns_offer_room(g);
+    l->has_passed_room = has_batch && !l->has_passed_room; /* the queue would always be first, so they alternate */
+    if (l->awaits_room && !l->has_passed_room) locks_wake(g);
+    return l->awaits_room;
 }
 
 /* Also while it reads so much that it turns out to be large. Such a lock counts only at an age that tells it from those
@@ -568,13 +629,24 @@ static bool has_large_command(struct group *g, uint64_t now_ns)
     return false;
 }
 
-/* A large command holds its locks for longer than resp.deadline. */
+static bool has_write_due_soon(const struct group_locks *l, uint64_t now_ns)
+{
+    enum { SOON_MS = 1000 };
+    for (const struct lock_waiter *w = l->waiting; w != NULL; w = w->next)
+        if (w->request != NULL && w->access == ACCESS_WRITE && w->request->deadline_ns < now_ns + KV_MS(SOON_MS))
+            return true;
+    return false;
+}
+
+/* A large command holds its locks for longer than resp.deadline. A listing may too, and evictions may need as long to
+ * make room for a whole pipeline. */
 static void prolong_waiters(struct group *g, uint64_t now_ns)
 {
     enum { PROLONG_MS = 250 };
     struct group_locks *l = g->locks;
     l->prolong_ns = now_ns + KV_MS(PROLONG_MS);
-    if (!has_large_command(g, now_ns)) return;
+    bool is_slow = (l->whole.is_held || l->awaits_room) && has_write_due_soon(l, now_ns);
+    if (!is_slow && !has_large_command(g, now_ns)) return;
     for (struct lock_waiter *w = l->waiting; w != NULL; w = w->next) {
         if (w->request == NULL || w->access != ACCESS_WRITE || request_prolong(w->request)) continue;
         l->has_changed = true;
@@ -614,6 +686,10 @@ static bool must_yield(const struct lock_waiter *w)
 void locks_tick(struct group *g, uint64_t now_ns)
 {
     struct group_locks *l = locks_of(g);
+    if (l->whole.is_held && l->whole.due_ns <= now_ns) {
+        l->whole.is_held = false;
+        l->has_changed = true;
+    }
     if (l->waiting != NULL && l->prolong_ns <= now_ns) prolong_waiters(g, now_ns);
     for (struct lock_waiter *w = l->waiting; w != NULL && knows_all_locks(g); w = w->next) {
         if (w->kept_ns != 0 && w->kept_ns <= now_ns) give_up_place(w);
@@ -631,6 +707,7 @@ void locks_tick(struct group *g, uint64_t now_ns)
         }
         fail_waiter(w, KV_BUSY);
     }
+    (void)locks_offer_room(g); /* the waits also end with time, and with the budget */
     turns_tick(g, now_ns);
     locks_serve(g);
 }
@@ -644,6 +721,7 @@ void locks_park(struct group *g)
     l->kept_count = 0;
     l->waiting_end = &l->waiting;
     l->has_changed = true;
+    l->whole.is_held = false;
     turns_reset(g);
     if (!group_leads(g)) forget_applied(l, UINT64_MAX);
     for (struct lock_waiter *next; w != NULL; w = next) {

@@ -73,6 +73,7 @@ static void table_load(struct group *g)
 {
     struct group_locks *l = g->locks;
     l->deletions.floor = deletions_moment(g->descriptor.range_epoch, g->applied);
+    l->whole.changed_index = g->applied;
     l->is_loaded = l->has_changed = true;
 
     struct store_iterator rows;
@@ -137,10 +138,14 @@ static void observe(struct group *g, const struct store_op *op)
     if (op->kind == STORE_PUT) table_add(g, &op->row);
 }
 
-void locks_observe(struct group *g, const struct store_op *ops, uint32_t count)
+void locks_observe(struct group *g, enum kv_op op, const struct store_op *ops, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++)
+    bool changes_key = false;
+    for (uint32_t i = 0; i < count; i++) {
+        changes_key |= ops[i].row.class == STORE_DATA;
         if (ops[i].kind != STORE_PUT || ops[i].row.class == STORE_LOCKS) observe(g, &ops[i]);
+    }
+    if (changes_key && !locks_listings_ignore(op) && g->locks != NULL) g->locks->whole.changed_index = g->applied + 1;
 }
 
 struct lock *locks_find(struct group *g, struct kv_slice key)
@@ -154,6 +159,14 @@ bool locks_is_taken(struct group *g, uint64_t hash)
 {
     for (const struct lock *lock = kv_map_get(&locks_of(g)->table, hash); lock != NULL; lock = lock->chain)
         if (!lock->is_committed) return true;
+    return partition_is_locked(g);
+}
+
+bool locks_of_others_stop_reads(struct group *g, const struct txn_id *own)
+{
+    uint32_t cursor = 0;
+    for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
+        if (lock_stops_reads(lock) && !txn_id_same_attempt(&lock->id, own)) return true;
     return false;
 }
 

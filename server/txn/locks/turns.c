@@ -53,7 +53,7 @@ uint64_t turns_last_index(struct group *g)
 bool turns_allow_batch(struct group *g)
 {
     struct lock_turns *t = g->locks->turns;
-    if (t->is_running) return false;
+    if (t->is_running || t->awaits_room) return false;
     if (t->has_passed) t->barrier = turns_last_index(g);
     t->has_passed = false;
     return g->applied >= t->barrier && group_has_caught_up(g);
@@ -105,12 +105,21 @@ void turns_note_applied(struct group *g)
     tell(g);
 }
 
+bool turns_offer_room(struct group *g)
+{
+    struct lock_turns *t = g->locks->turns;
+    if (t == NULL || !t->awaits_room) return false;
+    t->awaits_room = false;
+    tell(g);
+    return true;
+}
+
 void turns_reset(struct group *g)
 {
     struct lock_turns *t = g->locks->turns;
     if (t == NULL) return;
     if (t->is_wanted) tell(g);
-    t->is_wanted = t->has_held = t->has_passed = false;
+    t->is_wanted = t->has_held = t->has_passed = t->awaits_room = false;
     t->barrier = 0; /* that entry may be truncated */
 }
 

@@ -10,6 +10,7 @@
 enum { TURNS_HOT_BITS = 8192 };
 struct lock_turns {
     bool is_wanted, is_running; /* set by the scheduler; by the batch */
+    bool awaits_room;           /* set by a batch that its keyspace's budget has stopped */
     uint64_t committed_ns;      /* of the last batch that succeeded */
     /* private */
     struct hot_keys { /* a filter of hashes */
@@ -37,6 +38,7 @@ uint64_t turns_last_index(struct group *g);                    /* of the entries
 /* For the lock queue. It asks turns_hold() last, with the hashes of a write's keys. */
 bool turns_hold(struct group *g, const uint64_t *hashes, uint32_t count);
 void turns_note_applied(struct group *g);
+bool turns_offer_room(struct group *g); /* true: a batch has waited for room, and may try again */
 void turns_reset(struct group *g); /* leadership is lost, or the range is about to change */
 void turns_tick(struct group *g, uint64_t now_ns);
 #endif

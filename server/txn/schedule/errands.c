@@ -38,7 +38,7 @@ bool errands_prepare_scripts(struct transaction *t)
     return true;
 }
 
-/* ---- listings ---- */
+/* ---- permissions for flushes, and questions (commands/txn/txn_listing.h) ---- */
 
 static void take_listing(struct txn_member *m, const struct kv_reply *reply)
 {
@@ -48,7 +48,7 @@ static void take_listing(struct txn_member *m, const struct kv_reply *reply)
     if ((reply->err == KV_TOO_BIG || reply->err == KV_CONDITION) && reply->detail.size > 0)
         (void)snprintf(why, sizeof why, "%.*s", (int)reply->detail.size, (const char *)reply->detail.data);
     else
-        (void)snprintf(why, sizeof why, "transaction lists more than %s of key names; next: SCAN outside it",
+        (void)snprintf(why, sizeof why, "transaction asks for more than %s of answers",
                        limit_text(server_limits.txn_read_bytes).text);
     if (err == KV_TOO_BIG || reply->err == KV_CONDITION) txn_member_refuse(m, err, why);
     else if (err != KV_OK)
@@ -75,12 +75,10 @@ bool errands_list_keys(struct transaction *t)
     }
     if (wanted->flush != KV_OP_NONE) m->request->flush = wanted->flush;
     bool has_time = m->deadline_ns != 0 || txn_member_has_time(m);
-    struct kv_slice pattern = wanted->pattern;
     bool is_trial = wanted->flush != KV_OP_NONE;
-    enum kv_op op = wanted->is_count ? KV_OP_DBSIZE : KV_OP_KEYS;
-    struct subrequest listing = {.op = is_trial ? wanted->flush : op,
-                                 .args = &pattern,
-                                 .arg_count = is_trial || wanted->is_count ? 0 : 1,
+    struct subrequest listing = {.op = is_trial ? wanted->flush : wanted->question.op,
+                                 .args = wanted->question.args,
+                                 .arg_count = wanted->question.arg_count,
                                  .done = listed,
                                  .owner = t};
     struct request *r = has_time ? subrequest_make(m->request, listing) : NULL;
@@ -90,11 +88,6 @@ bool errands_list_keys(struct transaction *t)
         return false;
     }
     r->is_trial = is_trial;
-    if (wanted->question.op != KV_OP_NONE) {
-        r->body.op = wanted->question.op;
-        r->body.args = wanted->question.args;
-        r->body.arg_count = wanted->question.arg_count;
-    }
     r->patient_ns = m->patient_ns; /* A forwarded transaction is patient although its request is not. */
     t->errands.is_open = true;
     request_start(r);

@@ -8,7 +8,7 @@
  *            forward.c     sends it there, if that is another node
  *   home     guest.c       takes it from another node
  *            batcher.c     keeps it in the queue until a batch has answered it
- *   both     errands.c     what it needs first: the sources of its scripts, listings of keys, cold rows
+ *   both     errands.c     what it needs first: the sources of its scripts, permissions to flush, cold rows
  *
  * A transaction that is answered keeps its memory until the file whose stage it is in comes across it. */
 enum txn_stage {

@@ -138,7 +138,7 @@ static inline const char *ask_args(uint32_t node, enum kv_op op, const struct kv
     return wait_for(&last);
 }
 
-static inline const char *ask(uint32_t node, const char *command)
+static inline void send_line(uint32_t node, const char *command, struct answer *a)
 {
     struct kv_slice words[16];
     uint32_t count = 0;
@@ -146,7 +146,13 @@ static inline const char *ask(uint32_t node, const char *command)
         words[count] = kv_slice(command, strcspn(command, " "));
         command += words[count++].size;
     } while (*command++ == ' ' && count < 16);
-    return ask_args(node, kv_op_find(words[0]), words + 1, count - 1);
+    send_args(node, kv_op_find(words[0]), words + 1, count - 1, a);
+}
+
+static inline const char *ask(uint32_t node, const char *command)
+{
+    send_line(node, command, &last);
+    return wait_for(&last);
 }
 
 /* KSCREATE or KSALTER; the commands that follow go to that keyspace. */

@@ -258,7 +258,7 @@ START_TEST(short_commands_that_add_much_are_paced_too)
 }
 END_TEST
 
-/* All are sent at once, to the leaders of all partitions. The second run adds more than can be evicted in time. */
+/* All are sent at once, to the leaders of all partitions. They add 17 times the budget. */
 START_TEST(a_flood_of_short_commands_stays_within_the_budget)
 {
     enum { COUNT = 1500 };
@@ -269,10 +269,40 @@ START_TEST(a_flood_of_short_commands_stays_within_the_budget)
                   &answers[i]);
     for (struct answer *a = answers; a < answers + COUNT; a++) {
         const char *text = wait_for(a);
-        ck_assert_msg(a->err == KV_OK || a->err == (_i == 0 ? KV_OVER_BUDGET : KV_BUSY), "%s", text);
+        ck_assert_msg(a->err == KV_OK || (_i == 0 && a->err == KV_OVER_BUDGET), "%s", text);
         if ((a - answers) % 50 == 0) ck_assert_uint_le(stored_bytes(1), BUDGET + BUDGET / 10);
         kv_buf_free(&a->text);
     }
+    end();
+}
+END_TEST
+
+/* Through each node in turn, to one partition and to all, as plain writes and as transactions. Rounds of
+ * evictions that wait for ticks free about twice the budget in a second. */
+START_TEST(eviction_keeps_pace_with_a_flood)
+{
+    enum { BUDGETS = 3, SIZE = 1000, COUNT = BUDGETS * BUDGET / SIZE };
+    static struct answer answers[COUNT];
+    static const char value[SIZE];
+    begin("lru");
+    uint64_t began_ns = sim_now_ns(sim);
+    for (uint32_t node = 1; node <= 3; node++) {
+        for (uint32_t i = 0; i < COUNT; i++) {
+            struct kv_slice args[] = {kv_str("redis.call('set',KEYS[1],ARGV[1])"), kv_str("1"),
+                                      kv_str(key_of(_i % 2 == 0 ? "a" : "ahp", node * COUNT + i)),
+                                      kv_slice(value, sizeof value)};
+            if (_i < 2) send_args(node, KV_OP_SET, args + 2, 2, &answers[i]);
+            else send_args(node, KV_OP_EVAL, args, 4, &answers[i]);
+        }
+        for (struct answer *a = answers; a < answers + COUNT; a++) {
+            const char *text = wait_for(a);
+            ck_assert_msg(a->err == KV_OK, "%s", text);
+            if ((a - answers) % 16 == 0) ck_assert_uint_le(stored_bytes(1), BUDGET + BUDGET / 10);
+            kv_buf_free(&a->text);
+        }
+        ck_assert_uint_ge(stored_bytes(1), BUDGET - BUDGET / 10);
+    }
+    ck_assert_uint_lt(sim_now_ns(sim) - began_ns, KV_MS(250) * 3 * BUDGETS);
     end();
 }
 END_TEST
@@ -417,6 +447,7 @@ int main(void)
     tcase_add_test(tc, elements_count_and_go_with_their_keys);
     tcase_add_test(tc, short_commands_that_add_much_are_paced_too);
     tcase_add_loop_test(tc, a_flood_of_short_commands_stays_within_the_budget, 0, 2);
+    tcase_add_loop_test(tc, eviction_keeps_pace_with_a_flood, 0, 4);
     tcase_add_test(tc, a_very_large_victim_is_the_only_one);
     tcase_add_test(tc, it_holds_through_a_split_a_merge_and_a_failover);
     tcase_add_test(tc, a_lowered_budget_is_reached_under_traffic);

@@ -55,6 +55,110 @@ START_TEST(listings_are_bounded)
 }
 END_TEST
 
+static void drop_partition_locks(struct worker *w)
+{
+    for (uint32_t i = 0; i < w->active.count; i++) {
+        struct group *g = w->active.at[i];
+        if (!partition_is_locked(g)) continue;
+        g->locks->whole.is_held = false;
+        locks_wake(g);
+    }
+}
+
+/* A rival creates one key and changes another, after each number of steps of a transaction that counts, lists or
+ * flushes. Its keys are in one partition or in two. In the second half, the leaders lose their partition locks. */
+START_TEST(a_transaction_over_all_keys_comes_before_or_after_another)
+{
+    static const struct {
+        const char *commands, *before, *after; /* its reply if it comes before the rival, and after it */
+    } kinds[] = {{"DBSIZE;GET z", "*2\r\n:1\r\n$1\r\n0\r\n", "*2\r\n:2\r\n$1\r\n1\r\n"},
+                 {"KEYS [ay];INCRBY z 0", "*2\r\n*0\r\n:0\r\n", "*2\r\n*1\r\n$1\r\n"},
+                 {"GET z;FLUSHDB", "*2\r\n$1\r\n0\r\n" OK, "*2\r\n$1\r\n1\r\n" OK}};
+    const char *commands = kinds[_i % 3].commands;
+    bool loses_locks = _i >= 3, has_ended = false;
+    uint32_t orders[2] = {0};
+    start_partitioned();
+    for (uint32_t round = 0; !has_ended; round++) {
+        struct answer own = {0}, rival = {0};
+        ask(1, "DEL a y");
+        ask(1, "SET z 0");
+        send_txn(1 + round % 3, commands, &own);
+        for (uint32_t step = 0; step < 2 * round && !own.done; step++) ck_assert(sim_step(sim));
+        has_ended = own.done;
+        for (uint32_t node = 1; loses_locks && node <= 3; node++)
+            drop_partition_locks(cluster_worker(cluster, node));
+        send_txn(1 + round / 3 % 3, round % 2 == 0 ? "SET a 1;SET z 1" : "SET y 1;SET z 1", &rival);
+        ck_assert_str_eq(wait_for(&rival), "*2\r\n" OK OK);
+        const char *reply = wait_for(&own);
+        bool is_after = strncmp(reply, kinds[_i % 3].after, strlen(kinds[_i % 3].after)) == 0;
+        ck_assert_msg(is_after || strcmp(reply, kinds[_i % 3].before) == 0, "round %u: %s", round, reply);
+        if (_i % 3 == 1 && is_after) ck_assert_ptr_nonnull(strstr(reply, ":1\r\n"));
+        ck_assert_str_eq(ask(1, "DBSIZE"), _i % 3 == 2 && is_after ? ":0\r\n" : ":2\r\n");
+        orders[is_after]++;
+        kv_buf_free(&own.text);
+        kv_buf_free(&rival.text);
+    }
+    ck_assert(orders[0] > 0 && orders[1] > 0);
+    end();
+}
+END_TEST
+
+/* Without the partition locks, every attempt would find a changed key. */
+START_TEST(a_listing_and_a_stream_of_writes_do_not_starve_each_other)
+{
+    static const char *const writes[] = {"INCR a", "INCR i", "INCR z", "MSET b 1 y 1",
+                                         "EVAL redis.call('incr','j') 1 j"};
+    struct answer own = {0}, answers[5] = {0};
+    start_partitioned();
+    ask(1, "MSET a 0 b 0 i 0 j 0 y 0 z 0");
+    for (uint32_t i = 0; i < 5; i++) send_line(1 + i % 3, writes[i], &answers[i]);
+    for (uint32_t round = 0; round < 6; round++) {
+        uint64_t began_ns = sim_now_ns(sim);
+        send_txn(1 + round % 3, round < 3 ? "DBSIZE;EXISTS a" : "DBSIZE;EXPIRE a 900", &own);
+        while (!own.done) {
+            ck_assert(sim_step(sim));
+            for (uint32_t i = 0; i < 5; i++) {
+                if (!answers[i].done) continue;
+                ck_assert_int_eq(answers[i].err, KV_OK);
+                send_line(1 + i % 3, writes[i], &answers[i]);
+            }
+        }
+        ck_assert_str_eq(wait_for(&own), "*2\r\n:6\r\n:1\r\n");
+        ck_assert_uint_lt(sim_now_ns(sim) - began_ns, KV_MS(500));
+    }
+    for (uint32_t i = 0; i < 5; i++) {
+        (void)wait_for(&answers[i]);
+        kv_buf_free(&answers[i].text);
+    }
+    kv_buf_free(&own.text);
+    end();
+}
+END_TEST
+
+static bool is_a_partition_locked(uint32_t except_node)
+{
+    for (uint32_t node = 1; node <= 3; node++)
+        for (uint32_t i = 0; node != except_node && i < cluster_worker(cluster, node)->active.count; i++)
+            if (partition_is_locked(cluster_worker(cluster, node)->active.at[i])) return true;
+    return false;
+}
+
+START_TEST(the_partition_locks_of_a_dead_coordinator_end)
+{
+    struct answer own = {0};
+    start_partitioned();
+    uint32_t other = leader_of("a"), coordinator = other % 3 + 1;
+    send_txn(coordinator, "DBSIZE;GET a;GET i;GET z", &own);
+    while (!is_a_partition_locked(coordinator)) ck_assert(sim_step(sim) && !own.done);
+    cluster_crash(cluster, coordinator, SIM_KILL);
+    ck_assert_str_eq(ask(other, "SET a 1"), OK);
+    ck_assert(cluster_start(cluster, coordinator));
+    settle();
+    kv_buf_free(&own.text);
+    end();
+}
+END_TEST
+
 static const char *exec_after(const char *first, const char *second)
 {
     struct kv_txn_condition condition = {.key = kv_str("w"), .test = KV_TXN_PLACEHOLDER};
@@ -287,6 +391,9 @@ int main(void)
     tcase_add_test(t, a_transaction_lists_its_own_writes);
     tcase_add_test(t, a_scan_looks_at_about_count_keys_however_few_match);
     tcase_add_test(t, listings_are_bounded);
+    tcase_add_loop_test(t, a_transaction_over_all_keys_comes_before_or_after_another, 0, 6);
+    tcase_add_test(t, a_listing_and_a_stream_of_writes_do_not_starve_each_other);
+    tcase_add_test(t, the_partition_locks_of_a_dead_coordinator_end);
     tcase_add_test(t, a_flush_fails_only_the_watch_of_a_key_that_it_deletes);
     tcase_add_test(t, scripts_outlive_restarts_until_they_are_flushed);
     tcase_add_test(t, a_node_that_missed_a_flush_notices_it);
