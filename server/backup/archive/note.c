@@ -97,11 +97,14 @@ bool archive_report_find(const struct worker *w, struct archive_report *out)
     return note_get(w, ARCHIVE_NOTE_ARCHIVER, &bytes) && archive_report_decode(bytes, out) && !out->is_retired;
 }
 
+/* The access table has the role only once that has been written at ENTRY_ROLES. A standby of 0.4.0 may not
+ * have got that far, and is not whole then. */
 bool archive_is_standby(const struct worker *w)
 {
-    struct archive_note note;
-    if (feature_level(w) >= ENTRY_ROLES) return strcmp(access_setting(w, ACCESS_ROLE), ACCESS_STANDBY) == 0;
-    return archive_note_find(w, ARCHIVE_NOTE_STANDBY, &note) && note.is_read_only;
+    struct role role;
+    if (strcmp(access_setting(w, ACCESS_ROLE), ACCESS_STANDBY) == 0) return true;
+    if (!archive_role_find(w, &role)) return false;
+    return feature_level(w) < ENTRY_ROLES ? role_is_read_only(&role) : role.state == ROLE_FOLLOWING && !role.is_whole;
 }
 
 bool archive_is_master(const struct worker *w)

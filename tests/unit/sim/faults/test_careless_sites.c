@@ -64,6 +64,7 @@ static struct {
     ucontext_t scheduler;
     struct archive_objects objects;
     bool is_archive_lost, is_quiet;
+    bool has_large_writes; /* A moment then takes several pieces, and several rounds. */
     struct site *written_at[WRITES_MAX]; /* NULL: it was not acknowledged, or is given up */
     uint32_t write_count;
 } world;
@@ -238,6 +239,8 @@ static void write_send(struct errand *e)
     e->write = world.write_count++;
     for (size_t i = 0; i < 2 * ACCOUNTS + 2; i++)
         e->args[i] = i % 2 == 0 && i / 2 < ACCOUNTS ? kv_str(accounts[i / 2]) : write_text(e->write, e->text);
+    static const uint8_t large[800 << 10];
+    if (world.has_large_writes && e->write % 8 == 0) e->args[2 * ACCOUNTS + 1] = kv_slice(large, sizeof large);
     e->call = (struct kv_call){.op = KV_OP_MSET, .args = e->args, .arg_count = 2 * ACCOUNTS + 2, .done = write_done};
 }
 
@@ -555,6 +558,17 @@ START_TEST(no_mistake_costs_an_acknowledged_write)
 }
 END_TEST
 
+START_TEST(a_large_moment_shows_whole)
+{
+    world_begin((uint64_t)_i);
+    world.has_large_writes = true;
+    world_run(3000);
+    world.has_large_writes = false;
+    step(SWITCH);
+    world_end();
+}
+END_TEST
+
 /* The follower is killed soon after it has staged a moment, and then the primary and the archive are lost. */
 START_TEST(a_promotion_needs_no_archive)
 {
@@ -609,6 +623,7 @@ int main(void)
     tcase_set_timeout(c, 240);
     tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(STEP_COUNT, 60));
     tcase_add_loop_test(c, a_promotion_needs_no_archive, 0, unit_sized(3, 30));
+    tcase_add_loop_test(c, a_large_moment_shows_whole, 0, unit_sized(1, 10));
     tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
