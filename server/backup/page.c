@@ -102,7 +102,7 @@ static enum kv_err piece_read(struct exec_state *state, struct store_row *row)
 {
     const struct piece_reader *r = container_of(state, struct piece_reader, state);
     enum kv_err err = r->ops->get(r->view, row->class, row->key, row->sub, &row->value);
-    if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
+    if (err != KV_OK) return err;
     r->ops->touch(row->value);
     kv_arena_reset(r->memory);
     return stored_row_decode(row->class, row->key, &row->value, r->memory) ? KV_OK : KV_NO_MEMORY;
@@ -112,6 +112,26 @@ static void pieces_read_ahead(struct exec_state *state, struct kv_range range)
 {
     const struct piece_reader *r = container_of(state, struct piece_reader, state);
     if (r->ops->read_range_ahead != NULL) r->ops->read_range_ahead(r->view, STORE_ELEMENTS, range);
+}
+
+/* Saves the pieces as elements. Its head counts them, so that a restore notices a gap. */
+static enum kv_err put_long_string(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
+                                   struct kv_slice key, struct kv_slice user_key, const struct value *head)
+{
+    struct pieces pieces;
+    struct checkpoint_cursor *cursor;
+    struct store_row row;
+    uint64_t count = 0;
+    enum kv_err err =
+        pieces_open(&pieces, p->kind, key, head) ? put_elements(p, ops, view, key, user_key, head) : KV_CORRUPT;
+    if (err != KV_OK || p->is_full) return err;
+    err = ops->seek(view, STORE_ELEMENTS, piece_key(&pieces, 0), &cursor);
+    if (err != KV_OK) return err;
+    struct kv_slice end = piece_key(&pieces, pieces_count(&pieces));
+    while ((err = ops->next(cursor, &row)) == KV_OK && kv_slice_cmp(row.key, end) < 0) count++;
+    ops->close(cursor);
+    backup_form_put_string_head(&p->records, user_key, *head, &pieces, count);
+    return err == KV_NOT_FOUND ? KV_OK : err;
 }
 
 static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, struct checkpoint_view *view,
@@ -128,6 +148,7 @@ static enum kv_err put_row(struct page *p, const struct checkpoint_ops *ops, str
     if (err != KV_OK || (v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return err;
     key = stray_name_for_backup(&p->rule, row->key, value_user_key(p->kind, row->key, &v), &p->stray_name);
     if (p->stray_name.failed) return KV_NO_MEMORY;
+    if (pieces_stay_apart(&v)) return put_long_string(p, ops, view, row->key, key, &v);
     if (value_has_pieces(&v)) {
         struct piece_reader reader = {
             {.get_passing = piece_read, .expect = pieces_read_ahead}, ops, view, &p->plain_element};

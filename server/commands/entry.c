@@ -1,6 +1,7 @@
 #include "server/commands/entry.h"
 
 #include "client/base/mutant.h"
+#include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/exec_setup.h"
@@ -101,6 +102,19 @@ void entry_flush(const struct entry *e)
     exec_emit(e->x, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = STORE_ELEMENTS, .range = range});
     flush_keep_placeholders(e->x, e->command, range);
     exec_seal(e->x);
+}
+
+uint32_t entry_raise_limit(const struct entry *e)
+{
+    const struct descriptor *d = e->descriptor;
+    uint64_t bytes;
+    if (d->id == KV_PARTITION_SYSTEM || !kv_parse_u64(e->command->args[1], &bytes) || bytes > VALUE_STRING_BYTES_MAX) {
+        entry_refuse(e, KV_BAD_ARGUMENT, "the limit of a keyspace's values is at most 512 MiB");
+        return d->value_bytes_max;
+    }
+    resp_put_bulk(e->x->reply, kv_key_slice(&d->to));
+    e->reply->value = kv_buf_slice(e->x->reply);
+    return bytes > d->value_bytes_max ? (uint32_t)bytes : d->value_bytes_max;
 }
 
 /* ---- deciding ---- */

@@ -47,5 +47,6 @@ void entry_finish(const struct entry *e);
 void entry_execute_begin(const struct entry *e);
 void entry_execute_end(const struct entry *e, enum kv_err err);
 void entry_flush(const struct entry *e);                                    /* KVFLUSH and KVCLEAR */
+uint32_t entry_raise_limit(const struct entry *e); /* VALUELIMIT; returns the descriptor's next value_bytes_max */
 void entry_refuse(const struct entry *e, enum kv_err err, const char *why); /* `why` is a constant */
 #endif

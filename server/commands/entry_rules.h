@@ -60,6 +60,7 @@ enum entry_rule {
     ENTRY_GROUP_PROGRESS = 5,       /* a group's count of entries read survives trims; consumers have an active time */
     ENTRY_ONE_PARTITION = 5,        /* an adaptive keyspace starts with one partition */
     ENTRY_REMOVED_USERS = 5,        /* the access table records that it has had a user */
+    ENTRY_LONG_STRINGS = 6,         /* strings outgrow 8 MiB, omit their zeros, and stay in pieces in transactions */
     ENTRY_RECENT_PAYLOADS = 6,      /* RESTORE reads Redis 8.12 and Valkey 9.2; DUMP refuses disputed sizes */
     ENTRY_OWN_DATABASE_ZERO = 6,    /* a user's starting keyspace stays its database 0 despite a right on `default` */
     ENTRY_SMALL_LOGGED_READS = 6,   /* a logged read records no reply if it needs much memory, or is OBJECT */

@@ -62,6 +62,7 @@ static void begin(struct exec *x)
     x->needs_clock = x->is_divisible = x->is_oversized = x->is_unlimited = false;
     x->work = x->glob_steps = x->upkeep_bytes = 0;
     x->read_bytes = x->kept_bytes = 0;
+    x->cost_bytes = 0;
     if (x->born != NULL) kv_arena_free(&x->born_memory);
     x->born = NULL;
     x->born_count = 0;
@@ -102,7 +103,7 @@ static bool is_key(enum kv_op op, const struct kv_slice *args, uint32_t arg_coun
 static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
     for (uint32_t i = 0; kv_op_is_collection(op) && x->is_write && i < arg_count; i++)
-        if (args[i].size > x->value_bytes_max && !kv_op_is_payload(op, i) &&
+        if (args[i].size > exec_whole_bytes_max(x) && !kv_op_is_payload(op, i) &&
             (!entry_has(x, ENTRY_LARGE_VALUES) || !is_key(op, args, arg_count, i)))
             exec_refuse_size(x);
     if (x->refused == KV_OK) commands[op](x, args, arg_count);
@@ -478,7 +479,7 @@ uint8_t *exec_put_begin(struct exec *x, const struct kv_key *key, size_t size)
 {
     enum { CATALOG_ROW_BYTES = 1 << 20 }; /* a small limit.value must not shrink the limits of labels, jobs and sagas */
     bool fits_catalog = x->place != NULL && entry_has(x, ENTRY_LARGE_VALUES) && size <= CATALOG_ROW_BYTES;
-    if (size > x->value_bytes_max && !fits_catalog) {
+    if (size > exec_whole_bytes_max(x) && !fits_catalog) {
         exec_refuse_size(x);
         return NULL;
     }
@@ -595,8 +596,12 @@ bool exec_refuse_arity(struct exec *x, const char *command)
 
 bool exec_refuse_size(struct exec *x)
 {
-    return exec_refuse(x, KV_TOO_BIG, "ERR " ARGS_SIZE_FORMAT "%s", x->value_bytes_max,
-                       x->is_write ? " (applied: no)" : "");
+    const char *outcome = x->is_write ? " (applied: no)" : "";
+    if (x->value_bytes_max <= VALUE_WHOLE_BYTES_MAX)
+        return exec_refuse(x, KV_TOO_BIG, "ERR " ARGS_SIZE_FORMAT "%s", x->value_bytes_max, outcome);
+    return exec_refuse(x, KV_TOO_BIG,
+                       "ERR string exceeds maximum allowed size of %d bytes (limit.value, at most 8 MiB here)%s",
+                       VALUE_WHOLE_BYTES_MAX, outcome);
 }
 
 bool exec_deny(struct exec *x, enum kv_err why, const char *format, ...)

@@ -32,6 +32,7 @@ struct exec_page { /* the first live rows of STORE_ELEMENTS in a range */
     uint32_t row_count;     /* out; below rows_max only if the range has no more, or with is_cut */
     bool is_passing;        /* its rows need to be valid only until the next such page */
     uint32_t bytes_max;     /* it may end with the row whose value brings it to this size; 0: no limit */
+    bool may_omit_values;   /* a state may leave the values empty, so only an unlogged read sets this */
     bool is_cut;            /* out: it has ended for that reason */
 };
 
@@ -99,7 +100,7 @@ struct exec {
     struct kv_slice known;          /* the user key that known_key encodes, if its caller has done so; by address */
     const struct kv_key *known_key;
     struct kv_version version; /* of the rows written */
-    uint32_t value_bytes_max;
+    uint32_t value_bytes_max;  /* the keyspace's limit; see exec_whole_bytes_max() and exec_string_bytes_max() */
     uint32_t feature; /* the partition's feature level, this entry's included; in exec_check() the highest */
     const struct exec_place *place; /* NULL: not partition 0, which alone holds keyspaces */
     struct kv_buf *reply;           /* one RESP3 value is appended */
@@ -131,6 +132,7 @@ struct exec {
     uint64_t read_bytes;           /* private: exec_charge() */
     uint64_t kept_bytes;           /* private: exec_keep() */
     uint32_t upkeep_bytes;         /* of this run's changes: spilled packs, and sealed or rewritten stream blocks */
+    int64_t cost_bytes;            /* of this run: what a transaction counts as work besides the size of its rows */
     uint32_t glob_steps;           /* of this run: exec_matches() */
     bool is_metered;               /* private: read_bytes has a limit */
     struct exec_long_key *long_keys; /* private: those this run has encoded, newest first */
@@ -155,6 +157,17 @@ struct exec {
 static inline bool entry_has(const struct exec *x, enum entry_rule rule)
 {
     return x->feature >= (uint32_t)rule;
+}
+/* Returns the limit of an element, and of a string that is written whole. */
+static inline uint32_t exec_whole_bytes_max(const struct exec *x)
+{
+    return x->value_bytes_max < VALUE_WHOLE_BYTES_MAX ? x->value_bytes_max : VALUE_WHOLE_BYTES_MAX;
+}
+/* Returns the limit of a string in pieces. exec_check() does not know the keyspace, and leaves that to the run. */
+static inline uint32_t exec_string_bytes_max(const struct exec *x)
+{
+    if (x->probing) return VALUE_STRING_BYTES_MAX;
+    return entry_has(x, ENTRY_LONG_STRINGS) ? x->value_bytes_max : exec_whole_bytes_max(x);
 }
 /* Frees the memory that survives between runs. */
 void exec_free(struct exec *x);

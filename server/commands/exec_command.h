@@ -36,12 +36,11 @@ bool exec_keep(struct exec *x, size_t row_bytes);
 /* Matches a client's pattern, and counts the steps towards glob_steps. False also if the command is refused. */
 bool exec_matches(struct exec *x, struct kv_slice pattern, struct kv_slice text);
 enum { EXEC_GLOB_STEPS_PER_WORK = 32 };
-/* False: refused (key too long), failed, or only probing. A long string comes as its head. */
+/* False: refused (key too long), failed, or only probing. A long string comes as its head, so commands on strings
+ * use types/string_access.h. */
 bool exec_load(struct exec *x, struct kv_slice user_key, struct exec_entry *e);
 /* The same for a command that does not use the payload. */
 bool exec_load_header(struct exec *x, struct kv_slice user_key, struct exec_entry *e);
-/* Also refuses a key that holds a collection, and joins a string's pieces (types/string_access.h). */
-bool exec_load_string(struct exec *x, struct kv_slice user_key, struct exec_entry *e);
 /* The encoded key alone, for commands that write without reading. */
 bool exec_key(struct exec *x, struct kv_slice user_key, struct kv_key *out);
 

@@ -2,9 +2,11 @@
 #include "client/base/hash.h"
 #include "client/base/map.h"
 #include "client/base/mutant.h"
+#include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/members.h"
 #include "server/commands/collection/stream_group.h"
+#include "server/commands/types/string_access.h"
 #include "storage/format/backup_record.h"
 
 /* KVRESTORE stores the records of a backup. A collection may take many commands, and its head comes last.
@@ -187,6 +189,22 @@ static bool restore_string(struct restoring *r, struct kv_slice user_key, const 
     return exec_key(r->x, user_key, &key) && exec_put(r->x, &key, v->payload, v->flags, v->expire_ms);
 }
 
+/* Stores the head of a string whose pieces have come as elements. */
+static bool restore_string_head(struct exec *x, const struct kv_key *key, const struct value *v,
+                                const struct pending *p)
+{
+    struct pieces pieces = {.size = backup_string_size(v), .piece_bytes = server_limits.string_piece_bytes};
+    if (pieces.size <= VALUE_WHOLE_BYTES_MAX || v->payload.size != BACKUP_STRING_HEAD_BYTES ||
+        le32_get(v->payload.data + sizeof(uint64_t)) != pieces.piece_bytes)
+        return refuse_record(x);
+    if (!string_fits(x, pieces.size)) {
+        exec_outcome(x, KV_TOO_BIG);
+        return false;
+    }
+    if (p->rows <= 0 || (uint64_t)p->rows < le64_get(v->payload.data + PIECES_HEAD_BYTES)) return refuse_gap(x);
+    return string_head_put(x, key, &pieces, v->flags & (uint8_t)~VALUE_FLAGS_OF_PIECES, v->expire_ms);
+}
+
 /* False: those rows are not exactly the ones of a pack with that head. */
 static bool pack_of_rows(struct pack_draft *d, struct kv_slice body, const struct value *head)
 {
@@ -245,7 +263,8 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
         return refuse_record(x);
     if (value_has_field_deadlines(&v) && !(entry_has(x, ENTRY_FIELD_DEADLINES) && fields_head_is_sound(&v)))
         return refuse_record(x);
-    if (v.type == VALUE_STRING) return restore_string(r, user_key, &v);
+    if (v.type == VALUE_STRING && !(value_has_pieces(&v) && entry_has(x, ENTRY_LONG_STRINGS)))
+        return restore_string(r, user_key, &v);
     if ((v.flags & COLLECTION_FLAG_PACKED) != 0 && entry_has(x, ENTRY_PACKS)) return refuse_record(x);
     if (!exec_load(x, user_key, &e)) return false;
     if (e.stored && !e.is_placeholder)
@@ -257,6 +276,7 @@ static bool restore(struct restoring *r, struct kv_slice user_key, struct kv_sli
     if (kind != BACKUP_VALUE)
         return (is_half ? restore_half : restore_elements)(x, &e.key, backup_body(data), p) &&
                (goes_on || !r->has_pending_heads || pending_head_put(x, &e.key, p));
+    if (v.type == VALUE_STRING) return restore_string_head(x, &e.key, &v, p);
     if (r->has_pending_heads && (p->rows < 0 || (uint64_t)p->rows < rows_promised(&v))) return refuse_gap(x);
     if (v.type == VALUE_STREAM && entry_has(x, ENTRY_STREAM_BLOCKS)) {
         if (v.payload.size > sizeof(union collection_head)) return refuse_record(x); /* it would be an open block */

@@ -18,6 +18,7 @@ static void keep_all_but_members(const struct descriptor *now, struct descriptor
     next->merge_index = now->merge_index;
     next->to_epoch = now->to_epoch;
     next->feature = now->feature;
+    next->value_bytes_max = now->value_bytes_max;
     next->feed_ms = now->feed_ms;
     next->feed_version = now->feed_version;
     next->archive_clock = now->archive_clock;

@@ -1,5 +1,6 @@
 #include "server/control/place.h"
 
+#include "server/core/feature.h"
 #include <stdio.h>
 
 #include "client/wire/zone.h"
@@ -89,6 +90,13 @@ static bool is_at_home(const struct group *g, const struct kv_keyspace *k, uint3
     return voters == KV_REPLICAS_DEFAULT || (voters < KV_REPLICAS_DEFAULT && voters >= present);
 }
 
+/* Returns the highest limit that a new keyspace of this kind can have now. */
+static uint32_t value_max_possible(const struct worker *w, const struct kv_keyspace *k)
+{
+    return k->mode != KV_MODE_AP && feature_level(w) >= ENTRY_LONG_STRINGS ? VALUE_STRING_BYTES_MAX
+                                                                           : VALUE_WHOLE_BYTES_MAX;
+}
+
 /* Siblings that were written concurrently are never refused, and their merged row must still fit into a frame. */
 static uint32_t default_value_max(const struct worker *w, const struct kv_keyspace *k)
 {
@@ -118,9 +126,12 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         can = !k.has_stores || k.node_count > 0;
         bool gets_limit = k.value_bytes_max == 0;
         if (gets_limit) k.value_bytes_max = default_value_max(g->w, &k);
+        bool is_lowered =
+            k.value_bytes_max > value_max_possible(g->w, &k) && k.value_bytes_max <= VALUE_STRING_BYTES_MAX;
+        if (is_lowered) k.value_bytes_max = value_max_possible(g->w, &k);
         uint32_t nodes = k.has_stores ? k.node_count : voters_of(&g->descriptor);
         bool grows = k.replicas == 0 && let_grow(&k, nodes, KV_REPLICAS_DEFAULT);
-        if (can && (k.has_stores || was_chosen || gets_limit || grows)) kv_keyspace_encode(&k, out);
+        if (can && (k.has_stores || was_chosen || gets_limit || is_lowered || grows)) kv_keyspace_encode(&k, out);
     }
     kv_arena_free(&arena);
     return can && !out->failed;
@@ -275,7 +286,7 @@ static bool is_over_value_limit(const struct group *g, struct request *r)
     if (limit < g->descriptor.value_bytes_max) limit = g->descriptor.value_bytes_max;
     uint32_t wanted = kv_keyspace_decode(r->body.args[1], &arena, &k) == KV_OK ? k.value_bytes_max : 0;
     kv_arena_free(&arena);
-    if (wanted <= limit) return false;
+    if (wanted <= limit || limit >= VALUE_WHOLE_BYTES_MAX) return false; /* longer strings come in pieces */
     char why[96];
     (void)snprintf(why, sizeof why, "values of %u bytes are over this cluster's limit of %u (limit.value)", wanted,
                    limit);

@@ -18,6 +18,7 @@
 #include "server/core/config_paths.h"
 #include "server/core/journal.h"
 #include "server/core/passwd.h"
+#include "storage/format/value.h"
 
 /* The configuration's rows as data (server/core/config.h is the table), and what each may hold.
  * (1) A field holds only values that its row's bounds and its own rule allow.
@@ -355,18 +356,33 @@ void config_defaults(struct config *c)
     }
 }
 
+static uint64_t whole_value_max(const struct config *c)
+{
+    return c->value_max < VALUE_WHOLE_BYTES_MAX ? c->value_max : VALUE_WHOLE_BYTES_MAX;
+}
+
 /* The size of values for which the other limits must leave room. An unset limit.value yields to them, down to 1 MiB. */
 static uint64_t value_room_needed(const struct config *c)
 {
-    return c->places[CONFIG_ROW_value_max] == CONFIG_PLACE_DEFAULT && c->value_max > (1 << 20) ? 1 << 20 : c->value_max;
+    bool is_unset = c->places[CONFIG_ROW_value_max] == CONFIG_PLACE_DEFAULT;
+    return is_unset && c->value_max > (1 << 20) ? 1 << 20 : whole_value_max(c);
 }
 
 uint32_t config_value_accepted(const struct config *c)
 {
-    uint64_t bytes = c->value_max, least = value_room_needed(c);
+    uint64_t bytes = whole_value_max(c), least = value_room_needed(c);
     if (bytes > c->output_max / 2) bytes = c->output_max / 2;
     if (c->client_memory != 0 && bytes > c->client_memory / 8) bytes = c->client_memory / 8;
     return (uint32_t)(bytes > least ? bytes : least);
+}
+
+uint32_t config_string_accepted(const struct config *c)
+{
+    enum { FRAMING_BYTES = 64 }; /* of the reply that returns it */
+    uint64_t bytes = c->value_max, whole = config_value_accepted(c);
+    if (bytes > c->output_max - FRAMING_BYTES) bytes = c->output_max - FRAMING_BYTES;
+    if (c->client_memory != 0 && bytes > c->client_memory / 3) bytes = c->client_memory / 3;
+    return (uint32_t)(whole < VALUE_WHOLE_BYTES_MAX || bytes < whole ? whole : bytes);
 }
 
 /* Whether `name` is the key as a variable: LOG_LEVEL for log.level. */

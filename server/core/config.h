@@ -193,8 +193,8 @@
       "how often the replicas of an AP partition compare rows and purge tombstones")                                   \
     X(snapshot_rate, "snapshot.rate", SIZE, "64MiB", 65536, 17179869184,                                               \
       "bytes per second at which this node may send snapshots")                                                        \
-    X(value_max, "limit.value", SIZE, "8MiB", 1024, 8388608,                                                           \
-      "largest value; a keyspace keeps the limit that applied when it was created")                                    \
+    X(value_max, "limit.value", SIZE, "512MiB", 1024, 536870912,                                                       \
+      "largest string of a new keyspace; an element or message is also at most 8MiB")                                  \
     X(connections_max, "limit.connections", NUMBER, "10000", 1, 1000000,                                               \
       "largest number of client connections, over all ports")                                                          \
     X(requests_max, "limit.requests", NUMBER, "1024", 1, 65536,                                                        \
@@ -272,9 +272,11 @@ enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG
  * It has one line for each broken rule. */
 enum kv_err config_check(const struct config *c, char *why, size_t why_size);
 bool config_requires_login(const struct config *c); /* even while the cluster has no passwords */
-/* The largest value that this node takes from a client. An unset limit.value yields to limit.output and
- * limit.client_memory, so that what it stores can be read. */
+/* The largest value that this node takes from a client and passes on in one message. An unset limit.value
+ * yields to limit.output and limit.client_memory, so that what it stores can be read. */
 uint32_t config_value_accepted(const struct config *c);
+/* The largest string that it takes from a Redis client, and stores in pieces. It is at least the former. */
+uint32_t config_string_accepted(const struct config *c);
 /* The cluster face of a node whose Redis port is `resp`, unless it is said: two above, 0 without one. */
 uint16_t config_cluster_port(uint64_t resp);
 void config_help(struct kv_buf *out); /* --help-config: every key, type, default, bounds, meaning */

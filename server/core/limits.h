@@ -31,9 +31,9 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(txn_row_bytes, 128 << 20, 256, "those effects with that upkeep")                                                 \
     X(txn_commit_bytes, KV_TXN_BYTES_MAX, 1, "effects that a commit carries; more are prepared first")                 \
     X(txn_reply_bytes, KV_TXN_BYTES_MAX, 128, "the reply of a transaction, of a script, or of a script's command")     \
-    X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "values and heads that a coordinator fetches; one answer to it")          \
+    X(txn_read_bytes, KV_TXN_BYTES_MAX, 512, "the values and heads in one answer to a coordinator; listed keys")       \
     X(txn_step_keys, 5000, 1, "keys that one step reads or locks; its answer holds a pack or open block for each")     \
-    X(txn_element_bytes, 96 << 20, 2048, "the memory of the fetched elements that a coordinator reads")                \
+    X(txn_element_bytes, 96 << 20, 2048, "the memory of the values that a coordinator fetches; of the elements")       \
     X(txn_work_bytes, 256 << 20, 256, "rows that a transaction reads and writes, counted at each access")              \
     X(txn_misses, 250000, 4, "distinct rows not yet fetched, in one execution at a coordinator")                       \
     X(txn_listings, 256, 2, "distinct patterns that a transaction lists keys by")                                      \

@@ -67,6 +67,7 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
 
     [KV_OP_KVEXPIRE] = {.execute = expiry_execute},
     [KV_OP_KVEVICT] = {.execute = quota_execute_evict},
+    [KV_OP_VALUELIMIT] = {.apply = apply_raise_limit},
     [KV_OP_SWEEP] = {.apply = orphans_apply},
     [KV_OP_CLOCKSTEP] = {.execute = clock_reset_apply},
 

@@ -198,6 +198,8 @@ static inline bool request_may_use_database(const struct request *r, uint32_t nu
 }
 /* True: the cluster has not reached that feature level, and the request has been refused. */
 bool request_needs_feature(struct request *r, uint32_t level);
+/* Whether it sets a value that no log entry holds, and that this node accepts (commands/types/long_value.h). */
+bool request_has_long_value(const struct request *r);
 void request_to_leader(struct request *r); /* such a read that this replica cannot serve: at once to the leader */
 /* The partition that holds an encoded key; NULL: none is known. */
 struct partition *request_partition(const struct worker *w, struct kv_slice encoded);

@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/commands/exec.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/commands/types/long_value.h"
 #include "server/core/feature.h"
 #include "server/request/copy_db.h"
 
@@ -53,16 +54,26 @@ bool request_needs_feature(struct request *r, uint32_t level)
     return true;
 }
 
+bool request_has_long_value(const struct request *r)
+{
+    size_t size = long_value_size(r->body.op, r->body.args, r->body.arg_count);
+    return size != 0 && size <= config_string_accepted(r->w->config) && feature_level(r->w) >= ENTRY_LONG_STRINGS;
+}
+
 /* False: the request has been answered. */
 static bool check_arguments(struct request *r)
 {
     assert(r->body.hops == 0); /* the first node checks them, and only it may rewrite them */
     if (kv_op_has(r->body.op, KV_CMD_NAMES_DB) && !resolve_copy(r)) return false;
     if (kv_op_is_maintenance(r->body.op)) return true;
+    if (request_has_long_value(r)) { /* this refusal makes it a large command, except in an AP keyspace */
+        request_fail(r, KV_TOO_BIG, "a value over 8 MiB needs a CP keyspace");
+        return false;
+    }
     struct kv_buf *text = &r->w->routing->check_reply;
     kv_buf_clear(text);
     enum kv_err err =
-        exec_check(r->body.op, r->body.args, r->body.arg_count, config_value_accepted(r->w->config), text);
+        exec_check(r->body.op, r->body.args, r->body.arg_count, config_string_accepted(r->w->config), text);
     if (err == KV_OK) return true;
     bool is_redis_error = text->size > 0 && text->data[text->start] == '-' && kv_op_is_redis(r->body.op);
     finish_resp_error(r, is_redis_error ? KV_OK : err, text);

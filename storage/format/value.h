@@ -23,9 +23,14 @@ const char *value_type_name(enum value_type type); /* as TYPE replies; NULL: no 
 enum value_flags { VALUE_FLAG_RAW = 1 /* made by APPEND, SETRANGE..: OBJECT ENCODING says raw */ };
 enum { VALUE_FLAG_PLACEHOLDER = 0x80 }; /* no value: the version of a missing key that was watched at expire_ms */
 enum {
-    VALUE_FLAG_PIECES = 0x20, /* a string that is stored in element rows (server/commands/types/pieces.h) */
-    VALUE_FLAG_JOINED = 0x10, /* never stored: its payload is the whole string all the same */
-    VALUE_FLAGS_OF_PIECES = VALUE_FLAG_PIECES | VALUE_FLAG_JOINED,
+    VALUE_FLAG_PIECES = 0x20,     /* a string that is stored in element rows (server/commands/types/pieces.h) */
+    VALUE_FLAG_JOINED = 0x10,     /* never stored: its payload is the whole string all the same */
+    VALUE_FLAG_ODD_PIECES = 0x40, /* the generation of its pieces, as COLLECTION_FLAG_ODD */
+    VALUE_FLAGS_OF_PIECES = VALUE_FLAG_PIECES | VALUE_FLAG_JOINED | VALUE_FLAG_ODD_PIECES,
+};
+enum {
+    VALUE_WHOLE_BYTES_MAX = 8 << 20,   /* of an element, and of a string that one row, record or event holds */
+    VALUE_STRING_BYTES_MAX = 512 << 20 /* of a string in pieces */
 };
 
 enum { VALUE_FLAG_FIELD_DEADLINES = 2 }; /* of a hash: its payload ends with a trailer */
@@ -57,7 +62,7 @@ static inline bool value_has_pieces(const struct value *v)
 /* Its payload describes the pieces, and is not the string. */
 static inline bool value_is_string_head(const struct value *v)
 {
-    return v->type == VALUE_STRING && (v->flags & VALUE_FLAGS_OF_PIECES) == VALUE_FLAG_PIECES;
+    return v->type == VALUE_STRING && (v->flags & (VALUE_FLAG_PIECES | VALUE_FLAG_JOINED)) == VALUE_FLAG_PIECES;
 }
 
 /* False only if the key has no element rows that its head shows. */

@@ -60,7 +60,7 @@ static void chunk_done(struct job *j)
 static void chunk_refused(struct disk_request *q, enum kv_err err)
 {
     struct store_chunk *u = container_of(q, struct store_chunk, io);
-    u->done(u, err == KV_OK ? KV_BUSY : err);
+    u->done(u, err == KV_OK ? KV_NO_MEMORY : err);
 }
 
 static void chunk_start(struct store *s, struct store_chunk *u, bool writes)

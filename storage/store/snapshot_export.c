@@ -42,7 +42,7 @@ static void export_mark(void *context, const struct checkpoint_mark *m)
     e->found = true;
     e->mark = *m;
     e->mark.descriptor = kv_slice(NULL, 0);
-    if (!slice_dup(m->descriptor, &e->mark.descriptor)) e->mark_err = KV_BUSY;
+    if (!slice_dup(m->descriptor, &e->mark.descriptor)) e->mark_err = KV_NO_MEMORY;
 }
 
 static struct kv_range export_range(const struct outgoing *e)
@@ -81,7 +81,7 @@ static enum kv_err export_row(struct outgoing *e)
     if (err == KV_OK && kv_range_has(export_range(e), row.key)) {
         kv_arena_reset(&e->plain);
         struct kv_slice plain = row.value;
-        if (!stored_row_decode(row.class, row.key, &plain, &e->plain)) return KV_BUSY;
+        if (!stored_row_decode(row.class, row.key, &plain, &e->plain)) return KV_NO_MEMORY;
         e->rotten = !row_is_intact(row.class, row.key, plain);
         if (e->rotten) return KV_CORRUPT; /* R21: bit rot is not passed on */
         e->plain_bytes += row.key.size + plain.size;
@@ -176,7 +176,7 @@ static void export_go(struct store_wait *w, enum kv_err err)
 static void export_refused(struct disk_request *q, enum kv_err err)
 {
     struct store_export *user = container_of(q, struct store_export, io);
-    user->done(user, err == KV_OK ? KV_BUSY : err);
+    user->done(user, err == KV_OK ? KV_NO_MEMORY : err);
 }
 
 static void export_missing(struct disk_request *q, enum kv_err err)

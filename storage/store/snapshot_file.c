@@ -52,7 +52,7 @@ static enum kv_err header_write(struct snapshot_writer *w, enum snapshot_format 
     kv_buf_append_slice(b, range.to);
     le64_put(sum, kv_hash64(kv_buf_slice(b), 0));
     kv_buf_append(b, sum, sizeof sum);
-    enum kv_err err = b->failed ? KV_BUSY : writer_write(w, kv_buf_slice(b));
+    enum kv_err err = b->failed ? KV_NO_MEMORY : writer_write(w, kv_buf_slice(b));
     kv_buf_clear(b);
     return err;
 }
@@ -63,7 +63,7 @@ enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char
     *w = (struct snapshot_writer){.disk = d, .file = {-1}};
     kv_buf_init(&w->block, 0);
     XXH3_state_t *hash = XXH3_createState();
-    if (hash == NULL) return KV_BUSY;
+    if (hash == NULL) return KV_NO_MEMORY;
     XXH3_64bits_reset(hash);
     w->hash = hash;
     enum kv_err err = d->ops->open(d, name, true, &w->file);
@@ -78,7 +78,7 @@ enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char
 static enum kv_err block_write(struct snapshot_writer *w)
 {
     struct kv_slice payload = kv_buf_slice(&w->block);
-    if (w->block.failed) return KV_BUSY;
+    if (w->block.failed) return KV_NO_MEMORY;
     if (payload.size == 0) return KV_OK;
     uint8_t h[BLOCK_HEADER_BYTES];
     le32_put(h, (uint32_t)payload.size);
@@ -137,7 +137,7 @@ static enum kv_err reader_read(struct snapshot_reader *r, struct kv_buf *b, size
 {
     uint8_t *into = kv_buf_reserve(b, size);
     size_t got = 0;
-    if (into == NULL) return KV_BUSY;
+    if (into == NULL) return KV_NO_MEMORY;
     enum kv_err err = r->disk->ops->read(r->disk, r->file, r->offset, into, size, &got);
     if (err != KV_OK) return err;
     if (got != size) return KV_CORRUPT;
@@ -185,7 +185,7 @@ enum kv_err snapshot_open(struct snapshot_reader *r, struct disk *d, const char 
     kv_buf_init(&r->block, 0);
     kv_buf_init(&r->last_copy, 0);
     XXH3_state_t *hash = XXH3_createState();
-    if (hash == NULL) return KV_BUSY;
+    if (hash == NULL) return KV_NO_MEMORY;
     XXH3_64bits_reset(hash);
     r->hash = hash;
     enum kv_err err = d->ops->open(d, name, false, &r->file);
@@ -206,7 +206,7 @@ static enum kv_err last_keep(struct snapshot_reader *r)
     kv_buf_append_slice(&copy, r->last.sub);
     if (copy.failed) {
         kv_buf_free(&copy);
-        return KV_BUSY;
+        return KV_NO_MEMORY;
     }
     kv_buf_free(&r->last_copy);
     r->last_copy = copy;
@@ -281,7 +281,7 @@ enum kv_err snapshot_next(struct snapshot_reader *r, struct store_row *row)
     }
     if (!row_parse(&r->rest, row)) return KV_CORRUPT;
     kv_arena_reset(&r->plain);
-    if (!stored_row_decode(row->class, row->key, &row->value, &r->plain)) return KV_BUSY;
+    if (!stored_row_decode(row->class, row->key, &row->value, &r->plain)) return KV_NO_MEMORY;
     if (!row_is_legal(r, row)) return KV_CORRUPT;
     r->plain_bytes += ROW_HEADER_BYTES + row->key.size + row->value.size;
     r->last = *row;

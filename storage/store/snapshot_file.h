@@ -50,7 +50,7 @@ struct snapshot_reader {
     struct store_row last;   /* of the block: to check the order */
     struct kv_buf last_copy; /* of the block before */
 };
-/* KV_NOT_FOUND, KV_VERSION, KV_CORRUPT, KV_IO, KV_BUSY. */
+/* KV_NOT_FOUND, KV_VERSION, KV_CORRUPT, KV_IO, KV_NO_MEMORY. */
 enum kv_err snapshot_open(struct snapshot_reader *r, struct disk *d, const char *name);
 /* The next row in its plain form, valid until the next call. KV_NOT_FOUND: the sealed end. KV_CORRUPT: anything that
  * a writer would not have written: sums, order, keys outside the range, damaged values. */

@@ -77,7 +77,7 @@ static enum kv_err install_check(struct install *i)
         if (err != KV_OK) return err;
         i->mark = i->reader.mark;
         i->mark.descriptor = kv_slice(NULL, 0);
-        if (!slice_dup(i->reader.mark.descriptor, &i->mark.descriptor)) return KV_BUSY;
+        if (!slice_dup(i->reader.mark.descriptor, &i->mark.descriptor)) return KV_NO_MEMORY;
     }
     struct store_row row;
     uint64_t until = i->reader.plain_bytes + STEP_BYTES;
@@ -122,7 +122,7 @@ static enum kv_err install_write(struct install *i)
     struct indexer x;
     if (err == KV_OK) err = indexer_begin(&x, c);
     if (err == KV_OK) err = install_rows(i, &x);
-    if (err == KV_OK && i->seen.failed) err = KV_BUSY;
+    if (err == KV_OK && i->seen.failed) err = KV_NO_MEMORY;
     if (err == KV_OK) err = indexer_commit(&x);
     if (err != KV_OK) c->ops->abort(c);
     return err;
@@ -265,7 +265,7 @@ static void install_written(struct install *i)
     struct group *g = group_find(s, i->group);
     enum kv_err err = s->o.checkpoint->ops->view_renew(s->view);
     if (err != KV_OK || !group_descriptor_set(s, g, i->mark.descriptor)) {
-        store_poison(s, err == KV_OK ? KV_BUSY : err);
+        store_poison(s, err == KV_OK ? KV_NO_MEMORY : err);
         install_finish(i, KV_POISONED);
         return;
     }
@@ -315,6 +315,12 @@ static void refuse_conflict(struct disk_request *q, enum kv_err err)
     struct store_install *user = container_of(q, struct store_install, io);
     user->done(user, err == KV_OK ? KV_CONFLICT : err);
 }
+static void refuse_without_memory(struct disk_request *q, enum kv_err err)
+{
+    struct store_install *user = container_of(q, struct store_install, io);
+    user->done(user, err == KV_OK ? KV_NO_MEMORY : err);
+}
+
 static void refuse_busy(struct disk_request *q, enum kv_err err)
 {
     struct store_install *user = container_of(q, struct store_install, io);
@@ -338,8 +344,8 @@ void store_install(struct store *s, struct store_install *user)
         refuse = refuse_missing;
     else if (!g->installing && user->snapshot.index <= g->applied)
         refuse = refuse_conflict;
-    else if (g->installing || (i = calloc(1, sizeof *i)) == NULL)
-        refuse = refuse_busy;
+    else if (g->installing) refuse = refuse_busy;
+    else if ((i = calloc(1, sizeof *i)) == NULL) refuse = refuse_without_memory;
     if (refuse != NULL) {
         store_refuse(s, &user->io, refuse);
         return;

@@ -356,7 +356,7 @@ void store_file_remove(struct store *s, const char *file);      /* behind what i
  * the snapshot's index, term and vote are kept. A crash in between is found by
  * store_open (state INSTALLING, rows wiped) and the install begins anew.
  * The group must exist (KV_NOT_FOUND), and neither apply nor append from the call to done.
- * KV_BUSY: an install is under way, or out of memory; KV_CONFLICT: the snapshot is not ahead of
+ * KV_BUSY: an install is under way; KV_NO_MEMORY; KV_CONFLICT: the snapshot is not ahead of
  * what is applied; KV_NO_SPACE: try again later. After an error the group is as it was if
  * its state is still LIVE, else it has no rows and waits for another install. */
 struct store_install {
@@ -395,7 +395,7 @@ struct store_pin_read {
 };
 /* An error is told at once. KV_BUSY: the checkpoint is not written yet, or another read is under way. */
 enum kv_err store_pin_read(struct store_pin *p, struct store_pin_read *r);
-/* The same with a view of the last checkpoint, which lasts for this one read. KV_BUSY: out of memory. */
+/* The same with a view of the last checkpoint, which lasts for this one read. KV_NO_MEMORY. */
 enum kv_err store_checkpoint_read(struct store *s, struct store_pin_read *r);
 
 /* About how large ranges are, in order and disjoint, as of the last checkpoint; off the loop. The caller's memory until done, or

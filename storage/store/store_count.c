@@ -74,8 +74,8 @@ static bool layer_open(struct layer *l, const struct counting *n, struct memtabl
 static enum kv_err tables_summarise(struct counting *n, struct memtable *newer, struct memtable *older)
 {
     struct layer a, b;
-    if (!layer_open(&a, n, newer) || !layer_open(&b, n, older)) return KV_BUSY;
-    if ((a.valid || b.valid) && (n->rows = malloc(PAGE_TABLE_ROWS * sizeof *n->rows)) == NULL) return KV_BUSY;
+    if (!layer_open(&a, n, newer) || !layer_open(&b, n, older)) return KV_NO_MEMORY;
+    if ((a.valid || b.valid) && (n->rows = malloc(PAGE_TABLE_ROWS * sizeof *n->rows)) == NULL) return KV_NO_MEMORY;
     while (a.valid || b.valid) {
         int order = a.valid && b.valid ? kv_slice_cmp(a.row.key, b.row.key) : (int)b.valid - (int)a.valid;
         struct layer *l = order <= 0 ? &a : &b;
@@ -85,7 +85,7 @@ static enum kv_err tables_summarise(struct counting *n, struct memtable *newer, 
         }
         struct newer_row *row = &n->rows[n->row_count++];
         *row = (struct newer_row){.key = kv_arena_copy(&n->keys, l->row.key)};
-        if (row->key.data == NULL) return KV_BUSY;
+        if (row->key.data == NULL) return KV_NO_MEMORY;
         if (!l->deleted) row->summary = row_summary(l->row.key, l->row.value);
         if (order == 0) layer_next(&b, n);
         layer_next(l, n);
@@ -209,7 +209,7 @@ static void count_done(struct job *j)
 enum kv_err store_count(struct store *s, struct store_count *user)
 {
     struct counting *n = malloc(sizeof *n);
-    if (n == NULL) return KV_BUSY;
+    if (n == NULL) return KV_NO_MEMORY;
     *n = (struct counting){.job = {.run = count_run, .done = count_done, .discard = count_discard},
                            .user = user,
                            .checkpoint = s->o.checkpoint,

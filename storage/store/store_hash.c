@@ -40,7 +40,7 @@ static enum kv_err hash_row(struct hashing *h, uint64_t *bytes)
     if (err == KV_OK) err = ops->next(h->cursor, &row);
     if (err == KV_OK && kv_range_has(user->range, row.key)) {
         kv_arena_reset(&h->plain);
-        if (!stored_row_decode(row.class, row.key, &row.value, &h->plain)) return KV_BUSY;
+        if (!stored_row_decode(row.class, row.key, &row.value, &h->plain)) return KV_NO_MEMORY;
         h->rotten = !row_is_intact(row.class, row.key, row.value);
         if (h->rotten) return KV_CORRUPT;
         user->hash = kv_hash64(row.value, kv_hash64(row.key, user->hash + (uint64_t)row.class));
@@ -111,7 +111,7 @@ enum kv_err store_hash(struct store *s, struct store_hash *user)
     if (g == NULL || g->state != CHECKPOINT_GROUP_LIVE || g->creating || g->damaged || g->installing) return KV_NOT_FOUND;
     if (s->fold != NULL) return KV_BUSY;
     struct hashing *h = calloc(1, sizeof *h);
-    if (h == NULL) return KV_BUSY;
+    if (h == NULL) return KV_NO_MEMORY;
     h->job = (struct job){.run = hash_run, .done = hash_done, .discard = hash_discard};
     h->wait = (struct store_wait){.done = hash_go, .is_exact = true};
     h->user = user;

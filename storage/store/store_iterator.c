@@ -139,6 +139,11 @@ void store_iterator_pass(struct store_iterator *it)
     plain_pass(it->store);
 }
 
+void store_iterator_omit_values(struct store_iterator *it)
+{
+    it->omits_values = true;
+}
+
 enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row)
 {
     while (it->err == KV_OK) {
@@ -153,7 +158,9 @@ enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row
         if (front != it->layers && !MUTANT(shadow_spans_row)) run_end(it);
         *row = front->row;
         enum plain_use use = it->is_passing ? PLAIN_PASSING : PLAIN_WHOLE;
-        if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, use)) fail(it, KV_NO_MEMORY);
+        if (it->omits_values) row->value.size = 0;
+        else if (front->table == NULL && !plain_decode(it->store, it->class, key, &row->value, use))
+            fail(it, KV_NO_MEMORY);
         for (struct store_layer *l = front; l != it->layers + it->layer_count; l++)
             if (l == front || (l->has_row && kv_slice_eq(l->row.key, key))) layer_step(it, l);
         break;

@@ -22,7 +22,7 @@ struct store_iterator {
     enum store_order order;
     struct kv_range range;
     enum kv_err err;
-    bool is_passing;
+    bool is_passing, omits_values;
     struct store_layer {
         struct memtable *table; /* NULL: the checkpoint */
         struct memtable_cursor position;
@@ -42,6 +42,8 @@ void store_iterator_open(struct store_iterator *it, struct store *s, enum store_
                          enum store_order order);
 /* Before the first row: its rows are also invalidated by the next call of this function. */
 void store_iterator_pass(struct store_iterator *it);
+/* Before the first row: its rows come with empty values, which are neither read nor decompressed. */
+void store_iterator_omit_values(struct store_iterator *it);
 /* KV_NOT_FOUND: the end. KV_NO_MEMORY. KV_CORRUPT, KV_IO: the store is now poisoned. Row checksums are the
  * caller's to verify. */
 enum kv_err store_iterator_next(struct store_iterator *it, struct store_row *row);

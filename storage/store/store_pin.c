@@ -67,8 +67,9 @@ static void read_done(struct job *j)
 enum kv_err store_pin(struct store *s, struct store_pin **out)
 {
     if (s->poisoned) return KV_POISONED;
-    struct store_pin *p = s->fold != NULL ? NULL : malloc(sizeof *p);
-    if (p == NULL) return KV_BUSY;
+    if (s->fold != NULL) return KV_BUSY;
+    struct store_pin *p = malloc(sizeof *p);
+    if (p == NULL) return KV_NO_MEMORY;
     *p = (struct store_pin){.job = {.run = read_run, .done = read_done, .discard = pin_discard},
                             .wait = {.done = checkpointed, .is_exact = true},
                             .is_waiting = true};
@@ -78,7 +79,7 @@ enum kv_err store_pin(struct store *s, struct store_pin **out)
     s->budget.deferred_until_ns = 0;
     if (s->fold == NULL) { /* no memory: a later cut would be of another instant */
         store_pin_release(p);
-        return KV_BUSY;
+        return KV_NO_MEMORY;
     }
     *out = p;
     return KV_OK;
@@ -104,7 +105,7 @@ static void passing_run(struct job *j)
 enum kv_err store_checkpoint_read(struct store *s, struct store_pin_read *read)
 {
     struct store_pin *p = malloc(sizeof *p);
-    if (p == NULL) return KV_BUSY;
+    if (p == NULL) return KV_NO_MEMORY;
     *p =
         (struct store_pin){.job = {.run = passing_run, .done = read_done, .discard = pin_discard}, .is_released = true};
     job_begin(s, &p->job);

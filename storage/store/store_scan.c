@@ -307,14 +307,14 @@ static bool out_take(struct scan_out *out, const struct scan *s, struct store_ro
         uint32_t room = out->room == 0 ? 64 : out->room * 2;
         struct store_row *rows = realloc(out->rows, room * sizeof *rows);
         if (rows == NULL) {
-            *err = KV_BUSY;
+            *err = KV_NO_MEMORY;
             return false;
         }
         out->rows = rows;
         out->room = room;
     }
     if (!row_copy(&out->arena, &row)) {
-        *err = KV_BUSY;
+        *err = KV_NO_MEMORY;
         return false;
     }
     out->rows[out->count++] = row;
@@ -329,7 +329,7 @@ static enum kv_err merge_end(struct scan *s)
     if (!s->is_narrowed) return KV_OK;
     s->out->more = true;
     s->out->next = s->range.to;
-    return slice_copy(&s->out->arena, &s->out->next) ? KV_OK : KV_BUSY;
+    return slice_copy(&s->out->arena, &s->out->next) ? KV_OK : KV_NO_MEMORY;
 }
 
 static enum kv_err scan_merge(struct scan *s, struct below *b)
@@ -351,7 +351,7 @@ static enum kv_err scan_merge(struct scan *s, struct below *b)
         }
         if (!has_above && !has_below) return merge_end(s);
         int order = !has_above ? 1 : !has_below ? -1 : row_order(&s->rows[at].row, &b->row);
-        if (order > 0 && !below_decode(b, s)) return KV_BUSY;
+        if (order > 0 && !below_decode(b, s)) return KV_NO_MEMORY;
         const struct scan_row *r = order <= 0 ? &s->rows[at++] : &(struct scan_row){.row = b->row};
         if (r->deleted) run_extend(s, r->row.key);
         else run_end(s, r->row.key);
@@ -421,10 +421,10 @@ static void scan_done(struct job *j)
 static enum kv_err scan_prepare(struct scan *s, const struct store *store)
 {
     s->out = calloc(1, sizeof *s->out);
-    if (s->out == NULL) return KV_BUSY;
+    if (s->out == NULL) return KV_NO_MEMORY;
     kv_arena_init(&s->out->arena, 0);
     if (!tables_copy(s, store) || !ranges_copy(s, store->active, 0) || !ranges_copy(s, store->frozen, 1))
-        return KV_BUSY;
+        return KV_NO_MEMORY;
     s->layering = store->layering;
     s->run_steps_min = shadow_steps(store);
     if (s->class == STORE_DATA && s->row_count >= s->run_steps_min) /* a hint, so it may fail */
@@ -436,7 +436,7 @@ static enum kv_err scan_prepare(struct scan *s, const struct store *store)
 static void scan_refused(struct disk_request *q, enum kv_err err)
 {
     struct store_scan *user = container_of(q, struct store_scan, io);
-    user->done(user, err == KV_OK ? KV_BUSY : err);
+    user->done(user, err == KV_OK ? KV_NO_MEMORY : err);
 }
 
 void store_scan(struct store *store, struct store_scan *user)

@@ -9,6 +9,7 @@ replies, rows   a lone client gets the replies and leaves the rows that it would
 failures        a request that is said to have failed had a reason, and changed nothing
 totals          transfers of several clients keep their sum, and each is applied as often as its reply said
 tracking, feed  a tracking cache, and a copy built from the feed, end equal to the data
+charges         long strings take as many bytes of a budget as on that other node
 recency         a read counts as a use of its keys, and EXISTS does not
 notifications   each key's events are those of Valkey
 """
@@ -17,6 +18,7 @@ import contextlib
 import functools
 import http.client
 import itertools
+import json
 import os
 import random
 import re
@@ -29,7 +31,7 @@ import http_lib
 from cross_path_clients import (LIBRARY, NODES, SCRIPTS, T, UNSEEN, Client, ClusterPort, Command, Connection, Error,
                                 Failed, Http, Kvctl, Libkv, Outage, Path, RedisPort, WebSocket, Wrong, counts,
                                 generated)
-from cross_path_observers import LARGE, Cache, Feed, Notifications, rows, rows_difference
+from cross_path_observers import LARGE, Cache, Feed, Notifications, eventually, rows, rows_difference
 
 REFERENCE = 8  # a single node that gets plain commands only
 ENTRANCES = {"RESP3": RedisPort, "RESP2": RedisPort, "cluster port": ClusterPort, "libkv": Libkv, "kvctl": Kvctl,
@@ -187,6 +189,49 @@ class Large(Alone):
             path = client.path(["RESP3", "RESP2", "libkv", "kvctl"], [None], ["plain", "pipelined", "command"])
             self.step(path, commands or draw(stream, path, 1, lambda command: "large" in command.traits))
             commands = None
+
+
+class Long(Alone):
+    """The same with strings of many pieces, in a keyspace that counts its bytes."""
+    DATABASE, OPTIONS = 5, ("--partition", "hash:4", "--max-bytes", "1GiB")
+    PREFIXES = (b"%d:",) * 2
+    FORMS = ("SET K V", "APPEND K V", "SETRANGE K N V", "SETRANGE K N Z", "SETBIT K B 1", "SETBIT K B 0", "GETBIT K B",
+             "BITFIELD K SET u8 B 0 INCRBY i13 B N GET u8 B SET u1 B 1", "BITFIELD_RO K GET i32 B GET u5 B", "GET K",
+             "GETRANGE K N N", "STRLEN K", "BITCOUNT K", "BITCOUNT K B B BIT", "BITPOS K 1 N", "BITPOS K 0 N",
+             "BITOP XOR K K K", "BITOP AND K K K", "BITOP NOT K K", "COPY K K REPLACE", "RENAME K K", "MGET K K",
+             "EXPIREAT K 4102444800", "PERSIST K", "GETDEL K")
+
+    def stream(self, _):
+        dice = self.random
+        makers = {"K": lambda: dice.choice(self.keys[1:]), "N": lambda: b"%d" % dice.randrange(90000),
+                  "B": lambda: b"%d" % dice.randrange(8 * 90000), "Z": lambda: bytes(dice.randrange(1, 40000)),
+                  "V": lambda: dice.randbytes(dice.choice((2, 9000, 20000))).hex().encode()}
+        while True:
+            form = dice.choice(self.FORMS).split()
+            words = [makers.get(word, word.encode)() for word in form]
+            reads = form[0] in ("GET", "MGET", "GETBIT", "GETRANGE", "STRLEN", "BITCOUNT", "BITPOS", "BITFIELD_RO")
+            keys = [word for word, kind in zip(words, form) if kind == "K"]
+            yield Command(words, keys, frozenset(["lua"] if reads else ["lua", "writes"]))
+
+    def steps(self, client, stream):
+        for _ in range(STEPS):
+            path = client.path([name for name in WEIGHTED if name != "kvctl"])  # its arguments cannot hold zeros
+            self.step(path, draw(stream, path, self.random.randint(1, 5)))
+        self.step(client.path(["RESP3"], [None], ["plain"]),  # the WATCH of a missing key leaves a row too
+                  [Command.on_key("SET", key, "", "NX") for key in (client.anchor, *self.keys)])
+        self.doing = "after its steps"
+
+        def difference():
+            ours, theirs = (json.loads(ctl("keyspace", "show", f"db{self.database}", "-o", "json"))["used_bytes"]
+                            for ctl in (http_lib.kvctl, reference_kvctl))
+            return None if ours == theirs else f"the keyspace uses {ours} bytes, not {theirs}"
+        eventually("charges", difference)
+        counts["charges"] += 1
+
+
+def reference_kvctl(*words):
+    return http_lib.tool(os.environ["B"] + "/kvctl", "--addr", f"127.0.0.{REFERENCE}:{os.environ['N']}", "--key",
+                         f"{T}/reference/client.key", *words)
 
 
 class Recency(Round):
@@ -373,7 +418,7 @@ def check_coverage(rounds):
     restarts = ["restarts"] if http_lib.PARTITIONS > 1 else []  # only a transaction across partitions can restart
     missing = [name for name in (*ENTRANCES, *wrappers, *filter(None, SCRIPTS), "failures", "transfers", *restarts,
                                  "blocking moves", "node commands", "large commands", "invalidations", "feed events",
-                                 "notifications", "recency") if not counts[name]]
+                                 "notifications", "recency", "charges") if not counts[name]]
     print(", ".join(f"{name} {count}" for name, count in sorted(counts.items())))
     assert not missing, f"never exercised: {missing}"
     assert counts["rounds cut short"] <= rounds // 8, "the cluster is unavailable too often"
@@ -381,8 +426,9 @@ def check_coverage(rounds):
 
 def prepare():
     http_lib.kvctl("keyspace", "alter", "default", "--feed", "1h")
-    for kind in Listed, Ranged, Recency:
+    for kind in Listed, Ranged, Recency, Long:
         http_lib.kvctl("keyspace", "create", f"db{kind.DATABASE}", *kind.OPTIONS)
+    reference_kvctl("keyspace", "create", f"db{Long.DATABASE}", *Long.OPTIONS[2:])
     for node in 1, REFERENCE, Notifications.REDIS:
         with contextlib.closing(Connection(node, 1)) as connection:
             assert connection.ask("CONFIG", "SET", "notify-keyspace-events", EVENTS) == b"OK"
@@ -391,8 +437,9 @@ def prepare():
 
 
 def kind_of(number):
-    kinds = {4: Crowd, 6: Listed, 7: Crowd, 9: Crowd, 10: Ranged, 11: Listed, 12: Large, 14: Crowd, 16: Recency}
-    return kinds.get(number % 17, Alone)
+    kinds = {4: Crowd, 6: Listed, 7: Crowd, 9: Crowd, 10: Ranged, 11: Listed, 12: Large, 14: Crowd, 16: Recency,
+             17: Long}
+    return kinds.get(number % 18, Alone)
 
 
 def family_of(seed, number):

@@ -51,7 +51,7 @@ codes "the Redis port" 6 "$B/kvctl" --addr "127.0.0.1:$P" --key "$T/d/client.key
 grep -q 'native port' "$T/err" || die "not told which port it should be: $(cat "$T/err")"
 head -c 8388609 /dev/zero | ctl put k - 2>"$T/err"
 expect "a value one byte over the limit" 2 $?
-ctl SETRANGE k 8388608 x 2>"$T/err"
+ctl SETRANGE k 536870912 x 2>"$T/err"
 expect "one that only the node can refuse" 2 $?
 expect "said once whether it was applied" 1 "$(grep -o 'applied: no' "$T/err" | wc -l)"
 for what in "get k" scan status "status -o json" "node list" "export -" --help "put --help" version; do

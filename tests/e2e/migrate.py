@@ -478,6 +478,23 @@ def oversized():
     ctl("verify", "--from", s.url, says="44583 keys")
 
 
+def long_strings():
+    """Strings that no request holds arrive in the copy, and then by every kind of write."""
+    kvctl("keyspace", "alter", "default", "--max-value", "512MiB")  # for good, so this scenario is the last
+    s = Server()
+    s.run("SETBIT filter 400000000 1; SETBIT filter 7 1")
+    s.call("SET", "blob", random.randbytes(20 << 20), "PXAT", FAR)
+    m = Migrator(s.url).follows()
+    s.run("SETBIT filter 300000000 1; APPEND blob tail; BITOP XOR mixed filter blob; COPY blob copy; RENAME copy moved")
+    s.call("SET", "later", random.randbytes(30 << 20), "PXAT", FAR)
+    s.call("SETRANGE", "filter", 5, random.randbytes(9 << 20))
+    s.call("RESTORE", "restored", 0, s.call("DUMP", "blob"))
+    m.has(s.call)
+    ctl("verify", "--from", s.url, says="0 differ")
+    for key in "filter", "blob", "mixed", "moved", "later", "restored":
+        assert kvd("GET", key) == s.call("GET", key), key
+
+
 def replica():
     """A cut-over from a replica includes the writes that only its primary has."""
     primary = Server()

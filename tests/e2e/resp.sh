@@ -78,7 +78,7 @@ gone() { ! listed; }
 until_ok 10 gone || die "the killed connection is still listed"
 
 says "a key that is too long was not written" '65535 bytes \(applied: no\)$' r SET "$(printf '%065536d' 0)" v
-says "a value that is too long neither" '\(applied: no\)$' r SETRANGE k 9000000 x
+says "a value that is too long neither" '\(applied: no\)$' r SETRANGE k 600000000 x
 expect "keys of two partitions" "OK 2" "$(r MSET a 1 b 2) $(r DEL a b)"
 expect "and the remedy" OK "$(r MSET '{x}a' 1 '{x}b' 2)"
 

@@ -37,6 +37,7 @@ static const char *const row_kind_names[] = {ROW_KINDS(X)};
 #undef X
 
 struct row_check_head {
+    struct pieces pieces; /* of a string */
     struct element_key prefix;
     char name[SHOWN_BYTES + 16];
     size_t key_bytes;
@@ -134,8 +135,8 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
                    (int)shown, (const char *)user_key.data + user_key.size - shown);
     struct pieces pieces;
     if (v->type == VALUE_STRING) {
-        if (value_is_string_head(v) && pieces_open(&pieces, c->kind, key, v))
-            h->expected[ROW_PIECE] = pieces_count(&pieces);
+        h->expected[ROW_PIECE] = 1; /* the first; any other may be missing */
+        if (value_is_string_head(v) && pieces_open(&pieces, c->kind, key, v)) h->pieces = pieces;
         else VIOLATION(c, "%s has a malformed head", h->name);
         if (is_cut(c, h, c->range.from) || is_cut(c, h, c->range.to))
             VIOLATION(c, "a partition boundary can divide %s", h->name);
@@ -197,6 +198,14 @@ static void check_fields(struct row_check *c, struct row_check_head *h)
     kv_buf_free(&h->fields.timed);
 }
 
+static void add_piece(struct row_check *c, struct row_check_head *h, struct kv_slice tail, struct kv_slice payload)
+{
+    uint32_t index = tail.size == 1 + sizeof index ? be32_get(tail.data + 1) : UINT32_MAX;
+    if (h->pieces.size == 0 || index >= pieces_count(&h->pieces) || payload.size > piece_size(&h->pieces, index))
+        VIOLATION(c, "%s has a piece beyond its end", h->name);
+    h->found[ROW_PIECE] += index == 0;
+}
+
 static void add_element(struct row_check *c, struct row_check_head *h, struct kv_slice tail, struct kv_slice payload)
 {
     rank_check_add(&h->tree, tail, payload);
@@ -210,10 +219,13 @@ static void add_element(struct row_check *c, struct row_check_head *h, struct kv
         }
         kv_buf_append(&h->spans, &(struct span){id, id, false}, sizeof(struct span));
     }
+    if (kind == ROW_PIECE && h->head.type == VALUE_STRING) {
+        add_piece(c, h, tail, payload);
+        return;
+    }
     h->found[kind]++;
     if (value_has_field_deadlines(&h->head) && (kind == ROW_MEMBER || kind == ROW_DUE || kind == ROW_DEADLINE))
         add_of_field(h, kind, tail, payload);
-    if (kind == ROW_PIECE) return; /* a backup holds no pieces, so the limit of elements does not apply */
     if (h->key_bytes + ROW_CHECKSUM_BYTES + payload.size > server_limits.element_bytes)
         VIOLATION(c, "%s has a %s row of %zu bytes, over the limit", h->name, row_kind_names[kind], payload.size);
     if (kind == ROW_POSITION) {

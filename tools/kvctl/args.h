@@ -64,6 +64,7 @@
     X("unprotect", 0, "", "allow flushes and drops again")                                                             \
     X("flushall", 0, "HOW", "`default` only: allow or refuse a FLUSHALL that would empty other databases")             \
     X("max-bytes", 0, "SIZE", "the budget of a CP keyspace, such as 512MiB, or none")                                  \
+    X("max-value", 0, "SIZE", "the limit of its strings, up to 512MiB; alter only raises it")                          \
     X("eviction", 0, "POLICY", "at the budget: none (default), lru, lfu, ttl, volatile-lru or volatile-lfu")           \
     X("partition", 0, "HOW", "hash[:P], range[:KEY,KEY,..] or list:GROUP=LABEL|LABEL,..")                              \
     X("replicas", 0, "N", "copies of each partition (default 3, or fewer until nodes join)")                           \

@@ -88,7 +88,7 @@ const struct command commands[] = {
      backup_rebuild_run, true},
     {"keyspace create", "NAME", "create a keyspace, and wait until every partition has a leader",
      "partition replicas mode read-quorum write-quorum conflict strict sloppy idempotency-retention feed delimiter "
-     "default database protect zones max-bytes eviction",
+     "default database protect zones max-bytes eviction max-value",
      "kvctl keyspace create users --partition 'list:eu=de|fr,us=us' --replicas 3 --default us", 1, 1,
      keyspace_create_run, true},
     {"keyspace list", "", "list the keyspaces", "", "kvctl keyspace list", 0, 0, keyspace_list_run, true},
@@ -97,7 +97,7 @@ const struct command commands[] = {
     {"keyspace alter", "NAME",
      "change its replicas, zones, quorums or other settings, or add labels, and wait for that",
      "replicas zones read-quorum write-quorum idempotency-retention group feed layout partition mode conflict strict "
-     "sloppy database protect unprotect flushall max-bytes eviction no-wait",
+     "sloppy database protect unprotect flushall max-bytes eviction max-value no-wait",
      "kvctl keyspace alter users --replicas 5 --zones a,b,c", 1, 1, keyspace_alter_run, true},
     {"keyspace drop", "NAME", "delete a keyspace with all its keys", "yes force",
      "kvctl keyspace drop users --yes users", 1, 1, keyspace_drop_run, true},

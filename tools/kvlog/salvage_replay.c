@@ -148,6 +148,8 @@ static void run(const struct entry *e)
         salvage_reshape(r->s, r->group, e->index, c);
     } else if (kv_op_has(c->op, KV_CMD_FLUSH) && kv_op_route(c->op) == KV_CMD_ROUTE_ENCODED) {
         entry_flush(e);
+    } else if (c->op == KV_OP_VALUELIMIT) {
+        r->group->descriptor.value_bytes_max = entry_raise_limit(e);
     } else if (c->op == KV_OP_ARCHIVELOAD) {
         uint64_t hold;
         if (archive_load_run(e, salvage_txn_has_lock(r->s, r->group, 0), &hold)) r->group->descriptor.hold = hold;

@@ -1,3 +1,4 @@
+#include "client/base/endian.h"
 #include "server/commands/types/pieces.h"
 #include "tools/kvlog/salvage.h"
 
@@ -8,7 +9,7 @@ struct joining {
     struct memtable *heads; /* STORE_DATA: their rows; STORE_ELEMENTS: the first piece's key -> encoded key */
     struct row_key key;     /* of the string that is being collected; empty: none */
     struct pieces pieces;
-    uint32_t next;
+    size_t start; /* of the payload in `row` */
     struct kv_buf row;
     bool has_no_memory;
 };
@@ -42,9 +43,13 @@ static void string_begin(struct joining *j, struct kv_slice first_piece)
     if (!pieces_open(&j->pieces, KV_KEY_RANGE, key, &v)) return;
     element_key_set(&j->pieces.key, first_piece);
     row_key_set(&j->key, key);
-    j->next = 0;
     kv_buf_clear(&j->row);
-    kv_buf_append(&j->row, head.data, value_payload_offset(head));
+    j->start = value_payload_offset(head);
+    kv_buf_append(&j->row, head.data, j->start);
+    uint8_t *payload = kv_buf_reserve(&j->row, j->pieces.size);
+    if (payload == NULL) return;
+    memset(payload, 0, j->pieces.size);
+    kv_buf_commit(&j->row, j->pieces.size);
 }
 
 static bool string_end(struct joining *j)
@@ -60,19 +65,32 @@ static bool string_end(struct joining *j)
     return j->visit->row(j->visit->context, key, kv_buf_slice(&j->row));
 }
 
+/* The index of a piece of the string that is being collected; UINT32_MAX: the row is none. */
+static uint32_t index_of(struct joining *j, struct kv_slice key)
+{
+    if (key.size != j->pieces.key.size) return UINT32_MAX;
+    uint32_t index = be32_get(key.data + key.size - sizeof index);
+    return index < pieces_count(&j->pieces) && kv_slice_eq(key, piece_key(&j->pieces, index)) ? index : UINT32_MAX;
+}
+
+/* A missing piece is zeros. salvage_holes.c doubts a string whose pieces lie where the file could not be read. */
 static bool piece_take(void *context, struct kv_slice key, struct kv_slice row)
 {
     struct joining *j = context;
     struct kv_slice piece;
-    if (j->key.size > 0 && !kv_slice_eq(key, piece_key(&j->pieces, j->next))) j->key.size = 0;
+    if (j->key.size > 0 && index_of(j, key) == UINT32_MAX) {
+        if (row_unseal(key, row, &piece) != KV_OK) j->key.size = 0; /* a damaged key may be that of its next piece */
+        else if (!string_end(j)) return false;
+    }
     if (j->key.size == 0) string_begin(j, key);
     if (j->key.size == 0) return true;
-    if (row_unseal(key, row, &piece) != KV_OK || piece.size != piece_size(&j->pieces, j->next)) {
+    uint32_t index = index_of(j, key);
+    if (row_unseal(key, row, &piece) != KV_OK || piece.size > piece_size(&j->pieces, index)) {
         j->key.size = 0;
         return true;
     }
-    kv_buf_append_slice(&j->row, piece);
-    return ++j->next < pieces_count(&j->pieces) || string_end(j);
+    if (!j->row.failed) memcpy(j->row.data + j->start + (size_t)index * j->pieces.piece_bytes, piece.data, piece.size);
+    return index + 1 < pieces_count(&j->pieces) || string_end(j);
 }
 
 static enum kv_err incomplete_tell(struct joining *j)
@@ -101,6 +119,7 @@ enum kv_err salvage_visit(const struct salvage *s, struct salvage_visit *visit)
     enum kv_err err = salvage_visit_stored(s, &(struct salvage_visit){STORE_DATA, &j, head_keep, gap_pass});
     if (err == KV_OK && !memtable_is_empty(j.heads))
         err = salvage_visit_stored(s, &(struct salvage_visit){STORE_ELEMENTS, &j, piece_take, NULL});
+    if (err == KV_OK && j.key.size > 0 && !string_end(&j)) err = KV_IO;
     if (err == KV_OK) err = incomplete_tell(&j);
     memtable_destroy(j.heads);
     kv_buf_free(&j.row);

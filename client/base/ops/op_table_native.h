@@ -153,6 +153,8 @@
     X(SWEEP, 199, W, 1, 2, 0, 0, 0, none, NONE, 4, NODE, ENCODED, NODES) \
     /* in the log only: encoded key, key, name; server/commands/strays.h */ \
     X(SETASIDE, 155, W, 3, 3, 0, 0, 0, setaside, NONE, 6, NODE, ENCODED, NODES) \
+    /* encoded key, bytes: raises its partition's limit of values, and replies with the partition's end */ \
+    X(VALUELIMIT, 251, W, 2, 2, 0, 0, 0, none, NONE, 6, ADMIN_BY_KEY, ENCODED, HELD) \
     /* 0, [START]: the state of its compaction, as JSON */ \
     X(KVCOMPACT, 125, A, 1, 2, 0, 0, 0, none, NONE, 2, ADMIN, NODE, SAMPLED, POLLS) \
     /* 0, step, id, ..: server/backup/backup.h */ \

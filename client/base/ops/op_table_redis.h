@@ -56,7 +56,7 @@
     X(GETBIT, 40, R, 2, 2, 1, 1, 1, getbit, BITMAP, 1, READ, KEYS, MULTI, LUA, FAST) \
     X(BITCOUNT, 41, R, 1, -1, 1, 1, 1, bitcount, BITMAP, 1, READ, KEYS, MULTI, LUA) \
     X(BITPOS, 42, R, 2, -1, 1, 1, 1, bitpos, BITMAP, 1, READ, KEYS, MULTI, LUA) \
-    X(BITOP, 43, W, 3, -1, 2, -1, 1, bitop, BITMAP, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM) \
+    X(BITOP, 43, W, 3, -1, 2, -1, 1, bitop, BITMAP, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM, LARGE) \
     X(BITFIELD, 44, W, 1, -1, 1, 1, 1, bitfield, BITMAP, 1, WRITE, KEYS, ADDS, MULTI, LUA, OOM) \
     X(BITFIELD_RO, 45, R, 1, -1, 1, 1, 1, bitfield_ro, BITMAP, 1, READ, KEYS, MULTI, LUA, FAST) \
     X(LCS, 46, R, 2, -1, 1, 2, 1, lcs, STRING, 1, READ, KEYS, MULTI, LUA, COSTLY) \

@@ -185,7 +185,7 @@ static void scan_done(struct store_scan *io, enum kv_err err)
     worker_job_end(&s->job);
     if (s->request != NULL) request_resume(s->request, s);
     if (s->request != NULL && err != KV_OK) {
-        request_fail(s->request, err, "scan");
+        request_fail(s->request, err == KV_NO_MEMORY ? KV_BUSY : err, kv_err_text(err));
     } else if (s->request != NULL && !page_answer(s)) {
         struct group *g = worker_group(s->w, s->group);
         if (g != NULL) group_corrupt(g, "a row is not what was written", g->applied);

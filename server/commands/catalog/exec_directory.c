@@ -15,7 +15,6 @@
  * descriptor like all commands (R7, R12). A creation is one entry: its rows, and the partitions that are
  * born by it. What the command says is checked before anything is read, so that exec_check() refuses
  * it too; what the rows say is checked behind that. */
-enum { VALUE_BYTES_MAX = 8 << 20 };
 
 static_assert((int)KV_REPLICAS_MAX == (int)DESCRIPTOR_REPLICAS_MAX, "a place fits a row");
 
@@ -349,9 +348,11 @@ static bool check_place(struct exec *x, struct kv_keyspace *k)
     if (k->replicas > nodes)
         return exec_deny(x, KV_CONDITION, "%u replicas need %u nodes, the cluster has %u; next: --replicas %u, or add nodes", k->replicas,
                          k->replicas, nodes, nodes);
-    if (k->value_bytes_max == 0) k->value_bytes_max = x->value_bytes_max;
+    bool has_pieces = k->mode != KV_MODE_AP && entry_has(x, ENTRY_LONG_STRINGS);
+    if (k->value_bytes_max == 0) k->value_bytes_max = has_pieces ? x->value_bytes_max : exec_whole_bytes_max(x);
     uint32_t value_bytes_max =
-        entry_has(x, ENTRY_LARGE_VALUES) ? VALUE_BYTES_MAX : x->value_bytes_max; /* control/place.c has checked */
+        entry_has(x, ENTRY_LARGE_VALUES) ? VALUE_WHOLE_BYTES_MAX : x->value_bytes_max; /* place.c has checked */
+    if (has_pieces) value_bytes_max = VALUE_STRING_BYTES_MAX;
     if (k->value_bytes_max > value_bytes_max)
         return exec_deny(x, KV_CONDITION, "values of %u bytes are over this cluster's limit of %u (limit.value)",
                          k->value_bytes_max, value_bytes_max);

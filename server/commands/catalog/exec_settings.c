@@ -186,6 +186,19 @@ static bool set_budget(struct exec *x, struct kv_keyspace *k, struct kv_slice te
     return check_budget(x, k);
 }
 
+/* The partitions of a CP keyspace enforce their own limits, which the caller has raised before with VALUELIMIT. */
+static bool raise_value_limit(struct exec *x, struct kv_keyspace *k, struct kv_slice text)
+{
+    uint32_t before = k->value_bytes_max != 0 ? k->value_bytes_max : x->value_bytes_max; /* `default` had none */
+    uint32_t bytes_max = k->mode == KV_MODE_AP ? VALUE_WHOLE_BYTES_MAX : VALUE_STRING_BYTES_MAX;
+    uint64_t bytes;
+    if (!kv_parse_u64(text, &bytes) || bytes < before || bytes > bytes_max)
+        return exec_deny(x, KV_BAD_ARGUMENT, "the limit of this keyspace's values can be raised from %u up to %u bytes",
+                         before, bytes_max);
+    k->value_bytes_max = (uint32_t)bytes;
+    return true;
+}
+
 static bool change(struct exec *x, struct kv_keyspace *k, const struct kv_slice *a, struct kv_arena *arena)
 {
     if (exec_word(a[1], "PROTECT")) return parse_switch(x, a[2], &k->is_protected);
@@ -194,6 +207,7 @@ static bool change(struct exec *x, struct kv_keyspace *k, const struct kv_slice 
     if (exec_word(a[1], "FLUSHALL")) return parse_switch(x, a[2], &k->allows_flushall);
     if (exec_word(a[1], "DATABASE")) return renumber(x, k, a[2], arena);
     if (exec_word(a[1], "BUDGET")) return set_budget(x, k, a[2]);
+    if (exec_word(a[1], "MAXVALUE") && entry_has(x, ENTRY_LONG_STRINGS)) return raise_value_limit(x, k, a[2]);
     if (exec_word(a[1], "RELEASE")) return release(x, k, a[2]);
     return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is no setting", SHOWN(a[1]));
 }

@@ -1,5 +1,6 @@
 #include "server/commands/collection/backup_form.h"
 
+#include "client/base/endian.h"
 #include "server/commands/collection/pack.h"
 #include "server/commands/collection/stream.h"
 #include "storage/format/backup_record.h"
@@ -54,9 +55,42 @@ static bool put_pack(struct kv_buf *out, struct kv_slice user_key, const struct 
     return true;
 }
 
+void backup_form_put_string_head(struct kv_buf *out, struct kv_slice user_key, struct value v, const struct pieces *p,
+                                 uint64_t count)
+{
+    uint8_t payload[BACKUP_STRING_HEAD_BYTES];
+    pieces_head_write(p, payload);
+    le64_put(payload + PIECES_HEAD_BYTES, count);
+    v.flags = (v.flags & (uint8_t)~VALUE_FLAGS_OF_PIECES) | VALUE_FLAG_PIECES;
+    v.payload = kv_slice(payload, sizeof payload);
+    backup_put_value(out, user_key, &v);
+}
+
+/* Divides a string that kvlog has joined. */
+static void put_long_string(struct kv_buf *out, struct kv_slice user_key, const struct value *v)
+{
+    struct pieces p = {.size = v->payload.size, .piece_bytes = server_limits.string_piece_bytes};
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < pieces_count(&p); i++) {
+        struct kv_slice piece = piece_trimmed(kv_slice(v->payload.data + (size_t)i * p.piece_bytes, piece_size(&p, i)));
+        uint8_t suffix[1 + sizeof i] = {TAG_PIECE};
+        if (piece.size == 0 && i > 0) continue;
+        be32_put(suffix + 1, i);
+        size_t start = backup_record_begin(out, BACKUP_ELEMENTS, user_key);
+        backup_put_element(out, kv_slice(suffix, sizeof suffix), piece);
+        backup_record_end(out, start);
+        count++;
+    }
+    backup_form_put_string_head(out, user_key, *v, &p, count);
+}
+
 bool backup_form_put_value(struct kv_buf *out, struct kv_slice user_key, struct value v)
 {
     uint8_t words[sizeof(union collection_head)];
+    if (v.type == VALUE_STRING && v.payload.size > VALUE_WHOLE_BYTES_MAX) {
+        put_long_string(out, user_key, &v);
+        return true;
+    }
     if (head_is_pack(&v) && !(put_pack(out, user_key, &v) && pack_plain_head(&v, words))) return false;
     if (v.type == VALUE_STREAM && head_tail(&v).size > 0 && !put_open_block(out, user_key, &v)) return false;
     v = element_head_for_backup(v);

@@ -28,7 +28,7 @@ static const char *applied_no(const struct exec *x)
     return x->is_write ? " (applied: no)" : "";
 }
 
-static bool refuse_writes(struct exec *x)
+bool collection_refuse_writes(struct exec *x)
 {
     if (exec_is_running(x)) x->is_oversized = x->is_divisible;
     return exec_refuse(x, KV_TOO_BIG, "ERR command writes more than %s (applied: no)",
@@ -166,10 +166,8 @@ static struct kv_slice prefix_of(struct collection *c)
     return kv_slice(c->prefix, c->prefix_size);
 }
 
-static bool is_cut(const struct collection *c)
+bool collection_key_is_cut(const struct exec *x, struct kv_slice key)
 {
-    const struct exec *x = c->x;
-    struct kv_slice key = kv_key_slice(&c->entry.key);
     if (x->rule->kind == KV_KEY_HASH) return false;
     if (x->locked == NULL) return element_range_cuts(x->rule->kind, x->range, key);
     /* The answer holds until the commit, since a split that would cut a key waits for all locks (txn/locks/queue.c). */
@@ -183,9 +181,9 @@ static bool begin_write(struct collection *c)
     struct exec *x = c->x;
     if (!exec_is_running(x)) return false;
     if (x->rows->size - c->spilled_bytes > server_limits.command_write_bytes && x->chunks == NULL && !x->is_unlimited)
-        return refuse_writes(x);
+        return collection_refuse_writes(x);
     if (c->is_writable) return true;
-    if (is_cut(c))
+    if (collection_key_is_cut(x, kv_key_slice(&c->entry.key)))
         return exec_refuse(x, KV_BAD_ARGUMENT,
                            "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold a "
                            "collection; next: kvctl keyspace merge (applied: no)",
@@ -519,7 +517,7 @@ void element_cursor_open(struct element_cursor *cursor, struct collection *c, co
     cursor->c = c;
     cursor->is_descending = is_descending;
     cursor->has_more = c->exists;
-    cursor->is_opaque = cursor->is_passing = false;
+    cursor->is_opaque = cursor->is_passing = cursor->needs_only_names = false;
     cursor->expected = expected;
     cursor->row_count = cursor->row_next = 0;
 }
@@ -533,6 +531,7 @@ static bool fetch_page(struct element_cursor *cursor)
                              .rows_max = server_limits.element_page_rows,
                              .rows = cursor->rows,
                              .is_passing = cursor->is_passing,
+                             .may_omit_values = cursor->needs_only_names,
                              .bytes_max = cursor->is_passing ? PASSING_PAGE_BYTES : KEPT_PAGE_BYTES};
     assert(page.rows_max <= ELEMENT_PAGE_ROWS);
     if (cursor->expected > 0 && cursor->expected < page.rows_max) page.rows_max = (uint32_t)cursor->expected;
@@ -569,6 +568,20 @@ static bool next_of_pack(struct element_cursor *cursor, struct element *out)
     return true;
 }
 
+/* Takes a member whose value the state has left out. The hash in its key stands in for the row's checksum. A name that
+ * the key does not hold whole is in the value, which is then read after all. */
+static bool take_name(struct collection *c, struct kv_slice key, struct element *out)
+{
+    size_t skipped = c->prefix_size + 1u, name_at = skipped + sizeof(uint32_t);
+    *out = (struct element){.subkey = kv_slice(key.data + skipped, key.size - skipped)};
+    if (key.size >= name_at && key.size - name_at <= ELEMENT_NAME_BYTES &&
+        be32_get(key.data + skipped) == kv_hash32(kv_slice(key.data + name_at, key.size - name_at), 0))
+        return true;
+    struct store_row row = {.class = STORE_ELEMENTS, .key = key};
+    if (!exec_get_row(c->x, &row)) return element_missing(c);
+    return unseal(c->x, &row, &out->payload) && exec_keep(c->x, row.value.size) && check_shape(c, key, out->payload);
+}
+
 bool element_next(struct element_cursor *cursor, struct element *out)
 {
     struct collection *c = cursor->c;
@@ -576,6 +589,7 @@ bool element_next(struct element_cursor *cursor, struct element *out)
     if (!collection_work(c->x) || (cursor->row_next == cursor->row_count && !fetch_page(cursor))) return false;
     const struct store_row *row = &cursor->rows[cursor->row_next++];
     size_t skipped = c->prefix_size + 1u;
+    if (cursor->needs_only_names && row->value.size == 0) return take_name(c, row->key, out);
     if (!unseal(c->x, row, &out->payload) || (!cursor->is_passing && !exec_keep(c->x, row->value.size))) return false;
     if ((!cursor->is_opaque || row->key.size < skipped) && !check_shape(c, row->key, out->payload)) return false;
     out->subkey = kv_slice(row->key.data + skipped, row->key.size - skipped);
@@ -620,7 +634,7 @@ bool collection_copy(struct exec *x, const struct exec_entry *from, const struct
     open_all_rows(x, from, &source, &cursor);
     if (exec_can_go_on_in_chunks(x) && source.head.count > SAMPLED_COPY_ELEMENTS &&
         collection_bytes(x, from) > 2 * (uint64_t)server_limits.command_write_bytes)
-        return refuse_writes(x);
+        return collection_refuse_writes(x);
     init(&target, x, source.type, false);
     if (!exec_delete(x, to) || !begin_write(&target)) return false;
     for (struct element e; element_next(&cursor, &e);) {

@@ -41,6 +41,7 @@ struct collection {
     bool exists;     /* it did when it was opened */
     bool is_changed; /* set by every write of an element; set it after a change to the head alone */
     bool is_staged;  /* by collection_stage() */
+    bool needs_only_names; /* the caller may set it: it uses no value of the members that it lists */
     uint8_t flags;
     union collection_head head; /* zero if it does not exist */
     struct kv_slice tail;       /* saved behind the head's words: the root of a rank tree, or a stream's open block */
@@ -78,6 +79,10 @@ void collection_save_until(struct collection *c, uint64_t expire_ms);
 void collection_delete(struct collection *c);
 /* Whether a new collection under this key begins as a pack. */
 bool collection_may_pack(const struct exec *x, const struct kv_key *key, enum value_type type);
+/* Whether a boundary of its partition would separate the encoded key from its element rows. */
+bool collection_key_is_cut(const struct exec *x, struct kv_slice key);
+/* Refuses a command that writes more than command_write_bytes, which may then run in chunks. Always returns false. */
+bool collection_refuse_writes(struct exec *x);
 bool collection_copy(struct exec *x, const struct exec_entry *from, const struct kv_key *to);
 /* The approximate size of a live collection's rows, from a sample, without an open block. It must be no pack. */
 uint64_t collection_bytes(struct exec *x, const struct exec_entry *e);
@@ -131,6 +136,7 @@ struct element_cursor {
     /* private */
     struct collection *c;
     bool is_descending, has_more;
+    bool needs_only_names; /* of members; their payloads may then be empty */
     bool is_opaque; /* its rows are not decoded */
     uint64_t expected;
     uint32_t row_count, row_next;

@@ -92,6 +92,8 @@ static void open_tag_at(struct element_cursor *cursor, struct collection *c, enu
 static void open_at(struct element_cursor *cursor, struct collection *c, uint32_t hash, uint64_t expected)
 {
     open_tag_at(cursor, c, TAG_MEMBER, hash, expected);
+    /* A compact hash is sorted by the numbers in its values, which are short. */
+    cursor->needs_only_names = c->needs_only_names && (c->flags & COLLECTION_FLAG_LARGE) != 0 && exec_is_unlogged(c->x);
 }
 
 struct member member_of_element(struct element e)
@@ -394,6 +396,7 @@ void members_reply_random(struct exec *x, const struct kv_slice *a, uint32_t n, 
     if (n > 2 && type == VALUE_SET) exec_refuse_syntax(x);
     else if (n > 1) args_random_count(x, a + 1, n - 1, type == VALUE_HASH ? "WITHVALUES" : "WITHSCORES", &count);
     if (!collection_open(x, a[0], type, &c)) return;
+    c.needs_only_names = type == VALUE_HASH && n <= 2;
     struct members chosen = members_random(&c, count);
     if (n > 1) resp_put_header(x->reply, n > 2 ? RESP_SHAPE_PAIRS : RESP_SHAPE_ARRAY, chosen.count);
     else if (chosen.count == 0) resp_put_null(x->reply);

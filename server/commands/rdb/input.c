@@ -110,10 +110,24 @@ static void append_compressed(struct rdb_reader *r, uint64_t stored, uint64_t si
     else input_malformed(r, "bad compressed data");
 }
 
-/* False: it was skipped, because it is over the limit or `out` is NULL. */
-static bool string_read(struct rdb_reader *r, struct kv_buf *out)
+struct string_header {
+    uint8_t first;
+    uint64_t stored, size; /* both 0 for an integer */
+};
+
+static struct string_header header_read(struct rdb_reader *r)
 {
-    uint8_t first = input_byte(r);
+    struct string_header h = {.first = input_byte(r)};
+    if (h.first >= STRING_INT8 && h.first <= STRING_INT32) return h;
+    h.stored = h.first == STRING_LZF ? input_length(r) : length_from(r, h.first);
+    h.size = h.first == STRING_LZF ? input_length(r) : h.stored;
+    return h;
+}
+
+/* False: it was skipped, because it is over the limit or `out` is NULL. */
+static bool string_read(struct rdb_reader *r, struct string_header h, struct kv_buf *out)
+{
+    uint8_t first = h.first;
     if (first >= STRING_INT8 && first <= STRING_INT32) {
         uint8_t bytes[4];
         char digits[21];
@@ -122,8 +136,7 @@ static bool string_read(struct rdb_reader *r, struct kv_buf *out)
         if (out != NULL) kv_buf_append(out, digits, kv_format_i64(packed_signed(kv_slice(bytes, size)), digits));
         return out != NULL;
     }
-    uint64_t stored = first == STRING_LZF ? input_length(r) : length_from(r, first);
-    uint64_t size = first == STRING_LZF ? input_length(r) : stored;
+    uint64_t stored = h.stored, size = h.size;
     bool is_wanted = out != NULL && stored <= r->bytes_max && size <= r->bytes_max;
     if (is_wanted && first == STRING_LZF && r->expanded_bytes_max != 0) {
         r->expanded_bytes += size;
@@ -135,13 +148,18 @@ static bool string_read(struct rdb_reader *r, struct kv_buf *out)
     return is_wanted;
 }
 
-bool input_string_if_small(struct rdb_reader *r, struct kv_buf *buffer, struct kv_slice *out)
+static bool string_take(struct rdb_reader *r, struct string_header h, struct kv_buf *buffer, struct kv_slice *out)
 {
     kv_buf_clear(buffer);
-    bool fits = string_read(r, r->is_passing_over ? NULL : buffer);
+    bool fits = string_read(r, h, r->is_passing_over ? NULL : buffer);
     if (buffer->failed) input_fail(r, KV_NO_MEMORY, "out of memory");
     *out = input_ok(r) && buffer->size > 0 ? kv_buf_slice(buffer) : kv_str("");
     return fits;
+}
+
+bool input_string_if_small(struct rdb_reader *r, struct kv_buf *buffer, struct kv_slice *out)
+{
+    return string_take(r, header_read(r), buffer, out);
 }
 
 struct kv_slice input_string(struct rdb_reader *r, struct kv_buf *buffer)
@@ -153,7 +171,66 @@ struct kv_slice input_string(struct rdb_reader *r, struct kv_buf *buffer)
 
 void input_skip_string(struct rdb_reader *r)
 {
-    (void)string_read(r, NULL);
+    (void)string_read(r, header_read(r), NULL);
+}
+
+/* ---- a long string in parts ---- */
+
+enum { PART_BYTES = 256 << 10, LZF_DISTANCE_MAX = 8 << 10, LZF_LITERAL_MAX = 32, LZF_MATCH_MAX = 264 };
+
+/* Appends what the next literal run or match of LZF data stands for. liblzf expands only whole strings. */
+static void lzf_step(struct rdb_reader *r, struct kv_buf *out)
+{
+    enum { LONG_MATCH = 7, MATCH_MIN = 2 };
+    uint8_t control = input_byte(r), *to = kv_buf_reserve(out, LZF_MATCH_MAX);
+    if (to == NULL) input_fail(r, KV_NO_MEMORY, "out of memory");
+    if (to == NULL || !input_ok(r)) return;
+    if (control < LZF_LITERAL_MAX) {
+        input_bytes(r, to, control + 1u);
+        kv_buf_commit(out, control + 1u);
+        return;
+    }
+    size_t size = control >> 5;
+    if (size == LONG_MATCH) size += input_byte(r);
+    size_t distance = ((size_t)(control & 0x1F) << 8 | input_byte(r)) + 1;
+    if (distance > out->size) input_malformed(r, "bad compressed data");
+    if (!input_ok(r)) return;
+    const uint8_t *from = to - distance;
+    for (size_t i = 0; i < size + MATCH_MIN; i++) to[i] = from[i];
+    kv_buf_commit(out, size + MATCH_MIN);
+}
+
+static void parts_emit(struct rdb_reader *r, struct string_header h)
+{
+    struct kv_buf *buffer = &r->name; /* the end of the last part, to which a match may refer, and then the next */
+    uint64_t start = r->offset;
+    kv_buf_clear(buffer);
+    for (uint64_t done = 0; done < h.size && input_ok(r);) {
+        size_t kept = buffer->size, end = kept + (h.size - done < PART_BYTES ? h.size - done : PART_BYTES);
+        if (h.first != STRING_LZF) append_plain(r, end, buffer);
+        while (buffer->size < end && input_ok(r)) lzf_step(r, buffer);
+        size_t size = buffer->size - kept;
+        uint64_t used = r->offset - start;
+        if (size > h.size - done || used > h.stored || (done + size == h.size && used < h.stored))
+            input_malformed(r, "bad compressed data");
+        if (!input_ok(r)) return;
+        input_emit(r, &(struct rdb_item){.kind = RDB_ELEMENT,
+                                         .name = kv_slice(kv_buf_slice(buffer).data + kept, size),
+                                         .part_offset = done,
+                                         .string_bytes = h.size});
+        done += size;
+        if (buffer->size > LZF_DISTANCE_MAX) kv_buf_consume(buffer, buffer->size - LZF_DISTANCE_MAX);
+    }
+}
+
+void input_emit_string(struct rdb_reader *r)
+{
+    struct string_header h = header_read(r);
+    struct kv_slice string;
+    if (r->whole_bytes_max != 0 && h.size > r->whole_bytes_max && !r->is_passing_over) parts_emit(r, h);
+    else if (string_take(r, h, &r->name, &string))
+        input_emit(r, &(struct rdb_item){.kind = RDB_ELEMENT, .name = string});
+    else input_pass_over(r, RDB_OVERSIZED, kv_str(""));
 }
 
 bool input_packed(struct rdb_reader *r, enum packed_kind kind, struct packed *out)

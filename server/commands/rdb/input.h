@@ -27,6 +27,8 @@ void input_skip_lengths(struct rdb_reader *r, uint32_t count);
 struct kv_slice input_string(struct rdb_reader *r, struct kv_buf *buffer);
 /* Returns false instead of passing over. */
 bool input_string_if_small(struct rdb_reader *r, struct kv_buf *buffer, struct kv_slice *out);
+/* Emits the value of a string key, whole or in parts. */
+void input_emit_string(struct rdb_reader *r);
 void input_skip_string(struct rdb_reader *r);
 /* Opens the container that the next string holds. False: an error, or the value is passed over. */
 bool input_packed(struct rdb_reader *r, enum packed_kind kind, struct packed *out);

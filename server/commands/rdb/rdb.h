@@ -7,7 +7,7 @@
  * element, so neither holds a whole collection. A key is this series:
  *
  *     RDB_KEY, then by its type
- *         string                   one RDB_ELEMENT
+ *         string                   one RDB_ELEMENT, or one for each part of a long string
  *         list, set, zset, hash    an RDB_ELEMENT for each; there may be none, and names may repeat
  *         stream                   RDB_ENTRY .., RDB_STATE, then for each group
  *                                      RDB_GROUP, then for each consumer: RDB_CONSUMER, RDB_PENDING ..
@@ -61,6 +61,10 @@ struct rdb_item {
             enum rdb_type type;
             uint32_t database;
             bool has_field_deadlines; /* to the writer: they may follow */
+        };
+        struct { /* RDB_ELEMENT of a string. Its parts come in order, without gaps */
+            uint64_t part_offset;
+            uint64_t string_bytes; /* of all parts; 0: the item is the whole string */
         };
         struct { /* RDB_ENTRY: field, value, field, value ..; at least one pair */
             const struct kv_slice *words;

@@ -27,6 +27,7 @@ struct rdb_reader {
      * pending entries of one group (40 bytes each). A key that needs more is passed over with RDB_OVERSIZED. So are the
      * hashes whose template does not fit beside the earlier ones. */
     size_t bytes_max;
+    size_t whole_bytes_max; /* the value of a string key that is longer comes in parts, whatever bytes_max; 0: never */
     uint64_t expanded_bytes_max; /* likewise of all compressed strings together, which bounds the time; 0: no limit */
     /* Takes a stream whose counters contradict its entries, as Redis does: the entries count, and RDB_STATE says that
      * it was repaired. Otherwise that is KV_MALFORMED. */

@@ -240,7 +240,7 @@ void rdb_value_read(struct rdb_reader *r, uint8_t code)
 {
     assert(code <= CODE_VALUE_MAX);
     switch (encodings[code].layout) {
-    case LAYOUT_STRING: string_read(r); break;
+    case LAYOUT_STRING: input_emit_string(r); break;
     case LAYOUT_PLAIN: plain_read(r, code); break;
     case LAYOUT_PACKED: container_read(r, code); break;
     case LAYOUT_NODES: nodes_read(r, code); break;

@@ -294,7 +294,10 @@ static void element_write(struct rdb_writer *w, const struct rdb_item *element)
     memcpy(&bits, &element->score, sizeof bits);
     if (w->has_field_deadlines && !is_valkey(w->dialect))
         put_length(w->out, element->time_ms < REDIS_FIELD_MS_MAX ? element->time_ms : REDIS_FIELD_MS_MAX);
-    put_string(w->out, element->name);
+    bool is_part = w->type == RDB_STRING && element->string_bytes != 0;
+    if (is_part && element->part_offset == 0) put_length(w->out, element->string_bytes);
+    if (is_part) kv_buf_append_slice(w->out, element->name);
+    else put_string(w->out, element->name);
     if (w->type == RDB_HASH) put_string(w->out, element->value);
     if (w->has_field_deadlines && is_valkey(w->dialect))
         put_le64(w->out, element->time_ms == 0 ? UINT64_MAX : element->time_ms);

@@ -7,6 +7,7 @@
 #include "server/commands/events.h"
 #include "server/commands/exec_command.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/commands/types/pieces.h"
 #include "server/core/limits.h"
 
 enum { FLAG_ADDS_DATA = 1, READS_BYTES_MAX = 32 << 20 };
@@ -168,7 +169,7 @@ static bool changes_string_in_place(struct kv_slice effects)
     for (struct store_op op; txn_change_next(&effects, &op);) {
         if (op.kind != STORE_PUT || op.row.class != STORE_DATA) continue;
         value_peek(op.row.value, &v);
-        if (value_is_string_head(&v)) return true;
+        if (value_is_string_head(&v) && !pieces_stay_apart(&v)) return true;
     }
     return false;
 }

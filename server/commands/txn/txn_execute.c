@@ -112,6 +112,7 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
     if (!exec_load(x, c->key, &e)) return false;
     bool is_string = e.live && e.value.type == VALUE_STRING;
     bool compares = c->test == KV_TXN_EQUALS || c->test == KV_TXN_AT_LEAST || c->test == KV_TXN_AT_MOST;
+    if (compares && is_string && string_size(&e) > VALUE_WHOLE_BYTES_MAX) return false; /* no condition is so long */
     if (compares && !string_join(x, &e)) return false;
     int64_t number = 0;
     switch (c->test) {
@@ -233,6 +234,10 @@ static void run_counted(struct txn_execution *r, const struct kv_txn_command *c)
 {
     uint64_t *touched_bytes = &r->result->effects.touched_bytes, least = *touched_bytes;
     if (exec_run(&r->x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
+    if (entry_has(&r->x, ENTRY_LONG_STRINGS)) {
+        int64_t bytes = (int64_t)(*touched_bytes - least) + r->x.cost_bytes;
+        *touched_bytes = least + (uint64_t)(bytes > 0 ? bytes : 0);
+    }
     least += (uint64_t)r->x.work * BYTES_PER_WORK;
     if (kv_op_feature(c->op) >= ENTRY_METERED_COMMANDS && *touched_bytes < least) *touched_bytes = least;
 }

@@ -1,10 +1,12 @@
 #include "server/commands/txn/txn_fetch.h"
 
 #include "server/commands/collection/zset_tree.h"
+#include "server/commands/types/pieces.h"
 
 enum {
     PAGE_ROWS = 64,
     END_ROWS = 4,       /* of each end of a large collection */
+    STRING_FACTOR = 4,  /* a string of up to so many times fetch_ahead_bytes comes with its head */
     END_SHARE = 4,      /* of fetch_ahead_bytes that an end may take */
     ROW_EXTRA_BYTES = 8 /* of a row's change, beside key and value */
 };
@@ -172,9 +174,22 @@ static void put_groups(struct exec *x, struct walk w, struct kv_buf *changes)
     put_range(x, &w, changes);
 }
 
+static void put_pieces(struct exec *x, struct kv_slice key, const struct value *head, struct kv_buf *changes)
+{
+    struct walk w;
+    if (pieces_size(head) > (uint64_t)STRING_FACTOR * server_limits.fetch_ahead_bytes) return;
+    walk_open(&w, x, key);
+    w.generation = element_generation(head->flags);
+    walk_tag(&w, TAG_PIECE);
+    element_key_successor(&w.to);
+    w.rows_needed = UINT32_MAX;
+    put_range(x, &w, changes);
+}
+
 void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *head, struct kv_buf *changes)
 {
-    if (head_is_pack(head)) return;
+    if (head->type == VALUE_STRING) put_pieces(x, key, head, changes);
+    if (head->type == VALUE_STRING || head_is_pack(head)) return;
     zset_tree_inspect(x, key, head);
     union collection_head h = head_words_get(head);
     bool is_small = head->payload.size >= sizeof h.count && h.count <= server_limits.fetch_ahead_elements;

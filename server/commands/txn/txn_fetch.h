@@ -15,7 +15,8 @@ struct txn_need {
 void txn_need_put(struct kv_buf *out, const struct txn_need *need);
 bool txn_need_next(struct kv_slice *wants, struct txn_need *out);
 
-/* Appends what usually follows a head: all of a small collection, and the ends of a list, sorted set or stream. */
+/* Appends what usually follows a head: all of a small collection or string, and the ends of a list, sorted set or
+ * stream. */
 void txn_fetch_ahead(struct exec *x, struct kv_slice key, const struct value *head, struct kv_buf *changes);
 /* Appends what the item's txn_needs ask for. It may stop short, but adds something if `bytes_max` is not 0. */
 void txn_fetch_wanted(struct exec *x, const struct txn_item *item, size_t bytes_max, struct kv_buf *changes);

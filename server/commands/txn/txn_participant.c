@@ -100,18 +100,19 @@ static bool value_get(struct exec *x, struct store_row *row, struct value *out)
 static void put_value(struct exec *x, struct kv_buf *rows, struct store_row row, struct value v, bool needs_value)
 {
     uint8_t header[VALUE_HEADER_BYTES];
-    if (!needs_value && v.type == VALUE_STRING && v.long_key.size == 0) {
+    bool sends_head = value_is_string_head(&v) && entry_has(x, ENTRY_LONG_STRINGS);
+    if (!needs_value && v.type == VALUE_STRING && v.long_key.size == 0 && !sends_head) {
         v.payload.size = 0;
         if (value_has_pieces(&v)) v.flags |= VALUE_FLAG_JOINED;
         value_header_write(row.key, &v, header);
         row.value = kv_slice(header, sizeof header);
-    } else if (value_is_string_head(&v)) {
+    } else if (value_is_string_head(&v) && !sends_head) {
         enum kv_err err = pieces_join(x->state, x->rule->kind, row.key, &v, &x->scratch);
         if (!exec_found(x, err == KV_NOT_FOUND ? KV_CORRUPT : err)) return;
         row.value = pieces_joined_row(row.key, &v);
     }
     txn_change_put(rows, &(struct store_op){.kind = STORE_PUT, .row = row});
-    if (needs_value && v.type != VALUE_STRING && x->reply->size - x->reply_start < AHEAD_BYTES_MAX)
+    if (needs_value && (v.type != VALUE_STRING || sends_head) && x->reply->size - x->reply_start < AHEAD_BYTES_MAX)
         txn_fetch_ahead(x, row.key, &v, rows);
 }
 

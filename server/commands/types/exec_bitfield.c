@@ -1,6 +1,8 @@
+#include "server/commands/collection/collection.h"
 #include "server/commands/events.h"
 #include "server/commands/types/exec_bits.h"
 #include <assert.h>
+#include <stdlib.h>
 
 /* BITFIELD: integers of 1 to 64 bits at any bit offset. A command is parsed whole before
  * anything is read, so that a bad word changes nothing. */
@@ -136,53 +138,128 @@ static enum field_outcome field_run(struct exec *x, const struct field *f, uint8
     return now == old ? FIELD_SAME : FIELD_CHANGED;
 }
 
-static void bitfield(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_read_only)
+/* ---- the bytes that fields touch ---- */
+
+enum { WINDOW_GAP_BYTES = 128 }; /* fields that lie closer together are read together */
+
+struct window {
+    size_t from, end;
+    size_t write_end; /* 0: no field in it writes */
+    uint8_t *bytes;
+};
+
+struct windows {
+    struct window *at; /* ascending and disjoint, after windows_merge() */
+    size_t count;
+};
+
+static int window_order(const void *a, const void *b)
+{
+    size_t first = ((const struct window *)a)->from, second = ((const struct window *)b)->from;
+    return (first > second) - (first < second);
+}
+
+static size_t larger(size_t a, size_t b)
+{
+    return a > b ? a : b;
+}
+
+/* Below ENTRY_LONG_STRINGS one window spans all fields. */
+static void windows_merge(const struct exec *x, struct windows *w)
+{
+    size_t count = 0;
+    qsort(w->at, w->count, sizeof *w->at, window_order);
+    for (size_t i = 0; i < w->count; i++) {
+        struct window *last = count > 0 ? &w->at[count - 1] : NULL;
+        if (last == NULL || (entry_has(x, ENTRY_LONG_STRINGS) && w->at[i].from > last->end + WINDOW_GAP_BYTES)) {
+            w->at[count++] = w->at[i];
+            continue;
+        }
+        last->end = larger(last->end, w->at[i].end);
+        last->write_end = larger(last->write_end, w->at[i].write_end);
+    }
+    w->count = count;
+}
+
+/* Reads each window, as far as the string reaches once it has `size` bytes. */
+static bool windows_read(struct exec *x, const struct exec_entry *e, struct windows *w, size_t size)
+{
+    for (struct window *at = w->at; at < w->at + w->count; at++) {
+        if (at->end > size) at->end = larger(size, at->from);
+        at->bytes = upkeep_alloc(x, at->end - at->from + 1);
+        if (at->end - at->from > WINDOW_GAP_BYTES) string_expect(x, e, at->from, at->end - at->from);
+        if (at->bytes == NULL || !string_read(x, e, at->from, at->end - at->from, at->bytes)) return false;
+    }
+    return true;
+}
+
+static const struct window *window_of(const struct windows *w, size_t byte)
+{
+    size_t low = 0;
+    for (size_t high = w->count; high - low > 1;) {
+        size_t middle = low + (high - low) / 2;
+        if (w->at[middle].from <= byte) low = middle;
+        else high = middle;
+    }
+    return &w->at[low];
+}
+
+static void windows_write(struct exec *x, struct exec_entry *e, const struct windows *w)
+{
+    struct string_edit *edits = upkeep_alloc(x, w->count * sizeof *edits);
+    size_t count = 0;
+    if (edits == NULL) return;
+    for (const struct window *at = w->at; at < w->at + w->count; at++)
+        if (at->write_end > 0)
+            edits[count++] = (struct string_edit){at->from, kv_slice(at->bytes, at->write_end - at->from)};
+    string_edit(x, e, edits, count, VALUE_FLAG_RAW);
+}
+
+/* ---- commands ---- */
+
+/* Checks all syntax, and gives each field a window. *write_end is where the last written field ends; 0: none writes. */
+static bool fields_parse(struct exec *x, const struct kv_slice *a, uint32_t n, struct windows *w, size_t *write_end)
 {
     struct field f = {.overflow = FIELD_WRAP};
-    uint32_t count = 0, used = 0;
-    bool is_writing = false;
-    uint64_t last_bit = 0;                   /* that is written */
-    size_t from = SIZE_MAX, read_end = 0;    /* the bytes that fields touch */
-    for (uint32_t i = 1; i < n; i += used) { /* first all syntax .. */
-        f.op = FIELD_GET;
-        if (!field_parse(x, a + i, n - i, &f, &used)) return;
+    *w = (struct windows){.at = x->probing ? NULL : upkeep_alloc(x, (n / 3 + 1) * sizeof *w->at)};
+    if (!exec_is_running(x)) return false;
+    for (uint32_t i = 0, used = 0; i < n; i += used) {
+        if (!field_parse(x, a + i, n - i, &f, &used)) return false;
         if (used == 2) continue;
-        count++;
-        if (f.offset >> 3 < from) from = f.offset >> 3;
-        if ((f.offset + f.bits + 7) >> 3 > read_end) read_end = (f.offset + f.bits + 7) >> 3;
-        if (f.op == FIELD_GET) continue;
-        is_writing = true;
-        if (f.offset + f.bits - 1 > last_bit) last_bit = f.offset + f.bits - 1;
+        size_t end = (f.offset + f.bits + 7) >> 3;
+        if (w->at != NULL)
+            w->at[w->count++] = (struct window){f.offset >> 3, end, .write_end = f.op == FIELD_GET ? 0 : end};
+        if (f.op != FIELD_GET) *write_end = larger(*write_end, end);
     }
-    if (is_writing && is_read_only) {
+    return true;
+}
+
+static void bitfield(struct exec *x, const struct kv_slice *a, uint32_t n, bool is_read_only)
+{
+    struct windows w;
+    struct exec_entry e;
+    size_t write_end = 0;
+    if (!fields_parse(x, a + 1, n - 1, &w, &write_end)) return;
+    if (write_end > 0 && is_read_only) {
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR BITFIELD_RO only supports the GET subcommand");
         return;
     }
-    if (is_writing && last_bit >> 3 >= x->value_bytes_max) {
-        exec_refuse_size(x);
-        return;
-    }
-    struct exec_entry e;
-    if (!string_open(x, a[0], &e)) return;
-    size_t write_end = is_writing ? (size_t)(last_bit >> 3) + 1 : 0, end = string_size(&e);
-    bool has_grown = !e.live || write_end > end, has_changed = false;
-    if (write_end > end) end = write_end;
-    if (read_end < end) end = read_end;
-    size_t size = from < end ? end - from : 0;
-    uint8_t *bytes = kv_arena_alloc(&x->scratch, size);
-    if (bytes == NULL) x->failed = KV_NO_MEMORY;
-    string_expect(x, &e, from, size);
-    if (bytes == NULL || !string_read(x, &e, from, size, bytes)) return;
-    resp_put_array(x->reply, count);
-    f.overflow = FIELD_WRAP;
-    for (uint32_t i = 1; i < n; i += used) { /* .. then the work */
+    if (!string_fits(x, write_end) || !string_open_part(x, a[0], &e)) return;
+    size_t field_count = w.count;
+    bool has_grown = !e.live || write_end > string_size(&e), has_changed = false;
+    windows_merge(x, &w);
+    if (!windows_read(x, &e, &w, larger(write_end, string_size(&e)))) return;
+    resp_put_array(x->reply, field_count);
+    struct field f = {.overflow = FIELD_WRAP};
+    for (uint32_t i = 1, used = 0; i < n; i += used) {
         if (!field_parse(x, a + i, n - i, &f, &used)) return;
         if (used == 2) continue;
-        f.offset -= 8 * (uint64_t)from;
-        enum field_outcome outcome = field_run(x, &f, bytes, size);
+        const struct window *at = window_of(&w, f.offset >> 3);
+        f.offset -= 8 * (uint64_t)at->from;
+        enum field_outcome outcome = field_run(x, &f, at->bytes, at->end - at->from);
         has_changed |= outcome == FIELD_CHANGED || (outcome == FIELD_SAME && has_grown);
     }
-    if (is_writing) string_write(x, &e, from, kv_slice(bytes, write_end - from), VALUE_FLAG_RAW);
+    if (write_end > 0) windows_write(x, &e, &w);
     if (!has_changed) events_mark(x, &e.key, EVENT_MARK_UNCHANGED);
 }
 

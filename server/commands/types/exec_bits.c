@@ -1,7 +1,7 @@
 #include "server/commands/types/exec_bits.h"
 #include "client/base/endian.h"
-#include "server/commands/collection/collection.h"
 #include "server/commands/events.h"
+#include "server/commands/types/string_builder.h"
 
 #include <stdckdint.h>
 
@@ -11,10 +11,9 @@ bool exec_bit_offset(struct exec *x, struct kv_slice text, unsigned scale, uint6
 {
     bool is_scaled = scale > 0 && text.size > 0 && text.data[0] == '#';
     if (is_scaled) text = kv_slice(text.data + 1, text.size - 1);
-    int64_t offset;
-    if (!kv_parse_i64(text, &offset) ||
-        (is_scaled && ckd_mul(&offset, offset, (int64_t)scale)) || offset < 0 ||
-        offset >> 3 >= x->value_bytes_max)
+    int64_t offset, bytes_max = entry_has(x, ENTRY_LONG_STRINGS) ? VALUE_STRING_BYTES_MAX : exec_whole_bytes_max(x);
+    if (!kv_parse_i64(text, &offset) || (is_scaled && ckd_mul(&offset, offset, (int64_t)scale)) || offset < 0 ||
+        offset >> 3 >= bytes_max)
         return exec_refuse(x, KV_BAD_ARGUMENT, "ERR bit offset is not an integer or out of range");
     *out = (uint64_t)offset;
     return true;
@@ -32,7 +31,7 @@ void exec_setbit(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     uint8_t byte, mask = (uint8_t)(0x80u >> (offset & 7));
-    if (!string_open(x, a[0], &e) || !string_read(x, &e, offset >> 3, 1, &byte)) return;
+    if (!string_open_part(x, a[0], &e) || !string_read(x, &e, offset >> 3, 1, &byte)) return;
     bool was_set = (byte & mask) != 0, has_grown = offset >> 3 >= string_size(&e);
     byte = (uint8_t)(bit == 1 ? byte | mask : byte & ~mask);
     bool is_same = !has_grown && was_set == (bit == 1);
@@ -48,7 +47,8 @@ void exec_getbit(struct exec *x, const struct kv_slice *a, uint32_t n)
     uint64_t offset = 0;
     struct exec_entry e;
     uint8_t byte;
-    if (exec_bit_offset(x, a[1], 0, &offset) && string_open(x, a[0], &e) && string_read(x, &e, offset >> 3, 1, &byte))
+    if (exec_bit_offset(x, a[1], 0, &offset) && string_open_part(x, a[0], &e) &&
+        string_read(x, &e, offset >> 3, 1, &byte))
         resp_put_integer(x->reply, (byte & (0x80u >> (offset & 7))) != 0);
 }
 
@@ -80,6 +80,7 @@ static bool span_parse(struct exec *x, const struct kv_slice *a, uint32_t n, siz
 struct span_part { /* the bits of a span that lie together in memory */
     const uint8_t *bytes;
     struct span span; /* within `bytes` */
+    bool is_hole;     /* all its bits are 0 */
     int64_t base;     /* the number of the first bit of `bytes` in the string */
 };
 
@@ -94,7 +95,10 @@ static bool span_next(struct exec *x, const struct exec_entry *e, struct span *r
     struct kv_slice part;
     if (rest->first > rest->last || !string_part(x, e, (size_t)(rest->first >> 3), &part)) return false;
     int64_t base = rest->first & ~INT64_C(7), end = base + (int64_t)part.size * 8;
-    *out = (struct span_part){part.data, {rest->first - base, (rest->last < end ? rest->last : end - 1) - base}, base};
+    *out = (struct span_part){part.data,
+                              {rest->first - base, (rest->last < end ? rest->last : end - 1) - base},
+                              string_part_is_hole(part),
+                              base};
     rest->first = end;
     return true;
 }
@@ -193,7 +197,8 @@ void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
     if (!span_parse(x, a + 1, n - 1, string_size(&e), &s)) return;
     span_expect(x, &e, s);
-    for (struct span_part part; span_next(x, &e, &s, &part);) count += bits_count(part.bytes, part.span);
+    for (struct span_part part; span_next(x, &e, &s, &part);)
+        if (!part.is_hole) count += bits_count(part.bytes, part.span);
     resp_put_integer(x->reply, count);
 }
 
@@ -235,7 +240,7 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct span rest = s;
     span_expect(x, &e, s);
     for (struct span_part part; found < 0 && span_next(x, &e, &rest, &part);) {
-        found = bits_find(part.bytes, part.span, bit == 1);
+        found = part.is_hole && bit == 1 ? -1 : bits_find(part.bytes, part.span, bit == 1);
         if (found >= 0) found += part.base;
     }
     /* Without an end the string counts as followed by zeros. */
@@ -281,6 +286,28 @@ static void bits_count_once(uint8_t *restrict once, uint8_t *restrict seen, stru
     }
 }
 
+/* Computes the builder's current piece. It is only as long as its longest source, since zeros give zeros. */
+static bool piece_combine(struct string_builder *b, uint32_t source_count, enum bitop op)
+{
+    uint8_t result[PIECE_BYTES_MAX], seen[PIECE_BYTES_MAX];
+    size_t size = op == BITOP_NOT ? b->size : 0;
+    bool takes_first_last = op >= BITOP_DIFF;
+    memset(result, 0xFF, size);
+    for (uint32_t i = 0; i < source_count; i++) {
+        bool adds_to_union = takes_first_last ? i + 1 < source_count : i == 0 && op == BITOP_AND;
+        enum bitop step = adds_to_union ? BITOP_OR : op;
+        struct kv_slice part;
+        if (!string_builder_source(b, takes_first_last ? (i + 1) % source_count : i, &part)) return false;
+        if (part.size > size) memset(result + size, 0, part.size - size);
+        if (part.size > size && op == BITOP_ONE) memset(seen + size, 0, part.size - size);
+        if (part.size > size || step == BITOP_AND || step == BITOP_ANDOR || step == BITOP_DIFF) size = part.size;
+        if (op == BITOP_ONE) bits_count_once(result, seen, part);
+        else bits_combine(result, part, step);
+    }
+    string_builder_put(b, kv_slice(result, size));
+    return true;
+}
+
 void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     static const char *const names[] = {"AND", "OR", "XOR", "NOT", "ONE", "DIFF", "DIFF1", "ANDOR"};
@@ -313,26 +340,11 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
         resp_put_integer(x->reply, 0);
         return;
     }
-    if (!exec_charge(x, (uint64_t)size * (n - 2))) return; /* a shorter source counts as padded */
-    uint8_t *seen = op == BITOP_ONE ? upkeep_alloc(x, size) : NULL;
-    uint8_t *payload = exec_is_running(x) ? exec_put_begin(x, &target, size) : NULL;
-    if (payload == NULL) return;
-    for (uint32_t i = 2; i < n; i++) {
-        bool is_last = i + 1 == n, is_copied = i == 2 && op != BITOP_NOT;
-        enum bitop step = takes_first_last && !is_last ? BITOP_OR : (enum bitop)op;
-        if (!string_open(x, a[!takes_first_last ? i : is_last ? 2 : i + 1], &e)) return;
-        size_t at = 0;
-        string_expect(x, &e, 0, string_size(&e));
-        for (struct kv_slice part; at < string_size(&e); at += part.size) {
-            if (!string_part(x, &e, at, &part)) return;
-            if (is_copied) memcpy(payload + at, part.data, part.size);
-            else if (seen != NULL) bits_count_once(payload + at, seen + at, part);
-            else bits_combine(payload + at, part, step);
-        }
-        if (is_copied || step == BITOP_AND || step == BITOP_ANDOR || step == BITOP_DIFF)
-            memset(payload + at, 0, size - at);
-        if (is_copied && seen != NULL) memcpy(seen, payload, size);
-    }
-    exec_put_end(x, &target, VALUE_FLAG_RAW, 0);
-    resp_put_integer(x->reply, (int64_t)size);
+    struct string_builder b;
+    x->is_divisible = entry_has(x, ENTRY_LONG_STRINGS) && size > VALUE_WHOLE_BYTES_MAX;
+    /* A shorter source counts as padded. */
+    if (x->chunks == NULL && !exec_charge(x, (uint64_t)size * (n - 2))) return;
+    if (!string_builder_open(&b, x, a[1], size, a + 2, n - 2)) return;
+    while (string_builder_next(&b) && piece_combine(&b, n - 2, (enum bitop)op)) continue;
+    if (string_builder_close(&b, VALUE_FLAG_RAW, 0)) resp_put_integer(x->reply, (int64_t)size);
 }

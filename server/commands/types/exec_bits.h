@@ -4,7 +4,6 @@
 
 /* What SETBIT and BITFIELD share. */
 
-/* A bit offset, "#7" meaning 7 * scale if `scale` > 0. Refuses what Redis refuses, with
- * limit.value in the place of its proto-max-bulk-len. */
+/* A bit offset, "#7" meaning 7 * scale if `scale` > 0. Refuses what Redis refuses. */
 bool exec_bit_offset(struct exec *x, struct kv_slice text, unsigned scale, uint64_t *out);
 #endif

@@ -177,7 +177,7 @@ static bool refuse_format(struct exec *x)
 
 static bool fits(struct exec *x, struct kv_slice bytes)
 {
-    return bytes.size <= x->value_bytes_max || exec_refuse_size(x);
+    return bytes.size <= exec_whole_bytes_max(x) || exec_refuse_size(x);
 }
 
 static void restore_member(struct collection *c, const struct rdb_item *e)

@@ -4,6 +4,7 @@
 #include "server/commands/collection/field_deadlines.h"
 #include "server/commands/collection/list.h"
 #include "server/commands/types/string_access.h"
+#include "server/commands/types/string_builder.h"
 
 /* Commands on keys as such: count, delete, rename, copy, look inside. */
 
@@ -67,8 +68,7 @@ void exec_type(struct exec *x, const struct kv_slice *a, uint32_t n)
 /* Replaces whatever `to` holds with the value and deadline of `from`. */
 static bool copy_value(struct exec *x, const struct kv_slice keys[2], struct exec_entry *from, const struct kv_key *to)
 {
-    if (from->value.type == VALUE_STRING)
-        return string_join(x, from) && exec_put(x, to, from->value.payload, from->value.flags, from->value.expire_ms);
+    if (from->value.type == VALUE_STRING) return string_copy(x, keys, from, to);
     return chunks_divide(x) ? chunked_copy(x, keys[0], keys[1])
                             : fields_keep_hidden(x, from) && collection_copy(x, from, to);
 }

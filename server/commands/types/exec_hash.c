@@ -149,6 +149,7 @@ static void reply_all(struct exec *x, struct kv_slice key, unsigned listing)
 {
     struct collection c;
     if (!collection_open(x, key, VALUE_HASH, &c)) return;
+    c.needs_only_names = listing == NAMES;
     struct members all = members_all(&c);
     if (listing == (NAMES | VALUES)) resp_put_map(x->reply, all.count);
     else resp_put_array(x->reply, all.count);

@@ -1,6 +1,7 @@
 #include "client/base/hash.h"
 #include "server/commands/collection/collection.h"
 #include "server/commands/types/hll.h"
+#include "server/commands/types/string_access.h"
 
 /* PFADD, PFCOUNT and PFMERGE. PFCOUNT is a read, so it uses a value's cached count but never stores one.
  * Instead each thread remembers recent counts. */
@@ -11,7 +12,7 @@ enum { PASS_WORK = 128 };         /* the exec.work of a pass over all registers 
 
 static bool load(struct exec *x, struct kv_slice key, struct exec_entry *e)
 {
-    if (!exec_load_string(x, key, e)) return false;
+    if (!string_open_short(x, key, e)) return false;
     return !e->live || hll_has_header(e->value.payload) ||
            exec_refuse(x, KV_WRONG_TYPE, "WRONGTYPE Key is not a valid HyperLogLog string value.");
 }

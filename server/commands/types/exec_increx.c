@@ -4,6 +4,7 @@
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/events.h"
 #include "server/commands/types/float80.h"
+#include "server/commands/types/string_access.h"
 
 /* INCREX: a counter with bounds and a deadline. It replies with the new value and with what it has added. A sum outside
  * the bounds changes nothing, or with SATURATE stops at the bound. */
@@ -24,7 +25,7 @@ static bool counter_open(struct exec *x, struct kv_slice key, bool has_crossed_b
     if (has_crossed_bounds) return args_refuse(x, "LBOUND can't be greater than UBOUND");
     if (!args_increx_deadline(&c->args, exec_lifetime_start(x), &c->expire_ms, &error))
         return exec_refuse_args(x, &error);
-    return exec_load_string(x, key, &c->entry);
+    return string_open_short(x, key, &c->entry);
 }
 
 static void counter_save(struct exec *x, const struct counter *c, struct kv_slice text)

@@ -1,4 +1,4 @@
-#include "server/commands/exec_command.h"
+#include "server/commands/types/string_access.h"
 
 /* kvd's own operations. They differ from Redis' in that they know versions and give an
  * error code beside the reply, so that a caller need not read error texts. */
@@ -17,7 +17,7 @@ void exec_kvput(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!args_parse_put(a, n, entry_has(x, ENTRY_LIFETIMES) ? exec_lifetime_start(x) : ARGS_NO_LIFETIME, &put,
                         &error)) {
         exec_refuse_args(x, &error);
-    } else if (put.value.size > x->value_bytes_max) {
+    } else if (put.value.size > exec_whole_bytes_max(x)) {
         exec_refuse_size(x);
     } else if (put.if_absent ? exec_load(x, a[0], &e) : exec_key(x, a[0], &e.key)) {
         if (e.live) {
@@ -38,10 +38,11 @@ void exec_kvcas(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct args_error error;
     struct exec_entry e;
     if (!args_parse_cas(a, &expected, &error)) exec_refuse_args(x, &error);
-    if (a[1].size > x->value_bytes_max) exec_refuse_size(x);
-    if (exec_load_string(x, a[0], &e)) {
-        bool holds = expected.has_version ? kv_version_cmp(version_of(&e), expected.version) == 0
-                                          : e.live && kv_slice_eq(e.value.payload, expected.value);
+    if (a[1].size > exec_whole_bytes_max(x)) exec_refuse_size(x);
+    if (string_open_short(x, a[0], &e)) {
+        bool holds = expected.has_version
+                         ? kv_version_cmp(version_of(&e), expected.version) == 0
+                         : e.live && !value_is_string_head(&e.value) && kv_slice_eq(e.value.payload, expected.value);
         if (!holds) {
             resp_put_null(x->reply);
             exec_outcome(x, e.live ? KV_CONDITION : KV_NOT_FOUND);

@@ -1,5 +1,5 @@
-#include "server/commands/exec_command.h"
 #include "server/commands/types/float80.h"
+#include "server/commands/types/string_access.h"
 #include <math.h>
 #include <stdckdint.h>
 
@@ -10,7 +10,7 @@ static void add(struct exec *x, struct kv_slice key, int64_t delta)
 {
     struct exec_entry e;
     int64_t value = 0;
-    if (!exec_load_string(x, key, &e)) return;
+    if (!string_open_short(x, key, &e)) return;
     if (e.live && !exec_integer(x, e.value.payload, &value)) return;
     if (ckd_add(&value, value, delta)) {
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR " ARGS_OVERFLOW_TEXT);
@@ -53,7 +53,7 @@ void exec_incrbyfloat(struct exec *x, const struct kv_slice *a, uint32_t n)
     long double delta, value = 0;
     struct exec_entry e;
     bool is_number = float80_parse(a[1], &delta);
-    if (is_number && !exec_load_string(x, a[0], &e)) return;
+    if (is_number && !string_open_short(x, a[0], &e)) return;
     if (!is_number || (e.live && !float80_parse(e.value.payload, &value))) {
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR value is not a valid float");
         return;

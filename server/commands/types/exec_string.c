@@ -1,11 +1,37 @@
 #include "server/commands/types/comparison.h"
+#include "server/commands/types/long_value.h"
 #include "server/commands/types/string_access.h"
+#include "server/commands/types/string_builder.h"
 
 /* Commands on whole strings and ranges of them. */
 
+uint32_t long_value_index(enum kv_op op)
+{
+    if (op == KV_OP_SETEX || op == KV_OP_PSETEX) return 2;
+    return op == KV_OP_SET || op == KV_OP_SETNX || op == KV_OP_GETSET;
+}
+
+size_t long_value_size(enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
+{
+    uint32_t at = long_value_index(op);
+    return at != 0 && at < arg_count && args[at].size > VALUE_WHOLE_BYTES_MAX ? args[at].size : 0;
+}
+
 static bool value_fits(struct exec *x, struct kv_slice value)
 {
-    return value.size <= x->value_bytes_max || exec_refuse_size(x);
+    if (x->chunks != NULL) return string_fits(x, value.size);
+    return value.size <= exec_whole_bytes_max(x) || exec_refuse_size(x);
+}
+
+/* Replaces the key, which `user_key` names. False: the run has ended, or has staged only a part of a long value. */
+static bool value_put(struct exec *x, struct kv_slice user_key, const struct kv_key *key, struct kv_slice value,
+                      uint64_t expire_ms)
+{
+    struct string_builder b;
+    if (x->chunks == NULL) return exec_put(x, key, value, 0, expire_ms);
+    if (!string_builder_open(&b, x, user_key, value.size, NULL, 0)) return false;
+    while (string_builder_next(&b)) string_builder_put(&b, kv_slice(value.data + b.offset, b.size));
+    return string_builder_close(&b, 0, expire_ms);
 }
 
 void exec_get(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -26,7 +52,7 @@ static void set_plain(struct exec *x, struct kv_slice key, struct kv_slice value
                       uint64_t expire_ms)
 {
     struct kv_key encoded;
-    if (exec_key(x, key, &encoded) && exec_put(x, &encoded, value, 0, expire_ms)) exec_reply_ok(x);
+    if (exec_key(x, key, &encoded) && value_put(x, key, &encoded, value, expire_ms)) exec_reply_ok(x);
 }
 
 static bool is_plain(const struct args_set *set)
@@ -63,7 +89,7 @@ void exec_set(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (set.returns_old) exec_reply_value(x, &e);
     else if (is_refused) resp_put_null(x->reply);
     else exec_reply_ok(x);
-    if (!is_refused) exec_put(x, &e.key, set.value, 0, set.keeps_deadline ? exec_expire_of(&e) : set.expire_ms);
+    if (!is_refused) value_put(x, a[0], &e.key, set.value, set.keeps_deadline ? exec_expire_of(&e) : set.expire_ms);
 }
 
 void exec_setnx(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -72,7 +98,7 @@ void exec_setnx(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e;
     if (!value_fits(x, a[1])) return;
     if (!exec_load_header(x, a[0], &e)) return;
-    if (!e.live && !exec_put(x, &e.key, a[1], 0, 0)) return;
+    if (!e.live && !value_put(x, a[0], &e.key, a[1], 0)) return;
     resp_put_integer(x->reply, !e.live);
 }
 
@@ -103,7 +129,7 @@ void exec_getset(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!value_fits(x, a[1])) return;
     if (!string_open(x, a[0], &e)) return;
     exec_reply_value(x, &e);
-    exec_put(x, &e.key, a[1], 0, 0);
+    value_put(x, a[0], &e.key, a[1], 0);
 }
 
 void exec_getdel(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -252,7 +278,7 @@ void exec_append(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (!value_fits(x, a[1]) || !string_open(x, a[0], &e)) return;
+    if (!value_fits(x, a[1]) || !string_open_part(x, a[0], &e)) return;
     size_t old = string_size(&e);
     if (string_write(x, &e, old, a[1], e.live ? VALUE_FLAG_RAW : 0))
         resp_put_integer(x->reply, (int64_t)(old + a[1].size));
@@ -262,7 +288,7 @@ void exec_strlen(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct exec_entry e;
-    if (string_open(x, a[0], &e)) resp_put_integer(x->reply, (int64_t)string_size(&e));
+    if (string_open_part(x, a[0], &e)) resp_put_integer(x->reply, (int64_t)string_size(&e));
 }
 
 void exec_getrange(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -271,7 +297,7 @@ void exec_getrange(struct exec *x, const struct kv_slice *a, uint32_t n)
     int64_t start, end;
     struct exec_entry e;
     if (!exec_integer(x, a[1], &start) || !exec_integer(x, a[2], &end)) return;
-    if (!string_open(x, a[0], &e)) return;
+    if (!string_open_part(x, a[0], &e)) return;
     int64_t size = (int64_t)string_size(&e);
     bool is_empty = size == 0 || (start < 0 && end < 0 && start > end);
     if (start < 0) start = start < -size ? 0 : size + start;
@@ -292,13 +318,10 @@ void exec_setrange(struct exec *x, const struct kv_slice *a, uint32_t n)
         exec_refuse(x, KV_BAD_ARGUMENT, "ERR offset is out of range");
         return;
     }
-    if (!string_open(x, a[0], &e)) return;
+    if (!string_open_part(x, a[0], &e)) return;
     size_t size = string_size(&e);
     if (a[2].size > 0) {
-        if ((uint64_t)offset > x->value_bytes_max || a[2].size > x->value_bytes_max) {
-            exec_refuse_size(x);
-            return;
-        }
+        if (!value_fits(x, a[2]) || !string_fits(x, (uint64_t)offset)) return;
         if ((size_t)offset + a[2].size > size) size = (size_t)offset + a[2].size;
         if (!string_write(x, &e, (size_t)offset, a[2], VALUE_FLAG_RAW)) return;
     }

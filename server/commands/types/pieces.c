@@ -6,24 +6,45 @@
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/exec_command.h"
 
-enum { INDEX_BYTES = 4, STRING_BYTES_MAX = 1 << 30 };
+enum { INDEX_BYTES = 4 };
+static_assert((int)VALUE_FLAG_ODD_PIECES == (int)COLLECTION_FLAG_ODD, "strings are staged as collections are");
 
 /* ---- layout ---- */
 
-static void name(struct pieces *p, enum kv_key_kind kind, struct kv_slice encoded_key)
+uint64_t pieces_size(const struct value *head)
 {
+    return head->payload.size == PIECES_HEAD_BYTES ? le64_get(head->payload.data) : 0;
+}
+
+void pieces_init(struct pieces *p, enum kv_key_kind kind, struct kv_slice encoded_key, uint64_t size, uint8_t flags)
+{
+    p->size = size;
+    p->piece_bytes = server_limits.string_piece_bytes;
     element_prefix(kind, encoded_key, &p->key);
-    element_key_add_u8(&p->key, TAG_PIECE);
+    element_key_add_u8(&p->key, TAG_PIECE | element_generation(flags));
     element_key_add_u32(&p->key, 0);
+}
+
+bool pieces_are_due(size_t size)
+{
+    return size > server_limits.string_piece_bytes && size > PIECES_HEAD_BYTES;
+}
+
+/* The catalog is read without commands. A key that fills its anchor shares it with others, and a partition could not
+ * be split between them once one had pieces. */
+bool pieces_suit_key(enum kv_key_kind kind, struct kv_slice key)
+{
+    if (kv_key_keyspace(key) == KV_KEYSPACE_SYSTEM) return false;
+    return kind == KV_KEY_HASH ||
+           (kv_key_user(kind, key).size < ELEMENT_ANCHOR_BYTES && element_safe_boundary(kind, key).size == key.size);
 }
 
 bool pieces_open(struct pieces *p, enum kv_key_kind kind, struct kv_slice encoded_key, const struct value *head)
 {
     if (head->payload.size != PIECES_HEAD_BYTES) return false;
-    p->size = le64_get(head->payload.data);
+    pieces_init(p, kind, encoded_key, pieces_size(head), head->flags);
     p->piece_bytes = le32_get(head->payload.data + 8);
-    name(p, kind, encoded_key);
-    return p->size > 0 && p->size <= STRING_BYTES_MAX && p->piece_bytes > 0;
+    return p->size > 0 && p->size <= VALUE_STRING_BYTES_MAX && p->piece_bytes > 0 && p->piece_bytes <= PIECE_BYTES_MAX;
 }
 
 void pieces_head_write(const struct pieces *p, uint8_t payload[PIECES_HEAD_BYTES])
@@ -45,6 +66,17 @@ struct kv_slice piece_key(struct pieces *p, uint32_t index)
     return element_key_slice(&p->key);
 }
 
+bool piece_put(struct exec *x, struct pieces *p, uint32_t index, struct kv_slice bytes)
+{
+    assert(bytes.size <= piece_size(p, index));
+    struct kv_slice key = piece_key(p, index);
+    uint8_t *row = exec_add_change(x, STORE_PUT, STORE_ELEMENTS, key, ROW_CHECKSUM_BYTES + bytes.size);
+    if (row == NULL) return false;
+    if (bytes.size > 0) memcpy(row + ROW_CHECKSUM_BYTES, bytes.data, bytes.size);
+    row_seal(key, row, ROW_CHECKSUM_BYTES + bytes.size);
+    return true;
+}
+
 /* ---- joining ---- */
 
 void pieces_expect(struct pieces *p, struct exec_state *state, size_t offset, size_t size)
@@ -60,8 +92,10 @@ enum kv_err piece_get(struct pieces *p, struct exec_state *state, uint32_t index
 {
     struct store_row row = {.class = STORE_ELEMENTS, .key = piece_key(p, index)};
     enum kv_err err = (state->get_passing != NULL ? state->get_passing : state->get_row)(state, &row);
+    *out = kv_str("");
+    if (err == KV_NOT_FOUND) return KV_OK;
     if (err == KV_OK) err = row_unseal(row.key, row.value, out);
-    return err == KV_OK && out->size != piece_size(p, index) ? KV_NOT_FOUND : err;
+    return err == KV_OK && out->size > piece_size(p, index) ? KV_NOT_FOUND : err;
 }
 
 enum kv_err pieces_join(struct exec_state *state, enum kv_key_kind kind, struct kv_slice encoded_key, struct value *v,
@@ -78,7 +112,9 @@ enum kv_err pieces_join(struct exec_state *state, enum kv_key_kind kind, struct 
         struct kv_slice piece;
         enum kv_err err = piece_get(&p, state, i, &piece);
         if (err != KV_OK) return err;
-        memcpy(row + offset + (size_t)i * p.piece_bytes, piece.data, piece.size);
+        uint8_t *to = row + offset + (size_t)i * p.piece_bytes;
+        memcpy(to, piece.data, piece.size);
+        memset(to + piece.size, 0, piece_size(&p, i) - piece.size);
     }
     v->payload = kv_slice(row + offset, p.size);
     v->flags |= VALUE_FLAG_JOINED;
@@ -102,26 +138,19 @@ static bool puts_long_string(const struct store_op *op)
     if (op->row.value.size <= server_limits.string_piece_bytes || op->kind != STORE_PUT || op->row.class != STORE_DATA)
         return false;
     value_peek(op->row.value, &v);
-    return v.type == VALUE_STRING && !value_has_pieces(&v) && v.payload.size > server_limits.string_piece_bytes &&
-           v.payload.size > PIECES_HEAD_BYTES;
+    return v.type == VALUE_STRING && !value_has_pieces(&v) && pieces_are_due(v.payload.size);
 }
 
-/* The catalog is read without commands. A key that fills its anchor shares it with others, and a partition could not
- * be split between them once one had pieces. */
 static bool may_have_pieces(enum kv_key_kind kind, struct kv_range range, struct kv_slice key)
 {
-    if (kv_key_keyspace(key) == KV_KEYSPACE_SYSTEM) return false;
-    return kind == KV_KEY_HASH ||
-           (kv_key_user(kind, key).size < ELEMENT_ANCHOR_BYTES && element_safe_boundary(kind, key).size == key.size &&
-            !element_range_cuts(kind, range, key));
+    return pieces_suit_key(kind, key) && !element_range_cuts(kind, range, key);
 }
 
 static void split(struct exec *x, uint32_t op_index)
 {
     struct store_row whole = x->ops[op_index].row;
-    struct pieces p = {.size = whole.value.size - value_payload_offset(whole.value),
-                       .piece_bytes = server_limits.string_piece_bytes};
-    name(&p, x->rule->kind, whole.key);
+    struct pieces p;
+    pieces_init(&p, x->rule->kind, whole.key, whole.value.size - value_payload_offset(whole.value), 0);
     size_t room = p.size + (size_t)pieces_count(&p) * (p.key.size + (size_t)ROW_CHECKSUM_BYTES);
     if (kv_buf_reserve(x->rows, room) == NULL) { /* so that the rows do not move while they are copied */
         x->failed = KV_NO_MEMORY;
@@ -131,11 +160,9 @@ static void split(struct exec *x, uint32_t op_index)
     struct value v;
     value_peek(kv_slice(row, whole.value.size), &v);
     for (uint32_t i = 0; i < pieces_count(&p); i++) {
-        size_t size = piece_size(&p, i);
-        uint8_t *piece = exec_add_change(x, STORE_PUT, STORE_ELEMENTS, piece_key(&p, i), ROW_CHECKSUM_BYTES + size);
-        if (piece == NULL) return;
-        memcpy(piece + ROW_CHECKSUM_BYTES, v.payload.data + (size_t)i * p.piece_bytes, size);
-        row_seal(element_key_slice(&p.key), piece, ROW_CHECKSUM_BYTES + size);
+        struct kv_slice piece = kv_slice(v.payload.data + (size_t)i * p.piece_bytes, piece_size(&p, i));
+        if (entry_has(x, ENTRY_LONG_STRINGS)) piece = piece_trimmed(piece);
+        if ((i == 0 || piece.size > 0) && !piece_put(x, &p, i, piece)) return;
     }
     size_t offset = whole.value.size - p.size;
     pieces_head_write(&p, row + offset);

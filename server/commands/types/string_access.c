@@ -1,7 +1,15 @@
 #include "server/commands/types/string_access.h"
 
-#include "client/base/endian.h"
+#include "server/commands/collection/collection.h"
 #include "server/commands/types/pieces.h"
+
+enum {
+    JOINED_BYTES_MAX = 16 << 20,
+    HOLE_COST_BYTES = 1024, /* looking for a missing piece takes about as long as reading so many bytes */
+    PASSED_SHARE = 16       /* bytes that only share a row with those of a command are copied, which is quick */
+};
+
+static const uint8_t zeros[PIECE_BYTES_MAX];
 
 static bool is_head(const struct exec_entry *e)
 {
@@ -24,9 +32,20 @@ static bool open_pieces(struct exec *x, const struct exec_entry *e, struct piece
     return pieces_open(p, x->rule->kind, kv_key_slice(&e->key), &e->value) || exec_refuse_missing(x);
 }
 
-static bool piece_read(struct exec *x, struct pieces *p, uint32_t index, struct kv_slice *out)
+bool string_piece_read(struct exec *x, struct pieces *p, uint32_t index, struct kv_slice *out)
 {
-    return is_found(x, piece_get(p, x->state, index, out)) && exec_charge(x, out->size);
+    if (x->chunks != NULL && p->size > VALUE_WHOLE_BYTES_MAX) /* it would fetch and keep them one by one */
+        return exec_refuse(x, KV_TOO_BIG, "ERR a write of over 8 MiB cannot read so long an old value (applied: no)");
+    if (!is_found(x, piece_get(p, x->state, index, out))) return false;
+    if (out->size == 0) x->cost_bytes += HOLE_COST_BYTES;
+    return exec_charge(x, out->size);
+}
+
+/* Lowers a transaction's cost of a row that the command has read or written for the sake of a few of its bytes. */
+static void discount(struct exec *x, size_t row_bytes, size_t used_bytes)
+{
+    size_t passed_bytes = row_bytes - smaller(row_bytes, used_bytes);
+    if (row_bytes <= PIECE_BYTES_MAX) x->cost_bytes -= (int64_t)(passed_bytes - passed_bytes / PASSED_SHARE);
 }
 
 /* ---- reading ---- */
@@ -36,22 +55,35 @@ bool string_open(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
     return exec_load(x, user_key, e) && (!e->live || e->value.type == VALUE_STRING || exec_refuse_type(x));
 }
 
+bool string_open_part(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
+{
+    if (!string_open(x, user_key, e)) return false;
+    if (e->live) discount(x, e->value.payload.size, 0);
+    return true;
+}
+
 bool string_join(struct exec *x, struct exec_entry *e)
 {
+    if (is_head(e) && string_size(e) > JOINED_BYTES_MAX)
+        return exec_refuse(x, KV_TOO_BIG, "ERR the command needs the whole string, which is longer than %s%s",
+                           limit_text(JOINED_BYTES_MAX).text, x->is_write ? " (applied: no)" : "");
     return !is_head(e) ||
            (exec_charge(x, string_size(e)) &&
             is_found(x, pieces_join(x->state, x->rule->kind, kv_key_slice(&e->key), &e->value, &x->scratch)));
 }
 
-bool exec_load_string(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
+bool string_open_short(struct exec *x, struct kv_slice user_key, struct exec_entry *e)
 {
-    return string_open(x, user_key, e) && string_join(x, e);
+    if (!string_open(x, user_key, e)) return false;
+    if (string_size(e) <= VALUE_WHOLE_BYTES_MAX) return string_join(x, e);
+    e->value.payload = kv_slice(zeros, 1);
+    return true;
 }
 
 size_t string_size(const struct exec_entry *e)
 {
     if (!is_head(e)) return e->live ? e->value.payload.size : 0;
-    return e->value.payload.size == PIECES_HEAD_BYTES ? le64_get(e->value.payload.data) : 0;
+    return pieces_size(&e->value);
 }
 
 void string_expect(struct exec *x, const struct exec_entry *e, size_t offset, size_t size)
@@ -61,26 +93,48 @@ void string_expect(struct exec *x, const struct exec_entry *e, size_t offset, si
         pieces_expect(&p, x->state, offset, size);
 }
 
-bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out)
+/* Gives the bytes from `offset` on that lie together, and the size of the row that has them. */
+static bool part_read(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out,
+                      size_t *row_bytes)
 {
     struct pieces p;
     assert(offset < string_size(e));
     *out = e->value.payload;
+    *row_bytes = out->size;
     if (is_head(e)) {
-        if (!open_pieces(x, e, &p) || !piece_read(x, &p, (uint32_t)(offset / p.piece_bytes), out)) return false;
+        if (!open_pieces(x, e, &p)) return false;
+        uint32_t index = (uint32_t)(offset / p.piece_bytes);
+        if (!string_piece_read(x, &p, index, out)) return false;
+        *row_bytes = out->size;
         offset %= p.piece_bytes;
+        if (offset >= out->size) {
+            *out = kv_slice(zeros, piece_size(&p, index) - offset);
+            return true;
+        }
     }
     *out = kv_slice(out->data + offset, out->size - offset);
     return true;
 }
 
+bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out)
+{
+    size_t row_bytes;
+    return part_read(x, e, offset, out, &row_bytes);
+}
+
+bool string_part_is_hole(struct kv_slice part)
+{
+    return part.data == zeros;
+}
+
 bool string_read(struct exec *x, const struct exec_entry *e, size_t offset, size_t size, uint8_t *to)
 {
-    size_t done = 0;
+    size_t done = 0, row_bytes = 0;
     for (struct kv_slice part; done < size && offset + done < string_size(e); done += part.size) {
-        if (!string_part(x, e, offset + done, &part)) return false;
+        if (!part_read(x, e, offset + done, &part, &row_bytes)) return false;
         part.size = smaller(part.size, size - done);
         memcpy(to + done, part.data, part.size);
+        if (is_head(e)) discount(x, row_bytes, part.size);
     }
     if (done < size) memset(to + done, 0, size - done);
     return true;
@@ -90,6 +144,15 @@ void string_reply(struct exec *x, const struct exec_entry *e, size_t offset, siz
 {
     if (!is_head(e)) {
         resp_put_bulk(x->reply, kv_slice(e->value.payload.data + offset, size));
+        return;
+    }
+    if (x->is_write && size > VALUE_WHOLE_BYTES_MAX && size > server_limits.command_reply_bytes) {
+        exec_refuse(x, KV_TOO_BIG, "ERR a write returns more than %s; next: GET (applied: no)",
+                    limit_text(server_limits.command_reply_bytes).text);
+        return;
+    }
+    if (size > x->reply->size_max && x->reply->size_max != 0 && size > VALUE_WHOLE_BYTES_MAX) {
+        (void)kv_buf_reserve(x->reply, size); /* fails, before any piece is read */
         return;
     }
     string_expect(x, e, offset, size); /* also if the reply has no room, as in a rehearsal */
@@ -121,48 +184,168 @@ static void compose(uint8_t *to, size_t start, size_t size, struct kv_slice old,
     if (from < end) memcpy(to + (from - start), bytes.data + (from - offset), end - from);
 }
 
-static bool write_pieces(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice bytes,
-                         uint8_t flags, size_t size)
+bool string_fits(struct exec *x, uint64_t size)
 {
-    struct pieces old, grown;
+    uint32_t bytes_max = exec_string_bytes_max(x);
+    if (size <= bytes_max) return true;
+    if (!entry_has(x, ENTRY_LONG_STRINGS)) return exec_refuse_size(x);
+    bool may_be_raised = size > VALUE_WHOLE_BYTES_MAX && size <= VALUE_STRING_BYTES_MAX;
+    return exec_refuse(x, KV_TOO_BIG, "ERR " ARGS_SIZE_FORMAT "%s (applied: no)", bytes_max,
+                       may_be_raised ? "; next: kvctl keyspace alter NAME --max-value SIZE" : "");
+}
+
+bool string_needs_pieces(const struct exec *x, const struct kv_key *key, size_t size)
+{
+    if (!entry_has(x, ENTRY_LONG_STRINGS) || !pieces_are_due(size) || x->place != NULL) return false;
+    struct kv_slice encoded = kv_key_slice(key);
+    return size > VALUE_WHOLE_BYTES_MAX ||
+           (!x->has_feed && pieces_suit_key(x->rule->kind, encoded) && !collection_key_is_cut(x, encoded));
+}
+
+bool string_may_have_pieces(struct exec *x, const struct kv_key *key)
+{
+    return !collection_key_is_cut(x, kv_key_slice(key)) ||
+           exec_refuse(x, KV_TOO_BIG,
+                       "ERR a partition boundary shares its first %d bytes with this key, so it cannot hold so long a "
+                       "string; next: kvctl keyspace merge (applied: no)",
+                       ELEMENT_ANCHOR_BYTES);
+}
+
+bool string_head_put(struct exec *x, const struct kv_key *key, const struct pieces *p, uint8_t flags,
+                     uint64_t expire_ms)
+{
     uint8_t payload[PIECES_HEAD_BYTES];
-    if (size > x->value_bytes_max) return exec_refuse_size(x);
-    if (!open_pieces(x, e, &old)) return false;
-    grown = old;
-    grown.size = size;
-    for (size_t at = smaller(offset, old.size) / old.piece_bytes * old.piece_bytes; at < offset + bytes.size;
-         at += old.piece_bytes) {
-        uint32_t index = (uint32_t)(at / old.piece_bytes);
-        struct kv_slice before = {0}, key = piece_key(&grown, index);
-        if (index < pieces_count(&old) && !piece_read(x, &old, index, &before)) return false;
-        size_t row_bytes = ROW_CHECKSUM_BYTES + piece_size(&grown, index);
-        uint8_t *row = exec_add_change(x, STORE_PUT, STORE_ELEMENTS, key, row_bytes);
-        if (row == NULL) return false;
-        compose(row + ROW_CHECKSUM_BYTES, at, row_bytes - ROW_CHECKSUM_BYTES, before, offset, bytes);
-        row_seal(key, row, row_bytes);
-    }
-    pieces_head_write(&grown, payload);
-    return exec_put_row(x, &e->key,
+    pieces_head_write(p, payload);
+    return exec_put_row(x, key,
                         &(struct value){.type = VALUE_STRING,
                                         .flags = flags | VALUE_FLAG_PIECES,
-                                        .expire_ms = e->value.expire_ms,
+                                        .expire_ms = expire_ms,
                                         .payload = kv_slice(payload, sizeof payload)});
+}
+
+/* Below ENTRY_LONG_STRINGS every piece is stored in full, so a gap behind the old end is written too. */
+static bool write_full_pieces(struct exec *x, struct pieces *old, struct pieces *grown, struct string_edit edit)
+{
+    for (size_t at = smaller(edit.offset, old->size) / old->piece_bytes * old->piece_bytes;
+         at < edit.offset + edit.bytes.size; at += old->piece_bytes) {
+        uint32_t index = (uint32_t)(at / old->piece_bytes);
+        struct kv_slice before = {0};
+        uint8_t piece[PIECE_BYTES_MAX];
+        if (index < pieces_count(old) && !string_piece_read(x, old, index, &before)) return false;
+        compose(piece, at, piece_size(grown, index), before, edit.offset, edit.bytes);
+        if (!piece_put(x, grown, index, kv_slice(piece, piece_size(grown, index)))) return false;
+    }
+    return true;
+}
+
+struct editing {
+    struct exec *x;
+    struct pieces pieces;
+    const struct string_edit *next, *end;
+    bool is_new; /* the key has no pieces yet */
+};
+
+/* Applies the edits that meet a piece, whose bytes are `before`. */
+static bool edit_piece(struct editing *ed, uint32_t index, struct kv_slice before)
+{
+    uint8_t piece[PIECE_BYTES_MAX];
+    size_t start = (size_t)index * ed->pieces.piece_bytes, stop = start + piece_size(&ed->pieces, index);
+    size_t size = before.size, edited_bytes = 0;
+    if (size > 0) memcpy(piece, before.data, size);
+    for (; ed->next < ed->end && ed->next->offset < stop; ed->next++) {
+        size_t offset = ed->next->offset, from = offset > start ? offset : start;
+        size_t to = smaller(offset + ed->next->bytes.size, stop);
+        if (from - start > size) memset(piece + size, 0, from - start - size);
+        if (from < to) memcpy(piece + (from - start), ed->next->bytes.data + (from - offset), to - from);
+        if (to - start > size) size = to - start;
+        edited_bytes += to - from;
+        if (offset + ed->next->bytes.size > stop) break;
+    }
+    struct kv_slice after = piece_trimmed(kv_slice(piece, size));
+    if (!ed->is_new) discount(ed->x, before.size, edited_bytes);
+    if (ed->is_new ? after.size == 0 && index > 0 : kv_slice_eq(after, before)) return true;
+    if (after.size == 0 && index > 0)
+        return exec_add_change(ed->x, STORE_DELETE, STORE_ELEMENTS, piece_key(&ed->pieces, index), 0) != NULL;
+    discount(ed->x, after.size, edited_bytes);
+    if (ed->pieces.size > VALUE_WHOLE_BYTES_MAX && ed->x->rows->size > server_limits_default.command_write_bytes)
+        return collection_refuse_writes(ed->x);
+    return piece_put(ed->x, &ed->pieces, index, after);
+}
+
+/* Writes the pieces that change. A string that was one row, or none, is divided first. */
+static bool edit_pieces(struct editing *ed, const struct exec_entry *e)
+{
+    struct pieces *p = &ed->pieces;
+    struct kv_slice whole = ed->is_new && e->live ? e->value.payload : kv_str("");
+    for (uint32_t index = 0; ed->is_new && (index == 0 || (size_t)index * p->piece_bytes < whole.size); index++) {
+        size_t at = (size_t)index * p->piece_bytes;
+        if (!edit_piece(ed, index, kv_slice(whole.data + at, smaller(whole.size - at, p->piece_bytes)))) return false;
+    }
+    uint32_t index = ed->is_new ? (uint32_t)((whole.size + p->piece_bytes - 1) / p->piece_bytes) : 0;
+    if (ed->is_new && index == 0) index = 1;
+    for (; ed->next < ed->end && ed->next->offset < p->size; index++) {
+        struct kv_slice before = kv_str("");
+        if (index < ed->next->offset / p->piece_bytes) index = (uint32_t)(ed->next->offset / p->piece_bytes);
+        bool may_be_stored = !ed->is_new && (size_t)index * p->piece_bytes < string_size(e);
+        if ((may_be_stored && !string_piece_read(ed->x, p, index, &before)) || !edit_piece(ed, index, before))
+            return false;
+    }
+    return true;
+}
+
+static bool write_pieces(struct exec *x, const struct exec_entry *e, const struct string_edit *edits, size_t count,
+                         uint8_t flags, size_t size)
+{
+    struct editing ed = {.x = x, .next = edits, .end = edits + count, .is_new = !is_head(e)};
+    if (ed.is_new) {
+        if (!string_may_have_pieces(x, &e->key)) return false;
+        if (e->stored && head_has_rows(&e->value)) exec_delete_elements(x, &e->key);
+        pieces_init(&ed.pieces, x->rule->kind, kv_key_slice(&e->key), size, 0);
+    } else if (open_pieces(x, e, &ed.pieces)) {
+        flags |= e->value.flags & VALUE_FLAG_ODD_PIECES;
+    } else {
+        return false;
+    }
+    struct pieces old = ed.pieces;
+    ed.pieces.size = size;
+    bool is_written =
+        entry_has(x, ENTRY_LONG_STRINGS) ? edit_pieces(&ed, e) : write_full_pieces(x, &old, &ed.pieces, edits[0]);
+    return is_written && string_head_put(x, &e->key, &ed.pieces, flags, exec_expire_of(e));
+}
+
+/* Whether a change to a string of that size leaves the pieces that it has. */
+static bool stays_in_pieces(const struct exec *x, const struct exec_entry *e, size_t size)
+{
+    return is_head(e) && (!x->has_feed || size > VALUE_WHOLE_BYTES_MAX);
+}
+
+bool string_edit(struct exec *x, struct exec_entry *e, const struct string_edit *edits, size_t count, uint8_t flags)
+{
+    assert(count == 1 || (count > 1 && entry_has(x, ENTRY_LONG_STRINGS)));
+    size_t end = edits[count - 1].offset + edits[count - 1].bytes.size;
+    size_t size = end > string_size(e) ? end : string_size(e);
+    if (!string_fits(x, size)) return false;
+    if (stays_in_pieces(x, e, size) || string_needs_pieces(x, &e->key, size))
+        return write_pieces(x, e, edits, count, flags, size);
+    uint8_t *payload = string_join(x, e) ? exec_put_begin(x, &e->key, size) : NULL;
+    if (payload == NULL) return false;
+    size_t edited_bytes = edits[0].bytes.size;
+    compose(payload, 0, size, e->live ? e->value.payload : kv_slice(NULL, 0), edits[0].offset, edits[0].bytes);
+    for (const struct string_edit *edit = edits + 1; edit < edits + count; edited_bytes += edit++->bytes.size)
+        memcpy(payload + edit->offset, edit->bytes.data, edit->bytes.size);
+    discount(x, size, edited_bytes);
+    exec_put_end(x, &e->key, flags, exec_expire_of(e));
+    return true;
 }
 
 bool string_write(struct exec *x, struct exec_entry *e, size_t offset, struct kv_slice bytes, uint8_t flags)
 {
-    size_t size = offset + bytes.size > string_size(e) ? offset + bytes.size : string_size(e);
-    if (is_head(e) && !x->has_feed) return write_pieces(x, e, offset, bytes, flags, size);
-    uint8_t *payload = string_join(x, e) ? exec_put_begin(x, &e->key, size) : NULL;
-    if (payload == NULL) return false;
-    compose(payload, 0, size, e->live ? e->value.payload : kv_slice(NULL, 0), offset, bytes);
-    exec_put_end(x, &e->key, flags, exec_expire_of(e));
-    return true;
+    return string_edit(x, e, &(struct string_edit){offset, bytes}, 1, flags);
 }
 
 bool string_put_deadline(struct exec *x, struct exec_entry *e, uint64_t expire_ms)
 {
     e->value.expire_ms = expire_ms;
-    if (is_head(e) && !x->has_feed) return exec_put_row(x, &e->key, &e->value);
+    if (stays_in_pieces(x, e, string_size(e))) return exec_put_row(x, &e->key, &e->value);
     return string_join(x, e) && exec_put(x, &e->key, e->value.payload, e->value.flags, expire_ms);
 }

@@ -7,6 +7,7 @@
 #include "server/commands/exec_command.h"
 #include "server/commands/full_disk.h"
 #include "server/commands/types/hll.h"
+#include "server/commands/types/pieces.h"
 
 constexpr uint64_t ARGUMENT_BYTES = 24;    /* about what its row adds to an argument */
 constexpr uint64_t UNPACKING_FACTOR = 32;  /* from a serialized value to its rows */
@@ -51,36 +52,62 @@ static uint64_t bytes_before_bit(struct kv_slice offset)
     return counts_fields ? smaller(number, UINT32_MAX) * 8 : number / 8;
 }
 
-static uint64_t padded_by_setbit(const struct kv_txn_command *c)
+/* Returns how much a string grows by the zeros before a write at `offset`. Only those of one piece are stored. */
+static uint64_t padding_at(struct group *g, struct kv_slice user_key, uint64_t offset)
 {
-    return bytes_before_bit(c->args[1]);
+    struct exec_state *state = &g->w->replicas->exec_state;
+    struct kv_key key;
+    struct kv_slice row, piece;
+    struct value v = {0};
+    struct pieces p;
+    if (offset <= UNREAD_END_BYTES) return offset;
+    if (offset > g->descriptor.value_bytes_max || kv_key_encode(&g->rule, user_key, &key) != KV_OK)
+        return 0; /* it will be refused */
+    if (state->get(state, kv_key_slice(&key), &row) == KV_OK) value_peek(row, &v);
+    bool is_head = value_is_string_head(&v) && pieces_open(&p, g->rule.kind, kv_key_slice(&key), &v);
+    bool omits_zeros = descriptor_feature(&g->descriptor) >= ENTRY_LONG_STRINGS && pieces_are_due(offset) &&
+                       (offset > VALUE_WHOLE_BYTES_MAX || pieces_suit_key(g->rule.kind, kv_key_slice(&key)));
+    if (!omits_zeros && !is_head) return offset - smaller(offset, v.payload.size);
+    if (!omits_zeros && offset >= p.size) return offset - p.size;
+    uint64_t inside = offset % server_limits.string_piece_bytes;
+    if (!is_head || offset >= p.size || piece_get(&p, state, (uint32_t)(offset / p.piece_bytes), &piece) != KV_OK)
+        return inside;
+    return inside - smaller(inside, piece.size);
 }
 
-static uint64_t padded_by_setrange(const struct kv_txn_command *c)
+static uint64_t padded_by_setbit(struct group *g, const struct kv_txn_command *c)
+{
+    return padding_at(g, c->args[0], bytes_before_bit(c->args[1]));
+}
+
+static uint64_t padded_by_setrange(struct group *g, const struct kv_txn_command *c)
 {
     uint64_t offset;
-    return kv_parse_u64(c->args[1], &offset) ? offset : 0;
+    return kv_parse_u64(c->args[1], &offset) ? padding_at(g, c->args[0], offset) : 0;
 }
 
-static uint64_t padded_by_bitfield(const struct kv_txn_command *c)
+static uint64_t padded_by_bitfield(struct group *g, const struct kv_txn_command *c)
 {
-    uint64_t bytes = 0;
+    uint64_t bytes = 0, end = 0;
     for (uint32_t i = 1; i + 2 < c->arg_count; i++) {
-        bool writes = exec_word(c->args[i], "SET") || exec_word(c->args[i], "INCRBY");
-        if (writes && bytes_before_bit(c->args[i + 2]) > bytes) bytes = bytes_before_bit(c->args[i + 2]);
+        if (!exec_word(c->args[i], "SET") && !exec_word(c->args[i], "INCRBY")) continue;
+        uint64_t offset = bytes_before_bit(c->args[i + 2]);
+        bytes += padding_at(g, c->args[0], offset);
+        if (offset > end) end = offset;
     }
-    return bytes;
+    return smaller(bytes, end);
 }
 
-/* Returns the size to which the command may pad its string; 0: it pads none. */
-static uint64_t padded_bytes(const struct kv_txn_command *c)
+/* Returns how many bytes the command may add to its string besides those of its arguments. */
+static uint64_t padded_bytes(struct group *g, const struct kv_txn_command *c, const struct kv_keys *keys)
 {
-    static uint64_t (*const paddings[KV_OP_CODE_MAX + 1])(const struct kv_txn_command *) = {
+    static uint64_t (*const paddings[KV_OP_CODE_MAX + 1])(struct group *, const struct kv_txn_command *) = {
         [KV_OP_SETBIT] = padded_by_setbit,
         [KV_OP_SETRANGE] = padded_by_setrange,
         [KV_OP_BITFIELD] = padded_by_bitfield};
-    if (kv_op_group(c->op) == KV_CMD_GROUP_HYPERLOGLOG) return HLL_DENSE_BYTES;
-    return paddings[c->op] != NULL && c->arg_count > 1 ? paddings[c->op](c) : 0;
+    if (kv_op_group(c->op) == KV_CMD_GROUP_HYPERLOGLOG && keys->count > 0)
+        return HLL_DENSE_BYTES - smaller(HLL_DENSE_BYTES, growth_key_bytes(g, kv_keys_at(keys, 0)));
+    return paddings[c->op] != NULL && c->arg_count > 1 ? paddings[c->op](g, c) : 0;
 }
 
 static uint32_t bucket_of(struct kv_slice user_key)
@@ -104,10 +131,7 @@ static uint64_t copied_bytes(const struct growth *growth, struct group *g, enum 
 static uint64_t admit_command(struct growth *growth, struct group *g, const struct kv_txn_command *c)
 {
     struct kv_keys keys = kv_op_key_args(kv_op_info(c->op), c->args, c->arg_count);
-    uint64_t bytes = argument_bytes(g, c), made_bytes = padded_bytes(c);
-    if (made_bytes > g->descriptor.value_bytes_max) made_bytes = 0; /* it will be refused */
-    if (made_bytes > UNREAD_END_BYTES && keys.count > 0)
-        made_bytes -= smaller(made_bytes, growth_key_bytes(g, kv_keys_at(&keys, 0)));
+    uint64_t bytes = argument_bytes(g, c), made_bytes = padded_bytes(g, c, &keys);
     if (kv_op_has(c->op, KV_CMD_PAYLOAD)) made_bytes += bytes * UNPACKING_FACTOR;
     if (kv_op_is_redis(c->op)) made_bytes += copied_bytes(growth, g, c->op, &keys);
     bytes += smaller(made_bytes, server_limits.command_write_bytes); /* a larger command is admitted chunk by chunk */

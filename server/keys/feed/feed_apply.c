@@ -1,7 +1,9 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
+#include "server/commands/txn/overlay.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/commands/types/pieces.h"
 #include "server/keys/feed/feed_segment.h"
 #include "server/keys/feed/wakeups.h"
 #include "storage/store/store_iterator.h"
@@ -66,10 +68,40 @@ static bool event_of(const struct applying *a, struct kv_map *latest, const stru
     e->type = KV_EVENT_PUT;
     e->version = (struct kv_version){v.version_epoch, v.version_index};
     e->expire_ms = value_own_expire_ms(&v);
-    e->has_value = v.type == VALUE_STRING && !value_is_string_head(&v); /* a replay of an archive puts such heads */
+    e->has_value = v.type == VALUE_STRING && !value_is_string_head(&v);
     e->key = value_user_key(g->rule.kind, op->row.key, &v);
     e->value = v.payload;
     return true;
+}
+
+struct joining {
+    struct overlay elements; /* the entry's changes over the state; its base is NULL until the first string */
+    struct kv_arena memory;  /* of the last string */
+    size_t bytes;            /* of all strings */
+};
+
+/* Gives an event the value of a string that the entry has written in pieces. A large command writes them, and so does
+ * a coordinator that has not heard of the feed yet. Only the last change of a key goes with the entry's pieces. */
+static void join_value(const struct applying *a, struct joining *j, const struct store_op *op, struct kv_event *e)
+{
+    enum { JOINED_BYTES_MAX = 2 * VALUE_WHOLE_BYTES_MAX };
+    struct exec *x = a->x;
+    struct value v;
+    value_peek(op->row.value, &v);
+    if (!value_is_string_head(&v) || pieces_stay_apart(&v) || a->is_replay || !entry_has(x, ENTRY_LONG_STRINGS)) return;
+    j->bytes += pieces_size(&v);
+    if (j->bytes > JOINED_BYTES_MAX) return;
+    for (const struct store_op *later = op + 1; later < x->ops + x->op_count; later++)
+        if (later->row.class == STORE_DATA && kv_slice_eq(later->row.key, op->row.key)) return;
+    if (j->elements.base == NULL) {
+        overlay_init(&j->elements, x->state);
+        for (const struct store_op *change = x->ops; change < x->ops + x->op_count; change++)
+            if (change->row.class == STORE_ELEMENTS && overlay_apply(&j->elements, change) == NULL)
+                x->failed = KV_NO_MEMORY;
+    }
+    kv_arena_free(&j->memory);
+    e->has_value = exec_found(x, pieces_join(&j->elements.state, a->g->rule.kind, op->row.key, &v, &j->memory));
+    e->value = v.payload;
 }
 
 /* All events are encoded before any is emitted, since emitting moves the rows that x->ops point to. */
@@ -79,9 +111,11 @@ static void record_changes(const struct applying *a)
     struct exec *x = a->x;
     struct kv_map latest = {0};
     struct kv_buf events = {0};
+    struct joining joining = {0};
     for (uint32_t i = 0; i < x->op_count; i++) {
         struct kv_event e = {.version = {g->descriptor.range_epoch, a->index}, .time_ms = g->clock_ms};
         if (!event_of(a, &latest, &x->ops[i], &e)) continue;
+        if (e.type == KV_EVENT_PUT && !e.has_value) join_value(a, &joining, &x->ops[i], &e);
         size_t start = events.size, size = 0;
         kv_buf_append(&events, &size, sizeof size);
         kv_event_encode(&e, &events);
@@ -89,6 +123,8 @@ static void record_changes(const struct applying *a)
         if (!events.failed) memcpy(events.data + start, &size, sizeof size);
     }
     kv_map_free(&latest);
+    overlay_clear(&joining.elements);
+    kv_arena_free(&joining.memory);
     struct segment s;
     if (events.failed) {
         x->failed = KV_NO_MEMORY;

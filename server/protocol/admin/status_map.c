@@ -71,7 +71,8 @@ void status_map(struct worker *w, const struct request *asker, struct kv_buf *ou
         map.keyspaces[map.keyspace_count++].split_count = 0; /* where partitions are says the map itself */
     }
     const struct partition *system = map_get(w, KV_PARTITION_SYSTEM); /* founded with the limit of `default` */
-    if (map.keyspaces != NULL && map.keyspace_count > 0 && system != NULL && map_descriptor(system) != NULL)
+    if (map.keyspaces != NULL && map.keyspace_count > 0 && map.keyspaces[0].value_bytes_max == 0 && system != NULL &&
+        map_descriptor(system) != NULL)
         map.keyspaces[0].value_bytes_max = map_descriptor(system)->value_bytes_max;
     kv_map_encode(&map, out);
     free(map.partitions);

@@ -142,6 +142,7 @@ struct gate_services {
     bool (*node_next)(void *node, uint32_t *cursor, struct gate_node *out);
     struct traffic *traffic; /* traffic.h; may be NULL */
     uint32_t value_bytes_max;
+    uint32_t string_bytes_max;   /* of the value of a SET on the Redis ports; 0: value_bytes_max */
     bool is_sentinel_open;       /* resp.sentinel_open */
     uint16_t cluster_port;       /* resp.cluster_port */
     bool sends_away; /* the node is cut off (request/reach.h), or its disk has failed and there are others */

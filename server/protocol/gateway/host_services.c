@@ -149,6 +149,7 @@ void host_services_init(struct host *h)
                                          .range_next = cluster_face_range_next,
                                          .node_next = cluster_face_node_next,
                                          .value_bytes_max = config_value_accepted(w->config),
+                                         .string_bytes_max = config_string_accepted(w->config),
                                          .is_sentinel_open = w->config->resp_sentinel_open,
                                          .cluster_port = (uint16_t)w->config->resp_cluster_port,
                                          .output_bytes_max = w->config->output_max};

@@ -12,6 +12,7 @@
 #include "server/protocol/resp/pop_batch.h"
 #include "server/protocol/resp/send_away.h"
 #include "server/protocol/sentinel/sentinel.h"
+#include "storage/format/value.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -379,7 +380,9 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
     while (*consumed < in.size && !g->closing) {
         if (c->auth_pending || c->awaits_multi || c->blocked != NULL || output_is_full(g, c)) return KV_BUSY;
         if (c->lookup.is_open || (c->listener != NULL && resp_listener_holds(g))) return KV_BUSY;
-        struct resp_limits limits = {!c->is_authenticated, g->services->value_bytes_max};
+        if (c->awaits_long && c->head != c->tail) return KV_BUSY;
+        struct resp_limits limits = {!c->is_authenticated, g->services->value_bytes_max,
+                                     c->in_multi ? 0 : g->services->string_bytes_max};
         size_t dropped = 0;
         enum kv_err err = KV_OK;
         struct kv_slice rest = kv_slice(in.data + *consumed, in.size - *consumed);
@@ -391,7 +394,9 @@ static enum kv_err feed_commands(struct gate *g, struct kv_slice in, size_t *con
         case RESP_MORE: return KV_OK;
         case RESP_NOTHING: break;
         case RESP_PARSED:
-            err = c->is_sentinel ? dispatch_sentinel(g, p->args, p->count) : dispatch_traced(g, p->args, p->count);
+            c->awaits_long = p->at > VALUE_WHOLE_BYTES_MAX;
+            if (c->awaits_long && c->head != c->tail) err = KV_BUSY;
+            else err = c->is_sentinel ? dispatch_sentinel(g, p->args, p->count) : dispatch_traced(g, p->args, p->count);
             if (err == KV_MALFORMED) *consumed = in.size;
             if (c->lookup.is_open) c->lookup.covered_bytes = in.size - *consumed;
             if (err != KV_OK) {

@@ -53,6 +53,7 @@ struct resp_parser {
 struct resp_limits {
     bool is_stranger; /* not authenticated */
     uint32_t value_bytes_max;
+    uint32_t string_bytes_max; /* of a long value (commands/types/long_value.h); none if it is not above the former */
 };
 enum resp_parsed {
     RESP_PARSED,  /* parser->args, parser->count; the command has parser->at bytes */
@@ -105,6 +106,7 @@ struct resp_conn { /* gate->state */
     size_t written_bytes;  /* The largest value that was written since the connection was last idle. */
     bool was_reader;       /* The latest request only reads. */
     size_t held_capacity;    /* of all buffers in `held` */
+    bool awaits_long;        /* a command with a long value is open, and nothing may overtake it */
     size_t read_reply_bytes; /* the expected size of a read's reply: a maximum that decays */
     struct kv_buf scratch; /* of a local reply */
     uint8_t protocol;

@@ -1,5 +1,7 @@
 #include "client/base/text.h"
+#include "server/commands/types/long_value.h"
 #include "server/protocol/resp/gate_resp.h"
+#include "storage/format/value.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -77,14 +79,13 @@ static enum line line_number(struct kv_slice in, size_t *at, int64_t *out)
 
 /* ---- refused commands ---- */
 
-static enum resp_parsed discard_start(struct resp_parser *p, uint64_t bulk_bytes, size_t limit,
-                                      const char *what, const char *setting)
+static void discard_start(struct resp_parser *p, uint64_t bulk_bytes, size_t limit, const char *what,
+                          const char *setting)
 {
     snprintf(p->error, sizeof p->error,
              "ERR %s exceeds the maximum of %zu bytes (%s) (applied: no)", what, limit, setting);
     p->discarding = true;
     p->discard_bytes = bulk_bytes + 2;
-    return RESP_MORE;
 }
 
 /* Drops what has come of the command; only `want - count` and the bytes still owed stay. */
@@ -129,12 +130,40 @@ static bool is_payload(const struct resp_parser *p, struct kv_slice in)
     return kv_op_is_payload(kv_op_find(kv_slice(in.data + p->spans[0].offset, p->spans[0].size)), p->count - 1);
 }
 
-static enum resp_parsed bulks(struct resp_parser *p, const struct resp_limits *limits,
-                              struct kv_slice in, size_t *consumed)
+/* Returns the index of the word that may be a long value; 0: there is none. */
+static uint32_t long_word(const struct resp_parser *p, const struct resp_limits *limits, struct kv_slice in)
+{
+    if (p->count == 0 || limits->string_bytes_max <= limits->value_bytes_max) return 0;
+    uint32_t index = long_value_index(kv_op_find(kv_slice(in.data + p->spans[0].offset, p->spans[0].size)));
+    return index == 0 ? 0 : index + 1;
+}
+
+/* Begins to discard the command if its next word, of `size` bytes at `at`, is over a limit. */
+static bool is_oversized(struct resp_parser *p, const struct resp_limits *limits, struct kv_slice in, size_t at,
+                         uint64_t size)
 {
     size_t bulk_max = limits->value_bytes_max; /* an argument may also be a key, which can be longer */
     if (bulk_max < KV_USER_KEY_BYTES_MAX) bulk_max = KV_USER_KEY_BYTES_MAX;
     bulk_max += RESP_BULK_SLACK_BYTES;
+    if (size <= bulk_max && at + size <= RESP_COMMAND_BYTES_MAX) return false;
+    uint32_t word = long_word(p, limits, in);
+    bool is_long = word != 0 && word == p->count;
+    size_t long_bytes = is_long ? size : word != 0 && word < p->count ? p->spans[word].size : 0;
+    const char *setting =
+        limits->value_bytes_max < VALUE_WHOLE_BYTES_MAX ? "limit.value" : "limit.value, at most 8 MiB here";
+    if (is_long && size > limits->string_bytes_max)
+        discard_start(p, size, limits->string_bytes_max, "argument", "limit.output and limit.value");
+    else if (!is_long && size > bulk_max && !is_payload(p, in))
+        discard_start(p, size, limits->value_bytes_max, "argument", setting);
+    else if (at + size > RESP_COMMAND_BYTES_MAX + long_bytes)
+        discard_start(p, size, RESP_COMMAND_BYTES_MAX, "command", "fixed");
+    else return false;
+    return true;
+}
+
+static enum resp_parsed bulks(struct resp_parser *p, const struct resp_limits *limits, struct kv_slice in,
+                              size_t *consumed)
+{
     while (p->count < p->want) {
         size_t at = p->at;
         int64_t size;
@@ -156,14 +185,8 @@ static enum resp_parsed bulks(struct resp_parser *p, const struct resp_limits *l
         if (size < 0 || size > RESP_BULK_BYTES_MAX) return broken(p, "invalid bulk length");
         if (limits->is_stranger && size > RESP_STRANGER_BYTES_MAX)
             return broken(p, "unauthenticated bulk length");
-        bool is_large = (uint64_t)size > bulk_max && !is_payload(p, in);
-        if (is_large || at + (uint64_t)size > RESP_COMMAND_BYTES_MAX) {
+        if (is_oversized(p, limits, in, at, (uint64_t)size)) {
             p->at = at;
-            if (is_large)
-                discard_start(p, (uint64_t)size, limits->value_bytes_max, "argument",
-                              "limit.value");
-            else
-                discard_start(p, (uint64_t)size, RESP_COMMAND_BYTES_MAX, "command", "fixed");
             return discard(p, in, consumed);
         }
         if (in.size - at < (size_t)size + 2) return RESP_MORE;

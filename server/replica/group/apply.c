@@ -63,6 +63,13 @@ void apply_flush(struct applying *a)
     entry_flush(&e);
 }
 
+void apply_raise_limit(struct applying *a)
+{
+    struct entry e = entry_of(a);
+    a->g->descriptor.value_bytes_max = entry_raise_limit(&e);
+    apply_store_descriptor(a->g, &a->g->descriptor);
+}
+
 /* ---- begin ---- */
 
 static struct exec *begin(struct group *g, uint64_t index, const struct log_entry *e, const struct apply_ahead *ahead)

@@ -42,6 +42,7 @@ void apply_refuse(struct applying *a, enum kv_err err, const char *why);
 void apply_store_descriptor(struct group *g, const struct descriptor *d);
 void apply_nothing(struct applying *a);
 void apply_flush(struct applying *a);    /* KVFLUSH and KVCLEAR */
+void apply_raise_limit(struct applying *a); /* VALUELIMIT */
 void apply_describe(struct applying *a); /* DESCRIBE */
 
 /* Runs a read on the applied state; false: it has to wait for a CLOCK entry first (R14). */

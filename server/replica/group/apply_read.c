@@ -30,9 +30,12 @@ static void take_reply(const struct exec *x, struct kv_reply *reply)
 
 static enum kv_err run(struct group *g, const struct command *c, struct exec *x)
 {
-    /* One value always fits. What a transaction fetches has its own limit. */
-    bool is_limited = !kv_op_has(c->op, KV_CMD_POINT | KV_CMD_FETCHES) && g->id != KV_PARTITION_SYSTEM;
-    x->reply->size_max = is_limited ? g->w->config->output_max : 0;
+    /* A whole value always fits. What a transaction fetches has its own limit. */
+    enum { WHOLE_REPLY_BYTES = VALUE_WHOLE_BYTES_MAX + 64 };
+    bool is_limited = !kv_op_has(c->op, KV_CMD_FETCHES) && g->id != KV_PARTITION_SYSTEM;
+    size_t bytes_max = g->w->config->output_max;
+    if (kv_op_has(c->op, KV_CMD_POINT) && bytes_max < WHOLE_REPLY_BYTES) bytes_max = WHOLE_REPLY_BYTES;
+    x->reply->size_max = is_limited ? bytes_max : 0;
     enum kv_err err = execute_run(g, c, x);
     x->reply->size_max = 0;
     return err;

@@ -54,6 +54,7 @@ static void answer(const struct count *n, enum kv_err err)
     if (err == KV_OK && !n->io.is_undecided) reply_page(n);
     else if (err == KV_OK && g != NULL && g->life == n->life) read_after_clock(g, r);
     else if (err == KV_OK || err == KV_CORRUPT) request_absent(r); /* another replica answers */
+    else if (err == KV_NO_MEMORY) request_fail(r, KV_BUSY, "out of memory");
     else request_fail(r, err, "count");
 }
 
@@ -101,7 +102,7 @@ void count_start(struct group *g, struct request *r, uint32_t stale_ms)
     enum kv_err err = store_count(g->w->store, &n->io);
     if (err != KV_OK) {
         free(n);
-        request_fail(r, err, "count");
+        request_fail(r, KV_BUSY, "out of memory");
         return;
     }
     worker_job_begin(g->w, &n->job);

@@ -59,7 +59,7 @@ static void put_row(struct kv_buf *b, enum kv_key_kind kind, const struct store_
     version[size++] = ':';
     size += kv_format_i64((int64_t)v->version_index, version + size);
     resp_put_bulk(b, value_user_key(kind, row->key, v));
-    if (v->type == VALUE_STRING) resp_put_bulk(b, v->payload);
+    if (v->type == VALUE_STRING && !pieces_stay_apart(v)) resp_put_bulk(b, v->payload);
     else resp_put_status(b, value_type_name(v->type));
     resp_put_bulk(b, kv_slice(version, size));
     resp_put_integer(b, (int64_t)value_own_expire_ms(v));
@@ -90,7 +90,7 @@ static enum kv_err string_fetch(const struct scan *s, struct kv_slice key, struc
     if (err != KV_OK) return err;
     if (value_read(key, row, v) != KV_OK) return corrupt(s);
     *has_changed = v->version_epoch != seen.version_epoch || v->version_index != seen.version_index;
-    err = pieces_join(state, s->kind, key, v, memory);
+    if (!pieces_stay_apart(v)) err = pieces_join(state, s->kind, key, v, memory);
     return err == KV_CORRUPT || err == KV_NOT_FOUND ? corrupt(s) : err;
 }
 
@@ -108,7 +108,7 @@ static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, 
             value_peek(io->rows[i].value, &v);
         } else if (value_read(io->rows[i].key, io->rows[i].value, &v) != KV_OK) {
             return corrupt(s);
-        } else if (value_is_string_head(&v)) {
+        } else if (value_is_string_head(&v) && !pieces_stay_apart(&v)) {
             if (i > 0 && rows->size >= io->bytes_max) break;
             kv_arena_free(memory);
             enum kv_err err = string_fetch(s, io->rows[i].key, &v, &is_later, memory);
@@ -207,7 +207,7 @@ static void pieces_fetch(struct scan *s)
         struct value v;
         struct pieces p;
         value_peek(row->value, &v);
-        if (!value_is_string_head(&v) || !pieces_open(&p, s->kind, row->key, &v)) continue;
+        if (!value_is_string_head(&v) || pieces_stay_apart(&v) || !pieces_open(&p, s->kind, row->key, &v)) continue;
         rehearsal_start_pieces(s->w->store, &s->pieces, &p);
         bytes += p.size;
     }

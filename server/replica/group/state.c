@@ -35,6 +35,7 @@ static enum kv_err exec_get_page(struct exec_state *s, struct exec_page *page)
     store_iterator_open(&it, w->store, STORE_ELEMENTS, page->range,
                         page->is_descending ? STORE_DESCENDING : STORE_ASCENDING);
     if (page->is_passing) store_iterator_pass(&it);
+    if (page->may_omit_values) store_iterator_omit_values(&it);
     for (page->row_count = 0; page->row_count < page->rows_max;) {
         err = store_iterator_next(&it, &page->rows[page->row_count]);
         if (err != KV_OK || exec_page_cut(page, page->rows[page->row_count++].value.size)) break;

@@ -134,7 +134,7 @@ static void give_up(struct inbound *in, enum kv_err err, const char *phase)
         worker_remove_group(in->w, g);
         if (group_open(in->w, &sg, false, &g) == KV_OK) worker_add_group(in->w, g);
     }
-    answer(in, false, err);
+    answer(in, false, err == KV_NO_MEMORY ? KV_BUSY : err); /* the leader waits before it sends again */
     inbound_remove(in);
 }
 

@@ -302,7 +302,7 @@ enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes)
         err = change.kind == STORE_DELETE_RANGE ? add_range(c, change.range, &changes) : add_row(c, &change);
     if (err != KV_OK) return err;
     size_t elements_max = server_limits.txn_element_bytes;
-    bool fits = c->value_bytes - c->packed_bytes <= server_limits.txn_read_bytes &&
+    bool fits = c->value_bytes - c->packed_bytes <= elements_max &&
                 c->single_bytes + c->extents.read_bytes <= elements_max &&
                 c->single_bytes + c->extents.size_bytes <= elements_max + server_limits.fetch_unread_bytes;
     return fits ? KV_OK : KV_TOO_BIG;

@@ -9,7 +9,7 @@
  * known to be absent. A read of anything else is a miss, which is noted and finds nothing. The execution goes on, to
  * meet as many misses as it can, and its result is dropped.
  *
- * Values and heads are bounded by txn_read_bytes, and the elements that executions read by txn_element_bytes. Elements
+ * txn_element_bytes bounds the values and heads, and also the elements and pieces that executions read. Elements
  * that were fetched and never read count toward neither: read-ahead keeps them within fetch_unread_bytes. Nor do packs
  * and open blocks, which come with their heads whether they are needed or not: txn_found_keys bounds them. */
 struct txn_cache {
@@ -34,7 +34,7 @@ struct txn_cache {
     uint32_t digest_count;
 };
 
-#define TXN_CACHE_TOO_BIG "transaction reads or writes more than 15 MiB, or reads more than 96 MiB of elements"
+#define TXN_CACHE_TOO_BIG "transaction writes more than 15 MiB, or reads more than 96 MiB of values or elements"
 
 void txn_cache_init(struct txn_cache *c, const struct txn_plan *plan, enum kv_key_kind kind);
 void txn_cache_clear(struct txn_cache *c); /* and frees its memory */

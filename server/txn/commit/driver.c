@@ -223,6 +223,9 @@ static struct request *step_make(struct txn_driver *d, enum txn_phase phase, con
     return r;
 }
 
+/* So many strings fit one answer, since a string that is longer than a piece comes as its head. */
+constexpr uint32_t STEP_VALUES_MAX = KV_TXN_BYTES_MAX / (17 << 10);
+
 /* The end of the due keys from d->first on that share a partition, as far as this worker knows. A step that returns
  * heads takes only as many as always fit its answer, and one that prepares takes a chunk of effects. */
 static uint32_t run_end(const struct txn_driver *d)
@@ -232,8 +235,11 @@ static uint32_t run_end(const struct txn_driver *d)
     uint32_t end = d->first + 1, end_max = d->end, heads_max = server_limits.txn_step_keys;
     if ((d->phase == TXN_READ || d->phase == TXN_LOCK) && end_max - d->first > heads_max)
         end_max = d->first + heads_max;
+    uint32_t value_count = 1;
     for (size_t bytes = d->slots[d->first].item.data.size; end < end_max; end++) {
         const struct txn_slot *next = &d->slots[end];
+        value_count += (d->phase == TXN_READ || d->phase == TXN_LOCK) && next->item.needs_value;
+        if (value_count > STEP_VALUES_MAX) break;
         bool has_no_effects = d->phase == TXN_PREPARE && next->item.data.size == 0; /* and must not end the step */
         bytes += next->item.key.size + next->item.data.size;
         if (!(next->is_due || has_no_effects) || request_partition(d->w, next->item.key) != p) break;

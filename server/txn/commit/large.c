@@ -401,7 +401,7 @@ bool large_take(struct request *r, const struct kv_reply *refusal)
     static const struct txn_driver_ops ops = {.answered = answered, .phase_ended = phase_ended, .destroy = destroy};
     struct worker *w = r->w;
     const struct kv_key_rule *rule = txn_rule(w, r->body.keyspace);
-    if (!kv_op_has(r->body.op, KV_CMD_LARGE) || r->body.hops > 0 || r->is_large ||
+    if (!(kv_op_has(r->body.op, KV_CMD_LARGE) || request_has_long_value(r)) || r->body.hops > 0 || r->is_large ||
         r->deadline_ns == DEADLINE_CANCELLED || rule == NULL || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
         return false;
     r->is_large = true;

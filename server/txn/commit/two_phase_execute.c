@@ -1,3 +1,4 @@
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/commands/exec_setup.h"
 #include "server/core/feature.h"
@@ -268,6 +269,7 @@ enum kv_err coordinator_execute(struct coordinator *c)
         return KV_BUSY;
     }
     struct exec context = {0};
+    const struct kv_keyspace *keyspace = keyspaces_find(w, c->driver.keyspace);
     exec_init(&context, &(struct exec_setup){.scope = EXEC_SCOPE_ALL_KEYS,
                                              .rule = rule,
                                              .feature = feature_level(w),
@@ -275,6 +277,7 @@ enum kv_err coordinator_execute(struct coordinator *c)
                                              .clock_ms = c->clock_ms,
                                              .latest_ms = peer_clock_latest_ms(w),
                                              .dedup_retention_ms = c->clock_ms, /* it was sent only what is retained */
+                                             .has_feed = keyspace != NULL && keyspace->feed_ms != 0,
                                              .state = &c->space.cache.rows.state,
                                              .place = EXEC_ABSENT,
                                              .range = EXEC_ABSENT,

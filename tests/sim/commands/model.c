@@ -94,6 +94,7 @@ bool model_run_unlimited(struct model *m, const struct grammar_command *c, struc
     server_limits.pack_rows = limits.pack_rows; /* these refuse nothing, and decide the form of the rows */
     server_limits.pack_bytes = limits.pack_bytes;
     server_limits.stream_block_bytes = limits.stream_block_bytes;
+    server_limits.string_piece_bytes = limits.string_piece_bytes;
     bool is_sound = model_run(m, c->op, c->args, c->arg_count, reply);
     server_limits = limits;
     return is_sound;

@@ -132,7 +132,8 @@ START_TEST(without_room_to_spill_a_command_keeps_no_more_than_its_working_memory
 {
     enum { ELEMENTS = 400, MEMORY_BYTES = 4 << 20, SLACK_BYTES = 6 << 20 };
     static uint8_t bytes[100000];
-    static const char *const walks[][2] = {{"HKEYS h", "the disk has no room"},
+    static const char *const walks[][2] = {{"HKEYS h", "*400\r\n"}, /* it reads no value */
+                                           {"HRANDFIELD h 400 WITHVALUES", "the disk has no room"},
                                            {"SINTERCARD 2 s s", "the disk has no room"},
                                            {"SORT_RO s ALPHA LIMIT 0 1", "the disk has no room"},
                                            {"SPOP s 100", "needs more than 4 MiB of memory (applied: no)"},

@@ -29,6 +29,7 @@ static const char *const forms[] = {"SET K V",
                                     "BITOP AND K K L",
                                     "BITOP NOT K L",
                                     "BITFIELD K INCRBY i13 B N GET u8 B",
+                                    "BITFIELD K SET u8 B 0 GET u8 B SET i64 B N",
                                     "BITFIELD_RO K GET i64 B",
                                     "EXPIREAT K 4000000000",
                                     "EXPIRETIME K",
@@ -96,7 +97,7 @@ static void replies_compare(uint32_t piece_bytes, bool records, uint64_t *hashes
     ask(1, "DEL a b z s");
     ck_assert_uint_eq(element_rows(), 0);
     ask(1, "SETBIT a 799 1");
-    ck_assert_uint_eq(element_rows(), records ? 0 : (100 + piece_bytes - 1) / piece_bytes);
+    ck_assert_uint_eq(element_rows(), records ? 0 : 2); /* the first piece, and the one that is not zeros */
     ask(1, "PEXPIRE a 1");
     ck_assert_uint_eq(element_rows(), 0);
     finish();
@@ -131,8 +132,9 @@ START_TEST(a_small_change_writes_one_piece)
     ck_assert_uint_lt(bytes_written_by("SETBIT k 100000 1"), 20000);
     ck_assert_uint_lt(bytes_written_by("SETRANGE k 500000 abc"), 20000);
     ck_assert_uint_lt(bytes_written_by("APPEND k abc"), 20000);
+    ck_assert_uint_lt(bytes_written_by("BITFIELD k SET u1 8 1 SET u1 4000000 1 SET u1 7999999 1"), 40000);
     ck_assert_uint_lt(bytes_written_by("EXPIRE k 1000"), 1000);
-    ck_assert_str_eq(ask(1, "BITCOUNT k"), ":22\r\n");
+    ck_assert_str_eq(ask(1, "BITCOUNT k"), ":25\r\n");
     finish();
 }
 END_TEST

@@ -7,6 +7,7 @@
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
 #include "server/core/archive_hold.h"
+#include "storage/format/string_form.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/keyspace/zones.h"
 
@@ -41,6 +42,7 @@ static int value_probe(struct kvctl *k, struct kv_slice key, size_t size, bool *
     struct kv_buf bytes = {0};
     struct backup_record record;
     struct kv_result result = {.err = KV_NO_MEMORY, .text = "out of memory"};
+    if (size > VALUE_WHOLE_BYTES_MAX) size = VALUE_WHOLE_BYTES_MAX; /* a longer string comes in pieces */
     uint8_t *zeros = calloc(1, size + 1);
     if (zeros != NULL)
         backup_put_value(&bytes, key, &(struct value){.type = VALUE_STRING, .payload = kv_slice(zeros, size)});
@@ -254,12 +256,12 @@ static bool record_check(void *context, struct kv_slice bytes)
              (kind == BACKUP_VALUE && !backup_value_read(backup_body(record.data), &v)))
         s->code = refuse(s->r, s->item, "has a record that this version of kvd does not know");
     if (s->code != EXIT_OK || kind != BACKUP_VALUE) return s->code == EXIT_OK;
-    if (v.type == VALUE_STRING && v.payload.size > s->value_bytes_max) {
-        s->value_bytes_max = v.payload.size;
+    if (v.type == VALUE_STRING && backup_string_size(&v) > s->value_bytes_max) {
+        s->value_bytes_max = backup_string_size(&v);
         kv_buf_clear(&s->largest);
         output_name(&s->largest, record.key);
     }
-    if (v.type == VALUE_STRING || s->border_count == 0) return true;
+    if (!value_may_have_elements(&v) || s->border_count == 0) return true;
     element_prefix(wanted->kind, kv_key_slice(&key), &prefix);
     for (struct border *b = s->borders; b < s->borders + s->border_count; b++)
         b->divides |= memcmp(b->anchor.bytes, prefix.bytes, b->anchor.size) == 0;
@@ -301,8 +303,9 @@ static int records_check(struct restore *r, struct restore_item *item)
     if (s.code == EXIT_OK && !fits)
         s.code =
             refuse(r, item,
-                   "has a value of %zu bytes in key '%.*s', which is over the limit here; next: restore it --as a "
-                   "new keyspace, or into a cluster that was started with a higher limit.value",
+                   "has a value of %zu bytes in key '%.*s', which is over the limit here; next: kvctl keyspace alter "
+                   "--max-value, or restore it --as a new keyspace, or into a cluster that was started with a higher "
+                   "limit.value",
                    s.value_bytes_max, (int)s.largest.size, s.largest.size == 0 ? "" : (const char *)s.largest.data);
     kv_buf_free(&s.largest);
     return s.code;

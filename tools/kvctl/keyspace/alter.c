@@ -152,7 +152,7 @@ int keyspace_alter_run(struct kvctl *k, const struct args *a, const char *const 
         return kvctl_usage(k, "needs what is to change: --replicas N, --zones A,B, --read-quorum R, --write-quorum W, "
                               "--strict, --sloppy, --feed RETENTION, --layout HOW, --idempotency-retention TIME, "
                               "--database N, --protect, --unprotect, --flushall HOW, --max-bytes SIZE, "
-                              "--eviction POLICY or --group NAME=LABEL|LABEL");
+                              "--eviction POLICY, --max-value SIZE or --group NAME=LABEL|LABEL");
     if (layout != KV_LAYOUT_UNSET && (is_job || args_get(a, "feed") != NULL)) /* one could fail after the other */
         return kvctl_usage(k, "--layout takes no other change beside it; run two commands");
     int code = kvctl_open(k);

@@ -4,6 +4,7 @@
 
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/budget.h"
+#include "tools/kvctl/keyspace/value_limit.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
@@ -18,7 +19,8 @@ static bool database_parse(struct kvctl *k, const char *word, uint32_t *number)
 bool settings_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted)
 {
     wanted->is_protected = args_get(a, "protect") != NULL;
-    return database_parse(k, args_get(a, "database"), &wanted->database) && budget_parse(k, a, wanted);
+    return database_parse(k, args_get(a, "database"), &wanted->database) && budget_parse(k, a, wanted) &&
+           value_limit_parse(k, args_get(a, "max-value"), &wanted->value_bytes_max);
 }
 
 /* Waits until the number that the keyspace has given up, if any, is free. */
@@ -55,7 +57,7 @@ int settings_set(struct kvctl *k, struct kv_slice name, const char *setting, con
 
 static int given_count(const struct args *a)
 {
-    static const char *const options[] = {"database", "protect", "unprotect", "flushall"};
+    static const char *const options[] = {"database", "protect", "unprotect", "flushall", "max-value"};
     int count = budget_is_given(a);
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) count += args_get(a, options[i]) != NULL;
     return count;
@@ -77,6 +79,7 @@ void settings_json(struct kv_json *json, const struct kv_keyspace *s, uint32_t d
     database_json(json, database);
     kv_json_bool(json, "protected", s->is_protected);
     budget_json(json, s);
+    if (s->value_bytes_max != 0) kv_json_u64(json, "max_value_bytes", s->value_bytes_max);
     if (s->id == KV_KEYSPACE_DEFAULT) kv_json_str(json, "flushall", s->allows_flushall ? "allow" : "refuse");
 }
 
@@ -87,6 +90,7 @@ int settings_alter(struct kvctl *k, const struct args *a, const char *name)
     uint32_t database = 0;
     if (given_count(a) > 1) return kvctl_usage(k, SETTINGS_ALONE_TEXT); /* one could fail after the other */
     if (budget_is_given(a)) return budget_alter(k, a, name);
+    if (args_get(a, "max-value") != NULL) return value_limit_raise(k, name, args_get(a, "max-value"));
     if (!database_parse(k, number, &database)) return EXIT_USAGE;
     if (flushall != NULL && !is_on && strcmp(flushall, "refuse") != 0)
         return kvctl_usage(k, "--flushall %s: not allow or refuse", flushall);

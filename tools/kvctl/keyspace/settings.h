@@ -6,7 +6,8 @@
 
 /* --database, --protect, --unprotect and --flushall. What returns an int returns an exit code, and has explained it. */
 #define SETTINGS_ALONE_TEXT                                                                                            \
-    "--database, --protect, --unprotect, --flushall and a budget take no other change beside them; run two commands"
+    "--database, --protect, --unprotect, --flushall, --max-value and a budget take no other change beside them; "      \
+    "run two commands"
 
 bool settings_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted);
 

@@ -2,6 +2,7 @@
  * (1) A step begins only when the one before it has been answered, so the commands keep their order.
  * (2) A step is divided or sent again only if it changed nothing, or if it merges AP rows, which may be repeated. */
 #include "tools/kvctl/load/request.h"
+#include "storage/format/value.h"
 
 #include <inttypes.h>
 
@@ -102,6 +103,7 @@ static int failure_explain(const struct load_request *r)
 static bool has_oversized_value(const struct load_request *r)
 {
     uint32_t limit = r->load->value_bytes_max;
+    if (limit > VALUE_WHOLE_BYTES_MAX) limit = VALUE_WHOLE_BYTES_MAX;
     for (const struct kv_txn_command *c = r->commands + r->at; limit != 0 && c < r->commands + r->at + r->count; c++)
         for (uint32_t i = 0; i < c->arg_count; i++)
             if (c->args[i].size > limit && !kv_slice_eq(c->args[i], r->key)) return true;

@@ -163,8 +163,10 @@ struct steps {
 /* steps.c: applies the commands of one write, or those that an earlier run has left. With --skip-unsupported it
  * leaves out only the steps that kvd refuses. */
 int steps_apply(struct steps *s, const struct write *w, struct transaction *translated);
-/* value.c: both replace a key in pieces, and may be repeated. MIGRATION_REFUSED: kvd cannot hold all of it. */
+/* value.c: these write a key in pieces, and may be repeated. MIGRATION_REFUSED: kvd cannot hold all of it. */
 int value_copy(struct steps *s, struct kv_slice key, struct destination *from, struct kv_slice from_key);
+/* Applies a SET, an MSET of one key or a SETRANGE whose value no request holds. */
+int value_write(struct steps *s, const struct kv_txn_command *c);
 int value_restore(struct steps *s, const struct kv_txn_command *restore);
 
 /* functions.c. MIGRATION_REFUSED: kvd does not take the command. */

@@ -12,6 +12,7 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/kv_client.h"
+#include "storage/format/value.h"
 #include "tools/kvctl/migrate/migration.h"
 
 enum { PART_STEPS_MAX = 4096 };
@@ -168,12 +169,22 @@ static int alone_apply(struct steps *s, const struct kv_txn_command *c, uint64_t
     return code;
 }
 
+static bool sets_long_value(const struct kv_txn_command *c)
+{
+    uint32_t at = c->op == KV_OP_SETRANGE ? 2 : 1;
+    return (c->op == KV_OP_SET || c->op == KV_OP_MSET || c->op == KV_OP_SETRANGE) && at < c->arg_count &&
+           c->args[at].size > VALUE_WHOLE_BYTES_MAX;
+}
+
 static int step_apply(struct steps *s, const struct kv_txn_command *c, uint32_t step, uint64_t done)
 {
     if (c->op == KV_OP_RESTORE) return value_restore(s, c);
     struct transaction part = {0};
     (void)part_append(&part, c, step, 1);
-    int code = part.failed ? migration_out_of_memory(s->m) : alone_apply(s, transaction_body(&part).commands, done);
+    const struct kv_txn_command *one = part.failed ? NULL : transaction_body(&part).commands;
+    int code = one == NULL            ? migration_out_of_memory(s->m)
+               : sets_long_value(one) ? value_write(s, one)
+                                      : alone_apply(s, one, done);
     transaction_free(&part);
     return code;
 }

@@ -1,5 +1,6 @@
 /* Stores one value in pieces, each a transaction with the checkpoint. The first piece deletes the key, so a run that
  * resumes begins again. */
+#include "storage/format/value.h"
 #include "client/base/text.h"
 #include "server/commands/rdb/reader.h"
 #include "tools/kvctl/migrate/migration.h"
@@ -91,7 +92,9 @@ int value_copy(struct steps *s, struct kv_slice key, struct destination *from, s
     struct kv_slice name = reply_take(&reply).text;
     (void)snprintf(type, sizeof type, "%.*s", (int)name.size, (const char *)name.data);
     transaction_command(&s->d->txn, KV_OP_UNLINK, &key, 1);
-    if (err == KV_OK && strcmp(type, "string") == 0) {
+    bool is_string = err == KV_OK && strcmp(type, "string") == 0;
+    if (is_string) err = copier_call(&c.exporter, KV_OP_STRLEN, &from_key, 1, &reply);
+    if (is_string && err == KV_OK && reply_take(&reply).number <= VALUE_WHOLE_BYTES_MAX) {
         err = copier_call(&c.exporter, KV_OP_GET, &from_key, 1, &reply);
         transaction_command(&s->d->txn, KV_OP_SET, (struct kv_slice[]){key, reply_take(&reply).text}, 2);
     } else if (err == KV_OK && strcmp(type, "none") != 0) { /* it is missing if the write that made it was skipped */
@@ -103,6 +106,32 @@ int value_copy(struct steps *s, struct kv_slice key, struct destination *from, s
     if (err != KV_OK) return migration_out_of_memory(s->m);
     deadline_append(s, key, deadline_ms);
     return piece_commit(s);
+}
+
+/* ---- from a long argument ---- */
+
+int value_write(struct steps *s, const struct kv_txn_command *c)
+{
+    enum { PART_BYTES = 1 << 20 };
+    struct transaction *txn = &s->d->txn;
+    struct kv_slice key = c->args[0], value = c->args[c->op == KV_OP_SETRANGE ? 2 : 1];
+    uint64_t start = 0;
+    if (c->op == KV_OP_SETRANGE) {
+        (void)kv_parse_u64(c->args[1], &start);
+    } else {
+        transaction_command(txn, KV_OP_SET, (struct kv_slice[]){key, kv_str("")}, 2);
+        for (uint32_t i = 2; i < c->arg_count; i++) transaction_put(txn, c->args[i]);
+    }
+    int code = EXIT_OK;
+    /* The end comes first, so that a string over the keyspace's limit is refused before the key changes. */
+    for (size_t end = value.size, size; end > 0 && code == EXIT_OK; end -= size) {
+        size = end < PART_BYTES ? end : PART_BYTES;
+        transaction_command(txn, KV_OP_SETRANGE, &key, 1);
+        transaction_put_number(txn, start + end - size);
+        transaction_put(txn, kv_slice(value.data + end - size, size));
+        code = piece_commit(s);
+    }
+    return code;
 }
 
 /* ---- from the payload of a RESTORE ---- */
@@ -136,11 +165,9 @@ static enum kv_err restorer_item(void *context, const struct rdb_item *item)
         piece_begin(&r->piece, r->key, RDB_OTHER);
     } else if (item->kind == RDB_KEY_END) {
         piece_move(r);
-    } else if (r->piece.type == RDB_STRING) {
-        piece_move(r);
-        transaction_command(&r->steps->d->txn, KV_OP_SET, (struct kv_slice[]){r->key, item->name}, 2);
     } else {
-        if (!piece_has_room(&r->piece, item)) {
+        bool begins_string = r->piece.type == RDB_STRING && item->part_offset == 0;
+        if (!begins_string && !piece_has_room(&r->piece, item)) {
             piece_move(r);
             r->code = piece_commit(r->steps);
         }
@@ -152,8 +179,12 @@ static enum kv_err restorer_item(void *context, const struct rdb_item *item)
 int value_restore(struct steps *s, const struct kv_txn_command *restore)
 {
     struct restorer r = {.steps = s, .key = restore->args[0]};
-    struct rdb_reader reader = {
-        .item = restorer_item, .context = &r, .bytes_max = 256 << 20, .input = restore->args[2], .repairs = true};
+    struct rdb_reader reader = {.item = restorer_item,
+                                .context = &r,
+                                .bytes_max = 256 << 20,
+                                .whole_bytes_max = VALUE_WHOLE_BYTES_MAX,
+                                .input = restore->args[2],
+                                .repairs = true};
     int64_t deadline_ms = 0;
     (void)kv_parse_i64(restore->args[1], &deadline_ms);
     enum kv_err err = rdb_read_payload(&reader);

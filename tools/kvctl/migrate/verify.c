@@ -261,6 +261,20 @@ static uint64_t stream_hash(const struct view *view)
     return hash;
 }
 
+static uint64_t parts_hash(const struct view *view)
+{
+    enum { PART_BYTES = 1 << 20 };
+    uint64_t hash = 0;
+    for (int64_t offset = 0;; offset += PART_BYTES) {
+        char first[21], last[21];
+        struct kv_slice args[] = {view->key, kv_slice(first, kv_format_i64(offset, first)),
+                                  kv_slice(last, kv_format_i64(offset + PART_BYTES - 1, last))};
+        struct kv_slice reply = ask(view, KV_OP_GETRANGE, args, 3), part = reply_take(&reply).text;
+        hash = offset == 0 ? string_hash(part) : kv_hash64(part, hash);
+        if (part.size < PART_BYTES) return hash;
+    }
+}
+
 static struct fingerprint fingerprint_of(const struct view *view)
 {
     struct verifier *v = view->v;
@@ -271,10 +285,7 @@ static struct fingerprint fingerprint_of(const struct view *view)
     (void)snprintf(f.type, sizeof f.type, "%.*s", (int)type.size, (const char *)type.data);
     reply = ask(view, v->is_redis_7 ? KV_OP_PEXPIRETIME : KV_OP_PTTL, &view->key, 1);
     f.deadline_ms = deadline_take(view, &reply);
-    if (strcmp(f.type, "string") == 0) {
-        reply = ask(view, KV_OP_GET, &view->key, 1);
-        f.value = string_hash(reply_take(&reply).text);
-    }
+    if (strcmp(f.type, "string") == 0) f.value = parts_hash(view);
     if (strcmp(f.type, "list") == 0) f.value = list_hash(view);
     if (strcmp(f.type, "set") == 0) f.value = members_hash(view, KV_OP_SSCAN, NULL);
     if (strcmp(f.type, "hash") == 0) f.value = members_hash(view, KV_OP_HSCAN, &f.deadline_ms);

@@ -221,9 +221,16 @@ static void key_begin(struct run *run, const struct rdb_item *key)
     else if (key->type != RDB_STRING) piece_begin(&run->piece, key->name, key->type);
 }
 
+static bool is_part_of_string(const struct run *run, const struct rdb_item *item)
+{
+    return run->key.type == RDB_STRING && item->string_bytes != 0;
+}
+
 static bool item_fits(const struct run *run, const struct rdb_item *item)
 {
     size_t limit = run->limits.value_bytes_max;
+    if (is_part_of_string(run, item)) return item->string_bytes <= limit;
+    if (limit > VALUE_WHOLE_BYTES_MAX) limit = VALUE_WHOLE_BYTES_MAX;
     size_t rows = run->key.type == RDB_ZSET ? 2 : run->key.type == RDB_HASH && item->time_ms != 0 ? 3 : 1;
     size_t total = rows * (ROW_KEY_BYTES + item->name.size) + item->value.size;
     for (size_t i = 0; item->kind == RDB_ENTRY && i < item->word_count; i++) {
@@ -257,12 +264,14 @@ static void value_add(struct run *run, const struct rdb_item *given)
     struct rdb_item copy = *given, *item = &copy;
     if (item->kind == RDB_ELEMENT && item->time_ms != 0 && !field_deadline_take(run, item)) return;
     if (!item_fits(run, item)) key_drop(run, OBSTACLE_oversized, kv_str(""));
+    else if (is_part_of_string(run, item) && run->limits.evicts) key_refuse_eviction(run);
     if (run->is_dropped || run->l->mode == LOADER_CHECK) return;
     run->has_work_since_fill = true;
-    if (run->key.type == RDB_STRING) {
+    if (run->key.type == RDB_STRING && !is_part_of_string(run, item)) {
         string_send(run, item->name);
         return;
     }
+    if (run->key.type == RDB_STRING && item->part_offset == 0) piece_begin(&run->piece, run->key.name, RDB_STRING);
     if (run->has_items && !piece_has_room(&run->piece, item)) early_piece_send(run);
     piece_add(&run->piece, item);
     run->has_items = true;
@@ -397,8 +406,12 @@ int loader_run(struct loader *l)
                              .replied = replied,
                              .context = &run};
     l->keys_done = l->keys_before;
-    l->reader = (struct rdb_reader){
-        .fill = bytes_fill, .item = item_take, .context = &run, .bytes_max = READER_BYTES_MAX, .repairs = true};
+    l->reader = (struct rdb_reader){.fill = bytes_fill,
+                                    .item = item_take,
+                                    .context = &run,
+                                    .bytes_max = READER_BYTES_MAX,
+                                    .whole_bytes_max = VALUE_WHOLE_BYTES_MAX,
+                                    .repairs = true};
     enum kv_err err = rdb_read_file(&l->reader);
     load_drain(&run.load);
     results_update(&run);

@@ -6,6 +6,7 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "storage/format/string_form.h"
 
 enum { PIECE_BYTES = 256 << 10, PIECE_ARGS = 4096, PIECE_COMMANDS = 256 };
 
@@ -121,10 +122,19 @@ static void add_pending(struct piece *p, const struct rdb_item *pending)
     put_word(p, "JUSTID");
 }
 
+static void add_string(struct piece *p, const struct rdb_item *part)
+{
+    bool is_last = part->part_offset + part->name.size >= part->string_bytes;
+    if (part->part_offset > 0 && !is_last && piece_trimmed(part->name).size == 0) return; /* a gap is zeros anyway */
+    command(p, part->string_bytes == 0 ? KV_OP_SET : KV_OP_SETRANGE, NULL);
+    if (part->string_bytes != 0) put_number(p, (int64_t)part->part_offset);
+    put(p, part->name);
+}
+
 void piece_add(struct piece *p, const struct rdb_item *item)
 {
     switch (item->kind) {
-    case RDB_ELEMENT: add_element(p, item); break;
+    case RDB_ELEMENT: (p->type == RDB_STRING ? add_string : add_element)(p, item); break;
     case RDB_ENTRY:
         command(p, KV_OP_XADD, NULL);
         put_id(p, item->id);
@@ -156,6 +166,7 @@ bool piece_has_room(const struct piece *p, const struct rdb_item *item)
 {
     const struct transaction *t = &p->commands;
     size_t args = t->args.size / sizeof(struct kv_slice);
+    if (transaction_count(t) == 0) return true;
     /* Every row that is written repeats the start of the key. */
     size_t key_bytes = p->key.size < KV_SHORT_KEY_BYTES_MAX ? p->key.size : KV_SHORT_KEY_BYTES_MAX;
     return t->bytes + args * key_bytes + item->name.size + item->value.size < PIECE_BYTES && args < PIECE_ARGS &&

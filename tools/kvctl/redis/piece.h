@@ -3,7 +3,7 @@
 #include "server/commands/rdb/rdb.h"
 #include "tools/kvctl/load/transaction.h"
 
-/* Turns the items of a collection into commands, and a bounded number of those into one transaction. */
+/* Turns the items of a value into commands, and a bounded number of those into one transaction. */
 struct piece {
     struct kv_slice key; /* borrowed */
     enum rdb_type type;

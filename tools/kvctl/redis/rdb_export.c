@@ -181,6 +181,10 @@ static struct rdb_item take_item(struct run *run, enum rdb_item_kind kind, struc
     struct rdb_item item = {.kind = kind};
     if (kind == RDB_CONSUMER || kind == RDB_PENDING) (void)take(items); /* the group */
     if (kind == RDB_ELEMENT && run->writer.type == RDB_ZSET) item.score = take_score(items);
+    if (run->writer.type == RDB_STRING) {
+        item.part_offset = (uint64_t)take_number(items);
+        item.string_bytes = run->exporter.string_bytes;
+    }
     if (kind != RDB_ENTRY && kind != RDB_STATE) item.name = take(items);
     if (kind == RDB_ELEMENT && run->writer.type == RDB_HASH) item.value = take(items);
     if (kind == RDB_ENTRY) take_entry(run, items, &item);
@@ -237,7 +241,7 @@ static enum kv_err key_write(struct run *run, struct rdb_item key, const struct 
     key.has_field_deadlines = run->has_field_deadlines = has_field_deadlines;
     run->must_repeat_key = false;
     rdb_write(&run->writer, &key);
-    if (key.type == RDB_STRING) rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_ELEMENT, .name = row->value});
+    if (row->type.size == 0) rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_ELEMENT, .name = row->value});
     else err = collection_export(&run->exporter, row->key, row->type);
     rdb_write(&run->writer, &(struct rdb_item){.kind = RDB_KEY_END});
     return err;
@@ -275,10 +279,10 @@ static void disputed_check(struct run *run, struct kv_slice key)
 
 static void key_export(struct run *run, const struct kv_row *row)
 {
-    static const char *const types[] = {[RDB_STRING] = "",   [RDB_LIST] = "list", [RDB_SET] = "set",
-                                        [RDB_ZSET] = "zset", [RDB_HASH] = "hash", [RDB_STREAM] = "stream"};
+    static const char *const types[] = {[RDB_STRING] = "string", [RDB_LIST] = "list", [RDB_SET] = "set",
+                                        [RDB_ZSET] = "zset",     [RDB_HASH] = "hash", [RDB_STREAM] = "stream"};
     struct rdb_item key = {.kind = RDB_KEY, .name = row->key, .time_ms = row->expire_ms, .type = RDB_STRING};
-    while (key.type < RDB_OTHER && !kv_slice_eq(row->type, kv_str(types[key.type]))) key.type++;
+    while (row->type.size > 0 && key.type < RDB_OTHER && !kv_slice_eq(row->type, kv_str(types[key.type]))) key.type++;
     if (key.type == RDB_OTHER) {
         failed(run, "a key", "its type is unknown to this kvctl");
         return;

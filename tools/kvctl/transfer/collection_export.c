@@ -4,6 +4,7 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "storage/format/string_form.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/transfer/collection_rows.h"
@@ -214,6 +215,27 @@ static void export_list(struct walk *w)
     }
 }
 
+/* All parts must be of one version of the key. Zeros are left out of a text file, except those that give the size. */
+static void export_string(struct walk *w)
+{
+    enum { PART_BYTES = 256 << 10 };
+    uint64_t size = w->e->string_bytes = call(w, KV_OP_STRLEN, &w->key, 1) ? (uint64_t)take(w).number : 0;
+    struct kv_version version = w->e->version;
+    w->page = PART_BYTES;
+    for (uint64_t offset = 0; offset < size && w->err == KV_OK; offset += (uint64_t)w->page) {
+        char text[21];
+        struct kv_slice args[] = {w->key, kv_slice(text, kv_format_i64((int64_t)offset, text)), {0}};
+        bool has_reply = call_page(w, KV_OP_GETRANGE, args, 3, (int64_t)offset - 1);
+        if (w->err == KV_OK && (!has_reply || kv_version_cmp(version, w->e->version) != 0)) w->err = KV_CONFLICT;
+        struct kv_slice bytes = take(w).text;
+        if (!w->e->is_for_rdb && offset + bytes.size < size) bytes = piece_trimmed(bytes);
+        if (bytes.size == 0) continue;
+        record_begin(w, "string");
+        put_number(w, (int64_t)offset);
+        put(w, bytes);
+    }
+}
+
 /* Takes an id, and makes `start` the start of the interval behind it. */
 static struct kv_slice take_id(struct walk *w, char start[ID_BYTES])
 {
@@ -340,6 +362,8 @@ enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key
         export_members(&w, KV_OP_ZSCAN, "zset");
     } else if (kv_slice_eq(type, kv_str("list"))) {
         export_list(&w);
+    } else if (kv_slice_eq(type, kv_str("string"))) {
+        export_string(&w);
     } else if (kv_slice_eq(type, kv_str("stream"))) {
         export_entries(&w);
         export_state(&w);
@@ -357,7 +381,7 @@ int collection_export_conflict(const struct kvctl *k, struct kv_slice key)
     struct kv_buf name = {0};
     kvctl_quote(&name, key);
     struct kv_slice text = kv_buf_slice(&name);
-    kvctl_say(k, "the list %.*s is too large for one read and changed meanwhile; next: stop its writers, or use backup",
+    kvctl_say(k, "the key %.*s is too large for one read and changed meanwhile; next: stop its writers, or use backup",
               (int)(text.size < NAME_BYTES_SHOWN ? text.size : NAME_BYTES_SHOWN),
               text.size == 0 ? "" : (const char *)text.data);
     kv_buf_free(&name);

@@ -6,7 +6,7 @@
 /* A row's items are records of one shape, and become the commands of one transaction. */
 enum { COMMAND_ITEMS_MAX = 4096, COMMAND_BYTES_MAX = 256 << 10 };
 
-enum shape { ALL_IN_ONE, EXPIRING, ENTRIES, STATE, GROUPS, CONSUMERS, PENDING };
+enum shape { ALL_IN_ONE, EXPIRING, ENTRIES, STATE, GROUPS, CONSUMERS, PENDING, PARTS };
 
 static const struct kind {
     const char *type;
@@ -19,6 +19,7 @@ static const struct kind {
     {"stream", ENTRIES, 2, KV_OP_XADD},           {"stream-state", STATE, 3, KV_OP_XSETID},
     {"stream-groups", GROUPS, 3, KV_OP_XGROUP},   {"stream-consumers", CONSUMERS, 2, KV_OP_XGROUP},
     {"stream-pending", PENDING, 5, KV_OP_XCLAIM}, {COLLECTION_EXPIRING, EXPIRING, 3, KV_OP_HSETEX},
+    {"string", PARTS, 2, KV_OP_SETRANGE},
 };
 
 struct builder {
@@ -84,7 +85,7 @@ static bool times_are_valid(struct kv_slice items)
 const char *collection_row_check(const struct collection_row *row)
 {
     const struct kind *kind = kind_of(row);
-    if (kind == NULL) return "the type is not list, set, hash, zset or stream";
+    if (kind == NULL) return "the type is not string, list, set, hash, zset or stream";
     if (row->items.size == 0) return "a collection needs at least one item";
     for (struct kv_slice rest = row->items; rest.size > 0;)
         if (record_skip(kind, &rest) == 0) return "the items end inside a pair or a record";
@@ -141,6 +142,7 @@ static void add_record(struct builder *b, const struct kind *kind, struct kv_sli
         command_from(b, kind->op, "@ $0 MAXDELETEDID $1 ENTRIESADDED $2", record);
         break;
     case GROUPS: command_from(b, kind->op, "CREATE @ $0 $1 MKSTREAM ENTRIESREAD $2", record); break;
+    case PARTS: command_from(b, kind->op, "@ $0 $1", record); break;
     case CONSUMERS: command_from(b, kind->op, "CREATECONSUMER @ $0 $1", record); break;
     case PENDING: command_from(b, kind->op, "@ $0 $1 0 $2 IDLE $3 RETRYCOUNT $4 FORCE JUSTID", record); break;
     }

@@ -8,7 +8,7 @@
 
 /* Collections in export files (docs/guide/import-export.md). A collection is a series of rows of bounded size, each
  * with a type and a flat array of items. The first row replaces the key; the types of the others end in "+" and add to
- * it. */
+ * it. A string that is too long for a scan has such rows too, whose items are an offset and the bytes there. */
 #define COLLECTION_EXPIRING "hash-expiring" /* field, value, and its lifetime in ms or "@" and its deadline */
 
 struct collection_exporter {
@@ -21,9 +21,10 @@ struct collection_exporter {
     bool is_for_rdb;
     uint64_t lifetimes_from_ms; /* not 0: a field has the time that it has left from then on, not its deadline */
     struct kv_version version; /* of the key that `call` read last, which sets it */
+    uint64_t string_bytes;     /* out: the size of the string whose rows it gives */
 };
 /* `type` as a scan reports it. Like a scan, this is no snapshot, and a key that vanishes meanwhile is no error.
- * KV_CONFLICT: a list that takes several reads changed between them. */
+ * KV_CONFLICT: a list or string that takes several reads changed between them. */
 enum kv_err collection_export(struct collection_exporter *e, struct kv_slice key, struct kv_slice type);
 struct kvctl;
 struct kv_result;

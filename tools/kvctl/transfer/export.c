@@ -75,8 +75,9 @@ static bool collection_row(struct collection_exporter *exporter, const char *typ
 static int export_collection(struct export *e, const struct kv_row *row, uint64_t wall_ms, struct kv_buf *out)
 {
     if (!export_format_holds_collections(&e->format))
-        return kvctl_usage(e->k, "the keyspace holds a %.*s; next: --columns key,value,expires_at_ms,type",
-                           (int)row->type.size, (const char *)row->type.data);
+        return kvctl_usage(e->k, "the keyspace holds a %s%.*s; next: --columns key,value,expires_at_ms,type",
+                           kv_slice_eq(row->type, kv_str("string")) ? "long " : "", (int)row->type.size,
+                           (const char *)row->type.data);
     struct collection_job job = {.exporter = {.call = collection_call, .row = collection_row},
                                  .export = e,
                                  .out = out,
