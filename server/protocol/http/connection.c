@@ -386,7 +386,8 @@ static llhttp_errno_t parser_run(struct connection *c, struct kv_slice *in)
     c->unchecked = start;
     llhttp_errno_t err = llhttp_execute(&c->parser, start, in->size);
     if (err == HPE_PAUSED) in->size = (size_t)(llhttp_get_error_pos(&c->parser) - start);
-    if ((err == HPE_OK || err == HPE_PAUSED) && !lines_check(c, start + in->size)) return HPE_USER;
+    if ((err == HPE_OK || err == HPE_PAUSED) && !lines_check(c, start + in->size)) err = HPE_USER;
+    c->unchecked = nullptr;
     return err;
 }
 
