@@ -2,14 +2,7 @@
 
 #include <assert.h>
 
-#include "client/base/mutant.h"
 #include "server/control/regrow.h"
-
-enum restore_step restore_step_for(const struct kv_keyspace *present)
-{
-    if (present == NULL) return RESTORE_CREATE;
-    return present->mode == KV_MODE_AP && !MUTANT(restore_over_tombstones) ? RESTORE_RECREATE : RESTORE_KEEP;
-}
 
 /* Two majorities of unknown origin are taken for the default, as an alteration does. */
 static struct kv_replication replication_of(const struct kv_keyspace *k)

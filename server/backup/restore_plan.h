@@ -4,14 +4,6 @@
 
 /* The decisions of a backup and a restore, as pure functions. kvctl and the simulator carry them out. */
 
-/* How a keyspace is made ready for the records of a backup. */
-enum restore_step {
-    RESTORE_CREATE,
-    RESTORE_KEEP,    /* a CP keyspace is then flushed, even if it is empty: elements may be left without a key */
-    RESTORE_RECREATE /* an AP keyspace without keys may hold tombstones, which would win over the older rows */
-};
-enum restore_step restore_step_for(const struct kv_keyspace *present); /* NULL: there is none of that name */
-
 /* The request that creates a keyspace like `saved` on so many storage nodes, with what it lacks as its target. Its
  * feed is off, to begin after the load. The result borrows from `saved`. */
 struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t nodes);

@@ -7,6 +7,7 @@
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/commands/catalog/exec_owners.h"
 #include "server/commands/catalog/exec_scripts.h"
+#include "server/commands/catalog/restore_record.h"
 
 enum state_saving state_of_class(enum store_class class)
 {
@@ -31,6 +32,8 @@ static const struct catalog_class {
     {EXEC_ROW_KEYSPACE, STATE_LEFT_OUT},
     {EXEC_ROW_PARTITION, STATE_LEFT_OUT},
     {EXEC_ROW_NAMES, STATE_LEFT_OUT},
+    {EXEC_ROW_HIDDEN, STATE_LEFT_OUT},
+    {EXEC_ROW_RESTORES, STATE_LEFT_OUT},
     {EXEC_ROW_NODES, STATE_LEFT_OUT},
     {"n/", STATE_LEFT_OUT},
     {"t/", STATE_LEFT_OUT},

@@ -7,6 +7,7 @@
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/entry_rules.h"
 #include "server/core/feature.h"
 
@@ -70,19 +71,27 @@ static void infer_first_replicas(const struct worker *w, struct kv_keyspace *k, 
     else if (known != NULL) k->first_replicas = known->first_replicas;
 }
 
+static int id_order(const void *a, const void *b)
+{
+    uint32_t x = ((const struct kv_keyspace *)a)->id, y = ((const struct kv_keyspace *)b)->id;
+    return (x > y) - (x < y);
+}
+
 static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
 {
-    struct value names = {0}, v;
+    struct value names = {0}, hidden = {0}, v;
     uint64_t next = EXEC_KEYSPACE_FIRST;
     uint32_t count = 1;
     enum kv_err err = row_read(w, kv_str(EXEC_ROW_NAMES), &into->memory, &names);
+    if (err != KV_OK && err != KV_NOT_FOUND) return err;
+    err = row_read(w, kv_str(EXEC_ROW_HIDDEN), &into->memory, &hidden);
     if (err != KV_OK && err != KV_NOT_FOUND) return err;
     err = row_read(w, kv_str(EXEC_ROW_KEYSPACE), &into->memory, &v);
     if (err != KV_OK && err != KV_NOT_FOUND) return err;
     if (err == KV_OK && !kv_parse_u64(v.payload, &next)) return KV_CORRUPT;
     uint64_t created_index = err == KV_OK ? v.version_index : 0; /* of the entry that created the last keyspace */
-    struct kv_slice rest = names.payload, name = {0};
-    while (exec_names_next(&rest, &name)) count++;
+    struct kv_slice rest = names.payload, more = hidden.payload, name = {0};
+    while (exec_names_next(&rest, &name) || exec_names_next(&more, &name)) count++;
     into->list = kv_arena_alloc(&into->memory, count * sizeof *into->list);
     if (into->list == NULL) return KV_NO_SPACE;
     into->list[into->count++] = exec_keyspace_default;
@@ -90,7 +99,7 @@ static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
     err = row_read(w, exec_keyspace_row(exec_keyspace_default.name, own), &into->memory, &v);
     if (err == KV_OK) err = kv_keyspace_decode(v.payload, &into->memory, &into->list[0]);
     if (err != KV_OK && err != KV_NOT_FOUND) return err;
-    for (rest = names.payload; exec_names_next(&rest, &name);) {
+    for (rest = names.payload, more = hidden.payload; exec_names_next(&rest, &name) || exec_names_next(&more, &name);) {
         uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
         err = row_read(w, exec_keyspace_row(name, row), &into->memory, &v);
         struct kv_keyspace *k = &into->list[into->count];
@@ -99,6 +108,7 @@ static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
         infer_first_replicas(w, k, k->id + 1 == next && v.version_index == created_index);
         into->count++;
     }
+    qsort(into->list, into->count, sizeof *into->list, id_order);
     into->next_id = (uint32_t)next;
     into->directory = names.version_index;
     return KV_OK;
@@ -250,6 +260,11 @@ bool keyspaces_is_ap(const struct worker *w, uint32_t id)
 {
     const struct kv_keyspace *k = keyspaces_find(w, id);
     return k != NULL && k->mode == KV_MODE_AP;
+}
+
+bool keyspaces_is_hidden(const struct worker *w, uint32_t id)
+{
+    return id != KV_KEYSPACE_DEFAULT && keyspace_is_hidden(keyspaces_find(w, id));
 }
 
 bool keyspaces_is_adaptive(const struct worker *w, uint32_t id)

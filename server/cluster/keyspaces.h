@@ -28,6 +28,7 @@ const struct kv_keyspace *keyspaces_find(const struct worker *w, uint32_t id);
 const struct kv_keyspace *keyspaces_named(const struct worker *w, struct kv_slice name);
 bool keyspaces_is_ap(const struct worker *w, uint32_t id);   /* false also if it is not known */
 bool keyspaces_is_adaptive(const struct worker *w, uint32_t id); /* likewise */
+bool keyspaces_is_hidden(const struct worker *w, uint32_t id);   /* likewise: it is a restore's */
 bool keyspaces_is_gone(const struct worker *w, uint32_t id); /* it was there, and was dropped */
 /* The numbers of SELECT (client/wire/database.h). */
 uint32_t keyspaces_database(const struct worker *w, uint32_t id); /* KV_DATABASE_NONE also if it is not known */

@@ -458,6 +458,10 @@ void merge_start(struct request *r)
         request_fail(r, KV_CONDITION, "the replicas of both are not on the same nodes; move them there first");
         return;
     }
+    if ((map_obstacle(p) == OBSTACLE_RESTORING) != (map_obstacle(q) == OBSTACLE_RESTORING)) {
+        request_fail(r, KV_CONDITION, "one of them waits for a restore");
+        return;
+    }
     if (right->frozen_merge != 0) {
         request_fail(r, KV_CONDITION, "another merge of the partition behind it is under way");
         return;

@@ -179,7 +179,7 @@ bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out)
 
 /* ---- beginning ---- */
 
-static void tell(struct worker *w, const struct descriptor *d)
+void place_offer(struct worker *w, const struct descriptor *d)
 {
     struct kv_buf bytes = {0};
     descriptor_encode(d, &bytes);
@@ -235,7 +235,7 @@ static uint32_t begin(struct worker *w, const struct kv_keyspace *k, uint32_t ro
         missing++;
         if (may_offer(w, k, now_ns) && exec_partition_list(k, i, &list)) {
             d.list = kv_buf_slice(&list);
-            tell(w, &d);
+            place_offer(w, &d);
         }
         kv_buf_free(&list);
     }

@@ -24,6 +24,8 @@ struct control {
     /* [n]: when more than n nodes were last out of reach in that term, or it began */
     uint64_t unlinked_ns[(KV_REPLICAS_MAX + 1) / 2];
 
+    uint64_t give_up_ns; /* no successor is offered before this (give_up.c) */
+
     struct registry registry;
 
     struct load_split load_splits[LOAD_SPLITS_MAX]; /* the latest ones (shape.c) */

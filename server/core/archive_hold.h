@@ -9,17 +9,24 @@ enum hold_state {
     HOLD_RELEASED,
     HOLD_READABLE, /* each key is whole */
     HOLD_LOADING,  /* a key may lack its elements, which a command would take for damage */
-    HOLD_FILLING,  /* a plain restore has not ended. It loads by commands, so none is refused */
+    HOLD_FILLING,  /* a load in place has not ended. It loads by commands, so none is refused */
     HOLD_CLOSED,   /* no replay's. Except on a standby, it lapses at the second since 1970 that its round names */
 };
 enum { HOLD_STATES = HOLD_CLOSED + 1, HOLD_ROUND_BITS = 36, HOLD_CLOSED_SECONDS = 4 };
+enum { HOLD_OF_SUCCESSOR = HOLD_LOADING }; /* with no token: the partition replaces a lost one (control/give_up.h) */
 #define HOLD_ROUND_MASK    ((UINT64_C(1) << HOLD_ROUND_BITS) - 1)
+#define HOLD_ROUND_OF_SWAP (UINT64_C(1) << (HOLD_ROUND_BITS - 1)) /* A swap counts its rounds from here. */
 #define HOLD_LOADING_WHY "the keyspace is being restored"
 #define HOLD_READ_ONLY_WHY "this is a standby, or the keyspace is being restored or dropped; next: kvctl doctor"
 
 static inline bool hold_is_of_replay(uint64_t hold)
 {
     return hold % HOLD_STATES == HOLD_READABLE || hold % HOLD_STATES == HOLD_LOADING;
+}
+
+static inline bool hold_is_of_swap(uint64_t hold)
+{
+    return hold_is_of_replay(hold) && (hold / HOLD_STATES & HOLD_ROUND_OF_SWAP) != 0;
 }
 
 static inline bool hold_is_on(uint64_t hold)

@@ -8,6 +8,7 @@
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/databases.h"
+#include "server/control/give_up.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/numbers.h"
@@ -65,6 +66,11 @@ static bool before_drop(struct group *g, struct request *r, struct kv_buf *argum
 static bool before_set(struct group *g, struct request *r, struct kv_buf *argument)
 {
     return archive_before_setting(g, r, argument) && numbers_before_set(g, r, argument);
+}
+
+static bool before_restore(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    return !kv_slice_eq(r->body.args[0], kv_str("COMMIT")) || archive_before_catalog_write(g, r, argument);
 }
 
 static void relay_start(struct request *r)
@@ -134,6 +140,8 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_SCRIPTRELAY] = {.start = txn_script_start},
     [KV_OP_KSNODE] = {.refuse = removal_refuse, .before_propose = removal_before_propose},
     [KV_OP_KSGIVEUP] = {.before_propose = quorum_before_give_up},
+    [KV_OP_KSSUCCEED] = {.before_propose = give_up_before_propose},
+    [KV_OP_KSRESTORE] = {.before_propose = before_restore},
     [KV_OP_OWNERSET] = {.before_propose = registry_before_propose},
     [KV_OP_KSREPLACE] = {.refuse = removal_refuse_replace},
     [KV_OP_KSJOIN] = {.refuse = removal_refuse_join},

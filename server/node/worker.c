@@ -9,6 +9,7 @@
 #include "server/ap/quorum.h"
 #include "server/backup/archive/archive.h"
 #include "server/backup/backup.h"
+#include "server/backup/restore/swap.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/lineage.h"
@@ -18,6 +19,7 @@
 #include "server/cluster/ownership.h"
 #include "server/cluster/upgrade.h"
 #include "server/control/coordinator.h"
+#include "server/control/give_up.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/numbers.h"
@@ -310,6 +312,8 @@ static void tick(struct env_timer *t)
     load_tick(w, now);
     coordinator_tick(w, now);
     place_tick(w, now);
+    give_up_tick(w, now);
+    swap_tick(w, now);
     registry_tick(w, now);
     regrow_tick(w, now);
     numbers_tick(w, now);

@@ -16,7 +16,11 @@ static const struct kv_key_rule *rule_of(struct request *r)
     char text[80];
     if (r->body.keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default;
     const struct kv_keyspace *k = keyspaces_find(w, r->body.keyspace);
-    if (k != NULL) return &k->rule;
+    if (k != NULL && (k->based_on == 0 || r->internal)) return &k->rule;
+    if (k != NULL) {
+        request_fail(r, KV_NO_KEYSPACE, "a restore has replaced it");
+        return NULL;
+    }
     bool is_gone = keyspaces_is_gone(w, r->body.keyspace);
     if (!is_gone && !catalog_await(r)) return NULL;
     snprintf(text, sizeof text, "%u %s", r->body.keyspace, is_gone ? "was dropped" : "was never created");

@@ -201,35 +201,25 @@ def a_drop_needs_the_archive():
     until("the abandoned drop lapses", lambda: is_writable(connect("before")))
 
 
-def interrupt(*restore):
-    """Kills a restore into the keyspace `half` while both its partitions are loading."""
-    half = connect("half")
-
-    def is_loading():
-        return all(refuses(lambda: half.get(key), redis.BusyLoadingError) for key in "ab")
-
-    def attempt():
-        process = start(*restore, "--force")
-        while process.poll() is None and not is_loading():
-            pass
-        kill(process)
-        findings()  # a release that was on its way has arrived
-        return is_loading()
-    until("a restore is interrupted", attempt)
-
-
-def an_interrupted_restore_is_named():
+def a_killed_swap_ends_by_itself():
+    """kvctl is killed once the keyspace `half` refuses commands."""
     archived()
     kvctl("keyspace", "create", "half", "--partition", "hash:2")
     words = "backup", "restore", DEST, "--keyspace", "default", "--as", "half"
     half = connect("half")
-    interrupt(*words)
-    assert "restore_unfinished" in [finding["check"] for finding in findings()["findings"]]
-    assert refuses(lambda: half.eval_ro("return redis.call('get', KEYS[1])", 1, "a"), redis.BusyLoadingError)
-    kvctl("backup", "create", ROOT / "partial", code=6, says="keyspace half is left out")
-    kvctl("backup", "restore", ROOT / "partial", "--keyspace", "half", "--as", "none", code=3)
-    kvctl("backup", "create", ROOT / "nothing", "--keyspace", "half", code=4, says="nothing is saved")
-    kvctl(*words)
+
+    def is_loading():
+        return refuses(lambda: half.eval_ro("return redis.call('get', KEYS[1])", 1, "a"), redis.BusyLoadingError)
+
+    def attempt():
+        process = start(*words, "--force")
+        while process.poll() is None and not is_loading():
+            pass
+        is_running = process.poll() is None
+        kill(process)
+        return is_running
+    until("a restore is killed in its swap", attempt)
+    until("the swap ends", lambda: "swapping" not in kvctl("backup", "restores"))
     assert contents(half) == contents(connect())
     kvctl(*words, code=4, says="is not empty")
 
@@ -421,12 +411,12 @@ def a_survivor_has_what_was_replayed():
     wanted = contents(connect("far"))
     words = "backup", "restore", "s3://bucket/site", "--key-file", ROOT / "archive.key", "--keyspace", "default", "--as"
     kvctl(*words, "replayed")
-    interrupt(*words, "half")
+    kvctl(*words, "replayed", "--force")  # the replaced keys are hidden, and no backup holds them
     subprocess.run(["tools/cluster", "kill", "all", "--dir", ROOT / "c"], check=True)
     done = subprocess.run([BUILD / "kvlog", "backup", *sorted(ROOT.glob("c/node-*/data")), ROOT / "salvaged"],
                           capture_output=True, text=True)
     warnings = (ROOT / "salvaged/manifest.json").read_text()
-    assert done.returncode == 4 and "half was being restored" in warnings and "could not be used" not in warnings, done
+    assert done.returncode == 0 and "kvd-restore" not in warnings and "could not be used" not in warnings, done
     kvctl("backup", "restore", ROOT / "salvaged", "--keyspace", "replayed", site="far")
     assert contents(connect("replayed", "far")) == wanted
 
@@ -455,7 +445,7 @@ try:
     step(a_moment_comes_back)
     step(a_dropped_keyspace_comes_back)
     step(a_drop_needs_the_archive)
-    step(an_interrupted_restore_is_named)
+    step(a_killed_swap_ends_by_itself)
     standby = step(a_standby_follows)
     step(a_gap_is_named)
     step(a_promotion_ends_it, standby)

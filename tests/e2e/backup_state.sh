@@ -110,25 +110,3 @@ must backup restore "$T/all" --keyspace regions --as flat
 said '1 idempotency keys are not restored'
 must backup restore "$T/all" --force --users
 expect "--users brings a user back" 1 "$(kvctl user list | grep -c robot)"
-
-# ---- a restore that fails half way ----
-renew
-must keyspace create first --mode ap --replicas 1 --partition hash:2
-must keyspace create second --partition hash:2
-for keyspace in first second; do must put k v --keyspace $keyspace; done
-must backup create "$T/two"
-must limit set 1/h --keyspace second # enough for the plan
-kvctl backup restore "$T/two" --force --no-users >/dev/null 2>"$T/why"
-said 'the restore is incomplete'
-must limit remove --keyspace second
-kvctl backup create "$T/none" >/dev/null 2>"$T/why"
-expect "a backup leaves out what a restore has begun" 4 $?
-said 'nothing is saved'
-is_unfinished() { kvctl doctor | grep -q "second is left out of backups"; }
-until_ok 30 is_unfinished || die "doctor does not name the restore"
-must backup restore "$T/two" --force --keyspace first
-kvctl backup create "$T/one" >/dev/null 2>"$T/why"
-expect "and saves the rest" "6 2 first" \
-    "$? $(grep -c 'is left out' "$T/why") $(jq -r '.keyspaces[].name' "$T/one/manifest.json")"
-must backup restore "$T/two" --force --no-users
-must backup create "$T/three"

@@ -134,11 +134,12 @@ def a_paused_node_is_noticed_before_the_request_ends():
 
 
 def interrupt(*words):
-    """Kills a restore while the keyspace `copy` is loading."""
+    """Kills a restore in the swap of the keyspace `copy`, and slows that down."""
     def is_loading():
         return b"being restored" in Client()("GET", url("key", "copy"), want=None).body
     with running("backup", "restore", ARCHIVE, *words):
         until("it loads", is_loading)
+        kvctl("fault", "delay", "200ms")
     assert is_loading()
 
 
@@ -157,6 +158,8 @@ def the_archive_and_a_restore_show():
     browser.shows(".leaderless", "restoring")
     browser.visit(node=2, login=add_user("tenant", "read", "copy"))
     browser.shows(".leaderless", "restoring")
+    kvctl("fault", "clear")
+    until("the swap ends", lambda: browser.cells("copy", ".leaderless") == 0)
 
 
 def a_standby_says_so_on_every_page():

@@ -215,7 +215,8 @@ class Backups:
         if acknowledged == 0 or kvctl("backup", "create", folder, must=False).returncode != 0:
             return
         kvctl("backup", "verify", folder)
-        if kvctl("backup", "restore", folder, "--keyspace", "ledger", "--as", "copy", "--force", must=False).returncode:
+        if kvctl("backup", "restore", folder, "--keyspace", "ledger", "--as", "copy", "--discard", "copy",
+                 must=False).returncode:
             return
         assert Ledger.read("copy")["transfers"] >= acknowledged, "the backup lacks transfers"
         self.restored += 1

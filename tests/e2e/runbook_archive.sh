@@ -27,6 +27,10 @@ runbook_has_rows "after going back"
 expect "the last write before the flush" kept "$(admin --keyspace orders get late)"
 expect "another keyspace" new "$(admin get untouched)"
 runbook_is_healthy
+runbook_follow 'Undo it'
+expect "the undo brings the flush back" "" "$(admin --keyspace orders export - -q)"
+admin backup undo "$(admin backup restores -o json | jq -s '.[-1].restore')" >/dev/null || die "the undo is not undone"
+runbook_has_rows "after undoing the undo"
 
 admin --keyspace carts put fresh cart >/dev/null || die "put"
 runbook_follow 'Switch sites and back'

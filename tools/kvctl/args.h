@@ -96,6 +96,10 @@
     X("follow", 0, "", "keep restoring as the archive grows, as a read-only standby")                                  \
     X("timeline", 0, "N", "with --follow: give up the standby's keys for those of timeline N")                         \
     X("drill", 0, "", "promote only to try the standby out, and leave the primary alone")                              \
+    X("only-users", 0, "", "like --users, but restore no keys or settings")                                            \
+    X("discard", 0, "NAME,..", "first delete the keys of these keyspaces for good, to make room")                      \
+    X("lost", 0, "", "restore only the partitions that were given up")                                                 \
+    X("empty", 0, "", "CP: go on without keys, instead of waiting for a restore")                                      \
     X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "confirm with the keyspace's name, instead of being asked")
 

@@ -9,6 +9,7 @@
 #include "client/base/text.h"
 #include "server/backup/ap_catalog.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/collection/backup_form.h"
 #include "server/commands/collection/element_shape.h"
 #include "server/commands/keyed_records.h"
@@ -61,7 +62,7 @@ static const struct kv_keyspace *keyspace_of(const struct saving *x, uint32_t id
 static void keyspace_add(struct saving *x, const struct kv_keyspace *k, enum kv_key_kind kind)
 {
     uint32_t at = k->id == KV_KEYSPACE_DEFAULT ? 0 : x->keyspace_count;
-    if (at == KEYSPACES_MAX) return;
+    if (at == KEYSPACES_MAX || keyspace_is_hidden(k)) return;
     x->keyspaces[at] = *k;
     x->kinds[at] = kind;
     x->keyspace_count += at == x->keyspace_count;

@@ -311,10 +311,17 @@
     X(ARCHIVELOAD, 191, W, 4, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, ADDS, HELD) \
     X(ARCHIVENOTE, 192, W, 1, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP)
 
+/* Restores. server/commands/catalog/restore_record.h has the arguments and replies. */
+#define KV_TABLE_RESTORES(X) \
+    X(KSRESTORE, 244, W, 2, 2, 0, 0, 0, ksrestore, NONE, 6, ADMIN, CATALOG, SAMPLED) \
+    X(KSRESTORES, 245, R, 0, 0, 0, 0, 0, ksrestores, NONE, 6, ADMIN, CATALOG, NONE) \
+    /* id of a lost CP partition, an empty argument; the id of its successor (server/control/give_up.h) */ \
+    X(KSSUCCEED, 246, W, 2, 2, 0, 0, 0, kssucceed, NONE, 6, ADMIN, CATALOG, NO_VOID, AUDIT)
+
 #define KV_TABLE_NATIVE(X) \
     KV_TABLE_DATA(X) KV_TABLE_KEYSPACES(X) KV_TABLE_NODES(X) KV_TABLE_JOBS(X) KV_TABLE_LOG(X) KV_TABLE_ADMIN(X) \
     KV_TABLE_STORAGE(X) KV_TABLE_QUORUM(X) KV_TABLE_CLOCK(X) KV_TABLE_TXN(X) KV_TABLE_FEED(X) KV_TABLE_PUBSUB(X) \
-    KV_TABLE_ARCHIVE(X) \
+    KV_TABLE_ARCHIVE(X) KV_TABLE_RESTORES(X) \
     KV_TABLE_ACCESS(X) KV_TABLE_CLEAR(X) KV_TABLE_MONITOR(X) KV_TABLE_UPGRADE(X) KV_TABLE_FAULT(X) \
     KV_TABLE_DATABASES(X) KV_TABLE_WAIT(X) KV_TABLE_OWNERS(X)
 /* clang-format on */

@@ -19,6 +19,7 @@
  *                                Applies the changes from `from` on that lie in the partition, and sets its hold
  *                                (core/archive_hold.h). Replies with the key where it stopped. KV_CONDITION: a higher
  *                                token has come. Deleting a lock row stands for aborting the rows staged under it.
+ *                                An element with a u32 as its sub continues the stored row at that offset.
  *   ARCHIVENOTE key [old new [changes]]
  *                                Sets a note if it is `old`, and replies with what it is then. Empty: there is none.
  *                                The changes come with ARCHIVE_NOTE_STANDBY, and are made only if it is set. */
@@ -27,6 +28,7 @@ struct archive_position {
     uint32_t generation, epoch;
     uint64_t offset;
 };
+enum { ARCHIVE_SCAN_ANY_GENERATION = 1 }; /* as the offset of an ARCHIVESCAN that needs no stream */
 void archive_position_encode(const struct archive_position *p, struct kv_buf *out);
 bool archive_position_decode(struct kv_slice bytes, struct archive_position *out);
 

@@ -200,6 +200,7 @@ static enum kv_err scan_check(struct group *g, const struct kv_slice *args, stru
         args[1].size > KV_KEY_BYTES_MAX || kv_slice_cmp(args[0], args[1]) >= 0)
         return KV_BAD_ARGUMENT;
     if (!holds(g, args[0])) return KV_BUSY;
+    if (p->offset == ARCHIVE_SCAN_ANY_GENERATION) return KV_OK;
     return p->generation == archive_generation(g->descriptor.archive_clock) ? KV_OK : KV_CURSOR_EXPIRED;
 }
 
@@ -207,10 +208,11 @@ void archive_scan(struct group *g, struct request *r, uint32_t stale_ms)
 {
     (void)stale_ms;
     struct archive_position p;
-    struct segment current;
+    struct segment current = {0};
     struct exec x = {0};
     enum kv_err err = scan_check(g, r->body.args, &p);
-    if (err == KV_OK && !archive_segment_current(&current, g, &x)) err = KV_BUSY;
+    bool needs_stream = err == KV_OK && p.offset != ARCHIVE_SCAN_ANY_GENERATION;
+    if (needs_stream && !archive_segment_current(&current, g, &x)) err = KV_BUSY;
     if (err == KV_OK && !request_own(r)) return;
     struct scan *s = err == KV_OK ? calloc(1, sizeof *s) : NULL;
     if (s == NULL) {

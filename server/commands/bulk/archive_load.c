@@ -1,5 +1,6 @@
 #include "server/commands/bulk/archive_load.h"
 
+#include "client/base/endian.h"
 #include "client/base/text.h"
 #include "server/commands/bulk/staging.h"
 #include "server/commands/collection/element_key.h"
@@ -19,6 +20,12 @@ static bool clip(struct store_op *op, struct kv_range range)
     return kv_slice_cmp(op->range.from, op->range.to) < 0;
 }
 
+static bool continues_row(const struct entry *e, const struct store_op *op)
+{
+    return op->kind == STORE_PUT && op->row.class == STORE_ELEMENTS && op->row.sub.size == sizeof(uint32_t) &&
+           entry_has(e->x, ENTRY_SWAPS);
+}
+
 static bool is_well_formed(const struct entry *e, const struct store_op *op)
 {
     const struct store_row *row = &op->row;
@@ -27,6 +34,12 @@ static bool is_well_formed(const struct entry *e, const struct store_op *op)
     size_t key_bytes_max = row_classes[row->class].key_bytes_max;
     if (op->kind == STORE_DELETE_RANGE)
         return op->range.from.size <= STORE_KEY_BYTES_MAX && op->range.to.size <= STORE_KEY_BYTES_MAX;
+    if (continues_row(e, op)) {
+        struct store_row stored = {.class = STORE_ELEMENTS, .key = row->key};
+        uint32_t offset = le32_get(row->sub.data);
+        return row->key.size <= key_bytes_max && offset >= ROW_CHECKSUM_BYTES && offset <= LOG_ENTRY_BYTES_MAX &&
+               exec_get_row(e->x, &stored) && stored.value.size >= offset;
+    }
     if (row->key.size > key_bytes_max || row->sub.size != (row->class == STORE_DEDUP ? STORE_SUB_BYTES : 0))
         return false;
     if (e->x->rule->kind != KV_KEY_RANGE && row->key.size < KV_KEY_PREFIX_BYTES_MAX) return false;
@@ -59,6 +72,18 @@ static const char *changes_refusal(const struct entry *e, struct kv_slice change
     return changes.size == 0 ? NULL : "a row of the archive is malformed";
 }
 
+static void row_continue(struct exec *x, const struct store_row *row)
+{
+    struct store_row stored = {.class = STORE_ELEMENTS, .key = row->key};
+    size_t offset = le32_get(row->sub.data), size = offset + row->value.size;
+    if (!exec_get_row(x, &stored) || stored.value.size < offset) return;
+    uint8_t *whole = exec_add_change(x, STORE_PUT, STORE_ELEMENTS, row->key, size);
+    if (whole == NULL) return;
+    memcpy(whole, stored.value.data, offset);
+    memcpy(whole + offset, row->value.data, row->value.size);
+    row_seal(row->key, whole, size);
+}
+
 static void change_apply(const struct entry *e, const struct store_op *op)
 {
     struct exec *x = e->x;
@@ -66,6 +91,10 @@ static void change_apply(const struct entry *e, const struct store_op *op)
     struct value v;
     if (row->class == STORE_LOCKS) {
         staging_abort(x, row->key);
+        return;
+    }
+    if (continues_row(e, op)) {
+        row_continue(x, row);
         return;
     }
     if (op->kind != STORE_PUT || row->class == STORE_DEDUP) {
@@ -85,6 +114,15 @@ static void change_apply(const struct entry *e, const struct store_op *op)
     value_header_write(row->key, &v, copy);
 }
 
+/* The successor of a lost partition has missed whatever a running swap had loaded, so a load must begin anew there. */
+static bool skips_start(const struct entry *e, uint64_t hold, struct kv_slice changes)
+{
+    struct store_op first;
+    if (e->descriptor->hold != HOLD_OF_SUCCESSOR || !entry_has(e->x, ENTRY_SWAPS)) return false;
+    if (txn_change_next(&changes, &first)) return first.kind != STORE_DELETE_RANGE;
+    return hold % HOLD_STATES != HOLD_LOADING && hold % HOLD_STATES != HOLD_CLOSED;
+}
+
 bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
 {
     const struct descriptor *d = e->descriptor;
@@ -101,6 +139,8 @@ bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
         entry_refuse(e, KV_BUSY, "the partition has been split");
     } else if (*hold < d->hold) {
         entry_refuse(e, KV_CONDITION, "another restore or a promotion has taken the keyspace over");
+    } else if (skips_start(e, *hold, args[3])) {
+        entry_refuse(e, KV_CONDITION, "a partition was given up; next: kvctl backup restore DEST --lost");
     } else if (*hold % HOLD_STATES == HOLD_FILLING && hold_is_of_replay(d->hold)) {
         entry_refuse(e, KV_DENIED, HOLD_READ_ONLY_WHY);
     } else if (why != NULL || (!hold_is_of_replay(*hold) && args[3].size > 0)) {

@@ -9,6 +9,7 @@
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/commands/catalog/exec_owners.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/core/archive_hold.h"
 
 /* Keyspaces: KSCREATE KSDROP KSLIST KSSHOW, as pure functions of partition 0's rows and its
@@ -181,7 +182,8 @@ static bool put_number(struct exec *x, const char *row, uint32_t v)
 }
 
 /* The names without `leave` and, at the end, with `add`; either may be empty. */
-bool directory_put_names(struct exec *x, struct kv_slice names, struct kv_slice leave, struct kv_slice add)
+static bool names_put(struct exec *x, const char *row, struct kv_slice names, struct kv_slice leave,
+                      struct kv_slice add)
 {
     struct kv_buf text = {0};
     struct kv_slice name = {0};
@@ -195,9 +197,19 @@ bool directory_put_names(struct exec *x, struct kv_slice names, struct kv_slice 
         kv_buf_append_u8(&text, '\n');
     }
     if (text.failed) x->failed = KV_NO_MEMORY;
-    bool ok = !text.failed && put_row(x, EXEC_ROW_NAMES, kv_buf_slice(&text));
+    bool ok = !text.failed && put_row(x, row, kv_buf_slice(&text));
     kv_buf_free(&text);
     return ok;
+}
+
+bool directory_put_names(struct exec *x, struct kv_slice names, struct kv_slice leave, struct kv_slice add)
+{
+    return names_put(x, EXEC_ROW_NAMES, names, leave, add);
+}
+
+static bool is_hidden(const struct exec *x, struct kv_slice name)
+{
+    return entry_has(x, ENTRY_SWAPS) && hidden_name_restore(name) != 0;
 }
 
 void directory_reply(struct exec *x, const struct kv_keyspace *k)
@@ -385,8 +397,11 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
     uint32_t count = 0, given;
     if (!wanted(x, a, arena, &k) || !exec_load(x, exec_keyspace_row(k.name, row), &e)) return;
+    bool hides = is_hidden(x, k.name);
+    if (hides && !restores_allow_hidden(x, k.name, arena)) return;
+    bool keeps_buckets = hides && k.based_on != 0; /* It is to take the rows of that keyspace. */
     uint64_t feed_ms = k.feed_ms;
-    uint32_t replaced_id = entry_has(x, ENTRY_KEYSPACE_SETTINGS) ? k.based_on : 0;
+    uint32_t replaced_id = entry_has(x, ENTRY_KEYSPACE_SETTINGS) && !hides ? k.based_on : 0;
     k.feed_ms = k.feed_version = 0;
     k.based_on = k.former_replicas = 0;
     k.alters_feed = k.alters_layout = k.alters_strict = false;
@@ -400,10 +415,18 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (!settings_before_create(x, &k, arena)) return;
     if (!load_number(x, EXEC_ROW_KEYSPACE, EXEC_KEYSPACE_FIRST, &k.id) ||
         !load_number(x, EXEC_ROW_PARTITION, 0, &given) ||
-        !exec_load(x, kv_str(EXEC_ROW_NAMES), &names))
+        !exec_load(x, kv_str(hides ? EXEC_ROW_HIDDEN : EXEC_ROW_NAMES), &names))
         return;
     struct kv_slice rest = names.live ? names.value.payload : kv_slice(NULL, 0), text = rest, name = {0};
     while (exec_names_next(&rest, &name)) count++;
+    if (hides && count >= HIDDEN_KEYSPACES_MAX) {
+        exec_deny(
+            x, KV_CONDITION,
+            "restores have %u hidden keyspaces, the limit; next: kvctl backup forget ID, or restore one --keyspace "
+            "at a time",
+            count);
+        return;
+    }
     if (count >= KV_KEYSPACES_MAX && !e.live) {
         exec_deny(x, KV_CONDITION, "there are %u keyspaces, the limit; next: kvctl keyspace drop one", count);
         return;
@@ -411,7 +434,9 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     if (e.live && !retire(x, &old, true, true, arena)) return;
     k.first_replicas = entry_has(x, ENTRY_AP_QUORUM_RULES) && k.has_stores ? (uint8_t)k.replicas : 0;
     k.first_partition = given + x->place->reserved_ids + 1;
-    if (!number_buckets(x, &k, arena) || (!k.has_stores && !bear(x, &k))) return; /* place.c */
+    if (keeps_buckets && kv_keyspace_rule(&k, arena) != KV_OK) x->failed = KV_NO_MEMORY;
+    if (keeps_buckets ? x->failed != KV_OK : !number_buckets(x, &k, arena)) return;
+    if (!k.has_stores && !bear(x, &k)) return; /* place.c */
     if (!list_owners(x, &k)) return;
     struct kv_buf bytes = {0};
     kv_keyspace_encode(&k, &bytes);
@@ -419,7 +444,8 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
     else exec_put(x, &e.key, kv_buf_slice(&bytes), 0, 0);
     put_number(x, EXEC_ROW_KEYSPACE, k.id + 1);
     put_number(x, EXEC_ROW_PARTITION, given + k.partitions);
-    directory_put_names(x, text, k.name, k.name);
+    names_put(x, hides ? EXEC_ROW_HIDDEN : EXEC_ROW_NAMES, text, k.name, k.name);
+    if (hides) directory_touch_names(x);
     kv_buf_free(&bytes);
     directory_reply(x, &k);
 }
@@ -489,6 +515,16 @@ static bool end_jobs(struct exec *x, struct exec_board *b, uint32_t keyspace, bo
     return true;
 }
 
+bool directory_end_jobs(struct exec *x, const uint32_t *keyspaces, uint32_t count, struct kv_arena *arena)
+{
+    struct exec_board b;
+    if (!exec_board_load(x, &b)) return false;
+    uint32_t open_before = b.open_count;
+    for (uint32_t i = 0; i < count; i++)
+        if (!end_jobs(x, &b, keyspaces[i], true, arena)) return false;
+    return b.open_count == open_before || exec_board_put(x, &b);
+}
+
 /* What the end of a keyspace does to other rows than its own. */
 static bool retire(struct exec *x, const struct kv_keyspace *k, bool force, bool has_job, struct kv_arena *arena)
 {
@@ -527,6 +563,9 @@ static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv
     }
     if (!retire(x, &k, force, n == 2, arena)) return;
     if (entry_has(x, ENTRY_DROPPED_RIGHTS) && !exec_access_end_grants(x, a[0])) return;
+    struct exec_entry hidden;
+    if (is_hidden(x, a[0]) && exec_load(x, kv_str(EXEC_ROW_HIDDEN), &hidden) && hidden.live)
+        names_put(x, EXEC_ROW_HIDDEN, hidden.value.payload, a[0], kv_slice(NULL, 0));
     exec_delete(x, &e.key);
     directory_put_names(x, names.live ? names.value.payload : kv_slice(NULL, 0), a[0], kv_slice(NULL, 0));
     resp_put_bulk(x->reply, e.value.payload);

@@ -8,7 +8,7 @@
  *   k/NAME       an encoded Keyspace; k/default is there once that was altered
  *   a/keyspace   the next id, as digits; absent: EXEC_KEYSPACE_FIRST
  *   a/partition  how many partition ids were given out behind those of `default`; absent: none. Splits count too
- *   a/names      the names there are, each ended by a line feed, in order of their ids; the version of
+ *   a/names      the names there are, each ended by a line feed, but for hidden ones; the version of
  *                this row is the version of the directory
  *
  * Ids are given in order and never again: one below the next that is not there was dropped. */

@@ -22,7 +22,21 @@ bool directory_put_names(struct exec *x, struct kv_slice names, struct kv_slice 
 bool directory_touch_names(struct exec *x); /* the same list as of this entry, so all nodes read the rows again */
 void directory_reply(struct exec *x, const struct kv_keyspace *k);
 
+/* Ends all jobs of those keyspaces. */
+bool directory_end_jobs(struct exec *x, const uint32_t *keyspaces, uint32_t count, struct kv_arena *arena);
+
+/* exec_restores.c. Refuses the name of a hidden keyspace unless its restore is loading. */
+bool restores_allow_hidden(struct exec *x, struct kv_slice name, struct kv_arena *arena);
+
 /* exec_settings.c */
+struct directory_list {
+    struct kv_keyspace *list; /* without `default` */
+    uint32_t count;
+};
+/* Reads the keyspaces that EXEC_ROW_NAMES or EXEC_ROW_HIDDEN names. */
+bool directory_list_load(struct exec *x, const char *names_row, struct kv_arena *arena, struct directory_list *out);
+bool directory_put_keyspace(struct exec *x, const struct kv_keyspace *k);
+bool settings_check_budget(struct exec *x, const struct kv_keyspace *k);
 bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_arena *arena); /* settles its number */
 bool settings_before_drop(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena);
 #endif

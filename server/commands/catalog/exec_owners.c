@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "client/base/endian.h"
+#include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/commands/exec_command.h"
 
@@ -174,6 +175,27 @@ void exec_ksgiveup(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct exec_entry e;
     /* exec_check() stops at the first read. It runs before the leader fills in the descriptor. */
     if (load(x, kv_str(EXEC_ROW_ADOPTED), &e)) set_given_up(x, a[1], true);
+}
+
+void exec_kssucceed(struct exec *x, const struct kv_slice *a, uint32_t)
+{
+    struct exec_entry ids;
+    struct descriptor d;
+    uint64_t given = 0;
+    char digits[21];
+    if (!load(x, kv_str(EXEC_ROW_PARTITION), &ids)) return; /* exec_check() stops here, as above. */
+    if (descriptor_decode(a[1], &d) != KV_OK || d.keyspace == KV_KEYSPACE_SYSTEM) {
+        exec_deny(x, KV_BAD_ARGUMENT, "the successor's descriptor does not parse");
+        return;
+    }
+    if (ids.live && (!kv_parse_u64(ids.value.payload, &given) || given > UINT32_MAX / 2)) {
+        x->failed = KV_CORRUPT;
+        return;
+    }
+    d.id = (uint32_t)++given + x->place->reserved_ids;
+    if (exec_put(x, &ids.key, kv_slice(digits, kv_format_i64((int64_t)given, digits)), 0, 0) &&
+        exec_owner_plan(x, &d, false))
+        resp_put_bulk(x->reply, kv_slice(digits, kv_format_i64(d.id, digits)));
 }
 
 static void forget(struct exec *x, const struct kv_slice *names, uint32_t count)

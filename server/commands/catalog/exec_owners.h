@@ -28,6 +28,9 @@
 #define EXEC_ROW_OWNERS_END    "p0"
 #define EXEC_ROW_ADOPTED       "a/owners"
 enum { EXEC_ROW_OWNER_BYTES_MAX = 24 };
+/* KSSUCCEED id descriptor plans the successor of a lost CP partition, and the leader fills in that descriptor too. Its
+ * range epoch is higher by this much, which no splits and merges that partition 0 has missed can reach. */
+enum { OWNER_SUCCESSOR_EPOCHS = 1024 };
 
 struct owner_row {
     struct descriptor descriptor; /* the newest that is known to be committed; or the first, until it has begun */

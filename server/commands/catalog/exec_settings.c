@@ -7,22 +7,17 @@
  * dropping a keyspace has to do with them. From ENTRY_KEYSPACE_SETTINGS on, no entry but KSSET of a keyspace changes
  * its number. */
 
-struct catalog {
-    struct kv_keyspace *list; /* without `default` */
-    uint32_t count;
-};
-
 static bool decode(struct exec *x, struct kv_slice row, struct kv_arena *arena, struct kv_keyspace *out)
 {
     if (kv_keyspace_decode(row, arena, out) != KV_OK) x->failed = KV_CORRUPT;
     return x->failed == KV_OK;
 }
 
-static bool catalog_load(struct exec *x, struct kv_arena *arena, struct catalog *out)
+bool directory_list_load(struct exec *x, const char *names_row, struct kv_arena *arena, struct directory_list *out)
 {
     struct exec_entry names, e;
-    if (!exec_load(x, kv_str(EXEC_ROW_NAMES), &names)) return false;
-    *out = (struct catalog){.list = kv_arena_alloc(arena, KV_KEYSPACES_MAX * sizeof *out->list)};
+    if (!exec_load(x, kv_str(names_row), &names)) return false;
+    *out = (struct directory_list){.list = kv_arena_alloc(arena, KV_KEYSPACES_MAX * sizeof *out->list)};
     if (out->list == NULL) x->failed = KV_NO_MEMORY;
     struct kv_slice rest = names.live ? names.value.payload : kv_slice(NULL, 0), name = {0};
     while (x->failed == KV_OK && out->count < KV_KEYSPACES_MAX && exec_names_next(&rest, &name)) {
@@ -33,7 +28,7 @@ static bool catalog_load(struct exec *x, struct kv_arena *arena, struct catalog 
     return x->failed == KV_OK;
 }
 
-static bool put_keyspace(struct exec *x, const struct kv_keyspace *k)
+bool directory_put_keyspace(struct exec *x, const struct kv_keyspace *k)
 {
     uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
     struct kv_key key;
@@ -55,14 +50,14 @@ static bool refuse_unreleased(struct exec *x, uint32_t number)
 /* `k->database` is what it asks for. */
 static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena)
 {
-    struct catalog all;
+    struct directory_list all;
     if (kv_is_plain_database(k) && k->database != kv_database_number(k->name))
         return exec_deny(x, KV_BAD_ARGUMENT, "'%.*s' is always database %u", SHOWN(k->name),
                          kv_database_number(k->name));
     if (k->database == KV_DATABASE_NONE) return true;
     if (k->database > KV_DATABASE_NUMBER_MAX)
         return exec_deny(x, KV_BAD_ARGUMENT, "a database number is from 1 to %d", KV_DATABASE_NUMBER_MAX);
-    if (!catalog_load(x, arena, &all)) return false;
+    if (!directory_list_load(x, EXEC_ROW_NAMES, arena, &all)) return false;
     for (const struct kv_keyspace *other = all.list; other < all.list + all.count; other++)
         if (other->former_database == k->database && !kv_slice_eq(other->name, k->name))
             return refuse_unreleased(x, k->database);
@@ -77,7 +72,7 @@ static bool check_number(struct exec *x, const struct kv_keyspace *k, struct kv_
                      k->database, SHOWN(holder->name), (int)holder->name.size, (const char *)holder->name.data);
 }
 
-static bool check_budget(struct exec *x, const struct kv_keyspace *k)
+bool settings_check_budget(struct exec *x, const struct kv_keyspace *k)
 {
     const uint64_t budget = kv_keyspace_budget(k), budget_max = UINT64_C(1) << 60;
     if (budget != 0 && k->mode != KV_MODE_CP) return exec_deny(x, KV_BAD_ARGUMENT, "only a CP keyspace has a budget");
@@ -105,23 +100,23 @@ bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_are
     if (k->eviction > KV_EVICTION_TTL && !entry_has(x, ENTRY_VOLATILE_POLICIES))
         k->eviction = KV_EVICTION_TTL; /* as the previous release decodes it */
     if (k->database == 0) k->database = kv_is_plain_database(k) ? kv_database_number(k->name) : KV_DATABASE_NONE;
-    return check_budget(x, k) && check_number(x, k, arena);
+    return settings_check_budget(x, k) && check_number(x, k, arena);
 }
 
 bool settings_before_drop(struct exec *x, const struct kv_keyspace *k, struct kv_arena *arena)
 {
-    struct catalog all;
+    struct directory_list all;
     if (!entry_has(x, ENTRY_KEYSPACE_SETTINGS)) return true;
     if (k->is_protected)
         return exec_deny(x, KV_CONDITION, EXEC_PROTECTED_FORMAT, (int)k->name.size, (const char *)k->name.data,
                          (int)k->name.size, (const char *)k->name.data);
     uint32_t number = kv_database_number(k->name);
     if (number == 0) return true;
-    if (!catalog_load(x, arena, &all)) return false;
+    if (!directory_list_load(x, EXEC_ROW_NAMES, arena, &all)) return false;
     for (struct kv_keyspace *heir = all.list; heir < all.list + all.count; heir++) {
         if (heir->id != number || !kv_database_is_inherited(heir)) continue;
         heir->database = KV_DATABASE_NONE; /* or the number would fall back to it */
-        return put_keyspace(x, heir);
+        return directory_put_keyspace(x, heir);
     }
     return true;
 }
@@ -135,8 +130,8 @@ static bool parse_switch(struct exec *x, struct kv_slice word, bool *out)
 /* Rule (4) of database.h. A keyspace may take its own former number back at once. */
 static bool renumber(struct exec *x, struct kv_keyspace *k, struct kv_slice word, struct kv_arena *arena)
 {
-    struct catalog all;
-    if (!catalog_load(x, arena, &all)) return false;
+    struct directory_list all;
+    if (!directory_list_load(x, EXEC_ROW_NAMES, arena, &all)) return false;
     uint32_t before = kv_database_of(k, all.list, all.count);
     if (!kv_database_parse(word, &k->database))
         return exec_deny(x, KV_BAD_ARGUMENT, "a database number is from 1 to %d, or none", KV_DATABASE_NUMBER_MAX);
@@ -183,7 +178,7 @@ static bool set_budget(struct exec *x, struct kv_keyspace *k, struct kv_slice te
     if (policy.size > 0 && !parse_policy(x, policy, &eviction)) return false;
     kv_keyspace_set_budget(k, budget);
     k->eviction = (uint8_t)eviction;
-    return check_budget(x, k);
+    return settings_check_budget(x, k);
 }
 
 /* The partitions of a CP keyspace enforce their own limits, which the caller has raised before with VALUELIMIT. */
@@ -219,7 +214,7 @@ void exec_ksset(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct kv_keyspace k = exec_keyspace_default;
     struct exec_entry e;
     if (directory_load(x, a[0], &e) && (!e.live || decode(x, e.value.payload, &arena, &k)) &&
-        change(x, &k, a, &arena) && put_keyspace(x, &k) && directory_touch_names(x))
+        change(x, &k, a, &arena) && directory_put_keyspace(x, &k) && directory_touch_names(x))
         directory_reply(x, &k);
     kv_arena_free(&arena);
 }

@@ -47,6 +47,17 @@ static void take_version_of_lock(const struct applying *a, struct kv_slice key, 
         e->version = lock.grant;
 }
 
+/* A swap loads each key once into an emptied partition, and the pieces of a string before its head. */
+static bool is_of_swap(const struct applying *a)
+{
+    return a->is_replay && hold_is_of_swap(a->g->descriptor.hold) && entry_has(a->x, ENTRY_SWAPS);
+}
+
+static bool is_loaded_again(const struct applying *a, struct kv_slice key)
+{
+    return is_of_swap(a) && exec_get_row(a->x, &(struct store_row){.class = STORE_DATA, .key = key});
+}
+
 static bool event_of(const struct applying *a, struct kv_map *latest, const struct store_op *op, struct kv_event *e)
 {
     struct group *g = a->g;
@@ -65,6 +76,7 @@ static bool event_of(const struct applying *a, struct kv_map *latest, const stru
     struct value v;
     value_peek(op->row.value, &v);
     if ((v.flags & VALUE_FLAG_PLACEHOLDER) != 0) return removal_event(g, x, op, earlier, e);
+    if (is_loaded_again(a, op->row.key)) return false;
     e->type = KV_EVENT_PUT;
     e->version = (struct kv_version){v.version_epoch, v.version_index};
     e->expire_ms = value_own_expire_ms(&v);
@@ -88,7 +100,8 @@ static void join_value(const struct applying *a, struct joining *j, const struct
     struct exec *x = a->x;
     struct value v;
     value_peek(op->row.value, &v);
-    if (!value_is_string_head(&v) || pieces_stay_apart(&v) || a->is_replay || !entry_has(x, ENTRY_LONG_STRINGS)) return;
+    if (!value_is_string_head(&v) || pieces_stay_apart(&v) || !entry_has(x, ENTRY_LONG_STRINGS)) return;
+    if (a->is_replay && !is_of_swap(a)) return;
     j->bytes += pieces_size(&v);
     if (j->bytes > JOINED_BYTES_MAX) return;
     for (const struct store_op *later = op + 1; later < x->ops + x->op_count; later++)

@@ -71,7 +71,7 @@ struct status_keyspaces {
         struct kv_slice name;
         uint64_t partitions, leaderless; /* of those that this node knows */
         uint64_t led_keys, led_bytes;
-    } at[KV_KEYSPACES_MAX + 1], system; /* system: partition 0, whose keys are not counted */
+    } at[2 * KV_KEYSPACES_MAX], system; /* system: partition 0, whose keys are not counted */
 };
 
 /* ---- status_collect.c ---- */

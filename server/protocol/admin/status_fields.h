@@ -92,6 +92,7 @@
     X(uint64_t, bytes, put_or_null, load_is_sized(g) ? load_bytes(g) : STATUS_UNKNOWN) \
     X(struct quarantine_status, quarantine, put_quarantine, quarantine_status(g)) \
     X(bool, was_quarantined, kv_json_bool, g->quarantined_op != 0) \
+    X(bool, loading, kv_json_bool, group_hides_rows(g) && !keyspaces_is_hidden(g->w, g->descriptor.keyspace)) \
     X(uint64_t, keys, kv_json_u64, store_tally(g->w->store, g->id).keys) \
     X(struct status_replicas, replicas, put_replicas, replicas_of(g, raft))
 

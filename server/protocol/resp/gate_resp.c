@@ -331,7 +331,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     if (g->services->sends_away && resp_away_refuses(g, op, local, &c->scratch)) return answer(g, &c->scratch);
     if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, local, args + 1, n - 1, &c->scratch))
         return answer(g, &c->scratch);
-    if (c->database != 0 || c->keyspace == RESP_KEYSPACE_PENDING || c->in_multi || local != NULL) {
+    if (c->database != 0 || c->keyspace != KV_KEYSPACE_DEFAULT || c->in_multi || local != NULL) {
         enum resp_prepared prepared = resp_database_prepare(g, op, local, args + 1, n - 1);
         if (prepared != RESP_READY) return prepared == RESP_ANSWERED ? answer(g, &c->scratch) : KV_BUSY;
     }

@@ -245,11 +245,21 @@ static enum use use_of_operation(const struct resp_conn *c, enum kv_op op)
     return exec_empty_runs(op) && !c->in_multi && !resp_is_tracking(c) ? USE_PEEK : USE_READ;
 }
 
+/* A restore gives the name of an AP keyspace to another id, and the replaced one points to that. */
+static uint32_t replacement_of(const struct gate *g, uint32_t id)
+{
+    if (id == KV_KEYSPACE_DEFAULT || id == 0 || g->services->ap_keyspace == nullptr) return id;
+    for (const struct kv_keyspace *k;
+         (k = g->services->ap_keyspace(g->services->node, id)) != nullptr && k->based_on != 0;)
+        id = k->based_on;
+    return id;
+}
+
 static uint32_t keyspace_now(struct gate *g, struct resp_selection s)
 {
     bool is_pending = s.keyspace == RESP_KEYSPACE_PENDING;
     if (s.database != 0) return keyspace_numbered(g, s.database);
-    return is_pending ? keyspace_named(g, kv_str(resp_conn(g)->start)) : s.keyspace;
+    return is_pending ? keyspace_named(g, kv_str(resp_conn(g)->start)) : replacement_of(g, s.keyspace);
 }
 
 /* Brings the connection's keyspace up to date. Returns the selection that the next command means. */
@@ -257,6 +267,7 @@ static struct resp_selection follow_numbers(struct gate *g)
 {
     struct resp_conn *c = resp_conn(g);
     c->keyspace = keyspace_now(g, resp_selection(c));
+    if (c->bound != c->keyspace) c->bound = replacement_of(g, c->bound);
     if (!c->in_multi) return resp_selection(c);
     struct resp_selection *queued = resp_multi_selection(c);
     queued->keyspace = keyspace_now(g, *queued);

@@ -158,8 +158,8 @@ static void catalog_changed(const struct applying *a)
 {
     struct worker *w = a->g->w;
     enum kv_op op = a->command->op;
-    bool is_of_jobs_alone =
-        op == KV_OP_JOBOPEN || op == KV_OP_JOBCLAIM || (op == KV_OP_JOBSTEP && a->x->op_count <= JOB_STEP_OPS);
+    bool is_step = (op == KV_OP_JOBSTEP || op == KV_OP_KSRESTORE) && a->x->op_count <= JOB_STEP_OPS;
+    bool is_of_jobs_alone = op == KV_OP_JOBOPEN || op == KV_OP_JOBCLAIM || is_step;
     if (!is_of_jobs_alone && op != KV_OP_OWNERSET) keyspaces_load(w);
     w->observer->catalog_applied(w);
 }

@@ -6,6 +6,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
+#include "server/commands/catalog/exec_owners.h"
 #include "server/replica/group/diverged.h"
 #include "server/replica/reshape/heirs.h"
 #include "server/replica/reshape/recheck.h"
@@ -113,11 +114,19 @@ bool absorbed_is_needed(const struct group *g, struct kv_range evicted)
     return left != NULL && !kv_range_meets(evicted, range_of(&left->descriptor));
 }
 
-/* The left side takes its rows when it applies the merge. If there is none, nobody needs them. */
+static bool has_successor(const struct group *g)
+{
+    const struct descriptor *owner = map_newest_owner(g->w, range_of(&g->descriptor).from);
+    return owner != NULL && owner->range_epoch >= g->descriptor.range_epoch + OWNER_SUCCESSOR_EPOCHS &&
+           kv_slice_eq(range_of(owner).from, range_of(&g->descriptor).from);
+}
+
+/* The left side takes its rows when it applies the merge. If there is none, or the partition was given up, nobody needs
+ * them. */
 bool absorbed_tick(struct group *g, uint64_t now_ns)
 {
     if (g->state != REPLICA_MERGED || now_ns - g->reshape->merged_ns <= KV_MS(MERGED_GRACE_MS)) return false;
-    if (left_side(g) != NULL || heirs_need(g->w, &g->descriptor)) return false;
+    if ((left_side(g) != NULL && !has_successor(g)) || heirs_need(g->w, &g->descriptor)) return false;
     evict(g->w, &g->descriptor, g->replica, g->reshape->merged_epoch);
     group_learn(g, &(struct evidence){.kind = EVIDENCE_TAKEOVER});
     g->dead = true;

@@ -81,7 +81,9 @@ static struct kv_slice op_name(enum kv_op op)
 
 static struct kv_reply deny(struct worker *w, struct audit_actor actor, const struct need *need, struct kv_slice action)
 {
-    if (need->scope == NEED_DATA && keyspaces_find(w, need->keyspace) == NULL)
+    const struct kv_keyspace *k = need->scope == NEED_DATA ? keyspaces_find(w, need->keyspace) : NULL;
+    if (k != NULL && k->based_on != 0) return refusal_of(w, KV_NO_KEYSPACE, "a restore has replaced it");
+    if (need->scope == NEED_DATA && k == NULL)
         return keyspaces_is_gone(w, need->keyspace)
                    ? refusal_of(w, KV_NO_KEYSPACE, "it was dropped")
                    : refusal_of(w, KV_LOADING, "this node has not heard of the keyspace yet");

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "client/base/text.h"
 #include "client/kv_client.h"
 #include "client/wire/resp.h"
@@ -17,8 +18,8 @@
 #include "tests/sim/workloads/workload_plugin.h"
 
 /* An operator's rounds on a CP or an AP keyspace: write, back up, write and delete, restore, read. The steps are those
- * of kvctl, and so are the functions that decide and merge. After a restore that succeeded, the keyspace must hold
- * exactly what had been acknowledged at the backup.
+ * with which kvctl fills a hidden keyspace, or a live one before an upgrade is finalized. After a restore that
+ * succeeded, the keyspace must hold exactly what had been acknowledged at the backup.
  *
  * A CP keyspace also has a set. Some restores stop between its elements and its head; a client then makes a set of that
  * name, which must hold only what the client adds.
@@ -695,11 +696,17 @@ static void load_send(struct rounds *r)
     records_send(r, false, loaded);
 }
 
+/* An AP keyspace without keys may hold tombstones, which would win over the older rows. */
+static bool is_recreated(const struct rounds *r)
+{
+    return r->keyspace.mode == KV_MODE_AP && !MUTANT(restore_over_tombstones);
+}
+
 static void emptied(struct rounds *r)
 {
     if (!batch_is_ok(r) || r->client_count > KEYSPACES_MAX) {
         give_up(r);
-    } else if (restore_step_for(&r->keyspace) == RESTORE_RECREATE) {
+    } else if (is_recreated(r)) {
         struct kv_keyspace wanted = restore_definition(&r->keyspace, r->keyspace.replicas);
         create_send(r, &wanted);
     } else {
@@ -738,7 +745,7 @@ static void restore_begin(struct rounds *r)
 
 static void flush_send(struct rounds *r)
 {
-    if (restore_step_for(&r->keyspace) == RESTORE_RECREATE) {
+    if (is_recreated(r)) {
         struct kv_keyspace wanted = restore_definition(&r->keyspace, r->keyspace.replicas);
         wanted.based_on = r->keyspace.id;
         if (r->client_count > KEYSPACES_MAX) give_up(r);

@@ -7,7 +7,7 @@
 #include "tools/kvctl/archive/archive.h"
 
 /* AP keyspaces have no order of changes to archive. They get an ordinary backup every hour, or with each base if that
- * is more often, and when one is created. A thread makes it, so that the streams go on meanwhile. */
+ * is more often, and when one is created or restored. A thread makes it, so that the streams go on meanwhile. */
 #define AP_PREFIX "ap/"
 enum { RETRY_MS = 60000 };
 
@@ -139,7 +139,7 @@ static uint64_t due_ms(const struct ap_saver *v, const struct archiver *archiver
 {
     uint64_t every_ms = retention_base_every_ms(archiver->retention), before_ms = archiver->options.ap_due_ms;
     if (archiver->ap_keyspace == 0) return 0;
-    if (archiver->ap_keyspace > v->last.keyspace) return before_ms != 0 && before_ms < round_ms ? before_ms : round_ms;
+    if (archiver->ap_keyspace != v->last.keyspace) return before_ms != 0 && before_ms < round_ms ? before_ms : round_ms;
     return v->last.time_ms + (every_ms < AP_BACKUP_EVERY_MS ? every_ms : AP_BACKUP_EVERY_MS);
 }
 

@@ -1,5 +1,6 @@
 #ifndef KVCTL_ARCHIVE_H
 #define KVCTL_ARCHIVE_H
+#include "client/base/map.h"
 #include "server/backup/archive/client/replay.h"
 #include "tools/kvctl/backup/backup.h"
 
@@ -13,6 +14,7 @@
  *   lease.c     keeps the archiver from deleting what a restore reads
  *   inspect.c   backup list and verify
  *   restore.c   backup restore --at
+ *   size.c      how large the keyspaces of a moment are
  *   standby.c   backup restore --follow; standby_job.h has what it shares with the next
  *   promote.c   backup promote, switchover and demote
  *   site.c      turns the archiver into the follower after a switchover, and back
@@ -92,14 +94,16 @@ enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldes
 /* Deletes most of those that are no longer recent. KV_BUSY: a restore holds a lease. */
 enum kv_err ap_backups_thin(struct session *s, uint64_t base_every_ms);
 
-/* restore.c. Makes r->dir a backup without CP keys that describes these keyspaces at the replay's moment. With
- * `ap`, which must outlive it, it also has the AP keys, the users and the rest of the catalog. */
-int archive_describe(struct session *s, struct replay *replay, struct restore *r, const struct kv_keyspace *list,
-                     uint32_t count, struct ap_backup *ap);
-/* Tells the user if the keyspace gets an earlier moment than the replay's. */
+struct size_sample { /* begins as zero */
+    struct kv_map rows;
+    uint32_t halvings;
+};
+void size_sample_take(struct size_sample *s, const struct store_op *op);
+uint64_t size_sample_bytes(const struct size_sample *s, uint32_t keyspace);
+void size_sample_free(struct size_sample *s);
+
+/* restore.c. Tells the user if the keyspace gets an earlier moment than the replay's. */
 void archive_lag_tell(const struct kvctl *k, const struct replay *replay, const struct kv_keyspace *keyspace);
-/* Makes a keyspace of the cluster, by its name, the loader's target for one of the archive. */
-int archive_target_add(struct session *s, struct loader *l, const struct kv_keyspace *source, struct kv_slice name);
 int standby_follow(struct session *s, const struct args *a);
 
 /* site.c. The archiver and the follower return SITE_SWAPS when the cluster's role asks for the other one. */

@@ -27,9 +27,9 @@ static void ap_match(struct restore *r, const struct kv_keyspace *k, const struc
         if (backup_dir_is_of(&r->dir, i, k->name)) json_object_del(backup_dir_item(&r->dir, "files", i), "keyspace");
     if (k->mode != KV_MODE_AP || (only != NULL && !kv_slice_eq(k->name, kv_str(only)))) return;
     if (is_saved)
-        kvctl_say(r->k, "keyspace %.*s is AP, so it is only saved hourly: it has its keys of %s", NAME(k),
+        kvctl_say(r->k, "keyspace %.*s is AP, so it is only saved hourly: the archive has its keys of %s", NAME(k),
                   moment_text(ap->time_ms).text);
-    else kvctl_say(r->k, "keyspace %.*s is AP, and had not been saved yet, so it is empty", NAME(k));
+    else kvctl_say(r->k, "keyspace %.*s is AP, and had not been saved yet: the archive has none of its keys", NAME(k));
 }
 
 static int row_order(const void *a, const void *b)
@@ -71,22 +71,22 @@ static int catalog_describe(struct replay *replay, struct restore *r)
     return err == KV_OK ? EXIT_OK : EXIT_INTERNAL;
 }
 
-int archive_describe(struct session *s, struct replay *replay, struct restore *r, const struct kv_keyspace *list,
-                     uint32_t count, struct ap_backup *ap)
+/* Makes r->dir a backup of these keyspaces at the replay's moment, without CP keys. `ap` must outlive it. */
+static int archive_describe(struct session *s, struct replay *replay, struct restore *r, const struct kv_keyspace *list,
+                            uint32_t count, struct ap_backup *ap)
 {
-    enum kv_err err = ap != NULL ? ap_backup_at(s, replay->base.timeline, replay->moment_ms, ap) : KV_OK;
+    enum kv_err err = ap_backup_at(s, replay->base.timeline, replay->moment_ms, ap);
     if (err != KV_OK) return session_fail(s, err);
-    if (ap != NULL && ap->prefix[0] != '\0') {
+    if (ap->prefix[0] != '\0') {
         if (!backup_dir_open(&r->dir, s->dest, ap->prefix)) return backup_fail(s->k, &r->dir);
     } else {
         r->dir = (struct backup_dir){.dest = s->dest, .prefix = ""};
         r->dir.manifest = json_pack("{s:[],s:[],s:[]}", "keyspaces", "files", "warnings");
     }
-    for (uint32_t i = 0; ap != NULL && i < count; i++) ap_match(r, &list[i], ap, r->only);
+    for (uint32_t i = 0; i < count; i++) ap_match(r, &list[i], ap, r->only);
     json_array_clear(json_object_get(r->dir.manifest, "keyspaces"));
     for (uint32_t i = 0; i < count; i++) backup_dir_add_keyspace(&r->dir, &list[i]);
-    int code = ap != NULL ? catalog_describe(replay, r) : EXIT_OK;
-    r->replays_cp = true;
+    int code = catalog_describe(replay, r);
     if (code != EXIT_OK || r->dir.manifest != NULL) return code;
     kvctl_say(s->k, "out of memory");
     return EXIT_INTERNAL;
@@ -99,19 +99,6 @@ static int misfit(const struct kvctl *k, struct kv_slice name)
               "another name",
               (int)name.size, (const char *)name.data);
     return EXIT_CONDITION;
-}
-
-int archive_target_add(struct session *s, struct loader *l, const struct kv_keyspace *source, struct kv_slice name)
-{
-    struct kv_arena arena = {0};
-    struct kv_keyspace *present = NULL;
-    uint32_t count = 0;
-    int code = keyspaces_read(s->k, &arena, &present, &count);
-    const struct kv_keyspace *target = backup_keyspace_named(present, count, name);
-    if (code == EXIT_OK && (target == NULL || !loader_fits(source, target))) code = misfit(s->k, name);
-    enum kv_err err = code == EXIT_OK ? loader_add_target(l, source, target) : KV_OK;
-    kv_arena_free(&arena);
-    return err == KV_OK ? code : session_fail(s, err);
 }
 
 void archive_lag_tell(const struct kvctl *k, const struct replay *replay, const struct kv_keyspace *keyspace)
@@ -147,7 +134,20 @@ static int omitted_remove(const struct kvctl *k, const struct replay *replay, co
 struct job {
     struct session session;
     struct replay replay;
+    struct size_sample sizes;
+    struct restore *restore;
+    bool (*turn)(void *context); /* the session's own */
 };
+
+static void change_seen(struct replay *r, uint32_t, const struct store_op *op)
+{
+    size_sample_take(&container_of(r, struct job, replay)->sizes, op);
+}
+
+static uint64_t keys_bytes(struct restore *r, const struct restore_item *item)
+{
+    return size_sample_bytes(&((struct job *)r->context)->sizes, item->saved.id);
+}
 
 static int keys_count(struct restore *r, struct backup_totals *sent)
 {
@@ -155,11 +155,17 @@ static int keys_count(struct restore *r, struct backup_totals *sent)
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
         struct kv_result result;
         struct resp_value keys;
-        if (item->saved.mode != KV_MODE_CP || (code = backup_use(r->k, item->wanted.name)) != EXIT_OK) continue;
+        if (item->saved.mode != KV_MODE_CP || (code = backup_use(r->k, item->hidden.name)) != EXIT_OK) continue;
         if (kv_command(r->k->kv, KV_OP_DBSIZE, NULL, 0, &result) != KV_OK) code = kvctl_fail(r->k, &result);
         else if (resp_next(&result.value, SIZE_MAX, &keys) == KV_OK) sent->keys += (uint64_t)keys.number;
     }
     return code;
+}
+
+static bool turn_unless_cancelled(void *context)
+{
+    struct job *j = container_of(context, struct job, session);
+    return j->turn(context) && restore_watch_code(j->restore->watch, NULL) == EXIT_OK;
 }
 
 static int keys_replay(struct restore *r, struct backup_totals *sent)
@@ -168,27 +174,27 @@ static int keys_replay(struct restore *r, struct backup_totals *sent)
     struct session *s = &j->session;
     struct loader *l = &j->replay.loader;
     int code = session_connect(s);
-    enum kv_err err = code == EXIT_OK ? loader_open(l) : KV_OK;
-    for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++)
-        if (code == EXIT_OK && err == KV_OK && item->saved.mode == KV_MODE_CP)
-            code = archive_target_add(s, l, &item->saved, item->wanted.name);
     if (code != EXIT_OK) return code;
-    if (err == KV_OK) err = loader_announce(l, HOLD_LOADING);
-    for (uint32_t i = 0; err == KV_OK && i < l->target_count; i++) err = loader_clear(l, &l->targets[i]);
-    if (err == KV_OK) err = replay_load(&j->replay);
-    if (err == KV_OK) err = replay_settle(&j->replay);
-    if (err == KV_OK) err = loader_announce(l, HOLD_RELEASED);
+    j->restore = r;
+    j->turn = s->link.turn;
+    s->link.turn = turn_unless_cancelled;
+    enum kv_err err = loader_open(l);
+    for (const struct restore_item *item = r->items; err == KV_OK && item < r->items + r->item_count; item++) {
+        if (item->saved.mode != KV_MODE_CP) continue;
+        if (loader_fits(&item->saved, &item->hidden)) err = loader_add_target(l, &item->saved, &item->hidden);
+        else code = misfit(s->k, item->wanted.name);
+    }
+    if (err == KV_OK && code == EXIT_OK) err = loader_announce(l, HOLD_LOADING);
+    for (uint32_t i = 0; r->is_in_place && err == KV_OK && code == EXIT_OK && i < l->target_count; i++)
+        err = loader_clear(l, &l->targets[i]);
+    if (err == KV_OK && code == EXIT_OK) err = replay_load(&j->replay);
+    if (err == KV_OK && code == EXIT_OK) err = replay_settle(&j->replay);
+    if (err == KV_OK && code == EXIT_OK) err = loader_announce(l, r->is_in_place ? HOLD_RELEASED : HOLD_READABLE);
+    s->link.turn = j->turn;
     sent->bytes += l->bytes;
-    return err == KV_OK ? keys_count(r, sent) : session_fail(s, err);
-}
-
-static int present_inspect(struct restore *r, struct restore_item *item)
-{
-    struct session *s = &((struct job *)r->context)->session;
-    int code = session_connect(s);
+    if (code == EXIT_OK) code = restore_watch_code(r->watch, NULL);
     if (code != EXIT_OK) return code;
-    enum kv_err err = loader_find_unfinished(&s->link, item->present, &item->is_empty);
-    return err == KV_OK ? EXIT_OK : session_fail(s, err);
+    return err == KV_OK ? keys_count(r, sent) : session_fail(s, err);
 }
 
 static int uncovered(const struct session *s, const struct archive_state *state, uint64_t moment_ms)
@@ -206,8 +212,45 @@ static int uncovered(const struct session *s, const struct archive_state *state,
     return EXIT_CONDITION;
 }
 
+static enum kv_err moment_plan(struct job *j, const struct archive_base *base, uint64_t moment_ms)
+{
+    size_sample_free(&j->sizes);
+    j->replay.survey = change_seen;
+    replay_begin(&j->replay, base);
+    return replay_plan(&j->replay, moment_ms);
+}
+
+/* Whether some keyspace waited for a restore at the planned moment. */
+static bool has_held_keyspace(struct replay *r)
+{
+    struct kv_arena arena = {0};
+    struct kv_keyspace *list = NULL;
+    uint32_t count = 0;
+    bool is_held = false;
+    if (replay_keyspaces(r, &arena, &list, &count) != KV_OK) count = 0;
+    for (uint32_t i = 0; i < count; i++) is_held |= replay_is_held(r, list[i].id);
+    kv_arena_free(&arena);
+    return is_held;
+}
+
+/* A new base begins when a partition is given up. The last moment that has the partition ends the base before. */
+static enum kv_err last_whole_plan(struct job *j)
+{
+    struct archive_state *state = malloc(sizeof *state); /* A plan reads other chunks. */
+    if (state == NULL) return archive_fail(&j->session.link, KV_NO_MEMORY, "out of memory");
+    *state = j->replay.chunk.state;
+    enum kv_err err = KV_OK;
+    for (uint32_t i = state->base_count; err == KV_OK && i-- > 0;) {
+        if (!archive_base_is_ready(&state->bases[i])) continue;
+        err = moment_plan(j, &state->bases[i], state->bases[i].to_ms);
+        if (err == KV_OK && !has_held_keyspace(&j->replay)) break;
+    }
+    free(state);
+    return err;
+}
+
 /* Reads every chunk that is needed, so damage is found before anything is changed. */
-static int plan(struct job *j, const char *at)
+static int plan(struct job *j, const char *at, bool refills)
 {
     struct session *s = &j->session;
     struct replay *r = &j->replay;
@@ -221,8 +264,7 @@ static int plan(struct job *j, const char *at)
     const struct archive_base *base = at != NULL ? archive_base_at(state, moment_ms) : archive_base_newest(state);
     if (base == NULL) return uncovered(s, state, moment_ms);
     r->horizon = state->sequence;
-    replay_begin(r, base);
-    err = replay_plan(r, at != NULL ? moment_ms : base->to_ms);
+    err = refills && at == NULL ? last_whole_plan(j) : moment_plan(j, base, at != NULL ? moment_ms : base->to_ms);
     return err == KV_OK ? EXIT_OK : session_fail(s, err);
 }
 
@@ -268,7 +310,7 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
 static int restore_at(struct job *j, const struct args *a)
 {
     struct session *s = &j->session;
-    struct restore r = {.k = s->k, .replay = keys_replay, .inspect = present_inspect, .context = j};
+    struct restore r = {.k = s->k, .replay = keys_replay, .replay_bytes = keys_bytes, .context = j};
     r.only = args_get(a, "keyspace");
     struct kv_arena arena = {0};
     struct kv_keyspace *list = NULL;
@@ -277,12 +319,12 @@ static int restore_at(struct job *j, const struct args *a)
     if (args_get(a, "timeline") != NULL)
         return kvctl_usage(s->k, "--timeline needs --follow; --at chooses a moment of any timeline");
     struct lease *lease = lease_take(s, a);
-    int code = plan(j, args_get(a, "at"));
+    int code = plan(j, args_get(a, "at"), args_get(a, "lost") != NULL);
     enum kv_err err = code == EXIT_OK ? replay_keyspaces(&j->replay, &arena, &list, &count) : KV_OK;
     int omission = code == EXIT_OK && err == KV_OK ? omitted_remove(s->k, &j->replay, r.only, list, &count) : EXIT_OK;
     if (omission == EXIT_CONDITION) code = omission;
     if (err != KV_OK) code = session_fail(s, err);
-    if (code == EXIT_OK) code = keyspaces_check(j, a, list, count, &arena);
+    if (code == EXIT_OK && args_get(a, "only-users") == NULL) code = keyspaces_check(j, a, list, count, &arena);
     if (code == EXIT_OK) code = archive_describe(s, &j->replay, &r, list, count, &ap);
     if (code == EXIT_OK) code = restore_run(&r, a);
     if (code == EXIT_OK && !s->k->quiet)
@@ -305,6 +347,7 @@ int archive_restore(struct kvctl *k, const struct args *a, struct dest *dest)
     j->replay.loader.patience_ms = PATIENCE_MS;
     int code = args_get(a, "follow") != NULL ? standby_follow(&j->session, a) : restore_at(j, a);
     replay_close(&j->replay);
+    size_sample_free(&j->sizes);
     free(j);
     k->level = level;
     return code;

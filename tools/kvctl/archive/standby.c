@@ -41,6 +41,8 @@ int standby_job_run(struct session *s, const struct args *a, int (*work)(struct 
     if (args_get(a, "keyspace") != NULL || args_get(a, "as") != NULL || args_get(a, "at") != NULL)
         return kvctl_usage(s->k,
                            "a standby holds all keyspaces at the newest moment: leave out --keyspace, --as and --at");
+    if (args_get(a, "lost") != NULL || args_get(a, "discard") != NULL || args_get(a, "only-users") != NULL)
+        return kvctl_usage(s->k, "--follow excludes --lost, --discard and --only-users");
     const char *text = args_get(a, "timeline");
     uint64_t timeline = 0;
     if (text != NULL && (!kv_parse_u64(kv_str(text), &timeline) || timeline == 0 || timeline > INT32_MAX))

@@ -1,5 +1,6 @@
 #ifndef KVCTL_BACKUP_H
 #define KVCTL_BACKUP_H
+#include "server/backup/restore/client.h"
 #include "tools/kvctl/backup/backup_dir.h"
 #include "tools/kvctl/node_call.h"
 #include "tools/kvctl/progress.h"
@@ -10,6 +11,10 @@
  *   backup_create.c   create: copies the pinned views
  *   backup_cut.c      brings all nodes to one cut
  *   backup_restore.c  restore and rebuild: keyspaces
+ *   backup_watch.c    renews the lease of a restore, and cancels it on a signal
+ *   backup_undo.c     restores, undo and forget
+ *   backup_give_up.c  gives up a lost CP partition
+ *   backup_in_place.c restores before an upgrade is finalized
  *   backup_plan.c     what a restore checks before it changes anything
  *   backup_settings.c database numbers, protection and FLUSHALL in a restore
  *   backup_records.c  the records of one keyspace, from its files
@@ -21,6 +26,9 @@ int backup_create_run(struct kvctl *k, const struct args *a, const char *const *
 int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int backup_restore_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int backup_rebuild_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int backup_restores_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int backup_undo_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int backup_forget_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 
 /* Functions that return an exit code have explained it. */
 enum { EXIT_INTERRUPTED = 130 };
@@ -98,27 +106,30 @@ struct restore_item { /* one keyspace */
     const struct kv_keyspace *present; /* under the name that it is to have; NULL: none */
     struct kv_keyspace wanted;         /* that name, and the definition if it is to be created or altered */
     bool is_altered;                   /* it is `default`, and gets the saved settings */
-    bool is_empty;                     /* `present` has no keys, or only those of an unfinished restore */
+    bool is_empty;                     /* `present` has no keys, or refuses all commands */
     uint32_t database;                 /* the number that it is to be given; 0: none, or it has it already */
     uint64_t bytes;                    /* of its records */
+    bool discards;                     /* the operator has given up the keys of `present` */
+    struct kv_keyspace hidden;         /* into which its keys are loaded */
 };
 struct restore {
     /* set before restore_run() */
     struct kvctl *k;
     struct backup_dir dir; /* open; restore_run() closes it */
-    /* Optional: brings keys from elsewhere, once every keyspace is emptied and has the backup's records. */
+    /* Optional: brings the keys of the CP keyspaces from elsewhere, into their hidden ones. */
     int (*replay)(struct restore *r, struct backup_totals *sent);
-    /* Optional: may refuse a CP keyspace that exists, or set its `is_empty`. */
-    int (*inspect)(struct restore *r, struct restore_item *item);
+    /* Optional: estimates the bytes that `replay` brings. */
+    uint64_t (*replay_bytes)(struct restore *r, const struct restore_item *item);
     void *context;
-    bool replays_cp;   /* `replay` empties the CP keyspaces itself */
-    bool is_promotion; /* and they may have keys */
-    bool is_silent;    /* no totals on stdout */
-    bool omits_users;
-    bool holds_new; /* the keyspaces that it creates take no write */
 
     const char *only, *as, *zones; /* NULL: not given */
+    const char *discarded;         /* names, with commas */
     bool replaces, has_users;
+    bool is_in_place;    /* the cluster cannot swap yet, so an item's `hidden` is its target */
+    bool refills;        /* --lost */
+    bool has_only_users; /* --only-users */
+    const struct args *args;
+    struct restore_watch *watch;
     bool adds_users; /* --users, or the plan has found that the cluster never had any */
     struct kv_arena arena;
     struct restore_item *items;
@@ -129,15 +140,19 @@ struct restore {
 /* Restores as the options in `a` say; r->k is set to `default`. */
 int restore_run(struct restore *r, const struct args *a);
 int restore_plan(struct restore *r);                   /* changes nothing in the cluster */
+int restore_in_place_check(struct restore *r);         /* likewise; sets r->is_in_place */
+int restore_in_place_empty(struct restore *r, const struct restore_item *item);
+/* Sends KSCREATE or KSALTER, and returns once all partitions of the keyspace answer. */
+int restore_keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted);
 int restore_users_check(struct restore *r);            /* likewise */
 int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, uint32_t count); /* likewise */
 int restore_settings_before_load(struct restore *r, const struct restore_item *item); /* once its keyspace exists */
-int restore_budget_lift(struct restore *r, const struct restore_item *item);          /* of the emptied keyspace */
+/* The definition whose budget the keyspace ends with. */
+const struct kv_keyspace *restore_budget_model(const struct restore *r, const struct restore_item *item);
 int restore_settings_after_load(struct restore *r, const struct restore_item *item);
 /* Loads the records of `saved` into the keyspace that r->k is open for, and adds their keys and bytes to *sent. */
 int restore_load(struct restore *r, const struct kv_keyspace *saved, struct progress *bar, struct backup_totals *sent);
-int restore_keyed_clear(struct restore *r); /* of the keyspace that r->k is open for, like the next three */
-struct keyed_batch {
+struct keyed_batch {                 /* for the keyspace that r->k is open for */
     const struct kv_key_rule *saved; /* the rest begins as zero */
     struct kv_buf records;
     uint32_t count;
@@ -145,12 +160,24 @@ struct keyed_batch {
 };
 int restore_keyed_add(struct restore *r, struct keyed_batch *b, struct kv_slice record);
 int restore_keyed_flush(struct restore *r, struct keyed_batch *b);
-void restore_keyed_end(struct restore *r, struct keyed_batch *b); /* says what was left out */
+void restore_keyed_end(struct restore *r, struct keyed_batch *b, const char *source); /* says what was left out */
 int restore_state_check(struct restore *r);                       /* changes nothing */
+int restore_sagas_check(struct restore *r); /* refuses if one is open in a keyspace that is replaced */
 enum restore_state_part { RESTORE_SCRIPTS_AND_SETTINGS, RESTORE_SAGAS };
 int restore_state(struct restore *r, enum restore_state_part part);
 int restore_access_edit(struct kvctl *k, const char *const *words,
                         uint32_t count); /* access_edit(), printing nothing */
 int restore_users(struct restore *r);
+int restore_only_users(struct restore *r);     /* checks them, and restores nothing else */
 void restore_grants_advise(struct restore *r); /* names the rights that keyspaces lack which it has created anew */
+
+/* A thread renews the lease of restore `id`, and handles SIGINT and SIGTERM. NULL: it cannot be started. */
+struct restore_watch *restore_watch_start(struct kvctl *k, uint32_t id);
+/* EXIT_OK until the restore is cancelled, and for NULL. Then *why has the reason, unless `why` is NULL. */
+int restore_watch_code(const struct restore_watch *w, const char **why);
+void restore_watch_end(struct restore_watch *w);                               /* NULL: nothing */
+void restore_kept_tell(const struct kvctl *k, const struct restore_record *r); /* how to undo it */
+int restore_await_nodes(struct kvctl *k); /* until all that answer know what the catalog says now */
+/* Gives a lost CP partition a successor, which waits for a restore unless `opens_empty`. `k` is open. */
+int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *successor);
 #endif

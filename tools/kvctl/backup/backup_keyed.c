@@ -4,8 +4,7 @@
 #include "server/commands/keyed_records.h"
 #include "tools/kvctl/backup/backup.h"
 
-/* Gives a keyspace exactly the idempotency keys of the backup. One that it lacked would let a retry run twice. One that
- * it kept from a later write, which the restore has undone, would swallow that write's retry. */
+/* Loads the idempotency keys of the backup. One that a keyspace lacked would let a retry run twice. */
 enum { BATCH_BYTES = 256 << 10, BATCH_RECORDS = 1024 };
 
 struct placed { /* two arguments of KEYEDLOAD */
@@ -25,25 +24,6 @@ static int rule_read(struct kvctl *k, const struct kv_key_rule **rule)
     if (kv_map_read(k->kv, true, &map, &result) != KV_OK) return kvctl_fail(k, &result);
     *rule = kv_client_rule(kv_client_of(k->kv));
     return *rule != NULL ? EXIT_OK : reply_fail(k);
-}
-
-int restore_keyed_clear(struct restore *r)
-{
-    const struct kv_key_rule *rule = &kv_key_rule_default;
-    struct kv_result result;
-    struct kv_key at, end;
-    int code = rule_read(r->k, &rule);
-    if (code != EXIT_OK) return code;
-    kv_key_start(rule->kind, rule->keyspace, &at);
-    kv_key_end(rule->kind, rule->keyspace, &end);
-    while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
-        const struct kv_slice args[] = {kv_key_slice(&at), kv_key_slice(&end)};
-        if (kv_command(r->k->kv, KV_OP_KEYEDCLEAR, args, 2, &result) != KV_OK) return kvctl_fail(r->k, &result);
-        if (result.value.size > sizeof at.bytes || kv_slice_cmp(result.value, args[0]) <= 0) return reply_fail(r->k);
-        at.size = (uint16_t)result.value.size;
-        memcpy(at.bytes, result.value.data, at.size);
-    }
-    return EXIT_OK;
 }
 
 static int placed_cmp(const void *a, const void *b)
@@ -96,12 +76,12 @@ int restore_keyed_add(struct restore *r, struct keyed_batch *b, struct kv_slice 
     return ++b->count < BATCH_RECORDS && b->records.size < BATCH_BYTES ? EXIT_OK : restore_keyed_flush(r, b);
 }
 
-void restore_keyed_end(struct restore *r, struct keyed_batch *b)
+void restore_keyed_end(struct restore *r, struct keyed_batch *b, const char *source)
 {
     if (b->left_out > 0)
         kvctl_say(r->k,
-                  "keyspace %s: %" PRIu64 " idempotency keys are not restored, so a retry runs again: they do not fit "
+                  "%s: %" PRIu64 " idempotency keys are not restored, so a retry runs again: they do not fit "
                   "this kind of partitioning",
-                  r->k->keyspace, b->left_out);
+                  source, b->left_out);
     kv_buf_free(&b->records);
 }

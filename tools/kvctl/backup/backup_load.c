@@ -18,6 +18,7 @@ struct restoring {
 static void tick(void *context)
 {
     struct restoring *r = context;
+    if (r->load.code == EXIT_OK) r->load.code = restore_watch_code(r->restore->watch, NULL);
     progress_show(r->bar, (double)(r->before.bytes + r->load.bytes) / (double)r->bytes_total,
                   r->before.keys + r->load.keys);
 }
@@ -62,7 +63,7 @@ int restore_load(struct restore *restore, const struct kv_keyspace *saved, struc
 {
     struct kvctl *k = restore->k;
     char source[sizeof "keyspace " + sizeof k->keyspace];
-    (void)snprintf(source, sizeof source, "keyspace %s", k->keyspace);
+    (void)snprintf(source, sizeof source, "keyspace %.*s", (int)saved->name.size, (const char *)saved->name.data);
     struct restoring r = {
         .restore = restore, .bar = bar, .before = *sent, .bytes_total = backup_dir_total(&restore->dir, "bytes") + 1};
     r.load = (struct load){.k = k,
@@ -78,7 +79,7 @@ int restore_load(struct restore *restore, const struct kv_keyspace *saved, struc
         r.load.code = backup_fail(k, &restore->dir);
     load_drain(&r.load);
     if (r.load.code == EXIT_OK) r.load.code = restore_keyed_flush(restore, &r.keyed);
-    restore_keyed_end(restore, &r.keyed);
+    restore_keyed_end(restore, &r.keyed, source);
     sent->keys += r.load.keys;
     sent->bytes += r.load.bytes;
     restore->refusals += r.load.refusals;

@@ -1,4 +1,5 @@
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
@@ -97,28 +98,54 @@ static int nodes_check(const struct plan *p, const struct restore_item *item)
     return EXIT_OK;
 }
 
-/* Counting also shows that every partition has a leader, or all its owners. */
-static int present_check(struct restore *r, struct restore_item *item)
+static int unanswered(const struct restore *r, const struct restore_item *item, int code)
+{
+    if (code == EXIT_NO_QUORUM || code == EXIT_TIMEOUT)
+        (void)refuse(r, item, "has a partition that does not answer; next: kvctl doctor");
+    return code;
+}
+
+/* Finds out how many partitions of a CP keyspace wait for a restore. That also shows that all have a leader. */
+static int closed_count(struct restore *r, const struct restore_item *item, uint32_t *partitions, uint32_t *closed)
+{
+    struct session s;
+    session_init(&s, r->k, NULL);
+    s.link.client = kv_client_of(r->k->kv);
+    enum kv_err err = restore_count_closed(&s.link, item->present, partitions, closed);
+    return err == KV_OK ? EXIT_OK : unanswered(r, item, session_fail(&s, err));
+}
+
+/* Counting an AP keyspace also shows that every partition has all its owners. */
+static int keys_count(struct restore *r, struct restore_item *item)
 {
     struct kvctl *k = r->k;
     struct kv_result result;
     struct resp_value keys = {0};
-    if (item->present->mode != item->saved.mode || item->present->conflict != item->saved.conflict)
-        return refuse(r, item, "exists with another mode or conflict rule; next: drop it, or restore with --as");
-    bool is_ap = item->saved.mode == KV_MODE_AP;
-    if (is_ap ? r->replaces : r->is_promotion) return EXIT_OK;
-    int code = !is_ap && r->inspect != NULL ? r->inspect(r, item) : EXIT_OK;
-    if (code != EXIT_OK || item->is_empty) return code;
-    code = backup_use(k, item->wanted.name);
+    int code = backup_use(k, item->wanted.name);
     if (code != EXIT_OK) return code;
-    if (is_ap) kv_set_quorums(k->kv, KV_QUORUM_ALL, KV_QUORUM_DEFAULT);
+    if (item->saved.mode == KV_MODE_AP) kv_set_quorums(k->kv, KV_QUORUM_ALL, KV_QUORUM_DEFAULT);
     if (kv_command(k->kv, KV_OP_DBSIZE, NULL, 0, &result) != KV_OK) return kvctl_fail(k, &result);
     if (resp_next(&result.value, SIZE_MAX, &keys) != KV_OK || keys.type != RESP_INTEGER)
         return refuse(r, item, "cannot be counted; next: kvctl status");
     item->is_empty = keys.number == 0;
-    if (keys.number != 0 && !r->replaces)
-        return refuse(r, item, "is not empty; next: restore it --as another name, or --force to delete its keys");
     return backup_use(k, kv_str("default"));
+}
+
+static int present_check(struct restore *r, struct restore_item *item)
+{
+    if (item->present->mode != item->saved.mode || item->present->conflict != item->saved.conflict)
+        return refuse(r, item, "exists with another mode or conflict rule; next: drop it, or restore with --as");
+    bool is_ap = item->saved.mode == KV_MODE_AP, replaces = r->replaces || item->discards;
+    if (is_ap ? replaces : r->refills) return EXIT_OK;
+    uint32_t partitions = 0, closed = 0;
+    int code = is_ap ? EXIT_OK : closed_count(r, item, &partitions, &closed);
+    if (code == EXIT_OK && closed == 0) code = keys_count(r, item);
+    else item->is_empty = closed == partitions;
+    if (code != EXIT_OK || item->is_empty) return code;
+    if (closed > 0 && (!replaces || item->discards))
+        return refuse(r, item, "has partitions that wait for a restore; next: --lost restores them alone, --force all");
+    if (replaces) return EXIT_OK;
+    return refuse(r, item, "is not empty; next: restore it --as another name, or --force to replace its keys");
 }
 
 /* ---- the definition ---- */
@@ -165,9 +192,9 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
     bool fits = true;
     struct kv_keyspace asked = {0};
     if (!zones_parse(r->k, r->zones, &asked)) return EXIT_USAGE;
-    item->is_altered = takes_settings(item, asked.zone_count > 0);
+    item->is_altered = !r->refills && takes_settings(item, asked.zone_count > 0);
     bool keeps_settings = item->present != NULL && !item->is_altered;
-    if (keeps_settings && restore_step_for(item->present) == RESTORE_KEEP) {
+    if (keeps_settings && item->present->mode == KV_MODE_CP) {
         item->wanted = *item->present;
         if (is_within_zones(item->present, &asked)) return EXIT_OK;
         return refuse(r, item, "exists, and may be outside these zones; next: kvctl keyspace alter --zones");
@@ -184,10 +211,10 @@ static int definition_fit(const struct plan *p, struct restore_item *item)
         return refuse(r, item, "has no node in its zones, such as %.*s; next: start one with --zone, or give --zones",
                       (int)model.zones[0].size, (const char *)model.zones[0].data);
     item->wanted = restore_definition(&model, storage_nodes(p, &model));
-    item->wanted.is_born_held = model.mode == KV_MODE_AP || r->holds_new;
     if (item->is_altered) return settings_take(p, item, item->wanted);
     item->wanted.name = name;
-    if (kv_slice_eq(name, kv_str("system"))) return refuse(r, item, "is a reserved name; next: choose another");
+    if (kv_slice_eq(name, kv_str("system")) || hidden_name_restore(name) != 0)
+        return refuse(r, item, "is a reserved name; next: choose another");
     int code = model.value_bytes_max == 0 ? EXIT_OK : value_probe(r->k, kv_str("key"), model.value_bytes_max, &fits);
     if (!fits) item->wanted.value_bytes_max = 0; /* the cluster's lower limit, which the values may still meet */
     return code;
@@ -294,7 +321,7 @@ static int records_check(struct restore *r, struct restore_item *item)
         s.code = backup_fail(r->k, &r->dir);
     if (s.code == EXIT_OK) s.code = borders_settle(&s, item);
     free(s.borders);
-    item->bytes = s.bytes;
+    item->bytes = s.bytes + (r->replay_bytes != NULL ? r->replay_bytes(r, item) : 0);
     bool fits = s.value_bytes_max <= item->wanted.value_bytes_max;
     if (s.code == EXIT_OK && item->wanted.value_bytes_max == 0)
         s.code = value_probe(r->k, kv_str("key"), s.value_bytes_max, &fits);
@@ -313,45 +340,55 @@ static int records_check(struct restore *r, struct restore_item *item)
 
 /* ---- room ---- */
 
-static bool is_emptied(const struct restore *r, uint64_t keyspace)
+static const struct restore_item *item_replacing(const struct restore *r, uint64_t keyspace)
 {
     for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++)
-        if (item->present != NULL && item->present->id == keyspace) return true;
-    return false;
+        if (item->present != NULL && item->present->id == keyspace) return item;
+    return NULL;
 }
 
-/* At most: the free space, and what the node's files take beside the keys that stay. UINT64_MAX: it does not say. */
-static uint64_t room_of(const struct restore *r, const struct node *n)
+/* At most: the free space, and what the node's data file takes beside the keys that stay. UINT64_MAX: it does not say.
+ * Adds to *saved the bytes there that the swap copies in order to keep them. */
+static uint64_t room_of(const struct restore *r, const struct node *n, uint64_t *saved)
 {
     if (json_object_get(n->json, "free_bytes") == NULL) return UINT64_MAX;
     json_t *groups = json_object_get(n->json, "groups");
-    uint64_t used = nodes_number(n->json, "disk_bytes"), kept = 0;
+    uint64_t used = nodes_number(n->json, "disk_bytes") - nodes_number(n->json, "log_bytes"), kept = 0;
     for (size_t i = 0; i < json_array_size(groups); i++) {
         json_t *g = json_array_get(groups, i);
-        if (!is_emptied(r, nodes_number(g, "keyspace"))) kept += nodes_number(g, "bytes");
+        const struct restore_item *item = item_replacing(r, nodes_number(g, "keyspace"));
+        bool is_given_up = item != NULL && (item->discards || item->is_empty);
+        if (!is_given_up) kept += nodes_number(g, "bytes");
+        if (!is_given_up && item != NULL && item->saved.mode == KV_MODE_CP && !r->refills)
+            *saved += nodes_number(g, "bytes");
     }
     return nodes_number(n->json, "free_bytes") + (used > kept ? used - kept : 0);
 }
 
-/* Refuses only what cannot fit under any placement. No node needs room for more than one copy. */
+/* Refuses only what cannot fit under any placement. No node needs room for more than one copy of the backup. */
 static int room_check(const struct plan *p)
 {
     const struct restore *r = p->r;
     uint32_t nodes = storage_nodes(p, &(struct kv_keyspace){0});
-    uint64_t copy = 0, needed = 0, room = 0;
+    uint64_t copy = 0, needed = 0, saved = 0, room = 0, all_room = 0;
     for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++) {
         uint32_t replicas = item->wanted.replicas != 0 ? item->wanted.replicas : default_replicas(p);
         copy += item->bytes;
         needed += item->bytes * (replicas < nodes ? replicas : nodes);
     }
     for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++) {
-        uint64_t own = stores(n) ? room_of(r, n) : 0;
+        uint64_t own = stores(n) ? room_of(r, n, &saved) : 0;
         room += own < copy ? own : copy;
+        if (ckd_add(&all_room, all_room, own)) all_room = UINT64_MAX;
     }
-    if (room >= needed) return EXIT_OK;
+    uint64_t lacking_bytes = room < needed ? needed - room : 0;
+    if (all_room < needed + saved && needed + saved - all_room > lacking_bytes)
+        lacking_bytes = needed + saved - all_room;
+    if (lacking_bytes == 0) return EXIT_OK;
     char lacking[24];
-    nodes_size_text(needed - room, lacking);
-    kvctl_say(r->k, "nothing is restored: the disks lack room for at least %s; next: free some, or add nodes", lacking);
+    nodes_size_text(lacking_bytes, lacking);
+    kvctl_say(r->k, "nothing is restored: the disks lack room for at least %s; next: free some, %sor add nodes",
+              lacking, saved > 0 ? "give up a keyspace's present keys with --discard NAME, " : "");
     return EXIT_CONDITION;
 }
 
@@ -372,13 +409,66 @@ static int items_read(struct restore *r)
     return r->as == NULL || r->item_count == 1 ? EXIT_OK : kvctl_usage(r->k, "--as needs --keyspace: which to rename");
 }
 
+/* Marks the keyspaces that --discard names. */
+static int discards_read(struct restore *r)
+{
+    for (const char *at = r->discarded; at != NULL;) {
+        struct kv_slice name = kv_slice(at, strcspn(at, ","));
+        struct restore_item *item = r->items, *end = item + r->item_count;
+        while (item < end && !kv_slice_eq(item->wanted.name, name)) item++;
+        if (item == end)
+            return kvctl_usage(r->k, "--discard %.*s: no keyspace of that name is restored", (int)name.size, at);
+        item->discards = item->present != NULL;
+        at = at[name.size] == ',' ? at + name.size + 1 : NULL;
+    }
+    return EXIT_OK;
+}
+
+/* An archive has only hourly copies of an AP keyspace, so going back to a moment would lose its earlier writes too. */
+static int item_choose(struct restore *r, struct restore_item *item, bool *is_chosen)
+{
+    uint32_t partitions = 0, closed = 0;
+    bool is_ap = item->saved.mode == KV_MODE_AP;
+    int code = EXIT_OK;
+    *is_chosen = true;
+    if (r->refills) {
+        if (!is_ap && item->present != NULL && item->present->mode == KV_MODE_CP)
+            code = closed_count(r, item, &partitions, &closed);
+        *is_chosen = closed > 0;
+    } else if (is_ap && r->replay != NULL && r->only == NULL && item->present != NULL) {
+        if (!r->replaces && item->present->mode == KV_MODE_AP) code = keys_count(r, item);
+        *is_chosen = item->is_empty;
+        if (code == EXIT_OK && !*is_chosen)
+            kvctl_say(r->k, "keyspace %.*s is AP, and keeps its keys; to replace them, name it with --keyspace",
+                      (int)item->wanted.name.size, (const char *)item->wanted.name.data);
+    }
+    return code;
+}
+
+static int items_choose(struct plan *p)
+{
+    struct restore *r = p->r;
+    uint32_t count = r->item_count;
+    int code = EXIT_OK;
+    r->item_count = 0;
+    for (uint32_t i = 0; code == EXIT_OK && i < count; i++) {
+        struct restore_item item = r->items[i];
+        bool is_chosen;
+        item.present = backup_keyspace_named(p->present, p->present_count, item.wanted.name);
+        code = item_choose(r, &item, &is_chosen);
+        if (is_chosen) r->items[r->item_count++] = item;
+    }
+    if (code != EXIT_OK || r->item_count > 0 || !r->refills) return code == EXIT_OK ? discards_read(r) : code;
+    kvctl_say(r->k, "nothing is restored: no partition of these keyspaces waits for a restore; next: kvctl doctor");
+    return EXIT_CONDITION;
+}
+
 static int items_check(struct plan *p)
 {
     struct restore *r = p->r;
     uint32_t keyspaces = p->present_count;
-    int code = EXIT_OK;
+    int code = items_choose(p);
     for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
-        item->present = backup_keyspace_named(p->present, p->present_count, item->wanted.name);
         keyspaces += item->present == NULL;
         if (keyspaces > KV_KEYSPACES_MAX + 1)
             return refuse(r, item, "would be over the limit of %d keyspaces; next: drop some", KV_KEYSPACES_MAX);
@@ -414,6 +504,7 @@ int restore_plan(struct restore *r)
     if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
     code = items_check(&p);
+    if (code == EXIT_OK) code = restore_in_place_check(r);
     if (code == EXIT_OK) code = restore_settings_plan(r, p.present, p.present_count);
     if (code == EXIT_OK) code = room_check(&p);
     nodes_free(p.nodes, p.node_count);

@@ -5,16 +5,15 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "server/backup/restore_plan.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/layout.h"
 #include "tools/kvctl/keyspace/zones.h"
 
-/* After the plan's checks, missing keyspaces are created, since that may fail and deletes nothing. Only then are the
- * others emptied, one at a time. Users come last, so that no restored limit or password stands in the way. */
-enum { KVLOG_DAMAGED = 4, ZONES_WAIT_MS = 120000, HOLD_WAIT_MS = 60000 };
+/* After the plan's checks, the keys are loaded into hidden keyspaces. Only then are missing keyspaces created, and the
+ * cluster is told to swap. Users come last, so that no restored limit or password stands in the way. */
+enum { KVLOG_DAMAGED = 4, ZONES_WAIT_MS = 120000 };
 
 static int command(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_result *out)
 {
@@ -31,8 +30,7 @@ static int define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *keys
     return code == EXIT_OK ? keyspace_await_catalog(k, result.version.index + 1) : code;
 }
 
-/* Returns once all its partitions answer. */
-static int keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
+int restore_keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
 {
     struct kv_result result;
     int code = backup_use(k, kv_str("default"));
@@ -56,22 +54,6 @@ static int zones_await(struct restore *r, const struct kv_keyspace *wanted)
     code = jobs_wait(r->k, job.id, &r->arena, &job);
     r->k->timeout_ms = timeout_ms;
     return code;
-}
-
-static int keyspace_empty(struct restore *r, const struct restore_item *item)
-{
-    struct kvctl *k = r->k;
-    struct kv_result result;
-    enum restore_step step = restore_step_for(item->present);
-    int code = backup_use(k, step == RESTORE_RECREATE ? kv_str("default") : item->wanted.name);
-    if (code != EXIT_OK || item->present == NULL) return code;
-    if (r->replays_cp && step == RESTORE_KEEP) return EXIT_OK;
-    if (step == RESTORE_KEEP) code = restore_keyed_clear(r); /* first: it would delete the dedup records of the flush */
-    if (code != EXIT_OK || item->present->is_protected) return code; /* the plan found that one empty */
-    if (step == RESTORE_KEEP) return command(k, KV_OP_FLUSHDB, NULL, 0, &result);
-    struct kv_keyspace wanted = item->wanted;
-    wanted.based_on = item->present->id; /* in one step, or a write could take its number */
-    return keyspace_define(k, KV_OP_KSCREATE, &wanted);
 }
 
 /* Makes kv_client_keyspace() its present definition. */
@@ -105,97 +87,236 @@ static int layout_restore(const struct restore *r, const struct restore_item *it
     struct kv_keyspace named = *current;
     named.name = item->wanted.name; /* the client's map may be replaced meanwhile */
     bool is_chosen = current->id != KV_KEYSPACE_DEFAULT || current->layout == KV_LAYOUT_PINNED;
-    return is_chosen && !r->is_promotion ? EXIT_OK : layout_alter(r->k, &named, saved, false);
+    return is_chosen ? EXIT_OK : layout_alter(r->k, &named, saved, false);
 }
 
-/* A standby has made its keyspaces as it first saw them. */
-static int retention_promote(const struct restore *r, const struct restore_item *item)
+/* ---- keys ---- */
+
+struct swapping {
+    struct restore *r;
+    struct session session;
+    struct staging staging;
+};
+
+static int staging_code(struct swapping *w, enum kv_err err)
 {
-    const struct kv_keyspace *current = item->present;
-    uint64_t saved_ms = item->saved.idempotency_retention_ms;
-    if (current == NULL || item->is_altered || saved_ms == 0 || saved_ms == current->idempotency_retention_ms)
-        return EXIT_OK;
-    struct kv_keyspace wanted = *current;
-    wanted.based_on = kv_keyspace_digest(current);
-    wanted.idempotency_retention_ms = saved_ms;
-    return define(r->k, KV_OP_KSALTER, &wanted);
+    if (err != KV_OK && restore_watch_code(w->r->watch, NULL) == EXIT_OK) return session_fail(&w->session, err);
+    return err == KV_OK ? EXIT_OK : EXIT_CONDITION;
 }
 
-/* A keyspace is in HOLD_FILLING while it lacks keys, so that no backup takes it for whole. An AP keyspace is created
- * in that state, and a replay holds its keyspaces itself. */
-static int hold_set(struct restore *r, struct loader *l, const struct restore_item *item, enum hold_state state)
+/* Leaves the id of the restore 0 if there is no keyspace to restore. */
+static int staging_start(struct swapping *w)
 {
-    bool is_ap = item->saved.mode == KV_MODE_AP;
-    if (is_ap ? state == HOLD_FILLING : r->replays_cp) return EXIT_OK;
-    struct session *s = container_of(l->link, struct session, link);
-    struct kv_arena arena = {0};
-    struct kv_keyspace *list = NULL;
+    struct restore *r = w->r;
+    struct restore_part *names = kv_arena_alloc(&r->arena, (r->item_count + 1) * sizeof *names);
     uint32_t count = 0;
-    int code = session_connect(s);
-    if (code == EXIT_OK) code = keyspaces_read(r->k, &arena, &list, &count);
-    const struct kv_keyspace *k = backup_keyspace_named(list, count, item->wanted.name);
-    enum kv_err err = k != NULL && l->token == 0 ? loader_open(l) : KV_OK;
-    if (k != NULL && err == KV_OK) err = loader_mark(l, k, state);
-    kv_arena_free(&arena);
-    return err == KV_OK ? code : session_fail(s, err);
-}
-
-/* A keyspace that has keys is held only when its turn comes: until then it can still be saved. */
-static int keys_restore(struct restore *r, struct progress *bar, struct backup_totals *sent)
-{
-    const struct restore_item *end = r->items + r->item_count;
-    struct session s;
-    struct loader l = {.link = &s.link, .patience_ms = HOLD_WAIT_MS};
-    int code = EXIT_OK;
-    session_init(&s, r->k, NULL);
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++)
-        if (item->present == NULL || item->is_empty) code = hold_set(r, &l, item, HOLD_FILLING);
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
-        if (item->present != NULL && !item->is_empty) code = hold_set(r, &l, item, HOLD_FILLING);
-        if (code == EXIT_OK) code = keyspace_empty(r, item);
-        if (code == EXIT_OK) code = restore_budget_lift(r, item);
-        if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
-    }
-    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++)
-        code = hold_set(r, &l, item, HOLD_RELEASED);
-    loader_close(&l);
+    if (names == NULL) return EXIT_INTERNAL;
+    for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++)
+        names[count++] = (struct restore_part){.name = item->wanted.name};
+    if (count == 0) return EXIT_OK;
+    int code = session_connect(&w->session);
+    if (code == EXIT_OK) code = staging_code(w, staging_begin(&w->staging, names, count, 0));
+    if (code == EXIT_OK && (r->watch = restore_watch_start(r->k, w->staging.record.id)) == NULL) code = EXIT_INTERNAL;
     return code;
 }
 
-static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
+/* The keys go first, since the operator gives them up to make room. */
+static int keys_discard(struct restore *r, const struct restore_item *item)
 {
-    const struct restore_item *end = r->items + r->item_count;
+    struct kv_result result;
+    int code = backup_use(r->k, item->wanted.name);
+    if (code == EXIT_OK) code = command(r->k, KV_OP_FLUSHDB, NULL, 0, &result);
+    if (code == EXIT_OK)
+        kvctl_say(r->k, "the keys of keyspace %.*s are deleted", (int)item->wanted.name.size,
+                  (const char *)item->wanted.name.data);
+    return code;
+}
+
+static int hidden_load(struct swapping *w, struct restore_item *item, struct progress *bar, struct backup_totals *sent)
+{
+    struct restore *r = w->r;
+    struct kv_result result;
+    struct kv_keyspace model = item->wanted;
+    if (model.mode == KV_MODE_CP && item->present != NULL) model.id = item->present->id;
+    int code = item->discards && !item->is_empty ? keys_discard(r, item) : EXIT_OK;
+    if (code == EXIT_OK) code = session_connect(&w->session);
+    if (code == EXIT_OK) code = staging_code(w, staging_create(&w->staging, &model, &item->hidden));
+    if (code == EXIT_OK) code = restore_await_nodes(r->k);
+    if (code == EXIT_OK) code = backup_use(r->k, item->hidden.name);
+    if (code == EXIT_OK) code = command(r->k, KV_OP_DBSIZE, NULL, 0, &result); /* waits for its partitions */
+    return code == EXIT_OK ? restore_load(r, &item->saved, bar, sent) : code;
+}
+
+/* A keyspace that has keys is not replaced by an incomplete one. */
+static int refusals_judge(const struct restore *r)
+{
+    for (const struct restore_item *item = r->items; r->refusals > 0 && item < r->items + r->item_count; item++) {
+        if (item->present == NULL || item->is_empty || item->discards) continue;
+        kvctl_say(r->k, "the cluster refused %" PRIu64 " of the records; to get the others: restore --as another name",
+                  r->refusals);
+        return EXIT_CONDITION;
+    }
+    return EXIT_OK;
+}
+
+static int targets_define(struct restore *r)
+{
     int code = EXIT_OK;
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
-        enum restore_step step = restore_step_for(item->present);
-        if (step == RESTORE_CREATE) code = keyspace_define(r->k, KV_OP_KSCREATE, &item->wanted);
-        else if (item->is_altered) code = keyspace_define(r->k, KV_OP_KSALTER, &item->wanted);
-        if (code == EXIT_OK && step == RESTORE_KEEP) code = zones_await(r, &item->wanted);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
+        if (item->present == NULL) code = restore_keyspace_define(r->k, KV_OP_KSCREATE, &item->wanted);
+        else if (item->is_altered) code = restore_keyspace_define(r->k, KV_OP_KSALTER, &item->wanted);
+        if (code == EXIT_OK && item->present != NULL && item->saved.mode == KV_MODE_CP)
+            code = zones_await(r, &item->wanted);
         if (code == EXIT_OK) code = restore_settings_before_load(r, item);
     }
-    if (code != EXIT_OK) {
-        kvctl_say(r->k, "nothing is restored, and no key is deleted");
-        return code;
+    return code;
+}
+
+static int part_add(struct swapping *w, const struct restore_item *item, const struct kv_keyspace *target)
+{
+    const struct kv_keyspace *budgeted = restore_budget_model(w->r, item);
+    struct staging_order o = {.target = target,
+                              .source = item->hidden.id,
+                              .keeping = w->r->refills           ? RESTORE_REFILLS
+                                         : item->discards        ? RESTORE_DISCARDS
+                                         : item->present == NULL ? RESTORE_FINDS_NONE
+                                                                 : RESTORE_KEEPS,
+                              .budget = kv_keyspace_budget(budgeted),
+                              .eviction = budgeted->eviction};
+    if (target != NULL) return staging_code(w, staging_add(&w->staging, &o));
+    kvctl_say(w->r->k, "keyspace %.*s was dropped meanwhile", (int)item->wanted.name.size,
+              (const char *)item->wanted.name.data);
+    return EXIT_CONDITION;
+}
+
+static int swap(struct swapping *w)
+{
+    struct restore *r = w->r;
+    struct kv_keyspace *now = NULL;
+    uint32_t count = 0;
+    int code = session_connect(&w->session);
+    if (code == EXIT_OK) code = staging_code(w, staging_await_turn(&w->staging));
+    if (code == EXIT_OK) code = restore_sagas_check(r);
+    if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &now, &count);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++)
+        code = part_add(w, item, backup_keyspace_named(now, count, item->wanted.name));
+    if (code == EXIT_OK) code = staging_code(w, staging_commit(&w->staging));
+    if (code == EXIT_OK) code = staging_code(w, staging_await(&w->staging));
+    return code;
+}
+
+/* Says why it has failed, and what has become of the present keys. */
+static int keys_fail(struct swapping *w, int code)
+{
+    struct restore *r = w->r;
+    const struct restore_record *record = &w->staging.record;
+    struct kv_arena arena = {0};
+    struct restore_list list = {0};
+    const char *why = NULL;
+    int stopped = restore_watch_code(r->watch, &why);
+    if (record->id != 0 && session_connect(&w->session) == EXIT_OK &&
+        restores_read(&w->session.link, &arena, &list) == KV_OK && restore_list_find(&list, record->id) != NULL)
+        record = restore_list_find(&list, record->id);
+    if (why != NULL) kvctl_say(r->k, "the restore is cancelled: %s", why);
+    else if (record->is_cancelled && !w->staging.record.is_cancelled)
+        kvctl_say(r->k, "the restore is cancelled: %.*s", (int)record->why.size, (const char *)record->why.data);
+    if (record->phase != RESTORE_LOADING && !record->is_cancelled)
+        kvctl_say(r->k,
+                  "the cluster goes on with the swap; next: kvctl backup restores, then restore again with --force");
+    else kvctl_say(r->k, "nothing is restored%s", r->discarded == NULL ? ", and no key is deleted" : "");
+    code = stopped != EXIT_OK ? stopped : record->is_cancelled ? EXIT_CONDITION : code;
+    kv_arena_free(&arena);
+    return code;
+}
+
+static int keys_restore(struct restore *r, struct progress *bar, struct backup_totals *sent)
+{
+    struct swapping w = {.r = r, .staging.link = &w.session.link};
+    session_init(&w.session, r->k, NULL);
+    int code = staging_start(&w);
+    for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++)
+        code = hidden_load(&w, item, bar, sent);
+    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
+    progress_end(bar);
+    if (code == EXIT_OK) code = restore_watch_code(r->watch, NULL);
+    if (code == EXIT_OK) code = refusals_judge(r);
+    if (code == EXIT_OK && !r->refills) code = targets_define(r);
+    if (code == EXIT_OK && w.staging.record.id != 0) code = swap(&w);
+    if (code != EXIT_OK) code = keys_fail(&w, code);
+    else restore_kept_tell(r->k, &w.staging.record);
+    staging_close(&w.staging);
+    return code;
+}
+
+static int keys_restore_in_place(struct restore *r, struct progress *bar, struct backup_totals *sent)
+{
+    struct kv_keyspace *now = NULL;
+    uint32_t count = 0;
+    int code = targets_define(r);
+    for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
+        code = restore_in_place_empty(r, item);
+        if (code == EXIT_OK) code = backup_use(r->k, item->wanted.name);
+        if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &now, &count);
+        const struct kv_keyspace *target = backup_keyspace_named(now, count, item->wanted.name);
+        if (code == EXIT_OK && target != NULL) item->hidden = *target;
+        if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
     }
-    code = keys_restore(r, bar, sent);
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < end; item++) {
+    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
+    progress_end(bar);
+    if (code != EXIT_OK) kvctl_say(r->k, "the restore is incomplete; next: run it again, with --discard NAME");
+    return code;
+}
+
+/* ---- the whole ---- */
+
+static int rest_restore(struct restore *r)
+{
+    int code = r->watch != NULL ? restore_await_nodes(r->k) : EXIT_OK;
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
         code = keyspace_look_up(r->k, item->wanted.name);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
         if (code == EXIT_OK) code = layout_restore(r, item);
-        if (code == EXIT_OK && r->is_promotion) code = retention_promote(r, item);
         if (code == EXIT_OK) code = restore_settings_after_load(r, item);
     }
-    progress_end(bar);
     if (code == EXIT_OK) code = restore_state(r, RESTORE_SCRIPTS_AND_SETTINGS);
     if (code == EXIT_OK && r->has_users) code = restore_users(r);
     if (code == EXIT_OK) code = restore_state(r, RESTORE_SAGAS); /* their steps need their users' rights */
     if (code == EXIT_OK) restore_grants_advise(r);
     if (code != EXIT_OK) kvctl_say(r->k, "the restore is incomplete; next: run it again with --force");
+    return code;
+}
+
+static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
+{
+    int code = (r->is_in_place ? keys_restore_in_place : keys_restore)(r, bar, sent);
+    if (code == EXIT_OK && !r->refills) code = rest_restore(r);
+    restore_watch_end(r->watch);
+    r->watch = NULL;
     if (code != EXIT_OK || r->refusals == 0) return code;
     kvctl_say(r->k, "the restore is incomplete: the cluster refused %" PRIu64 " of its records, and has all others",
               r->refusals);
     return EXIT_CONDITION;
+}
+
+static int options_read(struct restore *r, const struct args *a)
+{
+    r->args = a;
+    r->only = args_get(a, "keyspace");
+    r->as = args_get(a, "as");
+    r->zones = args_get(a, "zones");
+    r->discarded = args_get(a, "discard");
+    r->replaces = args_get(a, "force") != NULL;
+    r->refills = args_get(a, "lost") != NULL;
+    r->has_only_users = args_get(a, "only-users") != NULL;
+    r->has_users = !r->refills && r->only == NULL && r->as == NULL && args_get(a, "no-users") == NULL;
+    r->adds_users = args_get(a, "users") != NULL || r->has_only_users;
+    if (r->adds_users && !r->has_users)
+        return kvctl_usage(r->k, "--%susers excludes --no-users, --keyspace, --as and --lost",
+                           r->has_only_users ? "only-" : "");
+    if (r->refills && (r->as != NULL || r->replaces || r->discarded != NULL || r->zones != NULL))
+        return kvctl_usage(r->k, "--lost excludes --as, --force, --discard and --zones");
+    if (r->has_only_users && r->discarded != NULL) return kvctl_usage(r->k, "--only-users excludes --discard");
+    return EXIT_OK;
 }
 
 int restore_run(struct restore *r, const struct args *a)
@@ -204,18 +325,18 @@ int restore_run(struct restore *r, const struct args *a)
     struct progress bar;
     enum kv_level level = k->level;
     k->level = KV_LEVEL_LINEARIZABLE; /* a stale count could take a keyspace for empty */
-    r->only = args_get(a, "keyspace");
-    r->as = args_get(a, "as");
-    r->zones = args_get(a, "zones");
-    r->replaces = args_get(a, "force") != NULL;
-    r->has_users = !r->omits_users && r->only == NULL && r->as == NULL && args_get(a, "no-users") == NULL;
-    r->adds_users = args_get(a, "users") != NULL;
     progress_start(&bar, k->progress, "restore", 0);
-    int code = r->adds_users && !r->has_users ? kvctl_usage(k, "--users excludes --no-users, --keyspace and --as")
-                                              : restore_plan(r);
-    struct backup_totals sent = {.keyspaces = r->item_count};
-    if (code == EXIT_OK) code = carry_out(r, &bar, &sent);
-    if (code == EXIT_OK && !r->is_silent) backup_report(k, &r->dir, sent, "restored", progress_seconds(&bar));
+    int code = options_read(r, a);
+    if (code == EXIT_OK && r->has_only_users) {
+        code = restore_only_users(r);
+    } else if (code == EXIT_OK) {
+        code = restore_plan(r);
+        struct backup_totals sent = {.keyspaces = r->item_count};
+        if (code == EXIT_OK) code = carry_out(r, &bar, &sent);
+        if (code == EXIT_OK)
+            backup_report(k, &r->dir, sent, r->refills ? "refilled the lost partitions from" : "restored",
+                          progress_seconds(&bar));
+    }
     backup_dir_close(&r->dir);
     kv_arena_free(&r->arena);
     k->level = level;

@@ -1,13 +1,11 @@
 #include "client/wire/eviction.h"
-#include "server/backup/restore_plan.h"
 #include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/keyspace/settings.h"
 
 /* A restore changes neither what SELECT finds nor what FLUSHALL deletes. Under its own name a keyspace gets its saved
  * number, unless it exists with a number or with keys, and its saved protection. Protection comes after its keys, so
- * that an interrupted restore can be repeated. Its budget comes after its keys too, so that none is refused or evicted
- * on the way. */
+ * that an interrupted restore can be repeated. The budget changes with the swap. */
 
 #define NAME(s) (int)(s)->name.size, (const char *)(s)->name.data
 
@@ -35,8 +33,8 @@ static int saved_read(struct restore *r, struct catalog *out)
 static int protection_check(const struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *present = item->present;
-    if (r->is_promotion && restore_step_for(present) == RESTORE_KEEP) return EXIT_OK;
-    if (present != NULL && present->is_protected && (!item->is_empty || restore_step_for(present) != RESTORE_KEEP)) {
+    if (r->refills) return EXIT_OK;
+    if (present != NULL && present->is_protected && !item->is_empty) {
         kvctl_say(r->k,
                   "nothing is restored: keyspace %.*s is protected; next: restore it --as another name, or kvctl "
                   "keyspace alter %.*s --unprotect",
@@ -61,16 +59,12 @@ static int number_plan(struct restore *r, struct restore_item *item, struct cata
 {
     uint32_t number = number_for(item, saved, present);
     const struct kv_keyspace *holder = kv_database_holder(number, present.list, present.count);
-    if (number == KV_DATABASE_NONE || (holder != NULL && holder == item->present)) {
-        if (restore_step_for(item->present) == RESTORE_RECREATE) item->wanted.database = number;
-        return EXIT_OK;
-    }
+    if (number == KV_DATABASE_NONE || (holder != NULL && holder == item->present)) return EXIT_OK;
     bool is_plain = kv_database_number(item->wanted.name) != 0;
     /* An id was seldom used as a number, and a backup of one keyspace does not show whether dbN had taken it. */
     bool is_inherited = !is_plain && kv_database_is_inherited(&item->saved);
     if (holder == NULL) {
-        if (item->present == NULL || restore_step_for(item->present) == RESTORE_RECREATE)
-            item->wanted.database = number;
+        if (item->present == NULL) item->wanted.database = number;
         else item->database = number;
         if (is_inherited)
             kvctl_say(r->k,
@@ -104,7 +98,7 @@ int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, 
     bool was_allowed = saved.count > 0 && saved.list[0].allows_flushall;
     for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
         code = protection_check(r, item);
-        if (code == EXIT_OK) code = number_plan(r, item, saved, (struct catalog){present, count});
+        if (code == EXIT_OK && !r->refills) code = number_plan(r, item, saved, (struct catalog){present, count});
         r->refuses_flushall |= !was_allowed && spared_others(item);
     }
     return code;
@@ -122,38 +116,31 @@ int restore_settings_before_load(struct restore *r, const struct restore_item *i
     return settings_set(r->k, kv_str("default"), "FLUSHALL", "OFF");
 }
 
-/* The definition whose budget the keyspace ends with. One that exists never takes that of another name. */
-static const struct kv_keyspace *budget_model(const struct restore *r, const struct restore_item *item)
+/* A keyspace that exists never takes the budget of another name. */
+const struct kv_keyspace *restore_budget_model(const struct restore *r, const struct restore_item *item)
 {
     if (item->present == NULL) return &item->saved;
-    bool keeps_own = !has_own_name(item) || (kv_keyspace_budget(item->present) != 0 && !r->replaces);
+    bool keeps_own = r->refills || !has_own_name(item) || (kv_keyspace_budget(item->present) != 0 && !r->replaces);
     return keeps_own ? item->present : &item->saved;
 }
 
-int restore_budget_lift(struct restore *r, const struct restore_item *item)
-{
-    if (item->present == NULL || kv_keyspace_budget(item->present) == 0) return EXIT_OK;
-    if (kv_keyspace_budget(budget_model(r, item)) == 0)
-        kvctl_say(r->k, "keyspace %.*s loses its budget, since the saved one had none", NAME(&item->wanted));
-    else if (!r->k->quiet) kvctl_say(r->k, "keyspace %.*s has no budget until it is loaded", NAME(&item->wanted));
-    return budget_set(r->k, item->wanted.name, 0, KV_EVICTION_NONE);
-}
-
+/* The swap has given the keyspace its budget already. */
 static int budget_restore(struct restore *r, const struct restore_item *item)
 {
-    const struct kv_keyspace *model = budget_model(r, item);
-    if (kv_keyspace_budget(model) == 0) return EXIT_OK;
-    if (item->present != NULL && model->eviction != item->present->eviction)
+    const struct kv_keyspace *model = restore_budget_model(r, item), *present = item->present;
+    uint64_t budget = kv_keyspace_budget(model), before = present != NULL ? kv_keyspace_budget(present) : 0;
+    if (budget == 0 && before != 0)
+        kvctl_say(r->k, "keyspace %.*s loses its budget, since the saved one had none", NAME(&item->wanted));
+    if (budget != 0 && present != NULL && model->eviction != present->eviction)
         kvctl_say(r->k, "keyspace %.*s gets its saved budget, with --eviction %s", NAME(&item->wanted),
                   kv_eviction_text(model->eviction));
-    return budget_set(r->k, item->wanted.name, kv_keyspace_budget(model), model->eviction);
+    if (!r->is_in_place || (budget | before) == 0) return EXIT_OK;
+    return budget_set(r->k, item->wanted.name, budget, model->eviction);
 }
 
 int restore_settings_after_load(struct restore *r, const struct restore_item *item)
 {
     int code = budget_restore(r, item);
-    if (code == EXIT_OK && r->is_promotion && item->saved.id == KV_KEYSPACE_DEFAULT)
-        code = settings_set(r->k, item->wanted.name, "FLUSHALL", item->saved.allows_flushall ? "ON" : "OFF");
     if (code != EXIT_OK || !item->saved.is_protected || !has_own_name(item)) return code;
     return settings_set(r->k, item->wanted.name, "PROTECT", "ON");
 }

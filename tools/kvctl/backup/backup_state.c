@@ -144,10 +144,9 @@ static int script_restore(struct kvctl *k, struct kv_slice source)
     return EXIT_CONDITION;
 }
 
-/* A promoted standby gets the code that wrote its keys, whatever was loaded into it. */
 static int library_restore(struct restore *r, struct kv_slice name, struct kv_slice code)
 {
-    bool replaces = r->replaces || r->is_promotion;
+    bool replaces = r->replaces;
     struct kv_slice args[] = {kv_str("LOAD"), replaces ? kv_str("REPLACE") : code, code};
     struct kv_result result;
     if (kv_command(r->k->kv, KV_OP_FUNCTION, args, replaces ? 3 : 2, &result) == KV_OK) return EXIT_OK;
@@ -191,7 +190,7 @@ static int settings_restore(struct restore *r, struct kv_slice text)
     for (const struct access_row *row = saved.rows; code == EXIT_OK && row < saved.rows + saved.count; row++) {
         const struct access_row *own = access_table_find(&present, ACCESS_ROW_SETTING, row->words[0], NULL);
         if (row->kind != ACCESS_ROW_SETTING || (own != NULL && strcmp(own->words[1], row->words[1]) == 0)) continue;
-        if (own != NULL && !r->replaces && !r->is_promotion)
+        if (own != NULL && !r->replaces)
             kvctl_say(r->k, "%s is not restored: it is set to %s here; --force replaces it", own->words[0],
                       own->words[1]);
         else code = restore_access_edit(r->k, (const char *const[]){"setting", row->words[0], row->words[1]}, 3);
@@ -203,6 +202,11 @@ static int settings_restore(struct restore *r, struct kv_slice text)
 
 /* ---- the whole ---- */
 
+int restore_sagas_check(struct restore *r)
+{
+    return r->refills ? EXIT_OK : present_walk(r, false);
+}
+
 int restore_state_check(struct restore *r)
 {
     struct backup_catalog_row *rows;
@@ -213,9 +217,9 @@ int restore_state_check(struct restore *r)
         kvctl_say(r->k, "nothing is restored: the backup has state that this version of kvd does not know");
         return EXIT_CONDITION;
     }
-    if (json_object_get(r->dir.manifest, "catalog") == NULL && !r->replays_cp && !r->k->quiet)
+    if (json_object_get(r->dir.manifest, "catalog") == NULL && !r->k->quiet)
         kvctl_say(r->k, "this backup is of an earlier release, so it has no idempotency keys, sagas or scripts");
-    return present_walk(r, false);
+    return restore_sagas_check(r);
 }
 
 int restore_state(struct restore *r, enum restore_state_part part)

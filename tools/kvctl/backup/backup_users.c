@@ -16,9 +16,10 @@ struct walk {
     bool sends;
     struct access_table saved, table;
     const char *self; /* the user who restores; "": a key from a file */
-    uint32_t changes;
+    uint32_t changes, left_out;          /* `left_out` counts the users that only --users restores */
     const char *pending[EDIT_WORDS_MAX]; /* an edit is sent when the next is known, so that the last can be awaited */
     uint32_t pending_count;
+    bool has_rival; /* One of those exists here with other credentials or rights. */
     int code;
 };
 
@@ -184,7 +185,9 @@ static void user_restore(struct walk *w, const char *user)
     } else if (has_rows_of(&w->table, &w->saved, user) && has_rows_of(&w->saved, &w->table, user)) {
         return;
     } else if (!w->r->adds_users) {
-        skip(w, "user", user, "this cluster has had users, and may have changed or removed it; --users restores it");
+        skip(w, "user", user, "this cluster has had users, and may have changed or removed it");
+        w->left_out++;
+        w->has_rival |= find(w, ACCESS_ROW_USER, user) != NULL && strcmp(user, w->self) != 0;
     } else if (find(w, ACCESS_ROW_USER, user) == NULL) {
         announce(w, user, "added");
         user_add(w, user);
@@ -267,6 +270,27 @@ static bool had_users(const struct walk *w)
            find(w, ACCESS_ROW_SETTING, ACCESS_HAD_USERS) != NULL;
 }
 
+static void option_repeat(struct kv_buf *command, const struct args *a, const char *name)
+{
+    if (args_get(a, name) == NULL) return;
+    kv_buf_printf(command, " --%s ", name);
+    kvctl_quote(command, kv_str(args_get(a, name)));
+}
+
+static void left_out_advise(const struct walk *w)
+{
+    struct kv_buf command = {0};
+    kvctl_quote(&command, kv_str(w->r->dir.dest->location));
+    option_repeat(&command, w->r->args, "at");
+    option_repeat(&command, w->r->args, "key-file");
+    if (!command.failed)
+        kvctl_say(w->r->k,
+                  "to let them log in as in the backup, without changing any key; next: kvctl backup restore %.*s "
+                  "--only-users%s",
+                  (int)command.size, (const char *)command.data, w->has_rival ? " --force" : "");
+    kv_buf_free(&command);
+}
+
 static int walk(struct restore *r, bool sends)
 {
     struct walk w = {.r = r, .sends = sends};
@@ -283,6 +307,9 @@ static int walk(struct restore *r, bool sends)
     if (w.code == EXIT_OK && !sends) w.code = size_check(&w);
     if (w.code == EXIT_OK && sends && w.changes > 0 && !r->k->quiet)
         kvctl_say(r->k, "users and rate limits restored: %u; next: kvctl user list", w.changes);
+    if (w.code == EXIT_OK && sends && w.left_out > 0) left_out_advise(&w);
+    if (w.code == EXIT_OK && sends && w.changes == 0 && r->has_only_users)
+        kvctl_say(r->k, w.saved.count == 0 ? "the backup has no users" : "no user or rate limit is changed");
     access_table_free(&w.table);
     access_table_free(&w.saved);
     return w.code;
@@ -296,6 +323,13 @@ int restore_users_check(struct restore *r)
 int restore_users(struct restore *r)
 {
     return walk(r, true);
+}
+
+int restore_only_users(struct restore *r)
+{
+    int code = backup_use(r->k, kv_str("default"));
+    if (code == EXIT_OK) code = restore_users_check(r);
+    return code == EXIT_OK ? restore_users(r) : code;
 }
 
 /* ---- rights that ended with a drop ---- */

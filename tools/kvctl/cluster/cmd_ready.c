@@ -166,6 +166,18 @@ static void check_disk(struct check *c, json_t *status)
     if (stall[0] != '\0' && strcmp(stall, "none") != 0) fail(c, "the disk of node %" PRIu64 " does not answer", node);
 }
 
+static void check_loading(struct check *c, json_t *status)
+{
+    json_t *group;
+    size_t i;
+    json_array_foreach(json_object_get(status, "groups"), i, group)
+    {
+        if (json_is_true(json_object_get(group, "loading")))
+            fail(c, "partition %" PRIu64 " refuses commands until its restore ends; next: kvctl doctor",
+                 nodes_number(group, "id"));
+    }
+}
+
 /* A leader that this machine cannot reach is passed over: the node may be the only one with a published port. */
 static void check_replicas(struct check *c, json_t *own)
 {
@@ -175,6 +187,7 @@ static void check_replicas(struct check *c, json_t *own)
     size_t i;
     survey_add(survey, own);
     check_disk(c, own);
+    check_loading(c, own);
     json_array_foreach(json_object_get(own, "groups"), i, group)
     {
         struct kv_result r;
@@ -186,6 +199,7 @@ static void check_replicas(struct check *c, json_t *own)
         json_t *status = status_read(c, leader, &r);
         survey_add(survey, status);
         check_disk(c, status);
+        check_loading(c, status);
         json_decref(status);
     }
     struct survey_answer answer = survey_is_whole(survey, c->node);

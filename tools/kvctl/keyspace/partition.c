@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/keyspace/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
@@ -221,29 +222,42 @@ int partition_lead_run(struct kvctl *k, const struct args *a, const char *const 
     return EXIT_OK;
 }
 
-static int give_up(struct kvctl *k, const char *word, uint32_t id)
+/* KSGIVEUP knows only AP partitions. */
+static int give_up(struct kvctl *k, const char *word, uint32_t id, bool opens_empty)
 {
     struct kv_result r;
     struct kv_slice argv[2] = {kv_str(word), kv_str("")};
-    if (kv_command(k->kv, KV_OP_KSGIVEUP, argv, 2, &r) != KV_OK) return kvctl_fail(k, &r);
+    uint32_t successor = 0;
+    enum kv_err err = kv_command(k->kv, KV_OP_KSGIVEUP, argv, 2, &r);
+    int code = err == KV_OK          ? EXIT_OK
+               : err == KV_NOT_FOUND ? restore_give_up(k, id, opens_empty, &successor)
+                                     : kvctl_fail(k, &r);
+    if (code != EXIT_OK) return code;
     if (k->format == FORMAT_JSON) {
         struct kv_buf line = {0};
         struct kv_json json = output_record(&line);
         kv_json_u64(&json, "partition", id);
+        if (successor != 0) kv_json_u64(&json, "successor", successor);
         return nodes_record_print(k, &json);
     }
-    if (!k->quiet) printf("partition %u is given up, and serves again once one of its owners runs\n", id);
+    if (k->quiet) return EXIT_OK;
+    if (successor == 0) printf("partition %u is given up, and serves again once one of its owners runs\n", id);
+    else if (opens_empty)
+        printf("partition %u is given up, and partition %u serves its range without keys\n", id, successor);
+    else
+        printf(
+            "partition %u is given up, and partition %u waits for its keys; next: kvctl backup restore DEST --lost\n",
+            id, successor);
     return EXIT_OK;
 }
 
 int partition_give_up_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a;
     uint32_t id;
     for (uint32_t i = 0; i < count; i++)
         if (!number(k, words[i], "partition", 1, &id)) return EXIT_USAGE;
     int code = kvctl_open(k);
     for (uint32_t i = 0; code == EXIT_OK && i < count && number(k, words[i], "partition", 1, &id); i++)
-        code = give_up(k, words[i], id);
+        code = give_up(k, words[i], id, args_get(a, "empty") != NULL);
     return code;
 }

@@ -288,28 +288,6 @@ enum kv_err loader_close_targets(struct loader *l)
     return round_run(l, HOLD_CLOSED, true);
 }
 
-enum kv_err loader_find_unfinished(struct archive_link *link, const struct kv_keyspace *k, bool *is_unfinished)
-{
-    struct archive_call c = {.op = KV_OP_ARCHIVEREAD, .arg_count = 2};
-    struct archive_page page = {0};
-    struct kv_key key, end;
-    enum kv_err err = KV_OK;
-    kv_key_start(k->kind, k->id, &key);
-    kv_key_end(k->kind, k->id, &end);
-    archive_position_encode(&(struct archive_position){0}, &c.own);
-    do {
-        c.args[0] = kv_key_slice(&key);
-        c.args[1] = kv_buf_slice(&c.own);
-        err = archive_call_run(link, &c);
-        if (err == KV_OK && !archive_page_decode(kv_buf_slice(&c.reply), &page))
-            err = archive_fail(link, KV_MALFORMED, "a node's reply does not parse");
-        *is_unfinished = err == KV_OK && page.epoch == HOLD_LOADING;
-        if (*is_unfinished) archive_key_set(&key, page.to);
-    } while (*is_unfinished && key.size > 0 && kv_slice_cmp(kv_key_slice(&key), kv_key_slice(&end)) < 0);
-    archive_call_free(&c);
-    return err;
-}
-
 /* ---- changes ---- */
 
 /* The end of a range or list keyspace has the next id. */

@@ -61,6 +61,4 @@ enum kv_err loader_announce(struct loader *l, enum hold_state state);
 enum kv_err loader_mark(struct loader *l, const struct kv_keyspace *k, enum hold_state state);
 /* Makes the targets refuse writes for the next HOLD_CLOSED_SECONDS. */
 enum kv_err loader_close_targets(struct loader *l);
-/* Whether all partitions of the keyspace are in HOLD_LOADING, so that no client has seen its rows. */
-enum kv_err loader_find_unfinished(struct archive_link *link, const struct kv_keyspace *k, bool *is_unfinished);
 #endif

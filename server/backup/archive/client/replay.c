@@ -202,6 +202,8 @@ static enum kv_err catalog_take(struct replay *r, uint32_t keyspace, const struc
     (void)sequence;
     struct kv_slice changes = record->changes;
     if (record->is_hold) return hold_take(r, changes);
+    for (struct store_op op; keyspace != KV_KEYSPACE_SYSTEM && r->survey != NULL && txn_change_next(&changes, &op);)
+        r->survey(r, keyspace, &op);
     if (keyspace != KV_KEYSPACE_SYSTEM) return KV_OK;
     for (struct store_op op; txn_change_next(&changes, &op);)
         if (op.row.class == STORE_DATA && !archive_report_is_changed_by(&op) && !archive_rows_apply(&r->catalog, &op))

@@ -28,6 +28,8 @@ struct replay {
     bool goes_on;        /* later moments will follow */
     uint64_t sends_from; /* the cluster has the changes of the chunks before it already */
     uint64_t horizon;    /* a plan reads on up to this chunk for the changes of lagging keyspaces */
+    /* Optional: a plan shows it each change of a key up to the moment. */
+    void (*survey)(struct replay *r, uint32_t keyspace, const struct store_op *op);
     /* out */
     struct archive_base base;
     uint64_t moment_ms;

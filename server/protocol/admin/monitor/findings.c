@@ -298,7 +298,7 @@ static void report_repair(const struct examination *e, struct finding *f, const 
     struct kv_slice name = {0};
     const struct kv_keyspace *all = keyspaces_all(e->w, &count, &directory);
     for (uint32_t i = 0; i < count; i++)
-        if (all[i].mode == KV_MODE_AP && ap_count++ == 0) name = all[i].name;
+        if (all[i].mode == KV_MODE_AP && !keyspaces_is_hidden(e->w, all[i].id) && ap_count++ == 0) name = all[i].name;
     if (ap_count != 1) name = kv_str("KEYSPACE");
     finding_report(e, f, advice, "kvctl repair %.*s", (int)name.size, (const char *)name.data);
 }
@@ -401,14 +401,15 @@ static void check_restores(const struct examination *e)
         const struct group *g = value;
         const struct kv_keyspace *k =
             hold_lacks_keys(g->descriptor.hold) ? keyspaces_find(e->w, g->descriptor.keyspace) : NULL;
-        if (k == NULL || !group_leads(g) || kv_map_get(&named, k->id) != NULL) continue;
+        if (k == NULL || keyspaces_is_hidden(e->w, k->id) || !group_leads(g) || kv_map_get(&named, k->id) != NULL)
+            continue;
         (void)kv_map_put(&named, k->id, value);
         struct finding f = finding_of(FINDING_RESTORE_UNFINISHED, "keyspace", k->id);
-        bool is_replay = group_hides_rows(g);
         finding_append(f.text, "keyspace %.*s %s until its restore ends", (int)k->name.size, (const char *)k->name.data,
-                       is_replay ? "refuses commands" : "is left out of backups");
-        finding_report(e, &f, "If that was interrupted, repeat it",
-                       is_replay ? "kvctl backup restore DEST --at TIME" : "kvctl backup restore DEST --force");
+                       group_hides_rows(g) ? "refuses commands" : "is left out of backups");
+        if (g->descriptor.hold == HOLD_OF_SUCCESSOR)
+            finding_report(e, &f, "Restore the partitions that were given up", "kvctl backup restore DEST --lost");
+        else finding_report(e, &f, "Wait for the swap. If none runs, restore with --force", "kvctl backup restores");
     }
     kv_map_free(&named);
 }

@@ -221,6 +221,8 @@ struct tally {
     char names[FINDING_TEXT_BYTES];
     uint32_t copyless;                     /* AP partitions of which no owner has the rows */
     char copyless_ids[FINDING_TEXT_BYTES]; /* of the first ones */
+    uint32_t cp_count;                     /* partitions of CP keyspaces */
+    char cp_ids[FINDING_TEXT_BYTES];       /* likewise */
 };
 
 /* The map is in key order, so the partitions of a keyspace come together. */
@@ -262,6 +264,8 @@ static void tally_add(struct tally *t, const struct worker *w, const struct desc
     }
     t->partitions++;
     if (has_no_copy(w, d) && t->copyless++ < PARTITIONS_NAMED) finding_append(t->copyless_ids, " %u", d->id);
+    bool is_cp = d->id != KV_PARTITION_SYSTEM && !keyspaces_is_ap(w, d->keyspace);
+    if (is_cp && t->cp_count++ < PARTITIONS_NAMED) finding_append(t->cp_ids, " %u", d->id);
     t->lacks_place = t->lacks_place || (!descriptor_is_changing(d) && !coordinator_has_place(w, d));
     if (t->awaited_node == 0 && !descriptor_is_changing(d)) t->awaited_node = awaited_node(w, d, r, health);
     if (!keyspaces_is_ap(w, d->keyspace) || !verdict_of(r, 1).serves) t->gone = keyspaces_find(w, d->keyspace);
@@ -282,7 +286,12 @@ static void report_lost(const struct examination *e, const struct tally *t)
     const char *what =
         t->copyless == t->partitions + t->unknown ? "no intact owner" : "no majority of replicas in reach";
     struct finding f = finding_of_tally(FINDING_MAJORITY_LOST, t, what);
-    if (t->needs_cluster || !findings_catalog_serves(e)) {
+    if (t->needs_cluster && t->cp_count > 0 && findings_catalog_serves(e)) {
+        finding_report(e, &f,
+                       "Start or reconnect the unreachable nodes. Only if they are lost for good, follow \"A lost "
+                       "partition\" in the runbook: give the partitions up, then restore them",
+                       "kvctl partition give-up%s", t->cp_ids);
+    } else if (t->needs_cluster || !findings_catalog_serves(e)) {
         finding_report(e, &f,
                        "Start or reconnect the unreachable nodes. Only if they are lost for good, follow \"A lost "
                        "majority\" in the runbook: stop the survivors, start a new cluster, and run",

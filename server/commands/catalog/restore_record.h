@@ -1,0 +1,116 @@
+#ifndef SERVER_RESTORE_RECORD_H
+#define SERVER_RESTORE_RECORD_H
+#include "client/wire/message.h"
+
+/* What partition 0 knows of restores (docs/design/restore.md), by user key:
+ *
+ *   a/restores   the next id, and a record for each restore that runs or has ended within a day
+ *   a/hidden     like a/names, for the hidden keyspaces. KSLIST, backups and archives leave them out
+ *
+ * KSRESTORES replies with the first row. KSRESTORE takes a verb and a record, and replies with the stored record:
+ *
+ *   BEGIN   gives an id to a restore of the parts' names, and cancels the others that still load one of those names
+ *   RENEW   shows the coordinator that the loader still runs
+ *   COMMIT  stores the token and the parts, and hands the restore to the coordinator. KV_BUSY: another one swaps
+ *   STEP    stores the coordinator's progress
+ *   CANCEL  ends the restore, or turns its swap back, for the reason `why`
+ *   FORGET  deletes the record of a restore that has ended, and thereby gives up what it replaced
+ *
+ * A `step` other than 0 must be the stored one, or the reply is KV_CONFLICT. */
+#define EXEC_ROW_RESTORES "a/restores"
+#define EXEC_ROW_HIDDEN   "a/hidden"
+#define HIDDEN_PREFIX     "kvd-restore."
+enum {
+    RESTORES_MAX = 128,
+    HIDDEN_KEYSPACES_MAX = KV_KEYSPACES_MAX - 1, /* Clients take a map with twice KV_KEYSPACES_MAX keyspaces. */
+    RESTORE_PARTS_MAX = 1024,
+    RESTORES_BYTES_MAX = 512 << 10,
+    RESTORE_WHY_BYTES_MAX = 200,
+    RESTORE_LEASE_SECONDS = 15,
+    RESTORE_KEPT_HOURS = 24,
+};
+
+enum restore_phase : uint8_t {
+    RESTORE_LOADING,  /* A client fills the hidden sources. The targets serve as usual. */
+    RESTORE_CLOSING,  /* The targets and the sources stop taking writes. */
+    RESTORE_SAVING,   /* The targets' rows are copied to hidden keyspaces. */
+    RESTORE_CLEARING, /* The targets stop serving reads, and are emptied. */
+    RESTORE_MOVING,   /* The sources' rows are copied to the targets. */
+    RESTORE_OPENING,  /* The targets serve again. */
+    RESTORE_ENDED,
+};
+
+/* What becomes of the keys that a part replaces. */
+enum restore_keeping : uint8_t {
+    RESTORE_KEEPS,      /* They go to the keyspace `saved`. */
+    RESTORE_FINDS_NONE, /* There are none. A key that turns up cancels the restore. */
+    RESTORE_DISCARDS,   /* The operator has given them up. */
+    RESTORE_REFILLS,    /* The range refuses commands already, and goes on doing so if the restore is cancelled. */
+};
+
+struct restore_part { /* a keyspace, or a range of a CP keyspace */
+    struct kv_slice name;
+    uint32_t target, source, saved; /* Ids of keyspaces. A `source` of 0 has no keys. */
+    enum restore_keeping keeping;
+    bool has_saved_keys;
+    struct kv_slice from, to; /* Encoded keys without the keyspace's id. An empty one is the keyspace's own bound. */
+    uint64_t budget;          /* The target's new budget and policy; after the swap, its former ones. */
+    uint8_t eviction;
+};
+
+struct restore_record {
+    uint32_t id;
+    uint32_t undoes, undone_by; /* ids of other restores; 0: none */
+    enum restore_phase phase;
+    bool is_cancelled;
+    uint64_t step; /* counts every change but a renewal */
+    uint64_t renewals;
+    uint64_t token;         /* of a loader (core/archive_hold.h); the swap's holds count on from it */
+    uint64_t time_ms;       /* of the last change of phase */
+    struct restore_cursor { /* the next row to copy */
+        uint32_t part, class_index;
+        struct kv_slice key; /* like restore_part.from */
+        bool has_saved_keys; /* in STEP: the page before it had keys */
+    } cursor;
+    struct kv_slice why; /* it was cancelled */
+    struct restore_part *parts;
+    uint32_t part_count;
+};
+
+struct restore_list {
+    uint32_t next_id, count;
+    struct restore_record *records; /* oldest first, with room for RESTORES_MAX */
+};
+
+void restore_record_encode(const struct restore_record *r, struct kv_buf *out);
+void restore_list_encode(const struct restore_list *list, struct kv_buf *out);
+/* The results borrow from the bytes and the arena. Empty bytes are an empty list. KV_MALFORMED, KV_NO_MEMORY. */
+enum kv_err restore_record_decode(struct kv_slice bytes, struct kv_arena *arena, struct restore_record *out);
+enum kv_err restore_list_decode(struct kv_slice bytes, struct kv_arena *arena, struct restore_list *out);
+struct restore_record *restore_list_find(const struct restore_list *list, uint32_t id); /* NULL: there is none */
+struct restore_record *restore_list_swapping(const struct restore_list *list);          /* at most one does */
+
+static inline bool restore_is_swapping(const struct restore_record *r)
+{
+    return r->phase != RESTORE_LOADING && r->phase != RESTORE_ENDED;
+}
+
+static inline bool restore_has_succeeded(const struct restore_record *r)
+{
+    return r->phase == RESTORE_ENDED && !r->is_cancelled;
+}
+
+/* Whether some restore still needs that hidden keyspace. Once false, it stays so. */
+bool restore_list_needs(const struct restore_list *list, const struct kv_keyspace *hidden);
+
+/* A hidden keyspace is called HIDDEN_PREFIX, the id of the restore that created it, a dot and a number. */
+struct kv_slice hidden_name(uint32_t restore, uint32_t number, char out[KV_NAME_BYTES_MAX + 1]);
+uint32_t hidden_name_restore(struct kv_slice name); /* 0: it is no such name */
+static inline bool keyspace_is_hidden(const struct kv_keyspace *k)
+{
+    return k != nullptr && hidden_name_restore(k->name) != 0;
+}
+
+/* Whether every key of `from` has the same encoding in `to`, apart from the keyspace's id. */
+bool restore_rows_fit(const struct kv_keyspace *from, const struct kv_keyspace *to);
+#endif

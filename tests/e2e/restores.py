@@ -1,0 +1,146 @@
+"""restores.py BUILD DIRECTORY PORT: run by restores.sh."""
+import json
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+BUILD, ROOT, PORT = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3])
+KVCTL = [BUILD / "kvctl", "--cluster", ROOT / "c/cluster.json"]
+LONG = "x" * 200000
+
+
+def kvctl(*words, code=0, says="", text=None):
+    done = subprocess.run([*KVCTL, *map(str, words)], capture_output=True, text=True, timeout=120, input=text)
+    assert done.returncode == code and says in done.stdout + done.stderr, (words, done)
+    return done
+
+
+def records(*words):
+    return [json.loads(line) for line in kvctl(*words, "-o", "json").stdout.splitlines()]
+
+
+def keys(keyspace):
+    return dict(line.split("\t") for line in kvctl("export", "-", "-q", "--keyspace", keyspace).stdout.splitlines())
+
+
+def until(what, condition):
+    end = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < end, what
+        time.sleep(0.01)
+
+
+def has_hidden_keyspaces():
+    return "kvd-restore." in kvctl("status").stdout
+
+
+class Connection:
+    def __init__(self, keyspace):
+        self.stream = socket.create_connection(("127.0.0.1", PORT), timeout=30).makefile("rw", newline="\r\n")
+        assert self(f"SELECT {keyspace}") == "+OK"
+
+    def __call__(self, command):
+        self.stream.write(command + "\n")
+        self.stream.flush()
+        line = self.stream.readline().strip()
+        return self.stream.readline().strip() if line[0] == "$" and line != "$-1" else line
+
+
+def paused_restore():
+    """Starts a restore of many keys, and stops its process while it loads."""
+    known = len(records("backup", "restores"))
+    process = subprocess.Popen([*KVCTL, "backup", "restore", ROOT / "large", "--keyspace", "large", "--as", "default",
+                                "--force"], stderr=subprocess.PIPE, text=True)
+    while True:
+        time.sleep(0.005)
+        process.send_signal(signal.SIGSTOP)
+        if len(records("backup", "restores")) > known:
+            assert records("backup", "restores")[-1]["state"] == "loading"
+            return process
+        assert process.poll() is None
+        process.send_signal(signal.SIGCONT)
+
+
+def ended(process):
+    process.send_signal(signal.SIGCONT)
+    said = process.communicate(timeout=60)[1]
+    return process.returncode, said
+
+
+def a_restore_is_undone_and_redone():
+    spaces = {"default": "", "ranged": "", "listed": "de/", "carts": ""}
+    kvctl("keyspace", "create", "ranged", "--partition", "range:l")
+    kvctl("keyspace", "create", "listed", "--partition", "list:eu=de,us=us")
+    kvctl("keyspace", "alter", "listed", "--group", "eu=fr")
+    kvctl("keyspace", "create", "carts", "--mode", "ap", "--partition", "hash:2", "--database", 20)
+    kvctl("keyspace", "alter", "default", "--feed", "1h")
+    spaces["listed"] = "fr/"
+    for name, prefix in spaces.items():
+        kvctl("import", "-", "-q", "--keyspace", name, text=f"{prefix}kept\t1\n{prefix}long\t{LONG}\n")
+    saved = {name: keys(name) for name in spaces}
+    kvctl("backup", "create", ROOT / "b")
+    connections = {name: Connection(name) for name in spaces}
+    for name, prefix in spaces.items():
+        assert connections[name](f"SET {prefix}kept 2") == connections[name](f"SET {prefix}later 2") == "+OK"
+    kvctl("keyspace", "alter", "ranged", "--max-bytes", "1GiB")
+    later = {name: keys(name) for name in spaces}
+    cursor = records("watch", "--no-wait")[-1]["cursor"]
+
+    kvctl("backup", "restore", ROOT / "b", code=4, says="is not empty")
+    kvctl("backup", "restore", ROOT / "b", "--force", says="kvctl backup undo 1")
+    assert {name: keys(name) for name in spaces} == saved
+    assert [connections[name](f"GET {prefix}kept") for name, prefix in spaces.items()] == ["1"] * 4
+    assert Connection(20)("GET kept") == "1"
+    puts = [each for each in records("watch", "--no-wait", "--cursor", cursor) if each.get("type") == "put"]
+    assert sorted((each["key"], each["value"]) for each in puts) == sorted(saved["default"].items())
+    assert sorted(each["name"] for each in records("keyspace", "list")) == sorted(spaces)
+
+    kvctl("backup", "undo", says="restore 1 is undone")
+    assert {name: keys(name) for name in spaces} == later and connections["carts"]("GET later") == "2"
+    assert records("keyspace", "show", "ranged")[0]["max_bytes"] == 1 << 30
+    kvctl("backup", "undo", code=4, says="undone already")
+    kvctl("backup", "undo", 99, code=3)
+    kvctl("backup", "undo", 2)
+    assert {name: keys(name) for name in spaces} == saved and has_hidden_keyspaces()
+    kvctl("backup", "forget", 3)
+    until("the replaced keys are deleted", lambda: not has_hidden_keyspaces())
+
+
+def an_unfinished_restore_changes_nothing():
+    kvctl("keyspace", "create", "large")
+    kvctl("import", "-", "-q", "--keyspace", "large", text="".join(f"wrong:{i}\t1\n" for i in range(50000)))
+    kvctl("backup", "create", ROOT / "large", "--keyspace", "large")
+    process = paused_restore()
+    kvctl("put", "during", 1)
+    before = keys("default")
+    process.send_signal(signal.SIGINT)
+    code, said = ended(process)
+    assert code in (130, -signal.SIGINT) and keys("default") == before, (code, said)
+    until("the hidden keyspace is dropped", lambda: not has_hidden_keyspaces())
+
+    process = paused_restore()
+    kvctl("backup", "restore", ROOT / "b", "--keyspace", "default", "--discard", "default")
+    code, said = ended(process)
+    assert code == 4 and "has taken over" in said and sorted(keys("default")) == ["kept", "long"], (code, said)
+    kvctl("backup", "undo", code=4, says="kept none")
+
+
+def users_come_back_by_the_advised_command():
+    kvctl("user", "add", "shop", "write", "default", text="shop-password\n")
+    kvctl("backup", "create", ROOT / "users", "--timeout", "20s")
+    kvctl("user", "remove", "shop")
+    kvctl("keyspace", "drop", "large", "--yes", "large")
+    said = kvctl("backup", "restore", ROOT / "users", "--force", says="'shop' is not restored").stderr
+    kvctl("put", "after", 1)
+    kvctl(*shlex.split(next(line for line in said.splitlines() if "--only-users" in line).split("next: kvctl")[1]))
+    assert "shop" in kvctl("user", "list").stdout and "after" in keys("default")
+
+
+for check in (a_restore_is_undone_and_redone, an_unfinished_restore_changes_nothing,
+              users_come_back_by_the_advised_command):
+    check()
+    print("ok:", check.__name__.replace("_", " "))
