@@ -19,6 +19,8 @@ struct op_handler {
     /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7);
      * in a flush they follow it. False: it has refused and finished the request. */
     bool (*before_propose)(struct group *g, struct request *r, struct kv_buf *argument);
+    bool carries_transaction; /* The request takes a transaction to the node where it joins a batch. */
+    bool keeps_own_order;     /* The handler keeps such requests in order, so they need not wait for each other. */
 };
 
 /* What higher folders do for whole classes of requests: worker.routers. No member is NULL. */

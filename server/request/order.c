@@ -96,7 +96,7 @@ void order_wait(struct request *r)
     }
     if (!request_own(r)) return;
     request_enter(r, REQUEST_QUEUED);
-    r->order.is_admitted = r->order.follows_failure = false;
+    r->order.has_begun = r->order.follows_failure = false;
     if (r->order.before == nullptr) make_ready(r);
     else r->order.before->order.is_awaited = true;
 }
@@ -171,41 +171,56 @@ static bool is_overdue(const struct request *r, uint64_t now_ns)
     return now_ns >= client_request(r)->trace.started_ns + r->w->config->resp_deadline / 2;
 }
 
-/* A write that was proposed here may have given its arguments back. */
-static const struct partition *partition_of(const struct request *r)
+/* A write that was proposed here may have given its arguments back, and then has no keys. */
+static struct kv_keys keys_of(const struct request *r)
 {
     r = client_request(r);
-    return r->memory != nullptr ? order_partition_of(r) : map_get(r->w, r->partition);
+    if (r->memory == nullptr) return (struct kv_keys){};
+    return kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
 }
 
-static bool has_same_key(const struct request *a, const struct request *b)
+static bool needs_key(const struct request *r, struct kv_slice key)
 {
-    return a->trace.key_size == b->trace.key_size && memcmp(a->trace.key, b->trace.key, sizeof a->trace.key) == 0;
+    struct kv_keys keys = keys_of(r);
+    for (uint32_t i = 0; i < keys.count; i++)
+        if (kv_slice_eq(kv_keys_at(&keys, i), key)) return true;
+    return false;
+}
+
+/* UINT32_MAX stands for a partition that this node does not know. */
+static bool needs_partition(const struct request *r, uint32_t id)
+{
+    if (r->state == REQUEST_PROPOSED || r->state == REQUEST_FORWARDED) return r->partition == id;
+    struct kv_keys keys = keys_of(r);
+    for (uint32_t i = 0; i < keys.count; i++) {
+        const struct partition *p = order_partition_of(r, kv_keys_at(&keys, i));
+        if ((p != nullptr ? p->id : UINT32_MAX) == id) return true;
+    }
+    return false;
 }
 
 /* A request's deadline does not run while it has a predecessor. So that a long pipeline does not wait for one deadline
- * after the other, the successors that need the same key or the same failed partition share a timeout. */
+ * after the other, the successors that need the same failed partition or the same locked key share a timeout. */
 static void share_timeout(const struct request *r, const struct kv_reply *reply)
 {
     enum { IN_FLIGHT_MS = 100 }; /* A forwarded successor gets so long for its refusal to arrive. */
-    struct worker *w = r->w;
-    uint64_t now_ns = env_now_ns(w->env);
+    uint64_t now_ns = env_now_ns(r->w->env);
     enum kv_err err = reply->err;
     if (err != KV_UNAVAILABLE && err != KV_NO_LEADER && err != KV_BUSY && err != KV_TIMEOUT) return;
     if (r->order.shared_err != KV_OK || !is_overdue(r, now_ns)) return;
-    const struct partition *p = partition_of(r);
-    bool is_partition_at_fault = p == nullptr || err != KV_BUSY || reply->detail.size == 0;
-    for (struct request *next = r->order.after; next != nullptr; next = next->order.after) {
-        if (!is_overdue(next, now_ns)) break;
-        if (next->order.shared_err != KV_OK || partition_of(next) != p) continue;
-        if (!is_partition_at_fault && !has_same_key(r, client_request(next))) continue;
+    bool blames_key = err == KV_BUSY && reply->detail.size > 0; /* A partition that is busy gives no detail. */
+    struct kv_keys keys = keys_of(r);
+    if (blames_key && keys.count != 1) return;
+    for (struct request *next = r->order.after; next != nullptr && is_overdue(next, now_ns); next = next->order.after) {
+        if (next->order.shared_err != KV_OK || next->body.keyspace != r->body.keyspace) continue;
+        if (blames_key ? !needs_key(next, kv_keys_at(&keys, 0)) : !needs_partition(next, reply->partition)) continue;
         next->order.shared_err = (uint8_t)err;
         next->patient_ns = 0;
         bool is_in_flight = next->state == REQUEST_FORWARDED || next->state == REQUEST_PROPOSED;
         request_update_deadline(next, DEADLINE_AT, now_ns + (is_in_flight ? KV_MS(IN_FLIGHT_MS) : 0));
-        if (next->state != REQUEST_QUEUED) continue;
+        if (is_in_flight || next->state == REQUEST_COLLECTED || next->state == REQUEST_READING) continue;
         next->phase = reply->phase;
-        next->partition = p != nullptr ? p->id : UINT32_MAX;
+        if (next->state == REQUEST_QUEUED || next->order.place == ORDER_IN_BATCH) next->partition = reply->partition;
     }
 }
 

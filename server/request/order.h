@@ -9,6 +9,9 @@
  * directly behind it in the same place: one partition's log, one partition's reads, or one batch of transactions.
  * Requests that follow each other in one place are a run. A request that cannot follow waits in REQUEST_QUEUED.
  *
+ * A poll is a pop that the leader answers as a read if it finds nothing (replica/group/poll.h). It then leaves no dedup
+ * record, so no request follows a poll.
+ *
  *   order.c       keeps the queues, and wakes the requests that wait in them
  *   order_run.c   decides whether a request may follow its predecessor
  *   order_read.c  takes a read through the log, and repeats reads whose result cannot be used
@@ -50,7 +53,7 @@ struct order_position {
     uint8_t shared_err;     /* The enum kv_err of an earlier request's timeout that this one shares, or KV_OK. */
     bool is_awaited : 1;    /* Its successor waits for its next change of state. */
     bool is_ready : 1;      /* It is in the list that order_run() works off. */
-    bool is_admitted : 1;   /* It has passed order_admit(), and has not waited since. */
+    bool has_begun : 1;     /* It was allowed to go on, and has not been queued since. */
     bool awaits_start : 1;  /* It goes on in request_start() instead of request_dispatch(). */
     bool may_overlap : 1;   /* It is a kind of request that can be part of a run. */
     bool only_reads : 1;    /* It leaves no dedup record, so a repeat would see the writes behind it. */
@@ -93,8 +96,8 @@ bool order_may_propose(const struct request *r, uint32_t partition, uint64_t ter
 void order_enter_batch(struct request *r); /* The scheduler has just suspended it. */
 /* Returns whether the request and the next ones change partitions so often that one two-phase batch is faster. */
 bool order_is_scattered(const struct request *r);
-/* Returns the partition of the request's first key, or nullptr. The request must still have its arguments. */
-const struct partition *order_partition_of(const struct request *r);
+/* Returns the partition of one of the request's keys, or nullptr if it is not known. */
+const struct partition *order_partition_of(const struct request *r, struct kv_slice key);
 
 /* ---- order_read.c ---- */
 

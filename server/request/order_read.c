@@ -32,7 +32,7 @@ bool order_log_read(struct request *r)
 
 static void unlog(struct request *r)
 {
-    if (r->body.op == KV_OP_KVREAD) {
+    if (!r->body.is_pipelined) {
         r->body.op = (enum kv_op)le16_get(r->body.args[LOGGED_READ_OP].data);
         r->body.args += LOGGED_READ_OWN;
         r->body.arg_count -= LOGGED_READ_OWN;
@@ -69,7 +69,8 @@ static bool repeats_logged_read(struct request *r, struct kv_reply *reply)
     return false;
 }
 
-/* The predecessor may still read a later state than this request has. An error in the arguments depends on no state. */
+/* Returns whether a read has its result before its predecessor. The predecessor could then see newer data than this
+ * read did, so the result must be dropped. A reply that only rejects the arguments has read nothing, and is kept. */
 static bool has_read_too_early(const struct request *r, const struct kv_reply *reply)
 {
     if (!r->order.only_reads || reply->err != KV_OK || reply->phase == KV_PHASE_PARSE) return false;

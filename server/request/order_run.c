@@ -29,6 +29,11 @@ static bool is_transaction(const struct request *r)
     return kv_op_route(r->body.op) == KV_CMD_ROUTE_TXN;
 }
 
+static bool carries_transaction(const struct request *r)
+{
+    return r->w->handlers[r->body.op].carries_transaction;
+}
+
 static struct kv_keys keys_of(const struct request *r)
 {
     return kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
@@ -38,7 +43,7 @@ static struct kv_keys keys_of(const struct request *r)
 static bool may_overlap(const struct request *r)
 {
     enum kv_op op = r->body.op;
-    if (op == KV_OP_TXRUN) return true;
+    if (carries_transaction(r)) return true;
     if (kv_op_route(op) != KV_CMD_ROUTE_KEYS && !is_transaction(r)) return false;
     if (kv_op_has(op, KV_CMD_PER_KEY) && r->body.arg_count > PATH_ATOMIC_KEYS_MAX) return false;
     return r->w->handlers[op].start == nullptr && !request_is_anywhere(r) && !request_is_of_system(r) && !is_ap(r);
@@ -47,8 +52,8 @@ static bool may_overlap(const struct request *r)
 /* Messages keep their order by themselves (pubsub.h), and reads in an AP keyspace have none. */
 static bool commutes(const struct request *r, const struct request *before)
 {
-    if (!before->order.is_admitted) return false;
-    if (r->body.op == KV_OP_KVPUBLISH) return before->body.op == KV_OP_KVPUBLISH;
+    if (!before->order.has_begun) return false;
+    if (r->w->handlers[r->body.op].keeps_own_order) return before->body.op == r->body.op;
     return r->order.queue_id != 0 && !r->is_write && !before->is_write && is_ap(r);
 }
 
@@ -57,15 +62,21 @@ static bool is_small(const struct request *r)
     return r->body.arg_count <= PATH_ATOMIC_KEYS_MAX && request_args_bytes(r) < server_limits.batch_bytes;
 }
 
-/* As a member of a batch, the request does what it would do alone. */
+/* A member of a batch does what it would do alone. If it is too large for a batch, the scheduler runs it alone. */
 static bool may_batch(const struct request *r)
 {
     enum kv_op op = r->body.op;
-    if (!r->order.may_overlap || r->body.is_unbatched || op == KV_OP_KVREAD) return false;
+    if (!r->order.may_overlap || r->body.is_unbatched) return false;
     if (is_transaction(r) || r->body.is_pipelined) return true;
-    if (!txn_allows(op) || kv_op_has(op, KV_CMD_LARGE | KV_CMD_BLOCKS) || request_may_have_applied(r)) return false;
-    bool has_bounded_work = !kv_op_has(op, KV_CMD_ELEMENTS) || kv_op_has(op, KV_CMD_FAST | KV_CMD_MOVES);
-    return (!r->is_write || has_bounded_work) && keys_of(r).count > 0 && is_small(r);
+    if (r->body.is_logged) return false; /* It has become a KVREAD. */
+    if (!txn_allows(op) || kv_op_has(op, KV_CMD_BLOCKS) || request_may_have_applied(r)) return false;
+    return keys_of(r).count > 0 && is_small(r);
+}
+
+/* A command that spans partitions by itself may turn out to be large. It then starts again after its batch has ended. */
+static bool takes_successors(const struct request *r)
+{
+    return may_batch(r) && (r->body.is_pipelined || !kv_op_has(r->body.op, KV_CMD_LARGE));
 }
 
 static bool may_log(const struct request *r)
@@ -75,18 +86,18 @@ static bool may_log(const struct request *r)
 
 static bool needs_batch(const struct request *r)
 {
-    return r->body.is_pipelined || r->body.op == KV_OP_TXRUN || kv_op_is_script(r->body.op);
+    return r->body.is_pipelined || carries_transaction(r) || kv_op_is_script(r->body.op);
 }
 
 /* The origin has decided for a TXRUN whether it only reads. */
 static void classify(struct request *r)
 {
     r->order.may_overlap = may_overlap(r);
-    if (r->body.op == KV_OP_TXRUN) return;
+    if (carries_transaction(r)) return;
     r->order.only_reads = r->order.may_overlap && !r->body.is_logged && (!r->is_write || r->body.is_read_only);
 }
 
-/* A poll may end without a dedup record, and nobody knows that in advance. */
+/* Returns the place in which another request could follow this one. */
 static enum order_place place_of(const struct request *r)
 {
     if (!r->order.may_overlap || r->order.follows_failure) return ORDER_NOWHERE;
@@ -97,23 +108,27 @@ static enum order_place place_of(const struct request *r)
     case REQUEST_COLLECTED:
     case REQUEST_PROPOSED:
     case REQUEST_FORWARDED:
-        return r->body.op == KV_OP_TXRUN ? ORDER_IN_BATCH : r->is_write ? ORDER_IN_LOG : ORDER_AMONG_READS;
+        return carries_transaction(r) ? ORDER_IN_BATCH : r->is_write ? ORDER_IN_LOG : ORDER_AMONG_READS;
     default: return ORDER_NOWHERE;
     }
 }
 
 /* ---- the head of a queue ---- */
 
-const struct partition *order_partition_of(const struct request *r)
+const struct partition *order_partition_of(const struct request *r, struct kv_slice key)
 {
     const struct kv_keyspace *k = nullptr;
     if (r->body.keyspace != KV_KEYSPACE_DEFAULT && (k = keyspaces_find(r->w, r->body.keyspace)) == nullptr)
         return nullptr;
-    struct kv_keys keys = keys_of(r);
     struct partition *p = nullptr;
-    if (keys.count == 0) return nullptr;
-    (void)request_partition_of(r->w, k != nullptr ? &k->rule : &kv_key_rule_default, kv_keys_at(&keys, 0), &p);
+    (void)request_partition_of(r->w, k != nullptr ? &k->rule : &kv_key_rule_default, key, &p);
     return p;
+}
+
+static const struct partition *first_partition(const struct request *r)
+{
+    struct kv_keys keys = keys_of(r);
+    return keys.count == 0 ? nullptr : order_partition_of(r, kv_keys_at(&keys, 0));
 }
 
 struct outlook {
@@ -124,13 +139,13 @@ struct outlook {
 static struct outlook look_ahead(const struct request *head)
 {
     struct outlook o = {};
-    const struct partition *previous = order_partition_of(head);
+    const struct partition *previous = first_partition(head);
     const struct request *r = head->order.after;
     for (int count = 0; r != nullptr && count < LOOKAHEAD; r = r->order.after, count++) {
         bool has_arguments = r->state == REQUEST_QUEUED || place_of(r) == ORDER_IN_BATCH;
-        if (!has_arguments || r->body.op == KV_OP_TXRUN || r->body.keyspace != head->body.keyspace) break;
+        if (!has_arguments || carries_transaction(r) || r->body.keyspace != head->body.keyspace) break;
         if (!may_batch(r) || (head->order.only_reads && !r->order.only_reads)) break;
-        const struct partition *p = order_partition_of(r);
+        const struct partition *p = first_partition(r);
         o.partition_changes += p != previous;
         o.unloggable += kv_op_is_script(r->body.op) || (r->order.only_reads && !may_log(r));
         previous = p;
@@ -138,7 +153,8 @@ static struct outlook look_ahead(const struct request *head)
     return o;
 }
 
-/* A single node answers each read at once. */
+/* Returns whether a batch across partitions is faster than one run after the other. For reads on a single node it never
+ * is, because such a node answers each read at once. */
 static bool is_scattered(const struct request *head, struct outlook o)
 {
     if (!head->order.only_reads) return o.partition_changes >= TWO_PHASE_COMMITS;
@@ -147,10 +163,11 @@ static bool is_scattered(const struct request *head, struct outlook o)
 
 bool order_is_scattered(const struct request *r)
 {
-    return r->order.after != nullptr && r->body.hops == 0 && may_batch(r) && is_scattered(r, look_ahead(r));
+    return r->order.after != nullptr && r->body.hops == 0 && takes_successors(r) && is_scattered(r, look_ahead(r));
 }
 
-/* A poll holds back its successors, so a pipeline's pops are polls only while they find nothing. */
+/* Decides how the head of a queue runs. A poll saves a log entry if it finds nothing, but its successors must wait for
+ * it. So a pop with successors becomes a poll only if the connection's previous pop has found nothing. */
 static void begin_run(struct request *r)
 {
     if (r->tries > 0 || r->order.batch_turn != 0 || r->order.delegator != nullptr) return;
@@ -181,10 +198,10 @@ void order_enter_batch(struct request *r)
 /* A plain command costs more in a batch than alone. So it joins only a batch that is still being formed. */
 static bool joins_batch(struct request *r, const struct request *before)
 {
-    if (r->body.op == KV_OP_TXRUN) return true;
+    if (carries_transaction(r)) return true;
     bool is_worthwhile = is_transaction(r) || r->body.is_pipelined || before->order.batch_turn == current_turn(r->w);
     if (!is_worthwhile || !may_batch(r)) return false;
-    if (!may_batch(before->order.delegator != nullptr ? before->order.delegator : before)) return false;
+    if (!takes_successors(before->order.delegator != nullptr ? before->order.delegator : before)) return false;
     r->body.is_pipelined = true;
     r->body.is_logged |= r->order.only_reads && !before->order.only_reads;
     r->order.only_reads &= !r->body.is_logged;
@@ -208,14 +225,14 @@ static bool joins_run(struct request *r, const struct request *before)
  * full disk would cost a round trip for each write of a pipeline. */
 static bool joins_forwarded_run(const struct request *r, const struct request *before)
 {
-    enum order_place own = r->body.op == KV_OP_TXRUN ? ORDER_IN_BATCH : r->is_write ? ORDER_IN_LOG : ORDER_AMONG_READS;
+    enum order_place own = carries_transaction(r) ? ORDER_IN_BATCH : r->is_write ? ORDER_IN_LOG : ORDER_AMONG_READS;
     if (r->order.follows_failure) return r->order.may_overlap && own == ORDER_IN_LOG;
     return before == nullptr || (r->order.may_overlap && place_of(before) == own);
 }
 
 static bool pass_or_wait(struct request *r, bool passes)
 {
-    if (passes) r->order.is_admitted = true;
+    if (passes) r->order.has_begun = true;
     else order_wait(r);
     return passes;
 }
@@ -244,8 +261,8 @@ bool order_follow(struct request *r, const struct partition *p)
 bool order_may_start(struct request *r)
 {
     const struct request *before = r->order.before;
-    r->order.is_admitted = !r->order.follows_failure && (before == nullptr || commutes(r, before));
-    return r->order.is_admitted;
+    r->order.has_begun = !r->order.follows_failure && (before == nullptr || commutes(r, before));
+    return r->order.has_begun;
 }
 
 bool order_may_send(const struct request *r, uint32_t node)

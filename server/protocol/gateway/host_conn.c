@@ -68,6 +68,7 @@ static void on_close(struct env_conn *s, enum kv_err err)
                 c->gate.peer.port,
                 err == KV_TIMEOUT ? "its machine acknowledges nothing (limit.silence)" : kv_err_text(err));
     if (c->is_plain) plain_clients_note(&c->h->plain_clients, &c->gate, env_now_ns(c->h->w->env));
+    host_note_departure(c);
     c->open = false;
     c->dead = true;
     c->gate.ops->close(&c->gate);

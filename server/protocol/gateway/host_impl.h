@@ -68,6 +68,8 @@ struct conn {
         size_t gap_bytes;    /* of `out`, before the last use */
         size_t held_bytes;
     } shared;
+    uint64_t submitted_ns;         /* When it last submitted a request. */
+    bool has_given_up;             /* See host_note_departure(). */
     struct order_connection order; /* The queues of a client. */
     struct order_link link_order;  /* The queues that another node forwards. */
     struct budget_account account;
@@ -174,6 +176,7 @@ static inline bool conn_has_departed(const struct conn *c)
 {
     return c->gate.pending > 0 && !c->gate.is_node && (c->dead || c->has_input_ended);
 }
+void host_note_departure(struct conn *c);                   /* Its input has just ended, or its socket has closed. */
 void host_expire_departed(struct host *h, uint64_t now_ns); /* their writes are patient no more (request/patience.h) */
 bool host_owner_is_gone(const struct request *r);
 void host_reply(struct conn *c, const struct kv_reply *reply);     /* gives it to the gate */

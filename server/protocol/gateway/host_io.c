@@ -65,6 +65,7 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
 static void input_ended(struct conn *c)
 {
     if (c->socket.why == NULL) {
+        host_note_departure(c);
         c->has_input_ended = true;
     } else if (!c->gate.closing) {
         JOURNAL(c->h->w->journal, client, WARN, "tls-refused", "peer=%s:%u why=\"%s\"", c->gate.peer.host,

@@ -69,13 +69,24 @@ void host_expire_closing(struct host *h)
     }
 }
 
-/* A library that has timed out sends the write again on another connection. */
+/* A client that closes directly after sending wants its commands to run. One that has waited first has timed out. */
+void host_note_departure(struct conn *c)
+{
+    enum { WAITED_MS = 250 };
+    if (!c->has_input_ended) c->has_given_up = worker_event_now_ns(c->h->w) > c->submitted_ns + KV_MS(WAITED_MS);
+}
+
+/* A library that has timed out sends its writes again on another connection. So they must not start much later, either
+ * after a failover or after an earlier command of their pipeline. */
 void host_expire_departed(struct host *h, uint64_t now_ns)
 {
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
-        if (r->done != request_done || !r->is_write || r->is_large || !conn_has_departed(r->owner)) continue;
-        if (now_ns < r->patient_ns + request_timeout_ns(r) || !request_is_patient_still(r)) continue;
+        const struct request *asked = r->order.delegator != NULL ? r->order.delegator : r;
+        if (asked->done != request_done || !r->is_write || r->is_large || !conn_has_departed(asked->owner)) continue;
+        bool is_left_waiting = r->order.before != NULL && ((const struct conn *)asked->owner)->has_given_up;
+        if (!is_left_waiting && (now_ns < r->patient_ns + request_timeout_ns(r) || !request_is_patient_still(r)))
+            continue;
         request_update_deadline(r, DEADLINE_AT, now_ns);
         r->patient_ns = 0;
     }
@@ -154,6 +165,7 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost, ui
     r->outlasts_elections = g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0;
     if (r->outlasts_elections) r->patient_ns = worker_event_now_ns(w);
     if (body->led_only) note_connected(c, r);
+    c->submitted_ns = worker_event_now_ns(w);
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;

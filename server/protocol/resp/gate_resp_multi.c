@@ -449,7 +449,8 @@ static bool admit_whole(struct gate *g, const struct kv_txn_body *body, struct k
     return is_admitted;
 }
 
-/* Its reply needs nothing of the connection's state. A reader may be repeated, and would publish late. */
+/* Returns whether later commands may be submitted before this EXEC is answered. Its reply must not depend on the
+ * connection's state. An EXEC that only reads may run twice, so it must not publish either. */
 static bool may_pipeline(const struct resp_conn *c, const struct resp_multi *m, bool is_reader)
 {
     if (m->keyspace == 0 || m->conditions.size > 0 || m->needs_gateway || c->listener != NULL) return false;

@@ -404,6 +404,7 @@ bool large_take(struct request *r, const struct kv_reply *refusal)
     if (!(kv_op_has(r->body.op, KV_CMD_LARGE) || request_has_long_value(r)) || r->body.hops > 0 || r->is_large ||
         r->deadline_ns == DEADLINE_CANCELLED || rule == NULL || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
         return false;
+    if (r->body.is_pipelined) return false; /* Its batch may have committed its successors. */
     r->is_large = true;
     if (refusal->applied == KV_APPLIED_MAYBE) request_doubt(r);
     else request_attempt_refused(r);

@@ -127,7 +127,7 @@ void txn_member_end_wait(struct txn_member *m)
         m->guest.verdict = TXN_GIVEN_UP;
         txn_note_news(m->w);
     } else if (m->wait.kind == TXN_WAIT_PARTITION) {
-        txn_member_fail(m, (struct kv_reply){.err = KV_UNAVAILABLE});
+        txn_member_fail(m, (struct kv_reply){.err = KV_UNAVAILABLE, .partition = txn_hashed_partition(m->wait.hash)});
     } else {
         txn_member_fail(m, TXN_BUSY("other transactions kept its keys for too long; next: kvctl txn list"));
     }

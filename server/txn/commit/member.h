@@ -74,6 +74,11 @@ static inline uint64_t txn_partition_hash(uint32_t id)
     return id + UINT64_C(1);
 }
 
+static inline uint32_t txn_hashed_partition(uint64_t hash)
+{
+    return (uint32_t)(hash - 1);
+}
+
 /* `m` is zeroed, but for its guest. It takes over the plan, and leaves the request to be suspended by the caller, with
  * `m` as its holder. False: out of memory. Call txn_member_free() in any case. */
 bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind kind, struct txn_plan *plan);

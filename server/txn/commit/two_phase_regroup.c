@@ -130,7 +130,10 @@ static void wait_for_partition(struct coordinator *c, struct txn_member *m, uint
         s->stalled_until_ns = worker_event_now_ns(m->w) + KV_MS(STALL_MS);
     }
     m->wait = (struct txn_wait){TXN_WAIT_PARTITION, txn_partition_hash(partition)};
-    if (is_cut_off || (m->deadline_ns != 0 ? !txn_member_has_time(m) : has_waited)) regroup_fail(c, m, err);
+    if (is_cut_off || (m->deadline_ns != 0 ? !txn_member_has_time(m) : has_waited)) {
+        c->driver.failure.partition = partition;
+        regroup_fail(c, m, err);
+    }
 }
 
 static bool may_go_on_without_adding(const struct coordinator *c, const struct txn_member *m, enum kv_err err)

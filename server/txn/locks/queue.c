@@ -274,7 +274,9 @@ static void claim(struct lock_waiter *w)
     if (needs_all || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
-/* (1). A node of 0.4.0 resends the successors of a large command at once, so its writes wait for all such commands. */
+/* Returns whether a write must stay behind an earlier command of its connection, as (1) demands. A node of 0.4.0
+ * forwards writes while their connection's large command still runs, and does not say which command that is. So a write
+ * from such a node waits until no large command has a lock here. */
 static bool follows_waiter(const struct lock_waiter *w)
 {
     const struct request *before = w->request->order.before;

@@ -14,7 +14,8 @@
  * (2) A partition has one one-phase batch at a time, and a key one two-phase batch. Those that come meanwhile form the
  *     next. So however many clients compete, a key's lock queue has about one batch from each node.
  * (3) Nobody overtakes an earlier transaction that waits for one of its keys.
- * (4) A batch that is stuck holds back only those that need the key that it waits for.
+ * (4) A batch that is stuck holds back only those that need the key that it waits for. So a transaction joins the batch
+ *     of its predecessor only if both wait for the same thing, or for nothing.
  * (5) Plain transactions that share no key go in mixed batches, because most of the cost is in the steps.
  * (6) Only the first keys of a transaction have hashes. If it has more and is contended, the cause may be any of them,
  *     so all such transactions take turns as if they had a key in common. */
@@ -381,6 +382,7 @@ static void place_in_two_phases(struct pass *p, struct transaction *t, struct tx
     if (!p->has_surveyed) survey(p);
     if (!t->is_judged) judge(p, t);
     if (m->wait.kind == TXN_WAIT_NONE) note_stalled_partition(m);
+    if (b != NULL && (b->wait.kind != m->wait.kind || b->wait.hash != m->wait.hash)) return; /* (4) */
     if (is_contended(m) && m->hash_count > 0 && m->hash_count < m->plan.key_count)
         m->hashes[m->hash_count - 1] = UINT64_MAX; /* (6) */
     uint64_t awaited = name_of(m->wait, m->is_reader);

@@ -160,6 +160,25 @@ START_TEST(replies_that_were_expected_to_be_short_close_no_connection)
 }
 END_TEST
 
+/* The leader applies nothing for a while, so the flush holds back the write behind it. */
+START_TEST(a_queued_write_is_dropped_only_if_its_client_has_timed_out)
+{
+    bool has_waited = _i == 1;
+    begin(1);
+    struct client *c = connect_to(follower);
+    struct group *g = worker_group(cluster_worker(cluster, leader), map_slot(cluster_worker(cluster, leader), 0)->id);
+    g->fetching = true;
+    say(c, "FLUSHDB\nSET late 1\n");
+    run_ms(has_waited ? 400 : 5);
+    env->ops->close(env, &c->conn);
+    run_ms(200);
+    g->fetching = false;
+    group_touch(g);
+    run_ms(1000);
+    ck_assert_str_eq(ask(follower, "EXISTS late"), has_waited ? ":0\r\n" : ":1\r\n");
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("pipeline_limits");
@@ -171,6 +190,7 @@ int main(void)
     tcase_add_loop_test(tc, a_write_between_scripts_has_no_limits_of_a_transaction, 0, 2);
     tcase_add_loop_test(tc, replies_that_were_expected_to_be_short_close_no_connection, 0, 2);
     tcase_add_test(tc, a_write_between_scripts_fetches_no_large_collection);
+    tcase_add_loop_test(tc, a_queued_write_is_dropped_only_if_its_client_has_timed_out, 0, 2);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }

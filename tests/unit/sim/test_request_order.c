@@ -405,12 +405,9 @@ START_TEST(a_timeout_behind_a_lock_fails_no_other_key)
 }
 END_TEST
 
-/* Each write would wait for resp.deadline by itself. */
-START_TEST(a_lost_partition_fails_only_its_own_commands_and_all_at_once)
+/* Loses the partition of "j" for good, and returns a node that runs. */
+static uint32_t start_with_lost_partition(void)
 {
-    enum { COUNT = 60 };
-    static const char *const names[] = {"a", "j", "t"};
-    struct answer answers[COUNT] = {};
     start((struct cluster_options){.nodes = 3, .tune = keep_placement});
     struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
     struct kv_keyspace k = {.name = kv_str("t"), .partitions = 3, .splits = splits, .split_count = 2, .replicas = 1};
@@ -419,8 +416,53 @@ START_TEST(a_lost_partition_fails_only_its_own_commands_and_all_at_once)
     ck_assert(lost != sender && lost != leader_of("t"));
     sim_host_pause(cluster_host(cluster, lost), KV_SECONDS(60));
     run_for(KV_SECONDS(12));
-    uint64_t began_ns = sim_now_ns(sim);
     connection_number = 1;
+    return sender;
+}
+
+/* The commands before the lost one would share a batch with it. */
+START_TEST(a_lost_partition_holds_up_no_earlier_command)
+{
+    static const char *const names[] = {"a", "t", "b", "u", "c", "v", "j", "d"};
+    static const enum kv_op ops[] = {KV_OP_INCR, KV_OP_GET};
+    enum { COUNT = sizeof names / sizeof names[0], LOST = COUNT - 2 };
+    struct answer answers[COUNT] = {};
+    uint32_t sender = start_with_lost_partition();
+    for (size_t op = 0; op < 2; op++) {
+        uint64_t began_ns = sim_now_ns(sim);
+        for (int i = 0; i < COUNT; i++)
+            send_args(sender, ops[op], (struct kv_slice[]){kv_str(names[i])}, 1, &answers[i]);
+        RUN_UNTIL(answers[LOST - 1].done)
+        ck_assert_uint_lt(sim_now_ns(sim) - began_ns, KV_SECONDS(2));
+        RUN_UNTIL(answers[COUNT - 1].done)
+        ck_assert_uint_lt(sim_now_ns(sim) - began_ns, KV_SECONDS(6));
+        for (int i = 0; i < COUNT; i++) ck_assert_int_eq(answers[i].err != KV_OK, i == LOST);
+    }
+    for (int i = 0; i < COUNT; i++) kv_buf_free(&answers[i].text);
+    finish();
+}
+END_TEST
+
+START_TEST(a_timeout_is_not_blamed_on_the_first_key)
+{
+    struct answer across = {};
+    uint32_t sender = start_with_lost_partition();
+    send_args(sender, KV_OP_RENAME, (struct kv_slice[]){kv_str("a"), kv_str("j")}, 2, &across);
+    ck_assert_str_eq(ask(sender, "INCR b"), ":1\r\n");
+    ck_assert(across.done && across.err != KV_OK);
+    kv_buf_free(&across.text);
+    finish();
+}
+END_TEST
+
+/* Each write would wait for resp.deadline by itself. */
+START_TEST(a_lost_partition_fails_only_its_own_commands_and_all_at_once)
+{
+    enum { COUNT = 60 };
+    static const char *const names[] = {"a", "j", "t"};
+    struct answer answers[COUNT] = {};
+    uint32_t sender = start_with_lost_partition();
+    uint64_t began_ns = sim_now_ns(sim);
     for (int i = 0; i < COUNT; i++) send_args(sender, KV_OP_INCR, (struct kv_slice[]){kv_str(names[i % 3])}, 1, &answers[i]);
     for (int i = 0; i < COUNT; i++) {
         const char *reply = wait_for(&answers[i]);
@@ -458,6 +500,26 @@ START_TEST(a_scattered_pipeline_shares_a_commit)
         kv_buf_free(&answers[i].text);
     }
     ck_assert_uint_lt(log_entries(1) - entries, 16);
+    finish();
+}
+END_TEST
+
+START_TEST(capped_lists_share_a_commit)
+{
+    enum { COUNT = 60 };
+    static const char *const names[] = {"a", "j", "t"};
+    struct answer answers[COUNT] = {};
+    start_partitioned();
+    run_for(KV_SECONDS(1));
+    uint64_t entries = log_entries(1);
+    connection_number = 1;
+    for (int i = 0; i < COUNT; i++) {
+        struct kv_slice args[] = {kv_str(names[i / 2 % 3]), kv_str("0"), kv_str("2")};
+        send_args(1, i % 2 == 0 ? KV_OP_LPUSH : KV_OP_LTRIM, args, 3, &answers[i]);
+    }
+    ck_assert_str_eq(ask(1, "LLEN t"), ":3\r\n");
+    ck_assert_uint_lt(log_entries(1) - entries, 16);
+    for (int i = 0; i < COUNT; i++) kv_buf_free(&answers[i].text);
     finish();
 }
 END_TEST
@@ -501,4 +563,6 @@ UNIT_MAIN("request order", through_splits_and_merges, beside_a_large_command, th
           behind_a_lost_failure_for_a_full_disk, behind_a_lost_failure_for_a_full_queue,
           through_a_split_that_the_leader_applies_last, a_resent_write_that_is_told_to_wait_is_not_overtaken,
           a_timeout_behind_a_lock_fails_no_other_key, a_lost_partition_fails_only_its_own_commands_and_all_at_once,
-          a_scattered_pipeline_shares_a_commit, a_round_of_the_previous_release_ends_with_its_first_failure)
+          a_lost_partition_holds_up_no_earlier_command, a_timeout_is_not_blamed_on_the_first_key,
+          capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
+          a_round_of_the_previous_release_ends_with_its_first_failure)
