@@ -229,6 +229,8 @@ static bool is_contended(const struct txn_member *m)
 static bool has_room_for(const struct txn_batch *b, uint32_t members, uint32_t members_max, uint32_t keys, size_t bytes)
 {
     uint32_t keys_max = server_limits.txn_keys < BATCH_KEYS_MAX ? server_limits.txn_keys : BATCH_KEYS_MAX;
+    /* Members that the keyspace's budget cannot take would only be locked, and then put off. */
+    if (!b->is_reader && b->request_bytes + bytes > txn_budgeted_bytes(b->w, b->keyspace)) return false;
     return b->member_count + members <= b->share_max && b->member_count + members <= members_max &&
            b->key_count + keys <= keys_max && b->request_bytes + bytes <= BATCH_BYTES_MAX;
 }
