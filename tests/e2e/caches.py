@@ -155,7 +155,7 @@ def full_speed():
 
 def pipelines():
     """Each pipeline of short commands would fill the budget several times."""
-    budget, size, count = 4 * KIB * KIB, 64 * KIB, 200
+    budget, size, count = 4 * KIB * KIB, 16000, 800  # a longer string would not store its zeros
     kvctl("keyspace", "create", "tight", "--max-bytes", str(budget), "--partition", "hash:1")
     r, nodes = connect("tight", 2), [connect("tight", node) for node in (1, 2, 3)]
     assert r("SETBIT", "dumped", 8 * size // 4, 1) == 0

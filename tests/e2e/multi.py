@@ -115,9 +115,9 @@ class Transactions(unittest.TestCase):
 
     def test_the_most_bytes(self) -> None:
         for prefix in ("", "{tag}"):
-            pipe = self.client.pipeline()
+            pipe = self.client.pipeline().setrange(f"{prefix}zeros", MEBIBYTE - 1, "x")
             for i in range(16):
-                pipe.setrange(f"{prefix}{i}", MEBIBYTE - 1, "x")
+                pipe.bitop("NOT", f"{prefix}{i}", f"{prefix}zeros")
             self.assert_refused(pipe, "writes more than 15 MiB")
         keys = [str(i) for i in range(16)]
         for key in keys:

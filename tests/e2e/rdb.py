@@ -394,7 +394,7 @@ def busy_lists():
         flush()
     size = 3200 if "KVD_LIMIT_OUTPUT" in os.environ else 10000
     code, _, said = popped_while_exported("jsonl", 7000, size)  # over limit.output
-    assert code == 4 and b"list queue " in said, (code, said)
+    assert code == 4 and b"key queue " in said, (code, said)
     assert ctl("export", "-", "--format", "rdb").stdout.count(b">x") == kvd("LLEN", "queue") == 6999
     flush()
 

@@ -169,7 +169,7 @@ TOO_LARGE = [
     r"pcall(cmsgpack.unpack, '\221\0\32\0\0' .. ('\145\144'):rep(2^21))",
     "local t, s = {}, ('x'):rep(1e5) for i = 1, 1e3 do t[i] = s end pcall(struct.pack, ('s'):rep(1e3), unpack(t))",
     "local s = ('x'):rep(1e5) coroutine.resume(coroutine.create(function() s:gsub('.', function() return s end) end))",
-    "for i = 1, 16 do redis.call('setrange', 'large' .. i, 2^20 - 1, 'x') end",
+    "for i = 1, 16 do redis.call('set', 'large' .. i, string.rep('x', 2^20)) end",
 ]
 REFUSED = [
     "return os", "return io", "return debug", "return require", "return load", "return dofile", "return loadfile",

@@ -43,13 +43,14 @@ static uint64_t argument_bytes(const struct group *g, const struct kv_txn_comman
     return bytes;
 }
 
-/* Returns the bytes before an offset in bits. One that begins with # counts fields of up to 64 bits. */
-static uint64_t bytes_before_bit(struct kv_slice offset)
+/* Returns the bytes before an offset in bits. One that begins with # counts fields of `type`, such as u8. */
+static uint64_t bytes_before_bit(struct kv_slice offset, struct kv_slice type)
 {
-    uint64_t number = 0;
+    uint64_t number = 0, bits = 0;
+    if (type.size > 0) (void)kv_parse_u64(kv_slice(type.data + 1, type.size - 1), &bits);
     bool counts_fields = offset.size > 0 && offset.data[0] == '#';
     if (!kv_parse_u64(counts_fields ? kv_slice(offset.data + 1, offset.size - 1) : offset, &number)) return 0;
-    return counts_fields ? smaller(number, UINT32_MAX) * 8 : number / 8;
+    return counts_fields ? smaller(number, UINT32_MAX) * smaller(bits, 64) / 8 : number / 8;
 }
 
 /* Returns how much a string grows by the zeros before a write at `offset`. Only those of one piece are stored. */
@@ -77,7 +78,7 @@ static uint64_t padding_at(struct group *g, struct kv_slice user_key, uint64_t o
 
 static uint64_t padded_by_setbit(struct group *g, const struct kv_txn_command *c)
 {
-    return padding_at(g, c->args[0], bytes_before_bit(c->args[1]));
+    return padding_at(g, c->args[0], bytes_before_bit(c->args[1], kv_str("")));
 }
 
 static uint64_t padded_by_setrange(struct group *g, const struct kv_txn_command *c)
@@ -91,7 +92,7 @@ static uint64_t padded_by_bitfield(struct group *g, const struct kv_txn_command 
     uint64_t bytes = 0, end = 0;
     for (uint32_t i = 1; i + 2 < c->arg_count; i++) {
         if (!exec_word(c->args[i], "SET") && !exec_word(c->args[i], "INCRBY")) continue;
-        uint64_t offset = bytes_before_bit(c->args[i + 2]);
+        uint64_t offset = bytes_before_bit(c->args[i + 2], c->args[i + 1]);
         bytes += padding_at(g, c->args[0], offset);
         if (offset > end) end = offset;
     }

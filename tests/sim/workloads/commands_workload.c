@@ -162,7 +162,8 @@ static void send_burst(struct client *c)
     struct kv_buf text = {0};
     for (uint32_t i = 0; i < BURST_KEYS; i++) {
         if (c->has_burst) kv_buf_printf(&text, "DEL {t}burst%u\n", i);
-        else kv_buf_printf(&text, "SETBIT {t}burst%u %llu 1\n", i, bits);
+        else if (i == 0) kv_buf_printf(&text, "SETBIT {t}burst0 %llu 1\n", bits);
+        else kv_buf_printf(&text, "BITOP NOT {t}burst%u {t}burst0\n", i); /* zeros would not be stored */
     }
     c->all->bursts += !c->has_burst;
     c->has_burst = !c->has_burst;

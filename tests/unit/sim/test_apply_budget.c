@@ -19,6 +19,7 @@ static void tune(void *context, struct config *c)
 {
     (void)context;
     c->storage_memtable = memtable_bytes;
+    c->cluster_feature_level = 5; /* at which a SETBIT stores all the zeros before its bit */
     if (memory_bytes != 0) c->memory = memory_bytes;
 }
 
