@@ -154,7 +154,8 @@ static void bound_set(struct kv_key *key, struct kv_slice suffix, uint32_t keysp
 static enum kv_err part_add(struct staging *s, struct restore_part p)
 {
     struct restore_part *first = (void *)s->parts.data, *last = nullptr;
-    if (s->parts.size > 0) last = first + s->parts.size / sizeof p - 1;
+    size_t count = s->parts.size / sizeof p;
+    if (count > 0) last = &first[count - 1];
     bool is_same = last != nullptr && last->target == p.target;
     if (p.to.size > 0 && (p.to = kv_arena_copy(&s->arena, p.to)).data == nullptr) return out_of_memory(s->link);
     if (is_same && last->keeping == p.keeping && last->source == p.source && kv_slice_eq(last->to, p.from)) {

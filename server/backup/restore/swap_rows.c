@@ -156,7 +156,7 @@ static void sweep(struct swap *s, const struct restore_record *r, enum swap_call
     if (k != nullptr && s->err != KV_OK && gives_up(s, r, &r->parts[at->side / 2])) return;
     if (k != nullptr) sweep_take(s, r, k);
     for (; at->side < 2 * r->part_count && (k = swept(s, r)) == nullptr; at->side++) at->at.size = 0;
-    if (at->side == 2 * r->part_count) {
+    if (k == nullptr || at->side == 2 * r->part_count) {
         if (at->has_rest) swap_pause(s);
         else step_store(s, r, r->phase + 1, (struct restore_cursor){0});
         at->side = 0;
@@ -307,7 +307,7 @@ static void source_trim(struct swap *s, const struct restore_record *r, const st
  * partition also refuses to be opened. */
 static bool partition_skip(struct swap *s, const struct restore_record *r, const struct copy *c)
 {
-    if (!r->is_cancelled || s->err != KV_CONDITION) return false;
+    if (!r->is_cancelled || s->err != KV_CONDITION || c->to == nullptr) return false;
     struct span span = span_of(c->to, c->part, c->cursor.key);
     const struct partition *p = map_find(s->w, element_key_slice(&span.from));
     if (p != nullptr) page_finish(s, r, c, c->to, kv_key_slice(&map_descriptor(p)->to));

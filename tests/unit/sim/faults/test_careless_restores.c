@@ -29,6 +29,7 @@ static struct {
     uint64_t random;
     uint32_t nodes, last_value;
     struct kv_client *client;
+    struct kv_arena arena;
     struct process reader;
     struct content live, replaced[RESTORES]; /* the latter by the id of the restore */
 } world;
@@ -69,7 +70,10 @@ static uint32_t contact(void)
 
 static struct kv_keyspace keyspace_of(uint32_t space)
 {
-    return *keyspaces_named(cluster_worker(cluster, contact()), kv_str(names[space]));
+    struct kv_keyspace copy; /* The node's own is freed when the catalog changes. */
+    const struct kv_keyspace *k = keyspaces_named(cluster_worker(cluster, contact()), kv_str(names[space]));
+    ck_assert(kv_keyspace_copy(k, &world.arena, &copy));
+    return copy;
 }
 
 static bool is_refusal(void)
@@ -159,6 +163,7 @@ static enum kv_err hidden_load(struct process *p, const struct content *backup, 
         struct kv_keyspace model = keyspace_of(space), hidden;
         if ((err = staging_create(&p->staging, &model, &hidden)) != KV_OK) break;
         sources[space] = hidden.id;
+        RUN_UNTIL(keyspaces_find(cluster_worker(cluster, contact()), hidden.id) != nullptr) /* kvctl waits too. */
         for (uint32_t key = 0; key < KEYS; key++) {
             if (backup->values[space][key] != 0) key_write(hidden.id, key, backup->values[space][key]);
             ck_assert_msg(backup->values[space][key] == 0 || !is_refusal(), "%s", last.text.data);
@@ -307,6 +312,7 @@ static void world_end(void)
 {
     kv_client_close(world.client, client_closed, nullptr);
     RUN_UNTIL(world.client == nullptr)
+    kv_arena_free(&world.arena);
     finish();
 }
 
