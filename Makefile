@@ -205,9 +205,11 @@ uninstall: ## remove them; configuration and data stay
 	@$(package_env) sh tools/package/install --remove
 deb: all ## build a Debian package into build/
 	@$(package_env) sh tools/package/deb
+image: deb ## build an OCI image of that package into build/, without a container engine
+	@sh tools/deps image && $(package_env) sh tools/package/image
 clean: ## remove build/
 	rm -rf $(BUILD)
-.PHONY: all always help deps deps-test deps-dev demo-built run demo-cap test format install uninstall deb clean
+.PHONY: all always help deps deps-test deps-dev demo-built run demo-cap test format install uninstall deb image clean
 
 include server/protocol/http/targets.mk
 include server/txn/script/targets.mk

@@ -32,6 +32,7 @@
 #include "server/node/keepalive_thread.h"
 #include "server/node/migrate/data_level.h"
 #include "server/node/migrate/worker_folders.h"
+#include "server/node/pod.h"
 #include "server/node/worker.h"
 #include "server/protocol/admin/monitor/monitor.h"
 #include "server/protocol/gateway/host.h"
@@ -50,6 +51,7 @@ static const uint64_t linger_ns = 250000;
 
 struct process {
     struct config config;
+    const char *pod; /* the directory of --pod, or NULL */
     struct env_uv *uv;
     struct disk_uv *disk;
     struct checkpoint *checkpoint;
@@ -453,6 +455,7 @@ static int run(struct process *p)
     }
     if (getenv("KV_ABORT_ON_BUG") == NULL) kv_bugs_contain(report_bug, &p->journal);
     if (fit_resources(p, why, sizeof why) != KV_OK) return fail(why);
+    if (p->pod != nullptr && !pod_enroll(c, p->pod, &p->journal, why, sizeof why)) return fail(why);
     if (env_uv_create(&p->uv) != KV_OK) return fail("cannot make an event loop: out of file descriptors or memory");
     struct env *env = env_uv_env(p->uv);
     env->owner = p;
@@ -621,7 +624,7 @@ static int run_arguments(int argc, char **argv)
     signal(SIGXFSZ, SIG_IGN); /* the write fails with EFBIG instead */
     if (sodium_init() < 0) return fail("libsodium does not start");
     config_defaults(c);
-    enum command_line_action action = command_line_action(argc, argv, &file);
+    enum command_line_action action = command_line_action(argc, argv, &file, &p.pod);
     switch (action) {
     case COMMAND_LINE_HELP: return fputs(command_line_usage, stdout) < 0;
     case COMMAND_LINE_HELP_CONFIG: return help_config();

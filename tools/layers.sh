@@ -78,9 +78,11 @@ for room in locks commit schedule; do
 done
 # Time, randomness, threads and the loop come only through the seams (R24). The simulator does not run LMDB.
 # The scripts' watchdog times a run, during which the simulator's clock stands still.
+# server/node/pod.c is a part of main() that ends before the event loop exists.
 if grep -rnwE --include='*.[ch]' 'clock_gettime|gettimeofday|getrandom|randombytes_[a-z]+|rand|random\(\)|pthread_[a-z_]+|uv_[a-z_]+|time\(NULL\)' \
     raft client/base client/wire client/*.[ch] storage server |
     grep -vE '^storage/checkpoint/[a-z_]*lmdb[a-z_]*\.[ch]:.*pthread_mutex_' |
+    grep -vE '^server/node/pod\.c:.*randombytes_buf' |
     grep -vE '^server/txn/script/watchdog\.c:.*clock_gettime' |
     grep -vE '^(client/env/env_uv|storage/disk/disk_uv|server/main|server/core/passwd|client/kv_sync)[a-z_]*\.[ch]:' | grep -vE ':[0-9]+: *(/\*|\*)'; then
     echo '  ^ goes around the env or disk seam'

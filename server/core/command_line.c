@@ -20,11 +20,12 @@ const char command_line_usage[] =
     "--role storage,coordinator,gateway: what the node is for, any of these (all): to hold data, to\n"
     "hold the cluster's own partition 0, to take clients. --zone NAME: where it stands; replicas\n"
     "of a partition are spread over zones.\n"
+    "--pod DIR: form or join a cluster as a pod of a StatefulSet; the Helm chart provides DIR.\n"
     "\n"
     "example: kvd --node-data /var/lib/kvd --resp-port 6379\n";
 
 /* The flags come first in the table, and the keys of the configuration last. */
-enum { HELP, HELP_CONFIG, VERSION, CHECK_CONFIG, BOOTSTRAP, MAKE_KEY, SHOW_KEY, CONFIG, UNKNOWN = -1 };
+enum { HELP, HELP_CONFIG, VERSION, CHECK_CONFIG, BOOTSTRAP, MAKE_KEY, SHOW_KEY, POD, CONFIG, UNKNOWN = -1 };
 static const struct {
     const char *name; /* NULL: the key, with dashes */
     const char *key;
@@ -35,6 +36,7 @@ static const struct {
             [BOOTSTRAP] = {.name = "bootstrap"},
             [MAKE_KEY] = {.name = "make-key"},
             [SHOW_KEY] = {.name = "show-key"},
+            [POD] = {.name = "pod"},
             [CONFIG] = {.name = "config"},
             {"join", "cluster.join"},
             {"token", "cluster.token"},
@@ -87,7 +89,7 @@ static enum command_line_action stray_word(const char *word)
     return COMMAND_LINE_MISTAKE;
 }
 
-enum command_line_action command_line_action(int argc, char **argv, const char **file)
+enum command_line_action command_line_action(int argc, char **argv, const char **file, const char **pod)
 {
     assert(argv[argc] == NULL);
     enum command_line_action action = COMMAND_LINE_RUN;
@@ -97,6 +99,7 @@ enum command_line_action command_line_action(int argc, char **argv, const char *
         struct kv_option o = option_read(argc, argv, &i);
         if (o.value == NULL && (o.index == UNKNOWN || o.index > BOOTSTRAP)) return mistake(word, "needs a value");
         if (o.index == MAKE_KEY || o.index == SHOW_KEY || o.index == CONFIG) *file = o.value;
+        if (o.index == POD) *pod = o.value;
         if (o.index == HELP) return COMMAND_LINE_HELP;
         if (o.index == HELP_CONFIG) return COMMAND_LINE_HELP_CONFIG;
         if (o.index == VERSION) return COMMAND_LINE_VERSION;

@@ -15,8 +15,9 @@ enum command_line_action {
 };
 extern const char command_line_usage[];
 
-/* Finds what kvd is to do. *file becomes the key's file, or that of --config if one is given. */
-enum command_line_action command_line_action(int argc, char **argv, const char **file);
+/* Finds what kvd is to do. *file becomes the key's file, or that of --config if one is given.
+ * *pod becomes the directory of --pod, if that is given. */
+enum command_line_action command_line_action(int argc, char **argv, const char **file, const char **pod);
 /* After COMMAND_LINE_RUN or _CHECK: sets what the options say. `problems` gets one line for each error. */
 void command_line_apply(int argc, char **argv, struct config *c, char *problems, size_t size);
 #endif

@@ -43,6 +43,8 @@ done
 for rule in $(grep -rhowE --include='*.[ch]' 'R[1-9][0-9]?' $sources | sort -u); do
     grep -q "^## $rule " docs/design/invariants.md || die "the code cites $rule, which invariants.md does not define"
 done
+grep -qxF "appVersion: \"$("$B/kvd" --version | cut -d ' ' -f 2)\"" tools/chart/Chart.yaml ||
+    die "tools/chart/Chart.yaml names another version"
 echo "ok: the manual is current"
 
 # The examples run in a folder whose tools/cluster uses this test's directory and ports.

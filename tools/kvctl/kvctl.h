@@ -140,6 +140,7 @@ int node_show_run(struct kvctl *k, const struct args *a, const char *const *word
 int node_add_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_token_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_state_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int node_shrink_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_replace_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_may_stop_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_compact_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
@@ -147,6 +148,7 @@ int upgrade_status_run(struct kvctl *k, const struct args *a, const char *const 
 int upgrade_finalize_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int log_level_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int user_add_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int user_apply_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int user_alter_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int user_right_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int user_remove_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

@@ -23,14 +23,29 @@ static int ask(struct kvctl *k, uint32_t id, struct survey_answer *answer)
     return at == count ? nodes_unknown(k, id) : EXIT_OK;
 }
 
+/* The first answer to a new handle comes from its address. A node that is down is not waited for. */
+static int id_at_address(struct kvctl *k, uint32_t *id)
+{
+    const struct kv_map_info *map;
+    struct kv_result r;
+    if (strchr(k->target.addresses, ',') != nullptr) return kvctl_usage(k, "takes an ID, or one address in --addr");
+    kvctl_close(k);
+    int code = kvctl_open(k);
+    if (code != EXIT_OK) return code;
+    kv_set_timeout(k->kv, k->timeout_ms < KV_TIMEOUT_MS_DEFAULT ? k->timeout_ms : KV_TIMEOUT_MS_DEFAULT);
+    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    *id = r.node;
+    return EXIT_OK;
+}
+
 int node_may_stop_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    (void)a, (void)count;
+    (void)a;
     struct survey_answer answer = {0};
     uint64_t deadline_ms = kvctl_now_ms() + k->timeout_ms;
-    uint32_t id;
-    int code;
-    if (!nodes_id(k, words[0], &id)) return EXIT_USAGE;
+    uint32_t id = 0;
+    int code = count == 0 ? id_at_address(k, &id) : nodes_id(k, words[0], &id) ? EXIT_OK : EXIT_USAGE;
+    if (code != EXIT_OK) return code;
     while ((code = ask(k, id, &answer)) == EXIT_OK && !answer.is_yes && kvctl_now_ms() + PAUSE_MS < deadline_ms)
         (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_MS * 1000000L}, NULL);
     if (code != EXIT_OK) return code;

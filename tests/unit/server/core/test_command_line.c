@@ -12,7 +12,7 @@ static enum command_line_action parse(char **argv)
     config_defaults(&config);
     problems[0] = '\0';
     file = NULL;
-    enum command_line_action action = command_line_action(argc, argv, &file);
+    enum command_line_action action = command_line_action(argc, argv, &file, &(const char *){nullptr});
     if (action == COMMAND_LINE_RUN || action == COMMAND_LINE_CHECK)
         command_line_apply(argc, argv, &config, problems, sizeof problems);
     return action;
