@@ -1,5 +1,6 @@
 #ifndef SERVER_QUORUM_AP_H
 #define SERVER_QUORUM_AP_H
+#include "server/ap/census.h"
 #include "server/ap/layout.h"
 #include "server/ap/message.h"
 #include "server/ap/quorum.h"
@@ -102,6 +103,7 @@ struct ap {
     struct ap_waiting *waiting_first, *waiting_last; /* messages that wait for cold rows, or behind such (cold.c) */
     size_t waiting_bytes;
     struct quorum_stats stats;
+    struct ap_census census;
 };
 
 /* ---- quorum.c ---- */

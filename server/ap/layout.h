@@ -53,6 +53,10 @@ struct ap_shard { /* one descriptor, and this node's work on its range */
     struct kv_key counted_to;
     bool is_counted;
 
+    /* census.c */
+    uint64_t census_keys, census_bytes;
+    bool has_census;
+
     /* sync.c */
     uint32_t needs;     /* members that may have rows that this node lacks */
     uint32_t filled_by; /* members that have sent all their rows since `first_wish` */

@@ -5,6 +5,7 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
+#include "server/replica/group/load/meter.h"
 #include "server/request/access/access.h"
 
 /* Every event ends in advance(), which looks up the shard and the keyspace anew, asks whom it must, and counts. If the
@@ -284,6 +285,9 @@ void ap_operation_start(struct ap *ap, struct request *r, const struct kv_keyspa
     request_suspend(r, op, abandon);
     *(r->is_write ? &ap->stats.writes : &ap->stats.reads) += 1;
     const struct ap_shard *s = ap_layout_find(&ap->layout, kv_key_slice(key), NULL);
+    const struct descriptor *d = &s->descriptor;
+    meter_count(ap->w, (struct meter_partition){.id = d->id, .keyspace = d->keyspace, .range_epoch = d->range_epoch},
+                scan == NULL ? kv_key_slice(key) : kv_str(""), r->is_write);
     uint32_t writers = ap_quorum_among(op->write_quorum, s->owner_count, k);
     op->reads_more = ap_quorum_among(op->read_quorum, s->owner_count, k) > writers;
     if (!r->is_write || ap_targets_reachable(ap, s, k, writers) >= writers) {

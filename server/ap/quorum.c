@@ -215,6 +215,7 @@ void quorum_tick(struct worker *w, uint64_t now_ns)
     release_held(&ap->table);
     ap_operations_tick(ap, now_ns);
     ap_hints_tick(ap);
+    ap_census_tick(ap, now_ns);
     ap_repair_tick(ap, now_ns);
     uint32_t cursor = 0;
     for (struct ap_shard *s; !w->stopping && (s = ap_layout_next(&ap->layout, &cursor)) != NULL;) {

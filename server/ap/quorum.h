@@ -16,6 +16,7 @@
  *   copies.c, recovery.c        which owners are intact; partitions that have lost their majority, or all rows
  *   horizon.c, loss.c           data directories that have missed a purge, or lost synced writes
  *   apart.c, handover.c         writes that an outdated or removed node took while it was cut off
+ *   census.h                    how many keys a partition has
  *   gossip.c, settle.c          when a tombstone may go, and when an expired entry */
 
 bool quorum_init(struct worker *w); /* once the store is open. False: out of memory */

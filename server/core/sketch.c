@@ -45,6 +45,7 @@ void sketch_add(struct sketch *s, struct kv_slice key, double weight, bool is_re
 {
     uint32_t hash = kv_hash32(key, 0);
     struct sketch_counter *c = counter_of(s, hash, key);
+    bool is_repeated = c != NULL;
     if (c == NULL) {
         uint32_t at = s->count < SKETCH_COUNTERS ? s->count : lightest(s);
         c = &s->counters[at];
@@ -54,6 +55,7 @@ void sketch_add(struct sketch *s, struct kv_slice key, double weight, bool is_re
         c->error = c->weight; /* of the one before; 0 in a new counter */
         c->reads = 0;
     }
+    c->is_repeated = is_repeated;
     c->weight += weight;
     if (is_read) c->reads += weight;
 }

@@ -21,6 +21,7 @@ struct sketch_counter {
     double weight;       /* at most what the key has had */
     double error;        /* of that so much may be of others */
     double reads;        /* of what is surely its own: weight - error */
+    bool is_repeated;    /* The key was added again after it had taken this counter. */
 };
 struct sketch { /* zero: empty */
     uint32_t hashes[SKETCH_COUNTERS];

@@ -120,7 +120,7 @@ def an_emptied_primary_is_refused(archiver):
     before = objects()
     kvctl("backup", "follow", DEST, "--keep", "1s", code=4, says="no record of the archive")
     assert objects() == before and has("during") and not has("emptied")
-    assert findings("archive_refused")[0]["command"] == "kvctl backup adopt DEST"
+    assert findings("archive_refused")[0]["risky_command"] == "kvctl backup adopt DEST"
     return moment
 
 

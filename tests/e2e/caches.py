@@ -52,6 +52,10 @@ def mistakes():
     assert Redis()("KVEVICT", "k", "v").startswith(b"-ERR unknown command")
 
 
+def failures(node):
+    return Client(node)("GET", "/v1/status").json["traffic"]["failures"]
+
+
 def refusals():
     kvctl("keyspace", "create", "full", "--max-bytes", "64KiB", "--database", "3", "--partition", "hash:2")
     r, other = connect(3, 2), Redis(2)
@@ -60,10 +64,13 @@ def refusals():
     replies = fill(r, 0, 200)
     assert set(replies) == {b"OK", b"-" + OOM} and r("DBSIZE") == replies.count(b"OK") <= 70, replies
     until(lambda: all(connect(3, node).info("used_memory") > 64 * KIB for node in (1, 2, 3)))
+    failed = failures(2)
+    assert failed >= replies.count(b"-" + OOM)
     assert [r("MULTI"), r("INCR", "n")] == [b"OK", b"QUEUED"]
     assert r("EXEC") == b"-EXECABORT Transaction discarded because of: " + OOM
     assert r("EVAL", "return redis.call('incr', KEYS[1])", 1, "n").startswith(b"-" + OOM)
     assert r("MSET", "a", 1, "b", 2, "c", 3) == b"-" + OOM
+    assert failures(2) == failed + 3
     assert "used up its budget" in kvctl("put", "n", "1", "--keyspace", "full", code=4)
     assert [r("WATCH", "n"), r("MULTI"), r("GETEX", "k0", "EX", 900), len(r("EXEC"))] == [b"OK", b"OK", b"QUEUED", 1]
     assert "kvctl keyspace alter full --max-bytes" in kvctl("doctor", code=None)

@@ -15,6 +15,8 @@ from http_lib import HTTP, PARTITIONS, PORT, QUICK, Client, cluster, kvctl, node
 
 T, B = os.environ["T"], os.path.abspath(os.environ["B"])
 
+RISKY = re.compile(r"--force|--bootstrap|^rm |\b(drop|remove|replace|rebuild|give-up|void|cancel|adopt|demote)\b")
+
 
 def attempt(*words):
     return subprocess.run([B + "/kvctl", "--cluster", T + "/c/cluster.json", *map(str, words)],
@@ -25,6 +27,7 @@ def doctor():
     done = attempt("doctor", "-o", "json")
     report = json.loads(done.stdout)
     assert report["ok"] == (done.returncode == 0) == (not report["findings"]), done
+    assert not any(RISKY.search(finding["command"]) for finding in report["findings"]), report
     return {**report, "exit": done.returncode}
 
 
@@ -35,7 +38,8 @@ def checks():
 def found(check, command, over_http=True):
     """Waits for the finding, and sees that the node which reports it has it in its metrics and for the dashboard."""
     def look():
-        return next((f for f in doctor()["findings"] if f["check"] == check and f["command"] == command), None)
+        member = "risky_command" if RISKY.search(command) else "command"
+        return next((f for f in doctor()["findings"] if f["check"] == check and f.get(member) == command), None)
 
     def in_metrics(node):
         return re.search(f'kvd_findings{{check="{check}".*}} [1-9]', node("GET", "/metrics").body.decode())
@@ -100,7 +104,7 @@ def only_a_whole_backup_counts():
 
 def a_dead_node():
     cluster("kill", 3)
-    found("node_unreachable", "kvctl node replace 3")
+    assert found("node_unreachable", "kvctl node replace 3")["command"] == "systemctl start kvd"
     until("new leaders",
           lambda: len(found("under_replicated", "kvctl node replace 3")["partitions"]) == PARTITIONS + 1)
     assert doctor()["exit"] == 4 and checks() == {"node_unreachable", "under_replicated"}
@@ -116,6 +120,7 @@ def a_lost_majority():
     assert len(found("majority_lost", "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR")["partitions"]) == PARTITIONS + 1
     text = attempt("doctor")
     assert text.returncode == 6 and text.stdout.startswith("CRITICAL") and "node replace" not in text.stdout, text
+    assert text.stdout.index("systemctl start kvd") < text.stdout.index("kvctl backup rebuild"), text
     assert "node 2 at 127.0.0.2" in text.stdout and "node 3 at 127.0.0.3" in text.stdout
     until("the event", lambda: "majority_lost cluster" in {event["topic"] for event in events()})
     assert not any(event["text"].startswith("resolved") and "too few" in event["text"] for event in events()[:4])
@@ -144,7 +149,7 @@ def a_crowded_node_and_its_damaged_state():
     aside = T + "/c/node-1/data/state.damaged.2"
     os.mkdir(aside)
     restart(1, KVD_LIMIT_CONNECTIONS="20")
-    subprocess.run(found("state_damaged", "rm -r " + aside)["command"].split(), check=True)
+    subprocess.run(found("state_damaged", "rm -r " + aside)["risky_command"].split(), check=True)
     healthy()
     idle = [until("a place", admitted_client) for _ in range(20)]  # an earlier client may be slow to free its own
     idle += [socket.create_connection(("127.0.0.1", port)) for port in [PORT] * 5 + [HTTP] * 25]

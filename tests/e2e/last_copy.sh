@@ -47,6 +47,7 @@ for id in $(seq 0 "$FIRST_PARTITIONS") $(seq 9 $((child - 1))); do # the ids up 
     until_ok 60 is_rebuilt "$id" || die "partition $id is not rebuilt"
 done
 doctor_finds kvctl state_damaged "kvlog verify $data/state.damaged" || die "doctor: $(kvctl doctor)"
+! doctor_finds kvctl state_damaged "rm -r" || die "doctor offers to delete the last copy: $(kvctl doctor)"
 until_ok 20 names_the_gap || die "status: $(kvctl status 2>&1)"
 
 must kvctl --keyspace split incr a

@@ -126,10 +126,10 @@ has_partitions() { # KEYSPACE COUNT NODE..: in the map of each NODE
             explain get k -o json | jq -e ".asked + .pruned | length == $mapped_count" >/dev/null || return 1
     done
 }
-# Whether doctor, asked through KVCTL, lists CHECK with a command that begins so.
+# Whether doctor, asked through KVCTL, lists CHECK with a command, or a risky one, that begins so.
 doctor_finds() { # KVCTL CHECK COMMAND
     "$1" doctor -o json | jq -e --arg check "$2" --arg command "$3" \
-        'any(.findings[]; .check == $check and (.command | startswith($command)))' >/dev/null
+        'any(.findings[]; .check == $check and any(.command, .risky_command // empty; startswith($command)))' >/dev/null
 }
 # For tests of two-phase commit, and those that name the partitions of `default`: transactions would merge them.
 pin() { kvctl keyspace alter default --layout pinned --timeout 30s >/dev/null || die "default cannot be pinned"; }

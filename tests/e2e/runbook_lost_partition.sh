@@ -27,7 +27,7 @@ finds_victims() {
     return 1
 }
 names_lost() {
-    lost=$(admin doctor -o json | jq -r '.findings[].command // empty' | sed -n 's/^kvctl partition give-up //p')
+    lost=$(admin doctor -o json | jq -r '.findings[].risky_command // empty' | sed -n 's/^kvctl partition give-up //p')
     [ -n "$lost" ]
 }
 

@@ -4,16 +4,24 @@
 #include <stdlib.h>
 
 #include "client/base/json.h"
+#include "server/cluster/keyspaces.h"
 #include "server/replica/group/group.h"
 
-/* KVHOT: the sketches of this node's partitions, put together. Each key is led by one node, so those of all nodes make
- * a list of the cluster's, but for reads of level `any` at followers. */
+/* KVHOT: the sketches of this node's partitions and meters, put together. A request is counted by the replica that
+ * serves it, or else by the node that coordinates it (meter.h). So a key's rates on all nodes add up. */
+struct hot_partition {
+    const struct sketch *sketch;
+    uint32_t id, keyspace;
+    bool leads;     /* False only for the reads that a follower serves. */
+    double seconds; /* for which its keys were counted */
+    double rate;    /* of all its requests on this node */
+};
+
 struct hot_key {
-    const struct group *g;
+    struct hot_partition partition;
     const struct sketch_counter *counter;
     struct kv_slice name;
-    double seconds; /* for which it was counted */
-    double ops;     /* a second; rounded as it is shown, so that keys which look equally hot are ordered by name */
+    double ops; /* a second; rounded as it is shown, so that keys which look equally hot are ordered by name */
 };
 
 static int heat_order(const void *a, const void *b)
@@ -24,60 +32,82 @@ static int heat_order(const void *a, const void *b)
     return kv_slice_cmp(x->counter->key, y->counter->key);
 }
 
-static struct hot_key hot_key_of(const struct group *g, const struct sketch_counter *c, double since_tick)
+/* Appends a struct hot_key for each key that was sampled more than once. A single sample stands for many requests, and
+ * inherits the weight of another key, so it would make a key look busy that was used only once. */
+static void keys_append(const struct worker *w, struct hot_query q, struct hot_partition p, struct kv_buf *keys)
 {
-    double seconds = fmax(g->load.hot->seconds + since_tick, 1);
-    return (struct hot_key){.g = g,
-                            .counter = c,
-                            .name = kv_key_user(g->rule.kind, c->key),
-                            .seconds = seconds,
-                            .ops = rint(c->weight / seconds * 10) / 10};
+    const struct kv_keyspace *k = keyspaces_find(w, p.keyspace);
+    if (k == nullptr || (q.keyspace != UINT32_MAX && p.keyspace != q.keyspace)) return;
+    for (const struct sketch_counter *c = p.sketch->counters; c < p.sketch->counters + p.sketch->count; c++) {
+        if (!c->is_repeated) continue;
+        struct hot_key key = {.partition = p,
+                              .counter = c,
+                              .name = kv_key_user(k->kind, c->key),
+                              .ops = rint(c->weight / p.seconds * 10) / 10};
+        kv_buf_append(keys, &key, sizeof key);
+    }
+}
+
+static void keys_collect(const struct worker *w, struct hot_query q, struct kv_buf *keys)
+{
+    double since_tick = (double)(env_now_ns(w->env) - w->replicas->loads.tick_ns) / 1e9;
+    for (const struct load *l = w->replicas->loads.active; l != nullptr; l = l->next) {
+        const struct group *g = container_of((struct load *)(uintptr_t)l, struct group, load);
+        if (l->hot == nullptr || g->id == KV_PARTITION_SYSTEM || keyspaces_is_ap(w, g->descriptor.keyspace)) continue;
+        struct hot_partition p = {.sketch = &l->hot->keys,
+                                  .id = g->id,
+                                  .keyspace = g->descriptor.keyspace,
+                                  .leads = l->leads,
+                                  .seconds = fmax(l->hot->seconds + since_tick, 1),
+                                  .rate = load_rate(l)};
+        keys_append(w, q, p, keys);
+    }
+    uint32_t cursor = 0;
+    for (const struct meter *m; (m = meter_next(w, &cursor)) != nullptr;) {
+        double seconds = meter_seconds(w, m);
+        struct hot_partition p = {.sketch = &m->hot,
+                                  .id = m->partition.id,
+                                  .keyspace = m->partition.keyspace,
+                                  .leads = true,
+                                  .seconds = seconds,
+                                  .rate = (m->reads + m->writes) / seconds};
+        keys_append(w, q, p, keys);
+    }
 }
 
 static void hot_key_json(const struct hot_key *k, struct kv_json *j)
 {
     const struct sketch_counter *c = k->counter;
-    double rate = c->weight / k->seconds, of_partition = load_rate(&k->g->load);
+    const struct hot_partition *p = &k->partition;
+    double rate = c->weight / p->seconds;
     kv_json_object(j, NULL);
     kv_json_hex(j, "key", k->name);
-    kv_json_u64(j, "keyspace", k->g->descriptor.keyspace);
-    kv_json_u64(j, "partition", k->g->id);
-    kv_json_bool(j, "leads", k->g->load.leads);
+    kv_json_u64(j, "keyspace", p->keyspace);
+    kv_json_u64(j, "partition", p->id);
+    kv_json_bool(j, "leads", p->leads);
     kv_json_double(j, "ops", k->ops, 1);
-    kv_json_double(j, "reads", c->reads / k->seconds, 1);
-    kv_json_double(j, "writes", (c->weight - c->error - c->reads) / k->seconds, 1);
-    kv_json_double(j, "error", c->error / k->seconds, 1);
-    kv_json_double(j, "share", of_partition < rate ? 1.0 : rate / of_partition, 3);
+    kv_json_double(j, "reads", c->reads / p->seconds, 1);
+    kv_json_double(j, "writes", (c->weight - c->error - c->reads) / p->seconds, 1);
+    kv_json_double(j, "error", c->error / p->seconds, 1);
+    kv_json_double(j, "share", p->rate < rate ? 1.0 : rate / p->rate, 3);
     kv_json_object_end(j);
 }
 
 void load_hot_json(const struct worker *w, struct hot_query q, struct kv_buf *out)
 {
-    double since_tick = (double)(env_now_ns(w->env) - w->replicas->loads.tick_ns) / 1e9;
-    uint32_t count = 0, room = 0;
+    struct kv_buf all = {0};
     assert(q.limit > 0);
-    for (const struct load *l = w->replicas->loads.active; l != NULL; l = l->next)
-        room += l->hot == NULL ? 0 : l->hot->keys.count;
-    struct hot_key *keys = calloc(room + 1, sizeof *keys);
-    if (keys == NULL) {
-        out->failed = true;
-        return;
-    }
-    for (const struct load *l = w->replicas->loads.active; l != NULL; l = l->next) {
-        const struct group *g = container_of((struct load *)(uintptr_t)l, struct group, load);
-        if (l->hot == NULL || g->id == KV_PARTITION_SYSTEM) continue;
-        if (q.keyspace != UINT32_MAX && g->descriptor.keyspace != q.keyspace) continue;
-        for (uint32_t i = 0; i < l->hot->keys.count; i++)
-            keys[count++] = hot_key_of(g, &l->hot->keys.counters[i], since_tick);
-    }
-    assert(count <= room);
-    qsort(keys, count, sizeof *keys, heat_order);
+    keys_collect(w, q, &all);
+    out->failed |= all.failed;
+    struct hot_key *keys = (void *)all.data;
+    size_t count = all.size / sizeof *keys;
+    if (count > 0) qsort(keys, count, sizeof *keys, heat_order);
     struct kv_json j = kv_json_writer(out);
     kv_json_object(&j, NULL);
     kv_json_u64(&j, "node", w->node_id);
     kv_json_array(&j, "hot");
-    for (uint32_t i = 0; i < count && i < q.limit; i++) hot_key_json(&keys[i], &j);
+    for (size_t i = 0; i < count && i < q.limit; i++) hot_key_json(&keys[i], &j);
     kv_json_array_end(&j);
     kv_json_object_end(&j);
-    free(keys);
+    kv_buf_free(&all);
 }

@@ -5,6 +5,7 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/ap/census.h"
 #include "server/control/jobs.h"
 #include "server/protocol/admin/load_hot.h"
 #include "server/protocol/admin/status.h"
@@ -79,6 +80,7 @@ static void status_write(const struct request *r, const struct node_status *stat
 
 void admin_status_start(struct request *r)
 {
+    ap_census_want(r->w);
     admin_status_answer(r, status_write);
 }
 

@@ -27,6 +27,8 @@
     X(uint32_t, replicas_rolled_back, kv_json_u64, w->replicas->rolled_back) \
     X(uint32_t, replicas_behind, kv_json_u64, health_replicas_behind(w)) \
     X(struct quorum_status, ap, put_ap, quorum_status(w)) \
+    X(const struct worker *, ap_partitions, put_ap_partitions, w) \
+    X(const struct worker *, coordinated, put_coordinated, w) \
     X(const struct worker *, budgets, put_budgets, w) \
     X(uint64_t, evicted_keys, HIDDEN, quota_evicted_keys(w)) \
     X(struct status_links, links, put_links, links_of(w)) \

@@ -1,9 +1,12 @@
 #include <inttypes.h>
 
 #include "client/base/json.h"
+#include "client/wire/eviction.h"
+#include "server/ap/census.h"
 #include "server/keys/eviction/quota.h"
 #include "server/protocol/admin/status.h"
 #include "server/protocol/gateway/traffic.h"
+#include "server/replica/group/load/meter.h"
 
 /* The answer to KVSTATUS: the writers that status_fields.h names. */
 #define HIDDEN(j, name, value)               (void)0
@@ -117,6 +120,7 @@ static void put_budgets(struct kv_json *j, const char *name, const struct worker
     do {
         kv_json_object(j, NULL);
         kv_json_u64(j, "keyspace", q.keyspace);
+        kv_json_str(j, "eviction", kv_eviction_text(q.policy));
         kv_json_u64(j, "max_bytes", q.max_bytes);
         kv_json_u64(j, "used_bytes", q.used_bytes);
         kv_json_u64(j, "hits", q.hits);
@@ -154,6 +158,36 @@ static void put_ap(struct kv_json *j, const char *name, struct quorum_status ap)
         kv_json_object_end(j);
     }
     kv_json_object_end(j);
+}
+
+static void put_ap_partitions(struct kv_json *j, const char *name, const struct worker *w)
+{
+    struct ap_census_result counted;
+    kv_json_array(j, name);
+    for (uint32_t cursor = 0; w != NULL && ap_census_next(w, &cursor, &counted);) {
+        kv_json_object(j, NULL);
+        kv_json_u64(j, "id", counted.partition);
+        kv_json_u64(j, "keyspace", counted.keyspace);
+        kv_json_u64(j, "keys", counted.keys);
+        kv_json_u64(j, "bytes", counted.bytes);
+        kv_json_object_end(j);
+    }
+    kv_json_array_end(j);
+}
+
+static void put_coordinated(struct kv_json *j, const char *name, const struct worker *w)
+{
+    uint32_t cursor = 0;
+    kv_json_array(j, name);
+    for (const struct meter *m; w != NULL && (m = meter_next(w, &cursor)) != NULL;) {
+        kv_json_object(j, NULL);
+        kv_json_u64(j, "id", m->partition.id);
+        kv_json_u64(j, "keyspace", m->partition.keyspace);
+        put_rate(j, "reads", m->reads / meter_seconds(w, m));
+        put_rate(j, "writes", m->writes / meter_seconds(w, m));
+        kv_json_object_end(j);
+    }
+    kv_json_array_end(j);
 }
 
 static void put_links(struct kv_json *j, const char *name, struct status_links links)

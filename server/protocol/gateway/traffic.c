@@ -1,6 +1,7 @@
 #include "server/protocol/gateway/traffic.h"
 
 #include "client/wire/resp.h"
+#include "server/commands/evict.h"
 #include "server/keys/eviction/quota.h"
 #include "server/replica/group/state.h"
 #include "server/request/request.h"
@@ -63,14 +64,17 @@ static enum traffic_outcome outcome_of(const struct kv_reply *reply)
     return reply->err == KV_CONDITION || reply->err == KV_ROLLED_BACK ? TRAFFIC_ABORTED : TRAFFIC_FAILED;
 }
 
-static bool is_failure(enum kv_err err)
+/* A script that a budget refuses ends without an error code, so its reply tells. */
+static bool is_failure(const struct kv_reply *reply)
 {
-    static const enum kv_err failures[] = {KV_BUSY,    KV_UNAVAILABLE, KV_TIMEOUT,  KV_CORRUPT,
-                                           KV_IO,      KV_NO_SPACE,    KV_POISONED, KV_NO_LEADER,
-                                           KV_LOADING, KV_NO_MEMORY,   KV_NO_FILES, KV_MAP_FULL};
-    for (size_t i = 0; i < sizeof failures / sizeof failures[0]; i++)
-        if (err == failures[i]) return true;
-    return false;
+    static const enum kv_err failures[] = {KV_BUSY,     KV_UNAVAILABLE, KV_TIMEOUT,    KV_CORRUPT, KV_IO,
+                                           KV_NO_SPACE, KV_POISONED,    KV_NO_LEADER,  KV_LOADING, KV_NO_MEMORY,
+                                           KV_NO_FILES, KV_MAP_FULL,    KV_OVER_BUDGET};
+    static const char refusal[] = "-OOM " OVER_BUDGET_TEXT;
+    for (size_t i = 0; reply->err != KV_OK && i < sizeof failures / sizeof failures[0]; i++)
+        if (reply->err == failures[i]) return true;
+    return reply->value.size >= sizeof refusal - 1 && reply->value.data[0] == RESP_ERROR &&
+           memcmp(reply->value.data, refusal, sizeof refusal - 1) == 0;
 }
 
 static void slowlog_add(struct traffic *t, const struct gate *g, const struct request *r, uint64_t took_ns)
@@ -102,7 +106,7 @@ void traffic_end(struct traffic *t, const struct gate *g, const struct request *
     struct traffic_command *c = &t->commands[op];
     c->calls++;
     c->total_ns += took_ns;
-    if (reply->err != KV_OK && kind != TRAFFIC_OTHER) t->failures += is_failure(reply->err);
+    if (kind != TRAFFIC_OTHER) t->failures += is_failure(reply);
     if (reply->err != KV_OK && (unsigned)reply->err < TRAFFIC_ERRORS) t->errors[reply->err]++;
     if (reply->err == KV_DENIED || reply->err == KV_THROTTLED) c->rejected++;
     else if (reply->value.size > 0 ? reply->value.data[0] == RESP_ERROR : reply->err != KV_OK) c->failed++;

@@ -91,5 +91,6 @@ void replicas_free(struct worker *w)
     free(w->replicas->foresight);
     kv_slab_free(&w->replicas->appends);
     staged_spares_free(w);
+    meters_free(&w->replicas->loads.meters);
     free(w->replicas);
 }

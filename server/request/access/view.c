@@ -172,6 +172,8 @@ static enum kv_err status_filter(struct view *v, struct kv_slice value, struct k
     json_t *status = json_loadb((const char *)text.data, text.size, 0, NULL);
     remove_unseen(v, json_object_get(status, "groups"));
     remove_unseen(v, json_object_get(status, "budgets"));
+    remove_unseen(v, json_object_get(status, "ap_partitions"));
+    remove_unseen(v, json_object_get(status, "coordinated"));
     bool is_whole = json_object_set_new(status, "partial", json_true()) == 0 &&
                     json_dump_callback(status, json_append, &v->bytes, JSON_COMPACT | JSON_REAL_PRECISION(15)) == 0;
     json_decref(status);

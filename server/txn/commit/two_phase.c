@@ -164,6 +164,14 @@ static void write_receipt(const struct coordinator *c, const struct txn_member *
     txn_receipt_json(&receipt, &c->driver.header.id, out);
 }
 
+static void meter_member(const struct txn_member *m)
+{
+    const struct partition *p = m->plan.first_key.size > 0 ? request_partition(m->w, m->plan.first_key) : nullptr;
+    if (p == nullptr) return;
+    meter_count(m->w, (struct meter_partition){.id = p->id, .keyspace = p->keyspace, .range_epoch = p->range_epoch},
+                m->plan.first_key, m->has_effects);
+}
+
 static void succeed(struct coordinator *c)
 {
     assert(!c->is_evicted);
@@ -174,6 +182,7 @@ static void succeed(struct coordinator *c)
         struct kv_buf receipt = {0};
         struct kv_reply reply = {.phase = m->plan.is_read_only ? KV_PHASE_READ : KV_PHASE_APPLY};
         if (m->plan.first_key.size > 0) reply.partition = txn_partition_id(m->w, m->plan.first_key);
+        meter_member(m);
         if ((m->plan.body.flags & KV_TXN_RECEIPT) != 0) write_receipt(c, m, &receipt);
         reply.detail = kv_buf_slice(&receipt);
         load_count_coordinated(m->w, m->kind, &m->plan, m->result.found);

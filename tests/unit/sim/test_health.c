@@ -52,7 +52,19 @@ static json_t *ask_json(uint32_t node, const char *command)
     return json;
 }
 
-/* The command that some node advises for that check; "": none finds it. Check NULL: any, or "pending". */
+/* Returns the finding's risky command if it has one, and else its safe command, which must lose nothing. */
+static const char *last_command(json_t *finding)
+{
+    static const char *const risky[] = {"--force",   "--bootstrap", "rm -r",     " drop ", " remove ",
+                                        " replace ", " rebuild ",   " give-up ", " void ", " cancel "};
+    const char *safe = json_string_value(json_object_get(finding, "command"));
+    for (size_t i = 0; i < sizeof risky / sizeof risky[0]; i++)
+        ck_assert_msg(strstr(safe, risky[i]) == NULL, "doctor offers first: %s", safe);
+    json_t *last_resort = json_object_get(finding, "risky_command");
+    return last_resort != NULL ? json_string_value(last_resort) : safe;
+}
+
+/* The last command that some node advises for that check; "": none finds it. Check NULL: any, or "pending". */
 static const char *advice(const char *check)
 {
     static char command[320];
@@ -64,7 +76,7 @@ static const char *advice(const char *check)
         for (size_t i = 0; i < json_array_size(findings); i++) {
             json_t *f = json_array_get(findings, i);
             if (check == NULL || strcmp(json_string_value(json_object_get(f, "check")), check) == 0)
-                (void)snprintf(command, sizeof command, "%s", json_string_value(json_object_get(f, "command")));
+                (void)snprintf(command, sizeof command, "%s", last_command(f));
         }
         json_decref(report);
     }

@@ -163,6 +163,10 @@ static void finding_print(struct kv_buf *out, json_t *finding, uint32_t answered
         kv_buf_printf(out, "%s%lld", i == 0 ? "; seen by node " : ", ", json_integer_value(json_array_get(seen_by, i)));
     member_print(out, "\n          ", finding, "advice");
     member_print(out, ":\n            ", finding, "command");
+    if (json_object_get(finding, "risky_command") != NULL) {
+        member_print(out, "\n          ", finding, "risky_advice");
+        member_print(out, ":\n            ", finding, "risky_command");
+    }
     kv_buf_append_text(out, "\n\n");
 }
 

@@ -154,6 +154,7 @@ static enum kv_err report_write(struct archiver *a)
         if (archive_keyspace_is_omitted(k) && health.lags.count <= KV_KEYSPACES_MAX)
             health.lags.at[health.lags.count++] = (struct archive_lag){.keyspace = k->id};
     bool is_restorable = newest != NULL && a->audit.damaged < newest->first;
+    health.is_newest_damaged = newest != NULL && !is_restorable;
     return timeline_report(&a->timeline, is_restorable ? newest->to_ms : 0, &health);
 }
 

@@ -37,6 +37,7 @@ void archive_report_encode(const struct archive_report *r, struct kv_buf *out)
     archive_lags_put(out, &h->lags);
     const uint64_t numbers[] = {h->gap_from_ms, h->gap_to_ms, h->damaged, h->ap_saved_ms, h->ap_due_ms};
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) kv_feed_put_number(out, numbers[i]);
+    kv_feed_put_number(out, h->is_newest_damaged);
 }
 
 /* Ignores what follows the known fields, so that a later release can add some. */
@@ -61,6 +62,7 @@ static bool rest_decode(struct kv_slice rest, struct archive_report *r)
     archive_lags_get(&in, &h->lags);
     uint64_t *numbers[] = {&h->gap_from_ms, &h->gap_to_ms, &h->damaged, &h->ap_saved_ms, &h->ap_due_ms};
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) *numbers[i] = kv_feed_get_number(&in, INT64_MAX);
+    h->is_newest_damaged = kv_feed_get_number(&in, 1) != 0;
     return !in.failed && r->timeline != 0;
 }
 

@@ -35,6 +35,7 @@ struct archive_health {
     /* The newest gap. A start of 0 means that there is none, and an end of 0 that it has not ended. */
     uint64_t gap_from_ms, gap_to_ms;
     uint64_t damaged;                /* the newest chunk that is missing or damaged; 0: none is known */
+    bool is_newest_damaged;          /* The newest moment needs that chunk, and no new base has been taken yet. */
     uint64_t ap_saved_ms, ap_due_ms; /* the newest backup of the AP keyspaces, and when the next is due; 0: none */
 };
 

@@ -79,6 +79,16 @@ void finding_append(char text[FINDING_TEXT_BYTES], const char *format, ...)
     va_end(args);
 }
 
+void finding_offer_risky(struct finding *f, const char *advice, const char *format, ...)
+{
+    va_list args;
+    assert(f->risky_command[0] == '\0');
+    va_start(args, format);
+    (void)vsnprintf(f->risky_command, sizeof f->risky_command, format, args);
+    va_end(args);
+    finding_append(f->risky_advice, "%s", advice);
+}
+
 void finding_report(const struct examination *e, struct finding *f, const char *advice, const char *format, ...)
 {
     va_list args;
@@ -131,10 +141,10 @@ static void check_set_aside(const struct examination *e)
                        "kvlog verify %s/%s", e->status->config->node_data, name);
         return;
     }
-    finding_report(e, &f,
-                   "Check its disk. The files may be the last copy of some data: only when nothing else is found, "
-                   "delete them",
-                   "rm -r %s/%s", e->status->config->node_data, name);
+    finding_offer_risky(&f, "Only when nothing else is found, delete them", "rm -r %s/%s", e->status->config->node_data,
+                        name);
+    finding_report(e, &f, "Check its disk. The files may be the last copy of some data, so check them too",
+                   "kvlog verify %s/%s", e->status->config->node_data, name);
 }
 
 static void check_diverged(const struct examination *e)
@@ -216,9 +226,13 @@ static void check_disk_stall(const struct examination *e)
     if (s->disk_stall == STALL_NONE) return;
     struct finding f = finding_of(FINDING_DISK_STALLED, "node", s->node);
     finding_append(f.text, "the disk of node %u does not complete writes (%s)", s->node, stall_text(s->disk_stall));
-    if (jobs_drain_can_end(e->w, s->node))
+    if (jobs_drain_can_end(e->w, s->node)) {
         finding_report(e, &f, "Repair the disk, or move the node's replicas away", "kvctl node drain %u", s->node);
-    else finding_report(e, &f, "Repair the disk. Or stop the node, and replace it", "kvctl node replace %u", s->node);
+        return;
+    }
+    finding_offer_risky(&f, "Only if it cannot be repaired, stop the node and replace it", "kvctl node replace %u",
+                        s->node);
+    finding_report(e, &f, "Repair the disk. The kernel's log on that machine may say what is wrong", "journalctl -k");
 }
 
 static void check_clocks(const struct examination *e)
@@ -285,9 +299,9 @@ static void check_job(const struct examination *e, const struct kv_job *j)
     }
     finding_append(f.text, " has made no progress for %s", finding_duration(idle_ms).text);
     if (!is_saga && j->note.size > 0) finding_append(f.text, ": %.*s", (int)j->note.size, (const char *)j->note.data);
-    if (j->state == KV_JOB_CANCELLING || j->kind == KV_JOB_DROP)
-        finding_report(e, &f, "Mend what it waits for", "kvctl %s show %" PRIu64, kind, j->id);
-    else finding_report(e, &f, "Mend what it waits for, or cancel it", "kvctl job cancel %" PRIu64, j->id);
+    if (j->state != KV_JOB_CANCELLING && j->kind != KV_JOB_DROP)
+        finding_offer_risky(&f, "Only if that is impossible, cancel it", "kvctl job cancel %" PRIu64, j->id);
+    finding_report(e, &f, "Mend what it waits for", "kvctl %s show %" PRIu64, kind, j->id);
 }
 
 /* Hints are not counted by keyspace, so the command names one only if there is no other. */
@@ -358,8 +372,10 @@ static void check_unowned_rows(const struct examination *e)
     finding_append(f.text, "the last scrub of node %u found %" PRIu64 " rows of collections that have no key", s->node,
                    s->storage.unowned_rows);
     finding_append(f.advice, "Unless a restore was running, an interrupted one left them. ");
-    finding_report(e, &f, "If they outlast the next scrub, back their keyspace up and restore it",
-                   "kvctl backup restore DIR --force");
+    finding_offer_risky(&f, "Then restore it, which loses the writes since that backup",
+                        "kvctl backup restore DIR --force");
+    finding_report(e, &f, "If they outlast the next scrub, back their keyspace up",
+                   "kvctl backup create DIR --keyspace KEYSPACE");
 }
 
 static void check_versions(const struct examination *e)

@@ -79,7 +79,9 @@ struct finding { /* longer texts are cut */
     char subject[32]; /* "node 3", "job 12" or "cluster". With the check it identifies a finding among nodes */
     char text[FINDING_TEXT_BYTES];
     char advice[FINDING_TEXT_BYTES]; /* leads up to the command */
-    char command[FINDING_TEXT_BYTES];
+    char command[FINDING_TEXT_BYTES]; /* It is safe to run without further thought: it loses no data and no node. */
+    /* A second command, which may lose data or cannot be undone, and the advice on when to run it. Empty: none. */
+    char risky_advice[FINDING_TEXT_BYTES], risky_command[FINDING_TEXT_BYTES];
 };
 
 struct examination {
@@ -111,6 +113,9 @@ struct finding_words finding_duration(uint64_t ms); /* "40 s", "3 days" */
 /* `kind` and `id` name the subject; NULL: the cluster. */
 struct finding finding_of(enum finding_check check, const char *kind, uint64_t id);
 void finding_append(char text[FINDING_TEXT_BYTES], const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Sets the risky command and its advice. The finding is then reported with its safe command. */
+void finding_offer_risky(struct finding *f, const char *advice, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 /* Adds the advice, formats the command and reports the finding. */
 void finding_report(const struct examination *e, struct finding *f, const char *advice, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
@@ -123,6 +128,12 @@ void findings_of_security(const struct examination *e);
 
 /* findings_archive.c */
 void findings_of_archive(const struct examination *e);
+struct archive_report;
+struct archive_gap {
+    bool exists;
+    uint64_t from_ms, to_ms; /* to_ms is 0 until the gap has ended */
+};
+struct archive_gap findings_archive_gap(const struct worker *w, const struct archive_report *r); /* the newest one */
 
 /* findings_partitions.c */
 void findings_of_partitions(const struct examination *e);

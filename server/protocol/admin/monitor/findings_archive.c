@@ -63,20 +63,29 @@ static void check_ap(const struct examination *e, const struct archive_health *h
 }
 
 /* A node ends the generation by itself if its archiver stays away, and that archiver reports nothing. */
-static void check_gap(const struct examination *e, const struct archive_report *r)
+struct archive_gap findings_archive_gap(const struct worker *w, const struct archive_report *r)
 {
     const struct archive_health *h = &r->health;
+    bool has_ended = r->note.moment_ms != 0 && w->archive_clock != 0 && !archive_is_on(w->archive_clock);
+    if (has_ended || (h->gap_from_ms != 0 && h->gap_to_ms == 0))
+        return (struct archive_gap){.exists = true, .from_ms = r->note.moment_ms};
+    return (struct archive_gap){.exists = h->gap_from_ms != 0, .from_ms = h->gap_from_ms, .to_ms = h->gap_to_ms};
+}
+
+static void check_gap(const struct examination *e, const struct archive_report *r)
+{
+    struct archive_gap gap = findings_archive_gap(e->w, r);
     struct finding f = finding_of(FINDING_ARCHIVE_GAP, NULL, 0);
-    bool has_ended = r->note.moment_ms != 0 && e->w->archive_clock != 0 && !archive_is_on(e->w->archive_clock);
-    if (has_ended || (h->gap_from_ms != 0 && h->gap_to_ms == 0)) {
+    if (!gap.exists) return;
+    if (gap.to_ms == 0) {
         finding_append(f.text, "the archive has a gap: no moment of the last %s can be restored",
-                       finding_duration(age_ms(e, r->note.moment_ms)).text);
+                       finding_duration(age_ms(e, gap.from_ms)).text);
         finding_report(e, &f, "The gap ends with the next base. Check that this is running",
                        "kvctl backup follow DEST");
-    } else if (h->gap_from_ms != 0 && age_ms(e, h->gap_to_ms) < GAP_SHOWN_MS) {
+    } else if (age_ms(e, gap.to_ms) < GAP_SHOWN_MS) {
         finding_append(f.text, "the archive has a gap of %s, which ended %s ago",
-                       finding_duration(h->gap_to_ms > h->gap_from_ms ? h->gap_to_ms - h->gap_from_ms : 0).text,
-                       finding_duration(age_ms(e, h->gap_to_ms)).text);
+                       finding_duration(gap.to_ms > gap.from_ms ? gap.to_ms - gap.from_ms : 0).text,
+                       finding_duration(age_ms(e, gap.to_ms)).text);
         finding_report(e, &f, "If the archiver was away, raise archive.backlog. This shows the restorable moments",
                        "kvctl backup list DEST");
     }
@@ -87,10 +96,11 @@ static void check_report(const struct examination *e, const struct archive_repor
     struct finding f = finding_of(FINDING_ARCHIVE_REFUSED, NULL, 0);
     if (r->refusal != TIMELINE_OWN) {
         finding_append(f.text, "an archiver was refused: %s", timeline_verdict_text(r->refusal));
+        finding_offer_risky(&f, "Only if this cluster's data is to continue the archive", "kvctl backup adopt DEST");
         finding_report(e, &f,
                        "If the cluster has lost data, restore it or promote its standby. On a test copy, run kvctl "
-                       "backup unfollow. To continue the archive with this cluster's data",
-                       "kvctl backup adopt DEST");
+                       "backup unfollow. See what the archive holds",
+                       "kvctl backup list DEST");
         return;
     }
     f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
@@ -133,8 +143,8 @@ static void check_role(const struct examination *e, const struct role *role)
         return;
     case ROLE_FENCED:
         finding_append(f.text, "another cluster was promoted, so this one takes no writes");
-        finding_report(e, &f, "Save the last writes if you need them, and then make it the standby",
-                       "kvctl backup demote DEST --force");
+        finding_offer_risky(&f, "Then give up its keys, and make it the standby", "kvctl backup demote DEST --force");
+        finding_report(e, &f, "Save the writes that the other cluster lacks", "kvctl backup create DIR");
         return;
     }
 }

@@ -281,39 +281,54 @@ static struct finding finding_of_tally(enum finding_check check, const struct ta
     return f;
 }
 
+/* Returns false if the partitions can come back without a loss of data. */
+static bool offer_loss(const struct examination *e, const struct tally *t, struct finding *f)
+{
+    if (t->needs_cluster && t->cp_count > 0 && findings_catalog_serves(e)) {
+        finding_offer_risky(f,
+                            "Only if they are lost for good, follow \"A lost partition\" in the runbook: give the "
+                            "partitions up, then restore them",
+                            "kvctl partition give-up%s", t->cp_ids);
+    } else if (t->needs_cluster || !findings_catalog_serves(e)) {
+        finding_offer_risky(f,
+                            "Only if they are lost for good, follow \"A lost majority\" in the runbook: stop the "
+                            "survivors, start a new cluster, and run",
+                            "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR");
+    } else if (t->copyless > 0) {
+        finding_offer_risky(f,
+                            "If no such directory is left, restore the keyspace from a backup. Only if there is none, "
+                            "give up the rows that are missing",
+                            "kvctl partition give-up%s", t->copyless_ids);
+    } else if (t->gone != NULL) {
+        int size = (int)t->gone->name.size;
+        const char *name = (const char *)t->gone->name.data;
+        finding_offer_risky(f,
+                            "Only if the data is lost for good, follow \"A lost keyspace\" in the runbook: save what "
+                            "is readable, drop it, then restore it from a backup",
+                            "kvctl keyspace drop %.*s --yes %.*s --force", size, name, size, name);
+    }
+    return f->risky_command[0] != '\0';
+}
+
 static void report_lost(const struct examination *e, const struct tally *t)
 {
     const char *what =
         t->copyless == t->partitions + t->unknown ? "no intact owner" : "no majority of replicas in reach";
     struct finding f = finding_of_tally(FINDING_MAJORITY_LOST, t, what);
-    if (t->needs_cluster && t->cp_count > 0 && findings_catalog_serves(e)) {
-        finding_report(e, &f,
-                       "Start or reconnect the unreachable nodes. Only if they are lost for good, follow \"A lost "
-                       "partition\" in the runbook: give the partitions up, then restore them",
-                       "kvctl partition give-up%s", t->cp_ids);
+    if (!offer_loss(e, t, &f)) {
+        if (t->dead_node != 0) findings_report_dead(e, &f, t->dead_node);
+        else findings_report_wait(e, &f, t->rebuilt_node);
     } else if (t->needs_cluster || !findings_catalog_serves(e)) {
-        finding_report(e, &f,
-                       "Start or reconnect the unreachable nodes. Only if they are lost for good, follow \"A lost "
-                       "majority\" in the runbook: stop the survivors, start a new cluster, and run",
-                       "kvctl backup rebuild DATA_DIR.. NEW_BACKUP_DIR");
+        finding_report(e, &f, "Reconnect the unreachable nodes, or start them on their machines",
+                       "systemctl start kvd");
     } else if (t->copyless > 0) {
-        finding_report(e, &f,
-                       "Start an owner on its former data directory, or restore the keyspace from a backup. Otherwise "
-                       "give up the rows that are missing",
-                       "kvctl partition give-up%s", t->copyless_ids);
-    } else if (t->gone != NULL) {
-        int size = (int)t->gone->name.size;
-        const char *name = (const char *)t->gone->name.data;
-        if (t->dead_node != 0) finding_append(f.advice, "Start or reconnect node %u. ", t->dead_node);
-        else finding_append(f.advice, "If a partition of it is quarantined, retry that first. ");
-        finding_report(e, &f,
-                       "Other keyspaces are not affected. Only if the data is lost for good, follow \"A lost "
-                       "keyspace\" in the runbook: save what is readable, drop it, then restore it from a backup",
-                       "kvctl keyspace drop %.*s --yes %.*s --force", size, name, size, name);
+        finding_report(e, &f, "Start an owner on its former data directory", "systemctl start kvd");
     } else if (t->dead_node != 0) {
-        findings_report_dead(e, &f, t->dead_node);
+        finding_append(f.advice, "Other keyspaces are not affected. Reconnect node %u", t->dead_node);
+        finding_report(e, &f, ", or start it on its machine", "systemctl start kvd");
     } else {
-        findings_report_wait(e, &f, t->rebuilt_node);
+        finding_report(e, &f, "Other keyspaces are not affected. If a partition is quarantined, retry it. See which",
+                       "kvctl status");
     }
 }
 

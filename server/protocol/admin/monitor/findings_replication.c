@@ -41,15 +41,20 @@ void findings_report_dead(const struct examination *e, struct finding *f, uint32
         finding_report(e, f, "", "systemctl start kvd");
         return;
     }
-    finding_append(f->advice, "Start or reconnect node %u. If its machine or its data is lost, ", node);
     uint32_t replicas = nodes_replicas(e->w, node);
     bool may_go = replicas == 0 || (is_draining && replicas == quorum_stranded_on(e->w, node, false));
-    if (replicas == 0) finding_report(e, f, "remove it", "kvctl node remove %u", node);
+    if (!may_go && is_draining && jobs_drain_can_end(e->w, node)) {
+        finding_append(f->advice, "Start or reconnect node %u. ", node);
+        finding_report(e, f, "If its machine or its data is lost, wait for its drain", "kvctl job list");
+        return;
+    }
+    finding_append(f->risky_advice, "Only if its machine or its data is lost, ");
+    if (replicas == 0) finding_offer_risky(f, "remove it", "kvctl node remove %u", node);
     else if (may_go)
-        finding_report(e, f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
-    else if (is_draining && jobs_drain_can_end(e->w, node))
-        finding_report(e, f, "wait for its drain", "kvctl job list");
-    else finding_report(e, f, "replace it", "kvctl node replace %u", node);
+        finding_offer_risky(f, "give up the AP writes that only it has", "kvctl node remove %u --force", node);
+    else finding_offer_risky(f, "replace it", "kvctl node replace %u", node);
+    finding_append(f->advice, "Reconnect node %u, or start it on its machine", node);
+    finding_report(e, f, "", "systemctl start kvd");
 }
 
 void findings_report_wait(const struct examination *e, struct finding *f, uint32_t node)
@@ -103,8 +108,9 @@ static void check_membership(const struct examination *e)
                        "kvctl doctor --addr OTHER_NODE");
     } else if (!keyspaces_are_known(e->w)) {
         finding_append(f.text, "node %u has not heard from its cluster", e->w->node_id);
-        finding_report(e, &f, "Start the other nodes. Only if the cluster is new, start every node once with",
-                       "kvd --config FILE --bootstrap");
+        finding_offer_risky(&f, "Only if the cluster is new, start every node once with",
+                            "kvd --config FILE --bootstrap");
+        finding_report(e, &f, "Start the other nodes", "systemctl start kvd");
     }
 }
 
@@ -181,13 +187,10 @@ static void check_quarantine(const struct examination *e, const struct group_sta
     struct finding f = finding_of(FINDING_QUARANTINED, "partition", g->id);
     finding_append(f.text, "partition %u is quarantined: applying entry %" PRIu64 " (%s) is fatal to its node", g->id,
                    q->index, q->operation);
-    if (strcmp(q->voiding, "impossible") == 0) {
-        finding_report(e, &f, "Remove the cause, then apply the entry again", "kvctl partition retry %u", g->id);
-        return;
-    }
-    finding_append(f.advice, "Remove the cause and run kvctl partition retry %u. ", g->id);
-    finding_report(e, &f, "Or, if all replicas are quarantined, discard that write", "kvctl partition void %u %" PRIu64,
-                   g->id, q->index);
+    if (strcmp(q->voiding, "impossible") != 0)
+        finding_offer_risky(&f, "Only if that fails and all replicas are quarantined, discard that write",
+                            "kvctl partition void %u %" PRIu64, g->id, q->index);
+    finding_report(e, &f, "Remove the cause, then apply the entry again", "kvctl partition retry %u", g->id);
 }
 
 void findings_of_replication(const struct examination *e)

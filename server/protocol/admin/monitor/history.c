@@ -39,7 +39,9 @@ void history_record(struct history *h, const struct node_status *s, uint64_t now
     uint64_t end_ns = now_ns;
     if (h->next_ns != 0) {
         end_ns -= (now_ns - h->next_ns) % interval_ns;
-        h->ring[h->count++ % HISTORY_SAMPLES] = (struct history_sample){end_ns, s->free_bytes, rise};
+        uint32_t nodes = 1;
+        for (uint32_t i = 0; i < s->links.count; i++) nodes += s->links.at[i].is_up;
+        h->ring[h->count++ % HISTORY_SAMPLES] = (struct history_sample){end_ns, s->free_bytes, rise, nodes};
     }
     h->next_ns = end_ns + interval_ns;
 }
@@ -65,6 +67,7 @@ void history_json(const struct history *h, uint64_t now_ns, struct kv_json *j)
         kv_json_object(j, NULL);
         kv_json_u64(j, "age_ms", (now_ns - s->end_ns) / KV_MS(1));
         kv_json_u64(j, "duration_ms", s->rise.uptime_ms);
+        kv_json_u64(j, "nodes", s->nodes);
         buckets_json(j, "reads", s->rise.latency[TRAFFIC_READ]);
         buckets_json(j, "writes", s->rise.latency[TRAFFIC_WRITE]);
         kv_json_u64(j, "failures", s->rise.failures);

@@ -17,6 +17,7 @@ struct history_sample {
     uint64_t end_ns;
     uint64_t free_bytes;          /* at its end; may be STATUS_UNKNOWN */
     struct history_counters rise; /* since the sample before */
+    uint32_t nodes;               /* This node and those to which it had a link at the end. */
 };
 
 struct history { /* all zero is empty */

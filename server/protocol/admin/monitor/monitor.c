@@ -4,7 +4,6 @@
 
 #include "client/base/text.h"
 #include "server/backup/archive/archive.h"
-#include "server/backup/archive/client/report.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/protocol/admin/monitor/state.h"
@@ -142,15 +141,12 @@ static void finding_json(void *context, const struct finding *f)
     kv_json_str(j, "text", f->text);
     kv_json_str(j, "advice", f->advice);
     kv_json_str(j, "command", f->command);
+    if (f->risky_command[0] != '\0') {
+        kv_json_str(j, "risky_advice", f->risky_advice);
+        kv_json_str(j, "risky_command", f->risky_command);
+    }
     findings_partitions_json(&report->examination, f->check, j);
     kv_json_object_end(j);
-}
-
-/* Absent if there is no archive or standby, and null until it holds a moment. */
-static void moment_age_json(struct kv_json *j, const char *name, uint64_t moment_ms, uint64_t now_ms)
-{
-    if (moment_ms == 0) kv_json_null(j, name);
-    else if (moment_ms != STATUS_UNKNOWN) kv_json_u64(j, name, now_ms > moment_ms ? now_ms - moment_ms : 0);
 }
 
 static void doctor_json(const struct request *r, const struct node_status *s, struct kv_buf *out)
@@ -167,11 +163,7 @@ static void doctor_json(const struct request *r, const struct node_status *s, st
     kv_json_u64(j, "node", w->node_id);
     if (s->backup_ms == STATUS_UNKNOWN) kv_json_null(j, "backup_age_ms");
     else kv_json_u64(j, "backup_age_ms", now_ms > s->backup_ms ? now_ms - s->backup_ms : 0);
-    moment_age_json(j, "archive_age_ms", s->archive_ms, now_ms);
-    struct archive_report archive;
-    if (archive_report_find(w, &archive) && archive.health.ap_due_ms != 0)
-        moment_age_json(j, "archive_ap_age_ms", archive.health.ap_saved_ms, now_ms);
-    moment_age_json(j, "standby_age_ms", s->standby_ms, now_ms);
+    monitor_archive_json(w, s, j);
     kv_json_u64(j, "wall_ms", env_wall_ms(w->env));
     kv_json_array(j, "findings");
     findings_each(e);

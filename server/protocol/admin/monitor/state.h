@@ -22,6 +22,8 @@ struct monitor {      /* worker.monitor */
 
 uint64_t monitor_time_ms(const struct worker *w); /* the time that the node believes (core/clock.h) */
 uint64_t monitor_ms_since(const struct worker *w, uint64_t since_ns); /* 0 if that is 0 */
+/* Writes the cluster's role, and the state of its archive, as members of the open object (archive_json.c). */
+void monitor_archive_json(const struct worker *w, const struct node_status *s, struct kv_json *j);
 /* In the last few seconds: */
 bool monitor_has_refused(const struct worker *w); /* requests, at limit.queue or limit.service_rate */
 bool monitor_has_evicted(const struct worker *w); /* clients or transactions, at limit.client_memory */

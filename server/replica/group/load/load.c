@@ -189,6 +189,7 @@ void load_tick(struct worker *w, uint64_t now_ns)
         next = at->next;
         step(container_of(at, struct group, load), seconds, now_ns);
     }
+    meters_decay(&l->meters, seconds);
     load_size(w, now_ns);
     load_tell(w, now_ns);
     load_tell_coordinated(w);

@@ -2,6 +2,7 @@
 #define SERVER_LOAD_H
 #include "client/base/key.h"
 #include "server/core/sketch.h"
+#include "server/replica/group/load/meter.h"
 #include "server/replica/group/load/saturation.h"
 
 /* What partitions are asked for, and how large they are.
@@ -15,6 +16,7 @@
  *   load.c         counts, rates, samples
  *   load_size.c    sizes, from the last checkpoint (storage/checkpoint/lmdb_size.h)
  *   load_cross.c   transactions that cross a boundary, counted by the node that coordinates them
+ *   meter.h        requests that this node coordinates, as operators see them
  *   load_report.c  what leaders tell of that to who leads partition 0
  *   load_hot.c     KVHOT */
 enum { LOAD_WINDOW_S = 10,
@@ -68,6 +70,7 @@ struct loads { /* a worker's */
     bool is_calm;        /* and there is hardly any */
     uint32_t told_node;  /* who led partition 0 when all was told last */
     struct saturation saturation;
+    struct meters meters;
     bool is_sizing;
     bool has_coordinated; /* since the last tick (load_cross.c) */
 };
