@@ -80,7 +80,7 @@ def a_busy_ap_key_is_hot():
     assert len([row for row in browser.texts("#hot tr") if "basket" in row]) == 1
 
 
-def traffic_before_a_restart_is_a_gap():
+def traffic_before_a_restart_is_dashed():
     cluster("kill", "2")
     cluster("start", "2")
     visit()
@@ -90,6 +90,8 @@ def traffic_before_a_restart_is_a_gap():
     starts = [float(browser.evaluate(f"document.querySelector('#{chart} .series').getAttribute('d')")[1:].split(",")[0])
               for chart in ("cpu", "rate")]
     assert starts[1] > starts[0] + 50, starts
+    assert browser.evaluate("document.querySelector('#rate .partial').getAttribute('d')")
+    browser.shows("#load-scope", "dashed")
 
 
 def pages_follow_their_prefix():
@@ -188,7 +190,7 @@ def a_cut_has_the_findings_of_doctor():
             "#injected")[0])
     browser.shows("#findings", "no leader in reach")
     until("the same findings", lambda: doctor_commands() == sorted(
-        zip(browser.texts("#findings b"), browser.texts("#findings code"))))
+        zip(browser.texts("#findings b"), browser.texts("#findings code:not(.risky)"))))
     assert "fault clear" in browser.texts("#findings")[0] and "replace" not in browser.texts("#findings")[0]
     has_enough_contrast("cut")
     kvctl("fault", "clear")
@@ -271,7 +273,7 @@ def a_user_with_one_keyspace():
 
 browser = Browser()
 visit, cells = browser.visit, browser.cells
-browser.run(counts_agree_and_names_fit, a_busy_ap_key_is_hot, traffic_before_a_restart_is_a_gap,
+browser.run(counts_agree_and_names_fit, a_busy_ap_key_is_hot, traffic_before_a_restart_is_dashed,
             pages_follow_their_prefix, a_key_is_looked_up_and_followed, a_cut_has_the_findings_of_doctor,
             cap_says_what_is_in_its_way, a_removed_node_says_so, an_ap_keyspace_without_a_quorum_is_red,
             a_user_with_one_keyspace)

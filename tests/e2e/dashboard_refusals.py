@@ -128,7 +128,7 @@ def a_paused_node_is_noticed_before_the_request_ends():
     browser.evaluate("{ const original = fetch; fetch = (...all) => (window.hasAsked = true, original(...all)); }")
     until("a request without a deadline", lambda: browser.evaluate("window.hasAsked"))
     cluster("pause", "1")
-    browser.shows("#stale", "No current figures")
+    browser.shows("#stale", "s old")
     cluster("resume", "1")
     browser.shows("#health", "3 of 3")
 
@@ -152,7 +152,7 @@ def the_archive_and_a_restore_show():
         client.mset({f"{batch}:{i}": "x" * 500 for i in range(2000)})
     browser.visit()
     with running("backup", "follow", ARCHIVE):
-        until("its age", lambda: re.search(r"\d+ s ago; last", browser.texts("#backup")[0]))
+        until("its age", lambda: re.search(r"default\d+ s ago", browser.texts("#archive")[0]))
         interrupt("--keyspace", "default", "--as", "copy")
     until("a red cell", lambda: browser.cells("copy", ".leaderless") == 1)
     browser.shows(".leaderless", "restoring")

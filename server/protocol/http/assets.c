@@ -10,7 +10,7 @@
     X(icon, "icon.svg", "dashboard/icon.svg", "image/svg+xml")          \
     SCRIPT(X, main) SCRIPT(X, common) SCRIPT(X, charts) SCRIPT(X, overview) SCRIPT(X, keys) SCRIPT(X, cap) \
     SCRIPT(X, findings) SCRIPT(X, load) SCRIPT(X, notices) SCRIPT(X, partitions) SCRIPT(X, jobs) SCRIPT(X, value) \
-    SCRIPT(X, changes)
+    SCRIPT(X, changes) SCRIPT(X, caches) SCRIPT(X, archive)
 /* clang-format on */
 
 #define X(symbol, url, file, type)                                                                                     \

@@ -1,10 +1,11 @@
 // The two kinds of drawing: a line chart over time, and the nodes with their links.
-import {FAILURES, UNKNOWN, age, colour, html, labelled, short, svg} from './common.js';
+import {FAILURES, UNKNOWN, age, colour, html, isLinked, labelled, short, svg} from './common.js';
 
 const WIDTH = 400, HEIGHT = 170, LEFT = 58, TOP = 8, BOTTOM = 18;
 const GAP_SECONDS = 30; // points further apart are not joined
 
-/** @typedef {{time: number, values: (number | null)[]}} Point  in seconds; one value a series, null if unknown */
+/** @typedef {{time: number, values: (number | null)[], isPartial?: boolean}} Point
+ *     The time is in seconds. Each series has one value, or null if that is unknown. A partial point is dashed. */
 
 /** The next of 1, 2, 4, 10, 20 and so on. @param {number} value */
 function roundUp(value) {
@@ -65,16 +66,22 @@ export class Chart {
       svg('text', {x: LEFT - 6, y: y(value) + 4, 'text-anchor': 'end'},
         this.points.length > 0 ? this.format(value).replace('.0 ', ' ') : ''),
     ]);
-    const lines = this.names.map((_, series) => {
-      const steps = this.points.map(({time, values}, i) => {
-        const value = values[series], before = this.points[i - 1];
-        const isJoined = typeof before?.values[series] === 'number' && time - before.time < GAP_SECONDS;
-        return value === null ? '' : `${isJoined ? 'L' : 'M'}${x(time).toFixed(1)},${y(value).toFixed(1)}`;
+    /** @param {number} series @param {boolean} isDashed */
+    const lineOf = (series, isDashed) => {
+      let drawnTo = -1;
+      const steps = this.points.map(({time, values, isPartial}, i) => {
+        const value = values[series], before = this.points[i - 1], earlier = before?.values[series];
+        if (value === null || typeof earlier !== 'number' || time - before.time >= GAP_SECONDS) return '';
+        if (Boolean(isPartial || before.isPartial) !== isDashed) return '';
+        const start = drawnTo === i - 1 ? '' : `M${x(before.time).toFixed(1)},${y(earlier).toFixed(1)}`;
+        drawnTo = i;
+        return `${start}L${x(time).toFixed(1)},${y(value).toFixed(1)}`;
       });
       const width = this.mayCoincide ? 3 * (this.names.length - series) - 1.5 : 2;
-      const stroke = colour(this.colours[series]);
-      return svg('path', {class: 'series', stroke, 'stroke-width': width, d: steps.join('')});
-    });
+      return svg('path', {class: isDashed ? 'series partial' : 'series', stroke: colour(this.colours[series]),
+        'stroke-width': width, d: steps.join('')});
+    };
+    const lines = this.names.flatMap((_, series) => [lineOf(series, false), lineOf(series, true)]);
     const legend = this.names.map((name, series) => {
       const value = last?.values[series];
       return labelled(this.colours[series], `${name} ${typeof value === 'number' ? this.format(value) : UNKNOWN}`);
@@ -90,7 +97,8 @@ export class Chart {
 /** A link is down if either end says so, and unknown if neither end answers.
  * @param {Element} element
  * @param {Pick<import('./common.js').Snapshot, 'cluster' | 'statuses'>} snapshot */
-export function drawTopology(element, {cluster: {nodes}, statuses}) {
+export function drawTopology(element, snapshot) {
+  const {cluster: {nodes}, statuses} = snapshot;
   const radius = Math.min(18, 230 / nodes.length), height = 196;
   const places = nodes.map((_, i) => {
     const angle = (2 * Math.PI * i) / nodes.length, reach = nodes.length === 1 ? 0 : 1;
@@ -104,8 +112,8 @@ export function drawTopology(element, {cluster: {nodes}, statuses}) {
     return svg('line', {class: `link ${state}`, x1: places[i].x, y1: places[i].y, x2: places[k].x, y2: places[k].y},
       svg('title', {}, `link ${b.id}–${a.id}: ${state}`));
   }));
-  /** @param {number} id */
-  const isDown = (id) => statuses.size > 0 && !statuses.has(id); // a user without the right sees no status
+  /** A user without the right sees no status at all. @param {number} id */
+  const isDown = (id) => statuses.size > 0 && !statuses.has(id) && !isLinked(snapshot, id);
   const circles = nodes.map((node, i) => svg('g', {class: isDown(node.id) ? 'node down' : 'node'},
     svg('circle', {cx: places[i].x, cy: places[i].y, r: radius, fill: colour(node.id - 1)}),
     svg('text', places[i], String(node.id)),

@@ -14,10 +14,16 @@
  * @typedef {{failures: number, bounds_us: number[], reads: number[], writes: number[]}} Traffic
  * @typedef {{uptime_ms: number, disk_bytes: number, free_bytes?: number, cpu_seconds?: number, version: string,
  *     connections: number, groups: Group[], links?: {node: number, up: boolean}[], traffic?: Traffic,
- *     ap?: {hints: number, counting_hints?: boolean}}} Status
+ *     ap?: {hints: number, counting_hints?: boolean}, ap_partitions?: {id: number, keys: number, bytes: number}[],
+ *     coordinated?: {id: number, reads: number, writes: number}[], budgets?: Budget[]}} Status
+ * @typedef {{keyspace: number, eviction?: string, max_bytes: number, used_bytes: number, hits: number, misses: number,
+ *     evicted_keys: number}} Budget
  * @typedef {{check: string, severity: string, subject: string, text: string, advice: string, command: string,
- *     partitions?: number[]}} Finding
- * @typedef {{wall_ms: number, backup_age_ms: ?number, archive_age_ms?: ?number, standby_age_ms?: ?number,
+ *     risky_advice?: string, risky_command?: string, partitions?: number[]}} Finding
+ * @typedef {{report_age_ms: ?number, timeline?: number, refusal?: string, damaged_chunk?: number,
+ *     newest_damaged: boolean, gap?: {start_age_ms: ?number, end_age_ms: ?number},
+ *     keyspaces: {keyspace: number, age_ms: ?number, lags: boolean}[]}} Archive
+ * @typedef {{wall_ms: number, backup_age_ms: ?number, standby_age_ms?: ?number, role?: string, archive?: Archive,
  *     findings: Finding[],
  *     events: {age_ms: number, severity: string, topic: string, text: string}[]}} Report
  * @typedef {{cluster: Cluster, statuses: Map<number, Status>, reports: Map<number, Report>}} Snapshot
@@ -61,6 +67,11 @@ const DIRECT_MS = 2000; // a node that does not answer holds up the whole poll
  * @param {Cluster} cluster @param {number} id */
 export const isBeyondFault = (cluster, id) => id !== cluster.node && cluster.injected.faults.some(({groups}) =>
   !groups.some((group) => group.includes(id) && group.includes(cluster.node)));
+
+/** Whether the node that served the page is that node, or has a link to it.
+ * @param {Pick<Snapshot, 'cluster' | 'statuses'>} snapshot @param {number} id */
+export const isLinked = ({cluster, statuses}, id) =>
+  id === cluster.node || Boolean(statuses.get(cluster.node)?.links?.some(({node, up}) => node === id && up));
 
 /** Asks several nodes through this one. Those behind an injected fault are asked directly, unless that needs a login.
  * @param {Cluster} cluster @param {string} path @param {NodeInfo[]} [nodes]

@@ -34,30 +34,21 @@ function witnessesOf({check, subject, partitions}, {reports}) {
   return dependsOnView && nodes.length < reports.size ? `; seen by node ${nodes.map(([id]) => id).join(', ')}` : '';
 }
 
-/** The age of the newest moment of the archive or the standby.
- * @param {Snapshot} snapshot @param {'archive_age_ms' | 'standby_age_ms'} name
- * @returns {string | null | undefined} null: it has no moment yet; undefined: there is no such thing */
-export function momentAge({reports}, name) {
-  const all = [...reports.values()].filter((report) => name in report);
-  const ages = all.flatMap((report) => report[name] ?? []);
-  if (all.length === 0) return undefined;
-  return ages.length > 0 ? age(Math.min(...ages)) : null;
+/** Only the safe command has a button that copies it. @param {Finding} finding */
+function commandsOf({advice, command, risky_advice, risky_command}) {
+  const safe = html('div', '', html('span', 'muted', `${advice}: `), html('code', '', command), ' ',
+    html('button', 'copy', 'Copy'));
+  if (!risky_command) return [safe];
+  return [safe, html('div', '', html('span', 'muted', `${risky_advice}: `), html('code', 'risky', risky_command))];
 }
 
 /** @param {Snapshot} snapshot */
 export function drawFindings(snapshot) {
   const rows = findingsOf(snapshot).flatMap((finding) => [
     html('span', `badge ${MOODS[finding.severity]}`, finding.severity),
-    html('div', '', html('b', '', finding.text), witnessesOf(finding, snapshot), html('div', '',
-      html('span', 'muted', `${finding.advice}: `), html('code', '', finding.command), ' ',
-      html('button', 'copy', 'Copy')))]);
-  const ages = [...snapshot.reports.values()].flatMap((report) => report.backup_age_ms ?? []);
+    html('div', '', html('b', '', finding.text), witnessesOf(finding, snapshot), ...commandsOf(finding))]);
   if (rows.length === 0) rows.push(html('p', 'good', 'Nothing is wrong.'));
   replaceIfChanged(find('#findings'), ...rows);
-  const backup = ages.length > 0 ? `${age(Math.min(...ages))} ago` : 'none recorded';
-  const archived = momentAge(snapshot, 'archive_age_ms');
-  const archive = archived === undefined ? '' : `newest restorable moment: ${archived ? `${archived} ago` : 'none'}; `;
-  find('#backup').textContent = snapshot.reports.size > 0 ? `${archive}last backup: ${backup}` : '';
 }
 
 find('#findings').onclick = ({target}) => {

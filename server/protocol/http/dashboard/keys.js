@@ -1,9 +1,11 @@
 // The key browser. It only reads. The address holds all that it shows, so a control only changes the address:
-// #keys?keyspace=NAME&prefix=TEXT&cursor=TEXT&key=TEXT&live=1. Keys and prefixes are as from keyText().
-import {FLUSHED, hideChanges, showChanges} from './changes.js';
+// #keys?keyspace=NAME&prefix=TEXT&cursor=TEXT&key=TEXT&from=TEXT&live=1. Keys and prefixes are as from keyText().
+// `cursor` names a page of the list of keys, and `from` a page of the open collection.
+import {EVERY_KEY, hideChanges, showChanges} from './changes.js';
 import {address, api, find, html, isTransient, keyBytes, keyOf, keyParameter, keyText, keyTitle, messageOf,
   replaceIfChanged, table} from './common.js';
-import {clearValue, refreshValue, showValue} from './value.js';
+import {failureOf} from './partitions.js';
+import {clearValue, nextPosition, rereadValue, showValue, tickValue} from './value.js';
 
 /** @typedef {import('./common.js').Keyspace} Keyspace */
 /** @typedef {{key?: string, key_base64?: string, type?: string, version?: string}} Item */
@@ -12,27 +14,27 @@ const PAGE_KEYS = 50, PAGE_REQUESTS = 20, SHOWN_CHARACTERS = 200;
 const keyspaces = /** @type {HTMLSelectElement} */ (find('#keyspace'));
 const prefix = /** @type {HTMLInputElement} */ (find('#prefix'));
 const live = /** @type {HTMLInputElement} */ (find('#live'));
-/** @type {import('./common.js').Cluster} */
-let cluster;
+/** @type {import('./common.js').Snapshot} */
+let snapshot;
 const shown = {list: '', value: '', search: '', next: ''}; // what is on the screen; the cursor of the next page
 
 /** @param {Record<string, string | undefined>} changes to the address; undefined removes a parameter
- * @param {string[]} [earlier] the cursors of the pages before this one */
-function go(changes, earlier = history.state?.earlier ?? []) {
+ * @param {{cursor?: string[], from?: string[]}} [earlier] the values of these parameters on the pages before */
+function go(changes, earlier = {}) {
   const {query} = address();
   query.set('keyspace', keyspaces.value);
   for (const [name, value] of Object.entries(changes)) {
     if (value === undefined) query.delete(name);
     else query.set(name, value);
   }
-  history.pushState({earlier}, '', `#keys?${query}`);
+  history.pushState({...history.state, ...earlier}, '', `#keys?${query}`);
   render();
 }
 
 /** @param {string} key */
 const choose = (key) => {
   shown.value = '';
-  go({key});
+  go({key, from: undefined}, {from: []});
   find('#key-name').scrollIntoView({block: 'nearest'});
 };
 
@@ -101,17 +103,29 @@ async function showList(keyspace, start, from, isShown) {
   if (current === searches) isSearching = false;
 }
 
-/** @param {string} text why there is no keyspace to show */
-function showNothing(text) {
+/** Forgets what was read, so that the page reads it again when it is next shown. */
+export function hideKeys() {
   searches++;
   shown.list = shown.value = '';
-  drawList(html('p', 'error', text));
+  drawList(html('p', ''));
   clearValue();
   hideChanges();
 }
 
+/** @param {string} text why there is no keyspace to show */
+function showNothing(text) {
+  hideKeys();
+  drawList(html('p', 'error', text));
+}
+
+/** @param {Set<?string>} keys */
+function onChanged(keys) {
+  isListOutdated = true; // the next poll reads it again
+  if (keys.has(EVERY_KEY) || keys.has(chosenKey())) rereadValue();
+}
+
 function render() {
-  const {query} = address(), names = cluster.keyspaces.map(({name}) => name);
+  const {cluster} = snapshot, {query} = address(), names = cluster.keyspaces.map(({name}) => name);
   const wanted = query.get('keyspace') ?? (names.includes(cluster.user.start) ? cluster.user.start : names[0]);
   const keyspace = cluster.keyspaces.find(({name}) => name === wanted);
   const start = query.get('prefix') ?? '', cursor = query.get('cursor') ?? '', key = chosenKey();
@@ -124,23 +138,21 @@ function render() {
   live.checked = query.has('live');
   if (!keyspace) return showNothing(wanted ? `This user can read no keyspace ${wanted}.` : 'No keyspace is readable.');
 
-  const list = JSON.stringify([keyspace.id, start, cursor]), value = JSON.stringify([keyspace.id, key]);
+  const from = query.get('from') ?? '';
+  const list = JSON.stringify([keyspace.id, start, cursor]), value = JSON.stringify([keyspace.id, key, from]);
   if (list !== shown.list || (isListOutdated && !isSearching)) showList(keyspace, start, cursor, list === shown.list);
-  if (value === shown.value) refreshValue();
+  if (value === shown.value) tickValue();
   else if (key === null) clearValue();
-  else showValue(keyspace, key, false);
+  else showValue(keyspace, key, from);
   Object.assign(shown, {list, value});
   markChosen(find('#key-list'));
-  showChanges(keyspace, start, live.checked, (changed) => {
-    isListOutdated = true; // the next poll reads it again
-    const open = chosenKey();
-    if (open !== null && (changed.has(FLUSHED) || changed.has(open))) showValue(keyspace, open, true);
-  });
+  const isHeldUp = cluster.partitions.some((each) => each.keyspace === keyspace.id && failureOf(each, snapshot));
+  showChanges(keyspace, {prefix: start, key, isWanted: live.checked, isHeldUp}, onChanged);
 }
 
 function search() {
   shown.list = '';
-  go({prefix: prefix.value || undefined, cursor: undefined, key: undefined}, []);
+  go({prefix: prefix.value || undefined, cursor: undefined, key: undefined, from: undefined}, {cursor: [], from: []});
 }
 
 find('#key-search').onsubmit = (event) => {
@@ -153,18 +165,29 @@ find('#key-list').onclick = ({target}) => {
 keyspaces.onchange = search;
 live.onchange = () => go({live: live.checked ? '1' : undefined});
 find('#key-lookup').onclick = () => choose(prefix.value);
+find('#key-refresh').onclick = () => {
+  onChanged(new Set([EVERY_KEY]));
+  render();
+};
+
+/** @param {'cursor' | 'from'} name of the parameter that names the page @param {string | undefined} next its value */
+const turnForward = (name, next) =>
+  go({[name]: next}, {[name]: [...history.state?.[name] ?? [], address().query.get(name) ?? '']});
+/** @param {'cursor' | 'from'} name */
+function turnBack(name) {
+  /** @type {string[]} a pasted address has none, and leads back to the first page */
+  const earlier = history.state?.[name] ?? [];
+  go({[name]: earlier.at(-1) || undefined}, {[name]: earlier.slice(0, -1)});
+}
 /** A cursor belongs to the prefix that it was made for. @param {() => void} turn */
 const pager = (turn) => () => (prefix.value === (address().query.get('prefix') ?? '') ? turn() : search());
-find('#key-more').onclick = pager(() =>
-  go({cursor: shown.next}, [...history.state?.earlier ?? [], address().query.get('cursor') ?? '']));
-find('#key-back').onclick = pager(() => {
-  /** @type {string[]} a pasted address has none, and leads back to the first page */
-  const earlier = history.state?.earlier ?? [];
-  go({cursor: earlier.at(-1) || undefined}, earlier.slice(0, -1));
-});
+find('#key-more').onclick = pager(() => turnForward('cursor', shown.next));
+find('#key-back').onclick = pager(() => turnBack('cursor'));
+find('#value-more').onclick = () => turnForward('from', nextPosition());
+find('#value-back').onclick = () => turnBack('from');
 
-/** @param {import('./common.js').Snapshot} snapshot */
-export async function showKeys(snapshot) {
-  cluster = snapshot.cluster;
+/** @param {import('./common.js').Snapshot} latest */
+export async function showKeys(latest) {
+  snapshot = latest;
   render();
 }

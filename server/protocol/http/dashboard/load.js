@@ -6,8 +6,9 @@ import {askNodes, find, size, sum} from './common.js';
 /**
  * @typedef {{duration_ms: number, reads: number[], writes: number[], failures: number, cpu_ms?: number,
  *     free_bytes?: number}} Sample  of one node; reads and writes are counted by latency
- * @typedef {{time: number, samples: Map<number, Sample>}} Slot  by node; the time is in seconds
- * @typedef {{interval_ms: number, bounds_us: number[], samples: (Sample & {age_ms: number})[]}} History
+ * @typedef {{time: number, samples: Map<number, Sample>, nodes: number}} Slot
+ *     The samples are by node, and the time is in seconds. `nodes` is how many nodes were running then.
+ * @typedef {{interval_ms: number, bounds_us: number[], samples: (Sample & {age_ms: number, nodes?: number})[]}} History
  */
 
 const LIVE_SECONDS = 60, FETCH_SECONDS = 20;
@@ -63,7 +64,9 @@ export function recordLoad({statuses}) {
       failures: traffic.failures - old.failures, cpu_ms: cpuMs >= 0 ? cpuMs : undefined, free_bytes});
     boundsUs = traffic.bounds_us;
   }
-  if (previous.size > 0) live = [...live.filter(({time}) => time > now() - LIVE_SECONDS), {time: now(), samples}];
+  const nodes = Math.max(0, ...[...statuses.values()].map(({links = []}) => 1 + links.filter(({up}) => up).length));
+  live = live.filter(({time}) => time > now() - LIVE_SECONDS);
+  if (previous.size > 0) live.push({time: now(), samples, nodes});
   previous = statuses;
 }
 
@@ -79,7 +82,9 @@ async function fetchPast({cluster, statuses}) {
     boundsUs = bounds_us;
     for (const sample of samples.filter(({age_ms}) => age_ms >= interval_ms)) {
       const index = Math.floor(sample.age_ms / interval_ms);
-      const slot = slots.get(index) ?? {time: time - ((index + 0.5) * interval_ms) / 1000, samples: new Map()};
+      const slot = slots.get(index) ??
+        {time: time - ((index + 0.5) * interval_ms) / 1000, samples: new Map(), nodes: 0};
+      slot.nodes = Math.max(slot.nodes, sample.nodes ?? histories.size);
       slots.set(index, slot);
       slot.samples.set(id, sample);
     }
@@ -92,13 +97,13 @@ export async function showLoad(snapshot) {
   if (Math.abs(now() - fetched) >= FETCH_SECONDS) await fetchPast(snapshot);
   const seconds = Number(range.value), ids = snapshot.cluster.nodes.map(({id}) => id);
   const slots = [...past.filter(({time}) => time < (live[0]?.time ?? Infinity)), ...live];
-  // A sum that lacks a node, as for the time before its restart, is a gap.
-  /** @param {Map<number, Sample>} samples */
-  const whole = (samples) =>
-    ([...snapshot.statuses.keys()].every((id) => samples.has(id)) ? [...samples.values()] : []);
-  /** @param {Chart} chart @param {(all: Sample[], byNode: Map<number, Sample>) => (number | null)[]} valuesOf */
-  const plot = (chart, valuesOf) =>
-    chart.show(slots.map(({time, samples}) => ({time, values: valuesOf(whole(samples), samples)})), seconds);
+  /** Plots figures of all nodes together. Where a node that ran has no sample, as before its restart, they are partial.
+   * @param {Chart} chart @param {(all: Sample[]) => (number | null)[]} valuesOf */
+  const plot = (chart, valuesOf) => chart.show(slots.map(({time, samples, nodes}) =>
+    ({time, values: valuesOf([...samples.values()]), isPartial: samples.size < nodes})), seconds);
+  /** @param {Chart} chart @param {(sample?: Sample) => ?number} valueOf */
+  const plotByNode = (chart, valueOf) =>
+    chart.show(slots.map(({time, samples}) => ({time, values: ids.map((id) => valueOf(samples.get(id)))})), seconds);
   /** @param {Sample[]} all @param {(sample: Sample) => number} count */
   const rate = (all, count) => (all.length > 0 ? sum(all.map((s) => (1000 * count(s)) / s.duration_ms)) : null);
   for (const chart of [charts.cpu, charts.disk]) chart.setNodes(ids);
@@ -106,8 +111,9 @@ export async function showLoad(snapshot) {
     rate(all, (s) => s.failures)]);
   plot(charts.latency, (all) => [0.5, 0.99].flatMap((q) => [quantile(all.map((s) => s.reads), q),
     quantile(all.map((s) => s.writes), q)]));
-  plot(charts.cpu, (_, byNode) => ids.map((id) => percentOf(byNode.get(id))));
-  plot(charts.disk, (_, byNode) => ids.map((id) => byNode.get(id)?.free_bytes ?? null));
-  const scope = snapshot.statuses.size < ids.length ? 'only of the nodes in reach' : '';
-  find('#load-scope').textContent = scope;
+  plotByNode(charts.cpu, percentOf);
+  plotByNode(charts.disk, (sample) => sample?.free_bytes ?? null);
+  find('#load-scope').textContent = [snapshot.statuses.size < ids.length && 'only of the nodes in reach',
+    charts.rate.points.some(({isPartial}) => isPartial) && "dashed where some node's figures are missing"]
+    .filter(Boolean).join('; ');
 }

@@ -1,10 +1,9 @@
 // Polls the node that served the page, which asks the others, and shows the page that the URL's fragment names.
 import {showCap} from './cap.js';
-import {hideChanges} from './changes.js';
 import {address, api, askNodes, find, sleep} from './common.js';
-import {showKeys} from './keys.js';
+import {hideKeys, showKeys} from './keys.js';
 import {recordLoad} from './load.js';
-import {showNotices, showSilence} from './notices.js';
+import {showDelay, showNotices, showSilence} from './notices.js';
 import {showOverview} from './overview.js';
 
 /** @typedef {import('./common.js').Snapshot} Snapshot */
@@ -16,10 +15,17 @@ const OVERDUE_POLLS = 3; // longer than a question to a silent node takes
 /** @type {?Snapshot} */
 let latest = null;
 let answeredAt = 0;
+/** @type {unknown} why the last poll failed; null if it did not */
+let failure = null;
 
 const pollMs = () => Math.max(POLL_MS, POLL_MS_PER_PARTITION * (latest?.cluster.partitions.length ?? 0));
-/** @param {unknown} [error] */
-const showStale = (error) => showSilence(error, latest?.cluster, Date.now() - answeredAt);
+
+/** A poll that is only slow does not make the node silent. */
+function showStale() {
+  const ageMs = Date.now() - answeredAt;
+  if (failure) showSilence(failure, latest?.cluster, ageMs);
+  else showDelay(latest && ageMs);
+}
 
 /** Asks for nothing that this user would be refused, since each refusal is audited. @returns {Promise<Snapshot>} */
 async function poll() {
@@ -39,25 +45,31 @@ async function show() {
     find(`#page-${name}`).hidden = name !== current;
     find(`nav a[href="#${name}"]`).ariaCurrent = name === current ? 'page' : null;
   }
-  if (current !== 'keys') hideChanges();
+  if (current !== 'keys') hideKeys();
   await PAGES[current](latest);
 }
 
-addEventListener('hashchange', show);
-find('#range').onchange = show;
-for (;;) {
+async function refresh() {
   const overdue = setInterval(showStale, OVERDUE_POLLS * pollMs());
   try {
-    if (!document.hidden) {
-      latest = await poll();
-      answeredAt = Date.now();
-      recordLoad(latest);
-      showNotices(latest);
-      await show();
-    }
+    latest = await poll();
   } catch (error) {
-    showStale(error);
+    failure = error;
+    return showStale();
+  } finally {
+    clearInterval(overdue);
   }
-  clearInterval(overdue);
+  failure = null;
+  answeredAt = Date.now();
+  recordLoad(latest);
+  showNotices(latest);
+  await show();
+}
+
+addEventListener('hashchange', show);
+addEventListener('pagehide', hideKeys); // the browser may keep the page, and show it again after Back
+find('#range').onchange = show;
+for (;;) {
+  if (!document.hidden) await refresh().catch(reportError);
   await sleep(pollMs());
 }

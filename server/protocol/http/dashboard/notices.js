@@ -1,6 +1,7 @@
-// What every page shows: the header, and notices about injected faults, a standby and the node that served the page.
+// What every page shows: the header, and notices about injected faults, the cluster's role and the serving node.
+import {roleOf} from './archive.js';
 import {ApiError, age, baseOf, counted, find, html, messageOf, replaceIfChanged, setBadge} from './common.js';
-import {findingsOf, momentAge} from './findings.js';
+import {findingsOf} from './findings.js';
 import {failureOf, limitOf} from './partitions.js';
 
 /** @typedef {import('./common.js').Cluster} Cluster */
@@ -9,6 +10,12 @@ import {failureOf, limitOf} from './partitions.js';
 /** @type {Record<string, string>} */
 const OUTSIDE = {removed: 'was removed from the cluster',
   refused: 'is refused by the cluster, and may have been removed'};
+
+/** @type {Record<string, string>} What each role means, apart from primary and standby. */
+const ROLES = {promoting: 'This cluster is being promoted. Some keyspaces take no writes until that is finished.',
+  yielding: 'This cluster has stopped its writes for a switchover.',
+  fenced: 'Another cluster was promoted, so this one takes no writes.',
+  demoted: 'This cluster was demoted. It takes no writes, and its follower will replace its keys.'};
 
 /** @param {string} selector @param {import('./common.js').Child[]} children none hides it */
 function notice(selector, ...children) {
@@ -52,6 +59,22 @@ function healthOf(snapshot) {
   return [findings[0].severity === 'critical' ? 'bad' : 'warn', `${answer}, ${counted(findings.length, 'finding')}`];
 }
 
+/** @param {Snapshot} snapshot @returns {import('./common.js').Child[]} nothing for a primary */
+function roleNotice(snapshot) {
+  const role = roleOf(snapshot) ?? '';
+  if (role !== 'standby') return role in ROLES ? [ROLES[role]] : [];
+  const ages = [...snapshot.reports.values()].flatMap((report) => report.standby_age_ms ?? []);
+  const behind = ages.length > 0 ? `${age(Math.min(...ages))} behind` : 'and holds no moment yet';
+  return [`This cluster is a standby, ${behind}. It takes writes only after `,
+    html('code', '', 'kvctl backup switchover DEST'), ' or ', html('code', '', 'kvctl backup promote DEST')];
+}
+
+/** @param {'warn' | 'bad'} mood a bad one also fades the page @param {import('./common.js').Child[]} children */
+function staleNotice(mood, ...children) {
+  find('#stale').className = `notice ${mood}`;
+  notice('#stale', ...children);
+}
+
 /** @param {Snapshot} snapshot */
 export function showNotices(snapshot) {
   const {cluster} = snapshot, {faults} = cluster.injected, outside = OUTSIDE[cluster.membership];
@@ -59,17 +82,20 @@ export function showNotices(snapshot) {
   find('#where').textContent = `cluster ${cluster.name}, seen from node ${cluster.node}`;
   find('#user').textContent = cluster.user.name ? `signed in as ${cluster.user.name}` : 'not signed in';
   find('#cap-tab').hidden = !cluster.faults_enabled;
-  notice('#stale', ...(outside ? [`Node ${cluster.node} ${outside}. What follows is out of date. `,
+  staleNotice('bad', ...(outside ? [`Node ${cluster.node} ${outside}. What follows is out of date. `,
     ...otherNodes(cluster)] : []));
   notice('#injected', ...(faults.length > 0 ? [`A fault is injected: ${faults.map(describe).join('; ')}. End it with `,
     html('code', '', 'kvctl fault clear')] : []));
-  const behind = momentAge(snapshot, 'standby_age_ms');
-  notice('#standby', ...(behind === undefined ? [] : [
-    `This cluster is a standby, ${behind ? `${behind} behind` : 'and holds no moment yet'}. `,
-    'It takes writes only after ', html('code', '', 'kvctl backup promote DEST')]));
+  notice('#standby', ...roleNotice(snapshot));
 }
 
-/** @param {unknown} error of the last poll; undefined while it is overdue
+/** Says that a poll takes long, although it has not failed. @param {?number} ageMs of the figures, if there are any */
+export function showDelay(ageMs) {
+  setBadge(find('#health'), 'warn', 'waiting for answers');
+  staleNotice('warn', `The answers are slow to come.${ageMs === null ? '' : ` What follows is ${age(ageMs)} old.`}`);
+}
+
+/** @param {unknown} error of the last poll
  * @param {Cluster | undefined} cluster as last seen @param {number} ageMs */
 export function showSilence(error, cluster, ageMs) {
   // While the browser asks for a password, the request waits as it would for a silent node.
@@ -77,6 +103,6 @@ export function showSilence(error, cluster, ageMs) {
   setBadge(find('#health'), 'bad', error instanceof ApiError ? messageOf(error) : silence);
   notice('#injected');
   notice('#standby');
-  notice('#stale', `No current figures. ${cluster ? `What follows is ${age(ageMs)} old. ` : ''}`,
+  staleNotice('bad', `No current figures. ${cluster ? `What follows is ${age(ageMs)} old. ` : ''}`,
     ...otherNodes(cluster));
 }

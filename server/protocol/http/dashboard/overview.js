@@ -1,7 +1,9 @@
-// The overview page: findings, links, load, partitions, nodes, events, hot keys and jobs.
+// The overview page: findings, links, nodes, load, caches, the archive, partitions, events, hot keys and jobs.
+import {drawArchive} from './archive.js';
+import {drawCaches} from './caches.js';
 import {drawTopology} from './charts.js';
-import {UNKNOWN, age, askNodes, find, html, keyText, keyTitle, labelled, replaceIfChanged, short, size, table}
-  from './common.js';
+import {UNKNOWN, age, askNodes, find, html, isLinked, keyText, keyTitle, labelled, replaceIfChanged, short, size,
+  table} from './common.js';
 import {drawEvents, drawFindings, findingsOf} from './findings.js';
 import {showJobs} from './jobs.js';
 import {cpuPercent, showLoad} from './load.js';
@@ -14,7 +16,8 @@ const TROUBLES = {disk_full: 'disk full', disk_stalled: 'disk stalled', disk_fil
   clock_wrong: 'clock wrong', replica_behind: 'behind', certificate_expired: 'certificate expired',
   node_unreachable: 'link cut', no_cluster: 'not in the cluster', connections_full: 'connections full',
   overloaded: 'overloaded', node_stopping: 'stopping', state_damaged: 'state damaged'};
-const HOT_KEYS = 8, SHOWN_CHARACTERS = 200;
+const HOT_RATE_MIN = 1; // requests a second
+const HOT_KEYS = 8, HOT_KEYS_ASKED = 32, SHOWN_CHARACTERS = 200;
 /** @type {Set<unknown>} the sections whose answers are awaited */
 const filling = new Set();
 
@@ -28,7 +31,8 @@ function drawNodes(snapshot) {
     const status = snapshot.statuses.get(node.id), cpu = cpuPercent(node.id);
     const trouble = findings.find(({subject, check}) => subject === `node ${node.id}` && check in TROUBLES);
     let state = html('span', node.state === 'up' ? 'good' : 'warn', node.state);
-    if (!status) state = html('span', 'bad', 'out of reach');
+    if (!status && isLinked(snapshot, node.id)) state = html('span', 'warn', 'slow to answer');
+    else if (!status) state = html('span', 'bad', 'out of reach');
     else if (trouble) state = html('span', trouble.severity === 'critical' ? 'bad' : 'warn', TROUBLES[trouble.check]);
     const figures = !status ? heads.map(() => UNKNOWN) : [
       status.version, cpu === null ? UNKNOWN : `${cpu.toFixed(0)}%`, size(status.disk_bytes),
@@ -41,22 +45,23 @@ function drawNodes(snapshot) {
   replaceIfChanged(find('#nodes'), table(['Node', 'Address', 'Zone', 'State', ...heads], rows, ''));
 }
 
-/** A request in a CP keyspace is counted by one node, and in an AP keyspace by each replica that it reaches.
+/** Each request is counted by one node. A node's `ops` is an upper bound, so this adds up its reads and writes.
  * @param {Snapshot} snapshot */
 async function showHotKeys({cluster, statuses}) {
-  const answers = await askNodes(cluster, `v1/hot?limit=${HOT_KEYS}`, cluster.nodes.filter(({id}) => statuses.has(id)));
+  const nodes = cluster.nodes.filter(({id}) => statuses.has(id));
+  const answers = await askNodes(cluster, `v1/hot?limit=${HOT_KEYS_ASKED}`, nodes);
   /** @type {Map<string, {key: string, keyspace: number, partition: number, ops: number}>} */
   const keys = new Map();
   /** @param {number} id */
   const keyspaceOf = (id) => cluster.keyspaces.find((keyspace) => keyspace.id === id);
   for (const hot of [...answers.values()].flatMap((answer) => answer.hot)) {
-    const name = `${hot.keyspace} ${hot.key}`, known = keys.get(name)?.ops ?? 0;
-    const ops = keyspaceOf(hot.keyspace)?.mode === 'ap' ? Math.max(known, hot.ops) : known + hot.ops;
-    keys.set(name, {...hot, ops});
+    const name = `${hot.keyspace} ${hot.key}`;
+    keys.set(name, {...hot, ops: (keys.get(name)?.ops ?? 0) + hot.reads + hot.writes});
   }
   /** @param {string} hex */
   const bytes = (hex) => Uint8Array.from(hex.match(/../g) ?? [], (pair) => parseInt(pair, 16));
-  const rows = [...keys.values()].sort((a, b) => b.ops - a.ops).slice(0, HOT_KEYS).map((hot) => [
+  const busy = [...keys.values()].filter(({ops}) => ops >= HOT_RATE_MIN);
+  const rows = busy.sort((a, b) => b.ops - a.ops).slice(0, HOT_KEYS).map((hot) => [
     html('span', 'data', keyTitle(keyText(bytes(hot.key)), SHOWN_CHARACTERS)),
     keyspaceOf(hot.keyspace)?.name ?? '', `p${hot.partition}`, short(hot.ops)]);
   const none = answers.size < cluster.nodes.length ? 'No key is busy on the nodes in reach.' : 'No key is busy.';
@@ -79,6 +84,8 @@ export async function showOverview(snapshot) {
   for (const part of document.querySelectorAll('.reads-all')) part.toggleAttribute('hidden', !may_read_all);
   find('#limited').hidden = may_read_all;
   drawPartitions(snapshot);
+  drawCaches(snapshot);
+  drawArchive(snapshot);
   if (!may_monitor) return;
   drawTopology(find('#topology'), snapshot);
   drawNodes(snapshot);
@@ -87,5 +94,5 @@ export async function showOverview(snapshot) {
   drawEvents(snapshot);
   fill(showHotKeys, snapshot);
   fill(showJobs, snapshot);
-  await showLoad(snapshot);
+  fill(showLoad, snapshot);
 }

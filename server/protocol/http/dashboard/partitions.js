@@ -1,4 +1,5 @@
 // The cells of the partitions. The nodes decide how healthy each is.
+import {budgetsOf} from './caches.js';
 import {colour, find, html, short, size, sum} from './common.js';
 
 /** @typedef {import('./common.js').Partition} Partition */
@@ -66,14 +67,33 @@ export function limitOf(partition, snapshot) {
   return LIMITS[partition.obstacle ?? (isFound(snapshot, 'budget_spent', partition) ? 'over_budget' : '')] ?? '';
 }
 
+/** Returns the figures of each partition that has any, by its id. A CP partition's leader counts its keys and most of
+ * its requests. Each owner of an AP partition counts its own copy. Every node adds the requests that it coordinates.
+ * @param {Snapshot} snapshot @param {Map<number, import('./common.js').Group>} led
+ * @returns {Map<number, {rate: number, keys?: number, bytes?: ?number}>} */
+function figuresOf(snapshot, led) {
+  const statuses = [...snapshot.statuses.values()], figures = new Map();
+  const copies = Map.groupBy(statuses.flatMap(({ap_partitions = []}) => ap_partitions), ({id}) => id);
+  const meters = Map.groupBy(statuses.flatMap(({coordinated = []}) => coordinated), ({id}) => id);
+  for (const partition of snapshot.cluster.partitions.filter((each) => !failureOf(each, snapshot))) {
+    const {id} = partition, leader = isAp(partition, snapshot) ? undefined : led.get(id);
+    if (isAp(partition, snapshot) ? !statuses.some(({coordinated}) => coordinated) : !leader) continue;
+    const counted = leader ?? copies.get(id)?.toSorted((a, b) => b.keys - a.keys)[0];
+    const rate = sum([leader ?? [], meters.get(id) ?? []].flat().map(({reads, writes}) => reads + writes));
+    figures.set(id, {rate, keys: counted?.keys, bytes: counted?.bytes});
+  }
+  return figures;
+}
+
 /** @param {Snapshot} snapshot */
 export function drawPartitions(snapshot) {
   const {cluster, statuses} = snapshot;
   const failures = new Map(cluster.partitions.map((partition) => [partition.id, failureOf(partition, snapshot)]));
   const groups = [...statuses.values()].flatMap((status) => status.groups);
   const led = new Map(groups.filter(({id, role}) => role === 'leader' && !failures.get(id)).map((g) => [g.id, g]));
+  const figures = figuresOf(snapshot, led);
   /** @param {number} id */
-  const load = (id) => (led.get(id)?.reads ?? 0) + (led.get(id)?.writes ?? 0);
+  const load = (id) => figures.get(id)?.rate ?? 0;
   /** @param {Partition} partition */
   const isShort = (partition) => !failures.get(partition.id) &&
     (['short', 'leaderless'].includes(partition.health) || isFound(snapshot, 'under_replicated', partition));
@@ -83,7 +103,7 @@ export function drawPartitions(snapshot) {
   function cellOf(partition, hasLeader, isDense) {
     const {id, leader, nodes} = partition, failure = failures.get(id), bar = html('i', '');
     const who = failure || (hasLeader ? `node ${leader}` : `on ${nodes.join(',')}`);
-    const rate = led.has(id) && hasLeader ? `${short(Math.round(load(id)))}/s` : '';
+    const rate = figures.has(id) ? `${short(Math.round(load(id)))}/s` : '';
     const lacksCopies = (isShort(partition) || partition.health === 'lost') && statuses.has(cluster.node);
     const limit = limitOf(partition, snapshot);
     const remark = limit || (lacksCopies ? copiesOf(led.get(id), partition, snapshot) : '');
@@ -103,9 +123,11 @@ export function drawPartitions(snapshot) {
     const isDense = partitions.length >= DENSE_FROM_CELLS, hasLeaders = keyspace.mode !== 'ap';
     const facts = keyspace === CATALOG ? ['nodes, keyspaces, users and jobs']
       : [keyspace.mode.toUpperCase(), keyspace.conflict, keyspace.kind];
-    if (hasLeaders && keyspace !== CATALOG && cluster.user.may_monitor) { // the Raft groups of AP hold no rows
-      facts.push(total(partitions.map(({id}) => led.get(id)?.keys), keyCount, 'keys'),
-        total(partitions.map(({id}) => led.get(id)?.bytes), size, 'size'));
+    const [budget] = budgetsOf(snapshot, keyspace.id);
+    if (keyspace !== CATALOG && cluster.user.may_monitor) {
+      facts.push(total(partitions.map(({id}) => figures.get(id)?.keys), keyCount, 'keys'),
+        total(partitions.map(({id}) => figures.get(id)?.bytes), size, 'size'),
+        budget && `budget ${size(budget.max_bytes)}`);
     }
     /** @param {Partition[]} some @param {string} mood @param {string} what */
     const mark = ({length}, mood, what) =>

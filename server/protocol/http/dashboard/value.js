@@ -3,37 +3,66 @@ import {ApiError, age, api, bytesOf, counted, find, html, isTransient, keyBytes,
   printable, replaceIfChanged, shortened, size, table} from './common.js';
 
 /** @typedef {import('./common.js').Keyspace} Keyspace */
-/** @typedef {{facts: string, content?: HTMLElement, expiresMs?: number, hasFailed?: boolean}} Shown
- *     expiresMs: a Unix time, below 1 for none; hasFailed: reading it again may succeed */
+/** @typedef {{facts: string, content?: HTMLElement, next?: string, expiresMs?: number, hasFailed?: boolean}} Shown
+ *     next: where the next page begins; expiresMs: a Unix time, below 1 for none;
+ *     hasFailed: another read may succeed */
+/** @typedef {{keyspace: Keyspace, key: string, from: string, shown?: Shown, readAt?: number, isReading?: boolean,
+ *     isOutdated?: boolean}} Open
+ *     from: where the page begins, as TYPE:POSITION, or empty for the first page; isOutdated: the key may have changed
+ *     since the running read began */
+/** @typedef {{rows: any[][], count: number, next?: string | number}} Page  `count` is of elements, not of rows */
 
 const SHOWN_BYTES = 65536, SHOWN_ELEMENTS = 100, SHOWN_CHARACTERS = 1000;
 /** @type {Shown} */
 const MISSING = {facts: 'There is no such key.'};
-/** @type {?{keyspace: Keyspace, key: string, shown?: Shown}} `shown` is absent while it is read */
+/** @type {?Open} */
 let open = null;
 
 /** @param {any[]} flat @returns {any[][]} */
 const pairs = (flat) => flat.flatMap((first, i) => (i % 2 === 0 ? [[first, flat[i + 1]]] : []));
-/** For each type of collection: the commands, without their key, that count it and read its first elements, and how
- * that reply becomes a table.
- * @type {Record<string, {count: string, read: (n: number) => (string | number)[], heads: string[],
- *     rows: (reply: any) => any[][]}>} */
+/** @param {any[][]} rows @param {string} cursor @returns {Page} */
+const scanned = (rows, cursor) => ({rows, count: rows.length, next: String(cursor) === '0' ? undefined : cursor});
+/** @param {any[][]} rows @param {string} from @param {number} length @returns {Page} */
+function ranked(rows, from, length) {
+  const end = Number(from) + rows.length;
+  return {rows, count: rows.length, next: end < length ? end : undefined};
+}
+/** @param {string} from @param {number} n */
+const ranks = (from, n) => [Number(from), Number(from) + n - 1];
+
+/** For each type of collection: the commands, without their key, that count it and read `n` elements from a position,
+ * and how that reply becomes a page. The first page has the empty position. A stream begins with its newest entry.
+ * @type {Record<string, {count: string, read: (from: string, n: number) => (string | number)[], heads: string[],
+ *     page: (reply: any, from: string, length: number, n: number) => Page}>} */
 const COLLECTIONS = {
-  hash: {count: 'HLEN', read: (n) => ['HSCAN', 0, 'COUNT', n], heads: ['Field', 'Value'],
-    rows: ([, flat]) => pairs(flat)},
-  set: {count: 'SCARD', read: (n) => ['SSCAN', 0, 'COUNT', n], heads: ['Member'],
-    rows: ([, members]) => Array.from(members, (member) => [member])},
-  list: {count: 'LLEN', read: (n) => ['LRANGE', 0, n - 1], heads: ['Index', 'Value'],
-    rows: (values) => [...values.entries()]},
-  zset: {count: 'ZCARD', read: (n) => ['ZRANGE', 0, n - 1, 'WITHSCORES'], heads: ['Member', 'Score'],
-    rows: (reply) => pairs(reply.flat())},
-  stream: {count: 'XLEN', read: (n) => ['XRANGE', '-', '+', 'COUNT', n], heads: ['Id', 'Field', 'Value'],
-    rows: (entries) => [...entries].flatMap(([id, flat]) => pairs(flat).map((pair, i) => [i ? '' : id, ...pair]))},
+  hash: {count: 'HLEN', read: (from, n) => ['HSCAN', from || 0, 'COUNT', n], heads: ['Field', 'Value'],
+    page: ([cursor, flat]) => scanned(pairs(flat), cursor)},
+  set: {count: 'SCARD', read: (from, n) => ['SSCAN', from || 0, 'COUNT', n], heads: ['Member'],
+    page: ([cursor, members]) => scanned(Array.from(members, (member) => [member]), cursor)},
+  list: {count: 'LLEN', read: (from, n) => ['LRANGE', ...ranks(from, n)], heads: ['Index', 'Value'],
+    page: (values, from, length) => ranked(Array.from(values, (value, i) => [Number(from) + i, value]), from, length)},
+  zset: {count: 'ZCARD', read: (from, n) => ['ZRANGE', ...ranks(from, n), 'WITHSCORES'], heads: ['Member', 'Score'],
+    page: (reply, from, length) => ranked(pairs(reply.flat()), from, length)},
+  stream: {count: 'XLEN', read: (from, n) => ['XREVRANGE', from ? `(${from}` : '+', '-', 'COUNT', n],
+    heads: ['Id', 'Field', 'Value'],
+    page: (entries, from, length, n) => ({
+      rows: [...entries].flatMap(([id, flat]) => pairs(flat).map((pair, i) => [i ? '' : id, ...pair])),
+      count: entries.length, next: entries.length === n && (from || n < length) ? entries.at(-1)[0] : undefined})},
 };
 
-/** @param {string} type @param {number} length @param {number} shown */
-const describe = (type, length, shown) =>
-  `${type}, ${counted(length, 'element')}${shown < length ? `; the first ${shown}` : ''}`;
+/** A position is of no use once the key has another type. @param {Open} opened @param {string} type */
+const positionOf = ({from}, type) => (from.startsWith(`${type}:`) ? from.slice(type.length + 1) : '');
+
+/** @param {string} type @param {number} length @param {string} from @param {Page} page @returns {Shown} */
+function shownOf(type, length, from, {rows, count, next}) {
+  const first = type === 'stream' ? `; the newest ${count}` : `; the first ${count}`;
+  const later = type === 'stream' ? `; ${count} older` : `; ${count} more`;
+  const part = from ? later : count < length ? first : '';
+  return {facts: `${type}, ${counted(length, 'element')}${part}`,
+    next: next === undefined ? undefined : `${type}:${next}`,
+    content: table(COLLECTIONS[type].heads, rows.map((row) => row.map(elementCell)),
+      length > 0 ? 'This page has no elements.' : 'It is empty.')};
+}
 
 /** @param {string | number | {base64: string}} element */
 function elementCell(element) {
@@ -50,37 +79,40 @@ function deadline(ms) {
 /** @param {Keyspace} keyspace @param {any[][]} commands @returns {Promise<any[]>} */
 const transact = async ({name}, commands) => (await api('v1/txn', 'POST', {keyspace: name, commands})).results;
 
-/** @param {Keyspace} keyspace @param {object} key @param {string} type @param {number} elements
+/** @param {Open} opened @param {object} key @param {string} type @param {number} elements
  * @returns {Promise<Shown>} */
-async function readCollection(keyspace, key, type, elements) {
-  const {count, read, heads, rows} = COLLECTIONS[type], [command, ...rest] = read(elements);
+async function readCollection(opened, key, type, elements) {
+  const {count, read, page} = COLLECTIONS[type], from = positionOf(opened, type);
+  const [command, ...rest] = read(from, elements);
   try {
     const [length, reply, expiresMs] =
-      await transact(keyspace, [[count, key], [command, key, ...rest], ['PEXPIRETIME', key]]);
-    const all = rows(reply), shown = type === 'stream' ? reply.length : all.length;
-    return {facts: describe(type, length, shown), expiresMs,
-      content: table(heads, all.map((row) => row.map(elementCell)), 'It is empty.')};
+      await transact(opened.keyspace, [[count, key], [command, key, ...rest], ['PEXPIRETIME', key]]);
+    return {...shownOf(type, length, from, page(reply, from, length, elements)), expiresMs};
   } catch (error) {
     if (elements === 1 || !(error instanceof ApiError && error.code === 'TOO_BIG')) throw error;
-    return readCollection(keyspace, key, type, Math.ceil(elements / 10));
+    return readCollection(opened, key, type, Math.ceil(elements / 10));
   }
 }
 
-/** @param {Keyspace} keyspace @param {string} text of the key @returns {Promise<Shown>} */
-async function read(keyspace, text) {
+/** @param {Open} opened @returns {Promise<Shown>} */
+async function read(opened) {
+  const {keyspace, key: text} = opened;
   if (keyspace.mode !== 'ap') { // an AP keyspace has no transactions
     const key = {base64: btoa(Array.from(keyBytes(text), (byte) => String.fromCharCode(byte)).join(''))};
     const [type] = await transact(keyspace, [['TYPE', key]]);
     if (type === 'none') return MISSING;
-    if (type !== 'string') return readCollection(keyspace, key, type, SHOWN_ELEMENTS);
+    if (type !== 'string') return readCollection(opened, key, type, SHOWN_ELEMENTS);
   }
   const found = await api(`v1/kv/${keyspace.name}/?format=json&key=${keyParameter(text)}`);
-  const several = found.members ?? found.siblings, expiresMs = found.expire_ms;
-  if (several) {
-    const rows = Array.from(several.slice(0, SHOWN_ELEMENTS), (element) => [elementCell(element)]);
-    const facts = found.members ? describe('set', several.length, rows.length)
-      : counted(several.length, 'concurrent value');
-    return {facts, expiresMs, content: table([found.members ? 'Member' : 'Value'], rows, '')};
+  const {members, siblings, expire_ms: expiresMs} = found;
+  if (members) { // an AP set comes whole
+    const from = positionOf(opened, 'set'), [first, last] = ranks(from, SHOWN_ELEMENTS);
+    const rows = Array.from(members.slice(first, last + 1), (member) => [member]);
+    return {...shownOf('set', members.length, from, ranked(rows, from, members.length)), expiresMs};
+  }
+  if (siblings) {
+    const rows = Array.from(siblings.slice(0, SHOWN_ELEMENTS), (sibling) => [elementCell(sibling)]);
+    return {facts: counted(siblings.length, 'concurrent value'), expiresMs, content: table(['Value'], rows, '')};
   }
   const value = bytesOf(found.value, found.value_base64);
   const facts = [size(value.length), found.version && `version ${found.version}`, `partition ${found.partition}`];
@@ -88,37 +120,61 @@ async function read(keyspace, text) {
     content: html('pre', 'data', shortened(printable(value), SHOWN_BYTES))};
 }
 
-/** @param {Shown} shown */
-const drawFacts = ({facts, expiresMs = 0}) =>
+/** Draws what changes with time alone. @param {Shown} shown @param {number} [readAt] */
+function drawTimes({facts, expiresMs = 0}, readAt) {
   replaceIfChanged(find('#key-facts'), new Text(facts + (expiresMs > 0 ? deadline(expiresMs) : '')));
+  find('#key-read').textContent =
+    readAt === undefined ? '' : `Read at ${new Date(readAt).toLocaleTimeString()}, ${age(Date.now() - readAt)} ago`;
+}
 
-/** @param {string} title @param {Shown} shown */
-function draw(title, shown) {
-  find('#key-name').textContent = title;
-  drawFacts(shown);
-  find('#key-value').replaceChildren(shown.content ?? '');
+/** @param {Shown} shown */
+function draw(shown) {
+  find('#key-name').textContent = open ? keyTitle(open.key, SHOWN_CHARACTERS) : 'Choose a key';
+  drawTimes(shown, open?.readAt);
+  replaceIfChanged(find('#key-value'), ...(shown.content ? [shown.content] : []));
+  find('#key-controls').hidden = !open?.shown;
+  find('#value-back').hidden = !open?.from;
+  find('#value-more').hidden = shown.next === undefined;
 }
 
 export function clearValue() {
   open = null;
-  draw('Choose a key', {facts: ''});
+  draw({facts: ''});
 }
 
-/** @param {Keyspace} keyspace @param {string} key @param {boolean} isShown it is read again, and stays meanwhile */
-export async function showValue(keyspace, key, isShown) {
-  const current = open = {keyspace, key}, title = keyTitle(key, SHOWN_CHARACTERS);
-  if (!isShown) draw(title, {facts: 'Reading…'});
-  const shown = await read(keyspace, key).catch((error) => (error instanceof ApiError && error.code === 'NOT_FOUND'
-    ? MISSING : {facts: messageOf(error), hasFailed: isTransient(error)}));
-  if (current !== open) return;
-  open.shown = shown;
-  draw(title, shown);
+/** @returns {string | undefined} where the page after the one on the screen begins */
+export const nextPosition = () => open?.shown?.next;
+
+/** Reads the open key again, which stays on the screen meanwhile. Only one read runs at a time, so a key that changes
+ * faster than it can be read is still shown. */
+export async function rereadValue() {
+  const current = open;
+  if (!current) return;
+  current.isOutdated = true;
+  if (current.isReading) return;
+  current.isReading = true;
+  while (current === open && current.isOutdated) {
+    current.isOutdated = false;
+    const begunAt = Date.now();
+    current.shown = await read(current).catch((error) => (error instanceof ApiError && error.code === 'NOT_FOUND'
+      ? MISSING : {facts: messageOf(error), hasFailed: isTransient(error)}));
+    current.readAt = begunAt;
+    if (current === open) draw(current.shown);
+  }
+  current.isReading = false;
 }
 
-/** Counts the deadline down, and reads the key again once it has passed or if the last read failed. */
-export function refreshValue() {
+/** @param {Keyspace} keyspace @param {string} key @param {string} from as in Open */
+export function showValue(keyspace, key, from) {
+  open = {keyspace, key, from};
+  draw({facts: 'Reading…'});
+  rereadValue();
+}
+
+/** Updates the times, and reads the key again once its deadline has passed or if the last read failed. */
+export function tickValue() {
   if (!open?.shown) return;
   const {hasFailed, expiresMs = 0} = open.shown;
-  drawFacts(open.shown);
-  if (hasFailed || (expiresMs > 0 && expiresMs <= Date.now())) showValue(open.keyspace, open.key, true);
+  drawTimes(open.shown, open.readAt);
+  if (!open.isReading && (hasFailed || (expiresMs > 0 && expiresMs <= Date.now()))) rereadValue();
 }
