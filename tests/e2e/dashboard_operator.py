@@ -206,7 +206,7 @@ def cap_says_what_is_in_its_way():
     browser.click("#findings button")
     selected, advice = browser.evaluate("getSelection().toString()"), browser.texts("#findings .muted")
     until("the advice changes", lambda: browser.texts("#findings .muted") != advice)
-    assert selected.startswith("kvctl") and browser.evaluate("getSelection().toString()") == selected
+    assert selected == "systemctl start kvd" and browser.evaluate("getSelection().toString()") == selected
     browser.click('a[href="#cap"]')
     cluster("start", "3")
     browser.shows("#cap-cp .verdict.good", "both sides")

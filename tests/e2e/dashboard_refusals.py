@@ -136,7 +136,7 @@ def a_paused_node_is_noticed_before_the_request_ends():
 def interrupt(*words):
     """Kills a restore in the swap of the keyspace `copy`, and slows that down."""
     def is_loading():
-        return b"being restored" in Client()("GET", url("key", "copy"), want=None).body
+        return b"being restored" in Client(user=f"tenant:{PASSWORD}")("GET", url("key", "copy"), want=None).body
     with running("backup", "restore", ARCHIVE, *words):
         until("it loads", is_loading)
         kvctl("fault", "delay", "200ms")
@@ -153,10 +153,8 @@ def the_archive_and_a_restore_show():
     browser.visit()
     with running("backup", "follow", ARCHIVE):
         until("its age", lambda: re.search(r"default\d+ s ago", browser.texts("#archive")[0]))
+        browser.visit(node=2, login=add_user("tenant", "read", "copy"))  # beforehand, since the swap is brief
         interrupt("--keyspace", "default", "--as", "copy")
-    until("a red cell", lambda: browser.cells("copy", ".leaderless") == 1)
-    browser.shows(".leaderless", "restoring")
-    browser.visit(node=2, login=add_user("tenant", "read", "copy"))
     browser.shows(".leaderless", "restoring")
     kvctl("fault", "clear")
     until("the swap ends", lambda: browser.cells("copy", ".leaderless") == 0)

@@ -239,7 +239,7 @@ def a_certificate_runs_out():
     found("certificate_expired", "systemctl reload kvd", over_http=False)
     certify()
     os.kill(node_pid(1), signal.SIGHUP)
-    healthy()
+    until("the new certificate", lambda: checks() <= {"plain_text"})  # the other nodes have no TLS
 
 
 def mixed_versions():

@@ -22,6 +22,11 @@ begin many --keys "$keys" --prefix many: --clients 8 --rate "$(sized 100 400)" -
 odds() { echo "select users"; while echo 'incr "de/\xff\x01"' && echo "incr us/text"; do sleep 0.2; done; }
 odds | redis-cli -h 127.0.0.1 -p "$P" >"$T/odds" 2>&1 &
 started="$started $!"
+# A key that was met only once is not listed, so the many keys above may never be.
+kvctl keyspace create more --partition hash:1 >/dev/null || die "create"
+others() { echo "select more"; while printf 'incr %s\n' a b c; do sleep 0.2; done; }
+others | redis-cli -h 127.0.0.1 -p "$P" >"$T/more" 2>&1 &
+started="$started $!"
 
 # What kvbench wrote at first, to have its keys, counts in their partitions until it is forgotten.
 hottest() {
