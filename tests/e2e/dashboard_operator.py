@@ -84,8 +84,8 @@ def traffic_before_a_restart_is_dashed():
     cluster("kill", "2")
     cluster("start", "2")
     visit()
-    until("the other nodes have a past", lambda: browser.texts("#cpu svg text") and int(
-        browser.texts("#cpu svg text")[-2].split()[0]) >= 20)
+    until("the other nodes have a past", lambda: any(re.fullmatch(r"([2-9]\d|1\d\d) s ago|\d+ min ago", text)
+                                                     for text in browser.texts("#cpu svg text")))
     until("a line", lambda: browser.evaluate("document.querySelector('#rate .series').getAttribute('d')"))
     starts = [float(browser.evaluate(f"document.querySelector('#{chart} .series').getAttribute('d')")[1:].split(",")[0])
               for chart in ("cpu", "rate")]
