@@ -16,6 +16,7 @@
 #include "client/env/env_uv_stderr.h"
 #include "client/env/streams.h"
 #include "server/cluster/accident.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/first_start.h"
 #include "server/cluster/join.h"
 #include "server/cluster/net/distance.h"
@@ -521,6 +522,7 @@ static int run(struct process *p)
     err = worker_create(&o, &p->worker, why, sizeof why);
     if (err == KV_OK && p->made_key) first_start_mark_own_key(c);
     if (err != KV_OK) abandon_start(why[0] != '\0' ? why : "out of memory");
+    if (p->pod != nullptr) bootstrap_require_all(p->worker);
     env_uv_signal(p->uv, SIGTERM, on_signal, p);
     env_uv_signal(p->uv, SIGINT, on_signal, p);
     env_uv_signal(p->uv, SIGHUP, on_hangup, p);

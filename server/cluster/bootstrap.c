@@ -30,6 +30,11 @@ void bootstrap_open(struct worker *w)
     JOURNAL(w->journal, main, INFO, "bootstrap-waiting", "for=\"%s\"", "a majority of cluster.nodes");
 }
 
+void bootstrap_require_all(struct worker *w)
+{
+    w->lineage->needs_all = true;
+}
+
 /* ---- the number of partitions ---- */
 
 static uint32_t partitions_of(uint32_t field)
@@ -115,6 +120,9 @@ enum kv_err bootstrap_admit(const struct worker *w, const struct hello *peer, ch
 const char *bootstrap_advice(const struct worker *w)
 {
     if (w->outdated_level != 0) return UPGRADE_OUTDATED_TEXT;
+    if (w->awaits_bootstrap && w->lineage->needs_all)
+        return "the cluster is not founded until its first three pods run, all of them empty and with the same "
+               "cluster.partitions; next: kubectl get pods";
     if (peer_connected_count(w->peers) == 0)
         return w->awaits_bootstrap ? "no contact with any other node, so the cluster is not bootstrapped yet; next: "
                                      "start the other nodes of cluster.nodes with --bootstrap"
@@ -172,7 +180,7 @@ static bool may_found(struct worker *w, uint64_t now_ns)
         voters += holds_replicas(peer.node->roles);
         agreed += holds_replicas(peer.node->roles) && answer == ANSWER_AGREES;
     }
-    if (2 * agreed <= voters) l->majority_ns = 0;
+    if (l->needs_all ? agreed < voters : 2 * agreed <= voters) l->majority_ns = 0;
     else if (l->majority_ns == 0) l->majority_ns = now_ns;
     return l->majority_ns != 0 && (awaited == 0 || now_ns - l->majority_ns > KV_MS(SILENT_PEER_MS));
 }

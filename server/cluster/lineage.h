@@ -36,6 +36,7 @@ struct lineage { /* worker.lineage */
     struct lineage_record now, durable;
     uint64_t majority_ns; /* bootstrap.c: since when a majority agrees; 0: it does not */
     bool is_marking;      /* bootstrap.c: store_mark_original() was called */
+    bool needs_all;       /* bootstrap.c: bootstrap_require_all() was called */
     bool is_first_start, is_suspect;       /* accident.c */
     bool has_had_peers, is_proven;         /* accident.c */
     uint64_t disputed_until_ns, report_ns; /* accident.c */

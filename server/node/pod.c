@@ -219,16 +219,24 @@ static bool has_dropped(const struct kv_map_info *map, const struct membership *
     return map->nodes_version >= stored->version;
 }
 
+/* A node that ran when it was removed has usually stored that. Otherwise the cluster is asked. */
+static bool is_removed(const struct pod *p, const struct membership *stored)
+{
+    struct contact contact;
+    for (const struct nodes_entry *n = stored->list; n < stored->list + stored->count; n++)
+        if (n->id == stored->node && n->state == KV_NODE_REMOVED) return true;
+    if (!contact_find(p, &contact)) return false;
+    bool is_dropped = has_dropped(contact.map, stored);
+    kv_close(contact.kv);
+    return is_dropped;
+}
+
 static bool set_aside_if_removed(struct pod *p)
 {
     static struct membership stored;
-    struct contact contact;
     struct path aside;
     const char *data = p->config->node_data;
-    if (!stored_membership_read(p, &stored) || !contact_find(p, &contact)) return true;
-    bool is_removed = has_dropped(contact.map, &stored);
-    kv_close(contact.kv);
-    if (!is_removed) return true;
+    if (!stored_membership_read(p, &stored) || !is_removed(p, &stored)) return true;
     (void)snprintf(aside.text, sizeof aside.text, "%s.removed-%u", data, stored.node);
     if (rename(data, aside.text) != 0)
         return refuse(p, "%s belongs to a removed node, and cannot be renamed: %s", data, strerror(errno));

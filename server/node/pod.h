@@ -15,7 +15,7 @@
  * (2) An empty pod that reaches a formed cluster makes itself a join token. The token replaces the node that has the
  *     pod's name, if there is one.
  * (3) Otherwise the first POD_FOUNDERS pods found a cluster by cluster/bootstrap.h, but only while the permit resolves.
- *     They derive the cluster's id and each other's keys from admin.key.
+ *     All of them must be empty. They derive the cluster's id and each other's keys from admin.key.
  * (4) Any other empty pod waits, since an empty volume cannot tell a new cluster from a lost one. */
 constexpr uint32_t POD_FOUNDERS = 3;
 

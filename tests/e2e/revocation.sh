@@ -28,6 +28,12 @@ on 1 user grant clerk read carts --timeout 10s >/dev/null 2>&1 || die "a grant f
 on 1 user remove intern --timeout 1s -o json >"$T/out" 2>"$T/err"
 expect "an unconfirmed removal" '6 [3]' "$? $(jq -c .unconfirmed "$T/out")"
 reads 1 401 || die "the removal has no effect"
+echo secret >"$T/password"
+echo "{\"clerk\": {\"password_file\": \"$T/password\", \"rights\": {\"default\": \"admin\"}}}" >"$T/users.json"
+on 1 user apply "$T/users.json" --timeout 1s >/dev/null 2>&1
+expect "an unconfirmed revocation by a file" 6 $?
+expect "the rest of the file is applied" '{"default":"admin"}' \
+    "$(on 1 user list -o json | jq -c '.users[] | select(.name == "clerk") | .rights')"
 until_ok 10 finds 'rights_unconfirmed node 3' || die "doctor says: $(on 1 doctor)"
 until_ok 20 reads 3 503 || die "node 3 trusts its copy for ever"
 expect "an AP keyspace stays open" 200 "$(status 3 'kv/carts/cart?w=1' -X PUT -d item)"

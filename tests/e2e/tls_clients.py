@@ -115,6 +115,36 @@ def certificates_name_users():
     swap("first")
 
 
+def an_expired_certificate_resumes_no_session():
+    kvctl("user", "add", "shop", "read", "default", "--no-password")
+    restart(1, MUTUAL)
+    with open(T + "/ca.cnf", "w") as settings, open(T + "/index", "w"):
+        settings.write(f"[ca]\ndefault_ca=own\n[own]\ndatabase={T}/index\nnew_certs_dir={T}\nrand_serial=yes\n"
+                       "default_md=sha256\npolicy=names\n[names]\ncommonName=supplied\n")
+    tool("openssl", "req", "-new", "-key", T + "/first/shop.key", "-subj", "/CN=shop", "-out", T + "/brief.csr")
+    end = int(time.time()) + 5
+    tool("openssl", "ca", "-batch", "-config", T + "/ca.cnf", "-cert", T + "/first/ca.pem", "-keyfile",
+         T + "/first/ca.key", "-in", T + "/brief.csr", "-out", T + "/brief.pem", "-enddate",
+         time.strftime("%y%m%d%H%M%SZ", time.gmtime(end)))
+
+    def ping(context, session=None):
+        with context.wrap_socket(socket.create_connection(("127.0.0.1", PORT), timeout=10),
+                                 server_hostname="127.0.0.1", session=session) as client:
+            client.sendall(b"PING\r\n")
+            assert client.recv(100) == b"+PONG\r\n" and client.session_reused == (session is not None)
+            return client.session
+
+    sessions = {}
+    for version in ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3:
+        context = ssl.create_default_context(cafile=T + "/first/ca.pem")
+        context.maximum_version = version
+        context.load_cert_chain(T + "/brief.pem", T + "/first/shop.key")
+        sessions[context] = ping(context, ping(context))
+    time.sleep(max(0, end + 1 - time.time()))
+    for context, session in sessions.items():
+        assert fails(lambda: ping(context, session)), context.maximum_version
+
+
 class Load(threading.Thread):
     """Writes through Sentinel, and reconnects as applications do. Any error that reaches it ends it."""
 
@@ -126,6 +156,7 @@ class Load(threading.Thread):
                                            retry_on_error=[redis.ConnectionError])
         self.count, self.is_wanted = 0, True
         self.start()
+        until("the first write", lambda: self.count > 0)
 
     def run(self):
         while self.is_wanted:
@@ -134,7 +165,9 @@ class Load(threading.Thread):
             time.sleep(0.005)
 
     def end(self):
-        assert self.is_alive() and self.count > 0, "a request has failed"
+        count = self.count
+        until("a further write", lambda: self.count > count or not self.is_alive())
+        assert self.is_alive(), "a request has failed"
         self.is_wanted = False
         self.join()
 
@@ -177,4 +210,4 @@ for authority, names in ("first", "ca node shop nobody"), ("second", "ca node sh
 swap("first")
 run(mistakes_are_named, one_port_serves_both, certificates_name_users)
 if not QUICK:
-    run(the_guide_fails_no_request, sentinel_names_what_its_client_can_use)
+    run(an_expired_certificate_resumes_no_session, the_guide_fails_no_request, sentinel_names_what_its_client_can_use)

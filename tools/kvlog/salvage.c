@@ -407,7 +407,8 @@ static enum kv_err missing_add(struct salvage *s, struct kvlog *k, struct salvag
     uint32_t at;
     enum kv_err err = replay_all(s, k, 1, &at);
     struct salvage_rows more = {.wanted = rows->wanted, .exported = rows->exported, .adds_missing = true};
-    if (salvage_find(s, KV_PARTITION_SYSTEM) == NULL) { /* Otherwise its own catalog names the keyspace. */
+    /* A keyspace may have had another id in the lost history. The present id is used unless `s` has the catalog. */
+    if (salvage_find(s, KV_PARTITION_SYSTEM) == NULL) {
         more.keyspace = rows->keyspace;
         more.kind = rows->kind;
     }

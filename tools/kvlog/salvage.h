@@ -125,8 +125,8 @@ struct salvage_rows {
     struct kv_buf names; /* and what those are called */
     /* To add a diverged store: hashes of the exported keys and of their values, or nullptr. */
     struct kv_map *exported;
-    bool adds_missing; /* Keys that are in `exported` are left out, */
-    uint64_t differing; /* and so many of them have another value. */
+    bool adds_missing;  /* Keys that are in `exported` are left out. */
+    uint64_t differing; /* This counts the keys that were left out and have another value here. */
 };
 enum kv_err salvage_rows_out(const struct salvage *stores, uint32_t count, struct salvage_rows *rows, uint32_t *at);
 /* Of two replicas of a partition, or of what was one: the first knows more. One without its rows knows nothing. */

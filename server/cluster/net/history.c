@@ -239,6 +239,18 @@ bool history_saw_rollback(const struct history *h, uint32_t node)
     return i < h->witness_count && h->witnesses[i].was_rolled_back;
 }
 
+bool history_saw_any_rollback(const struct history *h)
+{
+    for (uint32_t i = 0; i < h->witness_count; i++)
+        if (h->witnesses[i].was_rolled_back) return true;
+    return false;
+}
+
+void history_forget_rollbacks(struct history *h)
+{
+    for (uint32_t i = 0; i < h->witness_count; i++) h->witnesses[i].was_rolled_back = false;
+}
+
 struct history_mark history_mark_of(const struct history *h, uint32_t node)
 {
     uint32_t i = witness_index(h, node);

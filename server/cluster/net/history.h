@@ -46,6 +46,8 @@ struct history_mark history_mark_of(const struct history *h, uint32_t node);
 
 /* Whether that node has raised its epoch since this process first had a mark of it, from the file or a heartbeat. */
 bool history_saw_rollback(const struct history *h, uint32_t node);
+bool history_saw_any_rollback(const struct history *h);
+void history_forget_rollbacks(struct history *h);
 
 /* ---- of this directory ---- */
 struct history_mark history_own_mark(const struct history *h);

@@ -481,8 +481,9 @@ static void join_instead(struct exec *x, struct roll *r, struct token *t, const 
     if (!put_node(x, known) || !token_put(x, t) || !put_ids(x, r) ||
         !drain_job(x, known->id, KV_NODE_UP, false, arena) || !exec_access_end_files(x, known->id, &keeps_keys))
         return;
+    /* reply_rejoin() reads the table as it was before this command, so it would hand out the keys that just ended. */
     if (keeps_keys) reply_rejoin(x, r, x->version.index, known->id);
-    else reply_roll(x, r, x->version.index); /* A command does not read its own writes. */
+    else reply_roll(x, r, x->version.index);
 }
 
 static void join_first(struct exec *x, struct roll *r, struct token *t, const struct kv_node_info *j)

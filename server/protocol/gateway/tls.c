@@ -64,6 +64,17 @@ static bool use_files(SSL_CTX *context, const struct tls *t, char *why, size_t w
     return false;
 }
 
+/* OpenSSL checks no certificate when it resumes a session, and issues a fresh ticket each time. So a client whose
+ * certificate has expired must be sent through a full handshake. */
+static SSL_TICKET_RETURN judge_ticket(SSL *, SSL_SESSION *session, const unsigned char *, size_t,
+                                      SSL_TICKET_STATUS status, void *)
+{
+    if (status != SSL_TICKET_SUCCESS && status != SSL_TICKET_SUCCESS_RENEW) return SSL_TICKET_RETURN_IGNORE_RENEW;
+    const X509 *cert = SSL_SESSION_get0_peer(session);
+    if (cert != nullptr && X509_cmp_current_time(X509_get0_notAfter(cert)) <= 0) return SSL_TICKET_RETURN_IGNORE_RENEW;
+    return status == SSL_TICKET_SUCCESS ? SSL_TICKET_RETURN_USE : SSL_TICKET_RETURN_USE_RENEW;
+}
+
 static bool use_authorities(SSL_CTX *context, const struct config *c, char *why, size_t why_size)
 {
     static const uint8_t session_id[] = "kvd"; /* OpenSSL resumes no verified session without one. */
@@ -79,6 +90,7 @@ static bool use_authorities(SSL_CTX *context, const struct config *c, char *why,
     /* An intermediate authority may be trusted without its root, which would admit that root's other clients. */
     (void)X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
     SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN); /* These authorities are no part of the node's own chain. */
+    (void)SSL_CTX_set_session_ticket_cb(context, nullptr, judge_ticket, nullptr);
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | (c->tls_client_optional ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT),
                        nullptr);
     return true;

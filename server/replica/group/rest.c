@@ -127,7 +127,10 @@ void rest_tick(struct worker *w, uint64_t now_ns)
     constexpr uint64_t COMMIT_STORE_MS = 500;
     const struct group_line *l = &w->active;
     bool stores_commits = now_ns >= w->replicas->commit_store_ns;
-    if (stores_commits) w->replicas->commit_store_ns = now_ns + KV_MS(COMMIT_STORE_MS);
+    if (stores_commits) {
+        w->replicas->commit_store_ns = now_ns + KV_MS(COMMIT_STORE_MS);
+        rollback_review(w);
+    }
     for (uint32_t i = l->count; i-- > 0;) { /* downwards: in place of who leaves comes one that was looked at */
         if (i >= l->count) continue;
         struct group *g = l->at[i];

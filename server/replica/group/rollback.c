@@ -23,7 +23,7 @@ static void ask_for_successor(struct group *g, raft_id leader)
 /* ---- entries that may be committed ---- */
 
 /* The commit index on the disk lags behind the log. So after a restart, Raft may take committed entries for ones that
- * were never committed. Two things narrow that gap: the index is stored soon, and the other nodes' marks are asked. */
+ * were never committed. So the index is stored soon, and the other nodes' marks are consulted. */
 
 void rollback_store_commit(struct group *g)
 {
@@ -33,6 +33,7 @@ void rollback_store_commit(struct group *g)
         uint32_t node = g->descriptor.replicas[i].node;
         if (node == g->w->node_id || peer_is_heard(g->w->peers, node)) continue;
         raft_store_commit(g->raft);
+        history_save_soon(peers_history(g->w->peers));
         group_touch(g);
         return;
     }
@@ -51,27 +52,68 @@ static bool truncates_old_entry(const struct group *g, const struct raft_msg *m,
 enum copy_verdict { COPY_CURRENT, COPY_UNKNOWN, COPY_OLDER };
 
 /* A node learns that it is an older copy when it dials this one. It then sends no mark until its epoch is raised. */
-static enum copy_verdict verdict_on(const struct worker *w, uint32_t node)
+static enum copy_verdict verdict_on(const struct worker *w, uint32_t node, uint64_t wait_s)
 {
-    constexpr uint64_t WAIT_S = 2;
     const struct history *h = peers_history(w->peers);
     const struct peer_beat *beat = peer_latest_beat(w->peers, node);
     if (history_saw_rollback(h, node)) return COPY_OLDER;
     if (history_mark_of(h, node).run == 0 || (beat != nullptr && beat->mark.run != 0)) return COPY_CURRENT;
-    if (env_now_ns(w->env) - w->started_ns >= KV_SECONDS(WAIT_S)) return COPY_CURRENT;
+    if (env_now_ns(w->env) - w->started_ns >= KV_SECONDS(wait_s)) return COPY_CURRENT;
     return peer_connected(w->peers, node) || !peers_are_tried(w->peers) ? COPY_UNKNOWN : COPY_CURRENT;
+}
+
+/* Returns true if no other node of the group is an older copy, or once the replica is saved. For `wait_s` after the
+ * start it waits for nodes that have not shown which they are. */
+static bool may_overwrite(struct group *g, uint64_t wait_s)
+{
+    if (diverged_was_saved(g)) return true;
+    enum copy_verdict worst = COPY_CURRENT;
+    for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
+        uint32_t node = g->descriptor.replicas[i].node;
+        enum copy_verdict verdict = node == g->w->node_id ? COPY_CURRENT : verdict_on(g->w, node, wait_s);
+        if (verdict > worst) worst = verdict;
+    }
+    return worst == COPY_CURRENT || (worst == COPY_OLDER && diverged_save(g));
 }
 
 bool rollback_allows_append(struct group *g, const struct raft_msg *m, const struct log_entry *entries)
 {
-    if (m->index >= g->replay_to || !truncates_old_entry(g, m, entries) || diverged_was_saved(g)) return true;
-    enum copy_verdict worst = COPY_CURRENT;
-    for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
-        uint32_t node = g->descriptor.replicas[i].node;
-        enum copy_verdict verdict = node == g->w->node_id ? COPY_CURRENT : verdict_on(g->w, node);
-        if (verdict > worst) worst = verdict;
+    constexpr uint64_t WAIT_S = 2;
+    return m->index >= g->replay_to || !truncates_old_entry(g, m, entries) || may_overwrite(g, WAIT_S);
+}
+
+/* ---- replicas that no leader compares with its log ---- */
+
+/* Whether the replica has been out of touch, and has not caught up with a leader since. */
+static bool is_unconfirmed(const struct group *g)
+{
+    if (g->dead || g->rowless || g->installing || g->state != REPLICA_MEMBER) return false;
+    return g->catch_up.state != CATCH_UP_CURRENT && !group_leads(g);
+}
+
+bool rollback_protects(struct worker *w, struct kv_range range)
+{
+    constexpr uint64_t WAIT_S = 10;
+    bool protects = diverged_protects(w, range);
+    uint64_t id;
+    void *value;
+    for (uint32_t cursor = 0; kv_map_next(&w->groups, &cursor, &id, &value);) {
+        struct group *g = value;
+        struct kv_range held = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+        if (is_unconfirmed(g) && kv_range_meets(range, held)) protects |= !may_overwrite(g, WAIT_S);
     }
-    return worst == COPY_CURRENT || (worst == COPY_OLDER && diverged_save(g));
+    return protects;
+}
+
+void rollback_review(struct worker *w)
+{
+    struct history *h = peers_history(w->peers);
+    uint64_t id;
+    void *value;
+    if (!history_saw_any_rollback(h)) return;
+    for (uint32_t cursor = 0; kv_map_next(&w->groups, &cursor, &id, &value);)
+        if (is_unconfirmed(value) && !diverged_was_saved(value)) return;
+    history_forget_rollbacks(h);
 }
 
 /* ---- entries that are committed ---- */

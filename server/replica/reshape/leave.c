@@ -7,7 +7,7 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/commands/catalog/exec_owners.h"
-#include "server/replica/group/diverged.h"
+#include "server/replica/group/rollback.h"
 #include "server/replica/reshape/heirs.h"
 #include "server/replica/reshape/recheck.h"
 #include "server/replica/reshape/state.h"
@@ -164,7 +164,7 @@ void leave_learn(struct worker *w, uint32_t partition, const struct evidence *e)
     struct descriptor own;
     assert(next.id == now.id);
     if (next.state == now.state || (g != NULL && g->dead)) return;
-    if (g != NULL && diverged_protects(w, range_of(&g->descriptor))) return;
+    if (g != NULL && rollback_protects(w, range_of(&g->descriptor))) return;
     if (g != NULL && g->state == REPLICA_MEMBER && !g->rowless && !g->is_quarantined && recheck_holds(g))
         return; /* it may have the last copy of some keys, which the rows tell */
     if (g != NULL) {
@@ -222,7 +222,7 @@ static bool sweep(struct worker *w)
         struct group *g = worker_group(w, id);
         is_left = true;
         if ((g != NULL && g->installing) || transfer_is_inbound(w, id)) continue; /* its disk work ends first */
-        if (diverged_protects(w, range_of(&d))) continue;
+        if (rollback_protects(w, range_of(&d))) continue;
         if (replica_next(worker_life(w, id), &drop).state != REPLICA_TOMBSTONE) continue;
         if (g != NULL) worker_remove_group(w, g);
         map_forget(w);

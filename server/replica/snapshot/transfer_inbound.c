@@ -4,7 +4,6 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/owners.h"
-#include "server/replica/group/diverged.h"
 #include "server/replica/group/group.h"
 #include "server/replica/group/rollback.h"
 #include "server/replica/snapshot/state.h"
@@ -241,7 +240,7 @@ static enum kv_err what_is_in_the_way(const struct inbound *in)
     }
     if (other == UINT32_MAX) other = find_needed_victim(in, range);
     if (other == UINT32_MAX && in->w->hooks->heirs_need(in->w, &in->descriptor)) other = in->group;
-    if (other == UINT32_MAX && diverged_protects(in->w, range)) other = in->group;
+    if (other == UINT32_MAX && rollback_protects(in->w, range)) other = in->group;
     if (other == UINT32_MAX) return KV_OK;
     JOURNAL(in->w->journal, raft, INFO, "snapshot-waits", "group=%u replica=%u for=%u", in->group, in->to, other);
     return KV_BUSY;

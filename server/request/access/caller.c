@@ -118,7 +118,8 @@ static bool account_find(const struct worker *w, struct kv_slice name, struct ac
 bool access_account(const struct worker *w, struct kv_slice name, struct access_login *out)
 {
     if (!account_find(w, name, out)) return false;
-    out->certificate_mark = kv_hash64(kv_str(out->bound), out->is_of_file) << 2 | 2; /* Those of passwords are odd. */
+    /* This mark is even and not 0, so it equals neither a password's mark nor that of an anonymous client. */
+    out->certificate_mark = kv_hash64(kv_str(out->bound), out->is_of_file) << 2 | 2;
     return true;
 }
 

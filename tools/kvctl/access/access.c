@@ -89,8 +89,9 @@ static int edit_print(struct kvctl *k, const struct node *nodes, uint32_t count,
     return nodes_record_print(k, &json);
 }
 
-static int edit(struct kvctl *k, const char *const *words, uint32_t count, bool revokes)
+int access_change(struct kvctl *k, const char *const *words, uint32_t count, bool *is_unconfirmed)
 {
+    bool revokes = is_unconfirmed != nullptr;
     struct kv_slice args[WORDS_MAX];
     struct kv_result r;
     uint32_t node_count;
@@ -108,22 +109,27 @@ static int edit(struct kvctl *k, const char *const *words, uint32_t count, bool 
         bool is_pending = await_version(k, nodes, node_count, version, wait_ms) > 0 && revokes;
         if (k->format == FORMAT_JSON) code = edit_print(k, nodes, node_count, version);
         else if (!k->quiet && !is_pending) puts("OK");
-        if (is_pending) {
-            kvctl_say(k, "the change is made, but a node that is cut off still honours the old rights: in AP keyspaces "
-                         "until it reconnects, and otherwise for access.trust_time; next: reconnect or stop it");
-            code = EXIT_NO_QUORUM;
-        }
+        if (is_pending) *is_unconfirmed = true;
     }
     nodes_free(nodes, node_count);
     return code;
 }
 
+int access_unconfirmed_report(struct kvctl *k)
+{
+    kvctl_say(k, "the change is made, but a node that is cut off still honours the old rights: in AP keyspaces "
+                 "until it reconnects, and otherwise for access.trust_time; next: reconnect or stop it");
+    return EXIT_NO_QUORUM;
+}
+
 int access_edit(struct kvctl *k, const char *const *words, uint32_t count)
 {
-    return edit(k, words, count, false);
+    return access_change(k, words, count, nullptr);
 }
 
 int access_revoke(struct kvctl *k, const char *const *words, uint32_t count)
 {
-    return edit(k, words, count, true);
+    bool is_unconfirmed = false;
+    int code = access_change(k, words, count, &is_unconfirmed);
+    return is_unconfirmed ? access_unconfirmed_report(k) : code;
 }

@@ -97,7 +97,7 @@ static bool edit_find(const struct access_table *t, const struct wanted *w, cons
 }
 
 /* Reads the table again after each edit, because a revocation on '*' also lowers the user's other rights. */
-static int rights_apply(struct kvctl *k, const struct wanted *w)
+static int rights_apply(struct kvctl *k, const struct wanted *w, bool *is_unconfirmed)
 {
     for (size_t i = 0; i < EDITS_MAX; i++) {
         struct access_table t;
@@ -105,7 +105,7 @@ static int rights_apply(struct kvctl *k, const struct wanted *w)
         int code = access_read(k, &t);
         if (code != EXIT_OK) return code;
         bool differs = edit_find(&t, w, edit);
-        if (differs) code = access_edit(k, edit, 4);
+        if (differs) code = access_change(k, edit, 4, strcmp(edit[0], "revoke") == 0 ? is_unconfirmed : nullptr);
         access_table_free(&t);
         if (!differs || code != EXIT_OK) return code;
     }
@@ -113,7 +113,7 @@ static int rights_apply(struct kvctl *k, const struct wanted *w)
     return EXIT_CONDITION;
 }
 
-static int user_apply(struct kvctl *k, const struct wanted *w)
+static int user_apply(struct kvctl *k, const struct wanted *w, bool *is_unconfirmed)
 {
     struct access_table t;
     char line[PASSWD_LINE_BYTES];
@@ -124,8 +124,8 @@ static int user_apply(struct kvctl *k, const struct wanted *w)
     if (code == EXIT_OK && user == nullptr) {
         code = user_create(k, w, line);
     } else if (code == EXIT_OK) {
-        if (line[0] != '\0') code = access_edit(k, (const char *[]){"password", w->name, line}, 3);
-        if (code == EXIT_OK) code = rights_apply(k, w);
+        if (line[0] != '\0') code = access_change(k, (const char *[]){"password", w->name, line}, 3, is_unconfirmed);
+        if (code == EXIT_OK) code = rights_apply(k, w, is_unconfirmed);
     }
     access_table_free(&t);
     return code;
@@ -136,6 +136,7 @@ int user_apply_run(struct kvctl *k, const struct args *, const char *const *word
     json_error_t error;
     json_t *users = json_load_file(words[0], JSON_REJECT_DUPLICATES, &error), *entry;
     const char *name;
+    bool is_unconfirmed = false;
     if (users == nullptr) return kvctl_usage(k, "%s: %s", words[0], error.text);
     int code = json_is_object(users) ? EXIT_OK : kvctl_usage(k, "%s: not an object of users", words[0]);
     for (int pass = 0; pass < 2; pass++) /* The first pass only checks, so a malformed file changes nothing. */
@@ -143,8 +144,8 @@ int user_apply_run(struct kvctl *k, const struct args *, const char *const *word
         {
             struct wanted w;
             if (code == EXIT_OK) code = wanted_parse(k, name, entry, &w);
-            if (code == EXIT_OK && pass == 1) code = user_apply(k, &w);
+            if (code == EXIT_OK && pass == 1) code = user_apply(k, &w, &is_unconfirmed);
         }
     json_decref(users);
-    return code;
+    return code == EXIT_OK && is_unconfirmed ? access_unconfirmed_report(k) : code;
 }

@@ -155,8 +155,8 @@ static void check_diverged(const struct examination *e)
     if (!set_aside_has_diverged(files) && !diverged_is_saving(e->w)) return;
     struct finding f = finding_of(FINDING_DIVERGED, "node", s->node);
     finding_append(f.text,
-                   "the cluster has lost writes that node %u still has: other nodes went on from an older "
-                   "copy of their data",
+                   "the cluster may have lost writes that node %u still has: another node went on from an older "
+                   "copy of its data",
                    s->node);
     if (err != KV_OK) {
         finding_append(f.text, ". It cannot set them aside (%s), so its replicas are not rebuilt",

@@ -1,0 +1,45 @@
+#!/bin/sh
+# kvd --pod without Kubernetes: a removed pod joins again, and empty pods found no cluster beside one that has data.
+# test: soak
+. "$(dirname "$0")/lib_namespace.sh"
+. "$(dirname "$0")/lib.sh"
+for ordinal in 0 1 2 3; do echo "10.9.0.$((ordinal + 1)) kvd-$ordinal.nodes"; done >"$T/hosts"
+echo '10.9.0.9 permit.nodes' >>"$T/hosts"
+printf 'passwd: files\ngroup: files\nhosts: files\n' >"$T/nsswitch.conf"
+mount --bind "$T/hosts" /etc/hosts && mount --bind "$T/nsswitch.conf" /etc/nsswitch.conf || die "mount"
+ip addr add 10.9.0.100/24 dev lo || die "the addresses"
+mkdir "$T/pod" && "$B/kvd" --make-key "$T/pod/admin.key" >/dev/null && echo permit.nodes >"$T/pod/permit" || die "files"
+
+start() { # ORDINAL..
+    for pod; do
+        mkdir -p "$T/volume-$pod"
+        "$B/kvd" --pod "$T/pod" --advertise "kvd-$pod.nodes" --native-host "10.9.0.$((pod + 1))" \
+            --node-data "$T/volume-$pod/data" 2>"$T/$pod.log" &
+        echo $! >"$T/$pod.pid"
+        started="$started $!"
+    done
+}
+stop() { for pod; do kill -9 "$(cat "$T/$pod.pid")" && wait "$(cat "$T/$pod.pid")"; done 2>/dev/null; }
+at() { pod=$1 && shift && "$B/kvctl" --addr "kvd-$pod.nodes:7401" --key "$T/pod/admin.key" "$@"; }
+logs() { grep -q "$2" "$T/$1.log"; } # ORDINAL PATTERN
+
+start 0 1 2 3
+at 0 ready --timeout 30s && at 3 ready --timeout 30s && at 0 put kept 1 >/dev/null || die "no cluster"
+at 0 node shrink 3 --timeout 1m >/dev/null || die "shrink"
+until_ok 20 logs 3 'was removed' || die "pod 3 does not hear that it was removed"
+stop 0 1 2 3
+start 3
+until_ok 20 logs 3 pod-was-removed || die "a removed pod that reaches no other starts as its old node"
+start 0 1 2
+at 3 ready --timeout 30s || die "the removed pod does not join again"
+expect "the cluster has its data" 1 "$(at 3 get kept -o raw)"
+
+# The permit still resolves, as it does after a second helm install.
+stop 0 1 2 3
+rm -r "$T/volume-0" "$T/volume-1"
+start 0 1
+until_ok 20 logs 0 link-up && until_ok 20 logs 1 link-up || die "the empty pods do not meet"
+at 0 put second 1 --timeout 5s 2>/dev/null && die "two empty pods found a second cluster"
+start 2
+until_ok 20 logs 0 bootstrap-ignored && until_ok 20 logs 1 bootstrap-ignored || die "pod 2 does not stop the founding"
+echo "ok: empty pods found no cluster beside one with data"
