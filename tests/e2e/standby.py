@@ -161,6 +161,7 @@ def a_standby_mirrors():
     kvctl("c", "user", "remove", "intern")
     kvctl("c", "keyspace", "alter", "bank", "--protect")
     kvctl("c", "keyspace", "alter", "bank", "--max-bytes", "64MiB")
+    kvctl("c", "keyspace", "alter", "bank", "--max-value", "64MiB")
     kvctl("c", "keyspace", "drop", "brief", "--yes", "brief")
     near.set("large", os.urandom(700000))
     follows("far", "c")
@@ -170,6 +171,7 @@ def a_standby_mirrors():
     until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
     assert far.evalsha(script, 0) == 7 and far.get("large") == near.get("large") and keyspaces("far") == keyspaces("c")
     assert all(show("far", "bank")[name] == show("c", "bank")[name] for name in ("protected", "max_bytes"))
+    until("the raised limit", lambda: show("far", "bank")["max_value_bytes"] == 64 << 20)
     kvctl("c", "user", "add", "intern", "read", "*", given="intern-password")
 
 
@@ -220,6 +222,7 @@ def a_switchover_loses_nothing(old, new):
     kvctl(new, "backup", "switchover", DEST, says="nothing is changed")
     follows(old, new)
     assert sentinel_master() == new and refuses(lambda: connect(old).set("k", 1))
+    assert connect(new, "bank").setrange("filter", 50 << 20, "x") == (50 << 20) + 1
     assert connect(new, user="monitor").ping() and show(new, "bank")["protected"] and show(new, "carts")["protected"]
     serve("far", "backup", "restore", DEST, "--follow", "--force")
     serve("c", "backup", "follow", DEST)
@@ -311,7 +314,7 @@ def step(function, *arguments):
 
 
 try:
-    kvctl("c", "keyspace", "create", "bank", "--partition", "hash:4")
+    kvctl("c", "keyspace", "create", "bank", "--partition", "hash:4", "--max-value", "1MiB")
     kvctl("c", "keyspace", "create", "carts", "--mode", "ap", "--partition", "hash:1", "--protect")
     for name in "brief", "erased":
         kvctl("c", "keyspace", "create", name, "--partition", "hash:1")

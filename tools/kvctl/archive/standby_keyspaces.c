@@ -6,6 +6,7 @@
 #include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/keyspace/layout.h"
 #include "tools/kvctl/keyspace/settings.h"
+#include "tools/kvctl/keyspace/value_limit.h"
 #include "tools/kvctl/keyspace/zones.h"
 
 /* Creates, alters and drops a standby's keyspaces, and fills its AP keyspaces. */
@@ -202,6 +203,8 @@ static int settings_copy(struct kvctl *k, const struct kv_keyspace *source, cons
     if (code == EXIT_OK &&
         (kv_keyspace_budget(source) != kv_keyspace_budget(present) || source->eviction != present->eviction))
         code = budget_set(k, present->name, kv_keyspace_budget(source), (enum kv_eviction)source->eviction);
+    if (code == EXIT_OK && source->value_bytes_max > present->value_bytes_max)
+        code = value_limit_ensure(k, present->name, source->value_bytes_max);
     return code;
 }
 

@@ -10,8 +10,8 @@
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
-/* Each partition enforces its own copy of the limit, and the catalog's changes last. So a run that was interrupted
- * shows the old limit, and can be repeated. */
+/* Each partition enforces its own copy of the limit. The copy in the catalog is raised after all of those, so a run
+ * that was interrupted still shows the old limit, and can be repeated. */
 
 /* Goes from the first key to the last, so that no split or merge meanwhile leaves a partition out. */
 static int partitions_raise(struct kvctl *k, enum kv_key_kind kind, uint32_t keyspace, const char *bytes)
@@ -31,6 +31,35 @@ static int partitions_raise(struct kvctl *k, enum kv_key_kind kind, uint32_t key
         at.size = (uint16_t)r.value.size;
     }
     return EXIT_OK;
+}
+
+/* NULL: there is none of that name. */
+static const struct kv_keyspace *keyspace_find(const struct kv_map_info *map, struct kv_slice name)
+{
+    for (const struct kv_keyspace *s = map->keyspaces; s < map->keyspaces + map->keyspace_count; s++)
+        if (kv_slice_eq(s->name, name)) return s;
+    return NULL;
+}
+
+/* The catalog explains an unknown name, for which `s` is NULL, and a size below the present limit. */
+static int limit_set(struct kvctl *k, const struct kv_keyspace *s, struct kv_slice name, uint32_t bytes)
+{
+    char text[24];
+    int code = EXIT_OK;
+    (void)snprintf(text, sizeof text, "%" PRIu32, bytes);
+    if (s != NULL && s->mode != KV_MODE_AP && bytes >= s->value_bytes_max)
+        code = partitions_raise(k, s->kind, s->id, text);
+    return code == EXIT_OK ? settings_set(k, name, "MAXVALUE", text) : code;
+}
+
+int value_limit_ensure(struct kvctl *k, struct kv_slice name, uint32_t bytes)
+{
+    const struct kv_map_info *map;
+    struct kv_result r;
+    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    const struct kv_keyspace *s = keyspace_find(map, name);
+    if (map->feature_level < ENTRY_LONG_STRINGS || (s != NULL && s->value_bytes_max >= bytes)) return EXIT_OK;
+    return limit_set(k, s, name, bytes);
 }
 
 static int limit_print(struct kvctl *k, const char *name, uint64_t bytes)
@@ -63,9 +92,7 @@ int value_limit_raise(struct kvctl *k, const char *name, const char *size)
     const struct kv_map_info *map;
     struct kv_result r;
     uint32_t bytes;
-    char text[24];
     if (!value_limit_parse(k, size, &bytes)) return EXIT_USAGE;
-    (void)snprintf(text, sizeof text, "%" PRIu32, bytes);
     int code = kvctl_open(k);
     if (code != EXIT_OK) return code;
     if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
@@ -74,11 +101,6 @@ int value_limit_raise(struct kvctl *k, const char *name, const char *size)
                   ENTRY_LONG_STRINGS);
         return EXIT_CONDITION;
     }
-    const struct kv_keyspace *s = map->keyspaces, *end = s + map->keyspace_count;
-    while (s < end && !kv_slice_eq(s->name, kv_str(name))) s++;
-    /* The catalog explains an unknown name, and a size below the present limit. */
-    if (s < end && s->mode != KV_MODE_AP && bytes >= s->value_bytes_max)
-        code = partitions_raise(k, s->kind, s->id, text);
-    if (code == EXIT_OK) code = settings_set(k, kv_str(name), "MAXVALUE", text);
+    code = limit_set(k, keyspace_find(map, kv_str(name)), kv_str(name), bytes);
     return code == EXIT_OK ? limit_print(k, name, bytes) : code;
 }
