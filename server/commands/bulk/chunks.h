@@ -90,6 +90,11 @@ static inline bool chunks_divide(struct exec *x)
 bool chunks_go_on(struct exec *x);
 /* The same, but first pauses a run that has written a chunk. */
 bool chunks_have_room(struct exec *x);
+/* Pauses a run that has computed for long. It must have made progress. */
+static inline void chunks_pause(struct exec *x)
+{
+    x->chunks->is_paused = true;
+}
 /* For a loop that cannot pause: refuses a chunk that would not fit a log entry. */
 bool chunks_fit(struct exec *x);
 /* Refuses a command that reads so many elements, if that is too many. */

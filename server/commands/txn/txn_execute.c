@@ -112,7 +112,7 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
     if (!exec_load(x, c->key, &e)) return false;
     bool is_string = e.live && e.value.type == VALUE_STRING;
     bool compares = c->test == KV_TXN_EQUALS || c->test == KV_TXN_AT_LEAST || c->test == KV_TXN_AT_MOST;
-    if (compares && is_string && string_size(&e) > VALUE_WHOLE_BYTES_MAX) return false; /* no condition is so long */
+    if (compares && is_string && string_size(&e) > VALUE_WHOLE_BYTES_MAX) return false; /* longer than any operand */
     if (compares && !string_join(x, &e)) return false;
     int64_t number = 0;
     switch (c->test) {

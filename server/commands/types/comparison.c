@@ -7,6 +7,14 @@
 
 #include "server/commands/types/string_access.h"
 
+/* Zeros that are not stored must be hashed too, so they cost as much as stored bytes. */
+static bool charge_hole(struct exec *x, size_t size)
+{
+    string_count_work(x, size);
+    x->cost_bytes += (int64_t)size;
+    return exec_charge(x, size);
+}
+
 bool comparison_digest(struct exec *x, const struct exec_entry *e, char out[COMPARISON_DIGEST_BYTES + 1])
 {
     XXH3_state_t *state = XXH3_createState();
@@ -17,8 +25,10 @@ bool comparison_digest(struct exec *x, const struct exec_entry *e, char out[COMP
     (void)XXH3_64bits_reset(state);
     size_t at = 0, size = string_size(e);
     string_expect(x, e, 0, size);
-    for (struct kv_slice part; at < size && string_part(x, e, at, &part); at += part.size)
+    for (struct kv_slice part; at < size && string_part(x, e, at, &part); at += part.size) {
+        if (string_part_is_hole(part) && !charge_hole(x, part.size)) break;
         (void)XXH3_64bits_update(state, part.data, part.size);
+    }
     (void)snprintf(out, COMPARISON_DIGEST_BYTES + 1, "%016" PRIx64, (uint64_t)XXH3_64bits_digest(state));
     (void)XXH3_freeState(state);
     return exec_is_running(x);

@@ -1,5 +1,6 @@
 #include "server/commands/types/exec_bits.h"
 #include "client/base/endian.h"
+#include "server/commands/bulk/chunks.h"
 #include "server/commands/events.h"
 #include "server/commands/types/string_builder.h"
 
@@ -287,17 +288,19 @@ static void bits_count_once(uint8_t *restrict once, uint8_t *restrict seen, stru
 }
 
 /* Computes the builder's current piece. It is only as long as its longest source, since zeros give zeros. */
-static bool piece_combine(struct string_builder *b, uint32_t source_count, enum bitop op)
+static bool piece_combine(struct exec *x, struct string_builder *b, uint32_t source_count, enum bitop op)
 {
     uint8_t result[PIECE_BYTES_MAX], seen[PIECE_BYTES_MAX];
     size_t size = op == BITOP_NOT ? b->size : 0;
     bool takes_first_last = op >= BITOP_DIFF;
     memset(result, 0xFF, size);
+    if (entry_has(x, ENTRY_LONG_STRINGS)) x->work += source_count; /* for sources that lack the piece */
     for (uint32_t i = 0; i < source_count; i++) {
         bool adds_to_union = takes_first_last ? i + 1 < source_count : i == 0 && op == BITOP_AND;
         enum bitop step = adds_to_union ? BITOP_OR : op;
         struct kv_slice part;
         if (!string_builder_source(b, takes_first_last ? (i + 1) % source_count : i, &part)) return false;
+        string_count_work(x, part.size);
         if (part.size > size) memset(result + size, 0, part.size - size);
         if (part.size > size && op == BITOP_ONE) memset(seen + size, 0, part.size - size);
         if (part.size > size || step == BITOP_AND || step == BITOP_ANDOR || step == BITOP_DIFF) size = part.size;
@@ -344,7 +347,8 @@ void exec_bitop(struct exec *x, const struct kv_slice *a, uint32_t n)
     x->is_divisible = entry_has(x, ENTRY_LONG_STRINGS) && size > VALUE_WHOLE_BYTES_MAX;
     /* A shorter source counts as padded. */
     if (x->chunks == NULL && !exec_charge(x, (uint64_t)size * (n - 2))) return;
+    if (x->chunks != NULL && !chunks_expect(x, (uint64_t)size / server_limits.string_piece_bytes * (n - 2))) return;
     if (!string_builder_open(&b, x, a[1], size, a + 2, n - 2)) return;
-    while (string_builder_next(&b) && piece_combine(&b, n - 2, (enum bitop)op)) continue;
+    while (string_builder_next(&b) && piece_combine(x, &b, n - 2, (enum bitop)op)) continue;
     if (string_builder_close(&b, VALUE_FLAG_RAW, 0)) resp_put_integer(x->reply, (int64_t)size);
 }

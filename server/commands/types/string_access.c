@@ -6,7 +6,9 @@
 enum {
     JOINED_BYTES_MAX = 16 << 20,
     HOLE_COST_BYTES = 1024, /* looking for a missing piece takes about as long as reading so many bytes */
-    PASSED_SHARE = 16       /* bytes that only share a row with those of a command are copied, which is quick */
+    PASSED_SHARE = 16,      /* bytes that only share a row with those of a command are copied, which is quick */
+    SCANNED_BYTES_PER_WORK = 1024,
+    HOLE_WORK = 4
 };
 
 static const uint8_t zeros[PIECE_BYTES_MAX];
@@ -21,7 +23,7 @@ static size_t smaller(size_t a, size_t b)
     return a < b ? a : b;
 }
 
-/* Takes what a function of pieces.h returned. */
+/* Ends the command unless `err`, from a function of pieces.h, is KV_OK. */
 static bool is_found(struct exec *x, enum kv_err err)
 {
     return exec_found(x, err) || (err == KV_NOT_FOUND && exec_refuse_missing(x));
@@ -46,6 +48,11 @@ static void discount(struct exec *x, size_t row_bytes, size_t used_bytes)
 {
     size_t passed_bytes = row_bytes - smaller(row_bytes, used_bytes);
     if (row_bytes <= PIECE_BYTES_MAX) x->cost_bytes -= (int64_t)(passed_bytes - passed_bytes / PASSED_SHARE);
+}
+
+void string_count_work(struct exec *x, size_t scanned_bytes)
+{
+    x->work += (uint32_t)(scanned_bytes / SCANNED_BYTES_PER_WORK);
 }
 
 /* ---- reading ---- */
@@ -119,7 +126,10 @@ static bool part_read(struct exec *x, const struct exec_entry *e, size_t offset,
 bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out)
 {
     size_t row_bytes;
-    return part_read(x, e, offset, out, &row_bytes);
+    if (!part_read(x, e, offset, out, &row_bytes)) return false;
+    if (string_part_is_hole(*out)) x->work += HOLE_WORK;
+    else if (is_head(e)) string_count_work(x, out->size);
+    return true;
 }
 
 bool string_part_is_hole(struct kv_slice part)
@@ -155,6 +165,7 @@ void string_reply(struct exec *x, const struct exec_entry *e, size_t offset, siz
         (void)kv_buf_reserve(x->reply, size); /* fails, before any piece is read */
         return;
     }
+    string_count_work(x, size);
     string_expect(x, e, offset, size); /* also if the reply has no room, as in a rehearsal */
     char digits[21];
     kv_buf_append_u8(x->reply, RESP_BULK);

@@ -22,6 +22,9 @@ size_t string_size(const struct exec_entry *e); /* 0 if it is not live */
 void string_expect(struct exec *x, const struct exec_entry *e, size_t offset, size_t size);
 /* Some bytes from `offset` on, at least one; offset < string_size(). Valid until the next read. */
 bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out);
+/* Adds to exec.work, so that a pipeline of such commands cannot hold the event loop (replica/group/work_limit.h).
+ * string_part() already counts the stored pieces that it gives. */
+void string_count_work(struct exec *x, size_t scanned_bytes);
 /* Whether a part is zeros that are not stored, which the caller need not look at. */
 bool string_part_is_hole(struct kv_slice part);
 /* Copies `size` bytes. Those beyond the end of the string are zero. */
@@ -48,7 +51,7 @@ bool string_write(struct exec *x, struct exec_entry *e, size_t offset, struct kv
 /* Writes a live string again with another deadline; 0: none. */
 bool string_put_deadline(struct exec *x, struct exec_entry *e, uint64_t expire_ms);
 
-/* For those who write a whole string piece by piece. */
+/* string_builder.h and restores use these to write a string piece by piece. */
 struct pieces;
 bool string_piece_read(struct exec *x, struct pieces *p, uint32_t index, struct kv_slice *out); /* as piece_get() */
 bool string_head_put(struct exec *x, const struct kv_key *key, const struct pieces *p, uint8_t flags,

@@ -4,6 +4,9 @@
 #include "server/commands/bulk/chunks.h"
 #include "server/commands/types/string_access.h"
 
+/* A run of a large command pauses after looking at sources so often. Where all are zeros, nothing else pauses it. */
+constexpr uint32_t RUN_VISITS_MAX = 32 << 10;
+
 struct string_source {
     struct kv_slice whole; /* if it is one row */
     struct pieces *pieces; /* else */
@@ -97,6 +100,8 @@ bool string_builder_open(struct string_builder *b, struct exec *x, struct kv_sli
 static bool readers_are_ready(struct string_builder *b)
 {
     struct element row;
+    if (b->visit_count >= RUN_VISITS_MAX) chunks_pause(b->x);
+    b->visit_count += b->source_count;
     for (uint32_t i = 0; i < b->source_count; i++) (void)chunk_reader_peek(b->x, b->readers[i], &row);
     return chunks_have_room(b->x);
 }

@@ -24,6 +24,7 @@ struct string_builder {
     uint8_t *whole; /* the payload, if the result is one row */
     struct string_source *sources;
     uint32_t source_count;
+    uint32_t visit_count;          /* how often this run has looked at a source */
     uint32_t own_index, *index;    /* of the current piece; a large command keeps it between its runs */
     struct chunk_reader **readers; /* of a large command: one for each source in pieces */
 };

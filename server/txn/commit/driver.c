@@ -223,7 +223,7 @@ static struct request *step_make(struct txn_driver *d, enum txn_phase phase, con
     return r;
 }
 
-/* So many strings fit one answer, since a string that is longer than a piece comes as its head. */
+/* A step asks for at most this many values. They fit its answer, since a string in pieces comes as its head. */
 constexpr uint32_t STEP_VALUES_MAX = KV_TXN_BYTES_MAX / (17 << 10);
 
 /* The end of the due keys from d->first on that share a partition, as far as this worker knows. A step that returns

@@ -318,6 +318,7 @@ static void go_on(struct large *b, enum kv_err err)
     } else if (d->phase == TXN_STAGE && chunks_want(&b->chunks) && send_data(b, TXN_FETCH)) {
         b->fetch_count++;
     } else {
+        b->fetch_count += d->phase == TXN_STAGE; /* A run that neither stages nor fetches must yield too. */
         run(b);
     }
 }

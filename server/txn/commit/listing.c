@@ -139,7 +139,7 @@ static bool list_next(struct txn_listing_attempt *a)
 
 /* ---- stages ---- */
 
-/* False: the owner's turn has come. */
+/* Begins the next stage. False: none is left, so the owner is to be woken. */
 static bool go_on(struct txn_listing_attempt *a)
 {
     struct txn_driver *d = &a->driver;

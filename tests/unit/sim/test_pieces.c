@@ -139,6 +139,61 @@ START_TEST(a_small_change_writes_one_piece)
 }
 END_TEST
 
+/* Each of these takes more than a tick's work, so only one of them runs between two ticks. */
+START_TEST(a_pipeline_of_scans_lets_the_replicas_tick)
+{
+    static const char *const lines[] = {"DELEX k IFDEQ 0000000000000000", "DIGEST k", "BITCOUNT k", "BITPOS k 1",
+                                        "BITOP OR {k}2 k k k k",          "GETEX k",  "GET k"};
+    struct answer answers[5] = {};
+    server_limits.group_work_per_tick = 200;
+    start((struct cluster_options){.nodes = 3});
+    ck_assert_str_eq(ask(1, "SETBIT k 8000000 1"), ":0\r\n");
+    uint32_t leader = leader_of("k");
+    for (size_t line = 0; line < sizeof lines / sizeof *lines; line++) {
+        uint64_t began_ns = sim_now_ns(sim);
+        for (size_t i = 0; i < 5; i++) send_line(leader, lines[line], &answers[i]);
+        for (size_t i = 0; i < 5; i++) {
+            ck_assert_int_ne(wait_for(&answers[i])[0], '-');
+            ck_assert_int_eq(answers[i].err, KV_OK);
+        }
+        uint64_t ticks = (sim_now_ns(sim) - began_ns) / KV_MS(NODE_TICK_MS);
+        ck_assert_msg(ticks >= 3, "%s", lines[line]);
+    }
+    for (size_t i = 0; i < 5; i++) kv_buf_free(&answers[i].text);
+    finish();
+    server_limits = server_limits_default;
+}
+END_TEST
+
+static void allow_long_strings(void *, struct config *c)
+{
+    c->value_max = 512 << 20;
+}
+
+/* Returns the turns of the event loop during a BITOP OR that names the key k so often. */
+static uint64_t turns_of_bitop(uint32_t source_count)
+{
+    struct kv_slice args[2 + 400] = {kv_str("OR"), kv_str("{k}2")};
+    for (uint32_t i = 0; i < source_count; i++) args[2 + i] = kv_str("k");
+    uint64_t before = cluster_worker(cluster, 1)->turns;
+    ask_args(1, KV_OP_BITOP, args, 2 + source_count);
+    return cluster_worker(cluster, 1)->turns - before;
+}
+
+START_TEST(a_large_bitop_of_zeros_pauses_and_has_a_limit)
+{
+    start((struct cluster_options){.nodes = 1, .tune = allow_long_strings});
+    ck_assert_str_eq(ask(1, "SETBIT k 4294967295 1"), ":0\r\n");
+    uint64_t few = turns_of_bitop(4), many = turns_of_bitop(100);
+    ck_assert_str_eq((const char *)last.text.data, ":536870912\r\n");
+    ck_assert_uint_gt(many, few + 15);
+    ck_assert_str_eq(ask(1, "BITPOS {k}2 1"), ":4294967295\r\n");
+    turns_of_bitop(400);
+    ck_assert_ptr_nonnull(strstr((const char *)last.text.data, "reads more than 10000000 elements"));
+    finish();
+}
+END_TEST
+
 static void send_scan(struct answer *a)
 {
     static struct kv_key from, to;
@@ -224,4 +279,5 @@ START_TEST(a_cold_string_is_fetched_off_the_loop)
 END_TEST
 
 UNIT_MAIN("pieces", pieces_change_no_reply, a_small_change_writes_one_piece, a_scan_lists_no_watch_in_place_of_a_string,
-          a_cold_string_is_fetched_off_the_loop)
+          a_cold_string_is_fetched_off_the_loop, a_pipeline_of_scans_lets_the_replicas_tick,
+          a_large_bitop_of_zeros_pauses_and_has_a_limit)
