@@ -35,7 +35,7 @@ static void same_request(const struct kv_request *a, const struct kv_request *b)
     ck_assert(a->range_epoch == b->range_epoch && a->sequence == b->sequence);
     ck_assert(a->level == b->level && a->bounded_ms == b->bounded_ms);
     ck_assert(a->deadline_ms == b->deadline_ms && a->hops == b->hops);
-    ck_assert(a->line == b->line && a->round == b->round);
+    ck_assert(a->order == b->order && a->predecessor_gap == b->predecessor_gap);
     ck_assert_mem_eq(a->client, b->client, KV_CLIENT_BYTES);
     ck_assert_uint_eq(a->arg_count, b->arg_count);
     for (uint32_t i = 0; i < a->arg_count; i++) ck_assert(kv_slice_eq(a->args[i], b->args[i]));
@@ -70,8 +70,8 @@ START_TEST(requests_survive_the_round_trip)
         .bounded_ms = 5,
         .deadline_ms = UINT32_MAX,
         .hops = 1,
-        .line = 3,
-        .round = UINT32_MAX,
+        .order = KV_ORDER_CONNECTION,
+        .predecessor_gap = UINT32_MAX,
     });
     request_round_trip(&(struct kv_request){.op = KV_OP_GET, .args = few, .arg_count = 1, .sequence = 7}); /* client all zero */
     enum { MANY = 5000 };

@@ -386,7 +386,7 @@ START_TEST(only_one_side_of_a_split_names_a_master)
     run_ms(3000);
     for (uint32_t node = 1; node <= 5; node++) {
         const struct worker *w = cluster_worker(cluster, node);
-        const struct nodes_entry *named = master_address(w, &w->sentinel->master);
+        const struct nodes_entry *named = master_address(w, &w->sentinel->master, TRANSPORT_PLAIN);
         ck_assert_int_eq(reach_state(w), REACH_IN_TOUCH);
         ck_assert_msg((named == NULL) == (pair >> node & 1), "node %u", node);
         if (named == NULL) continue;

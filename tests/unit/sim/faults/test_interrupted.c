@@ -128,7 +128,9 @@ static void interrupt(struct request *r, enum interruption how)
 static bool is_idle(void)
 {
     const struct worker *w = cluster_worker(cluster, NODE);
-    return w->jobs == NULL && w->routing->open.count == 0 && lock_rows() == 0;
+    /* A node that has been the coordinator keeps one job, for the swaps of restores. */
+    const struct worker_job *others = w->swap != NULL ? w->jobs->next : w->jobs;
+    return others == NULL && w->routing->open.count == 0 && lock_rows() == 0;
 }
 
 /* False: the command ended before that. */

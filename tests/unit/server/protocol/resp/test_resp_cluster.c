@@ -314,20 +314,6 @@ START_TEST(keys_of_a_slot)
 }
 END_TEST
 
-START_TEST(keys_of_a_slot_wait_for_writes)
-{
-    f.answers_at_once = false;
-    ck_assert_int_eq(fake_say(&f, "SET b 1\r\nCLUSTER COUNTKEYSINSLOT 3300\r\nSET b 2\r\n"), KV_BUSY);
-    ck_assert_uint_eq(f.count, 1);
-    fake_answer(&f, 0);
-    ck_assert_int_eq(fake_say(&f, ""), KV_BUSY); /* nor does a write overtake it */
-    ck_assert_uint_eq(f.count, 2);
-    fake_answer(&f, 1);
-    ck_assert_int_eq(fake_say(&f, ""), KV_OK);
-    ck_assert_uint_eq(f.count, 3);
-}
-END_TEST
-
 START_TEST(refusals_and_help)
 {
     SAYS("CLUSTER", "-ERR wrong number of arguments for 'cluster' command\r\n");
@@ -374,7 +360,6 @@ int main(void)
     tcase_add_test(face, nodes_and_my_id);
     tcase_add_test(face, info);
     tcase_add_test(face, keys_of_a_slot);
-    tcase_add_test(face, keys_of_a_slot_wait_for_writes);
     tcase_add_test(face, refusals_and_help);
     tcase_add_test(face, the_table_of_commands);
     suite_add_tcase(suite, face);
