@@ -29,6 +29,9 @@ void rollback_store_commit(struct group *g)
 {
     if (g->dead || g->rowless || g->installing || g->appends_open > 0 || g->w->poisoned) return;
     if (g->applied <= g->commit_synced || g->applied <= g->checkpointed) return;
+    /* On a slow disk, clients' writes would miss their deadlines behind this sync. The next write stores the index. */
+    constexpr uint64_t SLOW_SYNC_MS = 250;
+    if (log_sync_ns_max(store_log(g->w->store)) > KV_MS(SLOW_SYNC_MS)) return;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         uint32_t node = g->descriptor.replicas[i].node;
         if (node == g->w->node_id || peer_is_heard(g->w->peers, node)) continue;

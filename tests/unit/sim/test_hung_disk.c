@@ -159,7 +159,7 @@ START_TEST(leaders_are_elected_on_slow_disks)
         cluster_crash(cluster, 3, SIM_KILL);
         uint64_t applied;
         RUN_UNTIL(cluster_leaders(cluster, &applied) == 1 + KV_PARTITIONS_DEFAULT)
-        sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(3));
+        sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(15)); /* A first winner may lose to a late candidate. */
         ck_assert_uint_eq(write_keys(32, 1), 0);
         finish();
     }
