@@ -28,7 +28,8 @@ told "rebuild" 'keyspace orders: writes after .* may be missing' "$(cat "$T/err"
 runbook_has_rows "on one node, for a user of the old cluster"
 on db1 kvctl backup restore rebuilt --force >/dev/null || die "the restore cannot be repeated"
 runbook_follow 'Add machines again'
-until_ok 120 runbook_is_whole 4 || die "the keyspaces do not grow back: $(admin status)"
+# Besides orders and carts, the restores keep two copies of carts, one of orders and one of default.
+until_ok 120 runbook_is_whole $((4 + 6 + runbook_first)) || die "the keyspaces do not grow back: $(admin status)"
 runbook_is_healthy
 
 node_kill db1

@@ -74,7 +74,10 @@ static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *
     out->database = 0;
     out->is_born_held = false;
     if (model->mode == KV_MODE_AP) return KV_OK;
-    out->target = (struct kv_replication){0};
+    out->target = model->target; /* The keys that an undo needs get more replicas when nodes join. */
+    bool lacks_nodes = map != nullptr && map->node_count == out->replicas && out->replicas < KV_REPLICAS_DEFAULT;
+    if (model->id == KV_KEYSPACE_DEFAULT && lacks_nodes) out->target.replicas = KV_REPLICAS_DEFAULT;
+    out->is_target_implied = out->target.replicas != 0;
     out->layout = KV_LAYOUT_PINNED;
     if (partitions != 0) out->partitions = partitions;
     if (out->partitions > HIDDEN_PARTITIONS_MAX) out->partitions = HIDDEN_PARTITIONS_MAX;
