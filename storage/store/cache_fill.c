@@ -1,97 +1,253 @@
+#include <stdlib.h>
+
+#include "client/base/mutant.h"
 #include "storage/store/store_impl.h"
 
-/* Rows move into room that the cache has never used, before anybody asks for them. Both ways run on the loop in short
- * steps, and offer only rows of the current checkpoint that no memtable hides. */
-enum { STEP_ROWS = 8192, STEP_BYTES = 2 << 20, STEP_SHARE = 32 };
+/* Fills the row cache before anybody asks for the rows. They come from the cache before a resize, from the table that
+ * is being checkpointed, and from a pass over the checkpoint that a thread reads.
+ * (1) The last two take only room that the cache has never used, so they displace no row that was read.
+ * (2) A row is added only if it is the current one: no newer table has it, and none has been dropped since it was read.
+ * (3) The loop does a bounded step in each turn, and a larger one in each tick. It never reads the checkpoint here. */
 enum {
-    ROWS_PER_MISS = 16,
-    START_SHARE = 64, /* of the rows must have been missed */
-    TICK_ROWS = 2048,
-    BATCH_ROWS = 16,
+    TICK_BYTES = 1 << 20,
+    TURN_BYTES = 64 << 10,
+    STEP_SHARE = 32,     /* of the cache, at most, since it frees only a sixteenth at a time */
+    ROW_COST_BYTES = 64, /* what a lookup counts against a step */
+    BATCH_ROWS = 16,     /* are prefetched together */
+    START_SHARE = 64,    /* of the rows must have been missed before a pass begins */
+    FETCH_MISSES = 16,   /* a cold read costs as much as so many misses */
+    WORTH_BYTES = 16 << 20,
+    AHEAD_BYTES = 256 << 10, /* after so many bytes of rows, AHEAD_PAGES are requested */
+    AHEAD_PAGES = 128,
+};
+
+struct cache_pass {
+    struct job job;
+    struct checkpoint *checkpoint;
+    bool is_reading;       /* the thread owns the fields below */
+    uint64_t view_changes; /* when the read began */
+    size_t bytes_max;      /* of one read */
+    struct row_key from, next;
+    bool is_last;
+    struct kv_buf rows; /* each a struct pass_row, its key and its plain value */
+    uint64_t stored_bytes, plain_bytes;
+};
+
+struct pass_row {
+    size_t key_size, value_size;
 };
 
 static bool has_unused_room(const struct store *s)
 {
-    return s->cache != NULL && row_cache_bytes_used(s->cache) <= row_cache_bytes(s->cache) / 8 * 7;
+    return row_cache_bytes_used(s->cache) <= row_cache_bytes(s->cache) / 8 * 7;
 }
 
-static size_t step_bytes_max(const struct store *s)
+/* Fewer rows than this are cached soon enough by the reads themselves. */
+static bool is_worth_filling(const struct store *s, uint64_t bytes)
 {
-    size_t bytes = row_cache_bytes(s->cache) / STEP_SHARE;
-    return bytes < STEP_BYTES ? bytes : STEP_BYTES;
+    return bytes >= WORTH_BYTES || bytes >= s->o.cache_bytes_max / STEP_SHARE;
 }
 
-/* After a burst of writes, the keys of the last checkpoint. They are the checkpoint's rows still: the next one takes
- * the spare table away, and an install begins with one. */
-static void preload_written(struct store *s)
+static size_t step_bytes(const struct store *s, bool is_tick)
 {
-    if (s->spare == NULL || s->spare_row == NULL || !s->budget.is_idle) return;
-    if (memtable_bytes(s->spare) < s->o.cache_bytes_max / STEP_SHARE) return; /* few rows are soon read again */
-    if (s->cache == NULL || row_cache_bytes_used(s->cache) > row_cache_bytes(s->cache) / 4 * 3) return;
-    size_t bytes = 0, bytes_max = step_bytes_max(s);
-    struct store_row row;
-    bool deleted;
-    for (uint32_t i = 0; i < STEP_ROWS && bytes < bytes_max && memtable_older(&s->spare_row, &row, &deleted); i++)
-        if (!deleted && cache_offer(s, &row, true)) bytes += row.key.size + row.value.size;
+    size_t share = row_cache_bytes(s->cache) / STEP_SHARE, bytes = is_tick ? TICK_BYTES : TURN_BYTES;
+    return share < bytes ? share : bytes;
 }
 
-/* Returns the bytes that it has read. */
-static size_t batch_offer(struct store *s, struct store_row *rows, uint32_t count)
+/* Adds those rows that neither the cache nor a newer table knows. Returns the cost, in bytes. */
+static size_t batch_add(struct store *s, const struct store_row *rows, uint32_t count, const struct memtable *newer)
 {
+    uint32_t hashes[BATCH_ROWS];
     size_t bytes = 0;
-    for (struct store_row *r = rows; r < rows + count; r++) {
-        bytes += r->key.size;
+    for (uint32_t i = 0; i < count; i++) hashes[i] = store_hint(s, STORE_DATA, rows[i].key, rows[i].sub);
+    for (uint32_t i = 0; i < count; i++) store_hint_row(s, hashes[i]);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct store_row *r = &rows[i];
+        struct kv_slice known;
+        bytes += ROW_COST_BYTES;
         if (r->value.size > ROW_CACHE_VALUE_BYTES_MAX ||
-            stored_row_plain_bytes(r->class, r->value, r->value.size) > ROW_CACHE_VALUE_BYTES_MAX ||
-            !plain_decode(s, r->class, r->key, &r->value, PLAIN_PASSING))
+            row_cache_get(s->cache, hashes[i], STORE_DATA, r->key, &known) != MEMTABLE_NOTHING ||
+            memtable_get(s->active, STORE_DATA, r->key, r->sub, &known) != MEMTABLE_NOTHING ||
+            (newer != NULL && memtable_get(newer, STORE_DATA, r->key, r->sub, &known) != MEMTABLE_NOTHING))
             continue;
-        bytes += r->value.size;
-        (void)cache_offer(s, r, true);
+        row_cache_add(s->cache, hashes[i], STORE_DATA, r->key, &r->value);
+        bytes += r->key.size + r->value.size;
     }
-    plain_pass(s);
-    cold_note_read(s, bytes, count);
     return bytes;
 }
 
-/* The pass ends at an error, which is left to the read that needs the row. */
-static void pass_step(struct store *s, uint64_t rows_max)
+/* ---- the rows of a checkpoint ---- */
+
+void cache_fill_frozen(struct store *s)
 {
-    const struct checkpoint_ops *ops = s->o.checkpoint->ops;
-    struct cache_fill *f = &s->fill;
-    struct checkpoint_cursor *cursor = NULL;
-    struct store_row rows[BATCH_ROWS], next;
-    enum kv_err err = ops->seek(s->view, STORE_DATA, row_key_slice(&f->next), &cursor);
-    if (err == KV_OK) err = ops->next(cursor, &next);
-    for (size_t done = 0, bytes = 0;
-         err == KV_OK && done < rows_max && bytes < step_bytes_max(s) && !s->cold.is_cold;) {
-        uint32_t count = 0;
-        for (; err == KV_OK && count < BATCH_ROWS; err = ops->next(cursor, &next)) {
-            (void)store_hint(s, STORE_DATA, next.key, next.sub);
-            rows[count++] = next;
-        }
-        bytes += batch_offer(s, rows, count);
-        done += count;
-    }
-    f->is_running = err == KV_OK && has_unused_room(s);
-    f->misses = 0;
-    if (f->is_running) row_key_set(&f->next, next.key);
-    if (cursor != NULL) ops->close(cursor);
+    s->fill.written = is_worth_filling(s, memtable_bytes(s->frozen)) ? memtable_newest(s->frozen, STORE_DATA) : NULL;
 }
 
-/* Where reads often miss although the whole state would fit, one pass takes all keys in order. Misses set its pace, so
- * it is quickest where it gains most. */
+/* Only the active table is newer than the frozen one. That still holds once the frozen table has become the spare one,
+ * because the next cut takes the spare table away. */
+static void written_step(struct store *s, size_t bytes_max)
+{
+    struct cache_fill *f = &s->fill;
+    for (size_t bytes = 0; f->written != NULL && bytes < bytes_max;) {
+        struct store_row rows[BATCH_ROWS];
+        uint32_t count = 0;
+        bool deleted = false;
+        for (uint32_t i = 0; i < BATCH_ROWS && memtable_older(&f->written, &rows[count], &deleted); i++)
+            count += !deleted;
+        bytes += (size_t)(BATCH_ROWS - count) * ROW_COST_BYTES + batch_add(s, rows, count, NULL);
+    }
+}
+
+/* ---- the pass, off the loop ---- */
+
+/* Appends the row in plain form, unless it is too large for the cache or cannot be decoded. */
+static void pass_take(struct cache_pass *p, struct store_row row, struct kv_arena *memory)
+{
+    size_t stored_size = row.value.size;
+    if (stored_size > ROW_CACHE_VALUE_BYTES_MAX ||
+        stored_row_plain_bytes(STORE_DATA, row.value, stored_size) > ROW_CACHE_VALUE_BYTES_MAX ||
+        !stored_row_decode(STORE_DATA, row.key, &row.value, memory))
+        return;
+    kv_buf_append(&p->rows, &(struct pass_row){row.key.size, row.value.size}, sizeof(struct pass_row));
+    kv_buf_append_slice(&p->rows, row.key);
+    kv_buf_append_slice(&p->rows, row.value);
+    p->stored_bytes += row.key.size + stored_size;
+    p->plain_bytes += row.key.size + row.value.size;
+    if (memory->used > 0) kv_arena_reset(memory);
+}
+
+static enum kv_err pass_read(struct cache_pass *p, struct checkpoint_view *view)
+{
+    const struct checkpoint_ops *ops = p->checkpoint->ops;
+    struct checkpoint_cursor *cursor = NULL;
+    struct kv_arena memory = {0};
+    struct store_row row;
+    enum kv_err err = ops->seek(view, STORE_DATA, row_key_slice(&p->from), &cursor);
+    if (err != KV_OK) return err;
+    for (size_t bytes = 0, ahead = 0; (err = ops->next(cursor, &row)) == KV_OK && bytes < p->bytes_max;) {
+        if (bytes >= ahead && ops->read_ahead != NULL) {
+            ops->read_ahead(view, &(struct checkpoint_ahead){STORE_DATA, &row.key, 1, AHEAD_PAGES});
+            ahead = bytes + AHEAD_BYTES;
+        }
+        size_t size_before = p->rows.size;
+        pass_take(p, row, &memory);
+        bytes += p->rows.size > size_before ? p->rows.size - size_before : ROW_COST_BYTES;
+    }
+    if (err == KV_OK) row_key_set(&p->next, row.key);
+    kv_arena_free(&memory);
+    ops->close(cursor);
+    return err;
+}
+
+/* An error ends the pass, and is left to the read that needs the row. */
+static void pass_run(struct job *j)
+{
+    struct cache_pass *p = container_of(j, struct cache_pass, job);
+    const struct checkpoint_ops *ops = p->checkpoint->ops;
+    struct checkpoint_view *view = NULL;
+    if (ops->view_open(p->checkpoint, &view) != KV_OK) return;
+    p->is_last = pass_read(p, view) != KV_OK || p->rows.failed;
+    if (p->rows.failed) kv_buf_clear(&p->rows);
+    ops->view_close(view);
+}
+
+/* ---- the pass, on the loop ---- */
+
+static void pass_done(struct job *j)
+{
+    struct cache_pass *p = container_of(j, struct cache_pass, job);
+    job_end(j);
+    p->is_reading = false;
+    j->store->read_stored_bytes += p->stored_bytes;
+    j->store->read_plain_bytes += p->plain_bytes;
+}
+
+static void pass_discard(struct job *)
+{
+    /* cache_fill_free() frees the pass, which outlives its jobs. */
+}
+
+static void pass_submit(struct store *s, struct cache_pass *p)
+{
+    kv_buf_clear(&p->rows);
+    p->job = (struct job){.run = pass_run, .done = pass_done, .discard = pass_discard};
+    p->is_reading = p->is_last = true;
+    p->view_changes = s->view_changes;
+    p->bytes_max = step_bytes(s, true);
+    p->stored_bytes = p->plain_bytes = 0;
+    job_begin(s, &p->job);
+    job_work_in(&p->job, DISK_LANE_BULK);
+}
+
+void cache_fill_free(struct store *s)
+{
+    if (s->fill.pass != NULL) kv_buf_free(&s->fill.pass->rows);
+    free(s->fill.pass);
+    s->fill.pass = NULL;
+    s->fill.misses = 0;
+}
+
+static void pass_step(struct store *s, struct cache_pass *p, size_t bytes_max)
+{
+    if (p->view_changes != s->view_changes && !MUTANT(cache_takes_outdated_fetch)) {
+        pass_submit(s, p);
+        return;
+    }
+    for (size_t bytes = 0; p->rows.size > 0 && bytes < bytes_max;) {
+        struct kv_slice left = kv_buf_slice(&p->rows);
+        struct store_row rows[BATCH_ROWS];
+        uint32_t count = 0;
+        size_t at = 0;
+        for (struct pass_row sizes; count < BATCH_ROWS && at < left.size; at += sizes.key_size + sizes.value_size) {
+            memcpy(&sizes, left.data + at, sizeof sizes);
+            at += sizeof sizes;
+            rows[count++] = (struct store_row){.key = kv_slice(left.data + at, sizes.key_size),
+                                               .value = kv_slice(left.data + at + sizes.key_size, sizes.value_size)};
+        }
+        bytes += batch_add(s, rows, count, s->frozen);
+        kv_buf_consume(&p->rows, at);
+    }
+    if (p->rows.size > 0) return;
+    p->from = p->next;
+    if (p->is_last) cache_fill_free(s);
+    else pass_submit(s, p);
+}
+
+/* A pass takes all keys in order, so it is of use only if the whole state fits. */
+static void pass_consider(struct store *s)
+{
+    struct cache_fill *f = &s->fill;
+    bool is_due = f->is_pass_due && is_worth_filling(s, s->budget.state_bytes);
+    f->is_pass_due = false;
+    if ((!is_due && f->misses < BATCH_ROWS) || cache_state_bytes(s) > row_cache_bytes(s->cache)) return;
+    uint64_t rows = s->o.checkpoint->ops->rows(s->view, STORE_DATA);
+    if (rows == 0 || (!is_due && f->misses < rows / START_SHARE)) return;
+    f->pass = calloc(1, sizeof *f->pass);
+    if (f->pass == NULL) return;
+    f->pass->checkpoint = s->o.checkpoint;
+    pass_submit(s, f->pass);
+}
+
+void cache_fill_fetched(struct store *s)
+{
+    if (is_worth_filling(s, s->budget.state_bytes)) s->fill.misses += FETCH_MISSES;
+}
+
 void cache_fill_step(struct store *s, bool is_tick)
 {
     struct cache_fill *f = &s->fill;
-    if (is_tick) preload_written(s);
-    if (s->view == NULL || s->poisoned || s->cold.is_cold || !has_unused_room(s)) return;
-    if (!f->is_running) {
-        if (!is_tick || f->misses < BATCH_ROWS || cache_state_bytes(s) > row_cache_bytes(s->cache)) return;
-        if (f->misses < s->o.checkpoint->ops->rows(s->view, STORE_DATA) / START_SHARE) return;
-        f->is_running = true;
-        f->next.size = 0;
-        f->misses = 0;
+    if (s->frozen == NULL && s->spare == NULL) f->written = NULL;
+    if (s->cache == NULL || s->view == NULL || s->poisoned) return;
+    size_t bytes_max = step_bytes(s, is_tick);
+    if (row_cache_is_moving(s->cache)) {
+        cache_free(s, row_cache_move(s->cache, bytes_max));
+    } else if (!has_unused_room(s)) {
+        if (f->pass != NULL && !f->pass->is_reading) cache_fill_free(s);
+    } else if (f->written != NULL) {
+        written_step(s, bytes_max);
+    } else if (f->pass == NULL) {
+        if (is_tick) pass_consider(s);
+    } else if (!f->pass->is_reading) {
+        pass_step(s, f->pass, bytes_max);
     }
-    uint64_t rows = f->misses * ROWS_PER_MISS + (is_tick ? TICK_ROWS : 0);
-    if (rows >= BATCH_ROWS * ROWS_PER_MISS) pass_step(s, rows < STEP_ROWS ? rows : STEP_ROWS);
 }

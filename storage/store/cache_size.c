@@ -1,7 +1,7 @@
 #include "storage/store/store_impl.h"
 
-/* The size of the row cache. It follows the state, so a small store stays small. It moves in large steps, because a new
- * cache is empty.
+/* The size of the row cache. It follows the state, so a small store stays small. It changes in large steps, because
+ * the rows have to move to the new cache. Both caches exist until they have.
  *
  * Beyond store_options.cache_bytes_max it may borrow memory that the machine can spare. It takes at most half of that,
  * so that nodes which share a machine leave some to each other. It gives it back as soon as a cache of that size would
@@ -12,6 +12,11 @@
 static void cache_destroy(void *cache)
 {
     row_cache_destroy(cache);
+}
+
+void cache_free(struct store *s, struct row_cache *cache)
+{
+    if (cache != NULL) store_free_memory(s, cache_destroy, cache, row_cache_bytes_used(cache));
 }
 
 /* The cache holds plain rows, so it needs room for what the state expands to, judging by the rows read so far. */
@@ -52,13 +57,14 @@ static void cache_resize(struct store *s)
     while (wanted < state_bytes + state_bytes / 2) wanted *= 2;
     loan_review(s, wanted);
     uint64_t allowed = s->loan.bytes_max > s->o.cache_bytes_max ? s->loan.bytes_max : s->o.cache_bytes_max;
-    if (wanted > allowed) wanted = allowed;
-    if (wanted <= asked && wanted > asked / 8 && asked <= allowed) return;
-    if (s->cache != NULL) store_free_memory(s, cache_destroy, s->cache, row_cache_bytes_used(s->cache));
+    if (wanted > allowed / 2) wanted = allowed; /* so that the rows fit twice during the last move */
+    bool must_give_back = asked > allowed, is_moving = s->cache != NULL && row_cache_is_moving(s->cache);
+    if (!must_give_back && (is_moving || (wanted <= asked && wanted > asked / 8))) return;
+    struct row_cache *previous = s->cache;
     s->cache_bytes_asked = wanted;
     s->cache = row_cache_create(wanted); /* without memory the store does without */
-    s->fill.is_running = false;
-    s->fill.misses = 0;
+    if (s->cache != NULL && previous != NULL && !must_give_back) row_cache_succeed(s->cache, previous);
+    else cache_free(s, previous);
     if (s->cache == NULL && wanted > s->o.cache_bytes_max)
         s->loan = (struct cache_loan){.grow_ns = store_now(s) + REST_NS}; /* the next step asks for less */
 }

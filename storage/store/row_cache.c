@@ -13,7 +13,7 @@
  * read shortly before the ring overwrites it is appended again, which gives it a second chance as CLOCK does.
  *
  * (1) A row is valid if its position is not below `floor`, its class's floor, or the floor of any of its prefixes.
- * (2) Floors never fall, and a key has at most one valid row in the index.
+ * (2) Floors never fall, and a key has at most one valid row in the indexes of a cache and its `previous`.
  * (3) Appends stay below `limit`, which is one lap above `floor`, so they overwrite no valid row. */
 enum {
     WAYS = 8,        /* entries of a bucket: one cache line */
@@ -47,6 +47,8 @@ struct row_cache {
     uint64_t bucket_count, prefix_floor_count, ring_bytes, lap;
     uint64_t head, limit, floor, old; /* old: rows below it are appended again when they are read */
     size_t bytes;
+    struct row_cache *previous; /* from before a resize; NULL: none */
+    uint64_t buckets_moved;     /* of `previous` */
     struct cached_class {
         uint64_t end; /* of its newest row */
         uint64_t floor, prefix_floor_max;
@@ -99,7 +101,10 @@ struct row_cache *row_cache_create(size_t bytes)
 
 void row_cache_destroy(struct row_cache *c)
 {
-    if (c != NULL) munmap(c->index, c->bytes);
+    if (c == NULL) return;
+    if (c->previous != NULL) munmap(c->previous->index, c->previous->bytes);
+    munmap(c->index, c->bytes);
+    free(c->previous);
     free(c);
 }
 
@@ -108,10 +113,15 @@ size_t row_cache_bytes(const struct row_cache *c)
     return c->bytes;
 }
 
-size_t row_cache_bytes_used(const struct row_cache *c)
+static size_t own_bytes_used(const struct row_cache *c)
 {
     if (c->head == c->lap) return 0;
     return c->head >= 2 * c->lap ? c->bytes : c->bytes - c->ring_bytes + offset_of(c, c->head);
+}
+
+size_t row_cache_bytes_used(const struct row_cache *c)
+{
+    return own_bytes_used(c) + (c->previous == NULL ? 0 : own_bytes_used(c->previous));
 }
 
 static uint64_t *bucket_of(const struct row_cache *c, uint32_t hash)
@@ -157,6 +167,15 @@ static uint64_t *find(struct row_cache *c, uint32_t hash, enum store_class class
     return NULL;
 }
 
+/* The same, but it also searches `previous`. Sets *c to the cache that has the row. */
+static uint64_t *find_in_both(struct row_cache **c, uint32_t hash, enum store_class class, struct kv_slice key)
+{
+    uint64_t *entry = find(*c, hash, class, key);
+    if (entry != NULL || (*c)->previous == NULL) return entry;
+    *c = (*c)->previous;
+    return find(*c, hash, class, key);
+}
+
 static void value_set(struct cached *r, const struct kv_slice *value)
 {
     r->exists = value != NULL;
@@ -185,7 +204,7 @@ static void append(struct row_cache *c, uint64_t *entry, uint32_t hash, enum sto
 enum memtable_found row_cache_get(struct row_cache *c, uint32_t hash, enum store_class class, struct kv_slice key,
                                   struct kv_slice *value)
 {
-    uint64_t *entry = find(c, hash, class, key);
+    uint64_t *entry = find_in_both(&c, hash, class, key);
     if (entry == NULL) return MEMTABLE_NOTHING;
     const struct cached *r = row_at(c, *entry);
     if (r->exists) *value = kv_slice(r->bytes + r->key_size, r->value_size);
@@ -206,14 +225,14 @@ void row_cache_add(struct row_cache *c, uint32_t hash, enum store_class class, s
 void row_cache_write(struct row_cache *c, uint32_t hash, enum store_class class, struct kv_slice key,
                      const struct kv_slice *value)
 {
-    uint64_t *entry = find(c, hash, class, key);
+    uint64_t *entry = find_in_both(&c, hash, class, key);
     if (entry == NULL) return;
     struct cached *r = row_at(c, *entry);
     if (value == NULL || value->size <= r->value_room) value_set(r, value);
     else if (!MUTANT(cache_keeps_outgrown_row)) *entry = 0;
 }
 
-void row_cache_forget(struct row_cache *c, enum store_class class, struct kv_range range)
+static void forget(struct row_cache *c, enum store_class class, struct kv_range range)
 {
     struct cached_class *of = &c->classes[class];
     size_t shared = 0, prefixes = 0;
@@ -225,8 +244,62 @@ void row_cache_forget(struct row_cache *c, enum store_class class, struct kv_ran
     else of->prefix_floor_max = *prefix_floor(c, class, range.from, prefix_sizes[prefixes - 1]) = c->head;
 }
 
+void row_cache_forget(struct row_cache *c, enum store_class class, struct kv_range range)
+{
+    forget(c, class, range);
+    if (c->previous != NULL) forget(c->previous, class, range);
+}
+
+void row_cache_succeed(struct row_cache *c, struct row_cache *previous)
+{
+    assert(c->head == c->lap && c->previous == NULL && previous->previous == NULL);
+    c->previous = previous;
+    c->buckets_moved = own_bytes_used(previous) == 0 ? previous->bucket_count : 0;
+    previous->old = 0; /* it appends nothing, so a row keeps its place until it moves */
+}
+
+bool row_cache_is_moving(const struct row_cache *c)
+{
+    return c->previous != NULL;
+}
+
+/* Moves the valid rows of the next bucket of `previous`, and returns their bytes. */
+static size_t bucket_move(struct row_cache *c)
+{
+    enum { BUCKETS_AHEAD = 2 };
+    struct row_cache *from = c->previous;
+    uint64_t *bucket = from->index + c->buckets_moved++ * WAYS;
+    bool has_ahead = c->buckets_moved + BUCKETS_AHEAD <= from->bucket_count;
+    size_t bytes = 0;
+    for (size_t way = 0; way < WAYS; way++) {
+        if (has_ahead) kv_prefetch(row_at(from, bucket[way + (size_t)BUCKETS_AHEAD * WAYS]));
+        uint64_t position = bucket[way] >> TAG_BITS;
+        if (position < from->floor) continue;
+        const struct cached *r = row_at(from, bucket[way]);
+        struct kv_slice key = kv_slice(r->bytes, r->key_size), value = kv_slice(r->bytes + r->key_size, r->value_size);
+        enum store_class class = r->class;
+        bucket[way] = 0;
+        if (is_forgotten(from, position, class, key)) continue;
+        row_cache_add(c, memtable_hash(class, key, kv_slice(NULL, 0)), class, key, r->exists ? &value : NULL);
+        bytes += key.size + value.size;
+    }
+    return bytes;
+}
+
+struct row_cache *row_cache_move(struct row_cache *c, size_t bytes_max)
+{
+    struct row_cache *previous = c->previous;
+    if (previous == NULL) return NULL;
+    for (size_t bytes = 0; bytes < bytes_max && c->buckets_moved < previous->bucket_count;)
+        bytes += LINE_BYTES + bucket_move(c);
+    if (c->buckets_moved < previous->bucket_count) return NULL;
+    c->previous = NULL;
+    return previous;
+}
+
 void row_cache_hint(const struct row_cache *c, uint32_t hash)
 {
+    if (c->previous != NULL) kv_prefetch(bucket_of(c->previous, hash));
     if (c->head != c->lap) kv_prefetch(bucket_of(c, hash));
 }
 

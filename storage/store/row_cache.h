@@ -14,6 +14,14 @@ void row_cache_destroy(struct row_cache *c);      /* NULL is fine; on any thread
 size_t row_cache_bytes(const struct row_cache *c);
 size_t row_cache_bytes_used(const struct row_cache *c); /* at most this much has been touched */
 
+/* Gives an empty cache the rows of `previous`, which has none of its own. It answers from both until row_cache_move()
+ * has taken them all. The cache owns `previous` meanwhile, and counts it as used. */
+void row_cache_succeed(struct row_cache *c, struct row_cache *previous);
+bool row_cache_is_moving(const struct row_cache *c);
+/* Moves about `bytes_max` of those rows, and drops any that find no room. It ends values as row_cache_evict() does.
+ * After the last row it returns `previous` to the caller, and otherwise NULL. */
+struct row_cache *row_cache_move(struct row_cache *c, size_t bytes_max);
+
 /* MEMTABLE_DELETED: the row does not exist. `value` is valid until that row is written, or row_cache_evict(). */
 enum memtable_found row_cache_get(struct row_cache *c, uint32_t hash, enum store_class class, struct kv_slice key,
                                   struct kv_slice *value);

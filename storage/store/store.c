@@ -259,6 +259,7 @@ enum kv_err store_open(const struct store_options *o, uint64_t store_id_seed, ui
     if (err == KV_OK && s->active == NULL) err = KV_NO_MEMORY;
     if (err == KV_OK) seen_begin(s);
     if (err == KV_OK) cache_step(s);
+    s->fill.is_pass_due = true;
     *out = s; /* also on an error: it knows the damage */
     return err;
 }
@@ -277,6 +278,7 @@ void store_close(struct store *s)
     memtable_destroy(s->frozen);
     memtable_destroy(s->spare);
     row_cache_destroy(s->cache);
+    cache_fill_free(s);
     seen_free(&s->records);
     seen_free(&s->heads);
     sessions_free(s);

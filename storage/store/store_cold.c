@@ -155,7 +155,9 @@ static void batch_done(struct job *j)
     for (const struct warm_row *r = b->rows; r != NULL; r = r->next) {
         struct store_row row = row_of(r);
         bool is_current = r->view_changes == s->view_changes || MUTANT(cache_takes_outdated_fetch);
-        if (r->is_fetched && is_current && cache_offer(s, &row, r->exists)) s->stats.cache_misses++;
+        if (!r->is_fetched || !is_current || !cache_offer(s, &row, r->exists)) continue;
+        s->stats.cache_misses++;
+        if (r->exists && r->class == STORE_DATA) cache_fill_fetched(s);
     }
     for (struct warm_row *r = b->rows; r != NULL; r = r->next)
         if (--r->user->pending == 0) r->user->done(r->user);

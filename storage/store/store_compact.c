@@ -7,6 +7,7 @@
 enum { STEP_BYTES_MAX = 64 << 20, FREE_BYTES_MIN = 32 << 20 };
 #define SPARSE_NS UINT64_C(10000000000) /* the file has to stay mostly free for so long */
 #define RETRY_NS  UINT64_C(60000000000) /* after a failure */
+#define PAUSE_NS  UINT64_C(3600000000000) /* after so long without writes, no large checkpoint is expected */
 
 struct compaction_step {
     struct job job;
@@ -48,6 +49,7 @@ static void step_done(struct job *j)
         c->err = j->err == KV_OK && !x->io.is_replaced ? KV_NO_SPACE : j->err;
         c->not_before_ns = c->err == KV_OK ? 0 : store_now(s) + RETRY_NS;
         s->stats.compactions += c->err == KV_OK;
+        if (c->err == KV_OK) c->used_bytes_peak = 0;
     }
     job_end(j);
     step_discard(j);
@@ -63,7 +65,11 @@ void store_compact(struct store *s)
 {
     struct compaction *c = &s->compaction;
     if (c->is_running || s->o.checkpoint->ops->compact == NULL) return;
-    *c = (struct compaction){.is_running = true, .is_stepping = true, .wait.done = checkpointed};
+    *c = (struct compaction){.is_running = true,
+                             .is_stepping = true,
+                             .busy_ns = c->busy_ns,
+                             .used_bytes_peak = c->used_bytes_peak,
+                             .wait.done = checkpointed};
     store_checkpoint(s, &c->wait); /* what has been deleted is not copied */
 }
 
@@ -82,11 +88,15 @@ bool store_wants_compaction(const struct store *s)
            store_now(s) >= c->not_before_ns;
 }
 
-/* A busy store needs free pages: a checkpoint may replace all that are in use before the old ones can be reused. */
+/* Checkpoints need free pages: each may replace all that are in use, and LMDB reuses the old ones only two commits
+ * later. Unless the state has shrunk, the free pages are those that checkpoints have needed, and will need again when
+ * the writes resume. */
 static bool is_sparse(const struct store *s)
 {
     uint64_t file = s->o.checkpoint->ops->bytes(s->o.checkpoint), used = s->budget.state_bytes;
-    return file >= used + FREE_BYTES_MIN && file > used * (s->budget.is_idle ? 2 : 4);
+    bool has_shrunk = used < s->compaction.used_bytes_peak / 4 * 3;
+    bool needs_few = s->budget.is_idle && (has_shrunk || store_now(s) >= s->compaction.busy_ns + PAUSE_NS);
+    return file >= used + FREE_BYTES_MIN && file > used * (needs_few ? 2 : 4);
 }
 
 /* The copy keeps the pages of a step in memory, beside those that checkpoints have left behind for reuse. */
@@ -99,6 +109,8 @@ static uint64_t step_bytes(const struct store *s)
 void compaction_step(struct store *s)
 {
     struct compaction *c = &s->compaction;
+    if (!s->budget.is_idle || c->busy_ns == 0) c->busy_ns = store_now(s);
+    if (s->budget.state_bytes > c->used_bytes_peak) c->used_bytes_peak = s->budget.state_bytes;
     if (!c->is_sparse) c->sparse_ns = store_now(s);
     c->is_sparse = is_sparse(s);
     struct compaction_step *x = c->is_running && !c->is_stepping ? malloc(sizeof *x) : NULL;

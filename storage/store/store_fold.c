@@ -296,7 +296,6 @@ static void fold_finish(struct fold *f)
     if (f->table != NULL) {
         spare_drop(s);
         s->spare = s->frozen;
-        s->spare_row = memtable_newest(s->spare, STORE_DATA);
         s->frozen = NULL;
     }
     for (const struct fold_part *p = f->parts; p < f->parts + f->part_count; p++) {
@@ -428,6 +427,7 @@ void fold_cut(struct store *s)
         f->table = s->frozen = s->active;
         s->active = fresh;
         s->layering++;
+        cache_fill_frozen(s);
     }
     sweep_prepare(&f->sweep, s, dedup_rows);
     budget_cut(s);

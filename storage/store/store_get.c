@@ -4,7 +4,7 @@
  * (1) The cache holds rows as of now, so it is asked first. Checkpoints, compactions, splits and merges change no row,
  *     and do not concern it.
  * (2) Whatever changes a row tells it: store_apply(), store_wipe(), and an install.
- * (3) Only rows of the checkpoint fill it, when they are read or ahead of that. Writes alone pay nothing for it.
+ * (3) Rows of the checkpoint fill it when they are read. Other rows take only unused room (cache_fill.c).
  * (4) It evicts only in store_flush() and store_upkeep(), so one command may hold any number of its rows. */
 enum { PEEKED_BYTES_MAX = 4096 }; /* a copy of a longer plain row, such as a piece of a string, would save nothing */
 enum { PREFETCH_STATE_BYTES_MIN = 4 << 20 };
@@ -27,6 +27,7 @@ void cache_applying(struct store *s, const struct store_op *op)
 
 void cache_forget(struct store *s, struct kv_range range)
 {
+    s->fill.written = NULL;
     for (int k = 0; k < STORE_REPLICATED_CLASSES && s->cache != NULL; k++)
         row_cache_forget(s->cache, (enum store_class)k, range);
 }

@@ -173,9 +173,10 @@ struct cache_loan { /* cache_size.c */
 };
 
 struct cache_fill { /* cache_fill.c */
-    bool is_running;
-    uint64_t misses; /* of rows that it would have cached, since its last step */
-    struct row_key next;
+    const struct row *written; /* the next row of the frozen table, or else of the spare one; NULL: none */
+    bool is_pass_due;          /* the store has just opened */
+    uint64_t misses;           /* of rows that a pass would have cached, since the last one ended */
+    struct cache_pass *pass;   /* NULL: none is under way */
 };
 
 struct plain {               /* store_get.c */
@@ -189,6 +190,7 @@ struct compaction { /* store_compact.c */
     bool is_running, is_stepping, is_replaced, is_sparse;
     enum kv_err err;
     uint64_t copied_bytes, sparse_ns, not_before_ns;
+    uint64_t busy_ns, used_bytes_peak; /* when the store last was not idle; since it opened or compacted */
     struct store_wait wait;
 };
 
@@ -217,7 +219,6 @@ struct store {
     struct checkpoint_view *view;
     struct memtable *active, *frozen;
     struct memtable *spare;          /* the one checkpointed last, kept for its memory; NULL: none */
-    const struct row *spare_row;     /* if there is one: its next row for the cache; NULL: none */
     uint64_t layering;               /* changes whenever the rows beneath `active` may change */
     struct row_cache *cache;         /* NULL: none */
     uint64_t cache_bytes_asked;
@@ -287,9 +288,17 @@ enum kv_err store_checkpoint_get(struct store *s, enum store_class class, struct
 void cache_applying(struct store *s, const struct store_op *op);
 void cache_forget(struct store *s, struct kv_range range); /* its replicated rows have changed by other means */
 bool cache_offer(struct store *s, const struct store_row *row, bool exists); /* of the checkpoint; false: not needed */
-void cache_fill_step(struct store *s, bool is_tick);                         /* after cache_step() */
+
+/* cache_size.c */
 uint64_t cache_state_bytes(const struct store *s);
 void cache_step(struct store *s);
+void cache_free(struct store *s, struct row_cache *cache); /* one that the store no longer uses; NULL is fine */
+
+/* cache_fill.c */
+void cache_fill_step(struct store *s, bool is_tick); /* after cache_step() */
+void cache_fill_frozen(struct store *s);             /* a table has been frozen */
+void cache_fill_fetched(struct store *s);            /* a cold read has fetched a row of STORE_DATA into the cache */
+void cache_fill_free(struct store *s);               /* after the jobs have been discarded */
 
 /* Decodes a row of the checkpoint for store_get(), store_get_header() or store_get_passing(). False: out
  * of memory. */

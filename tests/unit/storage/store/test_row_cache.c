@@ -129,6 +129,37 @@ START_TEST(it_never_says_what_is_no_longer_true)
 }
 END_TEST
 
+static void resize(size_t bytes)
+{
+    struct row_cache *previous = cache;
+    cache = row_cache_create(bytes);
+    ck_assert_ptr_nonnull(cache);
+    row_cache_succeed(cache, previous);
+}
+
+START_TEST(it_follows_changes_while_rows_move)
+{
+    uint32_t resizes = 0, hits = 0;
+    begin(100000, UINT32_MAX);
+    for (uint32_t step = 0; step < 60000; step++) {
+        uint32_t what = draw(1000), k = draw(2), i = draw_key();
+        if (what < 200) hits += read_many();
+        else if (what < 700) set(k, i, (struct row){true, draw(draw(2) ? 20 : VALUE_BYTES_MAX), draw(UINT32_MAX)});
+        else if (what < 800) set(k, i, (struct row){0});
+        else if (what < 820) delete_range(k, i, i + 1 + draw(what < 819 ? 8 : KEYS));
+        if (what < 820) continue;
+        row_cache_evict(cache);
+        row_cache_destroy(row_cache_move(cache, 1000));
+        if (what < 990 || row_cache_is_moving(cache)) continue;
+        resize((size_t)ROW_CACHE_BYTES_MIN << draw(8));
+        resizes++;
+    }
+    ck_assert_uint_gt(resizes, 50);
+    ck_assert_uint_gt(hits, 5000);
+    row_cache_destroy(cache);
+}
+END_TEST
+
 START_TEST(hot_rows_outlast_any_number_of_others)
 {
     struct kv_slice value;
@@ -160,5 +191,5 @@ START_TEST(deleting_one_collection_keeps_the_others)
 }
 END_TEST
 
-UNIT_MAIN("row cache", it_never_says_what_is_no_longer_true, hot_rows_outlast_any_number_of_others,
-          deleting_one_collection_keeps_the_others)
+UNIT_MAIN("row cache", it_never_says_what_is_no_longer_true, it_follows_changes_while_rows_move,
+          hot_rows_outlast_any_number_of_others, deleting_one_collection_keeps_the_others)

@@ -168,25 +168,6 @@ START_TEST(writes_to_a_cold_store_read_nothing)
 }
 END_TEST
 
-START_TEST(a_pause_moves_the_last_checkpoint_into_the_cache)
-{
-    uint8_t from[KEY_BYTES], to[KEY_BYTES];
-    begin(1, 1 << 20);
-    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
-    checkpoint();
-    for (uint32_t i = 0; i < 100; i++) put(i, VALUE_STRING);
-    apply((struct store_op){.kind = STORE_DELETE_RANGE, .range = {key_of(100, from), key_of(200, to)}});
-    memset(&model[100], 0, 100 * sizeof *model);
-    for (int tick = 0; tick < 20; tick++) store_upkeep(n.store);
-    checkpoint();
-    checkpoint_gets = 0;
-    for (uint32_t i = 200; i < KEYS; i++) check(i);
-    ck_assert_uint_lt(checkpoint_gets, KEYS / 100);
-    for (uint32_t i = 0; i < 200; i++) check(i);
-    node_free(&n);
-}
-END_TEST
-
 static void ticks(uint32_t count, uint64_t each_ns)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -195,6 +176,143 @@ static void ticks(uint32_t count, uint64_t each_ns)
         node_settle(&n);
     }
 }
+
+static uint64_t gets_to_check(uint32_t from, uint32_t to)
+{
+    checkpoint_gets = 0;
+    for (uint32_t i = from; i < to; i++) check(i);
+    return checkpoint_gets;
+}
+
+/* The store is never idle here, and the next checkpoint is cut as soon as one ends. */
+START_TEST(checkpoints_fill_the_cache)
+{
+    uint8_t from[KEY_BYTES], to[KEY_BYTES];
+    begin(1, 1 << 20);
+    ticks(1, 1000);
+    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+    store_checkpoint(n.store, NULL);
+    store_flush(n.store, false);
+    for (uint32_t i = 0; i < 100; i++) put(i, VALUE_STRING);
+    apply((struct store_op){.kind = STORE_DELETE_RANGE, .range = {key_of(100, from), key_of(200, to)}});
+    memset(&model[100], 0, 100 * sizeof *model);
+    for (int tick = 0; tick < 20; tick++) store_upkeep(n.store);
+    checkpoint();
+    ck_assert_uint_lt(gets_to_check(200, KEYS), KEYS / 100);
+    (void)gets_to_check(0, 200);
+    node_free(&n);
+}
+END_TEST
+
+static uint64_t state_bytes, file_bytes;
+static uint64_t state_bytes_told(struct checkpoint_view *)
+{
+    return state_bytes;
+}
+
+static uint64_t file_bytes_told(const struct checkpoint *)
+{
+    return file_bytes;
+}
+
+START_TEST(a_resize_keeps_the_cached_rows)
+{
+    begin(1, 512 << 20);
+    stingy.ops.bytes_used = state_bytes_told;
+    state_bytes = 0;
+    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+    restart();
+    for (uint32_t i = 0; i < KEYS; i++) {
+        check(i);
+        store_flush(n.store, false);
+    }
+    ticks(20, 1000);
+    for (uint32_t round = 0; round < 2; round++) {
+        state_bytes = round == 0 ? 10 << 20 : 0;
+        put(0, VALUE_STRING);
+        checkpoint();
+        ck_assert_uint_lt(gets_to_check(0, KEYS), KEYS / 100);
+        ticks(100, 1000);
+        ck_assert_uint_lt(gets_to_check(0, KEYS), KEYS / 100);
+    }
+    node_free(&n);
+}
+END_TEST
+
+START_TEST(a_start_warms_the_cache_while_rows_change)
+{
+    for (uint64_t seed = 0; seed < 10; seed++) {
+        begin(seed, 1 << 20);
+        for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+        restart();
+        for (uint32_t turn = 0; turn < 30 && seed > 0; turn++) {
+            for (uint32_t i = 0; i < 40; i++) put(draw(KEYS), VALUE_STRING);
+            if (draw(3) == 0) store_checkpoint(n.store, NULL);
+            if (draw(3) == 0) store_upkeep(n.store);
+            store_flush(n.store, false);
+            for (uint32_t k = draw(4); k > 0; k--) node_step(&n);
+        }
+        ticks(30, 1000);
+        ck_assert_uint_lt(gets_to_check(0, KEYS), seed == 0 ? KEYS / 100 : KEYS / 3);
+        node_free(&n);
+    }
+}
+END_TEST
+
+static bool is_on_loop;
+static enum kv_err next_off_loop(struct checkpoint_cursor *cursor, struct store_row *row)
+{
+    ck_assert(!is_on_loop);
+    return stingy.inner->ops->next(cursor, row);
+}
+
+START_TEST(a_cold_store_warms_itself_off_the_loop)
+{
+    uint8_t from[KEY_BYTES], to[KEY_BYTES];
+    begin(1, 1 << 20);
+    for (uint32_t i = 0; i < KEYS; i++) put(i, VALUE_STRING);
+    restart();
+    ticks(30, 1000);
+    apply((struct store_op){.kind = STORE_DELETE_RANGE, .range = {key_of(KEYS, from), key_of(KEYS + 1, to)}});
+    checkpoint(); /* the range has emptied the cache */
+    ticks(5, 1000);
+    checkpoint_mem_chill(n.checkpoint, 1);
+    ck_assert_uint_eq(gets_to_check(0, 100), 100);
+    ck_assert(store_is_cold(n.store));
+    stingy.ops.next = next_off_loop;
+    for (int tick = 0; tick < 30; tick++) {
+        is_on_loop = true;
+        store_upkeep(n.store);
+        store_flush(n.store, false);
+        is_on_loop = false;
+        node_settle(&n);
+    }
+    ck_assert_uint_lt(gets_to_check(0, KEYS), KEYS / 100);
+    node_free(&n);
+}
+END_TEST
+
+START_TEST(a_pause_in_writes_is_no_reason_to_compact)
+{
+    const uint64_t second = 1000000000;
+    for (int shrinks = 0; shrinks <= 1; shrinks++) {
+        begin(1, 1 << 20);
+        stingy.ops.bytes_used = state_bytes_told;
+        stingy.ops.bytes = file_bytes_told;
+        file_bytes = 4700ull << 20;
+        state_bytes = (shrinks ? 4000ull : 1400ull) << 20;
+        checkpoint();
+        ticks(1, second);
+        state_bytes = 1400ull << 20;
+        checkpoint();
+        ticks(60, second);
+        ck_assert(store_wants_compaction(n.store) == shrinks);
+        ticks(61, 60 * second);
+        ck_assert(store_wants_compaction(n.store));
+        node_free(&n);
+    }
+}
+END_TEST
 
 START_TEST(misses_make_the_cache_take_all_rows)
 {
@@ -389,5 +507,6 @@ END_TEST
 UNIT_MAIN("store get", reads_and_the_filter_follow_the_model, the_filter_is_built_once_it_is_asked,
           writes_to_a_cold_store_read_nothing, a_fetched_row_is_cached_unless_it_has_changed,
           misses_make_the_cache_take_all_rows, the_cache_borrows_spare_memory_and_gives_it_back,
-          a_cold_store_reads_its_file_once_if_it_fits, a_pause_moves_the_last_checkpoint_into_the_cache,
-          a_flood_of_writes_is_only_sampled, reads_follow_a_busy_node)
+          a_cold_store_reads_its_file_once_if_it_fits, checkpoints_fill_the_cache, a_resize_keeps_the_cached_rows,
+          a_start_warms_the_cache_while_rows_change, a_cold_store_warms_itself_off_the_loop,
+          a_pause_in_writes_is_no_reason_to_compact, a_flood_of_writes_is_only_sampled, reads_follow_a_busy_node)
