@@ -1,10 +1,10 @@
 #!/usr/bin/python3 -B
 """usage: make bench [ROW=a,b], or tools/bench/bench.py [ROW..]
 
-Measures kvd beside Valkey and etcd on this machine, which must be idle (docs/dev/benchmarks.md). A ROW may also be a
+Measures kvd beside its peers on this machine, which must be idle (docs/dev/benchmarks.md). A ROW may also be a
 section, or `all`. Each module begins with the method of its rows. The environment may set:
   BUILD, BENCH_PORT        where the programs and the data are (build); the first of 100 ports (17400)
-  ROUNDS, SECONDS_PER_CELL, WARMUP, KEYS, WRITES, NODES, PARTITIONS, FAULTS    the sizes of rows
+  ROUNDS, SECONDS_PER_CELL, WARMUP, KEYS, WRITES, NODES, PARTITIONS, FAULTS, MEMORY_MIB    the sizes of rows
   LAYOUT=pinned            `default` has eight pinned partitions, as in a large cluster
   SHAPE=regex              selects shapes of the row `width`
   TARGET=regex             selects rows of `targets`
@@ -21,6 +21,7 @@ import time
 from typing import Callable
 
 import ap
+import beyond
 import cache
 import failover
 import followers
@@ -36,11 +37,12 @@ ROWS: dict[str, Callable[[], object]] = {
     "width": width.width, "targets": targets.targets, "restart": node.restart, "idle": node.idle,
     "elements": node.elements, "fields": node.fields, "cache": cache.cache, "ap": ap.ap, "http": web.http,
     "migration": followers.migration, "archive": followers.archive, "s3": s3.s3,
-    "failover": failover.failover}
+    "failover": failover.failover, "beyond-memory": beyond.beyond_memory}
 SECTIONS = {
     "million": "put1 put64 put256 get64 set1 set16 set64 rget1 rget16 rget64 rank mixed restart",
     "apps": " ".join(rates.APPS),
-    "replicas": "replicated-lone replicated replicated16 replicated-script",
+    "replicas": "replicated-lone replicated replicated16 replicated-script "
+                "replicated-bullmq replicated-sidekiq replicated-celery",
     "ycsb": " ".join(f"ycsb{letter}" for letter in "ABCDEF"),
     "collections": "hset16 lpush16 lpop16 sadd16 zadd16 elements fields"}
 # What `all` runs: every part of docs/dev/benchmarks.md, with its command.
@@ -49,6 +51,7 @@ PARTS = {name: f"{BENCH} {name}"
          for name in "million apps replicas idle collections cache ap http migration archive s3 width".split()}
 PARTS |= {"pinned": f"LAYOUT=pinned {BENCH} apps", "ycsb": f"ROUNDS=1 {BENCH} ycsb",
           "ten-million": f"KEYS=10000000 SECONDS_PER_CELL=10 {BENCH} zipf16 set16 restart",
+          "beyond-memory": f"{BENCH} beyond-memory",
           "bounds": "bash tests/run.sh --mode bench failover quiet scale reshape zipf feed_load"}
 
 

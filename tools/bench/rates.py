@@ -16,7 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, Callable
 
-from systems import BUILD, ROOT, Etcd, Failure, Kvd, Kvrocks, System, Valkey, fill, kvbench, run, setting, table
+from systems import (BUILD, KVROCKS, ROOT, Etcd, Failure, Kvd, Kvrocks, System, Valkey, fill, kvbench, run, setting,
+                     table)
 
 LIMITER = "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 600) end return n"
 LIMIT = f"evalsha {hashlib.sha1(LIMITER.encode()).hexdigest()} 1 @key"
@@ -61,7 +62,7 @@ class Row:
         return sorted({contender.partition("+")[0] for contender in self.contenders()})
 
 
-ONE = Row("kvd1/valkey" + (" kvrocks/valkey" if shutil.which("kvrocks") else ""))
+ONE = Row("kvd1/valkey" + (" kvrocks/valkey" if KVROCKS else ""))
 READ = replace(ONE, options="--mix read=100", kind="read")
 APP = Row("kvd3/valkey", keys=int(setting("KEYS", 100000)), adapts=True)
 REPLICATED = replace(APP, pairs="kvd3/valkey3 kvd3/valkey3+WAITAOF kvd3/valkey3+WAIT")
@@ -94,6 +95,7 @@ ROWS = {
     "replicated": REPLICATED, "replicated16": replace(REPLICATED, depth=16),
     "replicated-lone": replace(REPLICATED, clients=1),
     "replicated-script": replace(APPS["limitN"], pairs=REPLICATED.pairs),
+    **{f"replicated-{name}": replace(APPS[name], pairs="kvd3/valkey3") for name in ("bullmq", "sidekiq", "celery")},
     **APPS}
 
 

@@ -14,6 +14,7 @@ import redis  # type: ignore[import]
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / os.environ.get("BUILD", "build")
 VALKEY = subprocess.run(["sh", ROOT / "tools/deps", "valkey"], capture_output=True, text=True).stdout.strip()
+KVROCKS = subprocess.run(["sh", ROOT / "tools/deps", "kvrocks"], capture_output=True, text=True).stdout.strip()
 FREE_PORTS = [int(os.environ.get("BENCH_PORT", 17400)) + first for first in range(90, -1, -10)]  # ten for each system
 
 
@@ -193,12 +194,25 @@ class Valkey(System):
 
 
 class Kvrocks(System):
-    """With its defaults, so it does not sync."""
-    name = "Kvrocks"
+    """With its defaults, apart from `options`, so it does not sync."""
+
+    def __init__(self, *options: object) -> None:
+        self.name, self.options = "Kvrocks", options
 
     def start(self) -> None:
-        self.pids = [self.spawn("kvrocks", "--port", self.port, "--bind", "127.0.0.1", "--dir", self.dir)]
+        if not KVROCKS:
+            raise Failure("Kvrocks 2.14 is missing; `make deps-dev` installs it where micromamba exists")
+        self.process = self.stack.enter_context(background(
+            KVROCKS, "--port", self.port, "--bind", "127.0.0.1", "--dir", self.dir, *self.options,
+            stderr=subprocess.DEVNULL, cwd=self.dir))
+        self.pids = [self.process.pid]
         until("Kvrocks serves", lambda: self.call("PING"), 30)
+
+    def restart(self, *more_options: object) -> None:
+        self.process.terminate()
+        self.process.wait()
+        self.options += more_options
+        self.start()
 
 
 class Etcd(System):
