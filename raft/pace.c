@@ -1,4 +1,4 @@
-/* Pacing: a leader under load sends few and large batches, because each costs every replica a sync and two messages.
+/* Pacing: a busy leader sends few and large batches, because each costs every replica a sync and two messages.
  *
  *   Holding  After a large batch, new entries wait until it has committed, and until they are half of all that were
  *            under way then. So the writers form two batches, and one is answered while the other is synced.
@@ -9,7 +9,8 @@
  * (2) Either ends `pace_ns` after the latest batch was released, or committed.
  * (3) Only a group with fast commits is paced. Slow disks make large batches by themselves, and far followers need
  *     many batches in flight.
- * (4) A writer that is alone is not held: nobody else proposes while its batch is in flight. */
+ * (4) A writer that is alone is not held: nobody else proposes while its batch is in flight. Its followers are spared,
+ *     unless somebody has lately waited for them. */
 #include "raft/internal.h"
 #include <assert.h>
 
@@ -17,6 +18,7 @@ enum {
     FAST_SHARE = 4,       /* a commit is fast within this part of pace_ns */
     LOADED_ENTRIES = 2,   /* so many uncommitted entries are load, */
     LOADED_BATCHES = 16,  /* for so many batches */
+    AWAITED_BATCHES = 64, /* without load, nobody is spared for so many batches after raft_share() */
     HOLD_ENTRIES_MIN = 8, /* nothing is held behind a smaller batch */
     HOLD_ENTRIES_MAX = UINT8_MAX,
     SHARE_PACES = 2,
@@ -26,8 +28,8 @@ enum {
 /* A transfer or a change of members waits for particular followers. */
 static bool is_paced(const struct raft *r)
 {
-    return r->pace.fast > 0 && r->pace.loaded > 0 && r->transferee == 0 && r->conf.old_count == 0 &&
-           r->conf.learner_count == 0;
+    return r->pace.fast > 0 && (r->pace.loaded > 0 || r->pace.awaited == 0) && r->transferee == 0 &&
+           r->conf.old_count == 0 && r->conf.learner_count == 0;
 }
 
 static uint64_t late_at_ns(const struct raft *r)
@@ -85,6 +87,7 @@ static void release(struct raft *r)
     if (r->log.last - r->commit >= LOADED_ENTRIES) p->loaded = LOADED_BATCHES;
     else if (p->loaded > 0) p->loaded--;
     if (p->fast > 0) p->fast--;
+    if (p->awaited > 0) p->awaited--;
     if (p->timed > r->commit) return;
     p->timed = p->released;
     p->fast_until_ns = r->now + r->o.pace_ns / FAST_SHARE;
@@ -141,6 +144,7 @@ void raft_unpace(struct raft *r)
 void raft_share(struct raft *r)
 {
     r->stirred = true;
+    r->pace.awaited = AWAITED_BATCHES;
     share(r);
 }
 
