@@ -47,7 +47,8 @@
 /* kvd, the node: configuration, keys, and its worker on libuv. */
 extern char **environ;
 
-/* Somewhat more than a put has to wait for at once: a sync of a good disk, a neighbour's answer. */
+/* A single node waits awake for somewhat longer than a good disk needs for a sync. A replicated node does not: its
+ * commits take several such waits on several nodes, which would all spin. */
 static const uint64_t linger_ns = 250000;
 
 struct process {
@@ -190,7 +191,10 @@ static void on_wake(struct env *e)
 {
     struct process *p = e->owner;
     disk_uv_poll(p->disk);
-    if (p->worker == NULL || p->is_marked_member || nodes_are_one(p->worker)) return;
+    if (p->worker == NULL) return;
+    bool is_alone = nodes_are_one(p->worker);
+    env_uv_linger(p->uv, is_alone ? linger_ns : 0);
+    if (p->is_marked_member || is_alone) return;
     first_start_mark_member(&p->config, store_id(p->worker->store));
     p->is_marked_member = true;
 }
@@ -461,7 +465,6 @@ static int run(struct process *p)
     struct env *env = env_uv_env(p->uv);
     env->owner = p;
     env->on_wake = on_wake;
-    env_uv_linger(p->uv, linger_ns);
     err = disk_uv_create(c->node_data, wake, env, &p->disk);
     if (err != KV_OK) {
         snprintf(why, sizeof why, "data directory %s: %s", c->node_data, disk_uv_failure(err));

@@ -518,7 +518,9 @@ struct env *env_uv_env(struct env_uv *e)
 
 void env_uv_linger(struct env_uv *e, uint64_t ns)
 {
+    if (e->linger_ns == ns) return;
     e->linger_ns = ns;
+    env_uv_threads_linger(e);
 }
 
 void env_uv_run(struct env_uv *e)

@@ -18,9 +18,9 @@ enum { ENV_UV_STACK_BYTES = 8 << 20 };
 void env_uv_join(struct env_uv *e);
 void env_uv_run_once(struct env_uv *e); /* one turn; blocks until something happens */
 /* For env_uv_run(): while things keep coming within `ns` of the loop having nothing to do, it waits for
- * that long awake, yielding, before it sleeps. 0, the default, never does. */
+ * that long awake, yielding, before it sleeps. 0, the default, never does. Its I/O threads do the same. */
 void env_uv_linger(struct env_uv *e, uint64_t ns);
-/* Starts I/O threads for listeners that allow them, once and after env_uv_linger(). Returns how many have started:
+/* Starts I/O threads for listeners that allow them, once. Returns how many have started:
  * fewer than `count` for lack of threads, descriptors or memory. They end with env_uv_abandon() or env_uv_destroy(). */
 uint32_t env_uv_start_threads(struct env_uv *e, uint32_t count);
 void env_uv_stop(struct env_uv *e); /* from a callback on the loop */

@@ -69,7 +69,7 @@ struct env_uv {
     uint32_t works;        /* threads and name lookups that have not reported back */
     bool once;             /* env_uv_run_once() is running ... */
     bool ran;              /* something has run, since then or since the loop last had nothing to do */
-    uint64_t linger_ns;    /* 0: it sleeps at once */
+    _Atomic uint64_t linger_ns; /* 0: it sleeps at once. The home loop sets it for an I/O thread. */
     uint64_t quiet_ns;     /* since when there is nothing to do */
     uint64_t crowded_ns;   /* until when others are taken to need the processor */
     uint32_t soon;         /* how many came and were done within linger_ns of late, up to SOON_MAX */
@@ -121,6 +121,7 @@ void env_uv_filters_abandon(struct env_uv *e); /* after their sockets */
 
 void env_uv_threads_take(struct env_uv *e, struct env_conn *c, int fd, struct uv_accepted options); /* owns `fd` */
 void env_uv_threads_flush(struct env_uv *e);   /* hands them the calls made so far */
+void env_uv_threads_linger(struct env_uv *e);  /* Passes `linger_ns` on to the I/O threads. */
 void env_uv_threads_deliver(struct env_uv *e); /* runs the callbacks for what they have done */
 void env_uv_threads_close(struct env_uv *e);   /* starts closing their connections */
 void env_uv_threads_stop(struct env_uv *e);    /* waits for them; the owners of connections hear nothing more */

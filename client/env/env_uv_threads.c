@@ -414,6 +414,11 @@ void env_uv_threads_deliver(struct env_uv *e)
     if (reads >= CROWD_READS) e->crowded_ns = uv_hrtime() + CROWD_NS;
 }
 
+void env_uv_threads_linger(struct env_uv *e)
+{
+    for (uint32_t i = 0; i < e->io_thread_count; i++) env_uv_linger(e->io_threads[i].loop, e->linger_ns);
+}
+
 /* --- life --- */
 
 static bool thread_start(struct env_uv *e, struct io_thread *t)
