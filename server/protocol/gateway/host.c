@@ -97,6 +97,8 @@ void host_tick(struct host *h, uint64_t now_ns)
         host_conn_tick(c, now_ns);
     }
     h->busy_count = busy_count;
+    if (budget_slack(&h->w->budget) == 0) buffer_pool_free(&h->pool);
+    else buffer_pool_tick(&h->pool, now_ns);
     if (has_departed) host_expire_departed(h, now_ns);
 }
 
@@ -168,5 +170,6 @@ void host_destroy(struct host *h)
     for (struct conn *c = h->conns; c != NULL; c = c->next) c->is_evicted = true; /* none is charged any more */
     while (h->conns != NULL) host_conn_destroy(h->conns);
     assert(h->count == 0 && h->probation_count == 0 && h->window_bytes == 0);
+    buffer_pool_free(&h->pool);
     free(h);
 }

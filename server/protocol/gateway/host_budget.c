@@ -53,6 +53,7 @@ void host_budget_trim(struct conn *c)
 {
     c->is_trimmed = !c->gate.is_node && budget_slack(&c->h->w->budget) == 0;
     size_t spare_bytes = c->is_trimmed ? SPARE_TIGHT_BYTES : SPARE_BYTES;
+    if (!c->gate.is_node) buffer_pool_put(&c->h->pool, &c->sending, budget_slack(&c->h->w->budget));
     kv_buf_shrink(&c->sending, spare_bytes);
     if (!c->dead && !c->gate.is_node) {
         kv_buf_shrink(&c->out, spare_bytes);

@@ -1,5 +1,6 @@
 #ifndef SERVER_GATEWAY_HOST_IMPL_H
 #define SERVER_GATEWAY_HOST_IMPL_H
+#include "server/protocol/gateway/buffer_pool.h"
 #include "server/protocol/gateway/host.h"
 #include "server/protocol/gateway/plain_clients.h"
 #include "server/protocol/gateway/traffic.h"
@@ -114,6 +115,7 @@ struct host {
         uint64_t at_ns, commands, per_second;
     } rate;
     bool stopping;
+    struct buffer_pool pool;
     struct traffic traffic;
     struct plain_clients plain_clients; /* of connections that have closed */
 };

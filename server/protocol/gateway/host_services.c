@@ -145,6 +145,7 @@ void host_services_init(struct host *h)
                                          .checkpoint = checkpoint,
                                          .checkpoint_ms = checkpoint_ms,
                                          .traffic = &h->traffic,
+                                         .pool = &h->pool,
                                          .owner = cluster_face_owner,
                                          .range_next = cluster_face_range_next,
                                          .node_next = cluster_face_node_next,

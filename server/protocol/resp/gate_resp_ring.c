@@ -2,6 +2,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "server/protocol/gateway/buffer_pool.h"
+
 /* Replies in the order of the requests. The oldest unanswered command writes straight into
  * `out`; a reply that comes too early waits in its slot, or beside it if it is long. */
 
@@ -75,6 +77,14 @@ static void render(struct kv_slice value, uint8_t protocol, struct kv_buf *out)
         resp_to_resp2(value, out);
 }
 
+/* Takes a pooled buffer for large output. The budget charges half of its capacity, which must fit the share. */
+static void reserve_output(struct gate *g, size_t size)
+{
+    const struct gate_services *s = g->services;
+    if (g->out->size + size <= BUFFER_POOL_SMALL_BYTES || s->pool == nullptr) return;
+    buffer_pool_reserve(s->pool, g->out, size, s->output_share_bytes == 0 ? SIZE_MAX : 2 * s->output_share_bytes);
+}
+
 static struct kv_buf *slot_held(struct resp_conn *c, uint64_t id)
 {
     return &c->held[id & (c->capacity - 1)];
@@ -110,6 +120,7 @@ static void release(struct gate *g, uint64_t id)
     }
     struct kv_buf *held = slot_held(c, id);
     c->held_bytes -= held->size;
+    reserve_output(g, held->size);
     kv_buf_append_slice(g->out, kv_buf_slice(held));
     kv_buf_clear(held);
     if (held->capacity <= HELD_KEEP_BYTES) return;
@@ -128,7 +139,10 @@ void resp_slot_answer(struct gate *g, uint64_t id, struct kv_slice value)
         return;
     }
     c->sized_count -= s->is_sized;
-    if (!s->is_silent) render(value, s->protocol, g->out);
+    if (!s->is_silent) {
+        reserve_output(g, value.size);
+        render(value, s->protocol, g->out);
+    }
     for (c->head++; c->head != c->tail && resp_slot(c, c->head)->is_done; c->head++) release(g, c->head);
 }
 
