@@ -31,7 +31,7 @@ def kvd(nodes: int, **settings: Any) -> Kvd:
 
 
 # A contender is one of these, perhaps followed by + and how it is used:
-#   libkv, mux      many callers share few connections; otherwise each has its own, to any kvd node or etcd's leader
+#   libkv, mux      many callers share few connections; otherwise each has its own, to kvd's master or etcd's leader
 #   WAITAOF, WAIT   follows each write or pipeline, for one replica
 # A replica answers the primary's request for an acknowledgement before it syncs, and so reports an old synced offset.
 # WAITAOF then stalls until another client blocks, or for up to a second. WAIT does not, and with `appendfsync always`
@@ -101,8 +101,7 @@ ROWS = {
 
 def load(row: Row, contender: str, system: System, seconds: float, seed: int, is_warm_up: bool = False) -> Any:
     if row.queue:  # a queue that has grown during a whole warm-up would take minutes to empty
-        report = json.loads(run(*row.queue.split(), f"127.0.0.1:{system.port}", seconds, *[200] * is_warm_up,
-                                cwd=BUILD / "apps"))
+        report = json.loads(run(*row.queue.split(), system.address(), seconds, *[200] * is_warm_up, cwd=BUILD / "apps"))
         return report | {"failed": report["errors"]}
     way, clients, depth, command, batch = contender.partition("+")[2], row.clients, row.depth, row.command, 1
     if way == "mux":

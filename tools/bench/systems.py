@@ -93,9 +93,13 @@ class System:
             client.response_callbacks.clear()
             return client.execute_command(*words)
 
+    def address(self) -> str:
+        """Where a Redis client connects."""
+        return f"127.0.0.1:{self.port}"
+
     def target(self) -> list[object]:
         """The options that point kvbench at it."""
-        return ["--addr", f"127.0.0.1:{self.port}"]
+        return ["--addr", self.address()]
 
     def cpu_seconds(self) -> float:
         """A process's CPU clock is the sum of its threads' schedstat. Ended children count in ticks."""
@@ -149,8 +153,14 @@ class Kvd(System):
     def show(self, *words: object) -> Any:
         return json.loads(self.kvctl(*words, "-o", "json"))
 
-    def target(self) -> list[object]:
-        return ["--addr", ",".join(f"{host}:{self.port}" for host in self.hosts)]
+    def address(self) -> str:
+        """The master that Sentinel names, as the guide advises for applications."""
+        if len(self.hosts) == 1:
+            return super().address()
+        sentinel = redis.Sentinel([(host, self.port + 4) for host in self.hosts], socket_timeout=5,
+                                  sentinel_kwargs={"ssl": bool(self.tls), "ssl_cert_reqs": "none"})
+        host, port = until("Sentinel names a master", lambda: sentinel.discover_master("mymaster"))
+        return f"{host}:{port}"
 
     def native(self) -> list[object]:
         return ["--protocol", "native", "--key", self.dir / "c/client.key",
