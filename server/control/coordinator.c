@@ -11,6 +11,7 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "server/cluster/ownership.h"
+#include "server/control/gather.h"
 #include "server/control/jobs.h"
 #include "server/control/placement.h"
 #include "server/control/shape.h"
@@ -72,6 +73,12 @@ static uint32_t wanted(const struct worker *w, uint32_t keyspace, uint32_t left)
 uint32_t coordinator_replicas(const struct worker *w, uint32_t keyspace)
 {
     return wanted(w, keyspace, nodes_left(w, keyspace == KV_KEYSPACE_SYSTEM ? KV_NODE_COORDINATOR : KV_NODE_STORAGE));
+}
+
+bool coordinator_is_on_all_nodes(const struct worker *w, uint32_t keyspace)
+{
+    uint32_t left = nodes_left(w, KV_NODE_STORAGE);
+    return wanted(w, keyspace, left) == left;
 }
 
 bool coordinator_may_place(const struct worker *w, const struct descriptor *d, const struct nodes_entry *n)
@@ -258,10 +265,10 @@ static bool weighs(struct worker *w, const struct shape *s, uint32_t nodes)
 }
 
 /* In between, when a move has ended, replicas alone: what was asked of the others may not be on the map yet. */
-static void look(struct worker *w, uint64_t now_ns, bool in_between)
+static void look(struct worker *w, uint32_t master, uint64_t now_ns, bool in_between)
 {
     uint32_t busy = 0, nodes = 0, takers = 0;
-    bool has_room = false;
+    bool has_room = false, master_may_lead = false;
     uint32_t left[PLACEMENT_ROLES] = {[PLACEMENT_STORAGE] = nodes_left(w, KV_NODE_STORAGE), [PLACEMENT_COORDINATOR] = nodes_left(w, KV_NODE_COORDINATOR)};
     if (w->map->is_stale) map_settle(w); /* places in it are good for all of this */
     while (nodes_at(w, nodes) != NULL) nodes++;
@@ -270,6 +277,7 @@ static void look(struct worker *w, uint64_t now_ns, bool in_between)
         node_see(w, nodes_at(w, i), i, now_ns, &n[i]);
         bool takes = n[i].may_take && (n[i].lacks >> PLACEMENT_STORAGE & 1) == 0;
         takers += takes;
+        master_may_lead = master_may_lead || (takes && n[i].id == master);
         has_room = has_room || (takes && saturation_has_room(w, n[i].id));
     }
     struct shape s;
@@ -288,6 +296,7 @@ static void look(struct worker *w, uint64_t now_ns, bool in_between)
         p[i].keeps_lead = is_system ? !is_quiet || s.known == 0 : !s.partitions[i].is_known;
         busy += holds_slot(w, map_at(w, i));
     }
+    gather_plan(w, &s, master_may_lead ? master : 0, now_ns, p);
     uint32_t room = w->config->coordinator_moves > busy ? (uint32_t)w->config->coordinator_moves - busy : 0;
     if (room > STEPS_MAX) room = STEPS_MAX;
     /* Splits and merges first: what they concern is not moved meanwhile. */
@@ -307,7 +316,7 @@ out:
     free(p);
 }
 
-void coordinator_tick(struct worker *w, uint64_t now_ns)
+void coordinator_tick(struct worker *w, uint32_t master, uint64_t now_ns)
 {
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     bool in_between = now_ns < w->control->coordinate_ns;
@@ -316,5 +325,10 @@ void coordinator_tick(struct worker *w, uint64_t now_ns)
     w->control->coordinates_soon = false;
     /* A while after it began to lead it has heard of all partitions and all nodes. */
     bool settled = g != NULL && group_leads(g) && now_ns - g->leader_since_ns > w->config->coordinator_settle;
-    if (settled && !w->stopping && !w->poisoned) look(w, now_ns, in_between);
+    if (settled && !w->stopping && !w->poisoned) look(w, master, now_ns, in_between);
+}
+
+void coordinator_free(struct worker *w)
+{
+    if (w->control != nullptr) gather_free(&w->control->gather);
 }

@@ -405,6 +405,21 @@ static void balance(struct plan *p, uint32_t slack)
         }
 }
 
+static void gather(struct plan *p)
+{
+    for (uint32_t i = 0; i < p->part_count && !is_full(p); i++) {
+        struct placement_partition *x = &p->parts[i];
+        if (x->is_busy || p->touched[i]) continue;
+        for (uint32_t at = 1; at < x->count; at++) {
+            if (x->nodes[at] != x->wanted_leader) continue;
+            step_add(p, PLACEMENT_LEAD, i, x->nodes[0], x->wanted_leader);
+            x->nodes[at] = x->nodes[0];
+            x->nodes[0] = x->wanted_leader;
+            break;
+        }
+    }
+}
+
 static void lead_counts(struct plan *p)
 {
     p->leads = true;
@@ -543,7 +558,10 @@ static bool plan_make(struct plan *p, uint32_t slack)
                 LEAD,
                 KINDS };
     for (uint32_t kind = 0; kind < KINDS; kind++) {
-        if (kind == LEAD) lead_counts(p);
+        if (kind == LEAD) {
+            gather(p);
+            lead_counts(p);
+        }
         for (uint32_t role = PLACEMENT_ROLES; role-- > 0;) {
             p->role = (enum placement_role)role;
             loads_begin(p);

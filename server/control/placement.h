@@ -16,6 +16,7 @@
  *              prefers as leader. Only while a majority of those that it wants is left on nodes that are there
  *   spread     two replicas in one zone, and a zone without one: one of them goes there
  *   balance    from the nodes with the most replicas for their capacity to those with the fewest, until none has over one more than its share
+ *   gather     a partition that has a `wanted_leader` prefers it
  *   lead       likewise for whom the descriptors prefer as leaders: by what the partitions serve, as soon as one of them serves
  *              anything, until no node has over PLACEMENT_LOAD_SLACK_PERCENT more than its share; without any load by their number
  *
@@ -48,7 +49,8 @@ struct placement_partition {
     bool is_busy;                           /* its replicas are being changed: counted as given, left alone */
     bool is_zoned;                          /* its replicas may be in `zones` only, though no node may be there; else anywhere */
     uint64_t zones;                         /* a bit for each below 64 */
-    bool keeps_lead;                        /* nothing is done about who leads it */
+    bool keeps_lead;                        /* balancing does not change who leads it */
+    uint32_t wanted_leader;                 /* one of `nodes` that it is to prefer; 0: none */
 };
 enum placement_reason { PLACEMENT_LEAVE,
                         PLACEMENT_COMPLETE,

@@ -18,5 +18,8 @@ bool shape_see(struct worker *w, uint32_t nodes, bool has_room, uint64_t now_ns,
 uint32_t shape_plan(struct worker *w, struct shape *s, uint64_t now_ns, struct shaping_step *steps, uint32_t steps_max);
 /* Where a step's partitions part or meet: an encoded key, valid until the loop's next turn. */
 struct kv_slice shape_key(const struct worker *w, const struct shaping_step *step);
+/* Tells whether the report, which may be nullptr, comes from a saturated leader. */
+struct load_report;
+bool shape_is_saturating(const struct shaping_limits *limits, const struct load_report *r);
 void shape_free(struct shape *s);
 #endif

@@ -1,5 +1,6 @@
 #ifndef SERVER_CONTROL_STATE_H
 #define SERVER_CONTROL_STATE_H
+#include "server/control/gather.h"
 #include "server/control/registry.h"
 #include "server/core/node.h"
 
@@ -27,6 +28,7 @@ struct control {
     uint64_t give_up_ns; /* no successor is offered before this (give_up.c) */
 
     struct registry registry;
+    struct gather gather;
 
     struct load_split load_splits[LOAD_SPLITS_MAX]; /* the latest ones (shape.c) */
 

@@ -114,6 +114,7 @@ static void free_state(struct worker *w)
     map_free(w);
     ownership_free(w);
     free(w->lineage);
+    coordinator_free(w);
     free(w->control);
     free(w->loop);
     free(w);
@@ -310,7 +311,7 @@ static void tick(struct env_timer *t)
     compact_tick(w);
     backup_tick(w, now);
     load_tick(w, now);
-    coordinator_tick(w, now);
+    coordinator_tick(w, sentinel_master_node(w), now);
     place_tick(w, now);
     give_up_tick(w, now);
     swap_tick(w, now);

@@ -318,6 +318,22 @@ def an_unfinished_upgrade():
     healthy()
 
 
+def transactions_span_partitions():
+    cluster("wipe", "all")
+    tool("env", "KVD_COORDINATOR_SETTLE=1s", "KVD_CLUSTER_PARTITIONS=8", "tools/cluster", "up", "--dir", T + "/c",
+         "--nodes", 3, "--base-port", PORT)
+    kvctl("keyspace", "alter", "default", "--layout", "pinned")
+    cluster("add")
+    load = subprocess.Popen(["redis-benchmark", "-p", str(PORT), "-l", "-c", "4", "-r", "100000", "-t", "mset"],
+                            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        assert "{hashtag}" in found("transactions_cross", "kvctl hot")["advice"]
+    finally:
+        load.kill()
+        load.wait()
+    until("the finding has ended", lambda: "transactions_cross" not in checks())
+
+
 def load_raises_no_alarm():
     load = subprocess.Popen(["redis-benchmark", "-p", str(PORT), "-l", "-c", "4", "-r", "1000", "-t", "set,get"],
                             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -337,4 +353,4 @@ run(a_healthy_cluster_has_no_finding, only_a_whole_backup_counts, a_dead_node, a
 if not QUICK:
     run(a_cut_is_no_death, an_old_backup, a_filling_disk, a_certificate_runs_out, mixed_versions, a_stuck_job,
         a_stuck_saga, hints_and_purges_wait, a_replica_falls_behind, an_empty_node, an_unfinished_upgrade,
-        load_raises_no_alarm, two_wrong_clocks)
+        load_raises_no_alarm, two_wrong_clocks, transactions_span_partitions)

@@ -62,6 +62,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A keyspace has used up its budget, and refuses growth. Run kvctl doctor."
+      - alert: KvdTransactionsCross
+        expr: kvd_findings{check="transactions_cross"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Many transactions of {{ $labels.instance }} span partitions. Run kvctl doctor."
       - alert: KvdNodeStopping
         expr: kvd_findings{check="node_stopping"} > 0
         for: 5m

@@ -101,6 +101,11 @@ enum kv_err sentinel_listen(struct worker *w, char *why, size_t why_size)
     return err;
 }
 
+uint32_t sentinel_master_node(const struct worker *w)
+{
+    return w->sentinel->master.vouches ? w->sentinel->master.node : 0;
+}
+
 void sentinel_fill_beat(const struct worker *w, struct peer_beat *beat)
 {
     const struct sentinel *s = w->sentinel;
@@ -111,7 +116,7 @@ void sentinel_fill_beat(const struct worker *w, struct peer_beat *beat)
     beat->serves_redis = master_can_serve(w, w->node_id);
     beat->has_sentinel_subscribers = s->subscriber_count > 0;
     beat->master_epoch = s->master.epoch;
-    beat->master = s->master.vouches ? s->master.node : 0;
+    beat->master = sentinel_master_node(w);
     beat->master_was_chosen = s->master.was_chosen;
 }
 

@@ -23,6 +23,7 @@ void sentinel_free(struct worker *w);
 enum kv_err sentinel_listen(struct worker *w, char *why, size_t why_size);
 void sentinel_tick(struct worker *w, uint64_t now_ns);
 void sentinel_fill_beat(const struct worker *w, struct peer_beat *beat);
+uint32_t sentinel_master_node(const struct worker *w); /* Returns 0 unless the named master can serve. */
 
 /* ROLE, and the standard fields of INFO replication, on a Redis port. For ROLE `w` may be NULL. */
 void sentinel_put_role(const struct worker *w, bool is_replica, struct kv_buf *out);

@@ -131,7 +131,7 @@ START_TEST(what_is_not_known_is_not_calm)
         load_report_free(p->load);
         p->load = NULL;
     }
-    coordinator_tick(w, env_now_ns(w->env) + KV_SECONDS(1)); /* when it looks next */
+    coordinator_tick(w, 0, env_now_ns(w->env) + KV_SECONDS(1)); /* when it looks next */
     ck_assert(!w->replicas->loads.is_calm);
     sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(5));
     ck_assert(coordinator() == w);

@@ -10,6 +10,7 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
+#include "server/control/coordinator.h"
 #include "server/control/jobs.h"
 #include "server/keys/eviction/quota.h"
 #include "server/protocol/admin/monitor/state.h"
@@ -500,6 +501,22 @@ static void check_budgets(const struct examination *e)
     }
 }
 
+/* Where every node holds everything, the coordinator merges such partitions, unless the operator has pinned them. */
+static void check_crossing(const struct examination *e)
+{
+    uint64_t rate = monitor_crossing_rate(e->w);
+    if (rate == 0 || coordinator_is_on_all_nodes(e->w, KV_KEYSPACE_DEFAULT)) return;
+    struct finding f = finding_of(FINDING_TRANSACTIONS_CROSS, "node", e->status->node);
+    finding_append(f.text,
+                   "node %u runs %" PRIu64 " transactions a second that span partitions, each at about four times "
+                   "the cost",
+                   e->status->node, rate);
+    finding_report(e, &f,
+                   "Give keys that are used together one {hashtag}, such as in a queue's name, or move them to a "
+                   "keyspace of their own, which starts with one partition. See which keys are busy",
+                   "kvctl hot");
+}
+
 void findings_each(const struct examination *e)
 {
     uint32_t job_count;
@@ -513,6 +530,7 @@ void findings_each(const struct examination *e)
     check_diverged(e);
     check_disk_space(e);
     check_budgets(e);
+    check_crossing(e);
     check_disk_stall(e);
     check_clocks(e);
     check_certificate(e);

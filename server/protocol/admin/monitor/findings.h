@@ -21,6 +21,7 @@
     X(CONNECTIONS_FULL, "connections_full", "critical")        \
     X(OVERLOADED, "overloaded", "warning")                     \
     X(BUDGET_SPENT, "budget_spent", "warning")                 \
+    X(TRANSACTIONS_CROSS, "transactions_cross", "warning")     \
     X(NODE_STOPPING, "node_stopping", "warning")               \
     X(STATE_DAMAGED, "state_damaged", "warning")               \
     X(NODE_UNREACHABLE, "node_unreachable", "warning")         \

@@ -7,10 +7,17 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/protocol/admin/monitor/state.h"
+#include "server/protocol/gateway/host.h"
+#include "server/replica/group/state.h"
 #include "server/request/node_command.h"
 #include "server/request/state.h"
 
 enum { LOOK_MS = 1000, LATELY_MS = 5000 };
+/* Crossing transactions count from one in twenty commands, since a MULTI is several commands. The windows last
+ * coordinator.settle each, and together longer than the coordinator needs to merge partitions. */
+constexpr uint64_t CROSSING_SHARE = 20;
+constexpr uint64_t CROSSING_RATE_MIN = 50;
+constexpr uint32_t CROSSING_WINDOWS = 12;
 
 static uint32_t version_number(const char *text)
 {
@@ -79,6 +86,24 @@ bool monitor_has_evicted(const struct worker *w)
     return counter_has_risen(w, w->monitor->evicted, evictions_of(w));
 }
 
+static void crossing_look(const struct worker *w, struct monitor_crossing *c, uint64_t now_ns)
+{
+    if (now_ns - c->since_ns < w->config->coordinator_settle) return;
+    struct host_stats host = host_stats(w->host);
+    uint64_t crossed = w->replicas->loads.crossed - c->crossed;
+    c->per_second = crossed * 1000 / ((now_ns - c->since_ns) / KV_MS(1));
+    bool are_many = c->per_second >= CROSSING_RATE_MIN && c->commands + crossed * CROSSING_SHARE >= host.commands;
+    c->windows = are_many ? c->windows + 1 : 0;
+    c->since_ns = now_ns;
+    c->crossed += crossed;
+    c->commands = host.commands;
+}
+
+uint64_t monitor_crossing_rate(const struct worker *w)
+{
+    return w->monitor->crossing.windows >= CROSSING_WINDOWS ? w->monitor->crossing.per_second : 0;
+}
+
 uint64_t monitor_moment_ms(const struct worker *w, const char *note)
 {
     struct archive_note n;
@@ -112,6 +137,7 @@ void monitor_tick(struct worker *w, uint64_t now_ns)
     set_aside_tick(&m->set_aside);
     counter_look(&m->refused, w->routing->refused, now_ns);
     counter_look(&m->evicted, evictions_of(w), now_ns);
+    crossing_look(w, &m->crossing, now_ns);
 
     struct node_status s;
     status_collect(w, (struct status_groups){0}, &s);

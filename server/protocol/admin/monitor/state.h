@@ -14,6 +14,11 @@ struct monitor {      /* worker.monitor */
     struct monitor_counter {
         uint64_t count, risen_ns; /* as of the last look; when a look last found more */
     } refused, evicted;
+    struct monitor_crossing {                 /* It counts the requests that this node has taken from clients. */
+        uint64_t since_ns, crossed, commands; /* as the window began */
+        uint32_t windows;                     /* in a row in which many crossed partitions */
+        uint64_t per_second;                  /* that crossed in the last window */
+    } crossing;
     struct set_aside set_aside;
     struct history history;
     struct events events;
@@ -27,4 +32,6 @@ void monitor_archive_json(const struct worker *w, const struct node_status *s, s
 /* In the last few seconds: */
 bool monitor_has_refused(const struct worker *w); /* requests, at limit.queue or limit.service_rate */
 bool monitor_has_evicted(const struct worker *w); /* clients or transactions, at limit.client_memory */
+/* Returns how many transactions a second span partitions, if they have long been a large share of the work; else 0. */
+uint64_t monitor_crossing_rate(const struct worker *w);
 #endif
