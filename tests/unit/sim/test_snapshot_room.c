@@ -48,7 +48,7 @@ static void fill_and_wipe(uint32_t level, bool is_compressible)
     for (uint32_t node = 1; node <= 3; node++) store_checkpoint(cluster_worker(cluster, node)->store, nullptr);
     run_ms(5000);
     leader = leader_of("key0");
-    wiped = (leader % 3) + 1;
+    wiped = leader == 2 ? 3 : 2; /* Node 1 must stay, because leader_of() asks it. */
     cluster_crash(cluster, wiped, SIM_KILL);
     cluster_wipe(cluster, wiped);
 }
