@@ -3,6 +3,7 @@
 # that has it all, which no split can spread: none is tried, and the journal says so.
 # test: quick timed tsan=quick
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # In a single partition, the other keys have enough load for a split.
 KVD_COORDINATOR_SPLIT_LOAD=100
 export KVD_COORDINATOR_SPLIT_LOAD
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"
