@@ -5,6 +5,7 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/replica/group/load/meter.h"
 #include "server/request/access/access.h"
 
@@ -39,8 +40,8 @@ static void abandon(struct request *r, void *holder)
 
 bool ap_is_refused_by_role(const struct request *r)
 {
-    bool is_load = kv_op_right(r->body.op) == KV_CMD_RIGHT_ADMIN; /* The follower loads backups with these. */
-    return r->is_write && !is_load && strcmp(access_setting(r->w, ACCESS_ROLE), ACCESS_STANDBY) == 0;
+    if (!r->is_write || strcmp(access_setting(r->w, ACCESS_ROLE), ACCESS_STANDBY) != 0) return false;
+    return !keyspace_is_hidden(keyspaces_find(r->w, r->body.keyspace)); /* The follower loads backups into those. */
 }
 
 static void finish(struct ap_operation *op, const struct ap_shard *s, const struct kv_keyspace *k,

@@ -68,11 +68,6 @@ static bool before_set(struct group *g, struct request *r, struct kv_buf *argume
     return archive_before_setting(g, r, argument) && numbers_before_set(g, r, argument);
 }
 
-static bool before_restore(struct group *g, struct request *r, struct kv_buf *argument)
-{
-    return !kv_slice_eq(r->body.args[0], kv_str("COMMIT")) || archive_before_catalog_write(g, r, argument);
-}
-
 static void relay_start(struct request *r)
 {
     if (kv_slice_eq(r->body.args[0], kv_str(RESP_FORM_CLIENTS))) resp_clients_relay_start(r);
@@ -141,7 +136,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_KSNODE] = {.refuse = removal_refuse, .before_propose = removal_before_propose},
     [KV_OP_KSGIVEUP] = {.before_propose = quorum_before_give_up},
     [KV_OP_KSSUCCEED] = {.before_propose = give_up_before_propose},
-    [KV_OP_KSRESTORE] = {.before_propose = before_restore},
+    [KV_OP_KSRESTORE] = {.before_propose = archive_before_restore},
     [KV_OP_OWNERSET] = {.before_propose = registry_before_propose},
     [KV_OP_KSREPLACE] = {.refuse = removal_refuse_replace},
     [KV_OP_KSJOIN] = {.refuse = removal_refuse_join},

@@ -414,7 +414,6 @@ def a_survivor_has_what_was_replayed():
     kvctl(*words, "replayed", "--force")  # the replaced keys are hidden, and no backup holds them
     loaded = f"kvd-restore.{json.loads(kvctl('backup', 'restores', '-o', 'json').splitlines()[-1])['restore']}.1 "
     until("its source is dropped", lambda: loaded not in kvctl("status"))
-    time.sleep(1)  # kvlog takes a replica that is being deleted for damage
     subprocess.run(["tools/cluster", "kill", "all", "--dir", ROOT / "c"], check=True)
     done = subprocess.run([BUILD / "kvlog", "backup", *sorted(ROOT.glob("c/node-*/data")), ROOT / "salvaged"],
                           capture_output=True, text=True)

@@ -1,7 +1,9 @@
-"""standby.py BUILD DIRECTORY: run by standby.sh. The site `c` is the first primary, and `far` the first standby."""
+"""standby.py BUILD DIRECTORY STORY: run by standby.sh. The site `c` is the first primary, `far` the first standby."""
 import itertools
 import json
 import os
+import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -52,8 +54,8 @@ def cluster(site, *words):
                    check=True, stdout=subprocess.DEVNULL)
 
 
-def until(what, condition):
-    end = time.monotonic() + 90
+def until(what, condition, seconds=90):
+    end = time.monotonic() + seconds
     while True:
         try:
             if condition():
@@ -308,6 +310,139 @@ def a_promotion_needs_neither_archive_nor_every_node():
     assert connect("far", "lone").incr("late") == 2 and connect("far", "bank").get("k") == b"1"
 
 
+def an_undo_of_ap_keys_reaches_the_standby():
+    """The undo brings back an id below that of `cache`."""
+    kvctl("c", "backup", "create", ROOT / "backup")
+    connect("c", "carts").set("cart", "fuller")
+    kvctl("c", "backup", "restore", ROOT / "backup", "--force")
+    kvctl("c", "keyspace", "create", "cache", "--mode", "ap", "--partition", "hash:3", "--replicas", 1)
+    connect("c", "cache").set("warm", 1)
+    until("the new AP keyspace", lambda: "cache" in keyspaces("far") and connect("far", "carts").get("cart") == b"full")
+    kvctl("c", "backup", "undo")
+    until("the keys of the undo", lambda: connect("far", "carts").get("cart") == b"fuller")
+    until("the cache", lambda: connect("far", "cache").get("warm"))
+
+
+def ap_keys_serve_while_a_backup_loads():
+    kvctl("c", "import", "-", "-q", "--keyspace", "carts", given="".join(f"{i}\t1\n" for i in range(2000)))
+    kvctl("c", "keyspace", "create", "trigger", "--mode", "ap", "--partition", "hash:1")
+    far, end = connect("far", "carts"), time.monotonic() + 90
+    while far.get("1999") is None:
+        assert far.get("cart") == b"fuller" and time.monotonic() < end, logs()
+    assert far.get("cart") == b"fuller"
+
+
+def a_lost_ap_keyspace_stops_no_other():
+    cluster("c", "kill", 3)
+    until("a write", lambda: connect("c", "carts").set("cart", "fullest"))
+    kvctl("c", "keyspace", "drop", "trigger", "--yes", "trigger", "--force", "--timeout", "30s")
+    until("the next AP backup", lambda: connect("far", "carts").get("cart") == b"fullest", 200)
+    assert connect("far", "cache").get("warm")
+    until("the warning", lambda: "cache was unavailable, and has its keys of" in logs())
+    cluster("c", "start", 3)
+
+
+def a_switchover_follows_a_restore():
+    until("the nodes", lambda: run("c", "backup", "create", ROOT / str(time.time_ns())).returncode == 0)
+    kvctl("c", "backup", "restore", ROOT / "backup", "--force")
+    follows("far", "c")
+    kvctl("far", "backup", "switchover", DEST, says="switched over")
+    assert connect("far", "carts").get("cart") == b"full" and connect("far", "carts").set("cart", "far")
+    follows("c", "far")
+    kvctl("c", "backup", "undo", code=4, says="is a standby")
+    kvctl("c", "backup", "switchover", DEST, says="switched over")
+    assert connect("c", "carts").get("cart") == b"far"
+
+
+def the_follower_refills_a_lost_partition():
+    kvctl("c", "keyspace", "create", "lone", "--replicas", 1, "--partition", "hash:1")
+    connect("c", "lone").mset({"{a}1": 1, "{a}2": 2})
+    until("the keys", lambda: connect("far", "lone").get("{a}1"))
+    (lost,) = show("far", "lone")["ranges"]
+    down, up = lost["nodes"][0], lost["nodes"][0] % 3
+    stop("far")
+    cluster("far", "kill", down)
+    until("it is given up", lambda: "the follower loads" in run("far", "partition", "give-up", lost["id"]).stdout)
+    (node,) = [nodes("far")[each - 1] for each in show("far", "lone")["ranges"][0]["nodes"]]
+    kvctl("far", "ready", "--addr", f"{node['host']}:{node['resp'] + 1}", "--timeout", "3s", code=6, says="its restore")
+    serve("far", "backup", "restore", DEST, "--follow")
+    connect("c", "lone").set("{a}2", 3)
+    until("the refill", lambda: connect("far", "lone", node=up).mget("{a}1", "{a}2") == [b"1", b"3"])
+    cluster("far", "start", down)
+
+
+def a_site_that_is_set_back_takes_no_key_from_the_standby():
+    def restart(change):
+        stop("c")
+        cluster("c", "kill", "all")
+        for place in DEST, *ROOT.glob("c/node-*/data"):
+            change(place, place.with_suffix(".snapshot"))
+        cluster("c", "start", "all")
+        serve("c", "backup", "follow", DEST)
+
+    def newest_chunk():
+        return max(path.name for path in DEST.glob("log/*"))
+
+    restart(shutil.copytree)
+    connect("c").set("after", 1)
+    follows("far", "c")
+    stop("far")
+    replayed = newest_chunk()
+    restart(lambda place, snapshot: (shutil.rmtree(place), snapshot.rename(place)))
+    until("the chunks have the old numbers", lambda: connect("c").incr("other") and newest_chunk() > replayed)
+    kvctl("far", "backup", "restore", DEST, "--follow", "--force", code=4, says="was set back")
+    assert connect("far").mget("after", "other") == [b"1", None]
+    kvctl("far", "backup", "demote", DEST, "--force")
+    serve("far", "backup", "restore", DEST, "--follow")
+    follows("far", "c")
+    assert connect("far").get("after") is None
+    until("the AP keys", lambda: connect("far", "carts").get("cart") == b"far")
+
+
+def a_new_archive_in_the_same_place_empties_no_standby():
+    """The primary loses its disks and its archive, and its supervisor starts it again."""
+    follows("far", "c")
+    stop("c")
+    port = nodes("c")[0]["resp"]
+    cluster("c", "wipe", "all")
+    services["far"].send_signal(signal.SIGSTOP)
+    for entry in list(DEST.iterdir()):  # The follower has DEST itself open.
+        entry.rename(ROOT / f"lost-{entry.name}")
+    cluster("c", "up", "--nodes", 3, "--base-port", port)
+    serve("c", "backup", "follow", DEST)
+    until("a base", lambda: "restorable" in run("c", "backup", "list", DEST).stdout)
+    services["far"].send_signal(signal.SIGCONT)
+    assert services["far"].wait(60) == 2 and "promote --force" in logs(), logs()
+    kvctl("far", "backup", "promote", DEST, code=4, says="another archive")
+    kvctl("far", "backup", "promote", DEST, "--force", says="is not marked")
+    assert connect("far", "lone").incr("{a}1") == 2 and connect("far", "carts").get("cart") == b"far"
+
+
+def mishaps():
+    kvctl("c", "keyspace", "alter", "carts", "--unprotect")
+    serve("far", "backup", "restore", DEST, "--follow")
+    follows("far", "c")
+    step(an_undo_of_ap_keys_reaches_the_standby)
+    step(ap_keys_serve_while_a_backup_loads)
+    step(a_lost_ap_keyspace_stops_no_other)
+    step(a_switchover_follows_a_restore)
+    step(the_follower_refills_a_lost_partition)
+    step(a_site_that_is_set_back_takes_no_key_from_the_standby)
+    step(a_new_archive_in_the_same_place_empties_no_standby)
+
+
+def roles():
+    step(a_standby_mirrors)
+    step(a_standby_says_so)
+    step(transactions_show_whole)
+    step(switching_back_ends_a_saga_once)
+    step(a_drill_leaves_the_primary_alone)
+    step(a_forced_promotion_fences_the_primary)
+    step(failing_back_revives_nothing)
+    step(a_promotion_needs_neither_archive_nor_every_node)
+    kvctl("c", "backup", "verify", ROOT / "lost", says="intact")
+
+
 def step(function, *arguments):
     function(*arguments)
     print("ok:", function.__name__.replace("_", " "), flush=True)
@@ -324,15 +459,7 @@ try:
     kvctl("far", "user", "add", "monitor", "read", "*", given="monitor-password")
     serve("c", "backup", "follow", DEST)
     until("a base", lambda: "restorable" in run("c", "backup", "list", DEST).stdout)
-    step(a_standby_mirrors)
-    step(a_standby_says_so)
-    step(transactions_show_whole)
-    step(switching_back_ends_a_saga_once)
-    step(a_drill_leaves_the_primary_alone)
-    step(a_forced_promotion_fences_the_primary)
-    step(failing_back_revives_nothing)
-    step(a_promotion_needs_neither_archive_nor_every_node)
-    kvctl("c", "backup", "verify", ROOT / "lost", says="intact")
+    {"roles": roles, "mishaps": mishaps}[sys.argv[3]]()
 finally:
     for each_site in list(services):
         stop(each_site)

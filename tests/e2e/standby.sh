@@ -8,5 +8,5 @@ near=$P
 cluster up --nodes 3 --base-port "$near" >/dev/null || die "up"
 rm -f "$port_lock" && reserve_ports # ten more
 BUILD=$B tools/cluster up --dir "$T/far" --nodes 3 --base-port "$P" >/dev/null || die "up, the second site"
-/usr/bin/python3 -B tests/e2e/standby.py "$B" "$T" || die "standby.py"
+/usr/bin/python3 -B tests/e2e/standby.py "$B" "$T" "${story:-roles}" || die "standby.py"
 ended_with=0

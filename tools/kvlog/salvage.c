@@ -79,6 +79,7 @@ static enum kv_err mark_note(void *context, const char *database, struct kv_slic
         fprintf(stderr, "%sstate/data.mdb: a mark is damaged: the log of its group cannot be joined to its rows\n", s->k->place);
         return KV_OK;
     }
+    if (m.state == CHECKPOINT_GROUP_TOMBSTONE) kv_buf_append(&s->ended, &m.group, sizeof m.group);
     struct salvage_group *g = m.state == CHECKPOINT_GROUP_TOMBSTONE ? NULL : group_of(s, m.group);
     if (g == NULL) return KV_OK;
     g->mark = m;
@@ -258,10 +259,20 @@ static void holes_report(const struct salvage *stores, uint32_t count, struct sa
                              : "its damaged keys are lost, or come from a survivor that is behind or damaged too");
 }
 
+/* The log of a replica that has ended is deleted after its tombstone is stored, so a crash may leave both. */
+static bool has_ended(const struct salvage *s, uint32_t group)
+{
+    struct kv_slice ids = kv_buf_slice(&s->ended);
+    for (size_t at = 0; at < ids.size; at += sizeof group)
+        if (memcmp(ids.data + at, &group, sizeof group) == 0) return true;
+    return false;
+}
+
 static void group_report(struct salvage *s, const struct salvage_group *g)
 {
     uint64_t last = g->count > 0 ? g->first + g->count - 1 : g->first - 1;
     const char *place = s->k->place;
+    if (!g->has_mark && has_ended(s, g->group)) return;
     if (!g->has_mark) {
         s->lost += g->count > 0;
         if (g->count > 0)
@@ -330,6 +341,7 @@ static void salvage_free(struct salvage *s)
     }
     free(s->groups);
     salvage_holes_free(&s->holes);
+    kv_buf_free(&s->ended);
     memtable_destroy(s->wanted);
     memtable_destroy(s->base);
     memtable_destroy(s->newer);

@@ -43,6 +43,7 @@ struct salvage { /* of one store */
     struct memtable *base;   /* what the state has of them */
     struct memtable *newer;  /* what the log makes of them: shadows the state */
     struct salvage_holes holes;
+    struct kv_buf ended;     /* The ids of the groups whose marks are tombstones. */
     uint64_t lost, clock_ms; /* lost: things told to be */
     bool out_of_memory;
 };

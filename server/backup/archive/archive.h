@@ -44,9 +44,13 @@ bool archive_is_master(const struct worker *w);
 bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out);
 struct archive_report;
 bool archive_report_find(const struct worker *w, struct archive_report *out); /* likewise; client/report.h */
+/* Whether the cluster follows an archive, and no promotion is decided. The node must have partition 0. */
+bool archive_is_replayed(const struct worker *w);
 /* op_handler.before_propose of the catalog's commands by which a client writes: refuses them on a standby. */
 bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument);
-bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is born held */
+/* These two let pass what a follower needs: a keyspace that is born held, and the restore of AP keyspaces. */
+bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument);
+bool archive_before_restore(struct group *g, struct request *r, struct kv_buf *argument);
 bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument);    /* if it is a saga */
 bool archive_before_ksdrop(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is forced */
 /* Refuses changes of users and settings while a primary hands over, since they would not reach its successor. */

@@ -2,6 +2,7 @@
 #include "server/backup/archive/archive.h"
 #include "server/backup/archive/client/report.h"
 #include "server/backup/archive/client/role.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/exec_command.h"
 #include "server/core/feature.h"
 #include "server/request/access/access.h"
@@ -118,13 +119,20 @@ bool archive_role_find(const struct worker *w, struct role *out)
     return note_get(w, ARCHIVE_NOTE_STANDBY, &bytes) && role_decode(bytes, out);
 }
 
-static bool is_born_held(struct kv_slice keyspace)
+bool archive_is_replayed(const struct worker *w)
+{
+    struct role role;
+    return archive_role_find(w, &role) && role_is_of_replay(&role) && role_is_read_only(&role);
+}
+
+static bool is_for_follower(struct kv_slice name, struct kv_slice keyspace)
 {
     struct kv_arena arena = {0};
     struct kv_keyspace k;
-    bool is_held = kv_keyspace_decode(keyspace, &arena, &k) == KV_OK && k.is_born_held;
+    bool is_for_it = kv_keyspace_decode(keyspace, &arena, &k) == KV_OK &&
+                     (k.is_born_held || (k.mode == KV_MODE_AP && hidden_name_restore(name) != 0));
     kv_arena_free(&arena);
-    return is_held;
+    return is_for_it;
 }
 
 bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_buf *argument)
@@ -138,7 +146,20 @@ bool archive_before_catalog_write(struct group *g, struct request *r, struct kv_
 
 bool archive_before_create(struct group *g, struct request *r, struct kv_buf *argument)
 {
-    return is_born_held(r->body.args[1]) || archive_before_catalog_write(g, r, argument);
+    return is_for_follower(r->body.args[0], r->body.args[1]) || archive_before_catalog_write(g, r, argument);
+}
+
+bool archive_before_restore(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    struct kv_arena arena = {0};
+    struct restore_record asked;
+    if (!exec_word(r->body.args[0], "COMMIT")) return true;
+    bool is_of_follower = restore_record_decode(r->body.args[1], &arena, &asked) == KV_OK && asked.token == 0;
+    kv_arena_free(&arena);
+    if (!is_of_follower) return archive_before_catalog_write(g, r, argument);
+    if (archive_is_replayed(g->w)) return true;
+    request_fail(r, KV_CONDITION, "the cluster is no standby");
+    return false;
 }
 
 bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argument)

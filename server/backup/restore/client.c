@@ -255,7 +255,7 @@ enum kv_err staging_commit(struct staging *s)
                             RESTORE_PARTS_MAX);
     for (;;) {
         struct loader loader = {.link = s->link};
-        enum kv_err err = loader_open(&loader);
+        enum kv_err err = s->is_of_standby ? KV_OK : loader_open(&loader);
         asked.token = loader.token;
         if (err == KV_OK) err = restore_call(s->link, "COMMIT", &asked, &s->arena, &s->record);
         if (!archive_is_transient(err)) return err;
@@ -282,6 +282,29 @@ void staging_close(struct staging *s)
     kv_arena_free(&s->record_arena);
     kv_buf_free(&s->parts);
     *s = (struct staging){.link = s->link};
+}
+
+enum kv_err restores_settle(struct archive_link *l)
+{
+    uint64_t until_ms = archive_now_ms(l) + PATIENCE_MS;
+    for (bool is_settled = false; !is_settled;) {
+        struct kv_arena arena = {0};
+        struct restore_list list = {0};
+        enum kv_err err = restores_read(l, &arena, &list);
+        is_settled = true;
+        for (uint32_t i = 0; err == KV_OK && i < list.count; i++) {
+            const struct restore_record *r = &list.records[i];
+            struct restore_record asked = {.id = r->id, .why = kv_str("the standby was promoted")}, now;
+            is_settled &= r->phase == RESTORE_ENDED || r->token != 0;
+            if (r->phase == RESTORE_LOADING) (void)restore_call(l, "CANCEL", &asked, &arena, &now);
+        }
+        kv_arena_free(&arena);
+        if (err == KV_OK && !is_settled)
+            err = archive_now_ms(l) < until_ms ? archive_pause(l, POLL_MS)
+                                               : archive_fail(l, KV_TIMEOUT, "a restore does not end");
+        if (err != KV_OK) return err;
+    }
+    return KV_OK;
 }
 
 /* ---- undo ---- */

@@ -15,7 +15,8 @@
  *
  * The functions block, and put the cause of an error into the link's `why`. */
 struct staging {
-    struct archive_link *link;    /* in; the rest begins as zero */
+    struct archive_link *link;    /* in */
+    bool is_of_standby;           /* in: a follower or a promotion restores AP keyspaces. The rest begins as zero. */
     struct restore_record record; /* as last read; id 0: it has not begun */
     /* private */
     struct kv_arena arena, record_arena;
@@ -52,6 +53,9 @@ enum kv_err staging_commit(struct staging *s);
 enum kv_err staging_await(struct staging *s);
 /* Cancels the restore if it has not been committed, and frees the memory. */
 void staging_close(struct staging *s);
+
+/* Cancels the restores that still load, and waits for a follower's that swaps. */
+enum kv_err restores_settle(struct archive_link *l);
 
 /* Runs a restore whose sources are the keys that restore `undone` has replaced, up to the commit. */
 enum kv_err staging_undo(struct staging *s, const struct restore_record *undone);

@@ -138,7 +138,8 @@ static void run(struct swap *s)
         struct restore_list list;
         const struct restore_record *r = list_read(s->w, &arena, &list) ? restore_list_swapping(&list) : nullptr;
         uint64_t now_ns = env_now_ns(s->w->env);
-        if (r != nullptr && r->phase == RESTORE_OPENING && swap_is_read_only(s)) r = nullptr; /* It takes no writes. */
+        if (r != nullptr && r->phase == RESTORE_OPENING && swap_is_read_only(s) && !archive_is_replayed(s->w))
+            r = nullptr; /* The targets are opened if the cluster becomes the primary again. */
         bool is_taken_over = r != nullptr && s->progress.is_taken_over;
         if (r != nullptr && (r->id != s->progress.restore || r->step != s->progress.step)) {
             is_taken_over = r->id != s->progress.restore;

@@ -2,7 +2,7 @@
 
 #include "client/base/endian.h"
 #include "client/base/text.h"
-#include "server/backup/archive/protocol.h"
+#include "server/backup/archive/archive.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/commands/txn/txn_step.h"
@@ -95,10 +95,16 @@ static const struct kv_keyspace *cp_keyspace(const struct swap *s, uint32_t id)
     return k != nullptr && k->mode == KV_MODE_CP ? k : nullptr;
 }
 
+/* Returns whether the last request has met a partition that a later loader holds, or that was given up. */
+static bool is_displaced(const struct swap *s)
+{
+    return s->err == KV_CONDITION || s->err == KV_CURSOR_EXPIRED;
+}
+
 /* Returns whether the last request can never succeed. */
 static bool is_refused(const struct swap *s)
 {
-    return s->err == KV_CONDITION || s->err == KV_BAD_ARGUMENT || s->err == KV_TOO_BIG;
+    return is_displaced(s) || s->err == KV_BAD_ARGUMENT || s->err == KV_TOO_BIG;
 }
 
 /* Cancels the restore if the last request has failed for good, or for too long while that is harmless. */
@@ -114,14 +120,22 @@ static bool gives_up(struct swap *s, const struct restore_record *r, const struc
 
 /* ---- sweeps ---- */
 
+/* Returns whether the part goes on refusing commands after the swap. It lacks keys if the swap has turned back without
+ * a saved copy. If the cluster has become a standby meanwhile, the follower holds it. */
+static bool stays_closed(const struct swap *s, const struct restore_record *r, const struct restore_part *p)
+{
+    bool has_lost_copy = p->source != 0 && cp_keyspace(s, p->source) == nullptr;
+    return (r->is_cancelled && (p->keeping == RESTORE_REFILLS || has_lost_copy)) || archive_is_replayed(s->w);
+}
+
 /* Returns the keyspace of the sweep's present side, or NULL if this phase leaves that alone. A source is closed too, or
  * its keys could expire between two pages. */
 static const struct kv_keyspace *swept(const struct swap *s, const struct restore_record *r)
 {
     const struct restore_part *p = &r->parts[s->progress.side / 2];
     if (s->progress.side % 2 == 1) return r->phase == RESTORE_CLOSING ? cp_keyspace(s, p->source) : nullptr;
-    bool stays_closed = r->phase == RESTORE_CLOSING || (r->phase == RESTORE_OPENING && r->is_cancelled);
-    return p->keeping == RESTORE_REFILLS && stays_closed ? nullptr : cp_keyspace(s, p->target);
+    if (r->phase == RESTORE_CLOSING && p->keeping == RESTORE_REFILLS) return nullptr;
+    return r->phase == RESTORE_OPENING && stays_closed(s, r, p) ? nullptr : cp_keyspace(s, p->target);
 }
 
 static struct span sweep_rest(const struct swap_progress *at, const struct restore_record *r,
@@ -307,7 +321,7 @@ static void source_trim(struct swap *s, const struct restore_record *r, const st
  * partition also refuses to be opened. */
 static bool partition_skip(struct swap *s, const struct restore_record *r, const struct copy *c)
 {
-    if (!r->is_cancelled || s->err != KV_CONDITION || c->to == nullptr) return false;
+    if (!r->is_cancelled || !is_displaced(s) || c->to == nullptr) return false;
     struct span span = span_of(c->to, c->part, c->cursor.key);
     const struct partition *p = map_find(s->w, element_key_slice(&span.from));
     if (p != nullptr) page_finish(s, r, c, c->to, kv_key_slice(&map_descriptor(p)->to));

@@ -114,12 +114,15 @@ static void change_apply(const struct entry *e, const struct store_op *op)
     value_header_write(row->key, &v, copy);
 }
 
-/* The successor of a lost partition has missed whatever a running swap had loaded, so a load must begin anew there. */
-static bool skips_start(const struct entry *e, uint64_t hold, struct kv_slice changes)
+/* The successor of a lost partition has missed whatever a swap or a follower had loaded. So a load must begin anew
+ * there, by deleting the whole range. */
+static bool skips_start(const struct entry *e, uint64_t hold, struct kv_range range, struct kv_slice changes)
 {
     struct store_op first;
     if (e->descriptor->hold != HOLD_OF_SUCCESSOR || !entry_has(e->x, ENTRY_SWAPS)) return false;
-    if (txn_change_next(&changes, &first)) return first.kind != STORE_DELETE_RANGE;
+    if (txn_change_next(&changes, &first))
+        return first.kind != STORE_DELETE_RANGE || !clip(&first, range) || !kv_slice_eq(first.range.from, range.from) ||
+               !kv_slice_eq(first.range.to, range.to);
     return hold % HOLD_STATES != HOLD_LOADING && hold % HOLD_STATES != HOLD_CLOSED;
 }
 
@@ -139,8 +142,8 @@ bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
         entry_refuse(e, KV_BUSY, "the partition has been split");
     } else if (*hold < d->hold) {
         entry_refuse(e, KV_CONDITION, "another restore or a promotion has taken the keyspace over");
-    } else if (skips_start(e, *hold, args[3])) {
-        entry_refuse(e, KV_CONDITION, "a partition was given up; next: kvctl backup restore DEST --lost");
+    } else if (skips_start(e, *hold, range, args[3])) {
+        entry_refuse(e, KV_CURSOR_EXPIRED, "a partition was given up; next: kvctl backup restore DEST --lost");
     } else if (*hold % HOLD_STATES == HOLD_FILLING && hold_is_of_replay(d->hold)) {
         entry_refuse(e, KV_DENIED, HOLD_READ_ONLY_WHY);
     } else if (why != NULL || (!hold_is_of_replay(*hold) && args[3].size > 0)) {

@@ -561,6 +561,7 @@ static void drop(struct exec *x, const struct kv_slice *a, uint32_t n, struct kv
         x->failed = KV_CORRUPT;
         return;
     }
+    if (is_hidden(x, a[0]) && !force && !restores_allow_drop(x, &k, arena)) return;
     if (!retire(x, &k, force, n == 2, arena)) return;
     if (entry_has(x, ENTRY_DROPPED_RIGHTS) && !exec_access_end_grants(x, a[0])) return;
     struct exec_entry hidden;

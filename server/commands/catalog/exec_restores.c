@@ -35,6 +35,17 @@ bool restores_allow_hidden(struct exec *x, struct kv_slice name, struct kv_arena
            exec_deny(x, KV_CONDITION, "the name '%.*s' is reserved for a restore, which does not run", SHOWN(name));
 }
 
+bool restores_allow_drop(struct exec *x, const struct kv_keyspace *hidden, struct kv_arena *arena)
+{
+    struct exec_entry row;
+    struct restore_list list = {0};
+    if (!list_load(x, arena, &row, &list)) return false;
+    return !restore_list_needs(&list, hidden) ||
+           exec_deny(x, KV_CONDITION,
+                     "a restore needs keyspace '%.*s'; next: kvctl backup restores, and forget that one",
+                     SHOWN(hidden->name));
+}
+
 static void enter(struct change *c, struct restore_record *r, enum restore_phase phase)
 {
     r->phase = phase;
@@ -154,6 +165,7 @@ static bool part_check(struct change *c, const struct restore_record *r, const s
 {
     struct parties k = parties_of(all, p);
     const char *why = part_refusal(p, k);
+    if (why == nullptr && c->asked.token == 0 && k.target->mode != KV_MODE_AP) why = "is CP, and needs a token";
     if (why == nullptr && ((k.source != nullptr && !restore_list_needs(&c->list, k.source)) ||
                            (k.saved != nullptr && hidden_name_restore(k.saved->name) != r->id)))
         why = "has lost its hidden keyspace";

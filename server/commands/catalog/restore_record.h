@@ -16,7 +16,8 @@
  *   CANCEL  ends the restore, or turns its swap back, for the reason `why`
  *   FORGET  deletes the record of a restore that has ended, and thereby gives up what it replaced
  *
- * A `step` other than 0 must be the stored one, or the reply is KV_CONFLICT. */
+ * A `step` other than 0 must be the stored one, or the reply is KV_CONFLICT. A standby's follower commits with the
+ * token 0, which only a standby accepts, and only for AP keyspaces. */
 #define EXEC_ROW_RESTORES "a/restores"
 #define EXEC_ROW_HIDDEN   "a/hidden"
 #define HIDDEN_PREFIX     "kvd-restore."

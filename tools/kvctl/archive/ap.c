@@ -103,6 +103,7 @@ struct ap_saver {
     /* the thread's own, until `has_ended` */
     atomic_bool has_ended;
     int code;
+    struct ap_backup earlier; /* a copy of `last` */
     struct kvctl k;
     struct dest dest;
 };
@@ -112,6 +113,10 @@ static void *save(void *argument)
     struct ap_saver *v = argument;
     struct backup_order order = {.dest = &v->dest, .prefix = v->next.prefix, .only_ap = true};
     bool is_incomplete; /* its manifest has the warning */
+    if (v->code != EXIT_OK) { /* After one failure, a keyspace that is lost no longer stops the others. */
+        order.earlier = v->earlier.prefix;
+        order.earlier_ms = v->earlier.time_ms;
+    }
     v->code = backup_save(&v->k, &order, &is_incomplete);
     kvctl_close(&v->k);
     atomic_store(&v->has_ended, true);
@@ -163,6 +168,7 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
     if (v->is_running || o->ap_due_ms == 0 || round_ms < o->ap_due_ms || kvctl_now_ms() < v->retry_ms) return EXIT_OK;
     v->next = (struct ap_backup){.time_ms = round_ms, .keyspace = archiver->ap_keyspace, .timeline = timeline};
     prefix_set(&v->next);
+    v->earlier = v->last;
     v->k = *s->k;
     v->k.kv = NULL;
     v->k.progress = false;

@@ -67,7 +67,7 @@ uint64_t moment_now_ms(void);
  * no more. */
 bool moment_range_next(const struct archive_state *s, uint32_t *at, uint64_t *from_ms, uint64_t *to_ms);
 
-/* Backups of the AP keyspaces stand under ap/TIME.ID/, where ID is the highest of theirs. After the first
+/* Backups of the AP keyspaces stand under ap/TIME.ID/, where ID is a digest of their ids. After the first
  * timeline, that is ap/TIME.ID.TIMELINE/. */
 enum { AP_BACKUP_EVERY_MS = 3600 * 1000 };
 struct ap_backup {

@@ -166,6 +166,7 @@ static int follow(struct standby_job *j)
         is_standby |= is_open && j->standby.row.role.moment_ms != 0 && j->standby.row.role.state == ROLE_FOLLOWING;
         standby_close(&j->standby);
         if (is_open && err == KV_CONDITION && j->code == EXIT_OK && session_sees_promotion(s)) continue;
+        if (is_open && err == KV_WRONG_CLUSTER) continue; /* Opening refuses the other archive, with advice. */
         if (!is_open && !archive_is_transient(err) && session_must_swap(s, j->standby.id, false)) return SITE_SWAPS;
         if (!has_run || !archive_is_transient(err)) return j->code != EXIT_OK ? j->code : session_fail(s, err);
         session_warn(s, s->link.why);

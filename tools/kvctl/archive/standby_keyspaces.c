@@ -249,28 +249,81 @@ int standby_require_nodes(struct standby_job *j)
     return code == EXIT_OK && sources.count > 0 ? ap_require_nodes(j->session->k) : code;
 }
 
-/* An empty keyspace may hold tombstones, which would win over the backup's rows. So it is created anew. */
-static int ap_recreate(struct kvctl *k, struct kv_slice name, struct kv_arena *arena)
+/* One AP backup on its way into the standby. It is a restore (docs/design/restore.md), so the present keys serve until
+ * all of the backup is loaded. */
+struct ap_loading {
+    struct standby_job *job;
+    struct restore restore;
+    struct staging
+        staging; /* Its record has the id 0 below feature level 6, where the keyspaces are loaded in place. */
+};
+
+static int staging_code(struct ap_loading *l, enum kv_err err)
 {
-    struct kv_keyspace *list = nullptr;
+    return err == KV_OK ? EXIT_OK : session_fail(l->job->session, err);
+}
+
+static int ap_staging_begin(struct ap_loading *l, struct sources *sources)
+{
+    struct restore_part *names = kv_arena_alloc(&sources->arena, sources->count * sizeof *names);
+    if (names == nullptr) return EXIT_INTERNAL;
+    for (uint32_t i = 0; i < sources->count; i++) names[i] = (struct restore_part){.name = sources->at[i].name};
+    int code = staging_code(l, staging_begin(&l->staging, names, sources->count, 0));
+    if (code != EXIT_OK) return code;
+    l->restore.watch = restore_watch_start(l->restore.k, l->staging.record.id, false);
+    return l->restore.watch != nullptr ? EXIT_OK : EXIT_INTERNAL;
+}
+
+/* An empty keyspace may hold tombstones, which would win over the backup's rows. So it is created anew. */
+static int ap_recreate(struct kvctl *k, const struct kv_keyspace *present, struct kv_keyspace wanted)
+{
+    int code = unprotect(k, present);
+    wanted.based_on = present->id;
+    wanted.is_born_held = true;
+    return code == EXIT_OK ? define(k, KV_OP_KSCREATE, &wanted) : code;
+}
+
+/* Creates the keyspace that takes the saved keys of `name`, and opens kvctl's connection for it. */
+static int ap_source_create(struct ap_loading *l, struct kv_slice name)
+{
+    struct kvctl *k = l->restore.k;
+    struct kv_keyspace *list = nullptr, source = {.name = name};
     uint32_t count = 0, nodes = 0;
     int64_t keys;
-    int code = keyspaces_read(k, arena, &list, &count);
+    int code = session_connect(l->job->session);
+    if (code == EXIT_OK) code = keyspaces_read(k, &l->restore.arena, &list, &count);
     const struct kv_keyspace *present = backup_keyspace_named(list, count, name);
     if (code == EXIT_OK && present == nullptr) return keyspace_missing(k, "of the source");
     if (code == EXIT_OK) code = nodes_count(k, present, &nodes);
-    if (code == EXIT_OK) code = unprotect(k, present);
     if (code != EXIT_OK) return code;
     struct kv_keyspace wanted = restore_definition(present, nodes);
     wanted.database = kv_database_of(present, list, count);
-    wanted.based_on = present->id;
-    wanted.is_born_held = true;
-    code = define(k, KV_OP_KSCREATE, &wanted);
-    return code == EXIT_OK ? keys_count(k, name, &keys) : code; /* It returns once all partitions answer. */
+    if (l->staging.record.id == 0) {
+        code = ap_recreate(k, present, wanted);
+    } else {
+        enum kv_err err = staging_create(&l->staging, &wanted, &source);
+        const struct staging_order order = {.target = present, .source = source.id, .keeping = RESTORE_DISCARDS};
+        code = staging_code(l, err == KV_OK ? staging_add(&l->staging, &order) : err);
+        if (code == EXIT_OK) code = restore_await_nodes(k);
+    }
+    return code == EXIT_OK ? keys_count(k, source.name, &keys) : code; /* It returns once all partitions answer. */
 }
 
-static int ap_keyspaces_load(struct standby_job *j, struct restore *r, struct sources *sources)
+static int ap_swap(struct ap_loading *l)
 {
+    struct staging *s = &l->staging;
+    struct restore_record forgotten;
+    int code = session_connect(l->job->session);
+    if (code == EXIT_OK) code = staging_code(l, staging_commit(s));
+    if (code == EXIT_OK) code = staging_code(l, staging_await(s));
+    if (code != EXIT_OK) return code;
+    (void)restore_call(s->link, "FORGET", &(struct restore_record){.id = s->record.id}, &l->restore.arena, &forgotten);
+    return restore_await_nodes(l->restore.k);
+}
+
+static int ap_keyspaces_load(struct ap_loading *l, struct sources *sources)
+{
+    struct restore *r = &l->restore;
     struct backup_totals sent = {};
     struct progress bar;
     int code = EXIT_OK;
@@ -280,11 +333,14 @@ static int ap_keyspaces_load(struct standby_job *j, struct restore *r, struct so
         if (!backup_dir_keyspace(&r->dir, i, &r->arena, &saved)) return backup_fail(r->k, &r->dir);
         const struct kv_keyspace *source = backup_keyspace_named(sources->at, sources->count, saved.name);
         if (source == nullptr || source->id != saved.id) continue;
-        code = ap_recreate(r->k, saved.name, &r->arena);
+        code = ap_source_create(l, saved.name);
         if (code == EXIT_OK) code = restore_load(r, &saved, &bar, &sent);
-        if (code == EXIT_OK) code = ap_release(j, saved.name);
+        if (code == EXIT_OK && l->staging.record.id == 0) code = ap_release(l->job, saved.name);
     }
-    return code == EXIT_OK && r->refusals > 0 ? EXIT_CONDITION : code;
+    if (code == EXIT_OK && r->refusals > 0) code = EXIT_CONDITION;
+    for (size_t i = 0; code == EXIT_OK && i < backup_dir_count(&r->dir, "warnings"); i++)
+        kvctl_say(r->k, "%s", json_string_value(backup_dir_item(&r->dir, "warnings", i)));
+    return code == EXIT_OK && l->staging.record.id != 0 ? ap_swap(l) : code;
 }
 
 static int ap_missing_create(struct standby_job *j, struct sources *sources)
@@ -307,6 +363,8 @@ static int ap_backup_find(struct standby_job *j, struct ap_backup *out)
     enum kv_err err = j->standby.has_begun ? KV_OK : archive_chunk_read_newest(r->link, &r->chunk);
     if (!j->standby.has_begun) timeline = archive_timeline_of(&r->chunk.state, j->standby.row.role.generation);
     if (err == KV_OK) err = ap_backup_at(j->session, timeline, UINT64_MAX, out);
+    if (err == KV_OK && out->time_ms > j->standby.row.role.ap_ms) /* Only a chunk tells whose history it is. */
+        err = standby_read_head(&j->standby);
     return err == KV_OK ? EXIT_OK : session_fail(j->session, err);
 }
 
@@ -316,28 +374,39 @@ static enum kv_err ap_time_write(struct standby_job *j, uint64_t time_ms)
     return role_write(&j->session->link, &j->standby.row, kv_str(""));
 }
 
-/* The present keys go only after the backup has been read once, and all nodes have answered. */
-enum kv_err standby_ap_load(struct standby_job *j, int *code)
+/* The role is written after the restore has begun. So a promotion either stops this process, or finds its restore. */
+static enum kv_err ap_backup_load(struct standby_job *j, const struct ap_backup *backup, struct sources *sources,
+                                  int *code)
 {
     struct session *s = j->session;
-    struct restore r = {.k = s->k};
+    struct ap_loading l = {.job = j, .restore.k = s->k, .staging = {.link = &s->link, .is_of_standby = true}};
+    struct backup_dir *dir = &l.restore.dir;
+    bool swaps = role_has_level(&s->link);
+    enum kv_err err = KV_OK;
+    *code = backup_dir_open(dir, s->dest, backup->prefix) ? backup_check(s->k, dir, nullptr) : backup_fail(s->k, dir);
+    if (*code == EXIT_OK) *code = ap_require_nodes(s->k);
+    if (*code == EXIT_OK && swaps) *code = ap_staging_begin(&l, sources);
+    if (*code == EXIT_OK) err = ap_time_write(j, swaps ? j->standby.row.role.ap_ms : 0);
+    if (*code == EXIT_OK && err == KV_OK) *code = ap_keyspaces_load(&l, sources);
+    restore_watch_end(l.restore.watch);
+    if (err == KV_OK) err = standby_job_result(j, EXIT_OK);
+    staging_close(&l.staging);
+    if (*code == EXIT_OK && err == KV_OK) err = ap_time_write(j, backup->time_ms);
+    backup_dir_close(dir);
+    kv_arena_free(&l.restore.arena);
+    return err;
+}
+
+enum kv_err standby_ap_load(struct standby_job *j, int *code)
+{
     struct sources sources = {};
     struct ap_backup backup = {};
     enum kv_err err = KV_OK;
     *code = sources_read(j, &sources);
     if (*code == EXIT_OK && sources.count > 0) *code = ap_missing_create(j, &sources);
     if (*code == EXIT_OK && sources.count > 0) *code = ap_backup_find(j, &backup);
-    if (*code == EXIT_OK && backup.time_ms > j->standby.row.role.ap_ms) {
-        *code = backup_dir_open(&r.dir, s->dest, backup.prefix) ? EXIT_OK : backup_fail(s->k, &r.dir);
-        if (*code == EXIT_OK) *code = backup_check(s->k, &r.dir, nullptr);
-        if (*code == EXIT_OK) *code = ap_require_nodes(s->k);
-        if (*code == EXIT_OK) err = ap_time_write(j, 0);
-        if (*code == EXIT_OK && err == KV_OK) *code = ap_keyspaces_load(j, &r, &sources);
-        if (err == KV_OK) err = standby_job_result(j, EXIT_OK);
-        if (*code == EXIT_OK && err == KV_OK) err = ap_time_write(j, backup.time_ms);
-    }
-    backup_dir_close(&r.dir);
-    kv_arena_free(&r.arena);
+    if (*code == EXIT_OK && backup.time_ms > j->standby.row.role.ap_ms)
+        err = ap_backup_load(j, &backup, &sources, code);
     kv_arena_free(&sources.arena);
     return err == KV_OK ? standby_job_result(j, EXIT_OK) : err;
 }

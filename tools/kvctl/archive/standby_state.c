@@ -231,7 +231,8 @@ enum kv_err standby_complete(struct standby *s)
     struct standby_job *j = container_of(s, struct standby_job, standby);
     struct lists l = {};
     int code = EXIT_OK;
-    enum kv_err err = standby_ap_load(j, &code);
+    enum kv_err err = role_has_level(s->replay.link) ? restores_settle(s->replay.link) : KV_OK;
+    if (err == KV_OK) err = standby_ap_load(j, &code);
     if (err != KV_OK) return err;
     if (!j->needs_ap) code = EXIT_OK;
     if (code == EXIT_OK && !s->row.role.is_whole) code = unmirrored_restore(j);

@@ -56,6 +56,10 @@ struct backup_order {
     const char *only; /* the name of one keyspace; NULL: all */
     bool only_ap;     /* the AP keyspaces, and no totals on stdout */
     bool has_users;
+    /* If this prefix is set, an AP keyspace that lacks an owner keeps its keys of that backup, which is of
+     * `earlier_ms`. With "" it is left out. */
+    const char *earlier;
+    uint64_t earlier_ms;
 };
 /* Makes one backup; `k` is set to `default`. A failed one is removed, but one that may lack AP writes is kept, and sets
  * *is_incomplete. It handles SIGINT and SIGTERM meanwhile, and then returns EXIT_INTERRUPTED. */
@@ -72,6 +76,7 @@ struct cut {
     struct kvctl *k;
     const char *only;      /* the name of one keyspace; NULL: all */
     bool only_ap;
+    bool allows_lost_ap;   /* An AP keyspace need not have an owner for each partition. */
     bool awaits_followers; /* pauses writes longer, so that followers pin the same rows as their leaders */
 
     char id[24];
@@ -171,13 +176,14 @@ int restore_users(struct restore *r);
 int restore_only_users(struct restore *r);     /* checks them, and restores nothing else */
 void restore_grants_advise(struct restore *r); /* names the rights that keyspaces lack which it has created anew */
 
-/* A thread renews the lease of restore `id`, and handles SIGINT and SIGTERM. NULL: it cannot be started. */
-struct restore_watch *restore_watch_start(struct kvctl *k, uint32_t id);
+/* A thread renews the lease of restore `id`, and may handle SIGINT and SIGTERM. NULL: it cannot be started. */
+struct restore_watch *restore_watch_start(struct kvctl *k, uint32_t id, bool takes_signals);
 /* EXIT_OK until the restore is cancelled, and for NULL. Then *why has the reason, unless `why` is NULL. */
 int restore_watch_code(const struct restore_watch *w, const char **why);
 void restore_watch_end(struct restore_watch *w);                               /* NULL: nothing */
 void restore_kept_tell(const struct kvctl *k, const struct restore_record *r); /* how to undo it */
 int restore_await_nodes(struct kvctl *k); /* until all that answer know what the catalog says now */
-/* Gives a lost CP partition a successor, which waits for a restore unless `opens_empty`. `k` is open. */
-int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *successor);
+/* Gives a lost CP partition a successor, which waits for a restore unless `opens_empty`. On a standby, the
+ * follower fills it instead. `k` is open. */
+int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *successor, bool *is_standby);
 #endif

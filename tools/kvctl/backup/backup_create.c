@@ -6,7 +6,7 @@
 #include "client/base/endian.h"
 #include "server/backup/ap_merge.h"
 #include "tools/kvctl/access/access.h"
-#include "tools/kvctl/backup/backup.h"
+#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/backup/backup_catalog.h"
 
 /* Copies the views of a cut into a backup. A copy that cannot be read fails the backup only if no other has the
@@ -263,9 +263,54 @@ static int ap_save(struct creation *c, const struct kv_keyspace *keyspace)
     return EXIT_INTERNAL;
 }
 
+static bool record_carry(void *context, struct kv_slice record)
+{
+    return merged(context, record) == KV_OK;
+}
+
+/* The earlier backup may have carried the keys over itself, and its warning then has their time. */
+static void carrying_warn(struct creation *c, const struct backup_dir *earlier, uint64_t time_ms, struct kv_slice name)
+{
+    char start[KV_NAME_BYTES_MAX + 64];
+    (void)snprintf(start, sizeof start, "AP keyspace %.*s was unavailable, and has its keys of ", (int)name.size,
+                   (const char *)name.data);
+    for (size_t i = 0; i < backup_dir_count(earlier, "warnings"); i++) {
+        const char *text = json_string_value(backup_dir_item(earlier, "warnings", i));
+        if (text == NULL || strncmp(text, start, strlen(start)) != 0) continue;
+        warn(c, "%s", text);
+        return;
+    }
+    warn(c, "%s%s", start, moment_text(time_ms).text);
+}
+
+/* Copies a keyspace that lacks an owner from the earlier backup, so that its last copy does not expire with that. */
+static int ap_carry(struct creation *c, const struct backup_order *o, const struct kv_keyspace *keyspace)
+{
+    struct backup_dir earlier = {0};
+    struct kv_arena arena = {0};
+    struct kv_keyspace saved = {0};
+    struct ap_saving saving = {.c = c, .keyspace = keyspace};
+    bool ok = o->earlier[0] == '\0' || backup_dir_open(&earlier, o->dest, o->earlier);
+    for (size_t i = 0; ok && saved.id != keyspace->id && i < backup_dir_count(&earlier, "keyspaces"); i++)
+        ok = backup_dir_keyspace(&earlier, i, &arena, &saved);
+    if (ok && saved.id == keyspace->id) {
+        backup_dir_add_keyspace(&c->dir, keyspace);
+        carrying_warn(c, &earlier, o->earlier_ms, keyspace->name);
+        ok = backup_records(&earlier, &saved, record_carry, &saving);
+    } else {
+        warn(c, "AP keyspace %.*s was unavailable, and is left out", (int)keyspace->name.size,
+             (const char *)keyspace->name.data);
+    }
+    c->is_incomplete = true;
+    int code = ok ? EXIT_OK : backup_fail(c->cut.k, earlier.why[0] != '\0' ? &earlier : &c->dir);
+    backup_dir_close(&earlier);
+    kv_arena_free(&arena);
+    return code;
+}
+
 /* ---- the whole ---- */
 
-static int keyspace_save(struct creation *c, const struct kv_keyspace *keyspace)
+static int keyspace_save(struct creation *c, const struct backup_order *o, const struct kv_keyspace *keyspace)
 {
     int code = EXIT_OK;
     if (cut_is_held(&c->cut, keyspace)) {
@@ -274,6 +319,8 @@ static int keyspace_save(struct creation *c, const struct kv_keyspace *keyspace)
         c->is_incomplete = true;
         return EXIT_OK;
     }
+    if (keyspace->mode == KV_MODE_AP && o->earlier != NULL && cut_owners_min(&c->cut, keyspace, NULL) == 0)
+        return ap_carry(c, o, keyspace);
     backup_dir_add_keyspace(&c->dir, keyspace);
     if (keyspace->mode == KV_MODE_AP) return ap_save(c, keyspace);
     for (const struct cut_range *r = c->cut.ranges; code == EXIT_OK && r < c->cut.ranges + c->cut.range_count; r++) {
@@ -325,7 +372,7 @@ static int cut_save(struct creation *c, const struct backup_order *o)
     o->dest->waiting = store_awaited;
     o->dest->context = &c->cut;
     for (uint32_t i = 0; code == EXIT_OK && i < c->cut.keyspace_count; i++)
-        code = keyspace_save(c, &c->cut.keyspaces[i]);
+        code = keyspace_save(c, o, &c->cut.keyspaces[i]);
     if (code == EXIT_OK && c->is_incomplete && backup_dir_count(&c->dir, "keyspaces") == 0) {
         kvctl_say(k, "nothing is saved; next: finish the restore, or back up the standby's source");
         code = EXIT_CONDITION;
@@ -360,7 +407,7 @@ static void completion_record(struct kvctl *k)
 
 int backup_save(struct kvctl *k, const struct backup_order *o, bool *is_incomplete)
 {
-    struct creation c = {.cut = {.k = k, .only = o->only, .only_ap = o->only_ap}};
+    struct creation c = {.cut = {.k = k, .only = o->only, .only_ap = o->only_ap, .allows_lost_ap = o->earlier != NULL}};
     int code = ROTTEN;
     progress_start(&c.bar, k->progress, "backup", 0);
     while (code == ROTTEN) {

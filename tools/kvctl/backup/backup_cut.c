@@ -47,7 +47,11 @@ static void nodes_release(struct cut *c)
     free(c->nodes);
     free(c->ranges);
     kv_arena_free(&c->arena);
-    *c = (struct cut){.k = c->k, .only = c->only, .only_ap = c->only_ap, .awaits_followers = c->awaits_followers};
+    *c = (struct cut){.k = c->k,
+                      .only = c->only,
+                      .only_ap = c->only_ap,
+                      .allows_lost_ap = c->allows_lost_ap,
+                      .awaits_followers = c->awaits_followers};
 }
 
 void cut_end(struct cut *c)
@@ -203,7 +207,7 @@ static bool has_sources(const struct cut *c, const struct kv_keyspace *k, char w
     bool is_ap = k->mode == KV_MODE_AP;
     struct kv_key where;
     char which[32] = "a partition";
-    if (is_ap ? owners_min(c, k, NULL, &where) > 0 : is_covered(c, k)) return true;
+    if (is_ap ? c->allows_lost_ap || owners_min(c, k, NULL, &where) > 0 : is_covered(c, k)) return true;
     for (uint32_t i = 0; is_ap && map != NULL && i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         if (p->keyspace == k->id && kv_range_has((struct kv_range){p->from, p->to}, kv_key_slice(&where)))

@@ -1,4 +1,5 @@
 #include "client/base/text.h"
+#include "server/backup/archive/client/standby.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/keyspace/zones.h"
 
@@ -72,7 +73,7 @@ static enum kv_err open_empty(struct session *s, const struct kv_keyspace *k, co
     return err;
 }
 
-int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *successor)
+int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *successor, bool *is_standby)
 {
     struct session s;
     struct found d = {0};
@@ -85,9 +86,10 @@ int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *su
     enum kv_err err = archive_map_refresh(&s.link);
     bool is_known = err == KV_OK && partition_find(&s, id, &d, &is_led);
     if (err == KV_OK) err = successor_make(&s, id, &d);
-    if (err == KV_CONDITION && opens_empty && is_known && is_led) err = KV_OK; /* It may be a successor itself. */
+    if (err == KV_OK) err = standby_request_base(&s.link, is_standby);
+    else if (err == KV_CONDITION && opens_empty && is_known && is_led) err = KV_OK; /* It may be a successor itself. */
     int code = err == KV_OK ? keyspaces_read(k, &arena, &list, &count) : session_fail(&s, err);
-    for (uint32_t i = 0; code == EXIT_OK && opens_empty && i < count; i++)
+    for (uint32_t i = 0; code == EXIT_OK && opens_empty && !*is_standby && i < count; i++)
         if (list[i].id == d.keyspace && (err = open_empty(&s, &list[i], &d)) != KV_OK) code = session_fail(&s, err);
     *successor = d.id;
     kv_arena_free(&arena);

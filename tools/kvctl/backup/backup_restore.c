@@ -116,7 +116,8 @@ static int staging_start(struct swapping *w)
     if (count == 0) return EXIT_OK;
     int code = session_connect(&w->session);
     if (code == EXIT_OK) code = staging_code(w, staging_begin(&w->staging, names, count, 0));
-    if (code == EXIT_OK && (r->watch = restore_watch_start(r->k, w->staging.record.id)) == NULL) code = EXIT_INTERNAL;
+    if (code == EXIT_OK && (r->watch = restore_watch_start(r->k, w->staging.record.id, true)) == NULL)
+        code = EXIT_INTERNAL;
     return code;
 }
 

@@ -1,4 +1,5 @@
 #include "client/base/text.h"
+#include "server/backup/archive/client/role.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/output.h"
@@ -141,6 +142,8 @@ static int cancel(struct session *s, const struct restore_record *r)
 /* Without an id it takes the last restore that was no undo, so a repeated command changes nothing. */
 static int undo(struct session *s, const struct restore_list *list, uint32_t id)
 {
+    enum kv_err err = role_require_primary(&s->link, "nothing is undone");
+    if (err != KV_OK) return session_fail(s, err);
     const struct restore_record *r = restore_list_find(list, id);
     for (uint32_t i = list->count; id == 0 && r == nullptr && i-- > 0;)
         if (list->records[i].undoes == 0) r = &list->records[i];
@@ -156,7 +159,7 @@ static int undo(struct session *s, const struct restore_list *list, uint32_t id)
         return EXIT_CONDITION;
     }
     struct staging staging = {.link = &s->link};
-    enum kv_err err = staging_undo(&staging, r);
+    err = staging_undo(&staging, r);
     if (err == KV_OK) err = staging_await(&staging);
     int code = err == KV_OK ? restore_await_nodes(s->k) : session_fail(s, err);
     if (code == EXIT_OK) code = done_print(s->k, r, "undone");

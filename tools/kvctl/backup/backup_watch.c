@@ -66,7 +66,7 @@ static void *watch(void *argument)
     return nullptr;
 }
 
-struct restore_watch *restore_watch_start(struct kvctl *k, uint32_t id)
+struct restore_watch *restore_watch_start(struct kvctl *k, uint32_t id, bool takes_signals)
 {
     struct restore_watch *w = calloc(1, sizeof *w);
     if (w == nullptr) return nullptr;
@@ -79,7 +79,7 @@ struct restore_watch *restore_watch_start(struct kvctl *k, uint32_t id)
     atomic_store(&is_signalled, false);
     if (session_connect(&w->session) == EXIT_OK && pthread_create(&w->thread, nullptr, watch, w) == 0) {
         const struct sigaction action = {.sa_handler = signalled, .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
-        for (size_t i = 0; i < 2; i++) (void)sigaction(signals[i], &action, &w->before[i]);
+        for (size_t i = 0; i < 2; i++) (void)sigaction(signals[i], takes_signals ? &action : nullptr, &w->before[i]);
         return w;
     }
     (void)sem_destroy(&w->ended);

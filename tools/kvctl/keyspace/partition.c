@@ -228,9 +228,10 @@ static int give_up(struct kvctl *k, const char *word, uint32_t id, bool opens_em
     struct kv_result r;
     struct kv_slice argv[2] = {kv_str(word), kv_str("")};
     uint32_t successor = 0;
+    bool is_standby = false;
     enum kv_err err = kv_command(k->kv, KV_OP_KSGIVEUP, argv, 2, &r);
     int code = err == KV_OK          ? EXIT_OK
-               : err == KV_NOT_FOUND ? restore_give_up(k, id, opens_empty, &successor)
+               : err == KV_NOT_FOUND ? restore_give_up(k, id, opens_empty, &successor, &is_standby)
                                      : kvctl_fail(k, &r);
     if (code != EXIT_OK) return code;
     if (k->format == FORMAT_JSON) {
@@ -242,6 +243,8 @@ static int give_up(struct kvctl *k, const char *word, uint32_t id, bool opens_em
     }
     if (k->quiet) return EXIT_OK;
     if (successor == 0) printf("partition %u is given up, and serves again once one of its owners runs\n", id);
+    else if (is_standby)
+        printf("partition %u is given up, and the follower loads a base to fill partition %u\n", id, successor);
     else if (opens_empty)
         printf("partition %u is given up, and partition %u serves its range without keys\n", id, successor);
     else

@@ -259,6 +259,14 @@ static enum kv_err keyspace_found(struct archiver *a, const struct kv_keyspace *
     return err;
 }
 
+/* The highest id would not do, since undoing a restore brings a lower one back. */
+static uint32_t ap_digest_add(uint32_t digest, uint32_t id)
+{
+    enum { PRIME = 65599 };
+    digest = (uint32_t)((uint64_t)digest * PRIME + id);
+    return digest != 0 ? digest : 1;
+}
+
 /* The catalog's stream has just been read, so a keyspace that this misses is created after its cursor's time. */
 static enum kv_err keyspaces_update(struct archiver *a)
 {
@@ -278,7 +286,7 @@ static enum kv_err keyspaces_update(struct archiver *a)
     bool probes = archive_now_ms(a->link) >= a->probe_ms;
     for (uint32_t n = 0; err == KV_OK && n < count; n++) {
         if (list[n].mode == KV_MODE_CP) err = keyspace_found(a, &list[n], probes);
-        else if (list[n].id > a->ap_keyspace) a->ap_keyspace = list[n].id;
+        else a->ap_keyspace = ap_digest_add(a->ap_keyspace, list[n].id);
     }
     if (probes) a->probe_ms = archive_now_ms(a->link) + 2 * archiver_lag_after_ms(a);
     kv_arena_free(&arena);

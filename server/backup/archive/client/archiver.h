@@ -43,7 +43,7 @@ struct archiver {
     bool has_gap;                    /* this round has ended a generation */
     bool has_proof;                  /* the cluster has proved its history at the end of this round */
     char trouble[ARCHIVE_WHY_BYTES]; /* why there is a gap, or what did not answer; "": none */
-    uint32_t ap_keyspace;            /* the highest id of an AP keyspace, which this does not archive; 0: none */
+    uint32_t ap_keyspace;            /* a digest of the ids of the AP keyspaces, which have no stream; 0: none */
     uint64_t base_first;             /* of the base or restart point that is being taken; 0: none */
     /* private */
     struct timeline timeline;

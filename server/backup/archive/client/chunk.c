@@ -198,18 +198,26 @@ static enum kv_err chunk_decode(struct archive_link *l, const char *name, struct
     return in.failed ? archive_fail(l, KV_CORRUPT, "%s does not parse", name) : KV_OK;
 }
 
+/* An archiver begins a new archive in a place that has been emptied, and its chunks have the same names. */
+static enum kv_err archive_check(struct archive_link *l, const struct archive_chunk *c)
+{
+    if (!l->is_bound || memcmp(l->bound_id, c->state.id, sizeof l->bound_id) == 0) return KV_OK;
+    return archive_fail(l, KV_WRONG_CLUSTER, "that place holds another archive than the cluster has followed");
+}
+
 enum kv_err archive_chunk_read(struct archive_link *l, uint64_t sequence, struct archive_chunk *c)
 {
     char name[ARCHIVE_NAME_BYTES];
     uint8_t before[ARCHIVE_HASH_BYTES];
     assert(sequence > 0);
-    if (c->state.sequence == sequence) return KV_OK;
+    if (c->state.sequence == sequence) return archive_check(l, c);
     bool follows = c->state.sequence != 0 && c->state.sequence + 1 == sequence;
     memcpy(before, c->hash, sizeof before);
     archive_chunk_name(sequence, name);
     enum kv_err err = archive_chunk_fetch(l, sequence, c);
     if (err != KV_OK) return err; /* `c` stays as it was */
     err = chunk_decode(l, name, c);
+    if (err == KV_OK) err = archive_check(l, c);
     if (err == KV_OK &&
         (c->state.sequence != sequence || (follows && memcmp(before, c->state.previous, sizeof before) != 0)))
         err = archive_fail(l, KV_CORRUPT, "%s does not follow the chunk before it", name);

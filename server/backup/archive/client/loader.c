@@ -172,6 +172,14 @@ struct round {
     bool has_rest, is_outdated;
 };
 
+static void successor_skip(struct loader *l, struct loader_range *range)
+{
+    l->has_met_successor = true;
+    for (struct loader_target *t = l->targets; t < l->targets + l->target_count; t++)
+        t->is_skipped |= t->id == kv_key_keyspace(kv_key_slice(&range->from));
+    range->next = range->to;
+}
+
 static enum kv_err window_run(struct loader *l, struct round *r)
 {
     enum kv_err err = archive_calls_run(l->link, r->calls, r->count);
@@ -182,6 +190,9 @@ static enum kv_err window_run(struct loader *l, struct round *r)
         if (archive_is_transient(err)) {
             r->waits = err;
             r->has_rest = true;
+            err = KV_OK;
+        } else if (err == KV_CURSOR_EXPIRED && l->absence_ms != 0) {
+            successor_skip(l, range);
             err = KV_OK;
         } else if (err == KV_OK && (end.size > KV_KEY_BYTES_MAX || kv_slice_cmp(end, r->calls[i].args[0]) <= 0)) {
             err = archive_fail(l->link, KV_MALFORMED, "a node's reply does not parse");

@@ -32,6 +32,7 @@ struct loader {
     uint32_t target_count;
     uint64_t rows, bytes;
     bool is_loading; /* keys may be incomplete, so their partitions are to refuse reads */
+    bool has_met_successor; /* A target was skipped because one of its partitions has been given up. */
     /* private */
     uint64_t token;
     size_t queued_bytes, range_bytes_max;

@@ -347,12 +347,14 @@ enum kv_err promotion_run(struct standby *s, struct promotion *p)
     bool has_archive = err == KV_OK;
     err = archive_map_refresh(r->link);
     if (err == KV_OK) err = role_read(r->link, &s->row);
-    if (err == KV_OK && has_archive && p->kind == PROMOTION_SWITCHOVER) err = base_await(s, p);
-    if (err != KV_OK) return err;
     bool is_same = !has_archive || memcmp(role->id, r->chunk.state.id, sizeof role->id) == 0;
+    if (err == KV_OK && has_archive && is_same && p->kind == PROMOTION_SWITCHOVER) err = base_await(s, p);
+    if (err != KV_OK) return err;
     if (role->state == ROLE_PRIMARY && (!is_same || !role->was_promoted))
         return archive_fail(r->link, KV_CONDITION, "the cluster is no standby; next: name the standby's nodes");
-    if (!is_same) return archive_fail(r->link, KV_WRONG_CLUSTER, "the cluster is the standby of another archive");
+    standby_bind(s, role->id);
+    if (!is_same) /* Its own archive counts as lost. */
+        (void)snprintf(p->unread, sizeof p->unread, "the cluster is the standby of another archive");
     p->was_primary = role->state == ROLE_PRIMARY && (!role->is_drill || p->kind == PROMOTION_DRILL);
     p->moment_ms = role->state == ROLE_PRIMARY ? role->moment_ms : 0;
     if (p->was_primary) return KV_OK;

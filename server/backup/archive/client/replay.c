@@ -1,5 +1,6 @@
 #include "server/backup/archive/client/replay.h"
 
+#include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "client/base/text.h"
 #include "server/backup/archive/client/cursors.h"
@@ -283,6 +284,7 @@ static enum kv_err plan_step(struct replay *r)
     err = chunk_run(r, &r->plan, catalog_take);
     if (err != KV_OK) return err;
     r->last = r->plan.next - 1;
+    r->last_hash = le64_get(r->chunk.hash);
     r->complete_ms = r->chunk.state.complete_ms;
     lags_note(r, had_moment);
     return has_moment(r) ? followed_note(r) : KV_OK;

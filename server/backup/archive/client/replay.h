@@ -40,6 +40,7 @@ struct replay {
     uint64_t resumed_at;        /* the position of replay_resume() */
     struct archive_lags lags;   /* as of the chunk `last` */
     uint64_t last, complete_ms; /* the first chunk that completes the moment, and up to when it does */
+    uint64_t last_hash;         /* the first bytes of that chunk's hash */
     uint64_t looked;            /* no chunk before it completes a later moment */
     struct replay_pass plan, load;
     struct archive_rows locks;

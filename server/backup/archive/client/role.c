@@ -37,6 +37,8 @@ static void role_encode(const struct role *r, bool is_new_form, struct kv_buf *o
         kv_feed_put_number(out, r->piece_count);
         kv_feed_put_number(out, r->applied_count);
         kv_feed_put_number(out, r->ap_ms);
+        kv_feed_put_number(out, r->anchor.sequence);
+        kv_feed_put_number(out, r->anchor.hash);
     }
     for (const struct role_pair *p = r->pairs; p < r->pairs + r->pair_count; p++) {
         kv_feed_put_number(out, p->source);
@@ -60,6 +62,8 @@ static void additions_decode(struct kv_feed_input *in, struct role *r)
     r->piece_count = (uint32_t)kv_feed_get_number(in, UINT32_MAX);
     r->applied_count = (uint32_t)kv_feed_get_number(in, r->piece_count);
     r->ap_ms = kv_feed_get_number(in, INT64_MAX);
+    r->anchor.sequence = kv_feed_get_number(in, INT64_MAX);
+    r->anchor.hash = kv_feed_get_number(in, UINT64_MAX);
 }
 
 bool role_decode(struct kv_slice bytes, struct role *out)
@@ -99,6 +103,7 @@ void role_leave_replay(struct role *r, enum role_state state)
     r->state = state;
     assert(!role_is_of_replay(r));
     r->position = r->ap_ms = 0;
+    r->anchor = (struct role_anchor){};
     r->generation = r->keyspace_next = r->piece_count = r->applied_count = r->pair_count = 0;
     r->is_claimed = r->was_claimed = r->is_whole = r->is_replacing = false;
 }

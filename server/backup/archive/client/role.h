@@ -44,6 +44,10 @@ struct role {
     uint32_t generation;
     uint64_t position;      /* replay_position(); 0: the rows are to be replaced */
     uint32_t keyspace_next; /* The archive's keyspaces from this id on begin after the position. */
+    struct role_anchor {    /* It is the last chunk that was replayed, which the archive must still have. */
+        uint64_t sequence;  /* 0: none */
+        uint64_t hash;      /* the first bytes of the chunk's hash */
+    } anchor;
     bool is_whole;          /* The rows and the staged pieces are all that a promotion to `moment_ms` needs. */
     bool is_replacing;      /* Keyspaces that the source lacks are yet to be dropped. */
     uint32_t piece_count;   /* of the staged moments (stage.h) */

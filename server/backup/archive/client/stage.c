@@ -300,6 +300,7 @@ enum kv_err stage_commit(struct standby *s)
     role->is_whole = has_level;
     role->generation = r->base.generation;
     role->position = replay_position(r);
+    if (r->last > role->anchor.sequence) role->anchor = (struct role_anchor){r->last, r->last_hash};
     role->keyspace_next = r->keyspace_next;
     role->moment_ms = r->moment_ms;
     return changes_write(s, &changes);

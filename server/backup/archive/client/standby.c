@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "server/backup/archive/client/archiver.h"
 #include "server/backup/archive/client/mirror.h"
@@ -9,6 +10,35 @@
 
 enum { TRIES_MAX = 10, RENEW_MS = 1500 };
 enum { RECHECK_MS = 10000 /* an archive that stands still for so long may have lost a chunk */ };
+
+/* ---- the archive's history ---- */
+
+/* Reads the newest chunk. A site that is put back from snapshots, together with its archive, writes other chunks under
+ * the old numbers. An anchor that has expired or is damaged proves nothing. */
+static enum kv_err head_read(struct archive_link *l, struct role_anchor anchor, struct archive_chunk *c,
+                             bool *was_set_back)
+{
+    enum kv_err err = KV_OK;
+    *was_set_back = false;
+    if (anchor.sequence != 0) {
+        archive_chunk_forget(c);
+        err = archive_chunk_read(l, anchor.sequence, c);
+        *was_set_back = err == KV_OK && le64_get(c->hash) != anchor.hash;
+    }
+    if (err == KV_OK || archive_is_damage(err)) err = archive_chunk_read_newest(l, c);
+    *was_set_back |= err == KV_OK && c->state.sequence < anchor.sequence;
+    return err;
+}
+
+enum kv_err standby_read_head(struct standby *s)
+{
+    bool was_set_back;
+    enum kv_err err = head_read(s->replay.link, s->row.role.anchor, &s->replay.chunk, &was_set_back);
+    if (err != KV_OK || !was_set_back) return err;
+    return archive_fail(s->replay.link, KV_CONDITION,
+                        "the archive was set back, and lacks changes that the standby has; kvctl backup promote "
+                        "--force keeps them, and kvctl backup demote gives them up");
+}
 
 /* ---- bases ---- */
 
@@ -60,7 +90,7 @@ static enum kv_err begin(struct standby *s, uint64_t *moment_ms)
     struct replay *r = &s->replay;
     struct role *role = &s->row.role;
     bool has_ended;
-    enum kv_err err = archive_chunk_read_newest(r->link, &r->chunk);
+    enum kv_err err = standby_read_head(s);
     const struct archive_base *base = err == KV_OK ? base_choose(s, &r->chunk.state) : NULL;
     *moment_ms = 0;
     if (base == NULL) return err;
@@ -96,6 +126,7 @@ static enum kv_err reload_begin(struct standby *s)
     role->is_whole = role->is_drill = false;
     role->moment_ms = 0;
     role->generation = s->replay.base.generation;
+    s->replay.loader.has_met_successor = false;
     err = stage_reset(s, is_new);
     if (err == KV_OK && role->is_replacing) err = archiver_retire(l);
     return err == KV_OK && role->is_replacing ? timeline_forget(l) : err;
@@ -159,6 +190,7 @@ static enum kv_err recheck(struct standby *s, bool has_ended)
     if (!has_ended && s->advanced_ms != 0 && archive_now_ms(r->link) < s->advanced_ms + RECHECK_MS) return KV_OK;
     s->advanced_ms = archive_now_ms(r->link);
     enum kv_err err = archive_chunk_read_newest(r->link, &r->chunk);
+    if (err == KV_OK && r->chunk.state.sequence < role->anchor.sequence) err = standby_read_head(s);
     const struct archive_base *newest = err == KV_OK ? base_newest(s, &r->chunk.state) : NULL;
     uint64_t moment_ms = 0;
     if (newest == NULL || (newest->generation == role->generation && newest->to_ms <= role->moment_ms)) return err;
@@ -179,6 +211,10 @@ static enum kv_err role_renew(struct standby *s)
 
 enum kv_err standby_step(struct standby *s)
 {
+    if (s->replay.loader.has_met_successor && s->row.role.state == ROLE_FOLLOWING) { /* Only a base can fill it. */
+        s->replay.loader.has_met_successor = s->has_begun = false;
+        s->row.role.position = 0;
+    }
     uint64_t moment_ms = 0;
     bool has_ended = false, is_first = !s->has_begun;
     s->has_reloaded = false;
@@ -230,6 +266,13 @@ static bool is_own_timeline(struct archive_link *l, const struct archive_state *
     return kv_client_cluster(l->client, cluster) && memcmp(cluster, state->cluster, sizeof cluster) == 0;
 }
 
+void standby_bind(struct standby *s, const uint8_t id[ARCHIVE_ID_BYTES])
+{
+    memcpy(s->id, id, sizeof s->id);
+    memcpy(s->replay.link->bound_id, id, sizeof s->id);
+    s->replay.link->is_bound = true;
+}
+
 static enum kv_err follower_admit(struct standby *s, enum standby_intent intent)
 {
     struct archive_link *l = s->replay.link;
@@ -240,8 +283,8 @@ static enum kv_err follower_admit(struct standby *s, enum standby_intent intent)
     if (is_fixed(role)) return archive_fail(l, KV_CONDITION, "a promotion has begun; next: kvctl backup promote");
     if (is_standby && memcmp(role->id, s->id, sizeof s->id) != 0)
         return archive_fail(l, KV_WRONG_CLUSTER,
-                            "the cluster is the standby of another archive; next, to give its keys up: kvctl backup "
-                            "demote");
+                            "the cluster is the standby of another archive; next: kvctl backup promote --force keeps "
+                            "its keys, and kvctl backup demote gives them up");
     if (is_standby) return KV_OK;
     if (role->was_promoted && !MUTANT(standby_forgets_promotion))
         return archive_fail(l, KV_CONDITION,
@@ -284,7 +327,7 @@ enum kv_err standby_open(struct standby *s, enum standby_intent intent)
     enum kv_err err = archive_chunk_read_newest(r->link, &r->chunk);
     if (err == KV_OK) err = archive_map_refresh(r->link);
     if (err != KV_OK) return err;
-    memcpy(s->id, r->chunk.state.id, sizeof s->id);
+    standby_bind(s, r->chunk.state.id);
     if (s->wanted_timeline > r->chunk.state.timeline)
         return archive_fail(r->link, KV_BAD_ARGUMENT, "the archive has no timeline %u; next: kvctl backup list",
                             s->wanted_timeline);
@@ -295,7 +338,7 @@ enum kv_err standby_claim(struct standby *s)
 {
     enum kv_err err = archive_map_refresh(s->replay.link);
     if (err == KV_OK) err = take_over(s, true, STANDBY_RESUMES);
-    memcpy(s->id, s->row.role.id, sizeof s->id);
+    standby_bind(s, s->row.role.id);
     return err;
 }
 
@@ -305,6 +348,24 @@ void standby_close(struct standby *s)
     replay_close(&s->replay);
     role_close(&s->row);
     s->has_begun = s->is_stuck = false;
+    if (s->replay.link != NULL) s->replay.link->is_bound = false;
+}
+
+/* The follower loses the role by this write. `was_claimed` makes it open the standby again. */
+enum kv_err standby_request_base(struct archive_link *l, bool *is_standby)
+{
+    struct role_row row = {};
+    enum kv_err err = KV_CONDITION;
+    for (uint32_t tries = 0; err == KV_CONDITION && tries < TRIES_MAX; tries++) {
+        err = role_read(l, &row);
+        *is_standby = err == KV_OK && row.role.state == ROLE_FOLLOWING;
+        if (!*is_standby) break;
+        row.role.position = 0;
+        row.role.was_claimed = true;
+        err = role_write(l, &row, kv_str(""));
+    }
+    role_close(&row);
+    return err;
 }
 
 static enum kv_err demotion_admit(struct archive_link *l, const struct role *role, const struct archive_state *state)
@@ -324,12 +385,13 @@ enum kv_err standby_demote(struct archive_link *l)
     if (head == NULL) return archive_fail(l, KV_NO_MEMORY, "out of memory");
     struct role_row row = {};
     struct role *role = &row.role;
-    enum kv_err err = archive_chunk_read_newest(l, head);
-    if (err == KV_OK) err = archive_map_refresh(l);
+    bool was_set_back = false;
+    enum kv_err err = archive_map_refresh(l);
     if (err == KV_OK) err = role_read(l, &row);
+    if (err == KV_OK) err = head_read(l, role->anchor, head, &was_set_back);
     if (err == KV_OK) err = demotion_admit(l, role, &head->state);
     bool is_same = memcmp(role->id, head->state.id, sizeof role->id) == 0;
-    if (err == KV_OK && (role->state != ROLE_FOLLOWING || !is_same)) {
+    if (err == KV_OK && (role->state != ROLE_FOLLOWING || !is_same || was_set_back)) {
         memcpy(role->id, head->state.id, sizeof role->id);
         role->is_paired &= is_same;
         role->is_drill = false;

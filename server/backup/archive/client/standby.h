@@ -68,7 +68,14 @@ enum kv_err standby_step(struct standby *s);     /* brings it to a later moment,
 enum kv_err standby_catch_up(struct standby *s); /* steps to the newest moment of its timeline */
 /* Reads the catalog of the role's moment from the archive, and changes nothing. */
 enum kv_err standby_recall(struct standby *s);
+/* Reads the newest chunk into the replay. KV_CONDITION: the archive no longer has what the standby has replayed. */
+enum kv_err standby_read_head(struct standby *s);
+/* Makes the link refuse the chunks of every other archive, until standby_close(). Opening and claiming do so too. */
+void standby_bind(struct standby *s, const uint8_t id[ARCHIVE_ID_BYTES]);
 void standby_close(struct standby *s);
+
+/* Makes the follower load a base again, if the cluster is a standby. */
+enum kv_err standby_request_base(struct archive_link *l, bool *is_standby);
 
 /* Gives the cluster's keys up, so that it may follow the archive. Nothing is deleted before a follower loads a base. */
 enum kv_err standby_demote(struct archive_link *l);

@@ -334,6 +334,39 @@ START_TEST(no_mistake_costs_an_acknowledged_write)
 }
 END_TEST
 
+static enum kv_err keyspace_drop(uint32_t id, const char *option)
+{
+    char command[96];
+    struct kv_slice name = keyspaces_find(cluster_worker(cluster, contact()), id)->name;
+    (void)snprintf(command, sizeof command, "KSDROP %.*s %s", (int)name.size, (const char *)name.data, option);
+    defaults.keyspace = KV_KEYSPACE_DEFAULT;
+    ask(contact(), command);
+    return last.err;
+}
+
+START_TEST(a_swap_that_turns_back_without_its_saved_copy_stays_closed)
+{
+    uint32_t sources[SPACES];
+    struct process p;
+    world_begin(3, 3, 3);
+    struct content backup = backup_make();
+    process_init(&p);
+    ck_assert(hidden_load(&p, &backup, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_OK);
+    uint32_t id = p.staging.record.id, saved = p.staging.record.parts[0].saved;
+    process_end(&p);
+    while (outcome_of(id).phase < RESTORE_CLEARING) run_ms(1);
+    ck_assert_int_eq(keyspace_drop(saved, "JOB"), KV_CONDITION);
+    ck_assert_int_eq(keyspace_drop(saved, "FORCE"), KV_OK);
+    ck_assert_int_eq(verb_send("CANCEL", id), KV_OK);
+    while (outcome_of(id).phase != RESTORE_ENDED) run_ms(100);
+    for (uint32_t key = 0; key < KEYS; key++) {
+        ck_assert_uint_eq(key_read(keyspace_of(0).id, key), UINT32_MAX);
+        ck_assert_uint_eq(key_read(keyspace_of(1).id, key), world.live.values[1][key]);
+    }
+    world_end();
+}
+END_TEST
+
 /* Finds a partition of `default` that has two voters on nodes which partition 0 can spare. */
 static const struct descriptor *partition_to_lose(uint32_t lost[2])
 {
@@ -409,6 +442,7 @@ int main(void)
     tcase_set_timeout(c, 120);
     tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(4, 200));
     tcase_add_loop_test(c, a_lost_partition_is_given_up_and_refilled, 0, 2);
+    tcase_add_test(c, a_swap_that_turns_back_without_its_saved_copy_stays_closed);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
