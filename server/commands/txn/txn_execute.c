@@ -234,7 +234,9 @@ static void run_counted(struct txn_execution *r, const struct kv_txn_command *c)
 {
     uint64_t *touched_bytes = &r->result->effects.touched_bytes, least = *touched_bytes;
     if (exec_run(&r->x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
-    if (entry_has(&r->x, ENTRY_LONG_STRINGS)) {
+    /* A command that the work limit has stopped gets no discount, so that its transaction is refused as a whole. */
+    bool was_stopped = r->x.refused == EXEC_EXHAUSTED && *touched_bytes > server_limits.txn_work_bytes;
+    if (entry_has(&r->x, ENTRY_LONG_STRINGS) && !was_stopped) {
         int64_t bytes = (int64_t)(*touched_bytes - least) + r->x.cost_bytes;
         *touched_bytes = least + (uint64_t)(bytes > 0 ? bytes : 0);
     }
