@@ -90,6 +90,28 @@ START_TEST(the_work_limit_may_be_passed_at_any_read)
 }
 END_TEST
 
+START_TEST(the_work_limit_may_be_passed_inside_a_long_string)
+{
+    begin();
+    server_limits.string_piece_bytes = 500;
+    ask(1, TEXT_OF("SET a %0200d", 0));
+    for (uint32_t i = 0; i < 10; i++) ask(1, TEXT_OF("APPEND a %0200d", 0));
+    uint32_t refused = 0, committed = 0;
+    for (uint32_t bytes = 256; bytes < 4000; bytes += 128) {
+        server_limits.txn_work_bytes = bytes;
+        ask(1, "DEL {a}b");
+        bool is_refused =
+            ask_txn(1, "SET {a}b 1;BITFIELD_RO a GET u8 0 GET u8 4800 GET u8 9600 GET u8 14400")[0] == '-';
+        assert_has((const char *)last.text.data, is_refused ? "transaction processes more than" : ":48\r\n:48\r\n");
+        ck_assert_str_eq(ask(1, "EXISTS {a}b"), is_refused ? ":0\r\n" : ":1\r\n");
+        refused += is_refused;
+        committed += !is_refused;
+    }
+    ck_assert(refused > 0 && committed > 0);
+    end();
+}
+END_TEST
+
 /* ---- rows of another type ---- */
 
 START_TEST(a_read_without_locks_survives_a_change_of_type)
@@ -270,8 +292,9 @@ START_TEST(scripts_without_keys_take_no_lock)
 END_TEST
 
 UNIT_MAIN("refusals", a_reply_that_overflows_refuses_the_whole_transaction, the_work_limit_may_be_passed_at_any_read,
-          an_element_over_its_limit_is_refused, a_read_without_locks_survives_a_change_of_type,
-          an_element_of_another_type_is_refused, no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
+          the_work_limit_may_be_passed_inside_a_long_string, an_element_over_its_limit_is_refused,
+          a_read_without_locks_survives_a_change_of_type, an_element_of_another_type_is_refused,
+          no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
           a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
           a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
           a_split_does_not_cut_a_small_collection, scripts_without_keys_take_no_lock,
