@@ -275,7 +275,7 @@ START_TEST(a_damaged_parent_is_not_rebuilt_over_the_only_copy_of_its_child)
     ck_assert_uint_eq(descriptor_of("m")->replica_count, 4); /* its successor waits */
     const char *report = ask_text(3, "KVDOCTOR", 0);
     ck_assert_ptr_nonnull(strstr(report, "It may wait for the partitions that have no leader"));
-    ck_assert_ptr_nonnull(strstr(report, "is quarantined, retry that first"));
+    ck_assert_ptr_nonnull(strstr(report, "If a partition is quarantined, retry it"));
     ck_assert(is_unborn(child) && log_last(store_log(home_worker()->store), child) > STORE_BIRTH_INDEX);
     ask_text(NODES, "KSDROP t", 0);
     run_for(KV_SECONDS(35));
