@@ -328,14 +328,29 @@ static void renewed(struct request *r, const struct kv_reply *reply)
     (void)r, (void)reply;
 }
 
+/* In a partition whose lock is lost, the listing may wait for a transaction that in turn waits for one of its other
+ * partitions. So it releases them all. The driver may have ended meanwhile, and is therefore looked up. */
+static void partition_renewed(struct request *r, const struct kv_reply *reply)
+{
+    if (reply->err != KV_CONFLICT) return;
+    for (struct txn_driver *d = r->w->txn->all; d != NULL; d = d->next) {
+        if (!d->renews_partitions || d->has_lost_partition || d->header.id.nonce[0] != r->owner_id) continue;
+        d->has_lost_partition = true;
+        d->renew_ns = 0;
+    }
+}
+
 static void renew(struct txn_driver *d, enum txn_phase phase, uint32_t slot)
 {
     struct kv_slice args[2];
-    struct txn_step header = {.id = d->header.id, .flags = TXN_STEP_RENEW, .ttl_ms = d->header.ttl_ms};
+    uint32_t flags = d->has_lost_partition ? TXN_STEP_ENDS : TXN_STEP_RENEW;
+    struct txn_step header = {.id = d->header.id, .flags = flags, .ttl_ms = d->header.ttl_ms};
     struct request *r = step_make(d, phase, &header, slot, slot + 1, args);
     if (r == NULL) return;
     r->body.deadline_ms = 2 * RENEW_MS;
-    r->done = renewed;
+    bool holds_partition = phase == TXN_PARTITION_LOCK && !txn_is_passed_over(d->slots[slot].item.grant);
+    r->done = holds_partition ? partition_renewed : renewed;
+    r->owner_id = d->header.id.nonce[0];
     request_start(r);
 }
 

@@ -58,6 +58,7 @@ struct txn_driver {
     bool may_guess;       /* TXN_READ may use a replica here unconfirmed, since TXN_VALIDATE will check its rows */
     bool renews;          /* keep the primary lock from expiring */
     bool renews_partitions; /* likewise the locks on the partitions of all slots */
+    bool has_lost_partition; /* Each renewal of those locks then releases them instead. */
 
     bool has_guessed; /* in any phase so far */
 

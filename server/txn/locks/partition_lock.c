@@ -73,7 +73,8 @@ void partition_lock_serve(struct group *g, struct request *r)
     }
     struct partition_lock *lock = &locks_of(g)->whole;
     bool is_own = lock->is_held && txn_id_same_attempt(&lock->id, &step.id), ends = (step.flags & TXN_STEP_ENDS) != 0;
-    partition_lock_grant(g, r);
+    if (is_own || ends) partition_lock_grant(g, r);
+    else request_fail(r, KV_CONFLICT, "the partition lock is not held");
     if (is_own) lock->due_ns = worker_event_now_ns(g->w) + KV_MS(step.ttl_ms);
     if (!is_own || !ends) return;
     lock->is_held = false;

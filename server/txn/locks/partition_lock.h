@@ -7,7 +7,7 @@
  *
  *   TXPARTLOCK    waits in the lock queue until no key is locked, takes the lock, and waits until all earlier entries
  *                 are applied. It returns a token: the range epoch and the applied index. With TXN_STEP_RENEW or
- *                 TXN_STEP_ENDS it renews or releases the lock instead.
+ *                 TXN_STEP_ENDS it renews or releases the lock instead. Renewing a lost lock fails with KV_CONFLICT.
  *   TXPARTCHECK   a linearizable read. KV_CONFLICT if a key has changed since the token of its item, or if another
  *                 transaction that may have committed holds a lock. An item without a token passes.
  *
