@@ -803,7 +803,7 @@ def check():
         CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lfu notify-keyspace-events Ex$m; SET k v; MOVE k 1; SAVE
         ACL SETUSER shop on >s3cr ~shop:* +@all; ACL SETUSER viewer on >s3cr ~* +@read; ACL SETUSER gone off +@all
         ACL SETUSER app on >s3cr ~* +@all -@dangerous; ACL SETUSER 1st on +get; ACL SETUSER min on >s3cr ~* +info""")
-    s.call("SET", "large", b"x" * ((8 << 20) + 1))
+    s.call("RPUSH", "large", b"x" * ((8 << 20) + 1))
     with open(f"{TMP}/sentinel.conf", "w") as file:
         file.write(f"bind 127.0.0.1\nport {PORT + 5}\nsentinel monitor orders 127.0.0.1 {s.port} 1\n")
     spawn([program, file.name, "--sentinel", "--dir", TMP, "--logfile", f"{TMP}/redis.log"])
