@@ -31,7 +31,6 @@ struct checkpoint_view {
     struct checkpoint_lmdb *owner;
     struct lmdb_reader *reader;
     MDB_txn *txn;      /* the reader's */
-    struct run_list *sorted; /* has every sorted run of `txn` */
     MDB_cursor *dedup; /* NULL until a record is asked for */
     struct lmdb_runs runs;
     bool knows_runs, knows_data;
@@ -41,7 +40,6 @@ struct checkpoint_cursor {
     struct checkpoint_view *view;
     MDB_cursor *cursor;
     struct lmdb_merge *merge; /* of records by key; NULL: `cursor` */
-    struct run_cursor *sorted; /* of STORE_DATA while it has sorted runs; NULL: `cursor` */
     enum store_class class;
     MDB_cursor_op op; /* what the next step is */
     bool descends;
@@ -118,7 +116,6 @@ static void lmdb_abort(struct checkpoint *c)
     mdb_txn_abort(l->write);
     lmdb_copy_abort(l->copy);
     l->write = NULL;
-    sorted_after_transaction(l);
 }
 
 /* Where the records of this transaction go. A run grows with what all have, so that there are never too many. */
@@ -300,17 +297,11 @@ static enum kv_err lmdb_commit(struct checkpoint *c)
 {
     struct checkpoint_lmdb *l = lmdb(c);
     assert(l->write != NULL);
-    int rc = sorted_before_commit(l);
-    if (rc != 0) {
-        lmdb_abort(c);
-        return lmdb_error_of(l, rc);
-    }
     for (int k = 0; k < STORE_TABLES; k++)
         mdb_cursor_close(l->cursors[k]);
     MDB_txn *txn = l->write;
     l->write = NULL;
-    rc = lmdb_transaction_commit(txn);
-    sorted_after_transaction(l);
+    int rc = lmdb_transaction_commit(txn);
     if (rc == 0) lmdb_copy_commit(l->copy);
     else lmdb_copy_abort(l->copy);
     return lmdb_error_of(l, rc);
@@ -318,34 +309,17 @@ static enum kv_err lmdb_commit(struct checkpoint *c)
 
 /* Views */
 
-/* The list covers the reader's runs if it is the same before and after the reader begins. */
-static int view_begin(struct checkpoint_lmdb *l, bool is_urgent, struct checkpoint_view *v)
-{
-    for (;;) {
-        *v = (struct checkpoint_view){.owner = l, .sorted = run_list_acquire(l)};
-        int rc = lmdb_reader_acquire(l, is_urgent, &v->reader);
-        struct run_list *after = run_list_acquire(l);
-        bool is_same = after == v->sorted;
-        run_list_release(after);
-        if (rc == 0 && is_same) {
-            v->txn = v->reader->txn;
-            return 0;
-        }
-        run_list_release(v->sorted);
-        if (rc != 0) return rc;
-        lmdb_reader_release(l, v->reader);
-    }
-}
-
 static enum kv_err lmdb_view_open(struct checkpoint *c, struct checkpoint_view **out)
 {
     struct checkpoint_view *v = calloc(1, sizeof *v);
     if (v == NULL) return KV_BUSY;
-    int rc = view_begin(lmdb(c), false, v);
+    v->owner = lmdb(c);
+    int rc = lmdb_reader_acquire(v->owner, false, &v->reader);
     if (rc != 0) {
         free(v);
         return lmdb_error_of(lmdb(c), rc);
     }
+    v->txn = v->reader->txn;
     *out = v;
     return KV_OK;
 }
@@ -354,16 +328,15 @@ static void view_end(struct checkpoint_view *v)
 {
     mdb_cursor_close(v->dedup);
     lmdb_reader_release(v->owner, v->reader);
-    run_list_release(v->sorted);
 }
 
 static enum kv_err lmdb_view_renew(struct checkpoint_view *v)
 {
-    struct checkpoint_view renewed;
-    int rc = view_begin(v->owner, true, &renewed);
+    struct lmdb_reader *reader;
+    int rc = lmdb_reader_acquire(v->owner, true, &reader);
     if (rc != 0) return lmdb_error_of(v->owner, rc);
     view_end(v);
-    *v = renewed;
+    *v = (struct checkpoint_view){.owner = v->owner, .reader = reader, .txn = reader->txn};
     return KV_OK;
 }
 
@@ -392,9 +365,7 @@ static enum kv_err lmdb_get(struct checkpoint_view *v, enum store_class class, s
         rc = view_runs(v);
         if (rc == 0) rc = lmdb_runs_get(v->dedup, &v->runs, key, sub, &found);
     } else {
-        rc = class == STORE_DATA ? sorted_get(v->owner, v->txn, v->sorted, key, &found) : MDB_NOTFOUND;
-        if (rc == 0 && found.mv_size == 0) return KV_NOT_FOUND;
-        if (rc == MDB_NOTFOUND) rc = mdb_get(v->txn, v->owner->classes[class], &k, &found);
+        rc = mdb_get(v->txn, v->owner->classes[class], &k, &found);
     }
     if (rc != 0) return lmdb_error_of(v->owner, rc);
     size_t skip = class == STORE_DEDUP ? STORE_SUB_BYTES : 0;
@@ -416,7 +387,6 @@ static void lmdb_close(struct checkpoint_cursor *i)
 {
     if (i == NULL) return;
     lmdb_merge_close(i->merge);
-    run_cursor_close(i->sorted);
     mdb_cursor_close(i->cursor);
     free(i);
 }
@@ -446,21 +416,12 @@ static enum kv_err lmdb_seek_record(struct checkpoint_view *v, struct kv_slice f
     return cursor_placed(i, rc, out);
 }
 
-static enum kv_err sorted_seek(struct checkpoint_cursor *i, struct kv_slice from, struct checkpoint_cursor **out)
-{
-    const struct checkpoint_view *v = i->view;
-    int rc = run_cursor_open(v->owner, v->txn, v->sorted, from, i->descends, &i->sorted);
-    if (rc == 0) rc = run_cursor_next(i->sorted, &i->key, &i->value);
-    return cursor_placed(i, rc, out);
-}
-
 static enum kv_err lmdb_seek(struct checkpoint_view *v, enum store_class class, struct kv_slice from, struct checkpoint_cursor **out)
 {
     if (class == STORE_DEDUP) return lmdb_seek_record(v, from, kv_slice(NULL, 0), out);
     struct checkpoint_cursor *i;
     enum kv_err err = cursor_make(v, class, &i);
     if (err != KV_OK) return err;
-    if (class == STORE_DATA && !run_list_is_empty(v->sorted)) return sorted_seek(i, from, out);
     int rc = mdb_cursor_open(v->txn, v->owner->classes[class], &i->cursor);
     i->key = to_val(from);
     if (rc == 0) rc = mdb_cursor_get(i->cursor, &i->key, &i->value, from.size > 0 ? MDB_SET_RANGE : MDB_FIRST);
@@ -475,7 +436,6 @@ static enum kv_err lmdb_seek_before(struct checkpoint_view *v, enum store_class 
     enum kv_err err = cursor_make(v, class, &i);
     if (err != KV_OK) return err;
     i->descends = true;
-    if (class == STORE_DATA && !run_list_is_empty(v->sorted)) return sorted_seek(i, to, out);
     i->key = to_val(to);
     int rc = mdb_cursor_open(v->txn, v->owner->classes[class], &i->cursor);
     if (rc == 0) rc = to.size == 0 ? MDB_NOTFOUND : mdb_cursor_get(i->cursor, &i->key, &i->value, MDB_SET_RANGE);
@@ -498,8 +458,7 @@ static enum kv_err lmdb_next(struct checkpoint_cursor *i, struct store_row *row)
 {
     int rc = 0;
     if (i->op == MDB_LAST) return KV_NOT_FOUND;
-    if (i->op == MDB_NEXT && i->sorted != NULL) rc = run_cursor_next(i->sorted, &i->key, &i->value);
-    else if (i->op == MDB_NEXT)
+    if (i->op == MDB_NEXT)
         rc = i->merge != NULL ? lmdb_merge_next(i->merge, &i->key, &i->value)
                               : mdb_cursor_get(i->cursor, &i->key, &i->value, i->descends ? MDB_PREV : MDB_NEXT);
     if (rc == MDB_NOTFOUND) i->op = MDB_LAST;
@@ -536,7 +495,6 @@ static void lmdb_prefetch(struct checkpoint_view *v, const struct kv_slice *keys
 {
     if (!v->knows_data) v->data = lmdb_tree_find(v->txn, row_classes[STORE_DATA].name);
     v->knows_data = true;
-    for (uint32_t i = 0; i < count; i++) sorted_hint(v->sorted, keys[i]);
     (void)lmdb_tree_prefetch(&v->data, keys, count);
 }
 
@@ -558,15 +516,14 @@ static uint64_t lmdb_faults(struct checkpoint_view *v)
 static uint64_t lmdb_rows(struct checkpoint_view *v, enum store_class class)
 {
     MDB_stat of;
-    uint64_t in_runs = class == STORE_DATA && mdb_stat(v->txn, v->owner->sorted.dbi, &of) == 0 ? of.ms_entries : 0;
-    return in_runs + (mdb_stat(v->txn, v->owner->classes[class], &of) == 0 ? of.ms_entries : 0);
+    return mdb_stat(v->txn, v->owner->classes[class], &of) == 0 ? of.ms_entries : 0;
 }
 
 uint64_t lmdb_pages_bytes(const struct checkpoint_lmdb *l, MDB_txn *txn)
 {
     uint64_t bytes = 0;
     MDB_stat of;
-    for (int k = 0; k <= STORE_TABLES && mdb_stat(txn, k < STORE_TABLES ? l->classes[k] : l->sorted.dbi, &of) == 0; k++)
+    for (int k = 0; k < STORE_TABLES && mdb_stat(txn, l->classes[k], &of) == 0; k++)
         bytes += (of.ms_branch_pages + of.ms_leaf_pages + of.ms_overflow_pages) * of.ms_psize;
     return bytes;
 }

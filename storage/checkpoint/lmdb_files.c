@@ -23,7 +23,7 @@ enum {
     RECOVER_STEP_BYTES = 64 << 20,
     FREE_STEP_BYTES = 64 << 20,
     RECORDS_A_PAGE = 16, /* at least, of a run */
-    TABLE_COUNT = STORE_TABLES + 3
+    TABLE_COUNT = STORE_TABLES + 2
 };
 #define CHECK_PAGES_MAX (UINT64_C(1) << 16) /* 256 MiB, a fraction of a second */
 
@@ -108,7 +108,6 @@ void lmdb_destroy(struct checkpoint *c)
     if (l->replaced != NULL) mdb_env_close(l->replaced);
     if (l->leftover >= 0) close(l->leftover);
     if (l->env != NULL) mdb_env_close(l->env);
-    sorted_close(l);
     pthread_mutex_destroy(&l->mutex);
     if (l->suspect >= 0) close(l->suspect);
     free(l);
@@ -145,8 +144,7 @@ static void tables_list(const struct checkpoint_lmdb *l, struct lmdb_table out[T
                                      .flags = k == STORE_DEDUP ? MDB_DUPSORT : 0,
                                      .dbi = l->classes[k],
                                      .is_mirrored = k != STORE_DEDUP};
-    *out++ = (struct lmdb_table){"marks", .dbi = l->marks};
-    *out = (struct lmdb_table){"sorted", .dbi = l->sorted.dbi, .is_mirrored = true};
+    *out = (struct lmdb_table){"marks", .dbi = l->marks};
 }
 
 static int databases_open(struct checkpoint_lmdb *l, MDB_env *env)
@@ -166,8 +164,7 @@ static int databases_open(struct checkpoint_lmdb *l, MDB_env *env)
         if (is_copy || rc != 0) continue;
         if (i == 0) l->meta = dbi;
         else if (i <= STORE_TABLES) l->classes[i - 1] = dbi;
-        else if (i == STORE_TABLES + 1) l->marks = dbi;
-        else l->sorted.dbi = dbi;
+        else l->marks = dbi;
         if (i == 0) rc = format_check(l, txn, is_new);
     }
     if (rc == 0) return lmdb_write_result(mdb_txn_commit(txn));
@@ -271,7 +268,6 @@ static enum kv_err directories_open(struct checkpoint_lmdb *l, const char *direc
     if (err == KV_NO_MEMORY && why != NULL)
         snprintf(why, why_size, "cannot map %llu MiB of address space; next: raise ulimit -v",
                  (unsigned long long)(l->map_bytes >> 20));
-    if (err == KV_OK) err = lmdb_error_of(l, sorted_open(l));
     if (err == KV_OK) err = file_mend(l, why, why_size);
     char marker[PATH_BYTES_MAX]; /* of a copy of the log, which is outdated from now on (lmdb_aside.c) */
     if (err == KV_OK && l->may_mend && file_name(l, "identity", marker)) (void)unlink(marker);
@@ -409,8 +405,6 @@ enum kv_err checkpoint_lmdb_create(const struct checkpoint_lmdb_options *o, stru
     l->run_max = o->run_records == 0 ? RUN_RECORDS : o->run_records;
     l->run_records = UINT32_MAX; /* how many the newest has is not known: another begins */
     l->is_intact = o->is_intact;
-    const char *sorted_min = getenv("SORTED_RUNS_BYTES_MIN"); /* the prototype's switch, for tests and comparisons */
-    l->sorted_bytes_min = sorted_min == NULL ? SORTED_TREE_BYTES_MIN : strtoull(sorted_min, NULL, 10);
     l->may_mend = o->findings != NULL;
     l->suspect = l->leftover = -1;
     pthread_mutex_init(&l->mutex, NULL);

@@ -7,7 +7,6 @@
 #include "storage/checkpoint/lmdb_check.h"
 #include "storage/checkpoint/lmdb_copy.h"
 #include "storage/checkpoint/lmdb_runs.h"
-#include "storage/checkpoint/lmdb_sorted.h"
 
 /* What checkpoint_lmdb.c (transactions and views) and lmdb_files.c (opening, checking, compacting) share. */
 enum { PATH_BYTES_MAX = 4096 };
@@ -44,8 +43,6 @@ struct checkpoint_lmdb {
     int suspect;             /* file descriptor of `suspect`; -1: none */
     struct lmdb_check check; /* what the start found */
     bool may_mend;
-    struct lmdb_sorted sorted;
-    uint64_t sorted_bytes_min; /* of pages in use, from which rows go into sorted runs */
     struct lmdb_spill *spill; /* the newest segment; NULL: none */
 };
 

@@ -17,7 +17,6 @@ static int reader_load(const struct checkpoint_lmdb *l, MDB_txn *txn)
     MDB_stat unused;
     int rc = mdb_stat(txn, l->meta, &unused);
     if (rc == 0) rc = mdb_stat(txn, l->marks, &unused);
-    if (rc == 0) rc = mdb_stat(txn, l->sorted.dbi, &unused);
     for (int k = 0; k < STORE_TABLES && rc == 0; k++) rc = mdb_stat(txn, l->classes[k], &unused);
     return rc;
 }

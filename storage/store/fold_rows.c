@@ -27,7 +27,6 @@ static void batch_take(struct fold_window *w)
         if (!memtable_sorted_next(w->sorted, &to->row, &to->deleted)) break;
         w->keys[ahead.key_count++] = to->row.key;
     }
-    if (w->checkpoint == NULL) return; /* the rows go into a sorted run, which reads no pages */
     const struct checkpoint_ops *ops = w->checkpoint->ops;
     struct checkpoint_view *view; /* a lasting one would keep the pages that the checkpoint frees from being reused */
     if (ahead.key_count == 0 || ops->read_ahead == NULL || w->class == STORE_DEDUP) return;

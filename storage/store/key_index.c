@@ -3,7 +3,6 @@
 #include <assert.h>
 
 #include "client/base/endian.h"
-#include "storage/checkpoint/sorted_runs.h"
 #include "storage/format/stored_row.h"
 
 /* Invariants, at every commit, for the keys below the watermark:
@@ -291,27 +290,6 @@ enum kv_err indexer_put(struct indexer *x, const struct store_row *row)
     return err;
 }
 
-enum kv_err indexer_append(struct indexer *x, const struct store_row *row, bool deletes)
-{
-    struct kv_buf memory = {0};
-    struct store_row stored = *row;
-    if (deletes) stored.value = kv_slice(NULL, 0);
-    else if (x->is_compact) stored.value = stored_row_encode(row->class, row->key, row->value, &memory);
-    enum kv_err err = sorted_append(x->c, &stored);
-    kv_buf_free(&memory);
-    return err;
-}
-
-static enum kv_err row_merge(void *indexer, const struct store_row *row)
-{
-    return change(indexer, row, row->value.size == 0);
-}
-
-enum kv_err indexer_merge(struct indexer *x)
-{
-    return sorted_merge(x->c, row_merge, x);
-}
-
 bool indexer_has(struct indexer *x, const struct store_row *row)
 {
     struct kv_arena memory = {0};
@@ -332,8 +310,6 @@ enum kv_err indexer_delete_range(struct indexer *x, enum store_class class, stru
     struct checkpoint *c = x->c;
     struct row_key key;
     struct store_row row;
-    enum kv_err runs_err = class == STORE_DATA ? sorted_delete_range(c, range) : KV_OK;
-    if (runs_err != KV_OK) return runs_err;
     while (class == STORE_DATA) {
         enum kv_err err = c->ops->find(c, class, range.from, CHECKPOINT_AT_OR_AFTER, &row);
         if (err != KV_OK) return err == KV_NOT_FOUND ? KV_OK : err;

@@ -59,7 +59,4 @@ bool indexer_has(struct indexer *x, const struct store_row *row); /* with this v
 enum kv_err indexer_discard(struct indexer *x);                   /* the index is damaged, and has to be built again */
 enum kv_err indexer_build(struct indexer *x, uint32_t rows_max); /* moves the watermark past so many rows */
 enum kv_err indexer_commit(struct indexer *x);
-/* Sorted runs (sorted_runs.h). The index describes the tree alone, so it learns of a row only at its merge. */
-enum kv_err indexer_append(struct indexer *x, const struct store_row *row, bool deletes);
-enum kv_err indexer_merge(struct indexer *x);
 #endif

@@ -1,4 +1,3 @@
-#include "storage/checkpoint/sorted_runs.h"
 #include "storage/store/store_fold.h"
 #include "storage/store/store_impl.h"
 
@@ -44,8 +43,7 @@ static uint64_t held_bytes(const struct store *s)
 
 uint64_t budget_table_bytes(const struct store *s, uint64_t incoming_bytes)
 {
-    uint64_t wanted = smaller(larger(s->budget.state_bytes + incoming_bytes, TABLE_BYTES_MIN), SORTED_TREE_BYTES_MIN);
-    return smaller(wanted, s->o.memtable_bytes_max / 2);
+    return smaller(larger(s->budget.state_bytes + incoming_bytes, TABLE_BYTES_MIN), s->o.memtable_bytes_max / 2);
 }
 
 /* A group's rows commit in one transaction, which holds its pages in memory. Each row may dirty an old page, as long as
@@ -150,7 +148,6 @@ void budget_applied(struct store *s, struct group *g, const struct store_op *op,
     b->window_bytes += op->row.key.size + op->row.value.size;
     b->garbage.has_grown |= op->row.class == STORE_ELEMENTS && op->kind != STORE_PUT;
     if (op->row.class == STORE_DEDUP || op->row.class == STORE_FEED) return; /* these share their pages */
-    if (op->row.class == STORE_DATA && b->state_bytes >= SORTED_TREE_BYTES_MIN) return; /* so do those of a run */
     b->rows += new_rows;
     g->table_rows += new_rows;
     b->group_rows_max = larger(b->group_rows_max, g->table_rows);

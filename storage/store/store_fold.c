@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
-#include "storage/checkpoint/sorted_runs.h"
 #include "storage/store/fold_rows.h"
 #include "storage/store/store_impl.h"
 #include "storage/store/store_sweep.h"
@@ -125,17 +124,13 @@ static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_
     for (struct kv_range r; memtable_ranges_next(&at, &r);) { /* beneath the rows: those are newer */
         r = (struct kv_range){later(r.from, part.from), earlier_end(r.to, part.to)};
         if (r.to.size != 0 && kv_slice_cmp(r.from, r.to) >= 0) break;
-        enum kv_err err = class == STORE_DATA ? sorted_delete_range(f->checkpoint, r) : KV_OK;
-        if (err == KV_OK) err = fold_range(f, class, r);
+        enum kv_err err = fold_range(f, class, r);
         if (err != KV_OK) return err;
     }
-    bool appends = class == STORE_DATA && sorted_is_used(f->checkpoint);
     for (; rows_are_before(rows, part.to); fold_rows_next(rows)) {
         row_passed(f);
-        if (!appends && !rows->deleted && is_written(f, &rows->row)) continue;
-        enum kv_err err = appends         ? indexer_append(&f->indexer, &rows->row, rows->deleted)
-                          : rows->deleted ? indexer_del(&f->indexer, &rows->row)
-                                          : indexer_put(&f->indexer, &rows->row);
+        if (!rows->deleted && is_written(f, &rows->row)) continue;
+        enum kv_err err = rows->deleted ? indexer_del(&f->indexer, &rows->row) : indexer_put(&f->indexer, &rows->row);
         if (err != KV_OK) return err;
         f->rows++;
     }
@@ -198,38 +193,21 @@ static void fold_count(struct fold *f)
     c->ops->view_close(view);
 }
 
-/* Merges sorted runs into the tree, in transactions of their own. A failure loses nothing, and the next checkpoint
- * tries again. */
-static enum kv_err fold_merge(struct fold *f)
-{
-    struct checkpoint *c = f->checkpoint;
-    enum kv_err err = KV_OK;
-    while (err == KV_OK && (err = indexer_begin(&f->indexer, c)) == KV_OK && sorted_wants_merge(c)) {
-        err = indexer_merge(&f->indexer);
-        if (err == KV_OK) err = indexer_commit(&f->indexer);
-        f->steps++;
-    }
-    c->ops->abort(c);
-    return disk_error_is_shortage(err) ? KV_OK : err;
-}
-
 static void fold_run(struct job *j)
 {
     struct fold *f = container_of(j, struct fold, job);
     struct checkpoint *c = f->checkpoint;
     struct fold_rows rows[STORE_CLASSES] = {{.valid = false}};
     f->rows = f->rows_passed = 0;
-    enum kv_err err = indexer_begin(&f->indexer, c);
-    bool appends = err == KV_OK && sorted_is_used(c);
+    enum kv_err err = KV_OK;
     for (int k = 0; k < STORE_CLASSES && err == KV_OK && f->table != NULL; k++)
-        if (!fold_rows_open(&rows[k], appends && k == STORE_DATA ? NULL : c, f->table, (enum store_class)k))
-            err = KV_NO_MEMORY;
+        if (!fold_rows_open(&rows[k], c, f->table, (enum store_class)k)) err = KV_NO_MEMORY;
+    if (err == KV_OK) err = indexer_begin(&f->indexer, c);
     if (err == KV_OK) err = c->ops->format_raise(c, f->format);
     if (err == KV_OK) err = sweep_run(&f->sweep, c);
     sweep_free(&f->sweep); /* a second attempt sweeps nothing */
     if (err == KV_OK) err = fold_parts(f, rows);
     if (err == KV_OK) err = fold_commit(f);
-    if (err == KV_OK && appends) err = fold_merge(f);
     if (err == KV_OK) fold_count(f);
     else c->ops->abort(c);
     for (int k = 0; k < STORE_CLASSES; k++) fold_rows_close(&rows[k]);
