@@ -122,7 +122,7 @@ def backups():
     kvctl("keyspace", "alter", "db4", "--max-bytes", "none")
     kvctl("backup", "restore", f"{T}/saved", "--force")
     assert [(s["max_bytes"], s["eviction"]) for s in map(show, ("default", "db4"))] == [(8192, "none"), (65536, "lru")]
-    assert r("DBSIZE") == keys > 30
+    assert (size := r("DBSIZE")) == keys > 30, (size, keys)
 
 
 def restores_into_existing_keyspaces():

@@ -43,6 +43,7 @@ struct share {               /* a partition's part in its keyspace's budget */
     uint64_t measured_ns;    /* 0: never */
     uint64_t visit;          /* the last survey that met it */
     uint64_t asked_life;     /* The life of the local replica for which this node has asked the others about uses. */
+    uint64_t hold;           /* The local replica had this descriptor.hold at the last survey. */
 
     /* While this node leads it. */
     struct group *g;          /* NULL: it does not. Valid only during a tick */
@@ -71,6 +72,7 @@ struct quota {
     uint64_t level_bytes; /* the budget, or more while evictions are still working it down to that */
     uint64_t over_ns;     /* since when it is over its budget; 0: it is not */
     uint64_t evicted_ns;  /* when a replica here last applied an eviction; 0: never */
+    uint64_t released_ns; /* A hold ended then, and the catalog has not been confirmed since. 0: none did. */
     uint64_t waiting_ns;  /* since when there is no room; 0: there is */
     bool is_stuck;        /* a policy that spares keys has made no room for WAIT_MS_MAX */
 
@@ -218,6 +220,15 @@ static bool knows_policies(struct worker *w, uint64_t now_ns)
     return true;
 }
 
+/* A restore changes the budget in partition 0 and then releases the partitions, and a node may learn of the two in
+ * either order. The old policy must not evict the restored keys, so eviction waits for a linearizable read. */
+static void confirm_policy(struct worker *w, struct quota *q, uint64_t now_ns)
+{
+    if (q->released_ns == 0) return;
+    enum catalog_verdict verdict = catalog_check(w, q->released_ns);
+    if (verdict != CATALOG_PENDING) q->released_ns = verdict == CATALOG_CURRENT ? 0 : now_ns;
+}
+
 /* ---- the total ---- */
 
 static uint64_t evictable_keys(const struct quota *q, const struct share *s)
@@ -232,6 +243,8 @@ static void measure(struct quota *q, struct share *s, struct group *g, uint64_t 
     s->g = leads ? g : NULL;
     if (!leads || (s->victims != NULL && !victims_are_of(s->victims, g))) end_victims(s);
     if (g == NULL) return;
+    if (s->hold != g->descriptor.hold && !hold_is_on(g->descriptor.hold)) q->released_ns = env_now_ns(g->w->env);
+    s->hold = g->descriptor.hold;
     store_meter(g->w->store, g->id, true);
     s->local = store_usage_take(g->w->store, g->id);
     q->held_keys += s->local.live.keys;
@@ -400,7 +413,7 @@ static bool evict(struct quota *q, uint64_t now_ns)
 static bool must_evict(const struct worker *w, struct quota *q, uint64_t now_ns)
 {
     if (!is_over(q) || q->over_ns == 0) q->over_ns = is_over(q) ? now_ns : 0;
-    return is_over(q) && q->can_evict && w->quotas->may_evict;
+    return is_over(q) && q->can_evict && w->quotas->may_evict && q->released_ns == 0;
 }
 
 static void tell_all(struct worker *w, struct quota *q, uint64_t now_ns)
@@ -466,6 +479,7 @@ void quota_tick(struct worker *w, uint64_t now_ns)
     w->quotas->may_evict = knows_policies(w, now_ns);
     for (uint32_t cursor = 0; kv_map_next(&w->quotas->by_keyspace, &cursor, &id, &value);) {
         struct quota *q = value;
+        confirm_policy(w, q, now_ns);
         survey(w, q, now_ns);
         q->growth[1] = q->growth[0];
         q->growth[0] = 0;
