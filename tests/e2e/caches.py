@@ -95,6 +95,7 @@ def observers():
     assert [watcher("MULTI"), watcher("GET", "k1"), watcher("EXEC")] == [b"OK", b"QUEUED", None]
     while tracker.file.readline() not in (b"old\r\n", b""):
         pass
+    until(lambda: r("DBSIZE") * 1030 <= 64 * KIB)  # A follower's used_memory lags behind the leader's.
     until(lambda: r.info("used_memory") <= r.info("maxmemory") == 64 * KIB)
     gone = {key.encode() for key in ["old"] + [f"k{i}" for i in range(300)]} - set(r("KEYS", "*"))
     assert {events.read()[2] for _ in gone} == gone
