@@ -4,8 +4,8 @@
 # test: quick long seconds=600
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
-sample="4981f411-archive 4981f411-cluster 4981f411-finalized 4981f411-unadopted 85d379ed-unfinalized 85d379ed-single"
-sample="$sample 841358ff-cluster-workers cbd3178-single-workers 49b23b1-single-workers a3ce2bd-single"
+sample="4981f411-archive 4981f411-cluster 85d379ed-single 841358ff-single"
+sample="$sample cbd3178-single-workers 49b23b1-single-workers a3ce2bd-single"
 fixtures=${FIXTURES:-$(sized "$sample" "")}
 # shellcheck disable=SC2086 # a list
 PYTHONPATH=tests/fixtures /usr/bin/python3 -B tests/e2e/stored_data.py "$T" $fixtures || die "stored data"

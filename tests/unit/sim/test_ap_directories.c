@@ -1,3 +1,4 @@
+/* test: soak */
 #include "server/replica/reshape/leave.h"
 #include "tests/unit/sim/ap_owners.h"
 

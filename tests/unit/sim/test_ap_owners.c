@@ -1,3 +1,4 @@
+/* test: soak */
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
 #include "tests/unit/sim/ap_owners.h"

@@ -1,4 +1,5 @@
 /* A coordinator that was away decides by the ownership rows, and not by what it has heard. */
+/* test: soak */
 #include "client/base/text.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/ownership.h"
