@@ -120,6 +120,7 @@ static bool restarts(struct request *r, const struct kv_reply *reply)
     uint64_t now_ns = env_now_ns(w->env), half_ns = w->config->resp_deadline / 2;
     bool is_timeout = reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY;
     if (!is_timeout || now_ns < r->patient_ns + half_ns || reply->applied != KV_APPLIED_NO) return false;
+    if (kv_slice_eq(reply->detail, kv_str(REQUEST_EVICTED_WHY))) return false; /* A retry would be evicted too. */
     bool keeps_order = r->is_write || r->body.is_pipelined;
     if (keeps_order && (request_may_have_applied(r) || !r->outlasts_elections)) return false;
     if (keeps_order && r->order.batch_turn != 0 && !order_is_last(r)) return false;

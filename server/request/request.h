@@ -161,6 +161,7 @@ enum { KEYS_PER_MILLISECOND = 20 }; /* very many keys take time, so deadlines an
 /* A wait for a lock ends so long before the deadline, so that the reply reaches the node that forwarded the request. */
 enum { REQUEST_REPLY_MARGIN_MS = 40 };
 
+#define REQUEST_EVICTED_WHY   "the node is over limit.client_memory"
 #define REQUEST_LOCKED_WHY    "a key stayed locked by a transaction; next: kvctl txn list"
 #define REQUEST_REPLY_TOO_BIG "the reply is over limit.output; ask for less at a time"
 

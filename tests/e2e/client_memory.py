@@ -128,8 +128,7 @@ def transactions_are_refused_whole():
         assert reply == 1 or b"applied: no" in reply, reply
         assert c("EXISTS", *its) == (len(its) if reply == 1 else 0)
         assert c("DEL", *its) in (0, len(its))  # no lock is left
-    # After a change of leader, the node tries a refused transaction again, and counts each attempt.
-    assert admin.info("kvd_evicted_transactions") >= refused + len(replies) - replies.count(1)
+    assert admin.info("kvd_evicted_transactions") == refused + len(replies) - replies.count(1)
     assert admin.info("evicted_clients") == closed
     until("the memory is back", lambda: used() < LIMIT // 16)
 

@@ -215,7 +215,7 @@ static void commit(struct large *b)
     if (has_expired_key(b)) {
         give_up(b, KV_BUSY, "one of its keys expired while it ran");
     } else if (b->is_evicted || !budget_may_pin(budget, &b->account)) {
-        give_up(b, KV_BUSY, TXN_EVICTED_TEXT);
+        give_up(b, KV_BUSY, REQUEST_EVICTED_WHY);
     } else {
         budget_set_pinned(budget, &b->account, true);
         (void)send_data(b, TXN_COMMIT);
@@ -232,7 +232,7 @@ static void run(struct large *b)
     enum chunks_outcome outcome = chunks_run(&b->chunks, &context, sequence_of(b));
     budget_charge(&d->w->budget, &b->account, chunks_bytes(&b->chunks) + b->plan.memory.size);
     if (b->is_evicted) {
-        give_up(b, KV_BUSY, TXN_EVICTED_TEXT);
+        give_up(b, KV_BUSY, REQUEST_EVICTED_WHY);
         return;
     }
     switch (outcome) {

@@ -165,7 +165,6 @@ void txn_member_return(struct txn_member *m); /* a guest, with its verdict */
 void txn_refuse(struct request *r, enum kv_err err, const char *why);
 
 void txn_note_eviction(struct worker *w, size_t bytes); /* counts and logs a refusal by limit.client_memory */
-#define TXN_EVICTED_TEXT "the node is over limit.client_memory"
 #define TXN_LACKING_TEXT "transaction still lacks keys or elements after 10 s; next: declare its keys"
 #define TXN_BUSY(why)    ((struct kv_reply){.err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str(why)})
 #endif

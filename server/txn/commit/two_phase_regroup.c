@@ -17,7 +17,7 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
     const struct kv_key_rule *rule = txn_rule(d->w, d->keyspace);
     const char *why = c->space.plan.error;
     if (c->is_evicted) {
-        txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
+        txn_member_fail(m, TXN_BUSY(REQUEST_EVICTED_WHY));
     } else if (err == KV_TOO_BIG && txn_member_may_run_alone(m)) {
         m->runs_alone = true;
     } else if (err == KV_TOO_BIG && txn_member_may_read_in_parts(m) && rule != NULL) {

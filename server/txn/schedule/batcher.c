@@ -410,7 +410,7 @@ static bool is_late_guest(const struct pass *p, const struct transaction *t)
 static bool dismiss(const struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
-    if (m->request != NULL && t->is_evicted) txn_member_fail(m, TXN_BUSY(TXN_EVICTED_TEXT));
+    if (m->request != NULL && t->is_evicted) txn_member_fail(m, TXN_BUSY(REQUEST_EVICTED_WHY));
     if (m->request != NULL && m->guest.is_guest) {
         if (is_late_guest(p, t) && m->guest.verdict == TXN_DONE) m->guest.verdict = TXN_GIVEN_UP;
         if (m->request->order.follows_failure) order_wait(txn_member_detach(m));
