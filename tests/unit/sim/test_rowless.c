@@ -187,7 +187,7 @@ START_TEST(a_failed_install_is_repeated_without_a_restart)
 
     ck_assert(write_rows(third, 1));
     ck_assert(cluster_start(cluster, leader));
-    run(3000);
+    run(2800);
     ck_assert(!replica(follower)->rowless && replica(follower)->replica == id);
     for (int i = 0; i < 20 && !cluster_settled(cluster, why, sizeof why); i++) run(10); /* Leaders may be moving. */
     ck_assert_msg(cluster_settled(cluster, why, sizeof why) && cluster_same_rows(cluster, why, sizeof why), "%s", why);
