@@ -15,7 +15,8 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out);
 /* The same for KSALTER's, which may leave open how many replicas: as many as the coordinator sees to now (R7).
  * For `default` it also logs the number that a cancellation restores. */
 bool place_count(struct group *g, struct kv_slice wanted, struct kv_buf *out);
-void place_offer(struct worker *w, const struct descriptor *d); /* lets the first members of a partition begin */
+/* Offers the descriptor of a new partition to its first members, so that they start their replicas. */
+void place_offer(struct worker *w, const struct descriptor *d);
 void place_tick(struct worker *w, uint64_t now_ns);
 bool place_is_done(const struct worker *w); /* at the leader of partition 0: no partition is left to begin */
 /* The first two as op_handler.before_propose. */

@@ -9,8 +9,8 @@ enum hold_state {
     HOLD_RELEASED,
     HOLD_READABLE, /* each key is whole */
     HOLD_LOADING,  /* a key may lack its elements, which a command would take for damage */
-    HOLD_FILLING,  /* a load in place has not ended. It loads by commands, so none is refused */
-    HOLD_CLOSED,   /* no replay's. Except on a standby, it lapses at the second since 1970 that its round names */
+    HOLD_FILLING,  /* A restore is loading the partition with ordinary commands, so no command is refused. */
+    HOLD_CLOSED,   /* Writes are refused until the Unix time in the token's round, and on a standby for good. */
 };
 enum { HOLD_STATES = HOLD_CLOSED + 1, HOLD_ROUND_BITS = 36, HOLD_CLOSED_SECONDS = 4 };
 enum { HOLD_OF_SUCCESSOR = HOLD_LOADING }; /* with no token: the partition replaces a lost one (control/give_up.h) */

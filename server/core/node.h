@@ -96,7 +96,7 @@ struct worker {
     struct monitor *monitor;     /* admin/ */
     struct http_server *http;    /* http/; NULL: off */
     struct backup *backup;       /* backup/: the one under way; NULL: none */
-    struct swap *swap;           /* backup/: NULL until this node first coordinates */
+    struct swap *swap;           /* The restores' swap (backup/restore/) is NULL until this node coordinates. */
     struct loop *loop;           /* node/ */
 
     /* Calls upward (node/wiring.c). */

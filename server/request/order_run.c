@@ -73,7 +73,8 @@ static bool may_batch(const struct request *r)
     return keys_of(r).count > 0 && is_small(r);
 }
 
-/* A command that spans partitions by itself may turn out to be large. It then starts again after its batch has ended. */
+/* A command that spans partitions by itself may turn out to be large. It then starts again after its batch has
+ * ended. */
 static bool takes_successors(const struct request *r)
 {
     return may_batch(r) && (r->body.is_pipelined || !kv_op_has(r->body.op, KV_CMD_LARGE));

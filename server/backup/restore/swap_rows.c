@@ -14,7 +14,7 @@
  * (2) A request may be repeated. Rows leave a source only behind the stored cursor.
  * (3) Elements come before their heads, so the feed's event for a head finds the whole string. */
 enum {
-    STALL_SECONDS = 20,                /* after which a swap that has deleted nothing gives the targets back */
+    STALL_SECONDS = 20,                /* A swap that stalls for so long, and has deleted nothing, is cancelled. */
     PAGE_STRING_BYTES = 4 << 20,       /* of the long strings whose heads are in one page */
     WHOLE_ELEMENT_BYTES_MAX = 8 << 20, /* A larger element might not fit into a log entry, and goes in halves. */
     SOURCE_TRIM_BYTES = 16 << 20,
@@ -56,7 +56,7 @@ static struct span span_of(const struct kv_keyspace *k, const struct restore_par
     return out;
 }
 
-/* A key that is cut to the size of a boundary lies in the same partition. */
+/* Returns a prefix of the key that is no longer than a partition boundary, and so routes to the same partition. */
 static struct kv_slice routing_key(struct kv_slice key)
 {
     return kv_slice(key.data, key.size < KV_KEY_BYTES_MAX ? key.size : KV_KEY_BYTES_MAX);

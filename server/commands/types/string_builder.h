@@ -39,6 +39,6 @@ bool string_builder_source(struct string_builder *b, uint32_t source, struct kv_
 void string_builder_put(struct string_builder *b, struct kv_slice bytes); /* zeros fill the rest of the piece */
 bool string_builder_close(struct string_builder *b, uint8_t flags, uint64_t expire_ms);
 
-/* Replaces the key `to` with the live string `from`, which `keys[0]` names, and its deadline. `keys[1]` names `to`. */
+/* Copies the string `from` and its deadline over the key `to`. `keys` holds their names, as the client sent them. */
 bool string_copy(struct exec *x, const struct kv_slice keys[2], struct exec_entry *from, const struct kv_key *to);
 #endif

@@ -34,7 +34,7 @@ static int surplus_read(struct kvctl *k, uint64_t pods, struct surplus *out)
     return EXIT_OK;
 }
 
-/* Runs a command for each node, and stops at the first failure. */
+/* Runs the kvctl command for each surplus node, and stops at the first failure. */
 static int surplus_run(struct kvctl *k, const struct args *a, const struct surplus *s, const char *command)
 {
     const char *own = k->command;
