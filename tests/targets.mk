@@ -26,8 +26,10 @@ apps: deps-test ## Redis libraries and job queues on three nodes, also through k
 	+@$(call run_tests,soak,applications)
 # These tests need no helper programs. They cover the embedded files, the wrapped function of Lua, and libkv.
 clang_tests = e2e/rights e2e/http_api e2e/make_install
+# Only kvd is optimized, for the sake of ThinLTO. clang's warnings about the rest do not depend on that.
 clang-built:
-	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 all
+	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 $(BUILD)/clang/kvd
+	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 OPT='-O0 -g0' all
 check: layers clang-built ## layers, and the build of a bare Debian: clang with ThinLTO, no warning, and some tests
 	@[ ! -e $(BUILD)/clang/kvd.no-lto ] || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
 	@BUILD=$(BUILD)/clang CC=$(CLANG) JOBS=$(JOBS) bash tests/run.sh $(clang_tests)
@@ -35,10 +37,13 @@ layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
 
 # The slack covers shadow memory, red zones and the quarantine. Sanitized nodes are busy, so one test runs per core.
+asan_opt  = -O1
 asan_test = SANITIZED=address RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=quarantine_size_mb=32 \
             TEST_SECONDS=$${TEST_SECONDS:-900} \
             LSAN_OPTIONS=suppressions=$(CURDIR)/tests/lsan.supp:print_suppressions=0 \
-            $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='-O1 -g1' test
+            $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='$(asan_opt) -g1' test
+# The tests of sanitize-quick are short, so the time of its build counts more than their speed.
+sanitize-quick: asan_opt = -Og
 sanitize-quick: ## a few simulator seeds, and the unit tests of what they do not reach, under ASan and UBSan
 	+@$(asan_test) T='sim/seeds unit/client unit/server unit/storage/checkpoint'
 sanitize: ## `make test` and 40 seeds under ASan and UBSan; MODE=soak adds the long tests
