@@ -69,6 +69,7 @@ enum entry_rule {
     ENTRY_REDIS_8_OPTIONS = 6,      /* the options that Redis 8 added to SET, BITOP, XADD and XTRIM */
     ENTRY_SWAPS = 6,                /* hidden keyspaces, successors, and the feed events of a restore's swap */
     ENTRY_LISTPACKS = 6,            /* a small set keeps its order; it and a small list have the encoding listpack */
+    ENTRY_CUT_STREAMS = 6,          /* A split refuses to cut a stream whose entries are all in its head. */
     ENTRY_ROLES = 6,                /* a standby's note has rows of its own, and an open saga can be forgotten */
     ENTRY_ENDED_FILES = 6,          /* the keys and users from a node's files end when it is removed or replaced */
 };

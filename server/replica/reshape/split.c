@@ -11,19 +11,34 @@
 #include "server/replica/reshape/birth.h"
 #include "storage/store/store_iterator.h"
 
-static bool holds_pack(struct group *g, struct kv_slice key)
+/* Returns whether a key in the range has elements in its head, which a split would leave nowhere to spill. Of the keys
+ * with one anchor, only the first can be a pack, but any can be a stream. The search holds the loop, so it is bounded.
+ * A stream that it misses stays readable, and refuses writes until the partitions are merged. */
+static bool has_packed_head(const struct applying *a, struct kv_range range)
 {
-    struct kv_slice row;
-    struct value v;
-    if (store_get(g->w->store, STORE_DATA, key, kv_slice(NULL, 0), &row) != KV_OK) return false;
-    if (row.size < VALUE_HEADER_BYTES) return false;
-    value_peek(row, &v);
-    return head_is_pack(&v);
+    enum { KEYS_MAX = 4096 };
+    bool finds_streams = entry_has(a->x, ENTRY_CUT_STREAMS), is_found = false;
+    enum kv_err err = KV_OK;
+    struct store_iterator rows;
+    struct store_row row;
+    store_iterator_open(&rows, a->g->w->store, STORE_DATA, range, STORE_ASCENDING);
+    store_iterator_pass(&rows);
+    for (uint32_t i = 0; !is_found && i < (finds_streams ? KEYS_MAX : 1); i++) {
+        struct value head;
+        if ((err = store_iterator_next(&rows, &row)) != KV_OK) break;
+        if (row.value.size < VALUE_HEADER_BYTES) continue;
+        value_peek(row.value, &head);
+        is_found = head_is_pack(&head) || (finds_streams && head_packed_bytes(&head) > 0);
+    }
+    store_iterator_close(&rows);
+    if (err == KV_NO_MEMORY) abort(); /* The replicas must agree, and the log replays this entry exactly. */
+    return is_found;
 }
 
 /* KV_CONDITION, with `why`, if that boundary would separate the elements of a collection from its key. */
-static enum kv_err check_collections(struct group *g, struct kv_slice key, bool checks_cut_anchor, const char **why)
+static enum kv_err check_collections(const struct applying *a, struct kv_slice key, const char **why)
 {
+    struct group *g = a->g;
     struct element_key from, to;
     struct store_row row;
     if (!element_boundary_cuts(g->rule.kind, key, &from)) return KV_OK;
@@ -32,15 +47,16 @@ static enum kv_err check_collections(struct group *g, struct kv_slice key, bool 
     struct kv_range anchored = {element_key_slice(&from), element_key_slice(&to)};
     struct kv_range own = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
     if (!kv_range_has(own, anchored.from)) { /* a boundary cuts this anchor already */
-        if (!checks_cut_anchor || !kv_range_has(anchored, own.from)) return KV_OK;
+        if (!entry_has(a->x, ENTRY_CUT_COLLECTIONS) || !kv_range_has(anchored, own.from)) return KV_OK;
         anchored.from = own.from; /* the rows before are another partition's */
     }
     enum kv_err err = store_first(g->w->store, STORE_ELEMENTS, anchored, STORE_ASCENDING, &row);
     if (err == KV_NO_MEMORY) abort(); /* out of memory in the middle of an entry: the log replays it exactly */
-    /* Of the keys with this anchor only one can hold a pack, which would then have nowhere to spill. */
-    struct kv_slice packable = element_safe_boundary(g->rule.kind, key);
-    bool cuts_pack = kv_range_has(own, packable) && holds_pack(g, packable);
-    if (!cuts_pack && (err != KV_OK || !kv_range_has(own, row.key))) return KV_OK;
+    bool has_elements = err == KV_OK && kv_range_has(own, row.key);
+    struct kv_range heads = {element_safe_boundary(g->rule.kind, key), anchored.to};
+    if (!kv_range_has(own, heads.from)) heads.from = own.from;
+    if (!kv_range_has(own, heads.to)) heads.to = own.to;
+    if (!has_elements && !has_packed_head(a, heads)) return KV_OK;
     *why = "it would divide a collection; choose a key of at most 128 bytes that does not end in a zero byte";
     return KV_CONDITION;
 }
@@ -56,9 +72,8 @@ static bool divide(struct applying *a, const struct descriptor *left, const stru
 {
     struct group *g = a->g;
     const char *why = NULL;
-    bool checks_cut_anchor = entry_has(a->x, ENTRY_CUT_COLLECTIONS);
     assert(right->id == 0 || kv_slice_eq(kv_key_slice(&left->to), kv_key_slice(&right->from)));
-    if (right->id != 0 && check_collections(g, kv_key_slice(&right->from), checks_cut_anchor, &why) != KV_OK) {
+    if (right->id != 0 && check_collections(a, kv_key_slice(&right->from), &why) != KV_OK) {
         apply_refuse(a, KV_CONDITION, why);
         return false;
     }
