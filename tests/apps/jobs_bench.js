@@ -2,12 +2,13 @@
 // finished jobs as kvbench does, and fails unless each job ran exactly once.
 // usage: node jobs_bench.js bullmq|bullmq-tag|bull|bee HOST:PORT SECONDS [BACKLOG]
 // With BACKLOG, producers pause while so many jobs wait, so that a long run ends soon after its time.
+// The variable QUEUE names the queue, and so decides the partitions of its keys.
 const [library, address, seconds, backlog = Infinity] = process.argv.slice(2);
 const [host, port] = address.split(':');
 const redis = {host, port: Number(port)};
 const WIDTH = 8;
 const DRAIN_MS = 120000;
-const name = `jobs${process.pid}`;
+const name = process.env.QUEUE ?? `jobs${process.pid}`;
 
 const libraries = {
     async bullmq(run, fail, queueName = name) {

@@ -7,7 +7,8 @@ section, or `all`. Each module begins with the method of its rows. The environme
   ROUNDS, SECONDS_PER_CELL, WARMUP, KEYS, WRITES, NODES, PARTITIONS, FAULTS, MEMORY_MIB    the sizes of rows
   LAYOUT=pinned            `default` has eight pinned partitions, as in a large cluster
   SHAPE=regex              selects shapes of the row `width`
-  TARGET=regex             selects rows of `targets`
+  TARGET=regex             selects rows of `targets` and `commits`
+  CONTROL=directory        pairs the rows that measure rates with the kvd and kvctl of another build
   PROFILE=1                shows where the nodes' CPU time goes (tools/profile)
 """
 import itertools
@@ -35,6 +36,7 @@ from systems import BUILD, ROOT, Failure
 
 ROWS: dict[str, Callable[[], object]] = {
     "width": width.width, "targets": targets.targets, "restart": node.restart, "idle": node.idle,
+    "commits": targets.commits,
     "elements": node.elements, "fields": node.fields, "cache": cache.cache, "ap": ap.ap, "http": web.http,
     "migration": followers.migration, "archive": followers.archive, "s3": s3.s3,
     "failover": failover.failover, "beyond-memory": beyond.beyond_memory}

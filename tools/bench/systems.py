@@ -66,6 +66,7 @@ class System:
     name: str
     pids: list[int]
     tls: list[Path] = []  # certificate and key
+    idle_cores = 0.1  # The system counts as idle while it uses less CPU than this.
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as self.stack:
@@ -118,23 +119,23 @@ class System:
         return any(Path(f"/proc/{pid}/task/{pid}/children").read_text() for pid in self.pids)
 
     def settle(self, window: float = 0.2) -> None:
-        """Waits, for at most 100 windows, until it has done its deferred work and uses under a tenth of a core."""
+        """Waits, for at most 100 windows, until it has done its deferred work and is idle."""
         for _ in range(100):
             before = self.cpu_seconds()
             time.sleep(window)
-            if self.cpu_seconds() - before < window / 10 and not self.has_child():
+            if self.cpu_seconds() - before < window * self.idle_cores and not self.has_child():
                 return
 
 
 class Kvd(System):
-    """`settings` are those of kvd.yaml, with _ for the dot."""
+    """`settings` are those of kvd.yaml, with _ for the dot. The directory `build` holds kvd and kvctl."""
 
-    def __init__(self, nodes: int = 1, tls: list[Path] | None = None, **settings: object) -> None:
-        self.name, self.tls = "kvd", tls or []
+    def __init__(self, nodes: int = 1, tls: list[Path] | None = None, build: Path = BUILD, **settings: object) -> None:
+        self.name, self.tls, self.build = "kvd", tls or [], build
         self.hosts = [f"127.0.0.{node + 1}" for node in range(nodes)]
         settings |= zip(("tls_cert", "tls_key"), self.tls)
         self.environment = os.environ | {f"KVD_{name.upper()}": str(value) for name, value in settings.items()}
-        self.environment["BUILD"] = str(BUILD)
+        self.environment["BUILD"] = str(build)
 
     def start(self) -> None:
         self.stack.callback(self.cluster, "wipe", "all")
@@ -145,7 +146,7 @@ class Kvd(System):
         self.pids = [int(file.read_text()) for file in sorted(self.dir.glob("c/node-*/pid"))]
 
     def kvctl_words(self, *words: object) -> list[object]:
-        return [BUILD / "kvctl", "--cluster", self.dir / "c/cluster.json", "-q", "--timeout", "5m", *words]
+        return [self.build / "kvctl", "--cluster", self.dir / "c/cluster.json", "-q", "--timeout", "5m", *words]
 
     def kvctl(self, *words: object) -> str:
         return run(*self.kvctl_words(*words))
