@@ -233,6 +233,12 @@ def scale():
     load.check("scaling up on the volume of a removed node, and a rollback")
 
 
+def uninstall():
+    run("helm", "uninstall", "kvd", "--wait")
+    until("the pods go", lambda: not any(
+        pod["metadata"]["name"][4:].isdigit() for pod in api.get(f"{CORE}/pods")["items"]))
+
+
 def lose_everything():
     load.is_over = True
     load.join()
@@ -253,9 +259,11 @@ def lose_everything():
     passed("a cluster without its volumes stays down")
     del values["archiver"]
     run("kubectl", "delete", "deployment", "kvd-archiver")  # Helm now knows only the objects of revision 1.
-    run("helm", "uninstall", "kvd", "--wait")
-    until("the pods go", lambda: not any(
-        pod["metadata"]["name"][4:].isdigit() for pod in api.get(f"{CORE}/pods")["items"]))
+    uninstall()
+    rendered = helm("install", "--dry-run=server")
+    assert "data-kvd-3 data-kvd-4" in rendered and "name: kvd-bootstrap" not in rendered, rendered
+    passed("no cluster is founded beside the volumes of later pods")
+    run("kubectl", "delete", "pvc", "data-kvd-3", "data-kvd-4")
     helm("install")
     settle(3)
     kvctl("backup", "restore", archive, "--timeout", "1m")

@@ -60,3 +60,14 @@ env:
 {{- define "kvd.secretVolume" -}}
 {name: secret, secret: {secretName: {{ include "kvd.secret" . | quote }}, defaultMode: 288}}
 {{- end }}
+
+{{- /* Lists the existing volume claims of the pods after the first three. These pods found no cluster, so their volumes
+       may hold the last copy of an earlier one. */}}
+{{- define "kvd.laterClaims" -}}
+{{- $names := list }}
+{{- $pattern := printf "^data-%s-([3-9]|[1-9][0-9]+)$" (include "kvd.name" . | regexQuoteMeta) }}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+{{- if regexMatch $pattern .metadata.name }}{{ $names = append $names .metadata.name }}{{ end }}
+{{- end }}
+{{- join " " $names }}
+{{- end }}

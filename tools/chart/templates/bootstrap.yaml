@@ -1,4 +1,4 @@
-{{- if and .Release.IsInstall .Values.bootstrap }}
+{{- if and .Release.IsInstall .Values.bootstrap (not (include "kvd.laterClaims" .)) }}
 # Empty pods may found a cluster only while this Service's name resolves, which is while the Job below runs. The Job
 # ends once the cluster serves, and never runs again. So a cluster that loses all its volumes stays down.
 apiVersion: v1
