@@ -1,6 +1,6 @@
 #!/bin/sh
 # The manual follows the code: generated pages are current, and links, anchors, cited pages and cited invariants exist.
-# The tutorial and the examples of the twenty patterns work.
+# The tutorial, the transcripts of the README and the applications' guides, and the twenty patterns work.
 . "$(dirname "$0")/lib.sh"
 start_with_partitions 1
 sources="client raft server storage tools"
@@ -60,11 +60,48 @@ chmod +x "$T/home/tools/cluster"
 at_home() { (cd "$T/home" && PATH=$bin:$PATH KVD_CLUSTER=$T/c/cluster.json no_proxy='*' "$@"); }
 with_ports() { sed "s/\b7400\b/$P/g; s/\b7403\b/$((P + 3))/g" "$1"; }
 
-for wrong in 'echo a b\na' 'echo a; echo b\na ...' 'false' 'true # exit code 1'; do
+for wrong in 'echo a b\na' 'echo a; echo b\na ...' 'false' 'true # exit code 1' 'cat <<END\na\nEND\nb'; do
     printf '```console\n$ %b\n```\n' "$wrong" | tests/e2e/transcript.py 2>/dev/null && die "a wrong page passes: $wrong"
 done
 with_ports docs/guide/tutorial.md | at_home "$PWD/tests/e2e/transcript.py" || die "the tutorial"
 echo "ok: the tutorial"
+
+# The guides show redis-cli's replies as a terminal does. They share one cluster, as they do for a reader.
+mkdir "$T/terminal"
+printf '#!/bin/sh\nexec "%s" --no-raw "$@"\n' "$(command -v redis-cli)" >"$T/terminal/redis-cli"
+chmod +x "$T/terminal/redis-cli"
+transcript() { # PAGE, whose text is on stdin
+    at_home sh -c 'PATH=$1:$PATH exec "$2"' sh "$T/terminal" "$PWD/tests/e2e/transcript.py" || die "$1"
+    echo "ok: $1"
+}
+cluster up --nodes 3 --partitions 8 --base-port "$P" >/dev/null || die "the cluster does not start"
+for page in README.md docs/guide/keyspaces.md docs/guide/caches.md docs/guide/consistency.md \
+    docs/guide/ap-keyspaces.md docs/guide/applications.md docs/guide/transactions.md docs/guide/scripting.md \
+    docs/guide/sagas.md docs/guide/blocking.md docs/guide/feeds.md docs/guide/import-export.md docs/guide/kvctl.md \
+    docs/guide/configuration.md docs/guide/fault-injection.md; do
+    with_ports "$page" >"$T/page.md"
+    transcript "$page" <"$T/page.md"
+done
+
+# Merging two servers comes last, because it gives the cluster passwords.
+old_server() { # PORT TITLE
+    redis-server --bind 127.0.0.1 --port "$1" --save '' --dir "$T" --dbfilename "$1.rdb" --repl-diskless-sync-delay 0 \
+        >"$T/redis-$1.log" 2>&1 &
+    started="$started $!"
+    until_ok 10 redis-cli -p "$1" set title "$2" || die "Redis does not start"
+}
+if command -v redis-server >/dev/null; then
+    old_server $((P + 6)) 'The Shop'
+    old_server $((P + 7)) 'The Blog'
+    # The page starts a migrator in the background. The timeout ends that process if a later step fails.
+    with_ports docs/guide/migration.md | sed "s/shop-redis:6379/127.0.0.1:$((P + 6))/
+        s/blog-redis:6379/127.0.0.1:$((P + 7))/; s/^\$ kvctl migrate --from/$ timeout 100 kvctl migrate --from/" \
+        >"$T/page.md"
+    transcript docs/guide/migration.md <"$T/page.md"
+else
+    echo "skipped: no redis-server to migrate from"
+fi
+cluster wipe all >/dev/null || die "the cluster is not removed"
 
 # The examples of patterns.md, in order. Every line must succeed, unless its comment gives an exit code.
 with_ports docs/guide/patterns.md | awk -v dir="$T/patterns" '

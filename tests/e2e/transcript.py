@@ -3,6 +3,7 @@
 
 `...` matches any text in a line, and any number of lines if it stands alone. Spaces between words do not count.
 A command must exit with 0, or as its comment says: `# exit code N`. One with `# repeat until` may take some tries.
+A command that ends in `<<END` includes the following lines, up to the line `END`.
 """
 import re
 import subprocess
@@ -39,5 +40,8 @@ blocks = "".join(re.findall(r"^```console\n(.*?)^```", sys.stdin.read(), re.MULT
 steps = [step.split("\n", 1) for step in re.split(r"^\$ ", blocks, flags=re.MULTILINE)[1:]]
 if not steps:
     sys.exit("the page has no commands")
-for step in steps:
-    check(*step)
+for command, expected in steps:
+    if command.endswith("<<END"):
+        document, expected = expected.split("\nEND\n", 1)
+        command += f"\n{document}\nEND"
+    check(command, expected)

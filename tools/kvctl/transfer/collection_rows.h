@@ -6,7 +6,7 @@
 #include "client/base/op.h"
 #include "client/wire/message.h"
 
-/* Collections in export files (docs/guide/import-export.md). A collection is a series of rows of bounded size, each
+/* Collections in export files (docs/reference/file-formats.md). A collection is a series of rows of bounded size, each
  * with a type and a flat array of items. The first row replaces the key; the types of the others end in "+" and add to
  * it. A string that is too long for a scan has such rows too, whose items are an offset and the bytes there. */
 #define COLLECTION_EXPIRING "hash-expiring" /* field, value, and its lifetime in ms or "@" and its deadline */

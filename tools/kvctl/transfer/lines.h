@@ -6,7 +6,7 @@
 #include "client/base/buf.h"
 #include "client/base/err.h"
 
-/* Text files of rows (docs/guide/import-export.md): their encodings and lines, and the formats with one row a line. */
+/* Text files of rows (docs/reference/file-formats.md): their encodings, lines, and formats with one row a line. */
 enum lines_format { LINES_TSV, LINES_JSONL, LINES_CSV };
 /* A line holds the largest stream entry, also if JSON writes each byte as six. */
 enum { LINES_BYTES_MAX = 96 << 20, LINES_CHUNK_BYTES = 64 << 10, LINES_WHY_BYTES = 300 };

@@ -1,5 +1,5 @@
 /* Rows outside: JSON and TSV written by kvctl, read back by it, and held against the schema that
- * docs/guide/kvctl.md prints. */
+ * docs/reference/kvctl-output.md prints. */
 #include "tests/unit/unit.h"
 #include "tools/kvctl/transfer/collection_import.c"
 #include "tools/kvctl/transfer/formula.c"
@@ -203,7 +203,7 @@ END_TEST
 
 /* ---- the schema ---- */
 
-/* The part of JSON Schema that docs/guide/kvctl.md uses. Fails the test with the path of what is wrong. */
+/* The part of JSON Schema that docs/reference/kvctl-output.md uses. Fails the test with the path of what is wrong. */
 static bool valid(json_t *schema, json_t *v);
 
 static bool type_is(const char *type, json_t *v)
@@ -264,7 +264,7 @@ static bool valid(json_t *schema, json_t *v)
 
 static json_t *schema_read(void)
 {
-    FILE *f = fopen("docs/guide/kvctl.md", "rb");
+    FILE *f = fopen("docs/reference/kvctl-output.md", "rb");
     ck_assert_msg(f != NULL, "run from the top of the repository");
     struct lines_reader r = {.file = f};
     struct kv_slice line;
@@ -278,7 +278,7 @@ static json_t *schema_read(void)
     }
     json_error_t at;
     struct kv_slice s = kv_buf_slice(&text);
-    ck_assert_msg(s.size > 0, "docs/guide/kvctl.md holds no schema");
+    ck_assert_msg(s.size > 0, "docs/reference/kvctl-output.md holds no schema");
     json_t *schema = json_loadb((const char *)s.data, s.size, 0, &at);
     ck_assert_msg(schema != NULL, "the schema does not parse: %s", at.text);
     kv_buf_free(&text);
