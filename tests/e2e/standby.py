@@ -254,6 +254,7 @@ def a_drill_leaves_the_primary_alone():
     kvctl("far", "backup", "promote", DEST, "--drill", says="for a drill")
     assert connect("far").set("trial", 1) and connect("c").set("real", 1) and sentinel_master() == "c"
     assert services["far"].wait(60) == 4 and services["c"].poll() is None
+    assert "promoted for a drill" in run("far", "doctor").stdout
     kvctl("far", "backup", "restore", DEST, "--follow", "--force", code=4, says="was promoted")
     kvctl("far", "backup", "demote", DEST, code=4, says="--force")
     kvctl("c", "backup", "demote", DEST, "--force", code=4, says="is the archive's primary")

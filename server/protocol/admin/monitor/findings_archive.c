@@ -124,7 +124,13 @@ static void check_role(const struct examination *e, const struct role *role)
     struct archive_note note = {.heard_ms = role->heard_ms, .moment_ms = role->moment_ms};
     struct finding f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
     switch (role->state) {
-    case ROLE_PRIMARY: return;
+    case ROLE_PRIMARY:
+        if (!role->is_drill) return;
+        finding_append(f.text, "the standby was promoted for a drill, so it no longer follows the primary");
+        finding_offer_risky(&f, "After the drill, give up its keys, and start the follower again",
+                            "kvctl backup demote DEST --force");
+        finding_report(e, &f, "Save the writes of the drill if you need them", "kvctl backup create DIR");
+        return;
     case ROLE_FOLLOWING:
     case ROLE_DEMOTED:
         if (is_behind(e, &note, "this standby", &f))
