@@ -1,6 +1,6 @@
 #!/bin/sh
 # The manual follows the code: generated pages are current, and links, anchors, cited pages and cited invariants exist.
-# The tutorial, the transcripts of the README and the applications' guides, and the twenty patterns work.
+# The tutorial and the twenty patterns work. The longer runs also follow the README and the applications' guides.
 . "$(dirname "$0")/lib.sh"
 start_with_partitions 1
 sources="client raft server storage tools"
@@ -66,43 +66,6 @@ done
 with_ports docs/guide/tutorial.md | at_home "$PWD/tests/e2e/transcript.py" || die "the tutorial"
 echo "ok: the tutorial"
 
-# The guides show redis-cli's replies as a terminal does. They share one cluster, as they do for a reader.
-mkdir "$T/terminal"
-printf '#!/bin/sh\nexec "%s" --no-raw "$@"\n' "$(command -v redis-cli)" >"$T/terminal/redis-cli"
-chmod +x "$T/terminal/redis-cli"
-transcript() { # PAGE, whose text is on stdin
-    at_home sh -c 'PATH=$1:$PATH exec "$2"' sh "$T/terminal" "$PWD/tests/e2e/transcript.py" || die "$1"
-    echo "ok: $1"
-}
-cluster up --nodes 3 --partitions 8 --base-port "$P" >/dev/null || die "the cluster does not start"
-for page in README.md docs/guide/keyspaces.md docs/guide/caches.md docs/guide/consistency.md \
-    docs/guide/ap-keyspaces.md docs/guide/applications.md docs/guide/transactions.md docs/guide/scripting.md \
-    docs/guide/sagas.md docs/guide/blocking.md docs/guide/feeds.md docs/guide/import-export.md docs/guide/kvctl.md \
-    docs/guide/configuration.md docs/guide/fault-injection.md; do
-    with_ports "$page" >"$T/page.md"
-    transcript "$page" <"$T/page.md"
-done
-
-# Merging two servers comes last, because it gives the cluster passwords.
-old_server() { # PORT TITLE
-    redis-server --bind 127.0.0.1 --port "$1" --save '' --dir "$T" --dbfilename "$1.rdb" --repl-diskless-sync-delay 0 \
-        >"$T/redis-$1.log" 2>&1 &
-    started="$started $!"
-    until_ok 10 redis-cli -p "$1" set title "$2" || die "Redis does not start"
-}
-if command -v redis-server >/dev/null; then
-    old_server $((P + 6)) 'The Shop'
-    old_server $((P + 7)) 'The Blog'
-    # The page starts a migrator in the background. The timeout ends that process if a later step fails.
-    with_ports docs/guide/migration.md | sed "s/shop-redis:6379/127.0.0.1:$((P + 6))/
-        s/blog-redis:6379/127.0.0.1:$((P + 7))/; s/^\$ kvctl migrate --from/$ timeout 100 kvctl migrate --from/" \
-        >"$T/page.md"
-    transcript docs/guide/migration.md <"$T/page.md"
-else
-    echo "skipped: no redis-server to migrate from"
-fi
-cluster wipe all >/dev/null || die "the cluster is not removed"
-
 # The examples of patterns.md, in order. Every line must succeed, unless its comment gives an exit code.
 with_ports docs/guide/patterns.md | awk -v dir="$T/patterns" '
     /^## / { file = dir "/" ($2 + 0) }
@@ -141,3 +104,43 @@ pattern 18 '^data:.*anna'
 pattern 19 '^-30$' '^-60$'
 pattern 20 '^limit\.queue$'
 expect "patterns whose examples were not run" '' "$(ls "$T/patterns")"
+
+# The other guides take several seconds of processor time, so only the longer runs follow them.
+! is_quick || exit 0
+cluster wipe all >/dev/null || die "the cluster is not removed"
+
+# The guides show redis-cli's replies as a terminal does. They share one cluster, as they do for a reader.
+mkdir "$T/terminal"
+printf '#!/bin/sh\nexec "%s" --no-raw "$@"\n' "$(command -v redis-cli)" >"$T/terminal/redis-cli"
+chmod +x "$T/terminal/redis-cli"
+transcript() { # PAGE, whose text is on stdin
+    at_home sh -c 'PATH=$1:$PATH exec "$2"' sh "$T/terminal" "$PWD/tests/e2e/transcript.py" || die "$1"
+    echo "ok: $1"
+}
+cluster up --nodes 3 --partitions 8 --base-port "$P" >/dev/null || die "the cluster does not start"
+for page in README.md docs/guide/keyspaces.md docs/guide/caches.md docs/guide/consistency.md \
+    docs/guide/ap-keyspaces.md docs/guide/applications.md docs/guide/transactions.md docs/guide/scripting.md \
+    docs/guide/sagas.md docs/guide/blocking.md docs/guide/feeds.md docs/guide/import-export.md docs/guide/kvctl.md \
+    docs/guide/configuration.md docs/guide/fault-injection.md; do
+    with_ports "$page" >"$T/page.md"
+    transcript "$page" <"$T/page.md"
+done
+
+# Merging two servers comes last, because it gives the cluster passwords.
+old_server() { # PORT TITLE
+    redis-server --bind 127.0.0.1 --port "$1" --save '' --dir "$T" --dbfilename "$1.rdb" --repl-diskless-sync-delay 0 \
+        >"$T/redis-$1.log" 2>&1 &
+    started="$started $!"
+    until_ok 10 redis-cli -p "$1" set title "$2" || die "Redis does not start"
+}
+if command -v redis-server >/dev/null; then
+    old_server $((P + 6)) 'The Shop'
+    old_server $((P + 7)) 'The Blog'
+    # The page starts a migrator in the background. The timeout ends that process if a later step fails.
+    with_ports docs/guide/migration.md | sed "s/shop-redis:6379/127.0.0.1:$((P + 6))/
+        s/blog-redis:6379/127.0.0.1:$((P + 7))/; s/^\$ kvctl migrate --from/$ timeout 100 kvctl migrate --from/" \
+        >"$T/page.md"
+    transcript docs/guide/migration.md <"$T/page.md"
+else
+    echo "skipped: no redis-server to migrate from"
+fi
