@@ -14,7 +14,7 @@ enum {
     DEDUP_DIGEST_BYTES = 16, /* of a request, which is kept like a reply under its idempotency key */
     DEDUP_SHORT_REPLY_BYTES = STORE_DEDUP_VALUE_BYTES_MAX - DEDUP_HEADER_BYTES, /* all that level 1 keeps */
     DEDUP_LONG_REPLY_BYTES = 64 << 10, /* kept for a request that is resent under its sequence number */
-    DEDUP_KEYED_REPLY_BYTES = 2 << 20  /* kept under an idempotency key that the caller chose */
+    DEDUP_KEYED_REPLY_BYTES = 2 << 20  /* An idempotency key keeps this much, and so does an ordinary entry. */
 };
 
 struct dedup_id {

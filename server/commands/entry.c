@@ -137,12 +137,17 @@ static void refuse_held(const struct entry *e)
     e->reply->detail = kv_str(HOLD_READ_ONLY_WHY);
 }
 
+static size_t kept_reply_bytes_max(const struct entry *e)
+{
+    if (!entry_has(e->x, ENTRY_IDEMPOTENCY_KEYS) || kv_op_is_directory(e->command->op)) return DEDUP_SHORT_REPLY_BYTES;
+    return entry_has(e->x, ENTRY_LARGE_KEPT_REPLIES) ? DEDUP_KEYED_REPLY_BYTES : DEDUP_LONG_REPLY_BYTES;
+}
+
 static void remember(const struct entry *e)
 {
     struct exec *x = e->x;
-    bool keeps_long = entry_has(x, ENTRY_IDEMPOTENCY_KEYS) && !kv_op_is_directory(e->command->op);
     x->clock_ms = e->command->stamp_ms;
-    dedup_record(x, e->dedup, e->reply, keeps_long ? DEDUP_LONG_REPLY_BYTES : DEDUP_SHORT_REPLY_BYTES);
+    dedup_record(x, e->dedup, e->reply, kept_reply_bytes_max(e));
     exec_seal(x);
 }
 

@@ -178,21 +178,42 @@ START_TEST(a_bad_range_deletes_nothing)
 }
 END_TEST
 
+static uint8_t large_element[1000000];
+
+static void push_large_elements(uint32_t count)
+{
+    memset(large_element, 'e', sizeof large_element);
+    for (uint32_t i = 0; i < count; i++)
+        ask_args(1, KV_OP_RPUSH, (struct kv_slice[]){kv_str("jobs"), kv_slice(large_element, sizeof large_element)}, 2);
+}
+
+START_TEST(a_retried_pop_gets_its_large_element)
+{
+    start_with_keys(1);
+    push_large_elements(2);
+    for (int i = 0; i < 2; i++) {
+        ck_assert_mem_eq(attempt("LPOP jobs"), "$1000000\r\n", 10);
+        ck_assert_mem_eq(last.text.data + 10, large_element, sizeof large_element);
+    }
+    ck_assert_str_eq(ask(1, "LLEN jobs"), ":1\r\n");
+    finish();
+}
+END_TEST
+
 START_TEST(a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
 {
     start_with_keys(1);
-    ck_assert_str_eq(ask(1, "SETRANGE long 69999 x"), ":70000\r\n");
-    ck_assert_mem_eq(attempt("GETSET long first"), "$70000\r\n", 8);
-    ck_assert_str_eq(ask(1, "SET long second"), "+OK\r\n");
-    ck_assert_str_eq(attempt("GETSET long first"), "done before; the reply was too long to keep");
+    push_large_elements(4);
+    ck_assert_mem_eq(attempt("LPOP jobs 3"), "*3\r\n", 4);
+    ck_assert_str_eq(attempt("LPOP jobs 3"), "done before; the reply was too long to keep");
     ck_assert_int_eq(last.applied, KV_APPLIED_YES);
-    ck_assert_str_eq(ask(1, "GET long"), "$6\r\nsecond\r\n");
+    ck_assert_str_eq(ask(1, "LLEN jobs"), ":1\r\n");
     finish();
 }
 END_TEST
 
 UNIT_MAIN("retry", a_forwarded_flush_whose_reply_is_lost_runs_once, a_retry_spares_newer_writes,
           a_half_done_del_is_completed_after_a_merge, a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing,
-          a_large_del_whose_reply_is_lost_runs_once_across_a_split,
+          a_retried_pop_gets_its_large_element, a_large_del_whose_reply_is_lost_runs_once_across_a_split,
           a_client_may_retry_a_large_del_after_a_split_or_merge,
           a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
