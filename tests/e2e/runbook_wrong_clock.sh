@@ -48,7 +48,7 @@ expect "one wrong clock expires nothing" open "$(admin --keyspace orders get ord
 jump db1 db2 db3
 until_ok 30 has_expired || die "the cluster does not follow its clocks"
 for keyspace in default orders carts; do admin --keyspace $keyspace put meanwhile early >/dev/null || die "put"; done
-runbook_follow 'Set time back'
+runbook_follow 'If most clocks were ahead'
 runbook_doctor_finds partition_clock_ahead 'kvctl clock reset'
 runbook_follow 'Reset the partitions'
 expect "the last command" "no partition's clock is ahead" "$(cat "$T/out")"

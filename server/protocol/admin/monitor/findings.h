@@ -7,7 +7,7 @@
  * kvd_findings, the events and the dashboard all list the result. It is computed from memory, and needs no quorum.
  *
  * X(NAME, its name in JSON and metrics, severity). Each has a rule in tools/monitoring/alerts.yml and a row in
- * docs/guide/monitoring.md. */
+ * docs/reference/monitoring.md. */
 /* clang-format off */
 #define FINDING_CHECKS(X)                                      \
     X(NO_CLUSTER, "no_cluster", "critical")                    \
