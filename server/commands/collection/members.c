@@ -8,6 +8,7 @@
 #include "client/base/map.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/field_deadlines.h"
+#include "server/commands/record_sort.h"
 #include "server/commands/txn/txn_plan.h"
 
 enum {
@@ -147,14 +148,14 @@ void members_sort_integers(struct members m)
     qsort(m.at, m.count, sizeof *m.at, integer_order);
 }
 
-static int name_order(const void *a, const void *b)
+static struct record_key name_key(const void *member)
 {
-    return kv_slice_cmp(((const struct member *)a)->name, ((const struct member *)b)->name);
+    return (struct record_key){.text = ((const struct member *)member)->name};
 }
 
 void members_sort_by_name(struct members m)
 {
-    if (m.count > 1) qsort(m.at, m.count, sizeof *m.at, name_order);
+    records_sort(m.at, m.count, sizeof *m.at, name_key);
 }
 
 void members_reverse(struct members m)

@@ -1,7 +1,7 @@
 #include <assert.h>
-#include <stdlib.h>
 
 #include "server/commands/collection/zset_tree.h"
+#include "server/commands/record_sort.h"
 
 /* What saving a sorted set does to its rank tree: nothing, add to the pending changes, update the nodes, or drop it. */
 
@@ -16,9 +16,9 @@ struct zset_note {
     uint8_t position[];
 };
 
-static int change_order(const void *a, const void *b)
+static struct record_key change_key(const void *change)
 {
-    return kv_slice_cmp(((const struct zset_change *)a)->position, ((const struct zset_change *)b)->position);
+    return (struct record_key){.text = ((const struct zset_change *)change)->position};
 }
 
 static void change_add(struct zset_changes *all, struct zset_change added)
@@ -46,9 +46,9 @@ static struct zset_changes gather(struct collection *c, struct kv_slice pending)
         own[n->count - 1] = (struct zset_change){kv_slice(n->position, n->size), n->delta, n->delta};
         all.has_large_member |= n->is_large;
     }
-    if (own_count > 1) qsort(own, own_count, sizeof *own, change_order);
+    records_sort(own, own_count, sizeof *own, change_key);
     for (from = kv_wire_cursor(pending); zset_pending_next(&from, &older.position, &older.uncounted);) {
-        while (own < end && change_order(own, &older) < 0) change_add(&all, *own++);
+        while (own < end && kv_slice_cmp(own->position, older.position) < 0) change_add(&all, *own++);
         change_add(&all, older);
     }
     while (own < end) change_add(&all, *own++);

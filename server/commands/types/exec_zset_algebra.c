@@ -5,6 +5,7 @@
 #include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/zset.h"
+#include "server/commands/record_sort.h"
 
 /* Union, intersection and difference of sorted sets. A set counts as a sorted set whose scores are 1. */
 
@@ -132,11 +133,10 @@ static void filter(struct algebra *z)
     }
 }
 
-static int name_order(const void *a, const void *b)
+static struct record_key name_key(const void *record)
 {
-    const struct scored *first = a, *second = b;
-    int order = kv_slice_cmp(first->name, second->name);
-    return order != 0 ? order : (first->source > second->source) - (first->source < second->source);
+    const struct scored *m = record;
+    return (struct record_key){.text = m->name, .tie = m->source};
 }
 
 static void unite(struct algebra *z)
@@ -151,7 +151,7 @@ static void unite(struct algebra *z)
         for (size_t k = 0; k < own.count; k++)
             all[count++] = (struct scored){own.at[k].name, zero_if_nan(weighted(term, own.at[k].payload)), i};
     }
-    qsort(all, count, sizeof *all, name_order);
+    records_sort(all, count, sizeof *all, name_key);
     for (size_t i = 0; i < count; i++) {
         struct scored *last = z->result_count == 0 ? NULL : &all[z->result_count - 1];
         if (last != NULL && kv_slice_eq(last->name, all[i].name))
@@ -167,17 +167,16 @@ static int size_order(const void *a, const void *b)
     return first->position < second->position ? -1 : 1;
 }
 
-static int score_order(const void *a, const void *b)
+static struct record_key score_key(const void *record)
 {
-    const struct scored *first = a, *second = b;
-    if (first->score != second->score) return first->score < second->score ? -1 : 1;
-    return kv_slice_cmp(first->name, second->name);
+    const struct scored *m = record;
+    return (struct record_key){.number = zset_sortable(m->score), .text = m->name};
 }
 
 static void reply(struct algebra *z)
 {
     struct kv_buf *out = z->x->reply;
-    qsort(z->result, z->result_count, sizeof *z->result, score_order);
+    records_sort(z->result, z->result_count, sizeof *z->result, score_key);
     resp_put_header(out, z->with_scores ? RESP_SHAPE_PAIRS : RESP_SHAPE_ARRAY, z->result_count);
     for (size_t i = 0; i < z->result_count && exec_is_running(z->x); i++) {
         if (z->with_scores) resp_put_array(out, 2);
