@@ -1,8 +1,7 @@
-#include <stdlib.h>
-
 #include "server/commands/bulk/chunked.h"
 #include "server/commands/collection/collection_args.h"
 #include "server/commands/collection/zset.h"
+#include "server/commands/record_sort.h"
 #include "server/commands/types/exec_geo.h"
 
 /* GEOSEARCH, GEORADIUS and their relatives. As in Redis, the type of the key is checked before the arguments. */
@@ -24,7 +23,7 @@ struct search {
 struct place {
     struct kv_slice name;
     double score, distance_m;
-    size_t sequence; /* breaks ties, so that every qsort() gives the same order */
+    size_t sequence; /* Places at one distance stay in the order in which they were found. */
 };
 
 struct places {
@@ -154,29 +153,30 @@ static bool search_range(struct search *s, struct geo_range range, struct places
 {
     struct exec *x = s->source.x;
     struct zset_cursor cursor;
+    bool needs_distance = s->order != UNSORTED || s->with_distance || s->stores_distance;
     zset_cursor_open(&cursor, &s->source, false, 0);
     zset_cursor_scores(&cursor, zset_sortable(range.low), zset_sortable(range.high) - 1);
     for (struct member m; zset_next(&cursor, &m);) {
         struct place p = {.name = m.name, .score = member_score(m.payload)};
         for (int i = 1; i < PLACE_WORK; i++)
             if (!collection_work(x)) return false;
-        if (!geo_contains(geo_math_of(x), &s->shape, geo_point_of(p.score), &p.distance_m)) continue;
+        if (!geo_contains(geo_math_of(x), &s->shape, geo_point_of(p.score), needs_distance ? &p.distance_m : nullptr))
+            continue;
         if (!places_append(x, found, p) || (s->takes_any && found->count == (uint64_t)s->count)) return false;
     }
     return exec_is_running(x);
 }
 
-static int nearest_first(const void *left, const void *right)
+static struct record_key nearest_first(const void *record)
 {
-    const struct place *a = left, *b = right;
-    if (a->distance_m != b->distance_m) return a->distance_m < b->distance_m ? -1 : 1;
-    return (a->sequence > b->sequence) - (a->sequence < b->sequence);
+    const struct place *p = record;
+    return (struct record_key){.number = zset_sortable(p->distance_m), .tie = p->sequence};
 }
 
-static int farthest_first(const void *left, const void *right)
+static struct record_key farthest_first(const void *record)
 {
-    const struct place *a = left, *b = right;
-    return a->distance_m != b->distance_m ? -nearest_first(a, b) : nearest_first(a, b);
+    const struct place *p = record;
+    return (struct record_key){.number = ~zset_sortable(p->distance_m), .tie = p->sequence};
 }
 
 static struct places find(struct search *s)
@@ -187,8 +187,9 @@ static struct places find(struct search *s)
     for (uint32_t i = 0; i < range_count; i++)
         if (!search_range(s, ranges[i], &found)) break;
     if (!exec_is_running(s->source.x)) return (struct places){0};
-    if (s->order != UNSORTED && found.count > 1)
-        qsort(found.at, found.count, sizeof *found.at, s->order == NEAREST_FIRST ? nearest_first : farthest_first);
+    if (s->order != UNSORTED)
+        records_sort(found.at, found.count, sizeof *found.at,
+                     s->order == NEAREST_FIRST ? nearest_first : farthest_first);
     if (s->count > 0 && found.count > (uint64_t)s->count) found.count = (size_t)s->count;
     return found;
 }

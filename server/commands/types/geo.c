@@ -126,27 +126,30 @@ double geo_distance_m(const struct geo_math *m, struct geo_point a, struct geo_p
     return 2 * EARTH_RADIUS_M * m->asin(haversine < 1 ? sqrt(haversine) : 1);
 }
 
-/* libm's error is far below the margin, even at the antipode, so no machine rules out a place that `m` would take. */
-static bool is_surely_farther(const struct geo_math *m, struct geo_point a, struct geo_point b, double limit_m)
+/* Decides as `m` would, but asks the faster libm first. Its error is far below the margin, even at the antipode, so
+ * every machine decides alike. Sets *distance_m, unless that is NULL, if the points are within the limit. */
+static bool is_within(const struct geo_math *m, struct geo_point a, struct geo_point b, double limit_m,
+                      double *distance_m)
 {
     enum { MARGIN_M = 10 };
-    return m != &geo_local_math && geo_distance_m(&geo_local_math, a, b) > limit_m + MARGIN_M;
+    double found_m = geo_distance_m(&geo_local_math, a, b);
+    if (found_m > limit_m + MARGIN_M) return false;
+    if (m != &geo_local_math && (distance_m != nullptr || found_m >= limit_m - MARGIN_M))
+        found_m = geo_distance_m(m, a, b);
+    if (distance_m != nullptr) *distance_m = found_m;
+    return found_m <= limit_m;
 }
 
 bool geo_contains(const struct geo_math *m, const struct geo_shape *s, struct geo_point p, double *distance_m)
 {
-    if (s->is_box) {
-        struct geo_point abreast = {s->center.longitude, p.latitude};
-        if (meridian_distance_m(p, s->center) > s->height * s->unit_m / 2) return false;
-        if (is_surely_farther(m, p, abreast, s->width * s->unit_m / 2)) return false;
-        if (geo_distance_m(m, p, abreast) > s->width * s->unit_m / 2) return false;
-    } else if (meridian_distance_m(p, s->center) > s->radius * s->unit_m + 1) {
-        return false; /* a shortcut; the added metre exceeds any rounding error */
-    } else if (is_surely_farther(m, s->center, p, s->radius * s->unit_m)) {
+    double meridian_m = meridian_distance_m(p, s->center);
+    if (!s->is_box) /* The first test is a shortcut, and its added metre exceeds any rounding error. */
+        return meridian_m <= s->radius * s->unit_m + 1 && is_within(m, s->center, p, s->radius * s->unit_m, distance_m);
+    struct geo_point abreast = {s->center.longitude, p.latitude};
+    if (meridian_m > s->height * s->unit_m / 2 || !is_within(m, p, abreast, s->width * s->unit_m / 2, nullptr))
         return false;
-    }
-    *distance_m = geo_distance_m(m, s->center, p);
-    return s->is_box || *distance_m <= s->radius * s->unit_m;
+    if (distance_m != nullptr) *distance_m = geo_distance_m(m, s->center, p);
+    return true;
 }
 
 /* ---- searching: the cell of the center and its eight neighbours, in a grid that is coarse enough ---- */

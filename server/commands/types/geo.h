@@ -33,7 +33,7 @@ struct geo_shape {
     double radius, width, height; /* in units; not negative, perhaps infinite */
     double unit_m;
 };
-/* If so, sets the distance from the center. */
+/* Tells whether the shape contains the point. If so, sets the distance from the center, unless that is NULL. */
 bool geo_contains(const struct geo_math *m, const struct geo_shape *s, struct geo_point p, double *distance_m);
 
 struct geo_range {

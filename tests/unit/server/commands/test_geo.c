@@ -76,4 +76,22 @@ START_TEST(extreme_shapes_give_disjoint_ranges)
 }
 END_TEST
 
-UNIT_MAIN("geo", trigonometry_is_exact_to_the_last_bit, distances_never_change, extreme_shapes_give_disjoint_ranges)
+START_TEST(a_radius_ends_at_the_portable_distance)
+{
+    static const double extra_m[] = {-1e4, -11, -9, -1e-6, 0, 1e-6, 9, 11, 1e4};
+    uint64_t random = 2;
+    for (int i = 0; i < 9000; i++) {
+        struct geo_point p = any_point(&random);
+        struct geo_shape s = {.center = any_point(&random), .unit_m = 1};
+        double expected_m = geo_distance_m(&geo_portable_math, s.center, p), found_m = -1;
+        s.radius = fmax(expected_m + extra_m[i % 9], 0);
+        bool is_inside = expected_m <= s.radius;
+        if (geo_contains(&geo_portable_math, &s, p, nullptr) != is_inside ||
+            geo_contains(&geo_portable_math, &s, p, &found_m) != is_inside || (is_inside && found_m != expected_m))
+            ck_abort_msg("case %d is decided differently", i);
+    }
+}
+END_TEST
+
+UNIT_MAIN("geo", trigonometry_is_exact_to_the_last_bit, distances_never_change, extreme_shapes_give_disjoint_ranges,
+          a_radius_ends_at_the_portable_distance)
