@@ -4,6 +4,9 @@
 #include <stdio.h>
 #include <strings.h>
 #include <xxhash.h>
+#if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
+#include <xxh_x86dispatch.h> /* The library then uses the widest vectors that the processor has. */
+#endif
 
 #include "server/commands/types/string_access.h"
 
@@ -23,9 +26,9 @@ bool comparison_digest(struct exec *x, const struct exec_entry *e, char out[COMP
         return false;
     }
     (void)XXH3_64bits_reset(state);
-    size_t at = 0, size = string_size(e);
-    string_expect(x, e, 0, size);
-    for (struct kv_slice part; at < size && string_part(x, e, at, &part); at += part.size) {
+    struct string_reader reader;
+    string_reader_open(&reader, x, e, 0, string_size(e));
+    for (struct kv_slice part; string_reader_next(&reader, &part);) {
         if (string_part_is_hole(part) && !charge_hole(x, part.size)) break;
         (void)XXH3_64bits_update(state, part.data, part.size);
     }

@@ -1,8 +1,8 @@
 #include "server/commands/types/exec_bits.h"
-#include "client/base/endian.h"
 #include "server/commands/bulk/chunks.h"
 #include "server/commands/events.h"
 #include "server/commands/types/string_builder.h"
+#include "server/commands/types/vector_clones.h"
 
 #include <stdckdint.h>
 
@@ -85,16 +85,17 @@ struct span_part { /* the bits of a span that lie together in memory */
     int64_t base;     /* the number of the first bit of `bytes` in the string */
 };
 
-static void span_expect(struct exec *x, const struct exec_entry *e, struct span s)
+static void span_open(struct string_reader *r, struct exec *x, const struct exec_entry *e, struct span s)
 {
-    if (s.first <= s.last) string_expect(x, e, (size_t)(s.first >> 3), (size_t)((s.last >> 3) - (s.first >> 3) + 1));
+    size_t size = s.first <= s.last ? (size_t)((s.last >> 3) - (s.first >> 3) + 1) : 0;
+    string_reader_open(r, x, e, (size_t)(s.first >> 3), size);
 }
 
 /* Takes the next part off `rest`. False: nothing is left, or the command has ended. */
-static bool span_next(struct exec *x, const struct exec_entry *e, struct span *rest, struct span_part *out)
+static bool span_next(struct string_reader *r, struct span *rest, struct span_part *out)
 {
     struct kv_slice part;
-    if (rest->first > rest->last || !string_part(x, e, (size_t)(rest->first >> 3), &part)) return false;
+    if (rest->first > rest->last || !string_reader_next(r, &part)) return false;
     int64_t base = rest->first & ~INT64_C(7), end = base + (int64_t)part.size * 8;
     *out = (struct span_part){part.data,
                               {rest->first - base, (rest->last < end ? rest->last : end - 1) - base},
@@ -104,65 +105,33 @@ static bool span_next(struct exec *x, const struct exec_entry *e, struct span *r
     return true;
 }
 
-/* Two words that the compiler handles with the vector instructions which every supported processor has. */
-typedef uint64_t block __attribute__((vector_size(16)));
+/* The loops below take blocks of a fixed size, which the compiler unrolls or turns into vector instructions. */
+constexpr size_t BLOCK_BYTES = 64;
 
-static block block_get(const uint8_t *bytes)
+static uint64_t word_get(const uint8_t *bytes)
 {
-    block b;
-    memcpy(&b, bytes, sizeof b);
-    return b;
+    uint64_t word;
+    memcpy(&word, bytes, sizeof word);
+    return word;
 }
 
-/* Adds three bits in each position: *low takes the sums, and the carries are returned. */
-static block block_add(block *low, block a, block b)
+VECTOR_CLONES static int64_t bytes_count(const uint8_t *bytes, size_t size)
 {
-    block odd = *low ^ a, carries = (*low & a) | (odd & b);
-    *low = odd ^ b;
-    return carries;
-}
-
-/* Adds four blocks to two counters, and returns the carries, which count four times. */
-static inline block block_add_four(block *ones, block *twos, const uint8_t *bytes)
-{
-    block first = block_add(ones, block_get(bytes), block_get(bytes + sizeof(block)));
-    return block_add(twos, first,
-                     block_add(ones, block_get(bytes + 2 * sizeof(block)), block_get(bytes + 3 * sizeof(block))));
-}
-
-static int64_t block_count(block b)
-{
-    b -= b >> 1 & 0x5555555555555555;
-    b = (b & 0x3333333333333333) + (b >> 2 & 0x3333333333333333);
-    b = (b + (b >> 4)) & 0x0f0f0f0f0f0f0f0f;
-    return (int64_t)((b[0] + b[1]) * 0x0101010101010101 >> 56);
-}
-
-/* Harley and Seal's method: carry-save adders leave one block in 16 to be counted. */
-enum { RUN_BYTES = 16 * sizeof(block) };
-static int64_t runs_count(const uint8_t *bytes, int64_t runs)
-{
-    block ones = {0}, twos = {0}, fours = {0}, eights = {0}, carries[2];
-    int64_t sixteens = 0;
-    for (; runs > 0; runs--) {
-        for (int half = 0; half < 2; half++, bytes += RUN_BYTES / 2) {
-            block first = block_add_four(&ones, &twos, bytes);
-            carries[half] = block_add(&fours, first, block_add_four(&ones, &twos, bytes + RUN_BYTES / 4));
-        }
-        sixteens += block_count(block_add(&eights, carries[0], carries[1]));
+    int64_t count = 0;
+    size_t i = 0;
+    for (; i + BLOCK_BYTES <= size; i += BLOCK_BYTES) {
+#pragma GCC unroll 8
+        for (size_t k = 0; k < BLOCK_BYTES; k += sizeof(uint64_t))
+            count += __builtin_popcountll(word_get(bytes + i + k));
     }
-    return 16 * sixteens + 8 * block_count(eights) + 4 * block_count(fours) + 2 * block_count(twos) + block_count(ones);
+    for (; i < size; i++) count += __builtin_popcount(bytes[i]);
+    return count;
 }
 
 static int64_t bits_count(const uint8_t *bytes, struct span s)
 {
     if (s.first > s.last) return 0;
-    int64_t first = s.first >> 3, last = s.last >> 3, runs = (last + 1 - first) / RUN_BYTES;
-    int64_t count = runs_count(bytes + first, runs), i = first + runs * RUN_BYTES;
-    for (; i + (int64_t)sizeof(block) <= last + 1; i += (int64_t)sizeof(block))
-        count += block_count(block_get(bytes + i));
-    for (; i <= last; i++)
-        count += __builtin_popcount(bytes[i]);
+    int64_t first = s.first >> 3, last = s.last >> 3, count = bytes_count(bytes + first, (size_t)(last + 1 - first));
     count -= __builtin_popcount(bytes[first] & ~(0xFFu >> (s.first & 7)) & 0xFF);
     count -= __builtin_popcount(bytes[last] & (0x7Fu >> (s.last & 7)));
     return count;
@@ -197,22 +166,32 @@ void exec_bitcount(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     if (!span_parse(x, a + 1, n - 1, string_size(&e), &s)) return;
-    span_expect(x, &e, s);
-    for (struct span_part part; span_next(x, &e, &s, &part);)
+    struct string_reader reader;
+    span_open(&reader, x, &e, s);
+    for (struct span_part part; span_next(&reader, &s, &part);)
         if (!part.is_hole) count += bits_count(part.bytes, part.span);
     resp_put_integer(x->reply, count);
+}
+
+/* Returns the number of leading bytes that equal `filler`. */
+VECTOR_CLONES static size_t bytes_skip(const uint8_t *bytes, size_t size, uint8_t filler)
+{
+    size_t i = 0;
+    for (; i + BLOCK_BYTES <= size; i += BLOCK_BYTES) {
+        uint8_t differences = 0;
+        for (size_t k = 0; k < BLOCK_BYTES; k++) differences |= (uint8_t)(bytes[i + k] ^ filler);
+        if (differences != 0) break;
+    }
+    while (i < size && bytes[i] == filler) i++;
+    return i;
 }
 
 /* The first bit of that value in the span, or -1. */
 static int64_t bits_find(const uint8_t *bytes, struct span s, bool wanted)
 {
-    const uint64_t skipped = wanted ? 0 : UINT64_MAX; /* a word without the wanted bit */
-    for (int64_t i = s.first; i <= s.last;) {
-        if ((i & 7) == 0 && i + 63 <= s.last && le64_get(bytes + (i >> 3)) == skipped) i += 64;
-        else if (((bytes[i >> 3] & (0x80u >> (i & 7))) != 0) == wanted)
-            return i;
-        else
-            i++;
+    for (int64_t i = s.first; i <= s.last; i++) {
+        if ((i & 7) == 0) i += 8 * (int64_t)bytes_skip(bytes + (i >> 3), (size_t)(s.last - i) / 8, wanted ? 0 : 0xFF);
+        if (((bytes[i >> 3] & (0x80u >> (i & 7))) != 0) == wanted) return i;
     }
     return -1;
 }
@@ -239,8 +218,9 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!span_parse(x, a + 2, n - 2, string_size(&e), &s)) return;
     int64_t found = -1;
     struct span rest = s;
-    span_expect(x, &e, s);
-    for (struct span_part part; found < 0 && span_next(x, &e, &rest, &part);) {
+    struct string_reader reader;
+    span_open(&reader, x, &e, s);
+    for (struct span_part part; found < 0 && span_next(&reader, &rest, &part);) {
         found = part.is_hole && bit == 1 ? -1 : bits_find(part.bytes, part.span, bit == 1);
         if (found >= 0) found += part.base;
     }
@@ -252,45 +232,46 @@ void exec_bitpos(struct exec *x, const struct kv_slice *a, uint32_t n)
 /* DIFF, DIFF1 and ANDOR combine the first source with the union of the others. ONE keeps the bits of exactly one. */
 enum bitop { BITOP_AND, BITOP_OR, BITOP_XOR, BITOP_NOT, BITOP_ONE, BITOP_DIFF, BITOP_DIFF1, BITOP_ANDOR, BITOP_COUNT };
 
-static inline block block_combine(block so_far, block next, enum bitop op)
+/* A step that combines the bits so far, a, with those of the next source, b, is the exclusive or of some of the terms
+ * 1, a, b and a & b. Each field is all ones if its term takes part. */
+static const struct terms {
+    uint8_t one, a, b, both;
+} step_terms[BITOP_COUNT] = {[BITOP_AND] = {.both = 0xFF},
+                             [BITOP_ANDOR] = {.both = 0xFF},
+                             [BITOP_OR] = {0, 0xFF, 0xFF, 0xFF},
+                             [BITOP_XOR] = {.a = 0xFF, .b = 0xFF},
+                             [BITOP_NOT] = {.one = 0xFF, .b = 0xFF},
+                             [BITOP_DIFF] = {.b = 0xFF, .both = 0xFF},
+                             [BITOP_DIFF1] = {.a = 0xFF, .both = 0xFF}};
+
+static inline void byte_combine(uint8_t *a, uint8_t b, struct terms t)
 {
-    switch (op) {
-    case BITOP_AND:
-    case BITOP_ANDOR: return so_far & next;
-    case BITOP_OR: return so_far | next;
-    case BITOP_XOR:
-    case BITOP_ONE: return so_far ^ next;
-    case BITOP_DIFF: return next & ~so_far;
-    case BITOP_DIFF1: return so_far & ~next;
-    case BITOP_NOT:
-    case BITOP_COUNT: break;
-    }
-    return ~next;
+    *a = (uint8_t)(t.one ^ (*a & t.a) ^ (b & (t.b ^ (*a & t.both))));
 }
 
-static void bits_combine(uint8_t *into, struct kv_slice s, enum bitop op)
+VECTOR_CLONES static void bits_combine(uint8_t *restrict into, const uint8_t *restrict from, size_t size,
+                                       struct terms t)
 {
     size_t i = 0;
-    for (; i + sizeof(block) <= s.size; i += sizeof(block)) {
-        block b = block_combine(block_get(into + i), block_get(s.data + i), op);
-        memcpy(into + i, &b, sizeof b);
-    }
-    for (; i < s.size; i++) into[i] = (uint8_t)block_combine((block){into[i]}, (block){s.data[i]}, op)[0];
+    for (; i + BLOCK_BYTES <= size; i += BLOCK_BYTES)
+        for (size_t k = 0; k < BLOCK_BYTES; k++) byte_combine(into + i + k, from[i + k], t);
+    for (; i < size; i++) byte_combine(into + i, from[i], t);
 }
 
-/* Adds a source of BITOP ONE. `seen` has the bits of all earlier sources, and `once` those of only one of them. */
-static void bits_count_once(uint8_t *restrict once, uint8_t *restrict seen, struct kv_slice s)
+/* Adds a source of BITOP ONE. The result has the bits of an odd number of sources, until `twice` is taken from it. */
+static void bits_count_twice(uint8_t *odd, uint8_t *twice, struct kv_slice s)
 {
-    for (size_t i = 0; i < s.size; i++) {
-        once[i] = (uint8_t)((once[i] & ~s.data[i]) | (s.data[i] & ~seen[i]));
-        seen[i] |= s.data[i];
-    }
+    uint8_t again[PIECE_BYTES_MAX];
+    memcpy(again, odd, s.size);
+    bits_combine(again, s.data, s.size, step_terms[BITOP_AND]);
+    bits_combine(twice, again, s.size, step_terms[BITOP_OR]);
+    bits_combine(odd, s.data, s.size, step_terms[BITOP_XOR]);
 }
 
 /* Computes the builder's current piece. It is only as long as its longest source, since zeros give zeros. */
 static bool piece_combine(struct exec *x, struct string_builder *b, uint32_t source_count, enum bitop op)
 {
-    uint8_t result[PIECE_BYTES_MAX], seen[PIECE_BYTES_MAX];
+    uint8_t result[PIECE_BYTES_MAX], twice[PIECE_BYTES_MAX];
     size_t size = op == BITOP_NOT ? b->size : 0;
     bool takes_first_last = op >= BITOP_DIFF;
     memset(result, 0xFF, size);
@@ -302,11 +283,12 @@ static bool piece_combine(struct exec *x, struct string_builder *b, uint32_t sou
         if (!string_builder_source(b, takes_first_last ? (i + 1) % source_count : i, &part)) return false;
         string_count_work(x, part.size);
         if (part.size > size) memset(result + size, 0, part.size - size);
-        if (part.size > size && op == BITOP_ONE) memset(seen + size, 0, part.size - size);
+        if (part.size > size && op == BITOP_ONE) memset(twice + size, 0, part.size - size);
         if (part.size > size || step == BITOP_AND || step == BITOP_ANDOR || step == BITOP_DIFF) size = part.size;
-        if (op == BITOP_ONE) bits_count_once(result, seen, part);
-        else bits_combine(result, part, step);
+        if (op == BITOP_ONE) bits_count_twice(result, twice, part);
+        else bits_combine(result, part.data, part.size, step_terms[step]);
     }
+    if (op == BITOP_ONE) bits_combine(result, twice, size, step_terms[BITOP_DIFF1]);
     string_builder_put(b, kv_slice(result, size));
     return true;
 }

@@ -4,6 +4,7 @@
 
 #include "client/base/endian.h"
 #include "server/commands/types/portable_math.h"
+#include "server/commands/types/vector_clones.h"
 
 /* One set of registers has many sparse encodings. The same additions must give the same bytes as in Redis, so a sparse
  * value is edited in place: the run of a register is split, and only runs near it are joined. */
@@ -67,38 +68,42 @@ static void dense_put(uint8_t *value, uint32_t index, uint8_t rank)
     for (int i = 0; i < 3; i++) at[i] = (uint8_t)(group >> 8 * i);
 }
 
-/* Eight registers go between six bytes and a word with one in each byte. */
-enum { WORD_REGISTERS = 8, WORD_PACKED_BYTES = 6 };
+/* A block of 32 registers takes 24 bytes. Each word of a vector has the three bytes or four registers of a group. */
+enum { BLOCK_REGISTERS = 32, BLOCK_PACKED_BYTES = 24, BLOCK_SPARE_BYTES = BLOCK_REGISTERS - BLOCK_PACKED_BYTES };
+typedef uint8_t block_bytes __attribute__((vector_size(BLOCK_REGISTERS)));
+typedef uint32_t block_words __attribute__((vector_size(BLOCK_REGISTERS)));
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first byte of a word is its lowest");
+static_assert((int)HLL_HEADER_BYTES >= (int)BLOCK_SPARE_BYTES, "a block is loaded with the bytes that precede it");
 
-static uint64_t word_unpack(const uint8_t *at)
+VECTOR_CLONES static void dense_merge(struct hll_registers *into, const uint8_t *value)
 {
-    uint64_t w = le64_get(at - 2) >> 16; /* the header precedes the first */
-    w = (w & 0xffffff) | w >> 24 << 32;
-    w = (w & 0x00000fff00000fff) | (w & 0x00fff00000fff000) << 4;
-    return (w & 0x003f003f003f003f) | (w & 0x0fc00fc00fc00fc0) << 2;
-}
-
-static void dense_merge(struct hll_registers *into, const uint8_t *value)
-{
-    const uint64_t tops = 0x8080808080808080;
-    const uint8_t *at = value + HLL_HEADER_BYTES;
-    for (uint32_t i = 0; i < HLL_REGISTERS; i += WORD_REGISTERS, at += WORD_PACKED_BYTES) {
-        uint64_t a = word_unpack(at), b = le64_get(into->at + i);
-        uint64_t is_greater = ((a | tops) - b) & tops, mask = is_greater - (is_greater >> 7);
-        le64_put(into->at + i, b ^ ((a ^ b) & mask));
+    const uint8_t *at = value + HLL_HEADER_BYTES - BLOCK_SPARE_BYTES;
+    for (uint32_t i = 0; i < HLL_REGISTERS; i += BLOCK_REGISTERS, at += BLOCK_PACKED_BYTES) {
+        block_bytes packed;
+        memcpy(&packed, at, sizeof packed);
+        block_words w = (block_words)__builtin_shufflevector(packed, packed, 8, 9, 10, 10, 11, 12, 13, 13, 14, 15, 16,
+                                                             16, 17, 18, 19, 19, 20, 21, 22, 22, 23, 24, 25, 25, 26, 27,
+                                                             28, 28, 29, 30, 31, 31);
+        block_bytes ranks = (block_bytes)((w & 0x3f) | (w << 2 & 0x3f00) | (w << 4 & 0x3f0000) | (w << 6 & 0x3f000000));
+        block_bytes old;
+        memcpy(&old, into->at + i, sizeof old);
+        old ^= (old ^ ranks) & (block_bytes)(ranks > old);
+        memcpy(into->at + i, &old, sizeof old);
     }
 }
 
-static void dense_fill(uint8_t *value, const struct hll_registers *from)
+VECTOR_CLONES static void dense_fill(uint8_t *value, const struct hll_registers *from)
 {
     uint8_t *at = value + HLL_HEADER_BYTES;
-    for (uint32_t i = 0; i < HLL_REGISTERS; i += WORD_REGISTERS, at += WORD_PACKED_BYTES) {
-        uint64_t w = le64_get(from->at + i);
-        w = (w & 0x003f003f003f003f) | (w & 0x3f003f003f003f00) >> 2;
-        w = (w & 0x00000fff00000fff) | (w & 0x0fff00000fff0000) >> 4;
-        w = (w & 0xffffff) | w >> 32 << 24;
-        le32_put(at, (uint32_t)w);
-        le16_put(at + 4, (uint16_t)(w >> 32));
+    for (uint32_t i = 0; i < HLL_REGISTERS; i += BLOCK_REGISTERS, at += BLOCK_PACKED_BYTES) {
+        block_words w;
+        memcpy(&w, from->at + i, sizeof w);
+        block_bytes groups =
+            (block_bytes)((w & 0x3f) | (w & 0x3f00) >> 2 | (w & 0x3f0000) >> 4 | (w & 0x3f000000) >> 6);
+        block_bytes packed =
+            __builtin_shufflevector(groups, groups, 0, 1, 2, 4, 5, 6, 8, 9, 10, 12, 13, 14, 16, 17, 18, 20, 21, 22, 24,
+                                    25, 26, 28, 29, 30, -1, -1, -1, -1, -1, -1, -1, -1);
+        memcpy(at, &packed, BLOCK_PACKED_BYTES);
     }
 }
 
@@ -110,7 +115,7 @@ struct run {
 };
 
 /* False: no whole run begins at `offset`. */
-static bool run_read(struct kv_slice value, size_t offset, struct run *out)
+static inline bool run_read(struct kv_slice value, size_t offset, struct run *out)
 {
     if (offset >= value.size) return false;
     uint32_t code = value.data[offset];
@@ -204,6 +209,28 @@ static bool sparse_put(struct hll *h, uint32_t index, uint8_t rank)
     return true;
 }
 
+static void sparse_decode(struct hll *h, struct kv_slice value)
+{
+    memset(&h->registers, 0, sizeof h->registers);
+    h->is_whole = sparse_merge(&h->registers, value);
+    h->is_decoded = true;
+}
+
+/* Most commands add one element, for which a search is cheaper than decoding. A missing register counts as 0. */
+static uint8_t sparse_get(struct hll *h, uint32_t index)
+{
+    struct kv_slice value = kv_slice(h->bytes, h->size);
+    if (h->has_looked_up && !h->is_decoded) sparse_decode(h, value);
+    if (h->is_decoded) return h->registers.at[index];
+    h->has_looked_up = true;
+    struct run r;
+    for (size_t offset = HLL_HEADER_BYTES; run_read(value, offset, &r); offset += r.size_bytes) {
+        if (index < r.length) return r.rank;
+        index -= r.length;
+    }
+    return 0;
+}
+
 /* ---- changing ---- */
 
 bool hll_open(struct hll *h, const struct kv_slice *value)
@@ -218,8 +245,8 @@ bool hll_open(struct hll *h, const struct kv_slice *value)
     h->size = is_oversized ? HLL_HEADER_BYTES : from.size;
     memcpy(h->bytes, from.data, h->size);
     if (h->is_dense) return true;
-    memset(&h->registers, 0, sizeof h->registers);
-    h->is_whole = sparse_merge(&h->registers, from);
+    h->has_looked_up = h->is_decoded = false;
+    if (is_oversized) sparse_decode(h, from);
     h->resume_offset = HLL_HEADER_BYTES;
     h->resume_register = 0;
     return !is_oversized || hll_make_dense(h);
@@ -228,6 +255,7 @@ bool hll_open(struct hll *h, const struct kv_slice *value)
 bool hll_make_dense(struct hll *h)
 {
     if (h->is_dense) return true;
+    if (!h->is_decoded) sparse_decode(h, kv_slice(h->bytes, h->size));
     if (!h->is_whole) return false;
     dense_fill(h->bytes, &h->registers);
     h->bytes[ENCODING_AT] = DENSE;
@@ -239,7 +267,7 @@ bool hll_make_dense(struct hll *h)
 bool hll_raise(struct hll *h, uint32_t index, uint8_t rank)
 {
     assert(index < HLL_REGISTERS && rank <= REGISTER_MASK);
-    if (rank <= (h->is_dense ? dense_get(h->bytes, index) : h->registers.at[index])) return true;
+    if (rank <= (h->is_dense ? dense_get(h->bytes, index) : sparse_get(h, index))) return true;
     h->is_changed = true;
     if (!h->is_dense && sparse_put(h, index, rank)) return true;
     if (!hll_make_dense(h)) return false;
@@ -249,6 +277,7 @@ bool hll_raise(struct hll *h, uint32_t index, uint8_t rank)
 
 bool hll_raise_all(struct hll *h, const struct hll_registers *ranks)
 {
+    constexpr uint32_t WORD_REGISTERS = sizeof(uint64_t);
     for (uint32_t i = 0; i < HLL_REGISTERS && !h->is_dense; i += WORD_REGISTERS) {
         if (le64_get(ranks->at + i) == 0) continue;
         for (uint32_t k = i; k < i + WORD_REGISTERS; k++)

@@ -88,14 +88,64 @@ void pieces_expect(struct pieces *p, struct exec_state *state, size_t offset, si
     state->expect(state, (struct kv_range){element_key_slice(&from), to});
 }
 
+static enum kv_err piece_unseal(const struct pieces *p, uint32_t index, const struct store_row *row,
+                                struct kv_slice *out)
+{
+    enum kv_err err = row_unseal(row->key, row->value, out);
+    return err == KV_OK && out->size > piece_size(p, index) ? KV_NOT_FOUND : err;
+}
+
 enum kv_err piece_get(struct pieces *p, struct exec_state *state, uint32_t index, struct kv_slice *out)
 {
     struct store_row row = {.class = STORE_ELEMENTS, .key = piece_key(p, index)};
     enum kv_err err = (state->get_passing != NULL ? state->get_passing : state->get_row)(state, &row);
     *out = kv_str("");
     if (err == KV_NOT_FOUND) return KV_OK;
-    if (err == KV_OK) err = row_unseal(row.key, row.value, out);
-    return err == KV_OK && out->size > piece_size(p, index) ? KV_NOT_FOUND : err;
+    return err == KV_OK ? piece_unseal(p, index, &row, out) : err;
+}
+
+/* A state without get_passing() would keep every page until the command ends. */
+void piece_cursor_open(struct piece_cursor *r, struct exec_state *state, size_t offset, size_t size,
+                       bool may_take_pages)
+{
+    constexpr size_t LOOKED_UP_PIECES_MAX = 1024;
+    assert(size > 0);
+    r->state = state;
+    r->takes_pages = may_take_pages && size > LOOKED_UP_PIECES_MAX * r->layout.piece_bytes &&
+                     state->get_passing != nullptr && state->get_page != nullptr;
+    r->has_more = true;
+    r->index_end = (uint32_t)((offset + size - 1) / r->layout.piece_bytes + 1);
+    r->row_count = r->row_next = 0;
+}
+
+static enum kv_err page_read(struct piece_cursor *r, uint32_t index)
+{
+    struct element_key from;
+    element_key_set(&from, piece_key(&r->layout, index));
+    struct exec_page page = {.range = {element_key_slice(&from), piece_key(&r->layout, r->index_end)},
+                             .rows_max = PIECE_PAGE_ROWS,
+                             .rows = r->rows,
+                             .is_passing = true,
+                             .bytes_max = 2 * PIECE_BYTES_MAX};
+    enum kv_err err = r->state->get_page(r->state, &page);
+    r->row_count = err == KV_OK ? page.row_count : 0;
+    r->row_next = 0;
+    r->has_more = page.row_count == page.rows_max || page.is_cut;
+    return err;
+}
+
+enum kv_err piece_cursor_get(struct piece_cursor *r, uint32_t index, struct kv_slice *out)
+{
+    assert(index < r->index_end);
+    if (!r->takes_pages) return piece_get(&r->layout, r->state, index, out);
+    *out = kv_str("");
+    for (;; r->row_next++) {
+        enum kv_err err = r->row_next == r->row_count && r->has_more ? page_read(r, index) : KV_OK;
+        if (err != KV_OK || r->row_next == r->row_count) return err;
+        const struct store_row *row = &r->rows[r->row_next];
+        int order = kv_slice_cmp(row->key, piece_key(&r->layout, index));
+        if (order >= 0) return order == 0 ? piece_unseal(&r->layout, index, row, out) : KV_OK;
+    }
 }
 
 enum kv_err pieces_join(struct exec_state *state, enum kv_key_kind kind, struct kv_slice encoded_key, struct value *v,

@@ -52,6 +52,22 @@ void pieces_expect(struct pieces *p, struct exec_state *state, size_t offset, si
 /* Gives the stored bytes of a piece, which may be none, until the next one is read. KV_NOT_FOUND: the piece is too
  * long. KV_CORRUPT, or what the state returns. */
 enum kv_err piece_get(struct pieces *p, struct exec_state *state, uint32_t index, struct kv_slice *out);
+
+enum { PIECE_PAGE_ROWS = 16 };
+struct piece_cursor {
+    struct pieces layout; /* The caller sets it first. The other fields are private. */
+    struct exec_state *state;
+    bool takes_pages, has_more;
+    uint32_t index_end, row_count, row_next;
+    struct store_row rows[PIECE_PAGE_ROWS];
+};
+/* Begins to read the pieces of some bytes, at least one. With `may_take_pages`, very many pieces are read in pages.
+ * That passes over missing pieces at no cost, and keeps the others from filling the store's cache. */
+void piece_cursor_open(struct piece_cursor *r, struct exec_state *state, size_t offset, size_t size,
+                       bool may_take_pages);
+/* Does what piece_get() does. The index must not be below that of the last call. */
+enum kv_err piece_cursor_get(struct piece_cursor *r, uint32_t index, struct kv_slice *out);
+
 /* Adds the row of a piece to the command's changes. False: the command has ended. */
 bool piece_put(struct exec *x, struct pieces *p, uint32_t index, struct kv_slice bytes);
 /* If `v` is a head, gives it the whole string as its payload, in `memory`, and VALUE_FLAG_JOINED. Errors as above, and

@@ -1,7 +1,6 @@
 #include "server/commands/types/string_access.h"
 
 #include "server/commands/collection/collection.h"
-#include "server/commands/types/pieces.h"
 
 enum {
     JOINED_BYTES_MAX = 16 << 20,
@@ -34,13 +33,21 @@ static bool open_pieces(struct exec *x, const struct exec_entry *e, struct piece
     return pieces_open(p, x->rule->kind, kv_key_slice(&e->key), &e->value) || exec_refuse_missing(x);
 }
 
+static bool may_read_pieces(struct exec *x, const struct pieces *p)
+{
+    return x->chunks == NULL || p->size <= VALUE_WHOLE_BYTES_MAX || /* A large command would keep every piece. */
+           exec_refuse(x, KV_TOO_BIG, "ERR a write of over 8 MiB cannot read so long an old value (applied: no)");
+}
+
+static bool charge_piece(struct exec *x, size_t stored_bytes)
+{
+    if (stored_bytes == 0) x->cost_bytes += HOLE_COST_BYTES;
+    return exec_charge(x, stored_bytes);
+}
+
 bool string_piece_read(struct exec *x, struct pieces *p, uint32_t index, struct kv_slice *out)
 {
-    if (x->chunks != NULL && p->size > VALUE_WHOLE_BYTES_MAX) /* it would fetch and keep them one by one */
-        return exec_refuse(x, KV_TOO_BIG, "ERR a write of over 8 MiB cannot read so long an old value (applied: no)");
-    if (!is_found(x, piece_get(p, x->state, index, out))) return false;
-    if (out->size == 0) x->cost_bytes += HOLE_COST_BYTES;
-    return exec_charge(x, out->size);
+    return may_read_pieces(x, p) && is_found(x, piece_get(p, x->state, index, out)) && charge_piece(x, out->size);
 }
 
 /* Lowers a transaction's cost of a row that the command has read or written for the sake of a few of its bytes. */
@@ -100,35 +107,53 @@ void string_expect(struct exec *x, const struct exec_entry *e, size_t offset, si
         pieces_expect(&p, x->state, offset, size);
 }
 
-/* Gives the bytes from `offset` on that lie together, and the size of the row that has them. */
-static bool part_read(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out,
-                      size_t *row_bytes)
+/* Only a read outside the log may take pages, because a transaction fetches and counts them differently. */
+static bool reader_init(struct string_reader *r, struct exec *x, const struct exec_entry *e, size_t offset, size_t size)
 {
-    struct pieces p;
-    assert(offset < string_size(e));
-    *out = e->value.payload;
-    *row_bytes = out->size;
-    if (is_head(e)) {
-        if (!open_pieces(x, e, &p)) return false;
-        uint32_t index = (uint32_t)(offset / p.piece_bytes);
-        if (!string_piece_read(x, &p, index, out)) return false;
-        *row_bytes = out->size;
-        offset %= p.piece_bytes;
-        if (offset >= out->size) {
-            *out = kv_slice(zeros, piece_size(&p, index) - offset);
-            return true;
-        }
+    assert(size == 0 || offset + size <= string_size(e));
+    r->x = x;
+    r->e = e;
+    r->offset = r->end = offset;
+    r->has_pieces = size > 0 && is_head(e);
+    if (r->has_pieces) {
+        if (!open_pieces(x, e, &r->pieces.layout) || !may_read_pieces(x, &r->pieces.layout)) return false;
+        piece_cursor_open(&r->pieces, x->state, offset, size, exec_is_unlogged(x));
     }
-    *out = kv_slice(out->data + offset, out->size - offset);
+    r->end += size;
     return true;
 }
 
-bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out)
+void string_reader_open(struct string_reader *r, struct exec *x, const struct exec_entry *e, size_t offset, size_t size)
+{
+    string_expect(x, e, offset, size);
+    (void)reader_init(r, x, e, offset, size);
+}
+
+/* Gives the next bytes that lie together, and the size of the row that has them. */
+static bool part_read(struct string_reader *r, struct kv_slice *out, size_t *row_bytes)
+{
+    const struct pieces *p = &r->pieces.layout;
+    size_t skipped = r->offset;
+    uint32_t index = 0;
+    *out = r->e->value.payload;
+    if (r->has_pieces) {
+        index = (uint32_t)(r->offset / p->piece_bytes);
+        skipped %= p->piece_bytes;
+        if (!is_found(r->x, piece_cursor_get(&r->pieces, index, out)) || !charge_piece(r->x, out->size)) return false;
+    }
+    *row_bytes = out->size;
+    if (skipped < out->size) *out = kv_slice(out->data + skipped, out->size - skipped);
+    else *out = kv_slice(zeros, piece_size(p, index) - skipped);
+    r->offset += out->size;
+    return true;
+}
+
+bool string_reader_next(struct string_reader *r, struct kv_slice *out)
 {
     size_t row_bytes;
-    if (!part_read(x, e, offset, out, &row_bytes)) return false;
-    if (string_part_is_hole(*out)) x->work += HOLE_WORK;
-    else if (is_head(e)) string_count_work(x, out->size);
+    if (r->offset >= r->end || !part_read(r, out, &row_bytes)) return false;
+    if (string_part_is_hole(*out)) r->x->work += HOLE_WORK;
+    else if (r->has_pieces) string_count_work(r->x, out->size);
     return true;
 }
 
@@ -139,9 +164,12 @@ bool string_part_is_hole(struct kv_slice part)
 
 bool string_read(struct exec *x, const struct exec_entry *e, size_t offset, size_t size, uint8_t *to)
 {
+    struct string_reader r;
     size_t done = 0, row_bytes = 0;
-    for (struct kv_slice part; done < size && offset + done < string_size(e); done += part.size) {
-        if (!part_read(x, e, offset + done, &part, &row_bytes)) return false;
+    if (!reader_init(&r, x, e, offset, offset < string_size(e) ? smaller(size, string_size(e) - offset) : 0))
+        return false;
+    for (struct kv_slice part; r.offset < r.end; done += part.size) {
+        if (!part_read(&r, &part, &row_bytes)) return false;
         part.size = smaller(part.size, size - done);
         memcpy(to + done, part.data, part.size);
         if (is_head(e)) discount(x, row_bytes, part.size);

@@ -1,6 +1,7 @@
 #ifndef SERVER_STRING_ACCESS_H
 #define SERVER_STRING_ACCESS_H
 #include "server/commands/exec_command.h"
+#include "server/commands/types/pieces.h"
 
 /* How commands read and change a string, whether it is one row or in pieces (pieces.h). `e` is a string or not live.
  * False: the command has ended. */
@@ -18,12 +19,25 @@ bool string_join(struct exec *x, struct exec_entry *e);
 bool string_open_short(struct exec *x, struct kv_slice user_key, struct exec_entry *e);
 
 size_t string_size(const struct exec_entry *e); /* 0 if it is not live */
-/* Comes before string_part() is called for many bytes, so that a disk can read them together. */
+/* Comes before many bytes are read, so that a disk can read them together. */
 void string_expect(struct exec *x, const struct exec_entry *e, size_t offset, size_t size);
-/* Some bytes from `offset` on, at least one; offset < string_size(). Valid until the next read. */
-bool string_part(struct exec *x, const struct exec_entry *e, size_t offset, struct kv_slice *out);
+
+struct string_reader { /* All fields are private. */
+    struct exec *x;
+    const struct exec_entry *e;
+    size_t offset, end;
+    bool has_pieces;
+    struct piece_cursor pieces;
+};
+/* Begins to read bytes that lie inside the string, and calls string_expect() for them. */
+void string_reader_open(struct string_reader *r, struct exec *x, const struct exec_entry *e, size_t offset,
+                        size_t size);
+/* Gives the next bytes, at least one, until the next read. The last part may go on behind the bytes that were asked
+ * for. False: none are left, or the command has ended. */
+bool string_reader_next(struct string_reader *r, struct kv_slice *out);
+
 /* Adds to exec.work, so that a pipeline of such commands cannot hold the event loop (replica/group/work_limit.h).
- * string_part() already counts the stored pieces that it gives. */
+ * string_reader_next() already counts the stored pieces that it gives. */
 void string_count_work(struct exec *x, size_t scanned_bytes);
 /* Whether a part is zeros that are not stored, which the caller need not look at. */
 bool string_part_is_hole(struct kv_slice part);
@@ -52,7 +66,6 @@ bool string_write(struct exec *x, struct exec_entry *e, size_t offset, struct kv
 bool string_put_deadline(struct exec *x, struct exec_entry *e, uint64_t expire_ms);
 
 /* string_builder.h and restores use these to write a string piece by piece. */
-struct pieces;
 bool string_piece_read(struct exec *x, struct pieces *p, uint32_t index, struct kv_slice *out); /* as piece_get() */
 bool string_head_put(struct exec *x, const struct kv_key *key, const struct pieces *p, uint8_t flags,
                      uint64_t expire_ms);

@@ -167,6 +167,58 @@ START_TEST(long_bitmaps)
 }
 END_TEST
 
+/* Three sources end in different blocks of 64 bytes. */
+START_TEST(long_sources_combine_as_their_bytes_do)
+{
+    enum { BYTES = 330 };
+    static const char *const operations[] = {"AND", "OR", "XOR", "ONE", "DIFF", "DIFF1", "ANDOR"};
+    static const size_t sizes[] = {BYTES, 200, 65};
+    struct mem m;
+    uint64_t random = 1;
+    mem_init(&m);
+    m.exec.feature = ENTRY_REDIS_8_OPTIONS;
+    for (size_t round = 0; round < 3 * 7; round++) {
+        uint8_t sources[3][BYTES] = {0};
+        char line[40];
+        for (size_t k = 0; k < 3; k++) {
+            size_t size = sizes[(k + round / 7) % 3];
+            for (size_t i = 0; i < size; i++) sources[k][i] = (uint8_t)kv_random_next(&random);
+            (void)mem_run(&m, KV_OP_SET, (struct kv_slice[]){kv_slice(&"abc"[k], 1), kv_slice(sources[k], size)}, 2);
+        }
+        (void)snprintf(line, sizeof line, "BITOP %s result a b c", operations[round % 7]);
+        ck_assert_str_eq(mem_line(&m, line), ":330\r\n");
+        const char *found = mem_line(&m, "GET result") + strlen("$330\r\n");
+        for (size_t i = 0; i < BYTES; i++) {
+            int a = sources[0][i], b = sources[1][i], c = sources[2][i];
+            const int expected[] = {a & b & c,    a | b | c,    a ^ b ^ c,  (a ^ b ^ c) & ~(a & b & c),
+                                    a & ~(b | c), ~a & (b | c), a & (b | c)};
+            if ((uint8_t)found[i] != expected[round % 7]) ck_abort_msg("%s: byte %zu differs", line, i);
+        }
+    }
+    mem_free(&m);
+}
+END_TEST
+
+START_TEST(a_lone_bit_is_found_at_any_place)
+{
+    enum { BYTES = 200 };
+    struct mem m;
+    mem_init(&m);
+    for (int place = 0; place < 8 * BYTES; place += 3) {
+        uint8_t bytes[BYTES];
+        char line[40], expected[16];
+        int wanted = place % 2, last = place + place % 5 - 1;
+        memset(bytes, wanted == 1 ? 0 : 0xFF, BYTES);
+        bytes[place / 8] ^= (uint8_t)(0x80 >> place % 8);
+        (void)mem_run(&m, KV_OP_SET, (struct kv_slice[]){kv_str("a"), kv_slice(bytes, BYTES)}, 2);
+        (void)snprintf(line, sizeof line, "BITPOS a %d %d %d BIT", wanted, place / 7, last);
+        (void)snprintf(expected, sizeof expected, ":%d\r\n", last >= place || last < 0 ? place : -1);
+        ck_assert_str_eq(mem_line(&m, line), expected);
+    }
+    mem_free(&m);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("exec_number");
@@ -177,6 +229,8 @@ int main(void)
     tcase_add_test(t, reads_ask_for_the_clock);
     tcase_add_test(t, bits);
     tcase_add_test(t, long_bitmaps);
+    tcase_add_test(t, long_sources_combine_as_their_bytes_do);
+    tcase_add_test(t, a_lone_bit_is_found_at_any_place);
     tcase_add_test(t, bitfields);
     suite_add_tcase(s, t);
     return unit_finish(s);
