@@ -112,7 +112,26 @@ static void rows_open(struct element_cursor *rows, struct collection *c, struct 
     zset_score_range(c, positions, &rows->from, &rows->to);
 }
 
-/* An oversized leaf is counted on both sides of the position at once, until the shorter side ends. */
+/* Returns eight bytes of a position as a number of the same order. */
+static uint64_t digits_at(struct kv_slice position, size_t offset)
+{
+    uint64_t digits = 0;
+    for (size_t i = offset; i < offset + sizeof digits; i++)
+        digits = digits << 8 | (i < position.size ? position.data[i] : 0);
+    return digits;
+}
+
+/* Guesses whether a leaf has fewer rows above the position than below it, as if they were spread evenly. */
+static bool is_in_upper_half(struct kv_range leaf, struct kv_slice position)
+{
+    size_t shared = 0;
+    if (leaf.to.size == 0) return false;
+    while (shared < leaf.from.size && shared < leaf.to.size && leaf.from.data[shared] == leaf.to.data[shared]) shared++;
+    return digits_at(position, shared) > digits_at(leaf.from, shared) / 2 + digits_at(leaf.to, shared) / 2;
+}
+
+/* A leaf is counted from its nearer end, but only outside the log, where the rows that were read decide nothing.
+ * An oversized leaf is counted on both sides of the position at once, until the shorter side ends. */
 uint64_t zset_tree_count_below(struct collection *c, struct kv_slice position)
 {
     struct subtree leaf;
@@ -120,12 +139,13 @@ uint64_t zset_tree_count_below(struct collection *c, struct kv_slice position)
     struct element row;
     if (position.size == 0 || !find_leaf(c, (struct target){.position = &position}, &leaf)) return 0;
     bool counts_both = leaf.members > zset_leaf_members_max();
-    rows_open(&lower, c, (struct kv_range){leaf.positions.from, position}, false, 0);
-    if (counts_both) rows_open(&upper, c, (struct kv_range){position, leaf.positions.to}, false, 0);
+    bool counts_upper = !counts_both && exec_is_unlogged(c->x) && is_in_upper_half(leaf.positions, position);
+    if (!counts_upper) rows_open(&lower, c, (struct kv_range){leaf.positions.from, position}, false, 0);
+    if (counts_both || counts_upper) rows_open(&upper, c, (struct kv_range){position, leaf.positions.to}, false, 0);
     uint64_t passed = 0;
-    for (; element_next(&lower, &row); passed++)
+    for (; element_next(counts_upper ? &upper : &lower, &row); passed++)
         if (counts_both && !element_next(&upper, &row)) return leaf.below + leaf.members - passed;
-    return leaf.below + passed;
+    return leaf.below + (counts_upper ? leaf.members - passed : passed);
 }
 
 bool zset_tree_select(struct collection *c, uint64_t rank, struct kv_slice *position)
