@@ -5,7 +5,9 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/core/feature.h"
 #include "server/request/led_slots.h"
 #include "server/request/subrequest.h"
 
@@ -22,8 +24,11 @@
  *
  * On the cluster face "all partitions" are those that this node covers (led_slots.h). One that was begun by a SCAN
  * is finished wherever it is led by then. */
-enum { WAIT_GRACE_MS = 500, /* for the answer of a KVAWAIT to come back */
-       PAGE_ROWS = 1000 };
+enum {
+    WAIT_GRACE_MS = 500, /* for the answer of a KVAWAIT to come back */
+    PAGE_ROWS = 500      /* The store reads so few without a thread. */
+};
+constexpr uint32_t FEATURE_LEVEL_OF_NAMES = 6; /* An older node cannot list only the names of keys. */
 
 static void discard(struct worker_job *job)
 {
@@ -130,6 +135,12 @@ static void part_done(struct request *r, const struct kv_reply *reply)
     if (--f->open == 0) fan_finish(f);
 }
 
+static bool may_list_names(const struct fan *f)
+{
+    const struct kv_keyspace *k = keyspaces_find(f->w, f->keyspace);
+    return !f->has_type && k != nullptr && k->mode != KV_MODE_AP && feature_level(f->w) >= FEATURE_LEVEL_OF_NAMES;
+}
+
 static void part_send(struct fan_part *p)
 {
     struct fan *f = p->fan;
@@ -173,7 +184,8 @@ static void part_send(struct fan_part *p)
         p->args_page[0] = kv_key_slice(&p->from);
         p->args_page[1] = kv_key_slice(&p->to);
         p->args_page[2] = kv_slice(p->rows_text, kv_format_i64(rows, p->rows_text));
-        p->args_page[3] = kv_str("0");
+        p->lists_names = may_list_names(f);
+        p->args_page[3] = kv_str(p->lists_names ? "names" : "0");
         b->op = f->op == KV_OP_DBSIZE ? KV_OP_KVCOUNT : KV_OP_KVSCAN;
         b->args = p->args_page;
         b->arg_count = b->op == KV_OP_KVCOUNT ? 2 : 4;

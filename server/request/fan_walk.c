@@ -103,11 +103,32 @@ static bool key_matches(struct fan *f, struct kv_slice key)
     return result == KV_GLOB_MATCHES;
 }
 
-/* In a page, the value of a collection is a status that names its type. */
-static bool row_matches(struct fan *f, struct kv_slice key, const struct resp_value *value)
+struct page_row {
+    struct kv_slice key, type; /* The type is empty if the page has only names. */
+};
+
+/* Takes the next row off a page, in which the value of a collection is a status that names its type. */
+static bool row_take(const struct fan_part *p, struct kv_slice *page, struct page_row *out)
+{
+    struct resp_value key, value, other;
+    if (resp_next(page, SIZE_MAX, &key) != KV_OK) return false;
+    *out = (struct page_row){key.text, kv_str("")};
+    if (p->lists_names) return true;
+    if (resp_next(page, SIZE_MAX, &value) != KV_OK) return false;
+    out->type = value.type == RESP_STATUS ? value.text : kv_str("string");
+    for (int skipped = 0; skipped < 2; skipped++) /* These are the version and the deadline. */
+        if (resp_next(page, SIZE_MAX, &other) != KV_OK) return false;
+    return true;
+}
+
+static int64_t rows_of_page(const struct fan_part *p, int64_t elements)
+{
+    return (elements - 1) / (p->lists_names ? 1 : 4);
+}
+
+static bool row_matches(struct fan *f, struct kv_slice key, struct kv_slice type)
 {
     f->seen_count++;
-    struct kv_slice type = value->type == RESP_STATUS ? value->text : kv_str("string");
     if (f->has_type &&
         (type.size != f->type.size || strncasecmp((const char *)type.data, (const char *)f->type.data, type.size) != 0))
         return false;
@@ -127,7 +148,7 @@ bool fan_page_take(struct fan_part *p, struct kv_slice value)
     struct kv_buf *rows = f->walk == FAN_WALK_NAMES ? &p->rows : &f->rows;
     size_t before = rows->size;
     if (resp_next(&value, SIZE_MAX, &v) != KV_OK || v.type != RESP_ARRAY) goto malformed;
-    int64_t rest = v.number - 1;
+    int64_t rest = rows_of_page(p, v.number);
     if (resp_next(&value, SIZE_MAX, &v) != KV_OK) goto malformed;
     struct kv_key next = {0};
     next.size = (uint16_t)(v.text.size < sizeof next.bytes ? v.text.size : sizeof next.bytes);
@@ -136,12 +157,10 @@ bool fan_page_take(struct fan_part *p, struct kv_slice value)
         if (resp_next(&value, SIZE_MAX, &v) != KV_OK) goto malformed;
         f->sum += (uint64_t)v.number;
     } else {
-        for (; rest >= 4 && !is_full(f); rest -= 4) {
-            struct resp_value row[4];
-            for (int i = 0; i < 4; i++)
-                if (resp_next(&value, SIZE_MAX, &row[i]) != KV_OK) goto malformed;
-            if (!row_matches(f, row[0].text, &row[1])) continue;
-            resp_put_bulk(rows, row[0].text);
+        for (struct page_row row; rest > 0 && !is_full(f); rest--) {
+            if (!row_take(p, &value, &row)) goto malformed;
+            if (!row_matches(f, row.key, row.type)) continue;
+            resp_put_bulk(rows, row.key);
             f->row_count++;
         }
     }
@@ -173,17 +192,17 @@ static bool enter_slot(struct fan *f, uint32_t slot)
 static bool slots_take(struct fan_part *p, struct kv_slice value)
 {
     struct fan *f = p->fan;
-    struct resp_value head, next, row[4];
+    struct resp_value head, next;
     if (resp_next(&value, SIZE_MAX, &head) != KV_OK || head.type != RESP_ARRAY) goto malformed;
     if (resp_next(&value, sizeof p->from.bytes, &next) != KV_OK || next.type != RESP_BULK) goto malformed;
     uint32_t first_slot = f->slots.slot;
     f->wrapped++;
-    for (int64_t rest = head.number - 1; rest >= 4; rest -= 4) {
-        for (int i = 0; i < 4; i++)
-            if (resp_next(&value, SIZE_MAX, &row[i]) != KV_OK) goto malformed;
-        uint32_t slot = kv_slot(row[0].text);
+    for (int64_t rest = rows_of_page(p, head.number); rest > 0; rest--) {
+        struct page_row row;
+        if (!row_take(p, &value, &row)) goto malformed;
+        uint32_t slot = kv_slot(row.key);
         if (slot != f->slots.slot && !enter_slot(f, slot)) return false;
-        if (row_matches(f, row[0].text, &row[1])) slot_scan_add(&f->slots, row[0].text);
+        if (row_matches(f, row.key, row.type)) slot_scan_add(&f->slots, row.key);
     }
     p->from.size = (uint16_t)next.text.size;
     if (p->from.size > 0) memcpy(p->from.bytes, next.text.data, p->from.size);

@@ -12,6 +12,7 @@
 /* KVSCAN: one page of one partition, as of one instant of the applied state (R6).
  * The page ends at its budget of rows, bytes or deleted rows; the reply's first element is the encoded key
  * to go on from, the end of the partition where that lies before the end of what was asked, and else empty.
+ * Each key then has four elements. With the word `names` in place of the number of bytes, it has only its name.
  *
  * Expiry is judged by the group clock, as for any read (R14). A page with a key that has expired by the wall clock only
  * is read again behind a CLOCK entry. The wall clock is that of the first attempt: otherwise a steady stream of expiring
@@ -29,6 +30,7 @@ struct scan {
     uint64_t life, clock_ms, deadline_ns;
     uint32_t range_epoch, stale_ms;
     bool is_cut; /* the partition ends before the asked range does */
+    bool lists_names;
     enum kv_key_kind kind;
     struct kv_key from, to;
     uint32_t rows_taken; /* of the store's page */
@@ -122,7 +124,8 @@ static enum kv_err take_rows(struct scan *s, struct kv_buf *rows, size_t *live, 
         if (v.expire_ms != 0 && v.expire_ms <= s->clock_ms) continue;
         if (v.expire_ms != 0 && v.expire_ms <= s->request->scan_wall_ms) return KV_CONDITION;
         ++*live;
-        put_row(rows, s->kind, &io->rows[i], &v);
+        if (s->lists_names) resp_put_bulk(rows, value_user_key(s->kind, io->rows[i].key, &v));
+        else put_row(rows, s->kind, &io->rows[i], &v);
     }
     return KV_OK;
 }
@@ -143,7 +146,7 @@ static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t l
     } else if (s->is_cut) {
         next = s->to;
     }
-    resp_put_array(&out, 1 + 4 * live);
+    resp_put_array(&out, 1 + (s->lists_names ? 1 : 4) * live);
     resp_put_bulk(&out, kv_key_slice(&next));
     kv_buf_append_slice(&out, kv_buf_slice(rows));
     struct kv_reply reply = {.applied = KV_APPLIED_YES,
@@ -231,9 +234,10 @@ static void abandon(struct request *r, void *holder)
 void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
 {
     struct worker *w = g->w;
-    int64_t rows_max = ROWS_MAX, bytes_max = PAGE_BYTES_MAX;
-    if (!kv_parse_i64(r->body.args[2], &rows_max) || !kv_parse_i64(r->body.args[3], &bytes_max) || rows_max < 1 ||
-        bytes_max < 0) {
+    int64_t rows_max = ROWS_MAX, bytes_max = 0;
+    bool lists_names = kv_slice_eq(r->body.args[3], kv_str("names"));
+    if (!kv_parse_i64(r->body.args[2], &rows_max) || (!lists_names && !kv_parse_i64(r->body.args[3], &bytes_max)) ||
+        rows_max < 1 || bytes_max < 0) {
         request_fail(r, KV_BAD_ARGUMENT, "rows and bytes are numbers: rows >= 1, bytes >= 0 (0: keys only)");
         return;
     }
@@ -258,6 +262,7 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
     if (r->scan_wall_ms == 0 || r->scan_wall_ms > wall) r->scan_wall_ms = wall;
     s->clock_ms = r->body.level == KV_LEVEL_ANY && wall > g->clock_ms ? wall : g->clock_ms;
     s->kind = g->rule.kind;
+    s->lists_names = lists_names;
     s->io = (struct store_scan){.done = scan_done,
                                 .class = STORE_DATA,
                                 .range = {kv_key_slice(&s->from), kv_key_slice(&s->to)},
