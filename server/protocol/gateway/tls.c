@@ -89,7 +89,6 @@ static bool use_authorities(SSL_CTX *context, const struct config *c, char *why,
     }
     /* An intermediate authority may be trusted without its root, which would admit that root's other clients. */
     (void)X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
-    SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN); /* These authorities are no part of the node's own chain. */
     (void)SSL_CTX_set_session_ticket_cb(context, nullptr, judge_ticket, nullptr);
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | (c->tls_client_optional ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT),
                        nullptr);
@@ -137,6 +136,8 @@ enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
     SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
+    /* The node's chain is what tls.cert holds. OpenSSL would otherwise try to build one at every handshake. */
+    SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF); /* tickets resume sessions without memory here */
     SSL_CTX_set_default_passwd_cb(context, no_passphrase);
     bool has_valid = t->context != NULL && !tls_is_out_of_date(t, NULL, 0);
