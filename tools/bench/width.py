@@ -3,12 +3,11 @@
 A shape is timed on fresh keys, and on keys that a checkpoint has written. Up to CLIENTS clients send CLIENTS * DEPTH
 of it at a time, or fewer if it is slow. A cell ends once the server has used CELL_SECONDS of CPU. The checkpoint
 that follows is not counted. SHAPE=regex selects by name, as in SHAPE='^ZADD.*large' or SHAPE=entrance.
+ELEMENTS (5,000) scales the large keys.
 """
 import contextlib
-import hashlib
 import itertools
 import os
-import random
 import re
 import socket
 import ssl
@@ -16,83 +15,19 @@ import statistics
 import sys
 import tempfile
 import time
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Callable, Iterable, Iterator, Sequence
+from typing import Callable, Iterable, Iterator
 
+import shapes
+from shapes import BLOCKING, KEY, Size, encode
 from systems import Failure, Kvd, System, Valkey, fill, kvbench, run, setting, table, wrk
 
 CLIENTS, DEPTH, CELL_SECONDS = 16, 16, setting("CELL_SECONDS", 0.04)
-SCRIPTS = {"sha": "return redis.call('incr', KEYS[1])", "sha_ro": "return redis.call('get', KEYS[1])"}
-LIBRARY = """#!lua name=bench
-redis.register_function('count', function(keys) return redis.call('incr', keys[1]) end)
-redis.register_function{function_name='peek', flags={'no-writes'},
-                        callback=function(keys) return redis.call('get', keys[1]) end}"""
-KEY = re.compile(r"\{(string|bitmap|hash|timed|list|set|zset|lex|stream|geo|hll|keys)2?\}")
-BLOCKING = re.compile(r"B[LRZ]")  # no client pipelines these
-Command = Sequence[object]
+SIZES = shapes.SMALL, shapes.large(int(setting("ELEMENTS", 5000)))
 Result = tuple[str, float, float]  # a name, and the microseconds of kvd and of Valkey
 
 
-@dataclass
-class Size:
-    name: str
-    keys: int
-    elements: int
-    value: bytes
-    bitmap_bytes: int
-    keyspace: int
-
-
-def text(size: int) -> bytes:
-    return random.Random(1).randbytes(size // 2).hex().encode()
-
-
-SIZES = Size("small", 256, 10, text(100), 1000, 1000), Size("large", 2, 5000, text(256 << 10), 1 << 20, 100000)
-
-
-def element(size: Size, key: int, position: int) -> str:
-    """Neighbouring keys share half of their elements."""
-    return f"element:{position + (size.elements if key % 2 and position % 2 else 0)}"
-
-
-def creation(kind: str, size: Size, key: int) -> list[Command]:
-    name, chance = f"{kind}:{key}", random.Random(key)
-    names = [element(size, key, position) for position in range(size.elements)]
-
-    def each(words: Callable[[int, str], Command]) -> Command:
-        return [word for position, member in enumerate(names) for word in words(position, member)]
-    makers: dict[str, Callable[[], list[Command]]] = {
-        "string": lambda: [["SET", name, size.value]],
-        "bitmap": lambda: [["SET", name, text(size.bitmap_bytes)]],
-        "hash": lambda: [["HSET", name, *each(lambda i, e: [e, i])]],
-        "timed": lambda: [*makers["hash"](), ["HEXPIRE", name, 1000, "FIELDS", len(names), *names]],
-        "list": lambda: [["RPUSH", name, *names]],
-        "set": lambda: [["SADD", name, *names]],
-        "zset": lambda: [["ZADD", name, *each(lambda i, e: [f"{i}.37", e])]],
-        "lex": lambda: [["ZADD", name, *each(lambda i, e: [0, e])]],
-        "geo": lambda: [["GEOADD", name, *each(lambda i, e: [13 + chance.random(), 38 + chance.random(), e])]],
-        "hll": lambda: [["PFADD", name, *names]],
-        "stream": lambda: [*[["XADD", name, f"{i}-1", "field", e] for i, e in enumerate(names)],
-                           ["XGROUP", "CREATE", name, "group", 0],
-                           ["XREADGROUP", "GROUP", "group", "reader", "STREAMS", name, ">"]],
-        "keys": lambda: [["MSET", *(word for i in range(first, first + 500) for word in (f"key:{i}", "value"))]
-                         for first in range(0, size.keyspace if key == 0 else 0, 500)]}
-    return makers[kind]()
-
-
-def encode(commands: Iterable[Command]) -> bytes:
-    parts = []
-    for command in commands:
-        words = [word if isinstance(word, bytes) else str(word).encode() for word in command]
-        parts += [b"*%d\r\n" % len(words), *(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)]
-    return b"".join(parts)
-
-
 class Clients:
-    """Sends pipelines without parsing their replies: an ECHO marks the end of each."""
-    END = b"end of the pipeline"
-
     def __init__(self, system: System) -> None:
         self.system = system
         self.sockets = [socket.create_connection(("127.0.0.1", system.port), 120) for _ in range(CLIENTS)]
@@ -100,6 +35,7 @@ class Clients:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if system.tls:
             context = ssl.create_default_context(cafile=system.tls[0])
+            context.set_ecdh_curve("prime256v1")  # The two servers' builds of OpenSSL may prefer different groups.
             self.sockets = [context.wrap_socket(plain, server_hostname="localhost") for plain in self.sockets]
 
     def close(self) -> None:
@@ -107,16 +43,10 @@ class Clients:
             connection.close()
 
     def send(self, pipelines: list[bytes]) -> None:
-        for connection, pipeline in zip(self.sockets, pipelines):
-            connection.sendall(pipeline + encode([["ECHO", self.END]]))
-        for connection in self.sockets[:len(pipelines)]:
-            tail = b"\r\n"
-            while not tail.endswith(self.END + b"\r\n"):
-                if not (received := connection.recv(1 << 20)):
-                    raise Failure(f"{self.system.name} closed a connection")
-                tail = tail[-64:] + received
-                if error := re.search(rb"\r\n-[A-Z]{3,} [^\r]*", tail):
-                    raise Failure(f"{self.system.name}: {error[0].strip().decode(errors='replace')}")
+        try:
+            shapes.exchange(self.sockets, pipelines)
+        except shapes.Failure as failure:
+            raise Failure(f"{self.system.name}: {failure}") from None
 
     def cell(self, operation: Callable[[int], bytes], keys: int, largest: int) -> float:
         """Microseconds for each operation. Rounds grow while they are short, and the first two only warm up."""
@@ -138,56 +68,20 @@ class Clients:
 
 
 def operation_of(form: str, size: Size, system: System) -> Callable[[int], bytes]:
-    kind = (KEY.findall(form) or ["string"])[0]
-    whole: dict[str, Command] = {"{keys}": [], "{value}": [size.value]}
-    whole |= {f"{{{name}}}": [hashlib.sha1(script.encode()).hexdigest()] for name, script in SCRIPTS.items()}
-    if "{dump}" in form:
-        whole["{dump}"] = [system.call("DUMP", f"{kind}:0")]
-    commands = [command.split() for command in form.split(" ; ")]
-    made: dict[int, bytes] = {}
-
-    def operation(n: int) -> bytes:
-        n = n if "{n}" in form else n % 1024
-        if n not in made:
-            key, position = n % size.keys, (n * 7919 + n // size.keys) % size.elements
-            parts = {"key": f"{kind}:{key}", kind: f"{kind}:{key}", f"{kind}2": f"{kind}:{key ^ 1}", "n": n,
-                     "new": f"new:{key}", "i": position, "e": element(size, key, position)}
-            if "{ten}" in form:
-                whole["{ten}"] = [element(size, key, (position + 491 * i) % size.elements) for i in range(10)]
-            made[n] = encode([word for pattern in command for word in (
-                whole[pattern] if pattern in whole else
-                [re.sub(r"\{(\w+)\}", lambda m: str(parts[m[1]]), pattern) if "{" in pattern else pattern])]
-                for command in commands)
-        return made[n]
-    return operation
-
-
-def read_shapes() -> tuple[list[str], set[str]]:
-    """The shapes, and all commands that the file accounts for."""
-    lines = [line.split() for line in Path(__file__).with_name("shapes.txt").read_text().splitlines()
-             if line and line[0] != "#"]
-    forms = [" ".join(words) for line in lines if line[0] != "untimed"
-             for words in itertools.product(*(word.split("|") for word in line))]
-    named = {command.split()[0] for form in forms for command in form.split(" ; ")}
-    return forms, named.union(*(line[1:] for line in lines if line[0] == "untimed"))
+    return shapes.operation_of(form, size, lambda key: bytes(system.call("DUMP", key)))
 
 
 def commands(kvd: Kvd, valkey: Valkey, wanted: Callable[[str], object]) -> Iterator[Result]:
-    forms, named = read_shapes()
+    forms, named = shapes.read_shapes()
     if missing := {name.decode().upper() for name in kvd.call("COMMAND", "LIST") if b"|" not in name} - named:
         raise Failure(f"shapes.txt has no shape for {', '.join(sorted(missing))}")
-    created: dict[str, bytes] = {}
 
     def measure(system: System, form: str, size: Size, is_checkpointed: bool = False) -> float:
-        kind = "".join(KEY.findall(form)[:1])
-        if kind + size.name not in created:
-            created[kind + size.name] = encode(
-                command for key in range(size.keys if kind else 0) for command in creation(kind, size, key))
         with contextlib.closing(Clients(system)) as clients:
             clients.send([encode([["FLUSHDB", "SYNC"]])])
             if system is kvd:  # or the deleted rows of the last shape would slow this one
                 kvd.checkpoint()
-            clients.send([created[kind + size.name]])
+            clients.send([shapes.creation_of(form, size)])
             if is_checkpointed:
                 kvd.checkpoint()
             is_bulky = size.name == "large" and re.search(r"\{(value|dump)\}", form)
@@ -195,9 +89,8 @@ def commands(kvd: Kvd, valkey: Valkey, wanted: Callable[[str], object]) -> Itera
             return clients.cell(operation_of(form, size, system), size.keys, largest)
 
     for system in kvd, valkey:
-        system.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
-        for script in SCRIPTS.values():
-            system.call("SCRIPT", "LOAD", script)
+        with contextlib.closing(Clients(system)) as clients:
+            clients.send([shapes.preparation()])
     for form in forms:
         for size in SIZES if KEY.search(form) else SIZES[:1]:
             states = [f", {size.name}, fresh", f", {size.name}, checkpointed"] if KEY.search(form) else [""]
