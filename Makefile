@@ -203,10 +203,10 @@ install: all ## install the programs, libkv, the manual, a systemd unit and a co
 	@$(package_env) sh tools/package/install
 uninstall: ## remove them; configuration and data stay
 	@$(package_env) sh tools/package/install --remove
-deb: all ## build a Debian package into build/
-	@$(package_env) sh tools/package/deb
+deb: ## build a Debian package into build/, with a kvd that is optimized by a profile; PGO= omits that
+	@$(package_env) BUILD='$(packaged)' DEB_DIR="$${DEB_DIR:-$(BUILD)}" sh tools/package/deb
 image: deb ## build an OCI image of that package into build/, without a container engine
-	@sh tools/deps image && $(package_env) sh tools/package/image
+	@sh tools/deps image && $(package_env) PROGRAMS='$(packaged)' sh tools/package/image
 clean: ## remove build/
 	rm -rf $(BUILD)
 .PHONY: all always help deps deps-test deps-dev demo-built run demo-cap test format install uninstall deb image clean
@@ -214,6 +214,7 @@ clean: ## remove build/
 include server/protocol/http/targets.mk
 include server/txn/script/targets.mk
 include tools/package/libkv.mk
+include tools/package/pgo.mk
 include tests/targets.mk
 include jepsen/targets.mk
 include tools/docs/targets.mk

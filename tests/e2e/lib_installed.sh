@@ -1,5 +1,5 @@
 # For tests of installed programs. Source it after lib.sh.
-in_tree() { make -s --old-file=all BUILD="$B" "$@"; } # other tests run these programs, so nothing is rebuilt
+in_tree() { make -s --old-file=all BUILD="$B" PGO= "$@"; } # other tests run these programs, so nothing is rebuilt
 # Three nodes from BIN, outside the source tree: import, kill a node, read everything back. The cluster stays up.
 installed_cluster_works() { # BIN
     mkdir "$T/home" && ln -s "$T/home/kvd-cluster" "$T/c" || die "mkdir"

@@ -7,7 +7,7 @@
 command -v dpkg-shlibdeps >/dev/null || { echo "skipped: dpkg-dev is not installed"; exit 0; }
 if [ -e .git ] && command -v git >/dev/null; then
     git clone -q --depth 1 "file://$PWD" "$T/clone" || die "clone"
-    make -s -C "$T/clone" BUILD=build OPT='-O0 -g0' LTO= WERROR= deb DEB_DIR="$T" || die "make deb"
+    TRAINING_PORT=$P make -s -C "$T/clone" BUILD=build OPT='-O0 -g0' LTO= WERROR= deb DEB_DIR="$T" || die "make deb"
     rm -rf "$T/clone"
 else
     in_tree deb DEB_DIR="$T" || die "make deb"
