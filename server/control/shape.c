@@ -4,12 +4,10 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/control/coordinator.h"
 #include "server/control/jobs.h"
 #include "server/control/merge.h"
 #include "server/control/state.h"
 #include "server/replica/group/group.h"
-#include "server/replica/group/load/split_size.h"
 
 enum { LIGHT_LOAD = 1000 }; /* requests a second that merges are judged by, where no coordinator.split.load is set */
 enum { AGAIN = 3, /* times coordinator.settle: until what was asked for is done, or refused, and loads are told of what became of it */
@@ -124,8 +122,7 @@ static void partition_see(struct worker *w, uint32_t at, const struct shaping_li
     out->bytes = r->has_bytes ? r->bytes : 0;
     out->is_busy = out->is_busy || is_asked(&r->asked, AGAIN * w->config->coordinator_settle, now_ns);
     out->halves_load = r->median.size > 0;
-    out->halves_bytes = r->middle.size > 0 && (out->bytes > split_size_bytes_on_all_nodes(w->config) ||
-                                               !coordinator_is_on_all_nodes(w, d->keyspace));
+    out->halves_bytes = r->middle.size > 0;
     bool is_cold = r->has_bytes && !shape_is_saturating(limits, r) && shaping_is_cold(limits, r->rate, r->bytes);
     if (!is_cold) r->cold_ns = 0;
     else if (r->cold_ns == 0) r->cold_ns = now_ns;
@@ -179,7 +176,7 @@ static void say_lone(struct worker *w, const struct shape *s, uint32_t at, uint6
 bool shape_see(struct worker *w, uint32_t nodes, bool has_room, uint64_t now_ns, struct shape *out)
 {
     uint64_t split_load = w->config->coordinator_split_load;
-    *out = (struct shape){.limits = {.split_bytes = split_size_bytes(w->config),
+    *out = (struct shape){.limits = {.split_bytes = w->config->coordinator_split_bytes,
                                      .split_load = split_load == 0 ? LIGHT_LOAD : split_load,
                                      .partitions_max = (uint32_t)w->config->coordinator_partitions,
                                      .nodes = nodes,

@@ -637,9 +637,6 @@ enum kv_err config_check(const struct config *c, char *why, size_t why_size)
     if (c->storage_map != 0 && c->storage_map < 16 << 20)
         (void)refuse_at(c, CONFIG_ROW_storage_map, CONFIG_ROW_storage_map, why, why_size,
                         "storage.map: at least 16MiB, or 0 for the default");
-    if (c->coordinator_split_bytes != 0 && c->coordinator_split_bytes < 16 << 20)
-        (void)refuse_at(c, CONFIG_ROW_coordinator_split_bytes, CONFIG_ROW_coordinator_split_bytes, why, why_size,
-                        "coordinator.split.bytes: at least 16MiB, or 0 for the default");
     if (c->queue_max < c->requests_max)
         (void)refuse_at(c, CONFIG_ROW_queue_max, CONFIG_ROW_requests_max, why, why_size,
                          "limit.queue: at least limit.requests");

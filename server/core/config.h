@@ -30,8 +30,8 @@
       "how long a node may be unreachable before it counts as dead and its replicas are rebuilt elsewhere")            \
     X(coordinator_moves, "coordinator.moves", NUMBER, "2", 1, 1024,                                                    \
       "how many partitions may be moving replicas at the same time")                                                   \
-    X(coordinator_split_bytes, "coordinator.split.bytes", SIZE, "0", 0, 1125899906842624,                              \
-      "size above which a partition is halved, at least 16MiB; 0: 4GiB, or 32GiB while every node holds it")           \
+    X(coordinator_split_bytes, "coordinator.split.bytes", SIZE, "4GiB", 16777216, 1125899906842624,                    \
+      "size of keys and values above which a partition is split into halves of equal size")                            \
     X(coordinator_split_load, "coordinator.split.load", NUMBER, "0", 0, 1000000000,                                    \
       "requests per second above which a partition is split into halves of equal load, if it also serves over 40% "    \
       "of an average node's load; 0: when its leader is saturated and another node has room")                          \

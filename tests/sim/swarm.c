@@ -216,7 +216,7 @@ static void plan_draw(struct swarm *w)
             p->faults[p->fault_kinds++] = (enum swarm_fault)f;
     bool is_eager = sim_chance(s, 600000); /* the coordinator's limits are within what a handful of clients does */
     p->split_load = is_eager ? power(s, 2, 7) : 0;
-    p->split_bytes = is_eager ? power(s, 9, 14) : 0;
+    p->split_bytes = is_eager ? power(s, 9, 14) : UINT64_C(4) << 30;
     p->merge_after_ns = is_eager ? power(s, 29, 32) : KV_SECONDS(600);
     p->settle_ns = is_eager ? power(s, 27, 32) : KV_SECONDS(5);
     p->partitions_max = 8 + (uint32_t)sim_below(s, 25);

@@ -7,7 +7,6 @@
 #include "server/cluster/nodes.h"
 #include "server/commands/collection/element_key.h"
 #include "server/replica/group/group.h"
-#include "server/replica/group/load/split_size.h"
 
 /* What a partition serves is known some time after its leader or its range changed: coordinator.settle. All else is measured by that:
  * everything is told as often, what is in use twice as often, and what was told holds six times as long. */
@@ -50,8 +49,7 @@ static void report_of(const struct group *g, struct peer_load *out)
         double share = slot_spans_crossing(&l->hot->spans, load_slots(g), kv_key_slot(out->median));
         out->would_cross = (uint64_t)(share * (double)(out->rate - out->keyless));
     }
-    if (out->has_bytes && out->bytes > split_size_bytes(c) && l->middle != NULL)
-        out->middle = border_of(d, kv_key_slice(l->middle));
+    if (out->has_bytes && out->bytes > c->coordinator_split_bytes && l->middle != NULL) out->middle = border_of(d, kv_key_slice(l->middle));
 }
 
 /* The node that leads partition 0; 0: not known. */

@@ -3,7 +3,6 @@
 #include "server/cluster/map.h"
 #include "server/commands/collection/element_key.h"
 #include "server/replica/group/group.h"
-#include "server/replica/group/load/split_size.h"
 
 /* Sizes are taken anew after each checkpoint, for all replicas here at once. */
 enum { SIZE_AGAIN_S = 5 };
@@ -54,7 +53,7 @@ static void sized(struct store_sizes *x, enum kv_err err)
     struct worker *w = s->w;
     for (uint32_t i = 0; err == KV_OK && i < x->count; i++) {
         struct group *g = worker_group(w, s->groups[i].group);
-        if (g != NULL) take(g, &s->groups[i], &x->of[i], split_size_bytes(w->config) / 2);
+        if (g != NULL) take(g, &s->groups[i], &x->of[i], w->config->coordinator_split_bytes / 2);
     }
     if (err != KV_OK) JOURNAL(w->journal, store, DEBUG, "sizes-unknown", "err=%s", kv_err_name(err));
     w->replicas->loads.is_sizing = false;
@@ -80,7 +79,7 @@ static bool fill(struct sizing *s, struct worker *w)
         size_t anchor_bytes = element_prefix_size((enum kv_key_kind)g->descriptor.kind) - ELEMENT_DIGEST_BYTES;
         s->io.of[count++] = (struct checkpoint_size){.range = {kv_key_slice(&x->from), kv_key_slice(&x->to)},
                                                      .unit_bytes = (uint32_t)anchor_bytes,
-                                                     .side_bytes_min = split_size_bytes(w->config) / SIDE_SHARE};
+                                                     .side_bytes_min = w->config->coordinator_split_bytes / SIDE_SHARE};
     }
     s->io.count = count;
     return true;

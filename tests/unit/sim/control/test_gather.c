@@ -1,10 +1,9 @@
-/* The leaders of adaptive keyspaces and Sentinel's master; the size at which partitions split. */
+/* The leaders of adaptive keyspaces and Sentinel's master. */
 #include "server/cluster/net/peer_codec.h"
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
 #include "server/protocol/sentinel/sentinel_impl.h"
 #include "server/replica/group/group.h"
-#include "server/replica/group/load/split_size.h"
 #include "tests/unit/sim/commands.h"
 
 constexpr uint32_t KEYSPACES = 4;
@@ -147,36 +146,6 @@ START_TEST(the_operators_choice_is_kept)
 }
 END_TEST
 
-static const struct {
-    uint32_t nodes;
-    uint64_t setting, bytes;
-    bool splits;
-} sizes[] = {{3, 0, SPLIT_BYTES + 1, SPLIT_BYTES_ON_ALL_NODES == SPLIT_BYTES},
-             {3, 0, SPLIT_BYTES_ON_ALL_NODES + 1, true},
-             {3, SPLIT_BYTES, SPLIT_BYTES + 1, true},
-             {4, 0, SPLIT_BYTES, false},
-             {4, 0, SPLIT_BYTES + 1, true}};
-
-START_TEST(nodes_that_hold_everything_split_at_a_higher_size)
-{
-    start((struct cluster_options){.nodes = sizes[_i].nodes, .replicas = 3, .partitions = 1});
-    run_ms(5000);
-    struct worker *w = coordinator();
-    node_of(cluster, w->node_id)->config.coordinator_split_bytes = sizes[_i].setting;
-    struct kv_key middle;
-    kv_key_slot_start(KV_KEYSPACE_DEFAULT, 8000, &middle);
-    load_learn(w, &(struct peer_load){.group = 1,
-                                      .range_epoch = map_get(w, 1)->range_epoch,
-                                      .has_bytes = true,
-                                      .bytes = sizes[_i].bytes,
-                                      .middle = kv_key_slice(&middle)});
-    w->control->coordinate_ns = 0;
-    coordinator_tick(w, master(), env_now_ns(w->env));
-    run_ms(5000);
-    ck_assert_int_eq(map_at(w, 2) != nullptr, sizes[_i].splits);
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("gather");
@@ -188,7 +157,6 @@ int main(void)
     tcase_add_test(tc, a_saturated_master_sheds_leaders_until_the_load_ends);
     tcase_add_test(tc, a_partition_that_saturates_the_master_alone_stays);
     tcase_add_test(tc, the_operators_choice_is_kept);
-    tcase_add_loop_test(tc, nodes_that_hold_everything_split_at_a_higher_size, 0, sizeof sizes / sizeof *sizes);
     suite_add_tcase(suite, tc);
     return unit_finish(suite);
 }
