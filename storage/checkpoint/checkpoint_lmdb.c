@@ -26,6 +26,7 @@
  * One write transaction, on one thread from begin to commit; views share
  * read transactions (lmdb_readers.c). */
 enum { LARGE_BYTES = 32 << 20 }; /* of pages that a transaction changes */
+constexpr uint64_t RELEASE_SHARE = 16; /* Replacing a smaller share of the state is not worth a second commit. */
 
 struct checkpoint_view {
     struct checkpoint_lmdb *owner;
@@ -269,22 +270,27 @@ static enum kv_err lmdb_mark(struct checkpoint *c, const struct checkpoint_mark 
     return err;
 }
 
-/* Each write may have changed a page of its own, but no more than there are. Records lie close together: those put in the newest run, and those
- * deleted mostly in a row. */
-static bool lmdb_is_large(struct checkpoint *c)
+/* Estimates the bytes of the pages that the open transaction has changed. Each write may have changed a page of its
+ * own, but no more than there are. Records lie close together: those put in the newest run, and those deleted mostly in
+ * a row. */
+static uint64_t changed_bytes(const struct checkpoint_lmdb *l)
 {
-    struct checkpoint_lmdb *l = lmdb(c);
     uint64_t pages = 0, changed = l->writes - l->written, a_page = 1;
     MDB_stat of = {0};
     assert(l->write != NULL);
     for (int k = 0; k < STORE_TABLES; k++) {
-        if (mdb_stat(l->write, l->classes[k], &of) != 0) return true;
+        if (mdb_stat(l->write, l->classes[k], &of) != 0) return UINT64_MAX;
         if (k != STORE_DEDUP) pages += of.ms_branch_pages + of.ms_leaf_pages + of.ms_overflow_pages;
         else if (of.ms_entries > of.ms_leaf_pages) a_page = of.ms_entries / of.ms_leaf_pages;
     }
     if (changed > pages) changed = pages;
     uint64_t of_run = l->run_records / a_page;
-    return (changed + (l->put < of_run ? l->put : of_run) + l->deleted / a_page) * of.ms_psize >= LARGE_BYTES;
+    return (changed + (l->put < of_run ? l->put : of_run) + l->deleted / a_page) * of.ms_psize;
+}
+
+static bool lmdb_is_large(struct checkpoint *c)
+{
+    return changed_bytes(lmdb(c)) >= LARGE_BYTES;
 }
 
 int lmdb_transaction_commit(MDB_txn *txn)
@@ -293,10 +299,28 @@ int lmdb_transaction_commit(MDB_txn *txn)
     return lmdb_write_result(lmdb_sync_commit(txn));
 }
 
+/* LMDB keeps the state before the last commit, so the pages that a transaction replaces are reused only after one more.
+ * Commits a transaction that changes nothing. Otherwise large checkpoints would need three copies of the state. A
+ * shortage is no error here, because the rows are durable already. */
+static enum kv_err replaced_pages_release(struct checkpoint_lmdb *l)
+{
+    MDB_txn *txn = nullptr;
+    uint32_t format = 0;
+    int rc = mdb_txn_begin(l->env, nullptr, 0, &txn);
+    if (rc == 0) rc = lmdb_format_get(l, txn, &format);
+    if (rc == 0) rc = lmdb_format_put(l, txn, format); /* LMDB would skip an empty transaction. */
+    if (rc == 0) rc = lmdb_transaction_commit(txn);
+    else mdb_txn_abort(txn);
+    enum kv_err err = lmdb_error_of(l, rc);
+    return disk_error_is_shortage(err) ? KV_OK : err;
+}
+
 static enum kv_err lmdb_commit(struct checkpoint *c)
 {
     struct checkpoint_lmdb *l = lmdb(c);
     assert(l->write != NULL);
+    uint64_t changed = changed_bytes(l);
+    bool replaces_much = changed >= LARGE_BYTES && changed >= l->used_bytes / RELEASE_SHARE;
     for (int k = 0; k < STORE_TABLES; k++)
         mdb_cursor_close(l->cursors[k]);
     MDB_txn *txn = l->write;
@@ -304,7 +328,7 @@ static enum kv_err lmdb_commit(struct checkpoint *c)
     int rc = lmdb_transaction_commit(txn);
     if (rc == 0) lmdb_copy_commit(l->copy);
     else lmdb_copy_abort(l->copy);
-    return lmdb_error_of(l, rc);
+    return rc == 0 && replaces_much ? replaced_pages_release(l) : lmdb_error_of(l, rc);
 }
 
 /* Views */

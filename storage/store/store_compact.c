@@ -88,8 +88,8 @@ bool store_wants_compaction(const struct store *s)
            store_now(s) >= c->not_before_ns;
 }
 
-/* Checkpoints need free pages: each may replace all that are in use, and LMDB reuses the old ones only two commits
- * later. Unless the state has shrunk, the free pages are those that checkpoints have needed, and will need again when
+/* Checkpoints need free pages: each may replace all that are in use, and a long view keeps the old ones from being
+ * reused. Unless the state has shrunk, the free pages are those that checkpoints have needed, and will need again when
  * the writes resume. */
 static bool is_sparse(const struct store *s)
 {

@@ -240,6 +240,25 @@ START_TEST(lmdb_large_transaction)
 }
 END_TEST
 
+/* Each transaction replaces every page, and the view follows as the store's does. Two copies of the rows are enough. */
+START_TEST(lmdb_reuses_the_pages_of_a_large_transaction_at_once)
+{
+    constexpr uint32_t PAGES = 8200;
+    struct fixture f = {0};
+    struct checkpoint *c = open_with_pages(&f, PAGES);
+    struct checkpoint_view *v;
+    ck_assert_int_eq(c->ops->view_open(c, &v), KV_OK);
+    for (int round = 0; round < 2; round++) {
+        commit_pages(c, PAGES);
+        ck_assert_int_eq(c->ops->view_renew(v), KV_OK);
+    }
+    ck_assert_uint_eq(c->ops->rows(v, STORE_DATA), PAGES);
+    ck_assert_uint_le(c->ops->bytes(c), c->ops->bytes_used(v) * 21 / 10);
+    c->ops->view_close(v);
+    fixture_free(&f);
+}
+END_TEST
+
 /* Records fill up the pages of their run, some thirty in each, wherever their keys are. */
 START_TEST(lmdb_large_of_records)
 {
@@ -602,6 +621,7 @@ int main(void)
     tcase_add_test(tc, lmdb_write_cut_short);
     tcase_add_test(tc, lmdb_commits_in_portions);
     tcase_add_test(tc, lmdb_large_transaction);
+    tcase_add_test(tc, lmdb_reuses_the_pages_of_a_large_transaction_at_once);
     tcase_add_test(tc, lmdb_large_of_records);
     tcase_add_loop_test(tc, lmdb_killed, 0, 4);
     tcase_add_test(tc, lmdb_reads_format_1);
