@@ -3,9 +3,14 @@
 Each system is filled without limits, and restarted with that much memory. Its files then get as much page cache again
 (page_cache.py). Kvrocks has its default buffer and file sizes at 256 MiB, and proportional ones otherwise. CPU time and
 the bytes that reach the disk count until the system is idle again, which for kvd includes a last checkpoint.
+
+Kvrocks defers most of its work to compactions. So its cells of SET do not end by time, but when it has written enough
+to fill its first level several times. All checkpoints of kvd cost alike.
 """
 import base64
 import random
+import re
+import resource
 import socket
 import statistics
 import sys
@@ -17,6 +22,7 @@ from systems import Failure, Kvd, Kvrocks, kvbench, setting, table, until
 MEMORY_MIB, KEY_AND_VALUE_BYTES = int(setting("MEMORY_MIB", 256)), 16 + 100
 KEYS = int(setting("KEYS", 10 * (MEMORY_MIB << 20) / KEY_AND_VALUE_BYTES))
 SECONDS = setting("SECONDS_PER_CELL", 30)
+KVROCKS_WRITES = 4 * (MEMORY_MIB << 20) // KEY_AND_VALUE_BYTES  # The first level holds MEMORY_MIB.
 Cell = dict[str, float]
 
 
@@ -50,12 +56,26 @@ def checkpoint_all(kvd: Kvd) -> None:
     kvd.checkpoint()
 
 
+def start_without_spare_memory(kvd: Kvd) -> None:
+    """On a machine with spare memory, kvd would read its whole file ahead. Under any limit on data it sees none."""
+    limits = resource.getrlimit(resource.RLIMIT_DATA)
+    resource.setrlimit(resource.RLIMIT_DATA, (1 << 40 if limits[0] == resource.RLIM_INFINITY else limits[0], limits[1]))
+    try:
+        kvd.cluster("start", 1, "--timeout", 120)
+    finally:
+        resource.setrlimit(resource.RLIMIT_DATA, limits)
+
+
+def compactions(kvrocks: Kvrocks) -> int:
+    return int(re.findall(rb"(?m)^compaction_count:(\d+)", kvrocks.call("INFO", "rocksdb"))[0])
+
+
 def restart_with_limit(system: Kvd | Kvrocks) -> None:
     if isinstance(system, Kvd):
         checkpoint_all(system)
         system.cluster("kill", 1)
         system.environment["KVD_MEMORY"] = f"{MEMORY_MIB}MiB"
-        system.cluster("start", 1, "--timeout", 120)
+        start_without_spare_memory(system)
     else:
         system.restart("--rocksdb.block_cache_size", MEMORY_MIB // 4)
 
@@ -63,9 +83,12 @@ def restart_with_limit(system: Kvd | Kvrocks) -> None:
 def cell(system: Kvd | Kvrocks, cache: page_cache.PageCache, kind: str, *options: object) -> Cell:
     def counters() -> list[float]:
         return [system.cpu_seconds() * 1e6, *system.proc("io", "read_bytes"), *system.proc("io", "write_bytes")]
+    length = ["--seconds", SECONDS if kind == "write" else SECONDS / 3]
+    if isinstance(system, Kvrocks) and kind == "write":
+        length = ["--ops", KVROCKS_WRITES]
     before, first_sample = counters(), len(cache.samples)
     report = kvbench(*system.target(), "--keys", KEYS, "--mix", f"{kind}=100", "--depth", 16, "--warmup", 0,
-                     "--seconds", SECONDS if kind == "write" else SECONDS / 3, "--seed", first_sample, *options)
+                     *length, "--seed", first_sample, *options)
     if isinstance(system, Kvd) and kind == "write":
         checkpoint_all(system)
     await_idle(system)
@@ -83,7 +106,10 @@ def measure(system: Kvd | Kvrocks) -> dict[str, Cell]:
         restart_with_limit(system)
         with page_cache.bounded(system, MEMORY_MIB << 20) as cache:
             await_idle(system)
+            compacted = compactions(system) if isinstance(system, Kvrocks) else 0
             cells = {"SET": cell(system, cache, "write")}
+            if isinstance(system, Kvrocks) and compactions(system) == compacted:
+                raise Failure("Kvrocks has not compacted, so its SET would look cheaper than it is")
             cells["SET at half that rate"] = cell(system, cache, "write", "--rate", int(cells["SET"]["rate"] / 2) + 1)
             return cells | {"GET": cell(system, cache, "read"),
                             "GET with Zipf 0.99": cell(system, cache, "read", "--zipf", 0.99)}
