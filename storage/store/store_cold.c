@@ -1,3 +1,6 @@
+#include "storage/store/store_cold.h"
+
+#include <assert.h>
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
@@ -18,7 +21,7 @@
 enum {
     CHECK_EVERY_READS = 8,
     HAND_OVER_NS = 4000,
-    SKIP_NS = 40, /* paid by a lookup that is left out, so that writes alone also find out when it is warm again */
+    SKIP_NS = 40, /* A lookup that needs no page pays this, so that writes or cache hits alone also end the cold. */
     FAULT_NS_MIN = 100 * 1000,
     DEBT_COLD_NS = 1000 * 1000,
     DEBT_NS_MAX = 20 * 1000 * 1000,
@@ -31,7 +34,7 @@ enum {
 
 struct warm_row {
     struct warm_row *next;
-    struct store_warm *user;
+    struct store_warm *user; /* It is NULL if nobody waits for the row. */
     enum store_class class;
     size_t key_size, sub_size;
     store_warm_fn *read; /* takes the key as its input; NULL: the row itself is read */
@@ -110,7 +113,27 @@ static void row_fetch(struct warm_row *r, const struct checkpoint_ops *ops, stru
     kv_arena_free(&memory);
 }
 
-/* Errors are left to the read on the loop, which meets them again. */
+static int key_cmp(const void *a, const void *b)
+{
+    return kv_slice_cmp(*(const struct kv_slice *)a, *(const struct kv_slice *)b);
+}
+
+/* Requests the pages of the keys from `r` on together, so that the thread waits for the disk once and not for each. */
+static void rows_read_ahead(const struct warm_row *r, const struct checkpoint_ops *ops, struct checkpoint_view *view)
+{
+    struct kv_slice keys[BATCH_ROWS_MAX];
+    uint32_t count = 0;
+    for (; r != nullptr; r = r->next) {
+        assert(count < BATCH_ROWS_MAX);
+        if (r->read == nullptr && r->class == STORE_DATA) keys[count++] = row_of(r).key;
+    }
+    if (count < 2) return;
+    qsort(keys, count, sizeof *keys, key_cmp);
+    ops->read_ahead(view, &(struct checkpoint_ahead){.class = STORE_DATA, .keys = keys, .key_count = count});
+}
+
+/* Reading ahead begins only after a fault, which account() must see to keep the store cold. Errors are left to the
+ * read on the loop, which meets them again. */
 static void batch_run(struct job *j)
 {
     struct warm_batch *b = container_of(j, struct warm_batch, job);
@@ -118,9 +141,13 @@ static void batch_run(struct job *j)
     struct checkpoint_view *view;
     if (ops->view_open(b->checkpoint, &view) != KV_OK) return;
     uint64_t faults_before = ops->faults(view);
+    bool may_read_ahead = ops->read_ahead != nullptr;
     for (struct warm_row *r = b->rows; r != NULL; r = r->next) {
         if (r->read != NULL) r->read(row_of(r).key, ops, view);
         else row_fetch(r, ops, view);
+        if (!may_read_ahead || r->next == nullptr || ops->faults(view) == faults_before) continue;
+        rows_read_ahead(r->next, ops, view);
+        may_read_ahead = false;
     }
     b->faults = ops->faults(view) - faults_before;
     ops->view_close(view);
@@ -160,7 +187,7 @@ static void batch_done(struct job *j)
         if (r->exists && r->class == STORE_DATA) cache_fill_fetched(s);
     }
     for (struct warm_row *r = b->rows; r != NULL; r = r->next)
-        if (--r->user->pending == 0) r->user->done(r->user);
+        if (r->user != nullptr && --r->user->pending == 0) r->user->done(r->user);
     batch_discard(j);
 }
 
@@ -256,7 +283,7 @@ static void enqueue(struct store *s, struct store_warm *w, const struct store_ro
     if (c->waiting_count++ == 0) c->waiting = r;
     else c->waiting_last->next = r;
     c->waiting_last = r;
-    w->pending++;
+    if (w != nullptr) w->pending++;
     s->stats.cold_reads++;
 }
 
@@ -264,6 +291,18 @@ void store_warm_row(struct store *s, struct store_warm *w, const struct store_ro
 {
     struct store_row known = *row;
     if (store_peek(s, &known) == KV_BUSY) enqueue(s, w, row, NULL);
+    else cold_note_skipped(s);
+}
+
+void store_warm_ahead(struct store *s, const struct kv_slice *keys, uint32_t count)
+{
+    bool is_first = true;
+    for (uint32_t i = 0; i < count && s->cold.waiting_count < STORE_AHEAD_WAITING_MAX; i++) {
+        struct store_row row = {.class = STORE_DATA, .key = keys[i]};
+        if (store_peek(s, &row) != KV_BUSY) continue;
+        if (!is_first) enqueue(s, nullptr, &row, nullptr);
+        is_first = false;
+    }
 }
 
 void store_warm_run(struct store *s, struct store_warm *w, store_warm_fn *read, struct kv_slice input)

@@ -1,8 +1,9 @@
 #include "server/protocol/resp/gate_resp_prefetch.h"
 
 #include "server/cluster/keyspaces.h"
+#include "server/cluster/map.h"
 #include "server/protocol/resp/gate_resp.h"
-#include "storage/store/store.h"
+#include "storage/store/store_cold.h"
 
 /* A read is answered as soon as it is parsed, so each would wait for main memory alone, once for the index and once for
  * the row. The keys of a pipeline are therefore looked at first. This is no second parser: whatever is not a short read
@@ -56,6 +57,17 @@ uint32_t resp_read_keys_take(struct kv_slice *in, struct kv_slice keys[RESP_PREF
     return count;
 }
 
+/* The reads of a connection run in order, so each would wait for the disk alone. Another node's rows are not needed. */
+static void warm_own_rows(const struct worker *w, struct kv_slice *keys, uint32_t count)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct partition *p = map_find(w, keys[i]);
+        if (p != nullptr && map_leader(p) == w->node_id) keys[kept++] = keys[i];
+    }
+    store_warm_ahead(w->store, keys, kept);
+}
+
 size_t resp_prefetch(struct gate *g, struct kv_slice in)
 {
     const struct resp_conn *c = resp_conn(g);
@@ -75,5 +87,6 @@ size_t resp_prefetch(struct gate *g, struct kv_slice in)
         kept++;
     }
     store_hint_reads(w->store, keys, kept);
+    if (store_is_cold(w->store)) warm_own_rows(w, keys, kept);
     return (size_t)(rest.data - in.data);
 }

@@ -1,3 +1,4 @@
+#include "storage/store/store_cold.h"
 #include "tests/unit/storage/stingy.h"
 #include "tests/unit/unit.h"
 
@@ -489,6 +490,83 @@ START_TEST(a_fetched_row_is_cached_unless_it_has_changed)
 }
 END_TEST
 
+START_TEST(a_cold_store_gets_warm_when_its_cache_answers_all_reads)
+{
+    constexpr uint32_t ROWS = 200;
+    constexpr uint32_t HITS_MAX = 600000;
+    uint8_t key[KEY_BYTES];
+    struct store_warm w = {.done = warmed};
+    begin(1, 1 << 20);
+    for (uint32_t i = 0; i < ROWS; i++) put(i, VALUE_STRING);
+    checkpoint();
+    checkpoint_mem_chill(n.checkpoint, 1);
+    for (uint32_t i = 0; i < ROWS; i++) check(i);
+    ck_assert(store_is_cold(n.store));
+    for (uint32_t i = 0; i < HITS_MAX && store_is_cold(n.store); i++)
+        store_warm_row(n.store, &w, &(struct store_row){.key = key_of(i % ROWS, key)});
+    ck_assert_uint_eq(w.pending, 0);
+    ck_assert(!store_is_cold(n.store));
+    node_free(&n);
+}
+END_TEST
+
+START_TEST(rows_that_are_fetched_ahead_are_bounded_and_current)
+{
+    static uint8_t memory[KEYS][KEY_BYTES];
+    static struct kv_slice keys[KEYS];
+    begin(1, 16 << 20);
+    for (uint32_t i = 0; i < KEYS; i++) {
+        put(i, VALUE_STRING);
+        keys[i] = key_of(i, memory[i]);
+    }
+    checkpoint();
+    store_warm_ahead(n.store, keys, KEYS);
+    put(1, VALUE_STRING);
+    checkpoint_gets = 0;
+    node_settle(&n);
+    ck_assert_uint_eq(checkpoint_gets, STORE_AHEAD_WAITING_MAX);
+    checkpoint_gets = 0;
+    /* The cache of so small a store takes about 850 rows in one turn. */
+    for (uint32_t i = 0; i < STORE_AHEAD_WAITING_MAX / 2; i++) check(i);
+    ck_assert_uint_eq(checkpoint_gets, 1); /* The first row was left out. */
+    for (uint32_t i = 0; i < KEYS; i++) check(i);
+    node_free(&n);
+}
+END_TEST
+
+static uint32_t keys_read_ahead;
+static void read_ahead_counted(struct checkpoint_view *, const struct checkpoint_ahead *rows)
+{
+    for (uint32_t i = 1; i < rows->key_count; i++) ck_assert_int_lt(kv_slice_cmp(rows->keys[i - 1], rows->keys[i]), 0);
+    keys_read_ahead += rows->key_count;
+}
+
+/* The rows make 16 batches at once, and smaller ones later. */
+START_TEST(a_batch_of_cold_rows_is_read_ahead_after_its_first_fault)
+{
+    constexpr uint32_t ROWS = 256;
+    for (uint64_t reads_per_fault = 0; reads_per_fault <= 1; reads_per_fault++) {
+        uint8_t key[KEY_BYTES];
+        struct store_warm w = {.done = warmed};
+        begin(1, 1 << 20);
+        for (uint32_t i = 0; i < ROWS; i++) put(i, VALUE_STRING);
+        checkpoint();
+        stingy.ops.read_ahead = read_ahead_counted;
+        keys_read_ahead = 0;
+        checkpoint_mem_chill(n.checkpoint, reads_per_fault);
+        for (uint32_t i = ROWS; i-- > 0;) store_warm_row(n.store, &w, &(struct store_row){.key = key_of(i, key)});
+        node_settle(&n);
+        ck_assert(w.done == nullptr);
+        if (reads_per_fault == 0) ck_assert_uint_eq(keys_read_ahead, 0);
+        else ck_assert_uint_ge(keys_read_ahead, ROWS / 2);
+        checkpoint_gets = 0;
+        for (uint32_t i = 0; i < ROWS; i++) check(i);
+        ck_assert_uint_eq(checkpoint_gets, 0);
+        node_free(&n);
+    }
+}
+END_TEST
+
 /* Groups are removed and created again here, and every class has rows. */
 START_TEST(reads_follow_a_busy_node)
 {
@@ -509,4 +587,6 @@ UNIT_MAIN("store get", reads_and_the_filter_follow_the_model, the_filter_is_buil
           misses_make_the_cache_take_all_rows, the_cache_borrows_spare_memory_and_gives_it_back,
           a_cold_store_reads_its_file_once_if_it_fits, checkpoints_fill_the_cache, a_resize_keeps_the_cached_rows,
           a_start_warms_the_cache_while_rows_change, a_cold_store_warms_itself_off_the_loop,
-          a_pause_in_writes_is_no_reason_to_compact, a_flood_of_writes_is_only_sampled, reads_follow_a_busy_node)
+          a_pause_in_writes_is_no_reason_to_compact, a_flood_of_writes_is_only_sampled, reads_follow_a_busy_node,
+          a_cold_store_gets_warm_when_its_cache_answers_all_reads, rows_that_are_fetched_ahead_are_bounded_and_current,
+          a_batch_of_cold_rows_is_read_ahead_after_its_first_fault)
