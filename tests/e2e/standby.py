@@ -8,6 +8,7 @@ import subprocess
 import sys
 import threading
 import time
+from datetime import datetime, timezone
 from pathlib import Path
 
 import redis
@@ -419,6 +420,87 @@ def a_new_archive_in_the_same_place_empties_no_standby():
     assert connect("far", "lone").incr("{a}1") == 2 and connect("far", "carts").get("cart") == b"far"
 
 
+class Reader(threading.Thread):
+    """Reads the key `cart` of `carts` at one site, and collects the different answers."""
+
+    def __init__(self, site):
+        super().__init__(daemon=True)
+        self.site, self.answers, self.goes_on = site, set(), True
+        self.start()
+
+    def run(self):
+        client = None
+        while self.goes_on:
+            try:
+                client = client or connect(self.site, "carts", user="intern")
+                self.answers.add(client.get("cart"))
+            except redis.ConnectionError:  # A primary closes its connections when it hands over.
+                client = None
+            except redis.RedisError as error:
+                self.answers.add(str(error))
+            time.sleep(0.005)
+
+    def finish(self):
+        self.goes_on = False
+        self.join()
+        return self.answers
+
+
+def ap_keys_serve_through_a_restore_and_its_undo():
+    reader = Reader("far")
+    kvctl("c", "backup", "restore", ROOT / "backup", "--keyspace", "carts", "--force")
+    connect("c", "carts").set("undone", 1)
+    kvctl("c", "backup", "undo", 1)
+    kvctl("c", "backup", "undo", 2)
+    until("the keys of the last undo", lambda: connect("far", "carts").get("undone"))
+    assert reader.finish() == {b"full"}, reader.answers
+
+
+def ap_keys_serve_through_a_switchover(old, new):
+    reader, before = Reader(old), show(old, "carts")["id"]
+    kvctl(new, "backup", "switchover", DEST, says="switched over")
+    follows(old, new)
+    until("the new primary's AP backup", lambda: show(old, "carts")["id"] != before)
+    until("the AP keys", lambda: connect(old, "carts").get("cart") == b"full")
+    assert reader.finish() == {b"full"}, reader.answers
+
+
+def a_site_is_lost_before_its_restored_ap_keys_are_saved():
+    """The keyspace `fresh` is dropped and created again, so its old keys must not come back."""
+    def newest_moment():
+        return json.loads(kvctl("c", "backup", "list", DEST, "-o", "json"))["ranges"][-1]["to"]
+
+    stop("far")
+    saved = set(DEST.glob("ap/*"))
+    for _ in range(2):
+        kvctl("c", "backup", "restore", ROOT / "backup", "--keyspace", "carts", "--force")
+    kvctl("c", "keyspace", "drop", "fresh", "--yes", "fresh")
+    kvctl("c", "keyspace", "create", "fresh", "--mode", "ap", "--partition", "hash:1")
+    now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")
+    until("the archive", lambda: connect("c").incr("tick") and newest_moment() > now)
+    stop("c")
+    for unfinished in set(DEST.glob("ap/*")) - saved:
+        shutil.rmtree(unfinished)
+    for name, says in ("carts", "has its keys of"), ("fresh", "has none of its keys"):
+        kvctl("c", "backup", "restore", DEST, "--keyspace", name, "--as", f"{name}-copy", says=says)
+    kvctl("far", "backup", "promote", DEST, "--force", says="takes writes")
+    assert connect("c", "carts-copy").get("cart") == b"full" and connect("c", "fresh-copy").get("old") is None
+    assert connect("far", "carts").get("cart") == b"full" and connect("far", "fresh").get("old") is None
+
+
+def ap_keys():
+    kvctl("c", "keyspace", "alter", "carts", "--unprotect")
+    kvctl("c", "keyspace", "create", "fresh", "--mode", "ap", "--partition", "hash:1")
+    connect("c", "fresh").set("old", 1)
+    serve("far", "backup", "restore", DEST, "--follow")
+    until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
+    until("a backup", lambda: run("c", "backup", "create", ROOT / "backup").returncode == 0)
+    step(ap_keys_serve_through_a_restore_and_its_undo)
+    step(ap_keys_serve_through_a_switchover, "c", "far")
+    step(ap_keys_serve_through_a_switchover, "far", "c")
+    step(a_site_is_lost_before_its_restored_ap_keys_are_saved)
+
+
 def mishaps():
     kvctl("c", "keyspace", "alter", "carts", "--unprotect")
     serve("far", "backup", "restore", DEST, "--follow")
@@ -460,7 +542,7 @@ try:
     kvctl("far", "user", "add", "monitor", "read", "*", given="monitor-password")
     serve("c", "backup", "follow", DEST)
     until("a base", lambda: "restorable" in run("c", "backup", "list", DEST).stdout)
-    {"roles": roles, "mishaps": mishaps}[sys.argv[3]]()
+    {"roles": roles, "mishaps": mishaps, "ap_keys": ap_keys}[sys.argv[3]]()
 finally:
     for each_site in list(services):
         stop(each_site)

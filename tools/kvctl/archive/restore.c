@@ -2,6 +2,7 @@
 
 #include "client/wire/resp.h"
 #include "server/commands/catalog/exec_access.h"
+#include "server/commands/catalog/restore_record.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/backup/backup_catalog.h"
 #include "tools/kvctl/keyspace/zones.h"
@@ -11,21 +12,22 @@
 enum { PATIENCE_MS = 60000 };
 #define NAME(k) (int)(k)->name.size, (const char *)(k)->name.data
 
-static bool has_keyspace(struct backup_dir *d, uint32_t id, struct kv_arena *arena)
+static bool has_keyspace(struct restore *r, struct replay *replay, const struct kv_keyspace *k)
 {
     struct kv_keyspace saved;
-    for (size_t i = 0; i < backup_dir_count(d, "keyspaces"); i++)
-        if (backup_dir_keyspace(d, i, arena, &saved) && saved.id == id) return true;
+    for (size_t i = 0; i < backup_dir_count(&r->dir, "keyspaces"); i++)
+        if (backup_dir_keyspace(&r->dir, i, &r->arena, &saved) && replay_continues(replay, saved.id, k->id))
+            return saved.conflict == k->conflict && restore_rows_fit(&saved, k);
     return false;
 }
 
-/* The backup's files stay with a keyspace only if it is still the same one. */
-static void ap_match(struct restore *r, const struct kv_keyspace *k, const struct ap_backup *ap, const char *only)
+/* The backup's files stay with a keyspace only if it has not been dropped since. */
+static void ap_match(struct restore *r, struct replay *replay, const struct kv_keyspace *k, const struct ap_backup *ap)
 {
-    bool is_saved = has_keyspace(&r->dir, k->id, &r->arena);
+    bool is_saved = has_keyspace(r, replay, k);
     for (size_t i = 0; !is_saved && i < backup_dir_count(&r->dir, "files"); i++)
         if (backup_dir_is_of(&r->dir, i, k->name)) json_object_del(backup_dir_item(&r->dir, "files", i), "keyspace");
-    if (k->mode != KV_MODE_AP || (only != NULL && !kv_slice_eq(k->name, kv_str(only)))) return;
+    if (k->mode != KV_MODE_AP || (r->only != NULL && !kv_slice_eq(k->name, kv_str(r->only)))) return;
     if (is_saved)
         kvctl_say(r->k, "keyspace %.*s is AP, so it is only saved hourly: the archive has its keys of %s", NAME(k),
                   moment_text(ap->time_ms).text);
@@ -83,7 +85,7 @@ static int archive_describe(struct session *s, struct replay *replay, struct res
         r->dir = (struct backup_dir){.dest = s->dest, .prefix = ""};
         r->dir.manifest = json_pack("{s:[],s:[],s:[]}", "keyspaces", "files", "warnings");
     }
-    for (uint32_t i = 0; i < count; i++) ap_match(r, &list[i], ap, r->only);
+    for (uint32_t i = 0; i < count; i++) ap_match(r, replay, &list[i], ap);
     json_array_clear(json_object_get(r->dir.manifest, "keyspaces"));
     for (uint32_t i = 0; i < count; i++) backup_dir_add_keyspace(&r->dir, &list[i]);
     int code = catalog_describe(replay, r);
@@ -291,7 +293,7 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
         if (replay_is_held(&j->replay, s->id)) {
             kvctl_say(k,
                       "nothing is restored: keyspace %.*s was itself being restored at that moment; next: choose "
-                      "another moment, or --keyspace",
+                      "a moment before that restore, or another --keyspace",
                       NAME(s));
             return EXIT_CONDITION;
         }

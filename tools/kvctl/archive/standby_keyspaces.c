@@ -332,7 +332,9 @@ static int ap_keyspaces_load(struct ap_loading *l, struct sources *sources)
         struct kv_keyspace saved;
         if (!backup_dir_keyspace(&r->dir, i, &r->arena, &saved)) return backup_fail(r->k, &r->dir);
         const struct kv_keyspace *source = backup_keyspace_named(sources->at, sources->count, saved.name);
-        if (source == nullptr || source->id != saved.id) continue;
+        if (source == nullptr || source->conflict != saved.conflict ||
+            !replay_continues(&l->job->standby.replay, saved.id, source->id))
+            continue;
         code = ap_source_create(l, saved.name);
         if (code == EXIT_OK) code = restore_load(r, &saved, &bar, &sent);
         if (code == EXIT_OK && l->staging.record.id == 0) code = ap_release(l->job, saved.name);

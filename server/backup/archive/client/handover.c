@@ -139,6 +139,7 @@ static enum kv_err fence(struct archiver *a, struct role_row *row, uint64_t caus
     role->is_drill = false;
     role->moment_ms = 0;
     role_leave_replay(role, has_handed_over ? ROLE_DEMOTED : ROLE_FENCED);
+    if (has_handed_over) role->ap_ms = role->heard_ms; /* The successor began with these AP keys, so they stay. */
     enum kv_err err = role_write(a->link, row, kv_str(""));
     return err == KV_OK && !has_handed_over ? partitions_close(a->link, true) : err;
 }

@@ -49,7 +49,6 @@ static bool has_pair(const struct role *role, uint32_t source)
 static enum kv_err drop(struct standby *s, const struct kv_keyspace *present)
 {
     s->needs_users = true;
-    if (present->mode == KV_MODE_AP) s->row.role.ap_ms = 0;
     return s->ops->drop(s, present);
 }
 
@@ -78,28 +77,45 @@ static enum kv_err pairs_prune(struct standby *s, const struct catalogs *c, bool
     return err;
 }
 
-/* A new standby keeps only the keyspaces into which the source's can be replayed. AP keyspaces have no pairs, so the
- * copy of the catalog tells which of them the source has dropped since. */
-static bool is_left_over(const struct standby *s, const struct catalogs *c, const struct kv_keyspace *present)
+enum standing : uint8_t {
+    STANDING_CURRENT,
+    STANDING_OUTDATED, /* The AP keyspace has earlier keys of its source, which serve until a backup replaces them. */
+    STANDING_LEFT_OVER,
+};
+
+/* A new standby keeps only the keyspaces into which the source's can be replayed, and the AP keyspaces that it has
+ * handed over in a switchover. AP keyspaces have no pairs, so the copy of the catalog tells which of them the source
+ * has dropped or restored since. */
+static enum standing standing_of(struct standby *s, const struct catalogs *c, const struct kv_keyspace *present)
 {
+    const struct role *role = &s->row.role;
     const struct kv_keyspace *source = by_name(c->sources, present->name);
-    if (present->id == KV_KEYSPACE_DEFAULT) return false;
-    if (s->row.role.is_replacing)
-        return source == nullptr || source->mode != KV_MODE_CP || !loader_fits(source, present);
-    if (present->mode != KV_MODE_AP) return false;
+    if (present->id == KV_KEYSPACE_DEFAULT) return STANDING_CURRENT;
+    if (present->mode != KV_MODE_AP) {
+        bool fits = source != nullptr && source->mode == KV_MODE_CP && loader_fits(source, present);
+        return fits || !role->is_replacing ? STANDING_CURRENT : STANDING_LEFT_OVER;
+    }
+    bool is_alike = source != nullptr && source->mode == KV_MODE_AP && source->conflict == present->conflict;
+    if (role->is_replacing) return is_alike && role->ap_ms != 0 ? STANDING_OUTDATED : STANDING_LEFT_OVER;
     uint32_t copied = stage_copied_keyspace(s, present->name);
-    if (source == nullptr) return copied != 0;
-    return source->mode != KV_MODE_AP || source->conflict != present->conflict || (copied != 0 && copied != source->id);
+    if (source == nullptr && copied == 0) return STANDING_CURRENT;
+    if (!is_alike) return STANDING_LEFT_OVER;
+    if (copied == 0 || copied == source->id) return STANDING_CURRENT;
+    return replay_continues(&s->replay, copied, source->id) ? STANDING_OUTDATED : STANDING_LEFT_OVER;
 }
 
 static enum kv_err leftovers_drop(struct standby *s, const struct catalogs *c, bool *has_changed)
 {
     enum kv_err err = KV_OK;
+    bool needs_ap_backup = false;
     for (const struct kv_keyspace *k = c->present.at; err == KV_OK && k < c->present.at + c->present.count; k++) {
-        if (!is_left_over(s, c, k)) continue;
+        enum standing standing = standing_of(s, c, k);
+        needs_ap_backup |= k->mode == KV_MODE_AP && standing != STANDING_CURRENT;
+        if (standing != STANDING_LEFT_OVER) continue;
         err = drop(s, k);
         *has_changed = true;
     }
+    if (needs_ap_backup) s->row.role.ap_ms = 0;
     return err;
 }
 

@@ -67,6 +67,9 @@ uint64_t replay_moment_of(const struct replay *r, uint32_t keyspace);
 bool replay_catalog_get(const struct replay *r, struct kv_slice key, struct kv_slice *value);
 /* The keyspaces at the moment, `default` first, in the arena. */
 enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count);
+/* True if the AP keyspace `id` is the keyspace `earlier`, or has replaced it through restores, each of which gives the
+ * name a new id. The catalog shows a replacement for as long as the restore can be undone. */
+bool replay_continues(struct replay *r, uint32_t earlier, uint32_t id);
 /* True if the keyspace was dropped with only its changes up to *last_ms archived, which is before the moment.
  * *last_ms is 0 if the archiver never saw it. */
 bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms);

@@ -52,7 +52,7 @@ struct role {
     bool is_replacing;      /* Keyspaces that the source lacks are yet to be dropped. */
     uint32_t piece_count;   /* of the staged moments (stage.h) */
     uint32_t applied_count; /* Only keyspaces that are behind still need the first so many. */
-    uint64_t ap_ms;         /* the time of the backup that the AP keyspaces hold; 0: none */
+    uint64_t ap_ms;         /* The AP keyspaces hold the keys of this time; 0: they need a backup. */
     struct role_pair pairs[KV_KEYSPACES_MAX + 1];
     uint32_t pair_count;
 };
