@@ -30,7 +30,8 @@ static int result_print(struct kvctl *k, const struct promotion *p)
         if (p->timeline != 0) kv_json_u64(&json, "timeline", p->timeline);
         return nodes_record_print(k, &json);
     }
-    if (p->was_primary) puts("nothing is changed: the cluster is promoted already");
+    if (p->was_primary && p->timeline != 0) puts("the cluster is promoted already, and the archive now says so");
+    else if (p->was_primary) puts("nothing is changed: the cluster is promoted already");
     else if (p->had_own_keys) puts("promoted with its own keys: the cluster takes writes");
     else if (p->kind == PROMOTION_DRILL) printf("promoted at %s for a drill: the cluster takes writes\n", moment.text);
     else if (p->kind == PROMOTION_SWITCHOVER) printf("switched over at %s: the cluster takes writes\n", moment.text);

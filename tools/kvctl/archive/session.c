@@ -1,8 +1,12 @@
+#include <errno.h>
+
 #include "tools/kvctl/archive/archive.h"
 
 enum kv_err session_stored(struct session *s, enum kv_err err)
 {
     s->is_of_store = err != KV_OK && err != KV_NOT_FOUND && err != KV_CONFLICT;
+    int error = err == KV_IO ? s->dest->error : 0;
+    s->link.lacks_right = err == KV_DENIED || error == EACCES || error == EPERM || error == EROFS;
     if (err != KV_OK) (void)archive_fail(&s->link, err, "%s", s->dest->why);
     return err;
 }

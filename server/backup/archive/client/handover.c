@@ -278,7 +278,9 @@ enum kv_err handover_offer(struct archiver *a, const struct handover_ops *ops)
     enum kv_err err = numbers_read(l, name_of("switchover", a->chunk.state.timeline, ".request"), request, 2);
     if (err != KV_OK || request[1] <= kv_client_wall_ms(l->client)) return err == KV_CLOSED ? err : KV_OK;
     err = numbers_read(l, name_of("switchover", a->chunk.state.timeline, ".answer"), answer, 2);
-    if (err != KV_OK || answer[0] == request[0]) return err;
+    if (err != KV_OK) return err;
+    if (answer[0] == request[0]) /* An answer is still pending only if the attempt to hand over was cut short. */
+        return answer[1] == ANSWER_PENDING ? answer_write(a, request[0], ANSWER_REFUSED) : KV_OK;
     err = answer_write(a, request[0], ANSWER_PENDING);
     if (err != KV_OK) return err;
     struct role_row row = {};

@@ -33,6 +33,7 @@ struct archive_link {
     uint32_t timeout_ms_max; /* of a call that sets its own; 0: none */
     uint32_t group_chunks;   /* 0: ARCHIVE_GROUP_CHUNKS. The simulator shrinks it to 10. */
     bool refuses_deletions;  /* see archive_remove() */
+    bool lacks_right;        /* The store's last error was a missing right, or a read-only mount. */
     bool is_bound;           /* Reading a chunk of any archive but `bound_id` fails with KV_WRONG_CLUSTER. */
     uint8_t bound_id[ARCHIVE_ID_BYTES];
     char why[ARCHIVE_WHY_BYTES];

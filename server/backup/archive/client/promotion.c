@@ -45,14 +45,37 @@ static enum kv_err timeline_begin(struct standby *s, struct promotion *p, uint64
     return err;
 }
 
-/* An archive that cannot be written does not stop a promotion, since a standby may only have the right to read it. */
+/* A plain promotion takes an archive that has stopped growing as a sign that the primary is lost. A full archive stops
+ * growing too, so a failure to write stops such a promotion, unless the standby may only read the archive. */
 static enum kv_err mark(struct standby *s, struct promotion *p)
 {
+    struct archive_link *l = s->replay.link;
     if (p->kind == PROMOTION_DRILL) return KV_OK;
     enum kv_err err = timeline_begin(s, p, 0);
     if (err == KV_OK || err == KV_CLOSED) return err;
-    (void)snprintf(p->unmarked, sizeof p->unmarked, "%s", s->replay.link->why);
+    if (p->kind == PROMOTION_PLAIN && s->row.role.state == ROLE_FOLLOWING && !l->lacks_right)
+        return explain(l, KV_CONDITION, "nothing is promoted: the archive cannot be written, so the primary may run",
+                       "; next: repair the archive, or add --force if the primary is lost");
+    (void)snprintf(p->unmarked, sizeof p->unmarked, "%s", l->why);
     return KV_OK;
+}
+
+/* Handles a promoted cluster whose archive is still another cluster's. Either its promotion could not be marked, or it
+ * has been superseded since, so only a forced promotion takes the archive. */
+static enum kv_err mark_late(struct standby *s, struct promotion *p)
+{
+    struct timeline own = {.link = s->replay.link};
+    if (p->kind == PROMOTION_DRILL) return KV_OK;
+    if (p->kind != PROMOTION_FORCED) {
+        (void)snprintf(p->unmarked, sizeof p->unmarked,
+                       "it names another cluster as the primary; next, to make that one read-only: kvctl backup "
+                       "promote --force");
+        return KV_OK;
+    }
+    enum kv_err err = timeline_read(&own);
+    if (err == KV_OK) err = timeline_rival_check(&own, s->id);
+    timeline_close(&own);
+    return err == KV_OK ? mark(s, p) : err;
 }
 
 static enum kv_err growth_check(struct standby *s)
@@ -357,7 +380,7 @@ enum kv_err promotion_run(struct standby *s, struct promotion *p)
         (void)snprintf(p->unread, sizeof p->unread, "the cluster is the standby of another archive");
     p->was_primary = role->state == ROLE_PRIMARY && (!role->is_drill || p->kind == PROMOTION_DRILL);
     p->moment_ms = role->state == ROLE_PRIMARY ? role->moment_ms : 0;
-    if (p->was_primary) return KV_OK;
+    if (p->was_primary) return has_archive && !is_own_timeline(s) ? mark_late(s, p) : KV_OK;
     if (!role_is_of_replay(role)) return primary_resume(s, p);
     err = standby_promote(s, p);
     if (err != KV_OK && err != KV_CLOSED && r->loader.token != 0) claim_release(s);

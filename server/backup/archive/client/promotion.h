@@ -6,7 +6,7 @@
  * of it (handover.h), decides the promotion with one entry of partition 0, and then releases the keyspaces. It may be
  * killed at any point, and run again. */
 enum promotion_kind {
-    PROMOTION_PLAIN,      /* It is refused if the archive still grows, or cannot be read to its end. */
+    PROMOTION_PLAIN,      /* It is refused if the archive still grows, is full, or cannot be read to its end. */
     PROMOTION_FORCED,     /* It takes what it can get. It also lets a fenced or demoted primary take writes again. */
     PROMOTION_DRILL,      /* It takes what it can get, and leaves the archive alone. */
     PROMOTION_SWITCHOVER, /* It asks the primary to hand over. */
@@ -20,7 +20,7 @@ struct promotion {
     /* Optional. A switchover calls it before it asks the primary. */
     enum kv_err (*prepare)(struct standby *s);
     /* out */
-    bool was_primary;                 /* Nothing was left to do. */
+    bool was_primary;                 /* The cluster took writes already. */
     bool had_own_keys;                /* The cluster was a read-only primary. */
     uint32_t timeline;                /* that is now the cluster's; 0: the archive is not marked */
     uint64_t moment_ms;               /* that the keys reflect; 0: they are the cluster's own */

@@ -63,7 +63,7 @@ static struct {
     struct process command, *current;
     ucontext_t scheduler;
     struct archive_objects objects;
-    bool is_archive_lost, is_quiet;
+    bool is_archive_lost, is_archive_full, is_quiet;
     bool has_large_writes; /* A moment then takes several pieces, and several rounds. */
     struct site *written_at[WRITES_MAX]; /* NULL: it was not acknowledged, or is given up */
     uint32_t write_count;
@@ -95,15 +95,21 @@ static enum kv_err store_reach(struct process *p)
     return world.is_archive_lost ? archive_fail(&p->link, KV_IO, "the store does not answer") : KV_OK;
 }
 
+static enum kv_err store_reach_for_write(struct process *p)
+{
+    enum kv_err err = store_reach(p);
+    return err == KV_OK && world.is_archive_full ? archive_fail(&p->link, KV_IO, "the store is full") : err;
+}
+
 static enum kv_err object_create(void *context, const char *name, struct kv_slice bytes)
 {
-    enum kv_err err = store_reach(context);
+    enum kv_err err = store_reach_for_write(context);
     return err == KV_OK ? archive_objects_write(&world.objects, name, bytes, false) : err;
 }
 
 static enum kv_err object_put(void *context, const char *name, struct kv_slice bytes)
 {
-    enum kv_err err = store_reach(context);
+    enum kv_err err = store_reach_for_write(context);
     return err == KV_OK ? archive_objects_write(&world.objects, name, bytes, true) : err;
 }
 
@@ -616,6 +622,60 @@ START_TEST(a_withdrawn_offer_cannot_be_accepted)
 }
 END_TEST
 
+/* A full archive stops growing although the primary runs. */
+START_TEST(a_full_archive_gives_no_second_primary)
+{
+    world_begin(1);
+    struct site *next = other(world.primary);
+    world.is_archive_full = true;
+    ck_assert_int_eq(promote(next, PROMOTION_PLAIN, 0), KV_CONDITION);
+    world.is_archive_full = false;
+    primary_check();
+    ck_assert_uint_eq(next->written_ns, 0);
+    world_end();
+}
+END_TEST
+
+/* The first promotion does not find the archive, as when the operator mistypes its place. */
+START_TEST(a_repeated_promotion_fences_the_old_primary)
+{
+    world_begin(1);
+    struct site *old = world.primary, *next = other(old);
+    const struct promotion *result = &world.command.promotion;
+    world.is_archive_lost = true;
+    ck_assert_int_eq(promote(next, PROMOTION_FORCED, 0), KV_OK);
+    world.is_archive_lost = false;
+    ck_assert_int_eq(promote(next, PROMOTION_PLAIN, 0), KV_OK);
+    ck_assert_str_ne(result->unmarked, "");
+    ck_assert_int_eq(role_of(old).state, ROLE_PRIMARY);
+    ck_assert_int_eq(promote(next, PROMOTION_FORCED, 0), KV_OK);
+    ck_assert_str_eq(result->unmarked, "");
+    WORLD_UNTIL(role_of(old).state == ROLE_FENCED)
+    world.primary = next;
+    ck_assert_int_eq(demote(old), KV_OK);
+    WORLD_UNTIL(follows(old))
+    writes_give_up(old, 0);
+    primary_check();
+    world_end();
+}
+END_TEST
+
+/* The command must not wait until its time is up for an answer that the killed archiver owed it. */
+START_TEST(a_restarted_archiver_answers_a_switchover)
+{
+    world_begin(1);
+    struct site *old = world.primary;
+    process_start(&world.command, other(old), promotion_main);
+    world.command.promotion = (struct promotion){.kind = PROMOTION_SWITCHOVER};
+    WORLD_UNTIL(role_of(old).state == ROLE_YIELDING)
+    old->archiver.is_killed = true;
+    WORLD_UNTIL(!world.command.is_running)
+    ck_assert_int_eq(world.command.err, KV_CONDITION);
+    step(SWITCH);
+    world_end();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("careless sites");
@@ -625,6 +685,9 @@ int main(void)
     tcase_add_loop_test(c, a_promotion_needs_no_archive, 0, unit_sized(3, 30));
     tcase_add_loop_test(c, a_large_moment_shows_whole, 0, unit_sized(1, 10));
     tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
+    tcase_add_test(c, a_full_archive_gives_no_second_primary);
+    tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
+    tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
