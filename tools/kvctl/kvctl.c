@@ -253,7 +253,7 @@ bool kvctl_value(const struct kvctl *k, const char *word, struct kv_buf *buf, st
         size_t got = fread(at, 1, 64 << 10, stdin);
         kv_buf_commit(buf, got);
         if (buf->size > STDIN_BYTES_MAX) {
-            kvctl_say(k, "stdin holds more than %d bytes, the largest value there can be", STDIN_BYTES_MAX);
+            kvctl_say(k, "stdin holds more than %d bytes, the most that kvctl reads", STDIN_BYTES_MAX);
             return false;
         }
         if (got == 0) break;
