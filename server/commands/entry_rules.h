@@ -71,6 +71,7 @@ enum entry_rule {
     ENTRY_LISTPACKS = 6,            /* a small set keeps its order; it and a small list have the encoding listpack */
     ENTRY_CUT_STREAMS = 6,          /* A split refuses to cut a stream whose entries are all in its head. */
     ENTRY_LARGE_KEPT_REPLIES = 6,   /* The retry of a command gets a reply of up to DEDUP_KEYED_REPLY_BYTES. */
+    ENTRY_LAG_AFTER_TRIMS = 6,      /* The lag of a group that a trim has overtaken is the length of its stream. */
     ENTRY_ROLES = 6,                /* a standby's note has rows of its own, and an open saga can be forgotten */
     ENTRY_ENDED_FILES = 6,          /* the keys and users from a node's files end when it is removed or replaced */
 };

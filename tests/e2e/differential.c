@@ -214,7 +214,7 @@ static bool command_parse(struct command *c, const char *line)
 
 /* ---- exceptions ---- */
 
-enum mode { MODE_OMIT, MODE_SKIP, MODE_ERROR, MODE_SHAPE, MODE_SET, MODE_MASK, MODE_NEAR };
+enum mode { MODE_OMIT, MODE_SKIP, MODE_ERROR, MODE_SHAPE, MODE_SET, MODE_MASK, MODE_LAG, MODE_NEAR };
 struct exception {
     enum mode mode;
     int64_t tolerance; /* NEAR */
@@ -228,7 +228,7 @@ struct exceptions {
 
 static void exceptions_load(struct exceptions *e, const char *path)
 {
-    static const char *const names[] = {"omit", "skip", "error", "shape", "set", "mask", "near"};
+    static const char *const names[] = {"omit", "skip", "error", "shape", "set", "mask", "lag", "near"};
     FILE *f = fopen(path, "r");
     char line[1024];
     if (f == NULL) die(path, strerror(errno));
@@ -292,14 +292,17 @@ static bool same_set(struct kv_slice a, struct kv_slice b)
     return same;
 }
 
-/* Whether two replies differ only in timestamps, and in integers behind a value that matches the mask. */
-static bool same_but_masked(struct kv_slice a, struct kv_slice b, const char *mask)
+/* Whether two replies differ only in timestamps, and in integers behind a value that matches the mask. With
+ * MODE_LAG, they may also differ in a lag that kvd knows. */
+static bool same_but_masked(struct kv_slice a, struct kv_slice b, const struct exception *x)
 {
     const int64_t timestamp_min = INT64_C(1000000000000);
     struct resp_value left, right, before = {0};
     for (; resp_next(&a, SIZE_MAX, &left) == KV_OK; before = left) {
-        if (resp_next(&b, SIZE_MAX, &right) != KV_OK || left.type != right.type) return false;
-        bool is_masked = left.type == RESP_INTEGER && (kv_glob_match(kv_str(mask), before.text, false) ||
+        if (resp_next(&b, SIZE_MAX, &right) != KV_OK) return false;
+        if (x->mode == MODE_LAG && kv_slice_eq(before.text, kv_str("lag")) && right.type == RESP_INTEGER) continue;
+        if (left.type != right.type) return false;
+        bool is_masked = left.type == RESP_INTEGER && (kv_glob_match(kv_str(x->mask), before.text, false) ||
                                                        (left.number > timestamp_min && right.number > timestamp_min));
         if (!is_masked && (left.number != right.number || !kv_slice_eq(left.text, right.text))) return false;
     }
@@ -330,7 +333,8 @@ static bool excused(const struct exception *x, struct kv_slice redis, struct kv_
     case MODE_ERROR: return a.type == RESP_ERROR && b.type == RESP_ERROR;
     case MODE_SHAPE: return a.type == b.type && a.is_null == b.is_null;
     case MODE_SET: return same_set(redis, kvd);
-    case MODE_MASK: return same_but_masked(redis, kvd, x->mask);
+    case MODE_MASK:
+    case MODE_LAG: return same_but_masked(redis, kvd, x);
     case MODE_NEAR: return same_but_near(redis, kvd, x->tolerance);
     }
     return false;
@@ -664,7 +668,8 @@ static bool concerns_redis_8(enum kv_op op)
 {
     static const enum kv_op helpers[] = {KV_OP_GET,        KV_OP_DEL,        KV_OP_EXPIRE,   KV_OP_EXPIRETIME,
                                          KV_OP_XRANGE,     KV_OP_XDEL,       KV_OP_XPENDING, KV_OP_XGROUP,
-                                         KV_OP_XREADGROUP, KV_OP_XAUTOCLAIM, KV_OP_XACK,     KV_OP_XCLAIM};
+                                         KV_OP_XREADGROUP, KV_OP_XAUTOCLAIM, KV_OP_XACK,     KV_OP_XCLAIM,
+                                         KV_OP_XINFO};
     for (size_t i = 0; i < sizeof helpers / sizeof helpers[0]; i++)
         if (helpers[i] == op) return true;
     for (const struct grammar_rule *rule = grammar_rules; rule->op != KV_OP_NONE; rule++)

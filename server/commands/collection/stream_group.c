@@ -175,6 +175,11 @@ void stream_group_advance(struct stream_group *g, struct stream_id id)
 bool stream_group_lag(const struct stream_group *g, int64_t *out)
 {
     const union collection_head *h = &g->c->head;
+    bool precedes_all = stream_id_cmp(g->last_id, h->first_id) < 0 && !has_holes_from(h, STREAM_ID_MIN);
+    if (entry_has(g->c->x, ENTRY_LAG_AFTER_TRIMS) && (h->count == 0 || precedes_all)) {
+        *out = (int64_t)h->count; /* The group's counter knows nothing of entries that were removed unread. */
+        return true;
+    }
     int64_t read = h->entries_added > 0 && is_counted(g, NULL) ? g->entries_read : entries_up_to(g->c, g->last_id);
     *out = (int64_t)(h->entries_added - (uint64_t)read);
     return read != STREAM_READ_UNKNOWN;

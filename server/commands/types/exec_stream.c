@@ -10,6 +10,11 @@ enum {
     SINGLE_DELETES_MAX = 16 /* more entries are deleted as a range */
 };
 
+/* An approximate trim with ACKED looks beyond its LIMIT until it has passed this many bytes. An entry counts with its
+ * fields, and with TRIM_LOOKUP_BYTES for each group. The bound keeps the trim within the limits of a transaction. */
+constexpr uint64_t TRIM_SEARCH_BYTES = 32 << 20;
+constexpr uint64_t TRIM_LOOKUP_BYTES = 256;
+
 enum trim_kind { TRIM_NONE, TRIM_MAXLEN, TRIM_MINID };
 enum id_kind { ID_AUTOMATIC, ID_AUTOMATIC_SEQUENCE, ID_GIVEN };
 
@@ -82,6 +87,7 @@ struct ids {
     struct stream_cursor stored;
     const struct stream_id *added;
     enum stream_place place; /* of the latest */
+    uint64_t passed_bytes;   /* The fields of the entries so far have this size. */
 };
 
 static void ids_open(struct ids *ids, struct collection *c, const struct stream_id *added, uint64_t expected)
@@ -89,6 +95,7 @@ static void ids_open(struct ids *ids, struct collection *c, const struct stream_
     stream_cursor_open(&ids->stored, c, (struct stream_range){STREAM_ID_MIN, STREAM_ID_MAX}, false, expected);
     ids->stored.rows.is_passing = true;
     ids->added = added;
+    ids->passed_bytes = 0;
 }
 
 static bool ids_next(struct ids *ids, struct stream_id *out)
@@ -97,6 +104,7 @@ static bool ids_next(struct ids *ids, struct stream_id *out)
     if (stream_next(&ids->stored, &e)) {
         *out = e.id;
         ids->place = ids->stored.place;
+        ids->passed_bytes += e.fields.size;
         return true;
     }
     if (ids->added == NULL) return false;
@@ -147,6 +155,17 @@ static void release_oldest(struct collection *c, const struct references *r, uin
     references_save(r);
 }
 
+/* Decides whether a trim with ACKED examines another entry. Entries that stay pending gather at the start of a stream,
+ * and would end all trimming once they filled its LIMIT. So the trim may search behind them. XADD does that only once
+ * in TRIM_BATCH entries, because every search passes all of them again. */
+static bool may_examine(const struct collection *c, const struct add_options *o, const struct ids *ids, uint64_t seen)
+{
+    if (o->limit == 0 || seen < (uint64_t)o->limit) return true;
+    bool is_xadd = o->first_field != 0;
+    if (is_xadd && c->head.entries_added % TRIM_BATCH != 0) return false;
+    return ids->passed_bytes + seen * c->head.group_count * TRIM_LOOKUP_BYTES < TRIM_SEARCH_BYTES;
+}
+
 /* ACKED: removes up to `excess` of the oldest entries that no group refers to, and returns how many. */
 static uint64_t remove_acknowledged(struct collection *c, const struct add_options *o, const struct references *r,
                                     uint64_t excess, const struct stream_id *added)
@@ -154,11 +173,10 @@ static uint64_t remove_acknowledged(struct collection *c, const struct add_optio
     struct ids ids;
     struct kv_buf holes = {0};        /* the ids behind the first entry that stays */
     uint64_t oldest = 0, removed = 0; /* `oldest` lie before that entry */
-    uint64_t seen_max = o->limit == 0 ? UINT64_MAX : (uint64_t)o->limit;
     bool removes_added = false;
     struct stream_id id;
     ids_open(&ids, c, added, excess);
-    for (uint64_t seen = 0; removed < excess && seen < seen_max && ids_next(&ids, &id); seen++) {
+    for (uint64_t seen = 0; removed < excess && may_examine(c, o, &ids, seen) && ids_next(&ids, &id); seen++) {
         if (stream_id_cmp(id, r->delivered) > 0 || (o->trim == TRIM_MINID && stream_id_cmp(id, o->id_min) >= 0)) break;
         if (references_exist(r, id)) continue;
         if (removed++ == seen) oldest++;
