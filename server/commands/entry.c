@@ -6,7 +6,6 @@
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/exec_setup.h"
 #include "server/commands/flush.h"
-#include "server/commands/record_sort.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/pieces.h"
@@ -164,41 +163,10 @@ enum entry_outcome entry_decide(const struct entry *e, void (*run)(const struct 
     return e->is_voided ? ENTRY_VOIDED : ENTRY_EXECUTED;
 }
 
-static bool changes_element(const struct store_op *op)
-{
-    return op->row.class == STORE_ELEMENTS && op->kind != STORE_DELETE_RANGE;
-}
-
-/* The bytes of changes lie in their order, so the address keeps the order of two changes to one row. */
-static struct record_key change_key(const void *change)
-{
-    const struct store_row *row = &((const struct store_op *)change)->row;
-    return (struct record_key){.text = row->key, .tie = (uintptr_t)row->key.data};
-}
-
-/* A memtable takes rows in key order several times as fast. A command writes the members of a collection in no such
- * order, since their keys begin with a hash. Changes to different rows commute, so each long run of them is sorted. */
-static void sort_element_changes(struct exec *x)
-{
-    constexpr uint32_t SORTED_CHANGES_MIN = 128;
-    if (x->op_count < SORTED_CHANGES_MIN) return;
-    exec_seal(x);
-    for (uint32_t first = 0, end; first < x->op_count; first = end) {
-        end = first + 1;
-        if (!changes_element(&x->ops[first])) continue;
-        while (end < x->op_count && changes_element(&x->ops[end]) && x->op_offsets[end] > x->op_offsets[end - 1]) end++;
-        if (end - first < SORTED_CHANGES_MIN) continue;
-        records_sort(x->ops + first, end - first, sizeof *x->ops, change_key);
-        for (uint32_t i = first; i < end; i++)
-            x->op_offsets[i] = (size_t)(x->ops[i].row.key.data - kv_buf_slice(x->rows).data);
-    }
-}
-
 /* An archive's rows have that form already. */
 void entry_finish(const struct entry *e)
 {
     const struct descriptor *d = e->descriptor;
-    if (e->x->failed != KV_OK || hold_is_of_replay(d->hold)) return;
-    pieces_split(e->x, (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)});
-    if (e->x->failed == KV_OK) sort_element_changes(e->x);
+    if (e->x->failed == KV_OK && !hold_is_of_replay(d->hold))
+        pieces_split(e->x, (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)});
 }

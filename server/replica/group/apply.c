@@ -5,6 +5,7 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
+#include "server/commands/change_sort.h"
 #include "server/commands/entry.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/feature.h"
@@ -183,6 +184,7 @@ static bool commit(struct applying *a, enum outcome outcome, uint64_t term)
     entry_finish(&e);
     if ((a->command->archive_clock | g->descriptor.archive_clock) != 0 && is_sound(a)) w->hooks->archive(a);
     if (!is_sound(a)) return false;
+    changes_sort(a->x);
     store_apply(w->store, g->id, a->index, term, g->clock_ms, x->ops, x->op_count);
     assert(g->descriptor.range_epoch >= a->range_epoch_before);
     if (g->descriptor.range_epoch != a->range_epoch_before) w->hooks->locks.reload(g);

@@ -64,6 +64,15 @@ static const char *const story_sorted_sets[] = {
     "GEOSEARCH g FROMMEMBER p|none BYRADIUS 50 km ASC", "GEOSEARCHSTORE c g FROMLONLAT 13 52 BYBOX 200 200 km",
     nullptr};
 
+static const char *const story_large_collections[] = {
+    "SADD s|t @many @many @many @many @many @many @many", "ZADD y|z @many @many @many @many @many @many @many @many",
+    "HSET h @many @many @many @many @many @many @many @many @many @many", "RPUSH l @many @many @many @many",
+    "SUNIONSTORE|SINTERSTORE|SDIFFSTORE c s t", "ZUNIONSTORE|ZINTERSTORE|ZDIFFSTORE c 2 y z|s", "ZRANGESTORE c y 0 -1",
+    "SREM s|t @many @many @many @many", "ZREM y|z @many @many @many @many", "HDEL h @many @many @many @many",
+    "SPOP s|t 150", "ZPOPMAX y|z 100", "LREM l 0 @n", "LTRIM l 0 300", "SORT s|l STORE c", "COPY s|y|h|l c REPLACE",
+    "RENAME c d", "DUMP s|y|h", "RESTORE c 0 @dump REPLACE", "GEOSEARCHSTORE c y FROMLONLAT -180 -85 BYRADIUS 9 km ASC",
+    nullptr};
+
 static const char *const story_streams[] = {
     "XADD a|b @id f|g v|v^100|v^2000", "XGROUP CREATE a|b g|h 0|$ MKSTREAM", "XADD a @id f v^100",
     "XADD a @id f v^100 g 1", "XADD a|b -|NOMKSTREAM MAXLEN -|~ 3|20 @id f v", "XLEN a|b", "XRANGE a|b 0 +",

@@ -1,5 +1,6 @@
 /* A replica must replay a stored entry exactly as the release that wrote it applied it. This test applies fixed stories
  * of commands as entries of a released level, and compares a digest of all replies and rows with that of the release.
+ * A second digest covers each entry's changes in their order, because the archive stores them in replicated rows.
  *
  * The digests were computed by this file when linked with the libraries of 0.4.0 (4981f411). Never update one: put the
  * change under a new rule of entry_rules.h. With ENTRY_TRANSCRIPT=1 each entry is printed, so that two builds can be
@@ -17,10 +18,15 @@
 #include "tests/unit/server/commands/entry_stories.h"
 #include "tests/unit/unit.h"
 
-constexpr uint32_t WORDS_MAX = 64;
+constexpr uint32_t WORDS_MAX = 512;
 constexpr uint32_t ENTRIES = 1500; /* of one story */
+constexpr uint32_t LARGE_ENTRIES = 150; /* An entry of the story of large collections costs far more. */
 constexpr uint32_t FIRST_LEVEL = 4;
 constexpr uint32_t LAST_LEVEL = 5;
+
+struct digests {
+    uint64_t rows, changes;
+};
 
 struct replay {
     struct overlay rows;
@@ -29,7 +35,8 @@ struct replay {
     struct txn_id txn;     /* of the last TXLOCK that succeeded */
     struct kv_buf dump;    /* the reply of the last DUMP */
     struct kv_arena words; /* of the current entry */
-    uint64_t random, index, clock_ms, stream_ms, digest;
+    uint64_t random, index, clock_ms, stream_ms;
+    struct digests digests;
     uint32_t shown_id; /* of the keyspace that KSSHOW returned last */
 };
 
@@ -194,7 +201,7 @@ static void note_results(struct replay *r, const struct entry *e)
     kv_buf_append_slice(&r->dump, v.text);
 }
 
-/* The digest of the rows is a sum, since the order in which an entry writes them is free. */
+/* The digest of the rows is a sum, so that it does not depend on their order in the overlay. */
 static uint64_t digest_of_rows(const struct replay *r)
 {
     uint64_t sum = 0;
@@ -204,6 +211,15 @@ static uint64_t digest_of_rows(const struct replay *r)
         sum += mix(mix(mix(row->class, row->key), row->sub), row->value);
     }
     return sum;
+}
+
+static uint64_t mix_changes(uint64_t digest, const struct exec *x)
+{
+    struct kv_buf bytes = {};
+    for (const struct store_op *op = x->ops; op < x->ops + x->op_count; op++) txn_change_put(&bytes, op);
+    digest = mix(digest, kv_buf_slice(&bytes));
+    kv_buf_free(&bytes);
+    return digest;
 }
 
 static void apply(struct replay *r, struct kv_txn_command command, const char *line)
@@ -236,13 +252,16 @@ static void apply(struct replay *r, struct kv_txn_command command, const char *l
     for (const struct store_op *op = x.ops; op < x.ops + x.op_count; op++)
         if (op->kind != STORE_DELETE_RANGE || kv_slice_cmp(op->range.from, op->range.to) < 0)
             (void)overlay_apply(&r->rows, op);
-    r->digest = mix(r->digest + reply.err + reply.expire_ms + reply.version.index, kv_buf_slice(&value));
-    if (x.op_count > 0) r->digest += digest_of_rows(r);
+    struct digests *d = &r->digests;
+    d->rows = mix(d->rows + reply.err + reply.expire_ms + reply.version.index, kv_buf_slice(&value));
+    if (x.op_count > 0) d->rows += digest_of_rows(r);
+    d->changes = mix_changes(d->changes, &x);
     if (getenv("ENTRY_TRANSCRIPT") != nullptr) {
         kv_buf_append_u8(&value, 0);
         const char *text = (const char *)kv_buf_slice(&value).data;
         assert(text != nullptr);
-        printf("%016" PRIx64 "\t%s\t%.*s\n", r->digest, line, (int)strcspn(text, "\r\n"), text);
+        printf("%016" PRIx64 "\t%016" PRIx64 "\t%s\t%.*s\n", d->rows, d->changes, line, (int)strcspn(text, "\r\n"),
+               text);
     }
     exec_free(&x);
     kv_buf_free(&value);
@@ -250,9 +269,10 @@ static void apply(struct replay *r, struct kv_txn_command command, const char *l
 }
 
 /* Applies each line of the story once, and then lines at random. */
-static uint64_t replay(const char *const *story, struct kv_key_rule rule, uint32_t level, uint64_t digest)
+static void replay(const char *const *story, struct kv_key_rule rule, uint32_t level, struct digests *digests)
 {
-    struct replay r = {.rule = rule, .random = rule.kind, .clock_ms = 1780000000000, .stream_ms = 10, .digest = digest};
+    struct replay r = {.rule = rule, .random = rule.kind, .clock_ms = 1780000000000, .stream_ms = 10};
+    r.digests = *digests;
     r.descriptor = (struct descriptor){.id = story == story_catalog ? KV_PARTITION_SYSTEM : 9,
                                        .keyspace = rule.keyspace,
                                        .kind = (enum descriptor_kind)rule.kind,
@@ -267,7 +287,7 @@ static uint64_t replay(const char *const *story, struct kv_key_rule rule, uint32
     overlay_init(&r.rows, nullptr);
     uint32_t line_count = 0;
     while (story[line_count] != nullptr) line_count++;
-    for (uint32_t i = 0; i < ENTRIES; i++) {
+    for (uint32_t i = 0; i < (story == story_large_collections ? LARGE_ENTRIES : ENTRIES); i++) {
         const char *line = story[i < line_count ? i : draw(&r, line_count)];
         struct kv_txn_command command = expand(&r, line);
         bool is_transaction = draw(&r, 4) == 0 && story != story_catalog && kv_op_is_redis(command.op);
@@ -276,21 +296,31 @@ static uint64_t replay(const char *const *story, struct kv_key_rule rule, uint32
     }
     overlay_clear(&r.rows);
     kv_buf_free(&r.dump);
-    return r.digest;
+    *digests = r.digests;
 }
 
 static const struct {
     const char *name, *const *story;
-    uint64_t digests[LAST_LEVEL - FIRST_LEVEL + 1];
+    uint64_t rows[LAST_LEVEL - FIRST_LEVEL + 1], changes[LAST_LEVEL - FIRST_LEVEL + 1];
 } pinned[] = {
-    {"strings", story_strings, {0x0820bf1d93591807, 0x744bb3af89077f9f}},
-    {"hashes", story_hashes, {0xbb034d17f3db4396, 0x1893f3cd2b94041f}},
-    {"lists", story_lists, {0x9298c32c1d7090a1, 0xbff269ab38b27311}},
-    {"sets", story_sets, {0xf6bbf6fa073deec6, 0x80b50b0216ad7dab}},
-    {"sorted sets", story_sorted_sets, {0xfea7b1691177c1df, 0xaa2f0f97e5b310de}},
-    {"streams", story_streams, {0xe108aaa9ee7b8eee, 0x49fd35c7cb0fc494}},
-    {"two-phase commit", story_two_phase_commit, {0xad5b93f960fb8c66, 0x946dda099a6fe38d}},
-    {"catalog", story_catalog, {0x3f7c3c1b5ae07d11, 0xea6beef80c7c2f0a}},
+    {"strings", story_strings, {0x0820bf1d93591807, 0x744bb3af89077f9f}, {0x45a45ad11ba02813, 0xcd0e2323cdec602e}},
+    {"hashes", story_hashes, {0xbb034d17f3db4396, 0x1893f3cd2b94041f}, {0x072eb402e7007fe2, 0x6f3dd8a513e1c548}},
+    {"lists", story_lists, {0x9298c32c1d7090a1, 0xbff269ab38b27311}, {0x782eeb3e079c69ce, 0xb71b40a277afef24}},
+    {"sets", story_sets, {0xf6bbf6fa073deec6, 0x80b50b0216ad7dab}, {0x0ec9007713d7dd5d, 0xc3e75bf5c5ebab84}},
+    {"sorted sets",
+     story_sorted_sets,
+     {0xfea7b1691177c1df, 0xaa2f0f97e5b310de},
+     {0x349c575152130970, 0x5d64dafb8234fca5}},
+    {"large collections",
+     story_large_collections,
+     {0x5a1e6b29c9abfaa2, 0x8a60737f32785066},
+     {0xde8ee9b9fe4d5812, 0x215b9f8c57c1bb69}},
+    {"streams", story_streams, {0xe108aaa9ee7b8eee, 0x49fd35c7cb0fc494}, {0x7bd0949d6ff4d543, 0x3aaae3f28022595e}},
+    {"two-phase commit",
+     story_two_phase_commit,
+     {0xad5b93f960fb8c66, 0x946dda099a6fe38d},
+     {0x21b44879b8379158, 0xdd60a7c853447357}},
+    {"catalog", story_catalog, {0x3f7c3c1b5ae07d11, 0xea6beef80c7c2f0a}, {0xef65bc7f547e306a, 0x6cd0488bea55b4ee}},
 };
 
 START_TEST(entries_of_released_levels_keep_their_replies_and_rows)
@@ -300,16 +330,19 @@ START_TEST(entries_of_released_levels_keep_their_replies_and_rows)
     for (size_t i = 0; i < sizeof pinned / sizeof pinned[0]; i++) {
         const char *const *story = pinned[i].story;
         for (uint32_t level = FIRST_LEVEL; level <= LAST_LEVEL; level++) {
-            uint64_t digest = story == story_catalog ? replay(story, kv_key_rule_system, level, 0) : 0;
+            struct digests d = {};
+            if (story == story_catalog) replay(story, kv_key_rule_system, level, &d);
             for (enum kv_key_kind kind = KV_KEY_RANGE; story != story_catalog && kind <= KV_KEY_HASH; kind++)
-                digest = replay(story, (struct kv_key_rule){.keyspace = 2, .kind = kind}, level, digest);
-            if (digest == pinned[i].digests[level - FIRST_LEVEL]) continue;
-            printf("%s at level %u: 0x%016" PRIx64 "\n", pinned[i].name, level, digest);
+                replay(story, (struct kv_key_rule){.keyspace = 2, .kind = kind}, level, &d);
+            if (d.rows == pinned[i].rows[level - FIRST_LEVEL] && d.changes == pinned[i].changes[level - FIRST_LEVEL])
+                continue;
+            printf("%s at level %u: rows 0x%016" PRIx64 ", changes 0x%016" PRIx64 "\n", pinned[i].name, level, d.rows,
+                   d.changes);
             differences++;
         }
     }
     (void)fflush(stdout);
-    ck_assert_msg(differences == 0, "%u stories have other replies or rows than in the release", differences);
+    ck_assert_msg(differences == 0, "%u stories have other replies, rows or changes than in the release", differences);
 }
 END_TEST
 

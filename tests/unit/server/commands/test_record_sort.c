@@ -1,7 +1,8 @@
 /* The sort of records, and the sort of an entry's changes that rests on it. */
 #include "client/base/endian.h"
 #include "client/base/hash.h"
-#include "server/commands/entry.h"
+#include "server/commands/change_sort.h"
+#include "server/commands/exec.h"
 #include "server/commands/record_sort.h"
 #include "tests/unit/unit.h"
 
@@ -77,8 +78,7 @@ START_TEST(sorted_changes_leave_the_same_rows)
     }
     exec_seal(&x);
     rows_after(&x, expected);
-    static const struct descriptor descriptor;
-    entry_finish(&(struct entry){.descriptor = &descriptor, .x = &x});
+    changes_sort(&x);
     exec_seal(&x);
     rows_after(&x, found);
     ck_assert_mem_eq(found, expected, sizeof found);
