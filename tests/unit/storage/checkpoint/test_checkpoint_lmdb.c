@@ -312,12 +312,19 @@ END_TEST
 static uint32_t portions;
 static off_t portions_end;
 static bool portions_fail;
+static uint32_t commits_until_fault; /* It counts down at the first portion of each commit. 0 means no fault. */
+static int commit_fault;             /* It is an errno, or 0 if the process ends instead. */
 
 int sync_file_range(int file, off_t offset, off_t size, unsigned flags)
 {
     if (flags == (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER) && offset == (portions == 0 ? 0 : portions_end)) {
         portions++;
         portions_end = offset + size;
+    }
+    if (offset == 0 && commits_until_fault > 0 && --commits_until_fault == 0) {
+        if (commit_fault == 0) _exit(0);
+        errno = commit_fault;
+        return -1;
     }
     if (portions_fail) errno = EIO;
     return portions_fail ? -1 : (int)syscall(SYS_sync_file_range, file, offset, size, flags);
@@ -349,6 +356,47 @@ START_TEST(lmdb_commits_in_portions)
     portions_fail = true; /* the kernel tells of it once: the sync behind would succeed */
     ck_assert_int_eq(c->ops->commit(c), KV_IO);
     portions_fail = false;
+    fixture_free(&f);
+}
+END_TEST
+
+static enum kv_err commit_with_second_fault(struct checkpoint *c, uint32_t pages, int fault)
+{
+    ck_assert_int_eq(c->ops->begin(c), KV_OK);
+    put_pages(c, pages);
+    commits_until_fault = 2;
+    commit_fault = fault;
+    enum kv_err err = c->ops->commit(c);
+    ck_assert_uint_eq(commits_until_fault, 0);
+    return err;
+}
+
+/* The commit that follows a large transaction meets a full disk, an I/O error or the end of the process. */
+START_TEST(lmdb_second_commit_fails_without_loss)
+{
+    constexpr uint32_t PAGES = 8200;
+    const int fault = (int[]){ENOSPC, EIO, 0}[_i];
+    struct fixture f = {0};
+    struct checkpoint_view *v;
+    char why[128] = "";
+    int status;
+    unit_temporary(f.directory, sizeof f.directory, "kvd-checkpoint");
+    ck_assert_ptr_nonnull(mkdtemp(f.directory));
+    pid_t child = fork();
+    ck_assert_int_ge(child, 0);
+    if (child == 0) {
+        fixture_open(&f, LMDB, 1 << 30);
+        ck_assert_int_eq(commit_with_second_fault(f.c, PAGES, fault), fault == ENOSPC ? KV_OK : KV_IO);
+        if (fault == ENOSPC) commit_pages(f.c, 10);
+        _exit(0);
+    }
+    ck_assert(waitpid(child, &status, 0) == child && status == 0);
+    fixture_open(&f, LMDB, 1 << 30);
+    ck_assert_int_eq(f.c->ops->verify(f.c, why, sizeof why), KV_OK);
+    ck_assert_int_eq(f.c->ops->view_open(f.c, &v), KV_OK);
+    ck_assert_uint_eq(f.c->ops->rows(v, STORE_DATA), PAGES);
+    f.c->ops->view_close(v);
+    commit_pages(f.c, 10);
     fixture_free(&f);
 }
 END_TEST
@@ -622,6 +670,7 @@ int main(void)
     tcase_add_test(tc, lmdb_commits_in_portions);
     tcase_add_test(tc, lmdb_large_transaction);
     tcase_add_test(tc, lmdb_reuses_the_pages_of_a_large_transaction_at_once);
+    tcase_add_loop_test(tc, lmdb_second_commit_fails_without_loss, 0, 3);
     tcase_add_test(tc, lmdb_large_of_records);
     tcase_add_loop_test(tc, lmdb_killed, 0, 4);
     tcase_add_test(tc, lmdb_reads_format_1);
