@@ -6,8 +6,8 @@
 #include "storage/format/value.h"
 
 /* How a checkpoint stores a row from state format 6 on: with a short header, and compressed if that saves space.
- * Everything above the checkpoint sees *plain* rows: commands, memtables, the cache, snapshots and the scrub. So
- * replicas need not agree on the stored form. A plain row is also a valid stored row.
+ * Everything above the checkpoint sees *plain* rows: commands, memtables, the cache and the scrub. So replicas need not
+ * agree on the stored form. A plain row is also a valid stored row.
  *
  * A stored row keeps the plain row's checksum. Decoding therefore verifies nothing that its caller would: a damaged row
  * comes out as one that fails row_is_intact(). Layouts: docs/reference/storage-formats.md. */

@@ -5,12 +5,12 @@
 #include "client/base/mutant.h"
 #include "storage/format/command.h"
 #include "storage/store/snapshot_file.h"
+#include "storage/store/snapshot_room.h"
 #include "storage/store/store_impl.h"
 
 /* Exports copy one view into one file, in steps, so that other snapshots get their turns
  * in the lane. The view keeps the pages it reads from being reused, but
  * nothing waits for it. */
-enum { STEP_BYTES = 4 << 20 };
 
 struct outgoing {
     struct job job;
@@ -31,8 +31,8 @@ struct outgoing {
     enum kv_err mark_err, refused; /* refused: known before the work began, told after it */
     uint64_t bytes, checksum;
     enum snapshot_format format;
-    uint64_t plain_bytes;                /* The size of the rows that have been read, which bounds a step's work. */
-    uint64_t reserve_bytes, spare_bytes; /* snapshot_spare_bytes() is computed when the export begins. */
+    uint64_t plain_bytes; /* The size of the rows that have been read, which bounds a step's work. */
+    struct snapshot_room room;
 };
 
 static void export_mark(void *context, const struct checkpoint_mark *m)
@@ -95,15 +95,6 @@ static enum kv_err export_row(struct outgoing *e)
     return KV_OK;
 }
 
-/* Ends the export with KV_NO_SPACE before it has taken the room that the node needs for its writes. */
-static enum kv_err export_check_room(struct outgoing *e)
-{
-    uint64_t free_bytes;
-    if (e->disk->ops->space(e->disk, &free_bytes) != KV_OK) return KV_OK; /* A write to a full disk fails by itself. */
-    if (!e->begun) e->spare_bytes = snapshot_spare_bytes(free_bytes, e->reserve_bytes);
-    return free_bytes < e->spare_bytes ? KV_NO_SPACE : KV_OK;
-}
-
 static void export_run(struct job *j)
 {
     struct outgoing *e = container_of(j, struct outgoing, job);
@@ -111,10 +102,10 @@ static void export_run(struct job *j)
         j->err = e->refused;
         return;
     }
-    j->err = export_check_room(e);
+    uint64_t step_bytes;
+    j->err = snapshot_room_check(&e->room, e->disk, &step_bytes);
     if (j->err == KV_OK && !e->begun) j->err = export_begin(e);
     if (j->err != KV_OK) return;
-    uint64_t step_bytes = e->spare_bytes / 4 < STEP_BYTES ? e->spare_bytes / 4 : STEP_BYTES;
     uint64_t until = e->plain_bytes + step_bytes;
     while (j->err == KV_OK && e->plain_bytes <= until) j->err = export_row(e);
     if (j->err == KV_NOT_FOUND) {
@@ -205,7 +196,7 @@ void store_export(struct store *s, struct store_export *user)
     e->disk = s->o.disk;
     e->checkpoint = s->o.checkpoint;
     e->format = store_format(s) >= SNAPSHOT_STORED_STATE_FORMAT ? SNAPSHOT_STORED : SNAPSHOT_PLAIN;
-    e->reserve_bytes = s->o.reserve_bytes;
+    e->room.reserve_bytes = s->o.reserve_bytes;
     e->group = user->group;
     snprintf(e->file, sizeof e->file, "export-%u-%llu.snap", user->group,
              (unsigned long long)++s->names);

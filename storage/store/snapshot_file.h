@@ -14,13 +14,6 @@ enum snapshot_format : uint32_t {
 /* A store writes SNAPSHOT_STORED from this state format on, which it has only if all nodes can read such a file. */
 constexpr uint32_t SNAPSHOT_STORED_STATE_FORMAT = 7;
 
-/* Returns how much of the free space snapshots must leave alone, so that the node keeps taking writes. That is as much
- * again as the reserve, or half of what is free on a disk that is nearly full. */
-static inline uint64_t snapshot_spare_bytes(uint64_t free_bytes, uint64_t reserve_bytes)
-{
-    return reserve_bytes < free_bytes / 2 ? reserve_bytes : free_bytes / 2;
-}
-
 struct snapshot_writer {
     struct disk *disk;
     struct disk_file file;

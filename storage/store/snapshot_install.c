@@ -3,6 +3,7 @@
 
 #include "client/base/mutant.h"
 #include "storage/store/snapshot_file.h"
+#include "storage/store/snapshot_room.h"
 #include "storage/store/store_impl.h"
 
 /* An install, in order; a crash between any two steps is found by groups_recover():
@@ -10,7 +11,8 @@
  *   check   the whole file is read and judged; nothing has changed yet
  *   mark    the old and the new range are deleted in the memtable and the group marked INSTALLING,
  *           all with one ordinary checkpoint: from then on neither table holds a row of them
- *   write   rows go into the checkpoint, a few MiB per transaction, others take turns
+ *   write   rows go into the checkpoint, a few MiB per transaction, others take turns;
+ *           the install ends with KV_NO_SPACE before the disk is full
  *   done    the last transaction also sets the LIVE mark at the snapshot's index
  *   log     is reset behind it; term and vote stay (R11)
  *
@@ -34,6 +36,7 @@ struct install {
     struct kv_range range;
     uint32_t range_epoch;
     struct snapshot_reader reader;
+    struct snapshot_room room;
     bool reading, at_end;
     struct checkpoint_mark mark; /* as read; descriptor owned */
     struct kv_buf seen;          /* struct seen_row each, of the last step */
@@ -92,12 +95,12 @@ static enum kv_err install_check(struct install *i)
     return KV_OK;
 }
 
-static enum kv_err install_rows(struct install *i, struct indexer *x)
+static enum kv_err install_rows(struct install *i, struct indexer *x, uint64_t step_bytes)
 {
     struct checkpoint *c = i->checkpoint;
     struct store_row row;
-    uint64_t until = i->reader.plain_bytes + STEP_BYTES;
-    while (i->reader.plain_bytes < until) {
+    uint64_t until = i->reader.plain_bytes + step_bytes;
+    while (i->reader.plain_bytes <= until) {
         enum kv_err err = snapshot_next(&i->reader, &row);
         if (err == KV_NOT_FOUND) {
             if (!install_is_as_announced(i)) return KV_CORRUPT; /* it was, a moment ago */
@@ -120,8 +123,10 @@ static enum kv_err install_write(struct install *i)
     struct checkpoint *c = i->checkpoint;
     enum kv_err err = i->reading ? KV_OK : install_open(i);
     struct indexer x;
+    uint64_t step_bytes = 0;
+    if (err == KV_OK) err = snapshot_room_check(&i->room, i->disk, &step_bytes);
     if (err == KV_OK) err = indexer_begin(&x, c);
-    if (err == KV_OK) err = install_rows(i, &x);
+    if (err == KV_OK) err = install_rows(i, &x, step_bytes);
     if (err == KV_OK && i->seen.failed) err = KV_NO_MEMORY;
     if (err == KV_OK) err = indexer_commit(&x);
     if (err != KV_OK) c->ops->abort(c);
@@ -287,10 +292,21 @@ static void rows_written(struct install *i)
     kv_buf_clear(&i->seen);
 }
 
+/* An old view would keep the new rows out of the pages of the deleted ones, and double the file. A newer view differs
+ * only in the range of the install, which nobody reads yet, and in rows that the frozen table shadows. */
+static enum kv_err view_follow(struct store *s)
+{
+    if (s->poisoned) return KV_POISONED;
+    enum kv_err err = s->o.checkpoint->ops->view_renew(s->view);
+    if (err != KV_OK) store_poison(s, err);
+    return err;
+}
+
 static void install_done(struct job *j)
 {
     struct install *i = container_of(j, struct install, job);
     rows_written(i);
+    if (j->err == KV_OK && i->phase == INSTALL_WRITE && !i->at_end) j->err = view_follow(j->store);
     if (j->err != KV_OK)
         install_finish(i, j->err);
     else if (!i->at_end)
@@ -353,6 +369,7 @@ void store_install(struct store *s, struct store_install *user)
     i->job = (struct job){.run = install_run, .done = install_done, .discard = install_discard};
     i->user = user;
     i->disk = s->o.disk;
+    i->room.reserve_bytes = s->o.reserve_bytes;
     i->checkpoint = s->o.checkpoint;
     i->group = user->group;
     i->replica = g->replica;

@@ -1,7 +1,6 @@
 #include "server/replica/snapshot/room.h"
 
 #include "server/replica/snapshot/state.h"
-#include "storage/store/snapshot_file.h"
 
 enum {
     EXPORT_RETRY_SECONDS = 20, /* Each attempt fills the disk for a moment, so attempts are rare. */
@@ -37,15 +36,14 @@ void room_note_export(struct group *g, enum kv_err err)
     note_shortage(g->w, g->id, 0);
 }
 
-bool room_allows_receiving(struct worker *w, uint32_t group, uint64_t snapshot_bytes, bool replaces_rows)
+bool room_allows_receiving(struct worker *w, uint32_t group, struct snapshot_need need)
 {
     struct store_stats stats;
     store_stats(w->store, &stats);
-    uint64_t free_bytes = stats.free_bytes, copies = replaces_rows ? 1 : 2;
-    uint64_t spare_bytes = snapshot_spare_bytes(free_bytes, w->config->storage_reserve);
-    bool fits = snapshot_bytes <= (free_bytes - spare_bytes) / copies;
+    uint64_t needed_bytes = snapshot_room_needed(w->store, need);
+    bool fits = needed_bytes <= stats.free_bytes;
     if (fits) end_shortage(w, group);
-    else note_shortage(w, group, (copies * snapshot_bytes) + spare_bytes);
+    else note_shortage(w, group, needed_bytes);
     return fits;
 }
 

@@ -355,6 +355,14 @@ static struct inbound *inbound_make(struct worker *w, uint32_t node, const struc
     return in;
 }
 
+static bool has_room(const struct inbound *in, bool has_replica)
+{
+    struct snapshot_need need = {.file_bytes = in->snapshot.bytes, .has_replica = has_replica};
+    for (const struct inbound *other = in->w->snapshots->inbound; other != nullptr; other = other->next)
+        if (other != in) need.awaited_bytes += other->snapshot.bytes - other->got;
+    return room_allows_receiving(in->w, in->group, need);
+}
+
 void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapshot *s)
 {
     if (s->answer) {
@@ -398,7 +406,7 @@ void transfer_receive(struct worker *w, uint32_t node, const struct peer_snapsho
         answer_needless(in, g); /* installed, and the answer was lost; or caught up meanwhile */
         return;
     }
-    if (in->got == 0 && !room_allows_receiving(w, s->group, s->size, g != NULL && !g->rowless)) {
+    if (in->got == 0 && !has_room(in, g != nullptr)) {
         answer(in, false, KV_NO_SPACE);
         inbound_remove(in);
         return;

@@ -192,7 +192,7 @@ static bool check_snapshot_room(const struct examination *e, struct finding *f)
     if (s == NULL) return false;
     finding_append(f->text, "node %u lacks the room to %s a snapshot of partition %u: %s are free", e->status->node,
                    s->needed_bytes == 0 ? "send" : "receive", s->group, size_words(e->status->free_bytes).text);
-    if (s->needed_bytes != 0) finding_append(f->text, ", and it needs %s", size_words(s->needed_bytes).text);
+    if (s->needed_bytes != 0) finding_append(f->text, ", and it needs at least %s", size_words(s->needed_bytes).text);
     finding_report(e, f, "Enlarge its disk, or delete other files; the replica is then rebuilt. See what is free",
                    "df -h %s", e->status->config->node_data);
     return true;

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "tests/unit/storage/checkpoint/checkpoint_fixture.h"
 #include "tests/unit/storage/store/node.h"
 #include "tests/unit/unit.h"
 
@@ -675,6 +676,58 @@ START_TEST(many_megabytes)
 }
 END_TEST
 
+static void apply_large_rows(struct node *n, uint32_t count)
+{
+    static uint8_t row[250000];
+    for (uint32_t i = 1; i <= count; i++) {
+        uint8_t key[8];
+        be32_put(key, 1);
+        be32_put(key + 4, i);
+        struct value v = {.type = VALUE_STRING,
+                          .payload = kv_slice(row + VALUE_HEADER_BYTES, sizeof row - VALUE_HEADER_BYTES)};
+        value_header_write(kv_slice(key, sizeof key), &v, row);
+        struct store_op op = {.row = {STORE_DATA, .key = {key, sizeof key}, .value = {row, sizeof row}}};
+        store_apply(n->store, 0, i, 1, 0, &op, 1);
+    }
+    store_checkpoint(n->store, nullptr);
+    node_settle(n);
+}
+
+/* LMDB reuses no page that the store's view can still reach, so the view has to follow the install. */
+START_TEST(an_install_reuses_the_pages_of_the_old_replica)
+{
+    constexpr uint32_t ROWS = 100;
+    struct node a, b;
+    struct exported x;
+    struct installed y;
+    struct fixture lmdb = {};
+    uint8_t bounds[8];
+    one_group(&a, 1);
+    apply_large_rows(&a, ROWS + 1);
+    export(&a, &x);
+    node_settle(&a);
+    ck_assert_int_eq(x.err, KV_OK);
+
+    node_init(&b, 2);
+    fixture_open(&lmdb, LMDB, 1 << 30);
+    b.options.checkpoint = lmdb.c;
+    ck_assert_int_eq(node_open(&b), KV_OK);
+    ck_assert_int_eq(node_create_group(&b, 0, 2), KV_OK);
+    node_settle(&b);
+    apply_large_rows(&b, ROWS);
+    transfer(&a, &x.export.out, &b, "in-1.snap");
+    install(&b, &y, &x.export.out, "in-1.snap", bounds);
+    node_settle(&b);
+    ck_assert(y.done == 1 && y.err == KV_OK);
+    ck_assert_uint_eq(hash_of(&a).hash, hash_of(&b).hash);
+    ck_assert_uint_le(lmdb.c->ops->bytes(lmdb.c), x.export.out.bytes * 3 / 2);
+    store_export_free(a.store, &x.export);
+    node_free(&a);
+    node_free(&b);
+    fixture_free(&lmdb);
+}
+END_TEST
+
 /* A store that closes with everything under way leaves nothing behind (asan looks). */
 START_TEST(closed_in_the_middle)
 {
@@ -713,6 +766,7 @@ int main(void)
     tcase_add_test(tc, refusals_come_later_and_change_nothing);
     tcase_add_test(tc, many_rows_of_an_interrupted_install_are_deleted);
     tcase_add_test(tc, many_megabytes);
+    tcase_add_test(tc, an_install_reuses_the_pages_of_the_old_replica);
     tcase_add_loop_test(tc, closed_in_the_middle, 0, 6);
     tcase_set_timeout(tc, 60);
     return unit_finish(suite);
