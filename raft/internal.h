@@ -107,8 +107,8 @@ struct pace {                    /* a leader's */
     uint8_t wanted;         /* entries that the next batch waits for; 0: it waits for nothing */
     uint8_t fast, loaded;   /* for so many more batches commits count as fast, and the group as loaded */
     uint8_t skips, backoff; /* batches that wait for nothing: from now on; after the latest wait in vain */
-    uint8_t awaited : 7;    /* for so many more batches, somebody is expected to wait for all followers */
-    bool is_holding : 1;    /* the latest ready left entries unreleased */
+    uint8_t awaited : 7;    /* For so many more batches, a WAIT or a follower read is expected. */
+    bool is_holding : 1;    /* The latest ready has left entries unreleased. */
     uint16_t spared;        /* bits, by place in `peers` */
 };
 struct unsynced { /* a ready handed out whose raft_durable() is awaited */

@@ -9,8 +9,8 @@
  * (2) Either ends `pace_ns` after the latest batch was released, or committed.
  * (3) Only a group with fast commits is paced. Slow disks make large batches by themselves, and far followers need
  *     many batches in flight.
- * (4) A writer that is alone is not held: nobody else proposes while its batch is in flight. Its followers are spared,
- *     unless somebody has lately waited for them. */
+ * (4) A writer that is alone is not held: nobody else proposes while its batch is in flight. Sparing applies to it too,
+ *     unless a WAIT or a follower read has lately needed the spared followers. */
 #include "raft/internal.h"
 #include <assert.h>
 
@@ -18,7 +18,7 @@ enum {
     FAST_SHARE = 4,       /* a commit is fast within this part of pace_ns */
     LOADED_ENTRIES = 2,   /* so many uncommitted entries are load, */
     LOADED_BATCHES = 16,  /* for so many batches */
-    AWAITED_BATCHES = 64, /* without load, nobody is spared for so many batches after raft_share() */
+    AWAITED_BATCHES = 64, /* Without load, no follower is spared for so many batches after raft_share(). */
     HOLD_ENTRIES_MIN = 8, /* nothing is held behind a smaller batch */
     HOLD_ENTRIES_MAX = UINT8_MAX,
     SHARE_PACES = 2,

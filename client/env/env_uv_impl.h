@@ -69,7 +69,7 @@ struct env_uv {
     uint32_t works;        /* threads and name lookups that have not reported back */
     bool once;             /* env_uv_run_once() is running ... */
     bool ran;              /* something has run, since then or since the loop last had nothing to do */
-    _Atomic uint64_t linger_ns; /* 0: it sleeps at once. The home loop sets it for an I/O thread. */
+    _Atomic uint64_t linger_ns; /* With 0 the loop sleeps at once. The home loop sets this for an I/O thread. */
     uint64_t quiet_ns;     /* since when there is nothing to do */
     uint64_t crowded_ns;   /* until when others are taken to need the processor */
     uint32_t soon;         /* how many came and were done within linger_ns of late, up to SOON_MAX */

@@ -9,10 +9,10 @@
 constexpr uint64_t DOMINANT_PERCENT = 90;
 constexpr uint64_t LIGHT_SETTLES = 12; /* The load must be light for so many times coordinator.settle. */
 
-struct demand { /* of the partitions that follow the master */
+struct demand { /* This sums up the load of the partitions that follow the master. */
     uint64_t load;
     const struct shaping_partition *busiest;
-    uint64_t load_with_busiest; /* of those that prefer the same leader as the busiest */
+    uint64_t load_with_busiest; /* This load is of the partitions that prefer the same leader as the busiest. */
     bool is_saturated;
 };
 

@@ -15,12 +15,12 @@ struct placement_partition;
 struct shape;
 struct worker;
 
-struct gather {            /* A zeroed one has not planned yet. */
-    uint64_t led_ns;       /* when the coordinator's term began, to which the rest belongs */
-    uint32_t master;       /* at the last plan */
-    struct kv_map arrived; /* the ids of the partitions that have preferred that master */
-    uint64_t spread_load;  /* requests a second that saturated a leader; 0: the leaders are gathered */
-    uint64_t heavy_ns;     /* when the load was last at least half of that */
+struct gather {            /* A zeroed struct means that no plan has been made yet. */
+    uint64_t led_ns;       /* The coordinator's term began at this time. A new term resets the other fields. */
+    uint32_t master;       /* This node was the master at the last plan. */
+    struct kv_map arrived; /* The partitions with these ids have preferred that master as their leader. */
+    uint64_t spread_load;  /* So many requests a second saturated a leader. It is 0 while leaders are gathered. */
+    uint64_t heavy_ns;     /* The load was last at least half of spread_load at this time. */
 };
 
 /* Sets `wanted_leader` and `keeps_lead` in `partitions`, which are in the order of `shape`. `master` is 0 if there is

@@ -49,8 +49,8 @@ struct placement_partition {
     bool is_busy;                           /* its replicas are being changed: counted as given, left alone */
     bool is_zoned;                          /* its replicas may be in `zones` only, though no node may be there; else anywhere */
     uint64_t zones;                         /* a bit for each below 64 */
-    bool keeps_lead;                        /* balancing does not change who leads it */
-    uint32_t wanted_leader;                 /* one of `nodes` that it is to prefer; 0: none */
+    bool keeps_lead;                        /* Balancing must not change the partition's leader. */
+    uint32_t wanted_leader;                 /* This one of `nodes` is to become the preferred leader, unless it is 0. */
 };
 enum placement_reason { PLACEMENT_LEAVE,
                         PLACEMENT_COMPLETE,

@@ -26,7 +26,7 @@
  * is finished wherever it is led by then. */
 enum {
     WAIT_GRACE_MS = 500, /* for the answer of a KVAWAIT to come back */
-    PAGE_ROWS = 500      /* The store reads so few without a thread. */
+    PAGE_ROWS = 500      /* The store reads so few rows without a thread. */
 };
 constexpr uint32_t FEATURE_LEVEL_OF_NAMES = 6; /* An older node cannot list only the names of keys. */
 

@@ -19,7 +19,7 @@ struct fan_part {
     uint32_t partition, range_epoch;
     struct kv_buf rows; /* KEYS: of this partition, so that they come in key order whoever answers first */
     struct kv_key from, to;
-    bool lists_names; /* The page that it has asked for has only the name of each key. */
+    bool lists_names; /* The requested page has only the name of each key. */
 };
 
 enum fan_walk {

@@ -3,33 +3,33 @@
 #include "client/base/mutant.h"
 #include "storage/store/store_impl.h"
 
-/* Fills the row cache before anybody asks for the rows. They come from the cache before a resize, from the table that
- * is being checkpointed, and from a pass over the checkpoint that a thread reads.
- * (1) The last two take only room that the cache has never used, so they displace no row that was read.
- * (2) A row is added only if it is the current one: no newer table has it, and none has been dropped since it was read.
+/* Fills the row cache before clients read the rows. The rows come from the cache that a resize has replaced, from the
+ * memtable that is being checkpointed, and from a pass in which a thread reads the whole checkpoint.
+ * (1) The last two sources take only room that the cache has never used, so they displace no row that was read.
+ * (2) A row is added only if it is the current one: no newer memtable has it, and no checkpoint has ended since.
  * (3) The loop does a bounded step in each turn, and a larger one in each tick. It never reads the checkpoint here. */
 enum {
     TICK_BYTES = 1 << 20,
     TURN_BYTES = 64 << 10,
-    STEP_SHARE = 32,     /* of the cache, at most, since it frees only a sixteenth at a time */
-    ROW_COST_BYTES = 64, /* what a lookup counts against a step */
-    BATCH_ROWS = 16,     /* are prefetched together */
-    START_SHARE = 64,    /* of the rows must have been missed before a pass begins */
-    FETCH_MISSES = 16,   /* a cold read costs as much as so many misses */
+    STEP_SHARE = 32,     /* A step fills at most 1/32 of the cache, which frees only 1/16 at a time. */
+    ROW_COST_BYTES = 64, /* A lookup counts as so many bytes of a step. */
+    BATCH_ROWS = 16,     /* So many rows are prefetched together. */
+    START_SHARE = 64,    /* A pass begins once reads have missed 1/64 of the rows. */
+    FETCH_MISSES = 16,   /* A cold read counts as so many misses. */
     WORTH_BYTES = 16 << 20,
-    AHEAD_BYTES = 256 << 10, /* after so many bytes of rows, AHEAD_PAGES are requested */
+    AHEAD_BYTES = 256 << 10, /* A pass requests AHEAD_PAGES pages after every so many bytes of rows. */
     AHEAD_PAGES = 128,
 };
 
 struct cache_pass {
     struct job job;
     struct checkpoint *checkpoint;
-    bool is_reading;       /* the thread owns the fields below */
-    uint64_t view_changes; /* when the read began */
-    size_t bytes_max;      /* of one read */
+    bool is_reading;       /* While this is true, the thread owns the fields below. */
+    uint64_t view_changes; /* The store had this count of view changes when the read began. */
+    size_t bytes_max;      /* One read takes about so many bytes. */
     struct row_key from, next;
     bool is_last;
-    struct kv_buf rows; /* each a struct pass_row, its key and its plain value */
+    struct kv_buf rows; /* Each row is a struct pass_row, followed by its key and its plain value. */
     uint64_t stored_bytes, plain_bytes;
 };
 
@@ -42,7 +42,7 @@ static bool has_unused_room(const struct store *s)
     return row_cache_bytes_used(s->cache) <= row_cache_bytes(s->cache) / 8 * 7;
 }
 
-/* Fewer rows than this are cached soon enough by the reads themselves. */
+/* Tells whether to cache so many bytes of rows ahead of time. Reads cache a small amount soon enough. */
 static bool is_worth_filling(const struct store *s, uint64_t bytes)
 {
     return bytes >= WORTH_BYTES || bytes >= s->o.cache_bytes_max / STEP_SHARE;

@@ -57,7 +57,7 @@ static void cache_resize(struct store *s)
     while (wanted < state_bytes + state_bytes / 2) wanted *= 2;
     loan_review(s, wanted);
     uint64_t allowed = s->loan.bytes_max > s->o.cache_bytes_max ? s->loan.bytes_max : s->o.cache_bytes_max;
-    if (wanted > allowed / 2) wanted = allowed; /* so that the rows fit twice during the last move */
+    if (wanted > allowed / 2) wanted = allowed; /* Both caches then fit in the limit during the last move. */
     bool must_give_back = asked > allowed, is_moving = s->cache != NULL && row_cache_is_moving(s->cache);
     if (!must_give_back && (is_moving || (wanted <= asked && wanted > asked / 8))) return;
     struct row_cache *previous = s->cache;

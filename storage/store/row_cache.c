@@ -47,8 +47,8 @@ struct row_cache {
     uint64_t bucket_count, prefix_floor_count, ring_bytes, lap;
     uint64_t head, limit, floor, old; /* old: rows below it are appended again when they are read */
     size_t bytes;
-    struct row_cache *previous; /* from before a resize; NULL: none */
-    uint64_t buckets_moved;     /* of `previous` */
+    struct row_cache *previous; /* This cache is from before a resize. It is NULL once its rows have moved. */
+    uint64_t buckets_moved;     /* So many buckets of `previous` have moved. */
     struct cached_class {
         uint64_t end; /* of its newest row */
         uint64_t floor, prefix_floor_max;
@@ -255,7 +255,7 @@ void row_cache_succeed(struct row_cache *c, struct row_cache *previous)
     assert(c->head == c->lap && c->previous == NULL && previous->previous == NULL);
     c->previous = previous;
     c->buckets_moved = own_bytes_used(previous) == 0 ? previous->bucket_count : 0;
-    previous->old = 0; /* it appends nothing, so a row keeps its place until it moves */
+    previous->old = 0; /* That cache then appends nothing, so a row keeps its place until it moves. */
 }
 
 bool row_cache_is_moving(const struct row_cache *c)

@@ -7,7 +7,7 @@
 enum { STEP_BYTES_MAX = 64 << 20, FREE_BYTES_MIN = 32 << 20 };
 #define SPARSE_NS UINT64_C(10000000000) /* the file has to stay mostly free for so long */
 #define RETRY_NS  UINT64_C(60000000000) /* after a failure */
-#define PAUSE_NS  UINT64_C(3600000000000) /* after so long without writes, no large checkpoint is expected */
+#define PAUSE_NS  UINT64_C(3600000000000) /* After so long without writes, no large checkpoint is expected. */
 
 struct compaction_step {
     struct job job;

@@ -173,10 +173,10 @@ struct cache_loan { /* cache_size.c */
 };
 
 struct cache_fill { /* cache_fill.c */
-    const struct row *written; /* the next row of the frozen table, or else of the spare one; NULL: none */
-    bool is_pass_due;          /* the store has just opened */
-    uint64_t misses;           /* of rows that a pass would have cached, since the last one ended */
-    struct cache_pass *pass;   /* NULL: none is under way */
+    const struct row *written; /* This row of the frozen or the spare table is cached next, unless it is NULL. */
+    bool is_pass_due;          /* The store has just opened, so a pass need not wait for misses. */
+    uint64_t misses;           /* Since the last pass, reads have missed so many rows that a pass would cache. */
+    struct cache_pass *pass;   /* This is NULL unless a pass is under way. */
 };
 
 struct plain {               /* store_get.c */
@@ -190,7 +190,8 @@ struct compaction { /* store_compact.c */
     bool is_running, is_stepping, is_replaced, is_sparse;
     enum kv_err err;
     uint64_t copied_bytes, sparse_ns, not_before_ns;
-    uint64_t busy_ns, used_bytes_peak; /* when the store last was not idle; since it opened or compacted */
+    uint64_t busy_ns;         /* The store was last busy at this time. */
+    uint64_t used_bytes_peak; /* The state has had at most this size since the store opened or was compacted. */
     struct store_wait wait;
 };
 
@@ -292,13 +293,13 @@ bool cache_offer(struct store *s, const struct store_row *row, bool exists); /* 
 /* cache_size.c */
 uint64_t cache_state_bytes(const struct store *s);
 void cache_step(struct store *s);
-void cache_free(struct store *s, struct row_cache *cache); /* one that the store no longer uses; NULL is fine */
+void cache_free(struct store *s, struct row_cache *cache); /* Frees a cache that is no longer used, or NULL. */
 
 /* cache_fill.c */
-void cache_fill_step(struct store *s, bool is_tick); /* after cache_step() */
-void cache_fill_frozen(struct store *s);             /* a table has been frozen */
-void cache_fill_fetched(struct store *s);            /* a cold read has fetched a row of STORE_DATA into the cache */
-void cache_fill_free(struct store *s);               /* after the jobs have been discarded */
+void cache_fill_step(struct store *s, bool is_tick); /* Call this after cache_step(). */
+void cache_fill_frozen(struct store *s);             /* Notes that a memtable has been frozen. */
+void cache_fill_fetched(struct store *s);            /* Notes that a cold read has cached a row of STORE_DATA. */
+void cache_fill_free(struct store *s);               /* Ends the pass, whose job must not be running. */
 
 /* Decodes a row of the checkpoint for store_get(), store_get_header() or store_get_passing(). False: out
  * of memory. */

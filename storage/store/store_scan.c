@@ -15,7 +15,7 @@
  * A long run of deleted keys becomes a shadowed range of the active table (store_iterator.c), unless other rows have
  * come to lie beneath that table meanwhile. Later scans copy such a range as one gap, and seek past it. */
 enum { SHORT_KEY_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX };
-enum { LOOP_ROWS_MAX = 512 }; /* handing so few to a thread costs more than reading them */
+enum { LOOP_ROWS_MAX = 512 }; /* Handing so few rows to a thread costs more than reading them. */
 
 struct scan_row {
     struct store_row row;

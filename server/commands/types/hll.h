@@ -39,7 +39,7 @@ struct hll {
     size_t size;
     bool is_dense;
     /* While it is sparse: */
-    struct hll_registers registers; /* They are decoded only when a second one is looked up. */
+    struct hll_registers registers; /* The registers are decoded only at the second lookup. */
     bool has_looked_up, is_decoded;
     bool is_whole;        /* Decoding has found the value intact. */
     size_t resume_offset; /* a run at which a search may begin */

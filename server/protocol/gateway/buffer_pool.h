@@ -8,14 +8,14 @@ constexpr size_t BUFFER_POOL_SMALL_BYTES = 64 << 10; /* A buffer up to this size
 constexpr size_t BUFFER_POOL_BYTES_MAX = 32 << 20;
 constexpr uint32_t BUFFER_POOL_BLOCKS_MAX = 64;
 
-struct buffer_pool { /* A zeroed one is empty. */
+struct buffer_pool { /* A zeroed pool is empty. */
     struct buffer_block {
-        uint8_t *data; /* owned */
+        uint8_t *data; /* The pool owns this memory. */
         size_t capacity;
     } blocks[BUFFER_POOL_BLOCKS_MAX];
     uint32_t count;
     size_t bytes;
-    uint32_t sweeps_left; /* until the pool is emptied; 0: no buffer has lately needed a block */
+    uint32_t sweeps_left; /* The pool is emptied after so many sweeps. At 0, it accepts no blocks. */
     uint64_t sweep_ns;
 };
 

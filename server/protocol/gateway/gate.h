@@ -141,7 +141,7 @@ struct gate_services {
     bool (*range_next)(void *node, uint32_t *slot, struct gate_range *out);
     bool (*node_next)(void *node, uint32_t *cursor, struct gate_node *out);
     struct traffic *traffic; /* traffic.h; may be NULL */
-    struct buffer_pool *pool; /* buffer_pool.h; may be NULL */
+    struct buffer_pool *pool; /* The pool (buffer_pool.h) may be NULL. */
     uint32_t value_bytes_max;
     uint32_t string_bytes_max;   /* of the value of a SET on the Redis ports; 0: value_bytes_max */
     bool is_sentinel_open;       /* resp.sentinel_open */

@@ -15,9 +15,9 @@ struct monitor {      /* worker.monitor */
         uint64_t count, risen_ns; /* as of the last look; when a look last found more */
     } refused, evicted;
     struct monitor_crossing {                 /* It counts the requests that this node has taken from clients. */
-        uint64_t since_ns, crossed, commands; /* as the window began */
-        uint32_t windows;                     /* in a row in which many crossed partitions */
-        uint64_t per_second;                  /* that crossed in the last window */
+        uint64_t since_ns, crossed, commands; /* The time and the counters had these values when the window began. */
+        uint32_t windows;                     /* In so many windows in a row, many transactions crossed partitions. */
+        uint64_t per_second;                  /* So many transactions a second crossed in the last window. */
     } crossing;
     struct set_aside set_aside;
     struct history history;
