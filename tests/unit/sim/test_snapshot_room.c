@@ -146,7 +146,7 @@ static uint64_t installed_bytes(void)
 }
 
 /* The receiver has an old replica, but the snapshot is far larger than the rows that it replaces. */
-START_TEST(an_install_stops_before_the_disk_is_full)
+START_TEST(a_lagging_receiver_waits_for_room_and_is_then_rebuilt)
 {
     fill_without_follower(FEATURE_LEVEL_TOP, false);
     start_receiver(DATA_BYTES * 17 / 10);
@@ -156,7 +156,7 @@ START_TEST(an_install_stops_before_the_disk_is_full)
         if (disk_mem_bytes(disk_of(receiver)) + RESERVE_BYTES / 2 > capacity_bytes) ck_abort_msg("the disk is full");
     }
     ck_assert(!is_rebuilt() && doctor_says(receiver, "lacks the room to receive"));
-    disk_mem_capacity_set(disk_of(receiver), capacity_bytes + DATA_BYTES * 3 / 4); /* The installed rows make way. */
+    disk_mem_capacity_set(disk_of(receiver), capacity_bytes + DATA_BYTES * 3 / 4);
     RUN_UNTIL(is_rebuilt())
     ck_assert_uint_ge(installed_bytes(), DATA_BYTES);
     finish();
@@ -171,7 +171,7 @@ int main(void)
     tcase_add_test(c, a_snapshot_needs_no_more_room_than_its_compressed_rows);
     tcase_add_loop_test(c, a_sender_without_room_keeps_taking_writes_and_is_named, 0, 2);
     tcase_add_test(c, a_receiver_without_room_refuses_the_snapshot_and_is_named);
-    tcase_add_test(c, an_install_stops_before_the_disk_is_full);
+    tcase_add_test(c, a_lagging_receiver_waits_for_room_and_is_then_rebuilt);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "storage/store/snapshot_room.h"
 #include "tests/unit/storage/checkpoint/checkpoint_fixture.h"
 #include "tests/unit/storage/store/node.h"
 #include "tests/unit/unit.h"
@@ -728,6 +729,41 @@ START_TEST(an_install_reuses_the_pages_of_the_old_replica)
 }
 END_TEST
 
+/* The rows of the first attempt then stay, and the next attempt needs no room for them again. */
+START_TEST(an_install_stops_before_the_disk_is_full)
+{
+    constexpr uint64_t RESERVE_BYTES = 2 << 20;
+    struct node a, b;
+    struct exported x;
+    struct installed y;
+    uint8_t bounds[8];
+    one_group(&a, 1);
+    apply_large_rows(&a, 40);
+    export(&a, &x);
+    node_settle(&a);
+    uint64_t file_bytes = x.export.out.bytes;
+
+    node_init(&b, 2);
+    b.options.reserve_bytes = RESERVE_BYTES;
+    checkpoint_mem_place(b.checkpoint, b.disk);
+    ck_assert_int_eq(node_open(&b), KV_OK);
+    ck_assert_int_eq(node_create_group(&b, 0, 2), KV_OK);
+    node_settle(&b);
+    transfer(&a, &x.export.out, &b, "in-1.snap");
+    uint64_t capacity_bytes = disk_mem_bytes(b.disk) + file_bytes * 9 / 10;
+    disk_mem_capacity_set(b.disk, capacity_bytes);
+    install(&b, &y, &x.export.out, "in-1.snap", bounds);
+    node_settle(&b);
+    ck_assert(y.done == 1 && y.err == KV_NO_SPACE);
+    ck_assert_uint_ge(capacity_bytes - disk_mem_bytes(b.disk), RESERVE_BYTES / 2);
+    struct snapshot_need need = {.file_bytes = file_bytes, .has_replica = true};
+    ck_assert_uint_lt(snapshot_room_needed(b.store, need), file_bytes * 3 / 2 + RESERVE_BYTES);
+    store_export_free(a.store, &x.export);
+    node_free(&a);
+    node_free(&b);
+}
+END_TEST
+
 /* A store that closes with everything under way leaves nothing behind (asan looks). */
 START_TEST(closed_in_the_middle)
 {
@@ -766,6 +802,7 @@ int main(void)
     tcase_add_test(tc, refusals_come_later_and_change_nothing);
     tcase_add_test(tc, many_rows_of_an_interrupted_install_are_deleted);
     tcase_add_test(tc, many_megabytes);
+    tcase_add_test(tc, an_install_stops_before_the_disk_is_full);
     tcase_add_test(tc, an_install_reuses_the_pages_of_the_old_replica);
     tcase_add_loop_test(tc, closed_in_the_middle, 0, 6);
     tcase_set_timeout(tc, 60);
