@@ -16,8 +16,8 @@
 /* Why the views form one cut. Let T be the moment when the last node reports its fence ready. No node is pinned
  * before T, and none is unfenced before all are pinned. A listed partition had one leader from before T until
  * after all pins, as its lease or its quorum then confirms, and that leader proposed nothing that changes a row, except
- * to resolve transactions. No transaction commits under a fence, and every earlier one had lost its commit record, so
- * it was resolved by T.
+ * to finish transactions. A leader is ready only when it has no commit record and no vote. From then on it casts no
+ * vote, and commits no transaction without one. So every transaction that has committed was resolved by T.
  *
  * Partition 0 is not fenced, but is listed on the same condition. Its leader runs the sagas, and records the outcome of
  * a step before it sends the next. So the view shows each saga at most one committed step behind the data. */
@@ -108,7 +108,7 @@ static bool is_drained(struct group *g)
     uint32_t cursor = 0;
     if (g->staged != NULL || g->stalled != NULL || g->applied < log_last(store_log(g->w->store), g->id)) return false;
     for (const struct lock *lock = NULL; !g->is_unlocked && (lock = locks_next(g, &cursor, lock)) != NULL;)
-        if (lock->is_committed) return false;
+        if (lock->is_committed || (lock_is_vote(lock) && !MUTANT(txn_backup_ignores_votes))) return false;
     return true;
 }
 

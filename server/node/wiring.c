@@ -120,7 +120,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXCOMMIT] = {.route = txn_route_step},
     [KV_OP_TXRESOLVE] = {.route = txn_route_step},
     [KV_OP_TXFORGET] = {.route = txn_route_step},
-    [KV_OP_TXABORT] = {.route = txn_route_step},
+    [KV_OP_TXABORT] = {.route = txn_route_step, .before_propose = locks_before_abort},
     [KV_OP_TXSTATUS] = {.route = txn_route_step},
     [KV_OP_TXREAD] = {.route = txn_route_step},
     [KV_OP_TXFETCH] = {.route = txn_route_step},

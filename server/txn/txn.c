@@ -31,6 +31,8 @@ void txn_free(struct worker *w)
     scheduler_destroy(w->txn->scheduler);
     scripts_destroy(w->txn->scripts);
     placeholders_free(w->txn->placeholders);
+    txn_recent_free(&w->txn->recent);
+    kv_map_free(&w->txn->forgetting);
     kv_map_free(&w->txn->recovering);
     kv_map_free(&w->txn->stalled);
     free(w->txn);
@@ -59,6 +61,7 @@ bool txn_is_driving(const struct worker *w)
 void txn_tick(struct worker *w, uint64_t now_ns)
 {
     txn_drivers_tick(w, now_ns);
+    txn_recent_trim(w);
     txn_pacing_tick(&w->txn->pacing);
     scheduler_tick(w->txn->scheduler, now_ns);
     recovery_tick(w, now_ns);

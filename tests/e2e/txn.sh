@@ -29,9 +29,11 @@ fails "no file" 2 'No such file' k txn "$T/none"
 seq 20001 | sed 's/.*/put k& v/' >"$T/many"
 fails "too many keys" 2 'exceeds the limit of 20000' k txn "$T/many"
 expect "none of these applied anything" "70 0" "$(txn 'get alice' 'EXISTS k1' | xargs)"
-expect "a receipt" '[2,["commit","lock"]]' \
-    "$(lines 'incr alice 0' 'incr carol 0' | k txn --receipt -o json |
-        jq -c '.receipt | [.participants, (.phases_us | keys)]')"
+takes_one_round() { # A stale replica or a late step costs a second one.
+    [ "$(lines 'incr alice 0' 'incr carol 0' | k txn --receipt -o json |
+        jq -c '.receipt | [.participants, (.phases_us | keys)]')" = '[2,["prepare"]]' ]
+}
+until_ok 10 takes_one_round || die "a receipt"
 lines 'incr {a}1' 'incr {a}2' | k txn --receipt 2>&1 | grep -q '1 participant.*one log entry' || die "one entry"
 
 for _ in 1 2; do

@@ -175,6 +175,24 @@
     X(txn_reply_before_commit, "a transaction is acknowledged before its decision is durable")                         \
     X(txn_retry_runs_again, "a coordinator does not look for the record of a retried transaction")                     \
     X(txn_try_reads_locked, "a batch of reads takes the value of a locked key")                                        \
+    X(txn_archived_vote_withdrawn, "a home withdraws a vote that a standby may have counted")                          \
+    X(txn_backup_ignores_votes, "a backup is cut while a transaction has votes")                                       \
+    X(txn_cut_ignores_votes, "an archive leaves out a transaction that has all votes and no commit record")            \
+    X(txn_primary_unfenced, "recovery releases a lock whose primary may still be prepared")                            \
+    X(txn_recovery_ignores_votes, "recovery aborts a transaction without counting its votes")                          \
+    X(txn_stale_effects_count, "a commit after a no also applies the effects of the prepares")                         \
+    X(txn_view_of_other_head, "a home reads the elements of a locked key from a replica that has another head")        \
+    X(txn_view_skips_write, "a home lays a recent write over elements that it does not rest on")                       \
+    X(txn_vote_forgotten_early, "recovery deletes a vote without a record, although its prepare may be repeated")      \
+    X(txn_vote_ignores_deadline, "a partition votes yes on a key that has expired since it was read")                  \
+    X(txn_vote_ignores_deletion, "a partition votes yes on a key that has been deleted since it was read")             \
+    X(txn_vote_ignores_record, "a partition votes yes on a retry that has a record")                                   \
+    X(txn_vote_in_doubt_aborts, "a home takes a vote that it has not heard for a no")                                  \
+    X(txn_vote_survives_split, "a partition votes yes on a prepare of which it has only some keys")                    \
+    X(txn_vote_unfenced, "an aborted vote can be cast late")                                                           \
+    X(txn_vote_unvalidated, "a partition votes yes on a key that has changed since it was read")                       \
+    X(txn_vote_withdrawn_late, "a home withdraws a vote that recovery has counted")                                    \
+    X(txn_withdrawn_vote_counts, "a home counts a yes that it may have withdrawn")                                     \
     X(vote_for_any_log, "a vote is given to a candidate whose log lacks entries")                                      \
     X(vote_not_persisted, "a vote is answered but never written")                                                      \
     X(work_limit_hides_rows, "a transaction past its work limit finds no rows, and its command goes on")               \

@@ -1,6 +1,6 @@
 #include "server/commands/txn/txn_batch.h"
 #include "server/commands/txn/txn_plan.h"
-#include "server/commands/txn/txn_step.h"
+#include "server/commands/txn/txn_vote.h"
 #include "tools/kvlog/salvage.h"
 
 /* Transactions in a salvage. Lock rows are kept in `newer` from the start, so that it holds all that are left. */
@@ -32,7 +32,9 @@ bool salvage_txn_has_lock(struct salvage *s, const struct salvage_group *g, uint
     bool is_deleted;
     if (!memtable_seek(s->newer, STORE_LOCKS, range.from, &cursor)) s->out_of_memory = true;
     while (!s->out_of_memory && memtable_next(&cursor, &row, &is_deleted) && kv_range_has(range, row.key))
-        if (!is_deleted && txn_lock_parse(&row, &lock) && (lock.step.flags & flags) == flags) return true;
+        if (!is_deleted && txn_lock_parse(&row, &lock) && !txn_lock_is_vote(&lock) &&
+            (lock.step.flags & flags) == flags)
+            return true;
     return false;
 }
 
@@ -43,38 +45,72 @@ bool salvage_txn_is_held_back(struct salvage *s, const struct salvage_group *g, 
            salvage_txn_has_lock(s, g, TXN_STEP_RESERVES);
 }
 
-static bool collect_committed(struct salvage *s, struct kv_buf *items)
+/* These are the locks of one store. Without a store, each lock is that of the store whose replica is ahead. */
+struct salvage_cut {
+    struct txn_cut cut;
+    const struct salvage *store;
+    struct salvage_owners *owners;
+};
+
+static bool lock_find(struct txn_cut *cut, struct kv_slice key, struct txn_lock *out)
 {
+    const struct salvage_cut *c = container_of(cut, struct salvage_cut, cut);
+    const struct salvage *s = c->store;
+    struct store_row row = {.class = STORE_LOCKS, .key = key};
+    if (s == NULL && salvage_owner(c->owners, key, &s) == NULL) return false;
+    return memtable_get(s->newer, row.class, row.key, row.sub, &row.value) == MEMTABLE_VALUE &&
+           txn_lock_parse(&row, out);
+}
+
+/* Lists the rows of the primaries whose transactions have committed. A commit record is final in any store, but a
+ * store that is behind may show a vote that has since been withdrawn. */
+static bool collect_committed(struct salvage *s, struct salvage_owners *owners, struct kv_buf *primaries)
+{
+    struct salvage_cut newest = {{lock_find}, .owners = owners};
     struct memtable_cursor cursor;
     struct store_row row;
     struct txn_lock lock;
     bool is_deleted;
     if (!memtable_seek(s->newer, STORE_LOCKS, kv_slice(NULL, 0), &cursor)) return false;
-    while (memtable_next(&cursor, &row, &is_deleted))
-        if (!is_deleted && txn_lock_parse(&row, &lock)) kv_buf_append_slice(items, txn_lock_items(&lock));
-    return !items->failed;
+    while (memtable_next(&cursor, &row, &is_deleted)) {
+        const struct salvage *owner = s;
+        if (is_deleted || !txn_lock_parse(&row, &lock) || txn_cut_committed(&newest.cut, &lock).size == 0) continue;
+        if (!txn_lock_is_committed(&lock)) (void)salvage_owner(owners, row.key, &owner);
+        if (owner == s) txn_item_put(primaries, &(struct txn_item){.key = row.key, .data = row.value});
+    }
+    return !primaries->failed;
 }
 
-static bool resolve(struct salvage *s, struct txn_item item)
+static bool apply_effects(struct salvage *s, struct kv_slice effects)
 {
-    struct store_row row = {.class = STORE_LOCKS, .key = item.key};
-    struct txn_lock lock;
-    if (memtable_get(s->newer, row.class, row.key, row.sub, &row.value) != MEMTABLE_VALUE) return true;
-    if (!txn_lock_parse(&row, &lock) || kv_version_cmp(lock.grant, item.grant) != 0) return true;
-    struct kv_slice effects = item.data.size > 0 ? item.data : txn_lock_effects(&lock);
     for (struct store_op op; txn_change_next(&effects, &op);)
         if (!salvage_apply(s, &op, 1, false)) return false;
     return true;
 }
 
+static bool resolve(struct salvage *s, const struct txn_lock *primary)
+{
+    struct salvage_cut own = {{lock_find}, .store = s};
+    struct kv_slice items = txn_lock_items(primary), effects;
+    for (struct txn_item item; txn_item_next(&items, &item);)
+        if (txn_cut_effects(&own.cut, primary, &item, &effects) &&
+            !(apply_effects(s, effects) && apply_effects(s, item.data)))
+            return false;
+    return true;
+}
+
 enum kv_err salvage_txn_complete(struct salvage *stores, uint32_t count)
 {
-    struct kv_buf items = {0};
-    struct txn_item item;
+    struct salvage_owners owners = {.stores = stores, .count = count};
+    struct kv_buf primaries = {0};
+    struct txn_item row;
+    struct txn_lock primary;
     bool ok = true;
-    for (uint32_t i = 0; i < count && ok; i++) ok = collect_committed(&stores[i], &items);
-    for (struct kv_slice rest = kv_buf_slice(&items); ok && txn_item_next(&rest, &item);)
-        for (uint32_t i = 0; i < count && ok; i++) ok = resolve(&stores[i], item);
-    kv_buf_free(&items);
+    for (uint32_t i = 0; i < count && ok; i++) ok = collect_committed(&stores[i], &owners, &primaries);
+    for (struct kv_slice rest = kv_buf_slice(&primaries); ok && txn_item_next(&rest, &row);) {
+        ok = txn_lock_parse(&(struct store_row){.class = STORE_LOCKS, .key = row.key, .value = row.data}, &primary);
+        for (uint32_t i = 0; i < count && ok; i++) ok = resolve(&stores[i], &primary);
+    }
+    kv_buf_free(&primaries);
     return ok ? KV_OK : KV_BUSY;
 }

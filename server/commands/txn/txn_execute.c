@@ -12,6 +12,7 @@
 #include "server/commands/txn/txn_listing.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/txn/txn_sequence.h"
+#include "server/commands/txn/txn_vote.h"
 #include "server/commands/types/string_access.h"
 
 /* Runs a transaction over an overlay. Nothing reaches the state here: the caller commits the effects or drops them. */
@@ -357,8 +358,9 @@ static void run_commands(struct txn_execution *r)
     struct exec *x = &r->x;
     if (has_flag(r, KV_TXN_BARE)) {
         x->is_bare = kv_op_has(t->commands[0].op, KV_CMD_LARGE) && t->idempotency_key.size == 0;
-        if (run_command(r, &t->commands[0]))
-            r->result->reply = (struct kv_reply){.err = x->err, .version = x->read_version, .expire_ms = x->expire_ms};
+        if (!run_command(r, &t->commands[0])) return;
+        r->result->reply = (struct kv_reply){.err = x->err, .expire_ms = x->expire_ms};
+        if (!txn_is_pending(x->read_version)) r->result->reply.version = x->read_version;
         return;
     }
     resp_put_array(x->reply, t->command_count);

@@ -1,3 +1,4 @@
+#include "server/commands/txn/txn_participant.h"
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "client/wire/txn.h"
@@ -13,16 +14,15 @@
 #include "server/commands/types/pieces.h"
 
 /* What the steps of two-phase commit do in one partition (txn_step.h). Invariants:
- * (1) A transaction commits only while its primary lock stands, so the log of that partition orders commit and abort.
- * (2) Any other lock is a vote to commit. It goes with its effects, or once the transaction cannot commit any more.
+ * (1) A TXCOMMIT succeeds only while the primary lock stands, so the log of that partition orders commit and abort.
+ * (2) Any other lock of a key goes with its effects, or once the transaction cannot commit any more.
  * (3) Effects are applied only under the grant they were computed for, and a grant is never given twice. */
 enum { AHEAD_BYTES_MAX = 64 << 10 }; /* an answer of that size gets no more elements that nobody has asked for */
 
-struct participant {
-    struct exec *x;
-    struct txn_step step;
-    struct kv_slice local, remote; /* the items in this partition's range, and those after them */
-};
+static bool has_flag(const struct participant *p, enum txn_step_flag flag)
+{
+    return (p->step.flags & flag) != 0;
+}
 
 /* Parses the step and begins the answer. */
 static bool begin(struct participant *p, struct exec *x, const struct kv_slice *a)
@@ -43,15 +43,16 @@ static bool begin(struct participant *p, struct exec *x, const struct kv_slice *
     return true;
 }
 
-static bool next(struct participant *p, struct txn_item *item)
+bool participant_next(struct participant *p, struct txn_item *item)
 {
     return p->x->failed == KV_OK && p->x->refused == KV_OK && txn_item_next(&p->local, item);
 }
 
 /* ---- lock rows ---- */
 
-static bool lock_get(struct exec *x, struct kv_slice key, struct txn_lock *out)
+bool participant_get_lock(struct participant *p, struct kv_slice key, struct txn_lock *out)
 {
+    struct exec *x = p->x;
     struct store_row row = {.class = STORE_LOCKS, .key = key};
     if (!exec_get_row(x, &row)) return false;
     if (txn_lock_parse(&row, out)) return true;
@@ -61,7 +62,7 @@ static bool lock_get(struct exec *x, struct kv_slice key, struct txn_lock *out)
 
 static bool lock_get_own(struct participant *p, struct kv_slice key, struct txn_lock *out)
 {
-    if (!lock_get(p->x, key, out)) return false;
+    if (!participant_get_lock(p, key, out)) return false;
     struct txn_id id = p->step.id;
     if (id.grant.index == 0) id.grant = out->step.id.grant; /* the sender has not heard the primary's grant */
     return txn_id_eq(&id, &out->step.id);
@@ -148,38 +149,53 @@ static void answer_item(struct exec *x, struct txn_item item, struct kv_buf *row
 
 /* ---- steps ---- */
 
+struct txn_lock participant_new_lock(const struct participant *p, uint32_t flags)
+{
+    struct txn_step holder = {.id = p->step.id, .node = p->step.node, .ttl_ms = p->step.ttl_ms};
+    holder.primary = p->step.primary;
+    holder.flags = flags | (p->step.flags & TXN_STEP_MAY_BE_LARGE);
+    return (struct txn_lock){.grant = p->x->version, .since_ms = p->x->clock_ms, .step = holder};
+}
+
+void participant_lock(struct participant *p, const struct txn_item *item, struct kv_buf *rows)
+{
+    struct exec *x = p->x;
+    struct txn_lock lock;
+    bool is_locked = participant_get_lock(p, item->key, &lock);
+    bool is_foreign = is_locked && (!txn_id_eq(&lock.step.id, &p->step.id) || txn_lock_is_committed(&lock));
+    if ((p->step.flags & TXN_STEP_TRY) != 0 && (is_locked ? is_foreign : item->grant.index != 0)) {
+        answer_item(x, (struct txn_item){0}, rows);
+        return;
+    }
+    if (!is_locked) {
+        lock = participant_new_lock(p, 0);
+        txn_lock_put(x, item->key, &lock);
+    } else if (is_foreign) {
+        exec_deny(x, KV_BUSY, "key is locked by another transaction");
+        return;
+    }
+    struct store_row row = {.class = STORE_DATA, .key = item->key};
+    struct value v;
+    if (value_get(x, &row, &v)) put_value(x, rows, row, v, item->needs_value);
+    if (item->data.size > 0) put_records(x, item, rows);
+    bool is_cut = element_range_cuts(x->rule->kind, x->range, item->key);
+    answer_item(x, (struct txn_item){.grant = lock.grant, .is_cut = is_cut}, rows);
+}
+
 void exec_txlock(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct participant p;
     struct txn_lock lock;
     if (!begin(&p, x, a)) return;
-    if (p.step.id.grant.index == 0) p.step.id.grant = lock_get_own(&p, p.step.primary, &lock) ? lock.grant : x->version;
-    struct txn_step holder = {.id = p.step.id, .node = p.step.node, .ttl_ms = p.step.ttl_ms, .primary = p.step.primary};
-    holder.flags = p.step.flags & TXN_STEP_MAY_BE_LARGE;
-    struct kv_buf rows = {0};
-    for (struct txn_item item; next(&p, &item);) {
-        bool is_locked = lock_get(x, item.key, &lock);
-        bool is_foreign = is_locked && (!txn_id_eq(&lock.step.id, &p.step.id) || txn_lock_is_committed(&lock));
-        if ((p.step.flags & TXN_STEP_TRY) != 0 && (is_locked ? is_foreign : item.grant.index != 0)) {
-            answer_item(x, (struct txn_item){0}, &rows);
-            continue;
-        }
-        if (!is_locked) {
-            lock = (struct txn_lock){.grant = x->version, .since_ms = x->clock_ms, .step = holder};
-            txn_lock_put(x, item.key, &lock);
-        } else if (is_foreign) {
-            exec_deny(x, KV_BUSY, "key is locked by another transaction");
-            break;
-        }
-        struct store_row row = {.class = STORE_DATA, .key = item.key};
-        struct value v;
-        if (value_get(x, &row, &v)) put_value(x, &rows, row, v, item.needs_value);
-        if (item.data.size > 0) put_records(x, &item, &rows);
-        bool is_cut = element_range_cuts(x->rule->kind, x->range, item.key);
-        answer_item(x, (struct txn_item){.grant = lock.grant, .is_cut = is_cut}, &rows);
+    if (has_flag(&p, TXN_STEP_VOTE)) {
+        vote_cast(&p);
+        return;
     }
-    if ((p.step.flags & TXN_STEP_HAS_RIVAL) != 0 && x->refused == KV_OK) txn_item_put(x->reply, &(struct txn_item){0});
+    if (p.step.id.grant.index == 0) p.step.id.grant = lock_get_own(&p, p.step.primary, &lock) ? lock.grant : x->version;
+    struct kv_buf rows = {0};
+    for (struct txn_item item; participant_next(&p, &item);) participant_lock(&p, &item, &rows);
+    if (has_flag(&p, TXN_STEP_HAS_RIVAL) && x->refused == KV_OK) txn_item_put(x->reply, &(struct txn_item){0});
     kv_buf_free(&rows);
 }
 
@@ -189,10 +205,11 @@ void exec_txprepare(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct participant p;
     struct txn_lock lock;
     if (!begin(&p, x, a)) return;
-    for (struct txn_item item; next(&p, &item);) {
+    for (struct txn_item item; participant_next(&p, &item);) {
         if (!lock_get_granted(&p, &item, &lock) || txn_lock_is_committed(&lock)) {
             exec_deny(x, KV_NOT_FOUND, "transaction has ended");
         } else if (item.data.size > 0) {
+            lock.step.flags &= ~(uint32_t)TXN_STEP_TENTATIVE;
             lock.step.items = item.data;
             txn_lock_put(x, item.key, &lock);
         }
@@ -205,55 +222,79 @@ static void apply_changes(struct exec *x, struct kv_slice effects)
     events_take_trailer(x, effects);
 }
 
-static void apply_effects(struct exec *x, const struct txn_lock *lock, const struct txn_item *item)
+static void apply_effects(struct participant *p, const struct txn_lock *lock, const struct txn_item *item)
 {
-    if (!MUTANT(txn_drops_prepared)) apply_changes(x, txn_lock_effects(lock));
-    apply_changes(x, item->data);
+    if (!MUTANT(txn_drops_prepared)) apply_changes(p->x, txn_lock_effects(lock, p->step.flags));
+    apply_changes(p->x, item->data);
 }
 
+/* A vote stays, since recovery would take its absence for an abort. */
 static void resolve_local(struct participant *p)
 {
     struct txn_lock lock;
-    for (struct txn_item item; next(p, &item);) {
-        if (!lock_get_granted(p, &item, &lock)) continue;
-        apply_effects(p->x, &lock, &item);
+    for (struct txn_item item; participant_next(p, &item);) {
+        if (!kv_range_has(p->x->range, item.key)) continue;
+        if (!lock_get_granted(p, &item, &lock) || txn_lock_is_vote(&lock)) continue;
+        apply_effects(p, &lock, &item);
         lock_delete(p->x, item.key);
     }
 }
 
-/* Recovery may finish a transaction and delete its record before a repeated TXCOMMIT arrives. An idempotency record
- * tells that from an abort. It is dated ahead, so that it outlasts all repeats whatever the keyspace's retention. */
-static void remember_commit(struct exec *x, struct dedup_id id)
+static struct dedup_id outcome_id(const struct participant *p, struct kv_slice key, uint8_t sub[STORE_SUB_BYTES])
 {
-    x->clock_ms += KV_DEDUP_MS;
-    dedup_record(x, id, &(struct kv_reply){0}, 0);
-    x->clock_ms -= KV_DEDUP_MS;
+    memset(sub, 0, STORE_SUB_BYTES); /* No client uses sequence 0. */
+    le64_put(sub, p->step.id.nonce[0]);
+    le64_put(sub + 8, p->step.id.nonce[1]);
+    return (struct dedup_id){key, sub};
 }
 
+/* The record is dated ahead, so that it outlasts all repeats of a step whatever the keyspace's retention. */
+void participant_remember(struct participant *p, struct kv_slice key, struct kv_reply outcome)
+{
+    uint8_t sub[STORE_SUB_BYTES];
+    p->x->clock_ms += KV_DEDUP_MS;
+    dedup_record(p->x, outcome_id(p, key, sub), &outcome, 0);
+    p->x->clock_ms -= KV_DEDUP_MS;
+}
+
+bool participant_recall(struct participant *p, struct kv_slice key, struct kv_reply *outcome)
+{
+    uint8_t sub[STORE_SUB_BYTES];
+    return dedup_find(p->x, outcome_id(p, key, sub), outcome);
+}
+
+/* Recovery may finish a transaction and delete its record before a repeated TXCOMMIT arrives. The remembered outcome
+ * tells that from an abort. */
 void exec_txcommit(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct participant p;
     struct txn_item primary;
     struct txn_lock lock;
-    if (!begin(&p, x, a) || !next(&p, &primary)) return;
-    uint8_t sub[STORE_SUB_BYTES] = {0}; /* sequence 0, which no client uses */
-    le64_put(sub, p.step.id.nonce[0]);
-    le64_put(sub + 8, p.step.id.nonce[1]);
-    struct dedup_id id = {primary.key, sub};
+    struct kv_reply outcome = {0};
+    if (!begin(&p, x, a) || !participant_next(&p, &primary)) return;
+    bool is_held = lock_get_own(&p, primary.key, &lock);
+    bool is_aborted = is_held ? has_flag(&p, TXN_STEP_BY_VOTES) && (lock.step.flags & TXN_STEP_YES) == 0
+                              : !participant_recall(&p, primary.key, &outcome) || outcome.err != KV_OK;
+    if (is_aborted) exec_deny(x, KV_NOT_FOUND, "transaction was aborted");
+    if (is_aborted || !is_held) return;
 
-    if (!lock_get_own(&p, primary.key, &lock)) {
-        if (!dedup_find(x, id, &(struct kv_reply){0})) exec_deny(x, KV_NOT_FOUND, "transaction was aborted");
-        return;
-    }
+    /* With votes the record lists the local items too, since some of those may be votes that outlast this entry. */
+    bool has_votes = txn_lock_is_vote(&lock);
+    bool keeps_record = has_votes || p.remote.size > 0;
     if (!txn_lock_is_committed(&lock)) {
-        apply_effects(x, &lock, &primary);
-        remember_commit(x, id);
-        lock.step.flags |= TXN_STEP_COMMITTED;
-        lock.step.items = p.remote;
-        if (p.remote.size > 0) txn_lock_put(x, primary.key, &lock);
+        apply_effects(&p, &lock, &primary);
+        if (has_votes) outcome.version = lock.grant;
+        participant_remember(&p, primary.key, outcome);
+        lock.step.flags |= TXN_STEP_COMMITTED | (p.step.flags & TXN_STEP_BY_VOTES);
+        lock.step.items = has_votes ? kv_slice(p.local.data, p.local.size + p.remote.size) : p.remote;
+        if (keeps_record) txn_lock_put(x, primary.key, &lock);
     }
-    if (p.remote.size == 0) lock_delete(x, primary.key); /* nobody will ask for the record */
+    if (!keeps_record) lock_delete(x, primary.key); /* nobody will ask for the record */
+    if (has_votes) { /* A repeat by recovery may name the locks of a late prepare, so only the record counts. */
+        p.local = lock.step.items;
+        p.step.flags = lock.step.flags;
+    }
     resolve_local(&p); /* also in a repeat: a merge may have brought more of its keys here */
 }
 
@@ -264,12 +305,27 @@ void exec_txresolve(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (begin(&p, x, a)) resolve_local(&p);
 }
 
+/* The votes may be those of several transactions. Their keys and grants identify them. */
+static void forget_votes(struct participant *p)
+{
+    struct txn_lock lock;
+    for (struct txn_item item; participant_next(p, &item);) {
+        if (!participant_get_lock(p, item.key, &lock) || !txn_lock_is_vote(&lock)) continue;
+        if (kv_version_cmp(lock.grant, item.grant) != 0) continue;
+        if (has_flag(p, TXN_STEP_REMEMBERS) && !MUTANT(txn_vote_forgotten_early))
+            participant_remember(p, item.key, (struct kv_reply){.version = lock.grant});
+        lock_delete(p->x, item.key);
+    }
+}
+
 void exec_txforget(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     (void)n;
     struct participant p;
     struct txn_lock lock;
-    if (begin(&p, x, a) && lock_get_own(&p, a[0], &lock) && txn_lock_is_committed(&lock)) lock_delete(x, a[0]);
+    if (!begin(&p, x, a)) return;
+    if (has_flag(&p, TXN_STEP_VOTE)) forget_votes(&p);
+    else if (lock_get_own(&p, a[0], &lock) && txn_lock_is_committed(&lock)) lock_delete(x, a[0]);
 }
 
 void exec_txabort(struct exec *x, const struct kv_slice *a, uint32_t n)
@@ -278,7 +334,12 @@ void exec_txabort(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct participant p;
     struct txn_lock lock;
     if (!begin(&p, x, a)) return;
-    for (struct txn_item item; next(&p, &item);) {
+    if (has_flag(&p, TXN_STEP_FENCES)) {
+        vote_fence(&p);
+        return;
+    }
+    for (struct txn_item item; participant_next(&p, &item);) {
+        if (txn_has_votes(&p.step.id) && txn_names_own_key(&p.step.id, item.key)) vote_remember_abort(&p, item.key);
         if (!lock_get_own(&p, item.key, &lock)) continue;
         if (txn_lock_is_committed(&lock)) continue; /* (1) */
         if ((lock.step.flags & TXN_STEP_STAGED) != 0) staging_abort(x, item.key);
@@ -314,11 +375,12 @@ void exec_txread(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (!begin(&p, x, a)) return;
     struct kv_buf rows = {0};
     bool tries = (p.step.flags & TXN_STEP_TRY) != 0 && (x->deletions == NULL || x->deletions->has_locks);
-    for (struct txn_item item; next(&p, &item);) {
+    for (struct txn_item item; participant_next(&p, &item);) {
         struct store_row row = {.class = STORE_DATA, .key = item.key};
         struct txn_lock lock;
         struct value v;
-        if (tries && lock_get(x, item.key, &lock) && !txn_lock_is_committed(&lock) && !MUTANT(txn_try_reads_locked)) {
+        if (tries && participant_get_lock(&p, item.key, &lock) && !txn_lock_is_committed(&lock) &&
+            !MUTANT(txn_try_reads_locked)) {
             answer_item(x, (struct txn_item){0}, &rows);
             continue;
         }
@@ -355,7 +417,7 @@ void exec_txfetch(struct exec *x, const struct kv_slice *a, uint32_t n)
     struct participant p;
     if (!begin(&p, x, a)) return;
     struct kv_buf rows = {0};
-    for (struct txn_item item; next(&p, &item) && check_unchanged(&p, &item);) {
+    for (struct txn_item item; participant_next(&p, &item) && check_unchanged(&p, &item);) {
         size_t used = x->reply->size - x->reply_start, bytes_max = server_limits.fetch_answer_bytes;
         txn_fetch_wanted(x, &item, used < bytes_max ? bytes_max - used : 0, &rows);
         answer_item(x, (struct txn_item){.grant = item.grant}, &rows);

@@ -1,6 +1,8 @@
 #include "server/commands/txn/txn_step.h"
 
+#include "client/base/endian.h"
 #include "client/base/hash.h"
+#include "client/base/mutant.h"
 #include "client/base/proto_wire.h"
 
 enum { VARINT_BYTES_MAX = 10, CHECKSUM_BYTES = 4 };
@@ -51,6 +53,11 @@ static bool get_rest(const struct kv_wire_cursor *c, struct kv_slice *out)
 bool txn_id_eq(const struct txn_id *a, const struct txn_id *b)
 {
     return a->nonce[0] == b->nonce[0] && a->nonce[1] == b->nonce[1] && kv_version_cmp(a->grant, b->grant) == 0;
+}
+
+bool txn_names_own_key(const struct txn_id *id, struct kv_slice key)
+{
+    return key.size > TXN_PRIMARY_SUFFIX_BYTES && le64_get(key.data + key.size - 8) == id->nonce[0];
 }
 
 void txn_step_put(struct kv_buf *out, const struct txn_step *s)
@@ -175,6 +182,13 @@ void txn_lock_encode(struct kv_slice key, const struct txn_lock *lock, struct kv
     txn_step_put(out, &lock->step);
     le32_put(checksum, kv_hash32(kv_buf_slice(out), kv_hash64(key, 0)));
     kv_buf_append(out, checksum, sizeof checksum);
+}
+
+struct kv_slice txn_lock_effects(const struct txn_lock *lock, uint32_t commit_flags)
+{
+    bool is_void = (lock->step.flags & TXN_STEP_TENTATIVE) != 0 && (commit_flags & TXN_STEP_BY_VOTES) == 0 &&
+                   !MUTANT(txn_stale_effects_count);
+    return is_void || txn_lock_is_committed(lock) || txn_lock_is_vote(lock) ? kv_slice(NULL, 0) : lock->step.items;
 }
 
 bool txn_lock_parse(const struct store_row *row, struct txn_lock *out)

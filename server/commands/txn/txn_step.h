@@ -8,14 +8,16 @@
  * merges.
  *
  *   step        item.data                      effect
- *   TXLOCK      subs of idempotency records    locks the keys; returns their rows, those records and the grants
+ *   TXLOCK      subs of idempotency records    locks the keys; returns their rows, those records and the grants.
+ *                                              With TXN_STEP_VOTE it has effects too, and is a prepare (txn_vote.h)
  *   TXPREPARE   effects                        stores them in the locks, if they are too many for a commit;
  *                                              KV_NOT_FOUND if a lock is lost
  *   TXCOMMIT    effects                        the commit point: resolves the keys here, and turns the primary's
  *                                              lock into the commit record, which holds all other items, if any
  *   TXRESOLVE   effects                        applies them, after any that are in the lock, and unlocks
- *   TXFORGET                                   deletes the commit record
- *   TXABORT                                    unlocks; never removes a commit record
+ *   TXFORGET                                   deletes the commit record, or votes
+ *   TXABORT                                    unlocks; never removes a commit record. With TXN_STEP_FENCES it makes
+ *                                              votes final instead, and returns them
  *   TXSTATUS                                   read: KV_NOT_FOUND unless the primary's lock or the record is there
  *   TXREAD                                     read: returns live rows, and a token that every write changes
  *   TXFETCH     txn_wants                      read: returns elements; KV_NOT_FOUND if the key's lock is lost, and
@@ -62,13 +64,24 @@ enum txn_step_flag {
     /* TXLOCK: KV_CONFLICT rather than wait with a reservation, or with locks for a large command. */
     TXN_STEP_YIELDS = 256,
     TXN_STEP_MAY_BE_LARGE = 512, /* TXLOCK, and in a row: its command may turn out to be a large one */
-    TXN_STEP_REHEARSAL = 32      /* TXFETCH, never sent: check neither locks nor versions */
+    TXN_STEP_REHEARSAL = 32,     /* TXFETCH, never sent: check neither locks nor versions */
+
+    /* The following flags belong to transactions with votes (txn_vote.h), and need feature level 6. */
+    TXN_STEP_VOTE = 0x400,         /* The row is a vote; the TXLOCK casts one; the TXFORGET deletes some. */
+    TXN_STEP_YES = 0x800,          /* The row is a vote to commit. */
+    TXN_STEP_COUNTED = 0x10000,    /* Recovery has counted the vote in this row, so it cannot be withdrawn. */
+    TXN_STEP_TENTATIVE = 0x20000,  /* The effects in this row came with a prepare. */
+    TXN_STEP_BY_VOTES = 0x40000,   /* The TXCOMMIT, TXRESOLVE or commit record makes tentative effects count. */
+    TXN_STEP_FENCES = 0x80000,     /* The TXABORT aborts only missing votes, and counts the others. */
+    TXN_STEP_WITHDRAWS = 0x100000, /* Such a TXABORT turns a yes into a no instead of counting it. */
+    TXN_STEP_REMEMBERS = 0x200000  /* The TXFORGET leaves a record of the commit at each vote key. */
 };
 /* From this bit on, a TXSTAGE of 0.4.0 has a hash of its connection. The lock keeps it, so that all replicas agree. */
 enum { TXN_STEP_STREAM_SHIFT = 24 };
 
 /* A primary that is no user's key: the first bytes of one, a zero byte, and nonce[0] in little-endian order. */
 enum { TXN_PRIMARY_SUFFIX_BYTES = 9 };
+bool txn_names_own_key(const struct txn_id *id, struct kv_slice key); /* Tests for such a primary, or a vote key. */
 
 struct txn_step {
     struct txn_id id;
@@ -135,14 +148,15 @@ static inline bool txn_lock_is_committed(const struct txn_lock *lock)
 {
     return (lock->step.flags & TXN_STEP_COMMITTED) != 0;
 }
-/* Of a commit record: the keys that are left to resolve. Empty for any other lock. */
+static inline bool txn_lock_is_vote(const struct txn_lock *lock)
+{
+    return (lock->step.flags & TXN_STEP_VOTE) != 0;
+}
+/* Returns the items that a commit record or a primary vote lists. They are empty for any other lock. */
 static inline struct kv_slice txn_lock_items(const struct txn_lock *lock)
 {
-    return txn_lock_is_committed(lock) ? lock->step.items : kv_slice(NULL, 0);
+    return txn_lock_is_committed(lock) || txn_lock_is_vote(lock) ? lock->step.items : kv_slice(NULL, 0);
 }
-/* What TXPREPARE has stored; may be empty. */
-static inline struct kv_slice txn_lock_effects(const struct txn_lock *lock)
-{
-    return txn_lock_is_committed(lock) ? kv_slice(NULL, 0) : lock->step.items;
-}
+/* Returns the stored effects that a commit with these flags applies. They may be empty. */
+struct kv_slice txn_lock_effects(const struct txn_lock *lock, uint32_t commit_flags);
 #endif

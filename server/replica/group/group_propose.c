@@ -7,7 +7,7 @@
 #include "server/cluster/net/peer_clock.h"
 #include "server/cluster/owners.h"
 #include "server/commands/full_disk.h"
-#include "server/commands/txn/txn_step.h"
+#include "server/commands/txn/txn_vote.h"
 #include "server/core/archive_clock.h"
 #include "server/core/feature.h"
 #include "server/replica/group/poll.h"
@@ -85,6 +85,16 @@ static bool majority_has_room(const struct group *g)
     return verdict_of(&r, 0).is_firm;
 }
 
+/* A backup waits until no vote is left (backup/backup.c). So a transaction with votes may commit under its fence, and
+ * gives up rather than wait for further locks. */
+static enum kv_err backup_refusal(const struct command *c)
+{
+    struct txn_step step;
+    if (c->arg_count == 2 && txn_is_step(c->op) && txn_step_parse(c->args[1], &step) && txn_has_votes(&step.id))
+        return txn_step_unlocks(c->op) ? KV_OK : KV_CONFLICT;
+    return c->op == KV_OP_TXCOMMIT || !txn_step_unlocks(c->op) ? KV_THROTTLED : KV_OK;
+}
+
 /* Space and pressure are asked before the core is: what it took must reach the log. */
 static enum kv_err propose_refusal(struct group *g, const struct command *c)
 {
@@ -95,8 +105,8 @@ static enum kv_err propose_refusal(struct group *g, const struct command *c)
     if (g->lead_index == 0 && op != KV_OP_NOOP && op != KV_OP_RECLAIM && w->hooks->holds_leader(g)) return KV_THROTTLED;
     if (kv_op_is_maintenance(op)) return KV_OK; /* raft's own: without them nobody could even read (R15) */
     if (peer_clock_is_awaited(w) || may_be_set_back(g) || is_fenced_out(g, op)) return KV_THROTTLED;
-    bool pauses = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM;
-    if (pauses && (op == KV_OP_TXCOMMIT || !txn_step_unlocks(op))) return KV_THROTTLED;
+    enum kv_err paused = w->replicas->is_fenced && g->id != KV_PARTITION_SYSTEM ? backup_refusal(c) : KV_OK;
+    if (paused != KV_OK) return paused;
     if (txn_step_unlocks(op)) return KV_OK;
     /* The group clock will leap once the time is known, past new deadlines and dedup records. The catalog goes on, so
      * that the nodes which are not heard can be replaced or removed. */

@@ -29,6 +29,18 @@ struct txn_member *txn_batch_first_open(const struct txn_batch *b)
     return NULL;
 }
 
+static void restore_deadline(struct txn_member *m)
+{
+    if (m->request != NULL) request_update_deadline(m->request, DEADLINE_AT, m->expiry_ns);
+    if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = 0;
+}
+
+void txn_batch_end_commit(struct txn_batch *b)
+{
+    b->is_committing = false;
+    kv_list_each(at, &b->members) restore_deadline(txn_member_at(at));
+}
+
 void txn_batch_remove(struct txn_member *m)
 {
     assert(m->request == NULL || !m->batch->is_committing); /* (2) */
@@ -38,8 +50,7 @@ void txn_batch_remove(struct txn_member *m)
     m->is_settled = m->is_late = false;
     txn_result_free(&m->result);
     txn_listings_forget_keys(&m->listings);
-    if (m->request != NULL) request_update_deadline(m->request, DEADLINE_AT, m->expiry_ns);
-    if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = 0;
+    restore_deadline(m);
     txn_note_news(m->w);
 }
 

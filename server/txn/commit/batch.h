@@ -44,6 +44,7 @@ void txn_batch_remove(struct txn_member *m);
 void txn_batch_dissolve(struct txn_batch *b); /* removes all */
 /* Members without a deadline of their own wait `step_ns` for the commit. Returns the last deadline of all. */
 uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns);
+void txn_batch_end_commit(struct txn_batch *b); /* The commit has certainly failed, so members may leave again. */
 
 /* ---- one_phase.c ---- */
 

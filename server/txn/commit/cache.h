@@ -4,6 +4,7 @@
 #include "server/commands/txn/txn_step.h"
 #include "server/txn/commit/extents.h"
 #include "server/txn/commit/read_ahead.h"
+#include "server/txn/commit/view.h"
 
 /* The rows that a coordinator has fetched. Partitions send them as changes: a deleted row or range stands for what is
  * known to be absent. A read of anything else is a miss, which is noted and finds nothing. The execution goes on, to
@@ -21,7 +22,9 @@ struct txn_cache {
     struct kv_buf missed_wants; /* txn_items: keys of the plan, each with a txn_need as data */
     uint32_t miss_count;        /* distinct ones */
     struct kv_buf *found;       /* gets each key that is missed once, even if another has missed it; may be NULL */
+    struct txn_view *view;      /* txn_cache_use_view() sets it. */
     /* private */
+    bool guesses;
     struct extents extents; /* ranges of elements; single ones are in `rows` */
     struct read_ahead ahead;
     struct kv_map missed;            /* hashes of the misses */
@@ -41,6 +44,12 @@ void txn_cache_clear(struct txn_cache *c); /* and frees its memory */
 void txn_cache_forget_misses(struct txn_cache *c);
 /* Takes the rows of a step's answer. KV_TOO_BIG: over a limit; KV_NO_MEMORY. */
 enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes);
+/* Lets executions read the elements of a key from a view, if that has the same head as the cache. With `guesses`, a key
+ * that the plan lacks is taken from the view too; it is added to missed_keys, but counts as no miss. NULL ends that. */
+void txn_cache_use_view(struct txn_cache *c, struct txn_view *view, bool guesses);
+bool txn_cache_guess(struct txn_cache *c, struct kv_slice key); /* It takes a key from the view, or returns false. */
+enum kv_err txn_cache_drop_guess(struct txn_cache *c, struct kv_slice key); /* The key is then missing. */
+struct txn_basis txn_cache_basis(struct txn_cache *c, struct kv_slice key); /* The key must be one of the plan. */
 size_t txn_cache_bytes(const struct txn_cache *c); /* its memory */
 /* Before a fetch: adds read-ahead to missed_wants. False: out of memory. */
 bool txn_cache_plan_fetch(struct txn_cache *c);

@@ -1,5 +1,7 @@
 #include "server/txn/commit/driver.h"
 
+#include <stdlib.h>
+
 #include "server/cluster/map.h"
 #include "server/replica/group/group.h"
 
@@ -17,21 +19,25 @@ enum {
 static const struct {
     enum kv_op op;
     bool sends_data; /* item.data */
+    uint32_t flags;  /* These are added to those of the driver's header. */
 } steps[TXN_PHASES] = {
-    [TXN_READ] = {KV_OP_TXREAD, false},
-    [TXN_VALIDATE] = {KV_OP_TXREAD, false},
-    [TXN_LOCK] = {KV_OP_TXLOCK, true},
-    [TXN_COMMIT] = {KV_OP_TXCOMMIT, true},
-    [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true},
-    [TXN_FORGET] = {KV_OP_TXFORGET, false},
-    [TXN_ABORT] = {KV_OP_TXABORT, false},
-    [TXN_STATUS] = {KV_OP_TXSTATUS, false},
-    [TXN_FETCH] = {KV_OP_TXFETCH, true},
-    [TXN_STAGE] = {KV_OP_TXSTAGE, true},
-    [TXN_PREPARE] = {KV_OP_TXPREPARE, true},
-    [TXN_PARTITION_LOCK] = {KV_OP_TXPARTLOCK, false},
-    [TXN_PARTITION_CHECK] = {KV_OP_TXPARTCHECK, false},
-    [TXN_PARTITION_UNLOCK] = {KV_OP_TXPARTLOCK, false},
+    [TXN_READ] = {KV_OP_TXREAD, false, 0},
+    [TXN_VALIDATE] = {KV_OP_TXREAD, false, TXN_STEP_NO_ROWS},
+    [TXN_VOTE] = {KV_OP_TXLOCK, true, TXN_STEP_VOTE},
+    [TXN_LOCK] = {KV_OP_TXLOCK, true, 0},
+    [TXN_COMMIT] = {KV_OP_TXCOMMIT, true, 0},
+    [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true, 0},
+    [TXN_FORGET] = {KV_OP_TXFORGET, false, 0},
+    [TXN_ABORT] = {KV_OP_TXABORT, false, 0},
+    [TXN_FENCE] = {KV_OP_TXABORT, false, TXN_STEP_FENCES},
+    [TXN_WITHDRAW] = {KV_OP_TXABORT, false, TXN_STEP_FENCES | TXN_STEP_WITHDRAWS},
+    [TXN_STATUS] = {KV_OP_TXSTATUS, false, 0},
+    [TXN_FETCH] = {KV_OP_TXFETCH, true, 0},
+    [TXN_STAGE] = {KV_OP_TXSTAGE, true, 0},
+    [TXN_PREPARE] = {KV_OP_TXPREPARE, true, 0},
+    [TXN_PARTITION_LOCK] = {KV_OP_TXPARTLOCK, false, 0},
+    [TXN_PARTITION_CHECK] = {KV_OP_TXPARTCHECK, false, 0},
+    [TXN_PARTITION_UNLOCK] = {KV_OP_TXPARTLOCK, false, 0},
 };
 
 void txn_drivers_free(struct worker *w)
@@ -54,11 +60,23 @@ static void make_ready(struct txn_driver *d)
     worker_turn(d->w);
 }
 
+static bool asks_for_votes(enum txn_phase phase)
+{
+    return phase == TXN_VOTE || phase == TXN_FENCE || phase == TXN_WITHDRAW;
+}
+
+/* The keys of a prepare travel with its vote. */
+static bool takes_part(const struct txn_driver *d, uint32_t i)
+{
+    const struct txn_slot *slot = &d->slots[i];
+    if (d->phase == TXN_FETCH || d->phase == TXN_PREPARE) return slot->item.data.size > 0;
+    if (asks_for_votes(d->phase) || (d->phase == TXN_FORGET && txn_has_votes(&d->header.id))) return slot->is_vote;
+    return d->phase != TXN_RESOLVE || !slot->is_vote || i == 0;
+}
+
 static void mark_due(struct txn_driver *d, uint32_t first, uint32_t end, bool is_due)
 {
-    bool needs_data = d->phase == TXN_FETCH || d->phase == TXN_PREPARE;
-    for (uint32_t i = first; i < end; i++)
-        d->slots[i].is_due = is_due && (!needs_data || d->slots[i].item.data.size > 0);
+    for (uint32_t i = first; i < end; i++) d->slots[i].is_due = is_due && takes_part(d, i);
     if (is_due && first < end && first < d->first) d->first = first;
 }
 
@@ -87,6 +105,12 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
     d->failure = (struct kv_reply){.err = KV_TIMEOUT};
     mark_due(d, first, end, true);
     make_ready(d);
+}
+
+void txn_driver_skip(struct txn_driver *d, uint32_t slot)
+{
+    assert(d->open == 0);
+    d->slots[slot].is_due = false;
 }
 
 void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end)
@@ -138,6 +162,67 @@ void txn_driver_end(struct txn_driver *d)
     d->ops->destroy(d);
 }
 
+bool txn_driver_take_items(struct txn_driver *d, struct kv_slice items)
+{
+    struct txn_item item;
+    uint32_t count = 0;
+    for (struct kv_slice rest = items; txn_item_next(&rest, &item);) count++;
+    free(d->slots);
+    d->slots = count == 0 ? NULL : calloc(count, sizeof *d->slots);
+    d->slot_count = d->slots == NULL ? 0 : count;
+    for (struct txn_slot *slot = d->slots; count-- > 0 && slot != NULL && txn_item_next(&items, &slot->item); slot++)
+        slot->is_vote = slot->may_be_cast =
+            txn_has_votes(&d->header.id) && txn_names_own_key(&d->header.id, slot->item.key);
+    return d->slots != NULL;
+}
+
+static int slot_order(const void *a, const void *b)
+{
+    return kv_slice_cmp(((const struct txn_slot *)a)->item.key, ((const struct txn_slot *)b)->item.key);
+}
+
+void txn_driver_sort(struct txn_driver *d, uint32_t first)
+{
+    qsort(d->slots + first, d->slot_count - first, sizeof *d->slots, slot_order);
+}
+
+/* ---- votes ---- */
+
+static uint32_t prepare_end(const struct txn_driver *d, uint32_t vote)
+{
+    uint32_t end = vote + 1;
+    while (end < d->slot_count && !d->slots[end].is_vote) end++;
+    return end;
+}
+
+enum txn_vote txn_driver_tally(const struct txn_driver *d)
+{
+    enum txn_vote tally = TXN_VOTE_YES;
+    assert(d->open == 0);
+    for (const struct txn_slot *slot = d->slots; slot < d->slots + d->slot_count; slot++) {
+        if (!slot->is_vote || txn_vote_is_yes(slot->vote)) continue;
+        if (slot->vote != TXN_VOTE_MISSING || !slot->may_be_cast || MUTANT(txn_vote_in_doubt_aborts))
+            return TXN_VOTE_NO;
+        tally = TXN_VOTE_MISSING;
+    }
+    return tally;
+}
+
+/* Takes the votes off the front of an answer. One entry has granted a yes and the locks of all its keys. */
+static bool take_votes(struct txn_driver *d, uint32_t first, struct txn_answer *answer)
+{
+    uint32_t end = first + (d->phase == TXN_VOTE ? 1 : answer->count);
+    struct txn_item item;
+    for (uint32_t i = first; i < end; i++) {
+        if (!txn_item_next(&answer->items, &item) || item.data.size != 1 || item.data.data[0] == TXN_VOTE_MISSING)
+            return false;
+        d->slots[i].vote = (enum txn_vote)item.data.data[0];
+        uint32_t granted_end = txn_vote_is_yes(d->slots[i].vote) ? prepare_end(d, i) : i + 1;
+        for (uint32_t k = i; k < granted_end; k++) d->slots[k].item.grant = item.grant;
+    }
+    return true;
+}
+
 /* ---- replies ---- */
 
 bool txn_error_is_transient(enum kv_err err)
@@ -172,6 +257,11 @@ static void step_failed(struct txn_driver *d, const struct kv_reply *reply)
     if (!may_retry || !has_time_at(d, d->retry_ns + KV_MS(5 * RETRY_MS))) d->err = reply->err;
 }
 
+static enum txn_phase phase_of_step(const struct txn_driver *d, uint32_t first)
+{
+    return d->phase == TXN_RESOLVE && first == 0 ? TXN_COMMIT : d->phase;
+}
+
 static void step_done(struct request *r, const struct kv_reply *reply)
 {
     struct txn_driver *d = r->owner;
@@ -179,13 +269,16 @@ static void step_done(struct request *r, const struct kv_reply *reply)
     struct txn_answer answer = {0};
     d->open--;
     make_ready(d);
+    if (d->phase == TXN_VOTE) d->slots[first].may_be_cast |= reply->err == KV_OK || reply->applied != KV_APPLIED_NO;
+    uint32_t sent_end = phase_of_step(d, first) == TXN_COMMIT ? d->slot_count : end;
     if (reply->err != KV_OK) {
         step_failed(d, reply);
-    } else if (!txn_answer_parse(reply->value, &answer) || answer.count == 0 || answer.count > end - first) {
+    } else if (!txn_answer_parse(reply->value, &answer) || answer.count == 0 || answer.count > sent_end - first ||
+               (asks_for_votes(d->phase) && !take_votes(d, first, &answer))) {
         step_failed(d, &(struct kv_reply){.err = KV_MALFORMED, .applied = KV_APPLIED_MAYBE});
         return;
     } else if (d->ops->answered != NULL && d->err == KV_OK) {
-        if (d->phase == TXN_LOCK) d->awaited = (struct txn_awaited){0};
+        if (d->phase == TXN_LOCK || d->phase == TXN_VOTE) d->awaited = (struct txn_awaited){0};
         d->err = d->ops->answered(d, first, answer, reply->partition);
     }
     mark_due(d, first + answer.count, end < d->end ? end : d->end, true);
@@ -223,14 +316,12 @@ static struct request *step_make(struct txn_driver *d, enum txn_phase phase, con
     return r;
 }
 
-/* A step asks for at most this many values. They fit its answer, since a string in pieces comes as its head. */
-constexpr uint32_t STEP_VALUES_MAX = KV_TXN_BYTES_MAX / (17 << 10);
-
 /* The end of the due keys from d->first on that share a partition, as far as this worker knows. A step that returns
  * heads takes only as many as always fit its answer, and one that prepares takes a chunk of effects. */
 static uint32_t run_end(const struct txn_driver *d)
 {
     if (d->phase == TXN_COMMIT) return d->slot_count; /* the commit record holds all effects */
+    if (d->phase == TXN_VOTE) return prepare_end(d, d->first);
     const struct partition *p = request_partition(d->w, d->slots[d->first].item.key);
     uint32_t end = d->first + 1, end_max = d->end, heads_max = server_limits.txn_step_keys;
     if ((d->phase == TXN_READ || d->phase == TXN_LOCK) && end_max - d->first > heads_max)
@@ -239,7 +330,7 @@ static uint32_t run_end(const struct txn_driver *d)
     for (size_t bytes = d->slots[d->first].item.data.size; end < end_max; end++) {
         const struct txn_slot *next = &d->slots[end];
         value_count += (d->phase == TXN_READ || d->phase == TXN_LOCK) && next->item.needs_value;
-        if (value_count > STEP_VALUES_MAX) break;
+        if (value_count > TXN_STEP_VALUES_MAX) break;
         bool has_no_effects = d->phase == TXN_PREPARE && next->item.data.size == 0; /* and must not end the step */
         bytes += next->item.key.size + next->item.data.size;
         if (!(next->is_due || has_no_effects) || request_partition(d->w, next->item.key) != p) break;
@@ -263,19 +354,20 @@ static void send_next(struct txn_driver *d, uint64_t now_ns)
     struct txn_step header = d->header;
     kv_list_remove(&d->lingering);
     if (kv_op_writes(steps[d->phase].op)) end_lingering(d->w, d->slots[first].item.key);
-    if (d->phase == TXN_LOCK) header.primary = d->slots[0].item.key;
+    if (d->phase == TXN_LOCK || d->phase == TXN_VOTE) header.primary = d->slots[0].item.key;
     if (d->phase == TXN_LOCK && first > 0) header.held = d->slots[first - 1].item.key;
     if (d->waits_first && header.id.grant.index == 0) header.flags &= ~(uint32_t)TXN_STEP_TRY;
-    if (d->phase == TXN_VALIDATE) header.flags |= TXN_STEP_NO_ROWS;
+    header.flags |= steps[d->phase].flags;
     struct kv_slice args[2];
-    struct request *r = step_make(d, d->phase, &header, first, end, args);
+    enum txn_phase phase = phase_of_step(d, first);
+    struct request *r = step_make(d, phase, &header, first, phase == TXN_COMMIT ? d->slot_count : end, args);
     if (r == NULL) {
         step_failed(d, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
         return;
     }
     uint64_t left_ms = (d->deadline_ns - now_ns) / KV_MS(1) + 1;
     r->body.deadline_ms = left_ms < STEP_MS_MAX ? (uint32_t)left_ms : STEP_MS_MAX;
-    if (d->phase == TXN_READ && d->may_guess && is_worth_guessing(d->w, args[0])) {
+    if (d->phase == TXN_READ && (d->must_guess || (d->may_guess && is_worth_guessing(d->w, args[0])))) {
         r->body.level = KV_LEVEL_ANY;
         d->has_guessed = true;
     }

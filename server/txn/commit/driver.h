@@ -1,6 +1,6 @@
 #ifndef SERVER_TXN_DRIVER_H
 #define SERVER_TXN_DRIVER_H
-#include "server/commands/txn/txn_step.h"
+#include "server/commands/txn/txn_vote.h"
 #include "server/request/request.h"
 #include "server/txn/commit/state.h"
 #include "server/txn/locks/locks.h"
@@ -11,13 +11,16 @@
 enum txn_phase {
     TXN_READ,     /* all keys, without locks */
     TXN_VALIDATE, /* the same again */
+    TXN_VOTE,     /* Each vote is sent together with its keys, and all votes at once. */
     TXN_LOCK,     /* all keys, one partition after the other; with TXN_STEP_TRY or _NO_WAIT, the primary's first */
     TXN_COMMIT,   /* the primary */
-    TXN_RESOLVE,  /* the keys that the commit did not reach */
-    TXN_FORGET,   /* the primary */
+    TXN_RESOLVE,  /* It has the keys that the commit did not reach. If it begins at the primary, it commits too. */
+    TXN_FORGET,   /* It has the primary, or votes. */
     TXN_ABORT,
-    TXN_STATUS, /* the primary */
-    TXN_FETCH,  /* the keys whose items have data */
+    TXN_FENCE,    /* Recovery makes the votes final. */
+    TXN_WITHDRAW, /* The home withdraws its votes, as far as they are not final. */
+    TXN_STATUS,   /* the primary */
+    TXN_FETCH,    /* the keys whose items have data */
     TXN_STAGE,
     TXN_PREPARE,        /* the keys whose items have data, one step after the other */
     TXN_PARTITION_LOCK, /* These three have a key of each partition (listing.h). One after the other. */
@@ -25,6 +28,9 @@ enum txn_phase {
     TXN_PARTITION_UNLOCK,
     TXN_PHASES
 };
+
+/* A step asks for at most this many values. They fit its answer, since a string in pieces comes as its head. */
+constexpr uint32_t TXN_STEP_VALUES_MAX = KV_TXN_BYTES_MAX / (17 << 10);
 
 struct txn_driver;
 struct txn_driver_ops {
@@ -40,6 +46,9 @@ struct txn_driver_ops {
 
 struct txn_slot {
     struct txn_item item; /* what is sent for this key; its bytes are the embedder's */
+    bool is_vote;         /* Its key is a vote key, and the slots up to the next such one are its keys. */
+    bool may_be_cast;     /* The driver has sent this vote's prepare, and it may have been applied. */
+    enum txn_vote vote;   /* The driver sets it from answers, with the grants of this slot and, for a yes, its keys. */
     bool is_due;          /* private */
 };
 
@@ -56,6 +65,7 @@ struct txn_driver {
     bool roams;           /* give up at once when this node is cut off */
     bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
     bool may_guess;       /* TXN_READ may use a replica here unconfirmed, since TXN_VALIDATE will check its rows */
+    bool must_guess;      /* TXN_READ uses any replica unconfirmed, since TXN_VOTE will check its rows. */
     bool renews;          /* keep the primary lock from expiring */
     bool renews_partitions; /* likewise the locks on the partitions of all slots */
     bool has_lost_partition; /* Each renewal of those locks then releases them instead. */
@@ -83,6 +93,7 @@ struct txn_driver {
 
 /* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */
 void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+void txn_driver_skip(struct txn_driver *d, uint32_t slot); /* It leaves a slot out of a phase that has just begun. */
 /* phase_ended() is called again, with the same result, once that time has come. */
 void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);
 /* Right after a phase of one step has begun: holds it back for a moment, so that it can share a sync and a message with
@@ -92,6 +103,13 @@ void txn_driver_end(struct txn_driver *d); /* destroys it */
 void txn_driver_wake(struct txn_driver *d); /* woken() runs in this turn; the driver must not end before */
 /* The same for a phase that no client waits for. If it fails, recovery starts it again. */
 void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+/* Replaces the slots by those of a list of items, which they borrow. Returns false for an empty list, or if memory is
+ * short. */
+bool txn_driver_take_items(struct txn_driver *d, struct kv_slice items);
+void txn_driver_sort(struct txn_driver *d, uint32_t first); /* It puts the slots from `first` on in key order. */
+/* Returns TXN_VOTE_YES if all votes are yes, TXN_VOTE_NO if one is no or has certainly not been cast, and otherwise
+ * TXN_VOTE_MISSING. No step may be under way. */
+enum txn_vote txn_driver_tally(const struct txn_driver *d);
 bool txn_error_is_transient(enum kv_err err); /* a step is sent again after it, while there is time */
 uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key); /* UINT32_MAX: not known */
 

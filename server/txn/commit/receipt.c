@@ -25,6 +25,9 @@ static const char *phase_text(enum txn_phase phase)
     case TXN_STATUS: return "status";
     case TXN_FETCH: return "fetch";
     case TXN_STAGE: return "stage";
+    case TXN_FENCE: return "fence";
+    case TXN_WITHDRAW: return "withdraw";
+    case TXN_VOTE: return "vote";
     case TXN_PREPARE: return "prepare";
     case TXN_PARTITION_LOCK: return "list";
     case TXN_PARTITION_CHECK: return "check";

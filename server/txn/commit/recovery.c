@@ -9,10 +9,12 @@
 
 /* Recovery needs nothing from the coordinator, and is safe while that is still running:
  *
- *   an overdue primary lock     is aborted; a commit that reached the log first makes the abort do nothing
- *   an overdue commit record    is resolved everywhere, then deleted
- *   any other overdue lock      is aborted once the primary is gone. If the transaction committed, the record
- *                               outlived all locks that it names, so this one was taken by a late TXLOCK
+ *   an overdue primary lock     is committed if it lists votes and all are yes. A missing vote is fenced, so that it
+ *                               cannot be cast late. Any other primary is aborted; a commit that reached the log first
+ *                               makes the abort do nothing
+ *   an overdue commit record    is resolved everywhere. Then the other votes are deleted, and then the record
+ *   any other overdue lock      is aborted once the primary is gone and cannot come. If the transaction committed, the
+ *                               record outlived all locks that it names, so this one was taken by a late TXLOCK
  *
  * Timeouts only decide when it starts, never what the outcome is. */
 enum {
@@ -26,7 +28,8 @@ struct recovery {
     struct txn_driver driver;
     uint64_t name; /* in txn_state.recovering */
     uint32_t partition;
-    struct kv_buf items; /* the primary, then the keys of the commit record or of add_secondaries() */
+    bool has_primary;    /* The overdue lock is the primary. */
+    struct kv_buf items; /* the primary, then the items that it lists, or those of add_secondaries() */
 };
 
 static bool leads_locks(const struct group *g)
@@ -34,24 +37,12 @@ static bool leads_locks(const struct group *g)
     return !g->is_unlocked && !g->dead && group_has_caught_up(g);
 }
 
-static int slot_order(const void *a, const void *b)
-{
-    return kv_slice_cmp(((const struct txn_slot *)a)->item.key, ((const struct txn_slot *)b)->item.key);
-}
-
+/* The keys of a vote must stay behind it, and are grouped by partition already. */
 static bool slots_make(struct recovery *r)
 {
     struct txn_driver *d = &r->driver;
-    struct txn_item item;
-    d->slot_count = 0;
-    for (struct kv_slice rest = kv_buf_slice(&r->items); txn_item_next(&rest, &item);) d->slot_count++;
-    if (r->items.failed || d->slot_count == 0) return false;
-    free(d->slots);
-    d->slots = calloc(d->slot_count, sizeof *d->slots);
-    if (d->slots == NULL) return false;
-    struct kv_slice rest = kv_buf_slice(&r->items);
-    for (uint32_t i = 0; i < d->slot_count; i++) (void)txn_item_next(&rest, &d->slots[i].item);
-    qsort(d->slots + 1, d->slot_count - 1, sizeof *d->slots, slot_order);
+    if (r->items.failed || !txn_driver_take_items(d, kv_buf_slice(&r->items))) return false;
+    if (!txn_has_votes(&d->header.id)) txn_driver_sort(d, 1);
     return true;
 }
 
@@ -67,12 +58,55 @@ static bool add_secondaries(struct recovery *r)
     return slots_make(r);
 }
 
+static bool begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end)
+{
+    txn_driver_begin_cleanup(d, phase, first, end);
+    return true;
+}
+
+/* Another commit may have come first, and the votes that were counted may then be those of late prepares. So only the
+ * commit record says what to resolve. */
+static void recover_again(const struct recovery *r)
+{
+    struct group *g = worker_group(r->driver.w, r->partition);
+    struct lock *record = g != NULL && leads_locks(g) ? locks_find(g, r->driver.slots[0].item.key) : NULL;
+    if (record != NULL) record->due_ns = 0;
+}
+
+/* The two functions below begin the next phase, and return false if there is none. */
+static bool go_on_with_secondary(struct recovery *r, enum kv_err err)
+{
+    struct txn_driver *d = &r->driver;
+    enum txn_vote primary = d->slots[0].vote;
+    bool is_missing = d->phase == TXN_STATUS && err == KV_NOT_FOUND;
+    if (is_missing && txn_has_votes(&d->header.id) && !MUTANT(txn_primary_unfenced)) return begin(d, TXN_FENCE, 0, 1);
+    bool has_ended = d->phase == TXN_FENCE && (primary == TXN_VOTE_ABORTED || primary == TXN_VOTE_COMMITTED);
+    return (is_missing || has_ended) && add_secondaries(r) && begin(d, TXN_ABORT, 1, d->slot_count);
+}
+
+static bool go_on_with_primary(struct recovery *r, enum kv_err err)
+{
+    struct txn_driver *d = &r->driver;
+    if (d->phase == TXN_FENCE) {
+        enum txn_vote tally = txn_driver_tally(d);
+        if (tally == TXN_VOTE_YES) d->header.flags = TXN_STEP_BY_VOTES;
+        return tally != TXN_VOTE_MISSING && begin(d, tally == TXN_VOTE_YES ? TXN_COMMIT : TXN_ABORT, 0, 1);
+    }
+    if (err != KV_OK) return false;
+    if (d->phase == TXN_COMMIT) recover_again(r);
+    if (d->phase == TXN_RESOLVE && txn_has_votes(&d->header.id)) {
+        d->header.flags = TXN_STEP_VOTE | TXN_STEP_REMEMBERS;
+        return begin(d, TXN_FORGET, 1, d->slot_count);
+    }
+    if (d->phase != TXN_RESOLVE && (d->phase != TXN_FORGET || d->header.flags == 0)) return false;
+    d->header.flags = 0;
+    return begin(d, TXN_FORGET, 0, 1);
+}
+
 static void phase_ended(struct txn_driver *d, enum kv_err err)
 {
-    if (d->phase == TXN_STATUS && err == KV_NOT_FOUND && add_secondaries(container_of(d, struct recovery, driver)))
-        txn_driver_begin_cleanup(d, TXN_ABORT, 1, d->slot_count);
-    else if (d->phase == TXN_RESOLVE && err == KV_OK) txn_driver_begin_cleanup(d, TXN_FORGET, 0, 1);
-    else txn_driver_end(d);
+    struct recovery *r = container_of(d, struct recovery, driver);
+    if (!(r->has_primary ? go_on_with_primary(r, err) : go_on_with_secondary(r, err))) txn_driver_end(d);
 }
 
 static void destroy(struct txn_driver *d)
@@ -98,6 +132,7 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
     struct txn_driver *d = &r->driver;
     r->name = name;
     r->partition = g->id;
+    r->has_primary = lock->is_primary;
     *d = (struct txn_driver){.ops = &recovery_ops, .w = w, .keyspace = g->descriptor.keyspace, .header.id = lock->id};
     txn_item_put(&r->items, &(struct txn_item){.key = row.step.primary});
     kv_buf_append_slice(&r->items, txn_lock_items(&row));
@@ -105,10 +140,15 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
         destroy(d);
         return;
     }
+    bool is_prepared = lock->is_primary && (lock->flags & TXN_STEP_YES) != 0;
+    const char *action = lock->is_committed ? "complete" : is_prepared ? "count" : "abort";
+    d->header.flags = lock->flags & TXN_STEP_BY_VOTES;
     if (lock->is_primary)
         JOURNAL(w->journal, raft, INFO, "txn-recovery", "group=%u txn=%016" PRIx64 " coordinator=%u action=%s", g->id,
-                lock->id.nonce[0], row.step.node, lock->is_committed ? "complete" : "abort");
+                lock->id.nonce[0], row.step.node, action);
     if (lock->is_committed) txn_driver_begin_cleanup(d, TXN_RESOLVE, 1, d->slot_count);
+    else if (is_prepared && !MUTANT(txn_recovery_ignores_votes))
+        txn_driver_begin_cleanup(d, TXN_FENCE, 0, d->slot_count);
     else txn_driver_begin_cleanup(d, lock->is_primary ? TXN_ABORT : TXN_STATUS, 0, 1);
 }
 

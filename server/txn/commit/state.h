@@ -3,6 +3,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/core/node.h"
 #include "server/txn/commit/pacing.h"
+#include "server/txn/commit/recent.h"
 
 enum { TXN_CONTENDED_KEYS = 64 };
 
@@ -15,6 +16,9 @@ struct txn_state { /* worker.txn */
     struct txn_driver *ready, **ready_end;
     struct kv_list lingering; /* txn_driver_linger() */
     struct kv_buf message;
+
+    struct txn_recent recent;
+    struct kv_map forgetting; /* forget.c: it maps a keyspace to the list of votes that is being gathered. */
 
     /* recovery.c */
     struct kv_map recovering;

@@ -5,17 +5,22 @@
 
 #include "client/base/hash.h"
 #include "server/cluster/net/peer.h"
+#include "server/core/feature.h"
+#include "server/txn/commit/forget.h"
 #include "server/txn/commit/receipt.h"
 
 /* To the partitions a batch is one transaction. Its coordinator keeps nothing durable: if it dies, recovery.c finishes
  * its work.
  *
  *   READ -> execute -> VALIDATE -> reply                  readers
- *   LOCK -> execute -> COMMIT -> reply -> RESOLVE -> FORGET
- *     '---------'---------'-> ABORT                       the members regroup
+ *   execute -> VOTE -> reply -> RESOLVE -> FORGET         writers whose guesses hold (two_phase_vote.c)
+ *               |
+ *   LOCK -------'-> execute -> COMMIT -> reply -> RESOLVE -> FORGET
+ *     '----------------'---------'-> ABORT                the members regroup
  *
- * Without known contention it locks the primary's partition and then tries all others at once. Otherwise it waits for
- * each partition in key order. An execution that lacks elements is repeated after a FETCH. One that meets new keys is
+ * A batch that cannot execute first begins with LOCK. Without known contention it locks the primary's partition and
+ * then tries all others at once. Otherwise it waits for each partition in key order.
+ * An execution that lacks elements is repeated after a FETCH. One that meets new keys is
  * repeated after they are read or locked; such locks are out of order, and so do not wait.
  * Effects that are too many for one log entry go into their keys' locks by a PREPARE, and the commit carries none.
  * A member that lists keys has them listed before all this, and checked right after its execution (listing.h).
@@ -143,7 +148,8 @@ static void abort_batch(struct coordinator *c)
     kv_list_remove(&c->turn);
     let_members_go(c);
     stop_mixing(c);
-    txn_driver_begin_cleanup(d, TXN_ABORT, 0, !c->is_locking ? 0 : is_first_round ? d->sent_end : d->slot_count);
+    bool has_locks = c->is_locking && !c->executes_first;
+    txn_driver_begin_cleanup(d, TXN_ABORT, 0, !has_locks ? 0 : is_first_round ? d->sent_end : d->slot_count);
 }
 
 static void give_up(struct coordinator *c, enum kv_err err)
@@ -227,15 +233,22 @@ static enum kv_err fetch_missed(struct coordinator *c)
     return KV_OK;
 }
 
-static enum kv_err commit(struct coordinator *c)
+enum kv_err coordinator_attach_effects(struct coordinator *c)
 {
-    struct txn_driver *d = &c->driver;
-    const struct kv_key_rule *rule = txn_rule(d->w, d->keyspace);
-    txn_cache_clear(&c->space.cache);
+    const struct kv_key_rule *rule = txn_rule(c->driver.w, c->driver.keyspace);
     enum kv_err err = txn_workspace_attach_effects(&c->space, &c->series.effects, kv_buf_slice(&c->writes));
     if (err == KV_OK) err = txn_workspace_attach_events(&c->space, rule, kv_buf_slice(&c->events.list));
     events_release(&c->events);
     kv_buf_free(&c->writes);
+    return err;
+}
+
+static enum kv_err commit(struct coordinator *c)
+{
+    struct txn_driver *d = &c->driver;
+    txn_workspace_note_bases(&c->space);
+    txn_cache_clear(&c->space.cache);
+    enum kv_err err = coordinator_attach_effects(c);
     if (err != KV_OK) return err;
     if (!pin_for_commit(c)) return KV_BUSY;
     if (c->space.needs_prepare) txn_driver_begin(d, TXN_PREPARE, 0, d->slot_count);
@@ -287,14 +300,45 @@ static enum kv_err commit_or_validate(struct coordinator *c)
     return KV_OK;
 }
 
+static enum kv_err begin_locking(struct coordinator *c);
+
+/* Keeps only the keys that the guesses have turned up. */
+static enum kv_err lock_first_after_all(struct coordinator *c)
+{
+    coordinator_drop_results(c);
+    txn_workspace_drop_slots(&c->space);
+    txn_cache_clear(&c->space.cache);
+    if (!is_open(c)) return KV_TIMEOUT;
+    c->space.plan.error[0] = 0;
+    c->executes_first = c->driver.must_guess = c->has_clock = c->has_passed_over = false;
+    c->execution_count = c->answer_count = 0;
+    enum kv_err err = begin_locking(c);
+    coordinator_extend_deadline(c);
+    if (err == KV_OK) (void)coordinator_charge(c);
+    return err;
+}
+
+static enum kv_err execute_first(struct coordinator *c)
+{
+    pin(c); /* It may answer members, which charges the budget. */
+    bool has_prepares = vote_execute(c);
+    budget_set_pinned(&c->driver.w->budget, &c->account, false);
+    if (!has_prepares) return lock_first_after_all(c);
+    if (!pin_for_commit(c)) return KV_BUSY;
+    vote_begin(c);
+    if (MUTANT(txn_reply_before_commit)) succeed(c);
+    return KV_OK;
+}
+
 static enum kv_err go_on_with_rows(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
     if (!is_open(c)) return KV_TIMEOUT;
     if (txn_cache_resume_fetch(&c->space.cache)) return fetch_missed(c);
     if (!take_turn(c)) return KV_OK;
+    if (c->executes_first) return execute_first(c);
     pin(c); /* it may answer members, which charges the budget */
-    enum kv_err err = coordinator_execute(c);
+    enum kv_err err = txn_has_votes(&d->header.id) ? vote_execute_again(c) : coordinator_execute(c);
     budget_set_pinned(&d->w->budget, &c->account, false);
     if (err != KV_OK || !is_open(c)) return err != KV_OK ? err : KV_TIMEOUT;
     if (c->space.cache.miss_count > 0) return fetch_missed(c);
@@ -306,7 +350,7 @@ static enum kv_err go_on_with_rows(struct coordinator *c)
 
 static bool has_waited_for_lock(const struct txn_driver *d, enum kv_err err)
 {
-    bool is_in_lock_queue = d->awaited.hash != 0 || (d->phase == TXN_LOCK && d->failure.phase == KV_PHASE_PROPOSE);
+    bool is_in_lock_queue = d->awaited.hash != 0 || (is_taking_locks(d) && d->failure.phase == KV_PHASE_PROPOSE);
     return err == KV_BUSY && d->failure.err == KV_BUSY && is_in_lock_queue;
 }
 
@@ -323,12 +367,12 @@ static void wait_on_or_abort(struct coordinator *c)
     }
 }
 
-/* After READ, LOCK, FETCH and VALIDATE. */
+/* After READ, LOCK, FETCH and VALIDATE, and after a VOTE that has not committed. */
 static void gathering_ended(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;
     if (c->is_evicted) err = KV_BUSY;
-    if (err == KV_OK && c->has_passed_over) { /* a script could reach a key that is not locked */
+    if (err == KV_OK && c->has_passed_over && !c->executes_first) { /* a script could reach a key that is not locked */
         if (c->batch.finds_keys) err = KV_CONFLICT;
         else regroup_passed_over(c);
     }
@@ -340,6 +384,7 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
         txn_driver_end(d);
     } else {
         if (err == KV_OK) err = go_on_with_rows(c);
+        else if (err == KV_TOO_BIG && c->executes_first) err = lock_first_after_all(c);
         if (err != KV_OK) give_up(c, err);
     }
 }
@@ -348,7 +393,7 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
 static void prepare_ended(struct coordinator *c, enum kv_err err)
 {
     if (err != KV_OK) {
-        c->batch.is_committing = false;
+        txn_batch_end_commit(&c->batch);
         give_up(c, err);
         return;
     }
@@ -357,32 +402,77 @@ static void prepare_ended(struct coordinator *c, enum kv_err err)
     coordinator_extend_commit(c);
 }
 
+static void leave_to_recovery(struct coordinator *c, enum kv_err err, bool is_in_doubt)
+{
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        if (m->request == NULL) continue;
+        if (is_in_doubt && !m->plan.is_read_only) request_doubt(m->request);
+        regroup_fail(c, m, err);
+    }
+    let_members_go(c);
+    txn_driver_end(&c->driver);
+}
+
+static void committed(struct coordinator *c)
+{
+    if (feature_level(c->driver.w) >= TXN_VOTES_FEATURE) txn_workspace_keep_recent(&c->space, c->clock_ms);
+    succeed(c);
+}
+
 static void commit_ended(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;
     if (err == KV_OK) {
-        succeed(c);
-        if (c->done_count == d->slot_count) txn_driver_end(d); /* one partition, which keeps no record */
-        else txn_driver_begin_cleanup(d, TXN_RESOLVE, c->done_count, d->slot_count);
+        committed(c);
+        bool keeps_record = c->done_count < d->slot_count || txn_has_votes(&d->header.id);
+        if (keeps_record) txn_driver_begin_cleanup(d, TXN_RESOLVE, c->done_count, d->slot_count);
+        else txn_driver_end(d);
     } else if (err == KV_NOT_FOUND || MUTANT(txn_batch_repeats_doubt)) { /* recovery aborted it first */
-        c->batch.is_committing = false;
+        txn_batch_end_commit(&c->batch);
         give_up(c, KV_NOT_FOUND);
-    } else { /* recovery decides from the primary's log */
-        kv_list_each(at, &c->batch.members)
-        {
-            struct txn_member *m = txn_member_at(at);
-            if (m->request == NULL) continue;
-            if (d->is_in_doubt && !m->plan.is_read_only) request_doubt(m->request);
-            regroup_fail(c, m, err);
-        }
-        let_members_go(c);
-        txn_driver_end(d);
+    } else {
+        leave_to_recovery(c, err, d->is_in_doubt);
     }
+}
+
+/* After VOTE and WITHDRAW. */
+static void votes_ended(struct coordinator *c, enum kv_err err)
+{
+    struct txn_driver *d = &c->driver;
+    enum txn_vote tally = txn_driver_tally(d);
+    if (tally == TXN_VOTE_YES) {
+        committed(c);
+        txn_workspace_drop_data(&c->space);
+        d->header.flags = TXN_STEP_BY_VOTES;
+        txn_driver_begin_cleanup(d, TXN_RESOLVE, 0, d->slot_count);
+        return;
+    }
+    if (tally == TXN_VOTE_MISSING && vote_withdraw(c, err)) return;
+    if (d->phase == TXN_WITHDRAW) {
+        d->failure = c->vote_failure;
+        err = d->failure.err;
+    }
+    if (tally == TXN_VOTE_MISSING) {
+        leave_to_recovery(c, err, true);
+        return;
+    }
+    txn_batch_end_commit(&c->batch);
+    coordinator_drop_results(c);
+    budget_set_pinned(&d->w->budget, &c->account, false);
+    if (err == KV_OK) vote_go_on_locked(c);
+    gathering_ended(c, err);
 }
 
 static void begin_forget(struct coordinator *c)
 {
     stop_mixing(c); /* only now, which gives the clients of its members time to come back */
+    if (txn_has_votes(&c->driver.header.id)) {
+        txn_forget_votes(&c->driver);
+        txn_driver_end(&c->driver);
+        return;
+    }
     txn_driver_begin_cleanup(&c->driver, TXN_FORGET, 0, 1);
     if (txn_workspace_has_own_primary(&c->space)) txn_driver_linger(&c->driver); /* nobody waits for that key */
 }
@@ -416,9 +506,11 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
     struct coordinator *c = coordinator_of(d);
     uint64_t now_ns = env_now_ns(d->w->env);
     bool is_gathering = d->phase <= TXN_LOCK || d->phase == TXN_FETCH;
-    if (d->phase != TXN_VALIDATE || c->validates) c->phase_ns[d->phase] += now_ns - c->phase_started_ns + 1;
+    bool has_sent = d->phase == TXN_VALIDATE ? c->validates : !c->executes_first || d->slot_count > 0;
+    if (has_sent) c->phase_ns[d->phase == TXN_VOTE ? TXN_PREPARE : d->phase] += now_ns - c->phase_started_ns + 1;
     c->phase_started_ns = now_ns;
-    if (is_gathering) gathering_ended(c, err);
+    if (c->batch.is_committing && (d->phase == TXN_VOTE || d->phase == TXN_WITHDRAW)) votes_ended(c, err);
+    else if (is_gathering) gathering_ended(c, err);
     else if (d->phase == TXN_PARTITION_LOCK || d->phase == TXN_PARTITION_CHECK) listing_ended(c);
     else if (d->phase == TXN_PREPARE) prepare_ended(c, err);
     else if (d->phase == TXN_COMMIT) commit_ended(c, err);
@@ -512,25 +604,52 @@ static uint32_t first_key(const struct coordinator *c)
     return 0;
 }
 
-static enum kv_err begin_locking(struct coordinator *c)
+void coordinator_name_attempt(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
-    const struct txn_batch *b = &c->batch;
-    bool yields = true;
     d->header = (struct txn_step){.node = d->w->node_id};
     d->header.id.nonce[0] = worker_random(d->w);
     d->header.id.nonce[1] = worker_random(d->w);
     const struct txn_id *of_partitions = listing_lock_id(c->listing);
     if (of_partitions != NULL) d->header.id = *of_partitions;
-    kv_list_each(at, &b->members)
+    kv_list_each(at, &c->batch.members)
     {
-        struct txn_member *m = txn_member_at(at);
-        if (TTL_MS * ++m->attempt_count > d->header.ttl_ms) d->header.ttl_ms = TTL_MS * m->attempt_count;
+        const struct txn_member *m = txn_member_at(at);
         if (may_add_data(m)) d->header.flags |= TXN_STEP_ADDS_DATA;
         if (kv_op_has(m->op, KV_CMD_LARGE)) d->header.flags |= TXN_STEP_MAY_BE_LARGE;
-        yields &= m->yield_count < YIELDS_MAX;
     }
-    if (d->header.ttl_ms > TTL_MS_MAX) d->header.ttl_ms = TTL_MS_MAX;
+}
+
+void coordinator_count_attempt(struct coordinator *c)
+{
+    uint32_t *ttl_ms = &c->driver.header.ttl_ms;
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        if (TTL_MS * ++m->attempt_count > *ttl_ms) *ttl_ms = TTL_MS * m->attempt_count;
+    }
+    if (*ttl_ms > TTL_MS_MAX) *ttl_ms = TTL_MS_MAX;
+}
+
+void coordinator_ask_records(struct coordinator *c)
+{
+    kv_list_each(at, &c->batch.members)
+    {
+        uint8_t sub[STORE_SUB_BYTES];
+        const struct txn_member *m = txn_member_at(at);
+        if (m->request != NULL) txn_workspace_ask_records(&c->space, &m->plan, txn_member_record(m, sub));
+    }
+}
+
+static enum kv_err begin_locking(struct coordinator *c)
+{
+    struct txn_driver *d = &c->driver;
+    const struct txn_batch *b = &c->batch;
+    const struct txn_id *of_partitions = listing_lock_id(c->listing);
+    bool yields = true;
+    coordinator_name_attempt(c);
+    coordinator_count_attempt(c);
+    kv_list_each(at, &b->members) yields &= txn_member_at(at)->yield_count < YIELDS_MAX;
     uint32_t first = first_key(c), partitions = count_partitions(c); /* with two, key order is just as fast */
     d->waits_first = !b->is_mixed;
     d->phase = TXN_LOCK;
@@ -539,12 +658,7 @@ static enum kv_err begin_locking(struct coordinator *c)
     else if (yields) d->header.flags |= TXN_STEP_YIELDS;
 
     enum kv_err err = txn_workspace_make_slots(&c->space, first, is_shared(c) || partitions > 1);
-    kv_list_each(at, &b->members)
-    {
-        uint8_t sub[STORE_SUB_BYTES];
-        const struct txn_member *m = txn_member_at(at);
-        if (err == KV_OK) txn_workspace_ask_records(&c->space, &m->plan, txn_member_record(m, sub));
-    }
+    if (err == KV_OK) coordinator_ask_records(c);
     if (err == KV_OK) err = txn_workspace_attach_asked(&c->space);
     if (err == KV_OK) txn_driver_begin(d, TXN_LOCK, 0, d->slot_count);
     return err;
@@ -567,7 +681,9 @@ static enum kv_err begin_reading(struct coordinator *c)
 
 static enum kv_err begin_gathering(struct coordinator *c)
 {
-    enum kv_err err = c->is_locking ? begin_locking(c) : begin_reading(c);
+    enum kv_err err = vote_is_worth_trying(c) ? vote_begin_reading(c)
+                      : c->is_locking         ? begin_locking(c)
+                                              : begin_reading(c);
     coordinator_extend_deadline(c);
     if (err == KV_OK) (void)coordinator_charge(c);
     return err;

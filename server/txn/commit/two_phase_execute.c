@@ -24,18 +24,19 @@ static enum kv_err take_item(struct coordinator *c, uint32_t i, struct txn_item 
     }
     if (d->phase != TXN_FETCH) asked->grant = item.grant;
     if (d->phase != TXN_FETCH && may_pass_over && txn_is_passed_over(item.grant)) c->has_passed_over = true;
-    bool brings_row = d->phase == TXN_LOCK || d->phase == TXN_READ;
-    struct txn_key *key = brings_row ? txn_plan_find(&c->space.plan, asked->key) : NULL;
+    bool locks = d->phase == TXN_LOCK || d->phase == TXN_VOTE;
+    struct txn_key *key = locks || d->phase == TXN_READ ? txn_plan_find(&c->space.plan, asked->key) : NULL;
     if (key != NULL) key->clock_ms = clock_ms;
-    if (key != NULL && d->phase == TXN_LOCK) {
+    if (key != NULL && locks) {
         key->grant = item.grant;
         key->is_cut = item.is_cut;
     }
-    if (d->phase == TXN_LOCK) {
+    if (d->phase == TXN_LOCK && !txn_has_votes(&d->header.id)) {
         d->header.id.grant = d->slots[0].item.grant;
         d->renews = true;
     }
-    return txn_cache_add(&c->space.cache, item.data);
+    enum kv_err err = d->phase == TXN_VOTE ? txn_cache_drop_guess(&c->space.cache, asked->key) : KV_OK;
+    return err == KV_OK ? txn_cache_add(&c->space.cache, item.data) : err;
 }
 
 /* The batch has met another node's locks. What its first and last member have in common is the likely cause. */
@@ -54,13 +55,32 @@ static void note_contention(const struct coordinator *c)
     }
 }
 
+/* Takes the answer to a prepare, whose vote the driver has taken. The guesses behind a yes are the locked rows. */
+static enum kv_err take_prepared(struct coordinator *c, uint32_t vote, struct txn_answer answer)
+{
+    struct txn_driver *d = &c->driver;
+    enum kv_err err = KV_OK;
+    struct txn_item item;
+    if (d->slots[vote].vote == TXN_VOTE_ABORTED) return KV_NOT_FOUND;
+    if (txn_vote_is_yes(d->slots[vote].vote)) {
+        for (uint32_t i = vote + 1; i < d->slot_count && !d->slots[i].is_vote; i++)
+            txn_plan_find(&c->space.plan, d->slots[i].item.key)->clock_ms = answer.clock_ms;
+        return KV_OK;
+    }
+    for (uint32_t i = vote + 1; i < vote + answer.count && err == KV_OK; i++)
+        err = txn_item_next(&answer.items, &item) ? take_item(c, i, item, answer.clock_ms) : KV_MALFORMED;
+    if (c->has_passed_over) note_contention(c);
+    (void)coordinator_charge(c);
+    return err;
+}
+
 enum kv_err coordinator_answered(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition)
 {
     struct coordinator *c = coordinator_of(d);
     c->done_count = first + answer.count;
     if (d->phase == TXN_PREPARE) coordinator_extend_commit(c);
     if (d->phase > TXN_LOCK && d->phase != TXN_FETCH) return KV_OK;
-    if (d->phase == TXN_READ || d->phase == TXN_LOCK) {
+    if (d->phase == TXN_READ || d->phase == TXN_LOCK || d->phase == TXN_VOTE) {
         /* Without locks each partition has judged expiry, and what it returned is alive at the earliest clock. */
         bool is_later = answer.clock_ms > c->latest_ms;
         if (c->answer_count == 0 || is_later == c->is_locking) c->latest_ms = answer.clock_ms;
@@ -68,6 +88,7 @@ enum kv_err coordinator_answered(struct txn_driver *d, uint32_t first, struct tx
     }
     c->answer_count++;
     if (d->w->txn->stalled.count > 0) (void)kv_map_remove(&d->w->txn->stalled, partition);
+    if (d->phase == TXN_VOTE) return take_prepared(c, first, answer);
     coordinator_extend_deadline(c);
     enum kv_err err = KV_OK;
     struct txn_item item;
@@ -176,6 +197,8 @@ static bool judge(struct coordinator *c, struct txn_member *m, enum kv_err err, 
                txn_listings_wanted_keys(&m->listings) != NULL) { /* a listing would wait for its locks */
         if (wants_locks) m->is_reader = false;
         txn_member_learn(m, kv_buf_slice(&m->found));
+    } else if (err != KV_OK && is_final && c->space.cache.view != NULL) { /* The fault may be this node's alone. */
+        m->conflict_count += TXN_CONFLICTS_MAX;
     } else if (err != KV_OK && (is_final || err == KV_NO_MEMORY)) {
         regroup_fail(c, m, err);
     } else if (is_final && txn_member_is_oversized(m)) {
@@ -285,6 +308,7 @@ enum kv_err coordinator_execute(struct coordinator *c)
                                              .events = changes_are_wanted(w, CHANGES_EVENTS) ? &c->events : EXEC_ABSENT,
                                              .unranked = &w->replicas->ranking.wanted,
                                              .uses = w->replicas->has_budgets ? w->replicas->uses : EXEC_ABSENT});
+    if (c->executes_first) context.version = TXN_PENDING;
     txn_cache_forget_misses(&c->space.cache);
     c->execution_count++;
     c->batch.wait = (struct txn_wait){0}; /* its wait is over */

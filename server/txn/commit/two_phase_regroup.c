@@ -37,9 +37,10 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
 static const struct txn_key *missing_key(const struct coordinator *c, const struct txn_member *m)
 {
     const struct txn_driver *d = &c->driver;
+    bool has_asked_all = d->phase == TXN_VALIDATE || d->phase == TXN_WITHDRAW;
     for (uint32_t i = 0; i < m->plan.key_count; i++) {
         const struct txn_key *k = txn_plan_find(&c->space.plan, m->plan.keys[i].key);
-        bool was_asked = k != NULL && k->slot < d->slot_count && (k->slot < d->sent_end || d->phase == TXN_VALIDATE);
+        bool was_asked = k != NULL && k->slot < d->slot_count && (k->slot < d->sent_end || has_asked_all);
         if (was_asked && txn_is_passed_over(d->slots[k->slot].item.grant)) return k;
     }
     return NULL;
@@ -138,7 +139,7 @@ static void wait_for_partition(struct coordinator *c, struct txn_member *m, uint
 
 static bool may_go_on_without_adding(const struct coordinator *c, const struct txn_member *m, enum kv_err err)
 {
-    return disk_error_is_shortage(err) && c->driver.phase == TXN_LOCK && m->plan.script_may_add_data &&
+    return disk_error_is_shortage(err) && is_taking_locks(&c->driver) && m->plan.script_may_add_data &&
            !m->plan.adds_data && !m->has_met_full_disk;
 }
 
@@ -146,7 +147,7 @@ void regroup_after_error(struct coordinator *c, enum kv_err err)
 {
     const struct txn_driver *d = &c->driver;
     bool is_transient = txn_error_is_transient(err) && !c->is_evicted;
-    bool is_stall = is_transient && (d->phase == TXN_READ || d->phase == TXN_LOCK);
+    bool is_stall = is_transient && (d->phase == TXN_READ || is_taking_locks(d));
     bool has_culprit = false;
     kv_list_each(at, &c->batch.members)
     {

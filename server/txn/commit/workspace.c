@@ -16,6 +16,8 @@ enum {
 
 struct slot_data {
     struct kv_buf bytes;
+    size_t effects_at; /* The bytes before this offset begin a ballot or a proposal. */
+    struct txn_basis basis;
     bool has_events;
 };
 
@@ -85,31 +87,56 @@ void txn_workspace_drop_data(struct txn_workspace *s)
 {
     for (uint32_t i = 0; i < s->driver->slot_count; i++) {
         kv_buf_free(&s->data[i].bytes);
+        s->data[i] = (struct slot_data){0};
         s->driver->slots[i].item.data = kv_slice(NULL, 0);
     }
     s->data_bytes = s->step_bytes = 0;
 }
 
-static enum kv_err add_slots(struct txn_workspace *s, uint32_t first)
+void txn_workspace_drop_slots(struct txn_workspace *s)
+{
+    txn_workspace_drop_data(s);
+    for (uint32_t i = 0; i < s->plan.key_count; i++) s->plan.keys[i].slot = TXN_NO_SLOT;
+    s->driver->slot_count = s->own_count = 0;
+}
+
+static bool reserve_slots(struct txn_workspace *s, uint32_t count)
 {
     struct txn_driver *d = s->driver;
-    if (s->plan.key_count == 0) return KV_OK;
-    uint32_t count = s->plan.key_count + (s->primary.size > 0);
     struct txn_slot *slots = realloc(d->slots, count * sizeof *slots);
     if (slots != NULL) d->slots = slots;
     struct slot_data *data = realloc(s->data, count * sizeof *data);
     if (data != NULL) s->data = data;
-    if (slots == NULL || data == NULL) return KV_NO_MEMORY;
-    if (d->slot_count == 0 && s->primary.size > 0) {
-        slots[0] = (struct txn_slot){.item.key = kv_key_slice(&s->primary)};
-        data[d->slot_count++] = (struct slot_data){0};
-    }
+    return slots != NULL && data != NULL;
+}
+
+static uint32_t add_slot(struct txn_workspace *s, struct kv_slice key, bool needs_value)
+{
+    struct txn_driver *d = s->driver;
+    d->slots[d->slot_count] = (struct txn_slot){.item = {.key = key, .needs_value = needs_value}};
+    s->data[d->slot_count] = (struct slot_data){0};
+    return d->slot_count++;
+}
+
+static enum kv_err add_slots(struct txn_workspace *s, uint32_t first)
+{
+    if (s->plan.key_count == 0) return KV_OK;
+    if (!reserve_slots(s, s->plan.key_count + s->own_count)) return KV_NO_MEMORY;
+    if (s->driver->slot_count == 0 && s->primary.size > 0) (void)add_slot(s, kv_key_slice(&s->primary), false);
     for (uint32_t i = 0; i < s->plan.key_count; i++) {
         struct txn_key *k = &s->plan.keys[(first + i) % s->plan.key_count];
-        if (k->slot != TXN_NO_SLOT) continue;
-        k->slot = d->slot_count++;
-        slots[k->slot] = (struct txn_slot){.item = {.key = k->key, .needs_value = k->needs_value}};
-        data[k->slot] = (struct slot_data){0};
+        if (k->slot == TXN_NO_SLOT) k->slot = add_slot(s, k->key, k->needs_value);
+    }
+    return KV_OK;
+}
+
+/* They ask for whole rows, since a row without its value has another header. */
+enum kv_err txn_workspace_make_remote_slots(struct txn_workspace *s)
+{
+    for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {
+        if (txn_local_replica(s->driver->w, k->key) != NULL) continue;
+        if (s->driver->slot_count == 0 && !reserve_slots(s, s->plan.key_count)) return KV_NO_MEMORY;
+        k->slot = add_slot(s, k->key, true);
     }
     return KV_OK;
 }
@@ -121,7 +148,8 @@ static struct slot_data *data_of(struct txn_workspace *s, struct kv_slice key)
 
 static void data_clear(struct txn_workspace *s)
 {
-    for (uint32_t i = 0; i < s->driver->slot_count; i++) kv_buf_clear(&s->data[i].bytes);
+    for (uint32_t i = 0; i < s->driver->slot_count; i++)
+        if (s->data[i].effects_at == 0) kv_buf_clear(&s->data[i].bytes);
 }
 
 /* With `may_divide` the data can travel key by key, and the commit then carries only the keys. */
@@ -145,20 +173,58 @@ static enum kv_err data_attach(struct txn_workspace *s, bool may_divide)
     return s->step_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
 }
 
-static void name_primary(struct txn_workspace *s, struct kv_slice stem)
+static void name_own_key(const struct txn_workspace *s, struct kv_slice stem, struct kv_key *out)
 {
     size_t size = stem.size < PRIMARY_STEM_BYTES_MAX ? stem.size : PRIMARY_STEM_BYTES_MAX;
-    memcpy(s->primary.bytes, stem.data, size);
-    s->primary.bytes[size] = 0;
-    le64_put(s->primary.bytes + size + 1, s->driver->header.id.nonce[0]);
-    s->primary.size = (uint16_t)(size + TXN_PRIMARY_SUFFIX_BYTES);
+    memcpy(out->bytes, stem.data, size);
+    out->bytes[size] = 0;
+    le64_put(out->bytes + size + 1, s->driver->header.id.nonce[0]);
+    out->size = (uint16_t)(size + TXN_PRIMARY_SUFFIX_BYTES);
 }
 
 enum kv_err txn_workspace_make_slots(struct txn_workspace *s, uint32_t first, bool own_primary)
 {
     assert(s->driver->slot_count == 0);
-    if (own_primary) name_primary(s, s->plan.keys[first].key);
+    if (own_primary) name_own_key(s, s->plan.keys[first].key, &s->primary);
+    s->own_count = own_primary;
     return add_slots(s, first);
+}
+
+/* Long keys may have the same stem, and two votes must not share a key. `previous` is the key of the vote before. */
+static bool add_vote(struct txn_workspace *s, struct kv_slice stem, const struct partition *p,
+                     struct kv_slice *previous)
+{
+    struct kv_key key;
+    name_own_key(s, stem, &key);
+    if (request_partition(s->driver->w, kv_key_slice(&key)) != p || kv_slice_eq(kv_key_slice(&key), *previous))
+        return false;
+    *previous = kv_arena_copy(&s->plan.memory, kv_key_slice(&key));
+    if (previous->data == NULL) return false;
+    s->driver->slots[add_slot(s, *previous, false)].is_vote = true;
+    s->own_count++;
+    return true;
+}
+
+bool txn_workspace_make_votes(struct txn_workspace *s)
+{
+    const struct partition *last = NULL;
+    struct kv_slice vote = {0};
+    uint32_t key_count = 0, value_count = 0;
+    assert(s->driver->slot_count == 0);
+    if (!reserve_slots(s, 2 * s->plan.key_count)) return false;
+    for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {
+        const struct partition *p = request_partition(s->driver->w, k->key);
+        if (p == NULL) return false;
+        if (p != last || key_count == server_limits.txn_step_keys || value_count == TXN_STEP_VALUES_MAX) {
+            if (!add_vote(s, k->key, p, &vote)) return false;
+            key_count = value_count = 0;
+        }
+        last = p;
+        key_count++;
+        value_count += k->needs_value;
+        k->slot = add_slot(s, k->key, k->needs_value);
+    }
+    return true;
 }
 
 void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *plan, const uint8_t *sequence_sub)
@@ -173,6 +239,50 @@ void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *p
 enum kv_err txn_workspace_attach_asked(struct txn_workspace *s)
 {
     return data_attach(s, false);
+}
+
+void txn_workspace_note_bases(struct txn_workspace *s)
+{
+    for (const struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++)
+        s->data[k->slot].basis = txn_cache_basis(&s->cache, k->key);
+}
+
+void txn_workspace_propose(struct txn_workspace *s, struct txn_ballot ballot)
+{
+    const struct txn_driver *d = s->driver;
+    txn_workspace_note_bases(s);
+    for (uint32_t i = 0; i < d->slot_count; i++) {
+        struct slot_data *data = &s->data[i];
+        struct kv_buf subs = data->bytes;
+        struct kv_slice header = kv_slice(data->basis.header, data->basis.exists ? VALUE_HEADER_BYTES : 0);
+        data->bytes = (struct kv_buf){0};
+        if (d->slots[i].is_vote) txn_ballot_put(&data->bytes, &ballot);
+        else txn_proposal_put(&data->bytes, &(struct txn_proposal){.subs = kv_buf_slice(&subs), .header = header});
+        data->bytes.failed |= subs.failed;
+        data->effects_at = data->bytes.size;
+        kv_buf_free(&subs);
+    }
+    for (uint32_t i = 1; i < d->slot_count; i++)
+        txn_item_put(&s->data[0].bytes, &(struct txn_item){.key = d->slots[i].item.key});
+}
+
+void txn_workspace_keep_recent(struct txn_workspace *s, uint64_t clock_ms)
+{
+    const struct txn_driver *d = s->driver;
+    txn_recent_trim(d->w);
+    for (uint32_t i = 0; i < d->slot_count; i++) {
+        const struct slot_data *data = &s->data[i];
+        struct kv_slice all = kv_buf_slice(&data->bytes);
+        if (d->slots[i].is_vote || all.size == data->effects_at) continue;
+        txn_recent_add(d->w, &(struct txn_recent_write){
+                                 .id = d->header.id,
+                                 .grant = d->slots[i].item.grant,
+                                 .clock_ms = clock_ms,
+                                 .basis = data->basis,
+                                 .is_stamped = data->effects_at == 0,
+                                 .key = d->slots[i].item.key,
+                                 .effects = kv_slice(all.data + data->effects_at, all.size - data->effects_at)});
+    }
 }
 
 enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s)

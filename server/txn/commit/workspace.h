@@ -9,11 +9,12 @@ struct txn_workspace {
     struct txn_plan plan;
     struct txn_cache cache;
     bool needs_prepare; /* the attached effects are too many for a commit */
+    size_t data_bytes;  /* This much is attached to all slots. */
     /* private */
     struct txn_driver *driver;
     struct slot_data *data; /* one for each slot */
     struct kv_key primary;  /* see txn_workspace_make_slots(); size 0: none */
-    size_t data_bytes;      /* attached to all slots */
+    uint32_t own_count;     /* So many slots have such a primary or a vote key. */
     size_t step_bytes;      /* the most of that, or of the keys, that one step carries */
 };
 
@@ -30,6 +31,12 @@ void txn_workspace_drop_data(struct txn_workspace *s);     /* frees what is atta
  * that nobody uses, named after the driver's id and placed beside the first. The commit record then keeps no
  * user's key. */
 enum kv_err txn_workspace_make_slots(struct txn_workspace *s, uint32_t first, bool own_primary);
+/* Gives a slot only to each key that has no local replica. */
+enum kv_err txn_workspace_make_remote_slots(struct txn_workspace *s);
+/* Gives each key a slot in key order, and puts a vote before the keys of each step. Returns false if a vote key would
+ * not lie beside its keys, or if memory is short. */
+bool txn_workspace_make_votes(struct txn_workspace *s);
+void txn_workspace_drop_slots(struct txn_workspace *s); /* No step has locked their keys. */
 static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)
 {
     return s->primary.size > 0;
@@ -37,6 +44,11 @@ static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)
 /* Makes the slots ask for the idempotency records of one of its plans. Call it for each, then _attach_asked(). */
 void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *plan, const uint8_t *sequence_sub);
 enum kv_err txn_workspace_attach_asked(struct txn_workspace *s);
+/* Instead of that, it begins the ballots and proposals of the prepares. Attach the effects next. */
+void txn_workspace_propose(struct txn_workspace *s, struct txn_ballot ballot);
+void txn_workspace_note_bases(struct txn_workspace *s); /* It copies from the cache what the effects rest on. */
+/* Hands the attached effects, which have been committed, to recent.h. */
+void txn_workspace_keep_recent(struct txn_workspace *s, uint64_t clock_ms);
 enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s);                         /* their slots come last */
 enum kv_err txn_workspace_attach_wants(struct txn_workspace *s);                            /* for TXN_FETCH */
 /* Also clears them. If there are `writes`, a list of changes, they replace the changes of class STORE_DATA. */

@@ -26,9 +26,20 @@ struct lock {
     uint8_t bytes[];
 };
 
+static inline bool lock_is_vote(const struct lock *lock)
+{
+    return (lock->flags & TXN_STEP_VOTE) != 0;
+}
+
+/* Returns whether a user's key may still get effects under this lock. */
+static inline bool lock_guards_key(const struct lock *lock)
+{
+    return !lock->is_committed && !lock_is_vote(lock);
+}
+
 static inline bool lock_stops_reads(const struct lock *lock)
 {
-    return !lock->is_committed && (lock->flags & (TXN_STEP_LONG | TXN_STEP_ENDS)) != TXN_STEP_LONG;
+    return lock_guards_key(lock) && (lock->flags & (TXN_STEP_LONG | TXN_STEP_ENDS)) != TXN_STEP_LONG;
 }
 
 /* A step that fails in the lock queue has the key that it waited for as its value. */
@@ -90,6 +101,7 @@ void locks_queue_write(struct group *g, struct request *r);
 void locks_queue_read(struct group *g, struct request *r);
 void locks_queue_partition_lock(struct group *g, struct request *r); /* passes it on to partition_lock_grant() */
 bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXLOCK */
+bool locks_before_abort(struct group *g, struct request *r, struct kv_buf *argument); /* It is the same for TXABORT. */
 void locks_serve(struct group *g); /* after entries were applied */
 void locks_wake(struct group *g);  /* turns_hold() or the partition lock may have changed */
 bool locks_offer_room(struct group *g); /* group_lacks_room() may have changed. True: a request still waits for room */

@@ -4,6 +4,7 @@
 #include "server/cluster/net/peer.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_plan.h"
+#include "server/core/archive_clock.h"
 #include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/request/request.h"
@@ -19,6 +20,7 @@
  * (4) A lock that is asked for out of key order waits only for locks that go by themselves, so there is no
  *     deadlock. With TXN_STEP_TRY it also leaves alone the keys that earlier requests wait for.
  * (5) A split that cuts keys (element_key.h) waits as a flush does: a commit cannot be refused for a new boundary.
+ *     So does the beginning of a hold, which is refused while a key is locked.
  * (6) A TXLOCK that runs out of time keeps its place for a moment, and its repeat takes that place.
  * (7) A write that may turn out to be large waits a moment for a commit record, in whose place it would put its
  *     reservation. Not for long, since that record stays while another partition is down.
@@ -27,6 +29,8 @@
  * (9) A partition lock waits for the locks on keys, and claims all keys meanwhile and while it is held. Its own
  *     transaction locks keys out of order, and so passes.
  * (10) A write that adds data also waits here for room in its keyspace's budget (eviction/quota.h).
+ * (11) A prepare follows the resolve of its keys in the log, without waiting for that to be applied. The keys would
+ *     then never be free, so it does wait if another request wants one of them.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum {
     KEEP_MS = 150,  /* (6) */
@@ -42,7 +46,7 @@ struct lock_waiter {
     enum access access;
     struct txn_id id; /* ACCESS_LOCK, ACCESS_PARTITION */
     uint32_t node;
-    bool holds_locks, never_waits, tries, yields, has_rival, awaits_records;
+    bool holds_locks, never_waits, tries, votes, yields, has_rival, awaits_records;
     struct txn_awaited awaited; /* when it was last looked at */
     uint64_t kept_ns; /* (6): without a request it stays until then; 0: it does not */
     uint64_t record_ns; /* (7): when it gives up on the commit record that it has met; 0: it has met none */
@@ -99,6 +103,7 @@ static struct lock_waiter *waiter_of_step(struct group *g, const struct command 
     w->id = step.id;
     w->node = step.node;
     w->tries = (step.flags & TXN_STEP_TRY) != 0;
+    w->votes = (step.flags & TXN_STEP_VOTE) != 0;
     if (w->tries && w->access == ACCESS_READ) w->access = ACCESS_NONE;
     w->yields = (step.flags & TXN_STEP_YIELDS) != 0 && step.id.grant.index != 0;
     w->never_waits = w->access == ACCESS_LOCK && (step.flags & TXN_STEP_NO_WAIT) != 0;
@@ -130,9 +135,11 @@ static struct lock_waiter *waiter_of(struct group *g, const struct command *c)
     return w;
 }
 
-static bool is_cutting_split(const struct group *g, const struct request *r)
+/* (5) */
+static bool needs_all_keys(struct group *g, const struct request *r)
 {
     struct element_key anchor;
+    if (r->body.op == KV_OP_ARCHIVELOAD) return !hold_is_on(g->descriptor.hold) && locks_of(g)->long_count == 0;
     return r->body.op == KV_OP_SPLIT && element_boundary_cuts(g->rule.kind, r->body.args[0], &anchor);
 }
 
@@ -145,7 +152,7 @@ static struct lock_waiter *waiter_of_request(struct group *g, struct request *r)
         request_fail(r, KV_BUSY, "out of memory");
         return NULL;
     }
-    if (is_cutting_split(g, r)) w->access = ACCESS_FLUSH; /* (5) */
+    if (needs_all_keys(g, r)) w->access = ACCESS_FLUSH;
     w->awaits_records = kv_op_has(r->body.op, KV_CMD_LARGE); /* (7) */
     w->request = r;
     return w;
@@ -185,7 +192,7 @@ static bool has_undecided_lock(struct group *g)
 {
     uint32_t cursor = 0;
     for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
-        if (!lock->is_committed) return true;
+        if (lock_guards_key(lock)) return true;
     return false;
 }
 
@@ -262,6 +269,12 @@ static bool is_claimed(struct lock_waiter *w)
     return l->is_all_claimed;
 }
 
+/* (11) */
+static bool awaits_leaving_lock(struct lock_waiter *w)
+{
+    return (!w->votes || is_claimed(w)) && has_leaving_lock(w);
+}
+
 /* (8) */
 static void claim(struct lock_waiter *w)
 {
@@ -303,7 +316,7 @@ static bool awaits_locks(struct lock_waiter *w)
     const struct kv_slice *args = w->request->body.args;
     if (w->access == ACCESS_WRITE && follows_waiter(w)) return true;
     if (w->tries && w->access == ACCESS_LOCK) /* before its first lock it may wait for a flush */
-        return !knows_all_locks(g) || has_leaving_lock(w) || turns_hold(g, w->hashes, w->count) ||
+        return !knows_all_locks(g) || awaits_leaving_lock(w) || turns_hold(g, w->hashes, w->count) ||
                (w->id.grant.index == 0 && g->locks->is_all_claimed);
     switch (w->access) {
     case ACCESS_NONE: return false;
@@ -379,6 +392,25 @@ bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *arg
     }
     if (argument->failed) kv_buf_free(argument); /* as it came, it is at worst unfair */
     return true;
+}
+
+/* A standby applies a transaction as soon as the archive has all its votes. So a vote that may be archived is counted
+ * instead of withdrawn. A new leader knows whether its partition is archived only once it has caught up. */
+bool locks_before_abort(struct group *g, struct request *r, struct kv_buf *argument)
+{
+    struct txn_step step;
+    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_WITHDRAWS) == 0) return true;
+    if (!group_has_caught_up(g)) {
+        request_park(r, KV_MS(2));
+        return false;
+    }
+    uint64_t clock = g->descriptor.archive_clock;
+    archive_clock_raise(&clock, g->w->archive_clock);
+    if (!archive_is_on(clock) || MUTANT(txn_archived_vote_withdrawn)) return true;
+    step.flags &= ~(uint32_t)TXN_STEP_WITHDRAWS;
+    txn_step_put(argument, &step);
+    if (argument->failed) request_fail(r, KV_BUSY, "out of memory");
+    return !argument->failed;
 }
 
 /* Whatever becomes of this request, the locks that it names have served their purpose. */
@@ -502,7 +534,7 @@ static void admit(struct lock_waiter *w, struct request *r)
 
 void locks_queue_write(struct group *g, struct request *r)
 {
-    if (access_of(r->body.op) == ACCESS_NONE && !is_cutting_split(g, r) && !group_lacks_room(g, r)) {
+    if (access_of(r->body.op) == ACCESS_NONE && !needs_all_keys(g, r) && !group_lacks_room(g, r)) {
         if (txn_is_step(r->body.op) && txn_step_unlocks(r->body.op)) note_leaving(g, r);
         (void)group_propose_write(g, r);
         return;
@@ -625,7 +657,7 @@ static bool has_large_command(struct group *g, uint64_t now_ns)
     uint32_t cursor = 0;
     if (g->locks->long_count > 0) return true;
     for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
-        if ((lock->flags & (TXN_STEP_MAY_BE_LARGE | TXN_STEP_RESERVES)) != 0 && !lock->is_committed &&
+        if ((lock->flags & (TXN_STEP_MAY_BE_LARGE | TXN_STEP_RESERVES)) != 0 && lock_guards_key(lock) &&
             now_ns >= lock->since_ns + KV_MS(AGE_MS_MIN) && now_ns < lock->since_ns + KV_MS(AGE_MS_MAX))
             return true;
     return false;

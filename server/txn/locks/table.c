@@ -2,7 +2,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "client/base/endian.h"
 #include "client/wire/resp.h"
 #include "server/request/request.h"
 #include "server/txn/locks/locks.h"
@@ -188,8 +187,7 @@ bool locks_read_row(struct group *g, const struct lock *lock, struct txn_lock *o
 static struct kv_slice stem_of_primary(const struct txn_step *step)
 {
     struct kv_slice key = step->primary;
-    bool is_own = key.size > TXN_PRIMARY_SUFFIX_BYTES && le64_get(key.data + key.size - 8) == step->id.nonce[0];
-    return kv_slice(key.data, is_own ? key.size - TXN_PRIMARY_SUFFIX_BYTES : 0);
+    return kv_slice(key.data, txn_names_own_key(&step->id, key) ? key.size - TXN_PRIMARY_SUFFIX_BYTES : 0);
 }
 
 /* False: it is left out. */
@@ -200,7 +198,8 @@ static bool list_row(struct group *g, struct kv_slice key, const struct txn_lock
     struct kv_slice stem = stem_of_primary(&lock->step);
     bool is_primary = kv_slice_eq(key, lock->step.primary);
     const char *role = is_primary ? "primary" : "secondary";
-    if (kv_slice_eq(key, stem)) return false;
+    if ((lock->step.flags & TXN_STEP_TENTATIVE) != 0) role = "voted";
+    if (kv_slice_eq(key, stem) || (txn_lock_is_vote(lock) && !is_primary)) return false;
     if (is_primary && stem.size > 0) key = stem;
     resp_put_array(out, 5);
     resp_put_bulk(out, kv_str(id));

@@ -32,6 +32,7 @@ static uint32_t partitions_listed(void)
     return count;
 }
 
+/* A vote counts too, since its transaction may have committed. */
 static bool has_commit_record(void)
 {
     for (uint32_t node = 1; node <= 3; node++)
@@ -39,7 +40,7 @@ static bool has_commit_record(void)
             struct group *g = worker_group(cluster_worker(cluster, node), id);
             uint32_t cursor = 0;
             for (const struct lock *lock = NULL; group_leads(g) && (lock = locks_next(g, &cursor, lock)) != NULL;)
-                if (lock->is_committed) return true;
+                if (lock->is_committed || lock_is_vote(lock)) return true;
         }
     return false;
 }

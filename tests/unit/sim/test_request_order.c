@@ -334,7 +334,7 @@ static uint32_t start_locked(uint32_t ms)
     start_partitioned();
     run_for(KV_SECONDS(5));
     uint32_t coordinator = leader_of("a") % 3 + 1;
-    send_txn(coordinator, "INCR a;INCR z", &locking);
+    send_locking_first(coordinator, "INCR a;INCR z", &locking);
     RUN_UNTIL(phase_at(coordinator) == TXN_LOCK && lock_rows() > 0)
     sim_host_pause(cluster_host(cluster, coordinator), KV_MS(ms));
     run_ms(20);

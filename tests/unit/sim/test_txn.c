@@ -15,7 +15,7 @@ static void hold_first_lock(const char *text, uint64_t duration_ns, struct answe
 {
     struct worker *w = cluster_worker(cluster, 1);
     RUN_UNTIL(w->txn->all == NULL)
-    send_txn(1, text, a);
+    send_locking_first(1, text, a);
     RUN_UNTIL(w->txn->all != NULL && w->txn->all->sent_end > 0)
     w->txn->all->retry_ns = env_now_ns(w->env) + duration_ns;
 }
@@ -50,7 +50,8 @@ START_TEST(locks_are_listed_in_pages)
     }
     server_limits = server_limits_default;
     for (int i = 0; i < 3; i++) ck_assert_uint_eq(seen[i], 1);
-    ck_assert_str_eq(wait_for(&txn), "*4\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+    ck_assert_mem_eq(wait_for(&txn), "*4\r\n", 4);
+    ck_assert_str_eq(ask(2, "EXISTS a b c z"), ":4\r\n");
     kv_buf_free(&cursor);
     kv_buf_free(&txn.text);
     finish();
@@ -203,7 +204,7 @@ START_TEST(an_acknowledged_transaction_is_seen_before_it_is_resolved)
     for (uint32_t i = 0; i < 30; i++) {
         defaults.level = i % 2 == 0 ? KV_LEVEL_LINEARIZABLE : KV_LEVEL_LEASE;
         ck_assert_str_eq(ask(1, "MSET a 1 z 1"), "+OK\r\n");
-        ck_assert_uint_eq(lock_rows(), 2);
+        ck_assert_uint_ge(lock_rows(), 4); /* Both keys are still locked, and each has its vote. */
         ck_assert_str_eq(ask(1 + i % 3, checks[i % 5][0]), checks[i % 5][1]);
         ck_assert_str_eq(ask(1, "DEL a z"), i % 5 == 4 ? ":0\r\n" : ":2\r\n");
     }

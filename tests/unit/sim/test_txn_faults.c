@@ -8,6 +8,14 @@ enum { STEP_NS = 400000 }; /* a sync takes 1 ms, so each entry is hit before and
 #define TRANSACTION "INCR z;INCR a;INCR b;INCR k"
 #define SCRIPT      "redis.call('incr', ARGV[1]) return redis.call('incr', KEYS[1])"
 
+/* The transaction commits by votes or after a no. In an unfinalized cluster, or with large effects, it locks first. */
+static enum path { BY_VOTES, AFTER_A_NO, UNFINALIZED, IN_CHUNKS } path;
+static const enum txn_phase phases_of[][5] = {
+    [BY_VOTES] = {TXN_VOTE, TXN_VOTE, TXN_RESOLVE, TXN_RESOLVE, TXN_FORGET},
+    [AFTER_A_NO] = {TXN_VOTE, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET},
+    [UNFINALIZED] = {TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET},
+    [IN_CHUNKS] = {TXN_PREPARE, TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET}};
+
 /* What shares its batch, if `has_company`. Both count in two keys; the script has to find its second key. */
 enum { COMPANIONS = 2 };
 static bool has_company;
@@ -95,14 +103,23 @@ static void check_company(int n)
     ck_assert_msg(all_are(values, n, true), "%d: %s", n, values);
 }
 
-static bool prepares(void)
-{
-    return server_limits.txn_commit_bytes == server_limits_least.txn_commit_bytes;
-}
-
 static bool is_lingering(uint32_t coordinator)
 {
-    return !kv_list_is_empty(&cluster_worker(cluster, coordinator)->txn->lingering);
+    const struct txn_state *s = cluster_worker(cluster, coordinator)->txn;
+    return !kv_list_is_empty(&s->lingering) || s->forgetting.count > 0;
+}
+
+/* The coordinator then guesses that "k" is missing, so that partition votes no and the others yes. */
+static void mislead(uint32_t coordinator)
+{
+    struct kv_key key;
+    struct kv_buf effects = {0};
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str("k"), &key), KV_OK);
+    struct store_op deletion = {.kind = STORE_DELETE, .row = {.class = STORE_DATA, .key = kv_key_slice(&key)}};
+    txn_change_put(&effects, &deletion);
+    struct txn_recent_write write = {.grant = TXN_PENDING, .key = deletion.row.key, .effects = kv_buf_slice(&effects)};
+    txn_recent_add(cluster_worker(cluster, coordinator), &write);
+    kv_buf_free(&effects);
 }
 
 /* Runs up to the moment of that number. False: it is the last one. */
@@ -118,16 +135,20 @@ static bool run_to_moment(uint32_t coordinator, int moment)
         }
         return phase_at(coordinator) != TXN_PHASES;
     }
-    static const enum txn_phase phases[] = {TXN_PREPARE, TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET};
-    enum txn_phase phase = phases[moment + !prepares()];
-    RUN_UNTIL(phase_at(coordinator) == phase && lock_rows() > (phase == TXN_LOCK ? 2 : 0))
+    enum txn_phase phase = phases_of[path][moment];
+    bool is_second = moment > 0 && phases_of[path][moment - 1] == phase; /* Some of its steps are durable by then. */
+    STEP_UNTIL(phase_at(coordinator) == phase && (phase != TXN_LOCK || lock_rows() > 2))
+    uint32_t rows = lock_rows();
+    STEP_UNTIL(!is_second || lock_rows() != rows)
     if (phase == TXN_PREPARE) RUN_UNTIL(cluster_worker(cluster, coordinator)->txn->all->sent_end > 3)
     return phase_at(coordinator) != TXN_FORGET;
 }
 
 static void strike_every_step(enum fault fault)
 {
-    start_partitioned();
+    server_limits.txn_commit_bytes =
+        (path == IN_CHUNKS ? &server_limits_least : &server_limits_default)->txn_commit_bytes;
+    start_partitioned_at(path == UNFINALIZED ? FEATURE_LEVEL_OLDEST : FEATURE_LEVEL_TOP);
     defaults.deadline_ms = 10000;
     ck_assert_str_eq(ask(1, "MSET a 100 b 100 k 100 z 100"), "+OK\r\n");
     ck_assert_str_eq(ask(1, "MSET c 100 d 100 x 100 y 100"), "+OK\r\n");
@@ -139,11 +160,12 @@ static void strike_every_step(enum fault fault)
         ck_assert_int_lt(n, 200);
         uint32_t coordinator = leader_of("a") % 3 + 1;
         if (has_company) prepare_script(coordinator);
+        if (path == AFTER_A_NO) mislead(coordinator);
         send_numbered(coordinator, n, &answer);
         has_more = run_to_moment(coordinator, n - 101);
         was_hit[phase_at(coordinator)] = true;
         const struct txn_driver *d = cluster_worker(cluster, coordinator)->txn->all;
-        ck_assert(d == NULL || (d->next == NULL && (d->slot_count > 5) == has_company));
+        ck_assert(d == NULL || (d->next == NULL && (d->phase == TXN_FORGET || (d->slot_count > 7) == has_company)));
         strike(fault, coordinator);
         run_for(KV_SECONDS(fault == PAUSE_COORDINATOR ? 5 : 3)); /* a node that was killed stays down */
         ck_assert_uint_eq(lock_rows(), 0);
@@ -158,14 +180,26 @@ static void strike_every_step(enum fault fault)
         if (has_company) check_company(n);
         run_for(KV_MS(100));
     }
-    ck_assert(was_hit[TXN_LOCK] && was_hit[TXN_COMMIT] && was_hit[TXN_RESOLVE] && was_hit[TXN_FORGET]);
-    ck_assert(was_hit[TXN_PREPARE] == prepares());
+    for (int i = 0; i == 0 || phases_of[path][i - 1] != TXN_FORGET; i++) ck_assert(was_hit[phases_of[path][i]]);
+    ck_assert(was_hit[TXN_PREPARE] == (path == IN_CHUNKS) && was_hit[TXN_COMMIT] == (path != BY_VOTES));
     char why[256];
     settle();
     ck_assert_msg(cluster_same_rows(cluster, why, sizeof why), "%s", why);
     kv_buf_free(&answer.text);
     for (int i = 0; i < COMPANIONS; i++) kv_buf_free(&companions[i].text);
     finish();
+    server_limits = server_limits_default;
+}
+
+static void strike_batch_with_each_fault(enum path chosen)
+{
+    path = chosen;
+    has_company = true;
+    bool takes_all = path != UNFINALIZED || unit_sized(false, true); /* IN_CHUNKS has the same steps. */
+    enum fault last_fault = takes_all ? MERGE : KILL_COORDINATOR;
+    for (enum fault fault = KILL_COORDINATOR; fault <= last_fault; fault++) strike_every_step(fault);
+    has_company = false;
+    path = BY_VOTES;
 }
 
 START_TEST(the_coordinator_dies)
@@ -208,21 +242,29 @@ END_TEST
 
 START_TEST(a_batch_meets_each_fault)
 {
-    has_company = true;
-    for (enum fault fault = KILL_COORDINATOR; fault <= MERGE; fault++) strike_every_step(fault);
-    has_company = false;
+    strike_batch_with_each_fault(BY_VOTES);
+}
+END_TEST
+
+START_TEST(a_batch_that_executes_again_meets_each_fault)
+{
+    strike_batch_with_each_fault(AFTER_A_NO);
+}
+END_TEST
+
+START_TEST(a_batch_of_an_unfinalized_cluster_meets_each_fault)
+{
+    strike_batch_with_each_fault(UNFINALIZED);
 }
 END_TEST
 
 START_TEST(prepared_effects_meet_each_fault)
 {
-    server_limits.txn_commit_bytes = server_limits_least.txn_commit_bytes;
-    has_company = true;
-    for (enum fault fault = KILL_COORDINATOR; fault <= MERGE; fault++) strike_every_step(fault);
-    has_company = false;
-    server_limits = server_limits_default;
+    strike_batch_with_each_fault(IN_CHUNKS);
 }
 END_TEST
 
 UNIT_MAIN("txn_faults", the_coordinator_dies, a_participant_dies, all_nodes_lose_power, the_coordinator_races_recovery,
-          steps_are_sent_twice, partitions_split_and_merge, a_batch_meets_each_fault, prepared_effects_meet_each_fault)
+          steps_are_sent_twice, partitions_split_and_merge, a_batch_meets_each_fault,
+          a_batch_that_executes_again_meets_each_fault, a_batch_of_an_unfinalized_cluster_meets_each_fault,
+          prepared_effects_meet_each_fault)

@@ -5,7 +5,11 @@
 #include "server/txn/schedule/scheduler.h"
 #include "tests/unit/sim/transactions.h"
 
-enum { MANY = 20, ROUND_ENTRIES = 7 }; /* three locks, the commit, two resolves, and one to forget */
+enum {
+    MANY = 20,
+    ROUND_ENTRIES = 9,  /* Three partitions each log a prepare, a resolve and the deletion of their vote. */
+    LOCKING_ENTRIES = 7 /* A batch that locks first logs three locks, the commit, two resolves, and one to forget. */
+};
 static struct answer answers[MANY], blocker;
 
 __attribute__((format(printf, 1, 2))) static const char *text(const char *format, ...)
@@ -49,7 +53,7 @@ static void rest(uint32_t node, enum txn_lane lane, uint64_t duration_ns)
 static void hold_locks(const char *transaction, uint64_t duration_ns)
 {
     rest(3, TXN_LANE_CHEAP, duration_ns);
-    send_txn(3, transaction, &blocker);
+    send_locking_first(3, transaction, &blocker);
     run_for(KV_MS(30));
     ck_assert_uint_gt(lock_rows(), 0);
 }
@@ -62,10 +66,10 @@ static void send_script(uint32_t node, const char *source, const char *argument,
 
 #define COUNTING_SCRIPT "local n = redis.call('incr', KEYS[1]) redis.call('set', 'k' .. n, ARGV[1]) return n"
 
-/* The first run stores the script, alone. */
+/* The first run stores the script, alone. The cluster is not finalized, so that its batches lock first. */
 static void start_with_script(void)
 {
-    start_partitioned();
+    start_partitioned_at(FEATURE_LEVEL_OLDEST);
     send_script(1, COUNTING_SCRIPT, "v", &last);
     ck_assert_str_eq(wait_for(&last), ":1\r\n");
     run_for(KV_MS(50));
@@ -92,7 +96,7 @@ START_TEST(scripts_find_their_keys_in_one_round_and_may_come_late)
         send_script(1, COUNTING_SCRIPT, "v", &answers[i]);
     }
     for (int i = 0; i < MANY; i++) ck_assert_str_eq(wait_for(&answers[i]), text(":%d\r\n", i + 2));
-    ck_assert_uint_eq(entries() - before, ROUND_ENTRIES);
+    ck_assert_uint_eq(entries() - before, LOCKING_ENTRIES);
     ck_assert_str_eq(ask(2, "EXISTS k2 k11 k21 k22"), ":3\r\n");
     end();
 }
@@ -179,7 +183,7 @@ START_TEST(transactions_with_receipts_share_a_commit_and_run_once)
             ck_assert_int_eq(answers[i].err, KV_OK);
             ck_assert_msg(strstr(receipt, i % 2 ? "\"participants\":2" : "\"participants\":3") != NULL, "%s", receipt);
         }
-        ck_assert_uint_eq(entries() - before, ROUND_ENTRIES);
+        ck_assert_uint_eq(entries() - before, LOCKING_ENTRIES);
     }
     for (int i = 0; i < MANY; i++) ck_assert_str_eq(ask(3, text("MGET a%d z%d", i, i)), "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
     end();
@@ -457,7 +461,7 @@ END_TEST
 
 START_TEST(the_members_of_a_commit_in_doubt_do_not_run_again)
 {
-    start_partitioned();
+    start_partitioned_at(FEATURE_LEVEL_OLDEST); /* test_txn_votes.c has the same for votes. */
     uint32_t node = leader_of("a") % 3 + 1;
     for (int i = 0; i < 2; i++) send_txn(node, "INCR a;INCR z", &answers[i]);
     while (phase_at(node) != TXN_COMMIT) run_for(50000);

@@ -2,6 +2,7 @@
 #define UNIT_SIM_TRANSACTIONS_H
 /* Transactions as text, in a range keyspace whose partitions begin at "h" and "p". */
 #include "client/wire/txn.h"
+#include "server/core/feature.h"
 #include "server/replica/group/group.h"
 #include "server/txn/commit/driver.h"
 #include "tests/sim/workloads/txn_locks.h"
@@ -24,14 +25,26 @@ static inline uint64_t crossed(void)
     return count;
 }
 
-/* Its partitions stay: a range keyspace does not adapt, and the coordinator is off. */
-static inline void start_partitioned(void)
+static inline void keep_placement_and_old_level(void *context, struct config *c)
 {
-    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
+    keep_placement(context, c);
+    c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
+}
+
+/* Its partitions stay: a range keyspace does not adapt, and the coordinator is off. */
+static inline void start_partitioned_at(uint32_t feature_level)
+{
+    bool is_old = feature_level == FEATURE_LEVEL_OLDEST;
+    start((struct cluster_options){.nodes = 3, .tune = is_old ? keep_placement_and_old_level : keep_placement});
     struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
     struct kv_keyspace k = {.name = kv_str("t"), .partitions = 3, .splits = splits, .split_count = 2, .replicas = 3};
     define_keyspace(KV_OP_KSCREATE, &k);
     options = (struct kv_txn_body){0};
+}
+
+static inline void start_partitioned(void)
+{
+    start_partitioned_at(FEATURE_LEVEL_TOP);
 }
 
 static inline void send_body(uint32_t node, const struct kv_txn_body *body, struct answer *a)
@@ -60,6 +73,14 @@ static inline void send_txn(uint32_t node, const char *text, struct answer *a)
     send_body(node, &body, a);
 }
 
+/* The transaction asks for versions, so it locks its keys before it executes. Its reply has them too. */
+static inline void send_locking_first(uint32_t node, const char *text, struct answer *a)
+{
+    options.flags |= KV_TXN_VERSIONS;
+    send_txn(node, text, a);
+    options.flags &= ~(uint32_t)KV_TXN_VERSIONS;
+}
+
 static inline const char *ask_txn(uint32_t node, const char *text)
 {
     send_txn(node, text, &last);
@@ -70,6 +91,11 @@ static inline void run_for(uint64_t duration_ns)
 {
     sim_run_until(sim, sim_now_ns(sim) + duration_ns);
 }
+
+/* Unlike RUN_UNTIL, it stops at the very event that makes the condition true. */
+#define STEP_UNTIL(condition)                                                                                          \
+    for (uint64_t end_ns = sim_now_ns(sim) + KV_SECONDS(10); !(condition);)                                            \
+        if (!sim_step(sim) || sim_now_ns(sim) >= end_ns) ck_abort_msg("never happened: %s", #condition);
 
 static inline uint32_t lock_rows(void)
 {

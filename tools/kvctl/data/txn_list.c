@@ -11,7 +11,7 @@ enum { KEYS_SHOWN_MAX = 4, KEY_SHOWN_BYTES_MAX = 40 };
 
 struct listed_lock {
     struct kv_slice id, key;
-    bool is_primary, is_committed;
+    bool is_primary, is_committed, has_voted;
     int64_t age_ms, node;
 };
 
@@ -24,6 +24,7 @@ static bool take_lock(struct kv_slice *page, struct kv_buf *locks)
                                .key = v[2].text,
                                .is_primary = kv_slice_eq(v[3].text, kv_str("primary")),
                                .is_committed = kv_slice_eq(v[3].text, kv_str("committed")),
+                               .has_voted = kv_slice_eq(v[3].text, kv_str("voted")),
                                .age_ms = v[4].number,
                                .node = v[5].number};
     kv_buf_append(locks, &lock, sizeof lock);
@@ -79,14 +80,17 @@ static int lock_order(const void *left, const void *right)
     return order != 0 ? order : kv_slice_cmp(a->key, b->key);
 }
 
-/* A transaction whose primary is gone has been decided, and its other locks are being released. */
+/* A transaction is voting once some partition has stored its effects. Otherwise, one whose primary is gone has been
+ * decided, and its other locks are being released. */
 static const char *phase_of(const struct listed_lock *locks, size_t count)
 {
+    bool has_primary = false, has_voted = false;
     for (size_t i = 0; i < count; i++) {
         if (locks[i].is_committed) return "committed";
-        if (locks[i].is_primary) return "prepared";
+        has_primary |= locks[i].is_primary;
+        has_voted |= locks[i].has_voted;
     }
-    return "releasing";
+    return has_voted ? "voting" : has_primary ? "prepared" : "releasing";
 }
 
 static void put_keys(const struct listed_lock *locks, size_t count, struct kv_buf *out)

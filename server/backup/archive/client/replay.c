@@ -8,7 +8,7 @@
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/restore_record.h"
 #include "server/commands/collection/element_key.h"
-#include "server/commands/txn/txn_step.h"
+#include "server/commands/txn/txn_vote.h"
 
 /* Effects are idempotent. So the pages of a base, and then every record since its scan began, give the exact rows of
  * any moment after its last page, and repeating records from an earlier position gives them again. */
@@ -433,18 +433,26 @@ static enum kv_err effects_put(struct replay *r, struct loader_target *t, struct
     return err;
 }
 
-/* As TXRESOLVE does. A key whose lock is gone has had its effects. */
-static enum kv_err commit_finish(struct replay *r, struct loader_target *t, const struct txn_lock *record)
+struct replay_cut {
+    struct txn_cut cut;
+    const struct archive_rows *locks;
+};
+
+static bool lock_find(struct txn_cut *cut, struct kv_slice key, struct txn_lock *out)
 {
-    struct kv_slice items = txn_lock_items(record);
-    struct txn_lock lock;
+    const struct archive_row *row = archive_rows_find(container_of(cut, struct replay_cut, cut)->locks, key);
+    return row != NULL && lock_parse(row, out);
+}
+
+/* As TXRESOLVE does. A key whose lock is gone has had its effects. */
+static enum kv_err commit_finish(struct replay *r, struct loader_target *t, const struct txn_lock *primary)
+{
+    struct replay_cut moment = {{lock_find}, &r->locks};
+    struct kv_slice items = txn_cut_committed(&moment.cut, primary), effects;
     enum kv_err err = KV_OK;
     for (struct txn_item item; err == KV_OK && txn_item_next(&items, &item);) {
-        const struct archive_row *row = archive_rows_find(&r->locks, item.key);
-        if (row == NULL || !lock_parse(row, &lock) || !txn_id_eq(&lock.step.id, &record->step.id) ||
-            kv_version_cmp(lock.grant, item.grant) != 0)
-            continue;
-        err = effects_put(r, t, txn_lock_effects(&lock));
+        if (!txn_cut_effects(&moment.cut, primary, &item, &effects)) continue;
+        err = effects_put(r, t, effects);
         if (err == KV_OK) err = effects_put(r, t, item.data);
         if (err == KV_OK) err = loader_relieve(&r->loader);
     }

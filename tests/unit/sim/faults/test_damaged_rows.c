@@ -24,7 +24,8 @@ static const struct scenario {
     {FOLLOWER, STORE_ELEMENTS, "HSET a f 1", "HINCRBY a f 1", "HGET a f", "$1\r\n2\r\n"},
     {LEADER, STORE_FEED, "SET a 1", "INCR a", "GET a", "$1\r\n2\r\n"},
     {FOLLOWER, STORE_FEED, "SET a 1", "INCR a", "GET a", "$1\r\n2\r\n"},
-    {LEADER, STORE_ELEMENTS, "HSET a f 1", "COPY a z", "HGET z f", "$1\r\n1\r\n"},
+    {CLIENT, STORE_DATA, "SET a 1", "COPY a z", "GET z", "$1\r\n1\r\n"}, /* A home reads its own replica. */
+    {CLIENT, STORE_ELEMENTS, "HSET a f 1", "COPY a z", "HGET z f", "$1\r\n1\r\n"},
     {LEADER, STORE_ELEMENTS, "HSET a f 1", "EVAL return(redis.call('HINCRBY',KEYS[1],'f',1)) 1 a", "HGET a f",
      "$1\r\n2\r\n"},
     {LEADER, STORE_ELEMENTS, "HSET a f 1", "EVAL return(redis.call('HINCRBY',KEYS[1],'f',1)) 2 a z", "HGET a f",

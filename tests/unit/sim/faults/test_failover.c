@@ -123,7 +123,9 @@ START_TEST(a_node_that_is_cut_off_refuses_what_it_has_not_sent)
     struct client *early[COMMANDS], *late[COMMANDS];
     for (int i = 0; i < COMMANDS; i++) early[i] = connect_to(leader), late[i] = connect_to(leader);
     hold_links(leader, true);
-    for (int i = 0; i < COMMANDS; i++) say(early[i], commands[i]);
+    say(early[0], commands[0]);
+    run_ms(1); /* It is then in the log before a transaction locks its key. */
+    for (int i = 1; i < COMMANDS; i++) say(early[i], commands[i]);
     run_ms(1500);
     for (int i = 0; i < COMMANDS; i++) say(late[i], commands[i]);
     run_ms(1200);

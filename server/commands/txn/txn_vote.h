@@ -1,0 +1,84 @@
+#ifndef SERVER_TXN_VOTE_H
+#define SERVER_TXN_VOTE_H
+#include "server/commands/txn/txn_step.h"
+
+/* Prepares with effects, and the votes on them (docs/design/transactions.md).
+ *
+ * A prepare is a TXLOCK with TXN_STEP_VOTE. Its first item is a *vote key*, which is named as a primary of its own is.
+ * Its other items are keys, each with a proposal. One log entry locks those keys and stores the vote as a lock row at
+ * the vote key. The first vote of a transaction is its primary, and lists all its other votes and keys. Invariants:
+ * (1) A vote is cast once. Only the transaction's home may withdraw a yes, and only until recovery has counted it.
+ * (2) The transaction has committed once all its votes are yes and its home can no longer withdraw any.
+ * (3) After a no, only a TXCOMMIT that carries effects can commit it, and the effects of its prepares do not count.
+ * (4) A yes outlives all locks of its transaction, unless the transaction is aborted.
+ * (5) While the home may still repeat a prepare, a deleted vote leaves a dedup record of the outcome. A deleted primary
+ *     always does. */
+
+constexpr uint32_t TXN_VOTES_FEATURE = 6; /* A home sends prepares from this feature level on. */
+
+/* Rows that are written before their lock is granted bear this version. A transaction with votes has it in the place
+ * of its primary's grant, since (5) keeps a late prepare from locking the primary again. */
+#define TXN_PENDING ((struct kv_version){UINT32_MAX, 1})
+
+static inline bool txn_is_pending(struct kv_version version)
+{
+    return kv_version_cmp(version, TXN_PENDING) == 0;
+}
+
+static inline bool txn_has_votes(const struct txn_id *id)
+{
+    return txn_is_pending(id->grant);
+}
+
+/* A partition votes no if its clock is further than this from the clock of the execution. */
+constexpr uint64_t TXN_CLOCK_SLACK_MS = 100;
+
+/* A ballot is the data of a vote key's item. */
+struct txn_ballot {
+    uint64_t clock_ms;        /* The execution used this clock. */
+    uint32_t value_bytes_max; /* The execution used this limit. */
+    struct kv_slice others;   /* The primary lists all other items here: each vote key, and then its keys. */
+};
+
+/* A proposal is the data of any other item of a prepare. */
+struct txn_proposal {
+    struct kv_slice subs;    /* The execution assumed that the key has no dedup records with these subs. */
+    struct kv_slice header;  /* The execution read a row with this header. It is empty for a missing key. */
+    struct kv_slice effects; /* These are as in a TXCOMMIT, but bear the version TXN_PENDING. */
+};
+
+/* The last field of either may also be appended afterwards. The parsers return false for malformed bytes. */
+void txn_ballot_put(struct kv_buf *out, const struct txn_ballot *ballot);
+bool txn_ballot_parse(struct kv_slice bytes, struct txn_ballot *out);
+void txn_proposal_put(struct kv_buf *out, const struct txn_proposal *proposal);
+bool txn_proposal_parse(struct kv_slice bytes, struct txn_proposal *out);
+
+/* The answer for a vote key has one of these as its only byte of data, and the vote's grant. After TXN_VOTE_NO, the
+ * answer to a prepare goes on as that to a TXLOCK with TXN_STEP_TRY. */
+enum txn_vote : uint8_t {
+    TXN_VOTE_MISSING, /* This value is never sent. */
+    TXN_VOTE_NO,
+    TXN_VOTE_YES,
+    TXN_VOTE_ABORTED,  /* The vote has no row, and can no longer be cast. */
+    TXN_VOTE_COMMITTED /* The vote has no row, since all keys of its transaction are resolved. */
+};
+
+static inline bool txn_vote_is_yes(enum txn_vote vote)
+{
+    return vote == TXN_VOTE_YES || vote == TXN_VOTE_COMMITTED;
+}
+
+/* Gives all rows of STORE_DATA among the effects the version `grant`. */
+void txn_effects_stamp(uint8_t *effects, size_t size, struct kv_version grant);
+
+/* An archive or a salvage sees the lock rows of all partitions at one cut. `find` returns false for a missing row. */
+struct txn_cut {
+    bool (*find)(struct txn_cut *cut, struct kv_slice key, struct txn_lock *out);
+};
+/* Returns the items that a primary lists if its transaction has committed in the cut, and otherwise nothing. */
+struct kv_slice txn_cut_committed(struct txn_cut *cut, const struct txn_lock *primary);
+/* Finds the effects in the lock of one such item, which come before the item's own. Returns false if the key has been
+ * resolved. */
+bool txn_cut_effects(struct txn_cut *cut, const struct txn_lock *primary, const struct txn_item *item,
+                     struct kv_slice *out);
+#endif
