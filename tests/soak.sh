@@ -37,7 +37,10 @@ for name; do
         part seeds 10800 make -s sim SEEDS="$seed..$((seed + $(sized 299 4999)))"
         part long-seeds 1800 make -s sim SEEDS="$((seed + 5000))..$((seed + $(sized 5019 5299)))" SIM_SECONDS=60
         ;;
-    model) part model 300 bash tests/model/check.sh ;;
+    model)
+        part model 300 bash tests/model/check.sh 2 ownership timeline roles
+        part commit-model 300 bash tests/model/check.sh 2 commit
+        ;;
     mutants) part mutants 7200 make -s mutants EVERY="$(sized 8 1)" ;;
     jepsen) part jepsen 7200 make -s jepsen MATRIX="$(sized sample full)" JOBS=4 SEED="$seed" ;;
     fuzz) part fuzz 1800 make -s fuzz FUZZ_SECONDS="$(sized 10 60)" ;;

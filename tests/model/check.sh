@@ -6,7 +6,7 @@ set -euo pipefail
 here=$(realpath "$(dirname "$0")")
 changes=${1:-2}
 names=("${@:2}")
-[ ${#names[@]} -gt 0 ] || names=(ownership timeline roles)
+[ ${#names[@]} -gt 0 ] || names=(ownership timeline roles commit)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
