@@ -144,7 +144,8 @@ gives 0 9 "$B/kvctl" --addr "127.0.0.1:$P,127.0.0.1:$N" --key "$T/d/client.key" 
 ctl user add reader --new-key "$T/reader.key" read default >/dev/null || die "user add"
 as_reader() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/reader.key" "$@"; }
 gives 0 reader as_reader acl whoami
-for command in 'config set log.level info' 'client list' 'client kill id 1' 'slowlog get' bgsave; do
+gives 0 '' as_reader client list
+for command in 'config set log.level info' 'client kill id 1' 'slowlog get' bgsave; do
     # shellcheck disable=SC2086 # several words
     gives 5 '' as_reader $command
 done

@@ -65,7 +65,7 @@ for command in 'GET boss' 'KEYS *' 'SCAN 0' DBSIZE RANDOMKEY FLUSHALL 'WATCH bos
 done
 expect "a transaction that reads" v "$(redis 2 shop MULTI 'GET k' EXEC)"
 told "a transaction that writes" NOPERM "$(redis 2 shop MULTI 'GET k' 'SET k w' EXEC)"
-for command in 'CONFIG SET log.level error' BGSAVE 'CLIENT KILL USER shop' 'CLIENT LIST'; do
+for command in 'CONFIG SET log.level error' BGSAVE 'CLIENT KILL USER shop'; do
     told "$command" NOPERM "$(redis 1 shop "$command")"
 done
 expect "what libraries send on connecting" OK "$(redis 1 shop 'CLIENT SETNAME web')"
@@ -77,6 +77,14 @@ expect "a connection begins in the user's keyspace" 100 "$(redis 3 clerk 'GET bo
 # ---- open connections ----
 open_connection 3
 expect "AUTH" +OK "$(send 'AUTH shop shop-secret')"
+users_listed() { # NODE USER COMMAND..
+    node=$1 user=$2 && shift 2
+    printf '%s\n' "AUTH $user $user-secret" "$@" | redis-cli -h "127.0.0.$node" -p "$P" | grep -o 'user=[a-z]*' | xargs
+}
+expect "CLIENT LIST shows a user's own connections" "user=shop user=shop" "$(users_listed 3 shop 'CLIENT LIST')"
+expect "but none of other users" user=clerk "$(users_listed 3 clerk 'CLIENT LIST')"
+expect "nor from another node" user=clerk "$(users_listed 1 clerk 'CLIENT LIST TYPE normal')"
+expect "nor in a transaction" user=clerk "$(users_listed 3 clerk MULTI 'CLIENT LIST' EXEC)"
 must user grant shop write default
 expect "a grant reaches an open connection" +OK "$(send 'SET k w')"
 expect "a change has a version, for which kvctl waits" true \

@@ -69,6 +69,7 @@ struct filter {
     bool kills, found_self;
     bool is_by_address; /* the old form of KILL */
     bool has_type, is_pubsub;
+    bool is_own_only; /* Only connections that are logged in as the user of `self` match. */
 };
 
 static bool filter_matches(const struct filter *f, struct gate *g)
@@ -81,6 +82,8 @@ static bool filter_matches(const struct filter *f, struct gate *g)
     }
     if (!is_listed || f->none || (f->has_id && (uint64_t)f->id != g->id)) return false;
     if (f->skips_self && g == f->self) return false;
+    if (f->is_own_only && (g->caller.kind == CALLER_NOBODY || strcmp(g->caller.name, f->self->caller.name) != 0))
+        return false;
     if (f->has_type && f->is_pubsub != (resp_conn(g)->subscriber != NULL)) return false;
     address(&g->peer, text);
     if (f->addr.size > 0 && !kv_slice_eq(f->addr, kv_str(text))) return false;
@@ -347,7 +350,8 @@ enum resp_ran resp_clients_run(struct gate *g, const struct kv_slice *a, uint32_
     struct kv_buf lines = {0};
     struct filter f = {.self = g, .out = &lines};
     if (!filter_parse(&f, a, n, out)) return RESP_RAN;
-    if (w != NULL && !c->is_face && !c->in_exec && peer_connected_count(w->peers) > 0)
+    f.is_own_only = !f.kills && w != NULL && !access_allows_on_node(w, &g->caller, RIGHT_READ);
+    if (w != NULL && !f.is_own_only && !c->is_face && !c->in_exec && peer_connected_count(w->peers) > 0)
         return c->head != c->tail ? RESP_WAITS : survey_start(g, &f, a, n); /* one at a time, for its memory */
     g->services->connections(g->services->node, gate_resp.name, filter_visit, &f);
     g->closing = g->closing || f.found_self;

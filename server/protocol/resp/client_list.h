@@ -3,7 +3,8 @@
 #include "server/protocol/resp/gate_resp.h"
 
 /* CLIENT LIST and CLIENT KILL. The plain port stands for one server, so there they cover every node within reach.
- * On the cluster port, and inside EXEC, they cover this node. */
+ * On the cluster port, and inside EXEC, they cover this node. A user without the right `read` on all keyspaces gets
+ * only its own connections to this node from LIST. Libraries such as RQ and BullMQ look for their workers there. */
 struct request;
 
 /* a[0] is LIST or KILL, and the arity has been checked. */

@@ -5,10 +5,11 @@
 enum { LOGGED_WORDS_MAX = 3 }; /* the value of CONFIG SET may be a password */
 
 /* Subcommands of administrative commands that client libraries send when they connect, or that concern the
- * connection alone. Libraries also try subcommands of CLIENT that kvd lacks. */
+ * connection alone. Libraries also try subcommands of CLIENT that kvd lacks. CLIENT LIST itself leaves out the
+ * connections that the user may not see. */
 static bool is_for_all_users(const char *command, struct kv_slice subcommand)
 {
-    if (strcmp(command, "CLIENT") == 0) return !resp_client_reaches_others(subcommand);
+    if (strcmp(command, "CLIENT") == 0) return resp_word(subcommand, "LIST") || !resp_client_reaches_others(subcommand);
     return resp_word(subcommand, "HELP") || (strcmp(command, "CONFIG") == 0 && resp_word(subcommand, "GET"));
 }
 

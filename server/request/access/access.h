@@ -91,8 +91,10 @@ bool access_is_current(const struct worker *w, const struct access_caller *calle
 
 /* ---- authorization ---- */
 
-/* These two only look: they log nothing and count nothing. */
+/* These three only look: they log nothing and count nothing. */
 bool access_allows(const struct worker *w, struct access_caller *caller, uint32_t keyspace, enum access_right right);
+/* Whether the caller may run the Redis commands about the node that need this right on all keyspaces. */
+bool access_allows_on_node(const struct worker *w, struct access_caller *caller, enum access_right right);
 /* The right that an operation needs with these arguments, and whether on all keyspaces instead of its own. */
 struct kv_request;
 enum access_right access_right_needed(const struct kv_request *q, bool *is_on_cluster);

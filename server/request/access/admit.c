@@ -44,6 +44,11 @@ static const char *explain(const struct worker *w, const struct access_caller *c
     return why;
 }
 
+bool access_allows_on_node(const struct worker *w, struct access_caller *caller, enum access_right right)
+{
+    return access_allows(w, caller, ACCESS_CLUSTER, right) || caller_is_of_file(w, caller);
+}
+
 static bool is_allowed(const struct worker *w, struct access_caller *caller, const struct need *need)
 {
     char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
@@ -53,7 +58,7 @@ static bool is_allowed(const struct worker *w, struct access_caller *caller, con
     case NEED_MONITOR: return access_may_monitor(w, caller);
     case NEED_DATA:
     case NEED_KEYSPACE: return access_allows(w, caller, need->keyspace, need->right);
-    case NEED_NODE: return access_allows(w, caller, ACCESS_CLUSTER, need->right) || caller_is_of_file(w, caller);
+    case NEED_NODE: return access_allows_on_node(w, caller, need->right);
     case NEED_NAMED:
         if (need->name.data != NULL && kv_name_is_valid(need->name))
             (void)snprintf(name, sizeof name, "%.*s", (int)need->name.size, (const char *)need->name.data);

@@ -494,7 +494,7 @@ static const struct {
              {{"PUBSUB", "NUMSUB", "0"}, {OF_DATA, RIGHT_READ}},
              {{"WATCH", "a"}, {OF_DATA, RIGHT_READ}},
              {{"MEMORY", "USAGE", "a"}, {OF_DATA, RIGHT_READ}},
-             {{"CLIENT", "LIST"}, {OF_ALL, RIGHT_READ}},
+             {{"CLIENT", "LIST"}, {OF_NOBODY, RIGHT_NONE}},
              {{"CLIENT", "UNBLOCK", "0"}, {OF_ALL, RIGHT_ADMIN}},
              {{"CLIENT", "ID"}, {OF_NOBODY, RIGHT_NONE}},
              {{"CONFIG", "SET", "log.level", "info"}, {OF_ALL, RIGHT_ADMIN}},
