@@ -56,6 +56,5 @@ void changes_poll_start(struct request *r);
 
 /* ---- notify-keyspace-events ---- */
 
-#define NOTIFY_SETTING "notify-keyspace-events"
 const char *notify_setting(const struct worker *w); /* as this node knows it; "": off */
 #endif

@@ -723,6 +723,100 @@ def refused_libraries():
     kvd("FUNCTION", "FLUSH")
 
 
+def exchanged_libraries():
+    """Libraries that are valid together replace their older versions, whichever functions or bytes have moved."""
+    s = Server()
+
+    def define(call, **functions):
+        call("FUNCTION", "FLUSH")
+        for name, function in functions.items():
+            call("FUNCTION", "LOAD", library(function, f"'{name}'").replace(f"name={function}", f"name={name}"))
+
+    def imported(*options, **expected):
+        until("the snapshot ends", lambda: s.info("rdb_bgsave_in_progress") == "0")
+        s.run("SAVE")
+        return kvctl("import", f"{s.folder}/dump.rdb", "--restart", "-o", "json", *options, **expected)
+
+    define(kvd, a="f", b="g")
+    define(s.call, a="g", b="f")
+    assert json.loads(imported())["libraries"] == 2 and libraries(kvd) == libraries(s.call)
+
+    define(kvd, a="f", b="g", foreign="h")
+    define(s.call, a="g", b="f", refused="h")
+    s.run("SET k v")
+    imported(code=4, says="library refused: ERR Function h already exists")
+    assert kvd("DBSIZE") == 0
+    summary = json.loads(imported("--skip-unsupported"))
+    assert (summary["libraries"], summary["unsupported"]) == (2, {"functions": 1}), summary
+    assert [kvd("FCALL", name, 0) for name in "fgh"] == [b"b", b"a", b"foreign"]
+
+    for large, small in ("ab", "ba"):  # Redis chooses the order of the file, so the bytes move in both directions.
+        for call, name, other in ((kvd, small, large), (s.call, large, small)):
+            call("FUNCTION", "FLUSH")
+            call("FUNCTION", "LOAD", library(name, 1) + "--" + "x" * (5 << 20))
+            call("FUNCTION", "LOAD", library(other, 1))
+        imported()
+        assert libraries(kvd) == libraries(s.call)
+
+    define(kvd, a="f", b="g")
+    define(s.call, a="g", b="f")
+    Migrator(s.url, "--force").follows().stop()
+    assert libraries(kvd) == libraries(s.call)
+    kvd("FUNCTION", "FLUSH")
+
+
+def eviction():
+    """A keyspace cannot begin to evict during a migration. If it does anyway, the copy is not trusted."""
+    s, evict = Server(), ("--max-bytes", "64MiB", "--eviction", "lru")
+    s.run("SET k v")
+    s.run("SET k v", db=1)
+    m = Migrator(s.url).follows()
+    for name in ("default", "db1"):  # Only `default` has a checkpoint so far.
+        kvctl("keyspace", "alter", name, *evict, code=4, says="migrate finish")
+    kvctl("keyspace", "alter", "default", "--max-bytes", "64MiB")
+    m.stop()
+
+    for command in (["finish"], []):
+        kvd("RENAME", "kvd:migrate", "aside")  # This stands for an older kvctl, which does not look for the key.
+        kvctl("keyspace", "alter", "default", *evict)
+        kvd("RENAME", "aside", "kvd:migrate")
+        ctl(*command, "--from", s.url, code=4, says="evicts")
+        kvctl("keyspace", "alter", "default", "--max-bytes", "none")
+        ctl("finish", "--from", s.url, code=4, says="not complete")
+        m = Migrator(s.url).follows()
+        m.stop()
+        assert "copied 2 keys" in m.text()
+    ctl("finish", "--force")
+
+    s.run("CONFIG SET repl-diskless-sync-delay 1000")
+    m = Migrator(s.url, "--force")
+    m.await_("it asks for a snapshot", lambda: "asking" in m.text())
+    kvctl("keyspace", "alter", "default", *evict)
+    s.run("CONFIG SET repl-diskless-sync-delay 0")
+    m.ends(4, "evicts")
+    kvctl("keyspace", "alter", "default", "--max-bytes", "none")
+
+
+def lazy_expiry():
+    """Keys and fields that have expired in the source are no difference, though it has not deleted them yet."""
+    primary = Server("--enable-debug-command", "yes")
+    s = Server("--replicaof", "127.0.0.1", str(primary.port), number=1)
+    until("the replica is in step", lambda: s.info("master_link_status") == "up")
+    m = Migrator(s.url).follows()
+    primary.run("DEBUG SET-ACTIVE-EXPIRE 0; HSET h kept 1 brief 2; HSET emptied brief 1; RPUSH l a")
+    if s.knows("HPEXPIRE"):
+        primary.run("HPEXPIRE h 100 FIELDS 1 brief; HPEXPIRE emptied 100 FIELDS 1 brief")
+    primary.run("PEXPIRE l 100; SET string 1 PX 100")
+    m.has(primary.call)
+    until("the keys expire", lambda: s.call("EXISTS", "string", "l") == 0)
+    assert kvd("EXISTS", "string", "l") == 2
+    ctl("verify", "--from", s.url)
+    kvd("SET", "stray", 1, "PXAT", 10**18 + FAR)
+    kvd("HSET", "h", "kept", 2)
+    found = set(ctl("verify", "--from", s.url, code=4).splitlines()[:-1])
+    assert found == {"extra\t0\tstray", "value\t0\th"}, found
+
+
 def append_only():
     """No part of an appendonlydir is imported as if it were the whole."""
     s = Server("--appendonly", "yes", "--appendfsync", "always")
@@ -855,12 +949,23 @@ def second_server():
     ctl("check", "--from", f"redis://127.0.0.1:{PORT + 5}", says="kvctl sentinel set first orders")
     s.run("SET k v; ACL SETUSER default -pubsub")  # so that the test does not wait for the Sentinel again
     s.call("FUNCTION", "LOAD", library("own", 1))
-    text = ctl("check", "--from", s.url, "--keyspace", "second", says="problems: 0")
-    assert text.index("kvctl keyspace create second") < text.index("user add"), text
+    s.run("CONFIG SET notify-keyspace-events Ex maxmemory 100mb")
+    kvd("CONFIG", "SET", "notify-keyspace-events", "Kl")
+    second = ("check", "--from", s.url, "--keyspace", "second")
+    text = ctl(*second, says="problems: 0")
+    assert text.index("kvctl keyspace create second") < text.index("kvctl user add second write second\n"), text
+    assert "user add default" not in text and "notify-keyspace-events lxKE" in text, text
+    assert "backlog counts towards maxmemory" in text, text
     kvctl("keyspace", "create", "second")
     subprocess.run(CTL + ["user", "add", "default", "admin", "*", "--password"], input=b"s3cret-s3cret\n", check=True)
-    text = ctl("check", "--from", s.url, "--keyspace", "second", code=4, says="default is already a user")
-    assert "user add default" not in text and "keyspace create" not in text, text
+    text = ctl("check", "--from", s.url, code=4, says="default is already a user")
+    assert "user add default" not in text, text
+    s.run("ACL SETUSER second on >s3cr ~* +@read")
+    text = ctl(*second, says="problems: 0")
+    assert text.count("user add second") == 1 and "user add default" not in text, text
+    assert "keyspace create" not in text, text
+    s.run("SET k v", db=1)
+    assert "--skip-unsupported" not in ctl(*second, code=4, says="--db N --keyspace NAME")
 
 
 def rivals():

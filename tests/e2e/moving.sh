@@ -30,10 +30,11 @@ expect "hints at the first start only" 1 "$(grep -c 'd/dump.rdb.*kvctl import' "
 
 scenarios() { KVD_PID=$pid /usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" "$@" || die "migrate.py"; }
 scenarios functions shared_libraries compared_libraries refused_libraries append_only own_deletes check least_rights
+scenarios exchanged_libraries eviction
 if redis=$(sh tools/deps redis); then
-    ONLY_SERVER=$redis scenarios idempotent acked_trims disputed_sizes disputed_dumps
+    ONLY_SERVER=$redis scenarios idempotent acked_trims disputed_sizes disputed_dumps lazy_expiry
 else
     echo "skipped: no Redis 8.8 to migrate from; see docs/dev/testing.md"
 fi
-if has_valkey; then ONLY_SERVER=$valkey scenarios disputed_sizes disputed_dumps; fi
+if has_valkey; then ONLY_SERVER=$valkey scenarios disputed_sizes disputed_dumps lazy_expiry; fi
 scenarios second_server

@@ -6,6 +6,7 @@
 #include "client/wire/eviction.h"
 #include "tools/kvctl/keyspace/settings.h"
 #include "tools/kvctl/keyspace/zones.h"
+#include "tools/kvctl/migrate/eviction.h"
 #include "tools/kvctl/output.h"
 
 bool budget_is_given(const struct args *a)
@@ -98,6 +99,7 @@ int budget_alter(struct kvctl *k, const struct args *a, const char *name)
     uint32_t count = 0;
     int code = kvctl_open(k);
     if (code == EXIT_OK) code = budget_check_level(k, wanted.eviction);
+    if (code == EXIT_OK && wanted.eviction != KV_EVICTION_NONE) code = eviction_check_alteration(k, name);
     if (code == EXIT_OK) code = settings_set(k, kv_str(name), "BUDGET", value);
     if (code == EXIT_OK) code = keyspaces_read(k, &arena, &list, &count);
     for (uint32_t i = 0; code == EXIT_OK && i < count; i++)

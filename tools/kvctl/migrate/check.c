@@ -118,6 +118,9 @@ static void eviction_check(struct check *c)
     if (!check_ask(c, "eviction", "INFO memory", &info)) return;
     struct kv_slice name = source_info_field(info, "maxmemory_policy");
     if (!kv_parse_u64(source_info_field(info, "maxmemory"), &bytes) || bytes == 0) return;
+    check_report(c, CHECK_NOTE, "eviction",
+                 "Redis's replication backlog counts towards maxmemory; if you enlarge it, first raise maxmemory by "
+                 "as much, or Redis evicts keys or refuses writes");
     if (!kv_eviction_parse(name, &policy)) {
         policy = KV_EVICTION_LRU;
         output_name(&c->text, name);
@@ -152,6 +155,9 @@ static void notifications_check(struct check *c)
         output_name(&c->text, letter);
         check_report(c, CHECK_PROBLEM, "notifications", "; next: see whether a subscriber needs them");
     }
+    /* The setting belongs to the whole cluster, so the command keeps the letters of other applications. */
+    const struct access_row *present = access_table_find(&c->access, ACCESS_ROW_SETTING, NOTIFY_SETTING, NULL);
+    if (kept.size > 0 && present != NULL) kv_buf_append_text(&kept, present->words[1]);
     if (kept.size > 0 && notify_parse(kv_buf_slice(&kept), letters) == NULL) {
         kv_buf_append_text(&c->text, "redis-cli -p 7400 config set notify-keyspace-events");
         (void)check_quote(c, kv_str(letters));
@@ -189,9 +195,10 @@ static void obstacles_report(struct check *c, const struct loader *l)
         kv_buf_printf(&c->text, "kvd cannot hold %s: %" PRIu64 " (", loader_obstacle_text(i), count);
         for (uint64_t n = 0; n < count && n < LOADER_EXAMPLES; n++)
             kv_buf_printf(&c->text, "%s%s", n == 0 ? "" : "; ", l->obstacles[i].examples[n]);
-        check_report(c, CHECK_PROBLEM, i == OBSTACLE_functions ? "functions" : "keys",
-                     "%s); next: change them, or migrate with --skip-unsupported",
-                     count > LOADER_EXAMPLES ? "; .." : "");
+        const char *advice = i == OBSTACLE_databases ? "move each database by itself, with --db N --keyspace NAME"
+                                                     : "change them, or migrate with --skip-unsupported";
+        check_report(c, CHECK_PROBLEM, i == OBSTACLE_functions ? "functions" : "keys", "%s); next: %s",
+                     count > LOADER_EXAMPLES ? "; .." : "", advice);
     }
 }
 

@@ -76,14 +76,43 @@ static bool is_present(const struct check *c, struct kv_slice name)
     return false;
 }
 
-/* A line is "user NAME RULE..". */
-static void user_check(struct check *c, struct kv_slice line)
+/* Parses a line "user NAME RULE..". Returns false unless it describes a user that can run commands. */
+static bool user_parse(struct kv_slice line, struct kv_slice *name, struct rules *r)
 {
-    struct rules r = {};
-    if (!check_strip(&line, "user ")) return;
-    struct kv_slice name = check_split(&line, ' ');
-    while (line.size > 0) rule_take(&r, check_split(&line, ' '));
-    if (!r.is_on || !r.has_commands) return;
+    *r = (struct rules){};
+    if (!check_strip(&line, "user ")) return false;
+    *name = check_split(&line, ' ');
+    while (line.size > 0) rule_take(r, check_split(&line, ' '));
+    return r->is_on && r->has_commands;
+}
+
+static bool is_listed(struct kv_slice lines, const char *wanted)
+{
+    struct kv_slice name;
+    struct rules r;
+    while (lines.size > 0)
+        if (user_parse(reply_take(&lines).text, &name, &r) && kv_slice_eq(name, kv_str(wanted))) return true;
+    return false;
+}
+
+/* `lines` holds all lines of ACL LIST, and `line` is one of them. */
+static void user_check(struct check *c, struct kv_slice line, struct kv_slice lines)
+{
+    struct kv_slice name;
+    struct rules r;
+    if (!user_parse(line, &name, &r)) return;
+    /* Every server has a user `default`, and the cluster has only one. So a server that moves into a keyspace of its
+     * own gets a user with that keyspace's name instead. It is an application's user, and so no administrator. */
+    bool has_own_keyspace = c->m->k->keyspace[0] != '\0' && strcmp(c->keyspace, "default") != 0;
+    if (has_own_keyspace && kv_slice_eq(name, kv_str("default"))) {
+        bool is_taken = is_listed(lines, c->keyspace);
+        check_report(c, CHECK_NOTE, "users",
+                     "all applications share kvd's user default, so give this server's clients %s%s",
+                     is_taken ? "a user of their own" : "the user ", is_taken ? "" : c->keyspace);
+        if (is_taken) return;
+        name = kv_str(c->keyspace);
+        r.administers = false;
+    }
     if (!kv_name_is_valid(name)) {
         user_report(c, CHECK_PROBLEM, name, "is no name for a user of kvd; next: choose another for its application");
         return;
@@ -118,6 +147,6 @@ void check_users(struct check *c)
 {
     struct kv_slice reply;
     if (!check_ask(c, "users", "ACL LIST", &reply)) return;
-    for (int64_t left = reply_take(&reply).number; left > 0 && reply.size > 0; left--)
-        user_check(c, reply_take(&reply).text);
+    (void)reply_take(&reply);
+    for (struct kv_slice rest = reply; rest.size > 0;) user_check(c, reply_take(&rest).text, reply);
 }

@@ -104,7 +104,7 @@ static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
     for (uint32_t i = 0; i < c->brought.count; i++) resp_put_integer(out, (int64_t)c->brought.hashes[i]);
 }
 
-static bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
+bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
 {
     uint64_t format = 0, phase = 0, count = 0;
     uint64_t *numbers[] = {&format,       &phase,     &c->owner,   &c->sequence, &c->layout,

@@ -4,8 +4,8 @@
 #include <sodium.h>
 #include <stdlib.h>
 
-#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/migrate/check.h"
+#include "tools/kvctl/migrate/eviction.h"
 #include "tools/kvctl/output.h"
 
 enum {
@@ -104,15 +104,6 @@ int migration_catch_up(struct migration *m, bool is_strict)
 
 /* ---- migrate ---- */
 
-/* The source goes on changing a key that kvd has evicted, and would make a wrong one of it. */
-static int eviction_check(struct migration *m)
-{
-    char name[KV_NAME_BYTES_MAX + 1];
-    for (const struct destination *d = m->destinations; d <= m->destinations + KV_DATABASE_MAX; d++)
-        if (d->evicts && databases_name(&m->databases, d->number, name)) return budget_refuse_load(m->k, name);
-    return EXIT_OK;
-}
-
 static int follow(struct migration *m, const struct args *a)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
@@ -123,11 +114,12 @@ static int follow(struct migration *m, const struct args *a)
     if (c->phase == PHASE_FINISH) return refuse(m, "the cut-over has begun; next: kvctl migrate finish");
     bool must_be_empty = c->phase == PHASE_NONE && args_get(a, "force") == NULL;
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
-    code = eviction_check(m);
+    code = eviction_check_migration(m);
     if (code == EXIT_OK && resumes) code = layout_check(m);
     if (code == EXIT_OK && c->phase == PHASE_NONE) code = migration_check_preface(m);
     if (code == EXIT_OK && c->phase != PHASE_NONE) code = claim(m);
     if (code == EXIT_OK && !resumes) code = migration_copy(m, must_be_empty);
+    if (code == EXIT_OK && !resumes) code = eviction_check_migration(m);
     m->shows_lag = !m->k->quiet;
     while (code == EXIT_OK) code = migration_follow(m);
     if (code == MIGRATION_INTERRUPTED && c->phase == PHASE_FOLLOW) {
@@ -146,6 +138,7 @@ static int quiet_await(struct migration *m, bool is_followed)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
     int code = layout_check(m);
+    if (code == EXIT_OK) code = eviction_check_migration(m);
     if (code == EXIT_OK && !is_followed) code = claim(m);
     if (code == EXIT_OK) code = migration_catch_up(m, true);
     uint64_t updates = c->updates;

@@ -91,6 +91,8 @@ enum {
 extern volatile sig_atomic_t migration_must_stop;
 
 /* destination.c: the kvd side. It waits through an outage of kvd. */
+/* Decodes into a zeroed or earlier checkpoint. Returns false if the bytes are no checkpoint. */
+bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c);
 /* Opens the keyspaces that exist, and reads their checkpoints. */
 int destinations_open(struct migration *m);
 /* Creates the keyspace if need be. *out is NULL if none stands for the database. */
@@ -117,7 +119,8 @@ int destination_scan(struct migration *m, struct destination *d,
 int destination_clear(struct migration *m, struct destination *d, uint32_t shard, uint32_t slot);
 /* Whether the failure may pass; then it has waited. */
 bool migration_waits_out(const struct migration *m, const struct kv_result *r);
-/* After MIGRATION_TAKEN, if a write without a condition may have arrived late: makes the next run copy again. */
+/* Makes the next run copy again. That is needed if kvd may have evicted keys, or if after MIGRATION_TAKEN a write
+ * without a condition may have arrived late. */
 void migration_void(struct migration *m);
 /* Shows that the owner is alive, if that is due. */
 int migration_beat(struct migration *m);

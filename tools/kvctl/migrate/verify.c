@@ -10,10 +10,13 @@
 #include "tools/kvctl/output.h"
 
 enum { PAGE_KEYS = 256, PAGE_ELEMENTS = 256, TRIES = 3, SHOWN_MAX = 100, ID_BYTES = 48 };
+/* This margin covers the error in the source's time, and the time that reading a key takes. */
+constexpr uint64_t EXPIRY_MARGIN_MS = 1000;
 
 struct fingerprint {
     char type[16];
     uint64_t value, deadline_ms;
+    bool has_expired; /* The key is in kvd only because its deadline is suspended. */
 };
 
 struct suspect {
@@ -33,6 +36,9 @@ struct verifier {
     bool is_redis_7; /* or later: it has PEXPIRETIME, and the counters of streams */
     bool has_field_deadlines; /* the source can tell them */
     bool is_cut_over;         /* migration_verify_cut_over() */
+    /* A source hides expired keys and fields before it deletes them, which a replica cannot do at all. Until the delete
+     * arrives, kvd still has them. So whatever expires by this time may be absent from the source. */
+    uint64_t expired_by_ms;
     struct kv_buf reply, page, names, args;
     struct kv_arena keys;
     uint64_t compared, different, changing;
@@ -124,9 +130,17 @@ static uint64_t deadline_take(const struct view *view, struct kv_slice *reply)
     return deadline_shown(view->v, ms);
 }
 
-/* A sum over the fields of a page of HSCAN that have a deadline. */
-static uint64_t field_deadlines_hash(const struct view *view, struct kv_slice items)
+static uint64_t field_take_hash(struct kv_slice *items)
 {
+    uint64_t name = leaf_hash(reply_take(items), 0);
+    return leaf_hash(reply_take(items), name);
+}
+
+/* Returns a sum over the fields of a page of HSCAN that have a deadline. Expired fields do not count, and are also
+ * subtracted from *members. */
+static uint64_t field_deadlines_hash(const struct view *view, struct kv_slice items, uint64_t *members)
+{
+    enum { NO_FIELD = -2 };
     struct verifier *v = view->v;
     char text[21];
     struct kv_slice head[] = {view->key, kv_str("FIELDS"), {0}};
@@ -147,9 +161,12 @@ static uint64_t field_deadlines_hash(const struct view *view, struct kv_slice it
     struct kv_slice reply = ask(view, KV_OP_HPEXPIRETIME, args, 3 + count);
     uint64_t sum = 0;
     (void)reply_take(&reply);
+    items = kv_buf_slice(&v->names);
     for (uint32_t i = 0; i < count && reply.size > 0; i++) {
-        uint64_t ms = deadline_take(view, &reply);
-        if (ms != 0) sum += kv_hash64(args[3 + i], ms);
+        struct kv_slice next = reply;
+        uint64_t ms = deadline_take(view, &reply), field = field_take_hash(&items);
+        if (reply_take(&next).number == NO_FIELD || (ms != 0 && ms <= v->expired_by_ms)) *members -= field;
+        else if (ms != 0) sum += kv_hash64(args[3 + i], ms);
     }
     return sum;
 }
@@ -168,12 +185,11 @@ static uint64_t members_hash(const struct view *view, enum kv_op op, uint64_t *d
         (void)reply_take(&reply);
         struct kv_slice items = reply;
         while (reply.size > 0) {
-            uint64_t hash = leaf_hash(reply_take(&reply), 0);
-            if (op == KV_OP_HSCAN) hash = leaf_hash(reply_take(&reply), hash);
+            uint64_t hash = op == KV_OP_HSCAN ? field_take_hash(&reply) : leaf_hash(reply_take(&reply), 0);
             if (op == KV_OP_ZSCAN) hash = score_hash(reply_take(&reply).text, hash);
             sum += hash;
         }
-        if (op == KV_OP_HSCAN && view->v->has_field_deadlines) *deadlines += field_deadlines_hash(view, items);
+        if (op == KV_OP_HSCAN && view->v->has_field_deadlines) *deadlines += field_deadlines_hash(view, items, &sum);
     } while (strcmp(cursor, "0") != 0);
     return sum;
 }
@@ -283,7 +299,11 @@ static struct fingerprint fingerprint_of(const struct view *view)
     struct kv_slice reply = ask(view, KV_OP_TYPE, &view->key, 1), type = reply_take(&reply).text;
     if (type.size == 0 || word_is(type, "none")) return f;
     (void)snprintf(f.type, sizeof f.type, "%.*s", (int)type.size, (const char *)type.data);
-    reply = ask(view, v->is_redis_7 ? KV_OP_PEXPIRETIME : KV_OP_PTTL, &view->key, 1);
+    bool is_copy = view->connection == NULL;
+    reply = ask(view, v->is_redis_7 || is_copy ? KV_OP_PEXPIRETIME : KV_OP_PTTL, &view->key, 1);
+    struct kv_slice deadline = reply;
+    int64_t stored_ms = reply_take(&deadline).number;
+    f.has_expired = is_copy && stored_ms > 0 && deadline_meant(v, (uint64_t)stored_ms) <= v->expired_by_ms;
     f.deadline_ms = deadline_take(view, &reply);
     if (strcmp(f.type, "string") == 0) f.value = parts_hash(view);
     if (strcmp(f.type, "list") == 0) f.value = list_hash(view);
@@ -296,6 +316,7 @@ static struct fingerprint fingerprint_of(const struct view *view)
 
 static const char *difference_of(const struct fingerprint *source, const struct fingerprint *copy)
 {
+    if (copy->has_expired && strcmp(source->type, "none") == 0) return NULL;
     if (strcmp(source->type, copy->type) != 0)
         return strcmp(copy->type, "none") == 0 ? "missing" : strcmp(source->type, "none") == 0 ? "extra" : "type";
     return source->value != copy->value ? "value" : source->deadline_ms != copy->deadline_ms ? "deadline" : NULL;
@@ -369,6 +390,7 @@ static void page_compare(struct verifier *v)
         open = 0;
         for (struct suspect *s = page; s < page + count; s++) {
             if (s->is_settled) continue;
+            v->expired_by_ms = source_now_ms(&v->m->source) + EXPIRY_MARGIN_MS;
             struct fingerprint source = fingerprint_of(&(struct view){v, connection_of(v, s->key), s->key});
             struct fingerprint copy = fingerprint_of(&(struct view){v, NULL, s->key});
             s->has_changed = s->has_changed || (try > 0 && difference_of(&source, &s->source) != NULL);

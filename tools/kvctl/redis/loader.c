@@ -9,6 +9,7 @@
 #include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/load/load.h"
 #include "tools/kvctl/output.h"
+#include "tools/kvctl/redis/library_batch.h"
 #include "tools/kvctl/redis/piece.h"
 
 enum {
@@ -36,11 +37,7 @@ struct run {
     bool is_in_key, is_dropped, has_items, has_pieces;
     struct piece piece;
 
-    bool has_present;
-    struct library_list present; /* kvd's libraries before the first of the file */
-    /* The size of all library code in kvd, including the libraries that were read so far. */
-    size_t library_bytes;
-    struct kv_buf library_name;
+    struct library_batch libraries;
 };
 
 static const struct {
@@ -291,63 +288,17 @@ static void key_end(struct run *run)
     results_update(run);
 }
 
-static bool present_read(struct run *run)
+static void library_add(struct run *run, struct kv_slice code)
 {
-    struct kv_result r;
-    if (run->has_present) return true;
-    run->has_present = library_list_read(run->k, &run->present, &r) == KV_OK;
-    if (!run->has_present) run->load.code = kvctl_fail_at(run->k, "kvd's function libraries: ", &r);
-    for (uint32_t i = 0; i < run->present.count; i++)
-        if (!library_names_has(run->l->brought, run->present.at[i].name))
-            run->library_bytes += run->present.at[i].code.size;
-    return run->has_present;
+    if (run->load.code == EXIT_OK) run->load.code = library_batch_add(&run->libraries, code);
 }
 
-static void library_refuse(struct run *run, const char *why, int code)
+/* Stores the libraries that were read since the last key. */
+static void libraries_store(struct run *run)
 {
-    struct loader *l = run->l;
-    struct kv_buf name = {};
-    char text[LOADER_EXAMPLE_BYTES];
-    output_name(&name, kv_buf_slice(&run->library_name));
-    text_take(&name, text, sizeof text);
-    if (l->mode == LOADER_STRICT) {
-        kvctl_say(run->k, "cannot load the function library %s: %s; next: --skip-unsupported leaves it out", text, why);
-        run->load.code = code;
-        return;
-    }
-    if (l->mode == LOADER_SKIP) kvctl_say(run->k, "skipping the function library %s: %s", text, why);
-    uint64_t index = l->obstacles[OBSTACLE_functions].count++;
-    if (index >= LOADER_EXAMPLES) return;
-    kv_buf_printf(&name, "%s: %s", text, why);
-    text_take(&name, l->obstacles[OBSTACLE_functions].examples[index], LOADER_EXAMPLE_BYTES);
-}
-
-static void library_load(struct run *run, const struct rdb_item *library)
-{
-    static_assert(LIBRARIES_BYTES_MAX == 8 << 20, "a message states it");
-    struct loader *l = run->l;
-    struct kv_result r;
+    if (run->libraries.waiting.size == 0) return;
     load_drain(&run->load);
-    if (!present_read(run)) return;
-    library_name_of(library->value, &run->library_name);
-    struct kv_slice name = kv_buf_slice(&run->library_name), code = library->value;
-    struct kv_slice args[] = {kv_str("LOAD"), kv_str("REPLACE"), code};
-    enum library_effect effect = library_effect_of(l->databases, &run->present, l->brought, name, code);
-    const struct listed_library *old = library_list_find(&run->present, name);
-    size_t freed = old == NULL || library_names_has(l->brought, name) ? 0 : old->code.size;
-    if (effect == LIBRARY_CLASH) {
-        library_refuse(run, LIBRARY_CLASH_TEXT, EXIT_CONDITION);
-    } else if (run->library_bytes + code.size > LIBRARIES_BYTES_MAX + freed) {
-        library_refuse(run, "all libraries together would exceed 8 MiB", EXIT_CONDITION);
-    } else if (l->mode == LOADER_CHECK || libraries_call(run->k, args, 3, &r) == KV_OK) {
-        run->library_bytes += code.size - freed;
-        l->libraries++;
-        if (effect == LIBRARY_OWN && l->own != NULL) library_names_add(l->own, name);
-    } else if (libraries_is_refusal(&r)) {
-        library_refuse(run, r.text, r.err == KV_DENIED ? EXIT_AUTH : EXIT_CONDITION);
-    } else {
-        run->load.code = kvctl_fail_at(run->k, "a function library: ", &r);
-    }
+    if (run->load.code == EXIT_OK) run->load.code = library_batch_store(&run->libraries);
 }
 
 static void unsupported_note(struct run *run, const struct rdb_item *item)
@@ -356,7 +307,7 @@ static void unsupported_note(struct run *run, const struct rdb_item *item)
         [RDB_MODULE_VALUE] = OBSTACLE_module_values, [RDB_ARRAY_VALUE] = OBSTACLE_arrays,
         [RDB_OTHER_VALUE] = OBSTACLE_other_types,    [RDB_OVERSIZED] = OBSTACLE_oversized,
         [RDB_MODULE_DATA] = OBSTACLE_module_data,    [RDB_FUNCTIONS] = OBSTACLE_functions};
-    if (item->unsupported == RDB_FUNCTIONS && item->value.size > 0) library_load(run, item);
+    if (item->unsupported == RDB_FUNCTIONS && item->value.size > 0) library_add(run, item->value);
     else if (run->is_in_key) key_drop(run, obstacles[item->unsupported], item->name);
     else obstacle_note(run, obstacles[item->unsupported], item->name);
 }
@@ -376,6 +327,8 @@ static void repair_warn(const struct run *run)
 static enum kv_err item_take(void *context, const struct rdb_item *item)
 {
     struct run *run = context;
+    if (item->kind == RDB_KEY) libraries_store(run);
+    if (run->load.code != EXIT_OK) return KV_CLOSED;
     if (item->kind == RDB_STATE && item->is_repaired && !run->is_dropped && run->l->mode == LOADER_CHECK)
         repair_warn(run);
     if (item->kind == RDB_KEY) key_begin(run, item);
@@ -398,7 +351,7 @@ static enum kv_err bytes_fill(void *context, struct kv_slice *bytes)
 
 int loader_run(struct loader *l)
 {
-    struct run run = {.l = l, .k = l->databases->k};
+    struct run run = {.l = l, .k = l->databases->k, .libraries = {.loader = l}};
     run.load = (struct load){.k = run.k,
                              .source = run.database_text,
                              .window = l->window != 0 ? l->window : LOAD_WINDOW_MAX,
@@ -413,6 +366,7 @@ int loader_run(struct loader *l)
                                     .whole_bytes_max = VALUE_WHOLE_BYTES_MAX,
                                     .repairs = true};
     enum kv_err err = rdb_read_file(&l->reader);
+    if (err == KV_OK) libraries_store(&run);
     load_drain(&run.load);
     results_update(&run);
     if (err != KV_OK && run.load.code == EXIT_OK) {
@@ -423,8 +377,7 @@ int loader_run(struct loader *l)
     }
     load_free(&run.load);
     piece_free(&run.piece);
-    library_list_free(&run.present);
-    kv_buf_free(&run.library_name);
+    library_batch_free(&run.libraries);
     l->reader.context = NULL;
     return run.load.code;
 }

@@ -13,7 +13,8 @@
  * Each key replaces the one that is there, so a load may be repeated. A collection is stored in pieces, one after the
  * other, and gets its exact deadline with the last. A key whose deadline has passed is left out.
  * A function library replaces the one of its name, if library_effect_of() allows that. LOADER_CHECK finds those that
- * clash or do not fit, but only kvd can tell whether the code loads. Servers write the libraries before the keys. */
+ * clash or do not fit, but only kvd can tell whether the code loads. Servers write the libraries before the keys,
+ * and library_batch.h stores them together. */
 #define LOADER_OBSTACLES(X)                                                                                            \
     X(module_values, "keys of module types", "are left out")                                                           \
     X(arrays, "keys of the type array", "are left out")                                                                \
