@@ -28,13 +28,14 @@ struct opinion {
     size_t why_size;
 };
 
-/* Findings about upkeep would hide a silence about replicas. */
+/* Findings about upkeep would hide a silence about replicas. The archive falls behind once its workload has ended the
+ * archiver. */
 static void finding_note(void *context, const struct finding *f)
 {
     struct opinion *o = context;
     if (f->check == FINDING_DISK_FILLING || f->check == FINDING_CLOCK_WRONG || f->check == FINDING_PARTITION_CLOCK ||
         f->check == FINDING_OVERLOADED || f->check == FINDING_UPGRADE_UNFINISHED || f->check == FINDING_BUDGET_SPENT ||
-        !o->is_content)
+        f->check == FINDING_ARCHIVE_BEHIND || f->check == FINDING_ARCHIVE_GAP || !o->is_content)
         return;
     o->is_content = false;
     (void)snprintf(o->why, o->why_size, "%s", f->text);
