@@ -103,7 +103,7 @@ wait "$talker"
 told "who is gone" WRONGPASS "$(as 1 app app-secret)"
 late_sets() { [ "$(as 1 late late-secret "SET a b")" = OK ]; }
 until_ok 5 late_sets || die "who is new is refused" # not at once: the wrong guess just before makes its address wait
-expect "another node has not read it" 1 "$(as 2 app app-secret 'GET again')"
+until_ok 10 logged 2 'users-read file=.*users=3' || die "a node without SIGHUP does not read the file"
 talk free free-secret
 { user late other-secret other; grep -v '^late ' "$U"; } >"$T/next" && cat "$T/next" >"$U"
 hang_up 1
