@@ -11,7 +11,8 @@
 /* Takes all nodes through the steps of server/backup/backup.h, and begins again if that yields no whole cut. */
 enum { POLL_US = 2000, RETRY_US = 1000 * 1000, RENEW_SECONDS = 5, PATIENCE_SECONDS = 20, CHECKPOINT_SECONDS = 120 };
 enum { FOLLOWERS_US = 300 * 1000 }; /* some heartbeats, and well within the life of a fence */
-enum { AGAIN = -1 }; /* beside the exit codes */
+enum { AGAIN = -1, TAKEN = -2 };    /* These stand beside the exit codes. TAKEN: another backup has some node. */
+enum { TURN_SECONDS = 3600 };       /* A backup waits so long for another one, unless a timeout is given. */
 /* A node that holds up a step is named after SLOW_MS. One that leads nothing is left out then, or sooner while writes
  * are paused. If its rows would be of use, it is given WANTED_MS. */
 enum { SLOW_MS = 3000, SLOW_FENCED_MS = 300, WANTED_MS = 30000 };
@@ -295,6 +296,7 @@ static int step_complete(struct cut *c, const char *name, char why[WHY_BYTES])
     double began = now(c), limit_ms = c->k->timeout_given ? c->k->timeout_ms : CHECKPOINT_SECONDS * 1e3;
     for (why[0] = '\0';; usleep(is_fenced ? POLL_US : 10 * POLL_US)) {
         const struct node_call *failed = step(c, name, &are_ready);
+        if (failed != NULL && !is_fenced && failed->result.err == KV_CONDITION && !c->only_ap) return TAKEN;
         if (failed != NULL && !is_fenced && !router_retryable(failed->result.err)) return node_call_fail(c->k, failed);
         /* Fences lapse on all nodes, but the cause is the one that was not ready. */
         if (failed != NULL && (why[0] == '\0' || failed->result.err != KV_CONDITION))
@@ -330,16 +332,36 @@ static int attempt(struct cut *c, char why[WHY_BYTES])
     return AGAIN;
 }
 
+/* The archiver's own backup does not wait, since a switchover waits for it with the writes stopped. Two backups may
+ * each have got some of the nodes, so the pause is random. */
+static int attempt_in_turn(struct cut *c, double *began, char why[WHY_BYTES])
+{
+    const struct kvctl *k = c->k;
+    double since = now(c), patience = k->timeout_given ? k->timeout_ms / 1e3 : TURN_SECONDS;
+    for (bool has_told = false;; has_told = true) {
+        int code = attempt(c, why);
+        if (code != TAKEN) return code;
+        nodes_release(c);
+        if (now(c) >= since + patience) {
+            kvctl_say(k, "another backup is still running; next: try again, or give a longer --timeout");
+            return EXIT_CONDITION;
+        }
+        if (!has_told && !k->quiet) kvctl_say(k, "waiting for another backup, or the archiver's, to end");
+        usleep(RETRY_US / 4 + randombytes_uniform(RETRY_US / 2));
+        *began = now(c);
+    }
+}
+
 int cut_make(struct cut *c)
 {
     char why[WHY_BYTES];
     struct kvctl *k = c->k;
     int code = kvctl_open(k);
     if (code != EXIT_OK) return code;
-    double began = now(c), deadline = began + (k->timeout_given ? k->timeout_ms / 1e3 : PATIENCE_SECONDS);
-    for (uint32_t attempts = 1; (code = attempt(c, why)) == AGAIN; attempts++) {
+    double began = now(c), patience = k->timeout_given ? k->timeout_ms / 1e3 : PATIENCE_SECONDS;
+    for (uint32_t attempts = 1; (code = attempt_in_turn(c, &began, why)) == AGAIN; attempts++) {
         nodes_release(c);
-        if (now(c) > deadline && (attempts >= 3 || now(c) > began + CHECKPOINT_SECONDS)) {
+        if (now(c) > began + patience && (attempts >= 3 || now(c) > began + CHECKPOINT_SECONDS)) {
             kvctl_say(k, "no consistent cut: %s; next: kvctl status", why);
             return EXIT_NO_QUORUM;
         }
