@@ -1,6 +1,7 @@
 #include "server/protocol/admin/health.h"
 
 #include "server/ap/quorum.h"
+#include "server/backup/archive/archive.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
@@ -29,6 +30,21 @@ struct health_leaders health_leaders(const struct worker *w)
         l.is_lacking = l.is_lacking || !is_excused || map_is_out_of_touch(w, p, now_ns);
     }
     return l;
+}
+
+/* A standby hides its rows briefly with each moment, and only a replica can tell that from a load. */
+uint32_t health_partitions_loading(const struct worker *w)
+{
+    const struct partition *p;
+    uint32_t count = 0;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
+        if (map_obstacle(p) != OBSTACLE_RESTORING) continue;
+        const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
+        const struct group *g = worker_group(w, p->id);
+        if (k == NULL || k->mode == KV_MODE_AP || keyspaces_is_hidden(w, k->id)) continue;
+        count += g != NULL ? group_hides_rows(g) && !group_may_soon_show_rows(g) : !archive_is_standby(w);
+    }
+    return count;
 }
 
 /* Only a look that finds all leaders excuses the next gap, so a node that has just started has no excuse. */

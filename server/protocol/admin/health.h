@@ -16,6 +16,8 @@ struct health_leaders {
     bool is_lacking;
 };
 struct health_leaders health_leaders(const struct worker *w);
+/* Counts the partitions of users' CP keyspaces that refuse commands until a restore or a standby's load ends. */
+uint32_t health_partitions_loading(const struct worker *w);
 void health_tick(struct worker *w, uint64_t now_ns);
 
 void health_fill_beat(const struct worker *w, struct peer_beat *beat); /* a stalled node is to be handed nothing */

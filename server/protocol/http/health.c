@@ -46,7 +46,12 @@ static const char *check_disk(const struct worker *w, char reason[REASON_BYTES])
 static const char *check_partitions(const struct worker *w, char reason[REASON_BYTES])
 {
     struct health_leaders l = health_leaders(w);
-    if (!l.is_lacking) return NULL;
+    if (!l.is_lacking) {
+        uint32_t loading = health_partitions_loading(w);
+        (void)snprintf(reason, REASON_BYTES, "%u of %u partitions refuse commands until their restore ends", loading,
+                       l.partitions);
+        return loading > 0 ? reason : NULL;
+    }
     if (!l.is_map_whole) return "some partitions are not known yet";
     (void)snprintf(reason, REASON_BYTES, "%u of %u partitions have no leader that this node can reach", l.leaderless,
                    l.partitions);

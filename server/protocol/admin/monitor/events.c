@@ -55,6 +55,7 @@ static void cluster_list(const struct worker *w, struct kv_buf *facts)
     struct status_keyspaces all;
     status_keyspaces(w, (struct status_groups){0}, &all);
     for (const struct status_keyspace *k = all.at; k < all.at + all.count; k++) {
+        if (keyspaces_is_hidden(w, keyspaces_named(w, k->name)->id)) continue;
         struct fact fact = {.kind = FACT_KEYSPACE, .state = k->partitions};
         (void)snprintf(fact.event.topic, sizeof fact.event.topic, "keyspace %u", keyspaces_named(w, k->name)->id);
         (void)snprintf(fact.event.text, sizeof fact.event.text, "keyspace %.*s", (int)k->name.size,

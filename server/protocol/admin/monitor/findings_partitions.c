@@ -6,6 +6,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/control/coordinator.h"
 #include "server/control/regrow.h"
 #include "server/core/members.h"
@@ -213,6 +214,7 @@ void findings_partitions_json(const struct examination *e, enum finding_check ch
 struct tally {
     uint32_t partitions, unknown; /* unknown: keyspaces of which this node lacks some */
     uint32_t keyspaces, last_keyspace;
+    uint32_t last_restore;            /* The hidden keyspaces of one restore are named once. */
     uint32_t dead_node, rebuilt_node; /* one that has a voter of them; 0: none */
     bool lacks_place;                 /* one of them has no node to put another replica on */
     uint32_t awaited_node;            /* one of them has only nodes that take nothing now, such as this */
@@ -231,10 +233,15 @@ static void tally_name(struct tally *t, const struct worker *w, uint32_t keyspac
     const struct kv_keyspace *k = keyspaces_find(w, keyspace);
     struct kv_slice name = k != NULL ? k->name : kv_str("the catalog");
     t->needs_cluster = t->needs_cluster || k == NULL || keyspace == KV_KEYSPACE_DEFAULT;
-    if (t->keyspaces > 0 && t->last_keyspace == keyspace) return;
+    uint32_t restore = hidden_name_restore(name);
+    bool is_named = t->keyspaces > 0 && (t->last_keyspace == keyspace || (restore != 0 && t->last_restore == restore));
+    if (is_named) return;
     const char *comma = t->keyspaces++ > 0 ? ", " : "";
     t->last_keyspace = keyspace;
-    if (t->keyspaces <= KEYSPACES_NAMED)
+    t->last_restore = restore;
+    if (t->keyspaces <= KEYSPACES_NAMED && restore != 0)
+        finding_append(t->names, "%skeys of restore %u", comma, restore);
+    else if (t->keyspaces <= KEYSPACES_NAMED)
         finding_append(t->names, "%s%.*s", comma, (int)name.size, (const char *)name.data);
     else if (t->keyspaces == KEYSPACES_NAMED + 1) finding_append(t->names, " and more");
 }
@@ -264,7 +271,8 @@ static void tally_add(struct tally *t, const struct worker *w, const struct desc
     }
     t->partitions++;
     if (has_no_copy(w, d) && t->copyless++ < PARTITIONS_NAMED) finding_append(t->copyless_ids, " %u", d->id);
-    bool is_cp = d->id != KV_PARTITION_SYSTEM && !keyspaces_is_ap(w, d->keyspace);
+    bool is_cp =
+        d->id != KV_PARTITION_SYSTEM && !keyspaces_is_ap(w, d->keyspace) && !keyspaces_is_hidden(w, d->keyspace);
     if (is_cp && t->cp_count++ < PARTITIONS_NAMED) finding_append(t->cp_ids, " %u", d->id);
     t->lacks_place = t->lacks_place || (!descriptor_is_changing(d) && !coordinator_has_place(w, d));
     if (t->awaited_node == 0 && !descriptor_is_changing(d)) t->awaited_node = awaited_node(w, d, r, health);
@@ -299,6 +307,9 @@ static bool offer_loss(const struct examination *e, const struct tally *t, struc
                             "If no such directory is left, restore the keyspace from a backup. Only if there is none, "
                             "give up the rows that are missing",
                             "kvctl partition give-up%s", t->copyless_ids);
+    } else if (keyspace_is_hidden(t->gone)) {
+        finding_offer_risky(f, "Only if they are lost for good, give up the keys that the restore keeps",
+                            "kvctl backup forget %u", hidden_name_restore(t->gone->name));
     } else if (t->gone != NULL) {
         int size = (int)t->gone->name.size;
         const char *name = (const char *)t->gone->name.data;

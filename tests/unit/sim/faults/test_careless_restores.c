@@ -9,6 +9,7 @@
 #include "client/base/hash.h"
 #include "server/backup/restore/client.h"
 #include "server/cluster/ownership.h"
+#include "server/protocol/http/exchange.h"
 #include "tests/unit/sim/commands.h"
 
 enum { STEPS = 10, KEYS = 12, SPACES = 2, LONG_BYTES = 70000, RESTORES = 4 * STEPS };
@@ -367,6 +368,56 @@ START_TEST(a_swap_that_turns_back_without_its_saved_copy_stays_closed)
 }
 END_TEST
 
+static uint32_t ready_count(void)
+{
+    uint32_t count = 0;
+    for (uint32_t node = 1; node <= world.nodes; node++) count += http_is_ready(cluster_worker(cluster, node));
+    return count;
+}
+
+/* Some of the five nodes have no replica of a given partition. */
+START_TEST(no_node_is_ready_while_a_swap_refuses_commands)
+{
+    uint32_t sources[SPACES];
+    struct process p;
+    world_begin(3, 5, 1);
+    struct content backup = backup_make();
+    process_init(&p);
+    ck_assert(hidden_load(&p, &backup, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_OK);
+    uint32_t id = p.staging.record.id;
+    process_end(&p);
+    while (outcome_of(id).phase < RESTORE_SAVING) run_ms(1);
+    ck_assert_uint_eq(ready_count(), world.nodes);
+    RUN_UNTIL(ready_count() == 0)
+    ck_assert_uint_eq(key_read(keyspace_of(0).id, 0), UINT32_MAX);
+    while (outcome_of(id).phase != RESTORE_ENDED) run_ms(100);
+    RUN_UNTIL(ready_count() == world.nodes)
+    world_end();
+}
+END_TEST
+
+/* The operator knows the keys that a restore has replaced only by the restore's id. */
+START_TEST(doctor_names_a_hidden_keyspace_by_its_restore)
+{
+    uint32_t sources[SPACES];
+    struct process p;
+    world_begin(3, 3, 1);
+    struct content backup = backup_make();
+    process_init(&p);
+    ck_assert(hidden_load(&p, &backup, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_OK &&
+              staging_await(&p.staging) == KV_OK);
+    process_end(&p);
+    ck_assert_int_eq(keyspace_drop(keyspace_of(1).id, "JOB"), KV_OK);
+    RUN_UNTIL(hidden_count() == SPACES)
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_ms(15000);
+    const char *findings = ask(1, "KVDOCTOR");
+    ck_assert_msg(strstr(findings, HIDDEN_PREFIX) == nullptr && strstr(findings, "keys of restore 1)") != nullptr, "%s",
+                  findings);
+    world_end();
+}
+END_TEST
+
 /* Finds a partition of `default` that has two voters on nodes which partition 0 can spare. */
 static const struct descriptor *partition_to_lose(uint32_t lost[2])
 {
@@ -443,6 +494,8 @@ int main(void)
     tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(4, 200));
     tcase_add_loop_test(c, a_lost_partition_is_given_up_and_refilled, 0, 2);
     tcase_add_test(c, a_swap_that_turns_back_without_its_saved_copy_stays_closed);
+    tcase_add_test(c, no_node_is_ready_while_a_swap_refuses_commands);
+    tcase_add_test(c, doctor_names_a_hidden_keyspace_by_its_restore);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
