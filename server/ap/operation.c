@@ -40,7 +40,7 @@ static void abandon(struct request *r, void *holder)
 
 bool ap_is_refused_by_role(const struct request *r)
 {
-    if (!r->is_write || strcmp(access_setting(r->w, ACCESS_ROLE), ACCESS_STANDBY) != 0) return false;
+    if (!r->is_write || !access_role_is_read_only(access_setting(r->w, ACCESS_ROLE))) return false;
     return !keyspace_is_hidden(keyspaces_find(r->w, r->body.keyspace)); /* The follower loads backups into those. */
 }
 

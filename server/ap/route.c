@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/core/archive_hold.h"
+#include "server/request/access/access.h"
 
 /* Any node coordinates reads and last-write-wins writes. A write that makes a dot needs the stored row of its actor, so
  * it goes to the first node of the preference list that is within reach and has room. */
@@ -15,6 +16,12 @@ enum work {
     WORK_PAGE, /* the rows of a range */
     WORK_COUNT /* their number */
 };
+
+/* A follower creates a keyspace born held, and its first backup replaces it by one that is not. */
+static bool awaits_backup(const struct worker *w, const struct kv_keyspace *k)
+{
+    return k->is_born_held && strcmp(access_setting(w, ACCESS_ROLE), ACCESS_STANDBY) == 0;
+}
 
 static bool refuse_quorum(struct request *r, const struct kv_keyspace *k, char letter, uint32_t quorum)
 {
@@ -160,6 +167,8 @@ void quorum_route(struct request *r, const struct kv_key_rule *rule)
         refuse_in_cp(r);
     } else if (ap_is_refused_by_role(r)) {
         request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
+    } else if (awaits_backup(w, k)) {
+        request_fail(r, KV_LOADING, HOLD_LOADING_WHY);
     } else if (w->poisoned) {
         request_fail(r, KV_POISONED, "this node's disk failed; ask another node");
     } else if (w->ap->gossip.is_outcast) {

@@ -27,9 +27,14 @@
 #define ACCESS_HAD_USERS "had-users" /* a setting from the first removal of a user on: a restore then adds none */
 
 /* The setting that tells every node the cluster's role (backup/archive/client/role.h). A primary has none. */
-#define ACCESS_ROLE    "role"
-#define ACCESS_STANDBY "standby"
-#define ACCESS_DRILL   "drill"
+#define ACCESS_ROLE      "role"
+#define ACCESS_STANDBY   "standby"   /* The cluster is read-only, and its keys come from an archive. */
+#define ACCESS_READ_ONLY "read-only" /* The cluster is read-only, and still has its own keys. */
+#define ACCESS_DRILL     "drill"
+static inline bool access_role_is_read_only(const char *role)
+{
+    return strcmp(role, ACCESS_STANDBY) == 0 || strcmp(role, ACCESS_READ_ONLY) == 0;
+}
 
 /* Sentinel's master names are the settings PREFIX + NAME (protocol/sentinel/names.h). */
 #define ACCESS_MASTER         "master:"       /* the operator has set the name */

@@ -262,7 +262,8 @@ def a_standby_follows():
     assert not taken, taken
     (ROOT / "saga").write_text("saga s\nstep one\n    incr k 1\n")
     kvctl("saga", "run", ROOT / "saga", "--no-wait", site="far", code=5, says="standby")
-    kvctl("backup", "restore", DEST, "--keyspace", "default", "--force", site="far", code=4, says="is a standby")
+    kvctl("backup", "restore", DEST, "--keyspace", "default", "--force", site="far", code=4,
+          says="is a standby; next: name the primary")
     for mode in "cp", "ap":
         kvctl("keyspace", "create", "own", "--mode", mode, site="far", code=5, says="standby")
     kvctl("backup", "create", ROOT / "of-standby", site="far", code=6, says="is incomplete")
@@ -286,9 +287,15 @@ def a_standby_follows():
     until("the standby resumes", lambda: is_mirrored("default", "before"))
     moment = archived()
     fill(connect(), "undone")
+    replaced = contents(connect())
     kvctl("backup", "restore", DEST, "--at", moment, "--keyspace", "default", "--force")
     until("the standby goes back too", lambda: archived() and is_mirrored("default"))
-    during = datetime.fromisoformat(listing()["events"][-1]["before"][:-1] + "+00:00") + timedelta(milliseconds=1)
+    (swap,) = [event for event in listing()["events"] if event["before"] > moment]
+    assert (swap["event"], swap["keyspace"]) == ("restore", "default"), swap
+    kvctl("backup", "restore", DEST, "--at", swap["before"], "--keyspace", "default", "--as", "replaced")
+    assert contents(connect("replaced")) == replaced
+    kvctl("keyspace", "drop", "replaced", "--yes", "replaced")
+    during = datetime.fromisoformat(swap["before"][:-1] + "+00:00") + timedelta(milliseconds=1)
     kvctl("backup", "restore", DEST, "--at", during.isoformat(), "--force", code=4, says="itself being restored")
     return follower
 

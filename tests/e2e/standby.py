@@ -185,7 +185,7 @@ def a_standby_says_so():
         far = connect("far", node=node)
         assert far.info("replication")["role"] == "slave" and far.execute_command("ROLE")[0] == b"slave"
     kvctl("far", "keyspace", "drop", "carts", "--yes", "carts", code=5, says="standby")
-    kvctl("far", "backup", "follow", ROOT / "other", code=4, says="is a standby")
+    kvctl("far", "backup", "follow", ROOT / "other", code=4, says="is a standby; next: name the primary")
     kvctl("far", "backup", "promote", DEST, code=4, says="still grows")
     kvctl("c", "backup", "switchover", DEST, code=4, says="no standby")
     assert sentinel_master() == "c"
@@ -272,6 +272,7 @@ def a_forced_promotion_fences_the_primary():
         until("the old primary refuses writes", lambda: refuses(lambda: connect("c", keyspace, node=2).set("k", 1)))
     assert "another cluster was promoted" in run("c", "doctor").stdout and sentinel_master() == "far"
     kvctl("c", "backup", "promote", DEST, code=4, says="former primary")
+    assert "backup promote" not in run("c", "backup", "switchover", DEST).stderr
     kvctl("c", "backup", "create", ROOT / "last-writes")
     kvctl("c", "backup", "restore", ROOT / "last-writes", "--keyspace", "default", "--force", code=4, says="standby")
 
@@ -465,15 +466,83 @@ def ap_keys_serve_through_a_switchover(old, new):
     assert reader.finish() == {b"full"}, reader.answers
 
 
-def a_site_is_lost_before_its_restored_ap_keys_are_saved():
-    """The keyspace `fresh` is dropped and created again, so its old keys must not come back."""
-    def newest_moment():
-        return json.loads(kvctl("c", "backup", "list", DEST, "-o", "json"))["ranges"][-1]["to"]
+def listing():
+    return json.loads(kvctl("c", "backup", "list", DEST, "-o", "json"))
 
+
+def newest_moment():
+    return listing()["ranges"][-1]["to"]
+
+
+def ap_keys_are_loading_until_a_backup_is(*preparation):
+    """The follower does not find the AP backups at first."""
+    until("an AP backup", lambda: len(list(DEST.glob("ap/*/manifest.json"))) > 0)
+    stop("c")
+    (DEST / "ap").rename(ROOT / "ap")
+    for words in preparation:
+        kvctl("far", "backup", *words)
+    serve("far", "backup", "restore", DEST, "--follow")
+    for node in range(3):
+        until("LOADING",
+              lambda: refuses(lambda: connect("far", "carts", node=node).get("cart"), redis.BusyLoadingError), 30)
+    assert refuses(connect("far", "carts").dbsize, redis.BusyLoadingError)
+    (ROOT / "ap").rename(DEST / "ap")
+    serve("c", "backup", "follow", DEST)
+    until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
+
+
+def backups_wait_for_each_other():
+    backups = [subprocess.Popen(command("c", ["backup", "create", ROOT / f"turn-{i}"])) for i in range(4)]
+    assert [each.wait(150) for each in backups] == [0] * 4
+
+    def outlasts_its_timeout():
+        """The first backup is stopped once it writes its keys, unless it has ended by then."""
+        folder = ROOT / str(time.time_ns())
+        first = subprocess.Popen(command("c", ["backup", "create", folder]))
+        while first.poll() is None and not any(folder.glob("*.rows*")):
+            time.sleep(0.002)
+        first.send_signal(signal.SIGSTOP)
+        second = run("c", "backup", "create", f"{folder}-late", "--timeout", "1s")
+        first.send_signal(signal.SIGCONT)
+        assert first.wait(150) == 0
+        return second.returncode == 4 and "is still running" in second.stderr
+
+    until("a backup gives up waiting", outlasts_its_timeout)
+
+
+def a_site_is_lost_in_a_swap(count):
+    """The keyspace gets the restored keys only if the whole swap is archived before the archiver is killed."""
+    kvctl("c", "backup", "create", ROOT / "backup")
+    connect("c", "bank").set("late", 1)
+    restore = subprocess.Popen(command("c", ["backup", "restore", ROOT / "backup", "--keyspace", "bank", "--force"]))
+    until("the swap", lambda: any(event["before"] < newest_moment() for event in listing()["events"]))
+    stop("c")
+    assert restore.wait(150) == 0
+    said = run("far", "backup", "promote", DEST, "--force").stderr
+    print(said)
+    bank, was_undone = connect("far", "bank"), "bank was being restored" in said
+    assert bank.dbsize() == count + was_undone and bank.exists("late") == was_undone and bank.set("k", 1)
+
+
+def doctor_asks_for_an_archiver():
+    def warns():
+        return "has taken over, and no archiver" in run("far", "doctor").stdout
+
+    until("the warning", warns, 30)
+    kvctl("far", "backup", "unfollow")
+    until("the end of the warning", lambda: not warns(), 30)
+
+
+def a_site_is_lost_before_its_restored_ap_keys_are_saved():
+    """The replaced keys of `carts` are deleted. `fresh` is dropped and created again, so its old keys must be gone."""
     stop("far")
     saved = set(DEST.glob("ap/*"))
-    for _ in range(2):
-        kvctl("c", "backup", "restore", ROOT / "backup", "--keyspace", "carts", "--force")
+    for name in "carts", "fresh":
+        kvctl("c", "backup", "restore", ROOT / "backup", "--keyspace", name, "--force")
+    for restore in map(json.loads, kvctl("c", "backup", "restores", "-o", "json").splitlines()):
+        kvctl("c", "backup", "forget", restore["restore"])
+    kvctl("c", "backup", "restore", ROOT / "backup", "--keyspace", "carts", "--force", "--discard", "carts")
+    until("the replaced keys are deleted", lambda: "kvd-restore." not in kvctl("c", "status", "-o", "json"))
     kvctl("c", "keyspace", "drop", "fresh", "--yes", "fresh")
     kvctl("c", "keyspace", "create", "fresh", "--mode", "ap", "--partition", "hash:1")
     now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")
@@ -492,13 +561,23 @@ def ap_keys():
     kvctl("c", "keyspace", "alter", "carts", "--unprotect")
     kvctl("c", "keyspace", "create", "fresh", "--mode", "ap", "--partition", "hash:1")
     connect("c", "fresh").set("old", 1)
-    serve("far", "backup", "restore", DEST, "--follow")
-    until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
-    until("a backup", lambda: run("c", "backup", "create", ROOT / "backup").returncode == 0)
+    step(ap_keys_are_loading_until_a_backup_is)
+    step(ap_keys_are_loading_until_a_backup_is, ("promote", DEST, "--drill"), ("demote", DEST, "--force"))
+    kvctl("c", "backup", "create", ROOT / "backup")
     step(ap_keys_serve_through_a_restore_and_its_undo)
     step(ap_keys_serve_through_a_switchover, "c", "far")
     step(ap_keys_serve_through_a_switchover, "far", "c")
     step(a_site_is_lost_before_its_restored_ap_keys_are_saved)
+
+
+def swap():
+    count = 60000
+    kvctl("c", "import", "-", "-q", "--keyspace", "bank", given="".join(f"{i}\t{i:0100}\n" for i in range(count)))
+    serve("far", "backup", "restore", DEST, "--follow")
+    step(backups_wait_for_each_other)
+    follows("far", "c")
+    step(a_site_is_lost_in_a_swap, count)
+    step(doctor_asks_for_an_archiver)
 
 
 def mishaps():
@@ -542,7 +621,7 @@ try:
     kvctl("far", "user", "add", "monitor", "read", "*", given="monitor-password")
     serve("c", "backup", "follow", DEST)
     until("a base", lambda: "restorable" in run("c", "backup", "list", DEST).stdout)
-    {"roles": roles, "mishaps": mishaps, "ap_keys": ap_keys}[sys.argv[3]]()
+    {"roles": roles, "mishaps": mishaps, "ap_keys": ap_keys, "swap": swap}[sys.argv[3]]()
 finally:
     for each_site in list(services):
         stop(each_site)

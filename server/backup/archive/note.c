@@ -103,7 +103,7 @@ bool archive_report_find(const struct worker *w, struct archive_report *out)
 bool archive_is_standby(const struct worker *w)
 {
     struct role role;
-    if (strcmp(access_setting(w, ACCESS_ROLE), ACCESS_STANDBY) == 0) return true;
+    if (access_role_is_read_only(access_setting(w, ACCESS_ROLE))) return true;
     if (!archive_role_find(w, &role)) return false;
     return feature_level(w) < ENTRY_ROLES ? role_is_read_only(&role) : role.state == ROLE_FOLLOWING && !role.is_whole;
 }

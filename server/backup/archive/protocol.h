@@ -55,7 +55,7 @@ bool archive_page_decode(struct kv_slice bytes, struct archive_page *out);
 enum { ARCHIVE_RECORD_HEADER_BYTES = 12 };
 struct archive_record {
     uint64_t time_ms;
-    bool flushes; /* it deletes a range of keys */
+    bool flushes; /* It deletes a range of keys, and is no part of a swap. */
     bool is_hold; /* in place of changes it has an archive_hold */
     struct kv_slice changes;
 };

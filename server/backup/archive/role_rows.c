@@ -1,4 +1,5 @@
 #include "server/backup/archive/archive.h"
+#include "server/backup/archive/client/role.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_scripts.h"
 #include "server/commands/exec_command.h"
@@ -44,9 +45,12 @@ static bool role_set(struct access_table *t, struct kv_slice note)
 {
     struct archive_note n;
     bool is_drill = note.size > 0 && note.data[0] == ARCHIVE_MARK_DRILL;
-    if (is_drill || (archive_note_decode(note, &n) && n.is_read_only))
-        return access_table_put(
-            t, (struct access_row){ACCESS_ROW_SETTING, {ACCESS_ROLE, is_drill ? ACCESS_DRILL : ACCESS_STANDBY}});
+    if (is_drill || (archive_note_decode(note, &n) && n.is_read_only)) {
+        struct role role;
+        bool has_own_keys = role_decode(note, &role) && !role_is_of_replay(&role);
+        const char *word = is_drill ? ACCESS_DRILL : has_own_keys ? ACCESS_READ_ONLY : ACCESS_STANDBY;
+        return access_table_put(t, (struct access_row){ACCESS_ROW_SETTING, {ACCESS_ROLE, word}});
+    }
     (void)access_table_remove_where(t, ACCESS_ROW_SETTING, 0, ACCESS_ROLE);
     return true;
 }

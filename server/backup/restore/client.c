@@ -1,6 +1,7 @@
 #include "server/backup/restore/client.h"
 
 #include "client/base/endian.h"
+#include "server/backup/archive/client/fetch.h"
 #include "server/backup/archive/client/loader.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
@@ -112,39 +113,6 @@ enum kv_err staging_create(struct staging *s, const struct kv_keyspace *model, s
 
 /* ---- parts ---- */
 
-/* Reads the hold of the partition of `key`, and moves `key` to the end of that partition. */
-static enum kv_err partition_look(struct archive_link *l, struct kv_key *key, bool *is_closed)
-{
-    struct archive_call c = {.op = KV_OP_ARCHIVEREAD, .args = {kv_key_slice(key)}, .arg_count = 2};
-    struct archive_page page;
-    archive_position_encode(&(struct archive_position){0}, &c.own);
-    c.args[1] = kv_buf_slice(&c.own);
-    enum kv_err err = archive_call_run(l, &c);
-    if (err == KV_OK && (!archive_page_decode(kv_buf_slice(&c.reply), &page) || page.to.size > sizeof key->bytes ||
-                         kv_slice_cmp(page.to, kv_key_slice(key)) <= 0))
-        err = malformed(l);
-    *is_closed = err == KV_OK && page.epoch == HOLD_LOADING;
-    if (err == KV_OK) memcpy(key->bytes, page.to.data, key->size = (uint16_t)page.to.size);
-    archive_call_free(&c);
-    return err;
-}
-
-enum kv_err restore_count_closed(struct archive_link *l, const struct kv_keyspace *k, uint32_t *partitions,
-                                 uint32_t *closed)
-{
-    struct kv_key at, end;
-    enum kv_err err = KV_OK;
-    kv_key_start(k->kind, k->id, &at);
-    kv_key_end(k->kind, k->id, &end);
-    for (*partitions = *closed = 0; err == KV_OK && kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0;) {
-        bool is_closed;
-        err = partition_look(l, &at, &is_closed);
-        ++*partitions;
-        *closed += is_closed;
-    }
-    return err;
-}
-
 static void bound_set(struct kv_key *key, struct kv_slice suffix, uint32_t keyspace)
 {
     if (suffix.size == 0) return;
@@ -190,7 +158,7 @@ enum kv_err staging_add(struct staging *s, const struct staging_order *o)
     for (bool is_first = true, is_last = false; err == KV_OK && !is_last; is_first = false) {
         struct kv_key from = at;
         bool is_closed;
-        err = partition_look(s->link, &at, &is_closed);
+        err = fetch_is_closed(s->link, &at, &is_closed);
         is_last = kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) >= 0;
         if (err != KV_OK || (!is_closed && o->keeping == RESTORE_REFILLS)) continue;
         p.keeping = is_closed ? RESTORE_REFILLS : o->keeping;

@@ -59,8 +59,4 @@ enum kv_err restores_settle(struct archive_link *l);
 
 /* Runs a restore whose sources are the keys that restore `undone` has replaced, up to the commit. */
 enum kv_err staging_undo(struct staging *s, const struct restore_record *undone);
-
-/* Counts the partitions of a CP keyspace, and those of them that refuse all commands. */
-enum kv_err restore_count_closed(struct archive_link *l, const struct kv_keyspace *k, uint32_t *partitions,
-                                 uint32_t *closed);
 #endif

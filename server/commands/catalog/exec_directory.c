@@ -534,7 +534,7 @@ static bool retire(struct exec *x, const struct kv_keyspace *k, bool force, bool
                        .name = k->name,
                        .unit = kv_str("replicas"),
                        .reason = kv_str("asked for")};
-    if (!settings_before_drop(x, k, arena) || !exec_board_load(x, &b)) return false;
+    if (!settings_before_drop(x, k, arena) || !restores_end_ids(x, k->name) || !exec_board_load(x, &b)) return false;
     uint32_t open_before = b.open_count;
     if (!end_jobs(x, &b, k->id, force, arena) || (has_job && !exec_job_open(x, &b, &j))) return false;
     return (!has_job && b.open_count == open_before) || exec_board_put(x, &b);

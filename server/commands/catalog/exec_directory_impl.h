@@ -29,6 +29,7 @@ bool directory_end_jobs(struct exec *x, const uint32_t *keyspaces, uint32_t coun
 bool restores_allow_hidden(struct exec *x, struct kv_slice name, struct kv_arena *arena);
 /* Refuses if a restore needs the keyspace, which may hold the last copy of the keys that were replaced. */
 bool restores_allow_drop(struct exec *x, const struct kv_keyspace *hidden, struct kv_arena *arena);
+bool restores_end_ids(struct exec *x, struct kv_slice name); /* Deletes the keyspace's row of EXEC_ROW_IDS. */
 
 /* exec_settings.c */
 struct directory_list {

@@ -1,3 +1,4 @@
+#include "client/base/endian.h"
 #include "client/wire/database.h"
 #include "server/commands/catalog/exec_directory_impl.h"
 #include "server/commands/catalog/restore_record.h"
@@ -44,6 +45,14 @@ bool restores_allow_drop(struct exec *x, const struct kv_keyspace *hidden, struc
            exec_deny(x, KV_CONDITION,
                      "a restore needs keyspace '%.*s'; next: kvctl backup restores, and forget that one",
                      SHOWN(hidden->name));
+}
+
+bool restores_end_ids(struct exec *x, struct kv_slice name)
+{
+    char row[RESTORE_IDS_ROW_BYTES_MAX];
+    struct exec_entry e;
+    return !entry_has(x, ENTRY_SWAPS) ||
+           (exec_load(x, restore_ids_row(name, row), &e) && (!e.live || exec_delete(x, &e.key)));
 }
 
 static void enter(struct change *c, struct restore_record *r, enum restore_phase phase)
@@ -200,6 +209,22 @@ static bool commit(struct change *c, struct restore_record *r)
 
 /* ---- STEP ---- */
 
+/* An archive must tell a restore from a drop, also once the replaced keyspace is deleted. Ids are given in order, so
+ * those of the keyspaces that had the name before it was last dropped lie below the range. */
+static bool ids_extend(struct exec *x, struct kv_slice name, uint32_t old, uint32_t fresh)
+{
+    char row[RESTORE_IDS_ROW_BYTES_MAX];
+    uint8_t ids[RESTORE_IDS_BYTES];
+    struct exec_entry e;
+    if (!exec_load(x, restore_ids_row(name, row), &e)) return false;
+    bool has_range = e.live && e.value.payload.size == sizeof ids;
+    uint32_t lowest = has_range ? le32_get(e.value.payload.data) : old;
+    uint32_t highest = has_range ? le32_get(e.value.payload.data + sizeof lowest) : old;
+    le32_put(ids, fresh < lowest ? fresh : lowest);
+    le32_put(ids + sizeof lowest, fresh > highest ? fresh : highest);
+    return exec_put(x, &e.key, kv_slice(ids, sizeof ids), 0, 0);
+}
+
 static bool names_exchange(struct change *c, struct restore_part *p, struct parties k, struct directory_list named)
 {
     struct kv_keyspace fresh = *k.source, old = *k.target;
@@ -216,7 +241,8 @@ static bool names_exchange(struct change *c, struct restore_part *p, struct part
     p->saved = old.id;
     p->has_saved_keys = p->keeping == RESTORE_KEEPS;
     if (p->keeping == RESTORE_DISCARDS) p->saved = 0;
-    return directory_put_keyspace(c->x, &fresh) && directory_put_keyspace(c->x, &old);
+    return directory_put_keyspace(c->x, &fresh) && directory_put_keyspace(c->x, &old) &&
+           ids_extend(c->x, fresh.name, old.id, fresh.id);
 }
 
 /* Parts of one keyspace follow each other, and its first part has the budget. */

@@ -137,6 +137,12 @@ uint32_t hidden_name_restore(struct kv_slice name)
     return parses && restore <= UINT32_MAX ? (uint32_t)restore : 0;
 }
 
+struct kv_slice restore_ids_row(struct kv_slice name, char out[RESTORE_IDS_ROW_BYTES_MAX])
+{
+    (void)snprintf(out, RESTORE_IDS_ROW_BYTES_MAX, EXEC_ROW_IDS "%.*s", (int)name.size, (const char *)name.data);
+    return kv_str(out);
+}
+
 /* A rule's labels are sorted by their text. */
 bool restore_rows_fit(const struct kv_keyspace *from, const struct kv_keyspace *to)
 {

@@ -6,6 +6,8 @@
  *
  *   a/restores   the next id, and a record for each restore that runs or has ended within a day
  *   a/hidden     like a/names, for the hidden keyspaces. KSLIST, backups and archives leave them out
+ *   a/ids/NAME   the lowest and the highest id that restores have given the AP keyspace NAME, or have replaced, as two
+ *                u32. It stays until NAME is dropped
  *
  * KSRESTORES replies with the first row. KSRESTORE takes a verb and a record, and replies with the stored record:
  *
@@ -20,6 +22,7 @@
  * token 0, which only a standby accepts, and only for AP keyspaces. */
 #define EXEC_ROW_RESTORES "a/restores"
 #define EXEC_ROW_HIDDEN   "a/hidden"
+#define EXEC_ROW_IDS      "a/ids/"
 #define HIDDEN_PREFIX     "kvd-restore."
 enum {
     RESTORES_MAX = 128,
@@ -111,6 +114,9 @@ static inline bool keyspace_is_hidden(const struct kv_keyspace *k)
 {
     return k != nullptr && hidden_name_restore(k->name) != 0;
 }
+
+enum { RESTORE_IDS_ROW_BYTES_MAX = sizeof EXEC_ROW_IDS + KV_NAME_BYTES_MAX, RESTORE_IDS_BYTES = 2 * sizeof(uint32_t) };
+struct kv_slice restore_ids_row(struct kv_slice name, char out[RESTORE_IDS_ROW_BYTES_MAX]); /* Returns "a/ids/NAME". */
 
 /* Whether every key of `from` has the same encoding in `to`, apart from the keyspace's id. */
 bool restore_rows_fit(const struct kv_keyspace *from, const struct kv_keyspace *to);

@@ -5,6 +5,7 @@
 #include "server/backup/archive/client/archiver.h"
 #include "server/backup/archive/client/drain.h"
 #include "server/backup/archive/client/handover.h"
+#include "server/backup/archive/client/role.h"
 #include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/output.h"
 
@@ -305,6 +306,7 @@ static int unfollow(struct kvctl *k, const struct args *a, const char *path)
     session_init(&s, k, NULL);
     int code = session_connect(&s);
     enum kv_err err = code == EXIT_OK ? archiver_retire(&s.link) : KV_OK;
+    if (code == EXIT_OK && err == KV_OK) err = role_waive_archiver(&s.link);
     if (err != KV_OK) return session_fail(&s, err);
     if (code == EXIT_OK && k->format != FORMAT_JSON) puts("the cluster is not archived any more");
     return code;

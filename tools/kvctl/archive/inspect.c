@@ -24,11 +24,11 @@ static void event_print(void *argument, const char *name)
     struct listing *l = argument;
     struct archive_event e;
     if (!archive_event_parse(name, &e) || l->state->base_count == 0 || e.time_ms < l->state->bases[0].from_ms) return;
-    if (!e.is_drop && !l->last.is_drop && strcmp(e.keyspace, l->last.keyspace) == 0 &&
-        e.time_ms < l->last.time_ms + SAME_FLUSH_MS)
+    if (e.kind == ARCHIVE_EVENT_FLUSH && l->last.kind == ARCHIVE_EVENT_FLUSH &&
+        strcmp(e.keyspace, l->last.keyspace) == 0 && e.time_ms < l->last.time_ms + SAME_FLUSH_MS)
         return;
     l->last = e;
-    const char *what = e.is_drop ? "drop" : "flush";
+    const char *what = archive_event_kind_text(e.kind);
     if (!l->is_json) {
         kv_buf_printf(&l->text, "%-11s %s  is the last moment before a %s of %s\n", what, moment_text(e.time_ms).text,
                       what, e.keyspace);

@@ -16,7 +16,8 @@ static bool has_keyspace(struct restore *r, struct replay *replay, const struct 
 {
     struct kv_keyspace saved;
     for (size_t i = 0; i < backup_dir_count(&r->dir, "keyspaces"); i++)
-        if (backup_dir_keyspace(&r->dir, i, &r->arena, &saved) && replay_continues(replay, saved.id, k->id))
+        if (backup_dir_keyspace(&r->dir, i, &r->arena, &saved) && kv_slice_eq(saved.name, k->name) &&
+            replay_continues(replay, saved.id, k))
             return saved.conflict == k->conflict && restore_rows_fit(&saved, k);
     return false;
 }
@@ -292,8 +293,8 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
         if (target != NULL && !loader_fits(s, target) && (as == NULL || only != NULL)) return misfit(k, target->name);
         if (replay_is_held(&j->replay, s->id)) {
             kvctl_say(k,
-                      "nothing is restored: keyspace %.*s was itself being restored at that moment; next: choose "
-                      "a moment before that restore, or another --keyspace",
+                      "nothing is restored: keyspace %.*s was itself being restored at that moment; next: kvctl "
+                      "backup list shows the last moment before that restore",
                       NAME(s));
             return EXIT_CONDITION;
         }

@@ -333,7 +333,7 @@ static int ap_keyspaces_load(struct ap_loading *l, struct sources *sources)
         if (!backup_dir_keyspace(&r->dir, i, &r->arena, &saved)) return backup_fail(r->k, &r->dir);
         const struct kv_keyspace *source = backup_keyspace_named(sources->at, sources->count, saved.name);
         if (source == nullptr || source->conflict != saved.conflict ||
-            !replay_continues(&l->job->standby.replay, saved.id, source->id))
+            !replay_continues(&l->job->standby.replay, saved.id, source))
             continue;
         code = ap_source_create(l, saved.name);
         if (code == EXIT_OK) code = restore_load(r, &saved, &bar, &sent);

@@ -206,17 +206,10 @@ static void keyspaces_tell(struct standby_job *j, struct lists *l)
     const struct role *role = &j->standby.row.role;
     struct kvctl *k = j->session->k;
     for (const struct kv_keyspace *source = l->sources; source < l->sources + l->source_count; source++) {
-        struct role_pair pair = {.is_hidden = replay_is_held(&j->standby.replay, source->id)};
-        for (uint32_t i = 0; i < role->pair_count; i++)
-            if (role->pairs[i].source == source->id) pair = role->pairs[i];
         archive_lag_tell(k, &j->standby.replay, source);
-        if (pair.is_stale)
-            kvctl_say(k, "keyspace %.*s was unavailable to the archiver: it has older keys", NAME(source));
-        if (pair.is_hidden)
-            kvctl_say(k,
-                      "keyspace %.*s was unavailable or being restored at that moment, and refuses commands; next: "
-                      "drop it, or restore it --at an earlier one with --force",
-                      NAME(source));
+        for (uint32_t i = 0; i < role->pair_count; i++)
+            if (role->pairs[i].source == source->id && role->pairs[i].is_stale)
+                kvctl_say(k, "keyspace %.*s was unavailable to the archiver: it has older keys", NAME(source));
         if (source->mode != KV_MODE_AP || j->needs_ap) continue;
         if (role->ap_ms == 0)
             kvctl_say(k, "keyspace %.*s is AP, and may lack keys: no backup of it is loaded", NAME(source));

@@ -4,6 +4,7 @@
 
 #include "client/wire/resp.h"
 #include "client/wire/zone.h"
+#include "server/backup/archive/client/fetch.h"
 #include "server/backup/archive/client/role.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
@@ -111,7 +112,7 @@ static int closed_count(struct restore *r, const struct restore_item *item, uint
     struct session s;
     session_init(&s, r->k, NULL);
     s.link.client = kv_client_of(r->k->kv);
-    enum kv_err err = restore_count_closed(&s.link, item->present, partitions, closed);
+    enum kv_err err = fetch_count_closed(&s.link, item->present, partitions, closed);
     return err == KV_OK ? EXIT_OK : unanswered(r, item, session_fail(&s, err));
 }
 
@@ -357,7 +358,8 @@ static uint64_t room_of(const struct restore *r, const struct node *n, uint64_t 
     for (size_t i = 0; i < json_array_size(groups); i++) {
         json_t *g = json_array_get(groups, i);
         const struct restore_item *item = item_replacing(r, nodes_number(g, "keyspace"));
-        bool is_given_up = item != NULL && (item->discards || item->is_empty);
+        bool is_given_up =
+            item != NULL && (item->is_empty || (item->discards && (item->saved.mode == KV_MODE_CP || r->is_in_place)));
         if (!is_given_up) kept += nodes_number(g, "bytes");
         if (!is_given_up && item != NULL && item->saved.mode == KV_MODE_CP && !r->refills)
             *saved += nodes_number(g, "bytes");

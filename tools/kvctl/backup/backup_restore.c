@@ -122,6 +122,7 @@ static int staging_start(struct swapping *w)
 }
 
 /* The keys go first, since the operator gives them up to make room. */
+/* An AP keyspace cannot be flushed, so its keys are deleted only by the swap. */
 static int keys_discard(struct restore *r, const struct restore_item *item)
 {
     struct kv_result result;
@@ -139,7 +140,7 @@ static int hidden_load(struct swapping *w, struct restore_item *item, struct pro
     struct kv_result result;
     struct kv_keyspace model = item->wanted;
     if (model.mode == KV_MODE_CP && item->present != NULL) model.id = item->present->id;
-    int code = item->discards && !item->is_empty ? keys_discard(r, item) : EXIT_OK;
+    int code = item->discards && !item->is_empty && model.mode == KV_MODE_CP ? keys_discard(r, item) : EXIT_OK;
     if (code == EXIT_OK) code = session_connect(&w->session);
     if (code == EXIT_OK) code = staging_code(w, staging_create(&w->staging, &model, &item->hidden));
     if (code == EXIT_OK) code = restore_await_nodes(r->k);
@@ -152,7 +153,7 @@ static int hidden_load(struct swapping *w, struct restore_item *item, struct pro
 static int refusals_judge(const struct restore *r)
 {
     for (const struct restore_item *item = r->items; r->refusals > 0 && item < r->items + r->item_count; item++) {
-        if (item->present == NULL || item->is_empty || item->discards) continue;
+        if (item->present == NULL || item->is_empty || (item->discards && item->saved.mode == KV_MODE_CP)) continue;
         kvctl_say(r->k, "the cluster refused %" PRIu64 " of the records; to get the others: restore --as another name",
                   r->refusals);
         return EXIT_CONDITION;

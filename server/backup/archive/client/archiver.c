@@ -39,15 +39,33 @@ uint64_t archiver_lag_after_ms(const struct archiver *a)
 
 /* ---- chunks ---- */
 
-static enum kv_err event_write(struct archiver *a, const struct archive_keyspace *k, uint64_t time_ms, bool is_drop)
+static enum kv_err event_store(struct archiver *a, const struct archive_event *e)
 {
-    struct archive_event e = {.time_ms = time_ms, .is_drop = is_drop};
     char name[ARCHIVE_NAME_BYTES];
-    memcpy(e.keyspace, k->name, sizeof e.keyspace);
-    archive_event_name(&e, name);
+    archive_event_name(e, name);
     enum kv_err err = a->link->store->create(a->link->context, name, kv_str("\n"));
     a->lacks_room |= err == KV_IO;
     return err == KV_CONFLICT ? KV_OK : err;
+}
+
+static enum kv_err event_write(struct archiver *a, const struct archive_keyspace *k, uint64_t time_ms,
+                               enum archive_event_kind kind)
+{
+    struct archive_event e = {.time_ms = time_ms, .kind = kind};
+    memcpy(e.keyspace, k->name, sizeof e.keyspace);
+    return event_store(a, &e);
+}
+
+static enum kv_err restore_events_write(struct archiver *a)
+{
+    struct archive_event e;
+    enum kv_err err = a->restore_events.failed ? out_of_memory(a) : KV_OK;
+    for (size_t at = 0; err == KV_OK && at < a->restore_events.size; at += sizeof e) {
+        memcpy(&e, a->restore_events.data + at, sizeof e);
+        err = event_store(a, &e);
+    }
+    kv_buf_free(&a->restore_events);
+    return err;
 }
 
 static enum kv_err chunk_claim(struct archiver *a)
@@ -90,10 +108,10 @@ static enum kv_err chunk_write(struct archiver *a)
 {
     struct archive_chunk *c = &a->chunk;
     struct kv_buf cursors = {0};
-    enum kv_err err = KV_OK;
+    enum kv_err err = restore_events_write(a);
     c->state.omits_keyspaces = archive_cursors_omit(&a->cursors);
     for (struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++) {
-        if (k->flush_ms != 0 && err == KV_OK) err = event_write(a, k, k->flush_ms - 1, false);
+        if (k->flush_ms != 0 && err == KV_OK) err = event_write(a, k, k->flush_ms - 1, ARCHIVE_EVENT_FLUSH);
         k->flush_ms = 0;
     }
     archive_cursors_encode(&a->cursors, &cursors);
@@ -207,8 +225,8 @@ static enum kv_err keyspace_dropped(struct archiver *a, uint32_t index)
     if (archive_keyspace_is_omitted(k)) last_ms = 0;
     archive_frame_put_record(&a->frames, ARCHIVE_FRAME_DROPPED, k->id, &(struct archive_record){.time_ms = last_ms});
     a->cursors.resume_ms = archive_keyspace_clock_ms(a->cursors.keyspaces);
-    if (k->flush_ms != 0) err = event_write(a, k, k->flush_ms - 1, false);
-    if (last_ms != 0 && err == KV_OK) err = event_write(a, k, last_ms, true);
+    if (k->flush_ms != 0) err = event_write(a, k, k->flush_ms - 1, ARCHIVE_EVENT_FLUSH);
+    if (last_ms != 0 && err == KV_OK) err = event_write(a, k, last_ms, ARCHIVE_EVENT_DROP);
     a->has_failed |= err != KV_OK;
     archive_keyspace_remove(&a->cursors, index);
     return err;
@@ -537,6 +555,7 @@ void archiver_close(struct archiver *a)
 {
     archive_cursors_free(&a->cursors);
     kv_buf_free(&a->frames);
+    kv_buf_free(&a->restore_events);
     archive_chunk_forget(&a->chunk);
     timeline_close(&a->timeline);
     archive_audit_close(&a->audit);

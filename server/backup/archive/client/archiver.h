@@ -51,6 +51,8 @@ struct archiver {
     struct archive_packer packer;
     struct archive_cursors cursors;
     struct kv_buf frames;
+    struct kv_buf restore_events; /* It holds a struct archive_event for each swap in the frames. */
+    uint32_t last_swap;           /* This restore has got its events already. */
     struct {
         uint64_t complete_ms, ready_first; /* the newest moment, and the first chunk of the newest base that is ready */
         uint32_t lag_count;

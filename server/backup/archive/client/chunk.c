@@ -332,10 +332,17 @@ enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *
 
 /* ---- events ---- */
 
+const char *archive_event_kind_text(enum archive_event_kind kind)
+{
+    static const char *const texts[] = {"flush", "drop", "restore"};
+    static_assert(sizeof texts / sizeof *texts == ARCHIVE_EVENT_RESTORE + 1, "one for each");
+    return texts[kind];
+}
+
 void archive_event_name(const struct archive_event *e, char out[ARCHIVE_NAME_BYTES])
 {
     (void)snprintf(out, ARCHIVE_NAME_BYTES, ARCHIVE_EVENTS "%0*" PRIu64 ".%s.%s", TIME_DIGITS, e->time_ms,
-                   e->is_drop ? "drop" : "flush", e->keyspace);
+                   archive_event_kind_text(e->kind), e->keyspace);
 }
 
 bool archive_event_parse(const char *name, struct archive_event *out)
@@ -344,9 +351,12 @@ bool archive_event_parse(const char *name, struct archive_event *out)
     if (strspn(at, "0123456789") != TIME_DIGITS) return false;
     out->time_ms = strtoull(at, NULL, 10);
     at += TIME_DIGITS;
-    out->is_drop = strncmp(at, ".drop.", strlen(".drop.")) == 0;
-    if (!out->is_drop && strncmp(at, ".flush.", strlen(".flush.")) != 0) return false;
-    at = strchr(at + 1, '.') + 1;
+    if (*at++ != '.') return false;
+    struct kv_slice kind = kv_slice(at, strcspn(at, "."));
+    for (out->kind = ARCHIVE_EVENT_FLUSH; !kv_slice_eq(kind, kv_str(archive_event_kind_text(out->kind))); out->kind++)
+        if (out->kind == ARCHIVE_EVENT_RESTORE) return false;
+    if (at[kind.size] != '.') return false;
+    at += kind.size + 1;
     (void)snprintf(out->keyspace, sizeof out->keyspace, "%s", at);
     return kv_name_is_valid(kv_str(at));
 }

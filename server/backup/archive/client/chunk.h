@@ -109,11 +109,14 @@ enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chu
  * writer has created in the place of deleted chunks is removed again. */
 enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *c);
 
-/* Flushes and drops are also objects, events/TIME.KIND.KEYSPACE, so that they can be listed without the chunks. */
+/* Flushes, drops and the swaps of restores are also objects, events/TIME.KIND.KEYSPACE, so that they can be listed
+ * without the chunks. */
 #define ARCHIVE_EVENTS "events/"
+enum archive_event_kind : uint8_t { ARCHIVE_EVENT_FLUSH, ARCHIVE_EVENT_DROP, ARCHIVE_EVENT_RESTORE };
+const char *archive_event_kind_text(enum archive_event_kind kind);
 struct archive_event {
     uint64_t time_ms; /* the last moment before it that can be restored */
-    bool is_drop;
+    enum archive_event_kind kind;
     char keyspace[KV_NAME_BYTES_MAX + 1];
 };
 void archive_event_name(const struct archive_event *e, char out[ARCHIVE_NAME_BYTES]);

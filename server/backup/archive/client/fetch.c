@@ -5,6 +5,7 @@
 
 #include "client/base/mutant.h"
 #include "server/backup/archive/client/archiver.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/txn/txn_step.h"
 
 /* An archiver's requests for streams and pages. No page is read while a stream is, so a page holds the effects of all
@@ -77,6 +78,36 @@ enum kv_err fetch_hold(struct archive_link *l, struct kv_slice key, enum hold_st
     enum kv_err err = page_read(l, &c, &page);
     *state = (enum hold_state)(page.epoch % HOLD_STATES);
     archive_call_free(&c);
+    return err;
+}
+
+enum kv_err fetch_is_closed(struct archive_link *l, struct kv_key *key, bool *is_closed)
+{
+    struct archive_call c = {};
+    struct archive_page page = {};
+    call_set(&c, KV_OP_ARCHIVEREAD, kv_key_slice(key), (struct archive_position){});
+    enum kv_err err = page_read(l, &c, &page);
+    if (err == KV_OK && (page.to.size > sizeof key->bytes || kv_slice_cmp(page.to, kv_key_slice(key)) <= 0))
+        err = archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+    *is_closed = err == KV_OK && page.epoch == HOLD_LOADING;
+    if (err == KV_OK) archive_key_set(key, page.to);
+    archive_call_free(&c);
+    return err;
+}
+
+enum kv_err fetch_count_closed(struct archive_link *l, const struct kv_keyspace *k, uint32_t *partitions,
+                               uint32_t *closed)
+{
+    struct kv_key at, end;
+    enum kv_err err = KV_OK;
+    kv_key_start(k->kind, k->id, &at);
+    kv_key_end(k->kind, k->id, &end);
+    for (*partitions = *closed = 0; err == KV_OK && kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0;) {
+        bool is_closed;
+        err = fetch_is_closed(l, &at, &is_closed);
+        ++*partitions;
+        *closed += is_closed;
+    }
     return err;
 }
 
@@ -161,6 +192,37 @@ static bool is_report(const struct archive_record *r)
     return !r->is_hold && txn_change_next(&changes, &op) && changes.size == 0 && archive_report_is_changed_by(&op);
 }
 
+static void swap_note(struct archiver *a, const struct restore_record *swap, uint64_t time_ms)
+{
+    if (swap == nullptr || swap->phase != RESTORE_CLEARING || swap->is_cancelled || swap->id == a->last_swap) return;
+    a->last_swap = swap->id;
+    for (const struct restore_part *p = swap->parts; p < swap->parts + swap->part_count; p++) {
+        struct archive_event e = {.time_ms = time_ms - 1, .kind = ARCHIVE_EVENT_RESTORE};
+        (void)snprintf(e.keyspace, sizeof e.keyspace, "%.*s", (int)p->name.size, (const char *)p->name.data);
+        if (p->keeping != RESTORE_REFILLS) kv_buf_append(&a->restore_events, &e, sizeof e);
+    }
+}
+
+/* Makes the events of a restore from the record of the catalog that lets its swap clear the keyspaces. */
+static void restores_watch(struct archiver *a, const struct archive_record *r)
+{
+    struct kv_slice changes = r->changes;
+    struct kv_key key;
+    archive_note_key(EXEC_ROW_RESTORES, &key);
+    for (struct store_op op; !r->is_hold && txn_change_next(&changes, &op);) {
+        if (op.kind != STORE_PUT || op.row.class != STORE_DATA || !kv_slice_eq(op.row.key, kv_key_slice(&key)))
+            continue;
+        struct kv_arena arena = {};
+        struct restore_list list;
+        struct value v;
+        enum kv_err err = value_read(op.row.key, op.row.value, &v);
+        if (err == KV_OK) err = restore_list_decode(v.payload, &arena, &list);
+        if (err == KV_OK) swap_note(a, restore_list_swapping(&list), r->time_ms);
+        a->restore_events.failed |= err == KV_NO_MEMORY;
+        kv_arena_free(&arena);
+    }
+}
+
 static void records_put(struct archiver *a, uint32_t keyspace, const uint8_t *from, const uint8_t *to)
 {
     if (from == to) return;
@@ -182,6 +244,7 @@ static enum kv_err page_take(struct archiver *a, struct archive_keyspace *k, uin
     for (struct archive_record r; archive_record_next(&rest, &r); start = rest.data) {
         c->clock_ms = r.time_ms;
         if (r.flushes && (k->flush_ms == 0 || r.time_ms < k->flush_ms)) k->flush_ms = r.time_ms;
+        if (k->id == KV_KEYSPACE_SYSTEM) restores_watch(a, &r);
         if (k->id != KV_KEYSPACE_SYSTEM || !is_report(&r)) continue;
         records_put(a, k->id, unwritten, start);
         unwritten = rest.data;

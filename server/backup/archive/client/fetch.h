@@ -14,6 +14,11 @@ enum kv_err fetch_catalog_rows(struct archive_link *l, struct kv_range names,
                                enum kv_err (*each)(void *context, struct kv_slice name, struct kv_slice value),
                                void *context);
 enum kv_err fetch_hold(struct archive_link *l, struct kv_slice key, enum hold_state *state); /* of its partition */
+/* Tells whether the partition of `key` refuses all commands, and moves `key` to the end of that partition. */
+enum kv_err fetch_is_closed(struct archive_link *l, struct kv_key *key, bool *is_closed);
+/* Counts the partitions of a CP keyspace, and those of them that refuse all commands. */
+enum kv_err fetch_count_closed(struct archive_link *l, const struct kv_keyspace *k, uint32_t *partitions,
+                               uint32_t *closed);
 /* Makes the cursors of a keyspace, which begin with the generation. */
 enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool must_be_empty);
 /* Logs the time in the partitions of these keyspaces, and appends their streams to a->frames. */

@@ -159,7 +159,7 @@ enum kv_err handover_check_role(struct archiver *a, bool has_archive)
                            "backup demote, to make it the standby");
     else if (err == KV_OK && role_is_read_only(role) && role->state != ROLE_YIELDING)
         err = archive_fail(a->link, KV_CONDITION,
-                           "nothing is archived: the cluster is a standby; next: kvctl backup promote");
+                           "nothing is archived: the cluster is a standby; next: name the primary's nodes");
     else if (err == KV_OK && role->state == ROLE_YIELDING &&
              (!has_archive || memcmp(role->id, a->chunk.state.id, sizeof role->id) != 0))
         err = archive_fail(a->link, KV_CONDITION,

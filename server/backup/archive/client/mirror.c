@@ -101,7 +101,7 @@ static enum standing standing_of(struct standby *s, const struct catalogs *c, co
     if (source == nullptr && copied == 0) return STANDING_CURRENT;
     if (!is_alike) return STANDING_LEFT_OVER;
     if (copied == 0 || copied == source->id) return STANDING_CURRENT;
-    return replay_continues(&s->replay, copied, source->id) ? STANDING_OUTDATED : STANDING_LEFT_OVER;
+    return replay_continues(&s->replay, copied, source) ? STANDING_OUTDATED : STANDING_LEFT_OVER;
 }
 
 static enum kv_err leftovers_drop(struct standby *s, const struct catalogs *c, bool *has_changed)

@@ -6,6 +6,7 @@
 #include "server/backup/archive/client/archiver.h"
 #include "server/backup/archive/client/handover.h"
 #include "server/backup/archive/client/mirror.h"
+#include "server/backup/archive/client/rewind.h"
 #include "server/backup/archive/client/stage.h"
 
 enum { POLL_MS = 50, REQUEST_MS = 20000, ABSENCE_MS = 5000, RENEW_MS = 5000 };
@@ -121,7 +122,7 @@ static enum kv_err switchover_check(struct standby *s)
     enum kv_err err = KV_OK;
     for (const struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++) {
         if (p->is_behind) err = archive_fail(l, KV_UNAVAILABLE, "a keyspace does not answer; next: kvctl doctor");
-        if (p->is_hidden || p->is_stale)
+        if (p->is_hidden || p->is_stale || replay_has_hold(&s->replay, p->source))
             err = archive_fail(l, KV_CONDITION, "a keyspace of the primary is unavailable, or is being restored");
     }
     return err;
@@ -213,11 +214,12 @@ static enum kv_err decide(struct standby *s, const struct promotion *p)
     role->state = ROLE_RELEASING;
     role->is_drill = p->kind == PROMOTION_DRILL;
     role->was_promoted = true;
+    role->wants_archiver = !role->is_drill;
     return role_write(l, &s->row, kv_str(""));
 }
 
 /* The role keeps the keyspaces that are still held. One that is behind has staged changes left, and is never among the
- * released ones, so no change is replayed over a client's write. */
+ * released ones, so no change is replayed over a client's write. Nor is one that is hidden. */
 static enum kv_err release(struct standby *s)
 {
     struct loader *l = &s->replay.loader;
@@ -227,8 +229,7 @@ static enum kv_err release(struct standby *s)
     if (err == KV_OK) err = mirror_own_targets(s);
     for (const struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++) {
         struct loader_target *t = loader_target(l, p->source);
-        if (t != nullptr) t->is_skipped = p->is_staged;
-        if (t != nullptr) t->is_hidden = p->is_hidden;
+        if (t != nullptr) t->is_skipped = p->is_staged || p->is_hidden;
     }
     l->is_loading = false;
     l->absence_ms = ABSENCE_MS;
@@ -250,6 +251,10 @@ static enum kv_err finish(struct standby *s, struct promotion *p)
     enum kv_err err = s->ops->spread_role(s);
     if (err == KV_OK) err = release(s);
     if (err == KV_OK && !role->is_whole) err = complete(s);
+    bool rewinds = false;
+    for (uint32_t i = 0; i < role->pair_count; i++) rewinds |= rewind_is_due(&role->pairs[i]);
+    if (err == KV_OK && rewinds) err = rewind_run(s, p);
+    if (err == KV_OK && rewinds) err = release(s);
     if (err != KV_OK) return explain(l, err, "the promotion is decided, but not finished", "; next: run it again");
     p->held_count = role->pair_count;
     if (p->held_count == 0 && role_has_level(l)) stage_put_removal(&changes);
@@ -279,8 +284,9 @@ static enum kv_err standby_promote(struct standby *s, struct promotion *p)
     if (err != KV_OK) return err;
     if (role->state == ROLE_RELEASING) {
         if (!role->is_whole) err = standby_recall(s);
+        /* The role of 0.4.0 has no flags, so only the archive tells which keyspaces are hidden. */
         for (struct role_pair *pair = role->pairs; s->has_begun && pair < role->pairs + role->pair_count; pair++)
-            pair->is_hidden = replay_is_held(&s->replay, pair->source);
+            if (!role->was_promoted) pair->is_hidden = replay_is_held(&s->replay, pair->source);
         role->was_promoted = true;
         return err == KV_OK ? finish(s, p) : err;
     }
@@ -310,12 +316,13 @@ static enum kv_err primary_resume(struct standby *s, struct promotion *p)
     if (p->kind != PROMOTION_FORCED)
         return archive_fail(l, KV_CONDITION,
                             "nothing is changed: the cluster %s, and lacks the other site's later writes; next: name "
-                            "the standby's nodes, or give those writes up with kvctl backup promote --force",
-                            role->is_drill ? "is in a drill" : "is a former primary");
+                            "the standby's nodes%s",
+                            role->is_drill ? "is in a drill" : "is a former primary",
+                            p->kind == PROMOTION_PLAIN ? ", or give those writes up with --force" : "");
     p->had_own_keys = true;
     enum kv_err err = mark(s, p);
     role->is_drill = false;
-    role->was_promoted = true;
+    role->was_promoted = role->wants_archiver = true;
     role_leave_replay(role, ROLE_PRIMARY);
     if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
     if (err == KV_OK) err = s->ops->spread_role(s);

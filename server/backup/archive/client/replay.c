@@ -6,7 +6,6 @@
 #include "server/backup/archive/client/cursors.h"
 #include "server/backup/archive/client/report.h"
 #include "server/commands/catalog/exec_directory.h"
-#include "server/commands/catalog/restore_record.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_vote.h"
 
@@ -189,10 +188,9 @@ bool replay_omits(const struct replay *r, uint32_t keyspace)
     return has_id(&r->omitted, keyspace);
 }
 
-bool replay_is_held(const struct replay *r, uint32_t keyspace)
+bool replay_has_hold(const struct replay *r, uint32_t keyspace)
 {
     struct kv_key start, end;
-    if (replay_omits(r, keyspace)) return true;
     kv_key_start(KV_KEY_RANGE, keyspace, &start);
     kv_key_end(KV_KEY_RANGE, keyspace, &end);
     return held_overlap(r, (struct kv_range){kv_key_slice(&start), kv_key_slice(&end)}) != NULL;
@@ -347,28 +345,6 @@ enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv
     for (*count = 1; err == KV_OK && exec_names_next(&names, &name);)
         if (!kv_slice_eq(name, exec_keyspace_default.name)) err = keyspace_decode(r, name, arena, *list + (*count)++);
     return err;
-}
-
-/* Returns the id of the keyspace that a restore has swapped in for this one, or 0. */
-static uint32_t replacement_of(struct replay *r, uint32_t id)
-{
-    struct kv_slice names = {}, name;
-    uint32_t replacement = 0;
-    (void)replay_catalog_get(r, kv_str(EXEC_ROW_HIDDEN), &names);
-    while (replacement == 0 && exec_names_next(&names, &name)) {
-        struct kv_arena arena = {};
-        struct kv_keyspace hidden = {};
-        if (keyspace_decode(r, name, &arena, &hidden) == KV_OK && hidden.id == id) replacement = hidden.based_on;
-        kv_arena_free(&arena);
-    }
-    return replacement;
-}
-
-bool replay_continues(struct replay *r, uint32_t earlier, uint32_t id)
-{
-    for (uint32_t i = 0; earlier != 0 && earlier != id && i < HIDDEN_KEYSPACES_MAX; i++)
-        earlier = replacement_of(r, earlier);
-    return earlier == id;
 }
 
 bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms)

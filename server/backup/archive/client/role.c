@@ -12,7 +12,8 @@ enum {
     IS_WHOLE = 8,
     IS_REPLACING = 16,
     WAS_CLAIMED = 32,
-    WAS_PROMOTED = 64
+    WAS_PROMOTED = 64,
+    WANTS_ARCHIVER = 128
 };
 enum { IS_STAGED = 1, IS_HIDDEN = 2, IS_BEHIND = 4, IS_STALE = 8 };
 
@@ -33,7 +34,7 @@ static void role_encode(const struct role *r, bool is_new_form, struct kv_buf *o
         kv_feed_put_number(out, (r->is_drill ? IS_DRILL : 0U) | (r->is_claimed ? IS_CLAIMED : 0U) |
                                     (r->is_paired ? IS_PAIRED : 0U) | (r->is_whole ? IS_WHOLE : 0U) |
                                     (r->is_replacing ? IS_REPLACING : 0U) | (r->was_claimed ? WAS_CLAIMED : 0U) |
-                                    (r->was_promoted ? WAS_PROMOTED : 0U));
+                                    (r->was_promoted ? WAS_PROMOTED : 0U) | (r->wants_archiver ? WANTS_ARCHIVER : 0U));
         kv_feed_put_number(out, r->piece_count);
         kv_feed_put_number(out, r->applied_count);
         kv_feed_put_number(out, r->ap_ms);
@@ -56,6 +57,7 @@ static void additions_decode(struct kv_feed_input *in, struct role *r)
     r->is_claimed = (flags & IS_CLAIMED) != 0;
     r->was_claimed = (flags & WAS_CLAIMED) != 0;
     r->was_promoted = (flags & WAS_PROMOTED) != 0;
+    r->wants_archiver = (flags & WANTS_ARCHIVER) != 0;
     r->is_paired = (flags & IS_PAIRED) != 0;
     r->is_whole = (flags & IS_WHOLE) != 0;
     r->is_replacing = (flags & IS_REPLACING) != 0;
@@ -163,7 +165,19 @@ enum kv_err role_require_primary(struct archive_link *l, const char *refusal)
     struct role_row row = {};
     enum kv_err err = role_read(l, &row);
     if (err == KV_OK && role_is_read_only(&row.role))
-        err = archive_fail(l, KV_CONDITION, "%s: the cluster is a standby; next: kvctl backup promote", refusal);
+        err = archive_fail(l, KV_CONDITION, "%s: the cluster is a standby; next: name the primary's nodes", refusal);
+    role_close(&row);
+    return err;
+}
+
+enum kv_err role_waive_archiver(struct archive_link *l)
+{
+    struct role_row row = {};
+    enum kv_err err = role_read(l, &row);
+    if (err == KV_OK && row.role.state == ROLE_PRIMARY && row.role.wants_archiver) {
+        row.role.wants_archiver = false;
+        err = role_write(l, &row, kv_str(""));
+    }
     role_close(&row);
     return err;
 }

@@ -38,6 +38,7 @@ struct role {
     bool was_claimed;             /* A promotion has failed, and no follower has taken over since. */
     bool is_paired;               /* After a switchover, the archiver and the follower do each other's job as needed. */
     bool was_promoted;            /* The cluster has been promoted at some time. */
+    bool wants_archiver;          /* It has taken over, and the operator has not said that it needs no archive. */
 
     /* These say how far a standby is. */
     uint64_t moment_ms; /* 0: it is being loaded */
@@ -84,5 +85,6 @@ enum kv_err role_write(struct archive_link *l, struct role_row *row, struct kv_s
 void role_close(struct role_row *row);
 /* Fails with KV_CONDITION and a message that begins with `refusal`, unless the cluster is a primary. */
 enum kv_err role_require_primary(struct archive_link *l, const char *refusal);
+enum kv_err role_waive_archiver(struct archive_link *l); /* Clears `wants_archiver` of a primary. */
 bool role_has_level(struct archive_link *l); /* The cluster has ROLE_FEATURE_LEVEL, by the client's map. */
 #endif

@@ -10,6 +10,7 @@
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_scripts.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/txn/txn_step.h"
 
 /* The pieces, one after the other, are a list of changes with this cluster's keys. A change in partition 0 is one of
@@ -121,10 +122,11 @@ uint32_t stage_copied_keyspace(const struct standby *s, struct kv_slice name)
     return id;
 }
 
-/* The copy has the keyspaces, the jobs, the users and the functions. */
+/* The copy has the keyspaces and their former ids, the jobs, the users and the functions. */
 static bool is_copied(struct kv_slice name)
 {
     if (name.size > 2 && name.data[1] == '/' && (name.data[0] == 'k' || name.data[0] == 'j')) return true;
+    if (name.size >= sizeof EXEC_ROW_IDS && memcmp(name.data, EXEC_ROW_IDS, sizeof EXEC_ROW_IDS - 1) == 0) return true;
     return kv_slice_eq(name, kv_str(EXEC_ROW_NAMES)) || kv_slice_eq(name, kv_str(EXEC_ROW_ACCESS)) ||
            kv_slice_eq(name, kv_str(EXEC_ROW_FUNCTIONS));
 }

@@ -283,8 +283,8 @@ static enum kv_err follower_admit(struct standby *s, enum standby_intent intent)
     if (is_fixed(role)) return archive_fail(l, KV_CONDITION, "a promotion has begun; next: kvctl backup promote");
     if (is_standby && memcmp(role->id, s->id, sizeof s->id) != 0)
         return archive_fail(l, KV_WRONG_CLUSTER,
-                            "the cluster is the standby of another archive; next: kvctl backup promote --force keeps "
-                            "its keys, and kvctl backup demote gives them up");
+                            "the cluster is the standby of another archive; next: name its own archive. If that is "
+                            "lost, kvctl backup promote --force keeps its keys, and kvctl backup demote gives them up");
     if (is_standby) return KV_OK;
     if (role->was_promoted && !MUTANT(standby_forgets_promotion))
         return archive_fail(l, KV_CONDITION,

@@ -155,10 +155,23 @@ static void check_role(const struct examination *e, const struct role *role)
     }
 }
 
+/* After a switchover the follower becomes the archiver, which takes a moment. */
+static void check_takeover(const struct examination *e, const struct role *role)
+{
+    if (role->state != ROLE_PRIMARY || !role->wants_archiver || e->status->config->doctor_archive_age == 0) return;
+    if (role->is_paired && age_ms(e, role->heard_ms) < FINDING_GRACE_MS) return;
+    struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
+    finding_append(f.text, "the cluster has taken over, and no archiver saves its writes");
+    finding_report(e, &f, "Run kvctl backup unfollow if it needs no archive. Otherwise start an archiver",
+                   "kvctl backup follow DEST");
+}
+
 void findings_of_archive(const struct examination *e)
 {
     struct archive_report report;
     struct role role = {.state = ROLE_PRIMARY};
     if (archive_role_find(e->w, &role)) check_role(e, &role);
-    if (!role_is_read_only(&role) && archive_report_find(e->w, &report)) check_report(e, &report);
+    if (role_is_read_only(&role)) return;
+    if (archive_report_find(e->w, &report)) check_report(e, &report);
+    else check_takeover(e, &role);
 }

@@ -16,6 +16,8 @@
 #include "server/backup/archive/client/archiver.h"
 #include "server/backup/archive/client/handover.h"
 #include "server/backup/archive/client/promotion.h"
+#include "server/backup/restore/client.h"
+#include "server/backup/restore/swap_impl.h"
 #include "tests/sim/workloads/archive_objects.h"
 #include "tests/unit/sim/commands.h"
 
@@ -676,6 +678,122 @@ START_TEST(a_restarted_archiver_answers_a_switchover)
 }
 END_TEST
 
+/* ---- a restore at the primary ---- */
+
+static const char *const restored_keys[] = {"r1", "r2", "r3", "r4", "r5", "r6", "r7", "r8"};
+enum { RESTORED_KEYS = sizeof restored_keys / sizeof *restored_keys };
+
+static bool turn_world(void *)
+{
+    world_turn();
+    return true;
+}
+
+/* Commits a restore of `default` at the primary, and returns its id. */
+static uint32_t restore_commit(struct archive_link *link)
+{
+    struct staging s = {.link = link};
+    struct kv_keyspace target, source;
+    cluster = world.primary->cluster;
+    const struct worker *w = cluster_worker(cluster, 1);
+    ck_assert(kv_keyspace_copy(keyspaces_find(w, KV_KEYSPACE_DEFAULT), &s.arena, &target));
+    ck_assert_int_eq(staging_begin(&s, &(struct restore_part){.name = target.name}, 1, 0), KV_OK);
+    ck_assert_msg(staging_create(&s, &target, &source) == KV_OK, "%s", link->why);
+    WORLD_UNTIL(keyspaces_find(w, source.id) != nullptr)
+    defaults = (struct kv_request){.keyspace = source.id};
+    for (uint32_t i = 0; i < RESTORED_KEYS; i++)
+        ck_assert_str_eq(ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_str(restored_keys[i]), kv_str("1")}, 2),
+                         "+OK\r\n");
+    ck_assert_int_eq(staging_add(&s, &(struct staging_order){.target = &target, .source = source.id}), KV_OK);
+    w->swap->due_ns = UINT64_MAX;
+    ck_assert_int_eq(staging_commit(&s), KV_OK);
+    uint32_t id = s.record.id;
+    staging_close(&s);
+    return id;
+}
+
+static enum restore_phase restore_phase(void)
+{
+    struct kv_key key;
+    struct kv_slice row;
+    struct value v;
+    struct kv_arena arena = {};
+    struct restore_list list;
+    archive_note_key(EXEC_ROW_RESTORES, &key);
+    ck_assert(store_get(cluster_worker(cluster, 1)->store, STORE_DATA, kv_key_slice(&key), kv_str(""), &row) == KV_OK &&
+              value_read(kv_key_slice(&key), row, &v) == KV_OK &&
+              restore_list_decode(v.payload, &arena, &list) == KV_OK);
+    enum restore_phase phase = list.records[list.count - 1].phase;
+    kv_arena_free(&arena);
+    return phase;
+}
+
+/* Lets the swap reach that phase and go on for a few more requests, and then stops it. Returns its phase. */
+static enum restore_phase swap_run_to(enum restore_phase phase)
+{
+    struct swap *swap = cluster_worker(cluster, 1)->swap;
+    swap->due_ns = 0;
+    RUN_UNTIL(restore_phase() >= phase)
+    run_ms(draw(6));
+    for (uint32_t i = 0; i < 100; i++, run_ms(1)) swap->due_ns = UINT64_MAX;
+    return restore_phase();
+}
+
+/* UINT32_MAX: the site refuses the read. */
+static uint32_t restored_count(struct site *s)
+{
+    struct kv_slice keys[RESTORED_KEYS];
+    struct errand e = {.is_open = true};
+    for (uint32_t i = 0; i < RESTORED_KEYS; i++) keys[i] = kv_str(restored_keys[i]);
+    e.call = (struct kv_call){.op = KV_OP_EXISTS, .args = keys, .arg_count = RESTORED_KEYS, .done = exists_done};
+    kv_client_call(s->client, &e.call);
+    WORLD_UNTIL(!e.is_open)
+    return e.write;
+}
+
+/* The primary is lost in each phase of a swap: with the archive intact, with the archive lost too, and while the swap
+ * turns back. The promoted keyspace has all its keys from before the swap, or all restored ones if that was decided.
+ * It may refuse commands only if the swap was changing its rows and the archive is lost. */
+START_TEST(a_promotion_in_a_swap_gives_a_whole_keyspace)
+{
+    enum { PHASES = RESTORE_ENDED - RESTORE_CLOSING };
+    world_begin((uint64_t)_i);
+    struct site *old = world.primary, *next = other(old);
+    struct archive_link link = {.client = old->client, .turn = turn_world};
+    bool loses_archive = _i % 3 == 1, cancels = _i % 3 == 2;
+    enum restore_phase phase = (enum restore_phase)(RESTORE_CLOSING + _i % PHASES);
+    world_run(1000);
+    uint32_t id = restore_commit(&link);
+    if (cancels && swap_run_to(phase < RESTORE_CLEARING ? phase : RESTORE_CLEARING) < RESTORE_OPENING) {
+        struct kv_arena arena = {};
+        struct restore_record r;
+        ck_assert_int_eq(restore_call(&link, "CANCEL", &(struct restore_record){.id = id}, &arena, &r), KV_OK);
+        kv_arena_free(&arena);
+    } else {
+        cancels = false;
+    }
+    phase = swap_run_to(phase);
+    uint32_t archived = world.write_count;
+    world_run(3000);
+    if (phase > RESTORE_CLOSING && phase < RESTORE_OPENING)
+        ck_assert_int_eq(promote(next, PROMOTION_SWITCHOVER, 0), KV_CONDITION);
+    processes_end();
+    world.is_archive_lost = loses_archive;
+    promote_twice(next, PROMOTION_FORCED);
+    if (loses_archive && (phase == RESTORE_CLEARING || phase == RESTORE_MOVING)) {
+        ck_assert_uint_eq(restored_count(next), UINT32_MAX);
+    } else {
+        bool is_restored = phase >= RESTORE_OPENING && !cancels;
+        ck_assert_uint_eq(restored_count(next), is_restored ? RESTORED_KEYS : 0);
+        if (!is_restored) writes_check(next, nullptr, archived);
+        world.is_quiet = false;
+        WORLD_UNTIL(next->written_ns != 0)
+    }
+    kv_buf_free(&last.text);
+    world_end();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("careless sites");
@@ -688,6 +806,7 @@ int main(void)
     tcase_add_test(c, a_full_archive_gives_no_second_primary);
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
     tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
+    tcase_add_loop_test(c, a_promotion_in_a_swap_gives_a_whole_keyspace, 0, unit_sized(5, 90));
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
