@@ -448,11 +448,15 @@ class Reader(threading.Thread):
 
 
 def ap_keys_serve_through_a_restore_and_its_undo():
-    reader = Reader("far")
+    """The archiver stands still during both undos, after which the keyspace has the id that it last saved."""
+    reader, saved = Reader("far"), set(DEST.glob("ap/*/manifest.json"))
     kvctl("c", "backup", "restore", ROOT / "backup", "--keyspace", "carts", "--force")
+    until("the AP backup", lambda: set(DEST.glob("ap/*/manifest.json")) - saved)
+    services["c"].send_signal(signal.SIGSTOP)
     connect("c", "carts").set("undone", 1)
     kvctl("c", "backup", "undo", 1)
     kvctl("c", "backup", "undo", 2)
+    services["c"].send_signal(signal.SIGCONT)
     until("the keys of the last undo", lambda: connect("far", "carts").get("undone"))
     assert reader.finish() == {b"full"}, reader.answers
 

@@ -100,6 +100,7 @@ struct ap_saver {
     uint64_t retry_ms;
     pthread_t thread;
     bool is_running;
+    bool misses_swap; /* The last backup may be older than a restore. Undoing an undo leaves the same ids. */
     /* the thread's own, until `has_ended` */
     atomic_bool has_ended;
     int code;
@@ -130,6 +131,7 @@ static void saver_join(struct ap_saver *v)
     v->is_running = false;
     if (v->code == EXIT_OK) v->last = v->next;
     else v->retry_ms = kvctl_now_ms() + RETRY_MS;
+    v->misses_swap |= v->code != EXIT_OK;
 }
 
 static void prefix_set(struct ap_backup *b)
@@ -144,7 +146,8 @@ static uint64_t due_ms(const struct ap_saver *v, const struct archiver *archiver
 {
     uint64_t every_ms = retention_base_every_ms(archiver->retention), before_ms = archiver->options.ap_due_ms;
     if (archiver->ap_keyspace == 0) return 0;
-    if (archiver->ap_keyspace != v->last.keyspace) return before_ms != 0 && before_ms < round_ms ? before_ms : round_ms;
+    if (archiver->ap_keyspace != v->last.keyspace || v->misses_swap)
+        return before_ms != 0 && before_ms < round_ms ? before_ms : round_ms;
     return v->last.time_ms + (every_ms < AP_BACKUP_EVERY_MS ? every_ms : AP_BACKUP_EVERY_MS);
 }
 
@@ -155,6 +158,8 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
     uint32_t timeline = archiver->chunk.state.timeline;
     if (*saver == NULL && (archiver->ap_keyspace == 0 || (*saver = calloc(1, sizeof **saver)) == NULL)) return EXIT_OK;
     struct ap_saver *v = *saver;
+    v->misses_swap |= archiver->has_ap_swap;
+    archiver->has_ap_swap = false;
     if (v->is_running && atomic_load(&v->has_ended)) saver_join(v);
     if (!v->is_running && v->code == EXIT_INTERRUPTED) return v->code;
     if (v->last.timeline != timeline) {
@@ -175,7 +180,8 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
     atomic_store(&v->has_ended, false);
     v->is_running = backup_dest_open(s->k, a, s->dest->location, false, &v->dest) == EXIT_OK &&
                     pthread_create(&v->thread, NULL, save, v) == 0;
-    if (!v->is_running) dest_close(&v->dest);
+    if (v->is_running) v->misses_swap = false;
+    else dest_close(&v->dest);
     if (!v->is_running) v->retry_ms = kvctl_now_ms() + RETRY_MS;
     return EXIT_OK;
 }

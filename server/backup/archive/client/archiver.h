@@ -44,6 +44,7 @@ struct archiver {
     bool has_proof;                  /* the cluster has proved its history at the end of this round */
     char trouble[ARCHIVE_WHY_BYTES]; /* why there is a gap, or what did not answer; "": none */
     uint32_t ap_keyspace;            /* a digest of the ids of the AP keyspaces, which have no stream; 0: none */
+    bool has_ap_swap;                /* A restore has replaced an AP keyspace. The caller clears this. */
     uint64_t base_first;             /* of the base or restart point that is being taken; 0: none */
     /* private */
     struct timeline timeline;

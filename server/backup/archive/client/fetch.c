@@ -203,15 +203,17 @@ static void swap_note(struct archiver *a, const struct restore_record *swap, uin
     }
 }
 
-/* Makes the events of a restore from the record of the catalog that lets its swap clear the keyspaces. */
+/* Finds the records of the catalog that let a swap clear its keyspaces, and those that replace an AP keyspace. */
 static void restores_watch(struct archiver *a, const struct archive_record *r)
 {
     struct kv_slice changes = r->changes;
-    struct kv_key key;
+    struct kv_key key, ids;
     archive_note_key(EXEC_ROW_RESTORES, &key);
+    archive_note_key(EXEC_ROW_IDS, &ids);
     for (struct store_op op; !r->is_hold && txn_change_next(&changes, &op);) {
-        if (op.kind != STORE_PUT || op.row.class != STORE_DATA || !kv_slice_eq(op.row.key, kv_key_slice(&key)))
-            continue;
+        if (op.kind != STORE_PUT || op.row.class != STORE_DATA) continue;
+        a->has_ap_swap |= op.row.key.size > ids.size && memcmp(op.row.key.data, ids.bytes, ids.size) == 0;
+        if (!kv_slice_eq(op.row.key, kv_key_slice(&key))) continue;
         struct kv_arena arena = {};
         struct restore_list list;
         struct value v;

@@ -55,9 +55,10 @@ static bool was_restored_since(const struct restore_list *list, uint32_t keyspac
 static bool is_whole_in_swap(const struct replay *r, uint32_t keyspace, struct kv_arena *arena)
 {
     struct restore_list list = restores_of(r, arena);
-    const struct restore_record *swap = list.count > 0 ? restore_list_swapping(&list) : nullptr;
+    const struct restore_record *swap = restore_list_swapping(&list);
     const struct restore_part *part = whole_part(swap, keyspace);
-    if (part == nullptr || swap->phase == RESTORE_CLEARING || swap->phase == RESTORE_MOVING) return false;
+    if (swap == nullptr || part == nullptr) return false;
+    if (swap->phase == RESTORE_CLEARING || swap->phase == RESTORE_MOVING) return false;
     uint64_t own_ms = replay_moment_of(r, keyspace);
     bool is_untouched =
         swap->phase <= RESTORE_SAVING || (swap->is_cancelled && part->keeping == RESTORE_KEEPS && part->source == 0);
@@ -78,8 +79,8 @@ uint32_t replay_swap_of(const struct replay *r, uint32_t keyspace)
 {
     struct kv_arena arena = {};
     struct restore_list list = restores_of(r, &arena);
-    const struct restore_record *swap = list.count > 0 ? restore_list_swapping(&list) : nullptr;
-    uint32_t id = whole_part(swap, keyspace) != nullptr ? swap->id : 0;
+    const struct restore_record *swap = restore_list_swapping(&list);
+    uint32_t id = swap != nullptr && whole_part(swap, keyspace) != nullptr ? swap->id : 0;
     kv_arena_free(&arena);
     return id;
 }
