@@ -55,7 +55,9 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_MAYBEGIN] = {.answer = registry_may_begin},
     [KV_OP_KVLABELS] = {.serve = member_labels},
 
-    [KV_OP_TXLOCK] = {.write = locks_queue_write},
+    [KV_OP_TXLOCK] = {.write = locks_queue_write, .execute = locks_execute_write},
+    [KV_OP_TXCOMMIT] = {.execute = locks_execute_write},
+    [KV_OP_TXRESOLVE] = {.execute = locks_execute_write},
     [KV_OP_TXREAD] = {.execute = locks_execute_read},
     [KV_OP_TXFETCH] = {.execute = locks_execute_read},
     [KV_OP_TXSTATUS] = {.execute = locks_execute_read},

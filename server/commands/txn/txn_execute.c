@@ -40,10 +40,16 @@ static bool has_flag(const struct txn_execution *r, enum kv_txn_flag flag)
     return (r->plan->body.flags & flag) != 0;
 }
 
+/* A batch that executes before its prepares has locked no key, so its members need not search its keys for grants. */
+static bool may_have_grants(const struct txn_execution *r)
+{
+    return !txn_is_pending(r->x.version);
+}
+
 /* Nothing else writes a key while it is locked, so the entry that locked it can lend its version (R16). */
 static void stamp_with_grant(struct txn_execution *r, struct overlay_change *c)
 {
-    const struct txn_key *owner = txn_plan_find(r->plan, c->op.row.key);
+    const struct txn_key *owner = may_have_grants(r) ? txn_plan_find(r->plan, c->op.row.key) : NULL;
     if (owner == NULL || owner->grant.index == 0) return;
     struct value v;
     value_peek(c->op.row.value, &v);
@@ -86,6 +92,7 @@ static struct kv_buf *roll_back(struct txn_execution *r, enum kv_err err)
 static void expire_early(struct txn_execution *r)
 {
     struct exec *x = &r->x;
+    if (!may_have_grants(r)) return;
     for (uint32_t i = 0; i < r->plan->key_count && x->failed == KV_OK; i++) {
         const struct txn_key *k = &r->plan->keys[i];
         struct store_row row = {.class = STORE_DATA, .key = k->key};

@@ -14,7 +14,8 @@
 
 enum {
     DECODED_BYTES_MAX = 96 << 20,
-    LEADER_BYTES_MAX = 16 /* what the leader adds to a request that the router has admitted */
+    SMALL_PLAN_BYTES = 768, /* This holds the plan of a command with about five keys. */
+    LEADER_BYTES_MAX = 16   /* what the leader adds to a request that the router has admitted */
 };
 
 __attribute__((format(printf, 3, 4))) static enum kv_err refuse(struct txn_plan *p, enum kv_err err, const char *format,
@@ -46,7 +47,9 @@ static bool needs_value(const struct kv_txn_command *c)
 static enum kv_err decode(struct txn_plan *p, const struct kv_txn_command *request)
 {
     if (request->op != KV_OP_TXN) {
+        p->memory.size_max = SMALL_PLAN_BYTES; /* This bounds the first block, since a batch has hundreds of plans. */
         struct kv_txn_command *only = kv_arena_alloc(&p->memory, sizeof *only);
+        p->memory.size_max = 0;
         if (only == NULL) return KV_NO_MEMORY;
         *only = *request;
         p->body = (struct kv_txn_body){.commands = only, .command_count = 1, .flags = KV_TXN_BARE};

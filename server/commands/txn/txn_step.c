@@ -6,6 +6,7 @@
 #include "client/base/proto_wire.h"
 
 enum { VARINT_BYTES_MAX = 10, CHECKSUM_BYTES = 4 };
+constexpr size_t LOCK_FIELDS_BYTES = 80; /* The numbers of a lock row usually fit, so its buffer grows only once. */
 
 static void put_number(struct kv_buf *out, uint64_t number)
 {
@@ -177,6 +178,7 @@ void txn_lock_encode(struct kv_slice key, const struct txn_lock *lock, struct kv
 {
     uint8_t checksum[CHECKSUM_BYTES];
     kv_buf_clear(out);
+    (void)kv_buf_reserve(out, LOCK_FIELDS_BYTES + lock->step.primary.size + lock->step.items.size);
     put_version(out, lock->grant);
     put_number(out, lock->since_ms);
     txn_step_put(out, &lock->step);

@@ -53,12 +53,26 @@ enum kv_err vote_begin_reading(struct coordinator *c)
     return KV_OK;
 }
 
+/* The rows of a batch would each wait for memory alone. So every few keys it prefetches the next ones together. */
+static void prefetch_rows(const struct coordinator *c, uint32_t first)
+{
+    enum { PREFETCH_ROWS = 32 };
+    const struct txn_plan *plan = &c->space.plan;
+    struct kv_slice keys[PREFETCH_ROWS];
+    uint32_t count = 0;
+    if (first % PREFETCH_ROWS != 0) return;
+    for (uint32_t i = first; i < plan->key_count && i < first + PREFETCH_ROWS; i++)
+        if (plan->keys[i].slot == TXN_NO_SLOT) keys[count++] = plan->keys[i].key;
+    store_hint_reads(c->driver.w->store, keys, count);
+}
+
 /* Returns false if a key cannot be guessed, or is likely to be locked. A mixed batch can go on without such a key. */
 static bool guess_declared_keys(struct coordinator *c, struct txn_view *view)
 {
     struct txn_workspace *s = &c->space;
     for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {
         bool was_read = k->slot != TXN_NO_SLOT;
+        prefetch_rows(c, (uint32_t)(k - s->plan.keys));
         k->clock_ms = 0;
         if (was_read ? txn_cache_basis(&s->cache, k->key).has_rows : !txn_cache_guess(&s->cache, k->key)) return false;
     }

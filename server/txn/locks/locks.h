@@ -86,9 +86,10 @@ bool locks_of_others_stop_reads(struct group *g, const struct txn_id *own);
 struct lock *locks_next(struct group *g, uint32_t *cursor, const struct lock *previous);
 /* The row of a lock, valid until the next entry is applied. False: the replica is damaged, and has been stopped. */
 bool locks_read_row(struct group *g, const struct lock *lock, struct txn_lock *out);
-/* group_op.execute: of TXLIST, and of the steps that only read. */
+/* group_op.execute: of TXLIST, of the steps that only read, and of those that lock or resolve many keys. */
 enum kv_err locks_execute_list(struct group *g, const struct command *c, struct exec *x);
 enum kv_err locks_execute_read(struct group *g, const struct command *c, struct exec *x);
+enum kv_err locks_execute_write(struct group *g, const struct command *c, struct exec *x);
 
 /* ---- queue.c ---- */
 

@@ -263,3 +263,28 @@ enum kv_err locks_execute_read(struct group *g, const struct command *c, struct 
     x->deletions = &l->deletions;
     return exec_run(x, c->op, c->args, c->arg_count);
 }
+
+/* Prefetches the lock rows and the data rows of the first keys of a step. */
+static void prefetch_locks(const struct group *g, const struct command *c)
+{
+    enum { PREFETCH_ROWS = 128 };
+    const struct store *store = g->w->store;
+    struct kv_slice keys[PREFETCH_ROWS];
+    uint32_t hints[PREFETCH_ROWS], count = 0;
+    struct txn_step step;
+    if (!txn_step_parse(c->args[1], &step)) return;
+    for (struct txn_item item; count < PREFETCH_ROWS && txn_item_next(&step.items, &item); count++) {
+        if (!kv_range_has(range_of(g), item.key)) break;
+        keys[count] = item.key;
+        hints[count] = store_hint(store, STORE_LOCKS, item.key, kv_slice(NULL, 0));
+    }
+    for (uint32_t i = 0; i < count; i++) store_hint_row(store, hints[i]);
+    store_hint_reads(store, keys, count);
+    for (uint32_t i = 0; i < count; i++) store_hint_next(store, hints[i]);
+}
+
+enum kv_err locks_execute_write(struct group *g, const struct command *c, struct exec *x)
+{
+    prefetch_locks(g, c);
+    return exec_run(x, c->op, c->args, c->arg_count);
+}
