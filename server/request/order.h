@@ -28,6 +28,7 @@ struct order_connection {
     uint64_t map_generation; /* The shard map by which those queues were chosen. */
     uint64_t last_id;        /* The id of the latest request in any queue. */
     bool has_popped;         /* The latest pop has found an element. */
+    bool is_scattered;       /* The latest head that was looked at was a write, and began a scattered pipeline. */
 };
 
 /* The requests that have come over one link from another node. */
@@ -73,8 +74,8 @@ void order_leave(struct request *r, const struct kv_reply *reply); /* The reques
 void order_delegate(struct request *r, struct request *subrequest);
 void order_undelegate(struct request *subrequest); /* Returns the position early. */
 
-/* Takes a request that cannot follow its predecessor. It is routed again when that one has moved on. A forwarded request
- * that follows a failure is refused instead. */
+/* Takes a request that cannot follow its predecessor. It is routed again when that one has moved on, or by the next
+ * order_run() if it has none. A forwarded request that follows a failure is refused instead. */
 void order_wait(struct request *r);
 void order_wake_successor(struct request *r);
 /* Routes the requests that were woken, and returns whether there were any. No entry may be in the middle of apply. */
@@ -94,8 +95,9 @@ bool order_may_send(const struct request *r, uint32_t node);
 bool order_may_propose(const struct request *r, uint32_t partition, uint64_t term, uint32_t range_epoch);
 
 void order_enter_batch(struct request *r); /* The scheduler has just suspended it. */
-/* Returns whether the request and the next ones change partitions so often that one two-phase batch is faster. */
-bool order_is_scattered(const struct request *r);
+/* Returns whether the request and the next ones change partitions so often that one two-phase batch is faster. The
+ * request is the head of its queue, and its connection remembers the result. */
+bool order_is_scattered(struct request *r);
 /* Returns the partition of one of the request's keys, or nullptr if it is not known. */
 const struct partition *order_partition_of(const struct request *r, struct kv_slice key);
 

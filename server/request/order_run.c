@@ -155,27 +155,45 @@ static struct outlook look_ahead(const struct request *head)
 }
 
 /* Returns whether a batch across partitions is faster than one run after the other. For reads on a single node it never
- * is, because such a node answers each read at once. */
-static bool is_scattered(const struct request *head, struct outlook o)
+ * is, because such a node answers each read at once. The connection remembers the result for writes. */
+static bool note_scattered(struct request *head, struct outlook o)
 {
-    if (!head->order.only_reads) return o.partition_changes >= TWO_PHASE_COMMITS;
-    return o.partition_changes >= READ_BATCH_READS && !head->w->is_alone;
+    bool scatters_writes = !head->order.only_reads && o.partition_changes >= TWO_PHASE_COMMITS;
+    head->order.connection->is_scattered = scatters_writes;
+    return head->order.only_reads ? o.partition_changes >= READ_BATCH_READS && !head->w->is_alone : scatters_writes;
 }
 
-bool order_is_scattered(const struct request *r)
+bool order_is_scattered(struct request *r)
 {
-    return r->order.after != nullptr && r->body.hops == 0 && takes_successors(r) && is_scattered(r, look_ahead(r));
+    if (r->order.connection == nullptr || r->body.hops > 0) return false;
+    return note_scattered(r, r->order.after != nullptr && takes_successors(r) ? look_ahead(r) : (struct outlook){});
+}
+
+static bool has_begun_run(const struct request *r)
+{
+    return r->tries > 0 || r->order.batch_turn != 0 || r->order.delegator != nullptr;
+}
+
+/* A command is routed before the next one is parsed, so the first of a pipeline would take a commit of its own. After a
+ * scattered pipeline, a write therefore waits once, until the input that has arrived with it is parsed. */
+static bool awaits_successors(struct request *head)
+{
+    struct order_connection *c = head->order.connection;
+    if (!c->is_scattered || head->order.after != nullptr || has_begun_run(head)) return false;
+    if (head->order.only_reads || needs_batch(head) || !may_batch(head)) return false;
+    c->is_scattered = false;
+    return true;
 }
 
 /* Decides how the head of a queue runs. A poll saves a log entry if it finds nothing, but its successors must wait for
  * it. So a pop with successors becomes a poll only if the connection's previous pop has found nothing. */
 static void begin_run(struct request *r)
 {
-    if (r->tries > 0 || r->order.batch_turn != 0 || r->order.delegator != nullptr) return;
+    if (has_begun_run(r)) return;
     if (r->order.after != nullptr && !needs_batch(r) && may_batch(r)) {
         struct outlook o = look_ahead(r);
         bool would_alternate = !r->order.only_reads && o.partition_changes == 0 && o.unloggable > 0;
-        r->body.is_pipelined = would_alternate || is_scattered(r, o);
+        r->body.is_pipelined = note_scattered(r, o) || would_alternate;
     }
     if (!kv_op_has(r->body.op, KV_CMD_POPS)) return;
     r->body.expects_empty = r->body.expects_empty && !r->body.is_pipelined && !r->order.connection->has_popped;
@@ -196,11 +214,13 @@ void order_enter_batch(struct request *r)
     r->order.batch_turn = current_turn(r->w);
 }
 
-/* A plain command costs more in a batch than alone. So it joins only a batch that is still being formed. */
+/* A plain command costs more in a batch than alone. So it joins only a batch that is still being formed, unless it
+ * is a write in a scattered pipeline. Such a pipeline would otherwise commit in halves for good, once it was cut. */
 static bool joins_batch(struct request *r, const struct request *before)
 {
     if (carries_transaction(r)) return true;
-    bool is_worthwhile = is_transaction(r) || r->body.is_pipelined || before->order.batch_turn == current_turn(r->w);
+    bool is_worthwhile = is_transaction(r) || r->body.is_pipelined || before->order.batch_turn == current_turn(r->w) ||
+                         (r->order.connection->is_scattered && !r->order.only_reads);
     if (!is_worthwhile || !may_batch(r)) return false;
     if (!takes_successors(before->order.delegator != nullptr ? before->order.delegator : before)) return false;
     r->body.is_pipelined = true;
@@ -244,7 +264,7 @@ bool order_admit(struct request *r)
     classify(r);
     if (r->body.hops > 0) return pass_or_wait(r, joins_forwarded_run(r, before));
     r->order.follows_failure = false;
-    if (before != nullptr && !joins_run(r, before)) return pass_or_wait(r, false);
+    if (before != nullptr ? !joins_run(r, before) : awaits_successors(r)) return pass_or_wait(r, false);
     if (before == nullptr) begin_run(r);
     else r->body.is_poll = r->body.expects_empty = false;
     return pass_or_wait(r, true);

@@ -504,6 +504,62 @@ START_TEST(a_scattered_pipeline_shares_a_commit)
 }
 END_TEST
 
+static uint32_t open_count, unbatched_count;
+
+static void count_unbatched(struct request *r, const struct kv_reply *reply)
+{
+    ck_assert_int_eq(reply->err, KV_OK);
+    ck_assert_uint_eq(strtoull((const char *)reply->value.data + 1, NULL, 10), 1 + (r->owner_id - 1) / KEYS);
+    unbatched_count += !r->body.is_pipelined;
+    open_count--;
+}
+
+/* Increments the keys in turn, on one connection. */
+static void send_scattered(uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++, open_count++) {
+        struct kv_slice key = kv_str(keys[connection_queues[1][1].last_id % KEYS]);
+        struct request *r = request_make(cluster_worker(cluster, 1));
+        worker_clock_forget(r->w);
+        r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
+        r->done = count_unbatched;
+        start_on_connection(r, 1);
+    }
+}
+
+/* Returns how many writes have run outside a batch since the last call. */
+static uint32_t wait_for_scattered(void)
+{
+    RUN_UNTIL(open_count == 0)
+    uint32_t count = unbatched_count;
+    unbatched_count = 0;
+    return count;
+}
+
+START_TEST(a_connection_keeps_its_scattered_writes_in_batches)
+{
+    start_partitioned();
+    run_for(KV_SECONDS(1));
+    send_scattered(9);
+    (void)wait_for_scattered();
+
+    send_scattered(9);
+    ck_assert_uint_eq(wait_for_scattered(), 0);
+
+    send_scattered(9);
+    run_for(KV_MS(1) / 2);
+    ck_assert_uint_eq(open_count, 9);
+    send_scattered(2);
+    ck_assert_uint_eq(wait_for_scattered(), 0);
+
+    send_scattered(9);
+    (void)wait_for_scattered();
+    send_scattered(1);
+    ck_assert_uint_eq(wait_for_scattered(), 1);
+    finish();
+}
+END_TEST
+
 START_TEST(capped_lists_share_a_commit)
 {
     enum { COUNT = 60 };
@@ -565,4 +621,5 @@ UNIT_MAIN("request order", through_splits_and_merges, beside_a_large_command, th
           a_timeout_behind_a_lock_fails_no_other_key, a_lost_partition_fails_only_its_own_commands_and_all_at_once,
           a_lost_partition_holds_up_no_earlier_command, a_timeout_is_not_blamed_on_the_first_key,
           capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
+          a_connection_keeps_its_scattered_writes_in_batches,
           a_round_of_the_previous_release_ends_with_its_first_failure)
