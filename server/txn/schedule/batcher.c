@@ -27,9 +27,9 @@ enum {
     LOAD_WRITERS = 12, /* and only if so many transactions have lately been open at once */
     LOAD_READERS = 4,
     BATCH_KEYS_MAX = 2048,
-    BATCH_BYTES_MAX = 1 << 20,
-    READ_STREAK = 3, /* a script that wrote nothing so many times in a row first runs without locks */
-    MIXING_MAX = 8   /* mixed batches that one pass fills at a time, of different keyspaces */
+    BATCH_BYTES_MAX = 768 << 10, /* The prepares are larger than the requests, and must fit 1 MiB. */
+    READ_STREAK = 3,             /* a script that wrote nothing so many times in a row first runs without locks */
+    MIXING_MAX = 8               /* mixed batches that one pass fills at a time, of different keyspaces */
 };
 
 /* A partition led here, while transactions want a one-phase batch of it. */
