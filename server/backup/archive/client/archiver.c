@@ -119,6 +119,7 @@ static enum kv_err chunk_write(struct archiver *a)
     memcpy(c->state.previous, c->hash, sizeof c->hash);
     c->cursors = kv_buf_slice(&cursors);
     c->frames = kv_buf_slice(&a->frames);
+    c->state.has_votes = c->state.has_votes || archive_frames_have_votes(c->frames);
     if (err == KV_OK) err = cursors.failed || a->frames.failed ? out_of_memory(a) : chunk_store(a);
     if (err == KV_OK && a->cursors.count == 0) err = archive_chunk_confirm(a->link, c);
     if (err == KV_OK) stored_note(a);

@@ -8,6 +8,7 @@
 #include "client/base/endian.h"
 #include "client/wire/feed.h"
 #include "server/backup/archive/client/pack.h"
+#include "server/commands/txn/txn_vote.h"
 
 #define MAGIC "kvarchive\n"
 enum { MAGIC_BYTES = sizeof MAGIC - 1, TIME_DIGITS = 14 };
@@ -76,6 +77,24 @@ bool archive_frame_next(struct kv_slice *frames, struct archive_frame *out)
     return !in.failed;
 }
 
+static bool changes_have_votes(struct kv_slice changes)
+{
+    struct txn_lock lock;
+    for (struct store_op op; txn_change_next(&changes, &op);)
+        if (op.kind == STORE_PUT && op.row.class == STORE_LOCKS && txn_lock_parse(&op.row, &lock) &&
+            txn_has_votes(&lock.step.id))
+            return true;
+    return false;
+}
+
+bool archive_frames_have_votes(struct kv_slice frames)
+{
+    for (struct archive_frame f; archive_frame_next(&frames, &f);)
+        for (struct archive_record r; archive_record_next(&f.records, &r);)
+            if (!r.is_hold && changes_have_votes(r.changes)) return true;
+    return false;
+}
+
 /* ---- chunks ---- */
 
 void archive_chunk_name(uint64_t sequence, char out[ARCHIVE_NAME_BYTES])
@@ -108,7 +127,7 @@ static void base_get(struct kv_feed_input *in, uint64_t sequence, struct archive
 
 static void state_put(struct kv_buf *out, const struct archive_state *s)
 {
-    bool is_plain = s->timeline == 1 && s->lags.count == 0 && !s->omits_keyspaces;
+    bool is_plain = s->timeline == 1 && s->lags.count == 0 && !s->omits_keyspaces && !s->has_votes;
     kv_feed_put_number(out, is_plain ? FORMAT_PLAIN : FORMAT_TIMELINES);
     kv_feed_put_bytes(out, kv_slice(s->id, sizeof s->id));
     kv_feed_put_bytes(out, kv_slice(s->cluster, sizeof s->cluster));
