@@ -46,9 +46,19 @@ static bool may_have_grants(const struct txn_execution *r)
     return !txn_is_pending(r->x.version);
 }
 
+/* Only the reply to a bare command has a version. Most such commands write their first key, which needs no search. */
+static void note_pending_key(struct txn_execution *r, struct kv_slice key)
+{
+    if (may_have_grants(r) || !has_flag(r, KV_TXN_BARE) || r->script != NULL) return;
+    bool is_first = kv_slice_eq(key, r->plan->first_key);
+    const struct txn_key *owner = is_first ? NULL : txn_plan_find(r->plan, key);
+    if (is_first || owner != NULL) r->result->version_key = is_first ? r->plan->first_key : owner->key;
+}
+
 /* Nothing else writes a key while it is locked, so the entry that locked it can lend its version (R16). */
 static void stamp_with_grant(struct txn_execution *r, struct overlay_change *c)
 {
+    note_pending_key(r, c->op.row.key);
     const struct txn_key *owner = may_have_grants(r) ? txn_plan_find(r->plan, c->op.row.key) : NULL;
     if (owner == NULL || owner->grant.index == 0) return;
     struct value v;
@@ -84,6 +94,7 @@ static struct kv_buf *roll_back(struct txn_execution *r, enum kv_err err)
     events_clear(r->x.events);
     kv_buf_clear(&r->result->value);
     r->result->reply = (struct kv_reply){.err = err};
+    r->result->version_key = kv_slice(NULL, 0);
     return &r->result->value;
 }
 

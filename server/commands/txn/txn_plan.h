@@ -71,6 +71,8 @@ struct txn_result {
     struct slot_span found; /* of the keys that its commands used, if its plan finds keys in a hash keyspace */
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */
     struct kv_buf value;   /* owns reply.value */
+    /* The reply is to have the version of this key's lock, which has not been granted yet. The plan owns the bytes. */
+    struct kv_slice version_key;
 };
 /* From a state: it lacks rows that a command needs. That command is skipped, and the result is worthless. */
 #define TXN_NOT_FETCHED KV_LOADING

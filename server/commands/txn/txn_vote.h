@@ -1,5 +1,6 @@
 #ifndef SERVER_TXN_VOTE_H
 #define SERVER_TXN_VOTE_H
+#include "client/wire/message.h"
 #include "server/commands/txn/txn_step.h"
 
 /* Prepares with effects, and the votes on them (docs/design/transactions.md).
@@ -32,6 +33,10 @@ static inline bool txn_has_votes(const struct txn_id *id)
 
 /* A partition votes no if its clock is further than this from the clock of the execution. */
 constexpr uint64_t TXN_CLOCK_SLACK_MS = 100;
+
+/* The record of an outcome lasts at least this long from the clock of the execution. After that, a partition cannot
+ * tell a transaction that has committed from one that it has never seen. */
+constexpr uint64_t TXN_OUTCOME_MS = KV_DEDUP_MS - TXN_CLOCK_SLACK_MS;
 
 /* A ballot is the data of a vote key's item. */
 struct txn_ballot {

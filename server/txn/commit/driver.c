@@ -94,6 +94,7 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
         d->header.ttl_ms = d->slot_count / KEYS_PER_MILLISECOND;
         d->renew_ns = 0;
     }
+    if (phase == TXN_COMMIT) d->commit_wall_ms = worker_event_wall_ms(d->w);
     d->phase = phase;
     d->first = d->sent_end = first;
     d->end = end;
@@ -262,6 +263,14 @@ static enum txn_phase phase_of_step(const struct txn_driver *d, uint32_t first)
     return d->phase == TXN_RESOLVE && first == 0 ? TXN_COMMIT : d->phase;
 }
 
+/* A commit is also refused if it has succeeded before and the record of that has expired. Deadlines do not rule this
+ * out, because the monotonic clock stands still in a suspended machine. */
+static bool may_have_forgotten_commit(const struct txn_driver *d, const struct kv_reply *reply)
+{
+    return d->phase == TXN_COMMIT && reply->err == KV_NOT_FOUND &&
+           worker_event_wall_ms(d->w) > d->commit_wall_ms + TXN_OUTCOME_MS;
+}
+
 static void step_done(struct request *r, const struct kv_reply *reply)
 {
     struct txn_driver *d = r->owner;
@@ -271,7 +280,10 @@ static void step_done(struct request *r, const struct kv_reply *reply)
     make_ready(d);
     if (d->phase == TXN_VOTE) d->slots[first].may_be_cast |= reply->err == KV_OK || reply->applied != KV_APPLIED_NO;
     uint32_t sent_end = phase_of_step(d, first) == TXN_COMMIT ? d->slot_count : end;
-    if (reply->err != KV_OK) {
+    if (may_have_forgotten_commit(d, reply)) {
+        step_failed(d, &(struct kv_reply){.err = KV_TIMEOUT, .applied = KV_APPLIED_MAYBE});
+        d->err = KV_TIMEOUT; /* A repeat would get the same answer. */
+    } else if (reply->err != KV_OK) {
         step_failed(d, reply);
     } else if (!txn_answer_parse(reply->value, &answer) || answer.count == 0 || answer.count > sent_end - first ||
                (asks_for_votes(d->phase) && !take_votes(d, first, &answer))) {
@@ -281,6 +293,7 @@ static void step_done(struct request *r, const struct kv_reply *reply)
         if (d->phase == TXN_LOCK || d->phase == TXN_VOTE) d->awaited = (struct txn_awaited){0};
         d->err = d->ops->answered(d, first, answer, reply->partition);
     }
+    if (answer.clock_ms > d->heard_clock_ms) d->heard_clock_ms = answer.clock_ms;
     mark_due(d, first + answer.count, end < d->end ? end : d->end, true);
 }
 

@@ -70,7 +70,8 @@ struct txn_driver {
     bool renews_partitions; /* likewise the locks on the partitions of all slots */
     bool has_lost_partition; /* Each renewal of those locks then releases them instead. */
 
-    bool has_guessed; /* in any phase so far */
+    bool has_guessed;        /* in any phase so far */
+    uint64_t heard_clock_ms; /* This is the latest clock that a partition has answered with, in any phase. */
 
     /* Of the current phase. */
     enum txn_phase phase;
@@ -85,6 +86,7 @@ struct txn_driver {
     enum kv_err err;
     uint32_t first, end, open;
     uint64_t retry_ns, renew_ns;
+    uint64_t commit_wall_ms; /* TXN_COMMIT began at this time of the wall clock. */
     bool is_ready;
     struct kv_list lingering;
     const struct partition *lingers_for; /* only compared */

@@ -178,6 +178,14 @@ static void meter_member(const struct txn_member *m)
                 m->plan.first_key, m->has_effects);
 }
 
+/* A Redis command gets no version if a later member may have written the key under the same one. */
+static struct kv_version version_of(const struct coordinator *c, const struct txn_member *m)
+{
+    if (c->batch.overlaps && kv_op_is_redis(m->op)) return (struct kv_version){0};
+    if (m->result.version_key.size == 0) return m->result.reply.version;
+    return c->driver.slots[txn_plan_find(&c->space.plan, m->result.version_key)->slot].item.grant;
+}
+
 static void succeed(struct coordinator *c)
 {
     assert(!c->is_evicted);
@@ -192,8 +200,7 @@ static void succeed(struct coordinator *c)
         if ((m->plan.body.flags & KV_TXN_RECEIPT) != 0) write_receipt(c, m, &receipt);
         reply.detail = kv_buf_slice(&receipt);
         load_count_coordinated(m->w, m->kind, &m->plan, m->result.found);
-        /* A later member may have written the key under the same version. */
-        if (c->batch.overlaps && kv_op_is_redis(m->op)) m->result.reply.version = (struct kv_version){0};
+        m->result.reply.version = version_of(c, m);
         txn_member_succeed(m, reply);
         kv_buf_free(&receipt);
     }
@@ -447,6 +454,11 @@ static void votes_ended(struct coordinator *c, enum kv_err err)
         txn_workspace_drop_data(&c->space);
         d->header.flags = TXN_STEP_BY_VOTES;
         txn_driver_begin_cleanup(d, TXN_RESOLVE, 0, d->slot_count);
+        return;
+    }
+    /* Recovery may have committed so long ago that a partition has taken a repeated step for the first. */
+    if (d->heard_clock_ms > c->clock_ms + TXN_OUTCOME_MS) {
+        leave_to_recovery(c, KV_TIMEOUT, true);
         return;
     }
     if (tally == TXN_VOTE_MISSING && vote_withdraw(c, err)) return;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/endian.h"
+#include "server/cluster/map.h"
 #include "server/commands/events.h"
 #include "server/core/feature.h"
 
@@ -214,7 +215,7 @@ bool txn_workspace_make_votes(struct txn_workspace *s)
     if (!reserve_slots(s, 2 * s->plan.key_count)) return false;
     for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {
         const struct partition *p = request_partition(s->driver->w, k->key);
-        if (p == NULL) return false;
+        if (p == NULL || (p != last && !map_is_led_lately(s->driver->w, p))) return false;
         if (p != last || key_count == server_limits.txn_step_keys || value_count == TXN_STEP_VALUES_MAX) {
             if (!add_vote(s, k->key, p, &vote)) return false;
             key_count = value_count = 0;

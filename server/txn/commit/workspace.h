@@ -34,7 +34,8 @@ enum kv_err txn_workspace_make_slots(struct txn_workspace *s, uint32_t first, bo
 /* Gives a slot only to each key that has no local replica. */
 enum kv_err txn_workspace_make_remote_slots(struct txn_workspace *s);
 /* Gives each key a slot in key order, and puts a vote before the keys of each step. Returns false if a vote key would
- * not lie beside its keys, or if memory is short. */
+ * not lie beside its keys, or if memory is short. It also does if a partition has no leader: should the home then die,
+ * recovery could unlock no key until that partition is back. */
 bool txn_workspace_make_votes(struct txn_workspace *s);
 void txn_workspace_drop_slots(struct txn_workspace *s); /* No step has locked their keys. */
 static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)

@@ -30,7 +30,7 @@
  *     transaction locks keys out of order, and so passes.
  * (10) A write that adds data also waits here for room in its keyspace's budget (eviction/quota.h).
  * (11) A prepare follows the resolve of its keys in the log, without waiting for that to be applied. The keys would
- *     then never be free, so it does wait if another request wants one of them.
+ *     then never be free, so it does wait if another request or a one-phase batch wants one of them.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum {
     KEEP_MS = 150,  /* (6) */
@@ -272,7 +272,7 @@ static bool is_claimed(struct lock_waiter *w)
 /* (11) */
 static bool awaits_leaving_lock(struct lock_waiter *w)
 {
-    return (!w->votes || is_claimed(w)) && has_leaving_lock(w);
+    return (!w->votes || is_claimed(w) || turns_want(w->g, w->hashes, w->count)) && has_leaving_lock(w);
 }
 
 /* (8) */

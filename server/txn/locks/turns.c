@@ -82,14 +82,24 @@ void turns_release(struct group *g)
     t->is_releasing = false;
 }
 
-bool turns_hold(struct group *g, const uint64_t *hashes, uint32_t count)
+static bool has_hot_key(const struct lock_turns *t, const uint64_t *hashes, uint32_t count)
 {
-    struct lock_turns *t = g->locks->turns;
-    if (t == NULL) return false;
     bool is_hot = t->holds_all;
     for (uint32_t i = 0; i < count && !is_hot; i++)
         is_hot = has_bit(&t->hot[0], hashes[i]) || has_bit(&t->hot[1], hashes[i]);
-    if (!is_hot) return false;
+    return is_hot;
+}
+
+bool turns_want(const struct group *g, const uint64_t *hashes, uint32_t count)
+{
+    const struct lock_turns *t = g->locks->turns;
+    return t != NULL && t->is_wanted && has_hot_key(t, hashes, count);
+}
+
+bool turns_hold(struct group *g, const uint64_t *hashes, uint32_t count)
+{
+    struct lock_turns *t = g->locks->turns;
+    if (t == NULL || !has_hot_key(t, hashes, count)) return false;
     bool holds = t->is_wanted && !t->is_releasing;
     if (holds && !t->has_held) tell(g);
     t->has_held |= holds;

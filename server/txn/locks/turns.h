@@ -37,6 +37,8 @@ uint64_t turns_last_index(struct group *g);                    /* of the entries
 
 /* For the lock queue. It asks turns_hold() last, with the hashes of a write's keys. */
 bool turns_hold(struct group *g, const uint64_t *hashes, uint32_t count);
+/* Returns whether a batch is waiting that may need one of these keys. */
+bool turns_want(const struct group *g, const uint64_t *hashes, uint32_t count);
 void turns_note_applied(struct group *g);
 bool turns_offer_room(struct group *g); /* true: a batch has waited for room, and may try again */
 void turns_reset(struct group *g); /* leadership is lost, or the range is about to change */

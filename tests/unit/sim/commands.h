@@ -22,6 +22,7 @@ struct answer {
     bool done;
     enum kv_err err;
     enum kv_applied applied;
+    struct kv_version version;
     struct kv_buf text; /* the value, or else the detail; ends in a zero byte */
 };
 static struct answer last; /* of ask() and ask_args() */
@@ -91,7 +92,7 @@ static inline void keep_answer(struct request *r, const struct kv_reply *reply)
 {
     struct answer *a = r->owner;
     kv_buf_free(&a->text);
-    *a = (struct answer){.done = true, .err = reply->err, .applied = reply->applied};
+    *a = (struct answer){.done = true, .err = reply->err, .applied = reply->applied, .version = reply->version};
     kv_buf_append_slice(&a->text, reply->value.size > 0 ? reply->value : reply->detail);
     kv_buf_append_u8(&a->text, 0);
 }

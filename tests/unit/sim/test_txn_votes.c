@@ -1,6 +1,7 @@
 /* Transactions that execute first and commit by votes. Some tests play the home themselves, to choose the order in
  * which its steps arrive. */
 #include "client/base/endian.h"
+#include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/commands/collection/element_key.h"
 #include "server/core/archive_clock.h"
@@ -177,9 +178,48 @@ START_TEST(a_chain_of_batches_lets_other_requests_in)
 }
 END_TEST
 
-/* Each partition has one replica, on a node of its own. Returns the home, which has just sent its prepares.
- * With a companion the batch is a mixed one, and soon gives up on a silent partition. */
-static uint32_t start_voting_apart(struct answer *companion)
+/* A script in one partition takes no place in the lock queue. It only runs when it finds its keys free. */
+START_TEST(a_chain_of_batches_lets_a_script_in_one_partition_in)
+{
+    struct answer other = {0};
+    start_partitioned();
+    struct kv_slice args[] = {kv_str("return redis.call('incr', KEYS[1])"), kv_str("1"), kv_str("z")};
+    for (uint32_t home = 1; home <= 3; home++) {
+        for (int round = 0; round < 3 || !other.done; round++) {
+            ck_assert_int_lt(round, 7);
+            send_txn(home, "INCR a;INCR z", &answer);
+            if (round == 2) send_args(2, KV_OP_EVAL, args, 3, &other);
+            STEP_UNTIL(answer.done)
+        }
+        ck_assert_int_eq(other.err, KV_OK);
+        run_for(KV_MS(500));
+    }
+    kv_buf_free(&other.text);
+    end();
+}
+END_TEST
+
+START_TEST(a_command_across_partitions_returns_the_version_that_it_wrote)
+{
+    static const char *const commands[] = {"MSET a 1 z 2", "RENAME a z", "COPY z a", "SMOVE b y m"};
+    static const char *const reads[] = {"KVGET z", "KVGET z", "KVGET a", "SCARD y"};
+    start_partitioned();
+    ck_assert_str_eq(ask(1, "SADD b m"), ":1\r\n");
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        run_for(KV_MS(300));
+        send_line(1, commands[i], &answer);
+        STEP_UNTIL(phase_at(1) == TXN_VOTE)
+        (void)wait_for(&answer);
+        (void)ask(1, reads[i]);
+        ck_assert_uint_ne(last.version.index, 0);
+        ck_assert_msg(kv_version_cmp(answer.version, last.version) == 0, "%s", commands[i]);
+    }
+    end();
+}
+END_TEST
+
+/* Each partition has one replica, on a node of its own. Returns the node that has neither "a" nor "k". */
+static uint32_t start_apart(void)
 {
     start_partitioned();
     struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
@@ -187,6 +227,14 @@ static uint32_t start_voting_apart(struct answer *companion)
     define_keyspace(KV_OP_KSCREATE, &k);
     uint32_t home = leader_of("z");
     ck_assert(home != leader_of("a") && home != leader_of("k") && leader_of("a") != leader_of("k"));
+    return home;
+}
+
+/* Returns the home, which has just sent its prepares. With a companion the batch is a mixed one, and soon gives up on a
+ * silent partition. */
+static uint32_t start_voting_apart(struct answer *companion)
+{
+    uint32_t home = start_apart();
     send_txn(home, "INCR a;INCR k", &answer);
     if (companion != NULL) send_txn(home, "INCR b;INCR l", companion);
     STEP_UNTIL(phase_at(home) == TXN_VOTE)
@@ -234,6 +282,72 @@ START_TEST(a_home_that_cannot_withdraw_leaves_the_outcome_open)
     run_for(KV_SECONDS(3));
     check_values(home, true);
     end();
+}
+END_TEST
+
+/* Returns the nodes that have a replica of a key, as bits. */
+static uint32_t holders_of(const char *key)
+{
+    struct kv_key encoded;
+    uint32_t nodes = 0;
+    ck_assert_int_eq(kv_key_range(defaults.keyspace, kv_str(key), &encoded), KV_OK);
+    for (uint32_t node = 1; node <= cluster_size(cluster); node++)
+        if (txn_local_replica(cluster_worker(cluster, node), kv_key_slice(&encoded)) != NULL) nodes |= 1u << node;
+    return nodes;
+}
+
+/* Recovery could not count the vote of a partition that is down, so the home must not ask for any. */
+START_TEST(a_home_that_dies_leaves_no_lock_for_a_partition_that_was_down_before)
+{
+    start((struct cluster_options){.nodes = 5, .tune = keep_placement});
+    struct kv_slice splits[] = {kv_str("b"), kv_str("c"), kv_str("d"), kv_str("e")};
+    struct kv_keyspace k = {.name = kv_str("t"), .partitions = 5, .splits = splits, .split_count = 4, .replicas = 3};
+    define_keyspace(KV_OP_KSCREATE, &k);
+    options = (struct kv_txn_body){0};
+    char text[] = "INCR a;INCR b", *far_key = &text[sizeof text - 2];
+    uint32_t healthy = holders_of("a");
+    while (__builtin_popcount(healthy & holders_of(far_key)) > 1) ck_assert_int_le(++*far_key, 'e');
+    uint32_t lost = holders_of(far_key), home = (uint32_t)__builtin_ctz(healthy & lost);
+    for (uint32_t node = 1; node <= 5; node++)
+        if (((lost & ~healthy) >> node & 1) != 0) cluster_crash(cluster, node, SIM_KILL);
+    run_for(KV_SECONDS(5));
+    send_txn(home, text, &answer);
+    run_for(KV_MS(100));
+    cluster_crash(cluster, home, SIM_KILL);
+    run_for(KV_SECONDS(5));
+    ck_assert_str_eq(ask((uint32_t)__builtin_ctz(healthy & ~lost), "GET a"), "_\r\n");
+    for (uint32_t node = 1; node <= 5; node++) ck_assert(cluster_up(cluster, node) || cluster_start(cluster, node));
+    end();
+}
+END_TEST
+
+/* The home loses the answers to the steps that commit, and recovery finishes the transaction. The home repeats those
+ * steps only after the records of the outcome have expired. A jump of the wall clocks stands for a long suspension. */
+START_TEST(a_home_that_returns_after_the_outcome_has_expired_does_not_run_again)
+{
+    for (int has_votes = 0; has_votes < 2; has_votes++) {
+        uint32_t home = start_apart(), first = leader_of("a");
+        (has_votes ? send_txn : send_locking_first)(home, "INCR a;INCR k", &answer);
+        STEP_UNTIL(phase_at(home) == (has_votes ? TXN_VOTE : TXN_COMMIT))
+        run_for(500000);
+        for (uint32_t other = 1; other <= 3; other++) {
+            if (other == home) continue;
+            set_link(other, home, false);
+            peer_drop_link(cluster_worker(cluster, home)->peers, other, "the test drops it");
+        }
+        sim_host_freeze(cluster_host(cluster, home), KV_SECONDS(8));
+        run_for(KV_SECONDS(5));
+        check_values(first, true);
+        for (uint32_t node = 1; node <= 3; node++) {
+            sim_host_wall_jump(cluster_host(cluster, node), (int64_t)KV_MS(3 * KV_DEDUP_MS));
+            set_link(node, home, true);
+        }
+        (void)wait_for(&answer);
+        RUN_UNTIL(lock_rows() == 0)
+        check_values(first, true);
+        ck_assert_int_eq(answer.applied, KV_APPLIED_MAYBE);
+        end();
+    }
 }
 END_TEST
 
@@ -514,7 +628,10 @@ UNIT_MAIN("txn_votes", a_write_across_partitions_takes_as_long_as_one_write,
           scripts_follow_each_other_on_keys_that_they_find, a_stale_read_costs_one_more_round_and_leaves_no_trace,
           a_retry_finds_its_record, a_key_that_expires_on_the_way_is_read_again,
           a_chain_of_batches_lets_other_requests_in, a_lost_partition_does_not_keep_the_other_keys_locked,
-          a_home_that_cannot_withdraw_leaves_the_outcome_open,
+          a_home_that_cannot_withdraw_leaves_the_outcome_open, a_chain_of_batches_lets_a_script_in_one_partition_in,
+          a_command_across_partitions_returns_the_version_that_it_wrote,
+          a_home_that_dies_leaves_no_lock_for_a_partition_that_was_down_before,
+          a_home_that_returns_after_the_outcome_has_expired_does_not_run_again,
           recovery_commits_what_all_have_prepared_and_tells_a_repeat,
           a_prepare_that_recovery_has_missed_cannot_come_late, a_vote_is_either_counted_or_withdrawn,
           an_archived_vote_is_not_withdrawn, a_prepare_that_a_split_has_divided_is_refused,
