@@ -52,7 +52,8 @@ static inline enum hold_state hold_at_creation(bool is_held, bool is_ap)
     return !is_held ? HOLD_RELEASED : is_ap ? HOLD_FILLING : HOLD_READABLE;
 }
 
-/* For a write, and for a read in HOLD_LOADING. A held partition has no locks, so steps that unlock do nothing. */
+/* For a write, and for a read in HOLD_LOADING. A held partition has no locked key, so steps that unlock change
+ * only votes. */
 static inline bool hold_refuses(uint64_t hold, enum kv_op op)
 {
     return hold_is_on(hold) && !kv_op_has(op, KV_CMD_HELD | KV_CMD_UPKEEP | KV_CMD_UNLOCKS);

@@ -228,7 +228,7 @@ static void apply_effects(struct participant *p, const struct txn_lock *lock, co
     apply_changes(p->x, item->data);
 }
 
-/* A vote stays, since recovery would take its absence for an abort. */
+/* Applies the effects of the local keys and unlocks them. Votes stay, since recovery takes a missing vote for a no. */
 static void resolve_local(struct participant *p)
 {
     struct txn_lock lock;

@@ -13,7 +13,8 @@ struct participant {
 
 /* Takes the next local item. Returns false at their end, and after a refusal or a fault. */
 bool participant_next(struct participant *p, struct txn_item *item);
-bool participant_get_lock(struct participant *p, struct kv_slice key, struct txn_lock *out); /* It may be another's. */
+/* Finds the lock on a key, which may be that of another transaction. */
+bool participant_get_lock(struct participant *p, struct kv_slice key, struct txn_lock *out);
 /* Returns a new lock of the step's transaction, with further flags. */
 struct txn_lock participant_new_lock(const struct participant *p, uint32_t flags);
 /* Locks the item's key and answers with its rows. With TXN_STEP_TRY it passes over a key that another transaction has
@@ -26,8 +27,8 @@ bool participant_recall(struct participant *p, struct kv_slice key, struct kv_re
 
 /* ---- txn_vote.c ---- */
 
-void vote_cast(struct participant *p);  /* It handles a TXLOCK with TXN_STEP_VOTE. */
-void vote_fence(struct participant *p); /* It handles a TXABORT with TXN_STEP_FENCES. */
+void vote_cast(struct participant *p);  /* Handles a TXLOCK with TXN_STEP_VOTE. */
+void vote_fence(struct participant *p); /* Handles a TXABORT with TXN_STEP_FENCES. */
 /* Keeps the vote from being cast later, unless its outcome is recorded already. */
 void vote_remember_abort(struct participant *p, struct kv_slice key);
 #endif

@@ -70,7 +70,7 @@ static bool is_yes(const struct txn_lock *row)
     return (row->step.flags & TXN_STEP_YES) != 0;
 }
 
-/* Sets all of `row` if the vote has one, and otherwise only its grant. */
+/* Returns the state of the vote at `key`. Fills in `row` if the vote has a lock row, and otherwise only its grant. */
 static enum txn_vote vote_get(struct participant *p, struct kv_slice key, struct txn_lock *row)
 {
     struct kv_reply outcome = {0};
@@ -114,8 +114,8 @@ void vote_fence(struct participant *p)
 
 /* ---- casting a vote ---- */
 
-/* A key must be alive at the clock of the execution and at that of every partition, or else expired at the first and
- * at its own. No partition that votes yes is later than the slack allows. */
+/* Returns whether the execution and all partitions agree on whether a key has expired. They do if the key had expired
+ * for both the execution and this partition, or if it outlives the latest clock at which a partition can vote yes. */
 static bool has_clear_deadlines(const struct exec *x, const struct value *v, uint64_t clock_ms)
 {
     uint64_t earliest_ms = clock_ms < x->clock_ms ? clock_ms : x->clock_ms, latest_ms = clock_ms + TXN_CLOCK_SLACK_MS;
@@ -132,7 +132,8 @@ static bool has_record(struct exec *x, struct kv_slice key, struct kv_slice subs
     return false;
 }
 
-/* The header has the version, the deadline and a checksum of the head, which every change of an element rewrites. */
+/* Returns whether a key is unlocked, and still as the execution read it. Comparing row headers is enough: a header has
+ * the version, the deadline and a checksum of the head, and every change of an element rewrites the head. */
 static bool still_holds(struct participant *p, const struct txn_item *item, uint64_t clock_ms)
 {
     struct exec *x = p->x;

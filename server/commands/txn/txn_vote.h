@@ -17,8 +17,9 @@
 
 constexpr uint32_t TXN_VOTES_FEATURE = 6; /* A home sends prepares from this feature level on. */
 
-/* Rows that are written before their lock is granted bear this version. A transaction with votes has it in the place
- * of its primary's grant, since (5) keeps a late prepare from locking the primary again. */
+/* An execution that runs before its keys are locked gives its rows this version. The prepare replaces it by the grant.
+ * A transaction with votes also has it as the grant in its id. That id needs no real grant, because by (5) a late
+ * prepare cannot lock the primary again. */
 #define TXN_PENDING ((struct kv_version){UINT32_MAX, 1})
 
 static inline bool txn_is_pending(struct kv_version version)
@@ -41,7 +42,7 @@ constexpr uint64_t TXN_OUTCOME_MS = KV_DEDUP_MS - TXN_CLOCK_SLACK_MS;
 /* A ballot is the data of a vote key's item. */
 struct txn_ballot {
     uint64_t clock_ms;        /* The execution used this clock. */
-    uint32_t value_bytes_max; /* The execution used this limit. */
+    uint32_t value_bytes_max; /* The execution used this limit on the size of a value. */
     struct kv_slice others;   /* The primary lists all other items here: each vote key, and then its keys. */
 };
 
@@ -52,7 +53,7 @@ struct txn_proposal {
     struct kv_slice effects; /* These are as in a TXCOMMIT, but bear the version TXN_PENDING. */
 };
 
-/* The last field of either may also be appended afterwards. The parsers return false for malformed bytes. */
+/* A caller may append `others` or `effects` after the rest. The parsers return false for malformed bytes. */
 void txn_ballot_put(struct kv_buf *out, const struct txn_ballot *ballot);
 bool txn_ballot_parse(struct kv_slice bytes, struct txn_ballot *out);
 void txn_proposal_put(struct kv_buf *out, const struct txn_proposal *proposal);
@@ -82,8 +83,8 @@ struct txn_cut {
 };
 /* Returns the items that a primary lists if its transaction has committed in the cut, and otherwise nothing. */
 struct kv_slice txn_cut_committed(struct txn_cut *cut, const struct txn_lock *primary);
-/* Finds the effects in the lock of one such item, which come before the item's own. Returns false if the key has been
- * resolved. */
+/* Finds the effects that are stored in the lock of one of those items. Apply them before the item's own effects.
+ * Returns false if the key has been resolved. */
 bool txn_cut_effects(struct txn_cut *cut, const struct txn_lock *primary, const struct txn_item *item,
                      struct kv_slice *out);
 #endif

@@ -13,7 +13,7 @@
 enum {
     MISSED_KEYS_BYTES_MAX = 12 << 20, /* these two keep a step within a log entry */
     MISSED_WANTS_BYTES_MAX = 4 << 20,
-    GUESSED_KEYS_BYTES_MAX = 128 << 10, /* Beyond either of these two, a key is missed instead of guessed. */
+    GUESSED_KEYS_BYTES_MAX = 128 << 10, /* Beyond this limit or the next, a key counts as a miss. */
     GUESSED_VALUE_BYTES_MAX = 4 << 20,
     ROW_OVERHEAD_BYTES = sizeof(struct overlay_change) + 16 /* with that of malloc() */
 };
@@ -117,7 +117,8 @@ enum kv_err txn_cache_drop_guess(struct txn_cache *c, struct kv_slice key)
     return add_row(c, &(struct store_op){.kind = STORE_DELETE, .row = {.class = STORE_DATA, .key = key}});
 }
 
-/* A result with a miss is dropped. So no key is guessed after a miss, and the view loads none twice. */
+/* Takes an undeclared key from the view. After a miss the result of the execution is dropped, so no further key is
+ * guessed. This also keeps the view from loading a key twice. */
 static bool guess_found_key(struct txn_cache *c, struct kv_slice key)
 {
     if (!c->guesses || c->miss_count > 0 || c->missed_keys.size > GUESSED_KEYS_BYTES_MAX || !txn_cache_guess(c, key))

@@ -47,9 +47,12 @@ enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes);
 /* Lets executions read the elements of a key from a view, if that has the same head as the cache. With `guesses`, a key
  * that the plan lacks is taken from the view too; it is added to missed_keys, but counts as no miss. NULL ends that. */
 void txn_cache_use_view(struct txn_cache *c, struct txn_view *view, bool guesses);
-bool txn_cache_guess(struct txn_cache *c, struct kv_slice key); /* It takes a key from the view, or returns false. */
-enum kv_err txn_cache_drop_guess(struct txn_cache *c, struct kv_slice key); /* The key is then missing. */
-struct txn_basis txn_cache_basis(struct txn_cache *c, struct kv_slice key); /* The key must be one of the plan. */
+/* Copies the row of a key from the view into the cache. Returns false if the view lacks it, or if it is too large. */
+bool txn_cache_guess(struct txn_cache *c, struct kv_slice key);
+/* Marks a guessed key as missing, until txn_cache_add() brings its current row. */
+enum kv_err txn_cache_drop_guess(struct txn_cache *c, struct kv_slice key);
+/* Returns what executions have read of a key, which must be in the plan. */
+struct txn_basis txn_cache_basis(struct txn_cache *c, struct kv_slice key);
 size_t txn_cache_bytes(const struct txn_cache *c); /* its memory */
 /* Before a fetch: adds read-ahead to missed_wants. False: out of memory. */
 bool txn_cache_plan_fetch(struct txn_cache *c);

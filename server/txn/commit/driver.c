@@ -65,7 +65,7 @@ static bool asks_for_votes(enum txn_phase phase)
     return phase == TXN_VOTE || phase == TXN_FENCE || phase == TXN_WITHDRAW;
 }
 
-/* The keys of a prepare travel with its vote. */
+/* Returns whether the phase sends a slot. In TXN_VOTE only votes count, since each takes its keys along. */
 static bool takes_part(const struct txn_driver *d, uint32_t i)
 {
     const struct txn_slot *slot = &d->slots[i];

@@ -14,8 +14,8 @@ enum txn_phase {
     TXN_VOTE,     /* Each vote is sent together with its keys, and all votes at once. */
     TXN_LOCK,     /* all keys, one partition after the other; with TXN_STEP_TRY or _NO_WAIT, the primary's first */
     TXN_COMMIT,   /* the primary */
-    TXN_RESOLVE,  /* It has the keys that the commit did not reach. If it begins at the primary, it commits too. */
-    TXN_FORGET,   /* It has the primary, or votes. */
+    TXN_RESOLVE,  /* This phase resolves the remaining keys. Its step for the primary, if any, is a commit. */
+    TXN_FORGET,   /* This phase deletes the commit record, or votes. */
     TXN_ABORT,
     TXN_FENCE,    /* Recovery makes the votes final. */
     TXN_WITHDRAW, /* The home withdraws its votes, as far as they are not final. */
@@ -46,9 +46,9 @@ struct txn_driver_ops {
 
 struct txn_slot {
     struct txn_item item; /* what is sent for this key; its bytes are the embedder's */
-    bool is_vote;         /* Its key is a vote key, and the slots up to the next such one are its keys. */
+    bool is_vote;         /* The key is a vote key. The slots up to the next vote are the keys of its prepare. */
     bool may_be_cast;     /* The driver has sent this vote's prepare, and it may have been applied. */
-    enum txn_vote vote;   /* The driver sets it from answers, with the grants of this slot and, for a yes, its keys. */
+    enum txn_vote vote;   /* The partition has answered this. With a yes, the driver also sets the keys' grants. */
     bool is_due;          /* private */
 };
 
@@ -95,7 +95,7 @@ struct txn_driver {
 
 /* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */
 void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
-void txn_driver_skip(struct txn_driver *d, uint32_t slot); /* It leaves a slot out of a phase that has just begun. */
+void txn_driver_skip(struct txn_driver *d, uint32_t slot); /* Leaves a slot out of a phase that has just begun. */
 /* phase_ended() is called again, with the same result, once that time has come. */
 void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);
 /* Right after a phase of one step has begun: holds it back for a moment, so that it can share a sync and a message with
@@ -108,7 +108,7 @@ void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32
 /* Replaces the slots by those of a list of items, which they borrow. Returns false for an empty list, or if memory is
  * short. */
 bool txn_driver_take_items(struct txn_driver *d, struct kv_slice items);
-void txn_driver_sort(struct txn_driver *d, uint32_t first); /* It puts the slots from `first` on in key order. */
+void txn_driver_sort(struct txn_driver *d, uint32_t first); /* Puts the slots from `first` on in key order. */
 /* Returns TXN_VOTE_YES if all votes are yes, TXN_VOTE_NO if one is no or has certainly not been cast, and otherwise
  * TXN_VOTE_MISSING. No step may be under way. */
 enum txn_vote txn_driver_tally(const struct txn_driver *d);

@@ -21,7 +21,7 @@ static void close_list(struct forgetting *f)
 static void phase_ended(struct txn_driver *d, enum kv_err)
 {
     struct forgetting *f = container_of(d, struct forgetting, driver);
-    if (d->retry_ns != 0 && d->slot_count == 0) return; /* It is still gathering. */
+    if (d->retry_ns != 0 && d->slot_count == 0) return; /* The list is still gathering votes. */
     close_list(f);
     if (d->slot_count > 0 || f->items.failed || !txn_driver_take_items(d, kv_buf_slice(&f->items))) {
         txn_driver_end(d);

@@ -31,7 +31,7 @@ struct txn_recent_write {
 };
 
 struct txn_recent {
-    struct kv_map newest; /* It maps the hash of a key to its last write. */
+    struct kv_map newest; /* This table maps the hash of a key to its last write. */
     struct txn_recent_write *first, *last;
     size_t size_bytes;
 };
@@ -44,6 +44,6 @@ void txn_recent_add(struct worker *w, const struct txn_recent_write *write);
  * The result is stamped, and valid until the next txn_recent_add() or txn_recent_trim(). */
 const struct txn_recent_write *txn_recent_next(struct group *g, struct kv_slice key,
                                                const struct txn_recent_write *previous);
-void txn_recent_trim(struct worker *w); /* It drops the oldest writes while they are applied, too old or too many. */
+void txn_recent_trim(struct worker *w); /* Drops the oldest writes while they are applied, too old or too many. */
 void txn_recent_free(struct txn_recent *r);
 #endif

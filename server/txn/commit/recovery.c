@@ -37,7 +37,8 @@ static bool leads_locks(const struct group *g)
     return !g->is_unlocked && !g->dead && group_has_caught_up(g);
 }
 
-/* The keys of a vote must stay behind it, and are grouped by partition already. */
+/* Gives each item a slot. A list with votes is not sorted: each key must follow its vote, which also groups the keys by
+ * partition. */
 static bool slots_make(struct recovery *r)
 {
     struct txn_driver *d = &r->driver;

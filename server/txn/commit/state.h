@@ -18,7 +18,7 @@ struct txn_state { /* worker.txn */
     struct kv_buf message;
 
     struct txn_recent recent;
-    struct kv_map forgetting; /* forget.c: it maps a keyspace to the list of votes that is being gathered. */
+    struct kv_map forgetting; /* This table maps a keyspace to its open list of votes (forget.c). */
 
     /* recovery.c */
     struct kv_map recovering;

@@ -309,7 +309,7 @@ static enum kv_err commit_or_validate(struct coordinator *c)
 
 static enum kv_err begin_locking(struct coordinator *c);
 
-/* Keeps only the keys that the guesses have turned up. */
+/* Drops the execution over guesses, and begins the lock step. The plan keeps the keys that scripts have found. */
 static enum kv_err lock_first_after_all(struct coordinator *c)
 {
     coordinator_drop_results(c);
@@ -327,7 +327,7 @@ static enum kv_err lock_first_after_all(struct coordinator *c)
 
 static enum kv_err execute_first(struct coordinator *c)
 {
-    pin(c); /* It may answer members, which charges the budget. */
+    pin(c); /* The execution may answer members, which charges the budget. */
     bool has_prepares = vote_execute(c);
     budget_set_pinned(&c->driver.w->budget, &c->account, false);
     if (!has_prepares) return lock_first_after_all(c);
@@ -374,7 +374,7 @@ static void wait_on_or_abort(struct coordinator *c)
     }
 }
 
-/* After READ, LOCK, FETCH and VALIDATE, and after a VOTE that has not committed. */
+/* Goes on after READ, LOCK, FETCH and VALIDATE, and after a VOTE that has not committed. */
 static void gathering_ended(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;
@@ -444,7 +444,7 @@ static void commit_ended(struct coordinator *c, enum kv_err err)
     }
 }
 
-/* After VOTE and WITHDRAW. */
+/* Decides after VOTE and WITHDRAW whether the batch has committed, goes on with its locks, or is still in doubt. */
 static void votes_ended(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;

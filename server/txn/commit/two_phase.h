@@ -24,7 +24,7 @@ struct coordinator {
     size_t reply_bytes;
 
     bool is_locking;
-    bool executes_first;  /* It has sent no lock yet, and executes over guesses. */
+    bool executes_first;  /* The batch has asked for no lock yet, and executes over guessed rows. */
     bool validates;       /* its readers need a second round */
     bool has_clock;       /* an execution has used clock_ms */
     bool has_passed_over; /* a step of this phase has left out a key, or found it changed */
@@ -34,8 +34,8 @@ struct coordinator {
     uint32_t answer_count; /* that brought rows */
     uint32_t done_count;   /* keys locked in order so far; after the commit, keys resolved by it */
     uint32_t mixing_count; /* its share of txn_state.mixing_count */
-    uint32_t withdraw_count;      /* So many rounds of TXN_WITHDRAW have begun. */
-    uint64_t commit_deadline_ns;  /* Its members wait until then for the outcome of its votes. */
+    uint32_t withdraw_count;      /* The batch has begun this many rounds of TXN_WITHDRAW. */
+    uint64_t commit_deadline_ns;  /* The members wait until this time for the outcome of the votes. */
     struct kv_reply vote_failure; /* This failure left a vote in doubt. */
     uint64_t phase_started_ns;
     struct kv_list turn; /* pacing.h */
@@ -50,7 +50,7 @@ static inline struct coordinator *coordinator_of(struct txn_driver *d)
     return container_of(d, struct coordinator, driver);
 }
 
-/* A withdrawal counts too, since a batch then reports the failure of its prepares. */
+/* TXN_WITHDRAW is included, because after that phase the batch handles the error of its prepares. */
 static inline bool is_taking_locks(const struct txn_driver *d)
 {
     return d->phase == TXN_LOCK || d->phase == TXN_VOTE || d->phase == TXN_WITHDRAW;
@@ -67,10 +67,10 @@ static inline bool is_shared(const struct coordinator *c)
 bool coordinator_charge(struct coordinator *c); /* after its memory has changed. False: it is evicted */
 void coordinator_extend_deadline(struct coordinator *c);
 void coordinator_extend_commit(struct coordinator *c); /* the same from PREPARE or COMMIT on */
-void coordinator_name_attempt(struct coordinator *c);  /* It gives the driver a new header for its locks. */
-void coordinator_count_attempt(struct coordinator *c); /* It counts the attempt for each member, and sets the ttl. */
-void coordinator_ask_records(struct coordinator *c);   /* It calls txn_workspace_ask_records() for each member. */
-enum kv_err coordinator_attach_effects(struct coordinator *c); /* It moves the effects and events into the slots. */
+void coordinator_name_attempt(struct coordinator *c);  /* Gives the driver a new header for its locks. */
+void coordinator_count_attempt(struct coordinator *c); /* Counts the attempt for each member, and sets the ttl. */
+void coordinator_ask_records(struct coordinator *c);   /* Makes the slots ask for the members' dedup records. */
+enum kv_err coordinator_attach_effects(struct coordinator *c); /* Moves the effects and events into the slots. */
 
 /* ---- two_phase_vote.c ---- */
 
@@ -79,8 +79,10 @@ enum kv_err vote_begin_reading(struct coordinator *c);
 /* Executes the members over guesses, and attaches the prepares. Returns false if the batch has to lock first. */
 bool vote_execute(struct coordinator *c);
 void vote_begin(struct coordinator *c);
-void vote_go_on_locked(struct coordinator *c);         /* After a no, it leaves the batch as a TXN_LOCK would. */
-enum kv_err vote_execute_again(struct coordinator *c); /* It is coordinator_execute(), with elements from a view. */
+/* Prepares a batch that has got a no to execute again, as if it had taken its locks in TXN_LOCK. */
+void vote_go_on_locked(struct coordinator *c);
+/* Runs coordinator_execute() over the locked rows, and reads elements from local replicas that have the same heads. */
+enum kv_err vote_execute_again(struct coordinator *c);
 /* Begins a round of TXN_WITHDRAW after a phase that left a vote in doubt. Returns false if no time is left. */
 bool vote_withdraw(struct coordinator *c, enum kv_err err);
 

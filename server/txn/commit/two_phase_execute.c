@@ -55,7 +55,8 @@ static void note_contention(const struct coordinator *c)
     }
 }
 
-/* Takes the answer to a prepare, whose vote the driver has taken. The guesses behind a yes are the locked rows. */
+/* Takes the rest of the answer to a prepare, after the driver has taken the vote. A no brings the current rows. A yes
+ * brings none, because the guessed rows were right. */
 static enum kv_err take_prepared(struct coordinator *c, uint32_t vote, struct txn_answer answer)
 {
     struct txn_driver *d = &c->driver;

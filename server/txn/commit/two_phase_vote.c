@@ -15,12 +15,13 @@
  * READ fetches only the keys that have no replica here. No member leaves from VOTE on, until a vote is known to be no,
  * or can never be cast. */
 constexpr size_t PREPARES_BYTES_MAX = 1 << 20;
-constexpr uint64_t WITHDRAW_MS = 200; /* The first round of withdrawals waits so long, and each next one twice that. */
+constexpr uint64_t WITHDRAW_MS = 200; /* The first round of withdrawals waits this long. The wait then doubles. */
 constexpr uint32_t WITHDRAW_DOUBLINGS_MAX = 4;
 
 /* ---- executing first ---- */
 
-/* A reply cannot show a version before the lock is granted. A slow script would outlast the slack of the clocks. */
+/* Returns whether the members may execute before they lock. A sealed batch may not, because its replies contain
+ * versions, which only the locks can give. A slow script would take longer than TXN_CLOCK_SLACK_MS, and get a no. */
 static bool suits_members(const struct txn_batch *b)
 {
     kv_list_each(at, &b->members)

@@ -6,7 +6,7 @@
 #include "server/replica/group/state.h"
 #include "server/txn/locks/locks.h"
 
-/* R21 */
+/* Checks the checksum of a row, and stops its replica if the row is damaged (R21). */
 static enum kv_err verify(struct txn_view *v, enum store_class class, const struct store_row *row)
 {
     if (row_is_intact(class, row->key, row->value)) return KV_OK;
@@ -55,7 +55,8 @@ static bool get_head(struct txn_view *v, struct kv_slice key, struct kv_slice *r
     return err == KV_NOT_FOUND || (err == KV_OK && row->size >= VALUE_HEADER_BYTES);
 }
 
-/* Effects change only some elements, so they fit only the elements that they were computed from. */
+/* Returns whether a recent write can be applied over the row `now`. Effects list only the elements that change, so a
+ * collection must be the one from which they were computed. */
 static bool fits(const struct txn_recent_write *write, const struct txn_basis *now)
 {
     if (!now->has_rows && !write->basis.has_rows) return true;

@@ -10,14 +10,14 @@
  * about the elements that go with that head. */
 struct txn_view {
     struct overlay rows;      /* Read only those elements from it that txn_view_has_element() allows. */
-    uint64_t clock_ms;        /* This is the latest clock of the replicas and writes that it has used. */
-    uint32_t value_bytes_max; /* This is the limit in the last replica that it has used, or 0. */
-    bool has_rival;           /* Another node has locked one of its keys. */
+    uint64_t clock_ms;        /* This is the latest clock of the replicas and writes that the view has used. */
+    uint32_t value_bytes_max; /* This is the limit on values in the last replica that the view has used, or 0. */
+    bool has_rival;           /* Another node has locked one of the loaded keys. */
 
-    struct exec_state replicas; /* It passes reads on to the store, and ends a replica whose row is damaged. */
+    struct exec_state replicas; /* This state reads from the store, and stops a replica whose row is damaged. */
     struct worker *w;
     enum kv_key_kind kind;
-    struct kv_map prefixes; /* It maps the hash of each allowed prefix of element keys to its bytes. */
+    struct kv_map prefixes; /* This table maps the hash of each allowed prefix of element keys to its bytes. */
     struct kv_arena memory;
 };
 

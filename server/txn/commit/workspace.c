@@ -131,7 +131,7 @@ static enum kv_err add_slots(struct txn_workspace *s, uint32_t first)
     return KV_OK;
 }
 
-/* They ask for whole rows, since a row without its value has another header. */
+/* The slots ask for whole rows, because a row without its value has another header and would fail the vote. */
 enum kv_err txn_workspace_make_remote_slots(struct txn_workspace *s)
 {
     for (struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {

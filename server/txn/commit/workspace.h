@@ -9,12 +9,12 @@ struct txn_workspace {
     struct txn_plan plan;
     struct txn_cache cache;
     bool needs_prepare; /* the attached effects are too many for a commit */
-    size_t data_bytes;  /* This much is attached to all slots. */
+    size_t data_bytes;  /* The keys and data of all slots together have this size. */
     /* private */
     struct txn_driver *driver;
     struct slot_data *data; /* one for each slot */
     struct kv_key primary;  /* see txn_workspace_make_slots(); size 0: none */
-    uint32_t own_count;     /* So many slots have such a primary or a vote key. */
+    uint32_t own_count;     /* This many slots have a vote key, or a primary that is no user's key. */
     size_t step_bytes;      /* the most of that, or of the keys, that one step carries */
 };
 
@@ -37,7 +37,7 @@ enum kv_err txn_workspace_make_remote_slots(struct txn_workspace *s);
  * not lie beside its keys, or if memory is short. It also does if a partition has no leader: should the home then die,
  * recovery could unlock no key until that partition is back. */
 bool txn_workspace_make_votes(struct txn_workspace *s);
-void txn_workspace_drop_slots(struct txn_workspace *s); /* No step has locked their keys. */
+void txn_workspace_drop_slots(struct txn_workspace *s); /* Call it only while no key is locked. */
 static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)
 {
     return s->primary.size > 0;
@@ -45,9 +45,10 @@ static inline bool txn_workspace_has_own_primary(const struct txn_workspace *s)
 /* Makes the slots ask for the idempotency records of one of its plans. Call it for each, then _attach_asked(). */
 void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *plan, const uint8_t *sequence_sub);
 enum kv_err txn_workspace_attach_asked(struct txn_workspace *s);
-/* Instead of that, it begins the ballots and proposals of the prepares. Attach the effects next. */
+/* Replaces _attach_asked() for prepares: writes the ballots, and the proposals without effects. Attach those next. */
 void txn_workspace_propose(struct txn_workspace *s, struct txn_ballot ballot);
-void txn_workspace_note_bases(struct txn_workspace *s); /* It copies from the cache what the effects rest on. */
+/* Copies from the cache what the execution has read of each key, for txn_workspace_keep_recent(). */
+void txn_workspace_note_bases(struct txn_workspace *s);
 /* Hands the attached effects, which have been committed, to recent.h. */
 void txn_workspace_keep_recent(struct txn_workspace *s, uint64_t clock_ms);
 enum kv_err txn_workspace_add_missed_keys(struct txn_workspace *s);                         /* their slots come last */

@@ -269,7 +269,7 @@ static bool is_claimed(struct lock_waiter *w)
     return l->is_all_claimed;
 }
 
-/* (11) */
+/* Returns whether a step with TXN_STEP_TRY must wait for a lock that is about to be released (11). */
 static bool awaits_leaving_lock(struct lock_waiter *w)
 {
     return (!w->votes || is_claimed(w) || turns_want(w->g, w->hashes, w->count)) && has_leaving_lock(w);
