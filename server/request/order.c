@@ -115,6 +115,8 @@ bool order_run(struct worker *w)
         if (r->order.shared_err != KV_OK) continue; /* The next request_tick() fails it. */
         if (r->patient_ns != 0 && r->tries == 0) r->patient_ns = worker_event_now_ns(w);
         if (!r->order.awaits_start) {
+            /* Ticks move the deadline of a queued request, but none may have run since a pause of this process. */
+            if (r->patient_ns != 0 && r->tries == 0) request_update_deadline(r, DEADLINE_QUEUED, r->patient_ns);
             request_reroute(r);
             continue;
         }
