@@ -256,10 +256,10 @@ static void crowd_run(uint32_t us, uint32_t absent)
 /* `paused` is asked nothing, since its client may have had its reply before the pause. */
 static void crowd_audit(uint32_t absent, uint32_t paused)
 {
+    /* A listing that waits for the failed node's locks holds up all writes, and ask() does not outlast its deadline. */
+    for (uint32_t i = 0; i < CROWD; i++) RUN_UNTIL(i % 3 + 1 == absent || crowd_is_answered(i))
     for (uint32_t i = 0; i < CROWD; i++) {
-        if (i % 3 + 1 == absent) continue;
-        RUN_UNTIL(crowd_is_answered(i))
-        if (strchr(crowd[i / 3], '#') == NULL) continue;
+        if (i % 3 + 1 == absent || strchr(crowd[i / 3], '#') == NULL) continue;
         char key[3], command[32], count[32];
         crowd_key(i, key);
         (void)snprintf(command, sizeof command, "INCRBY %s 0", key);
