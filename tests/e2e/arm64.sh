@@ -3,7 +3,7 @@
 # cluster whose arm64 and x86-64 replicas must store the same rows and open each other's directories.
 # test: soak alone no-sanitizer seconds=7200
 . "$(dirname "$0")/lib.sh"
-for tool in clang-22 aarch64-linux-gnu-gcc qemu-aarch64 apt-get; do
+for tool in clang-22 aarch64-linux-gnu-ld qemu-aarch64 apt-get; do
     command -v $tool >/dev/null || { echo "skipped: $tool is not installed"; exit 0; }
 done
 native=$(realpath "$B") arm=$B/arm64
@@ -16,9 +16,8 @@ make_sysroot() {
     set -- -qq -o APT::Architecture=arm64 -o APT::Architectures=arm64 -o Dir::State="$apt" \
         -o Dir::State::status="$apt/status" -o Dir::Cache="$apt" -o Dir::Cache::archives=archives -o Debug::NoLocking=1
     # shellcheck disable=SC2046 # a list
-    apt-get "$@" update && apt-get "$@" install -y --download-only --no-install-recommends $(sh tools/deps libraries) ||
-        return
-    rm "$apt"/archives/libc6-dev_*.deb # the compiler has its own, which may be of another revision
+    apt-get "$@" update && apt-get "$@" install -y --download-only --no-install-recommends $(sh tools/deps libraries) \
+        libc6-dev '^libgcc-[0-9]+-dev$' || return
     for package in "$apt"/archives/*.deb; do dpkg-deb -x "$package" "$sysroot" || return; done
     [ -e "$sysroot/lib" ] || ln -s usr/lib "$sysroot/lib"
     find "$sysroot" -type l -lname '/*' | while read -r link; do ln -sfn "$sysroot$(readlink "$link")" "$link"; done
