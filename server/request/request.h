@@ -61,6 +61,7 @@ struct request {
     bool outlasts_elections : 1; /* of a client that can neither choose a deadline nor repeat a write safely */
     uint16_t allowed_ms;      /* added to its deadline for slow links */
     uint32_t tries;
+    uint32_t attempted_wall_s; /* The first attempt that may have applied began at this Unix time. 0: none has. */
     enum kv_phase phase;
     enum request_state state;
     uint32_t forward_node;
@@ -128,6 +129,7 @@ static inline void request_attempt_began(struct request *r)
 {
     assert(r->outcome != REQUEST_DECIDED);
     if (r->is_in_flight) request_doubt(r);
+    if (r->outcome == REQUEST_UNAPPLIED) r->attempted_wall_s = (uint32_t)(worker_event_wall_ms(r->w) / 1000);
     r->is_in_flight = true;
 }
 

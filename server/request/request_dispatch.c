@@ -80,6 +80,14 @@ static bool is_intercepted(struct request *r, const struct op_handler *handler)
     return handler->refuse != NULL && handler->refuse(r);
 }
 
+/* A partition forgets a write after a while, and would then apply its repeat. The deadline does not rule this out,
+ * because the monotonic clock stands still in a suspended machine. */
+static bool may_be_forgotten(const struct request *r)
+{
+    return r->attempted_wall_s != 0 && request_may_have_applied(r) &&
+           worker_event_wall_ms(r->w) > (uint64_t)r->attempted_wall_s * 1000 + KV_REPEAT_MS_MAX;
+}
+
 void request_dispatch(struct request *r)
 {
     struct worker *w = r->w;
@@ -87,6 +95,10 @@ void request_dispatch(struct request *r)
     assert(info != NULL);
     if (w->map->is_stale) map_settle(w);
     if (r->order.connection != NULL && !order_admit(r)) return;
+    if (may_be_forgotten(r)) {
+        request_fail(r, KV_TIMEOUT, "it was first sent too long ago to be repeated safely");
+        return;
+    }
     const struct op_handler *handler = &w->handlers[r->body.op];
     if (is_intercepted(r, handler)) return;
     if (info->kind == KV_OP_KIND_A) { /* was for another node, whose link broke */

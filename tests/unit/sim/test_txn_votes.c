@@ -321,6 +321,28 @@ START_TEST(a_home_that_dies_leaves_no_lock_for_a_partition_that_was_down_before)
 }
 END_TEST
 
+/* A node loses the answer to a write that it has forwarded, and is suspended until the leader has forgotten the write.
+ * A jump of the wall clocks stands for a long suspension. */
+START_TEST(a_node_that_returns_after_the_record_has_expired_does_not_resend)
+{
+    uint32_t origin = start_apart(), leader = leader_of("a");
+    send_line(origin, "INCR a", &answer);
+    run_for(500000);
+    set_link(leader, origin, false);
+    peer_drop_link(cluster_worker(cluster, origin)->peers, leader, "the test drops it");
+    sim_host_freeze(cluster_host(cluster, origin), KV_SECONDS(8));
+    run_for(KV_SECONDS(5));
+    ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n1\r\n");
+    for (uint32_t node = 1; node <= 3; node++)
+        sim_host_wall_jump(cluster_host(cluster, node), (int64_t)KV_MS(3 * KV_DEDUP_MS));
+    set_link(leader, origin, true);
+    (void)wait_for(&answer);
+    ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n1\r\n");
+    ck_assert_int_eq(answer.applied, KV_APPLIED_MAYBE);
+    end();
+}
+END_TEST
+
 /* The home loses the answers to the steps that commit, and recovery finishes the transaction. The home repeats those
  * steps only after the records of the outcome have expired. A jump of the wall clocks stands for a long suspension. */
 START_TEST(a_home_that_returns_after_the_outcome_has_expired_does_not_run_again)
@@ -632,6 +654,7 @@ UNIT_MAIN("txn_votes", a_write_across_partitions_takes_as_long_as_one_write,
           a_command_across_partitions_returns_the_version_that_it_wrote,
           a_home_that_dies_leaves_no_lock_for_a_partition_that_was_down_before,
           a_home_that_returns_after_the_outcome_has_expired_does_not_run_again,
+          a_node_that_returns_after_the_record_has_expired_does_not_resend,
           recovery_commits_what_all_have_prepared_and_tells_a_repeat,
           a_prepare_that_recovery_has_missed_cannot_come_late, a_vote_is_either_counted_or_withdrawn,
           an_archived_vote_is_not_withdrawn, a_prepare_that_a_split_has_divided_is_refused,
