@@ -5,7 +5,7 @@
 #include "tests/unit/unit.h"
 
 static struct config config;
-static struct worker worker;
+static struct worker worker = {.event_now_ns = 1}; /* A worker that knows the time needs no clock. */
 
 static struct request fresh(uint32_t deadline_ms)
 {
