@@ -1,6 +1,7 @@
 #!/bin/sh
 # A keyspace gets more replicas, fewer, and others by zone, while clients use it; then it is dropped and its replicas
 # go, each as a job.
+# test: soak
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not how few of them at once
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "up"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs the commands of docs/guide/deployment.md with installed programs, as an unprivileged user, on three machines that
 # are network namespaces with host names. Then machines fail and change their addresses.
-# test: quick no-sanitizer
+# test: soak no-sanitizer
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_installed.sh

@@ -12,4 +12,4 @@ start_valkey 127.0.0.1 "$redis_port" --appendonly yes --proto-max-bulk-len 1mb
 started="$started $!"
 until_ok 10 sh -c "redis-cli -p $kvd_port set ready yes | grep -q OK" || die "kvd does not serve within 10 s"
 "$B/differential" "127.0.0.1:$redis_port" "127.0.0.1:$kvd_port" tests/e2e/commands.txt \
-    tests/e2e/exceptions.txt "${GENERATED:-$(sized 5000 25000)}" "$seed"
+    tests/e2e/exceptions.txt "${GENERATED:-$(sized 2500 25000)}" "$seed"

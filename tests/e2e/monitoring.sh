@@ -1,6 +1,6 @@
 #!/bin/sh
 # /metrics, /livez, /readyz, the alert rules, INFO, SLOWLOG and MEMORY USAGE, with promtool and the Redis exporter.
-# test: quick tsan=quick
+# test: soak tsan=quick
 . "$(dirname "$0")/lib.sh"
 for program in promtool prometheus-redis-exporter; do
     command -v $program >/dev/null || { echo "skipped: $program is not installed"; exit 0; }

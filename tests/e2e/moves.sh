@@ -2,7 +2,7 @@
 # Five nodes, three replicas of each partition. Partitions are split and their replicas moved while rows are imported and
 # Redis clients write through nodes that hold nothing of what they ask for: no client sees an error, every
 # row is there exactly once. Then a node dies for good, and its replicas are made anew elsewhere.
-# test: quick long
+# test: soak long
 . "$(dirname "$0")/lib.sh"
 start_with_partitions 8
 rows=${ROWS:-20000}

@@ -2,7 +2,7 @@
 # Nodes of one role each: three hold partition 0, three hold data, two take clients. A killed gateway costs no client an
 # operation, nor does the loss of all that hold partition 0, even when a node with data dies meanwhile and a gateway is
 # started anew; a gateway holds no data; a node that loses its role is drained. What cannot be is refused with the reason.
-# test: quick long
+# test: soak long
 . "$(dirname "$0")/lib.sh"
 start_with_partitions 8 # each gateway must stand for some slots
 export KVD_COORDINATOR_MOVES=16 # where replicas go is what is tried here, not how few of them at once

@@ -1,4 +1,5 @@
 /* A job that ends as cancelled has changed nothing, whenever it was cancelled. */
+/* test: soak */
 #include "client/base/text.h"
 #include "server/control/jobs.h"
 #include "server/replica/group/group.h"
