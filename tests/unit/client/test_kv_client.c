@@ -457,6 +457,39 @@ START_TEST(maybe_is_not_washed_off_by_a_later_no)
 }
 END_TEST
 
+static const struct env_ops *real_ops;
+
+static uint64_t wall_after_suspension(struct env *e)
+{
+    return real_ops->wall_ns(e) + KV_MS(KV_DEDUP_MS);
+}
+
+START_TEST(a_write_in_doubt_is_not_repeated_after_a_suspension)
+{
+    static struct env_ops resumed;
+    struct ask a, later;
+    cut_after = true;
+    ask_start(&a, KV_OP_KVPUT, "{3}k", 5000);
+    RUN_UNTIL(uv, data_requests == 1);
+    cut_after = false;
+    real_ops = env->ops;
+    resumed = *real_ops;
+    resumed.wall_ns = wall_after_suspension;
+    env->ops = &resumed;
+    RUN_UNTIL(uv, a.ended == 1);
+    ck_assert_uint_eq(data_requests, 1);
+    ck_assert_int_eq(a.result.applied, KV_APPLIED_MAYBE);
+
+    cut_after = true; /* A write that begins after the suspension is repeated as usual. */
+    ask_start(&later, KV_OP_KVPUT, "{3}k", 5000);
+    RUN_UNTIL(uv, data_requests == 2);
+    cut_after = false;
+    RUN_UNTIL(uv, later.ended == 1);
+    ck_assert_int_eq(later.result.err, KV_OK);
+    env->ops = real_ops;
+}
+END_TEST
+
 START_TEST(after_a_maybe_the_retry_s_own_answer_settles_it)
 {
     struct ask a;
@@ -694,6 +727,7 @@ int main(void)
     tcase_add_test(t, no_answer_after_a_refusal_is_maybe_and_names_both);
     tcase_add_test(t, what_a_node_said_of_the_partition_outlives_that_none_is_reached);
     tcase_add_test(t, maybe_is_not_washed_off_by_a_later_no);
+    tcase_add_test(t, a_write_in_doubt_is_not_repeated_after_a_suspension);
     tcase_add_test(t, after_a_maybe_the_retry_s_own_answer_settles_it);
     tcase_add_test(t, a_hint_beyond_the_deadline_ends_the_call_now);
     tcase_add_test(t, a_dead_node_is_left_for_its_peer);
