@@ -12,7 +12,6 @@ struct waiting_library {
     bool is_settled; /* The library has been stored or refused. */
 };
 
-/* This is the state of one library_batch_store(). */
 struct store {
     struct loader *loader;
     struct kvctl *k;

@@ -9,7 +9,7 @@ struct rewind {
     struct rewound {
         const struct kv_keyspace *present;
         uint32_t source;
-        bool is_swapped; /* The keyspace is being loaded, or has been. */
+        bool is_swapped; /* A swap was interrupted in this keyspace, and no step of reloading it has failed. */
     } *at;
     uint32_t count;
     uint32_t restore;

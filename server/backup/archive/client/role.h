@@ -38,7 +38,7 @@ struct role {
     bool was_claimed;             /* A promotion has failed, and no follower has taken over since. */
     bool is_paired;               /* After a switchover, the archiver and the follower do each other's job as needed. */
     bool was_promoted;            /* The cluster has been promoted at some time. */
-    bool wants_archiver;          /* It has taken over, and the operator has not said that it needs no archive. */
+    bool wants_archiver;          /* The cluster took over, and the operator has not declined an archive. */
 
     /* These say how far a standby is. */
     uint64_t moment_ms; /* 0: it is being loaded */

@@ -49,7 +49,8 @@ static void report_of(const struct group *g, struct peer_load *out)
         double share = slot_spans_crossing(&l->hot->spans, load_slots(g), kv_key_slot(out->median));
         out->would_cross = (uint64_t)(share * (double)(out->rate - out->keyless));
     }
-    if (out->has_bytes && out->bytes > c->coordinator_split_bytes && l->middle != NULL) out->middle = border_of(d, kv_key_slice(l->middle));
+    if (out->has_bytes && out->bytes > c->coordinator_split_bytes && l->middle != NULL)
+        out->middle = border_of(d, kv_key_slice(l->middle));
 }
 
 /* The node that leads partition 0; 0: not known. */
