@@ -9,7 +9,8 @@ KVD_SNAPSHOT_RATE=256KiB KVD_COORDINATOR_ENABLED=false KVD_COORDINATOR_MOVES=3
 KVD_RAFT_LOG_KEEP=1MiB KVD_STORAGE_MEMTABLE=2MiB KVD_STORAGE_SEGMENT=2MiB KVD_STORAGE_SEGMENT_MAX=2MiB # so that a copy is a snapshot
 export KVD_SNAPSHOT_RATE KVD_COORDINATOR_ENABLED KVD_COORDINATOR_MOVES KVD_RAFT_LOG_KEEP KVD_STORAGE_MEMTABLE KVD_STORAGE_SEGMENT KVD_STORAGE_SEGMENT_MAX
 cluster up --nodes 4 --base-port "$P" >/dev/null || die "up"
-awk -v n="$rows" 'BEGIN { for (i = 0; i < n; i++) printf "row%06d\t%0400d\n", i, i }' >"$T/rows.tsv"
+# The values are random, because a snapshot of compressible rows would be over too soon.
+head -c $((300 * rows)) /dev/urandom | base64 -w 400 | awk '{ printf "row%06d\t%s\n", NR - 1, $0 }' >"$T/rows.tsv"
 kvctl --timeout 60s import "$T/rows.tsv" 2>"$T/import.log" || die "import: $(cat "$T/import.log")"
 map() { kvctl keyspace show default -o json --timeout 10s | jq "$@"; }
 jobs_of() { kvctl job list -o json --timeout 10s | jq -s "$@"; }

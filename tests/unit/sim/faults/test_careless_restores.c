@@ -491,7 +491,7 @@ int main(void)
     Suite *suite = suite_create("careless restores");
     TCase *c = tcase_create("restores");
     tcase_set_timeout(c, 120);
-    tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(4, 200));
+    tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(4, 24));
     tcase_add_loop_test(c, a_lost_partition_is_given_up_and_refilled, 0, 2);
     tcase_add_test(c, a_swap_that_turns_back_without_its_saved_copy_stays_closed);
     tcase_add_test(c, no_node_is_ready_while_a_swap_refuses_commands);

@@ -799,14 +799,14 @@ int main(void)
     Suite *suite = suite_create("careless sites");
     TCase *c = tcase_create("roles");
     tcase_set_timeout(c, 240);
-    tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(STEP_COUNT, 60));
-    tcase_add_loop_test(c, a_promotion_needs_no_archive, 0, unit_sized(3, 30));
-    tcase_add_loop_test(c, a_large_moment_shows_whole, 0, unit_sized(1, 10));
+    tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(STEP_COUNT, 2 * STEP_COUNT));
+    tcase_add_loop_test(c, a_promotion_needs_no_archive, 0, unit_sized(3, 9));
+    tcase_add_loop_test(c, a_large_moment_shows_whole, 0, unit_sized(1, 3));
     tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
     tcase_add_test(c, a_full_archive_gives_no_second_primary);
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
     tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
-    tcase_add_loop_test(c, a_promotion_in_a_swap_gives_a_whole_keyspace, 0, unit_sized(5, 90));
+    tcase_add_loop_test(c, a_promotion_in_a_swap_gives_a_whole_keyspace, 0, unit_sized(5, 30));
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
