@@ -50,7 +50,9 @@ def meet(fault, node, is_in_use):
         is_exposed = is_in_use or app.name.endswith("cluster") or app.only_reads  # which use every node
         resends = app.name != "phpredis"  # which reports every closed connection
         may_fail = is_exposed and (fault != "stop" or not resends)
-        assert len(errors) <= (IN_FLIGHT_MAX if may_fail else 0), f"{app.name}: {errors}"
+        # Predis forgets each Sentinel that has failed, as the guide says, so the third failure can cost it one request.
+        has_no_sentinel = app.name.startswith("predis") and any("No sentinel server" in text for _, text in errors)
+        assert len(errors) <= (IN_FLIGHT_MAX if may_fail else int(has_no_sentinel)), f"{app.name}: {errors}"
         if is_exposed:
             exposures[app].append((fault, range(first[app] - IN_FLIGHT_MAX, app.last_number() + 1)))
 
