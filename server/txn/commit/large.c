@@ -8,6 +8,7 @@
 #include "server/commands/bulk/chunks.h"
 #include "server/commands/bulk/staging.h"
 #include "server/commands/exec_setup.h"
+#include "server/commands/full_disk.h"
 #include "server/core/feature.h"
 #include "server/pubsub/changes.h"
 #include "server/replica/group/state.h"
@@ -251,6 +252,15 @@ static void run(struct large *b)
     }
 }
 
+/* A leader lets the steps of a transaction pass a spent budget, and a SET of a long value has met no leader before. */
+static bool is_over_budget(const struct large *b)
+{
+    struct worker *w = b->driver.w;
+    const struct kv_txn_command *c = &b->plan.body.commands[0];
+    return w->replicas->has_budgets && command_needs_budget(c->op, c->args, c->arg_count) &&
+           w->hooks->budgets.is_spent(w, b->driver.keyspace);
+}
+
 static void locked(struct large *b)
 {
     b->has_all_locks = true;
@@ -262,6 +272,8 @@ static void locked(struct large *b)
         chunks_find_record(&b->chunks, &context, b->sequence_sub, &earlier)) {
         reply_value(b, earlier);
         give_up(b, KV_OK, NULL);
+    } else if (is_over_budget(b)) {
+        give_up(b, KV_OVER_BUDGET, NULL);
     } else {
         mark_locks(b, b->driver.slot_count, 0);
     }
