@@ -78,6 +78,34 @@ def refusals():
     until(lambda: r("SET", "n", 1) == b"OK")
 
 
+def long_values():
+    kvctl("keyspace", "create", "long", "--max-bytes", "64KiB")
+    r, value = connect("long", 2), b"x" * (9 * KIB * KIB)
+    assert r("SET", "first", value) == b"OK"  # The last write that is admitted may be large.
+    until(lambda: r.info("used_memory") > len(value))
+    failed = failures(2)
+    assert [r("SET", "second", value), r("SETEX", "third", 900, value)] == [b"-" + OOM] * 2
+    assert r("DBSIZE") == 1 and failures(2) == failed + 2
+    assert r("DEL", "first") == 1
+    until(lambda: r("SET", "second", 1) == b"OK")
+    kvctl("keyspace", "drop", "long", "--yes", "long")
+
+
+def lookups():
+    kvctl("keyspace", "create", "looked", "--max-bytes", "1MiB")
+    r = connect("looked", 2)
+    assert r("HSET", "h", "f", 1) == r("SADD", "s", 1) == r("RPUSH", "l", 1) == r("ZADD", "z", 1, "m") == 1
+    reads = [("HGET", "h", "f"), ("HMGET", "h", "none", "f"), ("HGETALL", "h"), ("SMEMBERS", "s"),
+             ("LRANGE", "l", 0, -1), ("ZSCORE", "z", "m"), ("ZRANGE", "z", 0, -1, "WITHSCORES")]
+    for name, key, *rest in reads:
+        assert r(name, key, *rest)
+        r(name, "missing", *rest)
+        r(name, "missing", *rest)
+    shown = show("looked")
+    assert (shown["hits"], shown["misses"]) == (len(reads), 2 * len(reads)), shown
+    kvctl("keyspace", "drop", "looked", "--yes", "looked")
+
+
 def observers():
     kvctl("keyspace", "create", "db4", "--max-bytes", "64KiB", "--eviction", "lru", "--feed", "1h")
     r, watcher, events, tracker = connect(4), connect(4, 2), Redis(3), connect(4, 3)
@@ -198,7 +226,7 @@ def policies():
     assert r("OBJECT", "FREQ", "k").startswith(b"-ERR An LFU maxmemory policy is not selected")
 
 
-for part in (mistakes, refusals, observers, backups, restores_into_existing_keyspaces, loads, full_speed, pipelines,
-             policies):
+for part in (mistakes, refusals, long_values, lookups, observers, backups, restores_into_existing_keyspaces, loads,
+             full_speed, pipelines, policies):
     part()
     print("ok:", part.__name__, flush=True)

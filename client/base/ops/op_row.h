@@ -92,7 +92,7 @@ enum kv_cmd_route {
 #define KV_CMD_BLIND_PLAIN KV_CMD_BIT(2)   /* is BLIND when it has no optional argument */
 #define KV_CMD_ELEMENTS KV_CMD_BIT(3)      /* runs on the element rows of collections */
 #define KV_CMD_POINT KV_CMD_BIT(4)         /* reads one string: its work needs no limit */
-#define KV_CMD_LOOKUP KV_CMD_BIT(5)        /* replies with one key's value or null, which counts as a hit or a miss */
+#define KV_CMD_LOOKUP KV_CMD_BIT(5)        /* replies with data of one key (a hit), or with no data (a miss) */
 #define KV_CMD_COSTLY KV_CMD_BIT(6)        /* may take long, although it reads no elements */
 #define KV_CMD_MOVES KV_CMD_BIT(7)         /* moves an element from its first key to its second */
 #define KV_CMD_BLOCKS KV_CMD_BIT(8)        /* may wait for its keys, outside MULTI and scripts */

@@ -37,14 +37,23 @@ static enum traffic_protocol protocol_of(const struct gate *g)
     return g->ops == &gate_native ? TRAFFIC_NATIVE : TRAFFIC_HTTP;
 }
 
+/* Returns false if the reply is null, or is a collection that has only nulls or nothing. */
+static bool has_data(struct kv_slice reply)
+{
+    struct resp_value v;
+    if (reply.data[0] == RESP_BULK) return true;
+    while (reply.size > 0 && resp_next(&reply, SIZE_MAX, &v) == KV_OK)
+        if (!v.is_null && v.type != RESP_ARRAY && v.type != RESP_MAP && v.type != RESP_SET) return true;
+    return false;
+}
+
 static void count_lookups(struct traffic *t, const struct request *r, struct kv_slice value)
 {
     enum kv_op op = (enum kv_op)r->trace.op;
     uint64_t hits = t->hits, misses = t->misses;
     struct resp_value v;
     if (kv_op_has(op, KV_CMD_LOOKUP)) {
-        t->hits += value.data[0] == RESP_BULK;
-        t->misses += value.data[0] == RESP_NULL;
+        *(has_data(value) ? &t->hits : &t->misses) += 1;
     } else if (op == KV_OP_MGET) {
         while (value.size > 0 && resp_next(&value, SIZE_MAX, &v) == KV_OK) {
             t->hits += v.type == RESP_BULK && !v.is_null;
@@ -64,7 +73,7 @@ static enum traffic_outcome outcome_of(const struct kv_reply *reply)
     return reply->err == KV_CONDITION || reply->err == KV_ROLLED_BACK ? TRAFFIC_ABORTED : TRAFFIC_FAILED;
 }
 
-/* A script that a budget refuses ends without an error code, so its reply tells. */
+/* A script that a budget refuses ends without an error code, so the text of the reply is checked too. */
 static bool is_failure(const struct kv_reply *reply)
 {
     static const enum kv_err failures[] = {KV_BUSY,     KV_UNAVAILABLE, KV_TIMEOUT,    KV_CORRUPT, KV_IO,

@@ -84,8 +84,8 @@ static void write_requests(struct page *p, const struct traffic *t)
            "Reads and writes that the cluster could not serve; not those that the client got wrong.");
     single(p, "kvd_reply_bugs_total", (double)kv_bug_count(), "Replies that a bug spoiled; the log says where.");
     single(p, "kvd_slow_requests_total", (double)t->slow_count, "Reads and writes that reached slowlog.threshold.");
-    single(p, "kvd_key_hits_total", (double)t->hits, "Reads of strings that found their key.");
-    single(p, "kvd_key_misses_total", (double)t->misses, "Reads of strings that did not.");
+    single(p, "kvd_key_hits_total", (double)t->hits, "Lookups that found data.");
+    single(p, "kvd_key_misses_total", (double)t->misses, "Lookups that found nothing.");
     family(p, "kvd_transactions_total", "Transactions of clients, by outcome.");
     for (int i = 0; i < TRAFFIC_OUTCOMES; i++) sample(p, "outcome", kv_str(outcomes[i]), (double)t->transactions[i]);
 }
@@ -220,7 +220,7 @@ static void write_budgets(struct page *p, const struct worker *w)
     static const char *const families[][2] = {
         {"kvd_budget_bytes", "The budget of a keyspace that has one."},
         {"kvd_budget_used_bytes", "What all its partitions use of it, as this node knows."},
-        {"kvd_budget_hits_total", "Lookups in it by this node's clients that found their key."},
+        {"kvd_budget_hits_total", "Lookups in it by this node's clients that found data."},
         {"kvd_budget_misses_total", "Those that did not."},
         {"kvd_evicted_keys_total", "Keys evicted from it by leaders here."}};
     struct quota_status q;
