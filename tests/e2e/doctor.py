@@ -15,7 +15,8 @@ from http_lib import HTTP, PARTITIONS, PORT, QUICK, Client, cluster, kvctl, node
 
 T, B = os.environ["T"], os.path.abspath(os.environ["B"])
 
-RISKY = re.compile(r"--force|--bootstrap|^rm |\b(drop|remove|replace|rebuild|give-up|void|cancel|adopt|demote)\b")
+RISKY = re.compile(r"--force|--bootstrap|^rm |"
+                   r"\b(drop|remove|replace|rebuild|give-up|void|cancel|adopt|demote|finalize)\b")
 
 
 def attempt(*words):
@@ -314,7 +315,7 @@ def an_unfinished_upgrade():
     cluster("wipe", "all")
     os.environ["KVD_CLUSTER_FEATURE_LEVEL"] = "5"
     cluster("up", "--nodes", 3, "--base-port", PORT)
-    kvctl(*found("upgrade_unfinished", "kvctl upgrade finalize")["command"].split()[1:])
+    kvctl(*found("upgrade_unfinished", "kvctl upgrade finalize")["risky_command"].split()[1:])
     healthy()
 
 

@@ -55,8 +55,8 @@ static json_t *ask_json(uint32_t node, const char *command)
 /* Returns the finding's risky command if it has one, and else its safe command, which must lose nothing. */
 static const char *last_command(json_t *finding)
 {
-    static const char *const risky[] = {"--force",   "--bootstrap", "rm -r",     " drop ", " remove ",
-                                        " replace ", " rebuild ",   " give-up ", " void ", " cancel "};
+    static const char *const risky[] = {"--force",   "--bootstrap", "rm -r",  " drop ",   " remove ", " replace ",
+                                        " rebuild ", " give-up ",   " void ", " cancel ", " finalize"};
     const char *safe = json_string_value(json_object_get(finding, "command"));
     for (size_t i = 0; i < sizeof risky / sizeof risky[0]; i++)
         ck_assert_msg(strstr(safe, risky[i]) == NULL, "doctor offers first: %s", safe);

@@ -404,7 +404,8 @@ static void check_versions(const struct examination *e)
     struct finding f = finding_of(FINDING_UPGRADE_UNFINISHED, NULL, 0);
     finding_append(f.text, "the cluster is at feature level %u, and every node supports %u", s->feature_level,
                    s->feature_supported);
-    finding_report(e, &f, "Once you need no rollback, enable the new features", "kvctl upgrade finalize");
+    finding_offer_risky(&f, "Only once you need no rollback, enable the new features", "kvctl upgrade finalize");
+    finding_report(e, &f, "See the level of each node", "kvctl upgrade status");
 }
 
 static void check_restores(const struct examination *e)
@@ -426,7 +427,9 @@ static void check_restores(const struct examination *e)
                        group_hides_rows(g) ? "refuses commands" : "is left out of backups");
         if (g->descriptor.hold == HOLD_OF_SUCCESSOR)
             finding_report(e, &f, "Restore the partitions that were given up", "kvctl backup restore DEST --lost");
-        else finding_report(e, &f, "Wait for the swap. If none runs, restore with --force", "kvctl backup restores");
+        else
+            finding_report(e, &f, "Wait for the restore. If none runs, restore again with --force. See which ones run",
+                           "kvctl backup restores");
     }
     kv_map_free(&named);
 }

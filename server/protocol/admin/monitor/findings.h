@@ -134,7 +134,8 @@ struct archive_gap {
     bool exists;
     uint64_t from_ms, to_ms; /* to_ms is 0 until the gap has ended */
 };
-struct archive_gap findings_archive_gap(const struct worker *w, const struct archive_report *r); /* the newest one */
+/* Returns the archive's newest gap. */
+struct archive_gap findings_archive_gap(const struct worker *w, const struct archive_report *r);
 
 /* findings_partitions.c */
 void findings_of_partitions(const struct examination *e);

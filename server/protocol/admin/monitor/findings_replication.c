@@ -95,8 +95,9 @@ static void check_membership(const struct examination *e)
     if (e->w->outdated_level != 0 && !feature_is_known(e->w)) {
         finding_append(f.text, "node %u stays out of its cluster, which is at feature level %u", e->w->node_id,
                        e->w->outdated_level);
-        finding_report(e, &f, "Run kvd " KV_FEATURE_OLDEST_RELEASE " on all nodes, and finish that upgrade first",
-                       "kvctl upgrade finalize");
+        finding_offer_risky(&f, "Only once you need no rollback, finish that upgrade", "kvctl upgrade finalize");
+        finding_report(e, &f, "First run kvd " KV_FEATURE_OLDEST_RELEASE " on all nodes. See the level of each node",
+                       "kvctl upgrade status");
     } else if (peers_shun(e->w->peers)) {
         finding_append(f.text, "the other nodes refuse node %u", e->w->node_id);
         finding_report(e, &f,
