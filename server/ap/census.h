@@ -8,11 +8,11 @@
 struct ap;
 
 struct ap_census {
-    uint64_t wanted_until_ns;         /* 0: the census does not run */
-    uint64_t begun_ns, rest_until_ns; /* begun_ns is 0 between two rounds */
+    uint64_t wanted_until_ns;         /* The census runs until this time, which is 0 while it does not run. */
+    uint64_t begun_ns, rest_until_ns; /* The current round began at the first time, which is 0 between rounds. */
     struct kv_key next;               /* The round has read all rows before this key. */
-    uint64_t shard_serial;            /* of the shard that is being counted */
-    uint64_t keys, bytes;             /* of that shard, so far */
+    uint64_t shard_serial;            /* This identifies the shard that is being counted. */
+    uint64_t keys, bytes;             /* The round has found this much in that shard so far. */
 };
 
 struct ap_census_result {

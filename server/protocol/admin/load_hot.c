@@ -12,16 +12,16 @@
 struct hot_partition {
     const struct sketch *sketch;
     uint32_t id, keyspace;
-    bool leads;     /* False only for the reads that a follower serves. */
-    double seconds; /* for which its keys were counted */
-    double rate;    /* of all its requests on this node */
+    bool leads;     /* This is false only for the reads that a follower serves. */
+    double seconds; /* The sketch has counted keys for this long. */
+    double rate;    /* This node counts so many requests a second in the partition. */
 };
 
 struct hot_key {
     struct hot_partition partition;
     const struct sketch_counter *counter;
     struct kv_slice name;
-    double ops; /* a second; rounded as it is shown, so that keys which look equally hot are ordered by name */
+    double ops; /* The rate is rounded as it is shown, so that keys which look equally hot are ordered by name. */
 };
 
 static int heat_order(const void *a, const void *b)
@@ -32,8 +32,8 @@ static int heat_order(const void *a, const void *b)
     return kv_slice_cmp(x->counter->key, y->counter->key);
 }
 
-/* Appends a struct hot_key for each key that was sampled more than once. A single sample stands for many requests, and
- * inherits the weight of another key, so it would make a key look busy that was used only once. */
+/* Appends a struct hot_key for each key that was sampled more than once. A key that enters a full sketch inherits the
+ * weight of the key that it displaces, so after a single sample it would look busy even if it was used only once. */
 static void keys_append(const struct worker *w, struct hot_query q, struct hot_partition p, struct kv_buf *keys)
 {
     const struct kv_keyspace *k = keyspaces_find(w, p.keyspace);

@@ -6,7 +6,7 @@
 #include "client/base/hash.h"
 #include "server/replica/group/group.h"
 
-constexpr double SILENT_RATE = 0.02; /* requests a second */
+constexpr double SILENT_RATE = 0.02; /* A meter with fewer requests a second is freed. */
 constexpr uint32_t FREED_PER_DECAY_MAX = 64;
 
 static void meter_free(struct meter *m)
@@ -30,7 +30,8 @@ static struct meter *meter_of(struct meters *all, struct meter_partition partiti
     return m;
 }
 
-/* Samples are taken at random distances, or a client that takes turns between keys would always be met at one. */
+/* The gap between two samples is random. With a fixed gap, a client that cycles through some keys could always be
+ * sampled at the same key. */
 void meter_count(struct worker *w, struct meter_partition partition, struct kv_slice key, bool is_write)
 {
     struct loads *loads = &w->replicas->loads;
@@ -60,7 +61,7 @@ void meters_decay(struct meters *all, double seconds)
         m->writes *= keep;
         m->seconds = (m->seconds + seconds) * keep;
         sketch_decay(&m->hot, keep);
-        if (m->requests_to_sample > 2 * all->gap) m->requests_to_sample = all->gap; /* the load has fallen */
+        if (m->requests_to_sample > 2 * all->gap) m->requests_to_sample = all->gap; /* The load has fallen. */
         if (m->reads + m->writes < SILENT_RATE * m->seconds && silent_count < FREED_PER_DECAY_MAX)
             silent[silent_count++] = m->partition.id;
     }
