@@ -1,10 +1,12 @@
 #include "server/ap/needs.h"
+#include "server/backup/archive/archive.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/net/fault.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/owners.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/keys/eviction/quota.h"
 #include "server/protocol/admin/monitor/findings.h"
 #include "server/protocol/gateway/own_address.h"
@@ -56,6 +58,7 @@ static void keyspaces_json(const struct worker *w, struct access_caller *caller,
         kv_json_object(j, NULL);
         http_keyspace_members(&keyspaces[i], j);
         kv_json_bool(j, "feed", keyspaces[i].feed_ms != 0);
+        if (keyspace_is_hidden(&keyspaces[i])) kv_json_u64(j, "restore", hidden_name_restore(keyspaces[i].name));
         kv_json_object_end(j);
     }
     kv_json_array_end(j);
@@ -80,6 +83,8 @@ static const char *obstacle_of(const struct worker *w, const struct partition *p
     static_assert(sizeof names / sizeof *names == OBSTACLE_COUNT, "one for each");
     const struct descriptor *d = map_descriptor(p);
     struct quota_status quota;
+    /* A restore holds its hidden keyspaces on purpose, and they have no clients. */
+    if (keyspaces_is_hidden(w, d->keyspace) && map_obstacle(p) != OBSTACLE_QUARANTINED) return nullptr;
     if (map_obstacle(p) != OBSTACLE_NONE) return names[map_obstacle(p)];
     if (!has_room(w, d)) return "disk_full";
     return quota_status(w, d->keyspace, &quota) && quota.is_spent ? "over_budget" : NULL;
@@ -148,6 +153,7 @@ void http_cluster(struct http_exchange *x)
     kv_json_bool(&j, "faults_enabled", w->config->fault_enabled);
     kv_json_bytes_member(&j, "name", kv_str(w->config->cluster_name));
     kv_json_str(&j, "membership", membership_of(w));
+    kv_json_bool(&j, "read_only", archive_is_standby(w));
     user_json(w, &x->connection->gate->caller, &j);
     injected_json(w, &j);
     nodes_json(w, x->connection->gate, &j);

@@ -169,6 +169,7 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
         v->last.timeline = timeline;
     }
     o->ap_saved_ms = v->last.time_ms;
+    if (v->last.keyspace == archiver->ap_keyspace) o->ap_keyspace_max = archiver->keyspace_max;
     o->ap_due_ms = due_ms(v, archiver, round_ms);
     if (v->is_running || o->ap_due_ms == 0 || round_ms < o->ap_due_ms || kvctl_now_ms() < v->retry_ms) return EXIT_OK;
     v->next = (struct ap_backup){.time_ms = round_ms, .keyspace = archiver->ap_keyspace, .timeline = timeline};

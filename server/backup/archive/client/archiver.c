@@ -167,7 +167,9 @@ static enum kv_err report_write(struct archiver *a)
     struct archive_health health = {.lags = s->lags,
                                     .damaged = a->audit.damaged,
                                     .ap_saved_ms = a->options.ap_saved_ms,
-                                    .ap_due_ms = a->options.ap_due_ms};
+                                    .ap_due_ms = a->options.ap_due_ms,
+                                    .cp_keyspace_max = a->keyspace_max,
+                                    .ap_keyspace_max = a->options.ap_keyspace_max};
     gap_find(a, &health);
     for (const struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++)
         if (archive_keyspace_is_omitted(k) && health.lags.count <= KV_KEYSPACES_MAX)
@@ -306,6 +308,7 @@ static enum kv_err keyspaces_update(struct archiver *a)
     for (uint32_t n = 0; err == KV_OK && n < count; n++) {
         if (list[n].mode == KV_MODE_CP) err = keyspace_found(a, &list[n], probes);
         else a->ap_keyspace = ap_digest_add(a->ap_keyspace, list[n].id);
+        if (list[n].id > a->keyspace_max) a->keyspace_max = list[n].id;
     }
     if (probes) a->probe_ms = archive_now_ms(a->link) + 2 * archiver_lag_after_ms(a);
     kv_arena_free(&arena);

@@ -28,6 +28,7 @@ struct archiver_options {            /* they outlast archiver_close() */
     struct retention wanted;         /* to be stored; a member that is 0 stays as it is. Cleared once it is stored */
     uint32_t lag_after_ms;           /* 0: ARCHIVE_LAG_AFTER_MS */
     uint64_t ap_saved_ms, ap_due_ms; /* for the report */
+    uint32_t ap_keyspace_max;        /* The report says that no AP keyspace with a higher id has been saved. */
 };
 
 struct archiver {
@@ -44,6 +45,7 @@ struct archiver {
     bool has_proof;                  /* the cluster has proved its history at the end of this round */
     char trouble[ARCHIVE_WHY_BYTES]; /* why there is a gap, or what did not answer; "": none */
     uint32_t ap_keyspace;            /* a digest of the ids of the AP keyspaces, which have no stream; 0: none */
+    uint32_t keyspace_max;           /* This is the highest id of a keyspace that the archiver has found. */
     bool has_ap_swap;                /* A restore has replaced an AP keyspace. The caller clears this. */
     uint64_t base_first;             /* of the base or restart point that is being taken; 0: none */
     /* private */

@@ -38,6 +38,8 @@ void archive_report_encode(const struct archive_report *r, struct kv_buf *out)
     const uint64_t numbers[] = {h->gap_from_ms, h->gap_to_ms, h->damaged, h->ap_saved_ms, h->ap_due_ms};
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) kv_feed_put_number(out, numbers[i]);
     kv_feed_put_number(out, h->is_newest_damaged);
+    kv_feed_put_number(out, h->cp_keyspace_max);
+    kv_feed_put_number(out, h->ap_keyspace_max);
 }
 
 /* Ignores what follows the known fields, so that a later release can add some. */
@@ -63,6 +65,8 @@ static bool rest_decode(struct kv_slice rest, struct archive_report *r)
     uint64_t *numbers[] = {&h->gap_from_ms, &h->gap_to_ms, &h->damaged, &h->ap_saved_ms, &h->ap_due_ms};
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) *numbers[i] = kv_feed_get_number(&in, INT64_MAX);
     h->is_newest_damaged = kv_feed_get_number(&in, 1) != 0;
+    h->cp_keyspace_max = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
+    h->ap_keyspace_max = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
     return !in.failed && r->timeline != 0;
 }
 

@@ -37,6 +37,9 @@ struct archive_health {
     uint64_t damaged;                /* the newest chunk that is missing or damaged; 0: none is known */
     bool is_newest_damaged;          /* The newest moment needs that chunk, and no new base has been taken yet. */
     uint64_t ap_saved_ms, ap_due_ms; /* the newest backup of the AP keyspaces, and when the next is due; 0: none */
+    /* The archive lacks the CP keyspaces with higher ids than the first, and the AP keyspaces with higher ids than the
+     * second. They were created later. 0 means that the archiver does not know yet. */
+    uint32_t cp_keyspace_max, ap_keyspace_max;
 };
 
 struct archive_report {

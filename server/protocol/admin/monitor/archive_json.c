@@ -30,6 +30,15 @@ static const char *role_text(enum role_state state)
     return "unknown";
 }
 
+/* Returns the time of the keyspace's newest moment, or 0 if the archive has none. */
+static uint64_t moment_of(const struct archive_report *r, const struct kv_keyspace *k)
+{
+    const struct archive_health *h = &r->health;
+    uint32_t id_max = k->mode == KV_MODE_AP ? h->ap_keyspace_max : h->cp_keyspace_max;
+    if (id_max != 0 && k->id > id_max) return 0;
+    return k->mode == KV_MODE_AP ? h->ap_saved_ms : archive_lags_moment_of(&h->lags, k->id, r->note.moment_ms);
+}
+
 static void keyspaces_json(const struct worker *w, const struct archive_report *r, struct kv_json *j)
 {
     uint32_t count;
@@ -40,9 +49,7 @@ static void keyspaces_json(const struct worker *w, const struct archive_report *
         if (keyspaces_is_hidden(w, k->id)) continue;
         kv_json_object(j, nullptr);
         kv_json_u64(j, "keyspace", k->id);
-        age_json(w, j, "age_ms",
-                 k->mode == KV_MODE_AP ? r->health.ap_saved_ms
-                                       : archive_lags_moment_of(&r->health.lags, k->id, r->note.moment_ms));
+        age_json(w, j, "age_ms", moment_of(r, k));
         kv_json_bool(j, "lags", archive_lag_find(&r->health.lags, k->id) != nullptr);
         kv_json_object_end(j);
     }

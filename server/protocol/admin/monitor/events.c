@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/hash.h"
 #include "server/cluster/keyspaces.h"
 #include "server/core/members.h"
 
@@ -14,6 +15,7 @@ enum { SETTLE_MS = 3000 }; /* links and leaders are still coming after a start *
 struct fact {
     enum { FACT_FINDING, FACT_NODE, FACT_KEYSPACE } kind;
     uint64_t state; /* a change of it is an event too. Of a finding: its check */
+    uint32_t keyspace; /* This is the id. The topic has the name instead, since a restore can change the id. */
     struct event event;
 };
 
@@ -55,9 +57,9 @@ static void cluster_list(const struct worker *w, struct kv_buf *facts)
     struct status_keyspaces all;
     status_keyspaces(w, (struct status_groups){0}, &all);
     for (const struct status_keyspace *k = all.at; k < all.at + all.count; k++) {
-        if (keyspaces_is_hidden(w, keyspaces_named(w, k->name)->id)) continue;
-        struct fact fact = {.kind = FACT_KEYSPACE, .state = k->partitions};
-        (void)snprintf(fact.event.topic, sizeof fact.event.topic, "keyspace %u", keyspaces_named(w, k->name)->id);
+        struct fact fact = {.kind = FACT_KEYSPACE, .state = k->partitions, .keyspace = keyspaces_named(w, k->name)->id};
+        if (keyspaces_is_hidden(w, fact.keyspace)) continue;
+        (void)snprintf(fact.event.topic, sizeof fact.event.topic, "keyspace %" PRIx64, kv_hash64(k->name, 0));
         (void)snprintf(fact.event.text, sizeof fact.event.text, "keyspace %.*s", (int)k->name.size,
                        (const char *)k->name.data);
         kv_buf_append(facts, &fact, sizeof fact);
@@ -71,7 +73,7 @@ static void fact_tell(struct events *e, const struct fact *before, const struct 
     const struct fact *f = now != NULL ? now : before;
     assert(f != NULL);
     const char *text = f->event.text;
-    if (before != NULL && now != NULL && before->state == now->state) return;
+    if (before != NULL && now != NULL && before->state == now->state && before->keyspace == now->keyspace) return;
     if (f->kind != FACT_FINDING && !e->knows_cluster) return;
     switch (f->kind) {
     case FACT_FINDING: {
@@ -89,6 +91,7 @@ static void fact_tell(struct events *e, const struct fact *before, const struct 
     case FACT_KEYSPACE:
         if (before == NULL || now == NULL)
             events_add(e, now_ns, "%s was %s", text, now != NULL ? "created" : "dropped");
+        else if (before->keyspace != now->keyspace) events_add(e, now_ns, "%s was replaced", text);
         else events_add(e, now_ns, "%s has %" PRIu64 " partitions, after %" PRIu64, text, now->state, before->state);
         break;
     }

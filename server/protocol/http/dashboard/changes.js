@@ -1,5 +1,5 @@
 // Live changes of a keyspace, from its feed.
-import {absolute, bytesOf, find, html, keyOf, keyParameter, keyTitle, printable, replaceIfChanged, shortened, table}
+import {absolute, excerpt, find, html, keyOf, keyParameter, keyTitle, replaceIfChanged, table, valueOf}
   from './common.js';
 
 /** @typedef {{type: string, key?: string, key_base64?: string, value?: string, value_base64?: string,
@@ -19,11 +19,9 @@ let watch = null;
 
 /** @param {Change} change */
 function rowOf(change) {
-  const hasValue = change.value !== undefined || change.value_base64 !== undefined;
-  const value = hasValue ? printable(bytesOf(change.value, change.value_base64)) : '';
   return [html('span', 'nowrap', new Date(change.time_ms).toLocaleTimeString()), change.type,
     html('span', 'data', change.type === 'flush' ? '' : keyTitle(keyOf(change), SHOWN_CHARACTERS)),
-    html('span', 'data', shortened(value, SHOWN_CHARACTERS))];
+    html('span', 'data', excerpt(valueOf(change), SHOWN_CHARACTERS))];
 }
 
 /** @param {string} mood @param {string} text */
@@ -89,20 +87,28 @@ function begin(id, onChanged) {
   return begun;
 }
 
+/** Says why the keyspace has no feed, or how to give it one.
+ * @param {import('./common.js').Keyspace} keyspace @param {boolean} isReadOnly */
+function feedAdvice({name, mode, restore}, isReadOnly) {
+  if (mode === 'ap') return ['An AP keyspace has no change feed.'];
+  if (restore) return ['A keyspace of a restore has no change feed.'];
+  if (isReadOnly) return ['Change feeds begin to run when this cluster takes writes.'];
+  return ['This keyspace has no change feed: ', html('code', '', `kvctl keyspace alter ${name} --feed 1h`)];
+}
+
 /** @param {import('./common.js').Keyspace} keyspace
- * @param {{prefix: string, key: ?string, isWanted: boolean, isHeldUp: boolean}} options
+ * @param {{prefix: string, key: ?string, isWanted: boolean, isHeldUp: boolean, isReadOnly: boolean}} options
  *     isHeldUp: some partition of the keyspace does not serve, so its changes may be missing
  * @param {(changed: Set<?string>) => void} onChanged gets the keys */
-export function showChanges({id, name, feed, mode}, {prefix, key, isWanted, isHeldUp}, onChanged) {
+export function showChanges(keyspace, {prefix, key, isWanted, isHeldUp, isReadOnly}, onChanged) {
+  const {id, name, feed} = keyspace;
   /** @param {string} start */
   const urlOf = (start) => `v1/watch/${name}?prefix=${keyParameter(start)}`;
   const wanted = feed && isWanted ? `${id} ${prefix}` : '';
   find('#live-switch').hidden = !feed;
   if (wanted !== (watch?.id ?? '')) hideChanges();
   if (!wanted) {
-    const advice = mode === 'ap' ? ['An AP keyspace has no change feed.']
-      : ['This keyspace has no change feed: ', html('code', '', `kvctl keyspace alter ${name} --feed 1h`)];
-    replaceIfChanged(find('#changes'), ...(feed ? [] : [html('p', 'muted', ...advice)]));
+    replaceIfChanged(find('#changes'), ...(feed ? [] : [html('p', 'muted', ...feedAdvice(keyspace, isReadOnly))]));
     return;
   }
   watch ??= begin(wanted, onChanged);

@@ -2,13 +2,15 @@
 
 /**
  * @typedef {{id: number, host: string, http: number, zone: string, state: string, roles: string}} NodeInfo
- * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string, feed: boolean}} Keyspace
+ * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string, feed: boolean,
+ *     restore?: number}} Keyspace  A hidden keyspace has the id of the restore that created it.
  * @typedef {{id: number, keyspace: number, leader: number, nodes: number[], health: string,
  *     obstacle?: string}} Partition
  * @typedef {{name?: string, start: string, may_monitor: boolean, may_read_all: boolean}} User
  * @typedef {{kind: string, groups: number[][], delay_ms: number, ttl_ms: number}} Fault
  * @typedef {{node: number, name: string, faults_enabled: boolean, nodes: NodeInfo[], keyspaces: Keyspace[],
- *     partitions: Partition[], membership: string, user: User, injected: {faults: Fault[]}}} Cluster
+ *     partitions: Partition[], membership: string, read_only: boolean, user: User,
+ *     injected: {faults: Fault[]}}} Cluster
  * @typedef {{id: number, role: string, reads: number, writes: number, keys: number, bytes: ?number,
  *     replicas: {role: string, standing?: string}[]}} Group
  * @typedef {{failures: number, bounds_us: number[], reads: number[], writes: number[]}} Traffic
@@ -191,10 +193,11 @@ export const hexOf = (bytes, prefix) =>
 const escaped = (text) => hexOf(new TextEncoder().encode(text), '\\x');
 
 /** Bytes as text. What is not UTF-8, control characters other than tab and newline, and a backslash that would be
- * taken for an escape become \xNN. @param {Uint8Array} bytes */
-export function printable(bytes) {
+ * taken for an escape become \xNN.
+ * @param {Uint8Array} bytes @param {boolean} [isCut] More bytes follow, so the last character may be incomplete. */
+function printable(bytes, isCut = false) {
   try {
-    const text = new TextDecoder('utf-8', {fatal: true, ignoreBOM: true}).decode(bytes);
+    const text = new TextDecoder('utf-8', {fatal: true, ignoreBOM: true}).decode(bytes, {stream: isCut});
     return text.replace(/[^\P{Cc}\t\n]|\\(?=x[\da-f]{2})/gu, escaped);
   } catch {
     return Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')
@@ -216,8 +219,23 @@ export const keyTitle = (text, length) => shortened(text, length) || '(the empty
 
 /** Of a member that JSON gives as text or, if it is not UTF-8, in base64.
  * @param {string} [text] @param {string} [base64] */
-export const bytesOf = (text, base64) =>
+const bytesOf = (text, base64) =>
   (base64 === undefined ? new TextEncoder().encode(text) : Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
 
 /** @param {string} text @param {number} length */
-export const shortened = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
+const shortened = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
+
+/** Returns the printable beginning of a value. It decodes no more than that, because a value may have many megabytes.
+ * @param {string | number | {base64: string}} value @param {number} length of the result, in characters
+ * @param {boolean} [isCut] The value is itself only the beginning of a longer one. */
+export function excerpt(value, length, isCut = false) {
+  const isBase64 = typeof value === 'object', whole = isBase64 ? value.base64 : String(value);
+  const start = whole.slice(0, 4 * (length + 1)); // A character of the result takes at most four of base64.
+  isCut ||= start.length < whole.length;
+  const text = printable(isBase64 ? bytesOf('', start) : bytesOf(start), isCut);
+  return isCut ? `${text.slice(0, length)}…` : shortened(text, length);
+}
+
+/** Returns the value of a key or of a change in the form that excerpt() takes.
+ * @param {{value?: string, value_base64?: string}} item */
+export const valueOf = ({value = '', value_base64}) => (value_base64 === undefined ? value : {base64: value_base64});

@@ -85,7 +85,7 @@ function drawList(content, hasPrevious = false, next = null) {
 
 let searches = 0, isSearching = false, isListOutdated = false;
 /** @param {Keyspace} keyspace @param {string} start @param {string} from
- * @param {boolean} isShown it is read again, and stays meanwhile */
+ * @param {boolean} isShown This page is on the screen already, and stays there while it is read again. */
 async function showList(keyspace, start, from, isShown) {
   const current = ++searches;
   isSearching = true;
@@ -103,7 +103,7 @@ async function showList(keyspace, start, from, isShown) {
   if (current === searches) isSearching = false;
 }
 
-/** Forgets what was read, so that the page reads it again when it is next shown. */
+/** Forgets the list and the value, so that both are read again when the page is next shown. */
 export function hideKeys() {
   searches++;
   shown.list = shown.value = '';
@@ -120,7 +120,7 @@ function showNothing(text) {
 
 /** @param {Set<?string>} keys */
 function onChanged(keys) {
-  isListOutdated = true; // the next poll reads it again
+  isListOutdated = true; // The next poll reads the list again.
   if (keys.has(EVERY_KEY) || keys.has(chosenKey())) rereadValue();
 }
 
@@ -147,7 +147,8 @@ function render() {
   Object.assign(shown, {list, value});
   markChosen(find('#key-list'));
   const isHeldUp = cluster.partitions.some((each) => each.keyspace === keyspace.id && failureOf(each, snapshot));
-  showChanges(keyspace, {prefix: start, key, isWanted: live.checked, isHeldUp}, onChanged);
+  showChanges(keyspace, {prefix: start, key, isWanted: live.checked, isHeldUp, isReadOnly: cluster.read_only},
+    onChanged);
 }
 
 function search() {

@@ -67,7 +67,7 @@ async function refresh() {
 }
 
 addEventListener('hashchange', show);
-addEventListener('pagehide', hideKeys); // the browser may keep the page, and show it again after Back
+addEventListener('pagehide', hideKeys); // The browser may keep the page, and show it again after Back.
 find('#range').onchange = show;
 for (;;) {
   if (!document.hidden) await refresh().catch(reportError);

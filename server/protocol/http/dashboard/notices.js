@@ -11,7 +11,7 @@ import {failureOf, limitOf} from './partitions.js';
 const OUTSIDE = {removed: 'was removed from the cluster',
   refused: 'is refused by the cluster, and may have been removed'};
 
-/** @type {Record<string, string>} What each role means, apart from primary and standby. */
+/** @type {Record<string, string>} These notices explain the roles other than primary and standby. */
 const ROLES = {promoting: 'This cluster is being promoted. Some keyspaces take no writes until that is finished.',
   yielding: 'This cluster has stopped its writes for a switchover.',
   fenced: 'Another cluster was promoted, so this one takes no writes.',
@@ -61,7 +61,8 @@ function healthOf(snapshot) {
 
 /** @param {Snapshot} snapshot @returns {import('./common.js').Child[]} nothing for a primary */
 function roleNotice(snapshot) {
-  const role = roleOf(snapshot) ?? '';
+  const role = roleOf(snapshot); // Only a user who may read all keyspaces learns the role.
+  if (!role) return snapshot.cluster.read_only ? ['This cluster is not the primary, so it takes no writes.'] : [];
   if (role !== 'standby') return role in ROLES ? [ROLES[role]] : [];
   const ages = [...snapshot.reports.values()].flatMap((report) => report.standby_age_ms ?? []);
   const behind = ages.length > 0 ? `${age(Math.min(...ages))} behind` : 'and holds no moment yet';

@@ -16,7 +16,7 @@ const TROUBLES = {disk_full: 'disk full', disk_stalled: 'disk stalled', disk_fil
   clock_wrong: 'clock wrong', replica_behind: 'behind', certificate_expired: 'certificate expired',
   node_unreachable: 'link cut', no_cluster: 'not in the cluster', connections_full: 'connections full',
   overloaded: 'overloaded', node_stopping: 'stopping', state_damaged: 'state damaged'};
-const HOT_RATE_MIN = 1; // requests a second
+const HOT_RATE_MIN = 1; // A key is listed from this many requests a second on.
 const HOT_KEYS = 8, HOT_KEYS_ASKED = 32, SHOWN_CHARACTERS = 200;
 /** @type {Set<unknown>} the sections whose answers are awaited */
 const filling = new Set();

@@ -67,8 +67,9 @@ export function limitOf(partition, snapshot) {
   return LIMITS[partition.obstacle ?? (isFound(snapshot, 'budget_spent', partition) ? 'over_budget' : '')] ?? '';
 }
 
-/** Returns the figures of each partition that has any, by its id. A CP partition's leader counts its keys and most of
- * its requests. Each owner of an AP partition counts its own copy. Every node adds the requests that it coordinates.
+/** Returns the figures of each partition that has any, by its id. A CP partition's leader counts its keys and its
+ * requests, except for writes across partitions, which the nodes that coordinate them count. Each owner of an AP
+ * partition counts its own copy, and the coordinating nodes count all its requests.
  * @param {Snapshot} snapshot @param {Map<number, import('./common.js').Group>} led
  * @returns {Map<number, {rate: number, keys?: number, bytes?: ?number}>} */
 function figuresOf(snapshot, led) {
@@ -79,7 +80,8 @@ function figuresOf(snapshot, led) {
     const {id} = partition, leader = isAp(partition, snapshot) ? undefined : led.get(id);
     if (isAp(partition, snapshot) ? !statuses.some(({coordinated}) => coordinated) : !leader) continue;
     const counted = leader ?? copies.get(id)?.toSorted((a, b) => b.keys - a.keys)[0];
-    const rate = sum([leader ?? [], meters.get(id) ?? []].flat().map(({reads, writes}) => reads + writes));
+    const coordinated = (meters.get(id) ?? []).map(({reads, writes}) => (leader ? writes : reads + writes));
+    const rate = sum(coordinated) + (leader ? leader.reads + leader.writes : 0);
     figures.set(id, {rate, keys: counted?.keys, bytes: counted?.bytes});
   }
   return figures;
@@ -118,11 +120,13 @@ export function drawPartitions(snapshot) {
     return cell;
   }
 
-  find('#partitions').replaceChildren(...[...cluster.keyspaces, CATALOG].flatMap((keyspace) => {
+  const hiddenLast = cluster.keyspaces.toSorted((a, b) => (a.restore ?? 0) - (b.restore ?? 0));
+  find('#partitions').replaceChildren(...[...hiddenLast, CATALOG].flatMap((keyspace) => {
     const partitions = cluster.partitions.filter((partition) => partition.keyspace === keyspace.id);
     const isDense = partitions.length >= DENSE_FROM_CELLS, hasLeaders = keyspace.mode !== 'ap';
     const facts = keyspace === CATALOG ? ['nodes, keyspaces, users and jobs']
-      : [keyspace.mode.toUpperCase(), keyspace.conflict, keyspace.kind];
+      : [keyspace.restore && `hidden keys of restore ${keyspace.restore}`, keyspace.mode.toUpperCase(),
+        keyspace.conflict, keyspace.kind];
     const [budget] = budgetsOf(snapshot, keyspace.id);
     if (keyspace !== CATALOG && cluster.user.may_monitor) {
       facts.push(total(partitions.map(({id}) => figures.get(id)?.keys), keyCount, 'keys'),

@@ -1,6 +1,6 @@
 // The value of one key, whatever its type.
-import {ApiError, age, api, bytesOf, counted, find, html, isTransient, keyBytes, keyParameter, keyTitle, messageOf,
-  printable, replaceIfChanged, shortened, size, table} from './common.js';
+import {ApiError, age, api, counted, excerpt, find, html, isTransient, keyBytes, keyParameter, keyTitle, messageOf,
+  replaceIfChanged, size, table, valueOf} from './common.js';
 
 /** @typedef {import('./common.js').Keyspace} Keyspace */
 /** @typedef {{facts: string, content?: HTMLElement, next?: string, expiresMs?: number, hasFailed?: boolean}} Shown
@@ -65,10 +65,7 @@ function shownOf(type, length, from, {rows, count, next}) {
 }
 
 /** @param {string | number | {base64: string}} element */
-function elementCell(element) {
-  const bytes = typeof element === 'object' ? bytesOf('', element.base64) : bytesOf(String(element));
-  return html('span', 'data', shortened(printable(bytes), SHOWN_CHARACTERS));
-}
+const elementCell = (element) => html('span', 'data', excerpt(element, SHOWN_CHARACTERS));
 
 /** @param {number} ms a Unix time */
 function deadline(ms) {
@@ -94,6 +91,16 @@ async function readCollection(opened, key, type, elements) {
   }
 }
 
+/** Reads only the beginning of a long string. Returns null for a string that can be shown whole.
+ * @param {Keyspace} keyspace @param {object} key @returns {Promise<?Shown>} */
+async function readLongString(keyspace, key) {
+  const [length, start, expiresMs] =
+    await transact(keyspace, [['STRLEN', key], ['GETRANGE', key, 0, SHOWN_BYTES - 1], ['PEXPIRETIME', key]]);
+  if (length <= SHOWN_BYTES) return null;
+  return {facts: `${size(length)}; only its beginning is shown`, expiresMs,
+    content: html('pre', 'data', excerpt(start, SHOWN_BYTES, true))};
+}
+
 /** @param {Open} opened @returns {Promise<Shown>} */
 async function read(opened) {
   const {keyspace, key: text} = opened;
@@ -102,10 +109,12 @@ async function read(opened) {
     const [type] = await transact(keyspace, [['TYPE', key]]);
     if (type === 'none') return MISSING;
     if (type !== 'string') return readCollection(opened, key, type, SHOWN_ELEMENTS);
+    const long = await readLongString(keyspace, key);
+    if (long) return long;
   }
   const found = await api(`v1/kv/${keyspace.name}/?format=json&key=${keyParameter(text)}`);
   const {members, siblings, expire_ms: expiresMs} = found;
-  if (members) { // an AP set comes whole
+  if (members) { // The node returns all members of an AP set at once.
     const from = positionOf(opened, 'set'), [first, last] = ranks(from, SHOWN_ELEMENTS);
     const rows = Array.from(members.slice(first, last + 1), (member) => [member]);
     return {...shownOf('set', members.length, from, ranked(rows, from, members.length)), expiresMs};
@@ -114,10 +123,10 @@ async function read(opened) {
     const rows = Array.from(siblings.slice(0, SHOWN_ELEMENTS), (sibling) => [elementCell(sibling)]);
     return {facts: counted(siblings.length, 'concurrent value'), expiresMs, content: table(['Value'], rows, '')};
   }
-  const value = bytesOf(found.value, found.value_base64);
-  const facts = [size(value.length), found.version && `version ${found.version}`, `partition ${found.partition}`];
+  const length = found.value_base64 === undefined ? new Blob([found.value]).size : atob(found.value_base64).length;
+  const facts = [size(length), found.version && `version ${found.version}`, `partition ${found.partition}`];
   return {facts: facts.filter(Boolean).join(', '), expiresMs,
-    content: html('pre', 'data', shortened(printable(value), SHOWN_BYTES))};
+    content: html('pre', 'data', excerpt(valueOf(found), SHOWN_BYTES))};
 }
 
 /** Draws what changes with time alone. @param {Shown} shown @param {number} [readAt] */
