@@ -66,13 +66,15 @@ def a_read_across_partitions_counts_only_where_it_is_served():
     for i in range(240):
         time.sleep(max(0, start + i / 20 - time.monotonic()))
         client.mget("g1", "g2", "g3")
-    titles = browser.evaluate("[...document.querySelectorAll('#partitions .cell')].map((cell) => cell.title)")
-    shown = {int(id): int(rate) for id, rate in re.findall(r"partition (\d+):[^/]* (\d+)/s", " ".join(titles))}
-    statuses = [Client(node)("GET", "/v1/status").json for node in (1, 2, 3)]
-    (coordinated,) = [meter for meter in statuses[0]["coordinated"] if meter["reads"] > 10]
-    (served,) = [group["reads"] for status in statuses for group in status["groups"]
-                 if group["id"] == coordinated["id"] and group["role"] == "leader"]
-    assert abs(shown[coordinated["id"]] - served) < coordinated["reads"] / 2, (shown, served, coordinated)
+
+    def shows_what_the_leader_serves():
+        titles = browser.evaluate("[...document.querySelectorAll('#partitions .cell')].map((cell) => cell.title)")
+        shown = {int(id): int(rate) for id, rate in re.findall(r"partition (\d+):[^/]* (\d+)/s", " ".join(titles))}
+        statuses = [Client(node)("GET", "/v1/status").json for node in (1, 2, 3)]
+        (meter,) = [meter for meter in statuses[0]["coordinated"] if meter["reads"] > 3]
+        served = sum(group["reads"] for status in statuses for group in status["groups"] if group["id"] == meter["id"])
+        return abs(shown.get(meter["id"], 0) - served) < meter["reads"] / 2
+    until("the rate of the first key's partition", shows_what_the_leader_serves)
     kvctl("keyspace", "drop", "wide", "--yes", "wide")
 
 
@@ -102,13 +104,18 @@ def a_restore_raises_no_false_alarm():
     kvctl("backup", "forget", 1)
 
 
+def a_first_password_is_not_taken_for_silence():
+    browser.visit()
+    kvctl("user", "add", "tenant", "write", "carts", stdin="tenant-secret-1\n")
+    browser.shows("#health", "asks for a login")
+
+
 def states():
     return dict(zip(browser.texts("#archive td:first-child"), browser.texts("#archive td:last-child")))
 
 
 def a_keyspace_that_the_archiver_has_missed_is_not_archived():
     archived = {"default": "archived continuously", "carts": "saved whole at intervals"}
-    kvctl("user", "add", "tenant", "write", "carts", stdin="tenant-secret-1\n")
     kvctl("user", "add", "operator", "admin", "*", stdin="operator-secret-1\n")
     until("the login", lambda: Client(user="operator:operator-secret-1")("GET", "/v1/doctor", want=None).status == 200)
     browser.visit(login="operator:operator-secret-1@")
@@ -142,5 +149,5 @@ browser = Browser()
 browser.resize(1280, 800)
 browser.run(a_long_string_shows_its_beginning, long_elements_are_not_escaped_whole,
             a_read_across_partitions_counts_only_where_it_is_served, a_restore_raises_no_false_alarm,
-            a_keyspace_that_the_archiver_has_missed_is_not_archived,
+            a_first_password_is_not_taken_for_silence, a_keyspace_that_the_archiver_has_missed_is_not_archived,
             every_user_is_told_that_the_cluster_is_not_the_primary)

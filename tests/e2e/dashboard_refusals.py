@@ -11,6 +11,7 @@ from http_lib import PORT, Client, cluster, kvctl, until, url
 
 T, B = os.environ["T"], os.environ["B"]
 ARCHIVE, PASSWORD = T + "/archive", "a-long-secret-1"
+FOLLOW = ("backup", "restore", ARCHIVE, "--follow", "--no-users")  # The archive's user would make the page log in.
 WITH_GATEWAY = ("--role", "storage,coordinator,gateway", "--role", "gateway")  # node 2 holds no replica
 
 
@@ -162,11 +163,11 @@ def the_archive_and_a_restore_show():
 
 def a_standby_says_so_on_every_page():
     new_cluster(3)
-    with running("backup", "restore", ARCHIVE, "--follow"):
+    with running(*FOLLOW):
         until("its note", lambda: Client()("GET", "/v1/status").json["standby_ms"] is not None)
     browser.visit("#keys")
     browser.shows("#standby", "a standby, and holds no moment yet")
-    with running("backup", "restore", ARCHIVE, "--follow"):
+    with running(*FOLLOW):
         browser.shows("#standby", "behind")
         browser.click('a[href="#overview"]')
         until("read-only", lambda: browser.cells("default", ".limited") == 1)
@@ -175,7 +176,7 @@ def a_standby_says_so_on_every_page():
 
 
 def cap_is_not_green_while_writes_are_refused():
-    with running("backup", "restore", ARCHIVE, "--follow"):
+    with running(*FOLLOW):
         browser.visit("#cap")
         browser.click("#cap-start")
         browser.shows("#cap-cp .verdict.bad", "writes are refused: this is a standby")

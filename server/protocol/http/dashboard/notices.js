@@ -100,7 +100,9 @@ export function showDelay(ageMs) {
  * @param {Cluster | undefined} cluster as last seen @param {number} ageMs */
 export function showSilence(error, cluster, ageMs) {
   // While the browser asks for a password, the request waits as it would for a silent node.
-  const silence = `this node does not answer${cluster?.user.name ? ', or asks for a new login' : ''}`;
+  const hasTimedOut = error instanceof DOMException && error.name === 'TimeoutError';
+  const login = cluster?.user.name ? ', or asks for a new login' : hasTimedOut ? ', or asks for a login' : '';
+  const silence = `this node does not answer${login}`;
   setBadge(find('#health'), 'bad', error instanceof ApiError ? messageOf(error) : silence);
   notice('#injected');
   notice('#standby');
