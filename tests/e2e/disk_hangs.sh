@@ -2,6 +2,7 @@
 # The disk of one node stops answering: the node hands its leaderships over, status says why, and writes through it go
 # on. A backup goes on without it. When the disk returns, so do the leaderships.
 . "$(dirname "$0")/lib.sh"
+start_with_partitions 8 # The leader of an adaptive keyspace would stay on the new master.
 led_by_2() { kvctl status -o json | jq '[.groups[] | select(.leader == 2)] | length'; }
 leads() { [ "$(led_by_2)" -gt 0 ]; }
 write_all() { seq 40 | sed "s/.*/SET key& $1/" | timeout 10 redis-cli -h 127.0.0.2 -p "$P" | grep -c '^OK$'; }

@@ -61,6 +61,13 @@ fill() { # VALUE_BYTES; sets `keys`
         [ $((keys * $1)) -lt 50000000 ] || die "the disk does not fill"
     done
     grep -q 'the device is full' "$T/pipe" || die "another refusal: $(head -n 1 "$T/pipe")"
+    # The log of the last batch is freed each time, which can leave just enough room. Further keys use that up.
+    for padding in $(seq 10 20); do
+        [ "$(cli set probe 1)" = OK ] || return 0
+        each SET $((padding * 1000000)) $((padding * 1000000 + batch)) 1 "$value"
+        sleep 1
+    done
+    die "the disk does not stay full"
 }
 one_rule() { # the refusals come first: any deletion may bring writes back
     said=$(cli eval "return redis.call('lpush', KEYS[1], 1)" 1 queue; printf 'multi\ndel a\nset a b\nexec\n' | cli)

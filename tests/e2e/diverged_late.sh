@@ -32,7 +32,9 @@ fork_history
 outrun
 expect_kept "a replica that needs a snapshot is kept" snapshot-installed
 
-cluster start 3 >/dev/null && rm "$data"/diverged-* && cluster kill 3 >/dev/null && : >"$T/c/node-3/log" || die "again"
+cluster start 3 >/dev/null && rm "$data"/diverged-* || die "again"
+sleep 3 # Node 3 stores the new mark of node 1, and so no longer suspects an older copy.
+cluster kill 3 >/dev/null && : >"$T/c/node-3/log" || die "kill 3"
 outrun
 cluster start 3 >/dev/null && until_ok 30 logs 'snapshot-installed group=1' || die "no second snapshot"
 logs replica-set-aside && die "a replica that only lags is set aside"
