@@ -72,7 +72,7 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
         if (reply_says_to_wait(reply)) wait_for_lock(r);
-        else if (r->body.predecessor_gap != 0) requeue(r);
+        else if (r->body.predecessor_gap != 0 && r->order.connection != NULL) requeue(r);
         else request_park(r, KV_MS(5));
         worker_turn(w);
         return;

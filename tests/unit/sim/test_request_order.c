@@ -1,6 +1,7 @@
 /* The requests of a connection keep their order, and succeed, whatever their partitions do. */
 #include "server/cluster/net/peer.h"
 #include "server/replica/group/group.h"
+#include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -384,6 +385,45 @@ START_TEST(a_resent_write_that_is_told_to_wait_is_not_overtaken)
 }
 END_TEST
 
+static void count_reply(struct request *r, const struct kv_reply *)
+{
+    ++*(uint32_t *)r->owner;
+}
+
+/* A forwarded transaction leaves its connection's queue when it is abandoned, and may be refused after that. */
+START_TEST(a_request_that_has_left_its_queue_can_be_refused)
+{
+    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
+    ask(1, "SET a 0");
+    uint32_t leader = leader_of("a"), origin = leader % 3 + 1, answered = 0;
+    struct sim_host *from = cluster_host(cluster, origin), *to = cluster_host(cluster, leader);
+    struct kv_slice key = kv_str("a");
+    struct request *r = NULL;
+    sim_link_block(sim, from, to);
+    for (int i = 0; i < 2; i++) {
+        r = request_make(cluster_worker(cluster, origin));
+        worker_clock_forget(r->w);
+        r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
+        r->done = count_reply;
+        r->owner = &answered;
+        start_on_connection(r, 1);
+    }
+    run_for(KV_MS(1));
+    ck_assert(r->state == REQUEST_FORWARDED && r->body.predecessor_gap != 0);
+    order_leave(r, &(struct kv_reply){0});
+    struct kv_buf refusal = {0};
+    kv_reply_encode(&(struct kv_reply){.id = r->context, .err = KV_NOT_LEADER, .applied = KV_APPLIED_NO}, &refusal);
+    peer_forward_reply(r->w, leader, kv_slice(refusal.data + 1, refusal.size - 1));
+    kv_buf_free(&refusal);
+    ck_assert_int_eq(r->state, REQUEST_PARKED);
+    (void)sim_cut_connections(sim, from, to); /* The leader never gets the sending that it has refused. */
+    sim_link_open(sim, from, to);
+    RUN_UNTIL(answered == 2)
+    ck_assert_str_eq(ask(1, "GET a"), "$1\r\n2\r\n");
+    finish();
+}
+END_TEST
+
 START_TEST(a_timeout_behind_a_lock_fails_no_other_key)
 {
     struct answer locked[3] = {}, others[3] = {};
@@ -618,8 +658,8 @@ UNIT_MAIN("request order", through_splits_and_merges, beside_a_large_command, th
           through_a_split_that_a_former_leader_applies_late, behind_a_lost_failure_in_the_same_turn,
           behind_a_lost_failure_for_a_full_disk, behind_a_lost_failure_for_a_full_queue,
           through_a_split_that_the_leader_applies_last, a_resent_write_that_is_told_to_wait_is_not_overtaken,
-          a_timeout_behind_a_lock_fails_no_other_key, a_lost_partition_fails_only_its_own_commands_and_all_at_once,
-          a_lost_partition_holds_up_no_earlier_command, a_timeout_is_not_blamed_on_the_first_key,
-          capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
+          a_request_that_has_left_its_queue_can_be_refused, a_timeout_behind_a_lock_fails_no_other_key,
+          a_lost_partition_fails_only_its_own_commands_and_all_at_once, a_lost_partition_holds_up_no_earlier_command,
+          a_timeout_is_not_blamed_on_the_first_key, capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
           a_connection_keeps_its_scattered_writes_in_batches,
           a_round_of_the_previous_release_ends_with_its_first_failure)
