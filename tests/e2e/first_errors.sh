@@ -100,6 +100,8 @@ start_listed() { # NETWORK OPTIONS..
 start_listed 127.0.0
 until_ok 20 grep -q link-up listed1.log || die "no link"
 advice='never bootstrapped.*start every node once with --bootstrap'
+knows_its_peer() { redis-cli -p "$P" SET k v | grep -q "$advice"; } # A link is up before its first heartbeat.
+until_ok 20 knows_its_peer
 told "Redis clients hear of the bootstrap" "$advice" "$(redis-cli -p "$P" SET k v)"
 for command in 'put k v' status ready; do
     # shellcheck disable=SC2086 # words
