@@ -12,7 +12,7 @@ struct ap_census {
     uint64_t begun_ns, rest_until_ns; /* The current round began at the first time, which is 0 between rounds. */
     struct kv_key next;               /* The round has read all rows before this key. */
     uint64_t shard_serial;            /* This identifies the shard that is being counted. */
-    uint64_t keys, bytes;             /* The round has found this much in that shard so far. */
+    uint64_t keys, bytes;             /* These totals cover the rows of that shard that have been read so far. */
 };
 
 struct ap_census_result {

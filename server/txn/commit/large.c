@@ -252,7 +252,8 @@ static void run(struct large *b)
     }
 }
 
-/* A leader lets the steps of a transaction pass a spent budget, and a SET of a long value has met no leader before. */
+/* Returns whether the keyspace's budget is spent and the command would add data. Leaders do not check the budget for
+ * the steps of a transaction, and a SET of a long value reaches them only as such steps. */
 static bool is_over_budget(const struct large *b)
 {
     struct worker *w = b->driver.w;

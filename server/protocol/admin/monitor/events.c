@@ -15,7 +15,8 @@ enum { SETTLE_MS = 3000 }; /* links and leaders are still coming after a start *
 struct fact {
     enum { FACT_FINDING, FACT_NODE, FACT_KEYSPACE } kind;
     uint64_t state; /* a change of it is an event too. Of a finding: its check */
-    uint32_t keyspace; /* This is the id. The topic has the name instead, since a restore can change the id. */
+    /* A keyspace's fact is matched by name, so a change of this id shows that a restore has replaced the keyspace. */
+    uint32_t keyspace;
     struct event event;
 };
 
