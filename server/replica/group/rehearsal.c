@@ -82,7 +82,8 @@ static enum kv_err get_page(struct exec_state *state, struct exec_page *page)
         struct store_row *row = &page->rows[page->row_count];
         err = s->ops->next(cursor, row);
         if (err != KV_OK || !kv_range_has(page->range, row->key)) break;
-        if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, memory)) err = KV_NO_MEMORY;
+        if (page->may_omit_values) row->value.size = 0;
+        else if (!stored_row_decode(STORE_ELEMENTS, row->key, &row->value, memory)) err = KV_NO_MEMORY;
         if (err != KV_OK) break;
         page->row_count++;
         if (exec_page_cut(page, row->value.size)) break;
@@ -123,6 +124,8 @@ static void perform(const struct script *script, const struct command *c, struct
                                        .unranked = EXEC_ABSENT,
                                        .uses = EXEC_ABSENT});
     x.deletions = &(struct deletions){0};
+    /* A read takes shortcuts that a log entry may not, so its rehearsal must take them too to meet the same rows. */
+    if (!kv_op_writes(c->op)) x.wall_ms = script->clock_ms;
     (void)exec_run(&x, c->op, c->args, c->arg_count);
     exec_free(&x);
     kv_buf_free(&reply);

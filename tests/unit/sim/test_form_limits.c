@@ -89,12 +89,14 @@ START_TEST(a_search_keeps_no_decompressed_rows)
                                               {"LPOS l none RANK -1", "_\r\n"},
                                               {"LREM l 0 none", ":0\r\n"},
                                               {"LINSERT l AFTER last new", ":202\r\n"},
-                                              {"XTRIM x MAXLEN 99", ":101\r\n"}};
+                                              {"XTRIM x MAXLEN 99", ":101\r\n"},
+                                              {"HKEYS h", "*200\r\n"}};
     struct kv_slice value = {bytes, sizeof bytes};
     start((struct cluster_options){.nodes = 1});
     for (uint32_t i = 0; i < ELEMENTS; i++) {
         ask_args(1, KV_OP_RPUSH, (struct kv_slice[]){kv_str("l"), value}, 2);
         ask_args(1, KV_OP_XADD, (struct kv_slice[]){kv_str("x"), kv_str("*"), kv_str("f"), value}, 4);
+        ask_args(1, KV_OP_HSET, (struct kv_slice[]){kv_str("h"), kv_slice(&i, sizeof i), value}, 3);
     }
     ask(1, "RPUSH l last");
     struct worker *w = cluster_worker(cluster, 1);
@@ -110,7 +112,7 @@ START_TEST(a_search_keeps_no_decompressed_rows)
     ck_assert(store_is_cold(w->store));
     for (size_t i = 0; i < sizeof searches / sizeof *searches; i++) {
         size_t before = heap_bytes_max = heap_bytes();
-        ck_assert_str_eq(ask(1, searches[i][0]), searches[i][1]);
+        ck_assert_mem_eq(ask(1, searches[i][0]), searches[i][1], strlen(searches[i][1]));
         ck_assert_msg(heap_bytes_max - before < 20 * sizeof bytes, "%s: %zu", searches[i][0], heap_bytes_max - before);
     }
     finish();
