@@ -24,8 +24,8 @@ modules    = $$(PKG_CONFIG='$(PKG_CONFIG)' sh tools/deps modules $(1))
 pkg_libs   = $(shell $(PKG_CONFIG) --libs-only-l $(1) 2>/dev/null)
 PKG_PATHS := $(shell $(PKG_CONFIG) --cflags-only-I --libs-only-L $(call modules) 2>/dev/null)
 INCLUDES   = $(patsubst -I%,-isystem %,$(filter-out %/editline,$(filter -I%,$(PKG_PATHS)))) $(CPPFLAGS)
-# Flow warnings that guess wrong once the sanitizers have rewritten the code; plain builds keep them.
-WARN_SANITIZE = $(if $(is_clang),,-Wno-maybe-uninitialized -Wno-format-truncation)
+# These flow warnings guess wrong once the sanitizers have rewritten the code, and at -O0. Other builds keep them.
+NO_FLOW_WARNINGS = $(if $(is_clang),,-Wno-maybe-uninitialized -Wno-format-truncation)
 # gcc for x86 clears structures by `rep stos`, which takes 10 ns to begin, and a write clears five of them: memset() needs half of that.
 MEMSET := $(shell $(CC) -mmemset-strategy=libcall:-1:noalign -E -x c /dev/null >/dev/null 2>&1 && echo -mmemset-strategy=libcall:-1:noalign)
 # Only kvd is optimized across files, because a write passes through a hundred small functions. It has objects of its
@@ -36,7 +36,8 @@ can_link  = echo 'int main(void) { return 0; }' | $(CC) -Werror $(1) -o /dev/nul
 LTO := $(if $(SANITIZE)$(DEFINES)$(COVERAGE),,$(shell $(call can_link,$(LTO_FLAGS)) && echo $(LTO_FLAGS)))
 CFLAGS = $(DIALECT) -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen \
          $(ARCH_FLAGS) $(INCLUDES) \
-         $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer $(WARN_SANITIZE))
+         $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer) \
+         $(if $(SANITIZE)$(filter -O0,$(OPT)),$(NO_FLOW_WARNINGS))
 # The target stays a variable, so the list of headers holds however BUILD is spelled. It omits the generated ones.
 track_headers = -MMD -MP -MT '$$(BUILD)/obj/$*$(1)'
 LDFLAGS = -g -pthread $(if $(SANITIZE),-fsanitize=$(SANITIZE))
