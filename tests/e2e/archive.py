@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 import urllib.request
 from datetime import datetime, timedelta, timezone
@@ -395,16 +396,28 @@ def old_bases_go():
     follow = "backup", "follow", *where, "--keep", "2s"
     stalled = start(*follow, site="far")
     archived(*where)
-    stalled.send_signal(signal.SIGSTOP)
+    is_stalled, goes_on = threading.Event(), threading.Event()
+
+    def stall_before_chunk(request):
+        if request.command == "PUT" and request.name.startswith("site/log/") and not is_stalled.is_set():
+            stalled.send_signal(signal.SIGSTOP)
+            is_stalled.set()
+            goes_on.wait(120)
+        return False
+    STORE.fault = stall_before_chunk
+    until("the archiver writes a chunk", is_stalled.is_set)
     first, last = listing(*where)["ranges"][0]["from"], stored_chunks()[-1]
     start(*follow, site="far")
     until("the first base goes, and the stalled archiver's next chunk", lambda: stored_chunks()[0] > last + 2)
     log = ROOT / "follow.log"
     log.write_text("")
+    goes_on.set()
+    until("the late chunk is stored", lambda: stored_chunks()[0] == last + 1)
     stalled.send_signal(signal.SIGCONT)
     until("the stalled archiver gives way", lambda: "another process is writing" in log.read_text())
     (covered,) = listing(*where)["ranges"]
-    assert covered["from"] > first and "gap" not in log.read_text() and stored_chunks()[0] > last + 2, log.read_text()
+    assert covered["from"] > first and "gap" not in log.read_text(), log.read_text()
+    assert stored_chunks()[0] > last + 2, (last, stored_chunks())
     while running:
         kill(running.pop())
     kvctl("backup", "verify", *where, says="intact")

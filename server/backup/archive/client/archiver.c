@@ -103,6 +103,14 @@ static void stored_note(struct archiver *a)
     a->has_stored = true;
 }
 
+/* Returns `err`. If that says that another process has taken over, this one first deletes what it wrote too late. */
+static enum kv_err give_way(struct archiver *a, enum kv_err err)
+{
+    if (err != KV_CONFLICT) return err;
+    (void)retention_delete_strays(a->link, a->timeline.head.sequence, wall_ms(a));
+    return archive_fail(a->link, KV_CONFLICT, ARCHIVE_RIVAL_WHY);
+}
+
 /* Between generations a chunk must prove that no other process has taken over, whose generation this one would end. */
 static enum kv_err chunk_write(struct archiver *a)
 {
@@ -127,7 +135,7 @@ static enum kv_err chunk_write(struct archiver *a)
     c->cursors = c->frames = kv_slice(NULL, 0);
     kv_buf_clear(&a->frames);
     kv_buf_free(&cursors);
-    return err;
+    return give_way(a, err);
 }
 
 enum kv_err archiver_write_if_full(struct archiver *a)
@@ -176,7 +184,7 @@ static enum kv_err report_write(struct archiver *a)
             health.lags.at[health.lags.count++] = (struct archive_lag){.keyspace = k->id};
     bool is_restorable = newest != NULL && a->audit.damaged < newest->first;
     health.is_newest_damaged = newest != NULL && !is_restorable;
-    return timeline_report(&a->timeline, is_restorable ? newest->to_ms : 0, &health);
+    return give_way(a, timeline_report(&a->timeline, is_restorable ? newest->to_ms : 0, &health));
 }
 
 /* ---- generations and keyspaces ---- */

@@ -326,26 +326,13 @@ enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chu
     return archive_chunk_read(l, sequence, c);
 }
 
-static void oldest_note(void *argument, const char *name)
-{
-    uint64_t *oldest = argument;
-    if (*oldest == 0) newest_note(oldest, name);
-}
-
 enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *c)
 {
-    char name[ARCHIVE_NAME_BYTES];
-    uint64_t own = c->state.sequence, newest, oldest = 0;
+    uint64_t newest;
     enum kv_err err = archive_newest_find(l, &newest);
-    if (err != KV_OK || newest == own) return err;
+    if (err != KV_OK || newest == c->state.sequence) return err;
     c->state.sequence = 0; /* the next one need not follow it */
-    err = archive_chunk_read(l, newest, c);
-    if (err == KV_OK) err = l->store->list(l->context, ARCHIVE_LOG, NULL, oldest_note, &oldest);
-    uint64_t needed = c->state.base_count > 0 ? c->state.bases[0].first : 0;
-    for (uint64_t stray = oldest; err == KV_OK && stray <= own && stray < needed; stray++) {
-        archive_chunk_name(stray, name);
-        err = archive_remove(l, name);
-    }
+    (void)archive_chunk_read(l, newest, c);
     return archive_fail(l, KV_CONFLICT, ARCHIVE_RIVAL_WHY);
 }
 

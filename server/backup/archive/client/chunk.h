@@ -8,7 +8,7 @@
  * Layout: docs/reference/storage-formats.md.
  *
  * (1) A chunk is never replaced, and created only after the one before it. That excludes a second writer, unless it
- *     is so far behind that its next chunk has been deleted again: see archive_chunk_confirm().
+ *     is so far behind that its next chunk has been deleted again: see retention_delete_strays().
  * (2) The frames of one key stand in the order in which the cluster applied them.
  * (3) Every record of the generation up to `complete_ms` is in this chunk or an earlier one. For a keyspace in `lags`,
  *     that holds up to its own moment.
@@ -108,8 +108,7 @@ enum kv_err archive_head_read(struct archive_link *l, uint64_t *sequence); /* KV
 /* Of those that exist. KV_NOT_FOUND: there is no archive. */
 enum kv_err archive_newest_find(struct archive_link *l, uint64_t *sequence);
 enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chunk *c);
-/* Lists the archive, after `c` has been written. KV_CONFLICT: there is a later chunk, which `c` then holds. What its
- * writer has created in the place of deleted chunks is removed again. */
+/* Lists the archive, after `c` has been written. KV_CONFLICT: there is a later chunk, which `c` then holds. */
 enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *c);
 
 /* Flushes, drops and the swaps of restores are also objects, events/TIME.KIND.KEYSPACE, so that they can be listed

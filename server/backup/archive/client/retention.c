@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "client/base/mutant.h"
 #include "server/backup/archive/client/pack.h"
@@ -179,4 +180,32 @@ enum kv_err retention_delete(struct archive_link *l, struct archive_state *s, ui
     if (lease.first <= s->oldest)
         return archive_fail(l, KV_BUSY, "expired chunks are kept for a restore, until %s ends", lease.name);
     return group_delete(l, s, lease.first < s->bases[0].first ? lease.first : s->bases[0].first);
+}
+
+static void oldest_found(void *argument, const char *name)
+{
+    uint64_t *oldest = argument;
+    if (*oldest == 0) *oldest = archive_sequence_parse(name, ARCHIVE_LOG);
+}
+
+enum kv_err retention_delete_strays(struct archive_link *l, uint64_t last_written, uint64_t now_ms)
+{
+    struct archive_chunk *newest = calloc(1, sizeof *newest);
+    if (newest == nullptr) return archive_fail(l, KV_NO_MEMORY, "out of memory");
+    enum kv_err err = archive_chunk_read_newest(l, newest);
+    bool has_expired = err == KV_OK && newest->state.base_count > 0 && last_written < newest->state.bases[0].first;
+    archive_chunk_forget(newest);
+    free(newest);
+    if (!has_expired) return err;
+
+    struct archive_lease lease;
+    uint64_t stray = 0;
+    err = lease_earliest(l, now_ms, &lease);
+    if (err == KV_OK) err = l->store->list(l->context, ARCHIVE_LOG, nullptr, oldest_found, &stray);
+    for (; err == KV_OK && stray != 0 && stray <= last_written && stray < lease.first; stray++) {
+        char name[ARCHIVE_NAME_BYTES];
+        archive_chunk_name(stray, name);
+        err = archive_remove(l, name);
+    }
+    return err;
 }

@@ -38,6 +38,9 @@ void retention_expire(struct archive_state *s, struct retention r, uint64_t now_
  * KV_BUSY: a lease keeps them. It does nothing while the store refuses deletions. */
 enum kv_err retention_delete(struct archive_link *l, struct archive_state *s, uint64_t now_ms);
 bool retention_has_deletions(const struct archive_state *s);
+/* An archiver that has stalled may have created chunks, up to `last_written`, where its successor had deleted them.
+ * It calls this when it learns of the successor, to delete them again. Chunks that a lease keeps stay. */
+enum kv_err retention_delete_strays(struct archive_link *l, uint64_t last_written, uint64_t now_ms);
 
 struct archive_lease {
     char name[ARCHIVE_NAME_BYTES];
