@@ -23,7 +23,8 @@ static void fuzz_request(struct kv_slice bytes, struct kv_arena *arena, struct k
     if (kv_request_decode(behind_kind(buf), arena, &b) != KV_OK) abort();
     if (a.id != b.id || a.op != b.op || a.arg_count != b.arg_count || a.sequence != b.sequence ||
         a.pinned != b.pinned || a.partition != b.partition || a.range_epoch != b.range_epoch ||
-        a.line != b.line || a.round != b.round || memcmp(a.client, b.client, sizeof a.client) != 0) {
+        a.order != b.order || a.predecessor_gap != b.predecessor_gap ||
+        memcmp(a.client, b.client, sizeof a.client) != 0) {
         abort();
     }
     for (uint32_t i = 0; i < a.arg_count; i++) {
