@@ -385,9 +385,11 @@ START_TEST(a_resent_write_that_is_told_to_wait_is_not_overtaken)
 }
 END_TEST
 
-static void count_reply(struct request *r, const struct kv_reply *)
+static uint32_t reply_count;
+
+static void count_reply(struct request *, const struct kv_reply *)
 {
-    ++*(uint32_t *)r->owner;
+    reply_count++;
 }
 
 /* A forwarded transaction leaves its connection's queue when it is abandoned, and may be refused after that. */
@@ -395,7 +397,7 @@ START_TEST(a_request_that_has_left_its_queue_can_be_refused)
 {
     start((struct cluster_options){.nodes = 3, .tune = keep_placement});
     ask(1, "SET a 0");
-    uint32_t leader = leader_of("a"), origin = leader % 3 + 1, answered = 0;
+    uint32_t leader = leader_of("a"), origin = leader % 3 + 1;
     struct sim_host *from = cluster_host(cluster, origin), *to = cluster_host(cluster, leader);
     struct kv_slice key = kv_str("a");
     struct request *r = NULL;
@@ -405,7 +407,6 @@ START_TEST(a_request_that_has_left_its_queue_can_be_refused)
         worker_clock_forget(r->w);
         r->body = (struct kv_request){.op = KV_OP_INCR, .args = &key, .arg_count = 1, .keyspace = defaults.keyspace};
         r->done = count_reply;
-        r->owner = &answered;
         start_on_connection(r, 1);
     }
     run_for(KV_MS(1));
@@ -418,7 +419,7 @@ START_TEST(a_request_that_has_left_its_queue_can_be_refused)
     ck_assert_int_eq(r->state, REQUEST_PARKED);
     (void)sim_cut_connections(sim, from, to); /* The leader never gets the sending that it has refused. */
     sim_link_open(sim, from, to);
-    RUN_UNTIL(answered == 2)
+    RUN_UNTIL(reply_count == 2)
     ck_assert_str_eq(ask(1, "GET a"), "$1\r\n2\r\n");
     finish();
 }
