@@ -1,6 +1,6 @@
 #!/bin/bash
 # `make soak`: the long tests, with a fresh seed unless SEED is set. usage: soak.sh [PART..]
-# They end within 90 minutes on two cores. With SIZE=full they take many hours.
+# They take about three hours on two cores, and many more with SIZE=full.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 parts=(tests sanitize tsan paths seeds model mutants jepsen fuzz mixed clang lint compat)
@@ -12,7 +12,7 @@ done
 size=${SIZE:-default}
 [[ $size =~ ^(default|full)$ ]] || { echo "soak: SIZE '$size' is neither default nor full" >&2 && exit 2; }
 sized() { if [ "$size" = full ]; then echo "$2"; else echo "$1"; fi; } # DEFAULT FULL
-[ $# -gt 0 ] || set -- "${parts[@]:0:${#parts[@]} - $(sized 3 0)}" # .ci/run has the last three
+[ $# -gt 0 ] || set -- "${parts[@]:0:${#parts[@]} - $(sized 2 0)}" # .ci/run has the last two
 left_out='arm64 large_million cross_path jepsen mixed' # the last three are parts of their own
 unsimulated='e2e unit/client unit/raft unit/server unit/storage unit/tools' # seeds stand in for unit/sim
 threaded='io_threads archive backup scrub scripts large_values reclaim tls' # they give most work to other threads

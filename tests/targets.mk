@@ -15,7 +15,7 @@ tests-built: e2e-built $(unit_bin)
 
 unit: ## all unit tests
 	+@$(call run_tests,soak,unit)
-soak: ## the long tests with fresh seeds, within 90 minutes; SIZE=full takes hours, PARTS="seeds fuzz" selects
+soak: ## the long tests with fresh seeds, in about three hours; SIZE=full takes many more, PARTS="seeds fuzz" selects
 	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
 compat: deps-test ## a rolling upgrade from the last release, built from git history, with its clients
@@ -27,25 +27,19 @@ apps: deps-test ## Redis libraries and job queues on three nodes, also through k
 # These tests need no helper programs. They cover the embedded files, the wrapped function of Lua, and libkv.
 clang_tests = e2e/rights e2e/http_api e2e/make_install
 # Only kvd is optimized, for the sake of ThinLTO. clang's warnings about the rest do not depend on that.
-clang-built:
+check: layers ## layers, and the build of a bare Debian: clang with ThinLTO, no warning, and some tests
 	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 $(BUILD)/clang/kvd
-	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 OPT='-O0 -g0' all
-check: layers clang-built ## layers, and the build of a bare Debian: clang with ThinLTO, no warning, and some tests
+	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 OPT='-O0 -g0' tests-built
 	@[ ! -e $(BUILD)/clang/kvd.no-lto ] || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
 	@BUILD=$(BUILD)/clang CC=$(CLANG) JOBS=$(JOBS) bash tests/run.sh $(clang_tests)
 layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
 
 # The slack covers shadow memory, red zones and the quarantine. Sanitized nodes are busy, so one test runs per core.
-asan_opt  = -O1
 asan_test = SANITIZED=address RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=quarantine_size_mb=32 \
             TEST_SECONDS=$${TEST_SECONDS:-900} \
             LSAN_OPTIONS=suppressions=$(CURDIR)/tests/lsan.supp:print_suppressions=0 \
-            $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='$(asan_opt) -g1' test
-# The tests of sanitize-quick are short, so the time of its build counts more than their speed.
-sanitize-quick: asan_opt = -Og
-sanitize-quick: ## a few simulator seeds, and the unit tests of what they do not reach, under ASan and UBSan
-	+@$(asan_test) T='sim/seeds unit/client unit/server unit/storage/checkpoint'
+            $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='-O1 -g1' test
 sanitize: ## `make test` and 40 seeds under ASan and UBSan; MODE=soak adds the long tests
 	+@$(asan_test) MODE=$(MODE)
 	@seed=$$(($${TEST_SEED:-1} % 1000000)) && $(BUILD)/asan/kvsim --seconds 30 --seeds $$seed..$$((seed + 39)) --jobs $(JOBS)
@@ -124,5 +118,5 @@ $(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
 	@mkdir -p $(@D)
 	$(CC) $(DIALECT) -g -O2 $(WARN) -fPIC -shared -o $@ $<
 
-.PHONY: e2e-built tests-built unit soak compat clang-built check layers sanitize sanitize-quick tsan bench bench-bounds
+.PHONY: e2e-built tests-built unit soak compat check layers sanitize tsan bench bench-bounds
 .PHONY: apps bench-all bench-failover coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants
