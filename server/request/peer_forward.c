@@ -71,7 +71,8 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
     bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* who named the partition asks again by itself */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
-        /* The sending of an abandoned transaction has left its connection's queue, so it cannot wait there. */
+        /* A refused request that follows another is resent from its connection's queue. The request of an abandoned
+         * transaction is no longer in that queue, so it is retried alone. */
         if (reply_says_to_wait(reply)) wait_for_lock(r);
         else if (r->body.predecessor_gap != 0 && r->order.connection != NULL) requeue(r);
         else request_park(r, KV_MS(5));

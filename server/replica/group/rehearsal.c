@@ -124,7 +124,8 @@ static void perform(const struct script *script, const struct command *c, struct
                                        .unranked = EXEC_ABSENT,
                                        .uses = EXEC_ABSENT});
     x.deletions = &(struct deletions){0};
-    /* A read takes shortcuts that a log entry may not, so its rehearsal must take them too to meet the same rows. */
+    /* A wall time marks the command as a read outside the log (exec_is_unlogged()). Such a read may use other rows than
+     * a log entry would, as when HKEYS skips the values, and the rehearsal must fetch the rows that it will use. */
     if (!kv_op_writes(c->op)) x.wall_ms = script->clock_ms;
     (void)exec_run(&x, c->op, c->args, c->arg_count);
     exec_free(&x);

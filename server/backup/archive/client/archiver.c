@@ -103,7 +103,8 @@ static void stored_note(struct archiver *a)
     a->has_stored = true;
 }
 
-/* Returns `err`. If that says that another process has taken over, this one first deletes what it wrote too late. */
+/* Returns `err`. KV_CONFLICT means that another archiver has taken over, so this one first deletes its stray chunks.
+ * A failure to do so is ignored: it only leaves expired chunks behind, and the caller must still hear of the rival. */
 static enum kv_err give_way(struct archiver *a, enum kv_err err)
 {
     if (err != KV_CONFLICT) return err;

@@ -108,7 +108,8 @@ enum kv_err archive_head_read(struct archive_link *l, uint64_t *sequence); /* KV
 /* Of those that exist. KV_NOT_FOUND: there is no archive. */
 enum kv_err archive_newest_find(struct archive_link *l, uint64_t *sequence);
 enum kv_err archive_chunk_read_newest(struct archive_link *l, struct archive_chunk *c);
-/* Lists the archive, after `c` has been written. KV_CONFLICT: there is a later chunk, which `c` then holds. */
+/* Checks that the chunk `c`, which has just been written, is the archive's newest. If another archiver has written a
+ * later one, it returns KV_CONFLICT and loads that chunk into `c`, provided that it can be read. */
 enum kv_err archive_chunk_confirm(struct archive_link *l, struct archive_chunk *c);
 
 /* Flushes, drops and the swaps of restores are also objects, events/TIME.KIND.KEYSPACE, so that they can be listed
