@@ -78,7 +78,7 @@ bench: ## ratios against Valkey and etcd, then bench-bounds; ROW=name ROUNDS=n f
 	@$(MAKE) --no-print-directory -s -j$(JOBS) all $(BUILD)/splits $(BUILD)/archive_extend
 	@status=0; BUILD=$(BUILD) tools/bench/bench.py $(ROW) || status=$$?; \
 	    $(if $(ROW),,$(submake) bench-bounds &&) exit $$status
-bench-all: deps-dev ## every figure of docs/dev/benchmarks.md, in about an hour; SECTIONS="apps ap" selects
+bench-all: deps-dev ## the sections of docs/dev/benchmarks.md, in over two hours; SECTIONS="apps ap" selects
 	@$(MAKE) --no-print-directory -s -j$(JOBS) e2e-built
 	@BUILD=$(BUILD) tools/bench/bench.py all $(SECTIONS)
 bench-failover: deps-test all ## an application's pause and losses at a kill, a pause and a cut, beside Valkey; ROUNDS=n

@@ -41,7 +41,8 @@ ROWS: dict[str, Callable[[], object]] = {
     "migration": followers.migration, "archive": followers.archive, "s3": s3.s3,
     "failover": failover.failover, "beyond-memory": beyond.beyond_memory}
 SECTIONS = {
-    "million": "put1 put64 put256 get64 set1 set16 set64 rget1 rget16 rget64 rank mixed restart",
+    "million": "put1 put64 put256 get64 set1 set16 set64 rget1 rget16 rget64 "
+               "incr1 hset1 lpush1 zadd1 xadd1 mset1 mget1 rank mixed restart",
     "apps": " ".join(rates.APPS),
     "replicas": "replicated-lone replicated replicated16 replicated-script "
                 "replicated-bullmq replicated-sidekiq replicated-celery",
