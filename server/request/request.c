@@ -10,6 +10,7 @@
 #include "server/core/feature.h"
 #include "server/request/led_slots.h"
 #include "server/request/pace.h"
+#include "server/request/reach.h"
 
 /* Lives of requests: each is open from request_make() until it ends, once, and meanwhile it may be parked, until a leader
  * appears or its deadline passes. Where it goes: request_impl.h. */
@@ -292,7 +293,7 @@ static void expire(struct request *r)
     if (state == REQUEST_QUEUED && r->body.hops > 0) request_park(r, 0);
     else if (shared_err != KV_OK) request_fail(r, shared_err, shared_err == KV_BUSY ? SHARED_BUSY_WHY : NULL);
     else if (state == REQUEST_PARKED) expire_parked(r);
-    else request_fail(r, KV_UNAVAILABLE, NULL);
+    else request_fail(r, KV_UNAVAILABLE, reach_state(r->w) == REACH_CUT_OFF ? reach_why_not(r->w) : NULL);
 }
 
 static bool waits_for_peers(const struct request *r)

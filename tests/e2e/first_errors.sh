@@ -102,7 +102,10 @@ until_ok 20 grep -q link-up listed1.log || die "no link"
 advice='never bootstrapped.*start every node once with --bootstrap'
 knows_its_peer() { redis-cli -p "$P" SET k v | grep -q "$advice"; } # A link is up before its first heartbeat.
 until_ok 20 knows_its_peer
-told "Redis clients hear of the bootstrap" "$advice" "$(redis-cli -p "$P" SET k v)"
+# These commands span the moment at which the node declares itself cut off, which ends those that wait.
+for try in 1 2 3 4 5; do
+    told "Redis clients hear of the bootstrap, try $try" "$advice" "$(redis-cli -p "$P" SET k v)"
+done
 for command in 'put k v' status ready; do
     # shellcheck disable=SC2086 # words
     told "and so does kvctl $command" "$advice" \
