@@ -20,7 +20,7 @@
  * (3) An empty node assumes no level, since its peers would adopt it and lose their rollback. Until it has heard one it
  *     stores no replica. It stays out of a cluster below FEATURE_LEVEL_OLDEST. */
 #define UPGRADE_OUTDATED_TEXT                                                                                          \
-    "the cluster is below feature level 5, which kvd " KVD_VERSION " needs; next: run kvd " KV_FEATURE_OLDEST_RELEASE  \
+    "the cluster is below feature level 6, which kvd " KVD_VERSION " needs; next: run kvd " KV_FEATURE_OLDEST_RELEASE  \
     " on all nodes, and kvctl upgrade finalize"
 
 void upgrade_open(struct worker *w); /* after lineage_open() */

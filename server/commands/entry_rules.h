@@ -5,8 +5,8 @@
  * long as any log or kvlog may hold it: replicas checkpoint at different indexes, so each must replay an old entry
  * exactly as the others once applied it.
  *
- * The value of a rule is the level that introduced it; entry_has() tests for it. Levels 1 to 5 are frozen. Neither
- * their rules nor the code on either side of such a test may change. No node writes an entry below level 5. */
+ * The value of a rule is the level that introduced it; entry_has() tests for it. Levels 1 to 6 are frozen. Neither
+ * their rules nor the code on either side of such a test may change. No node writes an entry below level 6. */
 /* clang-format off */
 enum entry_rule {
     ENTRY_COLLECTIONS = 2,          /* a key may have elements */

@@ -19,10 +19,10 @@
       "replicas of each initial partition of a new cluster, if it has that many nodes")                                \
     X(cluster_partitions, "cluster.partitions", NUMBER, "1", 1, 256,                                                   \
       "partitions that the keyspace `default` of a new cluster starts with; the same on all its first nodes")          \
-    X(cluster_feature_level, "cluster.feature_level", NUMBER, "6", 5, 6,                                               \
-      "feature level of a new cluster; 5 lets nodes of 0.4.0 join (see Upgrading in the manual)")                      \
+    X(cluster_feature_level, "cluster.feature_level", NUMBER, "7", 6, 7,                                               \
+      "feature level of a new cluster; 6 lets nodes of 0.5.0 join (see Upgrading in the manual)")                      \
     X(cluster_upgrade_data, "cluster.upgrade_data", BOOL, "false", 0, 1,                                               \
-      "take a data directory below feature level 5 to that level; give it once to every node, after all have "         \
+      "take a data directory below feature level 6 to that level; give it once to every node, after all have "         \
       "stopped; it cannot be undone")                                                                                  \
     X(coordinator_enabled, "coordinator.enabled", BOOL, "true", 0, 1,                                                  \
       "rebalance replicas and leaders, and split and merge partitions, while this node is the coordinator")            \

@@ -11,7 +11,7 @@
 enum { FEATURE_LEVEL_OLDEST = KV_FEATURE_LEVEL_OLDEST, FEATURE_LEVEL_TOP = COMMAND_FEATURE };
 static_assert(FEATURE_LEVEL_TOP == FEATURE_LEVEL_OLDEST + 1, "a rolling upgrade starts from the previous release");
 
-#define FEATURE_REFUSAL "this needs feature level 6; next: upgrade every node, then run kvctl upgrade finalize"
+#define FEATURE_REFUSAL "this needs feature level 7; next: upgrade every node, then run kvctl upgrade finalize"
 
 static_assert(STORE_FORMAT_LATEST == FEATURE_LEVEL_TOP + 1, "each feature level has its own store format");
 

@@ -24,7 +24,7 @@ enum {
 /* Formats of the durable state. A binary refuses a format above its STORE_FORMAT_LATEST. */
 enum {
     STORE_FORMAT_BASE = 2,
-    STORE_FORMAT_LATEST = 7,
+    STORE_FORMAT_LATEST = 8,
 };
 
 enum row_checksum {

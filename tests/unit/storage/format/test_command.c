@@ -148,8 +148,8 @@ START_TEST(refusals)
 {
     ck_assert_int_eq(decode("", 0, 1 << 16), KV_MALFORMED);                 /* op is required */
     ck_assert_int_eq(decode("\x08\x3f", 2, 1 << 16), KV_MALFORMED);         /* no such op */
-    ck_assert_int_eq(decode("\x08\x02\x38\x07", 4, 1 << 16), KV_VERSION);   /* feature 6 */
-    ck_assert_int_eq(decode("\x08\x3f\x38\x07", 4, 1 << 16), KV_VERSION);   /* its op too */
+    ck_assert_int_eq(decode("\x08\x02\x38\x08", 4, 1 << 16), KV_VERSION);   /* feature 8 */
+    ck_assert_int_eq(decode("\x08\x3f\x38\x08", 4, 1 << 16), KV_VERSION);   /* its op too */
     ck_assert_int_eq(decode("\x08\x02\x12\x7f", 4, 1 << 16), KV_MALFORMED); /* arg cut off */
     ck_assert_int_eq(decode("\x08\x02\x48\x05", 4, 1 << 16), KV_MALFORMED); /* sequence alone */
     ck_assert_int_eq(decode("\x08\x02\x42\x01x\x48\x05", 7, 1 << 16), KV_MALFORMED);
