@@ -97,5 +97,56 @@ static const char *const story_catalog[] = {
 static const char *const story_two_phase_commit[] = {
     "TXLOCK @key @lock", "TXPREPARE @key @effects", "TXCOMMIT @key @effects|@step", "TXRESOLVE @key @effects|@step",
     "TXFORGET|TXABORT|TXSTATUS @key @step", "TXMARK a", "SET a v|v^700", "DEL a", nullptr};
+
+static const char *const story_long_strings[] = {
+    "SETRANGE a|b 9000000|20000000 four|z^17000", "SETRANGE a|b 0|16318|70000|536870912 four|z^17000|@zeros",
+    "SET a|b|c v|x^20000|@zeros", "SETBIT a|c 7|700000|100000000|4294967295|4294967296 0|1", "APPEND a|b x|@zeros",
+    "STRLEN a|b|c", "GETRANGE a|b 8999990|-20 9000010", "GETBIT a|c 700000|100000000", "BITCOUNT a|b|c",
+    "BITPOS a|b|c 1", "BITFIELD a|c SET u8 0 @n INCRBY i5 160000|80000000 3 GET u8 72000000", "BITOP AND|OR|XOR c a b",
+    "COPY a|b b|c REPLACE", "RENAME a|b b|c", "PEXPIRE a|b 50", "DEL a|b|c", "TXLOCK @key @lock", "TXABORT @key @step",
+    nullptr};
+
+/* f7042be43fb80714 is the DIGEST of "v". */
+static const char *const story_redis_8_options[] = {
+    "SET a|b v|w", "SET a|b v|w IFNE v", "SET a|b v|w IFDEQ|IFDNE f7042be43fb80714", "BITOP ONE|DIFF|DIFF1|ANDOR c a b",
+    "SETRANGE a 9000000 v", "SETBIT a 100000000 1", "RESTORE a|b 0 @payload:14|@payload:17|@payload:18 REPLACE",
+    "RESTORE a|b 0 @payload:80|@payload:81|@payload:82 REPLACE", "XADD s @id f v|v|v|v^16378", "XADD s @id f v",
+    "XGROUP CREATE s g|h 0", "XREADGROUP GROUP g|h c COUNT 1 STREAMS s >", "XACK s g @recent", "DUMP s",
+    "XADD s KEEPREF|DELREF|ACKED MAXLEN 5 @id f v", "XTRIM s MAXLEN 0|2 -|KEEPREF|DELREF|ACKED", "XINFO GROUPS s",
+    "XCLAIM s g d 0 @recent FORCE RETRYCOUNT 9223372036854775807", "XAUTOCLAIM s g c 0 0", "XPENDING s g 0 + 10",
+    nullptr};
+
+static const char *const story_redis_8_commands[] = {
+    "SET a|b v|7|x^20000", "DIGEST a|b", "DELEX a|b", "DELEX a|b IFEQ|IFNE v|7",
+    "DELEX a|b IFDEQ|IFDNE f7042be43fb80714",
+    "INCREX a|n", "INCREX a|n BYINT 5|-3 UBOUND 20 -|SATURATE", "INCREX n|f BYFLOAT 0.1|1e17 PX 40 -|ENX",
+    "XADD s @id f v", "XADD s @id f v", "XGROUP CREATE s g|h 0", "XREADGROUP GROUP g|h c COUNT 2 STREAMS s >",
+    "XDELEX s -|KEEPREF|DELREF|ACKED IDS 2 @recent @recent", "XACKDEL s g|h -|KEEPREF|DELREF|ACKED IDS 1 @recent",
+    "XNACK s g SILENT|FAIL|FATAL IDS 2 @recent @recent -|FORCE", "XAUTOCLAIM s g d 0 0", "XPENDING s g 0 + 10",
+    "XINFO GROUPS s", nullptr};
+
+static const char *const story_conditions_and_logged_reads[] = {
+    "HSET a f 1 g 2", "HPEXPIRE a 5|20 FIELDS 1 f", "TXN n @watching", "KVEXPIRE a", "SET b v|x^1500|x^70000",
+    "GETSET b x^70000", "KVREAD b @op:GET|@op:STRLEN b", "KVREAD a @op:OBJECT ENCODING a", "KVREAD a @op:HGETALL a",
+    "KVREAD a @op:HRANDFIELD a -2|-1000000", nullptr};
+
+static const char *const story_votes[] = {
+    "TXLOCK @key @prepare", "TXCOMMIT @key @vote:commit|@vote:plain", "TXFORGET @key @vote:forget|@vote:remember",
+    "TXRESOLVE @key @vote:commit|@vote:plain", "TXABORT @key @vote:count|@vote:withdraw|@vote:plain",
+    "TXABORT @key @vote:plain", "SET a v PX 50|5000", "GET|DEL a", nullptr};
+
+static const char *const story_settings_and_files[] = {
+    "KSSEED @nodes", "KSCREATE one @cp", "KSCREATE two|kvd-restore.1.0 @volatile", "KSDROP one|two|kvd-restore.1.0",
+    "KSSET one|two|default MAXVALUE 1000|536870912|536870913", "KSLIST", "ACCESSEDIT add ann @password",
+    "KSSET one|two BUDGET 1048576,volatile-lru|1048576,volatile-lfu|1048576,allkeys-lru",
+    "ACCESSEDIT start ann one|two|default", "ACCESSEDIT grant|revoke ann read one|default", "ACCESSEDIT remove ann",
+    "ACCESSFILES 1 @files:1", "ACCESSFILES 2 @files:2", "KSNODE 2 draining", "KSNODE 2 removed", "ACCESSLIST",
+    "SAGARESTORE add @saga", "SAGARESTORE drop|forget @saga_id", nullptr};
+
+static const char *const story_swaps[] = {
+    "KSSEED @nodes", "KSCREATE loose @ap", "KSSHOW loose", "KSRESTORE BEGIN @restore:ap", "KSCREATE @hidden @ap",
+    "KSRESTORE COMMIT @restore:ap", "KSRESTORE STEP @restore:ap", "KSRESTORE STEP @restore:ap",
+    "KSRESTORE STEP @restore:ap", "KSRESTORE STEP @restore:ap", "KSRESTORE STEP @restore:ap", "KSDROP @hidden",
+    "KSDROP loose", "KSRESTORE COMMIT|RENEW|CANCEL|FORGET @restore:cp", "KSRESTORES", "KSLIST", nullptr};
 /* clang-format on */
 #endif
