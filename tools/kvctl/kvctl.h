@@ -143,6 +143,7 @@ int node_state_run(struct kvctl *k, const struct args *a, const char *const *wor
 int node_shrink_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_replace_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_may_stop_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
+int node_restart_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int node_compact_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int upgrade_status_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);
 int upgrade_finalize_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count);

@@ -263,8 +263,9 @@ static void member_explain(const struct survey_partition *p, const struct roster
 
 /* An AP partition serves without a leader, and may need a node that holds no replica of it as a stand-in. */
 static bool needs_node(const struct survey *s, const struct survey_partition *p, const struct survey_catalog *catalog,
-                       uint32_t node, char why[SURVEY_WHY_BYTES])
+                       uint32_t node, struct survey_answer *answer)
 {
+    char *why = answer->why;
     const struct kv_keyspace *k = ap_keyspace(catalog, p->keyspace);
     struct roster r = roster_heard(s, p);
     const struct roster_member *weak = NULL;
@@ -283,9 +284,11 @@ static bool needs_node(const struct survey *s, const struct survey_partition *p,
         if (left >= needed || left == writers_left(s, &r, k, catalog, 0)) return false;
         (void)snprintf(why, SURVEY_WHY_BYTES, "a write to partition %u needs %u nodes, and %u would be left", p->id,
                        needed, left);
+        answer->is_lasting = weak == NULL;
         return true;
     }
     if (!votes || (may_stop && p->leader != 0)) return false;
+    answer->is_lasting = !may_stop && weak == NULL;
     if (may_stop) (void)snprintf(why, SURVEY_WHY_BYTES, "partition %u has no leader", p->id);
     else if (weak != NULL) member_explain(p, weak, why);
     else if (k != NULL && owners_needed(&r, k) >= owner_count(&r))
@@ -319,7 +322,7 @@ struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, cons
         return (struct survey_answer){.why = "it does not answer, so what it holds is unknown"};
     for (uint32_t cursor = 0; kv_map_next(&s->partitions, &cursor, &id, &v);) {
         const struct survey_partition *p = v;
-        if (id < lowest && needs_node(s, p, catalog, node, a.why)) lowest = id;
+        if (id < lowest && needs_node(s, p, catalog, node, &a)) lowest = id;
     }
     a.is_yes = lowest == UINT64_MAX && !is_only_relay(s, node, a.why);
     return a;

@@ -1,3 +1,5 @@
+#include "tools/kvctl/cluster/cmd_ready.h"
+
 #include <inttypes.h>
 #include <jansson.h>
 #include <sodium.h>
@@ -22,7 +24,7 @@ enum {
     LOOK_MS = 1000, /* of each call of one look at a node; doubled after a slow look, since nodes may be far */
     LOOK_MS_MAX = 4000,
     PAUSE_MS = 20, /* until the next */
-    WHY_BYTES = 400
+    WHY_BYTES = READY_WHY_BYTES
 };
 
 struct probe { /* one partition, through one node */
@@ -312,15 +314,17 @@ static enum kv_err look(struct kvctl *k, const char *address_text, uint32_t time
     return c.why[0] == '\0' ? KV_OK : KV_UNAVAILABLE;
 }
 
-static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms)
+int ready_await(struct kvctl *k, struct ready_wait *wait)
 {
-    char why[WHY_BYTES], latest[WHY_BYTES];
+    const char *address_text = wait->address;
+    const uint64_t deadline_ms = wait->deadline_ms;
+    char *why = wait->why, latest[WHY_BYTES];
     struct kv_options o = options_for(k, address_text); /* a handle of its own, so that no other node can answer */
+    if (wait->server_key != nullptr) o.server_keys = wait->server_key;
     uint32_t node = 0;
     struct kv *before = k->kv;
     int code = EXIT_NO_QUORUM;
     if (kv_open(&o, &k->kv, why) != KV_OK) {
-        kvctl_say(k, "%s", why);
         k->kv = before;
         return EXIT_AUTH;
     }
@@ -337,16 +341,16 @@ static int await(struct kvctl *k, const char *address_text, uint64_t deadline_ms
         bool is_final = err == KV_AUTH || err == KV_DENIED || err == KV_WRONG_CLUSTER || err == KV_VERSION;
         bool is_over = kvctl_now_ms() + PAUSE_MS >= deadline_ms;
         /* One that the deadline cut short says no more than that: what was wrong is known from those before. */
-        if (is_final || !is_over || why[0] == '\0') memcpy(why, latest, sizeof why);
+        if (is_final || !is_over || why[0] == '\0') memcpy(why, latest, WHY_BYTES);
         if (is_final) {
             code = kvctl_exit(err, KV_APPLIED_NO);
             break;
         }
-        if (is_over || (is_first && node == 0 && wrong_port_is_everywhere(address_text, why, sizeof why))) break;
+        if (is_over || (is_first && node == 0 && wrong_port_is_everywhere(address_text, why, WHY_BYTES))) break;
+        if (wait->report != nullptr) wait->report(wait);
         (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_MS * 1000000}, NULL);
     }
-    if (code == EXIT_NO_QUORUM && node == 0) (void)wrong_port_find(address_text, why, sizeof why);
-    if (code != EXIT_OK) kvctl_say(k, "node %s is not ready: %s", address_text, why);
+    if (code == EXIT_NO_QUORUM && node == 0) (void)wrong_port_find(address_text, why, WHY_BYTES);
     kv_close(k->kv);
     k->kv = before;
     return code;
@@ -365,7 +369,9 @@ int ready_run(struct kvctl *k, const struct args *a, const char *const *words, u
         char address[TARGET_TEXT_BYTES];
         size_t size = strcspn(text, ",");
         (void)snprintf(address, sizeof address, "%.*s", (int)size, text);
-        code = await(k, address, deadline_ms);
+        struct ready_wait wait = {.address = address, .deadline_ms = deadline_ms};
+        code = ready_await(k, &wait);
+        if (code != EXIT_OK) kvctl_say(k, "node %s is not ready: %s", address, wait.why);
         text += size + (text[size] == ',');
     }
     if (code == EXIT_OK && !k->quiet)

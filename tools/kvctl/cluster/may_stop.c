@@ -1,10 +1,23 @@
-#include <time.h>
+#include "tools/kvctl/cluster/may_stop.h"
 
-#include "server/protocol/admin/survey.h"
-#include "tools/kvctl/nodes.h"
+#include <time.h>
 
 /* kvctl node may-stop: would every partition go on serving without this node? It asks until the deadline. */
 enum { PAUSE_MS = 200 };
+
+struct survey *may_stop_survey(const struct node *nodes, uint32_t count)
+{
+    struct survey *survey = survey_create();
+    for (uint32_t i = 0; i < count; i++) survey_add(survey, nodes[i].json);
+    return survey;
+}
+
+struct survey_answer may_stop_judge(const struct kvctl *k, const struct survey *survey, uint32_t id)
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    struct survey_catalog catalog = {map->nodes, map->keyspaces, map->node_count, map->keyspace_count};
+    return survey_may_stop(survey, id, &catalog);
+}
 
 static int ask(struct kvctl *k, uint32_t id, struct survey_answer *answer)
 {
@@ -13,11 +26,8 @@ static int ask(struct kvctl *k, uint32_t id, struct survey_answer *answer)
     struct node *nodes = nodes_read_status(k, &count, &code);
     if (nodes == NULL) return code;
     while (at < count && nodes[at].id != id) at++;
-    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
-    struct survey *survey = survey_create();
-    for (uint32_t i = 0; i < count; i++) survey_add(survey, nodes[i].json);
-    struct survey_catalog catalog = {map->nodes, map->keyspaces, map->node_count, map->keyspace_count};
-    *answer = survey_may_stop(survey, id, &catalog);
+    struct survey *survey = may_stop_survey(nodes, count);
+    *answer = may_stop_judge(k, survey, id);
     survey_destroy(survey);
     nodes_free(nodes, count);
     return at == count ? nodes_unknown(k, id) : EXIT_OK;

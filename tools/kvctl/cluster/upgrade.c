@@ -1,5 +1,6 @@
 #include <time.h>
 
+#include "tools/kvctl/cluster/left_out.h"
 #include "tools/kvctl/cluster/upgrade_kept.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
@@ -7,12 +8,6 @@
 /* kvctl upgrade status and kvctl upgrade finalize. */
 
 enum { POLL_MS = 50, FINALIZE_MS = 30000 };
-
-struct left_out { /* by --without */
-    uint32_t count, ids[KV_NODES_MAX];
-    char digits[KV_NODES_MAX][16];
-    struct kv_slice args[KV_NODES_MAX];
-};
 
 struct survey {
     const struct left_out *left_out; /* NULL: none */
@@ -43,13 +38,6 @@ static void survey_add(struct survey *s, const struct node *n)
     }
 }
 
-static bool is_left_out(const struct survey *s, uint32_t node)
-{
-    for (uint32_t i = 0; s->left_out != NULL && i < s->left_out->count; i++)
-        if (s->left_out->ids[i] == node) return true;
-    return false;
-}
-
 /* Asks every node, replacing the earlier survey in `s`. Returns an exit code. */
 static int survey_take(struct kvctl *k, struct survey *s)
 {
@@ -63,7 +51,7 @@ static int survey_take(struct kvctl *k, struct survey *s)
     if (code != EXIT_OK) return code;
     for (uint32_t i = 0; i < s->count; i++) {
         if (s->nodes[i].json != NULL) survey_add(s, &s->nodes[i]);
-        else if (!is_left_out(s, s->nodes[i].id)) s->down = s->nodes[i].id;
+        else if (!left_out_has(s->left_out, s->nodes[i].id)) s->down = s->nodes[i].id;
     }
     if (s->newest != 0) return EXIT_OK;
     kvctl_say(k, "no node answers; next: kvctl status");
@@ -184,23 +172,6 @@ static int finalize(struct kvctl *k, struct survey *s)
     } while (kvctl_now_ms() < deadline_ms);
     kvctl_say(k, "not every node has confirmed yet; next: kvctl upgrade status");
     return EXIT_TIMEOUT;
-}
-
-/* False: said why. */
-static bool left_out_parse(struct kvctl *k, const char *list, struct left_out *out)
-{
-    for (const char *at = list; at != NULL; out->count++) {
-        size_t size = strcspn(at, ",");
-        if (out->count == KV_NODES_MAX || size >= sizeof out->digits[0]) {
-            kvctl_say(k, "--without takes the ids of at most %d nodes, with commas between", KV_NODES_MAX);
-            return false;
-        }
-        char *digits = memcpy(out->digits[out->count], at, size);
-        if (!nodes_id(k, digits, &out->ids[out->count])) return false;
-        out->args[out->count] = kv_str(digits);
-        at = at[size] == ',' ? at + size + 1 : NULL;
-    }
-    return true;
 }
 
 int upgrade_finalize_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
