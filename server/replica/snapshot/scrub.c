@@ -152,6 +152,7 @@ static void ask(struct group *g, uint64_t now_ns)
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         if (r->id == g->replica || r->role != DESCRIPTOR_VOTER) continue;
+        if (!peer_is_heard(g->w->peers, r->node)) continue; /* The question or the answer would be dropped. */
         struct peer_scrub m = {.group = g->id, .from = g->replica, .to = r->id, .index = index, .kind = PEER_SCRUB_ASK};
         peer_send_scrub(g->w->peers, r->node, &m); /* arrives no later than the entry, so before it is applied */
         s->asked++;
@@ -164,13 +165,14 @@ void scrub_tick(struct group *g, uint64_t now_ns)
     struct group_scrub *s = &g->snapshots->scrub;
     uint64_t interval = g->w->config->storage_scrub;
     if (interval == 0 || nodes_are_one(g->w) || g->w->stopping || descriptor_is_joint(&g->descriptor)) return;
-    if (s->asked_ns != 0) {
-        if (now_ns - s->asked_ns > answer_ns) judge(g);
-        return;
-    }
     if (s->term != g->lead_term) { /* anew with each leadership */
         s->term = g->lead_term;
         s->next_ns = now_ns + interval / 16 * (1 + g->id % 16);
+        s->asked_ns = 0; /* Answers to an earlier leadership have been ignored. */
+    }
+    if (s->asked_ns != 0) {
+        if (now_ns - s->asked_ns > answer_ns) judge(g);
+        return;
     }
     if (now_ns < s->next_ns || g->lead_index == 0 || g->applied < g->lead_index) return;
     s->next_ns = now_ns + interval;

@@ -126,12 +126,9 @@ static void scrub_often(void *context, struct config *c)
     c->storage_scrub = KV_SECONDS(2);
 }
 
-START_TEST(the_scrub_ends_a_replica_that_differs)
+static void expect_scrub_to_end_changed_replica(uint32_t node)
 {
-    uint32_t node = (uint32_t)_i;
     struct kv_key key;
-    start((struct cluster_options){.nodes = 3, .tune = scrub_often});
-    lead_at(LEADER, "a");
     ask_text(CLIENT, "SET a 2", 0);
     settle();
     struct group *g = replica_of(node, "a");
@@ -151,6 +148,25 @@ START_TEST(the_scrub_ends_a_replica_that_differs)
     ck_assert_str_eq(ask_text(CLIENT, "GET a", 0), "$1\r\n2\r\n");
     finish_with_same_rows();
 }
+
+START_TEST(the_scrub_ends_a_replica_that_differs)
+{
+    start((struct cluster_options){.nodes = 3, .tune = scrub_often});
+    lead_at(LEADER, "a");
+    expect_scrub_to_end_changed_replica((uint32_t)_i);
+}
+END_TEST
+
+START_TEST(the_scrub_does_not_wait_for_a_node_that_was_down)
+{
+    start((struct cluster_options){.nodes = 3, .tune = scrub_often});
+    lead_at(LEADER, "a");
+    cluster_crash(cluster, FOLLOWER, SIM_KILL);
+    sim_run_until(sim, sim_now_ns(sim) + KV_SECONDS(5));
+    ck_assert(cluster_start(cluster, FOLLOWER));
+    settle();
+    expect_scrub_to_end_changed_replica(FOLLOWER);
+}
 END_TEST
 
 int main(void)
@@ -161,6 +177,7 @@ int main(void)
     tcase_add_loop_test(c, a_damaged_catalog_row_ends_only_its_replica, 0,
                         2 * (sizeof catalog_rows / sizeof catalog_rows[0]));
     tcase_add_loop_test(c, the_scrub_ends_a_replica_that_differs, LEADER, FOLLOWER + 1);
+    tcase_add_test(c, the_scrub_does_not_wait_for_a_node_that_was_down);
     tcase_set_timeout(c, 60);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
