@@ -65,6 +65,8 @@ def counts_are_true():
     assert rise['kvd_request_duration_seconds_count{protocol="resp",kind="write"}'] == 20
     assert rise['kvd_request_duration_seconds_bucket{protocol="http",kind="read",le="+Inf"}'] == 1
     assert rise['kvd_transactions_total{outcome="aborted"}'] == rise['kvd_request_errors_total{code="CONDITION"}'] == 1
+    assert {name.split('"')[1] for name in after if name.startswith("kvd_transaction_batches_total{")} == {
+        "one_phase", "votes", "locks", "reads", "withdrawal", "recovery", "failed"}
     assert (now["keyspace_hits"] - info["keyspace_hits"], now["keyspace_misses"] - info["keyspace_misses"]) == (3, 2)
     assert now["cmdstat_set"]["calls"] == 20 and now["cmdstat_set"]["usec"] > 0 and now["cmdstat_ping"]["calls"] == 1
     assert now["maxmemory_policy"] == "noeviction" and "cmdstat_set" not in resp.info()
@@ -72,6 +74,8 @@ def counts_are_true():
     until("INFO keyspace", lambda: resp.info("keyspace") == {"db0": {"keys": 20, "expires": 5, "avg_ttl": 0}})
     until("led keys", lambda: sum(metrics(n)['kvd_led_keys{keyspace="default"}'] for n in (1, 2, 3)) == 20)
     assert 1000 < resp.memory_usage("k0") < 1100 and resp.memory_usage("none", samples=5) is None
+    assert resp.eval("return redis.call('exists', KEYS[1])", 1, "k0") == 1
+    assert sum(metrics(n)['kvd_transaction_batches_total{ending="one_phase"}'] for n in (1, 2, 3)) > 0
     tool("promtool", "check", "metrics", stdin=one("GET", "/metrics").body.decode())
     resp.hset("k19h", mapping={i: "v" * 100 for i in range(100)})
     assert 10000 < resp.memory_usage("k19h") < 20000

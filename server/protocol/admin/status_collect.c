@@ -18,6 +18,7 @@
 #include "server/replica/group/group.h"
 #include "server/replica/reshape/standings.h"
 #include "server/request/state.h"
+#include "server/txn/commit/state.h"
 
 /* Evaluates the rows of status_fields.h, and changes nothing. The writers of KVSTATUS, INFO and /metrics read no
  * struct group. */

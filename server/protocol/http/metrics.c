@@ -9,6 +9,7 @@
 #include "server/protocol/admin/status.h"
 #include "server/protocol/gateway/traffic.h"
 #include "server/protocol/http/exchange.h"
+#include "server/txn/commit/ending.h"
 
 /* /metrics, in Prometheus' text format. No series is per partition, so their number does not grow with the data. They
  * are written from struct node_status, this folder's own counters, and JOBLIST. */
@@ -88,6 +89,14 @@ static void write_requests(struct page *p, const struct traffic *t)
     single(p, "kvd_key_misses_total", (double)t->misses, "Lookups that found nothing.");
     family(p, "kvd_transactions_total", "Transactions of clients, by outcome.");
     for (int i = 0; i < TRAFFIC_OUTCOMES; i++) sample(p, "outcome", kv_str(outcomes[i]), (double)t->transactions[i]);
+}
+
+static void write_batches(struct page *p, const uint64_t *endings)
+{
+    family(p, "kvd_transaction_batches_total", "Batches of transactions that this node has run, by how they ended.");
+#define X(symbol, label) sample(p, "ending", kv_str(label), (double)endings[TXN_ENDING_##symbol]);
+    TXN_ENDINGS(X)
+#undef X
 }
 
 static void write_http(struct page *p, const struct http_server *s)
@@ -297,6 +306,7 @@ static void write_node(struct page *p, const struct worker *w, struct status_gro
     single(p, "kvd_node_id", s.node, "The id of this node.");
     single(p, "kvd_ready", http_is_ready(w), "1 if /readyz passes.");
     write_requests(p, s.traffic);
+    write_batches(p, s.batch_endings);
     write_http(p, w->http);
     write_resources(p, &s, env_wall_ms(w->env));
     write_raft(p, &s, w->http->elections);

@@ -77,3 +77,10 @@ uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns)
     }
     return last_ns;
 }
+
+void txn_batch_count_ending(struct txn_batch *b, enum txn_ending ending)
+{
+    assert(b->is_started && !b->has_ended);
+    b->has_ended = true;
+    b->w->txn->endings[ending]++;
+}

@@ -1,6 +1,7 @@
 #ifndef SERVER_TXN_COMMIT_BATCH_H
 #define SERVER_TXN_COMMIT_BATCH_H
 #include "server/replica/group/group.h"
+#include "server/txn/commit/ending.h"
 #include "server/txn/commit/member.h"
 
 /* Transactions of one keyspace that execute in order and commit together: in one phase if this worker leads the
@@ -15,7 +16,7 @@ struct txn_batch {
     struct kv_list members; /* in the order of execution; answered ones stay until the batch lets them go */
     uint32_t member_count;  /* of all that have joined */
     uint32_t group;         /* one phase: its partition; 0: two phases */
-    bool is_started, is_committing;
+    bool is_started, is_committing, has_ended;
     uint64_t patient_ns;   /* of its commit: the earliest of its members (request/patience.h) */
     bool has_lost_effects; /* (3): a settled member has left, so the others must execute again */
 
@@ -45,6 +46,7 @@ void txn_batch_dissolve(struct txn_batch *b); /* removes all */
 /* Members without a deadline of their own wait `step_ns` for the commit. Returns the last deadline of all. */
 uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns);
 void txn_batch_end_commit(struct txn_batch *b); /* The commit has certainly failed, so members may leave again. */
+void txn_batch_count_ending(struct txn_batch *b, enum txn_ending ending); /* Every started batch calls this once. */
 
 /* ---- one_phase.c ---- */
 

@@ -133,6 +133,7 @@ static void end(struct one_phase *o)
     if (turns != NULL) turns->is_running = false;
     if (turns != NULL && o->outcome.err == KV_OK) turns->committed_ns = worker_event_now_ns(w);
     charge(w, w->txn->reply_bytes - o->reply_bytes);
+    txn_batch_count_ending(&o->batch, o->outcome.err == KV_OK ? TXN_ENDING_ONE_PHASE : TXN_ENDING_FAILED);
     if (o->outcome.err != KV_OK) fail_members(o, turns);
     else kv_list_each(at, &o->batch.members)
         {
@@ -411,8 +412,12 @@ void one_phase_start(struct txn_batch *b, struct group *g)
 
     void *place;
     for (uint32_t cursor = 0; kv_map_next(&e.reader.seen, &cursor, &hash, &place);) turns_heat(turns, hash);
-    if (e.has_settled) commit(&e);
-    else free(e.o);
+    if (e.has_settled) {
+        commit(&e);
+    } else {
+        txn_batch_count_ending(b, TXN_ENDING_FAILED);
+        free(e.o);
+    }
     txn_series_free(&e.series);
     txn_reader_free(&e.reader);
     events_release(&e.member_events);

@@ -2,6 +2,7 @@
 #define SERVER_TXN_STATE_H
 #include "server/cluster/keyspaces.h"
 #include "server/core/node.h"
+#include "server/txn/commit/ending.h"
 #include "server/txn/commit/pacing.h"
 #include "server/txn/commit/recent.h"
 
@@ -10,6 +11,7 @@ enum { TXN_CONTENDED_KEYS = 64 };
 struct txn_state { /* worker.txn */
     struct scripts *scripts;
     struct txn_pacing pacing;
+    uint64_t endings[TXN_ENDING_COUNT]; /* This node's batches have ended so often in each way. */
 
     /* driver.c */
     struct txn_driver *all;

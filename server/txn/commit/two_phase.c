@@ -144,6 +144,8 @@ static void abort_batch(struct coordinator *c)
 {
     struct txn_driver *d = &c->driver;
     bool is_first_round = d->phase == TXN_LOCK && !has_flag(d, TXN_STEP_NO_WAIT);
+    enum txn_ending ending = c->withdraw_count > 0 ? TXN_ENDING_WITHDRAWAL : TXN_ENDING_FAILED;
+    txn_batch_count_ending(&c->batch, d->phase == TXN_COMMIT ? TXN_ENDING_RECOVERY : ending);
     txn_workspace_drop_data(&c->space); /* the abort may take long */
     kv_list_remove(&c->turn);
     let_members_go(c);
@@ -387,6 +389,7 @@ static void gathering_ended(struct coordinator *c, enum kv_err err)
     if (has_waited_for_lock(d, err)) {
         wait_on_or_abort(c);
     } else if (err == KV_OK && d->phase == TXN_VALIDATE) {
+        txn_batch_count_ending(&c->batch, TXN_ENDING_READS);
         succeed(c);
         txn_driver_end(d);
     } else {
@@ -411,6 +414,7 @@ static void prepare_ended(struct coordinator *c, enum kv_err err)
 
 static void leave_to_recovery(struct coordinator *c, enum kv_err err, bool is_in_doubt)
 {
+    txn_batch_count_ending(&c->batch, TXN_ENDING_RECOVERY);
     kv_list_each(at, &c->batch.members)
     {
         struct txn_member *m = txn_member_at(at);
@@ -424,6 +428,7 @@ static void leave_to_recovery(struct coordinator *c, enum kv_err err, bool is_in
 
 static void committed(struct coordinator *c)
 {
+    txn_batch_count_ending(&c->batch, c->driver.phase == TXN_COMMIT ? TXN_ENDING_LOCKS : TXN_ENDING_VOTES);
     if (feature_level(c->driver.w) >= TXN_VOTES_FEATURE) txn_workspace_keep_recent(&c->space, c->clock_ms);
     succeed(c);
 }

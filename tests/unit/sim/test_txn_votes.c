@@ -33,6 +33,14 @@ static void set_link(uint32_t from, uint32_t to, bool is_open)
     (is_open ? sim_link_open : sim_link_block)(sim, cluster_host(cluster, from), cluster_host(cluster, to));
 }
 
+static void set_links_of(uint32_t node, bool is_open)
+{
+    for (uint32_t other = 1; other <= 3; other++) {
+        if (other != node) set_link(other, node, is_open);
+        if (other != node) set_link(node, other, is_open);
+    }
+}
+
 static void keep_with_receipt(struct request *r, const struct kv_reply *reply)
 {
     keep_answer(r, reply);
@@ -63,6 +71,21 @@ static void check_phases(const char *phases)
     ck_assert_str_eq(names, phases);
 }
 
+/* Checks how the node's batches have ended since the last call, in the form "votes=1 failed=2 ". */
+static void check_endings(uint32_t node, const char *expected)
+{
+    uint64_t *endings = cluster_worker(cluster, node)->txn->endings;
+    char text[128] = "";
+#define X(symbol, label)                                                                                               \
+    if (endings[TXN_ENDING_##symbol] > 0)                                                                              \
+        (void)snprintf(text + strlen(text), sizeof text - strlen(text), label "=%d ",                                  \
+                       (int)endings[TXN_ENDING_##symbol]);
+    TXN_ENDINGS(X)
+#undef X
+    ck_assert_str_eq(text, expected);
+    memset(endings, 0, TXN_ENDING_COUNT * sizeof *endings);
+}
+
 /* An element of this size gives its collection element rows. */
 #define LONG_VALUE "string.rep('x', 9000)"
 
@@ -83,6 +106,29 @@ START_TEST(a_write_across_partitions_takes_as_long_as_one_write)
         ck_assert_str_eq(ask(home, "MSET a 1 k 1 z 1"), "+OK\r\n");
         ck_assert_uint_le(sim_now_ns(sim) - began_ns, one_write_ns + KV_MS(3));
     }
+    end();
+}
+END_TEST
+
+START_TEST(each_batch_is_counted_once_by_its_ending)
+{
+    start_partitioned();
+    uint32_t home = leader_of("a");
+    (void)ask(home, "EVAL return(redis.call('incr',KEYS[1])) 1 a");
+    check_endings(home, "one_phase=1 ");
+    ck_assert_str_eq(ask(home, "MSET a 1 z 1"), "+OK\r\n");
+    RUN_UNTIL(lock_rows() == 0)
+    check_endings(home, "votes=1 ");
+    send_locking_first(home, "INCR a;INCR z", &answer);
+    (void)wait_for(&answer);
+    RUN_UNTIL(lock_rows() == 0)
+    check_endings(home, "locks=1 ");
+    ck_assert_str_eq(ask(home, "MGET a z"), "*2\r\n$1\r\n2\r\n$1\r\n2\r\n");
+    check_endings(home, "reads=1 ");
+    /* The script begins in one phase, and meets a key of another partition there. */
+    ck_assert_str_eq(ask(home, "EVAL return(redis.call('incr','z')) 1 a"), ":3\r\n");
+    RUN_UNTIL(lock_rows() == 0)
+    check_endings(home, "votes=1 failed=1 ");
     end();
 }
 END_TEST
@@ -257,6 +303,7 @@ START_TEST(a_lost_partition_does_not_keep_the_other_keys_locked)
         cluster_crash(cluster, victim, SIM_KILL);
         (void)wait_for(&answer);
         ck_assert(answer.err != KV_OK && answer.applied == KV_APPLIED_NO);
+        check_endings(home, "withdrawal=1 ");
         ck_assert_str_eq(ask(home, lost == 0 ? "GET k" : "GET a"), "_\r\n");
         set_link(victim, home, true);
         ck_assert(cluster_start(cluster, victim));
@@ -271,16 +318,40 @@ START_TEST(a_home_that_cannot_withdraw_leaves_the_outcome_open)
 {
     uint32_t home = start_voting_apart(NULL);
     for (int is_open = 0; is_open < 2; is_open++) {
-        for (uint32_t other = 1; other <= 3; other++) {
-            if (other != home) set_link(other, home, is_open);
-            if (other != home) set_link(home, other, is_open);
-        }
+        set_links_of(home, is_open);
         (void)wait_for(&answer);
     }
     ck_assert_int_eq(answer.applied, KV_APPLIED_MAYBE);
     RUN_UNTIL(lock_rows() == 0)
     run_for(KV_SECONDS(3));
     check_values(home, true);
+    end();
+}
+END_TEST
+
+START_TEST(a_batch_that_its_home_cannot_finish_counts_as_recovery)
+{
+    uint32_t home = start_voting_apart(NULL);
+    set_links_of(home, false);
+    RUN_UNTIL(phase_at(home) == TXN_PHASES)
+    set_links_of(home, true);
+    RUN_UNTIL(lock_rows() == 0)
+    for (uint32_t node = 1; node <= 3; node++) check_endings(node, node == home ? "recovery=1 " : "");
+    end();
+}
+END_TEST
+
+START_TEST(a_batch_that_recovery_has_aborted_counts_as_recovery)
+{
+    uint32_t home = start_apart();
+    send_locking_first(home, "INCR a;INCR k", &answer);
+    STEP_UNTIL(phase_at(home) == TXN_COMMIT)
+    set_links_of(home, false);
+    RUN_UNTIL(lock_rows() == 0)
+    set_links_of(home, true);
+    (void)wait_for(&answer);
+    ck_assert_int_eq(answer.err, KV_OK);
+    check_endings(home, "locks=1 recovery=1 "); /* The transaction has run again in a second batch. */
     end();
 }
 END_TEST
@@ -646,7 +717,8 @@ START_TEST(a_cache_takes_no_elements_from_a_view_with_another_head)
 }
 END_TEST
 
-UNIT_MAIN("txn_votes", a_write_across_partitions_takes_as_long_as_one_write,
+UNIT_MAIN("txn_votes", a_write_across_partitions_takes_as_long_as_one_write, each_batch_is_counted_once_by_its_ending,
+          a_batch_that_its_home_cannot_finish_counts_as_recovery, a_batch_that_recovery_has_aborted_counts_as_recovery,
           scripts_follow_each_other_on_keys_that_they_find, a_stale_read_costs_one_more_round_and_leaves_no_trace,
           a_retry_finds_its_record, a_key_that_expires_on_the_way_is_read_again,
           a_chain_of_batches_lets_other_requests_in, a_lost_partition_does_not_keep_the_other_keys_locked,
