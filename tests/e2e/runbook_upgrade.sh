@@ -8,11 +8,22 @@
 . tests/e2e/lib_release.sh
 runbook_after() {
     case $2 in
-    'kvctl ready --addr db1'*) runbook_doctor_finds mixed_versions 'systemctl restart kvd' ;;
+    'kvctl node restart 1 '*) runbook_doctor_finds mixed_versions 'systemctl restart kvd' ;;
     esac
     case $2 in
-    'kvctl ready'*) ! grep -h 'replica-not-intact\|replica-rolled-back' "$T"/db?.log || die "a replica is rebuilt" ;;
+    'kvctl node restart '*)
+        told "the version" "runs $("$machines_bin/kvd" --version)," "$(cat "$T/out")"
+        ! grep -h 'replica-not-intact\|replica-rolled-back' "$T"/db?.log || die "a replica is rebuilt"
+        ;;
     esac
+}
+# These machines have neither ssh nor systemd. The page's `ssh MACHINE ..` asks this loop to restart that node.
+supervise() {
+    while read -r machine <"$T/restarts"; do
+        kill -TERM "$(cat "$T/$machine.pid")"
+        until_ok 30 ended "$(cat "$T/$machine.pid")" || die "the node on $machine does not stop"
+        node_start "$machine" kvd --advertise "$machine"
+    done
 }
 restart_with() { # DIRECTORY: of the kvd that is installed
     ln -sf "$1/kvd" "$machines_bin/kvd"
@@ -28,6 +39,10 @@ started="$started $counter"
 
 runbook_install
 mkdir "$T/new" && mv "$machines_bin/kvd" "$T/new/" || die "mv"
+mkfifo "$T/restarts" && printf '#!/bin/sh\necho "$1" >"%s/restarts"\n' "$T" >"$machines_bin/ssh" &&
+    chmod +x "$machines_bin/ssh" || die "no ssh"
+supervise &
+started="$started $!"
 runbook_follow 'A rolling upgrade'
 restart_with "$T/new"
 told "upgrade status" 'rollback is still possible' "$(admin upgrade status)"
@@ -35,7 +50,8 @@ restart_with "$old"
 restart_with "$T/new"
 runbook_doctor_finds upgrade_unfinished 'kvctl upgrade finalize'
 runbook_follow 'Finalize'
-expect "the level" 6 "$(admin upgrade status -o json | jq .level)"
+expect "the level" 7 "$(admin upgrade status -o json | jq .level)"
+runbook_is_healthy
 runbook_has_rows "after finalizing"
 
 kill -TERM $counter

@@ -395,8 +395,8 @@ static void check_versions(const struct examination *e)
         finding_append(f.text, "versions differ: node %u runs %s, node %u runs %s", s->node, version_words(own).text,
                        peer.node->id, version_words(peer.beat->version).text);
         finding_report(e, &f,
-                       "Install the newer one on the nodes that kvctl status shows behind. Restart one at a time, and "
-                       "wait for kvctl ready after each",
+                       "Install the newer one on the nodes that kvctl status shows behind. For each, let kvctl node "
+                       "restart run this on its machine",
                        "systemctl restart kvd");
         return;
     }
