@@ -30,7 +30,6 @@ struct outgoing {
     struct checkpoint_mark mark;   /* descriptor owned */
     enum kv_err mark_err, refused; /* refused: known before the work began, told after it */
     uint64_t bytes, checksum;
-    enum snapshot_format format;
     uint64_t plain_bytes; /* The size of the rows that have been read, which bounds a step's work. */
     struct snapshot_room room;
 };
@@ -63,7 +62,7 @@ static enum kv_err export_begin(struct outgoing *e)
     e->to = d.to;
     if (MUTANT(snapshot_wrong_index)) e->mark.index++;
     e->begun = true;
-    return snapshot_begin(&e->writer, e->disk, e->file, e->format, &e->mark, export_range(e));
+    return snapshot_begin(&e->writer, e->disk, e->file, &e->mark, export_range(e));
 }
 
 /* One row, or the step to the next class. KV_NOT_FOUND: all classes are through. */
@@ -85,7 +84,6 @@ static enum kv_err export_row(struct outgoing *e)
         e->rotten = !row_is_intact(row.class, row.key, plain);
         if (e->rotten) return KV_CORRUPT; /* R21: bit rot is not passed on */
         e->plain_bytes += row.key.size + plain.size;
-        if (e->format == SNAPSHOT_PLAIN) row.value = plain;
         return snapshot_put(&e->writer, &row);
     }
     if (err != KV_OK && err != KV_NOT_FOUND) return err;
@@ -195,7 +193,6 @@ void store_export(struct store *s, struct store_export *user)
     e->user = user;
     e->disk = s->o.disk;
     e->checkpoint = s->o.checkpoint;
-    e->format = store_format(s) >= SNAPSHOT_STORED_STATE_FORMAT ? SNAPSHOT_STORED : SNAPSHOT_PLAIN;
     e->room.reserve_bytes = s->o.reserve_bytes;
     e->group = user->group;
     snprintf(e->file, sizeof e->file, "export-%u-%llu.snap", user->group,

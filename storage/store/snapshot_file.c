@@ -30,14 +30,13 @@ static enum kv_err writer_write(struct snapshot_writer *w, struct kv_slice bytes
     return KV_OK;
 }
 
-static enum kv_err header_write(struct snapshot_writer *w, enum snapshot_format format, const struct checkpoint_mark *m,
-                                struct kv_range range)
+static enum kv_err header_write(struct snapshot_writer *w, const struct checkpoint_mark *m, struct kv_range range)
 {
     if (m->descriptor.size > DESCRIPTOR_BYTES_MAX) return KV_TOO_BIG;
     if (range.from.size > KV_KEY_BYTES_MAX || range.to.size > KV_KEY_BYTES_MAX) return KV_TOO_BIG;
     uint8_t h[HEADER_BYTES], sum[8];
     memcpy(h, magic, sizeof magic);
-    le32_put(h + 8, format);
+    le32_put(h + 8, SNAPSHOT_STORED);
     le32_put(h + 12, m->group);
     le64_put(h + 16, m->index);
     le64_put(h + 24, m->term);
@@ -57,7 +56,7 @@ static enum kv_err header_write(struct snapshot_writer *w, enum snapshot_format 
     return err;
 }
 
-enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name, enum snapshot_format format,
+enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name,
                            const struct checkpoint_mark *mark, struct kv_range range)
 {
     *w = (struct snapshot_writer){.disk = d, .file = {-1}};
@@ -72,7 +71,7 @@ enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char
         return err;
     }
     err = d->ops->truncate(d, w->file, 0);
-    return err == KV_OK ? header_write(w, format, mark, range) : err;
+    return err == KV_OK ? header_write(w, mark, range) : err;
 }
 
 static enum kv_err block_write(struct snapshot_writer *w)

@@ -8,11 +8,9 @@
 /* Snapshot files: one group's rows and mark, sealed. Layout in docs/reference/storage-formats.md. All
  * calls block: on the checkpoint thread only. */
 enum snapshot_format : uint32_t {
-    SNAPSHOT_PLAIN = 1,  /* The rows are plain. Every release reads this format. */
+    SNAPSHOT_PLAIN = 1,  /* The rows are plain. This format is only read. */
     SNAPSHOT_STORED = 2, /* The rows are as a checkpoint stores them (stored_row.h), so they may be compressed. */
 };
-/* A store writes SNAPSHOT_STORED from this state format on, which it has only if all nodes can read such a file. */
-constexpr uint32_t SNAPSHOT_STORED_STATE_FORMAT = 7;
 
 struct snapshot_writer {
     struct disk *disk;
@@ -22,7 +20,7 @@ struct snapshot_writer {
     struct kv_buf block;
     uint32_t block_rows;
 };
-enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name, enum snapshot_format format,
+enum kv_err snapshot_begin(struct snapshot_writer *w, struct disk *d, const char *name,
                            const struct checkpoint_mark *mark, struct kv_range range);
 /* Rows come in order of (class, key, sub). */
 enum kv_err snapshot_put(struct snapshot_writer *w, const struct store_row *row);

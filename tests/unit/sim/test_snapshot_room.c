@@ -1,5 +1,4 @@
 /* A replica is rebuilt from a snapshot on disks that have little room. */
-#include "server/core/feature.h"
 #include "server/replica/group/group.h"
 #include "storage/checkpoint/checkpoint_mem.h"
 #include "storage/disk/disk_mem.h"
@@ -7,11 +6,10 @@
 #include "tests/unit/sim/commands.h"
 
 enum { KEYS = 400, VALUE_BYTES = 16000, DATA_BYTES = KEYS * VALUE_BYTES, RESERVE_BYTES = 1 << 20 };
-static uint32_t first_level, leader, receiver;
+static uint32_t leader, receiver;
 
 static void tune(void *, struct config *c)
 {
-    c->cluster_feature_level = first_level;
     c->storage_reserve = RESERVE_BYTES;
     c->doctor_disk_free = 0;
     c->raft_log_keep = 1 << 20;
@@ -34,10 +32,9 @@ static void leave_senders_room(uint64_t bytes)
 }
 
 /* Fills one partition while a follower is down. The caller starts that node again. */
-static void fill_without_follower(uint32_t level, bool is_compressible)
+static void fill_without_follower(bool is_compressible)
 {
     static uint8_t value[VALUE_BYTES];
-    first_level = level;
     start((struct cluster_options){.nodes = 3, .partitions = 1, .tune = tune});
     ck_assert_str_eq(ask(1, "SET small 1"), "+OK\r\n");
     run_ms(1000);
@@ -57,9 +54,9 @@ static void fill_without_follower(uint32_t level, bool is_compressible)
     leader = leader_of("key0");
 }
 
-static void fill_and_wipe(uint32_t level, bool is_compressible)
+static void fill_and_wipe(bool is_compressible)
 {
-    fill_without_follower(level, is_compressible);
+    fill_without_follower(is_compressible);
     cluster_wipe(cluster, receiver);
 }
 
@@ -77,7 +74,7 @@ static bool doctor_says(uint32_t node, const char *text)
 
 START_TEST(a_snapshot_needs_no_more_room_than_its_compressed_rows)
 {
-    fill_and_wipe(FEATURE_LEVEL_TOP, true);
+    fill_and_wipe(true);
     leave_senders_room(DATA_BYTES / 2);
     ck_assert(cluster_start(cluster, receiver));
     RUN_UNTIL(is_rebuilt())
@@ -88,10 +85,9 @@ START_TEST(a_snapshot_needs_no_more_room_than_its_compressed_rows)
 }
 END_TEST
 
-/* In the second run the rows could be compressed, but a node of the previous release could not read them. */
 START_TEST(a_sender_without_room_keeps_taking_writes_and_is_named)
 {
-    fill_and_wipe(_i == 0 ? FEATURE_LEVEL_TOP : FEATURE_LEVEL_OLDEST, _i == 1);
+    fill_and_wipe(false);
     leave_senders_room(DATA_BYTES / 2);
     ck_assert(cluster_start(cluster, receiver));
     for (int i = 0; i < 300; i++) {
@@ -109,7 +105,7 @@ END_TEST
 
 START_TEST(a_receiver_without_room_refuses_the_snapshot_and_is_named)
 {
-    fill_and_wipe(FEATURE_LEVEL_TOP, false);
+    fill_and_wipe(false);
     leave_senders_room(DATA_BYTES / 2); /* This holds the snapshot back until the receiver has made its own files. */
     ck_assert(cluster_start(cluster, receiver));
     run_ms(10000);
@@ -148,7 +144,7 @@ static uint64_t installed_bytes(void)
 /* The receiver has an old replica, but the snapshot is far larger than the rows that it replaces. */
 START_TEST(a_lagging_receiver_waits_for_room_and_is_then_rebuilt)
 {
-    fill_without_follower(FEATURE_LEVEL_TOP, false);
+    fill_without_follower(false);
     start_receiver(DATA_BYTES * 17 / 10);
     uint64_t capacity_bytes = disk_mem_bytes(disk_of(receiver)) + DATA_BYTES * 17 / 10;
     for (int i = 0; i < 40000; i++) {
@@ -169,7 +165,7 @@ int main(void)
     TCase *c = tcase_create("snapshot_room");
     tcase_set_timeout(c, 60);
     tcase_add_test(c, a_snapshot_needs_no_more_room_than_its_compressed_rows);
-    tcase_add_loop_test(c, a_sender_without_room_keeps_taking_writes_and_is_named, 0, 2);
+    tcase_add_test(c, a_sender_without_room_keeps_taking_writes_and_is_named);
     tcase_add_test(c, a_receiver_without_room_refuses_the_snapshot_and_is_named);
     tcase_add_test(c, a_lagging_receiver_waits_for_room_and_is_then_rebuilt);
     suite_add_tcase(suite, c);

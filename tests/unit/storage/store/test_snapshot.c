@@ -1,5 +1,8 @@
 #include <stdio.h>
 
+#include "client/base/endian.h"
+#include "client/base/hash.h"
+#include "storage/store/snapshot_file.h"
 #include "storage/store/snapshot_room.h"
 #include "tests/unit/storage/checkpoint/checkpoint_fixture.h"
 #include "tests/unit/storage/store/node.h"
@@ -787,6 +790,40 @@ START_TEST(closed_in_the_middle)
 }
 END_TEST
 
+/* The saved rows of a diverged replica may still be in such a file. */
+START_TEST(format_1_is_read)
+{
+    enum { HEADER_BYTES = 48, FORMAT_AT = 8 };
+    struct disk_mem *mem = disk_mem_create(&(struct disk_mem_options){});
+    struct disk *d = disk_mem_disk(mem);
+    struct kv_range range = {kv_str("a"), kv_str("z")};
+    uint8_t value[VALUE_HEADER_BYTES], header[HEADER_BYTES + 2 + sizeof(uint64_t)];
+    value_header_write(kv_str("key"), &(struct value){.type = VALUE_STRING}, value);
+    struct store_row row = {.class = STORE_DATA, .key = kv_str("key"), .value = kv_slice(value, sizeof value)}, back;
+    struct snapshot_writer w;
+    ck_assert_int_eq(snapshot_begin(&w, d, "old", &(struct checkpoint_mark){.group = 1}, range), KV_OK);
+    ck_assert_int_eq(snapshot_put(&w, &row), KV_OK);
+    ck_assert_int_eq(snapshot_seal(&w, &(uint64_t){}, &(uint64_t){}), KV_OK);
+    snapshot_close(&w);
+
+    struct disk_file file;
+    ck_assert_int_eq(d->ops->open(d, "old", false, &file), KV_OK);
+    ck_assert_int_eq(d->ops->read(d, file, 0, header, sizeof header, &(size_t){}), KV_OK);
+    le32_put(header + FORMAT_AT, SNAPSHOT_PLAIN);
+    le64_put(header + HEADER_BYTES + 2, kv_hash64(kv_slice(header, HEADER_BYTES + 2), 0));
+    ck_assert_int_eq(d->ops->write(d, file, 0, kv_slice(header, sizeof header)), KV_OK);
+    ck_assert_int_eq(d->ops->close(d, file), KV_OK);
+
+    struct snapshot_reader r;
+    ck_assert_int_eq(snapshot_open(&r, d, "old"), KV_OK);
+    ck_assert_int_eq(snapshot_next(&r, &back), KV_OK);
+    ck_assert(kv_slice_eq(back.key, row.key) && kv_slice_eq(back.value, row.value));
+    ck_assert_int_eq(snapshot_next(&r, &back), KV_NOT_FOUND);
+    snapshot_finish(&r);
+    disk_mem_destroy(mem);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("snapshot");
@@ -799,6 +836,7 @@ int main(void)
     tcase_add_test(tc, kept_rows_survive_an_interrupted_install);
     tcase_add_loop_test(tc, an_install_ends_while_the_log_queue_is_full, 0, 2);
     tcase_add_test(tc, damaged_files);
+    tcase_add_test(tc, format_1_is_read);
     tcase_add_test(tc, refusals_come_later_and_change_nothing);
     tcase_add_test(tc, many_rows_of_an_interrupted_install_are_deleted);
     tcase_add_test(tc, many_megabytes);
