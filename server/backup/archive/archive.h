@@ -36,7 +36,7 @@ void archive_row_put(const struct applying *a, struct kv_slice key, struct kv_sl
 const char *archive_role_apply(struct applying *a, struct kv_slice note, struct kv_slice changes);
 struct role;
 bool archive_role_find(const struct worker *w, struct role *out); /* as archive_note_find(); client/role.h */
-/* Whether the cluster is read-only by its role. Below feature level 6, only the replicas of partition 0 know. */
+/* Whether the cluster is read-only by its role. */
 bool archive_is_standby(const struct worker *w);
 /* Whether Sentinel may lead clients here. It does not during a drill, while the real primary serves elsewhere. */
 bool archive_is_master(const struct worker *w);

@@ -4,7 +4,6 @@
 #include "server/backup/archive/client/role.h"
 #include "server/commands/catalog/restore_record.h"
 #include "server/commands/exec_command.h"
-#include "server/core/feature.h"
 #include "server/request/access/access.h"
 #include "server/request/request.h"
 
@@ -98,14 +97,13 @@ bool archive_report_find(const struct worker *w, struct archive_report *out)
     return note_get(w, ARCHIVE_NOTE_ARCHIVER, &bytes) && archive_report_decode(bytes, out) && !out->is_retired;
 }
 
-/* The access table has the role only once that has been written at ENTRY_ROLES. A standby of 0.4.0 may not
- * have got that far, and is not whole then. */
+/* The access table has the role only once that has been written at ENTRY_ROLES. A standby that was last followed
+ * below that level has it only in its note, and is not whole. */
 bool archive_is_standby(const struct worker *w)
 {
     struct role role;
     if (access_role_is_read_only(access_setting(w, ACCESS_ROLE))) return true;
-    if (!archive_role_find(w, &role)) return false;
-    return feature_level(w) < ENTRY_ROLES ? role_is_read_only(&role) : role.state == ROLE_FOLLOWING && !role.is_whole;
+    return archive_role_find(w, &role) && role.state == ROLE_FOLLOWING && !role.is_whole;
 }
 
 bool archive_is_master(const struct worker *w)

@@ -5,7 +5,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/commands/entry_rules.h"
-#include "server/core/feature.h"
 #include "server/request/request.h"
 
 /* An absent archiver never fills a disk. A node whose replicas keep too much for it ends the generation. Its clock
@@ -100,8 +99,7 @@ static void hold_change(struct group *g, enum hold_state state)
 static bool is_open_on_standby(const struct group *g)
 {
     return g->descriptor.hold % HOLD_STATES == HOLD_RELEASED && g->id != KV_PARTITION_SYSTEM &&
-           feature_level(g->w) >= ENTRY_ROLES && keyspaces_find(g->w, g->descriptor.keyspace) != NULL &&
-           !keyspaces_is_ap(g->w, g->descriptor.keyspace);
+           keyspaces_find(g->w, g->descriptor.keyspace) != NULL && !keyspaces_is_ap(g->w, g->descriptor.keyspace);
 }
 
 void archive_tick(struct worker *w, uint64_t now_ns)

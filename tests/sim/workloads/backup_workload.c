@@ -18,7 +18,7 @@
 #include "tests/sim/workloads/workload_plugin.h"
 
 /* An operator's rounds on a CP or an AP keyspace: write, back up, write and delete, restore, read. The steps are those
- * with which kvctl fills a hidden keyspace, or a live one before an upgrade is finalized. After a restore that
+ * with which kvctl fills a hidden keyspace, but here they fill the live one. After a restore that
  * succeeded, the keyspace must hold exactly what had been acknowledged at the backup.
  *
  * A CP keyspace also has a set. Some restores stop between its elements and its head; a client then makes a set of that

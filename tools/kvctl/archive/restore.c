@@ -188,11 +188,9 @@ static int keys_replay(struct restore *r, struct backup_totals *sent)
         else code = misfit(s->k, item->wanted.name);
     }
     if (err == KV_OK && code == EXIT_OK) err = loader_announce(l, HOLD_LOADING);
-    for (uint32_t i = 0; r->is_in_place && err == KV_OK && code == EXIT_OK && i < l->target_count; i++)
-        err = loader_clear(l, &l->targets[i]);
     if (err == KV_OK && code == EXIT_OK) err = replay_load(&j->replay);
     if (err == KV_OK && code == EXIT_OK) err = replay_settle(&j->replay);
-    if (err == KV_OK && code == EXIT_OK) err = loader_announce(l, r->is_in_place ? HOLD_RELEASED : HOLD_READABLE);
+    if (err == KV_OK && code == EXIT_OK) err = loader_announce(l, HOLD_READABLE);
     s->link.turn = j->turn;
     sent->bytes += l->bytes;
     if (code == EXIT_OK) code = restore_watch_code(r->watch, NULL);

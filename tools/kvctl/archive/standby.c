@@ -119,7 +119,7 @@ static enum kv_err ap_follow(struct standby_job *j)
 {
     const struct role *role = &j->standby.row.role;
     int code = EXIT_OK;
-    if (!j->standby.has_begun || !role->is_whole || kvctl_now_ms() < j->ap_poll_ms) return KV_OK;
+    if (!j->standby.has_begun || kvctl_now_ms() < j->ap_poll_ms) return KV_OK;
     enum kv_err err = standby_ap_load(j, &code);
     j->ap_poll_ms = kvctl_now_ms() + (role->ap_ms == 0 && code == EXIT_OK ? AP_FIRST_POLL_MS : AP_POLL_MS);
     return err;

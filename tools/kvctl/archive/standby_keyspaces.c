@@ -254,8 +254,7 @@ int standby_require_nodes(struct standby_job *j)
 struct ap_loading {
     struct standby_job *job;
     struct restore restore;
-    struct staging
-        staging; /* Its record has the id 0 below feature level 6, where the keyspaces are loaded in place. */
+    struct staging staging;
 };
 
 static int staging_code(struct ap_loading *l, enum kv_err err)
@@ -274,20 +273,11 @@ static int ap_staging_begin(struct ap_loading *l, struct sources *sources)
     return l->restore.watch != nullptr ? EXIT_OK : EXIT_INTERNAL;
 }
 
-/* An empty keyspace may hold tombstones, which would win over the backup's rows. So it is created anew. */
-static int ap_recreate(struct kvctl *k, const struct kv_keyspace *present, struct kv_keyspace wanted)
-{
-    int code = unprotect(k, present);
-    wanted.based_on = present->id;
-    wanted.is_born_held = true;
-    return code == EXIT_OK ? define(k, KV_OP_KSCREATE, &wanted) : code;
-}
-
 /* Creates the keyspace that takes the saved keys of `name`, and opens kvctl's connection for it. */
 static int ap_source_create(struct ap_loading *l, struct kv_slice name)
 {
     struct kvctl *k = l->restore.k;
-    struct kv_keyspace *list = nullptr, source = {.name = name};
+    struct kv_keyspace *list = nullptr, source = {};
     uint32_t count = 0, nodes = 0;
     int64_t keys;
     int code = session_connect(l->job->session);
@@ -298,14 +288,10 @@ static int ap_source_create(struct ap_loading *l, struct kv_slice name)
     if (code != EXIT_OK) return code;
     struct kv_keyspace wanted = restore_definition(present, nodes);
     wanted.database = kv_database_of(present, list, count);
-    if (l->staging.record.id == 0) {
-        code = ap_recreate(k, present, wanted);
-    } else {
-        enum kv_err err = staging_create(&l->staging, &wanted, &source);
-        const struct staging_order order = {.target = present, .source = source.id, .keeping = RESTORE_DISCARDS};
-        code = staging_code(l, err == KV_OK ? staging_add(&l->staging, &order) : err);
-        if (code == EXIT_OK) code = restore_await_nodes(k);
-    }
+    enum kv_err err = staging_create(&l->staging, &wanted, &source);
+    const struct staging_order order = {.target = present, .source = source.id, .keeping = RESTORE_DISCARDS};
+    code = staging_code(l, err == KV_OK ? staging_add(&l->staging, &order) : err);
+    if (code == EXIT_OK) code = restore_await_nodes(k);
     return code == EXIT_OK ? keys_count(k, source.name, &keys) : code; /* It returns once all partitions answer. */
 }
 
@@ -337,12 +323,11 @@ static int ap_keyspaces_load(struct ap_loading *l, struct sources *sources)
             continue;
         code = ap_source_create(l, saved.name);
         if (code == EXIT_OK) code = restore_load(r, &saved, &bar, &sent);
-        if (code == EXIT_OK && l->staging.record.id == 0) code = ap_release(l->job, saved.name);
     }
     if (code == EXIT_OK && r->refusals > 0) code = EXIT_CONDITION;
     for (size_t i = 0; code == EXIT_OK && i < backup_dir_count(&r->dir, "warnings"); i++)
         kvctl_say(r->k, "%s", json_string_value(backup_dir_item(&r->dir, "warnings", i)));
-    return code == EXIT_OK && l->staging.record.id != 0 ? ap_swap(l) : code;
+    return code == EXIT_OK ? ap_swap(l) : code;
 }
 
 static int ap_missing_create(struct standby_job *j, struct sources *sources)
@@ -383,12 +368,11 @@ static enum kv_err ap_backup_load(struct standby_job *j, const struct ap_backup 
     struct session *s = j->session;
     struct ap_loading l = {.job = j, .restore.k = s->k, .staging = {.link = &s->link, .is_of_standby = true}};
     struct backup_dir *dir = &l.restore.dir;
-    bool swaps = role_has_level(&s->link);
     enum kv_err err = KV_OK;
     *code = backup_dir_open(dir, s->dest, backup->prefix) ? backup_check(s->k, dir, nullptr) : backup_fail(s->k, dir);
     if (*code == EXIT_OK) *code = ap_require_nodes(s->k);
-    if (*code == EXIT_OK && swaps) *code = ap_staging_begin(&l, sources);
-    if (*code == EXIT_OK) err = ap_time_write(j, swaps ? j->standby.row.role.ap_ms : 0);
+    if (*code == EXIT_OK) *code = ap_staging_begin(&l, sources);
+    if (*code == EXIT_OK) err = ap_time_write(j, j->standby.row.role.ap_ms);
     if (*code == EXIT_OK && err == KV_OK) *code = ap_keyspaces_load(&l, sources);
     restore_watch_end(l.restore.watch);
     if (err == KV_OK) err = standby_job_result(j, EXIT_OK);

@@ -144,7 +144,8 @@ static int sagas_replace(struct standby_job *j, struct lists *l)
 
 /* ---- users ---- */
 
-/* Below feature level 6 the cluster mirrors neither users nor functions, so they are restored as from a backup. */
+/* Finishes a promotion that was decided below feature level 6. Such a standby has mirrored neither users nor functions,
+ * so they are restored as from a backup. */
 static int unmirrored_restore(struct standby_job *j)
 {
     const struct replay *replay = &j->standby.replay;
@@ -224,7 +225,7 @@ enum kv_err standby_complete(struct standby *s)
     struct standby_job *j = container_of(s, struct standby_job, standby);
     struct lists l = {};
     int code = EXIT_OK;
-    enum kv_err err = role_has_level(s->replay.link) ? restores_settle(s->replay.link) : KV_OK;
+    enum kv_err err = restores_settle(s->replay.link);
     if (err == KV_OK) err = standby_ap_load(j, &code);
     if (err != KV_OK) return err;
     if (!j->needs_ap) code = EXIT_OK;

@@ -14,7 +14,6 @@
  *   backup_watch.c    renews the lease of a restore, and cancels it on a signal
  *   backup_undo.c     restores, undo and forget
  *   backup_give_up.c  gives up a lost CP partition
- *   backup_in_place.c restores before an upgrade is finalized
  *   backup_plan.c     what a restore checks before it changes anything
  *   backup_settings.c database numbers, protection and FLUSHALL in a restore
  *   backup_records.c  the records of one keyspace, from its files
@@ -130,7 +129,6 @@ struct restore {
     const char *only, *as, *zones; /* NULL: not given */
     const char *discarded;         /* names, with commas */
     bool replaces, has_users;
-    bool is_in_place;    /* the cluster cannot swap yet, so an item's `hidden` is its target */
     bool refills;        /* --lost */
     bool has_only_users; /* --only-users */
     const struct args *args;
@@ -145,10 +143,6 @@ struct restore {
 /* Restores as the options in `a` say; r->k is set to `default`. */
 int restore_run(struct restore *r, const struct args *a);
 int restore_plan(struct restore *r);                   /* changes nothing in the cluster */
-int restore_in_place_check(struct restore *r);         /* likewise; sets r->is_in_place */
-int restore_in_place_empty(struct restore *r, const struct restore_item *item);
-/* Sends KSCREATE or KSALTER, and returns once all partitions of the keyspace answer. */
-int restore_keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted);
 int restore_users_check(struct restore *r);            /* likewise */
 int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, uint32_t count); /* likewise */
 int restore_settings_before_load(struct restore *r, const struct restore_item *item); /* once its keyspace exists */

@@ -358,8 +358,7 @@ static uint64_t room_of(const struct restore *r, const struct node *n, uint64_t 
     for (size_t i = 0; i < json_array_size(groups); i++) {
         json_t *g = json_array_get(groups, i);
         const struct restore_item *item = item_replacing(r, nodes_number(g, "keyspace"));
-        bool is_given_up =
-            item != NULL && (item->is_empty || (item->discards && (item->saved.mode == KV_MODE_CP || r->is_in_place)));
+        bool is_given_up = item != NULL && (item->is_empty || (item->discards && item->saved.mode == KV_MODE_CP));
         if (!is_given_up) kept += nodes_number(g, "bytes");
         if (!is_given_up && item != NULL && item->saved.mode == KV_MODE_CP && !r->refills)
             *saved += nodes_number(g, "bytes");
@@ -506,7 +505,6 @@ int restore_plan(struct restore *r)
     if (code == EXIT_OK) p.nodes = nodes_read_status(r->k, &p.node_count, &code);
     if (p.nodes == NULL) return code;
     code = items_check(&p);
-    if (code == EXIT_OK) code = restore_in_place_check(r);
     if (code == EXIT_OK) code = restore_settings_plan(r, p.present, p.present_count);
     if (code == EXIT_OK) code = room_check(&p);
     nodes_free(p.nodes, p.node_count);

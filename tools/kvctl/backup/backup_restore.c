@@ -30,7 +30,8 @@ static int define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *keys
     return code == EXIT_OK ? keyspace_await_catalog(k, result.version.index + 1) : code;
 }
 
-int restore_keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
+/* Sends KSCREATE or KSALTER, and returns once all partitions of the keyspace answer. */
+static int restore_keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
 {
     struct kv_result result;
     int code = backup_use(k, kv_str("default"));
@@ -250,25 +251,6 @@ static int keys_restore(struct restore *r, struct progress *bar, struct backup_t
     return code;
 }
 
-static int keys_restore_in_place(struct restore *r, struct progress *bar, struct backup_totals *sent)
-{
-    struct kv_keyspace *now = NULL;
-    uint32_t count = 0;
-    int code = targets_define(r);
-    for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
-        code = restore_in_place_empty(r, item);
-        if (code == EXIT_OK) code = backup_use(r->k, item->wanted.name);
-        if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &now, &count);
-        const struct kv_keyspace *target = backup_keyspace_named(now, count, item->wanted.name);
-        if (code == EXIT_OK && target != NULL) item->hidden = *target;
-        if (code == EXIT_OK) code = restore_load(r, &item->saved, bar, sent);
-    }
-    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
-    progress_end(bar);
-    if (code != EXIT_OK) kvctl_say(r->k, "the restore is incomplete; next: run it again, with --discard NAME");
-    return code;
-}
-
 /* ---- the whole ---- */
 
 static int rest_restore(struct restore *r)
@@ -290,7 +272,7 @@ static int rest_restore(struct restore *r)
 
 static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
 {
-    int code = (r->is_in_place ? keys_restore_in_place : keys_restore)(r, bar, sent);
+    int code = keys_restore(r, bar, sent);
     if (code == EXIT_OK && !r->refills) code = rest_restore(r);
     restore_watch_end(r->watch);
     r->watch = NULL;

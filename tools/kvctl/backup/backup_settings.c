@@ -1,6 +1,5 @@
 #include "client/wire/eviction.h"
 #include "tools/kvctl/backup/backup.h"
-#include "tools/kvctl/keyspace/budget.h"
 #include "tools/kvctl/keyspace/settings.h"
 
 /* A restore changes neither what SELECT finds nor what FLUSHALL deletes. Under its own name a keyspace gets its saved
@@ -125,7 +124,7 @@ const struct kv_keyspace *restore_budget_model(const struct restore *r, const st
 }
 
 /* The swap has given the keyspace its budget already. */
-static int budget_restore(struct restore *r, const struct restore_item *item)
+static void budget_tell(struct restore *r, const struct restore_item *item)
 {
     const struct kv_keyspace *model = restore_budget_model(r, item), *present = item->present;
     uint64_t budget = kv_keyspace_budget(model), before = present != NULL ? kv_keyspace_budget(present) : 0;
@@ -134,13 +133,11 @@ static int budget_restore(struct restore *r, const struct restore_item *item)
     if (budget != 0 && present != NULL && model->eviction != present->eviction)
         kvctl_say(r->k, "keyspace %.*s gets its saved budget, with --eviction %s", NAME(&item->wanted),
                   kv_eviction_text(model->eviction));
-    if (!r->is_in_place || (budget | before) == 0) return EXIT_OK;
-    return budget_set(r->k, item->wanted.name, budget, model->eviction);
 }
 
 int restore_settings_after_load(struct restore *r, const struct restore_item *item)
 {
-    int code = budget_restore(r, item);
-    if (code != EXIT_OK || !item->saved.is_protected || !has_own_name(item)) return code;
+    budget_tell(r, item);
+    if (!item->saved.is_protected || !has_own_name(item)) return EXIT_OK;
     return settings_set(r->k, item->wanted.name, "PROTECT", "ON");
 }

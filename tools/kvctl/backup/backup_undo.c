@@ -191,12 +191,7 @@ static int run(struct kvctl *k, const char *word,
     k->level = KV_LEVEL_LINEARIZABLE;
     session_init(&s, k, nullptr);
     int code = session_connect(&s);
-    enum kv_err err = code == EXIT_OK ? archive_map_refresh(&s.link) : KV_OK;
-    if (code == EXIT_OK && err == KV_OK &&
-        kv_client_map(s.link.client)->feature_level < kv_op_feature(KV_OP_KSRESTORES))
-        err =
-            archive_fail(&s.link, KV_CONDITION, "restores are kept from feature level 6; next: kvctl upgrade finalize");
-    if (code == EXIT_OK && err == KV_OK) err = restores_read(&s.link, &arena, &list);
+    enum kv_err err = code == EXIT_OK ? restores_read(&s.link, &arena, &list) : KV_OK;
     if (code == EXIT_OK) code = err == KV_OK ? work(&s, &list, (uint32_t)id) : session_fail(&s, err);
     kv_arena_free(&arena);
     k->level = level;

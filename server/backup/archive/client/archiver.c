@@ -8,7 +8,6 @@
 
 enum {
     CHUNK_BYTES = 8 << 20,
-    FEATURE_LEVEL_FINALIZED = 6,
     PAGES_MS = 700,         /* of a round */
     UPKEEP_MS = 5000,       /* between looks at the addresses, the retention and the stored chunks */
     IDLE_UPKEEP_MS = 60000, /* The store is looked at this seldom once the cluster has long been idle. */
@@ -24,12 +23,6 @@ static uint64_t wall_ms(const struct archiver *a)
 static enum kv_err out_of_memory(struct archiver *a)
 {
     return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
-}
-
-bool archiver_is_finalized(const struct archiver *a)
-{
-    const struct kv_map_info *map = kv_client_map(a->link->client);
-    return map != NULL && map->feature_level >= FEATURE_LEVEL_FINALIZED;
 }
 
 uint64_t archiver_lag_after_ms(const struct archiver *a)
@@ -128,7 +121,6 @@ static enum kv_err chunk_write(struct archiver *a)
     memcpy(c->state.previous, c->hash, sizeof c->hash);
     c->cursors = kv_buf_slice(&cursors);
     c->frames = kv_buf_slice(&a->frames);
-    c->state.has_votes = c->state.has_votes || archive_frames_have_votes(c->frames);
     if (err == KV_OK) err = cursors.failed || a->frames.failed ? out_of_memory(a) : chunk_store(a);
     if (err == KV_OK && a->cursors.count == 0) err = archive_chunk_confirm(a->link, c);
     if (err == KV_OK) stored_note(a);
@@ -281,7 +273,7 @@ static enum kv_err keyspace_found(struct archiver *a, const struct kv_keyspace *
     k->kind = found->kind;
     (void)snprintf(k->name, sizeof k->name, "%.*s", (int)found->name.size, (const char *)found->name.data);
     enum kv_err err = keyspace_open(a, k);
-    if (archive_is_transient(err) && archiver_is_finalized(a) && !a->has_failed) {
+    if (archive_is_transient(err) && !a->has_failed) {
         memcpy(a->trouble, a->link->why, sizeof a->trouble);
         return KV_OK;
     }
@@ -486,7 +478,7 @@ enum kv_err archiver_round(struct archiver *a)
     }
     err = tolerate(a, err);
     if (err == KV_OK && has_news(a)) err = round_store(a);
-    if (err == KV_OK && !a->has_more && a->has_stored && archiver_is_finalized(a))
+    if (err == KV_OK && !a->has_more && a->has_stored)
         err = tolerate(a, archive_packer_step(&a->packer, a->link, &a->chunk.state));
     if (err == KV_OK) err = locate(a);
     if (err != KV_OK) return err;

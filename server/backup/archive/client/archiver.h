@@ -98,8 +98,6 @@ enum kv_err archiver_retire(struct archive_link *l);
 
 enum kv_err archiver_store(struct archiver *a); /* writes a chunk, even if nothing has changed */
 enum kv_err archiver_write_if_full(struct archiver *a);
-/* Until the cluster's upgrade is finalized, the archive gets nothing that the kvctl of 0.4.0 cannot read. */
-bool archiver_is_finalized(const struct archiver *a);
 uint64_t archiver_lag_after_ms(const struct archiver *a);
 /* Raises the state's moments after the streams were fetched. False: a base would now wait for some keyspace. */
 bool complete_advance(struct archiver *a, uint64_t catalog_ms);

@@ -8,12 +8,11 @@
 #include "client/base/endian.h"
 #include "client/wire/feed.h"
 #include "server/backup/archive/client/pack.h"
-#include "server/commands/txn/txn_vote.h"
 
 #define MAGIC "kvarchive\n"
 enum { MAGIC_BYTES = sizeof MAGIC - 1, TIME_DIGITS = 14 };
 
-/* A chunk has the lowest format that can hold its state, so the kvctl of 0.4.0 reads all that it would understand. */
+/* Chunks are written in FORMAT_TIMELINES. One in FORMAT_PLAIN is of timeline 1, and has no lags. */
 enum { FORMAT_PLAIN = 1, FORMAT_TIMELINES = 2 };
 
 const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms)
@@ -77,24 +76,6 @@ bool archive_frame_next(struct kv_slice *frames, struct archive_frame *out)
     return !in.failed;
 }
 
-static bool changes_have_votes(struct kv_slice changes)
-{
-    struct txn_lock lock;
-    for (struct store_op op; txn_change_next(&changes, &op);)
-        if (op.kind == STORE_PUT && op.row.class == STORE_LOCKS && txn_lock_parse(&op.row, &lock) &&
-            txn_has_votes(&lock.step.id))
-            return true;
-    return false;
-}
-
-bool archive_frames_have_votes(struct kv_slice frames)
-{
-    for (struct archive_frame f; archive_frame_next(&frames, &f);)
-        for (struct archive_record r; archive_record_next(&f.records, &r);)
-            if (!r.is_hold && changes_have_votes(r.changes)) return true;
-    return false;
-}
-
 /* ---- chunks ---- */
 
 void archive_chunk_name(uint64_t sequence, char out[ARCHIVE_NAME_BYTES])
@@ -127,8 +108,7 @@ static void base_get(struct kv_feed_input *in, uint64_t sequence, struct archive
 
 static void state_put(struct kv_buf *out, const struct archive_state *s)
 {
-    bool is_plain = s->timeline == 1 && s->lags.count == 0 && !s->omits_keyspaces && !s->has_votes;
-    kv_feed_put_number(out, is_plain ? FORMAT_PLAIN : FORMAT_TIMELINES);
+    kv_feed_put_number(out, FORMAT_TIMELINES);
     kv_feed_put_bytes(out, kv_slice(s->id, sizeof s->id));
     kv_feed_put_bytes(out, kv_slice(s->cluster, sizeof s->cluster));
     kv_feed_put_bytes(out, kv_slice(s->previous, sizeof s->previous));
@@ -136,7 +116,6 @@ static void state_put(struct kv_buf *out, const struct archive_state *s)
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) kv_feed_put_number(out, numbers[i]);
     for (const struct archive_base *b = s->bases; b < s->bases + s->base_count; b++) base_put(out, b);
     base_put(out, &s->restart);
-    if (is_plain) return;
     kv_feed_put_number(out, s->timeline);
     kv_feed_put_number(out, s->fork_generation);
     for (uint32_t i = 0; i < s->base_count; i++) kv_feed_put_number(out, s->bases[i].timeline);

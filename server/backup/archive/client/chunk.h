@@ -44,8 +44,7 @@ struct archive_state {
     uint32_t timeline;        /* from 1 */
     uint32_t fork_generation; /* the last one of the earlier timelines */
     struct archive_lags lags;
-    bool omits_keyspaces; /* See cursors.h. It is not stored, but keeps the kvctl of 0.4.0 from reading the chunk. */
-    bool has_votes;       /* The archiver has seen a vote. This field also only keeps 0.4.0 from reading the chunk. */
+    bool omits_keyspaces; /* See cursors.h. It is not stored. */
 };
 /* The newest base that covers the moment; NULL: none. */
 const struct archive_base *archive_base_at(const struct archive_state *s, uint64_t time_ms);
@@ -69,7 +68,6 @@ void archive_frame_put_record(struct kv_buf *out, enum archive_frame_kind kind, 
                               const struct archive_record *r);
 bool archive_frame_next(struct kv_slice *frames, struct archive_frame *out);
 /* Returns whether the frames put a lock row of a transaction with votes (commands/txn/txn_vote.h). */
-bool archive_frames_have_votes(struct kv_slice frames);
 
 struct archive_reading {     /* what archive_chunk_fetch() remembers of a reader */
     uint64_t until;          /* in: no later chunk is read ahead; 0: no limit */

@@ -16,7 +16,7 @@ static bool allows_lags(const struct archiver *a)
     const struct archive_state *s = &a->chunk.state;
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < s->lags.count; i++) bytes += s->lags.at[i].bytes;
-    return archiver_is_finalized(a) && has_base(s) && bytes < ARCHIVE_LAG_BYTES_MAX;
+    return has_base(s) && bytes < ARCHIVE_LAG_BYTES_MAX;
 }
 
 /* A keyspace that is available again stays behind until it has nearly caught up. */
@@ -59,7 +59,7 @@ bool complete_advance(struct archiver *a, uint64_t catalog_ms)
 {
     struct archive_state *s = &a->chunk.state;
     uint64_t clock_ms = catalog_ms, before_ms = s->complete_ms;
-    bool may_lag = allows_lags(a), may_omit = archiver_is_finalized(a) && !has_base(s);
+    bool may_lag = allows_lags(a), may_omit = !has_base(s);
     bool are_all_available = true, is_any_pending = false;
     for (struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++) {
         if (!k->is_unavailable || k->available_ms == 0) k->available_ms = archive_now_ms(a->link);

@@ -233,8 +233,7 @@ static enum kv_err yield(struct archiver *a, const struct handover_ops *ops, str
     struct role *role = &row->role;
     enum kv_err err = role_read(a->link, row);
     if (err != KV_OK) return err;
-    if (role->state != ROLE_PRIMARY || !role_has_level(a->link))
-        return archive_fail(a->link, KV_UNAVAILABLE, "its upgrade or its promotion is not finished");
+    if (role->state != ROLE_PRIMARY) return archive_fail(a->link, KV_UNAVAILABLE, "its promotion is not finished");
     if (!is_current(a)) return archive_fail(a->link, KV_UNAVAILABLE, "its archive is behind");
     if (ops->prepare != nullptr && (err = ops->prepare(ops->context)) != KV_OK) return err;
     role->is_paired &= memcmp(role->id, a->chunk.state.id, sizeof role->id) == 0;

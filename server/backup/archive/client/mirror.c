@@ -144,14 +144,12 @@ static enum kv_err configure(struct standby *s, const struct catalogs *c)
     return err;
 }
 
-/* The nodes of 0.4.0 refuse an AP keyspace on a standby, so there it waits for the promotion. */
 static enum kv_err missing_create(struct standby *s, struct catalogs *c)
 {
     enum kv_err err = KV_OK;
     bool has_created = false;
     for (const struct kv_keyspace *k = c->sources.at; err == KV_OK && k < c->sources.at + c->sources.count; k++) {
-        if (by_name(c->present, k->name) != nullptr || (k->mode == KV_MODE_AP && !role_has_level(s->replay.link)))
-            continue;
+        if (by_name(c->present, k->name) != nullptr) continue;
         if (k->mode == KV_MODE_AP) s->row.role.ap_ms = 0;
         err = s->ops->create(s, k);
         has_created = true;

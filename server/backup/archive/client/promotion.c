@@ -105,10 +105,10 @@ static enum kv_err catch_up(struct standby *s, struct promotion *p)
 
 static enum kv_err moment_require(struct standby *s, const struct promotion *p)
 {
-    if (s->row.role.is_whole || s->has_begun) return KV_OK;
-    return archive_fail(s->replay.link, KV_CONDITION,
-                        "nothing is promoted: the standby %s, so it needs its archive: %s",
-                        s->row.role.moment_ms == 0 ? "has not loaded a base" : "is below feature level 6", p->unread);
+    if (s->row.role.is_whole) return KV_OK;
+    return archive_fail(
+        s->replay.link, KV_CONDITION, "nothing is promoted: the standby %s, so it needs its archive: %s",
+        s->row.role.moment_ms == 0 ? "has not loaded a base" : "has not been followed since its upgrade", p->unread);
 }
 
 /* ---- a switchover ---- */
@@ -117,7 +117,7 @@ static enum kv_err switchover_check(struct standby *s)
 {
     struct archive_link *l = s->replay.link;
     const struct role *role = &s->row.role;
-    if (!role->is_whole) return archive_fail(l, KV_CONDITION, "it needs feature level 6; next: kvctl upgrade finalize");
+    if (!role->is_whole) return archive_fail(l, KV_CONDITION, "the standby has not loaded a base");
     if (s->left_for != 0) return archive_fail(l, KV_CONDITION, "the standby does not follow the present timeline");
     enum kv_err err = KV_OK;
     for (const struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++) {
@@ -195,7 +195,6 @@ static enum kv_err switch_over(struct standby *s, struct promotion *p)
 
 /* ---- the decision, and after ---- */
 
-/* Without a copy, the settings come after the decision, because the nodes of 0.4.0 refuse some on a standby. */
 static enum kv_err complete(struct standby *s)
 {
     enum kv_err err = s->ops->complete(s);
@@ -206,10 +205,11 @@ static enum kv_err decide(struct standby *s, const struct promotion *p)
 {
     struct archive_link *l = s->replay.link;
     struct role *role = &s->row.role;
+    assert(role->is_whole);
     role->state = ROLE_SETTLING;
     enum kv_err err = role_write(l, &s->row, kv_str(""));
-    if (err == KV_OK) err = role->is_whole ? stage_adopt_copy(s) : replay_settle(&s->replay);
-    if (err == KV_OK && role->is_whole) err = complete(s);
+    if (err == KV_OK) err = stage_adopt_copy(s);
+    if (err == KV_OK) err = complete(s);
     if (err != KV_OK) return err;
     role->state = ROLE_RELEASING;
     role->is_drill = p->kind == PROMOTION_DRILL;
@@ -250,14 +250,14 @@ static enum kv_err finish(struct standby *s, struct promotion *p)
     p->moment_ms = role->moment_ms;
     enum kv_err err = s->ops->spread_role(s);
     if (err == KV_OK) err = release(s);
-    if (err == KV_OK && !role->is_whole) err = complete(s);
+    if (err == KV_OK && !role->is_whole) err = complete(s); /* The promotion was decided below feature level 6. */
     bool rewinds = false;
     for (uint32_t i = 0; i < role->pair_count; i++) rewinds |= rewind_is_due(&role->pairs[i]);
     if (err == KV_OK && rewinds) err = rewind_run(s, p);
     if (err == KV_OK && rewinds) err = release(s);
     if (err != KV_OK) return explain(l, err, "the promotion is decided, but not finished", "; next: run it again");
     p->held_count = role->pair_count;
-    if (p->held_count == 0 && role_has_level(l)) stage_put_removal(&changes);
+    if (p->held_count == 0) stage_put_removal(&changes);
     if (p->held_count == 0) role_leave_replay(role, ROLE_PRIMARY);
     role->is_claimed = false;
     err = changes.failed ? archive_fail(l, KV_NO_MEMORY, "out of memory")

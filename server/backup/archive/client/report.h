@@ -5,7 +5,7 @@
 struct store_op;
 
 /* The archiver's *report* is the note ARCHIVE_NOTE_ARCHIVER. It proves which history the cluster has (timeline.h), and
- * tells doctor how the archive is. All but `note` lies in the note's `rest`, which the nodes of 0.4.0 ignore. */
+ * tells doctor how the archive is. All but `note` lies in the note's `rest`. */
 enum { ARCHIVE_CLAIMS_MAX = 32 };
 
 enum timeline_verdict : uint8_t {

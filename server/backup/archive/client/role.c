@@ -2,8 +2,8 @@
 
 #include "client/wire/feed.h"
 
-/* The role follows an archive_note. The form of 0.4.0 has a state up to ROLE_RELEASING, and lacks all flags. A standby
- * keeps that form below ROLE_FEATURE_LEVEL, so that the older kvctl can go on after a rollback. */
+/* The role follows an archive_note. An older form is still read, which has a state up to ROLE_RELEASING
+ * and lacks all flags. */
 enum { NEW_FORM = 16 /* is added to the state */, RETRY_MS = 100, PATIENCE_MS = 60000 };
 enum {
     IS_DRILL = 1,
@@ -17,7 +17,7 @@ enum {
 };
 enum { IS_STAGED = 1, IS_HIDDEN = 2, IS_BEHIND = 4, IS_STALE = 8 };
 
-static void role_encode(const struct role *r, bool is_new_form, struct kv_buf *out)
+static void role_encode(const struct role *r, struct kv_buf *out)
 {
     struct archive_note note = {.heard_ms = r->heard_ms, .moment_ms = r->moment_ms};
     note.is_read_only = role_is_read_only(r);
@@ -26,27 +26,25 @@ static void role_encode(const struct role *r, bool is_new_form, struct kv_buf *o
     else if (r->state == ROLE_PRIMARY) kv_buf_append_u8(out, ARCHIVE_MARK_PRIMARY);
     archive_note_encode(&note, out);
     kv_feed_put_number(out, r->token);
-    kv_feed_put_number(out, r->state + (is_new_form ? NEW_FORM : 0U));
+    kv_feed_put_number(out, r->state + (uint32_t)NEW_FORM);
     kv_feed_put_number(out, r->generation);
     kv_feed_put_number(out, r->position);
     kv_feed_put_number(out, r->keyspace_next);
-    if (is_new_form) {
-        kv_feed_put_number(out, (r->is_drill ? IS_DRILL : 0U) | (r->is_claimed ? IS_CLAIMED : 0U) |
-                                    (r->is_paired ? IS_PAIRED : 0U) | (r->is_whole ? IS_WHOLE : 0U) |
-                                    (r->is_replacing ? IS_REPLACING : 0U) | (r->was_claimed ? WAS_CLAIMED : 0U) |
-                                    (r->was_promoted ? WAS_PROMOTED : 0U) | (r->wants_archiver ? WANTS_ARCHIVER : 0U));
-        kv_feed_put_number(out, r->piece_count);
-        kv_feed_put_number(out, r->applied_count);
-        kv_feed_put_number(out, r->ap_ms);
-        kv_feed_put_number(out, r->anchor.sequence);
-        kv_feed_put_number(out, r->anchor.hash);
-    }
+    kv_feed_put_number(out, (r->is_drill ? IS_DRILL : 0U) | (r->is_claimed ? IS_CLAIMED : 0U) |
+                                (r->is_paired ? IS_PAIRED : 0U) | (r->is_whole ? IS_WHOLE : 0U) |
+                                (r->is_replacing ? IS_REPLACING : 0U) | (r->was_claimed ? WAS_CLAIMED : 0U) |
+                                (r->was_promoted ? WAS_PROMOTED : 0U) | (r->wants_archiver ? WANTS_ARCHIVER : 0U));
+    kv_feed_put_number(out, r->piece_count);
+    kv_feed_put_number(out, r->applied_count);
+    kv_feed_put_number(out, r->ap_ms);
+    kv_feed_put_number(out, r->anchor.sequence);
+    kv_feed_put_number(out, r->anchor.hash);
     for (const struct role_pair *p = r->pairs; p < r->pairs + r->pair_count; p++) {
         kv_feed_put_number(out, p->source);
         kv_feed_put_number(out, p->id);
         uint32_t flags = (p->is_staged ? IS_STAGED : 0U) | (p->is_hidden ? IS_HIDDEN : 0U) |
                          (p->is_behind ? IS_BEHIND : 0U) | (p->is_stale ? IS_STALE : 0U);
-        if (is_new_form) kv_feed_put_number(out, flags);
+        kv_feed_put_number(out, flags);
     }
 }
 
@@ -117,12 +115,6 @@ enum kv_err role_read(struct archive_link *l, struct role_row *row)
     return archive_fail(l, KV_VERSION, "the cluster's role does not parse; next: use the kvctl of the nodes' version");
 }
 
-bool role_has_level(struct archive_link *l)
-{
-    const struct kv_map_info *map = kv_client_map(l->client);
-    return map != nullptr && map->feature_level >= ROLE_FEATURE_LEVEL;
-}
-
 /* An unanswered write may have happened, so the same one is sent until it is answered. */
 enum kv_err role_write(struct archive_link *l, struct role_row *row, struct kv_slice changes)
 {
@@ -134,8 +126,7 @@ enum kv_err role_write(struct archive_link *l, struct role_row *row, struct kv_s
     enum kv_err err;
     r->heard_ms = kv_client_wall_ms(l->client);
     r->token = env->ops->random(env);
-    role_encode(r, r->state != ROLE_FOLLOWING || r->is_claimed || r->was_claimed || r->is_whole || role_has_level(l),
-                &c.own);
+    role_encode(r, &c.own);
     archive_note_key(ARCHIVE_NOTE_STANDBY, &key);
     c.args[0] = kv_key_slice(&key);
     c.args[1] = kv_buf_slice(&row->bytes);

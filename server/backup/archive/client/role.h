@@ -18,7 +18,7 @@ enum role_state : uint8_t {
     ROLE_FENCED,   /* Another cluster was promoted. This one is read-only, and may have writes that the other lacks. */
     ROLE_DEMOTED,  /* The cluster is read-only, and its keys are given up. */
 };
-enum { ROLE_FEATURE_LEVEL = 6, ROLE_CLAIM_MS = 60000 };
+enum { ROLE_CLAIM_MS = 60000 };
 
 struct role_pair {
     uint32_t source, id; /* These are a CP keyspace's ids in the archive and in this cluster. */
@@ -86,5 +86,4 @@ void role_close(struct role_row *row);
 /* Fails with KV_CONDITION and a message that begins with `refusal`, unless the cluster is a primary. */
 enum kv_err role_require_primary(struct archive_link *l, const char *refusal);
 enum kv_err role_waive_archiver(struct archive_link *l); /* Clears `wants_archiver` of a primary. */
-bool role_has_level(struct archive_link *l); /* The cluster has ROLE_FEATURE_LEVEL, by the client's map. */
 #endif

@@ -216,8 +216,8 @@ enum kv_err stage_reset(struct standby *s, bool is_new)
     role->piece_count = role->applied_count = 0;
     for (struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++)
         p->is_staged = p->is_behind = false;
-    if (role_has_level(s->replay.link)) pieces_delete_put(&changes);
-    if (role_has_level(s->replay.link) && is_new) {
+    pieces_delete_put(&changes);
+    if (is_new) {
         copy_change_put(&changes, kv_str(EXEC_ROW_FUNCTIONS), kv_str(""));
         changes.failed |= !rows_set(&s->stage.copy, kv_str(EXEC_ROW_FUNCTIONS), kv_str(""));
         if (!s->omits_users) err = users_give_up(s, &changes);
@@ -288,9 +288,9 @@ enum kv_err stage_commit(struct standby *s)
     struct replay *r = &s->replay;
     struct role *role = &s->row.role;
     struct kv_buf changes = {};
-    bool has_level = role_has_level(r->link), was_whole = role->is_whole;
+    bool was_whole = role->is_whole;
     r->loader.diverted = nullptr;
-    enum kv_err err = has_level ? catalog_stage(s) : KV_OK;
+    enum kv_err err = catalog_stage(s);
     if (err != KV_OK) return err;
     if (s->stage.changes.size > 0) piece_put(s, s->stage.changes.size, &changes);
     for (struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++) {
@@ -299,7 +299,7 @@ enum kv_err stage_commit(struct standby *s)
         p->is_hidden = t->is_hidden;
     }
     role->piece_count = s->stage.piece_count;
-    role->is_whole = has_level;
+    role->is_whole = true;
     role->generation = r->base.generation;
     role->position = replay_position(r);
     if (r->last > role->anchor.sequence) role->anchor = (struct role_anchor){r->last, r->last_hash};

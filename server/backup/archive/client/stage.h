@@ -8,9 +8,7 @@
  *     its last one are ignored, and no keyspace has seen them.
  * (2) A partition hides its rows from its first change of a moment until all partitions have all of theirs.
  * (3) A keyspace that does not answer is left behind, and the pieces stay until it has them.
- * (4) The pieces also change a copy of the source's catalog, so that a promotion needs no archive.
- *
- * Below ROLE_FEATURE_LEVEL nothing is stored but the role's moment. */
+ * (4) The pieces also change a copy of the source's catalog, so that a promotion needs no archive. */
 enum { STAGE_PIECE_BYTES = 256 << 10, STAGE_PIECES_MAX = 4096 /* may wait for a keyspace that is behind */ };
 
 enum kv_err stage_open(struct standby *s); /* reads the copy */

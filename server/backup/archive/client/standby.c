@@ -165,7 +165,6 @@ static enum kv_err advance(struct standby *s, uint64_t moment_ms, bool is_first)
     bool needs_base = false;
     enum kv_err err = replay_plan(r, moment_ms);
     if (err == KV_OK && role->position == 0) err = reload_begin(s);
-    if (err == KV_OK && !role_has_level(r->link)) err = archive_map_refresh(r->link);
     if (err == KV_OK) err = mirror_keyspaces(s, &needs_base);
     if (err != KV_OK || needs_base) {
         s->has_begun = false;

@@ -264,7 +264,7 @@ enum kv_err timeline_fork(struct timeline *t, const struct archive_chunk *sealed
     return report_swap(t, &r);
 }
 
-/* The archiver of 0.4.0 stops only if its note is deleted. */
+/* A note without claims proves nothing to a later archiver, so it is deleted instead. */
 enum kv_err timeline_retire(struct archive_link *l)
 {
     struct timeline t = {.link = l};

@@ -8,7 +8,7 @@ import {age, find, html, replaceIfChanged, table} from './common.js';
  * @param {Snapshot} snapshot @returns {string | undefined} */
 export function roleOf({cluster, reports}) {
   const report = reports.get(cluster.node) ?? [...reports.values()][0];
-  return report && (report.role ?? ('standby_age_ms' in report ? 'standby' : 'primary')); // 0.4.0 names no role
+  return report?.role;
 }
 
 /** @param {Snapshot} snapshot @returns {Archive | undefined} the newest report of the archiver that any node has */

@@ -25,7 +25,7 @@
  * @typedef {{report_age_ms: ?number, timeline?: number, refusal?: string, damaged_chunk?: number,
  *     newest_damaged: boolean, gap?: {start_age_ms: ?number, end_age_ms: ?number},
  *     keyspaces: {keyspace: number, age_ms: ?number, lags: boolean}[]}} Archive
- * @typedef {{wall_ms: number, backup_age_ms: ?number, standby_age_ms?: ?number, role?: string, archive?: Archive,
+ * @typedef {{wall_ms: number, backup_age_ms: ?number, standby_age_ms?: ?number, role: string, archive?: Archive,
  *     findings: Finding[],
  *     events: {age_ms: number, severity: string, topic: string, text: string}[]}} Report
  * @typedef {{cluster: Cluster, statuses: Map<number, Status>, reports: Map<number, Report>}} Snapshot
