@@ -137,6 +137,10 @@ static bool ask_invite(struct errand *e)
     struct join_token t = {.secret = {(uint8_t)e->node}};
     for (uint32_t i = 0; i < 8; i++) t.cluster[15 - i] = (uint8_t)((seed | 1u) >> (8 * i)); /* as nodes.c writes it down */
     for (uint32_t i = 0; i < 8; i++) t.secret[8 + i] = (uint8_t)(seed >> (8 * i));
+    const struct kv_map_info *map = map_of(e);
+    for (uint32_t i = 0; map != NULL && i < map->node_count; i++) (void)join_token_pin(&t, map->nodes[i].key);
+    snprintf(e->answer, sizeof e->answer, "the map lists no node");
+    if (t.pin_count == 0) return false;
     join_token_print(&t, e->token);
     join_token_hash(t.secret, e->hash);
     e->args[0] = kv_slice(e->hash, sizeof e->hash);

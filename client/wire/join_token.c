@@ -57,18 +57,17 @@ bool join_token_trusts(const struct join_token *t, struct kv_slice key)
     pin_of(t, key, pin);
     for (uint32_t i = 0; i < t->pin_count; i++)
         if (sodium_memcmp(pin, t->pins[i], sizeof pin) == 0) return true;
-    return t->pin_count == 0;
+    return false;
 }
 
 void join_token_print(const struct join_token *t, char out[JOIN_TOKEN_TEXT_BYTES])
 {
     char cluster[2 * sizeof t->cluster + 1], secret[2 * sizeof t->secret + 1], pins[2 * sizeof t->pins + 1];
-    assert(t->pin_count <= JOIN_TOKEN_PINS_MAX);
+    assert(t->pin_count > 0 && t->pin_count <= JOIN_TOKEN_PINS_MAX);
     (void)sodium_bin2hex(cluster, sizeof cluster, t->cluster, sizeof t->cluster);
     (void)sodium_bin2hex(secret, sizeof secret, t->secret, sizeof t->secret);
     (void)sodium_bin2hex(pins, sizeof pins, (const uint8_t *)t->pins, t->pin_count * sizeof *t->pins);
-    if (t->pin_count == 0) (void)snprintf(out, JOIN_TOKEN_TEXT_BYTES, "kvd1-%s-%s-%08x", cluster, secret, check_of(t));
-    else (void)snprintf(out, JOIN_TOKEN_TEXT_BYTES, "kvd2-%s-%s-%s-%08x", cluster, secret, pins, check_of(t));
+    (void)snprintf(out, JOIN_TOKEN_TEXT_BYTES, "kvd2-%s-%s-%s-%08x", cluster, secret, pins, check_of(t));
     sodium_memzero(secret, sizeof secret);
 }
 

@@ -130,6 +130,7 @@ static bool join_through(struct pod *p, const struct contact *contact)
     randombytes_buf(token.secret, sizeof token.secret);
     for (const struct kv_node_info *n = contact->map->nodes; n < contact->map->nodes + contact->map->node_count; n++)
         if (n->id == contact->node) (void)join_token_pin(&token, n->key);
+    if (token.pin_count == 0) return refuse(p, "%s is not in its own list of nodes", contact->address);
     join_token_hash(token.secret, hash);
     struct kv_slice args[] = {kv_slice(hash, sizeof hash), kv_str(TOKEN_TTL_MS),
                               kv_slice(id, kv_format_i64(replaces, id))};

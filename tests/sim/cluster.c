@@ -172,8 +172,16 @@ static void joined(void *context, enum kv_err err)
     n->is_joined = true;
 }
 
+/* The token pins the keys that the nodes have now, because a machine may have been replaced since it was made. */
 static bool join_begin(struct node *n)
 {
+    struct join_token token = n->token;
+    for (uint32_t id = 1; id <= n->cluster->o.nodes; id++) {
+        const struct channel_identity *identity = &node_of(n->cluster, id)->identity;
+        bool fits = join_token_pin(&token, kv_slice(identity->public_key, sizeof identity->public_key));
+        assert(fits);
+    }
+    join_token_print(&token, n->config.cluster_token);
     struct join_options o = {.config = &n->config,
                              .env = sim_host_env(n->host),
                              .disk = disk_sim_disk(n->disk),
@@ -185,11 +193,11 @@ static bool join_begin(struct node *n)
     return join_start(&o, &n->join) == KV_OK;
 }
 
-void cluster_invite(struct cluster *c, uint32_t node, const char *token)
+void cluster_invite(struct cluster *c, uint32_t node, const struct join_token *token)
 {
     struct node *n = node_of(c, node);
     assert(node > c->o.nodes - c->o.late);
-    snprintf(n->config.cluster_token, sizeof n->config.cluster_token, "%s", token);
+    n->token = *token;
     n->is_invited = true;
 }
 

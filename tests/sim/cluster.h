@@ -48,7 +48,8 @@ bool cluster_runs(const struct cluster *c, uint32_t node);      /* up, or on its
 bool cluster_is_member(const struct cluster *c, uint32_t node); /* not one that is yet to be let in, or was removed */
 
 /* Of one of the late nodes, which cluster_start() starts then. */
-void cluster_invite(struct cluster *c, uint32_t node, const char *token);
+struct join_token;
+void cluster_invite(struct cluster *c, uint32_t node, const struct join_token *token); /* It needs no pins. */
 /* False: the node did not start; `why` of the last failure is in the trace and here. */
 bool cluster_start(struct cluster *c, uint32_t node);
 /* Of a node that just started: no live replica on its disk was refused as damaged. */

@@ -1,5 +1,6 @@
 #ifndef SIM_CLUSTER_IMPL_H
 #define SIM_CLUSTER_IMPL_H
+#include "client/wire/join_token.h"
 #include "server/cluster/join.h"
 #include "server/replica/group/group.h"
 #include "tests/sim/cluster.h"
@@ -16,6 +17,7 @@ struct node { /* what outlives a process */
     uint64_t checkpoints_seen;
     bool was_damaged; /* a replica in its store, at any time */
     struct channel_identity identity;
+    struct join_token token; /* It joins with this token, to which the pins are added. */
     struct config config;
     struct journal journal;
     struct keepalive *keepalive;

@@ -42,11 +42,9 @@ static void token_given(struct request *r, const struct kv_reply *reply)
 {
     struct node *late = r->owner;
     struct join_token t;
-    char text[JOIN_TOKEN_TEXT_BYTES];
     if (late->is_invited || (reply->err != KV_OK && reply->err != KV_CONFLICT)) return;
     token_of(late, &t);
-    join_token_print(&t, text);
-    cluster_invite(late->cluster, late->id, text);
+    cluster_invite(late->cluster, late->id, &t);
     late->is_welcome = true; /* cluster_reap() starts it: not inside another node's turn */
 }
 
@@ -84,12 +82,10 @@ static void replacement_token_of(const struct node *n, struct join_token *out)
 void cluster_replace(struct cluster *c, uint32_t node)
 {
     struct node *n = node_of(c, node);
-    struct join_token t;
     uint8_t secret[CHANNEL_KEY_BYTES];
     for (size_t i = 0; i < sizeof secret; i++) secret[i] = (uint8_t)sim_random(c->o.sim);
     channel_identity_make(&n->identity, secret);
-    replacement_token_of(n, &t);
-    join_token_print(&t, n->config.cluster_token);
+    replacement_token_of(n, &n->token);
     n->config.node_count = 0; /* as first_start_check_key(); the other founders keep the old key in their lists */
     n->is_new_machine = true;
 }

@@ -88,11 +88,9 @@ static void invite(struct world *w, uint32_t node)
 {
     struct join_token t = {.cluster = {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, .secret = {(uint8_t)node}};
     uint8_t hash[JOIN_TOKEN_HASH_BYTES];
-    char text[JOIN_TOKEN_TEXT_BYTES];
     join_token_hash(t.secret, hash);
     ask(w, KV_OP_KSTOKEN, kv_slice(hash, sizeof hash), kv_str("3600000"), kv_slice(NULL, 0), 2);
-    join_token_print(&t, text);
-    cluster_invite(w->cluster, node, text);
+    cluster_invite(w->cluster, node, &t);
 }
 
 static bool runs(struct world *w, uint32_t node)

@@ -20,9 +20,7 @@ enum { TOKEN_TTL_MS = 3600000, REPLACE_POLL_MS = 50, REPLACE_WAIT_MS = 2000, REP
 static void token_pin_members(struct join_token *token, const struct kv_map_info *map, uint32_t contact,
                               const char *replaces)
 {
-    constexpr uint32_t PINS_LEVEL = 6; /* Below it, the new node may run 0.4.0, which reads no pins. */
     uint64_t replaced = 0;
-    if (map->feature_level < PINS_LEVEL) return;
     if (replaces != nullptr) (void)kv_parse_u64(kv_str(replaces), &replaced);
     for (int pass = 0; pass < 2; pass++)
         for (const struct kv_node_info *n = map->nodes; n < map->nodes + map->node_count; n++)
@@ -55,6 +53,10 @@ static int token_make(struct kvctl *k, const struct args *a, const char *replace
     memcpy(token.cluster, map->cluster.data, sizeof token.cluster);
     randombytes_buf(token.secret, sizeof token.secret);
     token_pin_members(&token, map, contact != 0 ? contact : r.node, replaces);
+    if (token.pin_count == 0) {
+        kvctl_say(k, "the cluster has no other node to join through; next: kvctl node list");
+        return EXIT_CONDITION;
+    }
     join_token_hash(token.secret, hash);
     *ttl_ms = ttl_ns / 1000000u;
     struct kv_slice args[4] = {kv_slice(hash, sizeof hash), kv_slice(digits, kv_format_i64((int64_t)*ttl_ms, digits)),
@@ -466,9 +468,8 @@ static void files_explain(struct kvctl *k, uint32_t id)
 {
     if (access_has_files_of(k, id))
         kvctl_say(k,
-                  "keys or users from the files of node %u stay valid, since no other administrator has a key or the "
-                  "upgrade is not finalized; next: kvctl user add NAME admin '*' --new-key FILE, then kvctl user "
-                  "forget %u",
+                  "keys or users from the files of node %u stay valid, since no other administrator has a key; next: "
+                  "kvctl user add NAME admin '*' --new-key FILE, then kvctl user forget %u",
                   id, id);
     else if (!k->quiet) kvctl_say(k, "the keys and users that only the files of node %u had have ended", id);
 }

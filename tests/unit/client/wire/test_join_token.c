@@ -10,12 +10,23 @@ static const struct join_token token = {.cluster = {0xab, 1, 2, 3, 4, 5, 6, 7, 8
 START_TEST(a_token_survives_the_round_trip)
 {
     char text[JOIN_TOKEN_TEXT_BYTES];
-    struct join_token back;
-    join_token_print(&token, text);
-    ck_assert_uint_eq(strlen(text), 79); /* as in 0.4.0 */
+    struct join_token pinned = token, back;
+    ck_assert(join_token_pin(&pinned, kv_str("a key")));
+    join_token_print(&pinned, text);
     ck_assert(join_token_parse(text, &back));
+    ck_assert_mem_eq(&back, &pinned, sizeof back);
+    ck_assert(strncmp(text, "kvd2-ab01020304", 15) == 0);
+}
+END_TEST
+
+/* A node that has joined with such a token may still have it in its settings, and must start. */
+START_TEST(a_token_without_pins_parses_but_trusts_no_key)
+{
+    struct join_token back;
+    ck_assert(
+        join_token_parse("kvd1-ab0102030405060708090a0b0c0d0eff-10200000000000000000000000000001-40216a79", &back));
     ck_assert_mem_eq(&back, &token, sizeof back);
-    ck_assert(strncmp(text, "kvd1-ab01020304", 15) == 0);
+    ck_assert(!join_token_trusts(&back, kv_str("any")));
 }
 END_TEST
 
@@ -46,7 +57,6 @@ START_TEST(a_token_trusts_only_its_keys)
 {
     char text[JOIN_TOKEN_TEXT_BYTES];
     struct join_token pinned = token, back;
-    ck_assert(join_token_trusts(&token, kv_str("any")));
     ck_assert(join_token_pin(&pinned, kv_str("first")) && join_token_pin(&pinned, kv_str("second")));
     join_token_print(&pinned, text);
     ck_assert(join_token_parse(text, &back));
@@ -71,4 +81,4 @@ START_TEST(hashes_tell_secrets_apart)
 END_TEST
 
 UNIT_MAIN("join_token", a_token_survives_the_round_trip, what_is_mistyped_is_no_token, a_token_trusts_only_its_keys,
-          hashes_tell_secrets_apart)
+          a_token_without_pins_parses_but_trusts_no_key, hashes_tell_secrets_apart)
