@@ -46,9 +46,6 @@ static const struct {
 #define X(field, key, ...) {NULL, key},
             CONFIG_KEYS(X)
 #undef X
-#define X(key, advice) {NULL, key},
-                CONFIG_REMOVED_KEYS(X)
-#undef X
 };
 enum { ROW_COUNT = sizeof rows / sizeof rows[0] };
 

@@ -302,24 +302,12 @@ uint16_t config_cluster_port(uint64_t resp)
     return resp == 0 || resp + 2 > UINT16_MAX ? 0 : (uint16_t)(resp + 2);
 }
 
-static const struct {
-    const char *key, *advice;
-} removed[] = {
-#define X(key, advice) {key, advice},
-    CONFIG_REMOVED_KEYS(X)
-#undef X
-};
-enum { REMOVED_COUNT = sizeof removed / sizeof removed[0] };
-
 enum kv_err config_set(struct config *c, const char *key, const char *text, char *why,
                        size_t why_size)
 {
     const struct config_row *row = row_find(key);
     if (row == NULL && strcmp(key, "cluster.nodes") == 0)
         return refuse(why, why_size, "%s: a list, possible in the configuration file only", key);
-    for (uint32_t i = 0; row == NULL && i < REMOVED_COUNT; i++)
-        if (strcmp(key, removed[i].key) == 0)
-            return refuse(why, why_size, "%s: removed in kvd " KVD_VERSION "; next: %s", key, removed[i].advice);
     if (row == NULL)
         return refuse(why, why_size, "%.64s: unknown key, see kvd --help-config", key);
     char line[CONFIG_TEXT_BYTES];
@@ -441,8 +429,6 @@ enum kv_err config_environment(struct config *c, char *const *variables, char *w
         const char *key = NULL;
         for (size_t i = 0; i < ROW_COUNT && key == NULL; i++)
             if (spelled(rows[i].key, name, size)) key = rows[i].key;
-        for (size_t i = 0; i < REMOVED_COUNT && key == NULL; i++)
-            if (spelled(removed[i].key, name, size)) key = removed[i].key;
         if (key == NULL && in_section(name, size))
             return refuse(why, why_size, "KVD_%.*s: unknown key, see kvd --help-config", (int)size,
                           name);

@@ -251,11 +251,6 @@ struct config {
 };
 
 void config_defaults(struct config *c);
-/* The keys that the previous release had and this one refuses, each with what to do instead. */
-#define CONFIG_REMOVED_KEYS(X)                                                                                         \
-    X("resp.retryable_errors", "delete it; an outage now always gives LOADING or NOQUORUM, and a full disk MISCONF")   \
-    X("resp.standalone", "delete it, and give Redis Cluster clients resp.cluster_port")
-
 /* Remembers where a key's value came from, for what config_check() has to say. */
 void config_place(struct config *c, const char *key, int32_t place);
 /* Reads one YAML file. On error `why` says "FILE:LINE: key: reason". KV_NOT_FOUND, KV_MALFORMED, KV_BAD_ARGUMENT. */

@@ -42,9 +42,6 @@ refused "bad value in the file" 'kvd.yaml:2: raft.lease' "$B/kvd" --check-config
 refused "bad value by option" 'log.level: "loud"' "$B/kvd" --check-config --log-level loud
 refused "bad value by environment" 'KVD_LOG_LEVEL: log.level: "loud"' env KVD_LOG_LEVEL=loud "$B/kvd" --check-config
 refused "unknown option" 'unknown option --log-levle' "$B/kvd" --check-config --log-levle info
-refused "a removed option" 'resp.standalone: removed.*resp.cluster_port' "$B/kvd" --check-config --resp-standalone false
-refused "a removed variable" 'resp.retryable_errors: removed.*next: delete it' \
-    env KVD_RESP_RETRYABLE_ERRORS=false "$B/kvd" --check-config
 refused "unknown variable of a section" 'KVD_LOG_LEVLE: unknown key' env KVD_LOG_LEVLE=info "$B/kvd" --check-config
 refused "option without a value" '\-\-log-level: needs a value' "$B/kvd" --log-level
 refused "a word" 'word: not an option' "$B/kvd" word

@@ -27,8 +27,6 @@ codes "cas" 0 ctl cas k --old v v2
 codes "incr of a text" 2 ctl incr k
 codes "unknown command" 2 ctl frobnicate
 codes "unknown option" 2 ctl get k --colour
-codes "a removed option" 2 ctl export "$T/rows.jsonl" --absolute-expiry
-grep -q 'was removed.*leave it out' "$T/err" || die "a removed option: $(cat "$T/err")"
 codes "missing word" 2 ctl put k
 codes "bad duration" 2 ctl put k v --ttl soon
 codes "key of 65536 bytes" 2 ctl put "$(printf '%065536d' 0)" v

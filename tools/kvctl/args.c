@@ -83,12 +83,6 @@ bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*i
         int found = option.index;
         if (found < 0) {
             size_t size = strcspn(s, "=:"); /* its value may hold a password */
-            if (kv_slice_eq(kv_slice(s, size), kv_str("--absolute-expiry"))) {
-                (void)snprintf(why, ARGS_WHY_BYTES,
-                               "--absolute-expiry was removed, as it is the default: leave it out, and name "
-                               "expires_at_ms instead of ttl_ms in --columns");
-                return false;
-            }
             snprintf(why, ARGS_WHY_BYTES, "unknown option %.*s (a word may begin with '-' behind --)",
                      size < 100 ? (int)size : 100, s);
             return false;

@@ -135,7 +135,6 @@ START_TEST(errors_name_file_line_and_key)
     refused("cluster.id: abc\n", 1, "32 hex digits");
     refused("cluster.name: ''\n", 1, "is empty");
     refused("resp.password: hunter2\n", 1, "kvctl passwd");
-    refused("resp:\n  standalone: true\n", 2, "resp.standalone: removed");
     refused("log: [debug]\n", 1, "log: unknown key");
     refused("log.format: [json]\n", 1, "log.format");
     refused("node.roles: [[storage]]\n", 1, "node.roles");
