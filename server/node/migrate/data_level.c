@@ -94,9 +94,9 @@ enum kv_err data_level_check(const struct config *c, struct disk *d, bool *needs
     *needs_raise = is_old && c->cluster_upgrade_data;
     if (!is_old || *needs_raise) return KV_OK;
     (void)snprintf(why, why_size,
-                   "%s holds data below feature level %d, and was left unchanged; next: run kvd %s on every node "
-                   "and then kvctl upgrade finalize; or stop all nodes and start each once with cluster.upgrade_data "
-                   "(--cluster-upgrade-data true), which cannot be undone",
+                   "%s holds data below feature level %d, and was left unchanged; next: upgrade every node to kvd %s "
+                   "and run its kvctl upgrade finalize; or stop all nodes and start each once with "
+                   "cluster.upgrade_data (--cluster-upgrade-data true), which cannot be undone",
                    c->node_data, FEATURE_LEVEL_OLDEST, KV_FEATURE_OLDEST_RELEASE);
     return KV_CONFLICT;
 }
