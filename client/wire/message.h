@@ -84,10 +84,7 @@ struct kv_request {
     uint64_t sequence; /* 0 = no idempotency key */
     uint8_t client[KV_CLIENT_BYTES];
     uint32_t hops;
-    union {
-        uint32_t predecessor_gap; /* Forwarded: it follows the request whose id is so much lower; 0: it follows none. */
-        uint32_t line;            /* With `round`: the partition whose writes keep their order. */
-    };
+    uint32_t predecessor_gap; /* Forwarded: it follows the request whose id is so much lower; 0: it follows none. */
 
     bool wants_receipt : 1; /* CP keyspaces fill kv_reply.quorum only on request */
     bool pinned : 1;        /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
@@ -102,7 +99,6 @@ struct kv_request {
     uint32_t partition, range_epoch;
     uint32_t bounded_ms;
     uint32_t deadline_ms; /* time left; 0 = the node's default */
-    uint32_t round;       /* Only a node of 0.4.0 sends it (server/request/order_link.c). */
     /* Not on the wire: */
     bool roams;        /* it came from a client that asks another node when this one cannot help */
     bool led_only;     /* of all keys only those of partitions that this node leads */

@@ -15,7 +15,7 @@ enum transport : uint8_t {
 };
 
 uint32_t transport_set_of(const struct config *c);
-/* Returns the set of a node. It is 0 for a node that is not heard, or that runs 0.4.0. */
+/* Returns the set of a node. It is 0 for a node that is not heard. */
 uint32_t transport_set_at(const struct worker *w, uint32_t node);
 /* Returns false only if the node is known to refuse that transport. */
 bool transport_is_accepted(const struct worker *w, uint32_t node, enum transport transport);

@@ -1,6 +1,5 @@
 #include "server/control/place.h"
 
-#include "server/core/feature.h"
 #include <stdio.h>
 
 #include "client/wire/zone.h"
@@ -16,7 +15,6 @@
 #include "server/commands/entry_rules.h"
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
-#include "server/core/feature.h"
 #include "server/replica/reshape/birth.h"
 #include "server/request/request.h"
 
@@ -90,11 +88,10 @@ static bool is_at_home(const struct group *g, const struct kv_keyspace *k, uint3
     return voters == KV_REPLICAS_DEFAULT || (voters < KV_REPLICAS_DEFAULT && voters >= present);
 }
 
-/* Returns the highest limit that a new keyspace of this kind can have now. */
-static uint32_t value_max_possible(const struct worker *w, const struct kv_keyspace *k)
+/* Returns the highest limit that a new keyspace of this kind can have. */
+static uint32_t value_max_possible(const struct kv_keyspace *k)
 {
-    return k->mode != KV_MODE_AP && feature_level(w) >= ENTRY_LONG_STRINGS ? VALUE_STRING_BYTES_MAX
-                                                                           : VALUE_WHOLE_BYTES_MAX;
+    return k->mode != KV_MODE_AP ? VALUE_STRING_BYTES_MAX : VALUE_WHOLE_BYTES_MAX;
 }
 
 /* Siblings that were written concurrently are never refused, and their merged row must still fit into a frame. */
@@ -126,9 +123,8 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         can = !k.has_stores || k.node_count > 0;
         bool gets_limit = k.value_bytes_max == 0;
         if (gets_limit) k.value_bytes_max = default_value_max(g->w, &k);
-        bool is_lowered =
-            k.value_bytes_max > value_max_possible(g->w, &k) && k.value_bytes_max <= VALUE_STRING_BYTES_MAX;
-        if (is_lowered) k.value_bytes_max = value_max_possible(g->w, &k);
+        bool is_lowered = k.value_bytes_max > value_max_possible(&k) && k.value_bytes_max <= VALUE_STRING_BYTES_MAX;
+        if (is_lowered) k.value_bytes_max = value_max_possible(&k);
         uint32_t nodes = k.has_stores ? k.node_count : voters_of(&g->descriptor);
         bool grows = k.replicas == 0 && let_grow(&k, nodes, KV_REPLICAS_DEFAULT);
         if (can && (k.has_stores || was_chosen || gets_limit || is_lowered || grows)) kv_keyspace_encode(&k, out);

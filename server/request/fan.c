@@ -7,7 +7,6 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/core/feature.h"
 #include "server/request/led_slots.h"
 #include "server/request/subrequest.h"
 
@@ -28,7 +27,6 @@ enum {
     WAIT_GRACE_MS = 500, /* for the answer of a KVAWAIT to come back */
     PAGE_ROWS = 500      /* The store reads so few rows without a thread. */
 };
-constexpr uint32_t FEATURE_LEVEL_OF_NAMES = 6; /* An older node cannot list only the names of keys. */
 
 static void discard(struct worker_job *job)
 {
@@ -138,7 +136,7 @@ static void part_done(struct request *r, const struct kv_reply *reply)
 static bool may_list_names(const struct fan *f)
 {
     const struct kv_keyspace *k = keyspaces_find(f->w, f->keyspace);
-    return !f->has_type && k != nullptr && k->mode != KV_MODE_AP && feature_level(f->w) >= FEATURE_LEVEL_OF_NAMES;
+    return !f->has_type && k != nullptr && k->mode != KV_MODE_AP;
 }
 
 static void part_send(struct fan_part *p)

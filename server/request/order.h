@@ -33,9 +33,8 @@ struct order_connection {
 
 /* The requests that have come over one link from another node. */
 struct order_link {
-    struct kv_map open;  /* The open requests that may get a successor, by their id on the link. */
-    uint64_t failed_id;  /* The highest id that has ended without a dedup record; see order_has_succeeded(). */
-    struct kv_map lines; /* For a node of 0.4.0: the round and the id of its latest write to each partition. */
+    struct kv_map open; /* The open requests that may get a successor, by their id on the link. */
+    uint64_t failed_id; /* The highest id that has ended without a dedup record; see order_has_succeeded(). */
 };
 
 enum order_place : uint8_t { ORDER_NOWHERE, ORDER_IN_LOG, ORDER_AMONG_READS, ORDER_IN_BATCH };

@@ -5,18 +5,6 @@
  * open, the request is appended behind it. If it has ended, the link knows only the highest id that has failed. So a
  * request may be refused needlessly, which costs a resend. */
 
-enum { ROUND_SHIFT = 48 };
-
-/* A node of 0.4.0 names no predecessors. It expects all its writes to a partition to keep their order, until it begins
- * a new round after a refusal. Returns false if memory is short. */
-static bool follow_line(struct order_link *l, const struct kv_request *body, uint64_t *predecessor)
-{
-    uintptr_t latest = (uintptr_t)kv_map_get(&l->lines, body->line);
-    uintptr_t round = (uintptr_t)body->round << ROUND_SHIFT, id_mask = ((uintptr_t)1 << ROUND_SHIFT) - 1;
-    *predecessor = (latest & ~id_mask) == round ? latest & id_mask : 0;
-    return kv_map_put(&l->lines, body->line, (void *)(round | (body->id & id_mask)));
-}
-
 static void note_failure(struct order_link *l, uint64_t id)
 {
     if (id > l->failed_id && !MUTANT(write_overtakes_failure)) l->failed_id = id;
@@ -27,7 +15,7 @@ bool order_link_append(struct order_link *l, struct request *r)
     const struct kv_request *body = &r->body;
     assert(body->hops > 0 && r->order.link == nullptr);
     uint64_t predecessor = body->predecessor_gap != 0 ? body->id - body->predecessor_gap : 0;
-    if ((body->round != 0 && !follow_line(l, body, &predecessor)) || !kv_map_put(&l->open, body->id, r)) {
+    if (!kv_map_put(&l->open, body->id, r)) {
         note_failure(l, body->id);
         return false;
     }
@@ -47,7 +35,6 @@ bool order_link_append(struct order_link *l, struct request *r)
 
 void order_link_reject(struct order_link *l, const struct kv_request *body)
 {
-    if (body->round != 0) (void)follow_line(l, body, &(uint64_t){});
     note_failure(l, body->id);
 }
 
@@ -78,5 +65,4 @@ void order_recall_successors(const struct request *r)
 void order_link_free(struct order_link *l)
 {
     kv_map_free(&l->open);
-    kv_map_free(&l->lines);
 }

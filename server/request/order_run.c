@@ -1,6 +1,5 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/cluster/net/peer.h"
 #include "server/commands/logged_read.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/core/limits.h"
@@ -11,10 +10,9 @@
 /* Whether a request may follow its predecessor. order_admit() and order_follow() choose how it runs. The order itself
  * rests on the checks before a request is sent or proposed, on order_repeats_read(), and on txn_member_is_in_order(). */
 enum {
-    FEATURE_LEVEL_OF_RUNS = 6, /* An older node does not know kv_request.predecessor_gap. */
-    LOOKAHEAD = 16,            /* So many successors decide whether a run becomes a batch. */
-    TWO_PHASE_COMMITS = 3,     /* A two-phase batch takes about as long as so many commits, */
-    READ_BATCH_READS = 2       /* and a batch of readers as long as so many reads. */
+    LOOKAHEAD = 16,        /* So many successors decide whether a run becomes a batch. */
+    TWO_PHASE_COMMITS = 3, /* A two-phase batch takes about as long as so many commits, */
+    READ_BATCH_READS = 2   /* and a batch of readers as long as so many reads. */
 };
 
 /* ---- kinds of requests ---- */
@@ -291,8 +289,7 @@ bool order_may_send(const struct request *r, uint32_t node)
     const struct request *before = r->order.before;
     if (before == nullptr || !r->order.may_overlap) return true;
     return before->state == REQUEST_FORWARDED && place_of(before) != ORDER_NOWHERE && before->forward_node == node &&
-           before->partition == r->partition && before->order.only_reads == r->order.only_reads &&
-           peer_report_of(r->w->peers, node).supported_level >= FEATURE_LEVEL_OF_RUNS;
+           before->partition == r->partition && before->order.only_reads == r->order.only_reads;
 }
 
 /* If the predecessor's entry is overwritten, or has no effect because its range epoch is over, so is this one. */

@@ -57,7 +57,7 @@ bool request_needs_feature(struct request *r, uint32_t level)
 bool request_has_long_value(const struct request *r)
 {
     size_t size = long_value_size(r->body.op, r->body.args, r->body.arg_count);
-    return size != 0 && size <= config_string_accepted(r->w->config) && feature_level(r->w) >= ENTRY_LONG_STRINGS;
+    return size != 0 && size <= config_string_accepted(r->w->config);
 }
 
 /* False: the request has been answered. */

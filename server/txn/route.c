@@ -20,7 +20,7 @@ static bool is_one_entry(const struct request *r, struct txn_plan *plan, struct 
     for (uint32_t i = 1; i < plan->key_count; i++)
         if (request_partition(w, plan->keys[i].key) != *out) return false;
     if (plan->is_read_only) return false;
-    plan->runs_at_leader = plan->has_unloggable_read && r->body.hops == 0; /* the previous release forwards them */
+    plan->runs_at_leader = plan->has_unloggable_read;
     return !plan->runs_at_leader;
 }
 

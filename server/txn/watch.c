@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
-#include "server/core/feature.h"
 #include "server/core/limits.h"
 #include "server/request/subrequest.h"
 #include "server/txn/commit/member.h"
@@ -128,7 +127,6 @@ void txn_watch_start(struct request *r)
     watch->open = 1;
     worker_job_begin(r->w, &watch->job);
     request_suspend(r, watch, abandon);
-    enum kv_op look = feature_level(r->w) >= kv_op_feature(KV_OP_TXPEEK) ? KV_OP_TXPEEK : KV_OP_EXISTS;
-    for (uint32_t i = 0; i < count && watch->request != NULL; i++) ask(watch, look, i);
+    for (uint32_t i = 0; i < count && watch->request != NULL; i++) ask(watch, KV_OP_TXPEEK, i);
     release(watch);
 }

@@ -2,6 +2,7 @@
 
 Where a check names a library, that library depends on it: Lettuce, Jedis and Redisson are not packaged, so these checks
 stand in for them."""
+import hashlib
 import json
 import os
 import re
@@ -242,6 +243,17 @@ def login(user, node=1, port=PORT):
     return connection
 
 
+def make_user_old(backup, user):
+    """Removes the setting that a user lacks if it was added below feature level 6."""
+    manifest = json.loads((backup / "manifest.json").read_text())
+    digest_size = len(manifest.pop("blake2b")) // 2
+    manifest["access"], count = re.subn(rf"(?m)^.*own-zero/{user} .*\n", "", manifest["access"])
+    assert count == 1, manifest["access"]
+    text = json.dumps(manifest, sort_keys=True, separators=(",", ":"))
+    manifest["blake2b"] = hashlib.blake2b(text.encode(), digest_size=digest_size).hexdigest()
+    (backup / "manifest.json").write_text(json.dumps(manifest))
+
+
 def test_database_zero():
     def where(user):
         c = login(user)
@@ -254,9 +266,7 @@ def test_database_zero():
         kvctl("--keyspace", keyspace, "put", "where", keyspace)
     assert Redis(1)("CONFIG", "SET", "notify-keyspace-events", "E$") == b"OK"
     kvctl("user", "add", "old", "write", "orders", "read", "default", "--start-in", "orders", input="secret\n")
-    kvctl("upgrade", "finalize")
-    kvctl("user", "add", "new", "write", "orders", "read", "default", "--start-in", "orders", input="secret\n")
-    assert [where("old"), where("new")] == [b"default", b"orders"]
+    assert where("old") == b"orders"
     for user, *rights in (("shop", "write", "orders"), ("cart", "write", "carts"), ("root", "admin", "*"),
                           ("cache", "write", "db3")):
         kvctl("user", "add", user, *rights, input="secret\n")
@@ -285,6 +295,7 @@ def test_database_zero():
     assert of_carts.read()[2] == b"where", "a subscriber does not hear the successor of its keyspace"
 
     kvctl("backup", "create", HOME / "backup")
+    make_user_old(HOME / "backup", "old")
     for user in ("shop", "old"):
         kvctl("user", "remove", user)
     kvctl("backup", "restore", HOME / "backup", "--force", "--users")

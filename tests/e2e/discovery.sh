@@ -3,6 +3,5 @@
 # test: quick
 . "$(dirname "$0")/lib.sh"
 export KVD_COORDINATOR_ENABLED=false P
-export KVD_CLUSTER_FEATURE_LEVEL=5 # until test_database_zero, which needs a user from before the upgrade
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 BUILD=$B timeout 250 /usr/bin/python3 -B tests/e2e/discovery.py "$T/c" || die "discovery.py"

@@ -313,7 +313,7 @@ def an_empty_node():
 
 def an_unfinished_upgrade():
     cluster("wipe", "all")
-    os.environ["KVD_CLUSTER_FEATURE_LEVEL"] = "5"
+    os.environ["KVD_CLUSTER_FEATURE_LEVEL"] = "6"
     cluster("up", "--nodes", 3, "--base-port", PORT)
     kvctl(*found("upgrade_unfinished", "kvctl upgrade finalize")["risky_command"].split()[1:])
     healthy()

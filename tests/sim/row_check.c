@@ -155,7 +155,6 @@ static void add_head(struct row_check *c, struct kv_slice key, const struct valu
     if (v->type == VALUE_STREAM && head_tail(v).size > 0) add_block(c, h, NULL, head_tail(v));
     bool has_rows =
         head.count > 0 || head.group_count > 0; /* a split may cut an empty stream, as it may a missing key */
-    if (c->began_at_level_5 && head.group_count == 0 && h->found[ROW_ENTRY] == head.count) has_rows = false;
     if (has_rows && (is_cut(c, h, c->range.from) || is_cut(c, h, c->range.to)))
         VIOLATION(c, "a partition boundary can divide %s", h->name);
 }

@@ -14,7 +14,6 @@
 struct row_check { /* set `kind` and `range`, and zero the rest */
     enum kv_key_kind kind;
     struct kv_range range;
-    bool began_at_level_5; /* A split at that level may cut a stream whose entries are all in its head. */
     char why[200]; /* the first violation */
     /* private */
     struct kv_buf staging; /* the prefixes of keys whose locks allow staged rows */

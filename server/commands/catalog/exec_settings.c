@@ -98,7 +98,7 @@ bool settings_before_create(struct exec *x, struct kv_keyspace *k, struct kv_are
         return true;
     }
     if (k->eviction > KV_EVICTION_TTL && !entry_has(x, ENTRY_VOLATILE_POLICIES))
-        k->eviction = KV_EVICTION_TTL; /* as the previous release decodes it */
+        k->eviction = KV_EVICTION_TTL; /* as 0.4.0 decoded it */
     if (k->database == 0) k->database = kv_is_plain_database(k) ? kv_database_number(k->name) : KV_DATABASE_NONE;
     return settings_check_budget(x, k) && check_number(x, k, arena);
 }

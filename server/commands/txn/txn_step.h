@@ -66,7 +66,7 @@ enum txn_step_flag {
     TXN_STEP_MAY_BE_LARGE = 512, /* TXLOCK, and in a row: its command may turn out to be a large one */
     TXN_STEP_REHEARSAL = 32,     /* TXFETCH, never sent: check neither locks nor versions */
 
-    /* The following flags belong to transactions with votes (txn_vote.h), and need feature level 6. */
+    /* The following flags belong to transactions with votes (txn_vote.h). */
     TXN_STEP_VOTE = 0x400,         /* The row is a vote; the TXLOCK casts one; the TXFORGET deletes some. */
     TXN_STEP_YES = 0x800,          /* The row is a vote to commit. */
     TXN_STEP_COUNTED = 0x10000,    /* Recovery has counted the vote in this row, so it cannot be withdrawn. */

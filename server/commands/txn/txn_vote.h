@@ -15,8 +15,6 @@
  * (5) While the home may still repeat a prepare, a deleted vote leaves a dedup record of the outcome. A deleted primary
  *     always does. */
 
-constexpr uint32_t TXN_VOTES_FEATURE = 6; /* A home sends prepares from this feature level on. */
-
 /* An execution that runs before its keys are locked gives its rows this version. The prepare replaces it by the grant.
  * A transaction with votes also has it as the grant in its id. That id needs no real grant, because by (5) a late
  * prepare cannot lock the primary again. */

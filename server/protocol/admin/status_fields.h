@@ -53,8 +53,6 @@
     X(const uint64_t *, batch_endings, HIDDEN, w->txn->endings) \
     X(uint32_t, peers, kv_json_u64, peer_connected_count(w->peers)) \
     X(uint64_t, messages_lost, HIDDEN, pubsub_lost_count(w)) \
-    /* 0.3.0's kvctl asks each worker for a backup, and only by asking does it learn that it is too old. */ \
-    X(uint32_t, workers, kv_json_u64, 1) \
     X(uint64_t, directory, kv_json_u64, directory_of(w)) \
     X(struct node_served, served, put_served, node_served(w)) \
     X(struct node_reads, reads, put_reads, node_reads(w)) \

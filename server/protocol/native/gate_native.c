@@ -413,7 +413,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
         if (g->is_stranger && !is_administration(r.op) && refuse_surplus(g, &r)) return KV_OK;
         if (n->node == 0 && refuse_outdated(g, &r)) return KV_OK;
         r.roams = n->node == 0;
-        if (r.roams) r.hops = r.round = 0; /* only nodes forward */
+        if (r.roams) r.hops = 0; /* only nodes forward */
         if (r.hops == 0) r.order = KV_ORDER_NONE;
         if (n->node == 0) g->commands++; /* what nodes forward is counted where it came in */
         if (n->node == 0 && r.op == KV_OP_KVREDIS) {

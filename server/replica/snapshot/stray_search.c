@@ -3,7 +3,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/strays.h"
-#include "server/core/feature.h"
 #include "server/replica/group/rest.h"
 #include "storage/store/store_iterator.h"
 
@@ -45,7 +44,7 @@ static void propose(struct group *g, const struct kv_key_rule *rule, struct kv_s
     struct kv_slice user_key = value_user_key(KV_KEY_LIST, key, v);
     struct kv_key target;
     uint64_t index;
-    if (feature_level(g->w) < kv_op_feature(KV_OP_SETASIDE) || group_holds_back(g, KV_OP_SETASIDE)) return;
+    if (group_holds_back(g, KV_OP_SETASIDE)) return;
     stray_name(rule, user_key, name);
     if (name->failed || kv_key_encode(rule, kv_buf_slice(name), &target) != KV_OK) return;
     if (kv_key_slot(kv_key_slice(&target)) != rule->rest) return; /* the new label is listed too */

@@ -90,9 +90,7 @@ static bool table_login(const struct worker *w, const struct access_row *user, s
     const char *name = user->words[0];
     const struct access_row *old = access_table_attribute(t, ACCESS_OLD_PASSWORD, name);
     *out = (struct access_login){.name = name, .bound = "", .start = access_table_start(t, name)};
-    /* Before the upgrade is finalized a grant could move database 0, because the table cannot record it yet. */
-    bool is_stable = feature_level(w) >= ENTRY_OWN_DATABASE_ZERO || access_table_attribute(t, ACCESS_OWN_ZERO, name);
-    out->has_own_zero = is_stable && access_table_has_own_zero(t, name);
+    out->has_own_zero = access_table_has_own_zero(t, name);
     if (user->words[1][0] != '$') return true;
     password_add(out, user->words[1]);
     if (old != NULL) password_add(out, old->words[1]);

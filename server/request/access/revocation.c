@@ -60,13 +60,12 @@ void revocation_note(struct access_state *a, const struct access_table *next)
     }
 }
 
-/* A node of 0.4.0 sends neither a version nor its transports. It has been sent the table if it is heard. */
 static bool is_settled(const struct worker *w, const struct unconfirmed *u)
 {
     const struct nodes_entry *n = nodes_find(w, u->node);
     if (n == nullptr || n->state == KV_NODE_REMOVED) return true;
     const struct peer_beat *beat = peer_latest_beat(w->peers, u->node);
-    return beat != nullptr && (beat->access_version >= u->version || beat->transports == 0);
+    return beat != nullptr && beat->access_version >= u->version;
 }
 
 void revocation_tick(struct access_state *a)

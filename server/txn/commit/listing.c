@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
-#include "server/core/feature.h"
 #include "server/request/subrequest.h"
 
 enum {
@@ -22,7 +22,6 @@ struct txn_listing_attempt {
     struct txn_driver *owner; /* NULL: it has ended, and `member` must not be used */
     struct txn_member *member;
     enum stage stage;
-    bool takes_locks;
     uint64_t start_ns;
     struct kv_key end;  /* of the keyspace */
     struct kv_buf keys; /* txn_items that hold the keys of the slots */
@@ -145,7 +144,7 @@ static bool go_on(struct txn_listing_attempt *a)
     struct txn_driver *d = &a->driver;
     if (a->stage == STAGE_BACKOFF && worker_event_now_ns(d->w) < a->start_ns) {
         txn_driver_defer(d, a->start_ns);
-    } else if (a->stage == STAGE_BACKOFF && a->takes_locks) {
+    } else if (a->stage == STAGE_BACKOFF && !MUTANT(txn_listing_unlocked)) {
         a->err = make_slots(a);
         if (a->err != KV_OK) return false;
         begin_steps(a, STAGE_REACH, TXN_PARTITION_CHECK);
@@ -198,7 +197,6 @@ struct txn_listing_attempt *listing_begin(struct txn_member *m, struct txn_drive
     a->driver.header.id.nonce[1] = worker_random(w);
     a->owner = owner;
     a->member = m;
-    a->takes_locks = feature_level(w) >= kv_op_feature(KV_OP_TXPARTLOCK) && !MUTANT(txn_listing_unlocked);
     a->start_ns = worker_event_now_ns(w) + KV_MS(backoff_ms < BACKOFF_MS_MAX ? backoff_ms : BACKOFF_MS_MAX);
     if (m->conflict_count > 0 && !txn_member_has_time(m))
         fail(a, KV_BUSY, kv_str("other transactions kept its keyspace for too long; next: kvctl txn list"));
@@ -232,5 +230,5 @@ struct kv_reply listing_result(const struct txn_listing_attempt *a)
 
 const struct txn_id *listing_lock_id(const struct txn_listing_attempt *a)
 {
-    return a != NULL && a->takes_locks ? &a->driver.header.id : NULL;
+    return a != NULL && !MUTANT(txn_listing_unlocked) ? &a->driver.header.id : NULL;
 }

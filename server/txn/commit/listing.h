@@ -14,8 +14,7 @@
  * If the check passes, no key has changed from before the listing until the check began. At that moment the transaction
  * also held all its key locks, so that is where it stands in the serial order.
  *
- * It locks nothing before all partitions have answered, so that one which is down holds up no write to the others.
- * Until an upgrade is finalized it only lists. */
+ * It locks nothing before all partitions have answered, so that one which is down holds up no write to the others. */
 struct txn_listing_attempt;
 
 /* `m` and `owner` must last until listing_end(). The owner is woken when a result is there. NULL: out of memory. */
@@ -27,6 +26,6 @@ bool listing_is_pending(const struct txn_listing_attempt *a);
 /* The result of the beginning or the check, with its detail. KV_CONFLICT: the transaction should try again.
  * KV_TOO_BIG: it breaks the limit that the detail names. */
 struct kv_reply listing_result(const struct txn_listing_attempt *a);
-/* Its partition locks let the key locks with this id pass. NULL: it takes none. */
+/* Its partition locks let the key locks with this id pass. NULL: there is no attempt. */
 const struct txn_id *listing_lock_id(const struct txn_listing_attempt *a);
 #endif

@@ -4,17 +4,15 @@
 #include "server/commands/txn/txn_plan.h"
 
 enum { FLAG_SOLE = 1, FLAG_AUDIENCE = 2, FLAG_ACROSS = 8, FLAG_PATIENT = 16, FLAG_PIPELINED = 64, FLAG_LOGGED = 128 };
-/* This flag is always set, because a node of 0.4.0 otherwise leaves ANSWER_DECLARED out of its answer. */
-enum { FLAG_TAKES_FLAGS = 32 };
 enum { ANSWER_DECLARED = 0x80 };
 enum { ANSWER_HEADER_BYTES = 1 + 1 + 4 };
 
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES])
 {
     le16_put(out, (uint16_t)h->op);
-    out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | FLAG_TAKES_FLAGS |
-             (h->is_across ? FLAG_ACROSS : 0) | (h->is_patient ? FLAG_PATIENT : 0) |
-             (h->is_pipelined ? FLAG_PIPELINED : 0) | (h->is_logged ? FLAG_LOGGED : 0);
+    out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | (h->is_across ? FLAG_ACROSS : 0) |
+             (h->is_patient ? FLAG_PATIENT : 0) | (h->is_pipelined ? FLAG_PIPELINED : 0) |
+             (h->is_logged ? FLAG_LOGGED : 0);
     memset(out + 3, 0, TXN_RUN_HEADER_BYTES - 3);
 }
 
@@ -24,7 +22,6 @@ bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
     uint8_t flags = bytes.data[2];
     *out = (struct txn_run_header){.op = (enum kv_op)le16_get(bytes.data),
                                    .is_sole = (flags & FLAG_SOLE) != 0,
-                                   .names_predecessor = le64_get(bytes.data + 11) != 0,
                                    .has_audience = (flags & FLAG_AUDIENCE) != 0,
                                    .audience = {bytes.data + TXN_RUN_HEADER_BYTES, bytes.size - TXN_RUN_HEADER_BYTES},
                                    .is_across = (flags & FLAG_ACROSS) != 0,

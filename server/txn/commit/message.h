@@ -6,7 +6,7 @@
  * logged. Numbers are little-endian.
  *
  *   arguments   an encoded key that routes it; a header; sources (script/lend.h); the transaction's own arguments
- *   header      2 B operation, 1 B flags, 16 B that only 0.4.0 uses, the audience
+ *   header      2 B operation, 1 B flags, 16 B of zeros, the audience
  *   reply       1 B verdict and flags, 1 B err, 4 B size of the messages, the messages, the transaction's value */
 enum { TXN_RUN_KEY, TXN_RUN_HEADER, TXN_RUN_SOURCES, TXN_RUN_OWN };
 enum { TXN_RUN_HEADER_BYTES = 2 + 1 + 8 + 8 };
@@ -14,7 +14,6 @@ enum { TXN_RUN_HEADER_BYTES = 2 + 1 + 8 + 8 };
 struct txn_run_header {
     enum kv_op op;
     bool is_sole;   /* no other sending of it is under way, so it needs no idempotency record unless it writes */
-    bool names_predecessor; /* A node of 0.4.0 wants it to run behind another sending. */
     bool has_audience;
     struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
     bool is_across;           /* it needs two phases, so its home is the node that leads the key */
@@ -27,8 +26,7 @@ bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out);
 enum txn_verdict {
     TXN_DONE,
     /* With the others, this sending has had no effect. */
-    TXN_OUT_OF_ORDER, /* It names a predecessor, so its origin must send it again when that one has ended. */
-    TXN_NO_SOURCE,
+    TXN_NO_SOURCE = 2,
     TXN_NO_AUDIENCE, /* it publishes */
     TXN_GIVEN_UP = 5 /* it has waited or conflicted too often, or is too large */
 };

@@ -5,7 +5,6 @@
 
 #include "client/base/hash.h"
 #include "server/cluster/net/peer.h"
-#include "server/core/feature.h"
 #include "server/txn/commit/forget.h"
 #include "server/txn/commit/receipt.h"
 
@@ -429,7 +428,7 @@ static void leave_to_recovery(struct coordinator *c, enum kv_err err, bool is_in
 static void committed(struct coordinator *c)
 {
     txn_batch_count_ending(&c->batch, c->driver.phase == TXN_COMMIT ? TXN_ENDING_LOCKS : TXN_ENDING_VOTES);
-    if (feature_level(c->driver.w) >= TXN_VOTES_FEATURE) txn_workspace_keep_recent(&c->space, c->clock_ms);
+    txn_workspace_keep_recent(&c->space, c->clock_ms);
     succeed(c);
 }
 

@@ -1,7 +1,6 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/core/archive_clock.h"
-#include "server/core/feature.h"
 #include "server/replica/group/state.h"
 #include "server/txn/commit/two_phase.h"
 
@@ -36,7 +35,7 @@ static bool suits_members(const struct txn_batch *b)
 bool vote_is_worth_trying(const struct coordinator *c)
 {
     struct worker *w = c->driver.w;
-    if (feature_level(w) < TXN_VOTES_FEATURE || !c->is_locking || c->listing != NULL) return false;
+    if (!c->is_locking || c->listing != NULL) return false;
     if (w->clock.trust == CLOCK_UNKNOWN || w->replicas->is_fenced || store_is_cold(w->store)) return false;
     /* An archived vote cannot be withdrawn, so one lost partition would hold up the members that do not need it. */
     if (archive_is_on(w->archive_clock) && is_shared(c) && !c->batch.finds_keys) return false;

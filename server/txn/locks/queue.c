@@ -287,13 +287,10 @@ static void claim(struct lock_waiter *w)
     if (needs_all || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
-/* Returns whether a write must stay behind an earlier command of its connection, as (1) demands. A node of 0.4.0
- * forwards writes while their connection's large command still runs, and does not say which command that is. So a write
- * from such a node waits until no large command has a lock here. */
+/* Returns whether a write must stay behind an earlier command of its connection, as (1) demands. */
 static bool follows_waiter(const struct lock_waiter *w)
 {
     const struct request *before = w->request->order.before;
-    if (w->request->body.round != 0 && w->g->locks->long_count > 0) return true;
     return before != NULL && before->state == REQUEST_SUSPENDED && before->order.place == ORDER_IN_LOG &&
            before->partition == w->g->id;
 }

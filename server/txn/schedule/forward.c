@@ -56,7 +56,6 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
         t->sending.publishes = true;
         *publisher_of(m) = m->habit;
         break;
-    case TXN_OUT_OF_ORDER: break;
     case TXN_GIVEN_UP:
         if (m->deadline_ns == 0 && txn_member_is_first(m) && !txn_member_has_time(m)) txn_member_end_wait(m);
         break;

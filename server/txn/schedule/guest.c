@@ -23,7 +23,6 @@ static void take(struct request *r, const struct kv_key_rule *rule, struct group
     struct txn_member *m = &t->member;
     m->needs_two_phases = header.is_across;
     if (!is_planned) m->guest.verdict = TXN_GIVEN_UP;
-    else if (header.names_predecessor) m->guest.verdict = TXN_OUT_OF_ORDER;
     batcher_add(t, g);
 }
 

@@ -67,17 +67,6 @@ static void replied(void *context, enum sim_redis_outcome outcome, struct kv_sli
     sim_after(x->sim, x->host, &c->next, KV_MS(1 + workload_below(x, 40)));
 }
 
-/* Listings are serializable only once the upgrade is finalized, and every node knows that. */
-static bool is_finalized(const struct workload_context *x)
-{
-    uint32_t level = kv_op_feature(KV_OP_TXPARTLOCK);
-    for (uint32_t id = 1; workload_first_level(x) < level && id <= cluster_size(x->cluster); id++)
-        if (cluster_is_member(x->cluster, id) &&
-            (!cluster_up(x->cluster, id) || feature_level(cluster_worker(x->cluster, id)) < level))
-            return false;
-    return true;
-}
-
 static void client_next(struct sim_event *event)
 {
     struct client *c = container_of(event, struct client, next);
@@ -88,7 +77,7 @@ static void client_next(struct sim_event *event)
         .name = kv_str("census"), .kind = KV_KEY_RANGE, .partitions = 2, .splits = &split, .split_count = 1};
     char text[TEXT_BYTES];
     if (all->is_stopped) return;
-    if (all->keyspace == 0 && c == all->clients && is_finalized(x)) all->keyspace = workload_keyspace(x, &wanted);
+    if (all->keyspace == 0 && c == all->clients) all->keyspace = workload_keyspace(x, &wanted);
     if (all->keyspace == 0) {
         sim_after(x->sim, x->host, &c->next, KV_MS(400));
         return;

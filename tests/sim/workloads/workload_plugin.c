@@ -115,7 +115,7 @@ void workload_drop_keyspace(struct workload_context *x, struct kv_slice name)
 static void check_partition_rows(struct workload_context *x, const struct node *d, const struct group *g)
 {
     struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
-    struct row_check check = {.kind = g->rule.kind, .range = range, .began_at_level_5 = x->swarm->plan.is_unfinalized};
+    struct row_check check = {.kind = g->rule.kind, .range = range};
     const enum store_class classes[] = {STORE_LOCKS, STORE_DATA, STORE_ELEMENTS};
     enum kv_err err = KV_NOT_FOUND;
     for (size_t i = 0; i < sizeof classes / sizeof classes[0] && err == KV_NOT_FOUND; i++) {

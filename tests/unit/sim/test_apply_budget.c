@@ -1,5 +1,6 @@
 #include <sodium.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "client/base/hash.h"
 #include "server/cluster/map.h"
@@ -9,6 +10,7 @@
 
 /* A pipeline of small entries that write 40 times the memtable's budget. memory_check() judges every step. */
 enum { KEYS = 100, MEMTABLE_BYTES = 256 << 10 };
+#define ZEROS "{bits}zeros"
 static struct cluster *cluster;
 static struct sim *sim;
 static uint32_t nodes, succeeded;
@@ -19,7 +21,6 @@ static void tune(void *context, struct config *c)
 {
     (void)context;
     c->storage_memtable = memtable_bytes;
-    c->cluster_feature_level = 5; /* at which a SETBIT stores all the zeros before its bit */
     if (memory_bytes != 0) c->memory = memory_bytes;
 }
 
@@ -37,18 +38,34 @@ static void run(uint64_t ms)
             if (!memory_check(node_of(cluster, node), why, sizeof why)) ck_abort_msg("%s", why);
 }
 
+static void send_one(enum kv_op op, const struct kv_slice *args, uint32_t arg_count, const char *expected)
+{
+    struct request *r = request_make(cluster_worker(cluster, 1));
+    ck_assert_ptr_nonnull(r);
+    r->body = (struct kv_request){.op = op, .args = args, .arg_count = arg_count, .deadline_ms = 20000};
+    r->done = on_answer;
+    r->owner = (void *)(uintptr_t)expected;
+    request_start(r);
+}
+
 static void send_to_all_keys(enum kv_op op, uint32_t arg_count, const char *expected)
 {
     for (uint32_t i = 0; i < KEYS; i++) {
         char key[32];
         (void)snprintf(key, sizeof key, "{bits}%u", i);
-        struct kv_slice args[] = {kv_str(key), kv_str(bit), kv_str("1")};
-        struct request *r = request_make(cluster_worker(cluster, 1));
-        ck_assert_ptr_nonnull(r);
-        r->body = (struct kv_request){.op = op, .args = args, .arg_count = arg_count, .deadline_ms = 20000};
-        r->done = on_answer;
-        r->owner = (void *)(uintptr_t)expected;
-        request_start(r);
+        send_one(op, (struct kv_slice[]){kv_str(key), kv_str(bit)}, arg_count, expected);
+    }
+}
+
+/* Sets every bit of every key up to `bit`, by inverting a string of zeros. */
+static void fill_all_keys(void)
+{
+    static char size[32];
+    (void)snprintf(size, sizeof size, ":%lu\r\n", strtoul(bit, nullptr, 10) / 8 + 1);
+    for (uint32_t i = 0; i < KEYS; i++) {
+        char key[32];
+        (void)snprintf(key, sizeof key, "{bits}%u", i);
+        send_one(KV_OP_BITOP, (struct kv_slice[]){kv_str("NOT"), kv_str(key), kv_str(ZEROS)}, 3, size);
     }
 }
 
@@ -64,6 +81,10 @@ static void begin_sized(uint32_t count, uint64_t budget_bytes, const char *last_
         .sim = sim, .nodes = nodes, .seed = 1, .tune = tune, .sync_min_ns = 100000, .sync_max_ns = 200000});
     for (uint32_t node = 1; node <= nodes; node++) ck_assert(cluster_start(cluster, node));
     run(6000);
+    send_one(KV_OP_SETBIT, (struct kv_slice[]){kv_str(ZEROS), kv_str(bit), kv_str("0")}, 3, ":0\r\n");
+    run(100);
+    ck_assert_uint_eq(succeeded, 1);
+    succeeded = 0;
 }
 
 static void begin(uint32_t count)
@@ -84,7 +105,7 @@ static void end(void)
 START_TEST(leaders_and_followers_wait_for_checkpoints)
 {
     begin(_i == 0 ? 1 : 3);
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    fill_all_keys();
     run(3000);
     ck_assert_uint_eq(succeeded, KEYS);
     end();
@@ -95,7 +116,7 @@ START_TEST(replay_waits_for_checkpoints)
 {
     begin(_i == 0 ? 1 : 3);
     for (uint32_t node = 1; node <= nodes; node++) disk_sim_hang(cluster_disk(cluster, node), false, true);
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    fill_all_keys();
     run(500);
     ck_assert_uint_lt(succeeded, KEYS);
     for (uint32_t node = 1; node <= nodes; node++) cluster_crash(cluster, node, SIM_KILL);
@@ -156,7 +177,7 @@ START_TEST(deletions_are_applied_on_a_full_disk)
     set_disks_full(true);
     const struct group *g = group_of_keys();
     uint64_t before = g->applied;
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    fill_all_keys();
     send_to_all_keys(KV_OP_DEL, 1, ":1\r\n");
     run(1000);
     ck_assert_uint_lt(g->applied, before + KEYS / 2);
@@ -174,7 +195,7 @@ START_TEST(a_full_disk_does_not_lift_the_budget)
     struct store_stats stats;
     begin_sized(1, 8 << 20, "8000000");
     set_disks_full(true);
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    fill_all_keys();
     run(25000);
     store_stats(cluster_worker(cluster, 1)->store, &stats);
     ck_assert_uint_le(stats.memtable_bytes + stats.frozen_bytes, 2 * memtable_bytes + (66 << 20));
@@ -194,7 +215,7 @@ START_TEST(followers_over_their_budget_take_deletions)
 {
     begin(3);
     set_disks_full(true);
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    fill_all_keys();
     run(45000);
     delete_key("{bits}none");
     set_disks_full(false);
@@ -211,7 +232,7 @@ START_TEST(a_slow_follower_keeps_its_transactions_within_their_share)
     begin_sized(3, 64 << 20, "800000");
     uint32_t follower = group_leader_node(group_of_keys()) % 3 + 1;
     disk_sim_hang(cluster_disk(cluster, follower), false, true);
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    fill_all_keys();
     run(3000);
     ck_assert_uint_eq(succeeded, KEYS);
     store_stats(cluster_worker(cluster, follower)->store, &stats);
@@ -232,7 +253,8 @@ START_TEST(a_slow_follower_counts_a_page_for_each_row)
     static char incompressible[100001];
     for (uint64_t i = 0, seed = 1; i + 1 < sizeof incompressible; i++)
         incompressible[i] = (char)('0' + kv_random_next(&seed) % 64);
-    begin_sized(3, 64 << 20, incompressible);
+    begin_sized(3, 64 << 20, "0");
+    bit = incompressible;
     send_to_all_keys(KV_OP_APPEND, 2, ":100000\r\n");
     run(5000);
     uint32_t follower = group_leader_node(group_of_keys()) % 3 + 1;
@@ -269,7 +291,7 @@ START_TEST(the_buffers_of_a_large_command_are_freed)
     struct kv_slice keys[READ_KEYS];
     size_t reply_bytes = 0;
     begin_sized(1, 64 << 20, "800000");
-    send_to_all_keys(KV_OP_SETBIT, 3, ":0\r\n");
+    fill_all_keys();
     run(1000);
     for (uint32_t i = 0; i < READ_KEYS; i++) keys[i] = kv_str("{bits}0");
     struct worker *w = cluster_worker(cluster, 1);

@@ -621,13 +621,14 @@ START_TEST(capped_lists_share_a_commit)
 }
 END_TEST
 
-/* Sends a write to the leader as a node of 0.4.0 does. */
-static void send_in_line(struct order_link *link, uint64_t id, uint32_t round, const char *key, struct answer *a)
+/* Forwards a write to the leader. It follows the request whose id is `gap` lower, unless that is 0. */
+static void send_forwarded(struct order_link *link, uint64_t id, uint32_t gap, const char *key, struct answer *a)
 {
     struct request *r = request_make(cluster_worker(cluster, leader_of("a")));
     struct kv_slice arg = kv_str(key);
     worker_clock_forget(r->w);
-    r->body = (struct kv_request){.id = id, .op = KV_OP_INCR, .args = &arg, .arg_count = 1, .hops = 1, .round = round};
+    r->body = (struct kv_request){.id = id, .op = KV_OP_INCR, .args = &arg, .arg_count = 1, .hops = 1};
+    r->body.predecessor_gap = gap;
     r->body.keyspace = defaults.keyspace;
     r->body.deadline_ms = 100 * (uint32_t)id;
     r->done = keep_answer;
@@ -637,16 +638,16 @@ static void send_in_line(struct order_link *link, uint64_t id, uint32_t round, c
     request_start(r);
 }
 
-START_TEST(a_round_of_the_previous_release_ends_with_its_first_failure)
+START_TEST(a_forwarded_run_ends_with_its_first_failure)
 {
     struct order_link link = {};
     struct answer answers[4] = {};
     (void)start_locked(900);
-    send_in_line(&link, 1, 1, "a", &answers[0]);
-    send_in_line(&link, 2, 1, "b", &answers[1]);
+    send_forwarded(&link, 1, 0, "a", &answers[0]);
+    send_forwarded(&link, 2, 1, "b", &answers[1]);
     RUN_UNTIL(answers[0].done && answers[1].done)
-    send_in_line(&link, 3, 1, "b", &answers[2]);
-    send_in_line(&link, 4, 2, "b", &answers[3]);
+    send_forwarded(&link, 3, 1, "b", &answers[2]);
+    send_forwarded(&link, 4, 0, "b", &answers[3]);
     ck_assert_str_eq(wait_for(&answers[3]), ":1\r\n");
     ck_assert(answers[0].err == KV_BUSY && answers[1].err == KV_NOT_LEADER && answers[2].err == KV_NOT_LEADER);
     for (int i = 0; i < 4; i++) kv_buf_free(&answers[i].text);
@@ -662,5 +663,4 @@ UNIT_MAIN("request order", through_splits_and_merges, beside_a_large_command, th
           a_request_that_has_left_its_queue_can_be_refused, a_timeout_behind_a_lock_fails_no_other_key,
           a_lost_partition_fails_only_its_own_commands_and_all_at_once, a_lost_partition_holds_up_no_earlier_command,
           a_timeout_is_not_blamed_on_the_first_key, capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
-          a_connection_keeps_its_scattered_writes_in_batches,
-          a_round_of_the_previous_release_ends_with_its_first_failure)
+          a_connection_keeps_its_scattered_writes_in_batches, a_forwarded_run_ends_with_its_first_failure)

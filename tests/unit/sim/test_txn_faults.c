@@ -8,12 +8,12 @@ enum { STEP_NS = 400000 }; /* a sync takes 1 ms, so each entry is hit before and
 #define TRANSACTION "INCR z;INCR a;INCR b;INCR k"
 #define SCRIPT      "redis.call('incr', ARGV[1]) return redis.call('incr', KEYS[1])"
 
-/* The transaction commits by votes or after a no. In an unfinalized cluster, or with large effects, it locks first. */
-static enum path { BY_VOTES, AFTER_A_NO, UNFINALIZED, IN_CHUNKS } path;
+/* The transaction commits by votes or after a no. On a cold store, or with large effects, it locks first. */
+static enum path { BY_VOTES, AFTER_A_NO, LOCKING_FIRST, IN_CHUNKS } path;
 static const enum txn_phase phases_of[][5] = {
     [BY_VOTES] = {TXN_VOTE, TXN_VOTE, TXN_RESOLVE, TXN_RESOLVE, TXN_FORGET},
     [AFTER_A_NO] = {TXN_VOTE, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET},
-    [UNFINALIZED] = {TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET},
+    [LOCKING_FIRST] = {TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET},
     [IN_CHUNKS] = {TXN_PREPARE, TXN_LOCK, TXN_COMMIT, TXN_RESOLVE, TXN_FORGET}};
 
 /* What shares its batch, if `has_company`. Both count in two keys; the script has to find its second key. */
@@ -148,7 +148,7 @@ static void strike_every_step(enum fault fault)
 {
     server_limits.txn_commit_bytes =
         (path == IN_CHUNKS ? &server_limits_least : &server_limits_default)->txn_commit_bytes;
-    start_partitioned_at(path == UNFINALIZED ? FEATURE_LEVEL_OLDEST : FEATURE_LEVEL_TOP);
+    start_partitioned();
     defaults.deadline_ms = 10000;
     ck_assert_str_eq(ask(1, "MSET a 100 b 100 k 100 z 100"), "+OK\r\n");
     ck_assert_str_eq(ask(1, "MSET c 100 d 100 x 100 y 100"), "+OK\r\n");
@@ -161,6 +161,7 @@ static void strike_every_step(enum fault fault)
         uint32_t coordinator = leader_of("a") % 3 + 1;
         if (has_company) prepare_script(coordinator);
         if (path == AFTER_A_NO) mislead(coordinator);
+        if (path == LOCKING_FIRST) make_cold(coordinator);
         send_numbered(coordinator, n, &answer);
         has_more = run_to_moment(coordinator, n - 101);
         was_hit[phase_at(coordinator)] = true;
@@ -195,7 +196,7 @@ static void strike_batch_with_each_fault(enum path chosen)
 {
     path = chosen;
     has_company = true;
-    bool takes_all = path != UNFINALIZED || unit_sized(false, true); /* IN_CHUNKS has the same steps. */
+    bool takes_all = path != LOCKING_FIRST || unit_sized(false, true); /* IN_CHUNKS has the same steps. */
     enum fault last_fault = takes_all ? MERGE : KILL_COORDINATOR;
     for (enum fault fault = KILL_COORDINATOR; fault <= last_fault; fault++) strike_every_step(fault);
     has_company = false;
@@ -252,9 +253,9 @@ START_TEST(a_batch_that_executes_again_meets_each_fault)
 }
 END_TEST
 
-START_TEST(a_batch_of_an_unfinalized_cluster_meets_each_fault)
+START_TEST(a_batch_that_locks_first_meets_each_fault)
 {
-    strike_batch_with_each_fault(UNFINALIZED);
+    strike_batch_with_each_fault(LOCKING_FIRST);
 }
 END_TEST
 
@@ -266,5 +267,5 @@ END_TEST
 
 UNIT_MAIN("txn_faults", the_coordinator_dies, a_participant_dies, all_nodes_lose_power, the_coordinator_races_recovery,
           steps_are_sent_twice, partitions_split_and_merge, a_batch_meets_each_fault,
-          a_batch_that_executes_again_meets_each_fault, a_batch_of_an_unfinalized_cluster_meets_each_fault,
+          a_batch_that_executes_again_meets_each_fault, a_batch_that_locks_first_meets_each_fault,
           prepared_effects_meet_each_fault)

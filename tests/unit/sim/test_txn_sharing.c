@@ -66,13 +66,14 @@ static void send_script(uint32_t node, const char *source, const char *argument,
 
 #define COUNTING_SCRIPT "local n = redis.call('incr', KEYS[1]) redis.call('set', 'k' .. n, ARGV[1]) return n"
 
-/* The first run stores the script, alone. The cluster is not finalized, so that its batches lock first. */
+/* The first run stores the script, alone. Node 1 is cold afterwards, so that its batches lock first. */
 static void start_with_script(void)
 {
-    start_partitioned_at(FEATURE_LEVEL_OLDEST);
+    start_partitioned();
     send_script(1, COUNTING_SCRIPT, "v", &last);
     ck_assert_str_eq(wait_for(&last), ":1\r\n");
     run_for(KV_MS(50));
+    make_cold(1);
 }
 
 START_TEST(transactions_on_the_same_keys_share_a_commit)
@@ -461,8 +462,9 @@ END_TEST
 
 START_TEST(the_members_of_a_commit_in_doubt_do_not_run_again)
 {
-    start_partitioned_at(FEATURE_LEVEL_OLDEST); /* test_txn_votes.c has the same for votes. */
+    start_partitioned();
     uint32_t node = leader_of("a") % 3 + 1;
+    make_cold(node); /* test_txn_votes.c has the same for votes. */
     for (int i = 0; i < 2; i++) send_txn(node, "INCR a;INCR z", &answers[i]);
     while (phase_at(node) != TXN_COMMIT) run_for(50000);
     deafen_until_given_up(node);

@@ -2,9 +2,9 @@
 #define UNIT_SIM_TRANSACTIONS_H
 /* Transactions as text, in a range keyspace whose partitions begin at "h" and "p". */
 #include "client/wire/txn.h"
-#include "server/core/feature.h"
 #include "server/replica/group/group.h"
 #include "server/txn/commit/driver.h"
+#include "storage/checkpoint/checkpoint_mem.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/unit/sim/commands.h"
 
@@ -25,26 +25,14 @@ static inline uint64_t crossed(void)
     return count;
 }
 
-static inline void keep_placement_and_old_level(void *context, struct config *c)
-{
-    keep_placement(context, c);
-    c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
-}
-
 /* Its partitions stay: a range keyspace does not adapt, and the coordinator is off. */
-static inline void start_partitioned_at(uint32_t feature_level)
+static inline void start_partitioned(void)
 {
-    bool is_old = feature_level == FEATURE_LEVEL_OLDEST;
-    start((struct cluster_options){.nodes = 3, .tune = is_old ? keep_placement_and_old_level : keep_placement});
+    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
     struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
     struct kv_keyspace k = {.name = kv_str("t"), .partitions = 3, .splits = splits, .split_count = 2, .replicas = 3};
     define_keyspace(KV_OP_KSCREATE, &k);
     options = (struct kv_txn_body){0};
-}
-
-static inline void start_partitioned(void)
-{
-    start_partitioned_at(FEATURE_LEVEL_TOP);
 }
 
 static inline void send_body(uint32_t node, const struct kv_txn_body *body, struct answer *a)
@@ -79,6 +67,18 @@ static inline void send_locking_first(uint32_t node, const char *text, struct an
     options.flags |= KV_TXN_VERSIONS;
     send_txn(node, text, a);
     options.flags &= ~(uint32_t)KV_TXN_VERSIONS;
+}
+
+/* Makes the store of a node cold for the next few transactions, whose batches then lock before they execute. */
+static inline void make_cold(uint32_t node)
+{
+    struct worker *w = cluster_worker(cluster, node);
+    struct kv_slice row;
+    checkpoint_mem_chill(w->o.checkpoint, 1);
+    for (uint32_t i = 0; i < 1000; i++)
+        ck_assert_int_eq(store_get(w->store, STORE_DATA, kv_slice(&i, sizeof i), kv_str(""), &row), KV_NOT_FOUND);
+    checkpoint_mem_chill(w->o.checkpoint, 0);
+    ck_assert(store_is_cold(w->store));
 }
 
 static inline const char *ask_txn(uint32_t node, const char *text)

@@ -32,24 +32,11 @@ bool budget_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wan
     return true;
 }
 
-int budget_check_level(struct kvctl *k, enum kv_eviction policy)
-{
-    enum { VOLATILE_POLICIES_LEVEL = 6 };
-    struct kv_result r;
-    if (policy <= KV_EVICTION_TTL) return EXIT_OK;
-    if (kv_command(k->kv, KV_OP_KVMAP, NULL, 0, &r) != KV_OK) return kvctl_fail(k, &r);
-    if (kv_client_map(kv_client_of(k->kv))->feature_level >= VOLATILE_POLICIES_LEVEL) return EXIT_OK;
-    kvctl_say(k, "--eviction %s needs feature level %d; next: upgrade every node, then run kvctl upgrade finalize",
-              kv_eviction_text(policy), VOLATILE_POLICIES_LEVEL);
-    return EXIT_CONDITION;
-}
-
 int budget_set(struct kvctl *k, struct kv_slice name, uint64_t max_bytes, enum kv_eviction policy)
 {
     char value[48];
     (void)snprintf(value, sizeof value, "%" PRIu64 ",%s", max_bytes, kv_eviction_text(policy));
-    int code = budget_check_level(k, policy);
-    return code == EXIT_OK ? settings_set(k, name, "BUDGET", value) : code;
+    return settings_set(k, name, "BUDGET", value);
 }
 
 int budget_refuse_load(struct kvctl *k, const char *name)
@@ -98,7 +85,6 @@ int budget_alter(struct kvctl *k, const struct args *a, const char *name)
     struct kv_arena arena = {0};
     uint32_t count = 0;
     int code = kvctl_open(k);
-    if (code == EXIT_OK) code = budget_check_level(k, wanted.eviction);
     if (code == EXIT_OK && wanted.eviction != KV_EVICTION_NONE) code = eviction_check_alteration(k, name);
     if (code == EXIT_OK) code = settings_set(k, kv_str(name), "BUDGET", value);
     if (code == EXIT_OK) code = keyspaces_read(k, &arena, &list, &count);

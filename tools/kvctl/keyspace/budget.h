@@ -8,7 +8,6 @@
 bool budget_is_given(const struct args *a);
 bool budget_parse(struct kvctl *k, const struct args *a, struct kv_keyspace *wanted); /* false: it has said why */
 int budget_alter(struct kvctl *k, const struct args *a, const char *name);
-int budget_check_level(struct kvctl *k, enum kv_eviction policy); /* an exit code: whether the cluster has the policy */
 int budget_set(struct kvctl *k, struct kv_slice name, uint64_t max_bytes, enum kv_eviction policy);
 /* For a load that builds a key with several writes: an eviction between them would leave a part as the whole. */
 int budget_refuse_load(struct kvctl *k, const char *name);

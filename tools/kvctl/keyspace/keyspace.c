@@ -216,7 +216,6 @@ int keyspace_create_run(struct kvctl *k, const struct args *a, const char *const
     kv_keyspace_encode(&wanted, &bytes);
     struct kv_slice argv[2] = {kv_str(words[0]), kv_buf_slice(&bytes)};
     code = kvctl_open(k);
-    if (code == EXIT_OK) code = budget_check_level(k, wanted.eviction);
     if (code != EXIT_OK) goto done;
     if (kv_command(k->kv, KV_OP_KSCREATE, argv, 2, &r) != KV_OK) {
         code = kvctl_fail(k, &r);

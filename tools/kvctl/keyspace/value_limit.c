@@ -4,7 +4,6 @@
 
 #include "client/base/text.h"
 #include "client/kv_client.h"
-#include "server/commands/entry_rules.h"
 #include "storage/format/value.h"
 #include "tools/kvctl/keyspace/settings.h"
 #include "tools/kvctl/nodes.h"
@@ -58,7 +57,7 @@ int value_limit_ensure(struct kvctl *k, struct kv_slice name, uint32_t bytes)
     struct kv_result r;
     if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
     const struct kv_keyspace *s = keyspace_find(map, name);
-    if (map->feature_level < ENTRY_LONG_STRINGS || (s != NULL && s->value_bytes_max >= bytes)) return EXIT_OK;
+    if (s != NULL && s->value_bytes_max >= bytes) return EXIT_OK;
     return limit_set(k, s, name, bytes);
 }
 
@@ -96,11 +95,6 @@ int value_limit_raise(struct kvctl *k, const char *name, const char *size)
     int code = kvctl_open(k);
     if (code != EXIT_OK) return code;
     if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
-    if (map->feature_level < ENTRY_LONG_STRINGS) {
-        kvctl_say(k, "--max-value needs feature level %d; next: upgrade every node, then run kvctl upgrade finalize",
-                  ENTRY_LONG_STRINGS);
-        return EXIT_CONDITION;
-    }
     code = limit_set(k, keyspace_find(map, kv_str(name)), kv_str(name), bytes);
     return code == EXIT_OK ? limit_print(k, name, bytes) : code;
 }

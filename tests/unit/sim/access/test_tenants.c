@@ -11,12 +11,10 @@
 static char pw[crypto_pwhash_STRBYTES], pw2[crypto_pwhash_STRBYTES];
 static uint32_t carts, orders;
 static struct test_socket one, two;
-static bool is_unfinalized;
 
 static void tune(void *context, struct config *c)
 {
     (void)context;
-    if (is_unfinalized) c->cluster_feature_level = KV_FEATURE_LEVEL_OLDEST;
     c->coordinator_enabled = false;
     c->http_port = HTTP_PORT;
 }
@@ -98,15 +96,16 @@ START_TEST(no_grant_moves_a_users_connections)
 }
 END_TEST
 
-START_TEST(database_0_is_default_until_a_grant_can_no_longer_move_it)
+/* A user that was added below feature level 6 lacks the setting that makes its starting keyspace its database 0. */
+START_TEST(no_grant_moves_database_0_of_an_old_user)
 {
-    is_unfinalized = true;
     begin(1);
-    is_unfinalized = false;
     EDIT("add shop %s - write orders", pw);
-    EXPECT_AS("shop pw", "SELECT 0\r\nGET here", "NOPERM");
-    ask(1, "KVFINALIZE");
-    run_ms(2000);
+    EDIT("add both %s - start orders - write orders - read default", pw);
+    EDIT("setting " ACCESS_OWN_ZERO "shop " ACCESS_UNSET);
+    EDIT("setting " ACCESS_OWN_ZERO "both " ACCESS_UNSET);
+    EXPECT_AS("both pw", "SELECT 0\r\nGET here", "default");
+    EXPECT_AS("shop pw", "SELECT 0\r\nGET here", "orders");
     EDIT("grant shop read default");
     EXPECT_AS("shop pw", "SELECT 0\r\nGET here", "orders");
     finish();
@@ -482,7 +481,7 @@ int main(void)
     TCase *t = tcase_create("tenants");
     tcase_set_timeout(t, 120);
     tcase_add_test(t, no_grant_moves_a_users_connections);
-    tcase_add_test(t, database_0_is_default_until_a_grant_can_no_longer_move_it);
+    tcase_add_test(t, no_grant_moves_database_0_of_an_old_user);
     tcase_add_test(t, a_login_keeps_the_selected_keyspace);
     tcase_add_test(t, a_missing_starting_keyspace_is_not_replaced_by_default);
     tcase_add_loop_test(t, both_passwords_work_during_a_rotation, 0, 2);
