@@ -34,7 +34,7 @@ struct ap_peer { /* another node, as of its last AP_STATUS */
     uint64_t drained_ns;   /* when `hints` last fell, or it could first hand them to this node */
     uint64_t described_ns; /* when it last had the same layout, or was sent ours */
     bool is_greeted;       /* it was sent an AP_STATUS on this link */
-    uint64_t horizon;      /* of its directory; UINT64_MAX: its release has none */
+    uint64_t horizon;      /* of its directory */
     struct kv_map lacks;   /* its report (copies.c) */
     uint64_t agreed_serial; /* of our layout, when it last had the same on this link */
     bool has_reported;      /* on this link */

@@ -55,22 +55,17 @@ static int feed_print(struct kvctl *k, const struct kv_keyspace *s)
 
 int feed_alter(struct kvctl *k, const struct args *a, const struct kv_keyspace *current, bool prints)
 {
-    struct kv_keyspace wanted = *current, made = {0};
-    struct kv_arena arena = {0};
+    struct kv_keyspace wanted = *current;
     struct kv_buf bytes = {0};
     struct kv_result r;
     wanted.alters_feed = true;
     if (!feed_option(k, a, &wanted)) return EXIT_USAGE;
     kv_keyspace_encode(&wanted, &bytes);
     struct kv_slice args[2] = {wanted.name, kv_buf_slice(&bytes)};
-    int code = EXIT_INTERNAL;
-    if (kv_command(k->kv, KV_OP_KSALTER, args, 2, &r) != KV_OK) code = kvctl_fail(k, &r);
-    else if (kv_keyspace_decode(r.value, &arena, &made) != KV_OK || made.feed_ms != wanted.feed_ms)
-        kvctl_say(k, "the cluster did not take the setting; next: kvctl upgrade status");
-    else code = keyspace_await_catalog(k, r.version.index + 1);
+    int code = kv_command(k->kv, KV_OP_KSALTER, args, 2, &r) == KV_OK ? keyspace_await_catalog(k, r.version.index + 1)
+                                                                      : kvctl_fail(k, &r);
     if (code == EXIT_OK && prints) code = feed_print(k, &wanted);
     kv_buf_free(&bytes);
-    kv_arena_free(&arena);
     return code;
 }
 

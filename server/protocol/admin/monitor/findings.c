@@ -361,7 +361,7 @@ static void check_stray_keys(const struct examination *e)
     struct finding f = finding_of(FINDING_STRAY_KEYS, "node", e->status->node);
     finding_append(f.text, "the last scrub of node %u found %" PRIu64 " keys that scripts wrote into the wrong group",
                    e->status->node, keys);
-    finding_append(f.advice, "Once the upgrade is finalized, the scrub renames LABEL/x to LABEL~stray/x. ");
+    finding_append(f.advice, "The scrub renames LABEL/x to LABEL~stray/x. ");
     finding_report(e, &f, "Compare each with its real key, then delete it", "redis-cli -n DATABASE KEYS '*~stray*'");
 }
 
