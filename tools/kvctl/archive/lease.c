@@ -22,9 +22,9 @@ static void *renew(void *argument)
     struct lease *lease = argument;
     for (;;) {
         struct timespec until;
-        (void)clock_gettime(CLOCK_REALTIME, &until);
+        (void)clock_gettime(CLOCK_MONOTONIC, &until);
         until.tv_sec += ARCHIVE_LEASE_RENEW_MS / 1000;
-        if (sem_timedwait(&lease->released, &until) == 0) return NULL;
+        if (sem_clockwait(&lease->released, CLOCK_MONOTONIC, &until) == 0) return NULL;
         if (errno != ETIMEDOUT) continue;
         bool is_renewed = archive_lease_write(&lease->session.link, &lease->held, moment_now_ms()) == KV_OK;
         session_warn(&lease->session, is_renewed ? "" : "the lease cannot be renewed, so moments may expire meanwhile");

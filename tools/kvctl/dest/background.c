@@ -188,9 +188,9 @@ static bool job_await(struct dest *d, const struct job *j)
     bool goes_on = true;
     while (j->state == JOB_RUNNING && goes_on) {
         struct timespec until;
-        (void)clock_gettime(CLOCK_REALTIME, &until);
+        (void)clock_gettime(CLOCK_MONOTONIC, &until);
         until.tv_sec++;
-        (void)pthread_cond_timedwait(&p->done, &p->mutex, &until);
+        (void)pthread_cond_clockwait(&p->done, &p->mutex, CLOCK_MONOTONIC, &until);
         (void)pthread_mutex_unlock(&p->mutex);
         goes_on = d->waiting == NULL || d->waiting(d->context);
         (void)pthread_mutex_lock(&p->mutex);
