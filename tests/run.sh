@@ -14,7 +14,7 @@ usage: tests/run.sh [--mode quick|soak|bench|compat] [--list | --targets] [NAME.
 tags:
   quick         runs in `make test` and `make soak`; the default
   soak          runs in `make soak` only
-  compat        runs in `make compat` only; $RELEASE_BUILDS/COMMIT holds the programs of a release
+  compat        runs in `make compat` only; tests/release.sh provides the programs of the last release
   timed         also runs in `make bench`, where its bounds on rates and latencies apply
   alone         no other test runs beside it
   long          starts first, so that it does not finish last

@@ -1,7 +1,6 @@
 # Test, lint and benchmark targets other than `make test`.
 FIRST_RELEASE = 49b23b1
-LAST_RELEASE  = 4981f411
-export RELEASE_BUILDS ?= $(BUILD)/release
+LAST_RELEASE  = 8d863b46
 CLANG = clang-22
 SEEDS ?= 1..20
 FUZZ_SECONDS ?= 60
@@ -19,7 +18,7 @@ soak: ## the long tests with fresh seeds, in about three hours; SIZE=full takes 
 	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
 compat: deps-test ## a rolling upgrade from the last release, built from git history, with its clients
-	@JOBS=$(JOBS) sh tests/release.sh $(LAST_RELEASE) $(RELEASE_BUILDS)/$(LAST_RELEASE)
+	@JOBS=$(JOBS) sh tests/release.sh $(LAST_RELEASE) >/dev/null
 	+@$(call run_tests,compat,$(T))
 apps: deps-test ## Redis libraries and job queues on three nodes, also through kills, pauses, cuts and restarts
 	+@$(call run_tests,soak,apps)

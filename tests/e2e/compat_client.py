@@ -1,6 +1,8 @@
-"""The Redis side of tests with unlike nodes: compat_client.py fill|dump|churn PORT [ARGUMENT]."""
+"""The Redis side of tests with unlike nodes: compat_client.py fill|dump|churn|transfer|audit PORT [ARGUMENT]."""
 import random
+import signal
 import sys
+import time
 
 import redis
 
@@ -91,4 +93,36 @@ def churn():
     assert done > 50 and committed > 25, (done, committed)
 
 
-{"fill": fill, "dump": dump, "churn": churn}[verb]()
+def transfer():
+    """Writes a new key into each partition of `bank` in one transaction, through each node in turn, until SIGTERM.
+    Prints the number of each transaction that is acknowledged."""
+    signals = []
+    signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
+    connections = [redis.Connection(host=f"127.0.0.{node}", port=int(port), socket_timeout=120) for node in (1, 2, 3)]
+    for number in range(100000):
+        if signals:
+            return
+        connection = connections[number % len(connections)]
+        try:
+            for command in "SELECT bank", "MULTI", f"INCR a{number}", f"INCR z{number}", "EXEC":
+                connection.send_command(*command.split())
+                reply = connection.read_response()
+            assert reply == [1, 1], (number, reply)
+            print(number, flush=True)
+        except redis.RedisError:  # The node is being restarted, so the outcome is unknown.
+            connection.disconnect()
+        time.sleep(0.03)  # The load leaves the processor to the nodes.
+
+
+def audit():
+    """Each transaction of transfer() is there once or not at all. Those that stdin lists are there."""
+    run = connect("bank").execute_command
+    keys = run("KEYS", "*")
+    left, right = ({int(key[1:]) for key in keys if key.startswith(side)} for side in (b"a", b"z"))
+    assert left == right, f"half transactions: {left ^ right}"
+    lost = set(map(int, sys.stdin)) - left
+    assert not lost, f"lost transactions: {lost}"
+    assert set(run("MGET", *keys)) == {b"1"}, "a transaction took effect twice"
+
+
+{"fill": fill, "dump": dump, "churn": churn, "transfer": transfer, "audit": audit}[verb]()

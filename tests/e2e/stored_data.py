@@ -2,6 +2,7 @@
 import contextlib
 import shutil
 import signal
+import subprocess
 import sys
 import time
 import traceback
@@ -11,17 +12,23 @@ from pathlib import Path
 import redis
 
 import fixture
-from fixture import FORMAT_OLDEST, FORMAT_TOP, LEVEL_OLDEST, LEVEL_TOP, UPGRADE_DATA, Cluster, same, until
+from fixture import FORMAT_OLDEST, FORMAT_TOP, LEVEL_OLDEST, LEVEL_TOP, UPGRADE_DATA, Cluster, restored, same, until
 
 JOINED = "cbd3178-cluster", "4981f411-unadopted", "4981f411-unfinalized"  # a node joins these fixtures and leaves again
 
 
+def opening_options(cluster, facts):
+    """Returns the options of the first start, after it has checked that an old directory is refused without them."""
+    if facts["level"] >= LEVEL_OLDEST:
+        return ()
+    for node in cluster.nodes:
+        fixture.check_refused(cluster, node)
+    return UPGRADE_DATA
+
+
 def open_once(cluster, facts):
     """The first start. Nodes 1 and 2 have their hints as long as node 3 is down."""
-    is_old = facts["level"] < LEVEL_OLDEST
-    for node in cluster.nodes if is_old else ():
-        fixture.check_refused(cluster, node)
-    options = UPGRADE_DATA if is_old else ()
+    options = opening_options(cluster, facts)
     if "hints" in facts:
         cluster.start([1, 2], *options)
         until(f"{facts['hints']} hints", lambda: cluster.hints() == facts["hints"])
@@ -80,7 +87,7 @@ def heal(cluster):
         return [node["replicas"] for node in cluster.ask("node", "list") if node["id"] == 4]
 
     cluster.serve(cluster.nodes, "--coordinator-dead-after", "2s", "--coordinator-settle", "1s")
-    until("the dead node loses its replicas", lambda: replicas_left() == [0], 120)
+    until("the dead node loses its replicas", lambda: replicas_left() == [0], pause=0.5)
 
 
 def check_ownership(cluster, facts):
@@ -103,7 +110,7 @@ def check_ownership(cluster, facts):
         f"resp: {{host: 127.0.0.4, port: {cluster.port}}}\n{fixture.SMALL_STORAGE}")
     cluster.start([4], "--join", f"127.0.0.1:{cluster.port + 1}", "--token", token)
     until("a replica moves to node 4", has_moved)
-    cluster.kvctl("node", "drain", 4, timeout="60s")
+    cluster.kvctl("node", "drain", 4)
     until("node 4 is removed", lambda: cluster.kvctl("node", "remove", 4) is not None)
     same("the replicas after the removal", [1, 2, 3], holders())
     cluster.stop(4)
@@ -131,29 +138,76 @@ def write_and_finalize(cluster, facts):
     else:
         cluster.serve(cluster.nodes)
     same("the keys after a crash", keys, fixture.read_keys(cluster, keyspaces, 4))
+    if "restores" in facts:
+        check_undo(cluster, facts)
     cluster.stop(how=signal.SIGTERM)
-
-
-@contextlib.contextmanager
-def restored(backup, facts, *options):
-    """Gives a new node into which the backup has been restored."""
-    root = backup.with_suffix(".restored")
-    with Cluster(root, facts["port"], fixture.BUILD) as cluster:
-        cluster.create(1)
-        cluster.serve([1])
-        cluster.kvctl("backup", "verify", backup, *(options if "--key-file" in options else ()))
-        cluster.kvctl("backup", "restore", backup, *options)
-        yield cluster
-    shutil.rmtree(root)
 
 
 def keys_of(keyspaces, keys):
     return {key: value for key, value in keys.items() if key.split()[0] in keyspaces}
 
 
-def check_encrypted(root, facts):
-    with restored(root / "encrypted", facts, "--key-file", root / "backup.key") as cluster:
+def check_undo(cluster, facts):
+    """The keys that the release's restores have replaced come back."""
+    for restore in facts["restores"]:
+        cluster.kvctl("backup", "undo", restore)
+    keyspaces = {key.split()[0] for key in facts["replaced"]}
+    same("the keys after the undo", facts["replaced"], fixture.read_keys(cluster, keyspaces, facts["level"]))
+
+
+def check_strays(cluster):
+    """No command shows a stray key. Backups save it under another name, and the scrub gives it that name."""
+    def contents(holder):
+        return holder.connect("strayed").pipeline([("MGET", "de/anna", "de~stray/anna"), ("LLEN", "us/list"),
+                                                   ("LLEN", "us~stray/list")])
+
+    def is_reported():
+        try:
+            report = cluster.kvctl("doctor")
+        except subprocess.CalledProcessError as error:
+            report = error.stdout
+        return "wrong group" in report
+
+    set_aside = [[b"100", b"5"], 1, 500]
+    cluster.serve([1])
+    same("the keys beside strays", [b"de/anna", b"us/list"], sorted(cluster.connect("strayed")("KEYS", "*")))
+    cluster.kvctl("backup", "create", "by-kvctl")
+    for backup in "by-kvctl", "by-kvlog":
+        with restored(cluster, backup) as other:
+            same(f"the strays from {backup}", set_aside, contents(other))
+    cluster.connect("strayed")("SET", "de~stray/anna", "taken")
+    cluster.stop()
+    cluster.serve([1], "--storage-scrub", "2s")
+    until("a stray whose name is taken stays", lambda: contents(cluster) == [[b"100", b"taken"], 1, 500])
+    until("doctor reports that stray", is_reported)
+    cluster.connect("strayed")("DEL", "de~stray/anna")
+    until("the scrub sets it aside too", lambda: contents(cluster) == set_aside)
+    cluster.stop()
+
+
+def check_encrypted(origin, facts):
+    with restored(origin, "encrypted", "--key-file", origin.root / "backup.key") as cluster:
         same("the decrypted keys", keys_of(["cache"], facts["backup"]), fixture.read_keys(cluster, ["cache"], 5))
+
+
+def check_earlier_moment(primary, facts, keys):
+    """The restore renews its lease once a minute, although its wall clock is far from the kernel's."""
+    def has_ended():
+        for lease in primary.root.glob("archive/leases/*"):
+            with contextlib.suppress(FileNotFoundError):
+                leases.add(lease.read_bytes())
+        return restore.poll() is not None
+
+    leases, began = set(), time.monotonic()
+    with primary.beside("earlier") as cluster:
+        cluster.create(1)
+        cluster.serve([1])
+        with cluster.kvctl_running("backup", "restore", "../archive", "--at", facts["moment"]) as restore:
+            until("the restore ends", has_ended)
+        assert restore.returncode == 0, (cluster.root / "kvctl.log").read_text()
+        same("the keys of an earlier moment", facts["replayed"], keys(cluster))
+    renewals = len(leases - {b""}) - 1
+    assert renewals <= 1 + (time.monotonic() - began) // 60, f"the lease was renewed {renewals} times"
 
 
 def check_archive(primary, facts):
@@ -173,26 +227,32 @@ def check_archive(primary, facts):
         same("a write after the promotion", b"OK", standby.connect()("SET", "promoted", "yes"))
 
     def follows(standby):
+        """The standby may show one key before another. Waiting for the last write first saves most comparisons."""
+        mark = str(time.monotonic_ns()).encode()
+        primary.connect()("SET", "mark", mark)
         wanted = keys(primary)
+        until("the standby has the last write", lambda: standby.connect()("GET", "mark") == mark, pause=0.1)
         until("the standby catches up", lambda: keys(standby) == wanted)
         return wanted
 
     unlogged = [keyspace for keyspace in facts["keyspaces"] if keyspace in fixture.AP_KEYSPACES]
     logged = [keyspace for keyspace in facts["keyspaces"] if keyspace not in unlogged]
-    saved_ap = {key: value for key, value in keys_of(unlogged, facts["keys"]).items() if "first" in key}
+    first_ap = {key: value for key, value in keys_of(unlogged, facts["keys"]).items() if "first" in key}
+    saved_ap = facts.get("saved_ap", first_ap)  # The archiver of 0.4.0 has saved the AP keyspaces only as it began.
     root = primary.root
-    with restored(root / "archive", facts) as cluster:
+    with restored(primary, "archive") as cluster:
         check_whole("the newest moment", cluster, facts["archived"])
-    with restored(root / "archive", facts, "--at", facts["moment"]) as cluster:
-        same("the keys of an earlier moment", facts["replayed"], keys(cluster))
+    check_earlier_moment(primary, facts, keys)
+    with primary.beside("standby") as standby:
+        options = opening_options(standby, facts)
     for name in "archive", "standby":
         shutil.copytree(root / name, root / f"{name}-copy")
-    with primary.standby("standby-copy") as standby:
-        standby.start([1])
+    with primary.beside("standby-copy") as standby:
+        standby.start([1], *options)
         promote(standby, "../archive-copy", facts["archived"], "--force")
 
-    with primary.standby() as standby:
-        standby.start([1])
+    with primary.beside("standby") as standby:
+        standby.start([1], *options)
         until("the standby serves what it had replayed", lambda: keys(standby) == facts["replayed"])
         try:
             raise AssertionError(f"the standby takes a write: {standby.connect()('SET', 'refused', 1)}")
@@ -200,13 +260,15 @@ def check_archive(primary, facts):
             pass
         primary.serve([1])
         check_data(primary, facts)
+        if "restores" in facts:
+            check_undo(primary, facts)
         before = primary.ask("backup", "list", "archive")[0]
         first = before["ranges"][0]["from"]
         with standby.kvctl_running("backup", "restore", "../archive", "--follow"):
             with primary.kvctl_running("backup", "follow", "archive"):
                 follows(standby)
                 until("the AP keyspaces are saved again, since an hour has passed",
-                      lambda: primary.ask("backup", "list", "archive")[0]["ap_saved"] > before["ap_saved"])
+                      lambda: primary.ask("backup", "list", "archive")[0]["ap_saved"] > before["ap_saved"], pause=0.3)
                 saved_ap = fixture.read_keys(primary, unlogged, facts["level"])
                 for name, cluster in ("primary", primary), ("standby", standby):
                     until(f"finalizing the {name}", lambda: cluster.kvctl("upgrade", "finalize") is not None)
@@ -217,13 +279,13 @@ def check_archive(primary, facts):
             primary.stop()
             promote(standby, "../archive", wanted)
         same("rebuilt replicas", [], primary.logged(fixture.REBUILT) + standby.logged(fixture.REBUILT))
-    with restored(root / "archive", facts) as cluster:
+    with restored(primary, "archive") as cluster:
         check_whole("the continued archive", cluster, wanted)
 
 
-def check_backup(backup, facts, keys):
-    with restored(backup, facts) as cluster:
-        same(f"the keys from {backup.name}", keys, fixture.read_keys(cluster, facts["keyspaces"], facts["level"]))
+def check_backup(origin, name, facts, keys):
+    with restored(origin, name) as cluster:
+        same(f"the keys from {name}", keys, fixture.read_keys(cluster, facts["keyspaces"], facts["level"]))
         if not facts["name"].startswith("cbd3178"):  # its backups have no users
             same("the restored user", facts["access"][:2], fixture.read_access(cluster)[:2])
         if "board" in facts["states"]:
@@ -233,7 +295,11 @@ def check_backup(backup, facts, keys):
 
 
 def check(cluster, facts):
+    if "strays" in facts["states"]:
+        cluster.run("kvlog", "backup", cluster.data(1), "by-kvlog")
     open_once(cluster, facts)
+    if "strays" in facts["states"]:
+        check_strays(cluster)
     if "archive" in facts["states"]:
         check_archive(cluster, facts)
         return
@@ -242,7 +308,8 @@ def check(cluster, facts):
         heal(cluster)
     elif "hashes" in facts:  # before any read, which may give a sorted set its rank tree
         fixture.scrub_hashes(cluster, list(facts["hashes"]), lambda group, seen: seen[-1] == facts["hashes"][group])
-    else:
+        cluster.stop()  # Further scrubs would take more of the processor than all that follows.
+    if not is_stuck:
         cluster.serve(cluster.nodes)
     if "hints" in facts:
         until("the hints are delivered", lambda: cluster.hints() == 0)
@@ -252,7 +319,7 @@ def check(cluster, facts):
         cluster.stop()
         cluster.run("kvlog", "backup", cluster.data(1), "by-kvlog")
         for backup in "by-kvctl", "by-kvlog":
-            check_backup(cluster.root / backup, facts, facts["keys"])
+            check_backup(cluster, backup, facts, facts["keys"])
         cluster.serve([1])
     same("replicas that got a snapshot, which would hide unreadable data", [],
          [] if is_stuck else cluster.logged("snapshot-installed"))
@@ -263,9 +330,9 @@ def check(cluster, facts):
     same("replicas that differed or were rebuilt, which would hide unreadable data", [],
          cluster.logged(fixture.REBUILT if has_moved else fixture.REBUILT + "|snapshot-installed"))
     if "backup" in facts:
-        check_backup(cluster.root / "backup", facts, facts["backup"])
+        check_backup(cluster, "backup", facts, facts["backup"])
     if "encrypted" in facts["states"]:
-        check_encrypted(cluster.root, facts)
+        check_encrypted(cluster, facts)
 
 
 def passes(name):
@@ -286,6 +353,6 @@ def passes(name):
 fixture.skip_unless_readable()
 archives = sorted(fixture.HERE.glob("*.tar.xz"), key=lambda path: -path.stat().st_size)
 assert archives, "there are no fixtures"
-with ThreadPoolExecutor(5) as pool:
+with ThreadPoolExecutor(3) as pool:
     results = list(pool.map(passes, sys.argv[2:] or [path.name.removesuffix(".tar.xz") for path in archives]))
 sys.exit(not all(results))
