@@ -6,12 +6,14 @@ DEFINES  ?=
 PREFIX   ?= /usr/local
 JOBS     ?= 2
 PKG_CONFIG ?= pkg-config
+OBJCOPY  ?= $(shell $(CC) -print-prog-name=objcopy)
 PROTOC   ?= $(if $(shell command -v protoc),protoc,protoc-c)
 ifeq ($(origin CC),default)
 CC := $(or $(shell sh tools/deps compiler),cc)
 endif
 
-is_clang := $(findstring clang,$(shell $(CC) --version 2>/dev/null))
+compiler := $(shell $(CC) --version 2>/dev/null | head -n 1)
+is_clang := $(findstring clang,$(compiler))
 # An initializer must clear all of a union, not only its first member. clang always does.
 DIALECT = -std=c23 -D_GNU_SOURCE $(if $(is_clang),,-fzero-init-padding-bits=all)
 # Enums name plain numbers here, which clang would not mix with others.
@@ -34,7 +36,10 @@ LTO_FLAGS = $(if $(is_clang),-flto=thin,-flto --param=max-inline-insns-auto=60 -
 LTO_JOBS  = $(if $(is_clang),-flto-jobs=$(JOBS),-flto=$(JOBS))
 can_link  = echo 'int main(void) { return 0; }' | $(CC) -Werror $(1) -o /dev/null -x c - 2>/dev/null
 LTO := $(if $(SANITIZE)$(DEFINES)$(COVERAGE),,$(shell $(call can_link,$(LTO_FLAGS)) && echo $(LTO_FLAGS)))
-CFLAGS = $(DIALECT) -g $(OPT) $(MEMSET) $(WARN) $(DEFINES) -I. -isystem $(BUILD)/gen \
+# An ignored `enum kv_err` is a warning, except in the files that are older than that check and still ignore one.
+ignore_errors := $(shell grep -v '^\#' tools/linters/ignored-errors.txt)
+NODISCARD = $(if $(filter $<,$(ignore_errors)),,-DKV_ERR_NODISCARD)
+CFLAGS = $(DIALECT) -g $(OPT) $(MEMSET) $(WARN) $(NODISCARD) $(DEFINES) -I. -isystem $(BUILD)/gen \
          $(ARCH_FLAGS) $(INCLUDES) \
          $(if $(SANITIZE),-fsanitize=$(SANITIZE) -fno-sanitize-recover=undefined -fno-omit-frame-pointer) \
          $(if $(SANITIZE)$(filter -O0,$(OPT)),$(NO_FLOW_WARNINGS))
@@ -96,13 +101,13 @@ $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: server/%.proto
 $(BUILD)/gen/%.pb-c.c $(BUILD)/gen/%.pb-c.h: storage/%.proto
 	@mkdir -p $(@D)
 	$(PROTOC) -Istorage --c_out=$(BUILD)/gen $<
-$(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c
+$(BUILD)/obj/gen/%.pb-c.o: $(BUILD)/gen/%.pb-c.c $(BUILD)/flags/objects
 	@mkdir -p $(@D)
-	$(CC) $(DIALECT) -g $(OPT) -w $(if $(SANITIZE),-fsanitize=$(SANITIZE)) $(INCLUDES) -I$(BUILD)/gen -c -o $@ $<
-$(BUILD)/obj/%.o: %.c $(gen)
+	$(CC) $(CFLAGS) -w -c -o $@ $<
+$(BUILD)/obj/%.o: %.c $(gen) $(BUILD)/flags/objects
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) $(call track_headers,.o) -c -o $@ $<
-$(BUILD)/obj/%.lto.o: %.c $(gen)
+$(BUILD)/obj/%.lto.o: %.c $(gen) $(BUILD)/flags/objects $(BUILD)/flags/lto-objects
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) $(call track_headers,.lto.o) $(LTO) -c -o $@ $<
 
@@ -117,17 +122,14 @@ link = $(CC) $(LDFLAGS) $(filter -L%,$(PKG_PATHS)) -o $@ $(filter %.o,$^) $(filt
 
 # Programs
 programs = $(addprefix $(BUILD)/,kvd kvctl kvbench kvlog kvsim)
-# The file kvd.no-lto marks a kvd that was linked with LTO=, so that the next full build replaces that kvd.
+$(BUILD)/kvd: $(BUILD)/flags/kvd
 ifeq ($(LTO),)
 $(BUILD)/kvd: $(call obj,server/main.c) $(call libs,server)
-	@touch $@.no-lto
 	$(link)
 else
 $(BUILD)/kvd: $(patsubst %.c,$(BUILD)/obj/%.lto.o,server/main.c $(foreach l,$(needs_server),$(src_$(l)))) \
-              $(foreach l,$(needs_server),$(pb_$(l):%=$(BUILD)/obj/gen/%.pb-c.o)) \
-              $(if $(wildcard $(BUILD)/kvd.no-lto),always)
+              $(foreach l,$(needs_server),$(pb_$(l):%=$(BUILD)/obj/gen/%.pb-c.o))
 	$(link) $(OPT) $(MEMSET) $(LTO) $(LTO_JOBS)
-	@rm -f $@.no-lto
 endif
 $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl tools/kvctl/*)) $(call libs,tools)
 	$(link) $(call pkg_libs,libedit expat) -lcsv -ldl
@@ -139,33 +141,17 @@ $(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) $(addprefix tools/kvctl/,outp
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
 	$(link)
 
-# Unit tests mirror the tree: tests/unit/FOLDER/test_NAME.c links the layer of FOLDER and what is below it.
-unit_dirs = client/base client/env client/wire client raft storage server tools/check tools sim
-unit_src := $(sort $(shell find tests/unit -name 'test_*.c'))
-unit_bin  = $(patsubst tests/unit/%.c,$(BUILD)/unit/%,$(unit_src))
-# Debug information takes half of their build time, so they have it only with OPT=-O0 or a sanitizer.
-unit_is_lean = $(if $(SANITIZE)$(filter -O0,$(OPT)),,yes)
-$(BUILD)/obj/tests/unit/%.o: CFLAGS += $(if $(unit_is_lean),-O1 -g0)
-# gold links them in a third of the time.
-GOLD := $(if $(SANITIZE),,$(shell command -v ld.gold >/dev/null && [ -z '$(ARCH_FLAGS)' ] && echo -fuse-ld=gold))
-unit_ldflags = $(call pkg_libs,check) $(if $(unit_is_lean),$(GOLD) -Xlinker --strip-debug)
-define unit_rule
-$$(BUILD)/unit/$(1)/%: $$(BUILD)/obj/tests/unit/$(1)/%.o $$(call libs,$(notdir $(1)))
-	@mkdir -p $$(@D)
-	$$(link) $$(unit_ldflags)
-endef
-$(foreach d,$(unit_dirs),$(eval $(call unit_rule,$(d))))
-$(BUILD)/unit/sim/faults/test_failed_disk: unit_ldflags += -Wl,--wrap=memtable_put
-$(BUILD)/unit/sim/test_ap_repair: unit_ldflags += -Wl,--wrap=quorum_receive
-
 -include $(shell find $(BUILD)/obj -name '*.d' 2>/dev/null)
 
 # The targets people call; `make help` prints the ## comments.
 T    =
 MODE = quick
 submake   = $(MAKE) --no-print-directory -s $(if $(filter -j%,$(MAKEFLAGS)),,-j$(JOBS))
+# Linking with LTO takes minutes. So demos and tests keep a kvd that is up to date, and otherwise link one without LTO.
+quick_make = $(submake) $$($(submake) -q $(BUILD)/kvd || echo LTO=)
 runner    = BUILD=$(BUILD) JOBS=$(JOBS) bash tests/run.sh
-run_tests = targets=$$($(runner) --mode $(1) --targets $(2)) && $(submake) $$targets && $(runner) --mode $(1) $(2)
+run_tests = targets=$$($(runner) --mode $(1) --targets $(2)) && \
+            $(if $(filter soak bench,$(1)),$(submake),$(quick_make)) $$targets && $(runner) --mode $(1) $(2)
 
 all: $(programs) $(BUILD)/libkv.a $(BUILD)/libkv.so ## build everything into build/
 help: ## this list
@@ -178,10 +164,9 @@ deps-test: ## and those for the tests
 deps-dev: ## and those for the static checks, the fuzzers and the bench
 	@sh tools/deps dev
 
-# The demos need only kvd and kvctl. They keep a kvd that is up to date, and otherwise link one without LTO.
 demo-built: deps
 	@echo "building kvd and kvctl (the first time takes a minute or two)"
-	+@kvd=; $(submake) -q $(BUILD)/kvd || kvd=$(BUILD)/kvd; $(submake) LTO= $$kvd $(BUILD)/kvctl
+	+@$(quick_make) $(BUILD)/kvd $(BUILD)/kvctl
 
 run: demo-built ## build, start three nodes, load the package catalogue, kill the leader, look
 	@sh tools/demo
@@ -216,6 +201,22 @@ include server/protocol/http/targets.mk
 include server/txn/script/targets.mk
 include tools/package/libkv.mk
 include tools/package/pgo.mk
+include tests/unit/targets.mk
 include tests/targets.mk
 include jepsen/targets.mk
 include tools/docs/targets.mk
+
+# Each file in $(BUILD)/flags records how the files that depend on it were built. It is rewritten only when that
+# changes, so objects with different flags are never mixed. This comes last because the included files add flags.
+flags_objects     := $(compiler) $(CC) $(filter-out $(BUILD)/gen,$(CFLAGS)) $(PIC) $(COVERAGE) $(LDFLAGS) $(LIBS)
+flags_lto-objects := $(LTO)
+flags_kvd         := $(or $(LTO),no LTO)
+flags_unit        := $(unit_cflags) $(unit_sim_cflags) $(unit_ldflags)
+define flags_rule
+ifneq ($$(strip $$(file <$$(BUILD)/flags/$(1))),$$(strip $$(flags_$(1))))
+$$(BUILD)/flags/$(1): always
+endif
+$$(BUILD)/flags/$(1):
+	@mkdir -p $$(@D) && printf '%s\n' '$$(subst ','\'',$$(flags_$(1)))' >$$@
+endef
+$(foreach name,objects lto-objects kvd unit,$(eval $(call flags_rule,$(name))))

@@ -1,5 +1,6 @@
 #!/bin/bash
-# The test runner. Prints a line for each test, then the output of each failure with the command that repeats it,
+# The test runner. Prints a line for each test with its duration and the CPU time of all its processes,
+# then the output of each failure with the command that repeats it,
 # then "N passed, N failed, N skipped". A test declares how it runs in a comment of its own file, such as
 # "# test: soak alone". One that leaves out any of its checks prints a line "skipped: WHY", and counts as skipped.
 set -u
@@ -33,16 +34,15 @@ die() {
 has() { [[ " $1 " == *" $2 "* ]]; } # WORDS WORD
 
 run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit code to OUT.status
-    local name=$1 out=$2 limit=$3 start status result
+    local name=$1 out=$2 limit=$3 start=${EPOCHREALTIME//[!0-9]/} status result cpu_ms=0
     shift 3
-    start=$(date +%s%3N)
     if [ -n "${SANITIZED:-}" ]; then # a test need not notice how a node ends, so what counts is what sanitizers write
         local to=log_path=$out.report
         export ASAN_OPTIONS=${ASAN_OPTIONS:-}:$to TSAN_OPTIONS=${TSAN_OPTIONS:-}:$to
         export UBSAN_OPTIONS=${UBSAN_OPTIONS:-}:$to:print_summary=1 # beside GCC's ASan, only that line gets there
     fi
     # timeout signals a process group of its own. A shell cleans up only once the command that it waits for has ended.
-    TEST_MARK=$out timeout --kill-after=20 "$limit" "$@" >"$out" 2>&1 &
+    TEST_MARK=$out "$BUILD/cpu_time" "$out.cpu" timeout --kill-after=20 "$limit" "$@" >"$out" 2>&1 &
     trap 'kill $! && wait; exit 143' TERM
     wait $!
     status=$?
@@ -60,7 +60,8 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
     esac
     echo "$status" >"$out.status"
     {
-        printf '%-52s %7d ms  %s\n' "$name" $(($(date +%s%3N) - start)) "$result"
+        read -r cpu_ms <"$out.cpu"
+        printf '%-52s %7d ms %7d ms CPU  %s\n' "$name" $(((${EPOCHREALTIME//[!0-9]/} - start) / 1000)) "$cpu_ms" "$result"
         if [ "$TEST_MODE" = bench ]; then sed 's/^/    /' "$out"; else grep -a '^skipped' "$out"; fi
     } >"$out.line"
     cat "$out.line" # one write, because other tests print too
@@ -181,7 +182,10 @@ tests=$(select_tests) || exit
 [ -n "$tests" ] || die "no test is selected"
 case $action in
 list) cut -d ' ' -f 1,3- <<<"$tests" ;;
-targets) awk -v build="$BUILD" '{ print /^unit/ ? build "/" $1 : /^sim/ ? build "/kvsim" : "e2e-built" }' <<<"$tests" ;;
+targets)
+    echo "$BUILD/cpu_time"
+    awk -v build="$BUILD" '{ print /^unit/ ? build "/" $1 : /^sim/ ? build "/kvsim" : "e2e-built" }' <<<"$tests"
+    ;;
 run)
     work=$(mktemp -d "${TMPDIR:-/tmp}/kvd-run.XXXXXX") || exit 1
     trap 'rm -rf "$work"' EXIT

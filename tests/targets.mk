@@ -9,7 +9,7 @@ FUZZ_SECONDS ?= 60
 tsan_shim    = tests/shim/tsan_openat.c
 e2e_programs = $(patsubst tests/e2e/%.c,$(BUILD)/%,$(filter-out %/jepsen_disk.c,$(wildcard tests/e2e/*.c)))
 e2e_shims    = $(patsubst tests/shim/%.c,$(BUILD)/%.so,$(filter-out $(tsan_shim),$(wildcard tests/shim/*.c)))
-e2e-built: all $(e2e_programs) $(e2e_shims)
+e2e-built: all $(BUILD)/cpu_time $(e2e_programs) $(e2e_shims)
 tests-built: e2e-built $(unit_bin)
 
 unit: ## all unit tests
@@ -25,11 +25,9 @@ apps: deps-test ## Redis libraries and job queues on three nodes, also through k
 	+@$(call run_tests,soak,applications)
 # These tests need no helper programs. They cover the embedded files, the wrapped function of Lua, and libkv.
 clang_tests = e2e/rights e2e/http_api e2e/make_install
-# Only kvd is optimized, for the sake of ThinLTO. clang's warnings about the rest do not depend on that.
 check: layers ## layers, and the build of a bare Debian: clang with ThinLTO, no warning, and some tests
-	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 $(BUILD)/clang/kvd
-	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 OPT='-O0 -g0' tests-built
-	@[ ! -e $(BUILD)/clang/kvd.no-lto ] || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
+	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 e2e-built
+	@grep -q flto=thin $(BUILD)/clang/flags/kvd || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
 	@BUILD=$(BUILD)/clang CC=$(CLANG) JOBS=$(JOBS) bash tests/run.sh $(clang_tests)
 layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
@@ -113,9 +111,12 @@ $(BUILD)/dest_check $(BUILD)/archive_extend: LIBS += $(call pkg_libs,expat) -ldl
 $(e2e_programs): $(BUILD)/%: $(BUILD)/obj/tests/e2e/%.o $(call libs,tools)
 	$(link)
 # Loaded into any build, so never instrumented itself.
-$(e2e_shims): $(BUILD)/%.so: tests/shim/%.c
+$(e2e_shims): $(BUILD)/%.so: tests/shim/%.c $(BUILD)/flags/objects
 	@mkdir -p $(@D)
 	$(CC) $(DIALECT) -g -O2 $(WARN) -fPIC -shared -o $@ $<
+# The runner starts every test with this program, so it is not instrumented either.
+$(BUILD)/cpu_time: tests/cpu_time.c $(BUILD)/flags/objects
+	$(CC) $(DIALECT) -g -O2 $(WARN) -o $@ $<
 
 .PHONY: e2e-built tests-built unit soak compat check layers sanitize tsan bench bench-bounds
 .PHONY: apps bench-all bench-failover coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants

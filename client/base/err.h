@@ -46,7 +46,13 @@
     X(NO_FEED, 55, "the keyspace has no change feed")                                                                  \
     X(CURSOR_EXPIRED, 56, "the cursor is older than the feed's retention")                                             \
     X(INTERNAL, 60, "a bug in the node spoiled the reply")
-enum kv_err {
+/* With KV_ERR_NODISCARD defined, a C23 compiler warns about a call whose error is ignored. */
+#ifdef KV_ERR_NODISCARD
+#define KV_ERR_ATTRIBUTES [[nodiscard]]
+#else
+#define KV_ERR_ATTRIBUTES
+#endif
+enum KV_ERR_ATTRIBUTES kv_err {
 #define X(name, code, text) KV_##name = code,
     KV_ERRORS(X)
 #undef X

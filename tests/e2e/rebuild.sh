@@ -1,5 +1,6 @@
 #!/bin/sh
 # make rebuilds an object when a header changes, also a generated one, and however BUILD is spelled.
+# It also rebuilds when the flags change. An ignored error is a warning.
 . "$(dirname "$0")/lib.sh"
 object=obj/client/wire/message_request.o
 ln -s build "$T/alias"
@@ -13,3 +14,17 @@ expect "nothing has changed" 0 "$(compiles "$T/build")"
 expect "a header has changed" 1 "$(compiles "$T/build" -W client/base/slice.h)"
 expect "under another name of the folder" 1 "$(compiles "$T/alias" -W client/base/slice.h)"
 expect "a schema has changed" 1 "$(compiles "$T/build" -W client/wire/kv.proto)"
+expect "the optimization has changed" 1 "$(compiles "$T/build" OPT=-O1)"
+expect "a sanitizer is added" 1 "$(compiles "$T/build" SANITIZE=undefined)"
+expect "a dry run records no flags" 0 "$(compiles "$T/build")"
+expect "kvd is linked in another way" 0 "$(compiles "$T/build" LTO=)"
+quoted="DEFINES=-DNAME='\"a b\"'"
+make -s BUILD="$T/build" OPT=-O0 "$quoted" "$T/build/$object" >"$T/make.log" 2>&1 || die "a flag with quotes"
+expect "the same flags with quotes" 0 "$(compiles "$T/build" "$quoted")"
+expect "the earlier flags again" 1 "$(compiles "$T/build")"
+
+mkdir "$T/new" && printf '%s\n' '#include "client/base/err.h"' 'enum kv_err fails(void);' \
+    'void ignores(void) { fails(); }' >"$T/new/ignores.c"
+make -s BUILD="$T/build" OPT=-O0 WERROR=1 VPATH="$T/new" "$T/build/obj/ignores.o" >"$T/make.log" 2>&1 &&
+    die "an ignored error compiles"
+grep -q nodiscard "$T/make.log" || die "no warning about an ignored error"

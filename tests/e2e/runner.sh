@@ -3,6 +3,7 @@
 . "$(dirname "$0")/lib.sh"
 mkdir -p "$T/tree/tests/e2e" "$T/tree/tests/unit" "$T/tree/tests/sim" "$T/tree/tools"
 cp tests/run.sh tests/parts.sh "$T/tree/tests"
+BUILD=$(realpath "$B") && export BUILD
 cd "$T/tree" || die "cd"
 : >tools/layers.sh
 : >tests/sim/seeds.sh
@@ -25,6 +26,16 @@ expect "nor is it called ok" 1 "$(grep -c '^== script: skipped' "$T/out")"
 echo 'kill -9 "$(cut -d " " -f 4 /proc/$PPID/stat)"' >kills_subshell.sh # the parent of timeout
 TEST_SEED=1 bash -c '. tests/parts.sh; part a 60 true; part b 60 sh kills_subshell.sh; report_parts' >"$T/out"
 expect "a part that is killed is no pass" '1 passed, 1 failed, 0 skipped' "$(tail -n 1 "$T/out")"
+
+cat >tests/e2e/daemon.sh <<'TEXT'
+daemon=$(setsid /usr/bin/python3 -c 'import os, time
+print(os.getpid(), flush=True)
+os.close(1)
+while time.process_time() < 0.2: pass' &)
+while [ -e "/proc/$daemon" ]; do sleep 0.1; done
+TEXT
+run daemon || die "$(cat "$T/out")"
+[ "$(awk '/CPU/ { print $4 }' "$T/out")" -ge 200 ] || die "the CPU time of a daemon is not counted: $(cat "$T/out")"
 
 printf '%s\n' "trap ': >cleaned' TERM" 'sleep 60' >tests/e2e/hangs.sh
 (export TEST_SECONDS=2 && run hangs) && die "a hang goes unnoticed"

@@ -2,17 +2,11 @@
 # library can clash with a program's own names. kv__* is protobuf-c's generated code.
 SONAME     = libkv.so.0
 LIBKV_LIBS = -luv -lprotobuf-c -lsodium -lxxhash -lm -pthread
-OBJCOPY   ?= $(shell $(CC) -print-prog-name=objcopy)
 
-libkv_src = $(foreach l,$(needs_client),$(src_$(l)))
-libkv_obj = $(libkv_src:%.c=$(BUILD)/obj/%.pic.o) $(pb_wire:%=$(BUILD)/obj/gen/%.pb-c.pic.o)
-
-$(BUILD)/obj/gen/%.pic.o: $(BUILD)/gen/%.c
-	@mkdir -p $(@D)
-	$(CC) $(CFLAGS) -w -fPIC -c -o $@ $<
-$(BUILD)/obj/%.pic.o: %.c $(gen)
-	@mkdir -p $(@D)
-	$(CC) $(CFLAGS) $(call track_headers,.pic.o) -fPIC -fno-semantic-interposition -c -o $@ $<
+# The programs link the same objects as the shared library.
+PIC       = -fPIC -fno-semantic-interposition
+libkv_obj = $(call obj,$(foreach l,$(needs_client),$(src_$(l)))) $(pb_wire:%=$(BUILD)/obj/gen/%.pb-c.o)
+$(libkv_obj): CFLAGS += $(PIC)
 $(BUILD)/obj/libkv.o: $(libkv_obj)
 	$(CC) -r -nostdlib -o $@ $^
 	$(OBJCOPY) --wildcard --keep-global-symbol='kv_[!_]*' $@

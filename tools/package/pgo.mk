@@ -29,7 +29,6 @@ $(BUILD)/pgo/kvd: $(call obj,server/main.c) $(call libs,server) $(unprofiled) to
 	@env -u GCOV_PREFIX -u LLVM_PROFILE_FILE tools/package/train.py $(pgo)/objects
 	@$(pgo_collect) || { echo "the training run left no profile; next: make deb PGO= builds without one" >&2 && exit 1; }
 	@echo "building kvd with its profile"
-	@find $(pgo)/objects -name '*.[oa]' -delete && rm $(pgo)/objects/kvd
 	+@$(call pgo_build,$(pgo_use))
 	@cp $(pgo)/objects/kvd $@
 

@@ -11,7 +11,8 @@ $(gen): | $(BUILD)/gen/llhttp.h
 $(BUILD)/gen/llhttp.h: | $(BUILD)/deps.ok
 	@mkdir -p $(@D)
 	cp $(LLHTTP_INCLUDE)/llhttp.h $@
-$(BUILD)/obj/llhttp/%.o: $(LLHTTP_SOURCE)/%.c server/protocol/http/targets.mk | $(BUILD)/gen/llhttp.h
+$(BUILD)/obj/llhttp/%.o: $(LLHTTP_SOURCE)/%.c server/protocol/http/targets.mk $(BUILD)/flags/objects \
+                         | $(BUILD)/gen/llhttp.h
 	@mkdir -p $(@D)
 	$(CC) -g $(OPT) -w -DLLHTTP_STRICT_MODE=1 -I$(BUILD)/gen -c -o $@ $<
 endif

@@ -141,7 +141,7 @@ static inline const char *mem_line(struct mem *m, const char *line)
     }
     enum kv_op op = kv_op_find(words[0]);
     assert(op != KV_OP_NONE);
-    mem_run(m, op, words + 1, count - 1);
+    (void)mem_run(m, op, words + 1, count - 1);
     kv_buf_append_u8(&m->reply, '\0');
     return (const char *)kv_buf_slice(&m->reply).data;
 }

@@ -569,7 +569,7 @@ static inline void node_turn(struct node *n)
     bool gone = !mortal->created && !mortal->destroying && mortal->create.done == NULL &&
                 mortal->replica > 1;
     if (gone && kv_random_next(&n->seed) % 3 == 0)
-        node_create_group(n, NODE_GROUPS - 1, mortal->replica);
+        (void)node_create_group(n, NODE_GROUPS - 1, mortal->replica);
     if (kv_random_next(&n->seed) % 12 == 0) store_checkpoint(n->store, NULL);
     store_flush(n->store, false);
     for (uint64_t steps = kv_random_next(&n->seed) % 6; steps > 0; steps--)
@@ -582,7 +582,7 @@ static inline void node_put(struct node *n, uint32_t group, uint64_t index, cons
     struct kv_key key;
     uint8_t value[VALUE_HEADER_BYTES + 8];
     struct value v = {.type = VALUE_STRING, .version_index = index, .payload = kv_slice(value + VALUE_HEADER_BYTES, 8)};
-    kv_key_range(1, kv_str(user_key), &key);
+    (void)kv_key_range(1, kv_str(user_key), &key);
     le64_put(value + VALUE_HEADER_BYTES, index);
     value_header_write(kv_key_slice(&key), &v, value);
     struct store_op op = {.kind = STORE_PUT,
