@@ -92,6 +92,8 @@ def a_merge_that_refuses_to_begin_raises_nothing(cluster, facts, data):
 @on("841358ff-single")
 @on("85d379ed-single")
 @on("4981f411-unfinalized")
+@on("4981f411-finalized")
+@on("8d863b46-unfinalized")
 def an_old_directory_without_lineage_or_state_is_still_old(cluster, facts, data):
     (data / "lineage").unlink()
     check_refused(cluster, 1)
@@ -123,6 +125,23 @@ def a_damaged_old_member_is_rebuilt(cluster, facts, data):
 
 
 @on("4981f411-single")
+@on("8d863b46-unfinalized")
+def a_raised_directory_is_as_if_it_was_finalized(cluster, facts, data):
+    check_refused(cluster, 1)
+    cluster.serve(cluster.nodes, *UPGRADE_DATA)
+    cluster.stop()
+    same("the state formats", {FORMAT_OLDEST}, {state_format(cluster.data(node)) for node in cluster.nodes})
+    cluster.serve(cluster.nodes)
+    check_keys(cluster, facts)
+    same("the level", LEVEL_OLDEST, cluster.ask("upgrade", "status")[0]["level"])
+    run = cluster.connect()
+    run("SET", "new", "value")
+    same("a command of level 6", 1, run("DELEX", "new", "IFEQ", "value"))
+    run("SADD", "ordered", "b", "a")
+    same("a rule of level 6", [b"b", b"a"], run("SMEMBERS", "ordered"))
+
+
+@on("8d863b46-single")
 def a_current_directory_needs_no_lineage(cluster, facts, data):
     for lose in lambda path: overwrite(path, 16), Path.unlink:
         lose(data / "lineage")
@@ -133,7 +152,7 @@ def a_current_directory_needs_no_lineage(cluster, facts, data):
         cluster.stop()
 
 
-@on("4981f411-finalized")
+@on("8d863b46-finalized")
 def a_current_directory_needs_no_state(cluster, facts, data):
     (data / "state").rename(data / "state.damaged")
     overwrite(cluster.data(2) / "state/data.mdb", 8192)
@@ -141,7 +160,7 @@ def a_current_directory_needs_no_state(cluster, facts, data):
     cluster.start([1, 2])
 
 
-@on("4981f411-single")
+@on("8d863b46-single")
 def the_setting_is_harmless_where_it_is_not_needed(cluster, facts, data):
     cluster.serve([1], *UPGRADE_DATA)
     check_keys(cluster, facts)
