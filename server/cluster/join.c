@@ -242,6 +242,9 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
     if (join_token_trusts(&d->j->token, kv_slice(key, CHANNEL_KEY_BYTES))) return KV_OK;
     *why = "the token was not sent, because it does not have the key of the node at this address; next: join through "
            "a node that was a member when the token was made, or make a new token";
+    if (d->j->token.pin_count == 0)
+        *why = "the token was not sent, because it was made below feature level 6; next: run kvctl upgrade finalize "
+               "under kvd 0.5.0 if you have not yet, and make a new token";
     return KV_AUTH;
 }
 
