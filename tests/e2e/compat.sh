@@ -6,7 +6,7 @@
 # test: compat long seconds=1500
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib_release.sh"
-export KVD_STORAGE_SCRUB=1s KVD_RESP_DEADLINE=60s
+export KVD_STORAGE_SCRUB=1s KVD_RESP_DEADLINE=10s
 addresses=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N runs=0
 client() { /usr/bin/python3 tests/e2e/compat_client.py "$1" "$P" "${2:-1}"; } # VERB [ARGUMENT]
 compared() { cat "$T"/c/node-?/log | grep -c 'scrub .*answers=3'; }

@@ -36,16 +36,13 @@ done
 old_cluster start 3 >/dev/null || die "the release does not take the directory that this build has left"
 is_unchanged "with the member back" 1 2 3
 
+# The tokens of such a cluster have no fingerprints, so this build does not send them.
 token=$(old_kvctl node token -q -o raw) || die "token"
-timeout 200 "$B/kvd" --node-data "$T/joining" --join "127.0.0.1:$N" --token "$token" --native-host 127.0.0.4 \
-    --native-port "$N" --resp-host 127.0.0.4 --resp-port "$P" 2>"$T/joining.log" &
-joining=$!
-started="$started $joining"
-until_ok 120 says_why "$T/joining.log" || die "the joining node does not say why it stays out"
-"$B/kvctl" --addr "127.0.0.4:$N" --key "$T/c/client.key" ready --timeout 3s 2>/dev/null && die "the joining node serves"
+timeout 120 "$B/kvd" --node-data "$T/joining" --join "127.0.0.1:$N" --token "$token" --native-host 127.0.0.4 \
+    --native-port "$N" --resp-host 127.0.0.4 --resp-port "$P" 2>"$T/joining.log"
+case $? in 0 | 124) die "the joining node has not given up" ;; esac
+says_why "$T/joining.log" || die "the joining node does not say why it stays out"
 is_unchanged "beside a joining node" 1 2 3
-kill -TERM $joining 2>/dev/null
-wait $joining
 expect "replicas that it has stored" '' "$("$B/kvlog" dump "$T/joining" | grep ' group ')"
 
 old_cluster kill all >/dev/null && old_cluster start all >/dev/null || die "restart"
