@@ -1,5 +1,7 @@
 """Opens fixtures with this build, and compares with what their releases returned: stored_data.py SCRATCH [NAME..]."""
+import collections
 import contextlib
+import json
 import shutil
 import signal
 import subprocess
@@ -39,6 +41,24 @@ def open_once(cluster, facts):
         same("stores of workers that are left", [], list(cluster.data(node).glob("worker*")))
 
 
+def check_feed(cluster, facts):
+    """A single node was killed before it had removed the expired fields of its last hashes. It does so some time after
+    its restart, so the versions of those two events are not stored data."""
+    def comparable(events):
+        events = [json.loads(event) for event in events]
+        for key in ("tail/packed/fields", "tail/spilled/fields") if len(cluster.nodes) == 1 else ():
+            own = [event for event in events if event[1] == key]
+            if own:
+                max(own, key=lambda event: [int(part) for part in event[2].split(":")])[2] = "the removal"
+        return collections.Counter(map(json.dumps, events))
+
+    def read_all():
+        events = fixture.read_events(cluster, facts["cursor"])
+        return len(events) >= len(facts["events"]) and events
+
+    same("the feed", comparable(facts["events"]), comparable(until("the feed has all events", read_all)))
+
+
 def check_data(cluster, facts):
     for node in cluster.nodes:
         keys = until("all keys", lambda: fixture.read_keys(cluster, facts["keyspaces"], facts["level"], node))
@@ -51,7 +71,7 @@ def check_data(cluster, facts):
     if "numbers" in facts:
         same("the database numbers", facts["numbers"], fixture.read_numbers(cluster))
     if "events" in facts:
-        same("the feed", facts["events"], fixture.read_events(cluster, facts["cursor"]))
+        check_feed(cluster, facts)
     if "transfers" in facts:
         fixture.check_transfers(cluster, facts["transfers"])
         until("no transaction holds locks", lambda: not cluster.ask("txn", "list"))
