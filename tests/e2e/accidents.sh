@@ -3,6 +3,7 @@
 # address 0.0.0.0 or ::. It listens on those in a network of its own.
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 export KVD_RESP_SENTINEL_PORT=0 # another cluster takes P + 4
 . tests/e2e/lib_node.sh
 refused() { # CODE TEXT OPTION..

@@ -2,6 +2,7 @@
 # One keyspace is saved and restored under another name. Users, rights and limits come back, and the administrator who
 # restores stays one. What a cluster cannot take is refused before a key is deleted. kvlog skips a voided entry.
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 long=$(printf 'x%.0s' $(seq 140))
 start() { # DIRECTORY [OPTION..]
     [ -z "${pid:-}" ] || { kill -9 "$pid" && wait "$pid"; } 2>/dev/null

@@ -2,6 +2,7 @@
 # What the numbers of SELECT mean, what FLUSHALL empties and what protection refuses: in a new cluster, in one that was
 # upgraded, and after a restore of each.
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 . tests/e2e/lib_node.sh
 k() { kvctl "$@" --timeout 30s >"$T/said" 2>&1 || die "$*: $(cat "$T/said")"; }
 cli() { redis-cli -p "$P" --no-auth-warning "$@" 2>&1; }

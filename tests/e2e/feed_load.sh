@@ -2,7 +2,7 @@
 # A thousand event streams, blocked pops, and what a feed costs writers. Prints the figures of docs/dev/benchmarks.md.
 # test: soak timed alone
 . "$(dirname "$0")/lib.sh"
-/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+needs_redis_py
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 kvctl keyspace alter default --feed 1h >/dev/null || die "alter"
 timeout 200 /usr/bin/python3 tests/e2e/feed_load.py "$P" 1000 200 >"$T/figures" || die "feed_load.py"

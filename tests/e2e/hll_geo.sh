@@ -2,7 +2,7 @@
 # Large HyperLogLogs and sets of places, against Valkey.
 # test: tsan=quick
 . "$(dirname "$0")/lib.sh"
-/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+needs_redis_py
 start_valkey 127.0.0.1 "$P"
 "$B/kvd" --node-data "$T/d" --resp-port "$N" --native-port $((N + 1)) 2>"$T/kvd.log" &
 started="$started $!"

@@ -2,6 +2,7 @@
 # The HTTP port with malformed, oversized and slow input; users and rights; 429; TLS; a port that is taken.
 # test: quick
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_LIMIT_HANDSHAKE=2s
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the node does not start"
 timeout 300 /usr/bin/python3 tests/e2e/http_guard.py || die "the guards"

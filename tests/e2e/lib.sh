@@ -87,6 +87,10 @@ sized() { # QUICK FULL [SANITIZED]: prints the size for `make test`, or that for
 has_valkey() { # Valkey is the reference for replies
     valkey=$(sh tools/deps valkey) || ! echo "skipped: no Valkey 9.1 to compare with; see docs/dev/testing.md"
 }
+needs_redis_py() { # without it the test ends; importing it would take a tenth of a second
+    /usr/bin/python3 -c 'import importlib.util as u; exit(not u.find_spec("redis"))' ||
+        { echo "skipped: no redis-py here"; exit 0; }
+}
 start_valkey() { # HOST PORT [OPTION..]; without it the test ends
     has_valkey || exit 0
     valkey_host=$1 valkey_port=$2
@@ -105,6 +109,12 @@ start_redis_8() { # PORT; without Redis 8.8 the test ends
 }
 pace() { # in a background client's loop: leaves the processor to the other tests of `make test`
     ! is_quick || sleep 0.1
+}
+# For tests about users and not about hashing: the real cost is 0.15 s for each new password and each first login.
+use_cheap_passwords() {
+    [ -e "$B/cheap_passwords.so" ] || die "no $B/cheap_passwords.so, run make tests-built"
+    LD_PRELOAD=$(realpath "$B/cheap_passwords.so")
+    export LD_PRELOAD
 }
 cluster() {
     verb=$1

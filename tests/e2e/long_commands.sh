@@ -2,7 +2,7 @@
 # Commands that hold an event loop for longer than an election timeout, or break a limit, cost no election.
 # test: soak alone tsan=never seconds=600
 . "$(dirname "$0")/lib.sh"
-/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+needs_redis_py
 export KVD_RESP_DEADLINE=60s KVD_RAFT_BUSY_MAX=30s KVD_RAFT_QUIET=0s KVD_LIMIT_SCRIPT_TIME=700ms
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 until_ok 30 settled 1 || die "the cluster does not settle"

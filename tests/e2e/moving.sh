@@ -3,6 +3,7 @@
 # that kvd and kvctl must not mistake for their own. The scenarios are in migrate.py.
 # test: seconds=300 tsan=quick
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 . tests/e2e/lib_node.sh
 command -v redis-server >/dev/null || { echo "skipped: no redis-server here"; exit 0; }
 

@@ -3,7 +3,7 @@
 # The first node alone holds partition 0, so it does not send its clients away.
 # test: quick
 . "$(dirname "$0")/lib.sh"
-/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+needs_redis_py
 export KVD_RESP_DEADLINE=500ms KVD_CLUSTER_REPLICAS=1 KVD_COORDINATOR_ENABLED=false
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 kvctl keyspace create queues --replicas 3 --partition hash:8 --database 1 >/dev/null || die "keyspace create"

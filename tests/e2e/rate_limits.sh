@@ -1,6 +1,7 @@
 #!/bin/sh
 # Rate limits as clients see them over Redis, the native port and HTTP, on several gateways; and kvctl limit.
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 told() { # WHAT PATTERN ANSWER
     printf '%s\n' "$3" | grep -qi -- "$2" || die "$1: says '$3'"
     echo "ok: $1"

@@ -8,5 +8,5 @@ started="$started $!"
 until_ok 10 sh -c "redis-cli -p $N set ready yes | grep -q OK" || die "kvd does not serve within 10 s"
 "$B/differential" --redis-8 "127.0.0.1:$P" "127.0.0.1:$N" tests/e2e/redis_8_commands.txt \
     tests/e2e/redis_8_exceptions.txt "${GENERATED:-$(sized 1000 25000)}" "${TEST_SEED:-1}" || die "the replies differ"
-/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+needs_redis_py
 timeout 60 /usr/bin/python3 tests/e2e/command_table.py "$N" "$P" redis-8 || die "the tables differ"

@@ -2,6 +2,7 @@
 # Users of the cluster: their rights on the Redis and native ports of every node, in transactions, on open connections
 # and without partition 0; and the audit log.
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 told() { # WHAT PATTERN ANSWER
     printf '%s\n' "$3" | grep -q -- "$2" || die "$1: says '$3'"
     echo "ok: $1"

@@ -2,7 +2,7 @@
 # Lua scripts through redis-py: replies compared with redis-server, atomicity, limits and the sandbox.
 # test: quick tsan=quick
 . "$(dirname "$0")/lib.sh"
-/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+needs_redis_py
 redis-server --port $((P + 9)) --bind 127.0.0.1 --save '' --dir "$T" >"$T/redis.log" &
 started="$started $!"
 export KVD_LIMIT_SCRIPT_TIME=2s

@@ -1,6 +1,7 @@
 #!/bin/sh
 # kvctl user apply, and the mistakes that kvd --pod and kvctl node shrink refuse. The test `kubernetes` runs pods.
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the cluster does not start"
 apply() { # RIGHTS
     echo "{\"shop\": {\"password_file\": \"$T/password\", \"rights\": $1}}" >"$T/users.json"

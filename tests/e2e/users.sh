@@ -2,6 +2,7 @@
 # Users of the Redis ports: bound to a keyspace or not, known on every node, on both ports; read again on SIGHUP, which ends
 # the connections of those that are gone or are not what they were; and every line that is refused, with its place.
 . "$(dirname "$0")/lib.sh"
+use_cheap_passwords
 U=$T/users
 user() { # NAME PASSWORD [KEYSPACE]
     printf '%s\n' "$2" | "$B/kvctl" passwd --user "$1" ${3+--keyspace "$3"} || die "passwd --user $1"

@@ -2,7 +2,7 @@
 # Pub/sub and blocking commands across three nodes; the checks are in waiting.py.
 # test: quick
 . "$(dirname "$0")/lib.sh"
-/usr/bin/python3 -c 'import redis' 2>/dev/null || { echo "skipped: no redis-py here"; exit 0; }
+needs_redis_py
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin
 for part in pubsub blocking closed failover; do
