@@ -3,6 +3,7 @@
 # a cluster client from npm; what is moved, what is counted, and a leader killed meanwhile.
 # test: quick timed long
 . "$(dirname "$0")/lib.sh"
+. tests/e2e/lib_npm.sh
 start_with_partitions 8 # every node must lead some slots
 command -v redis-cli >/dev/null && command -v nc >/dev/null || { echo "skipped: no redis-cli or nc"; exit 0; }
 C=$((P + 2))
@@ -121,14 +122,8 @@ else
     echo "skipped: redis-benchmark is not installed"
 fi
 
-modules=$T/npm
-mkdir "$modules" && cp tests/e2e/package.json tests/e2e/package-lock.json "$modules"
-if ! command -v node >/dev/null || ! command -v npm >/dev/null; then
-    echo "skipped: the client from npm, no node or npm here"
-elif ! (cd "$modules" && timeout 60 npm ci --no-audit --no-fund --ignore-scripts >"$T/npm.out" 2>&1); then
-    echo "skipped: the client from npm, npm cannot install: $(grep -v '^$' "$T/npm.out" | head -n 1 | cut -c 1-120)"
-else
-    timeout 60 node tests/e2e/cluster_face.js "$modules/node_modules" 127.0.0.2 "$C" >"$T/node.out" 2>&1 || die "ioredis: $(head -n 5 "$T/node.out")"
+if has_npm_modules; then
+    timeout 60 node tests/e2e/cluster_face.js "$node_modules" 127.0.0.2 "$C" >"$T/node.out" 2>&1 || die "ioredis: $(head -n 5 "$T/node.out")"
     echo "ok: 1,000 sets and gets by ioredis, 1,000 more in pipelines, and scaleReads where no replica is listed"
 fi
 
