@@ -2,11 +2,7 @@
 # Backups of three nodes under transactions restore onto one node with every type, deadline and keyspace, and the bank's
 # total. A damaged backup restores nothing. One survivor of a crash rebuilds a cluster.
 . "$(dirname "$0")/lib.sh"
-client() { # VERB PORT [STOP_FILE]
-    verb=$1
-    shift
-    /usr/bin/python3 tests/e2e/backup_client.py "$verb" 127.0.0.1 "$@"
-}
+client() { P=$P /usr/bin/python3 -B tests/e2e/backup_client.py "$@"; } # VERB PORT [STOP_FILE]
 target() { "$B/kvctl" --addr 127.0.0.1:$((P + 6)) --key "$T/d/client.key" "$@"; }
 target_renew() {
     [ -z "${pid:-}" ] || { kill -9 "$pid" && wait "$pid"; }

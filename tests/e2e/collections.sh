@@ -13,14 +13,15 @@ crash() {
 }
 ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" "$@"; }
 py() { /usr/bin/python3 tests/e2e/collections_check.py "$P" "$@"; }
-same() { expect "$1" "$want" "$(py digest "$2")"; }
+digest() { P=$P /usr/bin/python3 -B tests/e2e/collections_digest.py "$1"; } # KEYSPACE
+same() { expect "$1" "$want" "$(digest "$2")"; }
 
 start
 py check || die "collections_check.py"
 
 ctl keyspace create ranged --partition range >/dev/null || die "keyspace create"
 py fill ranged || die "fill"
-want=$(py digest ranged) || die "digest"
+want=$(digest ranged) || die "digest"
 long=$(printf '%0200d' 0)
 for at in a ab hash zset; do ctl keyspace split ranged --at "$at" >/dev/null || die "split at $at"; done
 ctl keyspace split ranged --at "${long}1" >"$T/err" 2>&1 && die "a split divided a collection"
@@ -52,7 +53,7 @@ same "and changes nothing" tsv
 # Half of the changes are in the checkpoint and half in the log.
 redis-cli -p "$P" BGSAVE >/dev/null
 py fill ranged || die "fill again"
-want=$(py digest ranged) || die "digest"
+want=$(digest ranged) || die "digest"
 crash
 "$B/kvlog" backup "$T/d" "$T/salvaged" 2>"$T/salvage.log" || die "kvlog backup"
 /usr/bin/python3 - "$T"/salvaged/*.rows <<'END' || die "a head does not follow its elements, which a long restore loses"

@@ -1,5 +1,4 @@
-"""The client of collections.sh: collections_check.py PORT check | fill KEYSPACE | digest KEYSPACE."""
-import hashlib
+"""The client of collections.sh: collections_check.py PORT check | fill KEYSPACE."""
 import sys
 import time
 
@@ -133,21 +132,6 @@ def fill_by_scripts(turn):
         plain.read_response()
 
 
-def stream_state(key):
-    groups = [(g, [(c['name'], c['pending']) for c in r.xinfo_consumers(key, g['name'])],
-               [(p['message_id'], p['consumer'], p['times_delivered'])
-                for p in r.xpending_range(key, g['name'], '-', '+', 10000)]) for g in r.xinfo_groups(key)]
-    return r.xrange(key), r.xinfo_stream(key), groups
-
-
-def digest():
-    read = {b'string': r.get, b'list': lambda k: r.lrange(k, 0, -1), b'set': lambda k: sorted(r.smembers(k)),
-            b'hash': lambda k: sorted(r.hgetall(k).items()), b'zset': lambda k: r.zrange(k, 0, -1, withscores=True),
-            b'stream': stream_state}
-    state = [(key, r.ttl(key) > 0, read[r.type(key)](key)) for key in sorted(r.scan_iter())]
-    print(len(state), 'keys', hashlib.sha256(repr(state).encode()).hexdigest()[:16])
-
-
 def check():
     for test in (scans_return_what_stays, random_members_are_members, long_ranges, no_element_outlives_its_key,
                  limits_change_nothing, databases_are_made_once):
@@ -155,4 +139,4 @@ def check():
         print('ok:', test.__name__)
 
 
-{'check': check, 'fill': fill, 'digest': digest}[action]()
+{'check': check, 'fill': fill}[action]()

@@ -22,7 +22,6 @@ import json
 import os
 import random
 import re
-import subprocess
 import sys
 import threading
 import time
@@ -403,10 +402,16 @@ def logged(pattern):
     return found
 
 
+def is_running(node):
+    """A process that has ended, or is ending, has no command line."""
+    with contextlib.suppress(OSError), open(f"/proc/{http_lib.node_pid(node)}/cmdline") as file:
+        return f"/node-{node}/" in file.read()
+    return False
+
+
 def check_nodes():
     """Starts those that have stopped, so that the other rounds can run."""
-    is_up = subprocess.run(["tools/cluster", "status", "--dir", f"{T}/c"], capture_output=True).returncode == 0
-    if not is_up:
+    if not all(map(is_running, NODES)):
         http_lib.cluster("up")
         raise Wrong("nodes", f"a node has stopped: {'; '.join(logged('Assertion|Sanitizer|runtime error'))}")
 

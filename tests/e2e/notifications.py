@@ -1,5 +1,6 @@
-"""Keyspace notifications, client tracking and MONITOR. Usage: notifications.py PART; Redis listens on 127.0.0.9."""
+"""Keyspace notifications, client tracking and MONITOR. Usage: notifications.py PART..; Redis listens on 127.0.0.9."""
 import collections
+import gc
 import os
 import re
 import shlex
@@ -459,5 +460,9 @@ def rights():
     assert limited("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "b").startswith(b"-THROTTLED")
 
 
-{"compare": compare, "events": events, "tracking": tracking, "monitor": monitor, "failures": failures,
- "rights": rights, "waits": waits, "numbers": numbers, "burst": burst}[sys.argv[1]]()
+PARTS = {"compare": compare, "events": events, "tracking": tracking, "monitor": monitor, "failures": failures,
+         "rights": rights, "waits": waits, "numbers": numbers, "burst": burst}
+for part in sys.argv[1:]:
+    PARTS[part]()
+    gc.collect()  # closes the part's connections
+    print("ok:", part, flush=True)

@@ -1,7 +1,12 @@
 """A Redis client on a plain socket, for tests that control when bytes are sent and read."""
+import os
 import socket
 
-from http_lib import PORT
+PORT = int(os.environ["P"])
+
+
+class Error(bytes):
+    """An error reply, with its '-'."""
 
 
 def command(*words):
@@ -16,7 +21,7 @@ def parse(file):
         raise EOFError
     kind, text = line[:1], line[1:-2]
     if kind in b"+-":
-        return text if kind == b"+" else kind + text
+        return text if kind == b"+" else Error(kind + text)
     if kind == b":":
         return int(text)
     if int(text) < 0:
@@ -40,6 +45,18 @@ class Redis:
     def __call__(self, *words):
         self.send(*words)
         return self.read()
+
+    def must(self, *words):
+        """The reply, which must not be an error."""
+        return self.must_all([words])[0]
+
+    def must_all(self, commands):
+        """The replies to a pipeline. None of them may be an error."""
+        self.socket.sendall(b"".join(command(*words) for words in commands))
+        replies = [self.read() for _ in commands]
+        for words, reply in zip(commands, replies):
+            assert not isinstance(reply, Error), (str(words)[:200], reply)
+        return replies
 
     def info(self, field):
         return int(self("INFO").split(b"\n%s:" % field.encode())[1].split()[0])
