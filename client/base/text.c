@@ -128,11 +128,29 @@ bool kv_parse_duration(const char *text, uint64_t *ns)
     return text_parse_unit(text, units, sizeof units / sizeof units[0], strcmp, ns);
 }
 
+/* Returns a position from `at` on, before the end of `s`, up to which there is only printable ASCII without quotes and
+ * backslashes. It skips whole blocks, which the compiler tests with vector instructions. */
+static inline size_t skip_plain_blocks(struct kv_slice s, size_t at)
+{
+    constexpr size_t BLOCK_BYTES = 16;
+    assert(at < s.size);
+    for (; at % BLOCK_BYTES == 0 && s.size - at > BLOCK_BYTES; at += BLOCK_BYTES) {
+        uint8_t has_special = 0;
+        for (size_t i = 0; i < BLOCK_BYTES; i++) {
+            uint8_t c = s.data[at + i];
+            has_special |= (uint8_t)((c < 0x20) | (c >= 0x7F) | (c == '"') | (c == '\\'));
+        }
+        if (has_special != 0) break;
+    }
+    return at;
+}
+
 /* The Unicode Standard, table 3-7: the second byte's range depends on the first. */
 bool kv_utf8_valid(struct kv_slice s)
 {
     size_t i = 0;
     while (i < s.size) {
+        i = skip_plain_blocks(s, i);
         uint8_t c = s.data[i++];
         if (c < 0x80) continue;
         size_t more;
@@ -180,6 +198,7 @@ void kv_escape(struct kv_buf *out, struct kv_slice s, enum kv_escape mode, const
     bool keeps_high = mode == KV_ESCAPE_CONTROLS && kv_utf8_valid(s);
     size_t plain = 0; /* start of the run not yet written */
     for (size_t i = 0, control_end = 0; i < s.size; i++) {
+        if (mode == KV_ESCAPE_CONTROLS || mode == KV_ESCAPE_NON_ASCII) i = skip_plain_blocks(s, i);
         uint8_t c = s.data[i];
         if (i >= control_end) control_end = i + kv_control_size(kv_slice(s.data + i, s.size - i));
         bool is_named = c != 0 && (c < ' ' || c == '\\' || c == '"') && strchr(named, c) != NULL;
@@ -201,6 +220,7 @@ void kv_json_string(struct kv_buf *out, struct kv_slice s)
     kv_buf_append_u8(out, '"');
     size_t plain = 0; /* start of the run not yet written */
     for (size_t i = 0; i < s.size; i++) {
+        i = skip_plain_blocks(s, i);
         size_t control = kv_control_size(kv_slice(s.data + i, s.size - i));
         if (control == 0 && s.data[i] != '"' && s.data[i] != '\\') continue;
         if (i > plain) kv_buf_append(out, s.data + plain, i - plain);

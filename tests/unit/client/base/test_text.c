@@ -105,6 +105,45 @@ START_TEST(json_strings_are_escaped)
 }
 END_TEST
 
+/* Form 0 is JSON, and the others are the modes of kv_escape(). */
+static void append_in_form(struct kv_buf *out, struct kv_slice text, int form)
+{
+    if (form > 0) {
+        kv_escape(out, text, (enum kv_escape)(form - 1), "\\\"\n");
+        return;
+    }
+    struct kv_buf quoted = {0};
+    kv_json_string(&quoted, text);
+    kv_buf_append(out, quoted.data + 1, quoted.size - 2);
+    kv_buf_free(&quoted);
+}
+
+START_TEST(a_special_character_is_found_anywhere_in_a_long_text)
+{
+    const char *const specials[] = {"\"", "\\", "\n", "\x1F", " ", "\x7F", "\xC2\x9B", "\xC3\xA9", "\x80"};
+    struct kv_buf got = {0}, want = {0};
+    uint8_t bytes[50];
+    for (size_t k = 0; k < sizeof specials / sizeof specials[0]; k++) {
+        struct kv_slice special = kv_str(specials[k]), text = kv_slice(bytes, sizeof bytes);
+        for (size_t at = 0; at + special.size <= sizeof bytes; at++) {
+            memset(bytes, 'x', sizeof bytes);
+            memcpy(bytes + at, special.data, special.size);
+            ck_assert(kv_utf8_valid(text) == kv_utf8_valid(special));
+            for (int form = kv_utf8_valid(text) ? 0 : 1; form <= 1 + KV_ESCAPE_ALL; form++) {
+                kv_buf_clear(&got);
+                kv_buf_clear(&want);
+                append_in_form(&got, text, form);
+                for (size_t i = 0; i < sizeof bytes; i += i == at ? special.size : 1)
+                    append_in_form(&want, i == at ? special : kv_str("x"), form);
+                ck_assert_msg(kv_slice_eq(kv_buf_slice(&got), kv_buf_slice(&want)), "%zu at %zu, %d", k, at, form);
+            }
+        }
+    }
+    kv_buf_free(&got);
+    kv_buf_free(&want);
+}
+END_TEST
+
 static bool escapes_to(struct kv_slice text, enum kv_escape mode, const char *named, size_t room, const char *want)
 {
     struct kv_buf b = {.size_max = room};
@@ -174,4 +213,4 @@ END_TEST
 
 UNIT_MAIN("text", integers_parse_strictly, integers_survive_the_round_trip, sizes_and_durations_need_their_unit,
           utf8_is_judged_by_the_standard, json_strings_are_escaped, each_mode_escapes_more, base64_is_that_of_the_rfc,
-          hex_there_and_back)
+          hex_there_and_back, a_special_character_is_found_anywhere_in_a_long_text)
