@@ -79,12 +79,10 @@ ttl=$(ctl get short -o json | jq .ttl_ms)
 [ "$ttl" -gt 3590000 ] && [ "$ttl" -le 3600000 ] || die "ttl_ms is $ttl"
 expect "incr below zero" -4 "$(ctl incr n >/dev/null && ctl incr n -5)"
 
-i=0
-while [ $i -lt 60000 ]; do
-    echo "row:$i	value $i"
-    i=$((i + 1))
-done >"$T/rows.tsv"
+rows=$(sized 20000 60000)
+seq 0 $((rows - 1)) | sed 's/.*/row:&\tvalue &/' >"$T/rows.tsv"
 # Killed in the middle, twice: what stood there keeps its version, what did not is stored once.
+ctl limit set 500/s --burst 50 --keyspace default >/dev/null || die "limit set" # so that no import ends by itself
 for try in 1 2; do
     "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" import "$T/rows.tsv" --in-flight 4 2>/dev/null &
     import=$!
@@ -92,18 +90,19 @@ for try in 1 2; do
     until_ok 10 test -s "$T/rows.tsv.kvprogress"
     was=$(jq .sequence "$T/rows.tsv.kvprogress")
     progressed() { [ "$(jq .sequence "$T/rows.tsv.kvprogress")" -gt "$was" ]; }
-    until_ok 20 progressed
+    until_ok 20 progressed || die "import $try makes no progress"
     [ $try = 2 ] || codes "two imports of one file" 4 ctl import "$T/rows.tsv"
     kill -9 $import
     wait $import 2>/dev/null
     ctl export "$T/part$try.jsonl" --prefix row: 2>/dev/null || die "export"
 done
-[ "$(jq .sequence "$T/rows.tsv.kvprogress")" -lt 60000 ] || echo "(the import was too fast to be cut twice)"
+ctl limit remove --keyspace default >/dev/null || die "limit remove"
+[ "$(jq .sequence "$T/rows.tsv.kvprogress")" -lt "$rows" ] || die "the import was not cut twice"
 ctl import "$T/rows.tsv" -o json -q >"$T/import.json" || die "import after the kills"
 expect "the import is complete" true "$(jq .complete "$T/import.json")"
-expect "resumed and new rows make all" 60000 "$(jq '.rows + .resumed' "$T/import.json")"
+expect "resumed and new rows make all" "$rows" "$(jq '.rows + .resumed' "$T/import.json")"
 ctl export "$T/all.jsonl" --prefix row: 2>/dev/null || die "export"
-expect "no row lost" 60000 "$(wc -l <"$T/all.jsonl")"
+expect "no row lost" "$rows" "$(wc -l <"$T/all.jsonl")"
 sort "$T/all.jsonl" >"$T/all.sorted"
 for try in 1 2; do
     sort "$T/part$try.jsonl" | comm -23 - "$T/all.sorted" >"$T/changed"
