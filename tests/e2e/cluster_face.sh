@@ -64,10 +64,11 @@ expect "INFO on the face" "redis_mode:cluster cluster_enabled:1" "$(on 1 INFO | 
 expect "INFO on port P" "redis_mode:standalone cluster_enabled:0" "$(plain INFO | tr -d '\r' | grep -E '^(redis_mode|cluster_enabled)' | tr '\n' ' ' | sed 's/ $//')"
 on 1 CLUSTER RESET | grep -q '^ERR CLUSTER RESET' || die "CLUSTER RESET: $(on 1 CLUSTER RESET)"
 
-seq 1 60 | while read -r i; do
-    [ "$(moving $((i % 3 + 1)) SET "k$i" "v$i")" = OK ] || die "redis-cli -c SET k$i"
-    [ "$(moving $(((i + 1) % 3 + 1)) GET "k$i")" = "v$i" ] || die "redis-cli -c GET k$i"
-done || exit 1
+# Each command begins on a new connection, and each GET at another node than its SET.
+for i in $(seq 60); do
+    printf 'connect 127.0.0.%s %s\n%s\n' $((i % 3 + 1)) "$C" "SET k$i v$i" $(((i + 1) % 3 + 1)) "$C" "GET k$i"
+done | moving 1 | grep -v '^-> Redirected' >"$T/moved"
+seq 60 | sed 's/.*/OK\nv&/' | diff - "$T/moved" || die "redis-cli -c SET and GET"
 expect "they stand on port P too" v60 "$(plain GET k60)"
 
 key=k1 slot=$(on 1 CLUSTER KEYSLOT k1)
@@ -123,7 +124,7 @@ else
 fi
 
 if has_npm_modules; then
-    timeout 60 node tests/e2e/cluster_face.js "$node_modules" 127.0.0.2 "$C" >"$T/node.out" 2>&1 || die "ioredis: $(head -n 5 "$T/node.out")"
+    timeout 60 node --jitless tests/e2e/cluster_face.js "$node_modules" 127.0.0.2 "$C" >"$T/node.out" 2>&1 || die "ioredis: $(head -n 5 "$T/node.out")"
     echo "ok: 1,000 sets and gets by ioredis, 1,000 more in pipelines, and scaleReads where no replica is listed"
 fi
 

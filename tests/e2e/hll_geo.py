@@ -57,7 +57,11 @@ def imported_sketches_keep_counting():
     ask(reference, "CONFIG", "SET", "hll-sparse-max-bytes", 15000)
     for count in 10, 4000, 100000:
         ask(reference, "DEL", "moved")
-        ask(reference, "PFADD", "moved", *elements(count))
+        # Adding to a long sparse sketch is slow in Valkey. A merge of short ones gives the same registers.
+        parts = [f"part{first}" for first in range(0, count, 500)]
+        for part in parts:
+            ask(reference, "PFADD", part, *elements(min(count, 500)))
+        assert ask(reference, "PFMERGE", "moved", *parts) == b"OK" and ask(reference, "DEL", *parts) == len(parts)
         ask(reference, "PFCOUNT", "moved")
         ask(kvd, "SET", "moved", ask(reference, "GET", "moved"), "EX", 1000)
         same("PFCOUNT", "moved")

@@ -59,7 +59,7 @@ def refused(client, says, *words):
 
 
 def digest(client, key):
-    found = hashlib.blake2b()
+    found = hashlib.sha256()
     for at in range(0, ask(client, "STRLEN", key), 4 * MIB):
         found.update(ask(client, "GETRANGE", key, at, at + 4 * MIB - 1))
     return found.hexdigest(), ask(client, "PEXPIRETIME", key)

@@ -5,7 +5,10 @@
 started=$!
 ctl() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" "$@"; }
 until_ok 20 ctl ready || die "the node does not start"
-flush() { [ "$(redis-cli -p "$P" FLUSHALL)" = OK ] || die FLUSHALL; }
+ok_twice=$(printf '+OK\r\n+OK\r')
+flush() { # nc starts much faster than redis-cli
+    [ "$(printf 'FLUSHALL\r\nQUIT\r\n' | nc 127.0.0.1 "$P")" = "$ok_twice" ] || die FLUSHALL
+}
 stored() { ctl export - -q | cut -f 1,2 | LC_ALL=C sort | tr '\t' = | paste -sd ' '; }
 says() { grep -qF -- "$1" "$T/err" || die "$file: no '$1' in: $(cat "$T/err")"; }
 given() { # NAME PRINTF_FORMAT [ENCODING]: a new file and an empty keyspace

@@ -51,6 +51,7 @@ i=0
 while [ ! -e "$T/enough" ]; do
     i=$((i + 1))
     echo "SET load:$i $i"
+    ! is_quick || sleep 0.01 # `pace` would leave too few writes in the short time of a join
 done | redis-cli -h 127.0.0.1 -p "$P" >"$T/load" &
 load=$!
 started="$started $load"

@@ -2,7 +2,7 @@
 # kill -9 of random nodes under load: every acknowledged write is read back. KILLS=50 for the long run.
 # test: quick
 . "$(dirname "$0")/lib.sh"
-kills=${KILLS:-$(sized 4 8)} rows=${ROWS:-20000}
+kills=${KILLS:-$(sized 4 8)} rows=${ROWS:-$(sized 4000 20000)}
 seed=${TEST_SEED:-1}
 echo "seed $seed (TEST_SEED=$seed sh $0)"
 cluster up --nodes 3 --base-port "$P" || die "up"

@@ -39,7 +39,7 @@ kept=$(page "$T/tied1" ' data leaf, .*filler' 2 | grep -o 'filler[0-9]*$')
 pay late >/dev/null
 sha=$(redis-cli -p "$P" script load 'return 7')
 printf 'incr %s\nincr %s\nincr %s-new\nset %s-set 1\n' "$kept" "$lost" "$lost" "$lost" | redis
-until_ok 30 sh -c "grep -aqr -e '$lost-set' '$T/c/node-1/data' && grep -aqr 'return 7' '$T/c/node-1/data'" ||
+until_ok 30 sh -c "grep -qr -e '$lost-set' '$T/c/node-1/data' && grep -qr 'return 7' '$T/c/node-1/data'" ||
     die "node 1 lacks the last writes"
 cluster kill all >/dev/null
 mv "$T/c/node-1/data" "$T/ahead" && mv "$T/c/node-2/data" "$T/behind" && rm -rf "$T/c"

@@ -20,8 +20,7 @@ expect "commands that ran in chunks" "COPY LREM RENAME XREADGROUP ZUNIONSTORE" \
     "$(sed -n 's/.* large-command command=\([A-Z]*\).*/\1/p' "$T/kvd.log" | sort -u | xargs)"
 
 # This RENAME stages in the odd generation, since its target exists.
-/usr/bin/python3 -c 'print("RPUSH {t}new " + "v" * 1000000)' >"$T/push"
-for _ in $(seq 18); do cat "$T/push"; done | redis-cli -p "$P" >/dev/null
+head -c 1000000 /dev/zero | tr '\0' v | redis-cli -p "$P" -r 18 -x RPUSH '{t}new' >/dev/null
 printf 'RPUSH {t}live old\nRENAME {t}new {t}live\nRPUSH {t}live last\n' | redis-cli -p "$P" >/dev/null
 ctl backup create "$T/backup" 2>"$T/backup.log" || die "backup"
 kill -9 "${started%% *}"

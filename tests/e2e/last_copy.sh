@@ -5,8 +5,12 @@
 must() { "$@" >"$T/out" 2>&1 || die "$*: $(cat "$T/out")"; }
 data=$T/c/node-3/data
 rows() { kvctl --keyspace "$1" export - --format jsonl -q | jq -r '"\(.key)=\(.value)"' | sort | xargs; }
-count() { for key in a b c d e f x y z; do must kvctl --keyspace "$1" incr $key; done; }
-is_rebuilt() { kvctl node show 3 -o json | jq -e --argjson id "$1" 'any(.groups[]; .id == $id and .applied > 0)'; }
+printf 'incr %s\n' a b c d e f x y z >"$T/increments"
+count() { must kvctl --keyspace "$1" <"$T/increments"; }
+are_rebuilt() { # PARTITION..; prints those that are not
+    kvctl node show 3 -o json |
+        jq -ec '($ARGS.positional - [.groups[] | select(.applied > 0).id]) | ., length == 0' --jsonargs "$@"
+}
 has_last_write() { [ "$(kvctl --keyspace split get a --level any --via 3)" = 4 ]; }
 names_the_gap() {
     kvctl status 2>"$T/err"
@@ -43,9 +47,8 @@ cluster kill 3 >/dev/null 2>&1
 expect "a failed copy leaves nothing" "data.mdb lock.mdb suspect" "$(cd "$data"/state && echo *)"
 cluster start all >/dev/null || die "no start after the damage"
 grep -q state-damaged "$T/c/node-3/log" || die "the damage is not found"
-for id in $(seq 0 "$FIRST_PARTITIONS") $(seq 9 $((child - 1))); do # the ids up to 8 are reserved for `default`
-    until_ok 60 is_rebuilt "$id" || die "partition $id is not rebuilt"
-done
+# shellcheck disable=SC2046 # a list; the ids up to 8 are reserved for `default`
+until_ok 60 are_rebuilt $(seq 0 "$FIRST_PARTITIONS") $(seq 9 $((child - 1))) || die "a partition is not rebuilt"
 doctor_finds kvctl state_damaged "kvlog verify $data/state.damaged" || die "doctor: $(kvctl doctor)"
 ! doctor_finds kvctl state_damaged "rm -r" || die "doctor offers to delete the last copy: $(kvctl doctor)"
 until_ok 20 names_the_gap || die "status: $(kvctl status 2>&1)"

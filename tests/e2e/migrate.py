@@ -1158,7 +1158,8 @@ for program in [os.environ["ONLY_SERVER"]] if "ONLY_SERVER" in os.environ else [
     for name in sys.argv[4:]:
         with stack:
             globals()[name]()
-        for db in (0, 1, 2, 3, 5) if name != "second_server" else ():
-            if db == 0 or f"db{db}" in subprocess.check_output(CTL + ["keyspace", "list"], text=True):
+        if name != "second_server":
+            keyspaces = subprocess.check_output(CTL + ["keyspace", "list"], text=True)
+            for db in 0, *(db for db in (1, 2, 3, 5) if f"db{db}" in keyspaces):
                 caller(PORT, db)("FLUSHDB")
         print(f"ok: {name}, from {program}", flush=True)

@@ -14,10 +14,11 @@ says() { # WHAT PATTERN COMMAND..
     echo "ok: $what"
 }
 
+r INFO >"$T/info"
 for field in used_memory_rss: blocked_clients: total_connections_received: total_commands_processed: used_cpu_sys: redis_version:7 kvd_version: kvd_node:1 uptime_in_seconds: connected_clients: kvd_memtable_bytes: kvd_log_bytes: \
     kvd_disk_full:0 role:master kvd_groups:$((FIRST_PARTITIONS + 1)) \
     kvd_groups_with_leader: cluster_enabled: loading:0; do
-    r INFO | grep -q "^$field" || die "INFO lacks $field"
+    grep -q "^$field" "$T/info" || die "INFO lacks $field"
 done
 echo "ok: INFO"
 processed() { r INFO stats | tr -d '\r' | sed -n 's/^total_commands_processed://p'; }
@@ -41,13 +42,16 @@ expect "what was checkpointed is read" yes "$(r GET saved)"
 says "BGSAVE takes one word" "syntax error" r BGSAVE now
 expect "one section of INFO" "# Replication" "$(r INFO replication | head -n 1 | tr -d '\r')"
 
-for name in GET SET SETNX SETEX PSETEX GETSET GETDEL GETEX MGET MSET MSETNX DEL UNLINK EXISTS APPEND STRLEN GETRANGE SUBSTR SETRANGE \
-    INCR DECR INCRBY DECRBY INCRBYFLOAT EXPIRE PEXPIRE EXPIREAT PEXPIREAT TTL PTTL EXPIRETIME PEXPIRETIME PERSIST TYPE KEYS SCAN \
-    DBSIZE RANDOMKEY RENAME RENAMENX COPY TOUCH FLUSHALL FLUSHDB SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO LCS PING \
-    ECHO HELLO AUTH SELECT QUIT RESET CLIENT COMMAND INFO CONFIG TIME WAIT OBJECT; do
-    [ "$(r COMMAND INFO $name | head -n 1)" = "$(echo $name | tr '[:upper:]' '[:lower:]')" ] || die "COMMAND INFO $name"
-    r COMMAND DOCS $name | grep -q summary || die "COMMAND DOCS $name"
-done
+names='GET SET SETNX SETEX PSETEX GETSET GETDEL GETEX MGET MSET MSETNX DEL UNLINK EXISTS APPEND STRLEN GETRANGE
+    SUBSTR SETRANGE INCR DECR INCRBY DECRBY INCRBYFLOAT EXPIRE PEXPIRE EXPIREAT PEXPIREAT TTL PTTL EXPIRETIME
+    PEXPIRETIME PERSIST TYPE KEYS SCAN DBSIZE RANDOMKEY RENAME RENAMENX COPY TOUCH FLUSHALL FLUSHDB SETBIT GETBIT
+    BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO LCS PING ECHO HELLO AUTH SELECT QUIT RESET CLIENT COMMAND INFO
+    CONFIG TIME WAIT OBJECT'
+# shellcheck disable=SC2086 # a list
+ask_each() { printf "$1 %s\n" $names | r --json; } # COMMAND: a line of JSON for each name
+expect "COMMAND INFO" "$(echo "$names" | tr '[:upper:]' '[:lower:]' | xargs)" \
+    "$(ask_each 'COMMAND INFO' | jq -r '.[0][0]' | xargs)"
+expect "COMMAND DOCS with a summary" "$(echo "$names" | wc -w)" "$(ask_each 'COMMAND DOCS' | grep -c '"summary"')"
 expect "every command has its INFO and DOCS" "$(r COMMAND COUNT)" "$(r --json COMMAND INFO | jq length)"
 expect "an unknown command has none" null "$(r -3 --json COMMAND INFO nosuch | jq -c '.[0]')"
 

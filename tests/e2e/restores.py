@@ -130,6 +130,8 @@ def an_unfinished_restore_changes_nothing():
 
 
 def users_come_back_by_the_advised_command():
+    large = Connection("large")  # Its many keys were only needed to pause a restore.
+    assert large("FLUSHDB") == large("SET one 1") == "+OK"
     kvctl("user", "add", "shop", "write", "default", text="shop-password\n")
     kvctl("backup", "create", ROOT / "users", "--timeout", "20s")
     kvctl("user", "remove", "shop")

@@ -46,16 +46,17 @@ all_there "rot in the log: rebuilt under new ids"
 cluster start 1 >/dev/null || die "start 1"
 
 # A value in the state of node 3, while it is down.
-row_places() { # NODE ROW: every copy of it, of earlier commits too: FILE:OFFSET
+flip_rows() { # NODE PATTERN: sets a byte to ones in every copy of those rows, of earlier commits too
     state=$(data "$1")/state/data.mdb
-    grep -abo "value of row $2," "$state" | cut -d: -f1 | sed "s|^|$state:|"
+    for place in $(LC_ALL=C grep -aboE "value of row $2," "$state" | cut -d: -f1); do
+        printf '\377' | dd of="$state" bs=1 seek=$((place + 3)) conv=notrunc 2>/dev/null || die "no rot in $state"
+    done
 }
-flip_row() { for place in $(row_places "$1" "$2"); do rot_byte "${place%:*}" $((${place##*:} + 3)); done; } # NODE ROW
-row=$(for i in $(seq 1 400); do r=$(printf '%06d' $i); [ -z "$(row_places 3 $r)" ] || { echo $r; break; }; done)
+row=$(grep -aoE 'value of row 000[0-3][0-9]{2},' "$(data 3)/state/data.mdb" | sort | head -n 1 | tr -dc 0-9)
 [ -n "$row" ] || die "no row in the state of node 3"
 remember 3
 cluster kill 3 >/dev/null || die "kill 3"
-flip_row 3 "$row"
+flip_rows 3 "$row"
 : >"$(log_of 3)"
 cluster start 3 >/dev/null || die "node 3 does not come back after damage to a value"
 grep -q 'damage.*state/data.mdb: offset [0-9]*: page' "$(log_of 3)" || die "the place is not told"
@@ -66,12 +67,11 @@ all_there "rot in a value, found at the start"
 n=$(kvctl -o json status | grep -o '"leader":[0-9]*' | sort | uniq -c | sort -n | tail -n 1 | cut -d: -f2)
 : >"$(log_of "$n")"
 checkpoint_on "$n" # a row in a memtable would hide the damage
-for i in $(seq 401 440); do flip_row "$n" "$(printf '%06d' "$i")"; done
-for i in $(seq 401 440); do
-    r=$(printf 'row%06d' "$i")
-    got=$(kvctl --timeout 20s get "$r") || die "$r cannot be read while its replica is rebuilt"
-    [ "$got" = "$(sed -n "s/^$r\t//p" "$T/rows.tsv")" ] || die "a wrong value was served: $got"
-done
+flip_rows "$n" '0004[0-3][0-9]'
+grep '^row0004[0-3]' "$T/rows.tsv" >"$T/flipped"
+sed 's/^/get /; s/\t.*//' "$T/flipped" | kvctl --timeout 20s >"$T/got" ||
+    die "a row cannot be read while its replica is rebuilt"
+cut -f 2 "$T/flipped" | diff - "$T/got" || die "a wrong value was served"
 grep -q 'replica-corrupt.*not what was written' "$(log_of "$n")" || die "nobody met a rotten value"
 replaced() { [ "$(grep -c snapshot-installed "$(log_of "$n")")" -ge "$(grep -c replica-corrupt "$(log_of "$n")")" ]; }
 until_ok 60 replaced || die "no successor of a corrupt replica"

@@ -10,7 +10,12 @@ with_bug() {
 }
 cli() { redis-cli -h "127.0.0.$via" -p "$P" "$@" 2>&1; }
 ctl() { "$B/kvctl" --cluster "$T/c/cluster.json" --timeout 30s "$@" 2>&1; }
-stopped() { cluster status 2>/dev/null | awk '$2 == "stopped" { print $1 }'; }
+stopped() {
+    for node in 1 2 3; do
+        read -r pid <"$T/c/node-$node/pid"
+        grep -qs '^State:.[^ZX]' /proc/"$pid"/task/*/status || echo $node
+    done
+}
 has_stopped() { [ -n "$(stopped)" ]; }
 serves() { [ "$(cli mset a 1 b 1)" = OK ]; }
 crashes=0

@@ -1,6 +1,6 @@
 """Pub/sub and blocking commands across three nodes.
 
-Usage: waiting.py PORT ROUNDS pubsub|blocking|closed|failover CLUSTER_DIRECTORY KVCTL"""
+Usage: waiting.py PORT ROUNDS CLUSTER_DIRECTORY KVCTL PART.."""
 import os
 import signal
 import socket
@@ -11,7 +11,7 @@ import time
 
 import redis
 
-PORT, ROUNDS, PART, DIRECTORY, KVCTL = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
+PORT, ROUNDS, DIRECTORY, KVCTL, *PARTS = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
 nodes = {n: redis.Redis(f"127.0.0.{n}", PORT, decode_responses=True, socket_timeout=30) for n in (1, 2, 3)}
 
 
@@ -235,5 +235,6 @@ def failover():
         assert not consumer.is_alive()
 
 
-{"pubsub": pubsub, "blocking": blocking, "closed": closed, "failover": failover}[PART]()
-print("ok:", PART)
+for part in PARTS:
+    {"pubsub": pubsub, "blocking": blocking, "closed": closed, "failover": failover}[part]()
+    print("ok:", part, flush=True)
