@@ -1,8 +1,8 @@
 #!/bin/sh
-# A finalized cluster of the last release is upgraded node by node under load, rolled back, upgraded again and finalized.
-# While it is mixed, old and new replicas apply the same entries, so their scrubs must agree. The clients of each release
-# work with the nodes of both. The release's archiver runs until the finalized cluster refuses it, and that of this build
-# continues the archive, which must restore every acknowledged write. In the end the release refuses the directories.
+# A finalized cluster of the last release is upgraded node by node under load, rolled back, upgraded and finalized.
+# While it is mixed, old and new replicas apply the same entries, so their scrubs must agree. The clients of each
+# release work with the nodes of both. The release's archiver runs until the finalized cluster refuses it. That of this
+# build continues the archive, which must restore every acknowledged write. The release then refuses the directories.
 # test: compat long seconds=1500
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib_release.sh"
@@ -25,17 +25,19 @@ is_archived() { # MOMENT: the archive reaches it, and has no gap
     kvctl backup list "$T/archive" -o json | jq -e --arg moment "$1" '.ranges | length == 1 and .[0].to >= $moment'
 }
 archive_catches_up() { # WHEN
-    until_ok 120 is_archived "$(date -u +%FT%T.%3NZ)" || die "$1: the archive has: $(kvctl backup list "$T/archive" 2>&1)"
+    until_ok 120 is_archived "$(date -u +%FT%T.%3NZ)" ||
+        die "$1: the archive has: $(kvctl backup list "$T/archive" 2>&1)"
 }
 
-# The command that an operator would give to `kvctl node restart`. Its arguments are PROGRAMS CLUSTER_TOOL DIRECTORY NODE.
+# `kvctl node restart` runs this script. Its arguments are PROGRAMS CLUSTER_TOOL DIRECTORY NODE.
 cat >"$T/restart" <<'SCRIPT'
 pid=$(cat "$3/node-$4/pid") && kill -TERM "$pid" || exit 1
 timeout 60 sh -c "while grep -qs '^State:.[^ZX]' /proc/$pid/status; do sleep 0.05; done" &&
     BUILD=$1 "$2" start --dir "$3" --timeout 120 "$4" >/dev/null
 SCRIPT
 restart_with() { # PROGRAMS CLUSTER_TOOL NODE
-    kvctl node restart "$3" --timeout 3m -- sh "$T/restart" "$1" "$2" "$T/c" "$3" || die "node $3 does not restart with $1"
+    kvctl node restart "$3" --timeout 3m -- sh "$T/restart" "$1" "$2" "$T/c" "$3" ||
+        die "node $3 does not restart with $1"
     expect "node $3 runs" "$(realpath "$1/kvd")" "$(readlink "/proc/$(cat "$T/c/node-$3/pid")/exe")"
 }
 upgrade() { restart_with "$B" tools/cluster "$1"; } # NODE
