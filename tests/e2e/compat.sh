@@ -177,17 +177,20 @@ client dump | cmp - "$T/want" || die "the release has changed the data"
 expect "replicas that differed or were rebuilt" '' \
     "$(grep -h 'scrub-differs\|replica-corrupt\|replica-not-intact\|replica-rolled-back' "$T"/c/node-?/log)"
 
-new_cluster() { # cluster|old_cluster
+new_cluster() { # cluster|old_cluster|unfinalized_cluster
     cluster down >/dev/null && rm -rf "$T/c" && "$1" up --nodes 1 --base-port "$P" >/dev/null || die "a new cluster"
 }
+unfinalized_cluster() { KVD_CLUSTER_FEATURE_LEVEL=6 BUILD=$B tools/cluster "$@" --dir "$T/c"; }
 new_cluster cluster
+old_kvctl backup restore "$T/old_kvctl-released" 2>"$T/err" && die "the old kvctl restores into a finalized cluster"
+grep -q 'next: use kvctl' "$T/err" || die "the old kvctl is not told why: $(cat "$T/err")"
 kvctl backup restore "$T/archive" >/dev/null || die "the archive does not restore"
 has_acknowledged_writes "the restored archive"
 # The archive saves AP keyspaces only once an hour.
 grep '^default \|^ranged ' "$T/want" >"$T/logged"
 client dump | grep '^default \|^ranged ' | cmp - "$T/logged" || die "the archive restores other data"
 
-restores() { # cluster|old_cluster PROGRAM MAKER WHEN
+restores() { # cluster|old_cluster|unfinalized_cluster PROGRAM MAKER WHEN
     new_cluster "$1"
     "$2" backup restore "$T/$3-$4" >/dev/null || die "$2 does not restore $3-$4"
     client dump | cmp - "$T/keys-$4" || die "$2 restores other data from $3-$4"
@@ -195,7 +198,7 @@ restores() { # cluster|old_cluster PROGRAM MAKER WHEN
 }
 restores cluster kvctl kvctl released
 restores cluster kvctl old_kvctl upgraded
-restores cluster old_kvctl old_kvctl released
+restores unfinalized_cluster old_kvctl old_kvctl released
 restores cluster kvctl kvctl finalized
 restores old_cluster kvctl kvctl one-upgraded
 cluster down >/dev/null || die "down"
