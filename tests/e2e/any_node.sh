@@ -15,12 +15,12 @@ mget() { # NODE COUNT
 }
 
 expect "a value of 1 MB" OK "$(head -c 999999 /dev/zero | tr '\0' x | at 1 -x SET big)"
-values=$(sized 17 66)
+values=$(sized 17 66) piped=$(sized 75 100) # limit.output is 67 MB
 for node in 1 2 3; do
     mget $node "$values" >"$T/values"
     [ "$(wc -c <"$T/values")" = "${values}000000" ] || die "MGET of $values MB at node $node: $(head -c 200 "$T/values")"
-    expect "a pipeline of 100 MB at node $node" "errors: 0, replies: 100" \
-        "$(yes 'GET big' | head -n 100 | at $node --pipe | tail -n 1)"
+    expect "a pipeline of $piped MB at node $node" "errors: 0, replies: $piped" \
+        "$(yes 'GET big' | head -n "$piped" | at $node --pipe | tail -n 1)"
     mget $node 5000 | grep -q 'over limit.output' || die "MGET of 5 GB is not refused at node $node"
 done
 

@@ -209,7 +209,7 @@ def pipelines():
         requests = before + [words for i in range(count) for words in make(f"k{i}")]
         r.socket.sendall(b"".join(command(*words) for words in requests))
         replies = [r.read() for _ in requests]
-        used = sum(r("MEMORY", "USAGE", key) for key in r("KEYS", "*"))
+        used = sum(r.must_all([("MEMORY", "USAGE", key) for key in r("KEYS", "*")]))
         assert 0.9 * budget < used < 1.1 * budget and OOM in replies[-1], (requests[-1][:2], used, replies[-1])
 
 

@@ -64,18 +64,18 @@ def parse(file):
     line = file.readline()
     if not line.endswith(b"\r\n"):
         raise EOFError("the stream ends before a reply does")
-    kind, text = line[:1], line[1:-2]
-    if kind in b"+,(":
+    kind, text = chr(line[0]), line[1:-2]
+    if kind in "+,(":
         return text
-    if kind == b"-":
+    if kind == "-":
         return Error(text)
-    if kind in b":#":
-        return int(text) if kind == b":" else int(text == b"t")
-    if kind == b"_" or int(text) < 0:
+    if kind in ":#":
+        return int(text) if kind == ":" else int(text == b"t")
+    if kind == "_" or (size := int(text)) < 0:
         return None
-    if kind in b"$=":
-        return file.read(int(text) + 2)[4 * (kind == b"="):-2]
-    return (Push if kind == b">" else list)(parse(file) for _ in range(int(text) * (2 if kind == b"%" else 1)))
+    if kind in "$=":
+        return file.read(size + 2)[4 * (kind == "="):-2]
+    return (Push if kind == ">" else list)(parse(file) for _ in range(size * (2 if kind == "%" else 1)))
 
 
 def from_json(value):

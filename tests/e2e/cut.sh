@@ -36,6 +36,7 @@ cut_and_healed() {
         case $said in *$old*) die "the cut node answered an old value" ;; esac
         reads=$((reads + 1))
         node 1 put "during$reads" x >/dev/null || die "put at the majority"
+        ! is_quick || [ $reads -lt 20 ] || sleep 0.3 # an old value is likeliest at the start
     done
     [ "$(dropped)" -gt 100 ] || die "the cut dropped $(dropped) packets"
     # Four links are down, each is dialled at least every 200 ms: 20 a second, 12 on a machine that has other work.

@@ -54,11 +54,7 @@ until_ok 20 refused || die "no refusal on a full disk: $(cat "$T/err")"
 wait $writer
 doctor_finds ctl disk_full du || die "doctor says: $(ctl doctor)"
 [ "$(ctl get row001234)" = "value of row 1234" ] || die "no read on a full disk"
-n=0
-while [ $n -lt 60 ]; do
-    ctl del "$(printf 'row%06d' $n)" >/dev/null || die "no delete on a full disk"
-    n=$((n + 1))
-done
+seq -f 'del row%06g' 0 59 | ctl >/dev/null || die "no delete on a full disk"
 refused || die "deletes of a few rows are no reason to take writes: $(cat "$T/err")"
 echo "ok: full: writes are refused, reads and deletes work"
 kill -9 "$pid"

@@ -183,7 +183,6 @@ YAML
 "$B/kvd" --config "$T/kvd.yaml" --bootstrap 2>"$T/kvd2.log" &
 started=$!
 two() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d2/client.key" "$@"; }
-until_ok 10 two get k --level any || [ $? = 1 ]
 until_ok 10 grep -q ' serving ' "$T/kvd2.log" || die "the first of two nodes does not serve"
 for timeout in 700ms 1300ms 2s; do # the node's answer and our deadline must not race for the outcome
     codes "put without a quorum" 6 two --timeout $timeout put k v

@@ -20,13 +20,16 @@ def parse(file):
     if not line:
         raise EOFError
     kind, text = line[:1], line[1:-2]
-    if kind in b"+-":
-        return text if kind == b"+" else Error(kind + text)
+    if kind == b"+":
+        return text
+    if kind == b"-":
+        return Error(kind + text)
+    number = int(text)
     if kind == b":":
-        return int(text)
-    if int(text) < 0:
+        return number
+    if number < 0:
         return None
-    return file.read(int(text) + 2)[:-2] if kind == b"$" else [parse(file) for _ in range(int(text))]
+    return file.read(number + 2)[:-2] if kind == b"$" else [parse(file) for _ in range(number)]
 
 
 class Redis:
