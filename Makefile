@@ -64,7 +64,7 @@ src_raft    = $(call src,raft)
 src_storage = $(call src,storage/*)
 src_server  = $(call src,server/* server/*/* server/*/*/*)
 src_check   = $(call src,tools/check)
-src_sim     = $(filter-out tests/sim/main.c,$(call src,tests/sim tests/sim/*))
+src_sim     = $(filter-out tests/sim/main.c tests/sim/stand_ins.c,$(call src,tests/sim tests/sim/*))
 layers      = base env wire client raft storage server check sim
 pb_wire     = kv
 pb_server   = peer
@@ -138,7 +138,7 @@ $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
 $(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) $(addprefix tools/kvctl/,output.c backup/backup_dir.c backup/backup_catalog.c dest/dest.c dest/background.c dest/directory.c)) \
                 $(call libs,tools)
 	$(link)
-$(BUILD)/kvsim: $(call obj,tests/sim/main.c) $(call libs,sim)
+$(BUILD)/kvsim: $(call obj,tests/sim/main.c tests/sim/stand_ins.c) $(call libs,sim)
 	$(link)
 
 -include $(shell find $(BUILD)/obj -name '*.d' 2>/dev/null)

@@ -12,6 +12,7 @@ unit_separate = $(addprefix tests/unit/,raft/test_script.c sim/faults/test_faile
                   storage/checkpoint/test_checkpoint_lmdb.c storage/checkpoint/test_lmdb_ahead.c)
 $(BUILD)/unit/sim/faults/test_failed_disk: private LDFLAGS += -Wl,--wrap=memtable_put
 $(BUILD)/unit/sim/test_ap_repair: private LDFLAGS += -Wl,--wrap=quorum_receive
+$(BUILD)/unit/sim_tests: $(call obj,tests/sim/stand_ins.c)
 
 # Debug information takes half of the tests' build time, so they have it only with OPT=-O0 or a sanitizer.
 unit_cflags = $(if $(SANITIZE)$(filter -O0,$(OPT)),,-O1 -g0)
