@@ -90,6 +90,7 @@ static void node_configure(struct cluster *c, struct node *n)
     struct config *k = &n->config;
     config_defaults(k);
     k->value_max = 1 << 20; /* workloads reach it, and larger values would only slow them down */
+    k->storage_segment = 128 << 10; /* Each start reads whole segments. Later ones grow with the log. */
     snprintf(k->cluster_name, sizeof k->cluster_name, "sim");
     snprintf(k->cluster_id, sizeof k->cluster_id, "000102030405060708090a0b0c0d0e0f");
     k->node_id = n->id;

@@ -207,7 +207,9 @@ START_TEST(a_write_that_reads_all_owners_ends_an_oversized_row)
             kv_buf_free(&puts[i].text);
         }
         pass(3000);
-        ck_assert_int_eq(shard_at(1)->refusal, KV_TOO_BIG);
+        uint32_t refused = 1; /* Which owners repair depends on the order in which the siblings arrive. */
+        while (refused < 4 && shard_at(refused)->refusal == KV_OK) refused++;
+        ck_assert_int_eq(shard_at(refused)->refusal, KV_TOO_BIG);
         defaults.read_quorum = KV_QUORUM_ALL;
         ck_assert_str_eq(ask(1, "STRLEN k"), ":4194304\r\n");
         (void)ask(1, ways_out[way][0]);
