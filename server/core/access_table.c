@@ -76,8 +76,9 @@ const struct access_row *access_table_next(const struct access_table *t, const s
 const struct access_row *access_table_attribute(const struct access_table *t, const char *prefix, const char *user)
 {
     char name[sizeof ACCESS_OLD_PASSWORD + KV_NAME_BYTES_MAX];
-    int size = snprintf(name, sizeof name, "%s%s", prefix, user);
-    return (size_t)size < sizeof name ? access_table_find(t, ACCESS_ROW_SETTING, name, NULL) : NULL;
+    if (strlen(prefix) + strlen(user) >= sizeof name) return nullptr;
+    stpcpy(stpcpy(name, prefix), user);
+    return access_table_find(t, ACCESS_ROW_SETTING, name, nullptr);
 }
 
 const char *access_row_user(const struct access_row *row)
@@ -138,7 +139,8 @@ bool access_is_master_name(struct kv_slice name)
 
 bool access_table_put(struct access_table *t, struct access_row row)
 {
-    uint32_t at = lower_bound(t, &row);
+    bool is_last = t->count == 0 || compare(&t->rows[t->count - 1], &row) < 0; /* A parsed table arrives in order. */
+    uint32_t at = is_last ? t->count : lower_bound(t, &row);
     if (at == t->count || compare(&t->rows[at], &row) != 0) {
         if (t->count == t->capacity) {
             uint32_t capacity = t->capacity == 0 ? 16 : 2 * t->capacity;
@@ -182,28 +184,43 @@ void access_table_remove_user(struct access_table *t, const char *user)
     t->count = kept;
 }
 
+/* Does what strsep() does, but faster, because there is only one separator to look for. */
+static char *cut(char **rest, char separator)
+{
+    char *first = *rest, *end = first == nullptr ? nullptr : strchr(first, separator);
+    if (end != nullptr) *end++ = '\0';
+    *rest = end;
+    return first;
+}
+
 /* Cuts `line` into words in place. */
 static bool row_parse(char *line, struct access_row *out)
 {
-    const char *first = strsep(&line, " ");
+    const char *first = cut(&line, ' ');
     uint32_t kind = 0;
     while (kind < ACCESS_KIND_COUNT && strcmp(kinds[kind].word, first) != 0) kind++;
     if (kind == ACCESS_KIND_COUNT) return false;
     *out = (struct access_row){.kind = (enum access_kind)kind};
     for (uint32_t i = 0; i < kinds[kind].words; i++) {
-        out->words[i] = strsep(&line, " ");
+        out->words[i] = cut(&line, ' ');
         if (out->words[i] == NULL || out->words[i][0] == '\0') return false;
     }
     return line == NULL;
 }
 
+bool access_table_version(struct kv_slice text, uint64_t *out)
+{
+    struct kv_slice head = kv_str("version ");
+    if (text.size < head.size || memcmp(text.data, head.data, head.size) != 0) return false;
+    const uint8_t *digits = text.data + head.size, *end = memchr(digits, '\n', text.size - head.size);
+    return end != nullptr && kv_parse_u64(kv_slice(digits, (size_t)(end - digits)), out);
+}
+
 static enum kv_err rows_parse(struct access_table *t)
 {
-    static const char head[] = "version ";
-    char *rest = t->text, *line = strsep(&rest, "\n");
-    if (strncmp(line, head, strlen(head)) != 0 || !kv_parse_u64(kv_str(line + strlen(head)), &t->version))
-        return KV_MALFORMED;
-    while ((line = strsep(&rest, "\n")) != NULL) {
+    char *rest = t->text, *line;
+    (void)cut(&rest, '\n'); /* The caller has read the version. */
+    while ((line = cut(&rest, '\n')) != NULL) {
         struct access_row row;
         if (!row_parse(line, &row) || (t->count > 0 && compare(&t->rows[t->count - 1], &row) >= 0)) return KV_MALFORMED;
         if (!access_table_put(t, row)) return KV_NO_MEMORY;
@@ -217,8 +234,12 @@ enum kv_err access_table_parse(struct kv_slice text, struct access_table *out)
     if (text.size == 0) return KV_OK;
     if (text.size > ACCESS_TABLE_BYTES_MAX) return KV_TOO_BIG;
     if (text.data[text.size - 1] != '\n') return KV_MALFORMED;
+    uint8_t has_bad_byte = 0; /* The loop has no branch, so the compiler can check many bytes at once. */
     for (size_t i = 0; i < text.size; i++)
-        if (text.data[i] > '~' || (text.data[i] < ' ' && text.data[i] != '\n')) return KV_MALFORMED;
+        has_bad_byte |= (uint8_t)((text.data[i] > '~') | ((text.data[i] < ' ') & (text.data[i] != '\n')));
+    uint64_t version;
+    if (has_bad_byte != 0 || !access_table_version(text, &version)) return KV_MALFORMED;
+    out->version = version;
     out->text = strndup((const char *)text.data, text.size - 1);
     enum kv_err err = out->text == NULL ? KV_NO_MEMORY : rows_parse(out);
     if (err != KV_OK) access_table_free(out);

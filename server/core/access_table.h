@@ -86,6 +86,8 @@ struct access_table { /* zero: empty */
 
 /* Empty text is the empty table. KV_MALFORMED, KV_TOO_BIG, KV_NO_MEMORY: `out` is empty. */
 enum kv_err access_table_parse(struct kv_slice text, struct access_table *out);
+/* Reads only the version of an encoded table. Returns false if the text does not begin with one. */
+bool access_table_version(struct kv_slice text, uint64_t *out);
 void access_table_encode(const struct access_table *t, struct kv_buf *out);
 void access_table_free(struct access_table *t);
 

@@ -68,6 +68,8 @@ void access_link_up(struct worker *w, uint32_t node)
 /* `sender` is the node that has it already, or 0. */
 static enum kv_err take(struct access_state *a, struct kv_slice text, uint32_t sender)
 {
+    uint64_t version; /* Every node sends each version, so most copies are not worth parsing. */
+    if (access_table_version(text, &version) && version <= a->table.version) return KV_OK;
     struct access_table table;
     enum kv_err err = access_table_parse(text, &table);
     if (err != KV_OK) return err;
