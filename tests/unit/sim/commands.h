@@ -3,9 +3,11 @@
 /* A simulated cluster whose nodes take commands as text, for tests of what clients see. */
 #include <sodium.h>
 
+#include "client/base/hash.h"
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/core/limits.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/unit/unit.h"
@@ -64,8 +66,18 @@ static inline void read_by_leases(void *context, struct config *c)
     c->raft_lease_reads = true;
 }
 
-static inline void start(struct cluster_options o)
+/* A cluster that share_start() has started before Check forks the test cases, so that each of them has a copy. */
+static struct {
+    struct cluster_options options;
+    struct sim *sim;
+    struct cluster *cluster; /* nullptr: there is none, or this case has taken it. */
+    uint64_t settings_hash;
+} shared_start;
+
+/* Creates `sim` and `cluster`, and returns a hash of all settings that decide how the cluster starts. */
+static inline uint64_t create_cluster(struct cluster_options o)
 {
+    uint64_t hash = kv_hash64(kv_slice(&o, sizeof o), kv_hash64(kv_slice(&server_limits, sizeof server_limits), 0));
     ck_assert_int_ge(sodium_init(), 0);
     o.sim = sim = sim_create(&(struct sim_options){
         .seed = 1, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = 100000}});
@@ -73,13 +85,74 @@ static inline void start(struct cluster_options o)
     o.event = count_links_dropped;
     cluster = cluster_create(&o);
     ck_assert_ptr_nonnull(cluster);
-    for (uint32_t node = 1; node <= o.nodes - o.late; node++) ck_assert(cluster_start(cluster, node));
+    for (uint32_t node = 1; node <= o.nodes; node++)
+        hash = kv_hash64(kv_slice(cluster_config(cluster, node), sizeof(struct config)), hash);
+    return hash;
+}
+
+static inline void start_nodes(void)
+{
+    for (uint32_t node = 1; node <= cluster->o.nodes - cluster->o.late; node++) ck_assert(cluster_start(cluster, node));
     sim_run_until(sim, KV_SECONDS(10)); /* leaders are balanced by then */
     settle();
+}
+
+static inline void start(struct cluster_options o)
+{
+    if (create_cluster(o) == shared_start.settings_hash && shared_start.cluster != nullptr) {
+        cluster_destroy(cluster);
+        sim_destroy(sim);
+        sim = shared_start.sim;
+        cluster = shared_start.cluster;
+        shared_start.cluster = nullptr;
+    } else {
+        start_nodes();
+    }
     defaults = (struct kv_request){.keyspace = KV_KEYSPACE_DEFAULT};
     links_dropped = connection_number = 0;
     memset(connection_queues, 0, sizeof connection_queues);
 }
+
+static inline void shared_start_make(void)
+{
+    shared_start.settings_hash = create_cluster(shared_start.options);
+    start_nodes();
+    shared_start.sim = sim;
+    shared_start.cluster = cluster;
+    sim = nullptr;
+    cluster = nullptr;
+}
+
+static inline void shared_start_free(void)
+{
+    if (shared_start.cluster == nullptr) return;
+    cluster_destroy(shared_start.cluster);
+    sim_destroy(shared_start.sim);
+    shared_start.cluster = nullptr;
+}
+
+/* Simulates start(o) once for all tests of `tc`. They get the same cluster as without this, only sooner. A test that
+ * has other options, another configuration or other server_limits starts its own. */
+static inline void share_start(TCase *tc, struct cluster_options o)
+{
+    shared_start.options = o;
+    tcase_add_unchecked_fixture(tc, shared_start_make, shared_start_free);
+    tcase_add_checked_fixture(tc, nullptr, shared_start_free);
+}
+
+/* UNIT_MAIN() with share_start(). */
+#define SHARED_START_MAIN(name, options, ...)                                                                          \
+    int main(void)                                                                                                     \
+    {                                                                                                                  \
+        const TTest *const tests[] = {__VA_ARGS__};                                                                    \
+        Suite *suite = suite_create(name);                                                                             \
+        TCase *tc = tcase_create(name);                                                                                \
+        tcase_set_timeout(tc, 30);                                                                                     \
+        share_start(tc, options);                                                                                      \
+        for (size_t i = 0; i < sizeof tests / sizeof tests[0]; i++) tcase_add_test(tc, tests[i]);                      \
+        suite_add_tcase(suite, tc);                                                                                    \
+        return unit_finish(suite);                                                                                     \
+    }
 
 static inline void finish(void)
 {

@@ -138,7 +138,7 @@ START_TEST(entries_before_a_scrub_take_no_memory)
 }
 END_TEST
 
-UNIT_MAIN("any_request", a_named_partition_refuses_the_key_of_another,
-          a_command_on_the_whole_keyspace_ignores_a_named_partition, every_operation_may_name_a_partition,
-          every_operation_may_be_sent_to_an_ap_keyspace, a_read_that_finds_a_damaged_lock_ends_only_its_replica,
-          entries_before_a_scrub_take_no_memory)
+SHARED_START_MAIN("any_request", partitioned_options, a_named_partition_refuses_the_key_of_another,
+                  a_command_on_the_whole_keyspace_ignores_a_named_partition, every_operation_may_name_a_partition,
+                  every_operation_may_be_sent_to_an_ap_keyspace, a_read_that_finds_a_damaged_lock_ends_only_its_replica,
+                  entries_before_a_scrub_take_no_memory)

@@ -38,6 +38,8 @@ static void restart(uint32_t node)
     run_ms(2000);
 }
 
+constexpr uint64_t POLL_MS = 250; /* Decoding a large row in every millisecond would take most of the time. */
+
 /* How many entries the node stores for the key "k"; -1: it has no row. */
 static int entries_at(uint32_t node)
 {
@@ -100,7 +102,7 @@ START_TEST(full_disks_free_an_expired_set)
     for (uint32_t i = 0; i < 3; i++) fill_disk((first + i) % 3 + 1);
     restart(first % 3 + 1);
     ck_assert_int_eq(entries_at(first), 1);
-    RUN_UNTIL(entries_at(1) <= 0 && entries_at(2) <= 0 && entries_at(3) <= 0)
+    RUN_UNTIL((run_ms(POLL_MS), entries_at(1) <= 0 && entries_at(2) <= 0 && entries_at(3) <= 0))
     finish();
 }
 END_TEST
@@ -169,7 +171,7 @@ START_TEST(hidden_members_refuse_no_write_and_go_once_settled)
     ck_assert_int_eq(entries_at(1), 5);
     ck_assert_uint_eq(ap_at(1)->stats.dropped, 4);
     cut_off(0);
-    RUN_UNTIL(entries_at(1) == 1 && entries_at(2) == 1 && entries_at(3) == 1)
+    RUN_UNTIL((run_ms(POLL_MS), entries_at(1) == 1 && entries_at(2) == 1 && entries_at(3) == 1))
     finish();
 }
 END_TEST
@@ -324,6 +326,7 @@ int main(void)
     Suite *suite = suite_create("ap_expiry");
     TCase *tc = tcase_create("ap_expiry");
     tcase_set_timeout(tc, 120);
+    share_start(tc, (struct cluster_options){.nodes = 3, .tune = tune});
     tcase_add_test(tc, the_purge_spares_a_set_whose_extension_the_first_owner_could_not_store);
     tcase_add_test(tc, full_disks_free_an_expired_set);
     tcase_add_loop_test(tc, an_expired_key_leaves_every_disk, KV_CONFLICT_LWW, KV_CONFLICT_SET + 1);

@@ -675,6 +675,7 @@ int main(void)
     Suite *s = suite_create("blocking");
     TCase *t = tcase_create("blocking");
     tcase_set_timeout(t, 120);
+    share_start(t, (struct cluster_options){.nodes = 3, .seed = 1});
     tcase_add_test(t, idle_workers_log_nothing);
     tcase_add_test(t, arrivals_send_one_pop_for_one_element);
     tcase_add_loop_test(t, one_element_wakes_one_waiter, 0, sizeof herds / sizeof herds[0]);

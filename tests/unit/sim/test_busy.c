@@ -314,8 +314,10 @@ START_TEST(a_deadline_grows_by_a_second_for_20000_keys)
 }
 END_TEST
 
-UNIT_MAIN("busy", stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
-          a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for, a_stall_lengthens_no_lease,
-          a_pipeline_of_long_commands_lets_ticks_through, a_backlog_of_replies_costs_no_link,
-          a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock, a_script_may_use_its_time_at_another_node,
-          a_lock_is_excused_for_raft_busy_max, a_deadline_grows_by_a_second_for_20000_keys)
+SHARED_START_MAIN("busy", ((struct cluster_options){.nodes = 3, .tune = never_quiet}),
+                  stalls_cost_no_election_and_no_link, a_freeze_of_all_machines_costs_no_election,
+                  a_stall_is_excused_for_raft_busy_max, a_node_that_stops_or_dies_is_not_waited_for,
+                  a_stall_lengthens_no_lease, a_pipeline_of_long_commands_lets_ticks_through,
+                  a_backlog_of_replies_costs_no_link, a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock,
+                  a_script_may_use_its_time_at_another_node, a_lock_is_excused_for_raft_busy_max,
+                  a_deadline_grows_by_a_second_for_20000_keys)

@@ -244,6 +244,7 @@ int main(void)
     Suite *suite = suite_create("clones");
     TCase *c = tcase_create("clones");
     tcase_set_timeout(c, 60);
+    share_start(c, (struct cluster_options){.nodes = NODES});
     tcase_add_loop_test(c, a_copy_of_the_cluster_leaves_the_original_alone, 0, 2);
     tcase_add_test(c, a_copy_is_found_out_through_a_tunnel);
     tcase_add_loop_test(c, a_restart_is_no_copy, SIM_KILL, SIM_POWER + 1);

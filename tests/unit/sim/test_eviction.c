@@ -439,6 +439,7 @@ int main(void)
     Suite *s = suite_create("eviction");
     TCase *tc = tcase_create("eviction");
     tcase_set_timeout(tc, 120);
+    share_start(tc, partitioned_options);
     tcase_add_test(tc, without_a_policy_growth_is_refused_and_nothing_is_lost);
     tcase_add_loop_test(tc, keys_in_use_stay_wherever_they_are, 0, 2);
     tcase_add_test(tc, the_policy_ttl_takes_only_keys_with_deadlines_and_the_nearest_first);

@@ -272,7 +272,7 @@ START_TEST(a_batch_across_partitions_reports_each_write)
 }
 END_TEST
 
-UNIT_MAIN("feed", only_changes_are_events, building_a_rank_tree_is_no_event,
-          a_batch_across_partitions_reports_each_write, a_cursor_follows_splits_and_merges_and_shrinks_again,
-          a_thousand_reconnects_lose_and_repeat_nothing, only_a_cursor_that_would_miss_something_expires,
-          turning_a_feed_off_ends_its_cursors_for_good, a_forged_cursor_is_refused)
+SHARED_START_MAIN("feed", partitioned_options, only_changes_are_events, building_a_rank_tree_is_no_event,
+                  a_batch_across_partitions_reports_each_write, a_cursor_follows_splits_and_merges_and_shrinks_again,
+                  a_thousand_reconnects_lose_and_repeat_nothing, only_a_cursor_that_would_miss_something_expires,
+                  turning_a_feed_off_ends_its_cursors_for_good, a_forged_cursor_is_refused)

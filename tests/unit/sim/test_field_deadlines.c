@@ -397,8 +397,9 @@ START_TEST(reads_and_transactions_end_while_fields_keep_expiring)
 }
 END_TEST
 
-UNIT_MAIN("field deadlines", commands_see_the_fields_of_the_reference, a_small_hash_stays_one_row_and_sheds_its_trailer,
-          sampling_sorting_and_keepttl_pass_over_due_fields, removing_due_fields_reads_only_those_and_is_never_refused,
-          a_copy_hides_due_fields_from_an_earlier_clock, due_fields_are_removed_unasked_and_the_last_takes_the_key,
-          a_field_that_was_seen_due_stays_gone, the_clock_of_another_partition_hides_no_field,
-          reads_and_transactions_end_while_fields_keep_expiring)
+SHARED_START_MAIN("field deadlines", partitioned_options, commands_see_the_fields_of_the_reference,
+                  a_small_hash_stays_one_row_and_sheds_its_trailer, sampling_sorting_and_keepttl_pass_over_due_fields,
+                  removing_due_fields_reads_only_those_and_is_never_refused,
+                  a_copy_hides_due_fields_from_an_earlier_clock,
+                  due_fields_are_removed_unasked_and_the_last_takes_the_key, a_field_that_was_seen_due_stays_gone,
+                  the_clock_of_another_partition_hides_no_field, reads_and_transactions_end_while_fields_keep_expiring)

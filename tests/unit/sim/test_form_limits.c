@@ -262,8 +262,8 @@ START_TEST(a_listing_finds_each_flipped_bit_of_a_short_header)
 }
 END_TEST
 
-UNIT_MAIN("form limits", packs_do_not_count_as_values_of_a_transaction, a_search_keeps_no_decompressed_rows,
-          the_upkeep_of_packs_and_blocks_does_not_count_as_writes,
-          a_write_keeps_no_value_that_it_only_replaces_or_deletes,
-          without_room_to_spill_a_command_keeps_no_more_than_its_working_memory,
-          a_listing_finds_each_flipped_bit_of_a_short_header)
+SHARED_START_MAIN("form limits", partitioned_options, packs_do_not_count_as_values_of_a_transaction,
+                  a_search_keeps_no_decompressed_rows, the_upkeep_of_packs_and_blocks_does_not_count_as_writes,
+                  a_write_keeps_no_value_that_it_only_replaces_or_deletes,
+                  without_room_to_spill_a_command_keeps_no_more_than_its_working_memory,
+                  a_listing_finds_each_flipped_bit_of_a_short_header)

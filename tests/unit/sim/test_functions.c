@@ -128,6 +128,7 @@ START_TEST(randomkey_sees_the_writes_of_its_transaction)
 }
 END_TEST
 
-UNIT_MAIN("functions", libraries_reach_every_node_and_outlive_restarts,
-          a_node_that_missed_a_change_catches_up_and_so_does_the_leader_that_it_calls, concurrent_loads_all_take_effect,
-          a_node_that_cannot_fetch_does_not_call_a_function_unknown, randomkey_sees_the_writes_of_its_transaction)
+SHARED_START_MAIN("functions", partitioned_options, libraries_reach_every_node_and_outlive_restarts,
+                  a_node_that_missed_a_change_catches_up_and_so_does_the_leader_that_it_calls,
+                  concurrent_loads_all_take_effect, a_node_that_cannot_fetch_does_not_call_a_function_unknown,
+                  randomkey_sees_the_writes_of_its_transaction)

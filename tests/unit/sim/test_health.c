@@ -1041,6 +1041,7 @@ int main(void)
     Suite *s = suite_create("health");
     TCase *tc = tcase_create("health");
     tcase_set_timeout(tc, 120);
+    share_start(tc, (struct cluster_options){.nodes = 3});
     tcase_add_loop_test(tc, replacing_two_running_nodes_keeps_every_quorum, 0, 2);
     tcase_add_test(tc, a_rebuild_is_not_taken_back);
     tcase_add_test(tc, a_voter_that_is_being_rebuilt_does_not_keep_the_lead);

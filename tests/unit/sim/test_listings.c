@@ -388,6 +388,7 @@ int main(void)
     Suite *suite = suite_create("listings");
     TCase *t = tcase_create("listings");
     tcase_set_timeout(t, 60);
+    share_start(t, partitioned_options);
     tcase_add_test(t, a_transaction_lists_its_own_writes);
     tcase_add_test(t, a_scan_looks_at_about_count_keys_however_few_match);
     tcase_add_test(t, listings_are_bounded);

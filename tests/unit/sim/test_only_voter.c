@@ -239,6 +239,7 @@ int main(void)
     Suite *suite = suite_create("only voter");
     TCase *tc = tcase_create("only voter");
     tcase_set_timeout(tc, 60);
+    share_start(tc, (struct cluster_options){.nodes = NODES, .replicas = 3, .tune = tune});
     tcase_add_test(tc, a_moved_partition_is_not_served_without_partition_0);
     tcase_add_loop_test(tc, a_partition_that_has_gained_a_voter_is_not_served_alone, 0, 2);
     tcase_add_test(tc, the_last_step_of_a_move_waits_for_partition_0);

@@ -229,8 +229,9 @@ START_TEST(an_entry_below_the_level_has_no_limit)
 }
 END_TEST
 
-UNIT_MAIN("patterns", scans_of_collections_are_refused, the_steps_of_all_commands_count_towards_a_transaction,
-          listings_of_keys_are_refused, listings_of_settings_and_channels_are_refused, a_costly_subscription_ends_alone,
-          many_patterns_end_their_subscriber_on_a_long_channel, many_patterns_end_their_subscriber_in_a_transaction,
-          a_pipeline_waits_for_many_patterns, an_ordinary_subscription_outlasts_long_channels,
-          an_entry_below_the_level_has_no_limit)
+SHARED_START_MAIN("patterns", partitioned_options, scans_of_collections_are_refused,
+                  the_steps_of_all_commands_count_towards_a_transaction, listings_of_keys_are_refused,
+                  listings_of_settings_and_channels_are_refused, a_costly_subscription_ends_alone,
+                  many_patterns_end_their_subscriber_on_a_long_channel,
+                  many_patterns_end_their_subscriber_in_a_transaction, a_pipeline_waits_for_many_patterns,
+                  an_ordinary_subscription_outlasts_long_channels, an_entry_below_the_level_has_no_limit)

@@ -244,7 +244,7 @@ START_TEST(elements_wait_for_as_long_as_their_keyspace_is_being_restored)
 }
 END_TEST
 
-UNIT_MAIN("pending_heads", every_write_of_the_key_deletes_the_elements, a_large_command_does_not_stage_among_them,
-          reads_and_watches_leave_a_restore_alone, a_head_is_refused_without_all_its_elements,
-          an_element_in_halves_counts_only_when_it_is_whole, the_reaper_deletes_what_nobody_claims,
-          elements_wait_for_as_long_as_their_keyspace_is_being_restored)
+SHARED_START_MAIN("pending_heads", partitioned_options, every_write_of_the_key_deletes_the_elements,
+                  a_large_command_does_not_stage_among_them, reads_and_watches_leave_a_restore_alone,
+                  a_head_is_refused_without_all_its_elements, an_element_in_halves_counts_only_when_it_is_whole,
+                  the_reaper_deletes_what_nobody_claims, elements_wait_for_as_long_as_their_keyspace_is_being_restored)

@@ -278,6 +278,6 @@ START_TEST(a_cold_string_is_fetched_off_the_loop)
 }
 END_TEST
 
-UNIT_MAIN("pieces", pieces_change_no_reply, a_small_change_writes_one_piece, a_scan_lists_no_watch_in_place_of_a_string,
-          a_cold_string_is_fetched_off_the_loop, a_pipeline_of_scans_lets_the_replicas_tick,
-          a_large_bitop_of_zeros_pauses_and_has_a_limit)
+SHARED_START_MAIN("pieces", partitioned_options, pieces_change_no_reply, a_small_change_writes_one_piece,
+                  a_scan_lists_no_watch_in_place_of_a_string, a_cold_string_is_fetched_off_the_loop,
+                  a_pipeline_of_scans_lets_the_replicas_tick, a_large_bitop_of_zeros_pauses_and_has_a_limit)

@@ -204,6 +204,7 @@ int main(void)
     Suite *suite = suite_create("rank_steps");
     TCase *tests = tcase_create("rank_steps");
     tcase_set_timeout(tests, 120);
+    share_start(tests, partitioned_options);
     tcase_add_loop_test(tests, one_use_builds_the_whole_tree, 0, TRIGGERS);
     tcase_add_loop_test(tests, the_build_survives_what_happens_between_its_steps, 0, DISTURBANCES);
     tcase_add_test(tests, a_set_that_only_transactions_write_keeps_small_leaves);

@@ -304,12 +304,12 @@ START_TEST(scripts_without_keys_take_no_lock)
 }
 END_TEST
 
-UNIT_MAIN("refusals", a_reply_that_overflows_refuses_the_whole_transaction, the_work_limit_may_be_passed_at_any_read,
-          the_work_limit_may_be_passed_inside_a_long_string, an_element_over_its_limit_is_refused,
-          a_read_without_locks_survives_a_change_of_type, an_element_of_another_type_is_refused,
-          no_boundary_cuts_a_stream_whose_entries_are_in_its_head,
-          no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
-          a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
-          a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
-          a_split_does_not_cut_a_small_collection, scripts_without_keys_take_no_lock,
-          a_transaction_reads_collections_of_two_partitions)
+SHARED_START_MAIN("refusals", partitioned_options, a_reply_that_overflows_refuses_the_whole_transaction,
+                  the_work_limit_may_be_passed_at_any_read, the_work_limit_may_be_passed_inside_a_long_string,
+                  an_element_over_its_limit_is_refused, a_read_without_locks_survives_a_change_of_type,
+                  an_element_of_another_type_is_refused, no_boundary_cuts_a_stream_whose_entries_are_in_its_head,
+                  no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
+                  a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
+                  a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
+                  a_split_does_not_cut_a_small_collection, scripts_without_keys_take_no_lock,
+                  a_transaction_reads_collections_of_two_partitions)

@@ -656,11 +656,13 @@ START_TEST(a_forwarded_run_ends_with_its_first_failure)
 }
 END_TEST
 
-UNIT_MAIN("request order", through_splits_and_merges, beside_a_large_command, through_changes_of_leader,
-          through_a_split_that_a_former_leader_applies_late, behind_a_lost_failure_in_the_same_turn,
-          behind_a_lost_failure_for_a_full_disk, behind_a_lost_failure_for_a_full_queue,
-          through_a_split_that_the_leader_applies_last, a_resent_write_that_is_told_to_wait_is_not_overtaken,
-          a_request_that_has_left_its_queue_can_be_refused, a_timeout_behind_a_lock_fails_no_other_key,
-          a_lost_partition_fails_only_its_own_commands_and_all_at_once, a_lost_partition_holds_up_no_earlier_command,
-          a_timeout_is_not_blamed_on_the_first_key, capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
-          a_connection_keeps_its_scattered_writes_in_batches, a_forwarded_run_ends_with_its_first_failure)
+SHARED_START_MAIN("request order", partitioned_options, through_splits_and_merges, beside_a_large_command,
+                  through_changes_of_leader, through_a_split_that_a_former_leader_applies_late,
+                  behind_a_lost_failure_in_the_same_turn, behind_a_lost_failure_for_a_full_disk,
+                  behind_a_lost_failure_for_a_full_queue, through_a_split_that_the_leader_applies_last,
+                  a_resent_write_that_is_told_to_wait_is_not_overtaken,
+                  a_request_that_has_left_its_queue_can_be_refused, a_timeout_behind_a_lock_fails_no_other_key,
+                  a_lost_partition_fails_only_its_own_commands_and_all_at_once,
+                  a_lost_partition_holds_up_no_earlier_command, a_timeout_is_not_blamed_on_the_first_key,
+                  capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
+                  a_connection_keeps_its_scattered_writes_in_batches, a_forwarded_run_ends_with_its_first_failure)

@@ -212,8 +212,9 @@ START_TEST(a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
 }
 END_TEST
 
-UNIT_MAIN("retry", a_forwarded_flush_whose_reply_is_lost_runs_once, a_retry_spares_newer_writes,
-          a_half_done_del_is_completed_after_a_merge, a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing,
-          a_retried_pop_gets_its_large_element, a_large_del_whose_reply_is_lost_runs_once_across_a_split,
-          a_client_may_retry_a_large_del_after_a_split_or_merge,
-          a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
+SHARED_START_MAIN("retry", (struct cluster_options){.nodes = 3}, a_forwarded_flush_whose_reply_is_lost_runs_once,
+                  a_retry_spares_newer_writes, a_half_done_del_is_completed_after_a_merge,
+                  a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing,
+                  a_retried_pop_gets_its_large_element, a_large_del_whose_reply_is_lost_runs_once_across_a_split,
+                  a_client_may_retry_a_large_del_after_a_split_or_merge,
+                  a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)

@@ -105,6 +105,8 @@ static void crash_after_every_entry(bool fails, bool all_nodes)
 {
     start_partitioned();
     defaults.deadline_ms = 10000;
+    for (uint32_t node = 1; node <= 3; node++) /* Each restart would make the log segments larger, and read them. */
+        node_of(cluster, node)->config.storage_segment_max = cluster_config(cluster, node)->storage_segment;
     uint64_t count = 0;
     for (bool has_more = true; has_more; count++) {
         uint64_t id = open_saga(fails);
@@ -231,5 +233,6 @@ START_TEST(a_restored_saga_repeats_no_step)
 }
 END_TEST
 
-UNIT_MAIN("saga", all_steps_are_done_once, done_steps_are_compensated_once, a_cancellation_races_each_step,
-          a_reply_of_an_earlier_term_decides_no_later_step, a_restored_saga_repeats_no_step)
+SHARED_START_MAIN("saga", partitioned_options, all_steps_are_done_once, done_steps_are_compensated_once,
+                  a_cancellation_races_each_step, a_reply_of_an_earlier_term_decides_no_later_step,
+                  a_restored_saga_repeats_no_step)

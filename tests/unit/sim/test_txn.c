@@ -338,11 +338,12 @@ START_TEST(a_transaction_may_read_more_elements_than_a_reply_may_hold)
 }
 END_TEST
 
-UNIT_MAIN("txn", conditions_and_errors_act_alike_in_one_partition_and_in_two,
-          one_partition_takes_one_entry_and_reading_takes_none,
-          an_idempotency_key_returns_the_first_reply_until_it_expires,
-          a_retry_finds_its_record_after_the_keys_were_split_apart, requests_wait_for_a_lock_in_order,
-          a_connection_keeps_its_order_across_keys, an_acknowledged_transaction_is_seen_before_it_is_resolved,
-          opposite_key_orders_all_commit, bad_transactions_change_nothing, an_idempotency_key_needs_no_label,
-          a_key_that_a_transaction_saw_expire_stays_gone, a_transaction_may_read_more_elements_than_a_reply_may_hold,
-          a_reader_may_read_more_values_than_a_reply_may_hold, locks_are_listed_in_pages)
+SHARED_START_MAIN("txn", partitioned_options, conditions_and_errors_act_alike_in_one_partition_and_in_two,
+                  one_partition_takes_one_entry_and_reading_takes_none,
+                  an_idempotency_key_returns_the_first_reply_until_it_expires,
+                  a_retry_finds_its_record_after_the_keys_were_split_apart, requests_wait_for_a_lock_in_order,
+                  a_connection_keeps_its_order_across_keys, an_acknowledged_transaction_is_seen_before_it_is_resolved,
+                  opposite_key_orders_all_commit, bad_transactions_change_nothing, an_idempotency_key_needs_no_label,
+                  a_key_that_a_transaction_saw_expire_stays_gone,
+                  a_transaction_may_read_more_elements_than_a_reply_may_hold,
+                  a_reader_may_read_more_values_than_a_reply_may_hold, locks_are_listed_in_pages)

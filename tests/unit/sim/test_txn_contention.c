@@ -320,6 +320,7 @@ int main(void)
     Suite *s = suite_create("txn_contention");
     TCase *t = tcase_create("txn_contention");
     tcase_set_timeout(t, 120);
+    share_start(t, partitioned_options);
     tcase_add_loop_test(t, no_mix_gives_an_error, 0, unit_sized(SEEDS_QUICK, SEEDS_MAX));
     tcase_add_test(t, readers_that_need_locks_share_them);
     tcase_add_test(t, an_undeclared_key_starves_nobody);

@@ -265,7 +265,7 @@ START_TEST(prepared_effects_meet_each_fault)
 }
 END_TEST
 
-UNIT_MAIN("txn_faults", the_coordinator_dies, a_participant_dies, all_nodes_lose_power, the_coordinator_races_recovery,
-          steps_are_sent_twice, partitions_split_and_merge, a_batch_meets_each_fault,
-          a_batch_that_executes_again_meets_each_fault, a_batch_that_locks_first_meets_each_fault,
-          prepared_effects_meet_each_fault)
+SHARED_START_MAIN("txn_faults", partitioned_options, the_coordinator_dies, a_participant_dies, all_nodes_lose_power,
+                  the_coordinator_races_recovery, steps_are_sent_twice, partitions_split_and_merge,
+                  a_batch_meets_each_fault, a_batch_that_executes_again_meets_each_fault,
+                  a_batch_that_locks_first_meets_each_fault, prepared_effects_meet_each_fault)

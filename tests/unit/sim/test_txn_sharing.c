@@ -489,13 +489,16 @@ START_TEST(cheap_transactions_do_not_wait_for_slow_scripts)
 }
 END_TEST
 
-UNIT_MAIN("txn_sharing", an_unusual_member_costs_the_others_no_batch, transactions_on_the_same_keys_share_a_commit,
-          scripts_find_their_keys_in_one_round_and_may_come_late, a_retry_does_not_join_a_running_batch,
-          a_member_that_has_timed_out_leaves_no_effect, a_returned_version_is_not_used_again,
-          transactions_with_receipts_share_a_commit_and_run_once, a_locked_key_holds_up_only_its_own_transaction,
-          an_unavailable_partition_fails_only_its_own_transactions, readers_share_their_steps_and_log_nothing,
-          a_script_that_keeps_writing_nothing_takes_no_locks, a_script_that_writes_after_all_keeps_the_locks_it_has,
-          a_long_wait_for_a_lock_does_not_end_the_sharing, a_pipeline_keeps_its_order_behind_a_lock,
-          a_waiter_keeps_its_place, rivals_meet_at_the_leader_of_their_key, a_transaction_that_was_sent_away_runs_once,
-          a_transaction_whose_reply_is_lost_at_the_meeting_does_not_run_again,
-          the_members_of_a_commit_in_doubt_do_not_run_again, cheap_transactions_do_not_wait_for_slow_scripts)
+SHARED_START_MAIN("txn_sharing", partitioned_options, an_unusual_member_costs_the_others_no_batch,
+                  transactions_on_the_same_keys_share_a_commit, scripts_find_their_keys_in_one_round_and_may_come_late,
+                  a_retry_does_not_join_a_running_batch, a_member_that_has_timed_out_leaves_no_effect,
+                  a_returned_version_is_not_used_again, transactions_with_receipts_share_a_commit_and_run_once,
+                  a_locked_key_holds_up_only_its_own_transaction,
+                  an_unavailable_partition_fails_only_its_own_transactions, readers_share_their_steps_and_log_nothing,
+                  a_script_that_keeps_writing_nothing_takes_no_locks,
+                  a_script_that_writes_after_all_keeps_the_locks_it_has,
+                  a_long_wait_for_a_lock_does_not_end_the_sharing, a_pipeline_keeps_its_order_behind_a_lock,
+                  a_waiter_keeps_its_place, rivals_meet_at_the_leader_of_their_key,
+                  a_transaction_that_was_sent_away_runs_once,
+                  a_transaction_whose_reply_is_lost_at_the_meeting_does_not_run_again,
+                  the_members_of_a_commit_in_doubt_do_not_run_again, cheap_transactions_do_not_wait_for_slow_scripts)

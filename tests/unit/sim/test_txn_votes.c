@@ -717,18 +717,19 @@ START_TEST(a_cache_takes_no_elements_from_a_view_with_another_head)
 }
 END_TEST
 
-UNIT_MAIN("txn_votes", a_write_across_partitions_takes_as_long_as_one_write, each_batch_is_counted_once_by_its_ending,
-          a_batch_that_its_home_cannot_finish_counts_as_recovery, a_batch_that_recovery_has_aborted_counts_as_recovery,
-          scripts_follow_each_other_on_keys_that_they_find, a_stale_read_costs_one_more_round_and_leaves_no_trace,
-          a_retry_finds_its_record, a_key_that_expires_on_the_way_is_read_again,
-          a_chain_of_batches_lets_other_requests_in, a_lost_partition_does_not_keep_the_other_keys_locked,
-          a_home_that_cannot_withdraw_leaves_the_outcome_open, a_chain_of_batches_lets_a_script_in_one_partition_in,
-          a_command_across_partitions_returns_the_version_that_it_wrote,
-          a_home_that_dies_leaves_no_lock_for_a_partition_that_was_down_before,
-          a_home_that_returns_after_the_outcome_has_expired_does_not_run_again,
-          a_node_that_returns_after_the_record_has_expired_does_not_resend,
-          recovery_commits_what_all_have_prepared_and_tells_a_repeat,
-          a_prepare_that_recovery_has_missed_cannot_come_late, a_vote_is_either_counted_or_withdrawn,
-          an_archived_vote_is_not_withdrawn, a_prepare_that_a_split_has_divided_is_refused,
-          a_yes_from_before_a_withdrawal_does_not_count, a_cut_holds_a_transaction_once_it_has_all_votes,
-          a_view_takes_no_write_that_rests_on_other_elements, a_cache_takes_no_elements_from_a_view_with_another_head)
+SHARED_START_MAIN(
+    "txn_votes", partitioned_options, a_write_across_partitions_takes_as_long_as_one_write,
+    each_batch_is_counted_once_by_its_ending, a_batch_that_its_home_cannot_finish_counts_as_recovery,
+    a_batch_that_recovery_has_aborted_counts_as_recovery, scripts_follow_each_other_on_keys_that_they_find,
+    a_stale_read_costs_one_more_round_and_leaves_no_trace, a_retry_finds_its_record,
+    a_key_that_expires_on_the_way_is_read_again, a_chain_of_batches_lets_other_requests_in,
+    a_lost_partition_does_not_keep_the_other_keys_locked, a_home_that_cannot_withdraw_leaves_the_outcome_open,
+    a_chain_of_batches_lets_a_script_in_one_partition_in, a_command_across_partitions_returns_the_version_that_it_wrote,
+    a_home_that_dies_leaves_no_lock_for_a_partition_that_was_down_before,
+    a_home_that_returns_after_the_outcome_has_expired_does_not_run_again,
+    a_node_that_returns_after_the_record_has_expired_does_not_resend,
+    recovery_commits_what_all_have_prepared_and_tells_a_repeat, a_prepare_that_recovery_has_missed_cannot_come_late,
+    a_vote_is_either_counted_or_withdrawn, an_archived_vote_is_not_withdrawn,
+    a_prepare_that_a_split_has_divided_is_refused, a_yes_from_before_a_withdrawal_does_not_count,
+    a_cut_holds_a_transaction_once_it_has_all_votes, a_view_takes_no_write_that_rests_on_other_elements,
+    a_cache_takes_no_elements_from_a_view_with_another_head)

@@ -320,11 +320,12 @@ START_TEST(a_command_that_may_be_large_outlasts_its_cold_rows)
 }
 END_TEST
 
-UNIT_MAIN("upkeep", a_command_that_may_be_large_outlasts_its_cold_rows,
-          a_cold_store_fetches_nothing_for_hot_rows_and_overwrites,
-          an_expired_row_of_partition_0_is_removed_too, expired_keys_leave_every_replica_without_being_read,
-          an_expiry_entry_spares_live_keys, rare_page_faults_do_not_slow_all_reads_down,
-          cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply,
-          cold_rows_are_fetched_off_the_loop_for_transactions, cold_rows_are_fetched_off_the_loop_in_an_ap_keyspace,
-          no_compaction_begins_while_another_node_compacts, load_that_names_no_key_is_no_hot_key,
-          a_cold_read_follows_a_leader_that_moved_meanwhile)
+SHARED_START_MAIN("upkeep", (struct cluster_options){.nodes = 3}, a_command_that_may_be_large_outlasts_its_cold_rows,
+                  a_cold_store_fetches_nothing_for_hot_rows_and_overwrites,
+                  an_expired_row_of_partition_0_is_removed_too, expired_keys_leave_every_replica_without_being_read,
+                  an_expiry_entry_spares_live_keys, rare_page_faults_do_not_slow_all_reads_down,
+                  cold_rows_are_fetched_off_the_loop_for_reads_and_for_apply,
+                  cold_rows_are_fetched_off_the_loop_for_transactions,
+                  cold_rows_are_fetched_off_the_loop_in_an_ap_keyspace,
+                  no_compaction_begins_while_another_node_compacts, load_that_names_no_key_is_no_hot_key,
+                  a_cold_read_follows_a_leader_that_moved_meanwhile)

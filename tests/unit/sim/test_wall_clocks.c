@@ -552,14 +552,15 @@ START_TEST(a_sibling_gets_no_deadline_from_an_unchecked_clock)
 }
 END_TEST
 
-UNIT_MAIN("wall_clocks", one_wrong_clock_with_a_node_down_deletes_nothing, keys_expire_during_a_long_stop,
-          keys_expire_on_a_node_that_restarts_cut_off, a_wrong_start_leaves_no_trace_in_later_ap_writes,
-          a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start, a_reset_revives_no_field_and_ends_none_early,
-          a_reset_revives_no_key_and_no_dedup_record, a_reset_outlives_its_leader,
-          a_transaction_amid_a_reset_deletes_no_live_key, a_merge_amid_a_reset_deletes_no_live_key,
-          keys_expire_under_a_new_leader_whose_group_clock_is_ahead, keys_expire_under_a_new_leader_whose_log_is_ahead,
-          a_reset_takes_many_long_keys_and_records_in_pages, a_reset_that_stalls_says_so_and_lets_writes_go_on,
-          an_empty_node_gives_ap_keys_their_whole_lifetime,
-          a_node_that_starts_with_the_time_of_its_stop_misleads_nobody, a_node_that_missed_a_reset_misleads_nobody,
-          a_sibling_gets_no_deadline_from_an_unchecked_clock, lifetimes_count_from_the_later_of_two_clocks,
-          ap_lifetimes_count_from_the_later_of_two_clocks)
+SHARED_START_MAIN("wall_clocks", (struct cluster_options){.nodes = 3}, one_wrong_clock_with_a_node_down_deletes_nothing,
+                  keys_expire_during_a_long_stop, keys_expire_on_a_node_that_restarts_cut_off,
+                  a_wrong_start_leaves_no_trace_in_later_ap_writes,
+                  a_lone_node_survives_a_jump_and_is_reset_after_a_wrong_start,
+                  a_reset_revives_no_field_and_ends_none_early, a_reset_revives_no_key_and_no_dedup_record,
+                  a_reset_outlives_its_leader, a_transaction_amid_a_reset_deletes_no_live_key,
+                  a_merge_amid_a_reset_deletes_no_live_key, keys_expire_under_a_new_leader_whose_group_clock_is_ahead,
+                  keys_expire_under_a_new_leader_whose_log_is_ahead, a_reset_takes_many_long_keys_and_records_in_pages,
+                  a_reset_that_stalls_says_so_and_lets_writes_go_on, an_empty_node_gives_ap_keys_their_whole_lifetime,
+                  a_node_that_starts_with_the_time_of_its_stop_misleads_nobody,
+                  a_node_that_missed_a_reset_misleads_nobody, a_sibling_gets_no_deadline_from_an_unchecked_clock,
+                  lifetimes_count_from_the_later_of_two_clocks, ap_lifetimes_count_from_the_later_of_two_clocks)

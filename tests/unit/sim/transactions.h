@@ -25,10 +25,12 @@ static inline uint64_t crossed(void)
     return count;
 }
 
+static const struct cluster_options partitioned_options = {.nodes = 3, .tune = keep_placement};
+
 /* Its partitions stay: a range keyspace does not adapt, and the coordinator is off. */
 static inline void start_partitioned(void)
 {
-    start((struct cluster_options){.nodes = 3, .tune = keep_placement});
+    start(partitioned_options);
     struct kv_slice splits[] = {kv_str("h"), kv_str("p")};
     struct kv_keyspace k = {.name = kv_str("t"), .partitions = 3, .splits = splits, .split_count = 2, .replicas = 3};
     define_keyspace(KV_OP_KSCREATE, &k);

@@ -405,12 +405,13 @@ START_TEST(a_feed_gets_the_events_of_each_member)
 }
 END_TEST
 
-UNIT_MAIN("batch", scripts_on_one_key_share_entries, a_member_that_fails_leaves_the_others_alone, nothing_is_fetched,
-          a_script_that_writes_nothing_logs_nothing, other_partitions_need_a_coordinator, the_leader_borrows_a_source,
-          scripts_writes_and_locks_take_turns, a_batch_behind_a_write_to_its_key_runs_again,
-          a_pipeline_joins_a_batch_and_keeps_its_order, a_version_stands_for_one_value,
-          scripts_that_return_versions_of_different_keys_share_an_entry, a_feed_gets_the_events_of_each_member,
-          waiting_scripts_keep_no_loop_busy, a_refused_script_lets_no_later_one_overtake,
-          a_slow_script_does_not_wait_until_its_deadline, the_keys_that_a_script_finds_are_limited,
-          pipelined_msets_and_dels_of_one_partition_share_commits,
-          a_large_pipelined_mset_of_one_partition_is_no_transaction)
+SHARED_START_MAIN("batch", partitioned_options, scripts_on_one_key_share_entries,
+                  a_member_that_fails_leaves_the_others_alone, nothing_is_fetched,
+                  a_script_that_writes_nothing_logs_nothing, other_partitions_need_a_coordinator,
+                  the_leader_borrows_a_source, scripts_writes_and_locks_take_turns,
+                  a_batch_behind_a_write_to_its_key_runs_again, a_pipeline_joins_a_batch_and_keeps_its_order,
+                  a_version_stands_for_one_value, scripts_that_return_versions_of_different_keys_share_an_entry,
+                  a_feed_gets_the_events_of_each_member, waiting_scripts_keep_no_loop_busy,
+                  a_refused_script_lets_no_later_one_overtake, a_slow_script_does_not_wait_until_its_deadline,
+                  the_keys_that_a_script_finds_are_limited, pipelined_msets_and_dels_of_one_partition_share_commits,
+                  a_large_pipelined_mset_of_one_partition_is_no_transaction)

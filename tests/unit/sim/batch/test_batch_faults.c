@@ -169,6 +169,6 @@ START_TEST(a_leader_that_is_cut_off_answers_no_read)
 }
 END_TEST
 
-UNIT_MAIN("batch_faults", the_leader_dies, the_client_sends_it_again, leadership_moves, the_origin_sends_it_again,
-          a_script_that_is_resent_and_returned_runs_once, partitions_split_and_merge,
-          a_leader_that_is_cut_off_answers_no_read)
+SHARED_START_MAIN("batch_faults", partitioned_options, the_leader_dies, the_client_sends_it_again, leadership_moves,
+                  the_origin_sends_it_again, a_script_that_is_resent_and_returned_runs_once, partitions_split_and_merge,
+                  a_leader_that_is_cut_off_answers_no_read)

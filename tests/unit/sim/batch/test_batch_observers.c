@@ -231,7 +231,7 @@ START_TEST(a_listing_sees_the_scripts_before_it_in_its_pipeline)
 }
 END_TEST
 
-UNIT_MAIN("batch_observers", a_script_hides_no_change_from_its_tracking_client,
-          a_read_of_an_undeclared_key_empties_the_cache, a_listing_sees_the_scripts_before_it_in_its_pipeline,
-          a_script_sees_what_is_committed_but_not_applied, publish_counts_the_subscribers_of_the_clients_node,
-          a_key_is_new_only_after_it_was_deleted, a_key_is_new_only_after_it_was_deleted_across_partitions)
+SHARED_START_MAIN("batch_observers", partitioned_options, a_script_hides_no_change_from_its_tracking_client,
+                  a_read_of_an_undeclared_key_empties_the_cache, a_listing_sees_the_scripts_before_it_in_its_pipeline,
+                  a_script_sees_what_is_committed_but_not_applied, publish_counts_the_subscribers_of_the_clients_node,
+                  a_key_is_new_only_after_it_was_deleted, a_key_is_new_only_after_it_was_deleted_across_partitions)

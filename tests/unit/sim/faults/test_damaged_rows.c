@@ -179,6 +179,7 @@ int main(void)
     tcase_add_loop_test(c, the_scrub_ends_a_replica_that_differs, LEADER, FOLLOWER + 1);
     tcase_add_test(c, the_scrub_does_not_wait_for_a_node_that_was_down);
     tcase_set_timeout(c, 60);
+    share_start(c, partitioned_options);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }

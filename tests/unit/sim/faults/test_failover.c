@@ -426,6 +426,7 @@ int main(void)
     Suite *suite = suite_create("failover");
     TCase *t = tcase_create("failover");
     tcase_set_timeout(t, 60);
+    share_start(t, (struct cluster_options){.nodes = 3, .seed = 1});
     tcase_add_loop_test(t, a_command_waits_out_an_election, 0, 4);
     tcase_add_test(t, a_write_does_not_outlast_both_its_deadline_and_its_client);
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);

@@ -541,6 +541,7 @@ int main(void)
     Suite *suite = suite_create("heirs");
     TCase *tc = tcase_create("heirs");
     tcase_set_timeout(tc, 30);
+    share_start(tc, (struct cluster_options){.nodes = NODES, .replicas = 3, .tune = keep_placement});
     tcase_add_test(tc, a_removed_parent_keeps_the_only_copy_of_its_child);
     tcase_add_test(tc, a_removed_parent_knows_that_its_split_was_committed);
     tcase_add_test(tc, an_absorbed_parent_replays_its_split);

@@ -191,6 +191,7 @@ int main(void)
     TCase *c = tcase_create("interrupted");
     tcase_add_loop_test(c, a_request_is_interrupted_at_each_step, 0, sizeof scenarios / sizeof scenarios[0]);
     tcase_set_timeout(c, 60);
+    share_start(c, partitioned_options);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }

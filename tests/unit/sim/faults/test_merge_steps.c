@@ -155,6 +155,8 @@ START_TEST(a_frozen_replica_keeps_its_rows_when_it_installs_a_snapshot)
 }
 END_TEST
 
-UNIT_MAIN("merge_steps", an_absorb_after_its_void_does_nothing, an_absorb_after_a_split_of_the_left_side_does_nothing,
-          repeated_steps_and_those_of_another_merge_do_nothing, a_change_of_members_behind_a_freeze_does_nothing,
-          a_frozen_replica_keeps_its_rows_when_it_installs_a_snapshot)
+SHARED_START_MAIN("merge_steps", partitioned_options, an_absorb_after_its_void_does_nothing,
+                  an_absorb_after_a_split_of_the_left_side_does_nothing,
+                  repeated_steps_and_those_of_another_merge_do_nothing,
+                  a_change_of_members_behind_a_freeze_does_nothing,
+                  a_frozen_replica_keeps_its_rows_when_it_installs_a_snapshot)

@@ -275,6 +275,7 @@ int main(void)
     Suite *s = suite_create("rebuild");
     TCase *tc = tcase_create("rebuild");
     tcase_set_timeout(tc, 60);
+    share_start(tc, (struct cluster_options){.nodes = 3, .tune = tune});
     tcase_add_loop_test(tc, a_voter_stays_while_the_quorum_needs_it, 0, 2);
     tcase_add_test(tc, a_node_is_not_ready_while_its_rebuild_is_postponed);
     tcase_add_test(tc, doctor_finds_the_majority_lost_if_a_node_fails_once_the_old_voter_is_gone);

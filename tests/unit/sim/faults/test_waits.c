@@ -167,6 +167,7 @@ START_TEST(a_short_range_read_of_a_cold_store_leaves_the_event_loop)
 }
 END_TEST
 
-UNIT_MAIN("waits", a_script_flush_without_a_quorum_is_in_doubt, a_watch_without_a_quorum_is_refused,
-          an_idle_websocket_is_pinged, a_script_behind_one_that_has_ended_is_not_sent_twice,
-          a_large_value_waits_for_room_in_a_websocket, a_short_range_read_of_a_cold_store_leaves_the_event_loop)
+SHARED_START_MAIN("waits", partitioned_options, a_script_flush_without_a_quorum_is_in_doubt,
+                  a_watch_without_a_quorum_is_refused, an_idle_websocket_is_pinged,
+                  a_script_behind_one_that_has_ended_is_not_sent_twice, a_large_value_waits_for_room_in_a_websocket,
+                  a_short_range_read_of_a_cold_store_leaves_the_event_loop)
