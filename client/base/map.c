@@ -58,15 +58,15 @@ void *kv_map_get(const struct kv_map *m, uint64_t key)
 bool kv_map_put(struct kv_map *m, uint64_t key, void *value)
 {
     assert(value != NULL);
-    if (m->capacity > 0) {
-        uint32_t slot = map_slot(m, key);
-        if (m->at[slot].value != NULL) { /* replacing never allocates, so it never fails */
-            m->at[slot].value = value;
-            return true;
-        }
+    uint32_t slot = m->capacity > 0 ? map_slot(m, key) : 0;
+    if (m->capacity > 0 && m->at[slot].value != NULL) { /* replacing never allocates, so it never fails */
+        m->at[slot].value = value;
+        return true;
     }
-    if (m->count >= m->capacity / 4 * 3 && !map_grow(m)) return false;
-    uint32_t slot = map_slot(m, key);
+    if (m->count >= m->capacity / 4 * 3) {
+        if (!map_grow(m)) return false;
+        slot = map_slot(m, key);
+    }
     m->at[slot] = (struct kv_map_entry){key, value};
     m->count++;
     return true;
