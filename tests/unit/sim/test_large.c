@@ -13,10 +13,10 @@ enum { MEMBERS = 6, STEP_NS = 200000 };
 
 static void start_small(void)
 {
+    start_partitioned();
     server_limits.pack_rows = 0;
     server_limits.command_write_bytes = 512;
     server_limits.bulk_chunk_bytes = 800;
-    start_partitioned();
     for (int i = 0; i < MEMBERS; i++) {
         char command[32];
         (void)snprintf(command, sizeof command, "ZADD a 1 m%d", i);
@@ -721,14 +721,16 @@ START_TEST(a_read_beside_an_empty_stream_stores_all_that_it_delivers)
 }
 END_TEST
 
-UNIT_MAIN("large", one_that_waits_for_another_stops_no_other_key, a_transaction_that_waits_for_one_stops_no_other_key,
-          a_reservation_lasts_until_a_slow_lock_is_granted, a_fault_in_one_partition_leaves_all_or_nothing,
-          a_fault_across_partitions_leaves_all_or_nothing, two_retries_at_once_run_it_once, a_pipeline_keeps_its_order,
-          reads_go_on_and_writes_wait, writes_wait_as_long_before_it_is_known_to_be_large,
-          a_waiting_pipeline_holds_back_no_other_connection, it_waits_for_a_commit_record_but_not_for_long,
-          it_reads_more_bytes_than_one_entry_may, a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
-          a_target_that_expires_meanwhile_is_replaced, a_disk_that_fills_meanwhile_ends_it,
-          scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
-          its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large,
-          a_commit_without_an_answer_is_in_doubt, a_commit_after_its_locks_have_expired_changes_nothing,
-          a_keyspace_that_is_dropped_meanwhile_ends_it, a_read_beside_an_empty_stream_stores_all_that_it_delivers)
+SHARED_START_MAIN("large", partitioned_options, one_that_waits_for_another_stops_no_other_key,
+                  a_transaction_that_waits_for_one_stops_no_other_key, a_reservation_lasts_until_a_slow_lock_is_granted,
+                  a_fault_in_one_partition_leaves_all_or_nothing, a_fault_across_partitions_leaves_all_or_nothing,
+                  two_retries_at_once_run_it_once, a_pipeline_keeps_its_order, reads_go_on_and_writes_wait,
+                  writes_wait_as_long_before_it_is_known_to_be_large, a_waiting_pipeline_holds_back_no_other_connection,
+                  it_waits_for_a_commit_record_but_not_for_long, it_reads_more_bytes_than_one_entry_may,
+                  a_merge_meanwhile_changes_nothing, a_flush_meanwhile_comes_after_it,
+                  a_target_that_expires_meanwhile_is_replaced, a_disk_that_fills_meanwhile_ends_it,
+                  scripts_and_transactions_wait_too, a_source_that_expires_meanwhile_is_not_stored,
+                  its_own_limit_and_that_of_a_transaction_remain, a_long_search_that_changes_little_is_not_large,
+                  a_commit_without_an_answer_is_in_doubt, a_commit_after_its_locks_have_expired_changes_nothing,
+                  a_keyspace_that_is_dropped_meanwhile_ends_it,
+                  a_read_beside_an_empty_stream_stores_all_that_it_delivers)

@@ -20,11 +20,11 @@ static void restore(struct kv_buf *data)
 /* The key "k" as a backup holds it: member mI has the score I. */
 static void start_with_old_set(void)
 {
+    start_partitioned();
     server_limits.rank_leaf_members = 4;
     server_limits.rank_node_children = 4;
     server_limits.rank_pending_bytes = 40;
     server_limits.rank_step_rows = STEP_ROWS;
-    start_partitioned();
     struct kv_buf data = {0};
     kv_buf_append_u8(&data, BACKUP_ELEMENTS);
     for (uint32_t i = 0; i < MEMBERS; i++) {

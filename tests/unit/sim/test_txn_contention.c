@@ -114,9 +114,9 @@ static void send_next(uint32_t i)
 
 static void begin(uint64_t delay_ns)
 {
+    start_partitioned();
     server_limits.command_write_bytes = 512;
     server_limits.bulk_chunk_bytes = 400;
-    start_partitioned();
     for (int i = 0; i < 8; i++) {
         char command[32];
         (void)snprintf(command, sizeof command, "ZADD set 1 m%d", i);

@@ -70,8 +70,8 @@ static bool has_ended(uint32_t node, raft_id replica)
 START_TEST(a_damaged_row_ends_only_its_replica)
 {
     const struct scenario *s = &scenarios[_i];
-    server_limits.pack_rows = s->class == STORE_ELEMENTS ? 0 : server_limits_default.pack_rows;
     start_partitioned();
+    server_limits.pack_rows = s->class == STORE_ELEMENTS ? 0 : server_limits_default.pack_rows;
     if (s->class == STORE_FEED) enable_feed();
     lead_at(LEADER, "a");
     ask_text(CLIENT, s->before, 0);
