@@ -1,5 +1,6 @@
 #!/bin/sh
 # kvlog on the directory of a stopped node: intact, with a torn tail, with damage, in use, and behind its splits.
+# test: memory
 . "$(dirname "$0")/lib.sh"
 "$B/kvd" --node-data "$T/d" --resp-port "$P" --native-port "$N" 2>"$T/kvd.log" &
 pid=$!
@@ -17,20 +18,28 @@ kill -9 "$pid"
 wait "$pid" 2>/dev/null
 "$B/kvlog" verify "$T/d" >"$T/out" || die "an intact directory: $(cat "$T/out")"
 "$B/kvlog" dump "$T/d" >"$T/dump" || die "dump failed"
-expect "every write is in the log" 31 "$(grep -c ' key-[0-9z]' "$T/dump")"
-# An entry says what was committed before it, so of those that nobody waits for any more only the last of each partition is in doubt.
+# kvctl resends a write whose reply is late, so the log may hold it more than once.
+expect "every write is in the log" 31 "$(grep -o ' key-[^ ]*' "$T/dump" | sort -u | wc -l)"
 "$B/kvlog" salvage "$T/d" >"$T/out" 2>"$T/err"
 expect "salvage of an intact directory" 0 $?
 expect "what it exports" 31 "$(grep -c 'key-' "$T/out")"
 grep -q 'whether they were committed is not known' "$T/err" || die "nothing is in doubt: $(cat "$T/err")"
-expect "doubted beside the last" "" "$(sed -n 's/.*: entries \([0-9]*\) to \([0-9]*\) are exported.*/\1 \2/p' "$T/err" | awk '$1 != $2')"
-# Where the record of the 15th write and that of the last one stand: FILE:OFFSET.
-middle=$(grep ' key-15 ' "$T/dump" | cut -d' ' -f1)
-last=$(grep ' entry ' "$T/dump" | tail -n 1 | cut -d' ' -f1)
+# An entry records the commit index at its time, so exactly the entries after the last such index are in doubt.
+# The node pipelines its own entries of partition 0, but each write here waits for the one before it.
+awk '$8 == "entry" { last[$5] = $9 } /^log-.* commit [0-9]+$/ && $NF > commit[$5] { commit[$5] = $NF }
+    END { for (g in last) if (commit[g] > 0 && commit[g] < last[g]) print g, commit[g] + 1, last[g] }' "$T/dump" | sort >"$T/doubted"
+expect "the entries in doubt" "$(cat "$T/doubted")" \
+    "$(sed -n 's/^group \([0-9]*\): entries \([0-9]*\) to \([0-9]*\) are exported.*/\1 \2 \3/p' "$T/err" | sort)"
+expect "partitions with more than one key in doubt" '' "$(awk 'NR == FNR { first[$1] = $2; next }
+    $8 == "entry" && $13 ~ /^key-/ && $9 >= first[$5] { print $5, $13 }' "$T/doubted" "$T/dump" |
+    sort -u | cut -d ' ' -f 1 | uniq -d)"
+# Where the record of the 15th write and the last record stand: FILE:OFFSET.
+middle=$(grep -m 1 ' key-15 ' "$T/dump" | cut -d' ' -f1)
+last=$(grep '^log-' "$T/dump" | tail -n 1 | cut -d' ' -f1)
 flip() { # DIRECTORY FILE:OFFSET
     rot_byte "$1/${2%:*}" $((${2#*:} + 33))
 }
-if ! ldd "$B/kvlog" | grep -q 'lib[at]san'; then # whose shadows need more
+if [ -z "${SANITIZED:-}" ]; then # a sanitizer's shadow memory needs more
     # shellcheck disable=SC3045 # dash knows it
     (ulimit -v $((256 << 20)) && "$B/kvlog" verify "$T/d" >"$T/out" 2>&1)
     expect "256 GiB of address space are enough" 0 $?
