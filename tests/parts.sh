@@ -67,7 +67,7 @@ when_idle() { # COMMAND...: begins one command on the processor time that the ne
     mkdir "$work/idle"
     # shellcheck disable=SC2016 # the inner shell expands it
     local run='{ echo 19 >/proc/self/autogroup; } 2>/dev/null; "$@"; echo $? >"$0"' # Linux may schedule by session
-    env -u CI_MARK TMPDIR="$work/idle" setsid nice -n 19 timeout 3600 sh -c "$run" "$work/idle.code" "$@" \
+    env -u CI_MARK TMPDIR="$work/idle" setsid nice -n 19 timeout 5400 sh -c "$run" "$work/idle.code" "$@" \
         >"$work/idle.log" 2>&1 &
     idler=$!
 }

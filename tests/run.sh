@@ -1,8 +1,8 @@
 #!/bin/bash
-# The test runner. Prints a line for each test with its duration and the CPU time of all its processes,
-# then the output of each failure with the command that repeats it,
-# then "N passed, N failed, N skipped". A test declares how it runs in a comment of its own file, such as
-# "# test: soak alone". One that leaves out any of its checks prints a line "skipped: WHY", and counts as skipped.
+# The test runner. Prints a line for each test, with its duration and the CPU time of all its processes. Then it prints
+# the output of each failure with the command that repeats it, and last "N passed, N failed, N skipped".
+# A test declares how it runs in a comment of its own file, such as "# test: soak alone". One that leaves out any of its
+# checks prints a line "skipped: WHY", and counts as skipped.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 
@@ -19,7 +19,8 @@ tags:
   timed         also runs in `make bench`, where its bounds on rates and latencies apply
   alone         no other test runs beside it
   long          starts first, so that it does not finish last
-  no-sanitizer  is left out when SANITIZED is set
+  memory        has checks of memory that a sanitizer weakens or prevents, so CI also runs it without one
+  no-sanitizer  is left out when SANITIZED is set; only a test of the soak may have this tag
   tsan=quick    has its sizes of `make test` under ThreadSanitizer, where nodes are too slow for the others
   tsan=never    is left out under ThreadSanitizer
   seconds=N     its time limit, instead of TEST_SECONDS (300)
@@ -98,13 +99,18 @@ is_selected() { # NAME TAGS; records in `matched` which arguments selected it
 
 select_tests() { # prints "NAME FILE TAGS.."
     local name file tags tag want matched=''
-    local known_tags='quick|soak|compat|timed|alone|long|no-sanitizer'
+    local known_tags='quick|soak|compat|timed|alone|long|memory|no-sanitizer'
     known_tags+='|tsan=quick|tsan=never|seconds=[0-9]+'
+    local -A tags_of
+    while IFS=: read -r file _ tags; do
+        tags=${tags# } && tags_of[$file]=${tags% \*/}
+    done < <(catalog | cut -d ' ' -f 2 | xargs grep -H -m 1 -E '^(#|/\*) test: ')
     while read -r name file; do
-        tags=$(sed -nE '\@^(#|/\*) test: @{s@@@; s@ \*/$@@; p; q}' "$file")
+        tags=${tags_of[$file]:-}
         for tag in $tags; do
             [[ $tag =~ ^($known_tags)$ ]] || die "$file: unknown tag '$tag', see --help"
         done
+        ! has "$tags" no-sanitizer || has "$tags" soak || die "$file: every test of make test must run under ASan"
         is_selected "$name" "$tags" || continue
         has "${E2E_SKIP:-}" "${name#e2e/}" && continue
         [ -n "${SANITIZED:-}" ] && has "$tags" no-sanitizer && continue

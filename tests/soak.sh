@@ -30,7 +30,10 @@ for name; do
     tests) E2E_SKIP=$(sized "$left_out" '') part tests 10800 make -s test MODE=soak ;;
     clang) part clang 1200 make -s check ;;
     lint) part lint 1800 make -s "$(sized lint tidy)" ;;
-    sanitize) part sanitize 7200 make -s sanitize MODE="$(sized quick soak)" T="$(sized "$unsimulated" '')" ;;
+    sanitize)
+        part sanitize 7200 make -s sanitize MODE="$(sized quick soak)" T="$(sized "$unsimulated" '')"
+        part sanitize-seeds 3600 make -s sanitize-sim SEEDS="$seed..$((seed + 39))" SIM_SECONDS=30
+        ;;
     tsan) part tsan 10800 make -s tsan MODE="$(sized quick soak)" T="$(sized "$threaded" e2e)" ;;
     paths) part paths 3600 make -s cross-path CROSS_PATH_SECONDS="$(sized 60 1200)" ;;
     seeds)

@@ -17,8 +17,9 @@ unit: ## all unit tests
 soak: ## the long tests with fresh seeds, in about three hours; SIZE=full takes many more, PARTS="seeds fuzz" selects
 	@sh tools/deps soak
 	@bash tests/soak.sh $(PARTS)
-compat: deps-test ## a rolling upgrade from the last release, built from git history, with its clients
+last-release: deps-test
 	@JOBS=$(JOBS) sh tests/release.sh $(LAST_RELEASE) >/dev/null
+compat: last-release ## a rolling upgrade from the last release, built from git history, with its clients
 	+@$(call run_tests,compat,$(T))
 apps: deps-test ## Redis libraries and job queues on three nodes, also through kills, pauses, cuts and restarts
 	+@$(call run_tests,soak,apps)
@@ -32,16 +33,22 @@ check: layers ## layers, and the build of a bare Debian: clang with ThinLTO, no 
 layers: ## fail if a file reaches above its layer
 	@tools/layers.sh
 
-# The slack covers shadow memory, red zones and the quarantine. Sanitized nodes are busy, so one test runs per core.
-asan_test = SANITIZED=address RSS_SLACK_MB=300 E2E_JOBS=$(JOBS) ASAN_OPTIONS=quarantine_size_mb=32 \
-            TEST_SECONDS=$${TEST_SECONDS:-900} \
+# The slack covers shadow memory, red zones and the quarantine. Sanitized nodes are busy, so fewer tests run at once.
+# clang builds this, so that CI needs only two builds to use both compilers.
+asan_make = SANITIZED=address RSS_SLACK_MB=300 E2E_JOBS=$$(($(JOBS) + 1)) ASAN_OPTIONS=quarantine_size_mb=32 \
+            TEST_SECONDS=$${TEST_SECONDS:-900} SANITIZED_CC='$(CLANG) -fsanitize=address,undefined' \
+            SANITIZED_CXX='$(CLANG) --driver-mode=g++ -fsanitize=address,undefined' \
             LSAN_OPTIONS=suppressions=$(CURDIR)/tests/lsan.supp:print_suppressions=0 \
-            $(submake) BUILD=$(BUILD)/asan SANITIZE=address,undefined OPT='-O1 -g1' test
-sanitize: ## `make test` and 40 seeds under ASan and UBSan; MODE=soak adds the long tests
+            $(submake) BUILD=$(BUILD)/asan CC=$(CLANG) SANITIZE=address,undefined OPT='-O1 -g1'
+asan_test = $(asan_make) test
+sanitize: deps-dev ## `make test`, built by clang, under ASan and UBSan; MODE=soak adds the long tests
 	+@$(asan_test) MODE=$(MODE)
-	@seed=$$(($${TEST_SEED:-1} % 1000000)) && $(BUILD)/asan/kvsim --seconds 30 --seeds $$seed..$$((seed + 39)) --jobs $(JOBS)
+sanitize-sim: deps-dev ## `make sim` under ASan and UBSan
+	+@$(asan_make) sim
+clang-built: ## compile every C file with clang, for `make sanitize`
+	+@$(asan_make) tests-built fuzz-compiled
 CROSS_PATH_SECONDS ?= 1200
-cross-path: ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS
+cross-path: deps-dev ## the cross-path test under ASan and UBSan for CROSS_PATH_SECONDS
 	+@export CROSS_PATH_SECONDS=$(CROSS_PATH_SECONDS) TEST_SECONDS=$$(($(CROSS_PATH_SECONDS) + 600)) && \
 	    $(asan_test) MODE=soak T=cross_path
 MIXED_SECONDS ?= 3600
@@ -92,6 +99,7 @@ fuzz_bin = $(patsubst tests/fuzz/%.c,$(BUILD)/fuzz/bin/%,$(fuzz_src))
 fuzz: ## every fuzzer for FUZZ_SECONDS, with the stored corpus
 	@$(MAKE) --no-print-directory -s -j$(JOBS) BUILD=$(BUILD)/fuzz CC=$(CLANG) OPT=-O1 SANITIZE=fuzzer-no-link,address,undefined fuzz-built
 	@JOBS=$(JOBS) sh tests/fuzz/run.sh $(BUILD)/fuzz $(FUZZ_SECONDS)
+fuzz-compiled: $(call obj,$(fuzz_src))
 fuzz-built: $(patsubst tests/fuzz/%.c,$(BUILD)/bin/%,$(fuzz_src))
 $(BUILD)/bin/fuzz_%: $(BUILD)/obj/tests/fuzz/fuzz_%.o $(call libs,sim)
 	@mkdir -p $(@D)
@@ -119,4 +127,5 @@ $(BUILD)/cpu_time: tests/cpu_time.c $(BUILD)/flags/objects
 	$(CC) $(DIALECT) -g -O2 $(WARN) -o $@ $<
 
 .PHONY: e2e-built tests-built unit soak compat check layers sanitize tsan bench bench-bounds
+.PHONY: last-release sanitize-sim clang-built fuzz-compiled
 .PHONY: apps bench-all bench-failover coverage cross-path lint tidy fuzz fuzz-built sim mixed mutants

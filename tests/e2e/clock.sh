@@ -2,17 +2,14 @@
 # Wall clocks that are set back an hour while nodes run: one node's, then all, then all over a restart.
 # TTLs go on by the monotonic clock, the odd node raises the alarm, nothing is lost and nobody crashes.
 # In the end kvctl clock reset sets the partitions' clocks back too.
-# test: quick timed no-sanitizer long
+# test: quick timed long tsan=never
 . "$(dirname "$0")/lib.sh"
 command -v redis-cli >/dev/null || { echo "skipped: redis-cli is not installed"; exit 0; }
-fake=$(find /usr/lib /usr/local/lib -maxdepth 3 -name libfaketimeMT.so.1 2>/dev/null | head -n 1)
-[ -n "$fake" ] || { echo "skipped: libfaketime is not installed"; exit 0; }
 mkdir "$T/bin"
 cat >"$T/bin/kvd" <<TEXT
 #!/bin/sh
 case \$2 in *node-*) i=\${2%/kvd.yaml} i=\${i##*node-} ;; *) exec "$(realpath "$B")/kvd" "\$@" ;; esac
-LD_PRELOAD=$fake FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_CACHE_DURATION=1 FAKETIME_TIMESTAMP_FILE=$T/time.\$i
-export LD_PRELOAD FAKETIME_DONT_FAKE_MONOTONIC FAKETIME_CACHE_DURATION FAKETIME_TIMESTAMP_FILE
+export LD_PRELOAD="$(realpath "$B")/wall_clock.so" WALL_CLOCK_FILE="$T/time.\$i"
 exec "$(realpath "$B")/kvd" "\$@"
 TEXT
 chmod +x "$T/bin/kvd"

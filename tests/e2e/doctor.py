@@ -187,9 +187,9 @@ def libfaketime():
 
 
 def two_wrong_clocks():
-    library = libfaketime()
+    shim = os.path.realpath(os.environ["B"] + "/wall_clock.so")
     for node in (2, 3):
-        restart(node, "--timeout", "1", LD_PRELOAD=library, FAKETIME="-1h", FAKETIME_DONT_FAKE_MONOTONIC="1")
+        restart(node, "--timeout", "1", LD_PRELOAD=shim, WALL_CLOCK_OFFSET="-3600")
     until("the two", lambda: {f["subject"] for f in doctor()["findings"] if f["check"] == "clock_wrong"}
           == {"node 2", "node 3"})
     for node in (2, 3):

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Clients that lie about lengths, talk HTTP, say nothing, read nothing: each is answered or closed with
 # a reason, the node's memory stays where it is, and everybody else is served.
-# test: quick
+# test: quick memory
 . "$(dirname "$0")/lib.sh"
 start() { # LOG OPTION..: a single node
     log=$1

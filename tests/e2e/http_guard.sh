@@ -1,6 +1,6 @@
 #!/bin/sh
 # The HTTP port with malformed, oversized and slow input; users and rights; 429; TLS; a port that is taken.
-# test: quick
+# test: quick memory
 . "$(dirname "$0")/lib.sh"
 use_cheap_passwords
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_LIMIT_HANDSHAKE=2s

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Server-sent events and WebSockets: resuming through a split and a kill, multiplexing, slow consumers.
-# test: quick
+# test: quick memory
 . "$(dirname "$0")/lib.sh"
 /usr/bin/python3 -c 'import websockets' 2>/dev/null || { echo "skipped: no python3-websockets here"; exit 0; }
 export P T B PYTHONDONTWRITEBYTECODE=1 KVD_LIMIT_OUTPUT_TIME=6s

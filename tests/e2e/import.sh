@@ -184,11 +184,10 @@ for rule in set siblings; do
 done
 
 # The clock of kvctl's machine changes no lifetime.
-fake=$(find /usr/lib /usr/local/lib -maxdepth 3 -name libfaketimeMT.so.1 2>/dev/null | head -n 1)
-[ -n "$fake" ] && ! ldd "$B/kvctl" | grep -q 'lib.san' || { echo "skipped: wrong clocks need libfaketime"; exit 0; }
-skewed() (export LD_PRELOAD="$fake" FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME="$offset" && ctl "$@")
+shim=$(realpath "$B/wall_clock.so")
+skewed() (export LD_PRELOAD="$shim" WALL_CLOCK_OFFSET="$offset" && ctl "$@")
 lives() { expect "$offset: $1 lives half an hour" 30 $((($2 + 30000) / 60000)); }
-for offset in -1h +1h; do
+for offset in -3600 +3600; do
     given ttl.tsv "row\t1\t1800000\nlist\t[\"x\"]\t1800000\tlist\nat\t1\t@$(($(date +%s) + 1800))000\n"
     skewed import "$file" -q && skewed put put 1 --ttl 30m >/dev/null || die "with a clock at $offset"
     skewed export "$T/ttl.rdb" -q && flush && skewed import "$T/ttl.rdb" --restart -q || die "RDB at $offset"

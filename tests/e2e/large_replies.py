@@ -1,4 +1,5 @@
 """Run by large_replies.sh, on one node."""
+import os
 import random
 from pathlib import Path
 
@@ -6,6 +7,7 @@ from http_lib import node_pid, own_memory_mb, run, until
 from resp_lib import Redis, command
 
 VALUES = [random.Random(size).randbytes(size) for size in (256 << 10, 100000, 700000, 20000)]
+HAS_GLIBC_MALLOC = not os.environ.get("SANITIZED")  # A sanitizer's allocator delays the reuse of freed memory.
 
 
 def page_faults():
@@ -35,7 +37,7 @@ def replies_take_few_page_faults():
         # Timing decides in which round a buffer is first needed, and so faulted in.
         each = sorted(faults_for_each_get(clients, depth) for _ in range(9))
         print(count, "clients at depth", depth, "take page faults for each GET:", each)
-        assert each[2] < 10
+        assert each[2] < 10 or not HAS_GLIBC_MALLOC
 
 
 def an_idle_node_frees_the_buffers():
@@ -44,4 +46,6 @@ def an_idle_node_frees_the_buffers():
     until("the memory is back", lambda: own_memory_mb(1) <= before - 4, 10)
 
 
-run(replies_take_few_page_faults, an_idle_node_frees_the_buffers)
+run(replies_take_few_page_faults)
+if HAS_GLIBC_MALLOC:
+    run(an_idle_node_frees_the_buffers)

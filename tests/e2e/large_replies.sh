@@ -1,6 +1,6 @@
 #!/bin/sh
 # Large replies reuse their memory, each client gets its own bytes, and an idle node gives the memory back.
-# test: quick no-sanitizer
+# test: quick memory tsan=never
 . "$(dirname "$0")/lib.sh"
 export P T B PYTHONDONTWRITEBYTECODE=1
 cluster up --nodes 1 --base-port "$P" >/dev/null || die "the cluster does not start"

@@ -5,6 +5,7 @@ cd "$(dirname "$0")/../.." || exit 1
 B=${BUILD:-build}
 T=$(mktemp -d "${TMPDIR:-/tmp}/kvd-test.XXXXXX") || exit 1
 started='' port_lock='' why=''
+PATH=$PWD/.cache/jq/bin:$PATH # tools/deps installs a jq there that starts ten times as fast as Debian 12's
 # A bug that would only fail one reply stops the node, so that no test overlooks it.
 export KV_ABORT_ON_BUG=1
 # Sets how many partitions the keyspace `default` of a new cluster starts with. A test calls it only if it is about
@@ -16,11 +17,15 @@ start_with_partitions() { # COUNT
 has_one_partition() { [ "$FIRST_PARTITIONS" = 1 ]; }
 # Half of the tests start as a new cluster does, and half as one that has grown. The next seed swaps the halves.
 # The figures of `make bench` must be comparable between runs, so they are always those of eight partitions.
-name_hash=$(basename "$0" .sh | cksum)
+test_name=${0##*/}
+name_hash=$(echo "${test_name%.sh}" | cksum)
 drawn_partitions=$(((${name_hash% *} + ${TEST_SEED:-1}) % 2 ? 8 : 1))
 [ "${TEST_MODE:-quick}" != bench ] || drawn_partitions=8
 start_with_partitions "${TEST_PARTITIONS:-$drawn_partitions}"
 export ASAN_OPTIONS="verify_asan_link_order=0:${ASAN_OPTIONS:-}" # tests preload libraries of their own
+bare_env() { # NAME=VALUE.. COMMAND..: replaces the shell, and keeps only the variables that the sanitizers read
+    exec env -i ASAN_OPTIONS="$ASAN_OPTIONS" UBSAN_OPTIONS="${UBSAN_OPTIONS:-}" LSAN_OPTIONS="${LSAN_OPTIONS:-}" "$@"
+}
 kill_family() { # PID and what it started: a loop in a subshell, say
     family=$(cat /proc/"$1"/task/*/children 2>/dev/null)
     kill -9 "$1" 2>/dev/null

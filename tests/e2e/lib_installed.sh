@@ -13,7 +13,7 @@ installed_cluster_works() { # BIN
     installed kvctl --timeout 20s export - -q | sort | cmp - "$T/home/rows.tsv" || die "rows differ after the kill"
     echo "ok: the programs in $1 run a cluster"
 }
-installed() { (cd "$T/home" && env -i PATH="$installed_bin:/usr/bin:/bin" "$@"); }
+installed() { (cd "$T/home" && bare_env PATH="$installed_bin:/usr/bin:/bin" "$@"); }
 # Under PREFIX: one version everywhere, the whole manual, a man page for each program, and the notices.
 installed_release_is_whole() { # PREFIX
     version=$(sed -n 's/^#define KVD_VERSION "\(.*\)"/\1/p' client/base/version.h)

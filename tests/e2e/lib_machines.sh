@@ -37,8 +37,8 @@ become() { # NAME COMMAND..: replaces the shell by the command line, run there a
     cd "$T/$1" || exit 1
     machine_pid=$(cat "$T/$1.machine")
     shift
-    exec nsenter -t "$machine_pid" -n unshare --user --map-user=1000 --map-group=1000 \
-        env -i HOME="$PWD" PATH="${machines_bin:?}:/usr/bin:/bin" KVD_COORDINATOR_SETTLE=200ms sh -c "exec $*"
+    bare_env HOME="$PWD" PATH="${machines_bin:?}:/usr/bin:/bin" KVD_COORDINATOR_SETTLE=200ms \
+        nsenter -t "$machine_pid" -n unshare --user --map-user=1000 --map-group=1000 sh -c "exec $*"
 }
 on() { (become "$@"); }
 node_start() { # NAME COMMAND..

@@ -1,7 +1,7 @@
 #!/bin/sh
 # `make install`: the programs run outside the source tree, C and C++ programs build against both forms of libkv,
 # and `make uninstall` leaves only the configuration.
-# test: quick no-sanitizer
+# test: quick tsan=never
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_installed.sh
 prefix=$T/prefix
@@ -24,7 +24,7 @@ else
     echo "skipped: the check of the unit, no systemd-analyze here"
 fi
 { nm -D --defined-only "$prefix/lib/libkv.so" && nm -g --defined-only "$prefix/lib/libkv.a"; } >"$T/symbols" || die "nm"
-expect "symbols other than kv_*" '' "$(awk 'NF == 3 && $3 !~ /^kv_[a-z]/' "$T/symbols")"
+expect "symbols other than kv_*" '' "$(awk 'NF == 3 && $3 !~ /^kv_[a-z]|asan_globals/' "$T/symbols")"
 
 installed_release_is_whole "$prefix"
 sh tools/package/notices "$T/unknown.c" >/dev/null 2>&1
@@ -57,11 +57,11 @@ int main(int, char **argv)
 }
 TEXT
 } >"$T/get.cc"
-# shellcheck disable=SC2046 # lists of flags
+# shellcheck disable=SC2046,SC2086 # lists of flags
 {
-    cc -o "$T/static" "$T/example.c" $(pkg-config --static --cflags --libs kvd | sed 's/-lkv/-l:libkv.a/') || die "C"
-    c++ -std=c++11 -Wall -Wextra -Wpedantic -Werror -o "$T/shared" "$T/get.cc" $(pkg-config --cflags --libs kvd) ||
-        die "C++"
+    ${SANITIZED_CC:-cc} -o "$T/static" "$T/example.c" $(pkg-config --static --cflags --libs kvd | sed 's/-lkv/-l:libkv.a/') || die "C"
+    ${SANITIZED_CXX:-c++} -std=c++11 -Wall -Wextra -Wpedantic -Werror -o "$T/shared" "$T/get.cc" \
+        $(pkg-config --cflags --libs kvd) || die "C++"
 }
 "$T/static" "127.0.0.2:$N" "$T/c/client.key" || die "the C program with the static library"
 readelf -d "$T/shared" | grep -q 'NEEDED.*libkv\.so\.0]' || die "the shared library is not used"

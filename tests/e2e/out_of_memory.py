@@ -32,8 +32,9 @@ def paths(read):
 def main():
     assert Redis()("SADD", "{k}set", "a", "b", "c") == 3 and Redis()("SETRANGE", "{k}text", 3999, "x") == 4000
     count = 0
-    for node in NODES:
-        limit_memory(node)
+    if os.environ.get("SANITIZED") != "address":
+        for node in NODES:
+            limit_memory(node)
     for node in NODES:
         for read in READS:
             for name, requests, writes in paths(read):

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Follows "A dead machine" of docs/guide/runbook.md: the first node is replaced at another address, then node 3 at its
 # own. In the end only the two new machines run, and they have every CP and AP key.
-# test: quick no-sanitizer
+# test: quick tsan=never
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_runbook.sh

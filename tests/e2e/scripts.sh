@@ -1,6 +1,6 @@
 #!/bin/sh
 # Lua scripts through redis-py: replies compared with redis-server, atomicity, limits and the sandbox.
-# test: quick tsan=quick
+# test: quick tsan=quick memory
 . "$(dirname "$0")/lib.sh"
 needs_redis_py
 redis-server --port $((P + 9)) --bind 127.0.0.1 --save '' --dir "$T" >"$T/redis.log" &

@@ -1,5 +1,6 @@
 #!/bin/sh
 # Every failure at start-up ends with exit code 1 and one line that names the cause.
+# test: memory
 . "$(dirname "$0")/lib.sh"
 . tests/e2e/lib_node.sh
 fails() { # TEXT RLIMIT OPTION..

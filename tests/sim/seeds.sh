@@ -4,6 +4,4 @@
 set -eu
 cd "$(dirname "$0")/../.."
 first=$((${TEST_SEED:-1} % 1000000))
-seconds=20
-[ -z "${SANITIZED:-}" ] || seconds=5 # `make sanitize` adds longer ones
-exec "${BUILD:-build}/kvsim" --seconds $seconds --seeds "$first..$((first + 5))"
+exec "${BUILD:-build}/kvsim" --seconds 20 --seeds "$first..$((first + 5))"

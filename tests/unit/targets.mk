@@ -23,8 +23,9 @@ $(BUILD)/obj/tests/unit/%.o: private CFLAGS += $(unit_cflags)
 $(BUILD)/obj/tests/unit/sim/%.o: private CFLAGS += $(unit_sim_cflags)
 $(call obj,$(unit_src)): $(BUILD)/flags/unit
 
+# clang names the section groups of a sanitized object after its global symbols, so all tests would have the same ones.
 $(BUILD)/obj/tests/unit/%.member.o: $(BUILD)/obj/tests/unit/%.o
-	$(OBJCOPY) --redefine-sym main=main_$(*F) --keep-global-symbol main_$(*F) $< $@
+	$(OBJCOPY) --redefine-sym main=main_$(*F) --keep-global-symbol main_$(*F) --remove-section .group $< $@
 
 define unit_layer_rule
 $$(BUILD)/unit/$(1)_tests: $$(call obj,tests/unit/main.c) $$(call libs,$(1))

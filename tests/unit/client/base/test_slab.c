@@ -1,3 +1,4 @@
+/* test: memory */
 #include "client/base/slab.h"
 
 #include "client/base/hash.h"

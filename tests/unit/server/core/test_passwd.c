@@ -1,3 +1,4 @@
+/* test: memory */
 #include <string.h>
 #include <sys/resource.h>
 

@@ -6,7 +6,6 @@
  * (2) The primary has every acknowledged write, except those that a forced promotion or a drill has given up.
  * (3) A superseded primary stops taking writes, and keeps those that it has until it is demoted.
  * (4) A drill changes nothing for the primary. */
-/* test: no-sanitizer */
 #include <stdio.h>
 #include <ucontext.h>
 

@@ -1,3 +1,4 @@
+/* test: memory */
 #include <errno.h>
 #include <fcntl.h>
 #include <lmdb.h>

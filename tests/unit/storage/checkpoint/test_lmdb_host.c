@@ -1,3 +1,4 @@
+/* test: memory */
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
