@@ -416,6 +416,24 @@ def check_nodes():
         raise Wrong("nodes", f"a node has stopped: {'; '.join(logged('Assertion|Sanitizer|runtime error'))}")
 
 
+def restart_transaction():
+    """Whether the rounds restart a transaction depends on timing. So clients compete for a few keys until one does."""
+    def compete(node):
+        with contextlib.closing(Http(node, 0)) as client:
+            for sent in range(1000):
+                if counts["restarts"]:
+                    return sent
+                mine = keys[node:] + keys[:node]  # The first key chooses the node that coordinates.
+                assert len(set(client.txn([Command.on_key("INCR", key) for key in mine]))) == 1
+        return sent + 1
+
+    keys = [b"restart%d" % i for i in range(8)]
+    with concurrent.futures.ThreadPoolExecutor(2 * len(NODES)) as pool:
+        total = sum(pool.map(compete, 2 * [*NODES]))
+    with contextlib.closing(Connection(1)) as connection:
+        assert [int(value or 0) for value in connection.ask("MGET", *keys)] == [total] * len(keys)
+
+
 def check_coverage(rounds):
     """A path that is never taken agrees with every other."""
     wrappers = [f"{kind.__name__}.{wrapper}" for kind in ENTRANCES.values() for wrapper in kind.wrappers]
@@ -485,6 +503,8 @@ def main(seed, rounds, seconds):
         results.append(passes(seed, len(results)))
     if not all(results):
         sys.exit(f"{results.count(False)} of {len(results)} rounds failed with TEST_SEED={seed}")
+    if http_lib.PARTITIONS > 1:
+        restart_transaction()
     check_coverage(len(results))
 
 
