@@ -85,7 +85,11 @@ def is_settled(count):
     status = group["status"]
     counts = {status.get(field) for field in ("replicas", "readyReplicas", "updatedReplicas")}
     is_current = status["observedGeneration"] == group["metadata"]["generation"]
-    return is_current and counts == {count} and len(kubelet.ready_hosts) == count
+    if not is_current or counts != {count} or len(kubelet.ready_hosts) != count:
+        return False
+    # The controllers' counts lag behind a pod that has just been replaced, and so does its name's address.
+    pods = [kubelet.latest(f"kvd-{ordinal}") for ordinal in range(count)]
+    return all(pod.reported == ("Running", True) and f"{pod.address} " in kubelet.hosts for pod in pods)
 
 
 def settle(count):
@@ -99,7 +103,11 @@ def connect(name, user="app"):
 
 
 class Load(threading.Thread):
-    """Writes new keys through the ready pods, and remembers which were acknowledged."""
+    """Writes new keys through the ready pods, and remembers which were acknowledged.
+
+    A deleted pod stays among the endpoints for a moment, and each attempt on it lasts until the timeout. So after a
+    failure the client takes another pod.
+    """
 
     def __init__(self):
         super().__init__(daemon=True)
@@ -107,13 +115,15 @@ class Load(threading.Thread):
         self.fewest_ready = 3
 
     def run(self):
-        client, last = None, time.monotonic()
+        client, name, last = None, None, time.monotonic()
         for number in range(100_000):
             if self.is_over:
                 return
             self.fewest_ready = min(self.fewest_ready, len(kubelet.ready_hosts))
             try:
-                client = client or connect(random.choice(kubelet.ready_hosts))
+                if not client:
+                    name = random.choice([other for other in kubelet.ready_hosts if other != name])
+                    client = connect(name)
                 client.set(f"key-{number}", f"key-{number}")
                 self.keys.append(f"key-{number}")
                 self.longest_pause, last = max(self.longest_pause, time.monotonic() - last), time.monotonic()
@@ -193,9 +203,10 @@ def update():
 
 
 def disrupt():
+    evicted = kubelet.latest("kvd-1")
     until("an eviction", lambda: evict("kvd-1") == 201)
     assert evict("kvd-2") == 429, "the budget allows a second eviction"
-    until("the evicted pod goes", lambda: not is_settled(3))
+    until("the evicted pod is replaced", lambda: kubelet.latest("kvd-1") is not evicted)
     settle(3)
     load.check("an eviction")
     before = members()[host(0)]["id"]
