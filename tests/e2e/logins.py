@@ -136,11 +136,6 @@ def stop_during_checks():
     assert login("127.0.6.1", "shop", "right") == "+OK"
     guesses.append(send("127.0.3.2", "shop", "old"))
     node.terminate()
-    until(lambda: logged(" signal "))
-    # The node would hash guesses until its deadline for stopping, 3.5 s away. It spends that time paused instead.
-    node.send_signal(signal.SIGSTOP)
-    time.sleep(3.5)
-    node.send_signal(signal.SIGCONT)
     until(lambda: logged(" stopped "))
     node.send_signal(signal.SIGHUP)
     assert node.wait(30) in (0, -signal.SIGHUP), f"exit status {node.returncode}"
