@@ -185,7 +185,14 @@ format: ## format new C files and the lines that differ from BASE (HEAD)
 compiled_in = $(patsubst -l:%,%,$(filter -l:%.a,$(LIBS))) $(if $(filter -lllhttp,$(LIBS)),,$(LLHTTP_SOURCE)/llhttp.c)
 package_env = BUILD='$(BUILD)' CC='$(CC)' SONAME=$(SONAME) LIBKV_LIBS='$(LIBKV_LIBS)' PREFIX='$(PREFIX)' \
               COMPILED_IN='$(compiled_in)'
-install: all ## install the programs, libkv, the manual, a systemd unit and a configuration under PREFIX
+# `sudo make install` lacks the variables of the build. Unless it is given some, it installs programs whose sources have
+# not changed, whatever their flags were.
+ifeq ($(MAKECMDGOALS),install)
+ifeq ($(filter $(addsuffix =%,CC OPT CPPFLAGS CFLAGS LDFLAGS DEFINES SANITIZE LTO),$(MAKEOVERRIDES)),)
+is_built := $(shell MAKEFLAGS= $(MAKE) -s -q BUILD=$(BUILD) compared_flags=kvd all && echo yes)
+endif
+endif
+install: $(if $(is_built),,all) ## install the programs, libkv, the manual, a systemd unit and a configuration under PREFIX
 	@$(package_env) sh tools/package/install
 uninstall: ## remove them; configuration and data stay
 	@$(package_env) sh tools/package/install --remove
@@ -210,11 +217,12 @@ include tools/docs/targets.mk
 # changes, so objects with different flags are never mixed. This comes last because the included files add flags.
 flags_objects     := $(compiler) $(CC) $(filter-out $(BUILD)/gen,$(CFLAGS)) $(PIC) $(COVERAGE) $(LDFLAGS) $(LIBS)
 flags_lto-objects := $(LTO)
-flags_kvd         := $(or $(LTO),no LTO)
+flags_kvd         := $(if $(LTO),LTO,no LTO)
 flags_unit        := $(unit_cflags) $(unit_sim_cflags) $(unit_ldflags)
+compared_flags    = objects lto-objects kvd unit
 define flags_rule
 ifneq ($$(strip $$(file <$$(BUILD)/flags/$(1))),$$(strip $$(flags_$(1))))
-$$(BUILD)/flags/$(1): always
+$$(BUILD)/flags/$(1): $$(if $$(filter $(1),$$(compared_flags)),always)
 endif
 $$(BUILD)/flags/$(1):
 	@mkdir -p $$(@D) && printf '%s\n' '$$(subst ','\'',$$(flags_$(1)))' >$$@

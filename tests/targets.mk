@@ -28,7 +28,7 @@ apps: deps-test ## Redis libraries and job queues on three nodes, also through k
 clang_tests = e2e/rights e2e/http_api e2e/make_install
 check: layers ## layers, and the build of a bare Debian: clang with ThinLTO, no warning, and some tests
 	+@$(submake) BUILD=$(BUILD)/clang CC=$(CLANG) WERROR=1 e2e-built
-	@grep -q flto=thin $(BUILD)/clang/flags/kvd || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
+	@grep -qx LTO $(BUILD)/clang/flags/kvd || { echo "$(CLANG) has linked kvd without ThinLTO" >&2 && exit 1; }
 	@BUILD=$(BUILD)/clang CC=$(CLANG) JOBS=$(JOBS) bash tests/run.sh $(clang_tests)
 layers: ## fail if a file reaches above its layer
 	@tools/layers.sh

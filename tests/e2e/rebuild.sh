@@ -28,3 +28,14 @@ mkdir "$T/new" && printf '%s\n' '#include "client/base/err.h"' 'enum kv_err fail
 make -s BUILD="$T/build" OPT=-O0 WERROR=1 VPATH="$T/new" "$T/build/obj/ignores.o" >"$T/make.log" 2>&1 &&
     die "an ignored error compiles"
 grep -q nodiscard "$T/make.log" || die "no warning about an ignored error"
+
+# make -t stands in for a whole build with other flags than the default ones.
+installs() { make -n BUILD="$T/built" "$@" install | grep -c -- "-o $T/built/$object"; } # MAKE_OPTION..
+find client raft server storage tests/sim tools -type d | sed "s|^|$T/built/obj/|" | xargs mkdir -p
+mkdir "$T/built/gen" "$T/built/obj/gen" "$T/built/obj/llhttp"
+make -s BUILD="$T/built" OPT=-O3 "$T/built/flags/objects" "$T/built/flags/lto-objects" "$T/built/flags/kvd" &&
+    make -s -t BUILD="$T/built" OPT=-O3 all >"$T/make.log" 2>&1 || die "make -t"
+expect "make install keeps what was built with other flags" 0 "$(installs)"
+expect "unless it is given flags" 1 "$(installs OPT=-O1)"
+rm "$T/built/obj/server/main.lto.o" "$T/built/kvd" 2>/dev/null
+expect "and it never adds to it" 1 "$(installs)"
