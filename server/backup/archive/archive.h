@@ -36,12 +36,17 @@ void archive_row_put(const struct applying *a, struct kv_slice key, struct kv_sl
 const char *archive_role_apply(struct applying *a, struct kv_slice note, struct kv_slice changes);
 struct role;
 bool archive_role_find(const struct worker *w, struct role *out); /* as archive_note_find(); client/role.h */
+/* Returns whether the note of the role makes the cluster read-only while the access table has no role. A role that was
+ * written below ENTRY_ROLES is only in the note, until archive_tick() publishes it. */
+bool archive_role_is_unpublished(const struct worker *w);
 /* Whether the cluster is read-only by its role. */
 bool archive_is_standby(const struct worker *w);
 /* Whether Sentinel may lead clients here. It does not during a drill, while the real primary serves elsewhere. */
 bool archive_is_master(const struct worker *w);
 /* From this node's replica of partition 0. False: it has none, or there is no such note. `rest` is left empty. */
 bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out);
+/* Finds the undecoded bytes of a note, as archive_note_find() does. They are borrowed from the store. */
+bool archive_note_get(const struct worker *w, const char *name, struct kv_slice *bytes);
 struct archive_report;
 bool archive_report_find(const struct worker *w, struct archive_report *out); /* likewise; client/report.h */
 /* Whether the cluster follows an archive, and no promotion is decided. The node must have partition 0. */

@@ -67,8 +67,7 @@ void archive_note_apply(struct applying *a)
     a->reply.value = kv_buf_slice(x->reply);
 }
 
-/* The bytes are borrowed from the store. */
-static bool note_get(const struct worker *w, const char *name, struct kv_slice *bytes)
+bool archive_note_get(const struct worker *w, const char *name, struct kv_slice *bytes)
 {
     const struct group *g = worker_group(w, KV_PARTITION_SYSTEM);
     struct kv_key key;
@@ -86,7 +85,7 @@ static bool note_get(const struct worker *w, const char *name, struct kv_slice *
 bool archive_note_find(const struct worker *w, const char *name, struct archive_note *out)
 {
     struct kv_slice bytes;
-    bool is_found = note_get(w, name, &bytes) && archive_note_decode(bytes, out);
+    bool is_found = archive_note_get(w, name, &bytes) && archive_note_decode(bytes, out);
     out->rest = kv_slice(NULL, 0);
     return is_found;
 }
@@ -94,16 +93,18 @@ bool archive_note_find(const struct worker *w, const char *name, struct archive_
 bool archive_report_find(const struct worker *w, struct archive_report *out)
 {
     struct kv_slice bytes;
-    return note_get(w, ARCHIVE_NOTE_ARCHIVER, &bytes) && archive_report_decode(bytes, out) && !out->is_retired;
+    return archive_note_get(w, ARCHIVE_NOTE_ARCHIVER, &bytes) && archive_report_decode(bytes, out) && !out->is_retired;
 }
 
-/* The access table has the role only once that has been written at ENTRY_ROLES. A standby that was last followed
- * below that level has it only in its note, and is not whole. */
-bool archive_is_standby(const struct worker *w)
+bool archive_role_is_unpublished(const struct worker *w)
 {
     struct role role;
-    if (access_role_is_read_only(access_setting(w, ACCESS_ROLE))) return true;
-    return archive_role_find(w, &role) && role.state == ROLE_FOLLOWING && !role.is_whole;
+    return access_setting(w, ACCESS_ROLE)[0] == '\0' && archive_role_find(w, &role) && role_is_read_only(&role);
+}
+
+bool archive_is_standby(const struct worker *w)
+{
+    return access_role_is_read_only(access_setting(w, ACCESS_ROLE)) || archive_role_is_unpublished(w);
 }
 
 bool archive_is_master(const struct worker *w)
@@ -114,7 +115,7 @@ bool archive_is_master(const struct worker *w)
 bool archive_role_find(const struct worker *w, struct role *out)
 {
     struct kv_slice bytes;
-    return note_get(w, ARCHIVE_NOTE_STANDBY, &bytes) && role_decode(bytes, out);
+    return archive_note_get(w, ARCHIVE_NOTE_STANDBY, &bytes) && role_decode(bytes, out);
 }
 
 bool archive_is_replayed(const struct worker *w)

@@ -102,6 +102,17 @@ static bool is_open_on_standby(const struct group *g)
            keyspaces_find(g->w, g->descriptor.keyspace) != NULL && !keyspaces_is_ap(g->w, g->descriptor.keyspace);
 }
 
+/* Replaces the note of the role by itself. That entry puts the role into the access table, which AP keyspaces and nodes
+ * without partition 0 go by. Since the bytes stay the same, a kvctl that holds the role is not disturbed. */
+static void role_publish(struct worker *w)
+{
+    struct kv_key key;
+    struct kv_slice note;
+    if (!archive_role_is_unpublished(w) || !archive_note_get(w, ARCHIVE_NOTE_STANDBY, &note)) return;
+    archive_note_key(ARCHIVE_NOTE_STANDBY, &key);
+    ask(w, KV_OP_ARCHIVENOTE, (struct kv_slice[]){kv_key_slice(&key), note, note}, 3);
+}
+
 void archive_tick(struct worker *w, uint64_t now_ns)
 {
     if (now_ns < w->archive_check_ns || w->stopping || w->poisoned) return;
@@ -112,6 +123,7 @@ void archive_tick(struct worker *w, uint64_t now_ns)
     for (struct group *g; (g = group_next(w, &cursor)) != NULL;) {
         uint64_t clock = g->descriptor.archive_clock;
         if (!archive_is_on(w->archive_clock) && archive_is_on(clock) && clock < w->archive_clock) end_stream(g);
+        if (group_leads(g) && g->id == KV_PARTITION_SYSTEM) role_publish(w);
         if (group_leads(g) && (is_standby ? is_open_on_standby(g) : has_lapsed(g)))
             hold_change(g, is_standby ? HOLD_CLOSED : HOLD_RELEASED);
     }
