@@ -19,6 +19,7 @@ struct survey {
     struct survey_node {
         uint32_t id;
         bool is_impaired; /* its disk is full or does not answer */
+        bool is_full;
         struct survey_link {
             uint32_t to, relay;
         } relayed[KV_NODES_MAX]; /* its links that only one node can carry, as it says itself (peer_relays()) */
@@ -146,7 +147,8 @@ void survey_add(struct survey *s, const json_t *status)
     s->is_partial |= json_is_true(json_object_get(status, "partial"));
     bool is_stalled = json_object_get(status, "disk_stall") != NULL && !text_is(status, "disk_stall", "none");
     struct survey_node *n = &s->answered[s->answered_count++];
-    *n = (struct survey_node){.id = node, .is_impaired = is_stalled || json_is_true(json_object_get(status, "full"))};
+    bool is_full = json_is_true(json_object_get(status, "full"));
+    *n = (struct survey_node){.id = node, .is_impaired = is_stalled || is_full, .is_full = is_full};
     links_add(n, json_object_get(status, "links"));
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *group = json_array_get(groups, i);
@@ -212,11 +214,17 @@ struct survey_counts survey_counts(const struct survey *s, uint32_t partition)
     return counts;
 }
 
+static const struct kv_keyspace *keyspace_find(const struct survey_catalog *catalog, uint32_t id)
+{
+    for (uint32_t i = 0; i < catalog->keyspace_count; i++)
+        if (catalog->keyspaces[i].id == id) return &catalog->keyspaces[i];
+    return nullptr;
+}
+
 static const struct kv_keyspace *ap_keyspace(const struct survey_catalog *catalog, uint32_t id) /* NULL: it is not AP */
 {
-    for (const struct kv_keyspace *k = catalog->keyspaces; k < catalog->keyspaces + catalog->keyspace_count; k++)
-        if (k->id == id && k->mode == KV_MODE_AP) return k;
-    return NULL;
+    const struct kv_keyspace *k = keyspace_find(catalog, id);
+    return k != nullptr && k->mode == KV_MODE_AP ? k : nullptr;
 }
 
 static uint32_t owner_count(const struct roster *r)
@@ -251,14 +259,33 @@ static uint32_t writers_left(const struct survey *s, const struct roster *r, con
     return count;
 }
 
-static void member_explain(const struct survey_partition *p, const struct roster_member *m, char why[SURVEY_WHY_BYTES])
+/* Returns whether the partition is about to go, or to get enough replicas to spare one. Partition 0, and a keyspace
+ * that declares no number, follow the nodes' cluster.replicas. A status lacks that setting, so its default counts. */
+static bool is_in_transition(const struct survey_partition *p, const struct survey_catalog *catalog)
 {
-    const char *change = m->role == DESCRIPTOR_LEARNER ? "a copy that does not vote yet"
-                         : m->role == DESCRIPTOR_VOTER ? "waiting to be rebuilt"
-                                                       : "changing its role";
-    bool is_change = m->role == DESCRIPTOR_LEARNER || m->standing == STANDING_WHOLE;
-    (void)snprintf(why, SURVEY_WHY_BYTES, "the replica of partition %u on node %u is %s", p->id, m->node,
-                   is_change ? change : standing_text(m->standing));
+    const struct kv_keyspace *k = keyspace_find(catalog, p->keyspace);
+    bool is_system = p->keyspace == KV_KEYSPACE_SYSTEM;
+    if (k == nullptr && !is_system) return true;
+    uint32_t wanted = k == nullptr || k->replicas == 0 ? KV_REPLICAS_DEFAULT : k->replicas, eligible = 0;
+    if (k != nullptr && k->target.replicas > wanted) wanted = k->target.replicas;
+    for (const struct kv_node_info *n = catalog->nodes; n < catalog->nodes + catalog->node_count; n++)
+        eligible += n->state != KV_NODE_REMOVED && (k == nullptr || kv_zone_is_allowed(k, n->zone)) &&
+                    kv_node_has(n->roles, is_system ? KV_NODE_COORDINATOR : KV_NODE_STORAGE);
+    if (wanted > eligible) wanted = eligible;
+    return wanted > owner_count(&p->roster) && (wanted >= 3 || ap_keyspace(catalog, p->keyspace) != nullptr);
+}
+
+static void member_explain(const struct survey *s, const struct survey_partition *p, const struct roster_member *m,
+                           char why[SURVEY_WHY_BYTES])
+{
+    const struct survey_node *n = node_find(s, m->node);
+    const char *state = standing_text(m->standing);
+    if (m->role == DESCRIPTOR_LEARNER) state = "a copy that does not vote yet";
+    else if (m->standing == STANDING_WHOLE)
+        state = m->role == DESCRIPTOR_VOTER ? "waiting to be rebuilt" : "changing its role";
+    else if (m->standing == STANDING_BEHIND && n != nullptr && n->is_impaired)
+        state = n->is_full ? "on a full disk" : "on a disk that does not answer";
+    (void)snprintf(why, SURVEY_WHY_BYTES, "the replica of partition %u on node %u is %s", p->id, m->node, state);
 }
 
 /* An AP partition serves without a leader, and may need a node that holds no replica of it as a stand-in. */
@@ -284,13 +311,13 @@ static bool needs_node(const struct survey *s, const struct survey_partition *p,
         if (left >= needed || left == writers_left(s, &r, k, catalog, 0)) return false;
         (void)snprintf(why, SURVEY_WHY_BYTES, "a write to partition %u needs %u nodes, and %u would be left", p->id,
                        needed, left);
-        answer->is_lasting = weak == NULL;
+        answer->is_lasting = weak == NULL && !is_in_transition(p, catalog);
         return true;
     }
     if (!votes || (may_stop && p->leader != 0)) return false;
-    answer->is_lasting = !may_stop && weak == NULL;
+    answer->is_lasting = !may_stop && weak == NULL && !is_in_transition(p, catalog);
     if (may_stop) (void)snprintf(why, SURVEY_WHY_BYTES, "partition %u has no leader", p->id);
-    else if (weak != NULL) member_explain(p, weak, why);
+    else if (weak != NULL) member_explain(s, p, weak, why);
     else if (k != NULL && owners_needed(&r, k) >= owner_count(&r))
         (void)snprintf(why, SURVEY_WHY_BYTES, "the quorums of keyspace %.*s need every owner of partition %u",
                        (int)k->name.size, (const char *)k->name.data, p->id);
@@ -338,7 +365,7 @@ static bool lacks_node(const struct survey *s, const struct survey_partition *p,
         if (joint_epoch != 0 && joint_epoch < p->conf_epoch) roster_lower(m, STANDING_BEHIND);
         bool is_whole = m->standing == STANDING_WHOLE && m->role == DESCRIPTOR_VOTER;
         if (m->node != node || (is_whole && !p->awaits_rebuild[m - r.at])) continue;
-        member_explain(p, m, why);
+        member_explain(s, p, m, why);
         return true;
     }
     return false;

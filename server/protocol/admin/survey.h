@@ -24,7 +24,7 @@ struct survey_counts survey_counts(const struct survey *s, uint32_t partition);
 enum { SURVEY_WHY_BYTES = 160 };
 struct survey_answer {
     bool is_yes;
-    bool is_lasting;            /* The cause is the number of replicas or the quorums, so waiting does not help. */
+    bool is_lasting;            /* The intended replicas or quorums are the cause, so waiting does not help. */
     char why[SURVEY_WHY_BYTES]; /* why not; of several partitions that with the lowest id */
 };
 struct survey_catalog {
