@@ -111,7 +111,7 @@ started="$started $counter $teller $old_archiver"
 works released
 
 upgrade 1
-until_ok 60 doctor_finds kvctl mixed_versions systemctl || die "doctor says: $(kvctl doctor)"
+until_ok 60 doctor_finds kvctl mixed_versions 'kvctl node restart' || die "doctor says: $(kvctl doctor)"
 kvctl upgrade finalize 2>"$T/err" && die "a cluster with old nodes is finalized"
 grep -q 'node [23]' "$T/err" || die "the old node is not named: $(cat "$T/err")"
 expect "CLIENT KILL reaches the old nodes" 0 "$(redis-cli -p "$P" CLIENT KILL USER reader)"

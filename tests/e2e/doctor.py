@@ -250,7 +250,8 @@ def mixed_versions():
     with open(B + "/kvd", "rb") as own, open(shutil.copy(B + "/kvd", T + "/other"), "wb") as other:
         other.write(own.read().replace(version.encode() + b"\0", b"9" + version[1:].encode() + b"\0"))
     restart(1, BUILD=T + "/other")
-    assert "9" + version[1:] in found("mixed_versions", "systemctl restart kvd")["text"]
+    finding = found("mixed_versions", "kvctl node restart ID -- ssh HOST sudo systemctl restart kvd")
+    assert "9" + version[1:] in finding["text"]
     restart(1)
     healthy()
 

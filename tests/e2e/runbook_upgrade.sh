@@ -8,7 +8,7 @@
 . tests/e2e/lib_release.sh
 runbook_after() {
     case $2 in
-    'kvctl node restart 1 '*) runbook_doctor_finds mixed_versions 'systemctl restart kvd' ;;
+    'kvctl node restart 1 '*) runbook_doctor_finds mixed_versions 'kvctl node restart' ;;
     esac
     case $2 in
     'kvctl node restart '*)

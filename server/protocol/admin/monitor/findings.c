@@ -394,10 +394,8 @@ static void check_versions(const struct examination *e)
         struct finding f = finding_of(FINDING_MIXED_VERSIONS, NULL, 0);
         finding_append(f.text, "versions differ: node %u runs %s, node %u runs %s", s->node, version_words(own).text,
                        peer.node->id, version_words(peer.beat->version).text);
-        finding_report(e, &f,
-                       "Install the newer one on the nodes that kvctl status shows behind. For each, let kvctl node "
-                       "restart run this on its machine",
-                       "systemctl restart kvd");
+        finding_report(e, &f, "Install the newer one on the nodes that kvctl status shows behind, and restart each",
+                       "kvctl node restart ID -- ssh HOST sudo systemctl restart kvd");
         return;
     }
     if (ready < s->links.count || s->feature_level == 0 || s->feature_floor >= s->feature_supported) return;
