@@ -128,8 +128,8 @@ bool kv_parse_duration(const char *text, uint64_t *ns)
     return text_parse_unit(text, units, sizeof units / sizeof units[0], strcmp, ns);
 }
 
-/* Returns a position from `at` on, before the end of `s`, up to which there is only printable ASCII without quotes and
- * backslashes. It skips whole blocks, which the compiler tests with vector instructions. */
+/* Skips whole blocks of printable ASCII without quotes and backslashes, which the compiler tests with vector
+ * instructions. Returns the position after them, or `at` if it has skipped none. At least one byte of `s` is left. */
 static inline size_t skip_plain_blocks(struct kv_slice s, size_t at)
 {
     constexpr size_t BLOCK_BYTES = 16;

@@ -67,7 +67,6 @@ void archive_frame_put(struct kv_buf *out, const struct archive_frame *f);
 void archive_frame_put_record(struct kv_buf *out, enum archive_frame_kind kind, uint32_t keyspace,
                               const struct archive_record *r);
 bool archive_frame_next(struct kv_slice *frames, struct archive_frame *out);
-/* Returns whether the frames put a lock row of a transaction with votes (commands/txn/txn_vote.h). */
 
 struct archive_reading {     /* what archive_chunk_fetch() remembers of a reader */
     uint64_t until;          /* in: no later chunk is read ahead; 0: no limit */

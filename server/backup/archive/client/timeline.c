@@ -264,7 +264,8 @@ enum kv_err timeline_fork(struct timeline *t, const struct archive_chunk *sealed
     return report_swap(t, &r);
 }
 
-/* A note without claims proves nothing to a later archiver, so it is deleted instead. */
+/* Marks the archiver's note as retired, so that a later archiver can still read its claims. A note without claims
+ * proves nothing to that archiver, and is deleted. */
 enum kv_err timeline_retire(struct archive_link *l)
 {
     struct timeline t = {.link = l};
