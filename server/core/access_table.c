@@ -174,6 +174,16 @@ uint32_t access_table_remove_where(struct access_table *t, enum access_kind kind
     return before - kept;
 }
 
+void access_table_remove_transient(struct access_table *t)
+{
+    for (uint32_t i = t->count; i-- > 0;) {
+        if (t->rows[i].kind != ACCESS_ROW_SETTING) continue;
+        const char *name = t->rows[i].words[0];
+        if (strcmp(name, ACCESS_ROLE) == 0 || strncmp(name, ACCESS_RESTART, strlen(ACCESS_RESTART)) == 0)
+            access_table_remove(t, &t->rows[i]);
+    }
+}
+
 void access_table_remove_user(struct access_table *t, const char *user)
 {
     uint32_t kept = 0;

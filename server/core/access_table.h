@@ -36,6 +36,9 @@ static inline bool access_role_is_read_only(const char *role)
     return strcmp(role, ACCESS_STANDBY) == 0 || strcmp(role, ACCESS_READ_ONLY) == 0;
 }
 
+/* The claims on the lock of `kvctl node restart` are the settings PREFIX + ID (tools/kvctl/cluster/restart_lock.h). */
+#define ACCESS_RESTART "restart:"
+
 /* Sentinel's master names are the settings PREFIX + NAME (protocol/sentinel/names.h). */
 #define ACCESS_MASTER         "master:"       /* the operator has set the name */
 #define ACCESS_MASTER_ASKED   "master-asked:" /* a client has used it while none was set */
@@ -113,6 +116,9 @@ const char *access_table_next_name(const struct access_table *t, const char *pre
 /* Adds the row, or replaces the one with its key. The words are borrowed until the table is freed. False: no memory. */
 bool access_table_put(struct access_table *t, struct access_row row);
 void access_table_remove(struct access_table *t, const struct access_row *row);
+/* Removes the settings that describe the present state of one cluster: its role and the claims on its restart lock.
+ * They are neither saved, restored nor mirrored. */
+void access_table_remove_transient(struct access_table *t);
 /* Removes the rows of that kind whose word number `at` is `word`, and returns how many there were. */
 uint32_t access_table_remove_where(struct access_table *t, enum access_kind kind, uint32_t at, const char *word);
 void access_table_remove_user(struct access_table *t, const char *user); /* with all rows that belong to it */

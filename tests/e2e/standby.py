@@ -161,6 +161,7 @@ def a_standby_mirrors():
     near = connect("c")
     near.function_load(LIBRARY % 1)
     script = near.script_load("return 7")
+    kvctl("c", "node", "restart", 1, "--force", "--", "false", code=1)  # leaves a claim on the restart lock
     kvctl("c", "user", "remove", "intern")
     kvctl("c", "keyspace", "alter", "bank", "--protect")
     kvctl("c", "keyspace", "alter", "bank", "--max-bytes", "64MiB")
@@ -171,6 +172,9 @@ def a_standby_mirrors():
     far = connect("far")
     until("the function", lambda: far.fcall_ro("f", 0) == 1)
     until("the removal", lambda: is_unknown("far", "intern"))
+    table = ROOT / "far/node-1/data/access"
+    until("the removal is saved", lambda: b"intern" not in table.read_bytes())
+    assert b"restart:" not in table.read_bytes()
     until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
     assert far.evalsha(script, 0) == 7 and far.get("large") == near.get("large") and keyspaces("far") == keyspaces("c")
     assert all(show("far", "bank")[name] == show("c", "bank")[name] for name in ("protected", "max_bytes"))

@@ -48,9 +48,9 @@ static bool settings_add(struct backup_dir *d, struct kv_slice key, struct kv_sl
     struct access_table table;
     struct kv_buf text = {0};
     if (access_table_parse(payload, &table) != KV_OK) return row_miss(d, key);
+    access_table_remove_transient(&table);
     for (uint32_t i = table.count; i-- > 0;)
-        if (table.rows[i].kind != ACCESS_ROW_SETTING || access_row_user(&table.rows[i]) != NULL ||
-            strcmp(table.rows[i].words[0], ACCESS_ROLE) == 0)
+        if (table.rows[i].kind != ACCESS_ROW_SETTING || access_row_user(&table.rows[i]) != NULL)
             access_table_remove(&table, &table.rows[i]);
     access_table_encode(&table, &text);
     bool ok = text.failed ? backup_dir_fail(d, KV_NO_MEMORY, "out of memory")

@@ -186,6 +186,7 @@ static int settings_restore(struct restore *r, struct kv_slice text)
         kvctl_say(r->k, "the settings of the backup do not parse");
         return EXIT_CONDITION;
     }
+    access_table_remove_transient(&saved); /* The kvctl of 0.5.0 saves the claims on the restart lock. */
     int code = access_read(r->k, &present);
     for (const struct access_row *row = saved.rows; code == EXIT_OK && row < saved.rows + saved.count; row++) {
         const struct access_row *own = access_table_find(&present, ACCESS_ROW_SETTING, row->words[0], NULL);

@@ -12,6 +12,7 @@
 #include "server/commands/catalog/exec_scripts.h"
 #include "server/commands/catalog/restore_record.h"
 #include "server/commands/txn/txn_step.h"
+#include "server/core/access_table.h"
 
 /* The pieces, one after the other, are a list of changes with this cluster's keys. A change in partition 0 is one of
  * the copy. In memory, the copy has the names of the source's rows as keys, and their payloads as values. */
@@ -80,11 +81,38 @@ static struct kv_slice copy_get(const struct standby *s, struct kv_slice name)
     return row != nullptr ? row->value : kv_str("");
 }
 
+/* Returns the payload as the copy keeps it, which may be in `scratch`. The standby mirrors the copy's access table when
+ * it applies the entry, and all releases must apply it alike, so transient settings are removed before it is sent. */
+static struct kv_slice copy_form(struct kv_slice name, struct kv_slice payload, struct kv_buf *scratch)
+{
+    struct access_table table;
+    if (!kv_slice_eq(name, kv_str(EXEC_ROW_ACCESS)) || access_table_parse(payload, &table) != KV_OK) return payload;
+    uint32_t count = table.count;
+    access_table_remove_transient(&table);
+    if (table.count < count) {
+        access_table_encode(&table, scratch);
+        payload = kv_buf_slice(scratch);
+    }
+    access_table_free(&table);
+    return payload;
+}
+
 static void copy_change_put(struct kv_buf *out, struct kv_slice name, struct kv_slice payload)
 {
     char own[NAME_BYTES];
+    struct kv_buf scratch = {};
     (void)snprintf(own, sizeof own, ARCHIVE_ROLE_COPY "%.*s", (int)name.size, (const char *)name.data);
-    change_put(out, own, payload);
+    change_put(out, own, copy_form(name, payload, &scratch));
+    out->failed |= scratch.failed;
+    kv_buf_free(&scratch);
+}
+
+static bool copy_has(const struct standby *s, struct kv_slice name, struct kv_slice payload)
+{
+    struct kv_buf scratch = {};
+    bool is_same = kv_slice_eq(copy_form(name, payload, &scratch), copy_get(s, name)) && !scratch.failed;
+    kv_buf_free(&scratch);
+    return is_same;
 }
 
 static enum kv_err copy_take(void *context, struct kv_slice own_name, struct kv_slice payload)
@@ -148,7 +176,7 @@ static enum kv_err copy_compare(struct standby *s, struct kv_slice aborts, struc
         if (value_read(row->key, row->value, &v) != KV_OK)
             return archive_fail(r->link, KV_CORRUPT, "a row of the catalog does not parse");
         struct kv_slice name = kv_key_user(KV_KEY_RANGE, row->key);
-        if (is_kept_up(s, name) && !kv_slice_eq(v.payload, copy_get(s, name))) copy_change_put(out, name, v.payload);
+        if (is_kept_up(s, name) && !copy_has(s, name, v.payload)) copy_change_put(out, name, v.payload);
     }
     for (uint32_t cursor = 0; (row = archive_rows_next(&s->stage.copy, &cursor, row)) != nullptr;)
         if (is_copied(row->key) && is_kept_up(s, row->key) && !replay_catalog_get(r, row->key, &payload))
