@@ -72,6 +72,7 @@ bool args_parse_data(struct args *a, int argc, const char *const *argv, bool (*i
                 return false;
             }
             a->words[a->word_count++] = s;
+            a->literal_count += only_words;
             continue;
         }
         if (strcmp(s, "--") == 0) {

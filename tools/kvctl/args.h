@@ -113,6 +113,7 @@ struct args_option {
 struct args {
     const char *words[ARGS_WORDS_MAX]; /* without options; borrowed from argv */
     uint32_t word_count;
+    uint32_t literal_count;               /* So many of the words stand behind "--". */
     const char *values[ARGS_OPTIONS_MAX]; /* by index of the option; NULL: not given; "" flags */
 };
 

@@ -43,23 +43,10 @@ bool nodes_map_has_gap(const struct kv_map_info *map, const struct kv_keyspace *
     return false;
 }
 
-/* The nodes of a fresh map; NULL: said why, *code set. */
-struct node *nodes_read(struct kvctl *k, uint32_t *count, int *code)
+struct node *nodes_of_map(const struct kv_map_info *map, uint32_t *count)
 {
-    const struct kv_map_info *map;
-    struct kv_result r;
-    *code = kvctl_open(k);
-    if (*code != EXIT_OK) return NULL;
-    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) {
-        *code = kvctl_fail(k, &r);
-        return NULL;
-    }
     struct node *nodes = calloc(map->node_count + 1, sizeof *nodes);
-    if (nodes == NULL) {
-        kvctl_say(k, "out of memory");
-        *code = EXIT_INTERNAL;
-        return NULL;
-    }
+    if (nodes == nullptr) return nullptr;
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct kv_node_info *n = &map->nodes[i];
         nodes[i].id = n->id;
@@ -76,6 +63,25 @@ struct node *nodes_read(struct kvctl *k, uint32_t *count, int *code)
         }
     }
     *count = map->node_count;
+    return nodes;
+}
+
+/* The nodes of a fresh map; NULL: said why, *code set. */
+struct node *nodes_read(struct kvctl *k, uint32_t *count, int *code)
+{
+    const struct kv_map_info *map;
+    struct kv_result r;
+    *code = kvctl_open(k);
+    if (*code != EXIT_OK) return NULL;
+    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) {
+        *code = kvctl_fail(k, &r);
+        return NULL;
+    }
+    struct node *nodes = nodes_of_map(map, count);
+    if (nodes == NULL) {
+        kvctl_say(k, "out of memory");
+        *code = EXIT_INTERNAL;
+    }
     return nodes;
 }
 

@@ -25,6 +25,7 @@ struct node { /* one node of the map and its answer */
 
 /* NULL: said why on stderr, *code is the exit code. Free with nodes_free(). */
 struct node *nodes_read(struct kvctl *k, uint32_t *count, int *code);
+struct node *nodes_of_map(const struct kv_map_info *map, uint32_t *count); /* Returns NULL without memory. */
 void nodes_free(struct node *nodes, uint32_t count);
 /* Asks every node but `except` (0: none) for `op`, each within a second. */
 void nodes_ask(struct kvctl *k, struct node *nodes, uint32_t count, enum kv_op op, const struct kv_slice *args, uint32_t arg_count,

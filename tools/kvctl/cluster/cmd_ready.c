@@ -41,6 +41,7 @@ struct check { /* one node */
     struct probe *probes;
     uint32_t count, open;
     char *why; /* WHY_BYTES: the first thing that is wrong */
+    bool ignores_restores;
     bool is_denied; /* that is a missing right, which waiting does not mend */
 };
 
@@ -174,7 +175,7 @@ static void check_loading(struct check *c, json_t *status)
     size_t i;
     json_array_foreach(json_object_get(status, "groups"), i, group)
     {
-        if (json_is_true(json_object_get(group, "loading")))
+        if (!c->ignores_restores && json_is_true(json_object_get(group, "loading")))
             fail(c, "partition %" PRIu64 " refuses commands until its restore ends; next: kvctl doctor",
                  nodes_number(group, "id"));
     }
@@ -274,12 +275,13 @@ static bool takes_clients(const struct kv_map_info *map, uint32_t node)
 }
 
 /* One look at one node. Its address is the handle's only seed, so the map is its own. */
-static enum kv_err look(struct kvctl *k, const char *address_text, uint32_t timeout_ms, uint32_t *node,
+static enum kv_err look(struct kvctl *k, const struct ready_wait *wait, uint32_t timeout_ms, uint32_t *node,
                         char why[WHY_BYTES])
 {
-    struct check c = {.kvctl = k, .address = address_text, .timeout_ms = timeout_ms, .why = why};
+    struct check c = {.kvctl = k, .address = wait->address, .timeout_ms = timeout_ms, .why = why};
+    c.ignores_restores = wait->ignores_restores;
     struct env_addr address;
-    (void)pool_addr_parse(kv_str(address_text), &address);
+    (void)pool_addr_parse(kv_str(wait->address), &address);
     struct kv_result r = {0};
     const struct kv_map_info *map;
     why[0] = '\0';
@@ -300,7 +302,7 @@ static enum kv_err look(struct kvctl *k, const char *address_text, uint32_t time
         map = kv_client_map(kv_client_of(k->kv));
     }
     check_map(&c, map);
-    if (c.why[0] == '\0' && takes_clients(map, c.node)) {
+    if (c.why[0] == '\0' && !c.ignores_restores && takes_clients(map, c.node)) {
         c.probes = calloc(c.count, sizeof *c.probes);
         if (c.probes == NULL)
             fail(&c, "out of memory");
@@ -332,7 +334,7 @@ int ready_await(struct kvctl *k, struct ready_wait *wait)
     uint64_t look_ms = LOOK_MS;
     for (bool is_first = true;; is_first = false) {
         uint64_t now = kvctl_now_ms(), left = deadline_ms > now ? deadline_ms - now : 1;
-        enum kv_err err = look(k, address_text, (uint32_t)(left < look_ms ? left : look_ms), &node, latest);
+        enum kv_err err = look(k, wait, (uint32_t)(left < look_ms ? left : look_ms), &node, latest);
         if (kvctl_now_ms() - now >= look_ms && look_ms < LOOK_MS_MAX) look_ms *= 2;
         if (err == KV_OK) {
             code = EXIT_OK;

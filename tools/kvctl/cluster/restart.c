@@ -20,13 +20,15 @@
  *
  * Two runs never take two nodes down together, for these reasons:
  * (1) A run stops a node only if it has seen, while it held the lock, that all other nodes are up and caught up.
- * (2) It keeps the lock until the command has ended and the old process is gone. From then on (1) holds the others
- *     back, so a node that never returns needs no lock, and can be restarted again at once.
- * (3) It does not keep the lock while it waits for other nodes, which may themselves need a restart. */
+ * (2) Its claim stays until the command has ended and the node has a new process. If the run ends before that, the
+ *     command may still stop the node, so the claim outlasts the run.
+ * (3) It has no claim while it waits for its turn, because the nodes that it waits for may themselves need a restart.
+ * (4) A node that seems down may only be paused, so its restart also waits for the claims on other nodes. */
 
 constexpr uint32_t TIMEOUT_MS_DEFAULT = 10 * 60 * 1000;
-constexpr uint32_t STOP_MS = 30'000;   /* After the command has succeeded, the node has this long to stop. */
-constexpr uint32_t LINGER_MS = 10'000; /* A failed command may have begun the stop, so its claim lasts this long. */
+constexpr uint32_t STOP_MS = 30'000; /* After the command has succeeded, the node has this long to stop. */
+constexpr uint32_t LEASE_MS_MIN = TIMEOUT_MS_DEFAULT;
+constexpr uint32_t RENEW_MS = RESTART_ATTENDED_MS / 3;
 constexpr uint32_t PAUSE_MS_MIN = 20;
 constexpr uint32_t PAUSE_MS_MAX = 1000;
 constexpr uint32_t REPORT_MS = 2000;
@@ -44,11 +46,13 @@ struct restart {
     uint32_t command_count;
     bool is_forced;
     struct left_out left_out;
-    uint32_t timeout_ms, lease_ms;
+    uint32_t timeout_ms;
 
     struct restart_lock lock;
     struct node *nodes; /* They hold the latest answers to KVSTATUS. */
     uint32_t node_count;
+    uint64_t asked_ms; /* The nodes were asked for those answers at this time. */
+    bool had_rival;    /* The last reading of the claims has held the run back. */
     struct process before, after;
     uint64_t launched_ms; /* The command began at this time. It is 0 until then. */
     struct ready_wait ready;
@@ -144,19 +148,6 @@ static uint32_t member_count(const struct restart *r)
     return count;
 }
 
-/* Returns an exit code, and has explained a failure. */
-static int statuses_read(struct restart *r)
-{
-    int code;
-    nodes_free(r->nodes, r->node_count);
-    r->node_count = 0;
-    uint32_t count;
-    r->nodes = nodes_read_status(r->k, &count, &code);
-    if (r->nodes == nullptr) return code;
-    r->node_count = count;
-    return node_find(r, r->id) != nullptr ? EXIT_OK : nodes_unknown(r->k, r->id);
-}
-
 /* Unlike statuses_read(), this needs no map, so it also works while the only node is down. */
 static void statuses_refresh(struct restart *r)
 {
@@ -164,7 +155,63 @@ static void statuses_refresh(struct restart *r)
         json_decref(n->json);
         n->json = nullptr;
     }
+    r->asked_ms = kvctl_now_ms();
     nodes_ask(r->k, r->nodes, r->node_count, KV_OP_KVSTATUS, nullptr, 0, 0);
+}
+
+/* Reads the list of nodes and their statuses. Returns false if `result` says why that has failed. */
+static bool statuses_read(struct restart *r, struct kv_result *result)
+{
+    const struct kv_map_info *map;
+    uint32_t count;
+    if (kv_map_read(r->k->kv, true, &map, result) != KV_OK) return false;
+    struct node *nodes = nodes_of_map(map, &count);
+    if (nodes == nullptr) {
+        *result = (struct kv_result){.err = KV_NO_MEMORY, .text = "out of memory"};
+        return false;
+    }
+    nodes_free(r->nodes, r->node_count);
+    r->nodes = nodes;
+    r->node_count = count;
+    statuses_refresh(r);
+    for (const struct node *n = nodes; n < nodes + count; n++)
+        if (n->result.err == KV_DENIED) *result = n->result;
+    return result->err == KV_OK;
+}
+
+/* Counts the other nodes whose process has started since that time. `last` gets the id of one of them. */
+static uint32_t others_started_since(const struct restart *r, uint64_t since_ms, uint32_t *last)
+{
+    uint32_t count = 0;
+    for (const struct node *n = r->nodes; n < r->nodes + r->node_count; n++) {
+        if (n->id == r->id || n->json == nullptr || since_ms + nodes_number(n->json, "uptime_ms") >= r->asked_ms)
+            continue;
+        *last = n->id;
+        count++;
+    }
+    return count;
+}
+
+/* Returns whether a majority of the voters of partition 0 have answered. The lock is then at most an election away. */
+static bool is_lock_within_reach(const struct restart *r)
+{
+    size_t answered = 0, voters = 0, i, j;
+    json_t *group, *replica;
+    for (const struct node *n = r->nodes; n < r->nodes + r->node_count; n++) {
+        json_array_foreach(json_object_get(n->json, "groups"), i, group)
+        {
+            if (nodes_number(group, "id") != KV_PARTITION_SYSTEM) continue;
+            size_t listed = 0;
+            json_array_foreach(json_object_get(group, "replicas"), j, replica)
+            {
+                if (strcmp(nodes_text(replica, "role"), "learner") == 0) continue;
+                listed++;
+                answered += nodes_number(replica, "node") == n->id;
+            }
+            if (listed > voters) voters = listed;
+        }
+    }
+    return 2 * answered > voters;
 }
 
 static bool has_link_to(const struct node *from, uint32_t id)
@@ -249,73 +296,127 @@ static enum verdict judge(struct restart *r)
     return VERDICT_GO;
 }
 
-/* Notes the node's process, and reads the clock from another node if the node is down. */
-static bool process_note(struct restart *r, bool is_down)
+/* Notes the node's process, and sets the lock's clock. If the node has not answered, another one gives the time. */
+static bool process_note(struct restart *r)
 {
-    r->before = is_down ? (struct process){} : process_ask(r, r->id);
-    for (const struct node *n = r->nodes; is_down && n < r->nodes + r->node_count; n++)
+    bool answers = presence_of(r) == PRESENCE_ANSWERS;
+    r->before = answers ? process_ask(r, r->id) : (struct process){};
+    for (const struct node *n = r->nodes; !answers && n < r->nodes + r->node_count; n++)
         if (n->json != nullptr && process_ask(r, n->id).has_answered) return true;
     if (!r->before.has_answered) explain(r, "node %u does not answer", r->id);
     return r->before.has_answered;
 }
 
-static bool is_unrivalled(struct restart *r, struct kv_result *result)
+/* Returns whether the claims of other runs on one node hold this run back, and explains that. */
+static bool yields_to(struct restart *r, const struct restart_rival *rival, bool is_down)
 {
-    struct restart_rival rival;
-    if (restart_lock_find_rival(&r->lock, &rival, result) != KV_OK) return false;
-    if (rival.node != 0)
-        explain(r, "another kvctl is restarting node %u; if it was killed, its lock expires within %" PRIu64 " min",
-                rival.node, (rival.left_ms + 59'999) / 60'000);
-    return rival.node == 0;
+    uint32_t id = rival->node;
+    bool answers = node_find(r, id)->json != nullptr;
+    if (id == r->id && !rival->is_attended) return false;
+    if (id != r->id && left_out_has(&r->left_out, id) && (is_down || !answers)) return false;
+    if (is_down && id != r->id)
+        explain(r, "another restart may still stop node %u; next: add --without %u, if node %u is not just paused", id,
+                id, r->id);
+    else if (rival->is_attended) explain(r, "another kvctl is restarting node %u", id);
+    else if (!answers && phase_elapsed_ms(r) < r->timeout_ms / 2) explain(r, "node %u is still restarting", id);
+    else if (!answers)
+        explain(r, "node %u has not come back from its restart; next: start it, or add --without %u", id, id);
+    else
+        explain(r,
+                "an unfinished restart may still stop node %u, and its lock expires within %" PRIu64
+                " min; next: take the lock over with kvctl node restart %u -- COMMAND",
+                id, (rival->left_ms + 59'999) / 60'000, id);
+    return true;
 }
 
-/* Restarting a node that is down costs nothing, and may be what partition 0 needs for a majority. Such a run waits for
- * no other, and goes on even if its claim cannot be written. */
+/* Returns false if the run must wait for another one, or if `result` says why the claims cannot be read. */
+static bool is_unrivalled(struct restart *r, bool is_down, struct kv_result *result)
+{
+    struct restart_rivals rivals;
+    struct restart_statuses statuses = {r->nodes, r->node_count, r->asked_ms};
+    if (restart_lock_find_rivals(&r->lock, statuses, &rivals, result) != KV_OK) return false;
+    r->had_rival = false;
+    for (uint32_t i = 0; i < rivals.count && !r->had_rival; i++) r->had_rival = yields_to(r, &rivals.at[i], is_down);
+    return !r->had_rival;
+}
+
+/* A restart that is under way is the likeliest reason why a node is away, and then needs no advice. That also holds if
+ * the restart has ended after the statuses were read. */
+static void wait_explain(struct restart *r, struct kv_result *result)
+{
+    bool had_rival = r->had_rival;
+    if (is_lock_within_reach(r) && is_unrivalled(r, false, result) && had_rival)
+        explain(r, "another restart has just ended");
+}
+
+/* A node that is down may be what partition 0 needs for a majority, so its restart then goes on without the lock. */
 static bool lock_take(struct restart *r, bool is_down, struct kv_result *result)
 {
-    if (is_down) return restart_lock_claim(&r->lock, r->lease_ms, result) != KV_DENIED;
-    return is_unrivalled(r, result) && restart_lock_claim(&r->lock, r->lease_ms, result) == KV_OK &&
-           is_unrivalled(r, result);
+    if (is_down && !is_lock_within_reach(r)) return true;
+    if (is_unrivalled(r, is_down, result) && restart_lock_claim(&r->lock, result) == KV_OK &&
+        is_unrivalled(r, is_down, result))
+        return true;
+    if (result->err == KV_OK) return false;
+    explain(r, "partition 0 does not grant the lock: %s%s", result->text,
+            is_down ? "; next: add --force, if it needs this node" : "");
+    return is_down && r->is_forced && result->err != KV_DENIED;
 }
 
-/* Makes one attempt at (1). Returns an exit code, and has explained a failure. */
-static int turn_try(struct restart *r, enum verdict *verdict)
+static enum verdict statuses_judge(struct restart *r, struct kv_result *result)
 {
-    struct kv_result result = {};
-    int code = statuses_read(r);
-    if (code != EXIT_OK) return code;
-    *verdict = judge(r);
-    if (*verdict != VERDICT_GO) return EXIT_OK;
-    *verdict = VERDICT_WAIT;
-    bool is_down = presence_of(r) == PRESENCE_DOWN;
-    if (!process_note(r, is_down)) return EXIT_OK;
-    if (!lock_take(r, is_down, &result)) {
-        if (result.err == KV_DENIED) return kvctl_fail(r->k, &result);
-        if (result.err != KV_OK) explain(r, "partition 0 does not grant the lock: %s", result.text);
-        return EXIT_OK;
+    if (!statuses_read(r, result)) {
+        explain(r, "the nodes cannot be asked: %s", result->text);
+        return VERDICT_WAIT;
     }
-    code = statuses_read(r);
-    if (code != EXIT_OK) return code;
-    *verdict = judge(r);
-    if (*verdict != VERDICT_GO) return EXIT_OK;
-    explain(r, "node %u has just stopped or started, or the nodes answer slowly", r->id);
-    bool is_unchanged = is_down == (presence_of(r) == PRESENCE_DOWN) && process_note(r, is_down);
-    bool is_held = is_down || kvctl_now_ms() - r->lock.claimed_ms < r->lease_ms / 2;
-    if (!is_unchanged || !is_held) *verdict = VERDICT_WAIT;
-    return EXIT_OK;
+    if (node_find(r, r->id) != nullptr) return judge(r);
+    explain(r, "it has been removed from the cluster");
+    return VERDICT_REFUSE;
 }
 
+/* Judges the nodes, takes the lock, and judges them again, because only what the run sees under the lock counts.
+ * `result` gets the error of a call that has failed. */
+static enum verdict turn_try(struct restart *r, struct kv_result *result)
+{
+    enum verdict verdict = statuses_judge(r, result);
+    if (verdict == VERDICT_REFUSE || result->err != KV_OK) return verdict;
+    bool is_down = presence_of(r) == PRESENCE_DOWN;
+    if (!process_note(r)) return VERDICT_WAIT;
+    if (verdict == VERDICT_WAIT) wait_explain(r, result);
+    if (verdict == VERDICT_WAIT || !lock_take(r, is_down, result)) return VERDICT_WAIT;
+
+    struct process claimed = r->before;
+    bool was_within_reach = is_lock_within_reach(r);
+    verdict = statuses_judge(r, result);
+    if (verdict != VERDICT_GO) return verdict;
+    explain(r, "a node has just stopped or started, or the nodes answer slowly");
+    bool is_unchanged = is_down == (presence_of(r) == PRESENCE_DOWN) && was_within_reach == is_lock_within_reach(r) &&
+                        process_note(r) && strcmp(claimed.run_id, r->before.run_id) == 0;
+    bool is_held = r->lock.claimed_ms == 0 || kvctl_now_ms() - r->lock.claimed_ms < RESTART_ATTENDED_MS / 2;
+    return is_unchanged && is_held ? VERDICT_GO : VERDICT_WAIT;
+}
+
+/* Runs that were started together take turns, so the timeout begins anew when another node gets a new process. Each
+ * node counts once, so that a node that keeps crashing cannot prolong the wait for ever. */
 static int turn_await(struct restart *r)
 {
-    for (phase_begin(r);; pause_briefly(r)) {
-        enum verdict verdict = VERDICT_WAIT;
-        int code = turn_try(r, &verdict);
-        if (code == EXIT_OK && verdict == VERDICT_GO && caught_signal == 0) return EXIT_OK;
-        restart_lock_release(&r->lock); /* (3) */
-        if (code != EXIT_OK) r->why[0] = '\0';
-        if (code != EXIT_OK) return code;
+    uint32_t restarted_count = 0, other;
+    phase_begin(r);
+    for (uint64_t progress_ms = r->phase_ms;; pause_briefly(r)) {
+        struct kv_result result = {};
+        enum verdict verdict = turn_try(r, &result);
+        if (verdict == VERDICT_GO && caught_signal == 0) return EXIT_OK;
+        restart_lock_release(&r->lock);
+        if (kvctl_exit(result.err, KV_APPLIED_NO) == EXIT_AUTH) {
+            explain(r, "%s", result.text);
+            return EXIT_AUTH;
+        }
+        uint32_t count = others_started_since(r, r->phase_ms, &other);
+        if (count > restarted_count) {
+            restarted_count = count;
+            progress_ms = kvctl_now_ms();
+        }
         if (caught_signal != 0) explain(r, "kvctl was interrupted");
-        if (verdict == VERDICT_REFUSE || caught_signal != 0 || phase_elapsed_ms(r) >= r->timeout_ms)
+        if (verdict == VERDICT_REFUSE || caught_signal != 0 || kvctl_now_ms() - progress_ms >= r->timeout_ms)
             return EXIT_CONDITION;
         report(r, r->why);
     }
@@ -349,11 +450,12 @@ static int command_spawn(const struct restart *r, pid_t *pid)
 }
 
 /* A renewal that fails is tried again at the next call. */
-static void lock_renew(struct restart *r)
+static void lock_renew(struct restart *r, bool is_attended)
 {
     struct kv_result result;
-    if (r->lock.claimed_ms == 0 || kvctl_now_ms() - r->lock.claimed_ms < r->lease_ms / 3) return;
-    if (restart_lock_claim(&r->lock, r->lease_ms, &result) != KV_OK) report(r, "the lock cannot be renewed");
+    bool is_due = is_attended != r->lock.is_attended || kvctl_now_ms() - r->lock.claimed_ms >= RENEW_MS;
+    if (r->lock.claimed_ms == 0 || !is_due) return;
+    if (restart_lock_renew(&r->lock, is_attended, &result) != KV_OK) report(r, "the lock cannot be renewed");
 }
 
 /* The command has no deadline, and is not killed, because it may be in the middle of an installation. */
@@ -367,12 +469,12 @@ static int command_run_to_end(struct restart *r)
     error = command_spawn(r, &pid);
     if (error != 0) {
         explain(r, "cannot run %s: %s", r->command[0], strerror(error));
-        return kvctl_file_exit(error);
+        return EXIT_USAGE;
     }
     r->launched_ms = r->phase_ms;
     while ((ended = waitpid(pid, &status, WNOHANG)) == 0) {
         if (caught_signal != 0) report(r, "the command still runs, and may yet stop the node");
-        lock_renew(r);
+        lock_renew(r, true);
         pause_briefly(r);
     }
     assert(ended == pid);
@@ -391,18 +493,13 @@ static bool is_new_process(const struct restart *r)
     return r->after.has_answered && r->after.uptime_s <= (kvctl_now_ms() - r->launched_ms) / 1000 + 1;
 }
 
-/* Looks at all nodes once, and releases the lock if the old process is gone (2). Returns another node that has started
- * since the command began, or 0. */
+/* Looks at all nodes once. Returns another node that has started since the command began, or 0. */
 static uint32_t aftermath_read(struct restart *r)
 {
-    uint64_t elapsed_ms = kvctl_now_ms() - r->launched_ms;
+    uint32_t other = 0;
     statuses_refresh(r);
-    enum presence presence = presence_of(r);
-    r->after = presence == PRESENCE_ANSWERS ? process_ask(r, r->id) : (struct process){};
-    if (is_new_process(r) || (presence == PRESENCE_DOWN && !r->is_forced)) restart_lock_release(&r->lock);
-    for (const struct node *n = r->nodes; n < r->nodes + r->node_count; n++)
-        if (n->id != r->id && n->json != nullptr && nodes_number(n->json, "uptime_ms") < elapsed_ms) return n->id;
-    return 0;
+    r->after = presence_of(r) == PRESENCE_ANSWERS ? process_ask(r, r->id) : (struct process){};
+    return others_started_since(r, r->launched_ms, &other) > 0 ? other : 0;
 }
 
 static int new_process_await(struct restart *r)
@@ -426,7 +523,8 @@ static int new_process_await(struct restart *r)
         } else {
             explain(r, "node %u still runs its old process", r->id);
         }
-        lock_renew(r);
+        /* Once the old process is gone, another run may restart the node, which may never come back otherwise. */
+        if (is_lock_within_reach(r)) lock_renew(r, r->after.has_answered);
         report(r, r->why);
     }
 }
@@ -458,8 +556,10 @@ static int catch_up_await(struct restart *r)
     else
         (void)snprintf(address, sizeof address, "%s%s%s:%u", is_ipv6 ? "[" : "", host, is_ipv6 ? "]" : "",
                        listed->port);
-    r->ready =
-        (struct ready_wait){.address = address, .deadline_ms = r->phase_ms + r->timeout_ms, .report = ready_report};
+    r->ready = (struct ready_wait){.address = address,
+                                   .deadline_ms = r->phase_ms + r->timeout_ms,
+                                   .ignores_restores = true,
+                                   .report = ready_report};
     for (const struct kv_node_info *n = map->nodes; n < map->nodes + map->node_count; n++)
         if (n->id == r->id && n->key.size == CHANNEL_KEY_BYTES)
             r->ready.server_key = sodium_bin2hex(key, sizeof key, n->key.data, n->key.size);
@@ -477,13 +577,18 @@ static void signal_note(int number)
     caught_signal = number;
 }
 
+/* Releases the claim if the command cannot stop the old process any more, and otherwise leaves it unattended. */
 static void lock_leave(struct restart *r)
 {
     struct kv_result result;
-    if (r->launched_ms == 0 || is_new_process(r)) restart_lock_release(&r->lock);
-    else if (r->lock.may_be_claimed && restart_lock_claim(&r->lock, LINGER_MS, &result) == KV_OK) return;
-    if (r->lock.may_be_claimed)
-        kvctl_say(r->k, "the lock cannot be released, and may hold back other restarts for %u s", r->lease_ms / 1000);
+    if (r->launched_ms == 0 || is_new_process(r)) {
+        restart_lock_release(&r->lock);
+        if (r->lock.may_be_claimed) kvctl_say(r->k, "the lock cannot be released, and may hold back other restarts");
+        return;
+    }
+    if (!r->lock.may_be_claimed) return;
+    if (restart_lock_renew(&r->lock, false, &result) != KV_OK) report(r, "the lock cannot be renewed");
+    if (!r->k->quiet) kvctl_say(r->k, "other restarts wait until node %u has a new process", r->id);
 }
 
 /* Runs the steps that need the lock. The first signal ends them in order, and a second one kills kvctl. */
@@ -515,7 +620,6 @@ static void version_put(struct kv_json *json, const char *name, const struct pro
 static int outcome_print(struct restart *r, int code)
 {
     struct kvctl *k = r->k;
-    if (code != EXIT_OK && r->why[0] == '\0') return code; /* The failure has been explained already. */
     if (code != EXIT_OK && r->launched_ms == 0) kvctl_say(k, "node %u is not restarted: %s", r->id, r->why);
     else if (code != EXIT_OK) kvctl_say(k, "%s", r->why);
     if (k->format != FORMAT_JSON) {
@@ -536,8 +640,13 @@ static int outcome_print(struct restart *r, int code)
 
 static int restart_perform(struct restart *r)
 {
-    int code = statuses_read(r);
-    if (code != EXIT_OK) return code;
+    struct kv_result result;
+    int code = kvctl_open(r->k);
+    if (code == EXIT_OK && !statuses_read(r, &result)) code = kvctl_fail(r->k, &result);
+    /* The exit codes 1 and 7 would say that the command has run. */
+    if (code == EXIT_TIMEOUT || code == EXIT_THROTTLED) return EXIT_NO_QUORUM;
+    if (code != EXIT_OK) return code == EXIT_INTERNAL ? EXIT_CONDITION : code;
+    if (node_find(r, r->id) == nullptr) return nodes_unknown(r->k, r->id);
     for (uint32_t i = 0; i < r->left_out.count; i++)
         if (node_find(r, r->left_out.ids[i]) == nullptr) return nodes_unknown(r->k, r->left_out.ids[i]);
     for (const struct node *n = r->nodes; n < r->nodes + r->node_count; n++) {
@@ -545,7 +654,8 @@ static int restart_perform(struct restart *r)
         kvctl_say(r->k, "a restart needs the right admin on '*'");
         return EXIT_AUTH;
     }
-    restart_lock_init(&r->lock, r->k, r->id);
+    /* A command may run on after kvctl has ended, so the lease must outlast any command that the operator expects. */
+    restart_lock_init(&r->lock, r->k, r->id, r->timeout_ms > LEASE_MS_MIN ? r->timeout_ms : LEASE_MS_MIN);
     code = restart_locked(r);
     return outcome_print(r, code == EXIT_OK ? catch_up_await(r) : code);
 }
@@ -558,8 +668,9 @@ int node_restart_run(struct kvctl *k, const struct args *a, const char *const *w
                         .is_forced = args_get(a, "force") != nullptr,
                         .timeout_ms = k->timeout_given ? k->timeout_ms : TIMEOUT_MS_DEFAULT};
     if (!nodes_id(k, words[0], &r.id) || !left_out_parse(k, args_get(a, "without"), &r.left_out)) return EXIT_USAGE;
-    /* If kvctl is killed, its command may run on, so the lock must outlast any command that the operator expects. */
-    r.lease_ms = r.timeout_ms > LINGER_MS ? r.timeout_ms : LINGER_MS;
+    /* Without the separator, kvctl would take the command's options for its own. */
+    if (a->literal_count != r.command_count)
+        return kvctl_usage(k, "takes ID -- COMMAND.., and the -- must stand between the two");
 
     /* The run has a handle of its own, whose reads are linearizable and whose calls are short, whatever the options. */
     kvctl_close(k);
