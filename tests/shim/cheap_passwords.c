@@ -43,7 +43,7 @@ int crypto_pwhash(unsigned char *const hash, unsigned long long hash_size, const
     int result = 0;
     if (fread(hash, hash_size, 1, file) != 1) {
         result = real(hash, hash_size, password, size, salt, passes, memory_bytes, algorithm);
-        if (result == 0 && fwrite(hash, hash_size, 1, file) != 1) abort();
+        if (result == 0 && (fseek(file, 0, SEEK_END) != 0 || fwrite(hash, hash_size, 1, file) != 1)) abort();
     }
     if (fclose(file) != 0) abort();
     return result;
