@@ -46,6 +46,25 @@ void host_reply(struct conn *c, const struct kv_reply *reply)
     if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
 }
 
+/* A gate without an order starts all reads that arrive, before it knows the size of any reply. A read can be repeated,
+ * so its reply is not kept for a client that has left a whole limit.output unread. */
+static bool is_surplus_read(const struct conn *c, const struct request *r, const struct kv_reply *reply)
+{
+    if (reply->value.size <= UNCHARGED_BYTES_MAX || c->gate.is_node || c->gate.ops->ordered) return false;
+    return !r->is_write && kv_op_info(r->body.op)->kind == KV_OP_KIND_R &&
+           host_io_unsent_bytes(c) > c->h->w->config->output_max;
+}
+
+static void refuse_surplus_read(struct conn *c, uint64_t id)
+{
+    host_reply(c, &(struct kv_reply){.id = id,
+                                     .err = KV_BUSY,
+                                     .applied = KV_APPLIED_NO,
+                                     .retry_after_ms = 20,
+                                     .node = c->h->w->node_id,
+                                     .detail = kv_str("this connection has left limit.output of replies unread")});
+}
+
 static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
@@ -55,7 +74,8 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     /* This link is about to end. The other node then repeats what has no answer, but it would pass a "maybe" on. */
     if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
     if (r->read_undeclared && c->gate.ops->read_undeclared != NULL) c->gate.ops->read_undeclared(&c->gate, reply->id);
-    host_reply(c, reply);
+    if (is_surplus_read(c, r, reply)) refuse_surplus_read(c, reply->id);
+    else host_reply(c, reply);
 }
 
 void host_expire_closing(struct host *h)
