@@ -43,7 +43,8 @@ run_one() { # NAME OUT SECONDS COMMAND..: writes the output to OUT and the exit 
         export UBSAN_OPTIONS=${UBSAN_OPTIONS:-}:$to:print_summary=1 # beside GCC's ASan, only that line gets there
     fi
     # timeout signals a process group of its own. A shell cleans up only once the command that it waits for has ended.
-    TEST_MARK=$out "$BUILD/cpu_time" "$out.cpu" timeout --kill-after=20 "$limit" "$@" >"$out" 2>&1 &
+    # Linux shares the cores among sessions first. In one session, the clients of all tests would get one node's share.
+    TEST_MARK=$out setsid "$BUILD/cpu_time" "$out.cpu" timeout --kill-after=20 "$limit" "$@" >"$out" 2>&1 &
     trap 'kill $! && wait; exit 143' TERM
     wait $!
     status=$?
