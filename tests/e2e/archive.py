@@ -415,11 +415,12 @@ def old_bases_go():
     until("the late chunk is stored", lambda: stored_chunks()[0] == last + 1)
     stalled.send_signal(signal.SIGCONT)
     until("the stalled archiver gives way", lambda: "another process is writing" in log.read_text())
-    (covered,) = listing(*where)["ranges"]
-    assert covered["from"] > first and "gap" not in log.read_text(), log.read_text()
     assert stored_chunks()[0] > last + 2, (last, stored_chunks())
-    while running:
+    while running:  # With --keep 2s, the archiver could delete what a slow listing is about to read.
         kill(running.pop())
+    listed = listing(*where)
+    assert len(listed["ranges"]) == 1 and listed["ranges"][0]["from"] > first, listed
+    assert "gap" not in log.read_text(), log.read_text()
     kvctl("backup", "verify", *where, says="intact")
     kvctl("backup", "list", where[0], code=5)
     kvctl("backup", "restore", *where, "--keyspace", "default", "--as", "far")
