@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.." || exit 1
 # A folder that is not listed belongs to its parent.
 server="node/migrate node protocol/http protocol/admin protocol/gateway,protocol/resp,protocol/native,protocol/sentinel"
 server="$server backup backup/archive control keys/feed keys/eviction keys/expiry txn txn/script pubsub ap"
-server="$server replica/reshape replica/snapshot replica/group replica/quarantine request/access request"
+server="$server replica/reshape replica/snapshot replica/group replica/quarantine fanout request/access request"
 server="$server cluster cluster/net commands core commands/rdb"
 storage="store checkpoint memtable log disk format"
 check_order() { # TOP ORDER: prints the includes within TOP that go upward

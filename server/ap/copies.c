@@ -11,7 +11,7 @@
 #include "server/cluster/ownership.h"
 #include "server/core/members.h"
 #include "server/replica/group/group.h"
-#include "server/request/ownership_ask.h"
+#include "server/replica/reshape/ownership_ask.h"
 
 /* Which voters of a partition still have its rows, and which their votes. Each node says so of itself, with its
  * AP_STATUS, so nothing here is inferred from silence or from time.

@@ -7,7 +7,7 @@
 #include "server/core/feature.h"
 #include "server/replica/reshape/leave.h"
 #include "server/replica/reshape/state.h"
-#include "server/request/ownership_ask.h"
+#include "server/replica/reshape/ownership_ask.h"
 
 /* Recovery of a partition whose Raft group has lost its majority to lost or damaged disks, or to `kvctl node remove
  * --force`. The group holds only the descriptor, so an intact voter (copies.c) ends its replica and starts the group

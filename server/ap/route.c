@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/core/archive_hold.h"
+#include "server/fanout/fan.h"
 #include "server/request/access/access.h"
 
 /* Any node coordinates reads and last-write-wins writes. A write that makes a dot needs the stored row of its actor, so

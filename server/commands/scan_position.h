@@ -4,7 +4,7 @@
 #include "client/base/key.h"
 
 /* The order of a SCAN whose cursor needs no state: a key's position is its slot << 32 | a 32-bit hash of the key.
- * A cursor is a position with a tag, which sets it apart from the 48-bit handles of request/fan_walk.c. */
+ * A cursor is a position with a tag, which sets it apart from the 48-bit handles of fanout/fan_walk.c. */
 #define SCAN_CURSOR_TAG   (UINT64_C(1) << 52)
 #define SCAN_HASH_END     (UINT64_C(1) << 32)
 #define SCAN_POSITION_END (KV_SLOTS * SCAN_HASH_END)

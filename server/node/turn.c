@@ -1,6 +1,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
+#include "server/fanout/led_slots.h"
 #include "server/keys/eviction/quota.h"
 #include "server/keys/feed/feed.h"
 #include "server/node/loop.h"
@@ -137,6 +138,7 @@ static void turn_run(struct worker *w, bool may_sync)
     if (w->map->is_stale) map_settle(w);
     if (w->routing->woken) {
         w->routing->woken = false;
+        led_slots_tick(w, env_now_ns(w->env));
         request_tick(w, env_now_ns(w->env));
     }
     (void)order_run(w);

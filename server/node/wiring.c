@@ -16,6 +16,9 @@
 #include "server/control/registry.h"
 #include "server/control/removal.h"
 #include "server/control/state.h"
+#include "server/fanout/fan.h"
+#include "server/fanout/flush_guard.h"
+#include "server/fanout/led_slots.h"
 #include "server/keys/expiry/clock_reset.h"
 #include "server/keys/feed/feed.h"
 #include "server/node/loop.h"
@@ -37,8 +40,6 @@
 #include "server/replica/reshape/leave.h"
 #include "server/replica/reshape/split.h"
 #include "server/request/access/access.h"
-#include "server/request/flush_guard.h"
-#include "server/request/led_slots.h"
 #include "server/request/request.h"
 #include "server/txn/commit/batch.h"
 #include "server/txn/commit/large.h"
@@ -153,6 +154,7 @@ static const struct op_handler handlers[KV_OP_CODE_MAX + 1] = {
 static const struct routers routers = {
     .quorum = quorum_route,
     .transaction = txn_route,
+    .fan_out = fan_start,
     .pop = blocking_probe,
     .too_big = large_take,
 };

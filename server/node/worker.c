@@ -28,6 +28,8 @@
 #include "server/control/regrow.h"
 #include "server/control/state.h"
 #include "server/core/resources.h"
+#include "server/fanout/fan.h"
+#include "server/fanout/led_slots.h"
 #include "server/keys/eviction/quota.h"
 #include "server/keys/expiry/expiry.h"
 #include "server/keys/feed/feed.h"
@@ -110,6 +112,8 @@ static void free_state(struct worker *w)
     blocking_free(w);
     changes_free(w);
     pubsub_free(w);
+    fan_free_cursors(w);
+    led_slots_free(w);
     routing_free(w);
     map_free(w);
     ownership_free(w);
@@ -331,6 +335,7 @@ static void tick(struct env_timer *t)
     blocking_tick(w, now);
     txn_tick(w, now);
     quorum_tick(w, now);
+    led_slots_tick(w, now);
     request_tick(w, now);
     transfer_expire_inbound(w, now);
     leave_tick(w, now);

@@ -29,6 +29,8 @@ struct routers {
     void (*quorum)(struct request *r, const struct kv_key_rule *rule);
     /* PATH_TRANSACTION. ROUTE_TO: the request is one log entry of that partition. */
     enum route_choice (*transaction)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
+    /* Runs before the partition of a request's keys is looked up. True: it has taken the request (fanout/fan.h). */
+    bool (*fan_out)(struct request *r, const struct kv_key_rule *rule);
     /* Runs each time a command with KV_CMD_POPS is routed. True: it has taken the request. */
     bool (*pop)(struct request *r);
     /* Runs before a request ends with KV_TOO_BIG. True: it has taken the request. */

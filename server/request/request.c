@@ -8,7 +8,6 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/core/feature.h"
-#include "server/request/led_slots.h"
 #include "server/request/pace.h"
 #include "server/request/reach.h"
 
@@ -332,7 +331,6 @@ static void allow_for_failure(struct request *r, uint64_t now_ns)
 
 void request_tick(struct worker *w, uint64_t now_ns)
 {
-    led_slots_tick(w, now_ns);
     patience_tick(w, now_ns);
     if (!w->routing->has_parked && now_ns < w->routing->deadlines_ns) return;
     uint64_t passed_ms =

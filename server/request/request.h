@@ -232,11 +232,6 @@ bool request_route_next(struct worker *w);            /* those of another partit
 void request_tick(struct worker *w, uint64_t now_ns); /* deadlines and due retries */
 void request_drop_all(struct worker *w);
 
-
-/* fan.c, fan_*.c: operations over many keys or all partitions, as several requests. True: taken. */
-bool fan_start(struct request *r, const struct kv_key_rule *rule);
-void fan_free_cursors(struct worker *w);
-
 /* peer_forward.c: requests sent to another node. */
 struct peer;
 /* KV_UNAVAILABLE: no link. The request is kept and answered or parked again later. */

@@ -171,7 +171,7 @@ static enum route_choice by_keys(struct request *r, const struct kv_key_rule *ru
         *out = p != NULL && map_descriptor(p) != NULL ? p : NULL;
         return ROUTE_TO;
     }
-    if (fan_start(r, rule)) return ROUTE_TAKEN;
+    if (r->w->routers->fan_out(r, rule)) return ROUTE_TAKEN;
     struct kv_slice key = {0};
     enum kv_err err = one_partition(r, rule, info, out, &key);
     if (err == KV_OK || err == KV_NO_LEADER) return ROUTE_TO;

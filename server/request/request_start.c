@@ -3,11 +3,11 @@
 #include "client/wire/resp.h"
 #include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
+#include "server/commands/copy_db.h"
 #include "server/commands/exec.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/commands/types/long_value.h"
 #include "server/core/feature.h"
-#include "server/request/copy_db.h"
 
 /* What is checked once for each request, before it is routed. From here on its operation exists, the cluster's
  * feature level has it, and its arity fits. */
@@ -37,7 +37,7 @@ static bool may_be_requested(const struct request *r)
 static bool resolve_copy(struct request *r)
 {
     if (!request_own(r)) return false;
-    if (copy_db_resolve(r->w, r->body.keyspace, r->memory, &r->body.arg_count)) return true;
+    if (copy_db_resolve(keyspaces_database(r->w, r->body.keyspace), r->memory, &r->body.arg_count)) return true;
     struct kv_buf *text = &r->w->routing->check_reply;
     kv_buf_clear(text);
     resp_put_error(text, "ERR " COPY_DB_REFUSAL " (applied: no)");

@@ -1,7 +1,6 @@
 #include <stdlib.h>
 
 #include "client/wire/client_id.h"
-#include "server/request/led_slots.h"
 #include "server/request/request.h"
 
 bool routing_init(struct worker *w)
@@ -38,8 +37,6 @@ void routing_discard(struct worker *w)
 void routing_free(struct worker *w)
 {
     if (w->routing == NULL) return;
-    fan_free_cursors(w);
-    led_slots_free(w);
     free(w->routing->collecting.at);
     kv_arena_free(&w->routing->turn_memory);
     kv_buf_free(&w->routing->check_reply);

@@ -39,8 +39,8 @@ struct routing {
     struct node_patience patience;
     uint64_t refused; /* requests, at limit.queue or limit.service_rate */
     struct pace pace; /* limit.service_rate */
-    struct scan_cursors *cursors;     /* SCAN handles (fan_walk.c) */
-    struct led_slots *led_slots;      /* led_slots.h */
+    struct scan_cursors *cursors;     /* SCAN handles (fanout/fan_walk.c) */
+    struct led_slots *led_slots;      /* fanout/led_slots.h */
     struct kv_arena turn_memory; /* arguments of collected writes */
     void (*prefetch_owner)(const struct request *r); /* cache hint before a reply; set by the connection host */
     bool (*owner_is_gone)(const struct request *r);  /* its connection is closed or closing; likewise */

@@ -1,8 +1,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/request/copy_db.h"
+#include "server/commands/copy_db.h"
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
 
@@ -35,7 +36,8 @@ static enum kv_err make_plan(const struct request *r, const struct kv_key_rule *
 static enum kv_err resolve_databases(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
     struct kv_buf body = {0};
-    if (!copy_db_resolve_all(r->w, r->body.keyspace, &plan->body, &body)) {
+    if (r->body.keyspace == KV_KEYSPACE_DEFAULT) return KV_OK;
+    if (!copy_db_resolve_all(keyspaces_database(r->w, r->body.keyspace), &plan->body, &body)) {
         (void)snprintf(plan->error, sizeof plan->error, COPY_DB_REFUSAL);
         return KV_BAD_ARGUMENT;
     }

@@ -102,7 +102,7 @@ enum kv_cmd_route {
 #define KV_CMD_EVALS KV_CMD_BIT(11)        /* runs a script */
 #define KV_CMD_BY_SHA KV_CMD_BIT(12)       /* names its script by digest */
 #define KV_CMD_BY_NAME KV_CMD_BIT(62)      /* its script is a function of a library */
-#define KV_CMD_NAMES_DB KV_CMD_BIT(13)     /* may name a database (request/copy_db.h) */
+#define KV_CMD_NAMES_DB KV_CMD_BIT(13)     /* may name a database (commands/copy_db.h) */
 #define KV_CMD_VARIES KV_CMD_BIT(14)       /* its reply depends on the clock or on random choices */
 #define KV_CMD_FLUSH KV_CMD_BIT(15)        /* deletes a whole keyspace, partition or range */
 #define KV_CMD_RANGE KV_CMD_BIT(16)        /* reads a range of encoded keys in one partition */

@@ -11,7 +11,7 @@
 struct txn_listing {
     struct kv_slice pattern;
     bool is_count;    /* it has only the number of all keys */
-    enum kv_op flush; /* unless KV_OP_NONE, it is only the permission for that flush (request/flush_guard.h) */
+    enum kv_op flush; /* unless KV_OP_NONE, it is only the permission for that flush (fanout/flush_guard.h) */
     /* Unless its op is KV_OP_NONE, it is only the reply to this request, and `pattern` tells it from others. */
     struct kv_txn_command question;
     bool is_fetched;

@@ -3,9 +3,9 @@
 
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "server/fanout/led_slots.h"
 #include "server/protocol/gateway/own_address.h"
 #include "server/protocol/resp/gate_resp.h"
-#include "server/request/led_slots.h"
 
 /* The cluster face (R19): what a Redis Cluster's clients and tools ask, in the formats of Redis 7.0.
  * (1) A command there is about one slot. Led here it runs here; led elsewhere it is moved; with no leader that

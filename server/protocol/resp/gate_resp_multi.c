@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "server/commands/copy_db.h"
 #include "server/commands/txn/txn_plan.h"
 #include "server/commands/types/exec_usage.h"
 #include "server/core/limits.h"
@@ -10,7 +11,6 @@
 #include "server/protocol/resp/gate_resp_pubsub.h"
 #include "server/protocol/resp/gate_resp_rights.h"
 #include "server/protocol/resp/gate_resp_subcommand.h"
-#include "server/request/copy_db.h"
 
 enum {
     ARGUMENT_OVERHEAD_BYTES = 16, /* charged against the limit, for its slice here and its framing later */

@@ -9,8 +9,8 @@
 #include "server/cluster/net/peer_codec.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/replica/reshape/heirs.h"
+#include "server/replica/reshape/ownership_ask.h"
 #include "server/replica/reshape/state.h"
-#include "server/request/ownership_ask.h"
 #include "server/request/request.h"
 
 /* What a split must not break, beside the rows:

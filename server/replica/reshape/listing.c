@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "client/base/mutant.h"
+#include "server/replica/reshape/ownership_ask.h"
 #include "server/replica/reshape/state.h"
-#include "server/request/ownership_ask.h"
 
 enum { ASK_MS = 1000 };
 

@@ -6,8 +6,8 @@
 #include "server/replica/group/group.h"
 #include "server/replica/group/rollback.h"
 #include "server/replica/reshape/leave.h"
+#include "server/replica/reshape/ownership_ask.h"
 #include "server/replica/reshape/state.h"
-#include "server/request/ownership_ask.h"
 
 enum { ASK_MS = 500, AGAIN_MS = 100 };
 

@@ -1,5 +1,6 @@
 #include "client/base/hash.h"
 #include "server/cluster/map.h"
+#include "server/fanout/fan.h"
 #include "server/txn/commit/two_phase.h"
 
 /* A batch that fails before its commit has had no effect. Its members go back to the scheduler with what it has shown:

@@ -2,11 +2,12 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
+#include "server/commands/copy_db.h"
 #include "server/commands/exec_command.h"
 #include "server/commands/help.h"
 #include "server/commands/types/exec_usage.h"
 #include "server/core/feature.h"
-#include "server/request/copy_db.h"
 #include "server/txn/script/script_impl.h"
 
 /* The library `redis`. Commands run under a shield and touch no Lua value, so nothing can jump out of them. */
@@ -34,7 +35,7 @@ static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t c
     else if (kv_op_feature(c.op) > feature_level(r->scripts->w)) error = "ERR " FEATURE_REFUSAL;
     else if (r->is_read_only && info->kind == KV_OP_KIND_W) error = SCRIPT_READ_ONLY;
     else if (kv_op_has(c.op, KV_CMD_NAMES_DB) &&
-             !copy_db_resolve(r->scripts->w, r->session->keyspace, words + 1, &c.arg_count))
+             !copy_db_resolve(keyspaces_database(r->scripts->w, r->session->keyspace), words + 1, &c.arg_count))
         error = "ERR " COPY_DB_REFUSAL " (applied: no)";
     if (error == NULL) return txn_execution_call(r->execution, &c, reply);
     resp_put_error(reply, "%s", error);

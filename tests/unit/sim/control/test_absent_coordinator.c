@@ -7,7 +7,7 @@
 #include "server/control/jobs.h"
 #include "server/core/feature.h"
 #include "server/replica/group/group.h"
-#include "server/request/ownership_ask.h"
+#include "server/replica/reshape/ownership_ask.h"
 #include "tests/unit/sim/commands.h"
 
 enum { NODES = 7, REPLICAS = 3, ABSENT = 1, OLD = 4, NEW = 6, PARTNER = 5 };

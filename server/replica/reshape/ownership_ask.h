@@ -1,5 +1,5 @@
-#ifndef SERVER_REQUEST_OWNERSHIP_ASK_H
-#define SERVER_REQUEST_OWNERSHIP_ASK_H
+#ifndef SERVER_RESHAPE_OWNERSHIP_ASK_H
+#define SERVER_RESHAPE_OWNERSHIP_ASK_H
 #include "server/request/request.h"
 
 /* A node's question to partition 0 about one partition (commands/catalog/exec_owners.h). */

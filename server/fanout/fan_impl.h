@@ -1,8 +1,9 @@
 #ifndef SERVER_FAN_IMPL_H
 #define SERVER_FAN_IMPL_H
 #include "client/base/key.h"
+#include "server/fanout/fan.h"
+#include "server/fanout/slot_scan.h"
 #include "server/request/request.h"
-#include "server/request/slot_scan.h"
 
 /* What the files of a fan share: fan.c (an operation that became several requests, and ends with the last of them),
  * fan_keys.c (many keys), fan_walk.c (partitions in key order), fan_wait.c (KVAWAIT). */

@@ -1,9 +1,9 @@
-#include "server/request/copy_db.h"
+#include "server/commands/copy_db.h"
 
 #include <strings.h>
 
 #include "client/base/text.h"
-#include "server/cluster/keyspaces.h"
+#include "client/wire/database.h"
 
 /* The index of the next "DB number" from `at` on, or `count`. The command itself refuses any other word behind DB. */
 static uint32_t find_option(const struct kv_slice *args, uint32_t count, uint32_t at, int64_t *number)
@@ -23,10 +23,9 @@ bool copy_db_names_other(uint32_t database, const struct kv_slice *args, uint32_
     return false;
 }
 
-bool copy_db_resolve(const struct worker *w, uint32_t keyspace, struct kv_slice *args, uint32_t *count)
+bool copy_db_resolve(uint32_t database, struct kv_slice *args, uint32_t *count)
 {
     int64_t number;
-    uint32_t database = keyspaces_database(w, keyspace);
     if (copy_db_names_other(database, args, *count)) return false;
     for (uint32_t at = 2; database != 0 && (at = find_option(args, *count, at, &number)) < *count; *count -= 2)
         memmove(args + at, args + at + 2, (*count - at - 2) * sizeof *args);
@@ -39,10 +38,10 @@ static bool has_option(const struct kv_txn_command *c)
     return kv_op_has(c->op, KV_CMD_NAMES_DB) && find_option(c->args, c->arg_count, 2, &number) < c->arg_count;
 }
 
-bool copy_db_resolve_all(const struct worker *w, uint32_t keyspace, const struct kv_txn_body *body, struct kv_buf *out)
+bool copy_db_resolve_all(uint32_t database, const struct kv_txn_body *body, struct kv_buf *out)
 {
     uint32_t first = 0;
-    if (keyspace == KV_KEYSPACE_DEFAULT) return true;
+    if (database == 0) return true;
     while (first < body->command_count && !has_option(&body->commands[first])) first++;
     if (first == body->command_count) return true;
 
@@ -59,7 +58,7 @@ bool copy_db_resolve_all(const struct worker *w, uint32_t keyspace, const struct
         out->failed |= args == NULL;
         if (args == NULL) break;
         c->args = memcpy(args, c->args, c->arg_count * sizeof *args);
-        is_own = copy_db_resolve(w, keyspace, args, &c->arg_count);
+        is_own = copy_db_resolve(database, args, &c->arg_count);
     }
     resolved.commands = commands;
     if (is_own && !out->failed) kv_txn_encode(&resolved, out);

@@ -1,4 +1,4 @@
-#include "server/request/flush_guard.h"
+#include "server/fanout/flush_guard.h"
 
 #include <stdio.h>
 #include <stdlib.h>

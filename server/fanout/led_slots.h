@@ -1,5 +1,5 @@
-#ifndef SERVER_REQUEST_LED_SLOTS_H
-#define SERVER_REQUEST_LED_SLOTS_H
+#ifndef SERVER_FANOUT_LED_SLOTS_H
+#define SERVER_FANOUT_LED_SLOTS_H
 #include "server/core/node.h"
 
 /* Which slots a command over all keys covers on the cluster port. A cluster client sends it to one master after the

@@ -1,4 +1,4 @@
-#include "server/request/fan_impl.h"
+#include "server/fanout/fan_impl.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
 #include "server/core/limits.h"
-#include "server/request/led_slots.h"
+#include "server/fanout/led_slots.h"
 
 /* Partitions in key order: KEYS DBSIZE FLUSHALL FLUSHDB ask all at once, SCAN and RANDOMKEY one after the other until their
  * page is full.

@@ -1,5 +1,5 @@
-#ifndef SERVER_REQUEST_SLOT_SCAN_H
-#define SERVER_REQUEST_SLOT_SCAN_H
+#ifndef SERVER_FANOUT_SLOT_SCAN_H
+#define SERVER_FANOUT_SLOT_SCAN_H
 #include "client/base/buf.h"
 
 /* One SCAN reply over a hash keyspace, with a cursor that needs no state on any node.

@@ -1,4 +1,4 @@
-#include "server/request/ownership_ask.h"
+#include "server/replica/reshape/ownership_ask.h"
 
 #include "client/base/text.h"
 

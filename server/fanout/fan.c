@@ -1,4 +1,4 @@
-#include "server/request/fan_impl.h"
+#include "server/fanout/fan_impl.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,7 +7,7 @@
 #include "client/wire/resp.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/request/led_slots.h"
+#include "server/fanout/led_slots.h"
 #include "server/request/subrequest.h"
 
 /* Operations over several partitions, as one request a partition. Each key is linearizable,

@@ -1,4 +1,4 @@
-#include "server/request/led_slots.h"
+#include "server/fanout/led_slots.h"
 
 #include <stdlib.h>
 

@@ -1,4 +1,4 @@
-#include "server/request/slot_scan.h"
+#include "server/fanout/slot_scan.h"
 
 #include "client/wire/resp.h"
 #include "server/commands/scan_position.h"

@@ -1,4 +1,4 @@
-#include "server/request/fan_impl.h"
+#include "server/fanout/fan_impl.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-#ifndef SERVER_REQUEST_FLUSH_GUARD_H
-#define SERVER_REQUEST_FLUSH_GUARD_H
+#ifndef SERVER_FANOUT_FLUSH_GUARD_H
+#define SERVER_FANOUT_FLUSH_GUARD_H
 #include "server/request/handler.h"
 
 /* What a flush may delete. op_handler.refuse of every operation with KV_CMD_FLUSH.
