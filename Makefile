@@ -63,9 +63,10 @@ src_client  = $(call src,client)
 src_raft    = $(call src,raft)
 src_storage = $(call src,storage/*)
 src_server  = $(call src,server/* server/*/* server/*/*/*)
+src_recovery = $(call src,tools/recovery/*)
 src_check   = $(call src,tools/check)
 src_sim     = $(filter-out tests/sim/main.c tests/sim/stand_ins.c,$(call src,tests/sim tests/sim/*))
-layers      = base env wire client raft storage server check sim
+layers      = base env wire client raft storage server recovery check sim
 pb_wire     = kv
 pb_server   = peer
 pb_storage  = command
@@ -79,8 +80,8 @@ needs_raft    = raft
 needs_storage = storage base
 needs_server  = server client wire env storage raft base
 needs_check   = check base
-needs_tools   = server client wire env storage raft check base
-needs_sim     = sim server client wire env storage raft check base
+needs_tools   = recovery server client wire env storage raft check base
+needs_sim     = sim recovery server client wire env storage raft check base
 
 .DEFAULT_GOAL := all
 .DELETE_ON_ERROR:
@@ -135,8 +136,7 @@ $(BUILD)/kvctl: $(call obj,$(call src,tools/kvctl tools/kvctl/*)) $(call libs,to
 	$(link) $(call pkg_libs,libedit expat) -lcsv -ldl
 $(BUILD)/kvbench: $(call obj,$(call src,tools/kvbench)) $(call libs,client)
 	$(link) $(call pkg_libs,libnghttp2)
-$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) $(addprefix tools/kvctl/,output.c backup/backup_dir.c backup/backup_catalog.c dest/dest.c dest/background.c dest/directory.c)) \
-                $(call libs,tools)
+$(BUILD)/kvlog: $(call obj,$(call src,tools/kvlog) tools/kvctl/output.c) $(call libs,tools)
 	$(link)
 $(BUILD)/kvsim: $(call obj,tests/sim/main.c tests/sim/stand_ins.c) $(call libs,sim)
 	$(link)

@@ -114,7 +114,7 @@ mutants: ## fail unless every planted bug is found; NAMES="a b" for some, SEEDS=
 	    sh tests/sim/mutants.sh $(BUILD)/mutants $(NAMES)
 
 $(BUILD)/differential $(BUILD)/cross_path_helper: $(call obj,tests/sim/commands/grammar.c tests/sim/commands/grammar_table.c)
-$(BUILD)/dest_check $(BUILD)/archive_extend: $(call obj,$(call src,tools/kvctl/dest))
+$(BUILD)/dest_check $(BUILD)/archive_extend: $(call obj,$(call src,tools/recovery/dest))
 $(BUILD)/dest_check $(BUILD)/archive_extend: LIBS += $(call pkg_libs,expat) -ldl
 $(e2e_programs): $(BUILD)/%: $(BUILD)/obj/tests/e2e/%.o $(call libs,tools)
 	$(link)

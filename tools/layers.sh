@@ -26,12 +26,12 @@ check_order() { # TOP ORDER: prints the includes within TOP that go upward
         END { exit found }'
 }
 # The headers of server/ that the tools may use. None of them needs a running node.
-shared='backup/(archive/(client/[a-z_]+|protocol)|ap_catalog|ap_merge|restore_plan|restore/client|state_classes)'
+shared='backup/(archive/(lags|protocol|report|role)|ap_catalog|ap_merge|restore_plan|state_classes)'
 shared="$shared|node/migrate/worker_record|protocol/admin/survey|replica/quarantine/(suspects|voids)"
 shared="$shared|core/(archive_hold|passwd|users|config|access_table|keys)|pubsub/notify_letters"
 shared="$shared|commands/(rdb/[a-z_]+|entry|dedup|keyed_records|clock_step|entry_rules|transitions|flush|exec|exec_setup)"
 shared="$shared|commands/(strays|bulk/archive_load|types/pieces|collection/(backup_form|element_key|element_shape))"
-shared="$shared|commands/(txn/txn_(batch|plan|step|vote)|catalog/exec_(access|directory|scripts))|txn/script/library"
+shared="$shared|commands/(txn/txn_(batch|plan|step|vote)|catalog/exec_(access|directory|nodes|scripts))|txn/script/library"
 shared="$shared|commands/catalog/restore_record"
 allow() {
     case "$1" in
@@ -46,6 +46,9 @@ allow() {
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/protocol/resp/gate_resp(_unsupported)?\.h' ;;
     tools/kvctl/resp/*) echo 'client/|tools/kvctl/|server/protocol/resp/gate_resp(_unsupported)?\.h' ;;
+    # The simulator runs these three folders, so they use nothing of kvctl.
+    tools/recovery/archive/*|tools/recovery/standby/*|tools/recovery/restore/*)
+                   echo "client/|storage/|tools/recovery/(archive|standby|restore)/|server/($shared)\\.h" ;;
     tools/*)       echo "client/|storage/|tools/|server/($shared)\\.h" ;;
     *)             echo '.*' ;;
     esac
@@ -80,7 +83,8 @@ done
 # The scripts' watchdog times a run, during which the simulator's clock stands still.
 # server/node/pod.c is a part of main() that ends before the event loop exists.
 if grep -rnwE --include='*.[ch]' 'clock_gettime|gettimeofday|getrandom|randombytes_[a-z]+|rand|random\(\)|pthread_[a-z_]+|uv_[a-z_]+|time\(NULL\)' \
-    raft client/base client/wire client/*.[ch] storage server |
+    raft client/base client/wire client/*.[ch] storage server tools/recovery/archive tools/recovery/standby \
+    tools/recovery/restore |
     grep -vE '^storage/checkpoint/[a-z_]*lmdb[a-z_]*\.[ch]:.*pthread_mutex_' |
     grep -vE '^server/node/pod\.c:.*randombytes_buf' |
     grep -vE '^server/txn/script/watchdog\.c:.*clock_gettime' |

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/backup/archive/client/pace.h"
-#include "server/backup/archive/client/pack.h"
-#include "tools/kvctl/dest/dest.h"
+#include "tools/recovery/archive/pace.h"
+#include "tools/recovery/archive/pack.h"
+#include "tools/recovery/dest/dest.h"
 
 static struct dest dest;
 static struct archive_link archive;

@@ -7,7 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "tools/kvctl/dest/dest.h"
+#include "tools/recovery/dest/dest.h"
 
 static struct dest dest;
 static struct dest_options options;

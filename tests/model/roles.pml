@@ -1,4 +1,4 @@
-/* The roles of two sites that share an archive (server/backup/archive/client/role.h and handover.h), for spin.
+/* The roles of two sites that share an archive (tools/recovery/standby/role_row.h and handover.h), for spin.
  * tests/model/check.sh runs it. timeline.pml covers copies and lost disks, which this leaves out.
  *
  * A site's data is a set of writes, and its role is one atomic row. Only the newest chunk is modelled. A process reads

@@ -1,4 +1,4 @@
-/* The timelines of an archive (server/backup/archive/client/timeline.h), for spin. tests/model/check.sh runs it.
+/* The timelines of an archive (tools/recovery/archive/timeline.h), for spin. tests/model/check.sh runs it.
  *
  * Site 0 is the original, with two archivers. Site 1 is a copy at another address, with one. A site's data is a set of
  * writes, and its report is one atomic row. Of the archive, only the newest chunk is modelled: it holds all the data

@@ -3,12 +3,12 @@
 
 #include "client/base/text.h"
 #include "client/base/version.h"
-#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/quarantine.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/resp/redis.h"
 #include "tools/kvctl/terminal.h"
+#include "tools/recovery/commands/archive.h"
 
 /* Every command once: parsing, help, completion and the REPL come from these rows. */
 const struct command commands[] = {

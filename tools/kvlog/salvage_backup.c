@@ -15,8 +15,8 @@
 #include "server/commands/keyed_records.h"
 #include "server/commands/strays.h"
 #include "server/core/archive_hold.h"
-#include "tools/kvctl/backup/backup_catalog.h"
 #include "tools/kvlog/salvage.h"
+#include "tools/recovery/backup/backup_catalog.h"
 
 /* Pass 5 for `kvlog backup`: all keyspaces, as a backup. Elements do not name their key, so the heads of collections
  * are kept in memory. Each is written right after its elements, since a restore keeps those only for a limited time

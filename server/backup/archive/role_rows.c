@@ -1,5 +1,5 @@
 #include "server/backup/archive/archive.h"
-#include "server/backup/archive/client/role.h"
+#include "server/backup/archive/role.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_scripts.h"
 #include "server/commands/exec_command.h"

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
-#include "server/backup/archive/client/replay.h"
+#include "tools/recovery/archive/replay.h"
 
 struct check {
     struct workload_context *x;

@@ -1,7 +1,7 @@
 #ifndef SIM_ARCHIVE_CHUNKS_H
 #define SIM_ARCHIVE_CHUNKS_H
-#include "server/backup/archive/client/link.h"
 #include "tests/sim/workloads/workload_plugin.h"
+#include "tools/recovery/archive/link.h"
 
 /* Checks a whole archive for what a restore to a random moment would seldom show:
  * (1) No record of the keyspace is archived after its moment was called complete.

@@ -1,6 +1,6 @@
 #ifndef SIM_ARCHIVE_OBJECTS_H
 #define SIM_ARCHIVE_OBJECTS_H
-#include "server/backup/archive/client/chunk.h"
+#include "tools/recovery/archive/chunk.h"
 
 enum { ARCHIVE_SIM_GROUP_CHUNKS = 10 }; /* for `group_chunks` of every link to them, so that short runs have packs */
 

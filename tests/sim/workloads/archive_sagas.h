@@ -1,7 +1,7 @@
 #ifndef SIM_ARCHIVE_SAGAS_H
 #define SIM_ARCHIVE_SAGAS_H
-#include "server/backup/archive/client/replay.h"
 #include "tests/sim/workloads/workload_plugin.h"
+#include "tools/recovery/archive/replay.h"
 
 /* The sagas of archive_workload.c. Each step of saga N increments a counter of its own, in another partition. */
 enum { ARCHIVE_SAGAS_MAX = 16 };

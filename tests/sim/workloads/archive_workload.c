@@ -5,14 +5,14 @@
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "client/wire/txn.h"
-#include "server/backup/archive/client/archiver.h"
-#include "server/backup/archive/client/replay.h"
 #include "server/core/feature.h"
 #include "tests/sim/swarm_impl.h"
 #include "tests/sim/workloads/archive_chunks.h"
 #include "tests/sim/workloads/archive_objects.h"
 #include "tests/sim/workloads/archive_sagas.h"
 #include "tests/sim/workloads/fiber.h"
+#include "tools/recovery/archive/archiver.h"
+#include "tools/recovery/archive/replay.h"
 
 /* Archivers that crash, compete and meet a failing store, and restores to random moments, all under the faults.
  * A transfer adds its number to two accounts, which are sets. SUNIONSTORE, which shrunk limits make a large command,

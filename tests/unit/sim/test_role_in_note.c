@@ -3,10 +3,10 @@
 
 #include "client/kv_client.h"
 #include "server/backup/archive/archive.h"
-#include "server/backup/archive/client/role.h"
 #include "server/request/access/access.h"
 #include "tests/sim/cluster.h"
 #include "tests/unit/unit.h"
+#include "tools/recovery/standby/role_row.h"
 
 constexpr uint32_t NODES = 4; /* One of them has no replica of partition 0, and so cannot read the note. */
 

@@ -4,7 +4,6 @@
 
 #include "client/base/text.h"
 #include "client/wire/resp.h"
-#include "tools/kvctl/archive/archive.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/data/quorum.h"
@@ -16,6 +15,7 @@
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
+#include "tools/recovery/commands/archive.h"
 
 /* kvctl keyspace create list show drop. */
 

@@ -2,10 +2,10 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "tools/kvctl/backup/backup.h"
 #include "tools/kvctl/cluster/jobs.h"
 #include "tools/kvctl/keyspace/keyspace_spec.h"
 #include "tools/kvctl/nodes.h"
+#include "tools/recovery/backup/backup.h"
 
 /* kvctl keyspace split, merge; kvctl partition move, lead, give-up. */
 

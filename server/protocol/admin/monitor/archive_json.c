@@ -1,6 +1,6 @@
 #include "server/backup/archive/archive.h"
-#include "server/backup/archive/client/report.h"
-#include "server/backup/archive/client/role.h"
+#include "server/backup/archive/report.h"
+#include "server/backup/archive/role.h"
 #include "server/cluster/keyspaces.h"
 #include "server/protocol/admin/monitor/findings.h"
 #include "server/protocol/admin/monitor/state.h"

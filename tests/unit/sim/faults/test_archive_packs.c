@@ -1,9 +1,9 @@
 /* Combining chunks into packs: every chunk can be read at every step, whatever fails, and damage is found. */
-#include "server/backup/archive/client/audit.h"
-#include "server/backup/archive/client/pack.h"
-#include "server/backup/archive/client/retention.h"
 #include "tests/sim/workloads/archive_objects.h"
 #include "tests/unit/unit.h"
+#include "tools/recovery/archive/audit.h"
+#include "tools/recovery/archive/pack.h"
+#include "tools/recovery/archive/retention.h"
 
 enum { CHUNKS = 45, PACKS = 4, STEPS = 8 };
 

@@ -9,12 +9,12 @@
 #include <stdio.h>
 
 #include "client/base/hash.h"
-#include "server/backup/archive/client/archiver.h"
-#include "server/backup/archive/client/replay.h"
 #include "server/protocol/admin/monitor/findings.h"
 #include "tests/sim/cluster_copy.h"
 #include "tests/sim/workloads/archive_objects.h"
 #include "tests/unit/sim/commands.h"
+#include "tools/recovery/archive/archiver.h"
+#include "tools/recovery/archive/replay.h"
 
 enum { STEPS = 40, WRITES_MAX = 64, KEY_BYTES = 24, PROCESSES = 2, ROUNDS = 4, SHORT_MS = 2000 };
 static constexpr uint64_t LONG_MS = UINT64_C(30) * RETENTION_DAY_MS;

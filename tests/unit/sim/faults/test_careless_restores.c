@@ -7,10 +7,10 @@
 #include <stdio.h>
 
 #include "client/base/hash.h"
-#include "server/backup/restore/client.h"
 #include "server/cluster/ownership.h"
 #include "server/protocol/http/exchange.h"
 #include "tests/unit/sim/commands.h"
+#include "tools/recovery/restore/client.h"
 
 enum { STEPS = 10, KEYS = 12, SPACES = 2, LONG_BYTES = 70000, RESTORES = 4 * STEPS };
 static const char *const names[SPACES] = {"default", "orders"};

@@ -12,13 +12,13 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "server/backup/archive/archive.h"
-#include "server/backup/archive/client/archiver.h"
-#include "server/backup/archive/client/handover.h"
-#include "server/backup/archive/client/promotion.h"
-#include "server/backup/restore/client.h"
 #include "server/backup/restore/swap_impl.h"
 #include "tests/sim/workloads/archive_objects.h"
 #include "tests/unit/sim/commands.h"
+#include "tools/recovery/archive/archiver.h"
+#include "tools/recovery/restore/client.h"
+#include "tools/recovery/standby/handover.h"
+#include "tools/recovery/standby/promotion.h"
 
 enum { ACCOUNTS = 6, WRITES_MAX = 1 << 15, TEXT_BYTES = 24, STACK_BYTES = 1 << 20, TURN_MS = 2, RESTART_MS = 700 };
 static const char *const accounts[ACCOUNTS] = {"a", "b", "c", "d", "e", "f"};

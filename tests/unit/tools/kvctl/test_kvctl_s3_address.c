@@ -1,9 +1,9 @@
 /* Which URL a location and the AWS variables give. Nothing here can send a request. */
 #include "tests/unit/unit.h"
-#include "tools/kvctl/dest/aws_profile.c" /* NOLINT(bugprone-suspicious-include) */
-#include "tools/kvctl/dest/background.c"  /* NOLINT(bugprone-suspicious-include) */
-#include "tools/kvctl/dest/dest.c"       /* NOLINT(bugprone-suspicious-include) */
-#include "tools/kvctl/dest/s3_address.c" /* NOLINT(bugprone-suspicious-include) */
+#include "tools/recovery/dest/aws_profile.c" /* NOLINT(bugprone-suspicious-include) */
+#include "tools/recovery/dest/background.c"  /* NOLINT(bugprone-suspicious-include) */
+#include "tools/recovery/dest/dest.c"        /* NOLINT(bugprone-suspicious-include) */
+#include "tools/recovery/dest/s3_address.c"  /* NOLINT(bugprone-suspicious-include) */
 
 static struct s3_address address;
 

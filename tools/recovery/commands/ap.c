@@ -1,0 +1,236 @@
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#include "tools/recovery/archive/archiver.h"
+#include "tools/recovery/commands/archive.h"
+
+/* AP keyspaces have no order of changes to archive. They get an ordinary backup every hour, or with each base if that
+ * is more often, and when one is created or restored. A thread makes it, so that the streams go on meanwhile. */
+#define AP_PREFIX "ap/"
+enum { RETRY_MS = 60000 };
+
+/* *file is what follows the prefix. */
+static bool name_parse(const char *name, struct ap_backup *out, const char **file)
+{
+    char *end;
+    out->time_ms = strtoull(name + strlen(AP_PREFIX), &end, 10);
+    if (*end != '.') return false;
+    out->keyspace = (uint32_t)strtoul(end + 1, &end, 10);
+    out->timeline = *end == '.' ? (uint32_t)strtoul(end + 1, &end, 10) : 1;
+    if (*end != '/' || (size_t)(end - name) + 2 > sizeof out->prefix) return false;
+    *file = end + 1;
+    (void)snprintf(out->prefix, sizeof out->prefix, "%.*s", (int)(*file - name), name);
+    return true;
+}
+
+struct listing {
+    void (*each)(void *context, const struct ap_backup *b);
+    void *context;
+};
+
+static void manifest_found(void *argument, const char *name)
+{
+    const struct listing *l = argument;
+    struct ap_backup b;
+    const char *file;
+    if (name_parse(name, &b, &file) && strcmp(file, "manifest.json") == 0) l->each(l->context, &b);
+}
+
+enum kv_err ap_backups_list(struct session *s, void (*each)(void *context, const struct ap_backup *b), void *context)
+{
+    return s->link.store->list(s, AP_PREFIX, NULL, manifest_found, &(struct listing){each, context});
+}
+
+struct choice {
+    uint32_t timeline;
+    uint64_t time_ms;
+    struct ap_backup *out;
+};
+
+static void choose(void *context, const struct ap_backup *b)
+{
+    const struct choice *c = context;
+    if (b->timeline == c->timeline && b->time_ms <= c->time_ms) *c->out = *b;
+}
+
+enum kv_err ap_backup_at(struct session *s, uint32_t timeline, uint64_t time_ms, struct ap_backup *out)
+{
+    *out = (struct ap_backup){0};
+    return ap_backups_list(s, choose, &(struct choice){timeline, time_ms, out});
+}
+
+struct pruning {
+    struct session *session;
+    uint32_t timeline;
+    uint64_t before_ms;
+    const char *only_file; /* NULL: all */
+    enum kv_err err;
+};
+
+static void prune(void *argument, const char *name)
+{
+    struct pruning *p = argument;
+    struct ap_backup b;
+    const char *file;
+    if (p->err != KV_OK || !name_parse(name, &b, &file)) return;
+    if (p->only_file != NULL && strcmp(file, p->only_file) != 0) return;
+    if (b.timeline < p->timeline || (b.timeline == p->timeline && b.time_ms < p->before_ms))
+        p->err = archive_remove(&p->session->link, name);
+}
+
+/* The manifests go first, so that an interruption leaves no backup that lacks files. */
+enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest)
+{
+    struct ap_backup kept;
+    enum kv_err err = ap_backup_at(s, oldest->timeline, oldest->from_ms, &kept);
+    struct pruning p = {.session = s, .timeline = oldest->timeline, .before_ms = kept.time_ms};
+    p.only_file = "manifest.json";
+    if (err == KV_OK) err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
+    p.only_file = NULL;
+    if (err == KV_OK) err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
+    return err == KV_OK ? p.err : err;
+}
+
+/* ---- saving ---- */
+
+struct ap_saver {
+    struct ap_backup last, next;
+    uint64_t retry_ms;
+    pthread_t thread;
+    bool is_running;
+    bool misses_swap; /* The last backup may be older than a restore. Undoing an undo leaves the same ids. */
+    /* the thread's own, until `has_ended` */
+    atomic_bool has_ended;
+    int code;
+    struct ap_backup earlier; /* a copy of `last` */
+    struct kvctl k;
+    struct dest dest;
+};
+
+static void *save(void *argument)
+{
+    struct ap_saver *v = argument;
+    struct backup_order order = {.dest = &v->dest, .prefix = v->next.prefix, .only_ap = true};
+    bool is_incomplete; /* its manifest has the warning */
+    if (v->code != EXIT_OK) { /* After one failure, a keyspace that is lost no longer stops the others. */
+        order.earlier = v->earlier.prefix;
+        order.earlier_ms = v->earlier.time_ms;
+    }
+    v->code = backup_save(&v->k, &order, &is_incomplete);
+    kvctl_close(&v->k);
+    atomic_store(&v->has_ended, true);
+    return NULL;
+}
+
+static void saver_join(struct ap_saver *v)
+{
+    (void)pthread_join(v->thread, NULL);
+    dest_close(&v->dest);
+    v->is_running = false;
+    if (v->code == EXIT_OK) v->last = v->next;
+    else v->retry_ms = kvctl_now_ms() + RETRY_MS;
+    v->misses_swap |= v->code != EXIT_OK;
+}
+
+static void prefix_set(struct ap_backup *b)
+{
+    char timeline[12] = "";
+    if (b->timeline > 1) (void)snprintf(timeline, sizeof timeline, ".%u", b->timeline);
+    (void)snprintf(b->prefix, sizeof b->prefix, AP_PREFIX "%014" PRIu64 ".%u%s/", b->time_ms, b->keyspace, timeline);
+}
+
+/* Returns when the next backup is due. 0: there is no AP keyspace. */
+static uint64_t due_ms(const struct ap_saver *v, const struct archiver *archiver, uint64_t round_ms)
+{
+    uint64_t every_ms = retention_base_every_ms(archiver->retention), before_ms = archiver->options.ap_due_ms;
+    if (archiver->ap_keyspace == 0) return 0;
+    if (archiver->ap_keyspace != v->last.keyspace || v->misses_swap)
+        return before_ms != 0 && before_ms < round_ms ? before_ms : round_ms;
+    return v->last.time_ms + (every_ms < AP_BACKUP_EVERY_MS ? every_ms : AP_BACKUP_EVERY_MS);
+}
+
+int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args *a, struct archiver *archiver,
+                  uint64_t round_ms)
+{
+    struct archiver_options *o = &archiver->options;
+    uint32_t timeline = archiver->chunk.state.timeline;
+    if (*saver == NULL && (archiver->ap_keyspace == 0 || (*saver = calloc(1, sizeof **saver)) == NULL)) return EXIT_OK;
+    struct ap_saver *v = *saver;
+    v->misses_swap |= archiver->has_ap_swap;
+    archiver->has_ap_swap = false;
+    if (v->is_running && atomic_load(&v->has_ended)) saver_join(v);
+    if (!v->is_running && v->code == EXIT_INTERRUPTED) return v->code;
+    if (v->last.timeline != timeline) {
+        struct ap_backup last;
+        if (ap_backup_at(s, timeline, UINT64_MAX, &last) != KV_OK) return EXIT_OK;
+        v->last = last;
+        v->last.timeline = timeline;
+    }
+    o->ap_saved_ms = v->last.time_ms;
+    if (v->last.keyspace == archiver->ap_keyspace) o->ap_keyspace_max = archiver->keyspace_max;
+    o->ap_due_ms = due_ms(v, archiver, round_ms);
+    if (v->is_running || o->ap_due_ms == 0 || round_ms < o->ap_due_ms || kvctl_now_ms() < v->retry_ms) return EXIT_OK;
+    v->next = (struct ap_backup){.time_ms = round_ms, .keyspace = archiver->ap_keyspace, .timeline = timeline};
+    prefix_set(&v->next);
+    v->earlier = v->last;
+    v->k = *s->k;
+    v->k.kv = NULL;
+    v->k.progress = false;
+    atomic_store(&v->has_ended, false);
+    v->is_running = backup_dest_open(s->k, a, s->dest->location, false, &v->dest) == EXIT_OK &&
+                    pthread_create(&v->thread, NULL, save, v) == 0;
+    if (v->is_running) v->misses_swap = false;
+    else dest_close(&v->dest);
+    if (!v->is_running) v->retry_ms = kvctl_now_ms() + RETRY_MS;
+    return EXIT_OK;
+}
+
+void ap_saver_await(struct ap_saver *saver)
+{
+    if (saver != NULL && saver->is_running) saver_join(saver);
+}
+
+int ap_require_nodes(struct kvctl *k)
+{
+    uint32_t count = 0;
+    int code = EXIT_OK;
+    struct node *nodes = nodes_read_status(k, &count, &code);
+    if (nodes == NULL) return code;
+    code = EXIT_OK;
+    for (const struct node *n = nodes; n < nodes + count && code == EXIT_OK; n++) {
+        if (n->json != NULL || n->state == KV_NODE_REMOVED) continue;
+        kvctl_say(k, "AP keyspaces need all nodes, and node %u does not answer; next: start or remove it", n->id);
+        code = EXIT_NO_QUORUM;
+    }
+    nodes_free(nodes, count);
+    return code;
+}
+
+/* Its name must sort behind that of every earlier backup, whatever the clock has done. */
+int ap_save_now(struct ap_saver *saver, struct session *s, const struct archiver *archiver)
+{
+    struct ap_backup b;
+    struct kvctl k = *s->k;
+    bool is_incomplete = false;
+    uint32_t timeline = archiver->chunk.state.timeline;
+    ap_saver_await(saver);
+    enum kv_err err = ap_backup_at(s, timeline, UINT64_MAX, &b);
+    if (err != KV_OK) return session_fail(s, err);
+    b = (struct ap_backup){.time_ms = b.time_ms + 1, .keyspace = archiver->ap_keyspace, .timeline = timeline};
+    archive_clock_raise(&b.time_ms, kv_client_wall_ms(s->link.client));
+    prefix_set(&b);
+    k.kv = NULL;
+    k.progress = false;
+    int code =
+        backup_save(&k, &(struct backup_order){.dest = s->dest, .prefix = b.prefix, .only_ap = true}, &is_incomplete);
+    kvctl_close(&k);
+    return code == EXIT_OK && is_incomplete ? EXIT_NO_QUORUM : code;
+}
+
+void ap_saver_free(struct ap_saver *saver)
+{
+    ap_saver_await(saver);
+    free(saver);
+}

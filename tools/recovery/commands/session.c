@@ -1,0 +1,160 @@
+#include <errno.h>
+
+#include "tools/recovery/commands/archive.h"
+
+enum kv_err session_stored(struct session *s, enum kv_err err)
+{
+    s->is_of_store = err != KV_OK && err != KV_NOT_FOUND && err != KV_CONFLICT;
+    int error = err == KV_IO ? s->dest->error : 0;
+    s->link.lacks_right = err == KV_DENIED || error == EACCES || error == EPERM || error == EROFS;
+    if (err != KV_OK) (void)archive_fail(&s->link, err, "%s", s->dest->why);
+    return err;
+}
+
+static enum kv_err object_create(void *context, const char *name, struct kv_slice bytes)
+{
+    struct session *s = context;
+    enum kv_err err = (s->is_exclusive ? dest_create : dest_claim)(s->dest, name, bytes);
+    s->is_exclusive |= err == KV_OK;
+    return session_stored(s, err);
+}
+
+static enum kv_err object_put(void *context, const char *name, struct kv_slice bytes)
+{
+    struct session *s = context;
+    return session_stored(s, dest_put(s->dest, name, bytes));
+}
+
+static enum kv_err object_get(void *context, const char *name, struct kv_buf *out)
+{
+    struct session *s = context;
+    return session_stored(s, dest_get(s->dest, name, out));
+}
+
+static enum kv_err object_remove(void *context, const char *name)
+{
+    struct session *s = context;
+    return session_stored(s, dest_delete(s->dest, name));
+}
+
+struct listing {
+    void (*each)(void *argument, const char *name);
+    void *argument;
+};
+
+static bool object_listed(void *context, const struct dest_object *object)
+{
+    const struct listing *l = context;
+    l->each(l->argument, object->name);
+    return true;
+}
+
+static enum kv_err objects_list(void *context, const char *prefix, const char *after,
+                                void (*each)(void *argument, const char *name), void *argument)
+{
+    struct session *s = context;
+    struct listing l = {each, argument};
+    return session_stored(s, dest_list(s->dest, &(struct dest_listing){prefix, after, object_listed, &l}));
+}
+
+struct sized_listing {
+    void (*each)(void *argument, const char *name, uint64_t bytes);
+    void *argument;
+};
+
+static bool size_listed(void *context, const struct dest_object *object)
+{
+    const struct sized_listing *l = context;
+    l->each(l->argument, object->name, object->bytes);
+    return true;
+}
+
+static enum kv_err sizes_list(void *context, const char *prefix,
+                              void (*each)(void *argument, const char *name, uint64_t bytes), void *argument)
+{
+    struct session *s = context;
+    struct sized_listing l = {each, argument};
+    return session_stored(s, dest_list(s->dest, &(struct dest_listing){prefix, NULL, size_listed, &l}));
+}
+
+static void call_begin(void *context, enum archive_store_call call, const char *name)
+{
+    static const enum dest_call calls[] = {
+        [ARCHIVE_STORE_GET] = DEST_GET, [ARCHIVE_STORE_LIST] = DEST_LIST, [ARCHIVE_STORE_REMOVE] = DEST_DELETE};
+    dest_begin(((struct session *)context)->dest, calls[call], name);
+}
+
+static bool turn(void *context)
+{
+    struct session *s = context;
+    s->is_of_store = false;
+    kv_turn(s->k->kv);
+    return true;
+}
+
+void session_init(struct session *s, struct kvctl *k, struct dest *dest)
+{
+    static const struct archive_store store = {.create = object_create,
+                                               .put = object_put,
+                                               .get = object_get,
+                                               .remove = object_remove,
+                                               .list = objects_list,
+                                               .list_sizes = sizes_list,
+                                               .begin = call_begin};
+    *s = (struct session){.k = k, .dest = dest, .link = {.turn = turn, .store = &store, .context = s}};
+}
+
+int session_connect(struct session *s)
+{
+    int code = backup_use(s->k, kv_str("default"));
+    s->link.client = code == EXIT_OK ? kv_client_of(s->k->kv) : NULL;
+    return code;
+}
+
+int session_fail(const struct session *s, enum kv_err err)
+{
+    if (s->is_of_store) return backup_dest_fail(s->k, s->dest, err);
+    bool is_of_archive = s->dest != NULL && (err == KV_CORRUPT || err == KV_NOT_FOUND);
+    kvctl_say(s->k, "%s%s%s", is_of_archive ? s->dest->location : "", is_of_archive ? ": " : "", s->link.why);
+    if (err == KV_CORRUPT || err == KV_CONFLICT) return EXIT_CONDITION;
+    return err == KV_WRONG_CLUSTER ? EXIT_USAGE : kvctl_exit(err, KV_APPLIED_NO);
+}
+
+void session_warn(struct session *s, const char *text)
+{
+    if (text[0] != '\0' && strcmp(text, s->said) != 0) kvctl_say(s->k, "%s", text);
+    (void)snprintf(s->said, sizeof s->said, "%s", text);
+}
+
+int session_run(struct kvctl *k, const struct args *a, const char *location, bool creates,
+                int (*run)(struct session *s, const struct args *a))
+{
+    char chosen[sizeof k->keyspace];
+    struct dest dest;
+    struct session s;
+    enum kv_level level = k->level;
+    memcpy(chosen, k->keyspace, sizeof chosen);
+    k->level = KV_LEVEL_LINEARIZABLE;
+    session_init(&s, k, &dest);
+    int code = backup_dest_open(k, a, location, creates, &dest);
+    if (code == EXIT_OK) code = run(&s, a);
+    dest_close(&dest);
+    kvctl_close(k);
+    memcpy(k->keyspace, chosen, sizeof chosen);
+    k->level = level;
+    return code;
+}
+
+static bool chunk_found(void *context, const struct dest_object *object)
+{
+    (void)object;
+    *(bool *)context = true;
+    return false;
+}
+
+int archive_detect(const struct kvctl *k, struct dest *dest, bool *is_archive)
+{
+    *is_archive = false;
+    enum kv_err err = dest_list(dest, &(struct dest_listing){ARCHIVE_LOG, .each = chunk_found, .context = is_archive});
+    return err == KV_OK ? EXIT_OK : backup_dest_fail(k, dest, err);
+}

@@ -1,0 +1,314 @@
+#include "tools/recovery/restore/client.h"
+
+#include "client/base/endian.h"
+#include "server/backup/restore_plan.h"
+#include "server/commands/collection/element_key.h"
+#include "tools/recovery/archive/fetch.h"
+#include "tools/recovery/archive/loader.h"
+
+enum { POLL_MS = 20, POLL_MS_MAX = 500, HIDDEN_PARTITIONS_MAX = 64, PATIENCE_MS = 60000, ID_BYTES = sizeof(uint32_t) };
+#define TEXT(s) (int)(s).size, (s).size == 0 ? "" : (const char *)(s).data
+
+static enum kv_err out_of_memory(struct archive_link *l)
+{
+    return archive_fail(l, KV_NO_MEMORY, "out of memory");
+}
+
+static enum kv_err malformed(struct archive_link *l)
+{
+    return archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+}
+
+/* Runs the call, frees it, and copies its reply into the arena. */
+static enum kv_err ask(struct archive_link *l, struct archive_call *c, struct kv_arena *arena, struct kv_slice *reply)
+{
+    enum kv_err err = c->own.failed ? out_of_memory(l) : archive_call_run(l, c);
+    *reply = err == KV_OK && c->reply.size > 0 ? kv_arena_copy(arena, kv_buf_slice(&c->reply)) : kv_str("");
+    archive_call_free(c);
+    return reply->data == nullptr ? out_of_memory(l) : err;
+}
+
+enum kv_err restore_call(struct archive_link *l, const char *verb, const struct restore_record *asked,
+                         struct kv_arena *arena, struct restore_record *out)
+{
+    struct archive_call c = {.op = KV_OP_KSRESTORE, .args = {kv_str(verb)}, .arg_count = 2};
+    struct kv_slice reply;
+    restore_record_encode(asked, &c.own);
+    c.args[1] = kv_buf_slice(&c.own);
+    enum kv_err err = ask(l, &c, arena, &reply);
+    return err != KV_OK || restore_record_decode(reply, arena, out) == KV_OK ? err : malformed(l);
+}
+
+enum kv_err restores_read(struct archive_link *l, struct kv_arena *arena, struct restore_list *out)
+{
+    struct kv_slice reply;
+    enum kv_err err = ask(l, &(struct archive_call){.op = KV_OP_KSRESTORES}, arena, &reply);
+    return err != KV_OK || restore_list_decode(reply, arena, out) == KV_OK ? err : malformed(l);
+}
+
+enum kv_err staging_begin(struct staging *s, struct restore_part *names, uint32_t count, uint32_t undoes)
+{
+    const struct restore_record asked = {.undoes = undoes, .parts = names, .part_count = count};
+    return restore_call(s->link, "BEGIN", &asked, &s->arena, &s->record);
+}
+
+/* ---- hidden keyspaces ---- */
+
+/* A keyspace that lacks nodes for its replicas gets fewer, as in any restore. */
+static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
+{
+    const struct kv_map_info *map = kv_client_map(s->link->client);
+    uint32_t partitions = 0, replicas = 0;
+    *out = *model;
+    for (uint32_t i = 0; model->id != 0 && map != nullptr && i < map->partition_count; i++) {
+        const struct kv_partition_info *p = &map->partitions[i];
+        partitions += p->keyspace == model->id;
+        if (p->keyspace == model->id && (replicas == 0 || p->node_count < replicas)) replicas = p->node_count;
+    }
+    if (model->id != 0 && model->mode == KV_MODE_CP) {
+        if (replicas != 0 && (model->replicas == 0 || replicas < model->replicas)) out->replicas = replicas;
+        if (model->id == KV_KEYSPACE_DEFAULT && map != nullptr && map->keyspace_count > 0)
+            out->value_bytes_max = map->keyspaces[0].value_bytes_max;
+        *out = restore_definition(out, out->replicas != 0 ? out->replicas : 1);
+        out->based_on = model->id;
+    }
+    out->database = 0;
+    out->is_born_held = false;
+    if (model->mode == KV_MODE_AP) return KV_OK;
+    out->target = model->target; /* The keys that an undo needs get more replicas when nodes join. */
+    bool lacks_nodes = map != nullptr && map->node_count == out->replicas && out->replicas < KV_REPLICAS_DEFAULT;
+    if (model->id == KV_KEYSPACE_DEFAULT && lacks_nodes) out->target.replicas = KV_REPLICAS_DEFAULT;
+    out->is_target_implied = out->target.replicas != 0;
+    out->layout = KV_LAYOUT_PINNED;
+    if (partitions != 0) out->partitions = partitions;
+    if (out->partitions > HIDDEN_PARTITIONS_MAX) out->partitions = HIDDEN_PARTITIONS_MAX;
+    out->splits = kv_arena_alloc(&s->arena, (model->split_count + 1) * sizeof *out->splits);
+    if (out->splits == nullptr) return out_of_memory(s->link);
+    out->split_count = 0;
+    for (uint32_t i = 0; i < model->split_count; i += 1 + model->split_count / HIDDEN_PARTITIONS_MAX) {
+        struct kv_key key;
+        struct element_key anchor;
+        if (kv_key_range(model->id, model->splits[i], &key) == KV_OK &&
+            !element_boundary_cuts(model->kind, kv_key_slice(&key), &anchor))
+            out->splits[out->split_count++] = model->splits[i];
+    }
+    return KV_OK;
+}
+
+enum kv_err staging_create(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    struct kv_keyspace wanted;
+    struct kv_slice reply;
+    enum kv_err err = archive_map_refresh(s->link);
+    if (err == KV_OK) err = definition_make(s, model, &wanted);
+    if (err != KV_OK) return err;
+    wanted.name = hidden_name(s->record.id, ++s->hidden_count, name);
+    struct archive_call c = {.op = KV_OP_KSCREATE, .args = {wanted.name}, .arg_count = 2};
+    kv_keyspace_encode(&wanted, &c.own);
+    c.args[1] = kv_buf_slice(&c.own);
+    err = ask(s->link, &c, &s->arena, &reply);
+    return err != KV_OK || kv_keyspace_decode(reply, &s->arena, out) == KV_OK ? err : malformed(s->link);
+}
+
+/* ---- parts ---- */
+
+static void bound_set(struct kv_key *key, struct kv_slice suffix, uint32_t keyspace)
+{
+    if (suffix.size == 0) return;
+    be32_put(key->bytes, keyspace);
+    memcpy(key->bytes + ID_BYTES, suffix.data, suffix.size);
+    key->size = (uint16_t)(ID_BYTES + suffix.size);
+}
+
+/* Adds the part, or extends the last one by it. */
+static enum kv_err part_add(struct staging *s, struct restore_part p)
+{
+    struct restore_part *first = (void *)s->parts.data, *last = nullptr;
+    size_t count = s->parts.size / sizeof p;
+    if (count > 0) last = &first[count - 1];
+    bool is_same = last != nullptr && last->target == p.target;
+    if (p.to.size > 0 && (p.to = kv_arena_copy(&s->arena, p.to)).data == nullptr) return out_of_memory(s->link);
+    if (is_same && last->keeping == p.keeping && last->source == p.source && kv_slice_eq(last->to, p.from)) {
+        last->to = p.to;
+        return KV_OK;
+    }
+    if (p.from.size > 0 && (p.from = kv_arena_copy(&s->arena, p.from)).data == nullptr) return out_of_memory(s->link);
+    kv_buf_append(&s->parts, &p, sizeof p);
+    return s->parts.failed || p.name.data == nullptr ? out_of_memory(s->link) : KV_OK;
+}
+
+enum kv_err staging_add(struct staging *s, const struct staging_order *o)
+{
+    const struct kv_keyspace *k = o->target;
+    struct restore_part p = {.name = kv_arena_copy(&s->arena, k->name),
+                             .target = k->id,
+                             .source = o->source,
+                             .keeping = o->keeping,
+                             .budget = o->budget,
+                             .eviction = o->eviction};
+    if (k->mode == KV_MODE_AP) return part_add(s, p);
+    struct kv_keyspace saved = {0};
+    struct kv_key at, end;
+    enum kv_err err = KV_OK;
+    kv_key_start(k->kind, k->id, &at);
+    kv_key_end(k->kind, k->id, &end);
+    bound_set(&at, o->from, k->id);
+    bound_set(&end, o->to, k->id);
+    for (bool is_first = true, is_last = false; err == KV_OK && !is_last; is_first = false) {
+        struct kv_key from = at;
+        bool is_closed;
+        err = fetch_is_closed(s->link, &at, &is_closed);
+        is_last = kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) >= 0;
+        if (err != KV_OK || (!is_closed && o->keeping == RESTORE_REFILLS)) continue;
+        p.keeping = is_closed ? RESTORE_REFILLS : o->keeping;
+        if (p.keeping == RESTORE_KEEPS && saved.id == 0) err = staging_create(s, k, &saved);
+        p.saved = p.keeping == RESTORE_KEEPS ? saved.id : 0;
+        p.from = is_first ? o->from : kv_slice(from.bytes + ID_BYTES, from.size - ID_BYTES);
+        p.to = is_last ? o->to : kv_slice(at.bytes + ID_BYTES, at.size - ID_BYTES);
+        if (err == KV_OK) err = part_add(s, p);
+    }
+    return err;
+}
+
+/* ---- the swap ---- */
+
+/* Waits while this restore, or any, swaps. An outage of partition 0 is waited for, since the swap outlasts it. */
+static enum kv_err swap_await(struct staging *s, bool is_own)
+{
+    struct archive_link *l = s->link;
+    uint64_t heard_ms = archive_now_ms(l);
+    for (uint32_t pause_ms = POLL_MS;; pause_ms += pause_ms < POLL_MS_MAX ? pause_ms / 8 : 0) {
+        struct kv_arena arena = {0};
+        struct restore_list list = {0};
+        enum kv_err err = restores_read(l, &arena, &list);
+        const struct restore_record *own = err == KV_OK ? restore_list_find(&list, s->record.id) : nullptr;
+        if (own == nullptr) {
+            kv_arena_free(&arena);
+            if (err == KV_OK) return archive_fail(l, KV_CONDITION, "restore %u was forgotten", s->record.id);
+            if (!archive_is_transient(err) || archive_now_ms(l) > heard_ms + PATIENCE_MS) return err;
+        } else {
+            kv_arena_free(&s->record_arena);
+            s->record_arena = arena;
+            s->record = *own;
+            heard_ms = archive_now_ms(l);
+            if (own->phase == RESTORE_ENDED && own->is_cancelled)
+                return archive_fail(l, KV_CONDITION, "%.*s", TEXT(own->why));
+            if (is_own ? !restore_is_swapping(own) : restore_list_swapping(&list) == nullptr) return KV_OK;
+            struct restore_record renewed;
+            if (!is_own)
+                (void)restore_call(l, "RENEW", &(struct restore_record){.id = own->id}, &s->record_arena, &renewed);
+        }
+        if ((err = archive_pause(l, pause_ms)) != KV_OK) return err;
+    }
+}
+
+enum kv_err staging_await_turn(struct staging *s)
+{
+    return swap_await(s, false);
+}
+
+enum kv_err staging_await(struct staging *s)
+{
+    return swap_await(s, true);
+}
+
+/* The token is taken last, so it is above that of every hold which the swap meets. */
+enum kv_err staging_commit(struct staging *s)
+{
+    struct restore_record asked = {.id = s->record.id, .parts = (void *)s->parts.data};
+    asked.part_count = (uint32_t)(s->parts.size / sizeof *asked.parts);
+    if (asked.part_count > RESTORE_PARTS_MAX)
+        return archive_fail(s->link, KV_TOO_BIG, "it has over %d ranges; next: restore one --keyspace at a time",
+                            RESTORE_PARTS_MAX);
+    for (;;) {
+        struct loader loader = {.link = s->link};
+        enum kv_err err = s->is_of_standby ? KV_OK : loader_open(&loader);
+        asked.token = loader.token;
+        if (err == KV_OK) err = restore_call(s->link, "COMMIT", &asked, &s->arena, &s->record);
+        if (!archive_is_transient(err)) return err;
+        struct kv_arena arena = {0};
+        struct restore_record now; /* The COMMIT may have been applied. */
+        err = restore_call(s->link, "RENEW", &(struct restore_record){.id = asked.id}, &arena, &now);
+        bool is_committed = err == KV_OK && now.phase != RESTORE_LOADING;
+        kv_arena_free(&arena);
+        if (is_committed) s->record.phase = RESTORE_CLOSING;
+        if (err != KV_OK || is_committed || (err = staging_await_turn(s)) != KV_OK) return err;
+    }
+}
+
+/* A loading restore has taken no step since its first. If the request fails, the lease lapses. */
+void staging_close(struct staging *s)
+{
+    struct restore_record asked = {.id = s->record.id, .step = 1, .why = kv_str("its client has stopped")};
+    char why[ARCHIVE_WHY_BYTES];
+    memcpy(why, s->link->why, sizeof why);
+    if (asked.id != 0 && s->record.phase == RESTORE_LOADING && s->link->client != nullptr)
+        (void)restore_call(s->link, "CANCEL", &asked, &s->arena, &s->record);
+    memcpy(s->link->why, why, sizeof why);
+    kv_arena_free(&s->arena);
+    kv_arena_free(&s->record_arena);
+    kv_buf_free(&s->parts);
+    *s = (struct staging){.link = s->link};
+}
+
+enum kv_err restores_settle(struct archive_link *l)
+{
+    uint64_t until_ms = archive_now_ms(l) + PATIENCE_MS;
+    for (bool is_settled = false; !is_settled;) {
+        struct kv_arena arena = {0};
+        struct restore_list list = {0};
+        enum kv_err err = restores_read(l, &arena, &list);
+        is_settled = true;
+        for (uint32_t i = 0; err == KV_OK && i < list.count; i++) {
+            const struct restore_record *r = &list.records[i];
+            struct restore_record asked = {.id = r->id, .why = kv_str("the standby was promoted")}, now;
+            is_settled &= r->phase == RESTORE_ENDED || r->token != 0;
+            if (r->phase == RESTORE_LOADING) (void)restore_call(l, "CANCEL", &asked, &arena, &now);
+        }
+        kv_arena_free(&arena);
+        if (err == KV_OK && !is_settled)
+            err = archive_now_ms(l) < until_ms ? archive_pause(l, POLL_MS)
+                                               : archive_fail(l, KV_TIMEOUT, "a restore does not end");
+        if (err != KV_OK) return err;
+    }
+    return KV_OK;
+}
+
+/* ---- undo ---- */
+
+static enum kv_err target_find(struct staging *s, struct kv_slice name, struct kv_keyspace *out)
+{
+    struct kv_slice reply;
+    enum kv_err err =
+        ask(s->link, &(struct archive_call){.op = KV_OP_KSSHOW, .args = {name}, .arg_count = 1}, &s->arena, &reply);
+    if (err == KV_NO_KEYSPACE)
+        return archive_fail(s->link, KV_CONDITION, "keyspace %.*s was dropped; next: create it again", TEXT(name));
+    if (err != KV_OK) return err;
+    if (kv_keyspace_decode(reply, &s->arena, out) != KV_OK) return malformed(s->link);
+    if (!out->is_protected) return KV_OK;
+    return archive_fail(s->link, KV_CONDITION,
+                        "keyspace %.*s is protected; next: kvctl keyspace alter %.*s --unprotect", TEXT(name),
+                        TEXT(name));
+}
+
+enum kv_err staging_undo(struct staging *s, const struct restore_record *undone)
+{
+    enum kv_err err = staging_begin(s, undone->parts, undone->part_count, undone->id);
+    if (err == KV_OK) err = staging_await_turn(s);
+    const struct restore_part *first = undone->parts; /* of its keyspace */
+    for (const struct restore_part *p = first; err == KV_OK && p < undone->parts + undone->part_count; p++) {
+        struct kv_keyspace target;
+        struct restore_record renewed;
+        if (p->target != first->target) first = p;
+        if (p->keeping > RESTORE_FINDS_NONE) continue;
+        err = restore_call(s->link, "RENEW", &(struct restore_record){.id = s->record.id}, &s->arena, &renewed);
+        if (err == KV_OK) err = target_find(s, p->name, &target);
+        const struct staging_order o = {&target, p->saved,      RESTORE_KEEPS,  p->from,
+                                        p->to,   first->budget, first->eviction};
+        if (err == KV_OK) err = staging_add(s, &o);
+    }
+    if (err == KV_OK && s->parts.size == 0)
+        err = archive_fail(s->link, KV_CONDITION, "restore %u has kept none of the keys that it replaced", undone->id);
+    return err == KV_OK ? staging_commit(s) : err;
+}

@@ -1,0 +1,248 @@
+#include "tools/recovery/standby/mirror.h"
+
+#include "client/wire/database.h"
+#include "tools/recovery/standby/stage.h"
+
+struct list {
+    struct kv_keyspace *at;
+    uint32_t count;
+};
+
+struct catalogs {
+    struct kv_arena arena;
+    struct list sources, present;
+};
+
+static enum kv_err present_read(struct standby *s, struct catalogs *c)
+{
+    return archive_keyspaces_read(s->replay.link, &c->arena, &c->present.at, &c->present.count);
+}
+
+static enum kv_err catalogs_read(struct standby *s, struct catalogs *c)
+{
+    enum kv_err err = replay_keyspaces(&s->replay, &c->arena, &c->sources.at, &c->sources.count);
+    return err == KV_OK ? present_read(s, c) : err;
+}
+
+static const struct kv_keyspace *by_id(struct list list, uint32_t id)
+{
+    for (uint32_t i = 0; i < list.count; i++)
+        if (list.at[i].id == id) return &list.at[i];
+    return nullptr;
+}
+
+static const struct kv_keyspace *by_name(struct list list, struct kv_slice name)
+{
+    for (uint32_t i = 0; i < list.count; i++)
+        if (kv_slice_eq(list.at[i].name, name)) return &list.at[i];
+    return nullptr;
+}
+
+static bool has_pair(const struct role *role, uint32_t source)
+{
+    for (uint32_t i = 0; i < role->pair_count; i++)
+        if (role->pairs[i].source == source) return true;
+    return false;
+}
+
+/* The rights on a keyspace end with it, and the source may still have them. */
+static enum kv_err drop(struct standby *s, const struct kv_keyspace *present)
+{
+    s->needs_users = true;
+    return s->ops->drop(s, present);
+}
+
+/* Drops what the source has dropped. A keyspace that was dropped here, or whose source has gained labels, is made anew,
+ * and that takes a base. */
+static enum kv_err pairs_prune(struct standby *s, const struct catalogs *c, bool *needs_base, bool *has_changed)
+{
+    struct role *role = &s->row.role;
+    enum kv_err err = KV_OK;
+    for (uint32_t i = role->pair_count; err == KV_OK && i-- > 0;) {
+        const struct kv_keyspace *source = by_id(c->sources, role->pairs[i].source);
+        const struct kv_keyspace *present = by_id(c->present, role->pairs[i].id);
+        if (source != nullptr && present != nullptr && kv_slice_eq(source->name, present->name) &&
+            loader_fits(source, present))
+            continue;
+        if (source != nullptr && role->position != 0) {
+            *needs_base = true;
+            return KV_OK;
+        }
+        if (loader_target(&s->replay.loader, role->pairs[i].source) != nullptr)
+            loader_remove_target(&s->replay.loader, role->pairs[i].source);
+        if (present != nullptr) err = drop(s, present);
+        role->pairs[i] = role->pairs[--role->pair_count];
+        *has_changed = true;
+    }
+    return err;
+}
+
+enum standing : uint8_t {
+    STANDING_CURRENT,
+    STANDING_OUTDATED, /* The AP keyspace has earlier keys of its source, which serve until a backup replaces them. */
+    STANDING_LEFT_OVER,
+};
+
+/* A new standby keeps only the keyspaces into which the source's can be replayed, and the AP keyspaces that it has
+ * handed over in a switchover. AP keyspaces have no pairs, so the copy of the catalog tells which of them the source
+ * has dropped or restored since. */
+static enum standing standing_of(struct standby *s, const struct catalogs *c, const struct kv_keyspace *present)
+{
+    const struct role *role = &s->row.role;
+    const struct kv_keyspace *source = by_name(c->sources, present->name);
+    if (present->id == KV_KEYSPACE_DEFAULT) return STANDING_CURRENT;
+    if (present->mode != KV_MODE_AP) {
+        bool fits = source != nullptr && source->mode == KV_MODE_CP && loader_fits(source, present);
+        return fits || !role->is_replacing ? STANDING_CURRENT : STANDING_LEFT_OVER;
+    }
+    bool is_alike = source != nullptr && source->mode == KV_MODE_AP && source->conflict == present->conflict;
+    if (role->is_replacing) return is_alike && role->ap_ms != 0 ? STANDING_OUTDATED : STANDING_LEFT_OVER;
+    uint32_t copied = stage_copied_keyspace(s, present->name);
+    if (source == nullptr && copied == 0) return STANDING_CURRENT;
+    if (!is_alike) return STANDING_LEFT_OVER;
+    if (copied == 0 || copied == source->id) return STANDING_CURRENT;
+    return replay_continues(&s->replay, copied, source) ? STANDING_OUTDATED : STANDING_LEFT_OVER;
+}
+
+static enum kv_err leftovers_drop(struct standby *s, const struct catalogs *c, bool *has_changed)
+{
+    enum kv_err err = KV_OK;
+    bool needs_ap_backup = false;
+    for (const struct kv_keyspace *k = c->present.at; err == KV_OK && k < c->present.at + c->present.count; k++) {
+        enum standing standing = standing_of(s, c, k);
+        needs_ap_backup |= k->mode == KV_MODE_AP && standing != STANDING_CURRENT;
+        if (standing != STANDING_LEFT_OVER) continue;
+        err = drop(s, k);
+        *has_changed = true;
+    }
+    if (needs_ap_backup) s->row.role.ap_ms = 0;
+    return err;
+}
+
+/* All give their old numbers up first, since they may have swapped them. */
+static enum kv_err renumber(struct standby *s, const struct catalogs *c)
+{
+    enum kv_err err = KV_OK;
+    for (uint32_t n = 0; err == KV_OK && n < 2 * c->sources.count; n++) {
+        const struct kv_keyspace *source = &c->sources.at[n % c->sources.count];
+        const struct kv_keyspace *present = by_name(c->present, source->name);
+        if (present == nullptr) continue;
+        uint32_t wanted = kv_database_of(source, c->sources.at, c->sources.count);
+        if (wanted != kv_database_of(present, c->present.at, c->present.count))
+            err = s->ops->renumber(s, present, n < c->sources.count ? KV_DATABASE_NONE : wanted);
+    }
+    return err;
+}
+
+static enum kv_err configure(struct standby *s, const struct catalogs *c)
+{
+    enum kv_err err = KV_OK;
+    for (const struct kv_keyspace *k = c->sources.at; err == KV_OK && k < c->sources.at + c->sources.count; k++) {
+        const struct kv_keyspace *present = by_name(c->present, k->name);
+        if (present != nullptr) err = s->ops->configure(s, k, present);
+    }
+    return err;
+}
+
+static enum kv_err missing_create(struct standby *s, struct catalogs *c)
+{
+    enum kv_err err = KV_OK;
+    bool has_created = false;
+    for (const struct kv_keyspace *k = c->sources.at; err == KV_OK && k < c->sources.at + c->sources.count; k++) {
+        if (by_name(c->present, k->name) != nullptr) continue;
+        if (k->mode == KV_MODE_AP) s->row.role.ap_ms = 0;
+        err = s->ops->create(s, k);
+        has_created = true;
+    }
+    if (err == KV_OK && has_created) err = present_read(s, c);
+    return err == KV_OK && has_created ? renumber(s, c) : err;
+}
+
+static enum kv_err pairs_add(struct standby *s, const struct catalogs *c, bool *has_changed)
+{
+    struct role *role = &s->row.role;
+    for (const struct kv_keyspace *k = c->sources.at; k < c->sources.at + c->sources.count; k++) {
+        if (k->mode != KV_MODE_CP || has_pair(role, k->id)) continue;
+        const struct kv_keyspace *made = by_name(c->present, k->name);
+        if (made == nullptr || !loader_fits(k, made) || role->pair_count > KV_KEYSPACES_MAX)
+            return archive_fail(s->replay.link, KV_CONDITION,
+                                "keyspace %.*s exists with another kind of partitioning, or other labels; next: drop "
+                                "it with --force",
+                                (int)k->name.size, (const char *)k->name.data);
+        role->pairs[role->pair_count++] = (struct role_pair){.source = k->id, .id = made->id};
+        *has_changed = true;
+    }
+    return KV_OK;
+}
+
+static enum kv_err targets_add(struct standby *s, const struct catalogs *c)
+{
+    struct loader *l = &s->replay.loader;
+    const struct role *role = &s->row.role;
+    enum kv_err err = KV_OK;
+    for (const struct role_pair *p = role->pairs; err == KV_OK && p < role->pairs + role->pair_count; p++) {
+        const struct kv_keyspace *present = by_id(c->present, p->id);
+        if (loader_target(l, p->source) != nullptr) continue;
+        if (present == nullptr) err = archive_fail(l->link, KV_BUSY, "a keyspace of the standby has just been dropped");
+        else err = loader_add_target(l, by_id(c->sources, p->source), present);
+    }
+    return err;
+}
+
+/* Keyspaces are changed without a fence, so the role is written first. That stops a process that has lost it. */
+enum kv_err mirror_keyspaces(struct standby *s, bool *needs_base)
+{
+    struct archive_link *l = s->replay.link;
+    struct catalogs c = {};
+    bool has_changed = false;
+    enum kv_err err = catalogs_read(s, &c);
+    if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
+    if (err == KV_OK) err = pairs_prune(s, &c, needs_base, &has_changed);
+    if (err != KV_OK || *needs_base) goto free;
+    if (has_changed) err = present_read(s, &c);
+    if (err == KV_OK) err = leftovers_drop(s, &c, &has_changed);
+    if (err == KV_OK && has_changed) err = present_read(s, &c);
+    if (err == KV_OK) err = renumber(s, &c);
+    if (err == KV_OK) err = missing_create(s, &c);
+    if (err == KV_OK) err = pairs_add(s, &c, &has_changed);
+    if (err == KV_OK) s->row.role.is_replacing = false;
+    if (err == KV_OK && has_changed) err = role_write(l, &s->row, kv_str(""));
+    if (err == KV_OK) err = configure(s, &c);
+    if (err == KV_OK) err = targets_add(s, &c);
+free:
+    kv_arena_free(&c.arena);
+    return err;
+}
+
+enum kv_err mirror_settings(struct standby *s)
+{
+    struct catalogs c = {};
+    enum kv_err err = catalogs_read(s, &c);
+    if (err == KV_OK) err = renumber(s, &c);
+    if (err == KV_OK) err = configure(s, &c);
+    kv_arena_free(&c.arena);
+    return err;
+}
+
+void mirror_remove_targets(struct standby *s)
+{
+    struct loader *l = &s->replay.loader;
+    while (l->target_count > 0) loader_remove_target(l, l->targets[0].source);
+}
+
+enum kv_err mirror_own_targets(struct standby *s)
+{
+    const struct role *role = &s->row.role;
+    struct catalogs c = {};
+    mirror_remove_targets(s);
+    enum kv_err err = present_read(s, &c);
+    for (const struct role_pair *p = role->pairs; err == KV_OK && p < role->pairs + role->pair_count; p++) {
+        const struct kv_keyspace *present = by_id(c.present, p->id);
+        if (present == nullptr) continue;
+        struct kv_keyspace source = *present;
+        source.id = p->source;
+        err = loader_add_target(&s->replay.loader, &source, present);
+    }
+    kv_arena_free(&c.arena);
+    return err;
+}

@@ -1,0 +1,37 @@
+#ifndef SERVER_ARCHIVE_CLIENT_PROMOTION_H
+#define SERVER_ARCHIVE_CLIENT_PROMOTION_H
+#include "tools/recovery/standby/standby.h"
+
+/* Makes a standby the primary. It catches up with the archive, begins a timeline there so that the old primary learns
+ * of it (handover.h), decides the promotion with one entry of partition 0, and then releases the keyspaces. It may be
+ * killed at any point, and run again. */
+enum promotion_kind {
+    PROMOTION_PLAIN,      /* It is refused if the archive still grows, is full, or cannot be read to its end. */
+    PROMOTION_FORCED,     /* It takes what it can get. It also lets a fenced or demoted primary take writes again. */
+    PROMOTION_DRILL,      /* It takes what it can get, and leaves the archive alone. */
+    PROMOTION_SWITCHOVER, /* It asks the primary to hand over. */
+};
+enum { SWITCHOVER_WAIT_MS = 60000 };
+
+struct promotion {
+    /* in */
+    enum promotion_kind kind;
+    uint32_t wait_ms; /* for the primary's offer; 0: SWITCHOVER_WAIT_MS */
+    /* Optional. A switchover calls it before it asks the primary. */
+    enum kv_err (*prepare)(struct standby *s);
+    /* Optional. It is called for each keyspace that has only parts of its rows (rewind.h), with the moment that is
+     * to be loaded. With 0, the keyspace stays closed, and the link's `why` has the cause of a failure, if any. */
+    void (*tell_rewind)(struct standby *s, const struct kv_keyspace *present, uint64_t moment_ms);
+    /* out */
+    bool was_primary;                 /* The cluster took writes already. */
+    bool had_own_keys;                /* The cluster was a read-only primary. */
+    uint32_t timeline;                /* that is now the cluster's; 0: the archive is not marked */
+    uint64_t moment_ms;               /* that the keys reflect; 0: they are the cluster's own */
+    uint32_t held_count;              /* These many keyspaces do not answer, and wait for another promotion. */
+    char unread[ARCHIVE_WHY_BYTES];   /* why the archive was not replayed to its end; "": it was */
+    char unmarked[ARCHIVE_WHY_BYTES]; /* why it is not marked; "": it is, or this is a drill */
+};
+
+/* `s` must be closed, and stays open for the caller to look at. KV_CONDITION: it is refused. */
+enum kv_err promotion_run(struct standby *s, struct promotion *p);
+#endif
