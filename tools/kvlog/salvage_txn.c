@@ -1,6 +1,9 @@
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "server/commands/txn/txn_batch.h"
+#include "server/commands/txn/txn_outcome.h"
 #include "server/commands/txn/txn_plan.h"
-#include "server/commands/txn/txn_vote.h"
 #include "tools/kvlog/salvage.h"
 
 /* Transactions in a salvage. Lock rows are kept in `newer` from the start, so that it holds all that are left. */
@@ -62,11 +65,17 @@ static bool lock_find(struct txn_cut *cut, struct kv_slice key, struct txn_lock 
            txn_lock_parse(&row, out);
 }
 
+static bool lacks_partition(struct txn_cut *cut, struct kv_slice key)
+{
+    const struct salvage *store;
+    return salvage_owner(container_of(cut, struct salvage_cut, cut)->owners, key, &store) == NULL;
+}
+
 /* Lists the rows of the primaries whose transactions have committed. A commit record is final in any store, but a
  * store that is behind may show a vote that has since been withdrawn. */
 static bool collect_committed(struct salvage *s, struct salvage_owners *owners, struct kv_buf *primaries)
 {
-    struct salvage_cut newest = {{lock_find}, .owners = owners};
+    struct salvage_cut newest = {{lock_find, lacks_partition}, .owners = owners};
     struct memtable_cursor cursor;
     struct store_row row;
     struct txn_lock lock;
@@ -74,7 +83,14 @@ static bool collect_committed(struct salvage *s, struct salvage_owners *owners, 
     if (!memtable_seek(s->newer, STORE_LOCKS, kv_slice(NULL, 0), &cursor)) return false;
     while (memtable_next(&cursor, &row, &is_deleted)) {
         const struct salvage *owner = s;
-        if (is_deleted || !txn_lock_parse(&row, &lock) || txn_cut_committed(&newest.cut, &lock).size == 0) continue;
+        if (is_deleted || !txn_lock_parse(&row, &lock)) continue;
+        enum txn_outcome outcome = txn_cut_outcome(&newest.cut, &lock);
+        if (outcome == TXN_OUTCOME_IN_DOUBT)
+            (void)fprintf(stderr,
+                          "%stransaction %016" PRIx64 " is left out: it may have committed, but no directory has "
+                          "one of its partitions\n",
+                          s->k->place, lock.step.id.nonce[0]);
+        if (outcome != TXN_OUTCOME_COMMITTED) continue;
         if (!txn_lock_is_committed(&lock)) (void)salvage_owner(owners, row.key, &owner);
         if (owner == s) txn_item_put(primaries, &(struct txn_item){.key = row.key, .data = row.value});
     }
@@ -90,7 +106,7 @@ static bool apply_effects(struct salvage *s, struct kv_slice effects)
 
 static bool resolve(struct salvage *s, const struct txn_lock *primary)
 {
-    struct salvage_cut own = {{lock_find}, .store = s};
+    struct salvage_cut own = {{.find = lock_find}, .store = s};
     struct kv_slice items = txn_lock_items(primary), effects;
     for (struct txn_item item; txn_item_next(&items, &item);)
         if (txn_cut_effects(&own.cut, primary, &item, &effects) &&

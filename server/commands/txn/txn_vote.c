@@ -212,35 +212,3 @@ void vote_cast(struct participant *p)
     else if (is_first) lock_with_effects(p, &scratch);
     kv_buf_free(&scratch);
 }
-
-/* ---- cuts ---- */
-
-static bool cut_find_own(struct txn_cut *cut, const struct txn_lock *primary, struct kv_slice key, struct txn_lock *out)
-{
-    return cut->find(cut, key, out) && txn_id_eq(&out->step.id, &primary->step.id);
-}
-
-struct kv_slice txn_cut_committed(struct txn_cut *cut, const struct txn_lock *primary)
-{
-    if (txn_lock_is_committed(primary)) return primary->step.items;
-    if (!is_yes(primary) || MUTANT(txn_cut_ignores_votes)) return kv_slice(NULL, 0);
-    struct txn_item item;
-    struct txn_lock row;
-    for (struct kv_slice rest = primary->step.items; txn_item_next(&rest, &item);) /* (2), (4) */
-        if (txn_names_own_key(&primary->step.id, item.key) &&
-            !(cut_find_own(cut, primary, item.key, &row) && is_yes(&row)))
-            return kv_slice(NULL, 0);
-    return primary->step.items;
-}
-
-/* Before the commit record no vote has been deleted, so no lock can be that of a late prepare. */
-bool txn_cut_effects(struct txn_cut *cut, const struct txn_lock *primary, const struct txn_item *item,
-                     struct kv_slice *out)
-{
-    struct txn_lock lock;
-    bool has_record = txn_lock_is_committed(primary);
-    if (!cut_find_own(cut, primary, item->key, &lock) || txn_lock_is_vote(&lock)) return false;
-    if (has_record && kv_version_cmp(lock.grant, item->grant) != 0) return false;
-    *out = txn_lock_effects(&lock, has_record ? primary->step.flags : TXN_STEP_BY_VOTES);
-    return true;
-}

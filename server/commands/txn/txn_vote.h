@@ -74,15 +74,4 @@ static inline bool txn_vote_is_yes(enum txn_vote vote)
 
 /* Gives all rows of STORE_DATA among the effects the version `grant`. */
 void txn_effects_stamp(uint8_t *effects, size_t size, struct kv_version grant);
-
-/* An archive or a salvage sees the lock rows of all partitions at one cut. `find` returns false for a missing row. */
-struct txn_cut {
-    bool (*find)(struct txn_cut *cut, struct kv_slice key, struct txn_lock *out);
-};
-/* Returns the items that a primary lists if its transaction has committed in the cut, and otherwise nothing. */
-struct kv_slice txn_cut_committed(struct txn_cut *cut, const struct txn_lock *primary);
-/* Finds the effects that are stored in the lock of one of those items. Apply them before the item's own effects.
- * Returns false if the key has been resolved. */
-bool txn_cut_effects(struct txn_cut *cut, const struct txn_lock *primary, const struct txn_item *item,
-                     struct kv_slice *out);
 #endif

@@ -196,17 +196,17 @@ static uint32_t prepare_end(const struct txn_driver *d, uint32_t vote)
     return end;
 }
 
-enum txn_vote txn_driver_tally(const struct txn_driver *d)
+static enum txn_holding holding_of(const struct txn_slot *slot)
 {
-    enum txn_vote tally = TXN_VOTE_YES;
-    assert(d->open == 0);
-    for (const struct txn_slot *slot = d->slots; slot < d->slots + d->slot_count; slot++) {
-        if (!slot->is_vote || txn_vote_is_yes(slot->vote)) continue;
-        if (slot->vote != TXN_VOTE_MISSING || !slot->may_be_cast || MUTANT(txn_vote_in_doubt_aborts))
-            return TXN_VOTE_NO;
-        tally = TXN_VOTE_MISSING;
-    }
-    return tally;
+    return slot->vote == TXN_VOTE_MISSING && !slot->may_be_cast ? TXN_HOLDS_NOTHING : txn_holding_of_vote(slot->vote);
+}
+
+enum txn_outcome txn_driver_outcome(const struct txn_driver *d)
+{
+    assert(d->open == 0 && d->slot_count > 0 && d->slots[0].is_vote);
+    struct txn_evidence evidence = {.primary = holding_of(&d->slots[0])};
+    for (uint32_t i = 1; i < d->slot_count; i++) evidence.others[holding_of(&d->slots[i])] += d->slots[i].is_vote;
+    return txn_outcome_of(&evidence);
 }
 
 /* Takes the votes off the front of an answer. One entry has granted a yes and the locks of all its keys. */

@@ -1,6 +1,6 @@
 #ifndef SERVER_TXN_DRIVER_H
 #define SERVER_TXN_DRIVER_H
-#include "server/commands/txn/txn_vote.h"
+#include "server/commands/txn/txn_outcome.h"
 #include "server/request/request.h"
 #include "server/txn/commit/state.h"
 #include "server/txn/locks/locks.h"
@@ -109,9 +109,8 @@ void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32
  * short. */
 bool txn_driver_take_items(struct txn_driver *d, struct kv_slice items);
 void txn_driver_sort(struct txn_driver *d, uint32_t first); /* Puts the slots from `first` on in key order. */
-/* Returns TXN_VOTE_YES if all votes are yes, TXN_VOTE_NO if one is no or has certainly not been cast, and otherwise
- * TXN_VOTE_MISSING. No step may be under way. */
-enum txn_vote txn_driver_tally(const struct txn_driver *d);
+/* Returns the outcome that the answers in the slots show. No step may be under way. */
+enum txn_outcome txn_driver_outcome(const struct txn_driver *d);
 bool txn_error_is_transient(enum kv_err err); /* a step is sent again after it, while there is time */
 uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key); /* UINT32_MAX: not known */
 

@@ -89,9 +89,11 @@ static bool go_on_with_primary(struct recovery *r, enum kv_err err)
 {
     struct txn_driver *d = &r->driver;
     if (d->phase == TXN_FENCE) {
-        enum txn_vote tally = txn_driver_tally(d);
-        if (tally == TXN_VOTE_YES) d->header.flags = TXN_STEP_BY_VOTES;
-        return tally != TXN_VOTE_MISSING && begin(d, tally == TXN_VOTE_YES ? TXN_COMMIT : TXN_ABORT, 0, 1);
+        enum txn_outcome outcome = txn_driver_outcome(d);
+        if (outcome == TXN_OUTCOME_ABORTED) return begin(d, TXN_ABORT, 0, 1);
+        if (outcome != TXN_OUTCOME_COMMITTED) return false;
+        d->header.flags = TXN_STEP_BY_VOTES;
+        return begin(d, TXN_COMMIT, 0, 1);
     }
     if (err != KV_OK) return false;
     if (d->phase == TXN_COMMIT) recover_again(r);
@@ -141,16 +143,21 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
         destroy(d);
         return;
     }
-    bool is_prepared = lock->is_primary && (lock->flags & TXN_STEP_YES) != 0;
-    const char *action = lock->is_committed ? "complete" : is_prepared ? "count" : "abort";
     d->header.flags = lock->flags & TXN_STEP_BY_VOTES;
-    if (lock->is_primary)
-        JOURNAL(w->journal, raft, INFO, "txn-recovery", "group=%u txn=%016" PRIx64 " coordinator=%u action=%s", g->id,
-                lock->id.nonce[0], row.step.node, action);
-    if (lock->is_committed) txn_driver_begin_cleanup(d, TXN_RESOLVE, 1, d->slot_count);
-    else if (is_prepared && !MUTANT(txn_recovery_ignores_votes))
-        txn_driver_begin_cleanup(d, TXN_FENCE, 0, d->slot_count);
-    else txn_driver_begin_cleanup(d, lock->is_primary ? TXN_ABORT : TXN_STATUS, 0, 1);
+    if (!lock->is_primary) {
+        txn_driver_begin_cleanup(d, TXN_STATUS, 0, 1);
+        return;
+    }
+    /* Until the votes are fenced, the coordinator may still cast or withdraw one. So they count as unknown. */
+    struct txn_evidence evidence = {.primary = txn_holding_of_lock(&row), .others[TXN_HOLDS_UNKNOWN] = 1};
+    enum txn_outcome outcome = txn_outcome_of(&evidence);
+    bool counts = outcome == TXN_OUTCOME_IN_DOUBT && !MUTANT(txn_recovery_ignores_votes);
+    const char *action = outcome == TXN_OUTCOME_COMMITTED ? "complete" : counts ? "count" : "abort";
+    JOURNAL(w->journal, raft, INFO, "txn-recovery", "group=%u txn=%016" PRIx64 " coordinator=%u action=%s", g->id,
+            lock->id.nonce[0], row.step.node, action);
+    if (outcome == TXN_OUTCOME_COMMITTED) txn_driver_begin_cleanup(d, TXN_RESOLVE, 1, d->slot_count);
+    else if (counts) txn_driver_begin_cleanup(d, TXN_FENCE, 0, d->slot_count);
+    else txn_driver_begin_cleanup(d, TXN_ABORT, 0, 1);
 }
 
 /* As with elections, raft.busy_max bounds one silence. A node whose worker hangs may report lag without end. */

@@ -452,8 +452,8 @@ static void commit_ended(struct coordinator *c, enum kv_err err)
 static void votes_ended(struct coordinator *c, enum kv_err err)
 {
     struct txn_driver *d = &c->driver;
-    enum txn_vote tally = txn_driver_tally(d);
-    if (tally == TXN_VOTE_YES) {
+    enum txn_outcome outcome = txn_driver_outcome(d);
+    if (outcome == TXN_OUTCOME_COMMITTED) {
         committed(c);
         txn_workspace_drop_data(&c->space);
         d->header.flags = TXN_STEP_BY_VOTES;
@@ -465,12 +465,12 @@ static void votes_ended(struct coordinator *c, enum kv_err err)
         leave_to_recovery(c, KV_TIMEOUT, true);
         return;
     }
-    if (tally == TXN_VOTE_MISSING && vote_withdraw(c, err)) return;
+    if (outcome == TXN_OUTCOME_IN_DOUBT && vote_withdraw(c, err)) return;
     if (d->phase == TXN_WITHDRAW) {
         d->failure = c->vote_failure;
         err = d->failure.err;
     }
-    if (tally == TXN_VOTE_MISSING) {
+    if (outcome == TXN_OUTCOME_IN_DOUBT) {
         leave_to_recovery(c, err, true);
         return;
     }

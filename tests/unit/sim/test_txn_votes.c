@@ -634,7 +634,7 @@ static bool find_at_leader(struct txn_cut *, struct kv_slice key, struct txn_loc
 /* Returns how many keys get effects if an archive is cut now. */
 static int writes_in_cut(void)
 {
-    struct txn_cut cut = {find_at_leader};
+    struct txn_cut cut = {.find = find_at_leader};
     struct txn_lock primary;
     struct txn_item item;
     struct kv_slice effects;

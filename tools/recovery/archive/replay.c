@@ -6,7 +6,7 @@
 #include "server/backup/archive/report.h"
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/collection/element_key.h"
-#include "server/commands/txn/txn_vote.h"
+#include "server/commands/txn/txn_outcome.h"
 #include "tools/recovery/archive/cursors.h"
 
 /* Effects are idempotent. So the pages of a base, and then every record since its scan began, give the exact rows of
@@ -423,7 +423,7 @@ static bool lock_find(struct txn_cut *cut, struct kv_slice key, struct txn_lock 
 /* As TXRESOLVE does. A key whose lock is gone has had its effects. */
 static enum kv_err commit_finish(struct replay *r, struct loader_target *t, const struct txn_lock *primary)
 {
-    struct replay_cut moment = {{lock_find}, &r->locks};
+    struct replay_cut moment = {{.find = lock_find}, &r->locks};
     struct kv_slice items = txn_cut_committed(&moment.cut, primary), effects;
     enum kv_err err = KV_OK;
     for (struct txn_item item; err == KV_OK && txn_item_next(&items, &item);) {
