@@ -10,8 +10,10 @@
 #include <unistd.h>
 
 #include "client/base/endian.h"
+#include "client/base/host.h"
 #include "client/wire/join_token.h"
 #include "server/cluster/nodes.h"
+#include "server/core/address.h"
 
 struct path {
     char text[PATH_MAX];
@@ -143,6 +145,13 @@ static const char *join_fault(const struct config *c, const struct membership *m
     return NULL;
 }
 
+/* Returns true if the configuration gives an address at which other nodes may know this one. */
+static bool is_advertised(const struct config *c)
+{
+    enum kv_host_kind kind = kv_host_kind(kv_str(address_advertised(c).host));
+    return c->native_advertise[0] != '\0' || kind == KV_HOST_ADDRESS || kind == KV_HOST_NAME;
+}
+
 static const char *start_fault(const struct config *c, const struct membership *m)
 {
     bool has_store = exists(path_in(c, "identity")), joins = c->cluster_join[0] != '\0';
@@ -151,9 +160,14 @@ static const char *start_fault(const struct config *c, const struct membership *
                "and run kvctl node replace";
     if (joins) return join_fault(c, m);
     bool has_others = c->node_count > 1 || (m != NULL && m->count > 1);
-    if (!has_store && !has_others && !c->bootstrap && key_was_used(c))
+    if (has_store || has_others || c->bootstrap) return NULL;
+    if (key_was_used(c))
         return "holds no data, but the node's key has been used before; next: put the data back, or run the command "
                "that kvctl node replace prints; --bootstrap founds a new, empty cluster";
+    if (is_advertised(c))
+        return "holds no data, and a node with an advertised address does not found a cluster by itself; next: for the "
+               "first node of a new cluster, add --bootstrap to this one start; otherwise mount the node's disk, or "
+               "run the command that kvctl node add or kvctl node replace prints";
     return NULL;
 }
 

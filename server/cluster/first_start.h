@@ -6,6 +6,7 @@
 
 /* Tells a first start from the start of a node that has lost its data, before anything is founded or joined.
  *
+ * An empty directory may be a lost one, so a node with an advertised address founds a cluster only with --bootstrap.
  * A key that has been used, beside a directory without data, means lost data. A key counts as used only with a mark:
  *
  *   mixed case   in node.key of the data directory, if kvd made it at a start. The mark is inside the file, since

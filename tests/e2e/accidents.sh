@@ -22,6 +22,21 @@ refused 5 "$T/d holds no data, but the node's key has been used"
 node_start --bootstrap && node_stop
 rm -r "$T/d"
 
+# ---- an advertised address ----
+for address in '--advertise 127.0.0.1' '--advertise localhost' '--native-host 10.0.0.1'; do
+    # shellcheck disable=SC2086 # an option and its value
+    refused 5 "$T/d holds no data, and a node with an advertised address" $address
+    [ ! -e "$T/d/node.key" ] || die "a refused start leaves a key"
+done
+warns() { ctl doctor -o json | grep -q bootstrap_option; }
+node_start --advertise 127.0.0.1 --bootstrap
+until_ok 20 warns || die "doctor does not warn of --bootstrap"
+node_stop
+node_start --advertise 127.0.0.1
+warns && die "doctor warns of an option that is gone"
+node_stop
+rm -r "$T/d"
+
 # ---- a key that the operator brings starts, and stays as it is ----
 "$B/kvd" --make-key "$T/outside.key" >/dev/null || die "a key"
 mkdir "$T/d" && cp -p "$T/outside.key" "$T/d/node.key" || die "a copy"

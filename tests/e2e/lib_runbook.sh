@@ -74,6 +74,8 @@ runbook_install() {
 }
 runbook_form() { # OTHER..: with the programs in $machines_bin
     machines_make db1 db2 db3 admin "$@"
+    node_start db1 kvd --advertise db1 --bootstrap
+    node_stop db1
     node_start db1 kvd --advertise db1
     on db1 kvctl ready --timeout 30s >/dev/null || die "db1 is not ready"
     on db1 "kvctl user add alice admin '*' --public-key $(on admin kvd --make-key alice.key)" >/dev/null || die "alice"

@@ -14,6 +14,8 @@ runbook_cluster far
 runbook_load
 runbook_follow 'Keep an archive'
 until_ok 60 reaches "$(now)" || die "nothing is archived"
+node_start far kvd --advertise far --bootstrap
+node_stop far
 node_start far kvd --advertise far
 on far kvctl ready --timeout 30s >/dev/null || die "far is not ready"
 runbook_follow 'Keep a standby'

@@ -31,7 +31,9 @@ node_kill db1
 # The disk of db3 is lost with the key, and a supervisor starts the node again.
 node_kill db3
 rm -r "$T/db3/kvd-data"
-node_start db3 kvd --advertise db3
+on db3 timeout 20 kvd --advertise db3 2>"$T/err"
+expect "a start without data" 5 $?
+node_start db3 kvd --advertise db3 --bootstrap
 until_ok 20 grep -q 'founded-by-accident data="./kvd-data"' "$T/db3.log" || die "an accidental cluster is not noticed"
 told "a write to it" 'another cluster expects' "$(on db3 kvctl --timeout 1s put k v 2>&1)"
 node_kill db3

@@ -103,12 +103,12 @@ static void node_configure(struct cluster *c, struct node *n)
     snprintf(k->resp_host, sizeof k->resp_host, "10.%u.0.%u", c->o.site, n->id);
     k->native_port = CLUSTER_NATIVE_PORT;
     k->resp_port = CLUSTER_RESP_PORT;
-    k->bootstrap = true;
     uint32_t founders = c->o.nodes - c->o.late;
     if (founders == 0) founders = 1;
     k->cluster_replicas = c->o.replicas == 0 ? founders : c->o.replicas;
     k->cluster_partitions = c->o.partitions == 0 ? KV_PARTITIONS_DEFAULT : c->o.partitions;
     k->node_count = founders == 1 ? 0 : founders;
+    k->bootstrap = founders > 1;
     for (uint32_t i = 0; i < k->node_count; i++) {
         struct config_node *x = &k->nodes[i];
         x->id = i + 1;

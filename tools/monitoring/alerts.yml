@@ -235,6 +235,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired. Run kvctl doctor."
+      - alert: KvdBootstrapOption
+        expr: kvd_findings{check="bootstrap_option"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} still runs with --bootstrap. Run kvctl doctor."
+          runbook: docs/guide/deployment.md#form-the-cluster
       - alert: KvdPlainText
         expr: kvd_findings{check="plain_text"} > 0
         for: 5m

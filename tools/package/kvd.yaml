@@ -7,6 +7,7 @@ node:
 # kvctl, libkv and the other nodes
 native:
   # advertise: db1.example.org # serve other machines; they reach this one by that name
+  # The first node of a new cluster then needs OPTIONS=--bootstrap in kvd.env, for its first start only.
   port: 7401
 
 # Redis clients. With native.advertise they need a password: see `kvctl user add`.

@@ -131,6 +131,17 @@ static void check_service(const struct examination *e)
     }
 }
 
+/* With cluster.nodes the option is harmless, because an empty node first asks the listed ones (bootstrap.h). */
+static void check_bootstrap_option(const struct examination *e)
+{
+    if (!e->status->config->bootstrap || e->status->config->node_count > 0) return;
+    struct finding f = finding_of(FINDING_BOOTSTRAP_OPTION, "node", e->status->node);
+    finding_append(f.text, "node %u runs with --bootstrap, so it would found an empty cluster if it lost its data",
+                   e->status->node);
+    finding_report(e, &f, "Remove that option from its start script or from kvd.env, and restart it",
+                   "kvctl node restart %u -- ssh HOST sudo systemctl restart kvd", e->status->node);
+}
+
 static void check_set_aside(const struct examination *e)
 {
     const char *name = e->w->monitor->set_aside.name;
@@ -527,6 +538,7 @@ void findings_each(const struct examination *e)
     for (uint32_t i = 0; (peer = peer_report_at(e->w->peers, i)).node != NULL; i++) check_link(e, peer);
     check_distance(e);
     check_service(e);
+    check_bootstrap_option(e);
     check_set_aside(e);
     check_diverged(e);
     check_disk_space(e);

@@ -23,6 +23,7 @@
     X(BUDGET_SPENT, "budget_spent", "warning")                 \
     X(TRANSACTIONS_CROSS, "transactions_cross", "warning")     \
     X(NODE_STOPPING, "node_stopping", "warning")               \
+    X(BOOTSTRAP_OPTION, "bootstrap_option", "warning")         \
     X(STATE_DAMAGED, "state_damaged", "warning")               \
     X(NODE_UNREACHABLE, "node_unreachable", "warning")         \
     X(LINK_BROKEN, "link_broken", "warning")                   \
