@@ -114,7 +114,7 @@ static void send_wave(struct multi *m, struct request *parent)
         struct subrequest part = {.op = parent->body.op,
                                   .args = key,
                                   .arg_count = m->step,
-                                  .deadline_ms = deadline_left_ms(parent->deadline_ns, now_ns),
+                                  .deadline_ns = parent->deadline_ns,
                                   .shares_key = true,
                                   .shares_level = true,
                                   .done = part_done,

@@ -145,7 +145,7 @@ static void part_send(struct fan_part *p)
     struct subrequest part = {.shares_key = true, .shares_level = true, .done = part_done, .owner = p};
     struct request *r = NULL;
     if (f->parent != NULL) {
-        part.deadline_ms = deadline_left_ms(f->parent->deadline_ns, env_now_ns(f->w->env));
+        part.deadline_ns = f->parent->deadline_ns;
         r = subrequest_make(f->parent, part);
     }
     if (r == NULL) {

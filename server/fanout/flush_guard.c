@@ -93,9 +93,8 @@ static void part_done(struct request *part, const struct kv_reply *reply)
 
 static void part_send(struct flush_all *f, enum kv_op op, uint32_t keyspace)
 {
-    uint64_t now_ns = env_now_ns(f->parent->w->env);
-    struct subrequest s = {.op = op, .shares_key = kv_op_writes(op), .done = part_done, .owner = f};
-    if (f->deadline_ns != 0) s.deadline_ms = deadline_left_ms(f->deadline_ns, now_ns);
+    struct subrequest s = {
+        .op = op, .deadline_ns = f->deadline_ns, .shares_key = kv_op_writes(op), .done = part_done, .owner = f};
     struct request *part = subrequest_make(f->parent, s);
     if (part == NULL) {
         note_failure(f, KV_BUSY, kv_str("the node is over limit.queue"));

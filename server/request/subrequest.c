@@ -1,22 +1,29 @@
 #include "server/request/subrequest.h"
 
-struct request *subrequest_make(const struct request *parent, struct subrequest s)
+struct request *subrequest_make_step(struct worker *w, struct subrequest_origin origin, struct subrequest s)
 {
-    assert(parent->state != REQUEST_ENDED && s.done != NULL);
-    const struct kv_request *from = &parent->body;
-    struct request *r = request_make(parent->w);
-    if (r == NULL) return NULL;
-    r->body.op = s.op;
-    r->body.args = s.args;
-    r->body.arg_count = s.arg_count;
-    r->body.deadline_ms = s.deadline_ms;
+    assert(s.done != nullptr);
+    struct request *r = request_make(w);
+    if (r == nullptr) return nullptr;
+    r->body = (struct kv_request){
+        .op = s.op, .args = s.args, .arg_count = s.arg_count, .keyspace = origin.keyspace, .roams = origin.roams};
+    if (s.deadline_ns != 0) r->body.deadline_ms = deadline_left_ms(s.deadline_ns, worker_event_now_ns(w));
+    r->patient_ns = origin.patient_ns;
+    r->internal = true;
     r->done = s.done;
     r->owner = s.owner;
     r->owner_id = s.owner_id;
+    return r;
+}
 
-    r->body.keyspace = from->keyspace;
-    r->body.roams = from->roams;
-    r->patient_ns = parent->patient_ns;
+struct request *subrequest_make(const struct request *parent, struct subrequest s)
+{
+    assert(parent->state != REQUEST_ENDED);
+    const struct kv_request *from = &parent->body;
+    struct subrequest_origin origin = {from->keyspace, from->roams, parent->patient_ns};
+    struct request *r = subrequest_make_step(parent->w, origin, s);
+    if (r == nullptr) return nullptr;
+    r->internal = false;
     r->is_guarded = parent->is_guarded;
     if (s.shares_key) {
         r->body.sequence = from->sequence;

@@ -96,7 +96,7 @@ static void ask(struct watch *watch, enum kv_op op, uint32_t key)
     struct subrequest s = {.op = op,
                            .args = &parent->args[key],
                            .arg_count = 1,
-                           .deadline_ms = parent->deadline_ms,
+                           .deadline_ns = parent->deadline_ms != 0 ? watch->request->deadline_ns : 0,
                            .done = answered,
                            .owner = watch,
                            .owner_id = key};
