@@ -3,7 +3,6 @@
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 
 #include "client/base/text.h"
 #include "client/env/env_uv.h"
@@ -33,43 +32,8 @@ struct kv {
 
 enum kv_err kv_key_file(const char *path, uint8_t secret[32], char why[KV_TEXT_BYTES])
 {
-    enum kv_err err = KV_IO;
-    char text[80];
-    struct stat st;
     why[0] = 0;
-    FILE *f = fopen(path, "rbe");
-    if (f == NULL) {
-        if (errno == ENOENT || errno == ENOTDIR) err = KV_NOT_FOUND;
-        if (errno == EACCES) err = KV_DENIED;
-        snprintf(why, KV_TEXT_BYTES, "%s: %s", path, strerror(errno));
-        return err;
-    }
-    if (fstat(fileno(f), &st) != 0) {
-        snprintf(why, KV_TEXT_BYTES, "%s: %s", path, strerror(errno));
-        goto close;
-    }
-    if (S_ISDIR(st.st_mode)) {
-        err = KV_MALFORMED;
-        snprintf(why, KV_TEXT_BYTES, "%s: %s", path, strerror(EISDIR));
-        goto close;
-    }
-    if (!secret_file_is_private(&st)) {
-        err = KV_DENIED;
-        snprintf(why, KV_TEXT_BYTES, "%s: a secret key that others may read; chmod 600 it", path);
-        goto close;
-    }
-    size_t size = fread(text, 1, sizeof text, f);
-    while (size > 0 && (text[size - 1] == '\n' || text[size - 1] == '\r')) size--;
-    if (!kv_hex_decode(kv_slice(text, size), secret, 32)) {
-        err = KV_MALFORMED;
-        snprintf(why, KV_TEXT_BYTES, "%s: not a key file (64 hex digits)", path);
-        goto close;
-    }
-    err = KV_OK;
-close:
-    memset(text, 0, sizeof text);
-    fclose(f);
-    return err;
+    return secret_key_load(path, true, secret, why, KV_TEXT_BYTES);
 }
 
 static bool addresses_parse(const char *text, struct kv_client_options *o)

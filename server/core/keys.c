@@ -15,6 +15,7 @@
 #include "client/env/secret.h"
 
 enum { HEX_BYTES = 2 * CHANNEL_KEY_BYTES, ALLOWED_MAX = 65536, LINE_BYTES = 1024 };
+constexpr size_t ALLOWED_FILE_BYTES_MAX = 16 << 20;
 
 static enum kv_err system_fault(const char *path, char *why, size_t why_size)
 {
@@ -28,45 +29,11 @@ static enum kv_err system_fault(const char *path, char *why, size_t why_size)
 
 enum kv_err keys_load(const char *path, struct channel_identity *out, char *why, size_t why_size)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return system_fault(path, why, why_size);
-    enum kv_err err = KV_IO;
-    char text[HEX_BYTES + 2]; /* one byte more than a good file has */
+    static_assert(CHANNEL_KEY_BYTES == SECRET_KEY_BYTES);
     uint8_t secret[CHANNEL_KEY_BYTES];
-    struct stat st;
-    if (fstat(fd, &st) != 0) {
-        err = system_fault(path, why, why_size);
-        goto close;
-    }
-    if (S_ISDIR(st.st_mode)) {
-        errno = EISDIR;
-        err = system_fault(path, why, why_size);
-        goto close;
-    }
-    if (!secret_file_is_private(&st)) {
-        (void)snprintf(why, why_size, "%s: mode %03o lets others read the secret key; chmod 600 it",
-                       path, (unsigned)st.st_mode & 0777u);
-        err = KV_DENIED;
-        goto close;
-    }
-    ssize_t got = read(fd, text, sizeof text);
-    if (got < 0) {
-        err = system_fault(path, why, why_size);
-        goto close;
-    }
-    size_t size = (size_t)got;
-    if (size == HEX_BYTES + 1 && text[HEX_BYTES] == '\n') size--;
-    if (!kv_hex_decode(kv_slice(text, size), secret, sizeof secret)) {
-        (void)snprintf(why, why_size, "%s: not a key file (64 hex digits and a newline)", path);
-        err = KV_MALFORMED;
-        goto close;
-    }
-    channel_identity_make(out, secret);
-    err = KV_OK;
-close:
-    explicit_bzero(text, sizeof text);
+    enum kv_err err = secret_key_load(path, true, secret, why, why_size);
+    if (err == KV_OK) channel_identity_make(out, secret);
     explicit_bzero(secret, sizeof secret);
-    close(fd);
     return err;
 }
 
@@ -155,18 +122,19 @@ enum kv_err keys_allowed_load(const char *path, struct keys_allowed *out, char *
                               size_t why_size)
 {
     *out = (struct keys_allowed){0};
-    FILE *file = fopen(path, "re");
-    if (file == NULL) return system_fault(path, why, why_size);
-    enum kv_err err = KV_MALFORMED;
+    const struct secret_format format = {
+        .noun = "list of keys", .bytes_max = ALLOWED_FILE_BYTES_MAX, .has_lines = true};
     struct keys_allowed loaded = {0};
     uint32_t capacity = 0, number = 0;
-    char line[LINE_BYTES];
-    while (fgets(line, sizeof line, file) != NULL) {
+    struct secret file;
+    enum kv_err err = secret_load(path, &format, &file, why, why_size);
+    if (err != KV_OK) goto done;
+    err = KV_MALFORMED;
+    for (char *rest = (char *)(uintptr_t)file.text.data, *line; (line = strsep(&rest, "\n")) != nullptr;) {
         number++;
         uint8_t key[CHANNEL_KEY_BYTES];
         bool has_key;
-        bool whole = strlen(line) + 1 < sizeof line;
-        if (!whole || !read_line(line, &has_key, key)) {
+        if (strlen(line) + 2 >= LINE_BYTES || !read_line(line, &has_key, key)) {
             (void)snprintf(why, why_size, "%s:%u: not a public key (64 hex digits)", path, number);
             goto done;
         }
@@ -188,17 +156,13 @@ enum kv_err keys_allowed_load(const char *path, struct keys_allowed *out, char *
         }
         memcpy(loaded.keys[loaded.count++], key, sizeof key);
     }
-    if (ferror(file)) {
-        err = system_fault(path, why, why_size);
-        goto done;
-    }
     if (loaded.count > 0) qsort(loaded.keys, loaded.count, sizeof *loaded.keys, key_order);
     *out = loaded;
     loaded = (struct keys_allowed){0};
     err = KV_OK;
 done:
     keys_allowed_free(&loaded);
-    fclose(file);
+    secret_free(&file);
     return err;
 }
 

@@ -1,25 +1,13 @@
 #include "server/core/users.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "client/env/secret.h"
 #include "server/core/redis_files.h"
 
 /* The file is read whole, then line by line. A line's text is never in an error: it may be a password somebody typed
  * where its hash belongs. */
-
-static enum kv_err system_fault(const char *path, char *why, size_t why_size)
-{
-    int code = errno;
-    (void)snprintf(why, why_size, "%s: %s", path, strerror(code));
-    if (code == ENOENT) return KV_NOT_FOUND;
-    return code == EACCES || code == EPERM ? KV_DENIED : KV_IO;
-}
 
 /* The next word, ended by blanks; empty: none is left. */
 static struct kv_slice word_next(struct kv_slice *rest)
@@ -117,50 +105,19 @@ enum kv_err users_parse(const char *path, struct kv_slice text, struct users *ou
     return KV_OK;
 }
 
-/* All of the file, or so much that it is too big. */
-static enum kv_err file_read(int fd, const char *path, uint8_t *text, size_t *size, char *why, size_t why_size)
-{
-    *size = 0;
-    while (*size <= USERS_FILE_BYTES_MAX) {
-        ssize_t got = read(fd, text + *size, USERS_FILE_BYTES_MAX + 1 - *size);
-        if (got < 0 && errno == EINTR) continue;
-        if (got < 0) return system_fault(path, why, why_size);
-        if (got == 0) return KV_OK;
-        *size += (size_t)got;
-    }
-    (void)snprintf(why, why_size, "%s: over %d bytes", path, USERS_FILE_BYTES_MAX);
-    return KV_TOO_BIG;
-}
-
 enum kv_err users_load(const char *path, struct users *out, char *why, size_t why_size)
 {
-    struct stat st;
+    static const struct secret_format format = {.noun = "list of password hashes",
+                                                .bytes_max = USERS_FILE_BYTES_MAX,
+                                                .has_lines = true,
+                                                .is_private = true,
+                                                .is_regular = true};
+    struct secret file;
     *out = (struct users){0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a fifo would stop the node */
-    if (fd < 0) return system_fault(path, why, why_size);
-    enum kv_err err = KV_OK;
-    size_t size = 0;
-    uint8_t *text = malloc(USERS_FILE_BYTES_MAX + 1);
-    if (fstat(fd, &st) != 0) {
-        err = system_fault(path, why, why_size);
-    } else if (!S_ISREG(st.st_mode)) {
-        (void)snprintf(why, why_size, "%s: not a file", path);
-        err = KV_MALFORMED;
-    } else if (!secret_file_is_private(&st)) {
-        (void)snprintf(why, why_size, "%s: mode %03o lets others read what passwords can be guessed from; chmod 600 it", path,
-                       (unsigned)st.st_mode & 0777u);
-        err = KV_DENIED;
-    } else if (text == NULL) {
-        (void)snprintf(why, why_size, "%s: out of memory", path);
-        err = KV_NO_SPACE;
-    } else {
-        err = file_read(fd, path, text, &size, why, why_size);
-    }
-    if (err == KV_OK) err = users_parse(path, kv_slice(text, size), out, why, why_size);
+    enum kv_err err = secret_load(path, &format, &file, why, why_size);
+    if (err == KV_OK) err = users_parse(path, file.text, out, why, why_size);
     if (err == KV_MALFORMED || err == KV_DENIED) (void)redis_file_explain_path(path, why, why_size);
-    if (text != NULL) explicit_bzero(text, size);
-    free(text);
-    close(fd);
+    secret_free(&file);
     return err;
 }
 

@@ -72,6 +72,10 @@ done
 expect "what libraries send on connecting" OK "$(redis 1 shop 'CLIENT SETNAME web')"
 told "what they try, and kvd lacks" "ERR unknown subcommand" "$(redis 1 shop 'CLIENT MAINT_NOTIFICATIONS ON')"
 expect "nothing was changed" "v 100" "$(kvctl get k) $(kvctl --keyspace wages get boss)"
+long=$(printf '%0512d' 7)
+printf '\357\273\277%s\r\n\r\n' "$long" | must user add long read default
+expect "a long password from an editor" OK "$(redis-cli -p "$P" AUTH long "$long")"
+must user remove long
 echo clerk-secret | must user add clerk read wages --password --new-key "$T/clerk.key"
 expect "a connection begins in the user's keyspace" 100 "$(redis 3 clerk 'GET boss')"
 

@@ -148,4 +148,12 @@ expect "a user named default" 2 $?
 grep -q 'resp.password' "$T/err" || die "not told why: $(cat "$T/err")"
 printf 'x\n' | "$B/kvctl" passwd --keyspace orders 2>/dev/null
 expect "a keyspace without a user" 2 $?
+misread() { # CAUSE INPUT
+    printf '%b' "$2" | "$B/kvctl" passwd >/dev/null 2>"$T/err"
+    expect "a password that $1" 2 $?
+    grep -q "$1" "$T/err" || die "not told why: $(cat "$T/err")"
+}
+misread "is UTF-16" '\0377\0376x\0000y\0000\n\0000'
+misread "has more than one line" 'x\n\ny\n'
+misread "is over 512 bytes" "$(printf '%0513d' 7)"
 echo "ok: users"

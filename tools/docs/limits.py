@@ -1,8 +1,9 @@
 #!/usr/bin/python3
 """Prints a template with the values of limits filled in from the C sources. usage: limits.py TEMPLATE FOLDER..
 
-{{NAME}} is an enumerator, a macro or a row of SERVER_LIMITS. {{FILE:NAME}} says which, if several files define it; FILE
-is the end of the path. The name gives the unit. {{a.b}} is a setting, and is shown with its default.
+{{NAME}} is an enumerator, a constexpr, a macro or a row of SERVER_LIMITS. {{FILE:NAME}} says which, if several files
+define it; FILE is the end of the path. The name gives the unit.
+{{a.b}} is a setting, and is shown with its default.
 Most limits are private to one .c file, so no program could include them all.
 """
 import ast
@@ -15,6 +16,7 @@ from pathlib import Path
 
 DEFINITIONS = (
     re.compile(r"[{,]\s*([A-Z][A-Z0-9_]*) = ([^,;{}]+)(?=[,}])"),
+    re.compile(r"^constexpr \w+ ([A-Z][A-Z0-9_]*) = ([^,;{}]+);", re.MULTILINE),
     re.compile(r"^#define ([A-Z][A-Z0-9_]*) +(.+)$", re.MULTILINE),
     re.compile(r"\bX\(([a-z_]+), ([^,\"]+), [^,\"]+, \""),
 )

@@ -365,7 +365,7 @@ void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, 
     struct auth *a = host_worker(g)->auth;
     if (user.size > KV_NAME_BYTES_MAX) user.size = KV_NAME_BYTES_MAX + 1; /* still nobody's name */
     struct attempt t = attempt_make(a, user, password);
-    if (t.count == 0 || password.size > VERIFIER_PASSWORD_BYTES_MAX) { /* no guess: it cannot be right */
+    if (t.count == 0 || password.size > SECRET_PASSWORD_BYTES_MAX) { /* no guess: it cannot be right */
         attempt_log(a, &t, g, KV_AUTH, 0);
         attempt_refuse(&t, g, done, KV_AUTH);
         return;

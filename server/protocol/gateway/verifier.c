@@ -17,7 +17,7 @@ struct check {
     struct verifier_digest digest;
     bool is_decoy, runs_alone;
     char line[PASSWD_LINE_BYTES];
-    uint8_t password[VERIFIER_PASSWORD_BYTES_MAX];
+    uint8_t password[SECRET_PASSWORD_BYTES_MAX];
     size_t password_size;
     enum kv_err result;
 };
@@ -172,7 +172,7 @@ static struct check *check_find(struct verifier *v, const struct verifier_digest
 enum kv_err verifier_start(struct verifier *v, const struct verifier_claim *claim, bool is_suspect,
                            struct verifier_wait *wait)
 {
-    assert(claim->password.size <= VERIFIER_PASSWORD_BYTES_MAX && !kv_list_is_linked(&wait->link));
+    assert(claim->password.size <= SECRET_PASSWORD_BYTES_MAX && !kv_list_is_linked(&wait->link));
     struct verifier_digest digest = verifier_digest(v, claim);
     enum stage stage = is_suspect ? STAGE_SUSPECT : STAGE_QUEUED;
     bool has_room = v->counts[stage] < VERIFIER_QUEUE_MAX;

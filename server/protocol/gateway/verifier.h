@@ -2,11 +2,11 @@
 #define SERVER_VERIFIER_H
 #include "client/base/list.h"
 #include "client/env/env.h"
+#include "client/env/secret.h"
 
 /* Checks passwords against Argon2id lines off the loop, two at a time. Equal claims share one run, and the latest
  * 1,024 that were right are remembered by a keyed hash. */
 enum {
-    VERIFIER_PASSWORD_BYTES_MAX = 512,
     VERIFIER_DIGEST_BYTES = 32,
     VERIFIER_QUEUE_MAX = 256 /* distinct claims that wait, in each of the two queues */
 };

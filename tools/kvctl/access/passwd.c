@@ -4,11 +4,18 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "client/env/secret.h"
 #include "server/core/users.h"
 #include "tools/kvctl/access/access.h"
 
-/* Reads a line without showing it. False: the end of input. */
-static bool secret_read(const char *prompt, char *out, size_t size)
+/* A line of stdin. It has room for more than a password, so that secret_parse() can name the limit. */
+struct line {
+    uint8_t bytes[2 * SECRET_PASSWORD_BYTES_MAX];
+    struct kv_slice text; /* with its line end; empty at the end of the input */
+};
+
+/* Reads a line without showing it. */
+static void line_ask(const char *prompt, struct line *out)
 {
     struct termios old;
     bool tty = isatty(STDIN_FILENO) && tcgetattr(STDIN_FILENO, &old) == 0;
@@ -18,13 +25,31 @@ static bool secret_read(const char *prompt, char *out, size_t size)
         (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &quiet);
         fprintf(stderr, "%s", prompt);
     }
-    bool good = fgets(out, (int)size, stdin) != NULL;
+    out->text = kv_slice(out->bytes, 0);
+    for (int c = 0; c != '\n' && out->text.size < sizeof out->bytes && (c = getchar()) != EOF;)
+        out->bytes[out->text.size++] = (uint8_t)c;
     if (tty) {
         (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &old);
         fputc('\n', stderr);
     }
-    out[good ? strcspn(out, "\r\n") : 0] = 0;
-    return good;
+}
+
+/* Returns whether the rest of the input agrees with the password. A terminal is asked for it once more. A file or a
+ * pipe may repeat it, or have empty lines. In a script for kvctl's prompt, the next line is the next command. */
+static bool is_confirmed(const struct kvctl *k, struct kv_slice password)
+{
+    constexpr int LINES_MAX = 100;
+    bool is_terminal = isatty(STDIN_FILENO), agrees = true;
+    int lines = is_terminal ? 1 : k->multi != nullptr ? 0 : LINES_MAX;
+    struct line again;
+    for (; agrees && lines > 0; lines--) {
+        line_ask("again: ", &again);
+        struct kv_slice text = again.text;
+        while (text.size > 0 && (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r')) text.size--;
+        agrees = kv_slice_eq(text, password) || (text.size == 0 && !is_terminal);
+    }
+    explicit_bzero(&again, sizeof again);
+    return agrees;
 }
 
 /* Of resp.users: a user's whole line; without --user the one of resp.password. */
@@ -47,23 +72,21 @@ static bool user_is_good(const struct kvctl *k, const char *user, const char *ke
 
 int passwd_ask(const struct kvctl *k, char line[PASSWD_LINE_BYTES])
 {
-    char first[256], again[256];
+    struct line first;
+    char why[KV_TEXT_BYTES];
     int code = EXIT_USAGE;
-    if (!secret_read("password: ", first, sizeof first) || first[0] == 0) {
-        if (ferror(stdin)) kvctl_say(k, "stdin: %s", strerror(errno));
-        else kvctl_say(k, "an empty password protects nothing");
-    } else if (strlen(first) == sizeof first - 1) {
-        kvctl_say(k, "a password has at most %zu bytes", sizeof first - 2);
-    } else if (isatty(STDIN_FILENO) &&
-               (!secret_read("again: ", again, sizeof again) || strcmp(first, again) != 0)) {
-        kvctl_say(k, "the two differ");
+    line_ask("password: ", &first);
+    if (ferror(stdin)) {
+        kvctl_say(k, "stdin: %s", strerror(errno));
+    } else if (secret_parse("stdin", &secret_password, &first.text, why, sizeof why) != KV_OK) {
+        kvctl_say(k, "%s", why);
+    } else if (!is_confirmed(k, first.text)) {
+        kvctl_say(k, "%s", isatty(STDIN_FILENO) ? "the two differ" : "stdin: the password has more than one line");
     } else {
-        enum kv_err err = passwd_make(kv_str(first), line);
-        code = err == KV_OK ? EXIT_OK : EXIT_INTERNAL;
-        if (err != KV_OK) kvctl_say(k, "out of memory: hashing a password takes 64 MiB");
+        code = passwd_make(first.text, line) == KV_OK ? EXIT_OK : EXIT_INTERNAL;
+        if (code != EXIT_OK) kvctl_say(k, "out of memory: hashing a password takes 64 MiB");
     }
-    explicit_bzero(first, sizeof first);
-    explicit_bzero(again, sizeof again);
+    explicit_bzero(&first, sizeof first);
     return code;
 }
 

@@ -1,12 +1,12 @@
 #include <errno.h>
 #include <sodium.h>
 
+#include "client/env/secret.h"
 #include "tools/kvctl/access/access.h"
 #include "tools/kvctl/nodes.h"
 
 /* kvctl user apply: gives the users of a file their passwords and exactly their rights. Other users are left alone.
  * Only differences are sent, so a repeat closes no connection. */
-constexpr size_t PASSWORD_BYTES = 256;
 constexpr size_t RIGHTS_MAX = 63;
 constexpr size_t EDITS_MAX = 256; /* of one user's rights */
 
@@ -37,22 +37,18 @@ static int wanted_parse(struct kvctl *k, const char *name, json_t *entry, struct
 /* Hashes the wanted password. `line` stays empty if `present` is a hash of that password already. */
 static int password_hash(struct kvctl *k, const struct wanted *w, const char *present, char line[PASSWD_LINE_BYTES])
 {
-    char password[PASSWORD_BYTES] = "";
+    struct secret password;
+    char why[KV_TEXT_BYTES];
     int code = EXIT_OK;
-    FILE *file = fopen(w->password_file, "re");
     line[0] = '\0';
-    if (file == nullptr) return kvctl_usage(k, "%s: %s", w->password_file, strerror(errno));
-    if (fgets(password, sizeof password, file) == nullptr) password[0] = '\0';
-    (void)fclose(file);
-    password[strcspn(password, "\r\n")] = '\0';
-    if (password[0] == '\0' || strlen(password) == sizeof password - 1) {
-        code = kvctl_usage(k, "%s: a password has 1 to %zu bytes", w->password_file, sizeof password - 2);
-    } else if ((!passwd_line_valid(present) || passwd_check(present, kv_str(password)) != KV_OK) &&
-               passwd_make(kv_str(password), line) != KV_OK) {
+    if (secret_load(w->password_file, &secret_password, &password, why, sizeof why) != KV_OK) {
+        code = kvctl_usage(k, "%s", why);
+    } else if ((!passwd_line_valid(present) || passwd_check(present, password.text) != KV_OK) &&
+               passwd_make(password.text, line) != KV_OK) {
         kvctl_say(k, "out of memory: hashing a password takes 64 MiB");
         code = EXIT_INTERNAL;
     }
-    sodium_memzero(password, sizeof password);
+    secret_free(&password);
     return code;
 }
 

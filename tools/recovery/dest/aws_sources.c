@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "client/env/secret.h"
 #include "tools/recovery/dest/aws_credentials.h"
 #include "tools/recovery/dest/backend.h"
 #include "tools/recovery/dest/libcurl.h"
@@ -123,9 +124,14 @@ static enum kv_err refusal_explain(struct dest *d, const struct exchange *x, con
 
 static enum kv_err token_read(struct dest *d, const char *path, struct kv_buf *out)
 {
-    int error = aws_file_read(path, out);
-    if (error != 0) return dest_fail(d, KV_IO, "", "token file %s: %s", path, strerror(error));
-    return out->data[0] != '\0' ? KV_OK : dest_fail(d, KV_IO, "", "token file %s is empty", path);
+    static const struct secret_format format = {.noun = "token", .bytes_max = AWS_FILE_BYTES_MAX, .is_padded = true};
+    struct secret token;
+    char why[256];
+    enum kv_err err = secret_load(path, &format, &token, why, sizeof why);
+    if (err == KV_OK) kv_buf_append(out, token.text.data, token.text.size + 1);
+    secret_free(&token);
+    if (err != KV_OK) return dest_fail(d, KV_IO, "", "token file %s", why);
+    return out->failed ? dest_fail(d, KV_NO_MEMORY, "", "out of memory") : KV_OK;
 }
 
 static void field_add(struct kv_buf *form, const char *name, const char *value)

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "client/base/text.h"
+#include "client/env/secret.h"
 #include "tools/recovery/dest/backend.h"
 #include "tools/recovery/dest/background.h"
 
@@ -20,7 +21,6 @@ enum {
     NONCE_BYTES = crypto_aead_xchacha20poly1305_ietf_NPUBBYTES,
     HEADER_BYTES = MAGIC_BYTES + KEY_ID_BYTES + NONCE_BYTES,
     OVERHEAD_BYTES = HEADER_BYTES + crypto_aead_xchacha20poly1305_ietf_ABYTES,
-    KEY_FILE_BYTES_MAX = 256,
     PATIENCE_MS = 30000,
 };
 enum subkey { SUBKEY_CIPHER = 1, SUBKEY_ID = 2 };
@@ -75,21 +75,10 @@ bool dest_name_is_valid(const char *name)
 
 static enum kv_err key_read(struct dest *d, const char *path)
 {
-    uint8_t text[KEY_FILE_BYTES_MAX];
-    FILE *f = fopen(path, "rbe");
-    struct kv_slice hex = kv_slice(text, f == NULL ? 0 : fread(text, 1, sizeof text, f));
-    int error = f == NULL || ferror(f) ? errno : 0;
-    if (f != NULL) (void)fclose(f);
-    bool is_whole = hex.size < sizeof text;
-    if (hex.size >= 3 && memcmp(hex.data, "\xef\xbb\xbf", 3) == 0) hex = kv_slice(hex.data + 3, hex.size - 3);
-    while (hex.size > 0 && isspace(hex.data[0])) hex = kv_slice(hex.data + 1, hex.size - 1);
-    while (hex.size > 0 && isspace(hex.data[hex.size - 1])) hex.size--;
-    d->has_key = error == 0 && is_whole && kv_hex_decode(hex, d->key, sizeof d->key);
-    sodium_memzero(text, sizeof text);
-    if (d->has_key) return KV_OK;
-    if (error != 0) return dest_fail(d, KV_BAD_ARGUMENT, "", "key file %s: %s", path, strerror(error));
-    return dest_fail(d, KV_BAD_ARGUMENT, "", "key file %s must hold 64 hex digits, as `openssl rand -hex 32` prints",
-                     path);
+    static_assert(sizeof d->key == SECRET_KEY_BYTES);
+    char why[256];
+    d->has_key = secret_key_load(path, false, d->key, why, sizeof why) == KV_OK;
+    return d->has_key ? KV_OK : dest_fail(d, KV_BAD_ARGUMENT, "", "key file %s", why);
 }
 
 static void subkey_derive(const struct dest *d, enum subkey which, uint8_t out[DEST_KEY_BYTES])

@@ -87,8 +87,7 @@ START_TEST(bad_key_files_are_refused_with_the_reason)
         ck_assert_int_eq(chown(path, 0, 54321), 0);
         ck_assert_int_eq(keys_load(path, &id, why, sizeof why), KV_DENIED);
     }
-    static const char *const bad[] = {"", "\n", DIGITS "0\n", DIGITS "\n\n", ("zz" DIGITS),
-                                      "0011\n"};
+    static const char *const bad[] = {"", "\n", DIGITS "0\n", DIGITS "\n" DIGITS, ("zz" DIGITS), "0011\n"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         write_file(bad[i], 0600);
         ck_assert_int_eq(keys_load(path, &id, why, sizeof why), KV_MALFORMED);
