@@ -64,6 +64,7 @@ struct process {
     char clients_path[300];
     struct file_watch clients_watch, users_watch, tls_watch;
     struct env_timer watch_timer;
+    struct refusals refusals;
     uint64_t tls_retry_ns; /* When files that were refused are tried again; 0: the last ones were taken. */
     struct journal journal;
     _Atomic uint64_t log_drops_told;
@@ -223,12 +224,13 @@ static void on_signal(void *context, int signum)
 static void clients_read(struct process *p)
 {
     struct keys_allowed next;
-    char why[512];
+    char *why = p->refusals.why[RELOADED_CLIENTS];
     file_watch_reset(&p->clients_watch);
-    if (keys_allowed_load(p->clients_path, &next, why, sizeof why) != KV_OK) {
+    if (keys_allowed_load(p->clients_path, &next, why, sizeof p->refusals.why[0]) != KV_OK) {
         JOURNAL(&p->journal, main, ERROR, "clients-kept", "why=\"%s\"", why);
         return;
     }
+    why[0] = '\0';
     keys_allowed_free(&p->clients);
     p->clients = next;
     JOURNAL(&p->journal, main, INFO, "clients-read", "file=\"%s\" keys=%u", p->clients_path, p->clients.count);
@@ -237,13 +239,14 @@ static void clients_read(struct process *p)
 static void users_read(struct process *p)
 {
     struct users next;
-    char why[512];
+    char *why = p->refusals.why[RELOADED_USERS];
     if (p->config.resp_users[0] == '\0') return;
     file_watch_reset(&p->users_watch);
-    if (users_load(p->config.resp_users, &next, why, sizeof why) != KV_OK) {
+    if (users_load(p->config.resp_users, &next, why, sizeof p->refusals.why[0]) != KV_OK) {
         JOURNAL(&p->journal, main, ERROR, "users-kept", "why=\"%s\"", why);
         return;
     }
+    why[0] = '\0';
     users_free(&p->users);
     p->users = next;
     JOURNAL(&p->journal, main, INFO, "users-read", "file=\"%s\" users=%u", p->config.resp_users, p->users.count);
@@ -261,10 +264,11 @@ static void certificate_warn(struct process *p)
 static void certificate_read(struct process *p)
 {
     constexpr uint64_t RETRY_S = 30;
-    char why[512];
+    char *why = p->refusals.why[RELOADED_TLS];
     if (p->tls == NULL) return;
     file_watch_reset(&p->tls_watch);
-    bool is_read = tls_reload(p->tls, why, sizeof why) == KV_OK;
+    bool is_read = tls_reload(p->tls, why, sizeof p->refusals.why[0]) == KV_OK;
+    assert(is_read == (why[0] == '\0'));
     p->tls_retry_ns = is_read ? 0 : env_now_ns(env_uv_env(p->uv)) + KV_SECONDS(RETRY_S);
     if (is_read) JOURNAL(&p->journal, main, INFO, "tls-read", "file=\"%s\"", p->config.tls_cert);
     else JOURNAL(&p->journal, main, ERROR, "tls-kept", "why=\"%s\"", why);
@@ -515,6 +519,7 @@ static int run(struct process *p)
                                .users = &p->users,
                                .publishes_files = true,
                                .tls = p->tls,
+                               .refusals = &p->refusals,
                                .journal = &p->journal,
                                .keepalive = p->keepalive.keepalive,
                                .local_address = env_uv_local_address,

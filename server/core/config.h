@@ -141,7 +141,7 @@
     X(doctor_backup_age, "doctor.backup_age", DURATION, "2d", 0, 31536000000000000,                                    \
       "age of the last backup above which kvctl doctor warns; 0 turns the check off")                                  \
     X(doctor_certificate, "doctor.certificate", DURATION, "14d", 0, 31536000000000000,                                 \
-      "how long before tls.cert expires kvctl doctor warns")                                                           \
+      "how long before tls.cert or tls.client_ca expires kvctl doctor warns")                                          \
     X(doctor_disk_free, "doctor.disk_free", SIZE, "1GiB", 0, 1125899906842624,                                         \
       "free disk space below which kvctl doctor warns")                                                                \
     X(doctor_stuck_after, "doctor.stuck_after", DURATION, "15m", 1000000000, 31536000000000000,                        \

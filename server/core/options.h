@@ -13,6 +13,12 @@ struct worker;
 struct keepalive;
 struct tls;
 
+/* The files that a running node reads again when they change. */
+enum reloaded_file { RELOADED_TLS, RELOADED_USERS, RELOADED_CLIENTS, RELOADED_COUNT };
+struct refusals {
+    char why[RELOADED_COUNT][512]; /* Why the node keeps a file's earlier contents. Empty: it has taken the file. */
+};
+
 struct worker_options { /* all outlive the worker */
     const struct config *config;
     struct env *env;
@@ -23,6 +29,7 @@ struct worker_options { /* all outlive the worker */
     const struct users *users; /* of the Redis ports; NULL: nobody but `default` */
     bool publishes_files;      /* copies both, and resp.password, into partition 0 for nodes that have none */
     struct tls *tls;           /* of all ports but the native one; NULL: they are not encrypted */
+    const struct refusals *refusals; /* NULL: no file is read again */
     struct journal *journal;
     struct keepalive *keepalive;                                           /* NULL: lag excuses nothing */
     bool (*local_address)(const struct env_conn *c, struct env_addr *out); /* of `env`; may be NULL */

@@ -57,6 +57,10 @@ install_certificate second first
 kill -HUP $pid
 until_ok 10 grep -q tls-kept "$T/node.log" || die "a certificate without its key is not reported"
 expect "the old certificate stays" PONG "$(redis first PING)"
+ask() { "$B/kvctl" --addr "127.0.0.1:$N" --key "$T/d/client.key" "$@" 2>&1; }
+doctor_says() { ask doctor -o json | grep -q "$1"; }
+doctor_says '"file_refused".*tls.key: ' || die "doctor misses the refused files: $(ask doctor)"
+ask node may-stop 1 --timeout 3s | grep -q 'refused the new contents of tls.cert' || die "may-stop misses them"
 # openssl ca is the one command that takes both dates in every version.
 printf '%s\n' '[ca]' 'default_ca=own' '[own]' "database=$T/index" "new_certs_dir=$T" 'rand_serial=yes' \
     'unique_subject=no' 'default_md=sha256' 'policy=any' '[any]' 'commonName=supplied' >"$T/ca.conf"
@@ -79,6 +83,10 @@ install_certificate second second
 kill -HUP $pid
 until_ok 10 grep -q tls-read "$T/node.log" || die "the certificate is not read again"
 expect "the new certificate" PONG "$(redis second PING)"
+doctor_says file_refused && die "doctor still reports the refused files"
+cp "$T/d/clients.keys" "$T/clients.keys" && echo 'not a key' >>"$T/d/clients.keys" && kill -HUP $pid
+until_ok 10 doctor_says '"file_refused".*clients.keys:[0-9]' || die "doctor misses the refused list of keys"
+cp "$T/clients.keys" "$T/d/clients.keys"
 redis first PING >/dev/null 2>&1 && die "the old certificate is still shown"
 echo 'CLIENT GETNAME' >&3
 until_ok 10 grep -q kept "$T/open.out" || die "the reload has closed a connection"
@@ -87,6 +95,17 @@ wait $pid || die "the node does not stop cleanly"
 refused "a start that forgets TLS" "has served TLS.*delete .*tls-required"
 
 install_certificate expired second
-node --tls-cert "$T/cert.pem" --tls-key "$T/key.pem" 2>"$T/expired.log" &
-started="$started $!"
+cp "$T/expired.pem" "$T/authorities.pem"
+node --tls-cert "$T/cert.pem" --tls-key "$T/key.pem" --tls-client-ca "$T/authorities.pem" 2>"$T/expired.log" &
+pid=$!
+started="$started $pid"
 until_ok 10 grep -q 'tls-out-of-date.*expired' "$T/expired.log" || die "a start with an expired certificate is silent"
+
+until_ok 20 doctor_says client_ca_expired || die "doctor misses the expired authority: $(ask doctor)"
+cat "$T/first.pem" >>"$T/authorities.pem" && kill -HUP $pid
+until_ok 10 doctor_says '"client_ca_expiring".*expired .* ago' || die "doctor misses one expired authority of two"
+cp "$T/first.pem" "$T/authorities.pem" && kill -HUP $pid
+until_ok 10 doctor_says '"client_ca_expiring".*expires in' || die "doctor does not warn before an authority expires"
+dated renewed 2001 2102 && cat "$T/expired.pem" "$T/renewed.pem" >"$T/authorities.pem" && kill -HUP $pid
+is_renewed() { ask doctor -o json | grep certificate_expired | grep -qv client_ca_; }
+until_ok 10 is_renewed || die "doctor reports an authority that has been renewed: $(ask doctor)"

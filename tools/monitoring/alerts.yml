@@ -242,6 +242,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still runs with --bootstrap. Run kvctl doctor."
           runbook: docs/guide/deployment.md#form-the-cluster
+      - alert: KvdClientAuthorityExpiring
+        expr: kvd_findings{check="client_ca_expiring"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "An authority in tls.client_ca of {{ $labels.instance }} expires soon or has expired. Run kvctl doctor."
+      - alert: KvdClientAuthorityExpired
+        expr: kvd_findings{check="client_ca_expired"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Every authority in tls.client_ca of {{ $labels.instance }} has expired. Run kvctl doctor."
+      - alert: KvdFileRefused
+        expr: kvd_findings{check="file_refused"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has refused a changed file, so its next start could fail. Run kvctl doctor."
       - alert: KvdPlainText
         expr: kvd_findings{check="plain_text"} > 0
         for: 5m

@@ -194,6 +194,17 @@ static struct status_links links_of(const struct worker *w)
     return links;
 }
 
+/* Returns the setting that names a file whose new contents the node has refused, or nullptr. */
+static const char *refused_file_of(const struct worker *w)
+{
+    static const char *const settings[RELOADED_COUNT] = {[RELOADED_TLS] = "tls.cert, tls.key or tls.client_ca",
+                                                         [RELOADED_USERS] = "resp.users",
+                                                         [RELOADED_CLIENTS] = "client.keys"};
+    for (size_t i = 0; w->o.refusals != nullptr && i < RELOADED_COUNT; i++)
+        if (w->o.refusals->why[i][0] != '\0') return settings[i];
+    return nullptr;
+}
+
 static uint32_t roles_of(const struct worker *w)
 {
     const struct nodes_entry *self = nodes_find(w, w->node_id);

@@ -66,6 +66,7 @@
     X(uint64_t, standby_ms, put_or_null, monitor_moment_ms(w, ARCHIVE_NOTE_STANDBY)) \
     X(uint64_t, backup_ms, put_or_null, monitor_backup_ms(w)) \
     X(uint64_t, certificate_expiry_s, HIDDEN, tls_expiry_s(w->o.tls)) \
+    X(const char *, refused_file, put_if_given, refused_file_of(w)) \
     X(struct host_stats, clients, HIDDEN, host_stats(w->host)) \
     X(uint32_t, blocked_clients, HIDDEN, s->clients.waiting + blocking_count(w)) \
     X(uint32_t, open_requests, HIDDEN, w->routing->open.count) \

@@ -17,6 +17,11 @@ static void put_if_known(struct kv_json *j, const char *name, uint64_t value)
     if (value <= INT64_MAX) kv_json_u64(j, name, value);
 }
 
+static void put_if_given(struct kv_json *j, const char *name, const char *text)
+{
+    if (text != nullptr) kv_json_str(j, name, text);
+}
+
 static void put_or_null(struct kv_json *j, const char *name, uint64_t value)
 {
     if (value == STATUS_UNKNOWN) kv_json_null(j, name);

@@ -20,6 +20,7 @@ struct survey {
         uint32_t id;
         bool is_impaired; /* its disk is full or does not answer */
         bool is_full;
+        char refused_file[SURVEY_WHY_BYTES / 2]; /* The setting that names a file which it has refused, or empty. */
         struct survey_link {
             uint32_t to, relay;
         } relayed[KV_NODES_MAX]; /* its links that only one node can carry, as it says itself (peer_relays()) */
@@ -149,6 +150,8 @@ void survey_add(struct survey *s, const json_t *status)
     struct survey_node *n = &s->answered[s->answered_count++];
     bool is_full = json_is_true(json_object_get(status, "full"));
     *n = (struct survey_node){.id = node, .is_impaired = is_stalled || is_full, .is_full = is_full};
+    const char *refused = json_string_value(json_object_get(status, "refused_file"));
+    if (refused != nullptr) (void)snprintf(n->refused_file, sizeof n->refused_file, "%s", refused);
     links_add(n, json_object_get(status, "links"));
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const json_t *group = json_array_get(groups, i);
@@ -338,7 +341,7 @@ static bool is_only_relay(const struct survey *s, uint32_t node, char why[SURVEY
     return false;
 }
 
-struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, const struct survey_catalog *catalog)
+struct survey_answer survey_may_leave(const struct survey *s, uint32_t node, const struct survey_catalog *catalog)
 {
     struct survey_answer a = {0};
     uint64_t id, lowest = UINT64_MAX;
@@ -352,6 +355,16 @@ struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, cons
         if (id < lowest && needs_node(s, p, catalog, node, &a)) lowest = id;
     }
     a.is_yes = lowest == UINT64_MAX && !is_only_relay(s, node, a.why);
+    return a;
+}
+
+struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, const struct survey_catalog *catalog)
+{
+    const struct survey_node *n = s == nullptr ? nullptr : node_find(s, node);
+    if (n == nullptr || n->refused_file[0] == '\0') return survey_may_leave(s, node, catalog);
+    struct survey_answer a = {};
+    (void)snprintf(a.why, sizeof a.why, "it has refused the new contents of %s, so its next start could fail",
+                   n->refused_file);
     return a;
 }
 

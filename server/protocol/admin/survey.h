@@ -34,6 +34,8 @@ struct survey_catalog {
 };
 /* Without that node, would the others still reach each other, and would every partition serve reads, writes and scans
  * at its keyspace's quorums? */
+struct survey_answer survey_may_leave(const struct survey *s, uint32_t node, const struct survey_catalog *catalog);
+/* Asks the same about a node that is to start again, and also whether its files would let it. */
 struct survey_answer survey_may_stop(const struct survey *s, uint32_t node, const struct survey_catalog *catalog);
 /* Are all replicas on that node whole? Where no leader has answered, its own word counts. */
 struct survey_answer survey_is_whole(const struct survey *s, uint32_t node);

@@ -1,5 +1,6 @@
 #include "server/protocol/gateway/tls.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -14,6 +15,7 @@ enum { RECORD_BYTES = 16 << 10, RECORD_HANDSHAKE = 22 };
 struct tls {
     SSL_CTX *context; /* each session holds a reference, so it can be replaced at any time */
     const struct config *config;
+    struct tls_authorities authorities;
 };
 
 struct tls_session {
@@ -121,6 +123,35 @@ bool tls_is_out_of_date(const struct tls *t, char *why, size_t why_size)
     return is_out_of_date(t->context, t->config->tls_cert, why, why_size);
 }
 
+/* Returns when a certificate expires, in seconds since 1970. It is never 0. */
+static uint64_t expiry_s(const X509 *cert)
+{
+    struct tm utc;
+    if (ASN1_TIME_to_tm(X509_get0_notAfter(cert), &utc) != 1) return UINT32_MAX;
+    time_t end = timegm(&utc);
+    return end > 0 ? (uint64_t)end : 1;
+}
+
+/* An authority that was renewed under the same name lasts as long as its newest certificate. */
+static struct tls_authorities authorities_of(SSL_CTX *context)
+{
+    struct tls_authorities a = {};
+    STACK_OF(X509) *all = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(context));
+    for (int i = 0; i < sk_X509_num(all); i++) {
+        const X509 *cert = sk_X509_value(all, i);
+        uint64_t end_s = expiry_s(cert);
+        for (int j = 0; j < sk_X509_num(all); j++) {
+            const X509 *other = sk_X509_value(all, j);
+            if (X509_subject_name_cmp(cert, other) == 0 && expiry_s(other) > end_s) end_s = expiry_s(other);
+        }
+        if (end_s > a.last_expiry_s) a.last_expiry_s = end_s;
+        if (a.first_expiry_s == 0 || end_s < a.first_expiry_s) a.first_expiry_s = end_s;
+    }
+    sk_X509_pop_free(all, X509_free);
+    assert(a.first_expiry_s <= a.last_expiry_s);
+    return a;
+}
+
 enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
 {
     why[0] = '\0';
@@ -148,6 +179,7 @@ enum kv_err tls_reload(struct tls *t, char *why, size_t why_size)
     }
     SSL_CTX_free(t->context);
     t->context = context;
+    t->authorities = authorities_of(context);
     return KV_OK;
 }
 
@@ -175,14 +207,15 @@ uint64_t tls_expiry_s(const struct tls *t)
     if (t == NULL) return 0;
     (void)SSL_CTX_get0_chain_certs(t->context, &chain);
     for (int i = 0; i <= (chain == NULL ? 0 : sk_X509_num(chain)); i++) {
-        const X509 *cert = i == 0 ? SSL_CTX_get0_certificate(t->context) : sk_X509_value(chain, i - 1);
-        struct tm utc;
-        if (ASN1_TIME_to_tm(X509_get0_notAfter(cert), &utc) != 1) continue;
-        time_t end = timegm(&utc);
-        uint64_t end_s = end > 0 ? (uint64_t)end : 1;
+        uint64_t end_s = expiry_s(i == 0 ? SSL_CTX_get0_certificate(t->context) : sk_X509_value(chain, i - 1));
         if (first_s == 0 || end_s < first_s) first_s = end_s;
     }
     return first_s;
+}
+
+struct tls_authorities tls_authorities(const struct tls *t)
+{
+    return t == nullptr ? (struct tls_authorities){} : t->authorities;
 }
 
 static struct tls_session *session_of(struct env_filter *f)

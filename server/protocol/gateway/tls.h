@@ -18,6 +18,11 @@ bool tls_is_out_of_date(const struct tls *t, char *why, size_t why_size); /* exp
 void tls_free(struct tls *t); /* NULL is fine */
 /* When the first certificate of the chain in use expires, in seconds since 1970. 0: `t` is NULL. */
 uint64_t tls_expiry_s(const struct tls *t);
+struct tls_authorities {
+    uint64_t first_expiry_s, last_expiry_s; /* Both are 0 if there is no authority. */
+};
+/* Returns when the first and the last authority of tls.client_ca expire, in seconds since 1970. `t` may be NULL. */
+struct tls_authorities tls_authorities(const struct tls *t);
 
 /* A session with the certificate now in use. It may run on another thread than `t`. NULL: out of memory.
  * With tls.allow_plain, a session whose first byte begins no handshake passes all bytes through unchanged. */

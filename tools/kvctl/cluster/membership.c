@@ -208,7 +208,7 @@ static struct survey *survey_again(struct kvctl *k, struct node *nodes, uint32_t
 static bool is_dispensable(struct kvctl *k, struct node *nodes, uint32_t count, const struct node *old)
 {
     struct survey *survey = survey_again(k, nodes, count);
-    bool is_yes = survey_may_stop(survey, old->id, &(struct survey_catalog){0}).is_yes;
+    bool is_yes = survey_may_leave(survey, old->id, &(struct survey_catalog){0}).is_yes;
     survey_destroy(survey);
     json_t *groups = json_object_get(old->json, "groups");
     for (size_t i = 0; i < json_array_size(groups); i++)

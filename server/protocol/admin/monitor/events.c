@@ -105,7 +105,8 @@ static bool has_worsened(const struct fact *gone, const struct fact *facts, size
                                                   {FINDING_UNDER_REPLICATED, FINDING_MAJORITY_LOST},
                                                   {FINDING_LEADERLESS, FINDING_MAJORITY_LOST},
                                                   {FINDING_DISK_FILLING, FINDING_DISK_FULL},
-                                                  {FINDING_CERTIFICATE_EXPIRING, FINDING_CERTIFICATE_EXPIRED}};
+                                                  {FINDING_CERTIFICATE_EXPIRING, FINDING_CERTIFICATE_EXPIRED},
+                                                  {FINDING_CLIENT_CA_EXPIRING, FINDING_CLIENT_CA_EXPIRED}};
     for (size_t s = 0; gone->kind == FACT_FINDING && s < sizeof steps / sizeof steps[0]; s++)
         for (size_t i = 0; gone->state == steps[s][0] && i < count; i++)
             if (facts[i].kind == FACT_FINDING && facts[i].state == steps[s][1]) return true;

@@ -18,6 +18,7 @@
     X(DISK_FULL, "disk_full", "critical")                      \
     X(DISK_STALLED, "disk_stalled", "critical")                \
     X(CERTIFICATE_EXPIRED, "certificate_expired", "critical")  \
+    X(CLIENT_CA_EXPIRED, "client_ca_expired", "critical")      \
     X(CONNECTIONS_FULL, "connections_full", "critical")        \
     X(OVERLOADED, "overloaded", "warning")                     \
     X(BUDGET_SPENT, "budget_spent", "warning")                 \
@@ -45,6 +46,8 @@
     X(MIXED_VERSIONS, "mixed_versions", "warning")             \
     X(UPGRADE_UNFINISHED, "upgrade_unfinished", "warning")     \
     X(CERTIFICATE_EXPIRING, "certificate_expiring", "warning") \
+    X(CLIENT_CA_EXPIRING, "client_ca_expiring", "warning")     \
+    X(FILE_REFUSED, "file_refused", "warning")                 \
     X(PLAIN_TEXT, "plain_text", "warning")                     \
     X(RIGHTS_UNCONFIRMED, "rights_unconfirmed", "warning")     \
     X(RIGHTS_DISTRUSTED, "rights_distrusted", "warning")       \

@@ -1,9 +1,12 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
 #include "server/protocol/admin/monitor/findings.h"
+#include "server/protocol/admin/monitor/state.h"
 #include "server/protocol/gateway/plain_clients.h"
+#include "server/protocol/gateway/tls.h"
 
-/* Doctor's checks of unencrypted clients, and of rights that have ended or are in doubt. */
+/* Doctor's checks of unencrypted clients, of the files that admit clients, and of rights that have ended or are in
+ * doubt. */
 
 constexpr uint64_t PLAIN_RECENT_MS = 300'000;
 
@@ -85,11 +88,43 @@ static void check_trust(const struct examination *e)
     finding_report(e, &f, "Reconnect it, or start the other nodes. See who is up", "kvctl status");
 }
 
+static void check_authorities(const struct examination *e)
+{
+    struct tls_authorities a = tls_authorities(e->w->o.tls);
+    uint64_t first_ms = a.first_expiry_s * 1000, now_ms = monitor_time_ms(e->w);
+    if (first_ms == 0 || first_ms > now_ms + e->w->config->doctor_certificate / KV_MS(1)) return;
+    bool is_over = first_ms <= now_ms, are_all_over = a.last_expiry_s * 1000 <= now_ms;
+    struct finding f =
+        finding_of(are_all_over ? FINDING_CLIENT_CA_EXPIRED : FINDING_CLIENT_CA_EXPIRING, "node", e->status->node);
+    finding_append(f.text,
+                   is_over ? "an authority in tls.client_ca of node %u expired %s ago, so its clients are refused"
+                           : "an authority in tls.client_ca of node %u expires in %s, which will shut its clients out",
+                   e->status->node, finding_duration(is_over ? now_ms - first_ms : first_ms - now_ms).text);
+    finding_append(f.advice, "Renew it in %s, or remove it once no client needs it. ", e->w->config->tls_client_ca);
+    finding_report(e, &f, "The node reads the file within seconds, or at once on SIGHUP", "systemctl reload kvd");
+}
+
+static void check_refused_files(const struct examination *e)
+{
+    if (e->status->refused_file == nullptr) return;
+    const struct refusals *refusals = e->w->o.refusals;
+    size_t first = 0;
+    while (refusals->why[first][0] == '\0') first++;
+    assert(first < RELOADED_COUNT);
+    struct finding f = finding_of(FINDING_FILE_REFUSED, "node", e->status->node);
+    finding_append(f.text, "node %u has refused a changed file, so its next start could fail: %s", e->status->node,
+                   refusals->why[first]);
+    finding_report(e, &f, "Correct the file before the node stops. It is read within seconds, or at once on SIGHUP",
+                   "systemctl reload kvd");
+}
+
 void findings_of_security(const struct examination *e)
 {
     const struct config *c = e->w->config;
     if (c->tls_allow_plain) check_transition(e);
     else if (c->tls_cert[0] == '\0' && nodes_takes_clients(e->w)) check_lacking_tls(e);
+    check_authorities(e);
+    check_refused_files(e);
     check_confirmations(e);
     check_trust(e);
 }
