@@ -74,6 +74,7 @@ enum entry_rule {
     ENTRY_LAG_AFTER_TRIMS = 6,      /* The lag of a group that a trim has overtaken is the length of its stream. */
     ENTRY_ROLES = 6,                /* a standby's note has rows of its own, and an open saga can be forgotten */
     ENTRY_ENDED_FILES = 6,          /* the keys and users from a node's files end when it is removed or replaced */
+    ENTRY_BRIEF_EVENTS = 7,         /* A feed's event lacks the value of a string that was written in pieces. */
 };
 /* clang-format on */
 

@@ -112,7 +112,7 @@ struct exec {
     /* A coordinator has no range. Its plan says which keys a boundary of their partition cuts (element_key.h). */
     const struct txn_plan *locked;
     bool reaches_all_keys;             /* the state is a coordinator's, and not one partition's */
-    bool has_feed;                     /* the partition has, so a string is written whole (types/pieces.h) */
+    bool feeds_whole_strings;          /* Rule (3) of types/pieces.h keeps strings from being changed in place. */
     struct exec_events *events;        /* writes add to these (events.h); NULL: nobody listens */
     struct exec_unranked *unranked;    /* any command may set it; no result depends on it; may be NULL */
     struct exec_uses *uses;            /* hears of each live key that a command loads; may be NULL */

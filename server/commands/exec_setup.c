@@ -21,7 +21,7 @@ void exec_init(struct exec *x, const struct exec_setup *setup)
     x->clock_ms = setup->clock_ms;
     x->latest_ms = setup->latest_ms;
     x->dedup_retention_ms = setup->dedup_retention_ms;
-    x->has_feed = setup->has_feed;
+    x->feeds_whole_strings = setup->has_feed && !entry_has(x, ENTRY_BRIEF_EVENTS);
     x->state = is_provided(setup->state) ? setup->state : NULL;
     x->place = is_provided(setup->place) ? setup->place : NULL;
     x->range = is_provided(setup->range) ? *setup->range : (struct kv_range){0};

@@ -51,7 +51,12 @@ ctl keyspace alter default --feed 1h >/dev/null || die "no feed"
 has_cursor() { cursor=$(ctl watch --no-wait 2>&1 | sed -n 's/^more: --cursor //p') && [ -n "$cursor" ]; }
 until_ok 20 has_cursor || die "no cursor"
 cli expire long 1000 >/dev/null && cli setrange long 0 '{' >/dev/null
-ctl watch --cursor "$cursor" --no-wait -o json >"$T/events" 2>/dev/null
-echo "long $(cat "$T/long")" | sed p >"$T/expected"
+cli setbit bitmap 60000000 1 >/dev/null && cli append long more >/dev/null && cli rename long renamed >/dev/null
+cli -x set whole <"$T/long" >/dev/null && cli append short tail >/dev/null
+ctl watch --cursor "$cursor" --no-wait -o json 2>/dev/null | jq -c 'select(.type == "put")' >"$T/puts"
+expect "events without a value" "bitmap long long long renamed" \
+    "$(jq -r 'select(has("value") or has("value_base64") | not).key' "$T/puts" | sort | xargs)"
+jq -c 'select(has("value"))' "$T/puts" >"$T/events"
+printf 'short %stail\nwhole %s\n' "$(cat "$T/short")" "$(cat "$T/long")" >"$T/expected"
 same_as_expected "what a feed reports" "$T/events"
 node_stop

@@ -185,7 +185,7 @@ void exec_txbatch(struct exec *x, const struct kv_slice *a, uint32_t n)
         return;
     }
     bool holds = kv_version_cmp(header.version, x->version) == 0 && header.clock_ms <= x->clock_ms;
-    if (x->has_feed && changes_string_in_place(a[TXN_BATCH_EFFECTS])) holds = false;
+    if (x->feeds_whole_strings && changes_string_in_place(a[TXN_BATCH_EFFECTS])) holds = false;
     for (struct kv_slice reads = a[TXN_BATCH_READS]; holds && txn_change_next(&reads, &op); x->work++)
         holds = (still_holds(x, &op) || MUTANT(batch_unvalidated)) && x->failed == KV_OK;
     if (!holds) {

@@ -12,8 +12,8 @@
  *     split sees the string. From ENTRY_LONG_STRINGS on, no piece is written with a zero at its end.
  * (2) A command that is given a whole value writes it whole. pieces_split() divides it as the last step of applying an
  *     entry, so feeds and the effects of transactions hold that string in one row.
- * (3) Up to VALUE_WHOLE_BYTES_MAX, scans and backups get the joined string. A partition with a feed changes no such
- *     string in place, because each event holds the whole value.
+ * (3) Up to VALUE_WHOLE_BYTES_MAX, scans and backups get the joined string. Below ENTRY_BRIEF_EVENTS, a partition
+ *     with a feed changes no such string in place, because each event holds the whole value.
  * (4) Coordinators get heads, and fetch pieces as they fetch elements. Below ENTRY_LONG_STRINGS they get joined
  *     strings. */
 enum { PIECE_BYTES_MAX = 16 << 10 };

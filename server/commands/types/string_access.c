@@ -238,7 +238,7 @@ bool string_needs_pieces(const struct exec *x, const struct kv_key *key, size_t 
     if (!entry_has(x, ENTRY_LONG_STRINGS) || !pieces_are_due(size) || x->place != NULL) return false;
     struct kv_slice encoded = kv_key_slice(key);
     return size > VALUE_WHOLE_BYTES_MAX ||
-           (!x->has_feed && pieces_suit_key(x->rule->kind, encoded) && !collection_key_is_cut(x, encoded));
+           (!x->feeds_whole_strings && pieces_suit_key(x->rule->kind, encoded) && !collection_key_is_cut(x, encoded));
 }
 
 bool string_may_have_pieces(struct exec *x, const struct kv_key *key)
@@ -355,7 +355,7 @@ static bool write_pieces(struct exec *x, const struct exec_entry *e, const struc
 /* Whether a change to a string of that size leaves the pieces that it has. */
 static bool stays_in_pieces(const struct exec *x, const struct exec_entry *e, size_t size)
 {
-    return is_head(e) && (!x->has_feed || size > VALUE_WHOLE_BYTES_MAX);
+    return is_head(e) && (!x->feeds_whole_strings || size > VALUE_WHOLE_BYTES_MAX);
 }
 
 bool string_edit(struct exec *x, struct exec_entry *e, const struct string_edit *edits, size_t count, uint8_t flags)

@@ -92,8 +92,9 @@ struct joining {
     size_t bytes;            /* of all strings */
 };
 
-/* Gives an event the value of a string that the entry has written in pieces. A large command writes them, and so does
- * a coordinator that has not heard of the feed yet. Only the last change of a key goes with the entry's pieces. */
+/* Gives an event the value of a string that the entry has written in pieces. A swap loads strings so. Below
+ * ENTRY_BRIEF_EVENTS, the strings of a large command are joined too, and those of a coordinator that has not heard of
+ * the feed yet. Only the last change of a key goes with the entry's pieces. */
 static void join_value(const struct applying *a, struct joining *j, const struct store_op *op, struct kv_event *e)
 {
     enum { JOINED_BYTES_MAX = 2 * VALUE_WHOLE_BYTES_MAX };
@@ -101,7 +102,7 @@ static void join_value(const struct applying *a, struct joining *j, const struct
     struct value v;
     value_peek(op->row.value, &v);
     if (!value_is_string_head(&v) || pieces_stay_apart(&v) || !entry_has(x, ENTRY_LONG_STRINGS)) return;
-    if (a->is_replay && !is_of_swap(a)) return;
+    if (a->is_replay ? !is_of_swap(a) : entry_has(x, ENTRY_BRIEF_EVENTS)) return;
     j->bytes += pieces_size(&v);
     if (j->bytes > JOINED_BYTES_MAX) return;
     for (const struct store_op *later = op + 1; later < x->ops + x->op_count; later++)
