@@ -103,6 +103,13 @@ def only_a_whole_backup_counts():
     assert doctor()["backup_age_ms"] is None
 
 
+def an_unfinished_migration():
+    kvctl("put", "kvd:migrate", "position")
+    found("migration_unfinished", "kvctl migrate finish --from redis://HOST")
+    kvctl("del", "kvd:migrate")
+    healthy()
+
+
 def a_dead_node():
     cluster("kill", 3)
     assert found("node_unreachable", "kvctl node replace 3")["command"] == "systemctl start kvd"
@@ -349,8 +356,8 @@ def load_raises_no_alarm():
         load.wait()
 
 
-run(a_healthy_cluster_has_no_finding, only_a_whole_backup_counts, a_dead_node, a_lost_majority,
-    the_backup_is_remembered_and_passed_on, a_crowded_node_and_its_damaged_state,
+run(a_healthy_cluster_has_no_finding, only_a_whole_backup_counts, an_unfinished_migration, a_dead_node,
+    a_lost_majority, the_backup_is_remembered_and_passed_on, a_crowded_node_and_its_damaged_state,
     one_node_that_refuses_the_key_fails_no_call)
 if not QUICK:
     run(a_cut_is_no_death, an_old_backup, a_filling_disk, a_certificate_runs_out, mixed_versions, a_stuck_job,

@@ -317,6 +317,13 @@ groups:
         annotations:
           summary: "A keyspace refuses commands until its restore ends. Run kvctl doctor."
           runbook: docs/guide/archive.md#restoring-a-moment
+      - alert: KvdMigrationUnfinished
+        expr: kvd_findings{check="migration_unfinished"} > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "Migrated keys do not expire until the migration is finished. Run kvctl doctor."
+          runbook: docs/guide/migration.md#cut-over
       - alert: KvdMasterNameUnknown
         expr: kvd_findings{check="master_name_unknown"} > 0
         for: 5m

@@ -1,9 +1,9 @@
 #ifndef KVCTL_TRANSLATE_H
 #define KVCTL_TRANSLATE_H
+#include "client/wire/migration.h"
 #include "tools/kvctl/load/transaction.h"
 
-/* Holds the checkpoint. Keys with this prefix serve as scratch space within one write. */
-#define CHECKPOINT_KEY "kvd:migrate"
+/* Keys that begin with CHECKPOINT_KEY serve as scratch space within one write. */
 
 /* While kvd follows, only the source decides that a key has expired, and it sends a DEL then. If kvd's clock decided, a
  * late PERSIST would find its key gone, and a late INCR would create it anew. Every deadline is therefore stored

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "client/wire/migration.h"
 #include "client/wire/saga.h"
 #include "server/backup/archive/archive.h"
 #include "server/cluster/keyspaces.h"
@@ -443,6 +444,37 @@ static void check_restores(const struct examination *e)
     kv_map_free(&named);
 }
 
+static bool holds_migration(const struct group *g)
+{
+    const struct descriptor *d = &g->descriptor;
+    struct kv_key key;
+    struct kv_slice row;
+    size_t row_bytes;
+    return d->keyspace != KV_KEYSPACE_SYSTEM && group_leads(g) && !group_hides_rows(g) &&
+           kv_key_encode(&g->rule, kv_str(CHECKPOINT_KEY), &key) == KV_OK &&
+           kv_range_has((struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)}, kv_key_slice(&key)) &&
+           store_get_header(g->w->store, kv_key_slice(&key), &row, &row_bytes) == KV_OK;
+}
+
+/* This check reads one row of each keyspace, so it runs only when somebody asks for the findings of replicas. */
+static void check_migrations(const struct examination *e)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    for (void *value; e->status->groups.count > 0 && kv_map_next(&e->w->groups, &cursor, &id, &value);) {
+        const struct group *g = value;
+        const struct kv_keyspace *k = holds_migration(g) ? keyspaces_find(e->w, g->descriptor.keyspace) : NULL;
+        if (k == NULL || keyspaces_is_hidden(e->w, k->id)) continue;
+        struct finding f = finding_of(FINDING_OPEN_MIGRATION, "keyspace", k->id);
+        finding_append(f.text, "the migration into keyspace %.*s is not finished, so its keys do not expire",
+                       (int)k->name.size, (const char *)k->name.data);
+        finding_offer_risky(&f, "If Redis is gone, or the applications already use kvd, accept what kvd has",
+                            "kvctl migrate finish --force");
+        finding_report(e, &f, "Stop the writers of Redis, and cut over with the options of the migrator",
+                       "kvctl migrate finish --from redis://HOST");
+    }
+}
+
 /* A cluster that was never backed up has as long for its first backup as for any other, once it holds anything. */
 static void check_backup(const struct examination *e)
 {
@@ -555,6 +587,7 @@ void findings_each(const struct examination *e)
     check_versions(e);
     findings_of_archive(e);
     check_restores(e);
+    check_migrations(e);
     check_backup(e);
     findings_of_discovery(e);
     findings_of_security(e);

@@ -57,6 +57,7 @@
     X(ARCHIVE_DAMAGED, "archive_damaged", "warning")           \
     X(STANDBY_BEHIND, "standby_behind", "warning")             \
     X(RESTORE_UNFINISHED, "restore_unfinished", "warning")     \
+    X(OPEN_MIGRATION, "migration_unfinished", "warning")       \
     X(MASTER_NAME_UNKNOWN, "master_name_unknown", "warning")   \
     X(CLIENT_ADDRESS, "client_address", "warning")             \
     X(BACKUP_OLD, "backup_old", "warning")
