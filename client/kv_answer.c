@@ -163,7 +163,7 @@ static enum kv_err value_unwrap(struct kv_call *call, char *cause, size_t cause_
     struct kv_result *r = &call->result;
     struct kv_slice in = r->value;
     struct resp_value v;
-    if (in.size == 0) return KV_OK;
+    if (in.size == 0 || kv_op_route(call->op) == KV_CMD_ROUTE_STEP) return KV_OK; /* A step's answer is no RESP. */
     if (resp_next(&in, SIZE_MAX, &v) != KV_OK) return KV_MALFORMED;
     if (v.type == RESP_ERROR || v.type == RESP_BULK_ERROR) {
         size_t word = kv_op_is_directory(call->op) && v.text.size > 4 ? 4 : 0; /* "ERR " */

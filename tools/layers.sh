@@ -31,7 +31,7 @@ shared="$shared|node/migrate/worker_record|protocol/admin/survey|replica/quarant
 shared="$shared|core/(archive_hold|passwd|users|config|access_table|keys)|pubsub/notify_letters"
 shared="$shared|commands/(rdb/[a-z_]+|entry|dedup|keyed_records|clock_step|entry_rules|transitions|flush|exec|exec_setup)"
 shared="$shared|commands/(strays|bulk/archive_load|types/pieces|collection/(backup_form|element_key|element_shape))"
-shared="$shared|commands/(txn/txn_(batch|plan|step|vote)|catalog/exec_(access|directory|nodes|scripts))|txn/script/library"
+shared="$shared|commands/(txn/txn_(batch|outcome|plan|step|vote)|catalog/exec_(access|directory|nodes|scripts))|txn/script/library"
 shared="$shared|commands/catalog/restore_record"
 allow() {
     case "$1" in

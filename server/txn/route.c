@@ -103,12 +103,36 @@ static enum route_choice route_by_key(struct request *r, struct kv_slice key, st
     return ROUTE_TO;
 }
 
+static bool awaits_restore(const struct worker *w, uint32_t keyspace)
+{
+    const struct partition *p;
+    for (uint32_t i = 0; (p = map_at(w, i)) != nullptr; i++)
+        if (p->keyspace == keyspace && map_obstacle(p) == OBSTACLE_RESTORING) return !keyspaces_is_ap(w, keyspace);
+    return false;
+}
+
+/* An administrator who gives up a partition ends its transactions. Those steps bring no effects of their own. */
+static bool is_of_give_up(const struct request *r)
+{
+    struct txn_step step;
+    struct kv_slice key = r->body.args[0];
+    if (!txn_step_unlocks(r->body.op) || key.size < sizeof(uint32_t) || !txn_step_parse(r->body.args[1], &step))
+        return false;
+    for (struct txn_item item; txn_item_next(&step.items, &item);)
+        if (item.data.size > 0) return false;
+    return step.items.size == 0 && awaits_restore(r->w, kv_key_keyspace(key));
+}
+
 enum route_choice txn_route_step(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
     (void)rule;
     if (r->internal || r->body.hops > 0) return route_by_key(r, r->body.args[0], out);
-    request_fail(r, KV_DENIED, "only a node sends the steps of a transaction");
-    return ROUTE_TAKEN;
+    if (!is_of_give_up(r)) {
+        request_fail(r, KV_DENIED, "only a node sends the steps of a transaction");
+        return ROUTE_TAKEN;
+    }
+    r->body.keyspace = kv_key_keyspace(r->body.args[0]);
+    return route_by_key(r, r->body.args[0], out);
 }
 
 enum route_choice txn_route_run(struct request *r, const struct kv_key_rule *rule, struct partition **out)

@@ -14,6 +14,8 @@
  * (3) What a home has retried or reported as not applied never takes effect. No request takes effect twice.
  * (4) From every state, recovery alone removes all locks and votes.
  * (5) A cut of the archive, and a backup of drained partitions, equal the serial store.
+ * (6) If either partition is lost with the homes and given up, the other is left without locks. Its key has the serial
+ *     store's row, or is listed. A guess never drops an attempt that took effect by its votes.
  *
  * The model leaves out clocks, the expiry of outcome records, and fairness among waiters.
  * Each -DFAULT_* plants a bug, which one of the assertions must find. */
@@ -496,6 +498,43 @@ inline recover(t)
     fi
 }
 
+/* ---- a lost partition ---- */
+
+hidden byte is_listed;
+
+#ifdef FAULT_successor_denies_votes
+#define IS_GUESSED(t, k) false
+#else
+#define IS_GUESSED(t, k) IS_YES(t, k)
+#endif
+
+/* Only partition `k` has survived, and no decision reads the rows of the other. Recovery still decides by a surviving
+ * primary that is a commit record, a no, or gone. Give-up does the rest. */
+inline give_up(t, k)
+{
+    if
+    :: !HOLDS(t, k)
+    :: else ->
+        if
+        :: k == 0 && PRIMARY(t).row == COMMITTED -> resolve(t, 0, A(t).form, V(t, 0).listed_grant)
+        :: IS_GUESSED(t, k) ->
+            keys[k].row = (WRITES(t, k) -> ROW(t, BY_VOTES) : keys[k].row);
+            is_listed = true
+        :: else ->
+            assert(A(t).serial_form != BY_VOTES || IS_CURRENT(k));
+#ifndef FAULT_give_up_lists_only_commits
+            is_listed = is_listed || k == 1
+#endif
+        fi;
+        unlock(k)
+    fi
+}
+
+#define LOSS_STEP(k) \
+    :: d_step { is_listed = false; for (attempt : 0 .. 1) { give_up(attempt, k) } \
+                assert(keys[k].holder == NONE && (IS_CURRENT(k) || is_listed)) }; \
+       break
+
 /* ---- attempt 1 ---- */
 
 /* Its home executes over a replica of any age, or over the committed effects of attempt 0 before they are resolved. */
@@ -546,6 +585,9 @@ active proctype cluster()
     /* A standby applies a cut in which all votes are yes, so the attempt has taken effect then. */
     :: d_step { is_archived -> if :: ARE_ALL_YES -> take_effect(0, BY_VOTES) :: else fi;
                 assert(CUT_ROW(0) == keys[0].serial_row && CUT_ROW(1) == keys[1].serial_row) }
+
+    LOSS_STEP(0)
+    LOSS_STEP(1)
 
     /* This is checked in every state. All homes then stop for good, and recovery finishes their work. */
     :: d_step { assert((!IS_READABLE(0) || IS_CURRENT(0)) && (!IS_READABLE(1) || IS_CURRENT(1)));

@@ -186,6 +186,16 @@ void txn_lock_encode(struct kv_slice key, const struct txn_lock *lock, struct kv
     kv_buf_append(out, checksum, sizeof checksum);
 }
 
+struct kv_slice txn_lock_items(const struct txn_lock *lock)
+{
+    struct txn_item first;
+    struct kv_slice rest = lock->step.items;
+    if (txn_lock_is_committed(lock)) return rest;
+    bool is_primary_vote =
+        txn_lock_is_vote(lock) && txn_item_next(&rest, &first) && !kv_slice_eq(first.key, lock->step.primary);
+    return is_primary_vote ? lock->step.items : kv_slice(NULL, 0);
+}
+
 struct kv_slice txn_lock_effects(const struct txn_lock *lock, uint32_t commit_flags)
 {
     bool is_void = (lock->step.flags & TXN_STEP_TENTATIVE) != 0 && (commit_flags & TXN_STEP_BY_VOTES) == 0 &&

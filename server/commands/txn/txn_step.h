@@ -153,10 +153,7 @@ static inline bool txn_lock_is_vote(const struct txn_lock *lock)
     return (lock->step.flags & TXN_STEP_VOTE) != 0;
 }
 /* Returns the items that a commit record or a primary vote lists. They are empty for any other lock. */
-static inline struct kv_slice txn_lock_items(const struct txn_lock *lock)
-{
-    return txn_lock_is_committed(lock) || txn_lock_is_vote(lock) ? lock->step.items : kv_slice(NULL, 0);
-}
+struct kv_slice txn_lock_items(const struct txn_lock *lock);
 /* Returns the stored effects that a commit with these flags applies. They may be empty. */
 struct kv_slice txn_lock_effects(const struct txn_lock *lock, uint32_t commit_flags);
 #endif

@@ -7,7 +7,9 @@
  *
  * A prepare is a TXLOCK with TXN_STEP_VOTE. Its first item is a *vote key*, which is named as a primary of its own is.
  * Its other items are keys, each with a proposal. One log entry locks those keys and stores the vote as a lock row at
- * the vote key. The first vote of a transaction is its primary, and lists all its other votes and keys. Invariants:
+ * the vote key. The first vote of a transaction is its primary, and lists all its other votes and keys. From level 7
+ * each other vote lists the primary and then the votes that follow it in a ring, in case a partition is lost.
+ * Invariants:
  * (1) A vote is cast once. Only the transaction's home may withdraw a yes, and only until recovery has counted it.
  * (2) The transaction has committed once all its votes are yes and its home can no longer withdraw any.
  * (3) After a no, only a TXCOMMIT that carries effects can commit it, and the effects of its prepares do not count.
@@ -41,7 +43,7 @@ constexpr uint64_t TXN_OUTCOME_MS = KV_DEDUP_MS - TXN_CLOCK_SLACK_MS;
 struct txn_ballot {
     uint64_t clock_ms;        /* The execution used this clock. */
     uint32_t value_bytes_max; /* The execution used this limit on the size of a value. */
-    struct kv_slice others;   /* The primary lists all other items here: each vote key, and then its keys. */
+    struct kv_slice others;   /* This is the vote's list. In that of the primary, each vote key precedes its keys. */
 };
 
 /* A proposal is the data of any other item of a prepare. */

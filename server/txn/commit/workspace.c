@@ -248,6 +248,21 @@ void txn_workspace_note_bases(struct txn_workspace *s)
         s->data[k->slot].basis = txn_cache_basis(&s->cache, k->key);
 }
 
+/* Lets the survivors of a lost primary find out that one of them has not voted. The limit keeps the lists of a wide
+ * batch from growing with the square of its partitions. */
+static void list_following_votes(struct txn_workspace *s, uint32_t vote)
+{
+    constexpr uint32_t LISTED_VOTES_MAX = 16;
+    const struct txn_driver *d = s->driver;
+    txn_item_put(&s->data[vote].bytes, &(struct txn_item){.key = d->slots[0].item.key});
+    uint32_t count = 0;
+    for (uint32_t i = (vote + 1) % d->slot_count; i != vote && count < LISTED_VOTES_MAX; i = (i + 1) % d->slot_count) {
+        if (i == 0 || !d->slots[i].is_vote) continue;
+        txn_item_put(&s->data[vote].bytes, &(struct txn_item){.key = d->slots[i].item.key});
+        count++;
+    }
+}
+
 void txn_workspace_propose(struct txn_workspace *s, struct txn_ballot ballot)
 {
     const struct txn_driver *d = s->driver;
@@ -263,8 +278,10 @@ void txn_workspace_propose(struct txn_workspace *s, struct txn_ballot ballot)
         data->effects_at = data->bytes.size;
         kv_buf_free(&subs);
     }
-    for (uint32_t i = 1; i < d->slot_count; i++)
+    for (uint32_t i = 1; i < d->slot_count; i++) {
         txn_item_put(&s->data[0].bytes, &(struct txn_item){.key = d->slots[i].item.key});
+        if (d->slots[i].is_vote && feature_level(d->w) == FEATURE_LEVEL_TOP) list_following_votes(s, i);
+    }
 }
 
 void txn_workspace_keep_recent(struct txn_workspace *s, uint64_t clock_ms)

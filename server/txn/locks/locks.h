@@ -102,7 +102,8 @@ void locks_queue_write(struct group *g, struct request *r);
 void locks_queue_read(struct group *g, struct request *r);
 void locks_queue_partition_lock(struct group *g, struct request *r); /* passes it on to partition_lock_grant() */
 bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXLOCK */
-/* Runs before a TXABORT is proposed, and turns a withdrawal into a count if the partition is archived. */
+/* Runs before a TXABORT is proposed, and turns a withdrawal into a count if the partition is archived. The successor
+ * of a lost partition refuses to answer for votes. */
 bool locks_before_abort(struct group *g, struct request *r, struct kv_buf *argument);
 void locks_serve(struct group *g); /* after entries were applied */
 void locks_wake(struct group *g);  /* turns_hold() or the partition lock may have changed */

@@ -396,7 +396,12 @@ bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *arg
 bool locks_before_abort(struct group *g, struct request *r, struct kv_buf *argument)
 {
     struct txn_step step;
-    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_WITHDRAWS) == 0) return true;
+    if (!txn_step_parse(r->body.args[1], &step) || (step.flags & TXN_STEP_FENCES) == 0) return true;
+    if (g->descriptor.hold == HOLD_OF_SUCCESSOR && !MUTANT(successor_denies_votes)) {
+        request_fail(r, KV_LOADING, "the partition replaces a lost one, whose votes are unknown");
+        return false;
+    }
+    if ((step.flags & TXN_STEP_WITHDRAWS) == 0) return true;
     if (!group_has_caught_up(g)) {
         request_park(r, KV_MS(2));
         return false;

@@ -223,44 +223,48 @@ int partition_lead_run(struct kvctl *k, const struct args *a, const char *const 
 }
 
 /* KSGIVEUP knows only AP partitions. */
-static int give_up(struct kvctl *k, const char *word, uint32_t id, bool opens_empty)
+static int give_up(struct kvctl *k, const char *word, struct given_up *g)
 {
     struct kv_result r;
-    struct kv_slice argv[2] = {kv_str(word), kv_str("")};
-    uint32_t successor = 0;
-    bool is_standby = false;
-    enum kv_err err = kv_command(k->kv, KV_OP_KSGIVEUP, argv, 2, &r);
-    int code = err == KV_OK          ? EXIT_OK
-               : err == KV_NOT_FOUND ? restore_give_up(k, id, opens_empty, &successor, &is_standby)
-                                     : kvctl_fail(k, &r);
-    if (code != EXIT_OK) return code;
+    enum kv_err err = kv_command(k->kv, KV_OP_KSGIVEUP, (struct kv_slice[]){kv_str(word), kv_str("")}, 2, &r);
+    return err == KV_OK ? EXIT_OK : err == KV_NOT_FOUND ? give_up_begin(k, g) : kvctl_fail(k, &r);
+}
+
+static int given_up_print(struct kvctl *k, const struct given_up *g)
+{
     if (k->format == FORMAT_JSON) {
         struct kv_buf line = {0};
         struct kv_json json = output_record(&line);
-        kv_json_u64(&json, "partition", id);
-        if (successor != 0) kv_json_u64(&json, "successor", successor);
+        kv_json_u64(&json, "partition", g->id);
+        if (g->successor != 0) kv_json_u64(&json, "successor", g->successor);
         return nodes_record_print(k, &json);
     }
     if (k->quiet) return EXIT_OK;
-    if (successor == 0) printf("partition %u is given up, and serves again once one of its owners runs\n", id);
-    else if (is_standby)
-        printf("partition %u is given up, and the follower loads a base to fill partition %u\n", id, successor);
-    else if (opens_empty)
-        printf("partition %u is given up, and partition %u serves its range without keys\n", id, successor);
-    else
-        printf(
-            "partition %u is given up, and partition %u waits for its keys; next: kvctl backup restore DEST --lost\n",
-            id, successor);
+    printf("partition %u is given up, and ", g->id);
+    if (g->successor == 0) printf("serves again once one of its owners runs\n");
+    else if (g->is_standby) printf("the follower loads a base to fill partition %u\n", g->successor);
+    else if (g->opens_empty) printf("partition %u serves its range without keys\n", g->successor);
+    else printf("partition %u waits for its keys; next: kvctl backup restore DEST --lost\n", g->successor);
     return EXIT_OK;
 }
 
+/* A transaction may span several of the partitions, so all get their successors before any transaction is ended. */
 int partition_give_up_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    uint32_t id;
-    for (uint32_t i = 0; i < count; i++)
-        if (!number(k, words[i], "partition", 1, &id)) return EXIT_USAGE;
+    struct given_up all[KV_KEYSPACE_PARTITIONS_MAX];
+    uint32_t begun = 0;
+    assert(count <= KV_KEYSPACE_PARTITIONS_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        all[i] = (struct given_up){.opens_empty = args_get(a, "empty") != NULL};
+        if (!number(k, words[i], "partition", 1, &all[i].id)) return EXIT_USAGE;
+    }
     int code = kvctl_open(k);
-    for (uint32_t i = 0; code == EXIT_OK && i < count && number(k, words[i], "partition", 1, &id); i++)
-        code = give_up(k, words[i], id, args_get(a, "empty") != NULL);
+    while (code == EXIT_OK && begun < count && (code = give_up(k, words[begun], &all[begun])) == EXIT_OK) begun++;
+    for (uint32_t i = 0; i < begun; i++) {
+        bool is_resolved = i > 0 && all[i].keyspace == all[i - 1].keyspace && !all[i].opens_empty;
+        int own = is_resolved ? EXIT_OK : give_up_end(k, &all[i]);
+        if (own == EXIT_OK) own = given_up_print(k, &all[i]);
+        if (code == EXIT_OK) code = own;
+    }
     return code;
 }

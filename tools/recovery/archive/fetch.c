@@ -111,33 +111,50 @@ enum kv_err fetch_count_closed(struct archive_link *l, const struct kv_keyspace 
     return err;
 }
 
+enum kv_err fetch_rows(struct archive_link *l, enum store_class class, struct kv_range range,
+                       enum kv_err (*each)(void *context, const struct store_row *row), void *context)
+{
+    struct archive_position p = {.epoch = class, .offset = ARCHIVE_SCAN_ANY_GENERATION};
+    struct archive_call c = {0};
+    struct element_key from;
+    enum kv_err err = KV_OK;
+    element_key_set(&from, range.from);
+    while (err == KV_OK && kv_slice_cmp(element_key_slice(&from), range.to) < 0) {
+        struct archive_page page = {0};
+        scan_set(&c, (struct kv_range){element_key_slice(&from), range.to}, p);
+        err = page_read(l, &c, &page);
+        if (err == KV_OK && (page.from.size > STORE_KEY_BYTES_MAX || kv_slice_cmp(page.from, c.args[0]) <= 0))
+            err = archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+        for (struct store_op op; err == KV_OK && txn_change_next(&page.bytes, &op);) err = each(context, &op.row);
+        if (err == KV_OK) element_key_set(&from, page.from);
+    }
+    archive_call_free(&c);
+    return err;
+}
+
+struct catalog_reader {
+    enum kv_err (*each)(void *context, struct kv_slice name, struct kv_slice value);
+    void *context;
+};
+
+static enum kv_err catalog_row_take(void *context, const struct store_row *row)
+{
+    const struct catalog_reader *reader = context;
+    struct value v;
+    if (value_read(row->key, row->value, &v) != KV_OK) return KV_OK;
+    return reader->each(reader->context, value_user_key(KV_KEY_RANGE, row->key, &v), v.payload);
+}
+
 enum kv_err fetch_catalog_rows(struct archive_link *l, struct kv_range names,
                                enum kv_err (*each)(void *context, struct kv_slice name, struct kv_slice value),
                                void *context)
 {
-    struct archive_position p = {.epoch = STORE_DATA};
-    struct archive_call c = {0};
-    struct element_key from;
     struct kv_key start, end;
     enum kv_err err = kv_key_encode(&kv_key_rule_system, names.from, &start);
     if (err == KV_OK) err = kv_key_encode(&kv_key_rule_system, names.to, &end);
     assert(err == KV_OK);
-    element_key_set(&from, kv_key_slice(&start));
-    err = fetch_generation(l, &p.generation);
-    while (err == KV_OK && kv_slice_cmp(element_key_slice(&from), kv_key_slice(&end)) < 0) {
-        struct archive_page page = {0};
-        struct value v;
-        scan_set(&c, (struct kv_range){element_key_slice(&from), kv_key_slice(&end)}, p);
-        err = page_read(l, &c, &page);
-        if (err == KV_OK && (page.from.size > STORE_KEY_BYTES_MAX || kv_slice_cmp(page.from, c.args[0]) <= 0))
-            err = archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
-        for (struct store_op op; err == KV_OK && txn_change_next(&page.bytes, &op);)
-            if (value_read(op.row.key, op.row.value, &v) == KV_OK)
-                err = each(context, value_user_key(KV_KEY_RANGE, op.row.key, &v), v.payload);
-        if (err == KV_OK) element_key_set(&from, page.from);
-    }
-    archive_call_free(&c);
-    return err == KV_CURSOR_EXPIRED ? archive_fail(l, KV_BUSY, "a generation of the archive has just begun") : err;
+    return fetch_rows(l, STORE_DATA, (struct kv_range){kv_key_slice(&start), kv_key_slice(&end)}, catalog_row_take,
+                      &(struct catalog_reader){each, context});
 }
 
 static enum kv_err value_append(void *out, struct kv_slice, struct kv_slice value)

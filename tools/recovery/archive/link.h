@@ -25,9 +25,17 @@ struct archive_store { /* objects appear whole, and are durable once written. Er
     void (*begin)(void *context, enum archive_store_call call, const char *name);
 };
 
+/* A key of a transaction whose outcome was lost with a partition (restore/in_doubt.h). */
+struct archive_guess {
+    struct kv_slice keyspace, key;
+    uint64_t transaction;
+    bool is_committed;
+};
+
 struct archive_link {
     struct kv_client *client;    /* of the keyspace `default`; may be replaced between calls */
     bool (*turn)(void *context); /* waits for an event of the client's loop; false: stop */
+    void (*guessed)(void *context, const struct archive_guess *guess); /* may be NULL */
     const struct archive_store *store;
     void *context;
     uint32_t timeout_ms_max; /* of a call that sets its own; 0: none */

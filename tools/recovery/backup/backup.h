@@ -177,7 +177,14 @@ int restore_watch_code(const struct restore_watch *w, const char **why);
 void restore_watch_end(struct restore_watch *w);                               /* NULL: nothing */
 void restore_kept_tell(const struct kvctl *k, const struct restore_record *r); /* how to undo it */
 int restore_await_nodes(struct kvctl *k); /* until all that answer know what the catalog says now */
-/* Gives a lost CP partition a successor, which waits for a restore unless `opens_empty`. On a standby, the
+/* A lost CP partition gets a successor, which waits for a restore unless `opens_empty`. On a standby, the
  * follower fills it instead. `k` is open. */
-int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *successor, bool *is_standby);
+struct given_up {
+    uint32_t id;
+    bool opens_empty;
+    uint32_t successor, keyspace; /* give_up_begin() sets the rest. */
+    bool is_standby;
+};
+int give_up_begin(struct kvctl *k, struct given_up *g);     /* Gives the partition a successor. */
+int give_up_end(struct kvctl *k, const struct given_up *g); /* Ends its transactions, and perhaps opens it. */
 #endif

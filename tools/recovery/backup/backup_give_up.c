@@ -1,6 +1,7 @@
 #include "client/base/text.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/recovery/commands/archive.h"
+#include "tools/recovery/restore/in_doubt.h"
 #include "tools/recovery/standby/standby.h"
 
 /* kvctl partition give-up, for a CP partition (server/control/give_up.h). */
@@ -73,25 +74,52 @@ static enum kv_err open_empty(struct session *s, const struct kv_keyspace *k, co
     return err;
 }
 
-int restore_give_up(struct kvctl *k, uint32_t id, bool opens_empty, uint32_t *successor, bool *is_standby)
+static void session_begin(struct session *s, struct kvctl *k)
+{
+    session_init(s, k, nullptr);
+    s->link.client = kv_client_of(k->kv);
+}
+
+int give_up_begin(struct kvctl *k, struct given_up *g)
 {
     struct session s;
     struct found d = {0};
+    bool is_led = false;
+    session_begin(&s, k);
+    enum kv_err err = archive_map_refresh(&s.link);
+    bool is_known = err == KV_OK && partition_find(&s, g->id, &d, &is_led);
+    if (err == KV_OK) err = successor_make(&s, g->id, &d);
+    if (err == KV_OK) err = standby_request_base(&s.link, &g->is_standby);
+    else if (err == KV_CONDITION && g->opens_empty && is_known && is_led) err = KV_OK; /* It may be a successor. */
+    g->successor = d.id;
+    g->keyspace = d.keyspace;
+    return err == KV_OK ? EXIT_OK : session_fail(&s, err);
+}
+
+int give_up_end(struct kvctl *k, const struct given_up *g)
+{
+    struct session s;
+    struct found d;
     struct kv_arena arena = {0};
     struct kv_keyspace *list = nullptr;
     uint32_t count = 0;
-    bool is_led = false;
-    session_init(&s, k, nullptr);
-    s.link.client = kv_client_of(k->kv);
-    enum kv_err err = archive_map_refresh(&s.link);
-    bool is_known = err == KV_OK && partition_find(&s, id, &d, &is_led);
-    if (err == KV_OK) err = successor_make(&s, id, &d);
-    if (err == KV_OK) err = standby_request_base(&s.link, is_standby);
-    else if (err == KV_CONDITION && opens_empty && is_known && is_led) err = KV_OK; /* It may be a successor itself. */
-    int code = err == KV_OK ? keyspaces_read(k, &arena, &list, &count) : session_fail(&s, err);
-    for (uint32_t i = 0; code == EXIT_OK && opens_empty && !*is_standby && i < count; i++)
-        if (list[i].id == d.keyspace && (err = open_empty(&s, &list[i], &d)) != KV_OK) code = session_fail(&s, err);
-    *successor = d.id;
+    bool is_led;
+    if (g->successor == 0 || g->is_standby) return EXIT_OK;
+    session_begin(&s, k);
+    int code = keyspaces_read(k, &arena, &list, &count);
+    for (uint32_t i = 0; code == EXIT_OK && i < count; i++) {
+        if (list[i].id != g->keyspace) continue;
+        enum kv_err err = in_doubt_resolve(&s.link, &list[i]);
+        if (err == KV_OK && g->opens_empty)
+            err = partition_find(&s, g->successor, &d, &is_led)
+                      ? open_empty(&s, &list[i], &d)
+                      : archive_fail(&s.link, KV_UNAVAILABLE, "partition %u is not in the map", g->successor);
+        if (archive_is_transient(err) && !g->opens_empty) session_warn(&s, s.link.why); /* The restore tries again. */
+        else if (err != KV_OK) code = session_fail(&s, err);
+        if (archive_is_transient(err) && g->opens_empty)
+            kvctl_say(k, "partition %u waits; next: then run kvctl partition give-up %u --empty", g->successor,
+                      g->successor);
+    }
     kv_arena_free(&arena);
     return code;
 }

@@ -1,5 +1,8 @@
 #include <errno.h>
+#include <inttypes.h>
 
+#include "tools/kvctl/nodes.h"
+#include "tools/kvctl/output.h"
 #include "tools/recovery/commands/archive.h"
 
 enum kv_err session_stored(struct session *s, enum kv_err err)
@@ -92,6 +95,30 @@ static bool turn(void *context)
     return true;
 }
 
+static void guess_print(void *context, const struct archive_guess *guess)
+{
+    struct kvctl *k = ((struct session *)context)->k;
+    struct kv_buf line = {};
+    char id[17];
+    (void)snprintf(id, sizeof id, "%016" PRIx64, guess->transaction);
+    if (k->format == FORMAT_JSON) {
+        struct kv_json json = output_record(&line);
+        kv_json_str(&json, "transaction", id);
+        kv_json_str(&json, "guess", guess->is_committed ? "committed" : "aborted");
+        kv_json_text(&json, "keyspace", guess->keyspace);
+        kv_json_bytes(&json, "key", guess->key);
+        output_record_end(&json);
+    } else {
+        session_warn(context, "the outcomes of these transactions were lost, and are guessed; next: check their keys");
+        kv_buf_printf(&line, "%s\t%s\t%.*s\t", id, guess->is_committed ? "committed" : "aborted",
+                      (int)guess->keyspace.size, (const char *)guess->keyspace.data);
+        output_escaped(&line, guess->key);
+        kv_buf_append_u8(&line, '\n');
+    }
+    (void)nodes_buf_print(k, &line);
+    (void)fflush(stdout);
+}
+
 void session_init(struct session *s, struct kvctl *k, struct dest *dest)
 {
     static const struct archive_store store = {.create = object_create,
@@ -101,7 +128,8 @@ void session_init(struct session *s, struct kvctl *k, struct dest *dest)
                                                .list = objects_list,
                                                .list_sizes = sizes_list,
                                                .begin = call_begin};
-    *s = (struct session){.k = k, .dest = dest, .link = {.turn = turn, .store = &store, .context = s}};
+    *s = (struct session){
+        .k = k, .dest = dest, .link = {.turn = turn, .guessed = guess_print, .store = &store, .context = s}};
 }
 
 int session_connect(struct session *s)

@@ -5,6 +5,7 @@
 #include "server/commands/collection/element_key.h"
 #include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/archive/loader.h"
+#include "tools/recovery/restore/in_doubt.h"
 
 enum { POLL_MS = 20, POLL_MS_MAX = 500, HIDDEN_PARTITIONS_MAX = 64, PATIENCE_MS = 60000, ID_BYTES = sizeof(uint32_t) };
 #define TEXT(s) (int)(s).size, (s).size == 0 ? "" : (const char *)(s).data
@@ -155,11 +156,13 @@ enum kv_err staging_add(struct staging *s, const struct staging_order *o)
     kv_key_end(k->kind, k->id, &end);
     bound_set(&at, o->from, k->id);
     bound_set(&end, o->to, k->id);
-    for (bool is_first = true, is_last = false; err == KV_OK && !is_last; is_first = false) {
+    for (bool is_first = true, is_last = false, has_resolved = false; err == KV_OK && !is_last; is_first = false) {
         struct kv_key from = at;
         bool is_closed;
         err = fetch_is_closed(s->link, &at, &is_closed);
         is_last = kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) >= 0;
+        if (is_closed && !has_resolved) err = in_doubt_resolve(s->link, k);
+        has_resolved |= is_closed;
         if (err != KV_OK || (!is_closed && o->keeping == RESTORE_REFILLS)) continue;
         p.keeping = is_closed ? RESTORE_REFILLS : o->keeping;
         if (p.keeping == RESTORE_KEEPS && saved.id == 0) err = staging_create(s, k, &saved);
