@@ -24,6 +24,19 @@ bool owners_has_other_directory(const struct worker *w, const struct descriptor_
     return birthmark != 0 && r->store != 0 && birthmark != r->store;
 }
 
+uint32_t owners_followers(const struct worker *w, uint32_t keyspace)
+{
+    uint32_t fewest = UINT32_MAX;
+    const struct partition *p;
+    for (uint32_t i = 0; (p = map_at(w, i)) != nullptr; i++) {
+        const struct descriptor *d = p->keyspace == keyspace ? map_descriptor(p) : nullptr;
+        if (d == nullptr || map_has_ended(w, p->id)) continue;
+        uint32_t voters = owners_verdict(w, d).whole;
+        if (voters < fewest) fewest = voters;
+    }
+    return fewest == UINT32_MAX || fewest == 0 ? 0 : fewest - 1;
+}
+
 bool owners_takes_copy(const struct worker *w, uint32_t node)
 {
     return owners_is_linked(w, node) && !peer_is_full(w->peers, node) && !peer_is_stopping(w->peers, node);

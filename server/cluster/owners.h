@@ -14,6 +14,9 @@ struct verdict owners_verdict(const struct worker *w, const struct descriptor *d
 void owners_discount_emptied(const struct worker *w, const struct descriptor *d, struct roster *r);
 /* Its node runs on another directory than it was given to. That alone proves no loss: damage changes a birthmark. */
 bool owners_has_other_directory(const struct worker *w, const struct descriptor_replica *r);
+/* Returns how many followers each partition of a keyspace has on connected nodes, at the least. WAIT can count so
+ * many, so INFO lists no more replicas. */
+uint32_t owners_followers(const struct worker *w, uint32_t keyspace);
 /* The node is connected, and its disk takes rows. */
 bool owners_takes_copy(const struct worker *w, uint32_t node);
 #endif

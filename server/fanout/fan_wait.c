@@ -5,7 +5,8 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 
-/* KVAWAIT: of every partition the asker has written to, how many followers hold that; or of all there are. */
+/* KVAWAIT replicas ms [partition index].. [keyspace] returns the fewest followers that hold the given index of a given
+ * partition. Without partitions, or if one has ended, it asks all partitions of the keyspace, or else of all. */
 
 /* No answer means that no follower is known to hold it. */
 void fan_ack_take(struct fan *f, const struct kv_reply *reply)
@@ -33,18 +34,23 @@ static bool is_live(const struct worker *w, const struct partition *p)
            !keyspaces_is_gone(w, map_descriptor(p)->keyspace);
 }
 
-static bool holds_user_writes(const struct worker *w, const struct partition *p)
+static bool holds_user_writes(const struct worker *w, const struct partition *p, uint32_t keyspace)
 {
-    return p->id != KV_PARTITION_SYSTEM && is_live(w, p) && !keyspaces_is_ap(w, map_descriptor(p)->keyspace);
+    return p->id != KV_PARTITION_SYSTEM && is_live(w, p) && !keyspaces_is_ap(w, map_descriptor(p)->keyspace) &&
+           (keyspace == 0 || map_descriptor(p)->keyspace == keyspace);
 }
 
-/* KVAWAIT of everything: one part per CP partition of users, of whatever keyspace. */
+/* Sends one part to each CP partition of users. A keyspace that has been dropped or replaced narrows nothing. */
 static void fan_await_all(struct request *r, const struct kv_key_rule *rule)
 {
     struct worker *w = r->w;
-    uint32_t count = 0, used = 0;
+    uint32_t count = 0, used = 0, keyspace = 0;
+    int64_t number = 0;
     const struct partition *p;
-    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) count += holds_user_writes(w, p);
+    if (r->body.arg_count % 2 != 0) (void)kv_parse_i64(r->body.args[r->body.arg_count - 1], &number);
+    for (uint32_t i = 0; number <= UINT32_MAX && (p = map_at(w, i)) != nullptr; i++)
+        if (holds_user_writes(w, p, (uint32_t)number)) keyspace = (uint32_t)number;
+    for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) count += holds_user_writes(w, p, keyspace);
     if (count == 0) {
         request_absent(r);
         return;
@@ -53,7 +59,7 @@ static void fan_await_all(struct request *r, const struct kv_key_rule *rule)
     if (f == NULL) return;
     wait_prepare(f);
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
-        if (holds_user_writes(w, p)) fan_part_set(&f->parts[used++], map_descriptor(p));
+        if (holds_user_writes(w, p, keyspace)) fan_part_set(&f->parts[used++], map_descriptor(p));
     fan_send(f);
 }
 
@@ -63,8 +69,8 @@ void fan_wait(struct request *r, const struct kv_key_rule *rule)
     uint32_t n = r->body.arg_count, parts = (n - 2) / 2;
     int64_t number;
     for (uint32_t i = 0; i < n; i++)
-        if (n % 2 != 0 || !kv_parse_i64(r->body.args[i], &number) || number < 0 || number > INT64_MAX / 2) {
-            request_fail(r, KV_BAD_ARGUMENT, "KVAWAIT replicas ms [partition index]..");
+        if (!kv_parse_i64(r->body.args[i], &number) || number < 0 || number > INT64_MAX / 2) {
+            request_fail(r, KV_BAD_ARGUMENT, "KVAWAIT replicas ms [partition index].. [keyspace]");
             return;
         }
     (void)kv_parse_i64(r->body.args[1], &number);

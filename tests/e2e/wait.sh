@@ -20,6 +20,18 @@ for i in 1 2 3; do waits "both followers, asked of node $i" $i 2 5000 2 0 5000; 
 expect "one partition" 2 "$(printf 'SET one 1\nWAIT 2 5000\n' | say 3 | tail -n 1)"
 expect "a command over several partitions" 2 "$(printf 'SET a 1\nSET b 2\nDEL a b c d e f\nWAIT 2 5000\n' | say 2 | tail -n 1)"
 expect "nothing written: who is connected" 2 "$(echo 'WAIT 0 0' | say 1)"
+# INFO lists as many replicas as WAIT can count, whatever other keyspaces have.
+kvctl keyspace create lone --replicas 1 >/dev/null || die "keyspace create"
+listed() { printf 'SELECT %s\nINFO replication\n' "$1" | say 1 | tr -d '\r' | sed -n 's/^connected_slaves://p'; }
+lists() { [ "$(listed "$1")" = "$2" ]; }
+counted() { printf '%s\n' "$@" | say 1 | tail -n 1; }
+until_ok 20 lists default 2 || die "INFO lists $(listed default) replicas of three copies"
+expect "INFO of one copy" 0 "$(listed lone)"
+expect "nothing written to one copy" 0 "$(counted 'SELECT lone' 'WAIT 0 0')"
+expect "a write to one copy" 0 "$(counted 'SELECT lone' 'SET a 1' 'WAIT 1 100')"
+expect "a flush of three copies" 2 "$(counted FLUSHDB 'WAIT 2 5000')"
+expect "writes to both" 0 "$(counted 'SELECT lone' 'BLPOP l 0.01' 'SELECT default' FLUSHDB 'WAIT 1 100')"
+kvctl keyspace drop lone --yes lone >/dev/null || die "keyspace drop"
 cluster kill 3 >/dev/null || die "kill"
 serves() { [ "$(keys 0 1 | say 1 | grep -c OK)" = 30 ]; }
 until_ok 10 serves || die "two nodes do not serve"

@@ -133,7 +133,7 @@ static void info_persistence(const struct info *i)
 
 static void info_replication(const struct info *i)
 {
-    sentinel_put_replication(i->w, i->on_replica_port, i->out);
+    sentinel_put_replication(i->w, i->keyspace, i->on_replica_port, i->out);
     number(i, "kvd_groups", i->s->replicas.replicas);
     number(i, "kvd_groups_led", i->s->replicas.leads);
     number(i, "kvd_groups_with_leader", i->s->replicas.led_by);

@@ -126,7 +126,7 @@ struct gate_services {
     void (*auth)(struct gate *g, struct kv_slice user, struct kv_slice password, gate_authenticated *done);
     /* The user is still what it was when done() told its mark: there, with that password and that binding. */
     bool (*user_is_current)(void *node, struct kv_slice user, uint64_t mark);
-    uint32_t (*replicas_connected)(void *node);
+    uint32_t (*followers_of)(void *node, uint32_t keyspace); /* owners_followers() */
     uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
     uint32_t (*database)(void *node, uint32_t number);      /* likewise by the number of SELECT, or it is unsure */
     uint32_t (*database_of)(void *node, uint32_t keyspace); /* that number, or KV_DATABASE_NONE */

@@ -1,6 +1,7 @@
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
+#include "server/cluster/owners.h"
 #include "server/commands/entry_rules.h"
 #include "server/core/feature.h"
 #include "server/protocol/gateway/auth.h"
@@ -66,9 +67,9 @@ static bool user_is_current(void *node, struct kv_slice user, uint64_t mark)
     return access_account(node, user, &login) && access_login_accepts(&login, mark);
 }
 
-static uint32_t replicas_connected(void *node)
+static uint32_t followers_of(void *node, uint32_t keyspace)
 {
-    return peer_connected_count(((struct worker *)node)->peers);
+    return owners_followers(node, keyspace);
 }
 
 static void checkpoint(void *node)
@@ -135,7 +136,7 @@ void host_services_init(struct host *h)
                                          .authorize = authorize,
                                          .auth = auth_start,
                                          .user_is_current = user_is_current,
-                                         .replicas_connected = replicas_connected,
+                                         .followers_of = followers_of,
                                          .keyspace = keyspace_named,
                                          .database = database,
                                          .database_of = database_of,

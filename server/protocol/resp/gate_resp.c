@@ -82,6 +82,13 @@ static void mark(struct resp_marks *m, const struct kv_reply *reply)
     if (reply->index > m->indexes[i]) m->indexes[i] = reply->index;
 }
 
+static void mark_keyspace(struct resp_marks *m, const struct kv_request *write)
+{
+    bool reaches_others = write->op == KV_OP_FLUSHALL || kv_op_has(write->op, KV_CMD_NAMES_DB);
+    m->spans_keyspaces |= reaches_others || (m->keyspace != 0 && m->keyspace != write->keyspace);
+    m->keyspace = write->keyspace;
+}
+
 static void resp_reply(struct gate *g, const struct kv_reply *reply)
 {
     struct resp_conn *c = resp_conn(g);
@@ -152,6 +159,7 @@ start(struct gate *g, const struct kv_op_info *info, struct kv_request *request,
         request->write_quorum = c->write_quorum;
     }
     if (resp_slot_open(c, info->kind == KV_OP_KIND_W, &id) != KV_OK) return KV_BUSY;
+    if (info->kind == KV_OP_KIND_W) mark_keyspace(&c->marks, request);
     resp_slot(c, id)->is_exec = is_exec;
     resp_slot(c, id)->is_sized = is_sized;
     c->sized_count += is_sized;
@@ -202,6 +210,7 @@ static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info
     if (resp_is_tracking(c) && !resp_tracking_admits(g, &request, &c->scratch)) return answer(g, &c->scratch);
     request.expects_empty = kv_op_has(op, KV_CMD_POPS) && !kv_op_has(op, KV_CMD_BLOCKS);
     if (!kv_op_has(op, KV_CMD_BLOCKS)) return start(g, info, &request, info->kind != KV_OP_KIND_W, false);
+    if (info->kind == KV_OP_KIND_W) mark_keyspace(&c->marks, &request);
     enum kv_err err = resp_blocking_start(g, &request);
     if (err == KV_OK && resp_is_tracking(c)) resp_tracking_submitted(g, &request);
     return err;

@@ -87,6 +87,8 @@ enum { RESP_MARKS_MAX = 16 };
 struct resp_marks {
     uint32_t count;
     bool all; /* too many partitions, or an unknown one */
+    bool spans_keyspaces;
+    uint32_t keyspace; /* The keyspace of its latest write; 0 before the first. */
     uint32_t partitions[RESP_MARKS_MAX];
     uint64_t indexes[RESP_MARKS_MAX];
 };

@@ -363,7 +363,7 @@ static bool has_open_write(struct resp_conn *c)
  * connection's own writes are answered. */
 static enum resp_ran await_followers(struct gate *g, const struct kv_slice a[2], bool is_waitaof, struct kv_buf *out)
 {
-    enum { ARGS = 2 + 2 * RESP_MARKS_MAX, DIGITS = 24 };
+    enum { ARGS = 3 + 2 * RESP_MARKS_MAX, DIGITS = 24 };
     struct resp_conn *c = resp_conn(g);
     struct kv_slice args[ARGS];
     char digits[ARGS][DIGITS];
@@ -380,7 +380,7 @@ static enum resp_ran await_followers(struct gate *g, const struct kv_slice a[2],
     if (has_open_write(c)) return RESP_WAITS;
     if (c->marks.count == 0 && !c->marks.all) {
         if (is_waitaof) kv_buf_append_text(out, waitaof_head);
-        resp_put_integer(out, g->services->replicas_connected(g->services->node));
+        resp_put_integer(out, g->services->followers_of(g->services->node, selected_settings(g)->id));
         return RESP_RAN;
     }
     if (timeout == 0 || timeout > RESP_WAIT_MS_MAX) timeout = RESP_WAIT_MS_MAX;
@@ -390,6 +390,7 @@ static enum resp_ran await_followers(struct gate *g, const struct kv_slice a[2],
         numbers[count++] = c->marks.partitions[i];
         numbers[count++] = c->marks.indexes[i];
     }
+    if (c->marks.keyspace != 0 && !c->marks.spans_keyspaces) numbers[count++] = c->marks.keyspace;
     for (uint32_t i = 0; i < count; i++)
         args[i] = kv_slice(digits[i], (size_t)snprintf(digits[i], DIGITS, "%llu", (unsigned long long)numbers[i]));
     if (resp_slot_open(c, false, &id) != KV_OK) return RESP_WAITS;

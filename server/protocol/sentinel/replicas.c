@@ -2,6 +2,7 @@
 
 #include "client/base/host.h"
 #include "server/backup/archive/archive.h"
+#include "server/cluster/owners.h"
 #include "server/protocol/sentinel/sentinel_impl.h"
 
 /* The other nodes as replicas, in Sentinel's answers and in ROLE and INFO.
@@ -69,8 +70,9 @@ void sentinel_put_role(const struct worker *w, bool is_replica, struct kv_buf *o
     }
 }
 
-/* All offsets are 0: a read is linearizable on every node, so no replica lags. */
-void sentinel_put_replication(const struct worker *w, bool is_replica, struct kv_buf *out)
+/* All offsets are 0: a read is linearizable on every node, so no replica lags. Libraries WAIT for as many replicas as
+ * are listed here, so the list ends at the number of followers that the keyspace has. */
+void sentinel_put_replication(const struct worker *w, uint32_t keyspace, bool is_replica, struct kv_buf *out)
 {
     struct sentinel_replicas replicas = {};
     if (sentinel_is_replica(w, is_replica)) {
@@ -83,6 +85,8 @@ void sentinel_put_replication(const struct worker *w, bool is_replica, struct kv
     } else {
         kv_buf_append_text(out, "role:master\r\n");
         sentinel_replicas(w, w->node_id, own_transport(w), &replicas);
+        uint32_t followers = owners_followers(w, keyspace);
+        if (replicas.count > followers) replicas.count = followers;
     }
     kv_buf_printf(out, "connected_slaves:%" PRIu32 "\r\n", replicas.count);
     for (uint32_t i = 0; i < replicas.count; i++) {

@@ -27,7 +27,7 @@ uint32_t sentinel_master_node(const struct worker *w); /* Returns 0 unless the n
 
 /* ROLE, and the standard fields of INFO replication, on a Redis port. For ROLE `w` may be NULL. */
 void sentinel_put_role(const struct worker *w, bool is_replica, struct kv_buf *out);
-void sentinel_put_replication(const struct worker *w, bool is_replica, struct kv_buf *out);
+void sentinel_put_replication(const struct worker *w, uint32_t keyspace, bool is_replica, struct kv_buf *out);
 
 /* For doctor. */
 const struct address_check *sentinel_address_check(const struct worker *w);

@@ -192,7 +192,7 @@ static inline bool fake_user_is_current(void *node, struct kv_slice user, uint64
     return !((struct fake *)node)->users_are_gone || (kv_slice_eq(user, kv_str("default")) && mark == 0);
 }
 
-static inline uint32_t fake_replicas(void *node)
+static inline uint32_t fake_replicas(void *node, uint32_t)
 {
     (void)node;
     return 2;
@@ -270,7 +270,7 @@ static inline void fake_open_as(struct fake *f, const struct env_ops *ops, const
                                          .auth_required = fake_auth_required,
                                          .auth = fake_auth,
                                          .user_is_current = fake_user_is_current,
-                                         .replicas_connected = fake_replicas,
+                                         .followers_of = fake_replicas,
                                          .owner = fake_owner,
                                          .range_next = fake_range_next,
                                          .node_next = fake_node_next,

@@ -477,7 +477,7 @@ START_TEST(wait_waits_for_the_writes)
     ck_assert_int_eq(fake_say(&f, "SET k v\r\nWAIT 1 250\r\n"), KV_BUSY);
     fake_answer_at(&f, 0, 3, 70);
     ck_assert_int_eq(fake_say(&f, ""), KV_OK); /* now it asks who holds it */
-    ck_assert_str_eq(f.requests[1].text, "KVAWAIT 1 250 3 70");
+    ck_assert_str_eq(f.requests[1].text, "KVAWAIT 1 250 3 70 1");
     fake_answer_value(&f, 1, ":1\r\n");
     HEARD("$7\r\nSET k v\r\n:1\r\n");
     fake_say(&f, "SET a 1\r\nSET b 2\r\nSET c 3\r\n");
@@ -485,12 +485,12 @@ START_TEST(wait_waits_for_the_writes)
     fake_answer_at(&f, 2, 3, 71);
     fake_answer_at(&f, 4, 5, 9);
     fake_say(&f, "WAIT 2 0\r\n");
-    ck_assert_str_eq(f.requests[5].text, "KVAWAIT 2 60000 3 72 5 9");
+    ck_assert_str_eq(f.requests[5].text, "KVAWAIT 2 60000 3 72 5 9 1");
     fake_answer_value(&f, 5, ":2\r\n");
     fake_say(&f, "DEL a b\r\n");
     fake_answer_at(&f, 6, 0, 0); /* of several partitions: all are asked */
     fake_say(&f, "WAIT 2 100\r\n");
-    ck_assert_str_eq(f.requests[7].text, "KVAWAIT 2 100");
+    ck_assert_str_eq(f.requests[7].text, "KVAWAIT 2 100 1");
 }
 END_TEST
 
