@@ -414,6 +414,14 @@ void resp_put_bignum(struct kv_buf *b, struct kv_slice text)
     kv_buf_append(b, "\r\n", 2);
 }
 
+void resp_put_verbatim(struct kv_buf *b, const struct kv_buf *text)
+{
+    kv_buf_printf(b, "=%zu\r\ntxt:", strlen("txt:") + text->size);
+    kv_buf_append_slice(b, kv_buf_slice(text));
+    kv_buf_append(b, "\r\n", 2);
+    b->failed |= text->failed;
+}
+
 void resp_put_null_array(struct kv_buf *b)
 {
     kv_buf_append(b, "*-1\r\n", 5);

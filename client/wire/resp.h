@@ -39,6 +39,7 @@ void resp_put_set(struct kv_buf *b, size_t count);
 void resp_put_double(struct kv_buf *b, double v);
 /* Text that is no integer, or is over 64 KiB, becomes a bulk string, as every big number does in RESP2. */
 void resp_put_bignum(struct kv_buf *b, struct kv_slice text);
+void resp_put_verbatim(struct kv_buf *b, const struct kv_buf *text); /* If `text` has failed, so does `b`. */
 enum { RESP_DOUBLE_BYTES = 32 };
 /* The fewest digits that read back as `v`, laid out as Valkey does. */
 struct kv_slice resp_format_double(double v, char text[RESP_DOUBLE_BYTES]);

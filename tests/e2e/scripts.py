@@ -1,5 +1,5 @@
 """Lua scripts, against three nodes on 127.0.0.1 to 127.0.0.3. usage: scripts.py PORT REDIS_PORT ROUNDS
-The first two give a script 2 s, the third 200 ms."""
+The first two give a script 2 s, the third 200 ms. Valkey listens on 127.0.0.4, on the port of Redis."""
 import json
 import os
 import random
@@ -49,6 +49,16 @@ error({err = 'MY fault'})
 return (
 x = 1
 return x
+return {type(rawget(_G, 'cjson')), type(rawget(redis, 'setresp')), type(rawget(_G, 'none')), type(next(math))}
+local n = 0 for _ in pairs(bit) do n = n + 1 end table.foreach(struct, function() n = n + 1 end) return n
+local n = 0 for _ in next, coroutine do n = n + 1 end return {n, select(2, pairs(math)) == math}
+return {(pcall(rawset, _G, 'left', 1)), (pcall(table.insert, math, 1)), #math, getmetatable('').__index == string}
+local parts = {'return ', 1, ' + 2'} return load(function() return table.remove(parts, 1) end)()
+return {load(function() return {} end) == nil, type(string.dump(function() end))}
+return {{verbatim_string = {format = 'txt', string = 'a\nb'}}, {verbatim_string = {format = 1}, 2}}
+redis.setresp(3) local v = redis.call('info', 'cluster').verbatim_string return {v.format, v.string:match('%w+:0')}
+#!lua flags="no-writes"<newline>return redis.pcall('set', 'a', 1).err ~= nil
+#!lua 'flags=no-writes,allow-oom'<newline>return 7
 redis.call = nil
 return {redis.sha1hex(''), redis.call('ping'), redis.call('echo', 'e')}
 redis.log(redis.LOG_DEBUG, 'text') redis.set_repl(redis.REPL_ALL) return redis.replicate_commands()
@@ -172,8 +182,12 @@ TOO_LARGE = [
     "for i = 1, 16 do redis.call('set', 'large' .. i, string.rep('x', 2^20)) end",
 ]
 REFUSED = [
-    "return os", "return io", "return debug", "return require", "return load", "return dofile", "return loadfile",
-    "return getfenv", "return setfenv", "return newproxy", "return print", "return string.dump(function() end)",
+    "os.exit()", "return io", "return debug", "return require", "return dofile", "return loadfile",
+    "return getfenv", "return setfenv", "return newproxy", "return print",
+    "assert(loadstring(string.dump(function() end)))", "rawset(string, 'rep', 1)", "table.insert(redis, 1)",
+    "local code = {string.dump(function() end)} assert(load(function() return table.remove(code) end))",
+    "rawset(_G, 'left', 1)", "rawset(getmetatable(''), '__index', {})", "select(2, pairs(string)).rep = nil",
+    "for _, library in pairs(_G) do if library == string then library.rep = nil end end",
     "setmetatable(_G, nil)", "getmetatable('').__index.rep = nil",
     "collectgarbage('stop')", "return unpack({}, -2^31, 2^31 - 1)",
     "return string.find('a', string.rep('a?', 2e5))", "return string.gfind('a', string.rep('a?', 2e5))",
@@ -229,6 +243,24 @@ class Scripts(unittest.TestCase):
                             ("FCALL", "f", 1, "a", "x"), ("FCALL_RO", "f", 0)):
                 with self.subTest((code, command)):
                     self.assertEqual(raw_reply(PORT, *command), raw_reply(REDIS_PORT, *command))
+
+    def test_the_environment_is_that_of_valkey(self):
+        listing = """local all = {}
+            for name, value in pairs(_G) do
+                all[#all + 1] = name .. ' ' .. type(value)
+                for field, inner in pairs(type(value) == 'table' and name ~= '_G' and value or {}) do
+                    all[#all + 1] = name .. '.' .. field .. ' ' .. type(inner)
+                end
+            end
+            return all"""
+        ours, theirs = ({line.decode() for line in server.eval(listing, 0)}
+                        for server in (self.client, redis.Redis("127.0.0.4", REDIS_PORT)))
+        internal = {"__redis__err__handler", "__server__err__handler", "cmsgpack._COPYRIGHT", "cmsgpack._DESCRIPTION"}
+        of_valkey = {f"{library}.{name}" for library in ("redis", "server")
+                     for name in ("SERVER_NAME", "VALKEY_VERSION", "VALKEY_VERSION_NUM")}  # kvd reports Redis 7.4.0
+        self.assertEqual({line.split()[0] for line in theirs - ours}, internal | of_valkey)
+        self.assertEqual(self.client.eval("return type(os.clock())", 0), b"number")
+        self.assertEqual(ours - theirs, {"redis.register_function function", "server.register_function function"})
 
     def test_a_library_name_may_be_quoted(self):
         for option in 'name="lib"', "name='lib'", '"name=lib"':
@@ -460,7 +492,6 @@ class Scripts(unittest.TestCase):
         self.assertRaisesRegex(redis.ResponseError, "bytecode is not accepted", self.client.eval, "\x1bLuaQ", 0)
         self.assertEqual(self.client.eval(r"return select(2, loadstring('\27LuaQ'))", 0), b"bytecode is not accepted")
         self.assertEqual(self.client.eval("return bit.tohex(255, -2^31)", 0), b"000000FF")
-        self.client.eval("rawset(_G, 'left', 1) rawset(string, 'rep', 1) table.insert(redis, 1)", 0)
         self.assertEqual(self.client.eval("return {#redis, string.rep('a', 2), rawget(_G, 'left')}", 0), [0, b"aa"])
 
 

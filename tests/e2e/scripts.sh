@@ -5,6 +5,7 @@
 needs_redis_py
 redis-server --port $((P + 9)) --bind 127.0.0.1 --save '' --dir "$T" >"$T/redis.log" &
 started="$started $!"
+start_valkey 127.0.0.4 $((P + 9))
 export KVD_LIMIT_SCRIPT_TIME=2s
 cluster up --nodes 3 --base-port "$P" >/dev/null || die "the cluster does not start"
 pin

@@ -189,10 +189,7 @@ static bool filter_parse(struct filter *f, const struct kv_slice *a, uint32_t n,
 static void put_reply(const struct filter *f, struct kv_buf *out)
 {
     if (!f->kills) {
-        kv_buf_printf(out, "=%zu\r\ntxt:", f->out->size + 4);
-        kv_buf_append_slice(out, kv_buf_slice(f->out));
-        kv_buf_append_text(out, "\r\n");
-        out->failed = out->failed || f->out->failed;
+        resp_put_verbatim(out, f->out);
     } else if (!f->is_by_address) {
         resp_put_integer(out, f->matched);
     } else if (f->matched > 0) {

@@ -175,9 +175,7 @@ enum resp_ran resp_run_client(struct gate *g, const struct kv_slice *a, uint32_t
         struct kv_buf text;
         kv_buf_init(&text, 0);
         resp_client_describe(g, &text);
-        kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);
-        kv_buf_append_slice(out, kv_buf_slice(&text));
-        kv_buf_append_text(out, "\r\n");
+        resp_put_verbatim(out, &text);
         kv_buf_free(&text);
         break;
     }

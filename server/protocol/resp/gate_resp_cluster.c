@@ -272,10 +272,7 @@ static void shards(const struct view *v, struct kv_buf *out)
 
 static void verbatim(struct kv_buf *text, struct kv_buf *out)
 {
-    kv_buf_printf(out, "=%zu\r\ntxt:", text->size + 4);
-    kv_buf_append_slice(out, kv_buf_slice(text));
-    kv_buf_append_text(out, "\r\n");
-    out->failed = out->failed || text->failed;
+    resp_put_verbatim(out, text);
     kv_buf_free(text);
 }
 

@@ -303,10 +303,7 @@ enum resp_ran resp_run_info(struct gate *g, const struct kv_slice *a, uint32_t n
         g->services->info(g->services->node, &g->caller, keyspace, port, section, &text);
         if (text.size > size && known_count < NAMES_MAX) memcpy(known[known_count++], section, NAME_BYTES);
     }
-    kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);
-    kv_buf_append_slice(out, kv_buf_slice(&text));
-    kv_buf_append_text(out, "\r\n");
-    out->failed = out->failed || text.failed;
+    resp_put_verbatim(out, &text);
     kv_buf_free(&text);
     return RESP_RAN;
 }

@@ -274,10 +274,7 @@ static enum resp_ran run_info(struct gate *g, const struct kv_slice *a, uint32_t
                           (int)names.at[i].size, (const char *)names.at[i].data, sentinel_host(g, master),
                           sentinel_address(w, master).resp, replica_count(g, master), other_sentinels(g) + 1);
     }
-    kv_buf_printf(out, "=%zu\r\ntxt:", text.size + 4);
-    kv_buf_append_slice(out, kv_buf_slice(&text));
-    kv_buf_append_text(out, "\r\n");
-    out->failed = out->failed || text.failed;
+    resp_put_verbatim(out, &text);
     kv_buf_free(&text);
     return RESP_RAN;
 }

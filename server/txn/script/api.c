@@ -189,6 +189,13 @@ static int replicate_commands(lua_State *L)
     return 1;
 }
 
+/* No debugger is ever attached. */
+static int refuse_breakpoint(lua_State *L)
+{
+    lua_pushboolean(L, false);
+    return 1;
+}
+
 static int do_nothing(lua_State *L)
 {
     (void)L;
@@ -208,6 +215,8 @@ int script_open_redis(lua_State *L)
                                          {"register_function", function_register},
                                          {"set_repl", do_nothing},
                                          {"log", do_nothing},
+                                         {"debug", do_nothing},
+                                         {"breakpoint", refuse_breakpoint},
                                          {NULL, NULL}};
     static const struct {
         const char *name;
@@ -223,6 +232,7 @@ int script_open_redis(lua_State *L)
     }
     lua_pushliteral(L, "7.4.0");
     lua_setfield(L, -2, "REDIS_VERSION");
+    sandbox_make_read_only(L);
     lua_pushvalue(L, -1);
     sandbox_add_library(L, "redis");
     sandbox_add_library(L, "server"); /* as Valkey calls it */

@@ -6,6 +6,7 @@
 #include "server/core/limits.h"
 
 enum { DEPTH_MAX = 64, LINE_BYTES_MAX = 32 << 10 };
+constexpr size_t FORMAT_BYTES = 3; /* A verbatim string begins with its format and a colon. */
 
 struct kv_slice convert_text(lua_State *L, int index)
 {
@@ -68,6 +69,11 @@ void convert_to_lua(lua_State *L, struct kv_slice *reply, int protocol) // NOLIN
         wrap(L, "double");
     } else if (v.type == RESP_ARRAY || v.type == RESP_MAP || v.type == RESP_SET) {
         push_aggregate(L, reply, &v, protocol);
+    } else if (v.type == RESP_VERBATIM) {
+        convert_push_field(L, "format", kv_slice(v.text.data, FORMAT_BYTES));
+        push_text(L, kv_slice(v.text.data + FORMAT_BYTES + 1, v.text.size - FORMAT_BYTES - 1));
+        lua_setfield(L, -2, "string");
+        wrap(L, "verbatim_string");
     } else {
         push_text(L, v.text);
     }
@@ -99,12 +105,35 @@ static bool take_field(lua_State *L, const char *name, int type)
     return has_it;
 }
 
+/* Writes the table on top if it is {verbatim_string = {format = .., string = ..}}. A short format is padded. */
+static bool put_verbatim(struct writer *w)
+{
+    lua_State *L = w->L;
+    int top = lua_gettop(L);
+    lua_pushvalue(L, top);
+    bool is_verbatim = take_field(L, "verbatim_string", LUA_TTABLE);
+    lua_pushvalue(L, -1);
+    is_verbatim = is_verbatim && take_field(L, "format", LUA_TSTRING);
+    lua_pushvalue(L, top + 1);
+    if (is_verbatim && take_field(L, "string", LUA_TSTRING)) {
+        struct kv_slice text = convert_text(L, -1);
+        kv_buf_printf(w->out, "=%zu\r\n%-3.3s:", FORMAT_BYTES + 1 + text.size, lua_tostring(L, -2));
+        kv_buf_append_slice(w->out, text);
+        kv_buf_append_text(w->out, "\r\n");
+    } else {
+        is_verbatim = false;
+    }
+    lua_settop(L, top);
+    return is_verbatim;
+}
+
 static bool put_value(struct writer *w);
 
 static bool put_entries(struct writer *w, bool with_values) // NOLINT(misc-no-recursion): bounded by DEPTH_MAX
 {
     lua_State *L = w->L;
     size_t count = 0;
+    sandbox_look_through(L, lua_gettop(L));
     for (lua_pushnil(L); lua_next(L, -2) != 0; lua_pop(L, 1)) count++;
     if (with_values) resp_put_map(w->out, count);
     else resp_put_set(w->out, count);
@@ -143,7 +172,7 @@ static bool put_table(struct writer *w) // NOLINT(misc-no-recursion)
     else if (take_field(L, "big_number", LUA_TSTRING)) resp_put_bignum(w->out, convert_text(L, -1));
     else if (take_field(L, "map", LUA_TTABLE)) return put_entries(w, true);
     else if (take_field(L, "set", LUA_TTABLE)) return put_entries(w, false);
-    else return put_array(w);
+    else return put_verbatim(w) || put_array(w);
     return true;
 }
 
@@ -161,7 +190,7 @@ static bool put_value(struct writer *w) // NOLINT(misc-no-recursion)
     } else if (type == LUA_TBOOLEAN && lua_toboolean(L, -1)) {
         resp_put_integer(w->out, 1);
     } else if (type == LUA_TTABLE) {
-        if (++w->depth > DEPTH_MAX || !lua_checkstack(L, 4) || !put_table(w)) return false;
+        if (++w->depth > DEPTH_MAX || !lua_checkstack(L, 6) || !put_table(w)) return false;
         w->depth--;
     } else {
         resp_put_null(w->out);

@@ -156,6 +156,13 @@ struct kv_slice script_take_word(struct kv_slice *rest, const char *delimiters)
     return word;
 }
 
+/* No valid word of a first line has blanks or escapes, so the quotes around it are all that there is to remove. */
+struct kv_slice script_unquote(struct kv_slice word)
+{
+    bool is_quoted = word.size >= 2 && (word.data[0] == '"' || word.data[0] == '\'');
+    return is_quoted && word.data[word.size - 1] == word.data[0] ? kv_slice(word.data + 1, word.size - 2) : word;
+}
+
 bool script_refuse(struct kv_buf *out, const char *why, struct kv_slice word)
 {
     struct kv_buf text = {0};
@@ -196,11 +203,11 @@ static bool take_shebang(struct script_run *r, struct kv_buf *out)
     if (!kv_slice_eq(engine, kv_str("#!lua")))
         return script_refuse(out, "ERR Unexpected engine in script shebang: ", engine);
     while (line.size > 0) {
-        struct kv_slice option = script_take_word(&line, SCRIPT_SPACES), flags = option;
+        struct kv_slice option = script_unquote(script_take_word(&line, SCRIPT_SPACES)), flags = option;
         if (option.size == 0) continue;
         if (!kv_slice_eq(script_take_word(&flags, "="), kv_str("flags")) || option.size == strlen("flags"))
             return script_refuse(out, "ERR Unknown lua shebang option: ", option);
-        if (!take_flags(r, flags, out)) return false;
+        if (!take_flags(r, script_unquote(flags), out)) return false;
     }
     return true;
 }

@@ -126,13 +126,6 @@ bool function_run_top_level(lua_State *L, struct script_run *r)
 
 /* ---- loading ---- */
 
-/* A valid name has neither spaces nor escapes, so the quotes around it are all that there is to remove. */
-static struct kv_slice unquoted(struct kv_slice word)
-{
-    bool is_quoted = word.size >= 2 && (word.data[0] == '"' || word.data[0] == '\'');
-    return is_quoted && word.data[word.size - 1] == word.data[0] ? kv_slice(word.data + 1, word.size - 2) : word;
-}
-
 /* "#!lua name=NAME" on the first line. `name` is zeroed at first. */
 static bool parse_metadata(struct kv_slice code, struct kv_slice *name, struct kv_buf *out)
 {
@@ -143,13 +136,13 @@ static bool parse_metadata(struct kv_slice code, struct kv_slice *name, struct k
     struct kv_slice line = kv_slice(code.data + 2, (size_t)(end - code.data) - 2);
     struct kv_slice engine = script_take_word(&line, SCRIPT_SPACES);
     while (line.size > 0) {
-        struct kv_slice option = unquoted(script_take_word(&line, SCRIPT_SPACES)), value = option;
+        struct kv_slice option = script_unquote(script_take_word(&line, SCRIPT_SPACES)), value = option;
         if (option.size == 0) continue;
         if (!exec_word(script_take_word(&value, "="), "NAME") || option.size == strlen("name"))
             return script_refuse(out, "ERR Invalid metadata value given: ", option);
         if (name->data != NULL)
             return script_refuse(out, "ERR Invalid metadata value, name argument was given multiple times", kv_str(""));
-        *name = unquoted(value);
+        *name = script_unquote(value);
     }
     if (name->data == NULL) resp_put_error(out, "ERR Library name was not given");
     else if (!library_name_is_valid(*name))

@@ -99,8 +99,7 @@ static bool run_info(struct script_run *r, const struct kv_slice *a, uint32_t n,
         for (size_t k = 0; k < a[i].size && k < sizeof section - 1; k++) section[k] = (char)tolower(a[i].data[k]);
         if (section[0] != '\0') s->host->info(s->w, r->session->keyspace, section, &text);
     }
-    resp_put_bulk(reply, kv_buf_slice(&text));
-    if (text.failed) reply->failed = true;
+    resp_put_verbatim(reply, &text);
     kv_buf_free(&text);
     return true;
 }

@@ -256,4 +256,8 @@ void sandbox_open_msgpack(lua_State *L)
         {"pack", pack}, {"unpack", unpack}, {"unpack_one", unpack_one}, {"unpack_limit", unpack_limit}, {NULL, NULL}};
     lua_newtable(L);
     luaL_register(L, NULL, functions);
+    lua_pushliteral(L, "cmsgpack");
+    lua_setfield(L, -2, "_NAME");
+    lua_pushliteral(L, "lua-cmsgpack 0.4.0");
+    lua_setfield(L, -2, "_VERSION");
 }

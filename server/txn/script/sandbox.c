@@ -13,7 +13,7 @@
 /* A run that breaks a limit is left by a jump, so Lua never has to recover from a failed allocation. The state may
  * then be in any condition: it is dropped, block by block, and never closed. */
 enum { KEPT_BYTES_MAX = 16 << 20, SCRATCH_KEPT_BYTES_MAX = 64 << 10, COLLECT_STEP_BYTES_MIN = 4 << 20 };
-static const char GLOBALS[] = "globals", PROXIES[] = "proxies"; /* in the registry */
+static const char GLOBALS[] = "globals"; /* in the registry */
 
 struct sandbox_block {
     alignas(max_align_t) struct sandbox_block *next;
@@ -195,7 +195,7 @@ void sandbox_text_push(lua_State *L)
 
 /* ---- read-only tables ---- */
 
-static int refuse_write(lua_State *L)
+int sandbox_refuse_write(lua_State *L)
 {
     return luaL_error(L, "Attempt to modify a readonly table");
 }
@@ -206,37 +206,35 @@ static int refuse_unknown_global(lua_State *L)
     return luaL_error(L, "Script attempted to access nonexistent global variable '%s'", name != NULL ? name : "?");
 }
 
-/* Replaces the table on top by an empty one that reads through to it. */
-static void make_proxy(lua_State *L)
+/* Replaces the table on top by an empty one that reads through to it. Lua 5.1 has no read-only tables, so the functions
+ * that bypass metatables ask sandbox_is_read_only() and sandbox_look_through(). */
+void sandbox_make_read_only(lua_State *L)
 {
     lua_newtable(L);
     lua_newtable(L);
     lua_pushvalue(L, -3);
     lua_setfield(L, -2, "__index");
-    lua_pushcfunction(L, refuse_write);
+    lua_pushcfunction(L, sandbox_refuse_write);
     lua_setfield(L, -2, "__newindex");
     lua_pushboolean(L, false);
     lua_setfield(L, -2, "__metatable");
     lua_setmetatable(L, -2);
     lua_replace(L, -2);
-
-    lua_getfield(L, LUA_REGISTRYINDEX, PROXIES);
-    lua_pushvalue(L, -2);
-    lua_rawseti(L, -2, (int)lua_objlen(L, -2) + 1);
-    lua_pop(L, 1);
 }
 
-/* rawset() and table.insert() can write into a proxy. */
-static bool are_proxies_clean(lua_State *L)
+/* A script could build such a metatable too, but only if it had sandbox_refuse_write(), which it cannot reach. */
+bool sandbox_is_read_only(lua_State *L, int index)
 {
-    lua_getfield(L, LUA_REGISTRYINDEX, PROXIES);
-    for (int i = (int)lua_objlen(L, -1); i > 0; i--) {
-        lua_rawgeti(L, -1, i);
-        lua_pushnil(L);
-        if (lua_next(L, -2) != 0) return false;
-        lua_pop(L, 1);
-    }
-    return true;
+    if (luaL_getmetafield(L, index, "__newindex") == 0) return false;
+    bool is_proxy = lua_tocfunction(L, -1) == sandbox_refuse_write;
+    lua_pop(L, 1);
+    return is_proxy;
+}
+
+void sandbox_look_through(lua_State *L, int index)
+{
+    assert(index > 0);
+    if (sandbox_is_read_only(L, index) && luaL_getmetafield(L, index, "__index") != 0) lua_replace(L, index);
 }
 
 void sandbox_set_global(lua_State *L, const char *name)
@@ -249,7 +247,7 @@ void sandbox_set_global(lua_State *L, const char *name)
 
 void sandbox_add_library(lua_State *L, const char *name)
 {
-    make_proxy(L);
+    if (!sandbox_is_read_only(L, -1)) sandbox_make_read_only(L);
     sandbox_set_global(L, name);
 }
 
@@ -268,8 +266,6 @@ int sandbox_load(lua_State *L, struct kv_slice source, const char *name)
 static int open_state(lua_State *L)
 {
     intern_check(L);
-    lua_newtable(L);
-    lua_setfield(L, LUA_REGISTRYINDEX, PROXIES);
     sandbox_open_stdlib(L);
     lua_pushvalue(L, -1);
     lua_setfield(L, LUA_REGISTRYINDEX, GLOBALS);
@@ -289,7 +285,7 @@ static int open_state(lua_State *L)
     lua_pushcfunction(L, refuse_unknown_global);
     lua_setfield(L, -2, "__index");
     lua_setmetatable(L, -2);
-    make_proxy(L);
+    sandbox_make_read_only(L);
     lua_pushvalue(L, -1);
     sandbox_set_global(L, "_G");
     lua_replace(L, LUA_GLOBALSINDEX); /* the environment of all code that is loaded from now on */
@@ -315,13 +311,10 @@ void sandbox_free(struct sandbox *s)
     crash_stack_close(s->crash_stack);
 }
 
-static int run_and_inspect(lua_State *L)
+static int run_function(lua_State *L)
 {
-    struct sandbox *s = sandbox_of(L);
     lua_settop(L, 0);
-    (void)s->function(L);
-    lua_settop(L, 0);
-    s->is_clean = are_proxies_clean(L);
+    (void)sandbox_of(L)->function(L);
     return 0;
 }
 
@@ -332,7 +325,7 @@ static void run_watched(struct watchdog *w)
         s->lua = lua_newstate(allocate, s);
         if (s->lua == NULL || lua_cpcall(s->lua, open_state, NULL) != 0) fail(s, SANDBOX_BROKEN);
     }
-    if (s->outcome == SANDBOX_RETURNED && lua_cpcall(s->lua, run_and_inspect, NULL) != 0) fail(s, SANDBOX_BROKEN);
+    if (s->outcome == SANDBOX_RETURNED && lua_cpcall(s->lua, run_function, NULL) != 0) fail(s, SANDBOX_BROKEN);
 }
 
 enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void *context, struct watchdog_budget *time)
@@ -344,8 +337,7 @@ enum sandbox_outcome sandbox_run(struct sandbox *s, lua_CFunction function, void
     struct crash_hook *outer = crash_hook_set(&s->crash_hook);
     bool is_late = !watchdog_run(&s->watchdog, time, run_watched);
     if (is_late && (s->outcome == SANDBOX_RETURNED || s->outcome == SANDBOX_BROKEN)) s->outcome = SANDBOX_NO_TIME;
-    bool is_spoiled = s->outcome != SANDBOX_RETURNED || !s->is_clean;
-    if (is_spoiled || s->heap_bytes_peak > KEPT_BYTES_MAX) drop_state(s);
+    if (s->outcome != SANDBOX_RETURNED || s->heap_bytes_peak > KEPT_BYTES_MAX) drop_state(s);
     for (size_t i = 0; i < sizeof s->scratch / sizeof s->scratch[0]; i++) {
         kv_buf_clear(&s->scratch[i]);
         kv_buf_shrink(&s->scratch[i], SCRATCH_KEPT_BYTES_MAX);

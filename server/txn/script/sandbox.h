@@ -49,7 +49,6 @@ struct sandbox {
         size_t size, capacity;
     } text;
     enum sandbox_outcome outcome;
-    bool is_clean; /* the last script left nothing behind */
 };
 
 /* open_more() adds libraries with sandbox_add_library() whenever the state is made. False: no timer can be had. */
@@ -67,6 +66,11 @@ int sandbox_halt(lua_State *L);       /* leaves the run, past every pcall() */
 /* Both pop a value, and make it a global that scripts cannot change; a library is a table. */
 void sandbox_set_global(lua_State *L, const char *name);
 void sandbox_add_library(lua_State *L, const char *name);
+void sandbox_make_read_only(lua_State *L); /* Replaces the table on top by a read-only view of it. */
+bool sandbox_is_read_only(lua_State *L, int index);
+int sandbox_refuse_write(lua_State *L); /* Raises the error for a write to such a view. */
+/* Replaces a read-only view on the stack by its table, which must never reach a script. Other values stay. */
+void sandbox_look_through(lua_State *L, int index);
 /* As luaL_loadbuffer(), but refuses bytecode. */
 int sandbox_load(lua_State *L, struct kv_slice source, const char *name);
 /* Build one string at a time, within the limit of memory. Unlike a luaL_Buffer, they leave the stack to the caller. */

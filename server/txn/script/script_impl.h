@@ -62,6 +62,7 @@ enum kv_err script_run_source(struct script_run *r, uint64_t seed, struct watchd
 struct watchdog_budget script_time_from_now(const struct scripts *s);
 /* Takes the text up to the first of the delimiters off `rest`, and that delimiter too. */
 struct kv_slice script_take_word(struct kv_slice *rest, const char *delimiters);
+struct kv_slice script_unquote(struct kv_slice word);
 bool script_refuse(struct kv_buf *out, const char *why, struct kv_slice word); /* appends an error; always false */
 /* Compiles a script and keeps it. False: an error is appended to `out`. */
 bool script_load(struct scripts *s, struct kv_slice source, struct script_sha *sha, struct kv_buf *out);
