@@ -201,6 +201,14 @@ static enum kv_err answer(struct gate *g, const struct kv_buf *value)
     return KV_OK;
 }
 
+/* Answers with the error in the scratch buffer. `local` is the command, if the gateway runs it itself. */
+static enum kv_err refuse(struct gate *g, const struct resp_command *local)
+{
+    struct resp_conn *c = resp_conn(g);
+    if (local != nullptr && local->run == resp_run_exec) resp_multi_abort(c, &c->scratch);
+    return answer(g, &c->scratch);
+}
+
 static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info *info,
                           const struct kv_slice *args, uint32_t n)
 {
@@ -323,7 +331,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     if (!fits && !is_flush) {
         resp_bad_arity(&c->scratch, name, NULL);
         resp_multi_fail(c);
-        return answer(g, &c->scratch);
+        return refuse(g, local);
     }
     if (!c->is_authenticated && (local == NULL || local->row.right != KV_CMD_RIGHT_NONE)) {
         resp_put_error(&c->scratch, "NOAUTH Authentication required.");
@@ -342,13 +350,13 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
         return answer(g, &c->scratch);
     if (c->database != 0 || c->keyspace != KV_KEYSPACE_DEFAULT || c->in_multi || local != NULL) {
         enum resp_prepared prepared = resp_database_prepare(g, op, local, args + 1, n - 1);
-        if (prepared != RESP_READY) return prepared == RESP_ANSWERED ? answer(g, &c->scratch) : KV_BUSY;
+        if (prepared != RESP_READY) return prepared == RESP_ANSWERED ? refuse(g, local) : KV_BUSY;
     }
     struct kv_slice copy_words[RESP_COPY_WORDS_MAX];
     if (c->zero[0] != '\0' && kv_op_has(op, KV_CMD_NAMES_DB)) args = resp_database_copy_words(g, args, &n, copy_words);
     if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
     if (local != NULL && c->publishers.first != NULL && !resp_multi_passes_publishers(local)) return KV_BUSY;
-    if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return answer(g, &c->scratch);
+    if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return refuse(g, local);
     if (local != NULL) return run_local(g, local, args + 1, n - 1);
     if (!fits) {
         resp_put_error(&c->scratch, "ERR syntax error");

@@ -1,6 +1,7 @@
 #include "server/commands/evict.h"
 #include "server/protocol/resp/gate_resp_multi.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "server/commands/copy_db.h"
@@ -112,6 +113,19 @@ bool resp_multi_passes_publishers(const struct resp_command *command)
 void resp_multi_fail(struct resp_conn *c)
 {
     if (c->in_multi) c->multi->has_failed = true;
+}
+
+void resp_multi_abort(struct resp_conn *c, struct kv_buf *error)
+{
+    struct kv_slice text = kv_buf_slice(error);
+    char cause[512];
+    resp_multi_reset(c);
+    if (error->failed) return;
+    assert(text.size >= strlen("-\r\n") && text.data[0] == RESP_ERROR);
+    size_t skipped = text.size > strlen("-ERR ") && memcmp(text.data, "-ERR ", 5) == 0 ? 5 : 1;
+    (void)snprintf(cause, sizeof cause, "%.*s", (int)(text.size - skipped - 2), (const char *)text.data + skipped);
+    kv_buf_clear(error);
+    resp_put_error(error, "EXECABORT Transaction discarded because of: %s", cause);
 }
 
 /* A client whose only WATCH was refused believes that it watches nothing, and sends no UNWATCH before it returns the

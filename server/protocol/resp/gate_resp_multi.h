@@ -12,6 +12,9 @@ bool resp_has_transactions(const struct gate *g); /* in the selected keyspace, a
 bool resp_multi_queue(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
                       uint32_t count);
 void resp_multi_fail(struct resp_conn *c); /* a command was refused: inside MULTI, EXEC will run nothing */
+/* Ends the transaction and its watches because EXEC itself was refused. `error` holds that refusal, and becomes the
+ * EXECABORT that quotes it. */
+void resp_multi_abort(struct resp_conn *c, struct kv_buf *error);
 void resp_multi_fail_watch(struct gate *g, struct kv_buf *out);   /* likewise for a WATCH, and the EXEC behind it */
 struct resp_selection *resp_multi_selection(struct resp_conn *c); /* inside MULTI: after the SELECTs that are queued */
 /* Takes the reply to WATCH or EXEC. False: it is an error, which the caller sends like any other. */
