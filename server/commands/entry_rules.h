@@ -75,6 +75,11 @@ enum entry_rule {
     ENTRY_ROLES = 6,                /* a standby's note has rows of its own, and an open saga can be forgotten */
     ENTRY_ENDED_FILES = 6,          /* the keys and users from a node's files end when it is removed or replaced */
     ENTRY_BRIEF_EVENTS = 7,         /* A feed's event lacks the value of a string that was written in pieces. */
+    ENTRY_UNCHANGED_FIELDS = 7,     /* A BITFIELD that changes nothing writes nothing. */
+    ENTRY_NAMED_OPTIONS = 7,        /* The refusal of an option that kvd lacks names that option. */
+    ENTRY_PENDING_RANGES = 7,       /* A trim with DELREF deletes runs of pending entries as ranges. */
+    ENTRY_COPIED_STRINGS = 7,       /* A string in one row counts less than its size as a transaction's work. */
+    ENTRY_UNSEARCHED_ANCHORS = 7,   /* A split is refused if too many keys at its boundary might be collections. */
 };
 /* clang-format on */
 

@@ -5,6 +5,7 @@
 #include "server/commands/exec_command.h"
 #include "server/commands/exec_setup.h"
 #include "server/commands/logged_read.h"
+#include "server/commands/missing_options.h"
 #include "server/core/sketch.h"
 #include "storage/format/stored_row.h"
 #include <assert.h>
@@ -99,6 +100,30 @@ static bool is_key(enum kv_op op, const struct kv_slice *args, uint32_t arg_coun
     return distance % step == 0 && distance / step < keys.count - 1;
 }
 
+/* Replaces the refusal of a command's arguments if they have an option that kvd lacks. The first argument is a key, a
+ * count or a fixed word, and so is never such an option. */
+static void name_missing_option(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
+{
+    static const struct missing {
+        enum kv_op op;
+        const char *before, *option, *feature;
+    } rows[] = {
+#define X(command, before, option, feature) {KV_OP_##command, before, option, feature},
+        MISSING_OPTIONS(X)
+#undef X
+    };
+    assert(x->refused == KV_BAD_ARGUMENT);
+    for (const struct missing *m = rows; m < rows + sizeof rows / sizeof rows[0]; m++)
+        for (uint32_t i = 1; m->op == op && i < arg_count; i++) {
+            bool follows = m->before[0] == '\0' || exec_word(args[i - 1], m->before);
+            if (!follows || !exec_word(args[i], m->option)) continue;
+            x->refused = KV_OK;
+            exec_refuse(x, KV_BAD_ARGUMENT, "ERR syntax error, unknown option '%s': kvd does not support %s", m->option,
+                        m->feature);
+            return;
+        }
+}
+
 /* Below feature level 3, limit.value also bounds the keys of a collection. */
 static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
@@ -107,6 +132,8 @@ static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint
             (!entry_has(x, ENTRY_LARGE_VALUES) || !is_key(op, args, arg_count, i)))
             exec_refuse_size(x);
     if (x->refused == KV_OK) commands[op](x, args, arg_count);
+    if (x->refused == KV_BAD_ARGUMENT && x->failed == KV_OK && entry_has(x, ENTRY_NAMED_OPTIONS))
+        name_missing_option(x, op, args, arg_count);
 }
 
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)

@@ -3,6 +3,7 @@
 Prints each difference between the two servers' command tables. The reference is Valkey, or Redis 8.8 for the commands
 that Valkey lacks."""
 import sys
+from pathlib import Path
 
 import redis
 
@@ -94,5 +95,24 @@ for name in sorted(ask(reference, "COMMAND", "LIST")):
     is_listed = isinstance(manual, list) and any(line.split()[:1] == words[-1:] for line in manual)
     if "unknown" in reply and "kvd does not support" not in reply and not is_listed:
         differences.append(f"{name} gets: {reply}")
+
+
+def options_of(arguments):
+    for argument in map(pairs, arguments):
+        yield from [argument["token"].upper()] if "token" in argument else []
+        yield from options_of(argument.get("arguments", []))
+
+
+# The same holds for options. The sources spell each option that kvd has, and these lines use those that it lacks.
+LACKING = ("XADD s IDMP p 1 * f v", "XADD s IDMPAUTO p * f v", "XREADGROUP GROUP g c CLAIM 1 STREAMS s >",
+           "GEOSEARCH g BYPOLYGON 3 0 0 0 1 1 1", "GEOSEARCHSTORE d g BYPOLYGON 3 0 0 0 1 1 1",
+           "ZUNION 1 z AGGREGATE COUNT", "ZINTERSTORE d 1 z AGGREGATE COUNT")
+sources = "".join(path.read_text().upper() for path in Path("server").rglob("*.[ch]"))
+for name in infos.keys() & wanted_docs.keys():
+    unknown = [word for word in options_of(pairs(wanted_docs[name]).get("arguments", [])) if f'"{word}"' not in sources]
+    differences += [f"{name} {word} is neither supported nor named" for word in unknown]
+for line in LACKING:
+    replies = [ask(kvd, *line.split()), ask(kvd, "EVAL", "return redis.pcall(unpack(ARGV))", 0, *line.split())]
+    differences += [f"{line} gets: {reply}" for reply in replies if "kvd does not support" not in str(reply)]
 
 sys.exit("\n".join(differences) or None)

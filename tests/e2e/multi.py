@@ -47,6 +47,33 @@ class Transactions(unittest.TestCase):
         self.assertFalse(self.commits_after("foo", lambda: other.mset({"foo": 1, "a": 1})))
         self.assertEqual(other.get("bar"), b"3")
 
+    def test_a_bitfield_that_changes_nothing_aborts_no_watch(self) -> None:
+        def change(*words):
+            return lambda: self.other.execute_command("BITFIELD", "foo", *words)
+        self.assertFalse(self.commits_after("foo", change("SET", "u8", 0, 200)))
+        self.assertTrue(self.commits_after("foo", change("SET", "u8", 0, 200, "INCRBY", "u8", 0, 0)))
+        self.assertTrue(self.commits_after("foo", change("OVERFLOW", "FAIL", "INCRBY", "u8", 0, 100)))
+        self.assertFalse(self.commits_after("foo", change("SET", "u8", 8, 0)), "it grows")
+
+    def test_thousands_of_probes_of_a_hyperloglog(self) -> None:
+        self.client.pfadd("{t}seen", *range(5000))
+        pipe = self.client.pipeline()
+        for i in range(5000):
+            pipe.copy("{t}seen", "{t}probe").pfadd("{t}probe", f"new-{i}").unlink("{t}probe")
+        self.assertEqual(pipe.execute()[-3::2], [True, 1])
+
+    def test_a_trim_releases_very_many_pending_entries(self) -> None:
+        for _ in range(60):
+            self.client.eval("for i = 1, 2000 do redis.call('xadd', KEYS[1], '*', 'f', 'v') end", 1, "events")
+        self.client.xgroup_create("events", "stuck", 0)
+        read = "return #redis.call('xreadgroup', 'group', 'stuck', ARGV[1], 'count', 5000, 'streams', KEYS[1], '>')"
+        for i in range(24):
+            self.client.eval(read, 1, "events", f"worker{i % 3}")
+        self.assertEqual(self.client.execute_command("XTRIM", "events", "MAXLEN", 6000, "DELREF"), 114000)
+        self.assertEqual(self.client.xpending("events", "stuck")["consumers"],
+                         [{"name": b"worker1", "pending": 1000}, {"name": b"worker2", "pending": 5000}])
+        self.assertEqual(self.client.xpending_range("events", "stuck", "-", "+", 10, "worker0"), [])
+
     def test_watch_notices_the_deadline_of_a_field(self) -> None:
         def lease(key: str, ms: int) -> None:
             self.other.hset(key, "state", "open")

@@ -49,6 +49,10 @@ static int print_unsupported(void)
 #define X(command, names, feature) printf("| `%s` with %s | %s |\n", command, names, feature);
     RESP_UNSUPPORTED_SUBCOMMANDS(X)
 #undef X
+#define X(command, before, option, feature)                                                                            \
+    printf("| `%s` with %s%s%s | %s |\n", #command, before, (before)[0] == '\0' ? "" : " ", option, feature);
+    MISSING_OPTIONS(X)
+#undef X
     return fflush(stdout) != 0;
 }
 

@@ -3,6 +3,7 @@
 #include "server/commands/events.h"
 
 #include <assert.h>
+#include <stdlib.h>
 
 #include "client/base/endian.h"
 #include "server/commands/collection/collection_args.h"
@@ -385,6 +386,51 @@ void stream_pending_delete(struct stream_group *g, const struct stream_pending *
     element_delete(g->c, &key);
     set_owned(g, p, false);
     g->pending_count--;
+}
+
+static int owner_order(const void *a, const void *b)
+{
+    const struct stream_pending *x = a, *y = b;
+    int order = stream_pending_is_released(x) - stream_pending_is_released(y);
+    return order != 0 ? order : kv_slice_cmp(x->consumer, y->consumer);
+}
+
+static void delete_ids(struct collection *c, const struct element_key *start, struct stream_range ids)
+{
+    struct element_key from = *start, to = *start;
+    stream_id_add_to_key(&from, ids.start);
+    stream_id_add_to_key(&to, ids.end);
+    element_key_add_u8(&to, 0);
+    element_delete_range(c, &from, &to);
+}
+
+void stream_pendings_delete(struct stream_group *g, struct stream_pending *run, size_t count)
+{
+    if (count <= STREAM_SINGLE_DELETES_MAX) {
+        for (size_t i = 0; i < count; i++) stream_pending_delete(g, &run[i]);
+        return;
+    }
+    struct element_key start;
+    struct stream_range ids = {run[0].id, run[count - 1].id};
+    assert(stream_id_cmp(ids.start, ids.end) < 0);
+    part_key(g, PART_PENDING, &start);
+    delete_ids(g->c, &start, ids);
+    g->pending_count -= count;
+    qsort(run, count, sizeof *run, owner_order);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        struct stream_consumer owner = stream_nobody;
+        while (end < count && owner_order(&run[first], &run[end]) == 0) end++;
+        if (!stream_pending_is_released(&run[first])) {
+            if (!stream_consumer_get(g, run[first].consumer, &owner)) {
+                element_missing(g->c);
+                return;
+            }
+            owner.pending_count -= end - first;
+            stream_consumer_save(g, &owner);
+        }
+        owned_start(g, &owner, &start);
+        delete_ids(g->c, &start, ids);
+    }
 }
 
 void stream_pendings_open(struct pending_cursor *cursor, const struct stream_group *g,

@@ -92,6 +92,9 @@ void stream_pending_put(struct stream_group *g, const struct stream_pending *p, 
 void stream_pending_add(struct stream_group *g, const struct stream_pending *p, struct stream_consumer *consumer);
 void stream_pending_of_element(struct element e, struct stream_pending *out);
 void stream_pending_delete(struct stream_group *g, const struct stream_pending *p);
+/* Deletes pending entries that ascend, and between which no other entry is pending. It may reorder `run`. */
+void stream_pendings_delete(struct stream_group *g, struct stream_pending *run, size_t count);
+constexpr size_t STREAM_SINGLE_DELETES_MAX = 16; /* More entries are deleted as a range. */
 
 struct pending_cursor {
     struct element_cursor rows;

@@ -61,15 +61,29 @@ void references_delete(const struct references *r, struct stream_id id)
         if (find_pending(&r->groups[i], id, &p)) stream_pending_delete(&r->groups[i], &p);
 }
 
+static void run_delete(struct stream_group *g, struct kv_buf *run)
+{
+    if (run->failed) g->c->x->failed = KV_NO_MEMORY;
+    else stream_pendings_delete(g, (void *)run->data, run->size / sizeof(struct stream_pending));
+    kv_buf_clear(run);
+}
+
 void references_delete_range(const struct references *r, struct stream_range range)
 {
+    constexpr size_t RUN_BYTES_MAX = 1 << 20;
     struct pending_cursor cursor;
     struct stream_entry e;
+    struct kv_buf run = {};
     for (struct stream_group *g = r->groups; g != NULL && g < r->groups + r->count; g++) {
         stream_pendings_open(&cursor, g, NULL, range, 0);
-        for (struct stream_pending p; stream_pendings_next(&cursor, &p);)
-            if (stream_entry_get(g->c, p.id, &e)) stream_pending_delete(g, &p);
+        for (struct stream_pending p; stream_pendings_next(&cursor, &p);) {
+            bool exists = stream_entry_get(g->c, p.id, &e);
+            if (exists) kv_buf_append(&run, &p, sizeof p);
+            if (!exists || run.size >= RUN_BYTES_MAX || !entry_has(g->c->x, ENTRY_PENDING_RANGES)) run_delete(g, &run);
+        }
+        run_delete(g, &run);
     }
+    kv_buf_free(&run);
 }
 
 void references_save(const struct references *r)

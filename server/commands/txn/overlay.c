@@ -5,6 +5,7 @@
 #include "client/base/hash.h"
 #include "client/base/mutant.h"
 #include "server/commands/collection/element_shape.h"
+#include "server/commands/types/pieces.h"
 #include "server/core/limits.h"
 
 /* Changed rows and deleted ranges are each kept in a treap (Seidel and Aragon, 1996), ordered by class, key and sub.
@@ -27,6 +28,16 @@ static size_t uncharged_bytes(const struct store_row *row)
     value_peek(row->value, &v);
     if (v.type == VALUE_STRING || (v.flags & COLLECTION_FLAG_PACKED) == 0) return 0;
     return row->value.size - PACKED_COST_BYTES;
+}
+
+/* Returns the part of a row that a command mostly just copies: the bulk of a string that is not in pieces. */
+static size_t string_bytes(const struct store_row *row)
+{
+    constexpr size_t CHARGED_BYTES = 256;
+    struct value v;
+    if (row->class != STORE_DATA || row->value.size <= CHARGED_BYTES || row->value.size > PIECE_BYTES_MAX) return 0;
+    value_peek(row->value, &v);
+    return v.type == VALUE_STRING ? row->value.size - CHARGED_BYTES : 0;
 }
 
 /* ---- the treaps ---- */
@@ -299,6 +310,7 @@ static enum kv_err get_row(struct exec_state *s, struct store_row *row)
     enum kv_err err = lookup(o, row);
     /* Replicas sweep old idempotency records at different times, so those must not count toward a limit. */
     if (err == KV_OK && row->class != STORE_DEDUP) o->touched_bytes += row->value.size - uncharged_bytes(row);
+    if (err == KV_OK) o->string_bytes += string_bytes(row);
     if (row->class == STORE_ELEMENTS) o->touched_bytes += VISIT_COST_BYTES;
     return err;
 }
@@ -437,6 +449,7 @@ static void add(struct overlay *o, struct overlay_change *c)
     size_t packed_bytes = uncharged_bytes(&c->op.row);
     o->packed_bytes += packed_bytes;
     o->touched_bytes += op_bytes(&c->op) - packed_bytes;
+    o->string_bytes += string_bytes(&c->op.row);
 }
 
 static struct overlay_change *delete_range(struct overlay *o, enum store_class class, struct kv_range range)

@@ -21,6 +21,7 @@ struct overlay {
     size_t size_bytes;                    /* of the changes in the list */
     size_t packed_bytes;                  /* of that: what packs and open blocks have beyond a head and an element */
     uint64_t touched_bytes;               /* of all rows read and written so far: a measure of work */
+    uint64_t string_bytes;                /* The part of that work which was the bulk of strings in one row. */
     uint64_t touched_bytes_max;           /* beyond it reads return EXEC_EXHAUSTED; 0: no limit */
     bool hides_rows;                      /* beyond that limit reads find nothing instead */
     bool remembers_gaps;                  /* pages pass a run of deletions only once; the base must not gain rows */

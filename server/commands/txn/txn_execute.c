@@ -248,15 +248,28 @@ static bool run_listing(struct txn_execution *r, const struct kv_txn_command *c)
     return fits;
 }
 
+/* Returns what the last command costs beyond the size of its rows. That is negative after a discount. Copying a string
+ * is far quicker than visiting rows of the same size, and the larger of that discount and the command's own applies. */
+static int64_t cost_of_command(const struct txn_execution *r, uint64_t string_bytes_before)
+{
+    constexpr int64_t STRING_SHARE = 8;
+    int64_t own = r->x.cost_bytes, copied = (int64_t)(r->result->effects.string_bytes - string_bytes_before);
+    if (!entry_has(&r->x, ENTRY_COPIED_STRINGS)) return own;
+    assert(copied >= 0);
+    int64_t discounted = (own > 0 ? own : 0) - (copied - copied / STRING_SHARE);
+    return discounted < own ? discounted : own;
+}
+
 /* A command may compute much and touch few rows. Stored entries fix the cost of those of level 2: rows alone. */
 static void run_counted(struct txn_execution *r, const struct kv_txn_command *c)
 {
     uint64_t *touched_bytes = &r->result->effects.touched_bytes, least = *touched_bytes;
+    uint64_t string_bytes = r->result->effects.string_bytes;
     if (exec_run(&r->x, c->op, c->args, c->arg_count) == KV_OK) keep_changes(r);
     /* A command that the work limit has stopped gets no discount, so that its transaction is refused as a whole. */
     bool was_stopped = r->x.refused == EXEC_EXHAUSTED && *touched_bytes > server_limits.txn_work_bytes;
     if (entry_has(&r->x, ENTRY_LONG_STRINGS) && !was_stopped) {
-        int64_t bytes = (int64_t)(*touched_bytes - least) + r->x.cost_bytes;
+        int64_t bytes = (int64_t)(*touched_bytes - least) + cost_of_command(r, string_bytes);
         *touched_bytes = least + (uint64_t)(bytes > 0 ? bytes : 0);
     }
     least += (uint64_t)r->x.work * BYTES_PER_WORK;

@@ -259,7 +259,9 @@ static void bitfield(struct exec *x, const struct kv_slice *a, uint32_t n, bool 
         enum field_outcome outcome = field_run(x, &f, at->bytes, at->end - at->from);
         has_changed |= outcome == FIELD_CHANGED || (outcome == FIELD_SAME && has_grown);
     }
-    if (write_end > 0) windows_write(x, &e, &w);
+    bool is_spared =
+        !has_changed && !has_grown && (e.value.flags & VALUE_FLAG_RAW) != 0 && entry_has(x, ENTRY_UNCHANGED_FIELDS);
+    if (write_end > 0 && !is_spared) windows_write(x, &e, &w);
     if (!has_changed) events_mark(x, &e.key, EVENT_MARK_UNCHANGED);
 }
 

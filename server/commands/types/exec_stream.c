@@ -6,8 +6,7 @@
 
 enum {
     TRIM_BATCH = 100, /* with "~" entries go in multiples of this, as in Redis, where it is the size of a node */
-    TRIM_LIMIT_DEFAULT = 100 * TRIM_BATCH,
-    SINGLE_DELETES_MAX = 16 /* more entries are deleted as a range */
+    TRIM_LIMIT_DEFAULT = 100 * TRIM_BATCH
 };
 
 /* An approximate trim with ACKED looks beyond its LIMIT until it has passed this many bytes. An entry counts with its
@@ -135,9 +134,9 @@ static void remove_oldest(struct collection *c, uint64_t excess, const struct st
     struct stream_id id = c->head.last_id;
     bool is_all = excess == c->head.count;
     ids_open(&ids, c, added, excess + 1);
-    for (uint64_t i = 0; (excess <= SINGLE_DELETES_MAX || !is_all) && i < excess && ids_next(&ids, &id); i++)
-        if (excess <= SINGLE_DELETES_MAX) stream_trim_entry(c, id, ids.place);
-    if (excess > SINGLE_DELETES_MAX) stream_trim_through(c, id);
+    for (uint64_t i = 0; (excess <= STREAM_SINGLE_DELETES_MAX || !is_all) && i < excess && ids_next(&ids, &id); i++)
+        if (excess <= STREAM_SINGLE_DELETES_MAX) stream_trim_entry(c, id, ids.place);
+    if (excess > STREAM_SINGLE_DELETES_MAX) stream_trim_through(c, id);
     if (is_all || !ids_next(&ids, &c->head.first_id)) c->head.first_id = STREAM_ID_MIN;
     c->head.count -= excess;
     stream_trim_end(c);

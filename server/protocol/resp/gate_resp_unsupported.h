@@ -1,6 +1,7 @@
 #ifndef SERVER_GATE_RESP_UNSUPPORTED_H
 #define SERVER_GATE_RESP_UNSUPPORTED_H
 #include "client/base/buf.h"
+#include "server/commands/missing_options.h"
 
 /* What Valkey 9.1 or Redis 8.8 has and kvd refuses by name: X(name, its feature and the reason). The test
  * command_table checks that nothing is left out. */
@@ -12,7 +13,6 @@
 #define LACKS_PAUSE       "pausing clients: failovers need no pause"
 #define LACKS_ARRAYS      "the type array; next: a list or a hash"
 #define LACKS_VECTORS     "vector sets"
-#define LACKS_PRODUCERS   "idempotent producers; next: give XADD explicit ids"
 #define LACKS_TOPOLOGY    "managing Redis Cluster: it places partitions itself; next: kvctl node, or kvctl partition"
 
 #define RESP_UNSUPPORTED_COMMANDS(X) \

@@ -12,8 +12,8 @@
 #include "storage/store/store_iterator.h"
 
 /* Returns whether a key in the range has elements in its head, which a split would leave nowhere to spill. Of the keys
- * with one anchor, only the first can be a pack, but any can be a stream. The search holds the loop, so it is bounded.
- * A stream that it misses stays readable, and refuses writes until the partitions are merged. */
+ * with one anchor, only the first can be a pack, but any can be a stream. The search holds the loop, so it is bounded,
+ * and keys beyond that bound count as streams. */
 static bool has_packed_head(const struct applying *a, struct kv_range range)
 {
     enum { KEYS_MAX = 4096 };
@@ -30,6 +30,8 @@ static bool has_packed_head(const struct applying *a, struct kv_range range)
         value_peek(row.value, &head);
         is_found = head_is_pack(&head) || (finds_streams && head_packed_bytes(&head) > 0);
     }
+    if (!is_found && err == KV_OK && entry_has(a->x, ENTRY_UNSEARCHED_ANCHORS))
+        is_found = (err = store_iterator_next(&rows, &row)) == KV_OK;
     store_iterator_close(&rows);
     if (err == KV_NO_MEMORY) abort(); /* The replicas must agree, and the log replays this entry exactly. */
     return is_found;

@@ -204,6 +204,18 @@ START_TEST(no_boundary_cuts_a_stream_whose_entries_are_in_its_head)
 }
 END_TEST
 
+START_TEST(no_boundary_cuts_a_stream_behind_many_strings)
+{
+    begin();
+    ask(1, TEXT_OF("EVAL for\ti=1,5000\tdo(redis.call)('set',KEYS[1]..i,1)end 1 %s", ANCHORED("a")));
+    ck_assert_str_eq(ask(1, TEXT_OF("EXISTS %s", ANCHORED("a5000"))), ":1\r\n");
+    ask(1, TEXT_OF("XADD %s 1 f v", ANCHORED("c")));
+    ck_assert_int_eq(split_at(ANCHORED("b")), KV_CONDITION);
+    ck_assert_str_eq(ask(1, TEXT_OF("XADD %s 2 f v", ANCHORED("c"))), "$3\r\n2-0\r\n");
+    end();
+}
+END_TEST
+
 START_TEST(no_path_makes_a_collection_of_a_key_that_a_boundary_cuts)
 {
     begin();
@@ -308,6 +320,7 @@ SHARED_START_MAIN("refusals", partitioned_options, a_reply_that_overflows_refuse
                   the_work_limit_may_be_passed_at_any_read, the_work_limit_may_be_passed_inside_a_long_string,
                   an_element_over_its_limit_is_refused, a_read_without_locks_survives_a_change_of_type,
                   an_element_of_another_type_is_refused, no_boundary_cuts_a_stream_whose_entries_are_in_its_head,
+                  no_boundary_cuts_a_stream_behind_many_strings,
                   no_path_makes_a_collection_of_a_key_that_a_boundary_cuts,
                   a_restore_writes_no_elements_of_a_key_that_a_boundary_cuts,
                   a_split_sees_collections_at_keys_that_are_cut_already, a_split_does_not_cut_a_locked_key,
