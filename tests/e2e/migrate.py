@@ -84,6 +84,16 @@ class Server:
         return self.call("INFO").decode().split(f"\n{name}:")[1].split()[0]
 
 
+def sentinel(master, *settings, number=1, name="orders"):
+    path = f"{TMP}/sentinel-{time.time_ns()}.conf"
+    with open(path, "w") as file:
+        file.write("\n".join(["bind 127.0.0.1", f"port {PORT + 4 + number}",
+                              f"sentinel monitor {name} 127.0.0.1 {master.port} 1", *settings, ""]))
+    process = spawn([program, path, "--sentinel", "--dir", TMP, "--logfile", f"{TMP}/redis.log"])
+    until("the Sentinel listens", lambda: master.call("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] >= 1)
+    return process
+
+
 class Migrator:
     def __init__(self, url, *options):
         self.path = f"{TMP}/migrate-{time.time_ns()}.out"
@@ -238,7 +248,7 @@ def samples_run(s, samples, prefix, used):
 
 
 def groups(call):
-    return {(k, g[1]): (g[9], [(p[0], p[1], p[3]) for p in call("XPENDING", k, g[1], "-", "+", 99)])
+    return {(k, g[1]): (g[9], [(p[0], p[1], p[3]) for p in call("XPENDING", k, g[1], "-", "+", 999)])
             for k in call("KEYS", "*:x") for g in call("XINFO", "GROUPS", k)}
 
 
@@ -898,10 +908,7 @@ def check():
         ACL SETUSER shop on >s3cr ~shop:* +@all; ACL SETUSER viewer on >s3cr ~* +@read; ACL SETUSER gone off +@all
         ACL SETUSER app on >s3cr ~* +@all -@dangerous; ACL SETUSER 1st on +get; ACL SETUSER min on >s3cr ~* +info""")
     s.call("RPUSH", "large", b"x" * ((8 << 20) + 1))
-    with open(f"{TMP}/sentinel.conf", "w") as file:
-        file.write(f"bind 127.0.0.1\nport {PORT + 5}\nsentinel monitor orders 127.0.0.1 {s.port} 1\n")
-    spawn([program, file.name, "--sentinel", "--dir", TMP, "--logfile", f"{TMP}/redis.log"])
-    until("the Sentinel listens", lambda: s.call("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] == 1)
+    sentinel(s)
     before = s.info("rdb_changes_since_last_save"), kvctl("keyspace", "list", "-o", "json").count('"name"')
     rows = [json.loads(line) for line in ctl("check", "--from", s.url, "-o", "json", code=4).splitlines()]
     assert before == (s.info("rdb_changes_since_last_save"), kvctl("keyspace", "list", "-o", "json").count('"name"'))
@@ -918,9 +925,7 @@ def check():
     assert kvd("CONFIG", "GET", "maxmemory-policy")[1] == b"allkeys-lfu"
     kvctl("keyspace", "alter", "default", "--max-bytes", "none")
 
-    sentinel = f"redis://127.0.0.1:{PORT + 5}"
-    assert f"--from {s.url}" in ctl("check", "--from", sentinel, says="kvctl sentinel set orders")
-    ctl("--from", sentinel, code=2, says="Sentinel")
+    ctl("check", "--from", f"redis://127.0.0.1:{PORT + 5}/orders", code=4, says="kvctl sentinel set orders")
     limited = ctl("check", "--from", s.url.replace("//", "//min:s3cr@"), code=4, says="MOVE")
     assert {line.split()[1] for line in limited.splitlines() if line.startswith("unchecked")} == {
         "notifications", "users", "master-names", "keys"}, limited
@@ -941,12 +946,9 @@ def least_rights():
 def second_server():
     """The check's commands keep what the cluster has. This scenario leaves a user behind, so it runs last."""
     s = Server()
-    with open(f"{TMP}/second.conf", "w") as file:
-        file.write(f"bind 127.0.0.1\nport {PORT + 5}\nsentinel monitor orders 127.0.0.1 {s.port} 1\n")
-    spawn([program, file.name, "--sentinel", "--dir", TMP, "--logfile", f"{TMP}/redis.log"])
-    until("the Sentinel listens", lambda: s.call("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] == 1)
+    sentinel(s)
     kvctl("sentinel", "set", "first")
-    ctl("check", "--from", f"redis://127.0.0.1:{PORT + 5}", says="kvctl sentinel set first orders")
+    ctl("check", "--from", f"redis://127.0.0.1:{PORT + 5}/orders", says="kvctl sentinel set first orders")
     s.run("SET k v; ACL SETUSER default -pubsub")  # so that the test does not wait for the Sentinel again
     s.call("FUNCTION", "LOAD", library("own", 1))
     s.run("CONFIG SET notify-keyspace-events Ex maxmemory 100mb")
@@ -1079,9 +1081,7 @@ def mixture():
 
 
 def failover():
-    old = Server()
-    new = Server("--replicaof", "127.0.0.1", str(old.port), number=1)
-    until("the replica is in step", lambda: new.info("master_link_status") == "up")
+    old, new = replicated_pair()
     old.run("SET n 1", db=5)
     m = Migrator(new.url).follows()
     old.run("INCR n", db=5)  # a replica's stream does not begin with SELECT
@@ -1096,6 +1096,105 @@ def failover():
     empty = Server(number=2)
     ctl("--from", empty.url, code=4, says="another history")
     assert caller(PORT, 5)("GET", "n") == b"3"
+
+
+def replicated_pair():
+    old = Server()
+    new = Server("--replicaof", "127.0.0.1", str(old.port), number=1)
+    until("the replica is in step", lambda: new.info("master_link_status") == "up")
+    return old, new
+
+
+def fail_over(ask, new):
+    def begins():
+        try:
+            return ask("SENTINEL", "FAILOVER", "orders")
+        except redis.ResponseError as error:
+            assert "NOGOODSLAVE" in str(error), error
+    until("the failover begins", begins)
+    until("the master changes", lambda: int(ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "orders")[1]) == new.port)
+
+
+def replaced_master():
+    """The cut-over does not trust a master that Sentinel has replaced, and goes on at the new one without a copy."""
+    old, new = replicated_pair()
+    sentinel(old, number=2)
+    url = f"redis://127.0.0.1:{PORT + 6}"
+    ctl("--from", url, code=2, says="add /NAME")
+    ctl("--from", url + "/other", code=4, says="No such master")
+    m = Migrator(old.url).has(old.call)
+    old.run("ACL SETUSER default -replicaof -slaveof")  # The old master never learns of the failover.
+    until("the replica has all", lambda: new.call("GET", "mark"))
+    fail_over(caller(PORT + 6), new)
+    new.run("SET late 1")
+    for force in ((), ("--force",)):
+        ctl("finish", "--from", old.url, *force, code=4, says=f"--from {url}/orders")
+    m.stop()
+    ctl("finish", "--from", url + "/orders", says="finished")
+    assert kvd("GET", "late") == b"1" and new.info("sync_full") == "0"
+
+
+def followed_master():
+    """With a Sentinel's address the migrator follows a failover, even one that discards writes."""
+    old, new = replicated_pair()
+    sentinel(old, "requirepass s3cr", number=2)
+    url = f"redis://127.0.0.1:{PORT + 6}/orders"
+    ctl("--from", url, code=5, says="NOAUTH")
+    os.environ["SENTINEL_AUTH"] = "s3cr"
+    stack.callback(os.environ.pop, "SENTINEL_AUTH")
+    ask = caller(PORT + 6, password="s3cr")
+    until("the Sentinel knows the replica", lambda: ask("SENTINEL", "REPLICAS", "orders"))
+    m = Migrator(url).has(old.call)
+    new.run("CONFIG SET masterauth wrong; CLIENT KILL TYPE master")
+    m.has(old.call, "discarded")
+    fail_over(ask, new)
+    m.has(new.call)
+    ctl("finish", "--from", url)
+    m.ends(0, "copying all keys again")
+    same(contents(new.call), contents(kvd))
+
+
+def silent_sentinels():
+    """Sentinels that no longer reach the source may have replaced it."""
+    s = Server()
+    watcher = sentinel(s)
+    Migrator(s.url).await_("it hears the Sentinel", lambda: b"orders" in (kvd("GET", "kvd:migrate") or b""))
+    watcher.kill()
+    ctl("finish", "--from", s.url, code=4, says="are silent")
+    ctl("finish", "--from", s.url, "--force", says="warning: the Sentinels")
+
+
+def forced():
+    """--force takes what a source still has, and otherwise says what may be missing."""
+    s = Server()
+    m = Migrator(s.url).has(s.call)
+    m.stop()
+    s.run("SET late 1")
+    ctl("finish", "--from", s.url, "--force", says="finished")
+    assert kvd("GET", "late") == b"1"
+    Migrator(s.url, "--force").has(s.call).stop()
+    s.process.kill()
+    s.process.wait()
+    ctl("finish", "--from", Server(number=1).url, "--force", code=4, says="--force without --from")
+    ctl("finish", "--from", s.url, code=6, says="refused")
+    ctl("finish", "--from", s.url, "--force", says="kvd lacks any write")
+
+
+def deliveries():
+    """Redis does not tell its replicas when a consumer reads its pending entries again."""
+    s = Server()
+    s.run("XGROUP CREATE a:x g 0 MKSTREAM;" + ";".join(f"XADD a:x {i} f v" for i in range(1, 300)))
+    s.run("XREADGROUP GROUP g c COUNT 9 STREAMS a:x >; XREADGROUP GROUP g c COUNT 2 STREAMS a:x 0")
+    m = Migrator(s.url).follows()
+    s.run("XREADGROUP GROUP g d STREAMS a:x >; XREADGROUP GROUP g d STREAMS a:x 11; XCLAIM a:x g e 0 3 4 JUSTID")
+    s.run("XREADGROUP GROUP g c STREAMS a:x 0; XAUTOCLAIM a:x g e 0 20 COUNT 5; XDEL a:x 10")
+    m.has(s.call)
+    ctl("verify", "--from", s.url)
+    ctl("finish", "--from", s.url)
+    assert groups(kvd) == groups(s.call)
+    ctl("verify", "--from", s.url)
+    kvd("XCLAIM", "a:x", "g", "d", 0, 290)
+    ctl("verify", "--from", s.url, code=4, says="value\t0\ta:x")
 
 
 def tls():

@@ -48,14 +48,6 @@ static void failure_report(struct check *c, const char *topic, const struct conn
     check_report(c, CHECK_UNCHECKED, topic, "%s", advice);
 }
 
-struct kv_slice check_split(struct kv_slice *text, char separator)
-{
-    const uint8_t *end = text->size == 0 ? NULL : memchr(text->data, separator, text->size);
-    struct kv_slice first = kv_slice(text->data, end == NULL ? text->size : (size_t)(end - text->data));
-    *text = end == NULL ? kv_str("") : kv_slice(end + 1, text->size - first.size - 1);
-    return first;
-}
-
 bool check_strip(struct kv_slice *text, const char *prefix)
 {
     size_t size = strlen(prefix);
@@ -76,11 +68,11 @@ bool check_quote(struct check *c, struct kv_slice word)
 bool check_ask(struct check *c, const char *topic, const char *command, struct kv_slice *reply)
 {
     enum { ARGS_MAX = 3 };
-    struct kv_slice rest = kv_str(command), first = check_split(&rest, ' '), args[ARGS_MAX];
+    struct kv_slice rest = kv_str(command), first = text_split(&rest, ' '), args[ARGS_MAX];
     char name[16];
     uint32_t count = 0;
     (void)snprintf(name, sizeof name, "%.*s", (int)first.size, (const char *)first.data);
-    while (rest.size > 0 && count < ARGS_MAX) args[count++] = check_split(&rest, ' ');
+    while (rest.size > 0 && count < ARGS_MAX) args[count++] = text_split(&rest, ' ');
     assert(rest.size == 0);
     if (c->code == EXIT_OK && migration_must_stop) c->code = MIGRATION_INTERRUPTED;
     if (c->code != EXIT_OK) return false;
@@ -99,9 +91,9 @@ static void modules_check(struct check *c)
     struct kv_slice reply;
     if (!check_ask(c, "modules", "INFO modules", &reply)) return;
     for (struct kv_slice info = reply_take(&reply).text; info.size > 0;) {
-        struct kv_slice line = check_split(&info, '\n');
+        struct kv_slice line = text_split(&info, '\n');
         if (!check_strip(&line, "module:name=")) continue;
-        struct kv_slice name = check_split(&line, ',');
+        struct kv_slice name = text_split(&line, ',');
         if (word_is(name, "lua") || word_is(name, "vectorset")) continue; /* these are built into the servers */
         output_name(&c->text, name);
         check_report(c, CHECK_NOTE, "modules",
@@ -169,17 +161,15 @@ static void notifications_check(struct check *c)
 static void settings_check(struct check *c)
 {
     struct source *s = &c->m->source;
-    if (!s->is_sentinel) check_commands(c);
+    check_commands(c);
     if (c->code == EXIT_OK && !connection_open(&c->connection, &s->shards[0], &s->credentials))
         c->code = migration_source_failed(c->m, &c->connection);
     if (c->code != EXIT_OK) return;
-    if (!s->is_sentinel) {
-        modules_check(c);
-        eviction_check(c);
-        notifications_check(c);
-        check_functions(c);
-        check_users(c);
-    }
+    modules_check(c);
+    eviction_check(c);
+    notifications_check(c);
+    check_functions(c);
+    check_users(c);
     if (s->is_cluster) check_report(c, CHECK_NOTE, "cluster", "give Redis Cluster clients kvd's port 7402, not 7400");
     else check_master_names(c);
     connection_close(&c->connection);
@@ -235,7 +225,7 @@ static void destination_check(struct check *c)
     struct database_limits limits = {};
     struct kv_result r;
     d->may_lack_keyspace = !c->is_preface;
-    if (c->m->k->keyspace[0] != '\0' && !c->m->source.is_sentinel) {
+    if (c->m->k->keyspace[0] != '\0') {
         c->code = databases_limits(d, d->only, &limits);
         if (c->code == EXIT_OK && !limits.exists) keyspace_propose(c);
     }
@@ -259,7 +249,7 @@ static struct check check_begin(struct migration *m, bool is_preface)
 int migration_check(struct migration *m)
 {
     struct check c = check_begin(m, false);
-    if (!m->source.is_sentinel) keys_check(&c);
+    keys_check(&c);
     if (c.set_aside != NULL) {
         kv_close(m->k->kv);
         m->k->kv = c.set_aside;

@@ -37,8 +37,6 @@ void check_report(struct check *c, enum check_level level, const char *topic, co
     __attribute__((format(printf, 4, 5)));
 /* Sends a command, given as words between blanks. False: the topic has been reported as unchecked. */
 bool check_ask(struct check *c, const char *topic, const char *command, struct kv_slice *reply);
-/* Takes the text up to the next separator off the front, and drops the separator. */
-struct kv_slice check_split(struct kv_slice *text, char separator);
 bool check_strip(struct kv_slice *text, const char *prefix); /* false: it has another beginning */
 /* Appends a word of a shell command. False: it has bytes that are unsafe to print, and nothing was appended. */
 bool check_quote(struct check *c, struct kv_slice word);

@@ -11,7 +11,7 @@
 static bool is_among(struct kv_slice word, const char *names)
 {
     for (struct kv_slice rest = kv_str(names); rest.size > 0;)
-        if (kv_slice_eq(check_split(&rest, ' '), word)) return true;
+        if (kv_slice_eq(text_split(&rest, ' '), word)) return true;
     return false;
 }
 
@@ -24,8 +24,8 @@ static bool is_from_redis(struct kv_slice name)
 /* Operators and monitoring send these, so that applications work without them. */
 static bool is_administrative(struct kv_slice name)
 {
-    return is_among(check_split(&name, '|'), "ACL BGREWRITEAOF CLUSTER COMMANDLOG CONFIG DEBUG LATENCY LOLWUT MEMORY "
-                                             "MODULE PFDEBUG PFSELFTEST SAVE SHUTDOWN");
+    return is_among(text_split(&name, '|'), "ACL BGREWRITEAOF CLUSTER COMMANDLOG CONFIG DEBUG LATENCY LOLWUT MEMORY "
+                                            "MODULE PFDEBUG PFSELFTEST SAVE SHUTDOWN");
 }
 
 /* A line is "cmdstat_NAME:calls=COUNT,..", where NAME may be "COMMAND|SUBCOMMAND". */
@@ -34,11 +34,11 @@ static void line_check(struct check *c, struct kv_slice line, struct kv_map *rep
     uint8_t upper[128];
     uint64_t calls = 0;
     if (!check_strip(&line, "cmdstat_")) return;
-    struct kv_slice given = check_split(&line, ':');
-    if (!check_strip(&line, "calls=") || !kv_parse_u64(check_split(&line, ','), &calls) || calls == 0) return;
+    struct kv_slice given = text_split(&line, ':');
+    if (!check_strip(&line, "calls=") || !kv_parse_u64(text_split(&line, ','), &calls) || calls == 0) return;
     struct kv_slice name = kv_slice(upper, given.size < sizeof upper ? given.size : sizeof upper);
     for (size_t i = 0; i < name.size; i++) upper[i] = (uint8_t)toupper(given.data[i]);
-    struct kv_slice subcommand = name, command = check_split(&subcommand, '|');
+    struct kv_slice subcommand = name, command = text_split(&subcommand, '|');
     const char *lack = redis_name_lack(command, subcommand);
     if (lack == NULL || is_from_redis(name) || kv_map_get(reported, kv_hash64(name, 0)) != NULL) return;
     (void)kv_map_put(reported, kv_hash64(name, 0), c);
@@ -59,7 +59,7 @@ void check_commands(struct check *c)
         if (!connection_open(&c->connection, &s->shards[i], &s->credentials))
             c->code = migration_source_failed(c->m, &c->connection);
         else if (check_ask(c, "commands", "INFO commandstats", &reply)) info = reply_take(&reply).text;
-        while (info.size > 0) line_check(c, check_split(&info, '\n'), &reported);
+        while (info.size > 0) line_check(c, text_split(&info, '\n'), &reported);
         connection_close(&c->connection);
     }
     kv_map_free(&reported);

@@ -1,9 +1,7 @@
-/* The names by which Sentinel clients ask for the source. A Sentinel lists them. A master does not know them, but every
- * Sentinel publishes them there every two seconds. */
+/* The names by which Sentinel clients ask for the source. A master does not know them, but every Sentinel publishes
+ * them there every two seconds. */
 #include "tools/kvctl/migrate/check.h"
 #include "tools/kvctl/output.h"
-
-#define HELLO_CHANNEL "__sentinel__:hello"
 
 constexpr uint64_t LISTEN_MS = 2500;
 constexpr uint32_t NAMES_MAX = ACCESS_MASTERS_MAX + 1; /* one too many shows that the limit is exceeded */
@@ -24,45 +22,20 @@ static void name_add(struct names *n, struct kv_slice name)
     n->count += n->at[n->count].data != NULL;
 }
 
-static void masters_list(struct check *c, struct names *n)
-{
-    struct kv_slice reply;
-    if (!check_ask(c, topic, "SENTINEL MASTERS", &reply)) return;
-    for (int64_t masters = reply_take(&reply).number; masters > 0 && reply.size > 0; masters--) {
-        struct kv_slice name = {}, host = {}, port = {};
-        for (int64_t left = reply_take(&reply).number; left >= 2 && reply.size > 0; left -= 2) {
-            struct kv_slice field = reply_take(&reply).text, value = reply_take(&reply).text;
-            if (word_is(field, "name")) name = value;
-            if (word_is(field, "ip")) host = value;
-            if (word_is(field, "port")) port = value;
-        }
-        name_add(n, name);
-        kv_buf_append_text(&c->text, "this is a Sentinel; next: check its master ");
-        output_name(&c->text, name);
-        kv_buf_append_text(&c->text, " with --from redis://");
-        output_name(&c->text, host);
-        kv_buf_append_u8(&c->text, ':');
-        output_name(&c->text, port);
-        check_report(c, CHECK_UNCHECKED, "keys", "%s", "");
-    }
-}
-
-/* A message is "IP,PORT,ID,EPOCH,NAME,..". */
 static void hellos_hear(struct check *c, struct names *n)
 {
     struct connection *connection = &c->connection;
     struct kv_slice reply;
-    if (!check_ask(c, topic, "PUBSUB NUMSUB " HELLO_CHANNEL, &reply)) return;
+    if (!check_ask(c, topic, "PUBSUB NUMSUB " SENTINEL_CHANNEL, &reply)) return;
     (void)reply_take(&reply);
     (void)reply_take(&reply);
-    if (reply_take(&reply).number == 0 || !check_ask(c, topic, "SUBSCRIBE " HELLO_CHANNEL, &reply)) return;
+    if (reply_take(&reply).number == 0 || !check_ask(c, topic, "SUBSCRIBE " SENTINEL_CHANNEL, &reply)) return;
     for (uint64_t start_ms = kvctl_now_ms(); kvctl_now_ms() - start_ms < LISTEN_MS && !migration_must_stop;)
         if (!connection_receive(connection, 100)) break;
     for (reply = kv_buf_slice(&connection->in); reply.size > 0 && reply_take(&reply).number == 3;) {
         (void)reply_skip(&reply, 2);
-        struct kv_slice hello = reply_take(&reply).text;
-        for (int i = 0; i < 4; i++) (void)check_split(&hello, ',');
-        name_add(n, check_split(&hello, ','));
+        struct announcement hello;
+        if (announcement_parse(reply_take(&reply).text, &hello)) name_add(n, hello.name);
     }
     if (n->count == 0) check_report(c, CHECK_UNCHECKED, topic, "no Sentinel has spoken; next: give one as --from");
 }
@@ -80,7 +53,7 @@ static void present_add(const struct check *c, struct names *n)
 void check_master_names(struct check *c)
 {
     struct names found = {}, all = {};
-    if (c->m->source.is_sentinel) masters_list(c, &found);
+    if (source_has_sentinel(&c->m->source)) name_add(&found, kv_str(c->m->source.credentials.master));
     else hellos_hear(c, &found);
     connection_close(&c->connection);
     present_add(c, &all);

@@ -31,7 +31,7 @@ static void category_take(struct rules *r, struct kv_slice name, bool allows)
 
 static void command_take(struct rules *r, struct kv_slice name, bool allows)
 {
-    struct kv_slice command = check_split(&name, '|');
+    struct kv_slice command = text_split(&name, '|');
     enum kv_op op = kv_op_find(command);
     bool is_write =
         (kv_op_is_redis(op) && kv_op_writes(op)) || word_is(command, "publish") || word_is(command, "spublish");
@@ -81,8 +81,8 @@ static bool user_parse(struct kv_slice line, struct kv_slice *name, struct rules
 {
     *r = (struct rules){};
     if (!check_strip(&line, "user ")) return false;
-    *name = check_split(&line, ' ');
-    while (line.size > 0) rule_take(r, check_split(&line, ' '));
+    *name = text_split(&line, ' ');
+    while (line.size > 0) rule_take(r, text_split(&line, ' '));
     return r->is_on && r->has_commands;
 }
 

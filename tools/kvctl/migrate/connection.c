@@ -64,7 +64,18 @@ static const char *url_parse(const char *rest, struct endpoint *at, struct crede
         rest += size;
     }
     at->port = (uint16_t)port;
-    return *rest == '\0' || strcmp(rest, "/") == 0 ? NULL : "nothing may follow the port; --db chooses one database";
+    if (*rest == '\0' || (*rest == '/' && percent_decode(rest + 1, rest + strlen(rest), out->master))) return NULL;
+    return "only /NAME, the name of a Sentinel's master, may follow the port";
+}
+
+bool endpoint_parse(struct kv_slice host, struct kv_slice port, struct endpoint *out)
+{
+    uint64_t number = 0;
+    if (host.size == 0 || host.size >= sizeof out->host || !kv_parse_u64(port, &number) || number > UINT16_MAX)
+        return false;
+    *out = (struct endpoint){.port = (uint16_t)number};
+    memcpy(out->host, host.data, host.size);
+    return true;
 }
 
 static const char *tls_reason(void)
@@ -91,14 +102,16 @@ static int tls_prepare(const struct kvctl *k, const struct args *a, struct crede
     return EXIT_OK;
 }
 
-int credentials_parse(const struct kvctl *k, const struct args *a, struct endpoint *at, struct credentials *out)
+int credentials_parse(const struct kvctl *k, const struct args *a, const char *option, struct endpoint *at,
+                      struct credentials *out)
 {
-    const char *url = args_get(a, "from"), *password = getenv("REDISCLI_AUTH");
+    const char *url = args_get(a, option), *password = getenv("REDISCLI_AUTH");
     bool is_tls = url != NULL && strncmp(url, "rediss://", 9) == 0;
     if (!is_tls && (url == NULL || strncmp(url, "redis://", 8) != 0))
-        return kvctl_usage(k, "--from takes redis://[[USER]:PASSWORD@]HOST[:PORT], or rediss:// for TLS");
+        return kvctl_usage(k, "--%s takes redis://[[USER]:PASSWORD@]HOST[:PORT][/MASTER], or rediss:// for TLS",
+                           option);
     const char *wrong = url_parse(url + 8 + is_tls, at, out);
-    if (wrong != NULL) return kvctl_usage(k, "--from: %s", wrong);
+    if (wrong != NULL) return kvctl_usage(k, "--%s: %s", option, wrong);
     if (out->password[0] == '\0' && password != NULL)
         (void)snprintf(out->password, sizeof out->password, "%s", password);
     if (is_tls) return tls_prepare(k, a, out);
@@ -208,6 +221,15 @@ enum kv_err reply_skip(struct kv_slice *reply, int64_t count)
     return KV_OK;
 }
 
+struct resp_value reply_field(struct kv_slice reply, const char *name)
+{
+    for (int64_t left = reply_take(&reply).number; left >= 2; left -= 2) {
+        if (kv_slice_eq(reply_take(&reply).text, kv_str(name))) return reply_take(&reply);
+        if (reply_skip(&reply, 1) != KV_OK) break;
+    }
+    return (struct resp_value){.number = -1};
+}
+
 void connection_queue(struct connection *c, const char *name, const struct kv_slice *args, uint32_t count)
 {
     resp_put_array(&c->out, (size_t)count + 1);
@@ -277,6 +299,7 @@ static bool socket_connect(struct connection *c, const struct endpoint *at)
         c->is_open = error == 0;
         if (c->is_open) (void)setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
         else if (c->fd >= 0) close(c->fd);
+        (void)getnameinfo(a->ai_addr, a->ai_addrlen, c->address, sizeof c->address, NULL, 0, NI_NUMERICHOST);
     }
     freeaddrinfo(found);
     return c->is_open || connection_fail(c, EXIT_NO_QUORUM, "%s", strerror(error));
@@ -306,6 +329,7 @@ bool connection_open(struct connection *c, const struct endpoint *at, const stru
     assert(!c->is_open);
     bool is_ipv6 = strchr(at->host, ':') != NULL;
     (void)snprintf(c->name, sizeof c->name, "%s%s%s:%u", is_ipv6 ? "[" : "", at->host, is_ipv6 ? "]" : "", at->port);
+    c->port = at->port;
     struct kv_slice reply, login[] = {kv_str(credentials->user), kv_str(credentials->password)};
     uint32_t count = login[0].size > 0 ? 2 : login[1].size > 0;
     bool is_ok = socket_connect(c, at) && (credentials->tls == NULL || tls_connect(c, *at, credentials->tls)) &&

@@ -214,6 +214,7 @@ static int load(struct migration *m, struct snapshot *snapshots)
             *p = (struct position){.offset = snapshots[i].link->offset, .database = snapshots[i].database};
             memcpy(p->id, snapshots[i].link->id, sizeof p->id);
         }
+        home->checkpoint.written_offset = snapshots[0].link->offset;
         code = destination_commit(m, home, DIVIDE_NEVER);
     }
     if (code == MIGRATION_TAKEN) migration_void(m); /* the loader's writes have no condition */
@@ -236,6 +237,9 @@ int migration_copy(struct migration *m, bool must_be_empty)
     if (code == EXIT_OK && !source_is_settled(&m->source, true)) code = migration_source_failed(m, &m->source.failed);
     for (uint32_t i = 0; i < count && code == EXIT_OK; i++) {
         struct link *link = &m->shards[i].link;
+        m->shards[i].is_lost = false;
+        m->shards[i].divided = 0;
+        kv_buf_clear(&m->shards[i].arrivals);
         snapshots[i] = (struct snapshot){.m = m, .link = link, .own = &own};
         if (!m->k->quiet)
             kvctl_say(m->k, "asking %s:%u for a snapshot", m->source.shards[i].host, m->source.shards[i].port);

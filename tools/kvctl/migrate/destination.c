@@ -77,13 +77,13 @@ bool migration_waits_out(const struct migration *m, const struct kv_result *r)
 
 /* ---- the checkpoint: a list of RESP values ---- */
 
-/* Released versions read only a checkpoint without the last parts, so those are there only during a write in steps, and
- * if the migration has brought libraries. */
+/* Released versions read only a checkpoint without the last parts, so those are there only during a write in steps, if
+ * the migration has brought libraries, and if Sentinels watch the source. */
 static bool has_last_parts(const struct checkpoint *c)
 {
     for (uint32_t i = 0; i < c->shard_count; i++)
         if (c->positions[i].progress != 0) return true;
-    return c->brought.count > 0;
+    return c->brought.count > 0 || c->hello_count > 0;
 }
 
 static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
@@ -102,6 +102,10 @@ static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
         resp_put_integer(out, (int64_t)c->positions[i].witness);
     }
     for (uint32_t i = 0; i < c->brought.count; i++) resp_put_integer(out, (int64_t)c->brought.hashes[i]);
+    if (c->hello_count == 0) return;
+    resp_put_bulk(out, kv_str(c->hello));
+    resp_put_integer(out, (int64_t)c->hello_count);
+    resp_put_integer(out, (int64_t)c->written_offset);
 }
 
 bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
@@ -124,11 +128,13 @@ bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
         p->progress = (uint64_t)reply_take(&bytes).number;
         p->witness = (uint64_t)reply_take(&bytes).number;
     }
-    for (c->brought.count = 0; bytes.size > 0 && c->brought.count < LIBRARY_FUNCTIONS_MAX;) {
-        struct resp_value hash = reply_take(&bytes);
-        if (hash.type != RESP_INTEGER) return false;
-        c->brought.hashes[c->brought.count++] = (uint64_t)hash.number;
-    }
+    for (c->brought.count = 0;
+         bytes.size > 0 && bytes.data[0] == RESP_INTEGER && c->brought.count < LIBRARY_FUNCTIONS_MAX;)
+        c->brought.hashes[c->brought.count++] = (uint64_t)reply_take(&bytes).number;
+    struct kv_slice hello = reply_take(&bytes).text;
+    (void)snprintf(c->hello, sizeof c->hello, "%.*s", (int)hello.size, hello.size == 0 ? "" : (const char *)hello.data);
+    c->hello_count = (uint64_t)reply_take(&bytes).number;
+    c->written_offset = c->hello_count > 0 ? (uint64_t)reply_take(&bytes).number : c->positions[0].offset;
     return bytes.size == 0;
 }
 

@@ -12,6 +12,7 @@ enum {
     IDLE_MS = 5,
     RECONNECT_MS = 500,
     SURVEY_MS = 5000,
+    SENTINEL_SURVEY_MS = 1000,
     SHOW_MS = 1000,
     ARRIVAL_MS = 20,
     ARRIVALS_MAX = 1 << 16
@@ -43,7 +44,14 @@ int migration_resharded(struct migration *m)
 int migration_survey(struct migration *m)
 {
     m->surveyed_ms = kvctl_now_ms();
-    if (!source_discover(&m->source)) return EXIT_OK;
+    struct endpoint before = m->source.shards[0], *now = &m->source.shards[0];
+    bool answers = source_discover(&m->source);
+    if (source_has_sentinel(&m->source) && (before.port != now->port || strcmp(before.host, now->host) != 0)) {
+        kvctl_say(m->k, "the Sentinels have made %s:%u the master", now->host, now->port);
+        link_close(&m->shards[0].link);
+        kv_buf_clear(&m->shards[0].input);
+    }
+    if (!answers) return EXIT_OK;
     bool is_same = source_layout(&m->source) == m->destinations[0].checkpoint.layout;
     return is_same && source_is_settled(&m->source, false) ? EXIT_OK : migration_resharded(m);
 }
@@ -55,6 +63,17 @@ static void loss_report(struct migration *m, struct shard *s)
     s->retry_ms = kvctl_now_ms() + RECONNECT_MS;
 }
 
+/* A deposed master goes on sending pings and messages, which its successor lacks. If no write was among them, the
+ * position can go back to where the two have parted. Returns whether the shard has succeeded the position's master. */
+static bool position_rewind(struct migration *m, uint32_t index)
+{
+    struct position *p = position_of(m, index);
+    uint64_t fork = m->source.is_cluster ? 0 : source_fork_offset(&m->source, index, p->id);
+    if (fork != 0 && fork < p->offset && fork >= m->destinations[0].checkpoint.written_offset && p->progress == 0)
+        p->offset = fork;
+    return fork != 0;
+}
+
 static int shard_connect(struct migration *m, uint32_t index)
 {
     struct shard *s = &m->shards[index];
@@ -62,11 +81,16 @@ static int shard_connect(struct migration *m, uint32_t index)
     int code = m->source.is_cluster && s->is_lost ? migration_survey(m) : EXIT_OK;
     if (code != EXIT_OK) return code;
     struct position *p = position_of(m, index);
-    if (!link_open(&s->link, m->k, &m->source, index, p->id, p->offset)) {
+    uint64_t offset = p->offset;
+    bool has_succeeded = position_rewind(m, index),
+         is_open = link_open(&s->link, m->k, &m->source, index, p->id, p->offset);
+    if (!is_open || s->link.is_full) p->offset = offset;
+    if (!is_open) {
         if (c->code != EXIT_NO_QUORUM && c->code != EXIT_TIMEOUT) return migration_source_failed(m, c);
         loss_report(m, s);
         return EXIT_OK;
     }
+    if (s->link.is_full && has_succeeded && m->may_copy_again) return MIGRATION_DIVERGED;
     if (s->link.is_full)
         return migration_must_copy(m, c->name, "it cannot resume: its backlog has moved on, or it has another history");
     if (!m->k->quiet) kvctl_say(m->k, "%s: resuming at offset %" PRIu64, c->name, p->offset);
@@ -174,7 +198,9 @@ int migration_follow(struct migration *m)
 {
     bool is_busy = false;
     int code = migration_beat(m);
-    if (code == EXIT_OK && m->source.is_cluster && kvctl_now_ms() - m->surveyed_ms > SURVEY_MS)
+    uint64_t age_ms = kvctl_now_ms() - m->surveyed_ms;
+    if (code == EXIT_OK &&
+        (m->source.is_cluster ? age_ms > SURVEY_MS : source_has_sentinel(&m->source) && age_ms > SENTINEL_SURVEY_MS))
         code = migration_survey(m);
     for (uint32_t i = 0; i < m->source.shard_count && code == EXIT_OK; i++) {
         code = shard_step(m, i, &is_busy);

@@ -9,11 +9,7 @@
 #include "tools/kvctl/output.h"
 
 enum {
-    POLL_MS = 50,
     OWNER_SILENCE_MS = 2000, /* after which its migration is taken over; a wrong guess only stops it */
-    QUIET_MS = 1000,         /* without a write in the source, before a cut-over */
-    CATCH_UP_MS = 60000,
-    CATCH_UP_BRIEF_MS = 2000,
     HANDOVER_MS = 5000
 };
 
@@ -31,14 +27,6 @@ static int refuse(const struct migration *m, const char *why)
     return EXIT_CONDITION;
 }
 
-/* Lets a moment pass: applies writes as the owner, or else reads the checkpoint again. */
-static int advance(struct migration *m)
-{
-    if (m->is_owner) return migration_follow(m);
-    (void)poll(NULL, 0, POLL_MS);
-    return migration_must_stop ? MIGRATION_INTERRUPTED : destination_read(m, &m->destinations[0]);
-}
-
 /* The last transaction of an owner that was killed may still arrive, so one change is no sign of life. An owner that
  * waits for kvd is silent, but the source still hears from it. It gets the time of two calls. */
 static int owner_watch(struct migration *m, bool *is_alive)
@@ -52,7 +40,7 @@ static int owner_watch(struct migration *m, bool *is_alive)
             if (!m->k->quiet) kvctl_say(m->k, "waiting for a migrator that is still connected to the source");
             heard_ms = kvctl_now_ms();
         }
-        code = advance(m);
+        code = migration_advance(m);
     }
     *is_alive = c->owner != 0 && c->sequence >= first + 2;
     return code == EXIT_OK && !*is_alive ? destinations_open(m) : code;
@@ -76,32 +64,6 @@ static int selection_check(const struct migration *m)
     return kvctl_usage(m->k, "this migration was begun with --db %" PRIu64, c->selection - 1);
 }
 
-static int layout_check(const struct migration *m)
-{
-    const struct checkpoint *c = &m->destinations[0].checkpoint;
-    if (c->layout == source_layout(&m->source) && c->shard_count == m->source.shard_count) return EXIT_OK;
-    return refuse(m, "the source has moved slots since the copy, or is another one; next: kvctl migrate --restart");
-}
-
-int migration_catch_up(struct migration *m, bool is_strict)
-{
-    const struct checkpoint *c = &m->destinations[0].checkpoint;
-    uint64_t start_ms = kvctl_now_ms();
-    int code = EXIT_OK;
-    for (uint32_t i = 0; i < m->source.shard_count && code == EXIT_OK; i++) {
-        struct position goal;
-        if (!source_position(&m->source, i, is_strict, goal.id, &goal.offset))
-            return migration_source_failed(m, &m->source.failed);
-        const struct position *p = &c->positions[i];
-        while (code == EXIT_OK && (strcmp(p->id, goal.id) != 0 || p->offset < goal.offset)) {
-            if (kvctl_now_ms() - start_ms > (is_strict ? CATCH_UP_MS : CATCH_UP_BRIEF_MS))
-                return is_strict ? refuse(m, "kvd has not caught up with this source in 60 s") : EXIT_OK;
-            code = advance(m);
-        }
-    }
-    return code;
-}
-
 /* ---- migrate ---- */
 
 static int follow(struct migration *m, const struct args *a)
@@ -115,13 +77,20 @@ static int follow(struct migration *m, const struct args *a)
     bool must_be_empty = c->phase == PHASE_NONE && args_get(a, "force") == NULL;
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
     code = eviction_check_migration(m);
-    if (code == EXIT_OK && resumes) code = layout_check(m);
+    if (code == EXIT_OK && resumes) code = migration_layout_check(m);
     if (code == EXIT_OK && c->phase == PHASE_NONE) code = migration_check_preface(m);
     if (code == EXIT_OK && c->phase != PHASE_NONE) code = claim(m);
     if (code == EXIT_OK && !resumes) code = migration_copy(m, must_be_empty);
     if (code == EXIT_OK && !resumes) code = eviction_check_migration(m);
     m->shows_lag = !m->k->quiet;
-    while (code == EXIT_OK) code = migration_follow(m);
+    m->may_copy_again = source_has_sentinel(&m->source);
+    while (code == EXIT_OK) {
+        code = migration_follow(m);
+        if (code != MIGRATION_DIVERGED) continue;
+        kvctl_say(m->k, "the new master cannot continue where kvd stands; copying all keys again");
+        link_close(&m->shards[0].link);
+        code = migration_copy(m, false);
+    }
     if (code == MIGRATION_INTERRUPTED && c->phase == PHASE_FOLLOW) {
         kvctl_say(m->k, "stopped; the same command resumes. Keys do not expire until kvctl migrate finish");
         return EXIT_OK;
@@ -136,22 +105,14 @@ static int follow(struct migration *m, const struct args *a)
 
 static int quiet_await(struct migration *m, bool is_followed)
 {
-    const struct checkpoint *c = &m->destinations[0].checkpoint;
-    int code = layout_check(m);
-    if (code == EXIT_OK) code = eviction_check_migration(m);
+    if (m->source.shard_count == 0) return migration_go_without(m, NULL);
+    int code = migration_layout_check(m);
+    if (code == EXIT_OK && !m->is_forced) code = eviction_check_migration(m);
     if (code == EXIT_OK && !is_followed) code = claim(m);
-    if (code == EXIT_OK) code = migration_catch_up(m, true);
-    uint64_t updates = c->updates;
-    for (uint64_t start_ms = kvctl_now_ms(); code == EXIT_OK && kvctl_now_ms() - start_ms < QUIET_MS;)
-        code = advance(m);
-    if (code == EXIT_OK) code = migration_catch_up(m, true);
-    if (code != EXIT_OK) return code;
-    if (c->updates != updates) return refuse(m, "the source is still being written to; next: stop its clients");
-    code = migration_verify_cut_over(m);
-    if (code != EXIT_OK) return code;
-    if (!source_discover(&m->source) || !source_is_settled(&m->source, true))
-        return migration_source_failed(m, &m->source.failed);
-    return layout_check(m);
+    if (code == EXIT_OK) code = migration_await_all(m);
+    if (code == EXIT_CONDITION && m->is_forced)
+        kvctl_say(m->k, "the source answers, and kvd may lack its writes; --force without --from gives them up");
+    return code;
 }
 
 /* Ends the following for good, and waits until a running migrator has noticed. */
@@ -159,18 +120,21 @@ static int seal(struct migration *m, bool is_followed)
 {
     struct destination *home = &m->destinations[0];
     int code = MIGRATION_TAKEN;
+    uint64_t updates = home->checkpoint.updates;
     m->is_owner = false;
     while (code == MIGRATION_TAKEN && home->checkpoint.phase == PHASE_FOLLOW) {
+        if (home->checkpoint.updates != updates && !m->has_gone_on) return refuse(m, STILL_WRITTEN_TEXT);
         home->checkpoint.phase = PHASE_FINISH;
         if (!is_followed) home->checkpoint.owner = 0;
         code = destination_commit(m, home, DIVIDE_NEVER);
     }
     uint64_t start_ms = kvctl_now_ms();
-    while (code == EXIT_OK && home->checkpoint.owner != 0 && kvctl_now_ms() - start_ms < HANDOVER_MS) code = advance(m);
+    while (code == EXIT_OK && home->checkpoint.owner != 0 && kvctl_now_ms() - start_ms < HANDOVER_MS)
+        code = migration_advance(m);
     return code;
 }
 
-static int finish(struct migration *m, const struct args *a)
+static int finish(struct migration *m, const struct args *)
 {
     struct destination *home = &m->destinations[0];
     bool is_followed = false;
@@ -179,7 +143,7 @@ static int finish(struct migration *m, const struct args *a)
     if (home->checkpoint.phase == PHASE_NONE) return refuse(m, "there is no migration to finish");
     if (home->checkpoint.phase == PHASE_COPY) return refuse(m, "the copy is not complete; next: kvctl migrate");
     if (home->checkpoint.phase == PHASE_FOLLOW) {
-        if (args_get(a, "force") == NULL) code = quiet_await(m, is_followed);
+        code = quiet_await(m, is_followed);
         if (code == EXIT_OK) code = seal(m, is_followed);
     }
     if (code == EXIT_OK) code = destinations_open(m);
@@ -244,8 +208,7 @@ static void migration_free(struct migration *m)
     free(m);
 }
 
-static int run(struct kvctl *k, const struct args *a, int (*work)(struct migration *m, const struct args *a),
-               bool needs_source)
+static int run(struct kvctl *k, const struct args *a, int (*work)(struct migration *m, const struct args *a))
 {
     if (args_get(a, "level") != NULL) return kvctl_usage(k, "--level does not apply to a migration");
     struct migration *m = calloc(1, sizeof *m);
@@ -258,7 +221,10 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
     m->skips = args_get(a, "skip-unsupported") != NULL;
     randombytes_buf(&m->owner, sizeof m->owner);
     m->owner |= 1;
-    int code = needs_source ? credentials_parse(k, a, &m->source.seed, &m->source.credentials) : EXIT_OK;
+    m->is_forced = work == finish && args_get(a, "force") != NULL;
+    m->source.needs_majority = work == finish;
+    bool needs_source = !m->is_forced || args_get(a, "from") != NULL;
+    int code = needs_source ? credentials_parse(k, a, "from", &m->source.seed, &m->source.credentials) : EXIT_OK;
     password_hide(a);
     /* A second signal ends the process at once, which is safe too. */
     struct sigaction action = {.sa_handler = stop_request, .sa_flags = (int)(SA_RESETHAND | SA_RESTART)}, before[2];
@@ -266,10 +232,8 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
     (void)sigaction(SIGINT, &action, &before[0]);
     (void)sigaction(SIGTERM, &action, &before[1]);
     if (code == EXIT_OK && needs_source && !source_discover(&m->source))
-        code = migration_source_failed(m, &m->source.failed);
+        code = migration_go_without(m, &m->source.failed);
     bool is_check = work == check; /* it opens no destination, since that could create a keyspace */
-    if (code == EXIT_OK && m->source.is_sentinel && !is_check)
-        code = kvctl_usage(k, "--from names a Sentinel; next: give its master, which kvctl migrate check shows");
     if (code == EXIT_OK) code = databases_open(&m->databases, k, a);
     m->databases.timeout_ms = migration_timeout_ms(m);
     if (code == EXIT_OK && !is_check) code = destinations_open(m);
@@ -292,22 +256,22 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
 int migrate_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)words, (void)count;
-    return run(k, a, follow, true);
+    return run(k, a, follow);
 }
 
 int migrate_check_run(struct kvctl *k, const struct args *a, const char *const *, uint32_t)
 {
-    return run(k, a, check, true);
+    return run(k, a, check);
 }
 
 int migrate_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)words, (void)count;
-    return run(k, a, verify, true);
+    return run(k, a, verify);
 }
 
 int migrate_finish_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)words, (void)count;
-    return run(k, a, finish, args_get(a, "force") == NULL);
+    return run(k, a, finish);
 }

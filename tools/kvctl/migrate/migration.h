@@ -29,6 +29,8 @@ struct position {
 
 #define SEQUENCES_PER_COPY (UINT64_C(1) << 40)
 
+enum { HELLO_BYTES = 1024 };
+
 struct checkpoint {
     enum phase phase;
     uint64_t owner;     /* a random number of the running migrator; 0: it has stopped */
@@ -41,6 +43,10 @@ struct checkpoint {
     struct position positions[SOURCE_SHARDS_MAX];
     /* The libraries that this migration may replace and delete. Only the home destination has them. */
     struct library_names brought;
+    /* These describe a source of one shard, and only the home destination has them. */
+    uint64_t written_offset; /* The stream has changed no key from here to the position. */
+    uint64_t hello_count;    /* of the Sentinels' announcements in the stream */
+    char hello[HELLO_BYTES]; /* the last of those with the highest epoch */
 };
 
 struct destination {
@@ -72,6 +78,9 @@ struct migration {
     struct destination destinations[KV_DATABASE_MAX + 1]; /* the home is first */
     struct shard shards[SOURCE_SHARDS_MAX];
     bool skips, shows_lag;
+    bool is_forced;      /* `finish --force` goes on without a server that does not answer. */
+    bool has_gone_on;    /* It has done so. */
+    bool may_copy_again; /* The caller of migration_follow() handles MIGRATION_DIVERGED. */
     bool is_owner;
     uint64_t owner;
     uint64_t beat_ms, surveyed_ms, shown_ms, shown_digest;
@@ -86,7 +95,8 @@ enum {
     MIGRATION_INTERRUPTED = -1, /* by a signal */
     MIGRATION_FINISHED = -2,    /* by `migrate finish` in another process */
     MIGRATION_REFUSED = -3,     /* a request that may be divided or skipped; it changed nothing */
-    MIGRATION_TAKEN = -4        /* somebody else has changed the checkpoint */
+    MIGRATION_TAKEN = -4,       /* somebody else has changed the checkpoint */
+    MIGRATION_DIVERGED = -5     /* A failover has discarded writes that kvd has. */
 };
 extern volatile sig_atomic_t migration_must_stop;
 
@@ -190,8 +200,16 @@ int destination_resume_deadlines(struct migration *m, struct destination *d, uin
 
 /* verify.c */
 int migration_verify(struct migration *m);
-/* Compares the libraries, and the streams that a trim with ACKED may have left different. The source must be quiet. */
+/* Compares the libraries, and settles the streams (last_streams.c). The source must be quiet. */
 int migration_verify_cut_over(struct migration *m);
-/* migrate.c: waits until kvd has what the source has now. Without `is_strict`, it gives up silently and soon. */
+#define STILL_WRITTEN_TEXT "the source is still being written to; next: stop its clients"
+/* finish.c: waits until kvd has every write of the source, which must be quiet and still be the master. */
+int migration_await_all(struct migration *m);
+/* Says what kvd may lack if `finish --force` can go on after this failure of the source, and else fails. */
+int migration_go_without(struct migration *m, const struct connection *c);
+/* Lets a moment pass: applies writes as the owner, or else reads the checkpoint again. */
+int migration_advance(struct migration *m);
+int migration_layout_check(const struct migration *m);
+/* Waits until kvd has what the source has now. Without `is_strict`, it gives up silently and soon. */
 int migration_catch_up(struct migration *m, bool is_strict);
 #endif

@@ -98,6 +98,7 @@ static int round_commit(struct round *r)
             (void)destination_place(m, d, r->index, r->at);
             d->checkpoint.writes += r->writes;
             d->checkpoint.updates += r->updates;
+            if (r->writes + r->updates + r->skipped > 0) d->checkpoint.written_offset = r->at.offset;
             code = destination_commit(m, d, has_writes && !r->is_halted ? DIVIDE_IF_REFUSED : DIVIDE_NEVER);
         }
         transaction_clear(&d->txn);
@@ -283,8 +284,19 @@ static bool carries_no_data(struct kv_slice name)
     return false;
 }
 
+static void hello_note(struct checkpoint *c, struct kv_slice message)
+{
+    struct announcement last = {}, next;
+    if (message.size >= sizeof c->hello || !announcement_parse(message, &next)) return;
+    c->hello_count++;
+    if (announcement_parse(kv_str(c->hello), &last) && next.epoch < last.epoch) return;
+    (void)snprintf(c->hello, sizeof c->hello, "%.*s", (int)message.size, (const char *)message.data);
+}
+
 static int write_take(struct round *r, const struct write *w)
 {
+    if (w->count == 2 && word_is(w->name, "PUBLISH") && word_is(w->args[0], SENTINEL_CHANNEL))
+        hello_note(&r->m->destinations[0].checkpoint, w->args[1]);
     if (carries_no_data(w->name)) return EXIT_OK;
     if (word_is(w->name, "SELECT") && w->count == 1 && database_parse(w->args[0], &r->at.database)) return EXIT_OK;
     if (word_is(w->name, "FLUSHALL") || word_is(w->name, "FLUSHDB")) return flush(r, w, KV_SLOTS);

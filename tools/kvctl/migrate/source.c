@@ -83,7 +83,7 @@ static bool is_at_least(struct kv_slice version, unsigned long major, unsigned l
 }
 
 /* Notes what kind of server answers, and its time. A user may lack the right to this section of INFO. */
-static void server_read(struct source *s)
+static bool server_read(struct source *s)
 {
     struct kv_slice info;
     struct timespec now;
@@ -93,10 +93,14 @@ static void server_read(struct source *s)
     if (!kv_parse_u64(source_info_field(info, "server_time_usec"), &now_us))
         now_us = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
     s->clock_start_ms = now_us / 1000 - kvctl_now_ms();
-    s->is_sentinel = kv_slice_eq(source_info_field(info, "redis_mode"), kv_str("sentinel")) ||
-                     kv_slice_eq(source_info_field(info, "server_mode"), kv_str("sentinel"));
+    s->has_pending_pages = info.size == 0 || is_at_least(source_info_field(info, "redis_version"), 6, 2);
     s->has_acked_trims = info.size == 0 || is_at_least(source_info_field(info, "redis_version"), 8, 2) ||
                          is_at_least(source_info_field(info, "valkey_version"), 9, 2);
+    if (!kv_slice_eq(source_info_field(info, "redis_mode"), kv_str("sentinel")) &&
+        !kv_slice_eq(source_info_field(info, "server_mode"), kv_str("sentinel")))
+        return true;
+    return connection_fail(&s->failed, EXIT_USAGE,
+                           "this is a Sentinel; next: add /NAME, its master's name, to the URL");
 }
 
 uint64_t source_now_ms(const struct source *s)
@@ -120,13 +124,15 @@ static bool discover_at(struct source *s, struct endpoint at)
         s->shards[0] = at;
         memset(s->shard_of_slot, 0, sizeof s->shard_of_slot);
     }
-    if (is_ok) server_read(s);
+    is_ok = is_ok && server_read(s);
     connection_close(c);
     return is_ok;
 }
 
 bool source_discover(struct source *s)
 {
+    struct endpoint master;
+    if (source_has_sentinel(s)) return sentinels_ask(s, &master) && discover_at(s, master);
     if (discover_at(s, s->seed)) return true;
     for (uint32_t i = 0; s->is_cluster && i < s->shard_count; i++)
         if (discover_at(s, s->shards[i])) return true;
@@ -167,14 +173,11 @@ uint32_t source_shard_of(const struct source *s, struct kv_slice key)
 static bool primary_ask(struct source *s, struct kv_slice *info)
 {
     struct connection *c = &s->failed;
-    struct kv_slice host = source_info_field(*info, "master_host");
-    uint64_t port = 0;
+    struct endpoint at;
     if (!kv_slice_eq(source_info_field(*info, "master_link_status"), kv_str("up")) ||
-        !kv_parse_u64(source_info_field(*info, "master_port"), &port))
+        !endpoint_parse(source_info_field(*info, "master_host"), source_info_field(*info, "master_port"), &at))
         return connection_fail(c, EXIT_CONDITION,
                                "this replica has lost its primary and may lack writes; next: migrate from the primary");
-    struct endpoint at = {.port = (uint16_t)port};
-    (void)snprintf(at.host, sizeof at.host, "%.*s", (int)host.size, (const char *)host.data);
     connection_close(c);
     if (connection_open(c, &at, &s->credentials) && ask(c, "INFO", "replication", info)) return true;
     size_t size = strlen(c->why);
@@ -206,6 +209,29 @@ bool source_position(struct source *s, uint32_t shard, bool asks_primary, char i
         if (!kv_parse_u64(source_info_field(reply, "master_repl_offset"), offset))
             is_ok = connection_fail(c, EXIT_USAGE, "its INFO has no replication offset");
     }
+    connection_close(c);
+    return is_ok;
+}
+
+uint64_t source_fork_offset(struct source *s, uint32_t shard, const char *id)
+{
+    struct kv_slice info;
+    uint64_t next = 0;
+    bool has_forked = shard_ask(s, shard, false, &info) &&
+                      kv_slice_eq(source_info_field(info, "master_replid2"), kv_str(id)) &&
+                      kv_parse_u64(source_info_field(info, "second_repl_offset"), &next) && next > 0;
+    connection_close(&s->failed);
+    return has_forked ? next - 1 : 0;
+}
+
+bool source_primary_is(struct source *s, const struct endpoint *at, bool *is_same)
+{
+    struct connection *c = &s->failed;
+    struct kv_slice info;
+    char name[sizeof c->name];
+    bool is_ok = shard_ask(s, 0, true, &info);
+    (void)snprintf(name, sizeof name, "%s:%u", at->host, at->port);
+    *is_same = strcmp(name, c->name) == 0 || (at->port == c->port && strcmp(at->host, c->address) == 0);
     connection_close(c);
     return is_ok;
 }
