@@ -19,6 +19,7 @@ KVCTL, TMP, PORT = sys.argv[1], sys.argv[2], int(sys.argv[3])
 CTL = [KVCTL, "--addr", f"127.0.0.1:{PORT + 1}", "--key", f"{TMP}/d/client.key"]
 FAR = 4102444800123
 stack = contextlib.ExitStack()
+program = shutil.which("redis-server")
 
 
 def caller(port, db=0, **options):
@@ -95,10 +96,13 @@ def sentinel(master, *settings, number=1, name="orders"):
 
 
 class Migrator:
+    direction = "--from"
+
     def __init__(self, url, *options):
         self.path = f"{TMP}/migrate-{time.time_ns()}.out"
         with open(self.path, "w") as out:
-            self.process = spawn(CTL + ["migrate", "--from", url, "-o", "json", *options], stdout=out, stderr=out)
+            words = ["migrate", self.direction, url, "-o", "json", *options]
+            self.process = spawn(CTL + words, stdout=out, stderr=out)
 
     def text(self):
         with open(self.path) as out:
@@ -1251,14 +1255,19 @@ def cluster():
     ctl("finish", "--from", a.url, code=4, says="moved slots")
 
 
-listed = [path for path in os.environ.get("REDIS_SERVERS", "").split(":") if path]
-debian = subprocess.check_output(["sh", "-c", "command -v redis-server"], text=True).strip()
-for program in [os.environ["ONLY_SERVER"]] if "ONLY_SERVER" in os.environ else [debian] + listed:
-    for name in sys.argv[4:]:
-        with stack:
-            globals()[name]()
-        if name != "second_server":
-            keyspaces = subprocess.check_output(CTL + ["keyspace", "list"], text=True)
-            for db in 0, *(db for db in (1, 2, 3, 5) if f"db{db}" in keyspaces):
-                caller(PORT, db)("FLUSHDB")
-        print(f"ok: {name}, from {program}", flush=True)
+def main(scenarios):
+    global program
+    listed = [path for path in os.environ.get("REDIS_SERVERS", "").split(":") if path]
+    for program in [os.environ["ONLY_SERVER"]] if "ONLY_SERVER" in os.environ else [program] + listed:
+        for name in sys.argv[4:]:
+            with stack:
+                scenarios[name]()
+            if name != "second_server":
+                keyspaces = subprocess.check_output(CTL + ["keyspace", "list"], text=True)
+                for db in 0, *(db for db in (1, 2, 3, 5) if f"db{db}" in keyspaces):
+                    caller(PORT, db)("FLUSHDB")
+            print(f"ok: {name}, from {program}", flush=True)
+
+
+if __name__ == "__main__":
+    main(globals())

@@ -38,7 +38,7 @@ ROWS: dict[str, Callable[[], object]] = {
     "width": width.width, "targets": targets.targets, "restart": node.restart, "idle": node.idle,
     "commits": targets.commits,
     "elements": node.elements, "fields": node.fields, "cache": cache.cache, "ap": ap.ap, "http": web.http,
-    "migration": followers.migration, "archive": followers.archive, "s3": s3.s3,
+    "migration": followers.migration, "way-back": followers.way_back, "archive": followers.archive, "s3": s3.s3,
     "failover": failover.failover, "beyond-memory": beyond.beyond_memory}
 SECTIONS = {
     "million": "put1 put64 put256 get64 set1 set16 set64 rget1 rget16 rget64 "
@@ -51,7 +51,7 @@ SECTIONS = {
 # What `all` runs: every part of docs/dev/benchmarks.md, with its command.
 BENCH = "tools/bench/bench.py"
 PARTS = {name: f"{BENCH} {name}"
-         for name in "million apps replicas idle collections cache ap http migration archive s3 width".split()}
+         for name in "million apps replicas idle collections cache ap http migration way-back archive s3 width".split()}
 PARTS |= {"pinned": f"LAYOUT=pinned {BENCH} apps", "ycsb": f"ROUNDS=1 {BENCH} ycsb",
           "ten-million": f"KEYS=10000000 SECONDS_PER_CELL=10 {BENCH} zipf16 set16 restart",
           "beyond-memory": f"{BENCH} beyond-memory",

@@ -70,6 +70,7 @@ bool migration_waits_out(const struct migration *m, const struct kv_result *r)
 {
     int code = kvctl_exit(r->err, r->applied);
     if (migration_must_stop || (code != EXIT_NO_QUORUM && code != EXIT_TIMEOUT && code != EXIT_THROTTLED)) return false;
+    if (m->is_outbound && m->is_forced && code != EXIT_THROTTLED) return false;
     if (!m->k->quiet) kvctl_say(m->k, "waiting for kvd: %s", r->text);
     (void)poll(NULL, 0, RETRY_MS);
     return true;
@@ -174,6 +175,7 @@ static int destination_open(struct migration *m, struct destination *d, uint32_t
     d->number = number;
     d->is_protected = limits.is_protected;
     d->evicts = limits.evicts;
+    d->has_feed = limits.has_feed;
     code = databases_handle(&m->databases, number, &d->kv);
     if (code != EXIT_OK) return code;
     kv_set_timeout(d->kv, migration_timeout_ms(m));
@@ -324,9 +326,7 @@ int destination_forget(struct migration *m, struct destination *d)
 
 /* ---- all keys ---- */
 
-int destination_scan(struct migration *m, struct destination *d,
-                     int (*visit)(struct migration *m, struct destination *d, const struct kv_row *row, void *context),
-                     void *context)
+int destination_scan(struct migration *m, struct destination *d, row_visitor *visit, void *context)
 {
     struct kv_scan *scan = NULL;
     if (kv_scan_open(d->kv, &(struct kv_scan_options){0}, &scan) != KV_OK) return migration_out_of_memory(m);

@@ -179,9 +179,8 @@ static uint64_t fields_hash(struct kv_slice *reply, bool with_counter, uint64_t 
 {
     for (int64_t left = reply_take(reply).number; left >= 2; left -= 2) {
         struct kv_slice name = reply_take(reply).text, value = *reply;
-        bool is_counter = word_is(name, "entries-added") || word_is(name, "entries-read");
-        if ((is_counter && with_counter) || word_is(name, "last-generated-id") || word_is(name, "name") ||
-            word_is(name, "pending") || word_is(name, "last-delivered-id"))
+        if ((with_counter && word_is(name, "entries-added")) || word_is(name, "last-generated-id") ||
+            word_is(name, "name") || word_is(name, "pending") || word_is(name, "last-delivered-id"))
             hash = leaf_hash(reply_take(&value), hash);
         if (reply_skip(reply, 1) != KV_OK) break;
     }
@@ -242,16 +241,17 @@ static uint64_t stream_hash(const struct view *view)
     uint64_t hash = entries_hash(view);
     struct kv_slice reply = view_ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("STREAM"), view->key}, 2);
     /* Versions of Redis differ in whether a group has read the entries that were trimmed or deleted ahead of it. */
-    bool counts_alike =
-        view->v->is_redis_7 && reply_field(reply, "entries-added").number == reply_field(reply, "length").number;
+    int64_t added = reply_field(reply, "entries-added").number;
+    bool counts_alike = view->v->is_redis_7 && added == reply_field(reply, "length").number;
     hash = fields_hash(&reply, view->v->is_redis_7, hash);
     reply = view_ask(view, KV_OP_XINFO, (struct kv_slice[]){kv_str("GROUPS"), view->key}, 2);
     reply = kv_arena_copy(&view->v->keys, reply); /* which the next reply replaces */
     for (int64_t left = reply_take(&reply).number; left > 0; left--) {
         bool has_pending = reply_field(reply, "pending").number > 0;
-        hash += fields_hash(&(struct kv_slice){reply.data, reply.size}, counts_alike,
-                            has_pending ? pending_hash(view, reply_field(reply, "name").text) : 0);
-        (void)reply_skip(&reply, 1);
+        uint64_t group = has_pending ? pending_hash(view, reply_field(reply, "name").text) : 0;
+        struct resp_value read = reply_field(reply, "entries-read");
+        if (read.number > added) read.number = added; /* XGROUP SETID allows more, but DUMP and RESTORE do not */
+        hash += fields_hash(&reply, false, counts_alike ? leaf_hash(read, group) : group);
     }
     return hash;
 }

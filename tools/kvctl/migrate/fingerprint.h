@@ -19,12 +19,15 @@ struct verifier {
     struct connection connections[SOURCE_SHARDS_MAX];
     bool is_redis_7;          /* or later: it has PEXPIRETIME, and the counters of streams */
     bool has_field_deadlines; /* the source can tell them */
-    bool is_cut_over;         /* migration_verify_cut_over() */
+    bool is_cut_over;         /* migration_verify_cut_over() with --from */
+    bool is_of_changes;       /* the same with --to */
     /* A source hides expired keys and fields before it deletes them, which a replica cannot do at all. Until the delete
      * arrives, kvd still has them. So whatever expires by this time may be absent from the source. */
     uint64_t expired_by_ms;
     struct kv_buf reply, page, names, args;
     struct kv_arena keys;
+    struct kv_buf doubts; /* These keys have differed once, and are compared again together. */
+    struct kv_arena doubt_keys;
     uint64_t compared, different, changing;
     uint64_t different_libraries;
 };

@@ -146,7 +146,8 @@ int functions_compare(struct migration *m, struct connection *source, function_d
     }
     for (uint32_t i = 0; i < present.count && code == EXIT_OK; i++) {
         struct kv_slice name = present.at[i].name;
-        bool is_own = migration_selection(m) == SELECTION_ALL || library_names_has(brought_of(m), name);
+        bool is_own =
+            m->is_outbound || migration_selection(m) == SELECTION_ALL || library_names_has(brought_of(m), name);
         if (is_own && library_list_find(&wanted, name) == NULL) code = report(context, "extra", name);
     }
     library_list_free(&wanted);

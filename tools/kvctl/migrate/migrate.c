@@ -6,6 +6,7 @@
 
 #include "tools/kvctl/migrate/check.h"
 #include "tools/kvctl/migrate/eviction.h"
+#include "tools/kvctl/migrate/outbound.h"
 #include "tools/kvctl/output.h"
 
 enum {
@@ -181,9 +182,8 @@ static int check(struct migration *m, const struct args *)
 /* ---- what they share ---- */
 
 /* Other users can read a process's arguments. The strings of argv, and of the prompt's line, are writable. */
-static void password_hide(const struct args *a)
+static void password_hide(const char *url)
 {
-    const char *url = args_get(a, "from");
     char *start = url != NULL ? strstr(url, "://") : NULL, *end = url != NULL ? strrchr(url, '@') : NULL;
     if (start != NULL && end != NULL && end > start + 3) memset(start + 3, '*', (size_t)(end - start - 3));
 }
@@ -211,6 +211,7 @@ static void migration_free(struct migration *m)
 static int run(struct kvctl *k, const struct args *a, int (*work)(struct migration *m, const struct args *a))
 {
     if (args_get(a, "level") != NULL) return kvctl_usage(k, "--level does not apply to a migration");
+    if (args_get(a, "from") != NULL && args_get(a, "to") != NULL) return kvctl_usage(k, "give either --from or --to");
     struct migration *m = calloc(1, sizeof *m);
     if (m == NULL || sodium_init() < 0) {
         free(m);
@@ -221,24 +222,32 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
     m->skips = args_get(a, "skip-unsupported") != NULL;
     randombytes_buf(&m->owner, sizeof m->owner);
     m->owner |= 1;
-    m->is_forced = work == finish && args_get(a, "force") != NULL;
-    m->source.needs_majority = work == finish;
-    bool needs_source = !m->is_forced || args_get(a, "from") != NULL;
-    int code = needs_source ? credentials_parse(k, a, "from", &m->source.seed, &m->source.credentials) : EXIT_OK;
-    password_hide(a);
+    bool is_finish = work == finish || work == outbound_finish;
+    m->is_outbound = args_get(a, "to") != NULL;
+    m->is_forced = is_finish && args_get(a, "force") != NULL;
+    m->source.needs_majority = is_finish;
+    bool needs_source = !m->is_forced || m->is_outbound || args_get(a, "from") != NULL;
+    const char *option = m->is_outbound ? "to" : "from";
+    int code = needs_source ? credentials_parse(k, a, option, &m->source.seed, &m->source.credentials) : EXIT_OK;
+    password_hide(args_get(a, "from"));
+    password_hide(args_get(a, "to"));
     /* A second signal ends the process at once, which is safe too. */
     struct sigaction action = {.sa_handler = stop_request, .sa_flags = (int)(SA_RESETHAND | SA_RESTART)}, before[2];
     migration_must_stop = 0;
     (void)sigaction(SIGINT, &action, &before[0]);
     (void)sigaction(SIGTERM, &action, &before[1]);
     if (code == EXIT_OK && needs_source && !source_discover(&m->source))
-        code = migration_go_without(m, &m->source.failed);
+        code =
+            m->is_outbound ? migration_source_failed(m, &m->source.failed) : migration_go_without(m, &m->source.failed);
+    bool has_redis = code == EXIT_OK;
     bool is_check = work == check; /* it opens no destination, since that could create a keyspace */
     if (code == EXIT_OK) code = databases_open(&m->databases, k, a);
     m->databases.timeout_ms = migration_timeout_ms(m);
     if (code == EXIT_OK && !is_check) code = destinations_open(m);
     if (code == EXIT_OK) code = selection_check(m);
     if (code == EXIT_OK) code = work(m, a);
+    if (has_redis && m->is_outbound && m->is_forced && (code == EXIT_NO_QUORUM || code == EXIT_TIMEOUT))
+        code = outbound_abandon(m);
     if (m->is_owner) {
         migration_must_stop = 1; /* do not wait for kvd */
         transaction_clear(&m->destinations[0].txn);
@@ -256,7 +265,7 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
 int migrate_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)words, (void)count;
-    return run(k, a, follow);
+    return run(k, a, args_get(a, "to") != NULL ? outbound_follow : follow);
 }
 
 int migrate_check_run(struct kvctl *k, const struct args *a, const char *const *, uint32_t)
@@ -267,11 +276,11 @@ int migrate_check_run(struct kvctl *k, const struct args *a, const char *const *
 int migrate_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)words, (void)count;
-    return run(k, a, verify);
+    return run(k, a, args_get(a, "to") != NULL ? outbound_verify : verify);
 }
 
 int migrate_finish_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)words, (void)count;
-    return run(k, a, finish);
+    return run(k, a, args_get(a, "to") != NULL ? outbound_finish : finish);
 }

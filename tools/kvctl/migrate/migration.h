@@ -51,7 +51,7 @@ struct checkpoint {
 
 struct destination {
     uint32_t number; /* of its database */
-    bool is_protected, evicts;
+    bool is_protected, evicts, has_feed;
     struct kv *kv;   /* NULL: it is not in use */
     struct kv_buf stored;
     struct checkpoint checkpoint; /* as in `stored`; changed just before a commit */
@@ -77,6 +77,9 @@ struct migration {
     struct databases databases;
     struct destination destinations[KV_DATABASE_MAX + 1]; /* the home is first */
     struct shard shards[SOURCE_SHARDS_MAX];
+    struct outbound *outbound; /* It is set while the keys go from kvd to Redis. */
+    bool is_outbound;          /* --to */
+    bool is_verified;          /* migration_verify() has found no difference but keys that keep changing. */
     bool skips, shows_lag;
     bool is_forced;      /* `finish --force` goes on without a server that does not answer. */
     bool has_gone_on;    /* It has done so. */
@@ -96,7 +99,12 @@ enum {
     MIGRATION_FINISHED = -2,    /* by `migrate finish` in another process */
     MIGRATION_REFUSED = -3,     /* a request that may be divided or skipped; it changed nothing */
     MIGRATION_TAKEN = -4,       /* somebody else has changed the checkpoint */
-    MIGRATION_DIVERGED = -5     /* A failover has discarded writes that kvd has. */
+    MIGRATION_DIVERGED = -5,    /* A failover has discarded writes that kvd has. */
+    MIGRATION_CHANGED = -6,     /* A key has changed while it was read in pieces. */
+    /* These belong to outbound.h. */
+    MIGRATION_DISCONNECTED = -7,
+    MIGRATION_EXPIRED = -8,
+    MIGRATION_CAUGHT_UP = -9
 };
 extern volatile sig_atomic_t migration_must_stop;
 
@@ -121,9 +129,8 @@ enum kv_err destination_call(struct migration *m, struct destination *d, const s
                              struct kv_result *r);
 int destination_forget(struct migration *m, struct destination *d); /* deletes the checkpoint */
 /* Calls `visit` for each key but the checkpoint, until it returns other than EXIT_OK. */
-int destination_scan(struct migration *m, struct destination *d,
-                     int (*visit)(struct migration *m, struct destination *d, const struct kv_row *row, void *context),
-                     void *context);
+typedef int row_visitor(struct migration *m, struct destination *d, const struct kv_row *row, void *context);
+int destination_scan(struct migration *m, struct destination *d, row_visitor *visit, void *context);
 /* Deletes the keys of one shard (SOURCE_SHARDS_MAX: of all) that are in one slot (KV_SLOTS: in any). The
  * checkpoint stays. */
 int destination_clear(struct migration *m, struct destination *d, uint32_t shard, uint32_t slot);
@@ -176,7 +183,14 @@ struct steps {
 /* steps.c: applies the commands of one write, or those that an earlier run has left. With --skip-unsupported it
  * leaves out only the steps that kvd refuses. */
 int steps_apply(struct steps *s, const struct write *w, struct transaction *translated);
-/* value.c: these write a key in pieces, and may be repeated. MIGRATION_REFUSED: kvd cannot hold all of it. */
+/* value.c: turns a key of kvd into commands that replace `key`, and has `commit` apply and empty each part of them. */
+struct value_sink {
+    struct transaction *txn;
+    int (*commit)(struct value_sink *sink);
+};
+int value_export(struct migration *m, struct destination *from, struct kv_slice from_key, struct kv_slice key,
+                 struct value_sink *sink);
+/* These write a key in pieces, and may be repeated. MIGRATION_REFUSED: kvd cannot hold all of it. */
 int value_copy(struct steps *s, struct kv_slice key, struct destination *from, struct kv_slice from_key);
 /* Applies a SET, an MSET of one key or a SETRANGE whose value no request holds. */
 int value_write(struct steps *s, const struct kv_txn_command *c);
@@ -200,7 +214,8 @@ int destination_resume_deadlines(struct migration *m, struct destination *d, uin
 
 /* verify.c */
 int migration_verify(struct migration *m);
-/* Compares the libraries, and settles the streams (last_streams.c). The source must be quiet. */
+/* Compares the libraries. Then it settles the streams (last_streams.c), or with --to compares the keys that have
+ * changed since the last verify. Nobody may be writing. */
 int migration_verify_cut_over(struct migration *m);
 #define STILL_WRITTEN_TEXT "the source is still being written to; next: stop its clients"
 /* finish.c: waits until kvd has every write of the source, which must be quiet and still be the master. */

@@ -131,11 +131,15 @@ int migration_unsupported(struct migration *m, uint32_t database, struct kv_slic
     bool is_named = kv_map_get(&m->skipped_names, id) != NULL;
     if (m->skips && (is_named || m->skipped_names.count == (size_t)2 * SKIPPED_KEYS_NAMED)) return EXIT_OK;
     (void)kv_map_put(&m->skipped_names, id, m);
-    const char *verb = !m->skips ? "cannot apply" : is_crowded ? "skipping, without naming further keys," : "skipping";
+    const char *verb = m->skips         ? is_crowded ? "skipping, without naming further keys," : "skipping"
+                       : m->is_outbound ? "Redis cannot hold"
+                                        : "cannot apply";
+    const char *advice = m->is_outbound ? "; next: --skip-unsupported leaves it out"
+                                        : "; next: --skip-unsupported leaves it out, --restart copies past it";
     struct kv_buf text = {0};
     migration_describe(&text, database, command, key);
     kvctl_say(m->k, "%s %.*s: %s%s", verb, (int)text.size, text.failed ? "" : (const char *)text.data, why,
-              m->skips ? "" : "; next: --skip-unsupported leaves it out, --restart copies past it");
+              m->skips ? "" : advice);
     kv_buf_free(&text);
     return m->skips ? EXIT_OK : EXIT_CONDITION;
 }

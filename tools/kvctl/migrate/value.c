@@ -7,17 +7,17 @@
 #include "tools/kvctl/redis/piece.h"
 #include "tools/kvctl/transfer/collection_rows.h"
 
-static void commands_append(struct steps *s, const struct kv_txn_command *list, size_t count)
+static void commands_append(struct transaction *txn, const struct kv_txn_command *list, size_t count)
 {
     for (const struct kv_txn_command *c = list; c < list + count; c++)
-        transaction_command(&s->d->txn, c->op, c->args, c->arg_count);
+        transaction_command(txn, c->op, c->args, c->arg_count);
 }
 
-static void deadline_append(struct steps *s, struct kv_slice key, int64_t deadline_ms)
+static void deadline_append(struct transaction *txn, struct kv_slice key, int64_t deadline_ms)
 {
     if (deadline_ms <= 0) return;
-    transaction_command(&s->d->txn, KV_OP_PEXPIREAT, &key, 1);
-    transaction_put_number(&s->d->txn, (uint64_t)deadline_ms);
+    transaction_command(txn, KV_OP_PEXPIREAT, &key, 1);
+    transaction_put_number(txn, (uint64_t)deadline_ms);
 }
 
 static int piece_commit(struct steps *s)
@@ -31,7 +31,8 @@ static int piece_commit(struct steps *s)
 
 struct copier {
     struct collection_exporter exporter;
-    struct steps *steps;
+    struct migration *m;
+    struct value_sink *sink;
     struct destination *from;
     struct kv_slice key;
     struct kv_result result; /* of the last read */
@@ -42,7 +43,7 @@ static enum kv_err copier_call(struct collection_exporter *e, enum kv_op op, con
                                uint32_t count, struct kv_slice *reply)
 {
     struct copier *c = container_of(e, struct copier, exporter);
-    enum kv_err err = destination_call(c->steps->m, c->from, &(struct kv_txn_command){op, args, count}, &c->result);
+    enum kv_err err = destination_call(c->m, c->from, &(struct kv_txn_command){op, args, count}, &c->result);
     *reply = c->result.value;
     e->version = c->result.version;
     return err;
@@ -60,7 +61,7 @@ static void idle_times_drop(struct kv_slice items, struct kv_buf *out)
 static bool copier_row(struct collection_exporter *e, const char *type, struct kv_slice items)
 {
     struct copier *c = container_of(e, struct copier, exporter);
-    struct transaction *txn = &c->steps->d->txn;
+    struct transaction *txn = c->sink->txn;
     struct collection_row row = {.key = c->key, .type = kv_str(type), .items = items};
     struct kv_buf consumers = {0}, list = {0};
     struct kv_arena memory = {0};
@@ -69,43 +70,62 @@ static bool copier_row(struct collection_exporter *e, const char *type, struct k
         row.items = kv_buf_slice(&consumers);
     }
     if (txn->bytes > 0 && (transaction_is_full(txn) || items.size > KV_TXN_BYTES_MAX / 16))
-        c->code = piece_commit(c->steps);
+        c->code = c->sink->commit(c->sink);
     if (!consumers.failed) collection_row_commands(&row, &list, &memory);
     if (consumers.failed || list.failed) txn->failed = true;
-    else commands_append(c->steps, (const void *)list.data, list.size / sizeof(struct kv_txn_command));
+    else commands_append(txn, (const void *)list.data, list.size / sizeof(struct kv_txn_command));
     kv_buf_free(&consumers);
     kv_buf_free(&list);
     kv_arena_free(&memory);
     return c->code == EXIT_OK;
 }
 
-int value_copy(struct steps *s, struct kv_slice key, struct destination *from, struct kv_slice from_key)
+int value_export(struct migration *m, struct destination *from, struct kv_slice from_key, struct kv_slice key,
+                 struct value_sink *sink)
 {
     struct copier c = {
-        {.call = copier_call, .row = copier_row, .is_for_rdb = true}, .steps = s, .from = from, .key = key};
+        {.call = copier_call, .row = copier_row, .is_for_rdb = true}, .m = m, .sink = sink, .from = from, .key = key};
     struct kv_slice reply;
     char type[16];
     if (copier_call(&c.exporter, KV_OP_PEXPIRETIME, &from_key, 1, &reply) != KV_OK)
-        return migration_judge(s->m, &c.result);
+        return migration_judge(m, &c.result);
     int64_t deadline_ms = reply_take(&reply).number;
     enum kv_err err = copier_call(&c.exporter, KV_OP_TYPE, &from_key, 1, &reply);
     struct kv_slice name = reply_take(&reply).text;
     (void)snprintf(type, sizeof type, "%.*s", (int)name.size, (const char *)name.data);
-    transaction_command(&s->d->txn, KV_OP_UNLINK, &key, 1);
+    transaction_command(sink->txn, KV_OP_UNLINK, &key, 1);
     bool is_string = err == KV_OK && strcmp(type, "string") == 0;
     if (is_string) err = copier_call(&c.exporter, KV_OP_STRLEN, &from_key, 1, &reply);
     if (is_string && err == KV_OK && reply_take(&reply).number <= VALUE_WHOLE_BYTES_MAX) {
         err = copier_call(&c.exporter, KV_OP_GET, &from_key, 1, &reply);
-        transaction_command(&s->d->txn, KV_OP_SET, (struct kv_slice[]){key, reply_take(&reply).text}, 2);
+        transaction_command(sink->txn, KV_OP_SET, (struct kv_slice[]){key, reply_take(&reply).text}, 2);
     } else if (err == KV_OK && strcmp(type, "none") != 0) { /* it is missing if the write that made it was skipped */
         err = collection_export(&c.exporter, from_key, kv_str(type));
     }
     if (c.code != EXIT_OK) return c.code;
-    if (c.result.err != KV_OK) return kvctl_fail(s->m->k, &c.result);
-    if (err == KV_CONFLICT) return collection_export_conflict(s->m->k, from_key);
-    if (err != KV_OK) return migration_out_of_memory(s->m);
-    deadline_append(s, key, deadline_ms);
-    return piece_commit(s);
+    if (c.result.err == KV_WRONG_TYPE) return MIGRATION_CHANGED;
+    if (c.result.err != KV_OK) return kvctl_fail(m->k, &c.result);
+    if (err == KV_CONFLICT) return MIGRATION_CHANGED;
+    if (err != KV_OK) return migration_out_of_memory(m);
+    deadline_append(sink->txn, key, deadline_ms);
+    return sink->commit(sink);
+}
+
+struct step_sink {
+    struct value_sink sink;
+    struct steps *steps;
+};
+
+static int step_sink_commit(struct value_sink *sink)
+{
+    return piece_commit(container_of(sink, struct step_sink, sink)->steps);
+}
+
+int value_copy(struct steps *s, struct kv_slice key, struct destination *from, struct kv_slice from_key)
+{
+    struct step_sink to = {{&s->d->txn, step_sink_commit}, s};
+    int code = value_export(s->m, from, from_key, key, &to.sink);
+    return code == MIGRATION_CHANGED ? collection_export_conflict(s->m->k, from_key) : code;
 }
 
 /* ---- from a long argument ---- */
@@ -151,7 +171,7 @@ static void piece_move(struct restorer *r)
         return;
     }
     struct kv_txn_body body = transaction_body(&r->piece.commands);
-    commands_append(r->steps, body.commands, body.command_count);
+    commands_append(&r->steps->d->txn, body.commands, body.command_count);
     piece_clear(&r->piece);
 }
 
@@ -191,7 +211,7 @@ int value_restore(struct steps *s, const struct kv_txn_command *restore)
     piece_free(&r.piece);
     if (err == KV_NO_MEMORY) return migration_out_of_memory(s->m);
     if (err == KV_OK) {
-        deadline_append(s, r.key, deadline_ms);
+        deadline_append(&s->d->txn, r.key, deadline_ms);
         r.code = piece_commit(s);
     }
     if (r.code != EXIT_OK || (err == KV_OK && r.why == NULL)) return r.code;

@@ -1,14 +1,15 @@
 /* Compares both sides. Each side is scanned, and its keys are looked up on the other. Strings are compared in pipelined
  * pages; anything else by a fingerprint, which the same commands compute on both sides. A key that differs is compared
- * again after kvd has caught up, since it may just have been written. */
+ * again after the copy has caught up, since it may just have been written. */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "client/base/text.h"
 #include "tools/kvctl/migrate/fingerprint.h"
+#include "tools/kvctl/migrate/outbound.h"
 #include "tools/kvctl/output.h"
 
-enum { PAGE_KEYS = 256, TRIES = 3 };
+enum { PAGE_KEYS = 256, TRIES = 3, DOUBTS_MAX = 4096 };
 /* This margin covers the error in the source's time, and the time that reading a key takes. */
 constexpr uint64_t EXPIRY_MARGIN_MS = 1000;
 
@@ -16,19 +17,29 @@ struct suspect {
     struct kv_slice key;
     uint64_t value, deadline_ms; /* of a string in kvd */
     bool is_string, has_changed, is_settled;
-    struct fingerprint source;
+    struct fingerprint original; /* on the side that is copied from */
     const char *difference;
 };
 
 /* ---- pages of keys ---- */
 
+static void suspect_add(struct verifier *v, struct kv_buf *list, struct kv_arena *keys, struct suspect suspect)
+{
+    suspect.key = suspect.key.size == 0 ? kv_str("") : kv_arena_copy(keys, suspect.key);
+    kv_buf_append(list, &suspect, sizeof suspect);
+    if (v->code == EXIT_OK && (suspect.key.data == NULL || list->failed)) v->code = migration_out_of_memory(v->m);
+}
+
 static void page_add(struct verifier *v, struct suspect suspect)
 {
-    suspect.key = suspect.key.size == 0 ? kv_str("") : kv_arena_copy(&v->keys, suspect.key);
-    kv_buf_append(&v->page, &suspect, sizeof suspect);
-    if (v->code != EXIT_OK || (suspect.key.data != NULL && !v->page.failed)) return;
-    kvctl_say(v->m->k, "out of memory");
-    v->code = EXIT_INTERNAL;
+    suspect_add(v, &v->page, &v->keys, suspect);
+}
+
+/* Differences are found as seen from kvd, and reported as seen from the copy. */
+static const char *difference_shown(const struct verifier *v, const char *difference)
+{
+    if (!v->m->is_outbound) return difference;
+    return strcmp(difference, "missing") == 0 ? "extra" : strcmp(difference, "extra") == 0 ? "missing" : difference;
 }
 
 static void strings_compare(struct verifier *v, struct suspect *page, size_t count)
@@ -54,7 +65,7 @@ static void difference_report(struct verifier *v, const struct suspect *s)
 {
     *(s->has_changed ? &v->changing : &v->different) += 1;
     if (v->different + v->changing > SHOWN_MAX) return;
-    const char *what = s->has_changed ? "changing" : s->difference;
+    const char *what = s->has_changed ? "changing" : difference_shown(v, s->difference);
     struct kv_buf line = {0};
     if (v->m->k->format == FORMAT_JSON) {
         struct kv_json json = output_record(&line);
@@ -71,30 +82,55 @@ static void difference_report(struct verifier *v, const struct suspect *s)
     kv_buf_free(&line);
 }
 
-static void page_compare(struct verifier *v)
+static void suspect_compare(struct verifier *v, struct suspect *s)
 {
-    struct suspect *page = (void *)v->page.data;
-    size_t count = v->code == EXIT_OK ? v->page.size / sizeof *page : 0, open = count;
-    const struct checkpoint *checkpoint = &v->m->destinations[0].checkpoint;
-    if (count > 0) strings_compare(v, page, count);
-    for (uint32_t try = 0; try < TRIES && open > 0 && v->code == EXIT_OK; try++) {
-        if (try > 0 && (checkpoint->phase != PHASE_FOLLOW || checkpoint->owner == 0)) break;
-        if (try > 0) v->code = migration_catch_up(v->m, false);
+    if (s->is_settled) return;
+    v->expired_by_ms = source_now_ms(&v->m->source) + EXPIRY_MARGIN_MS;
+    struct fingerprint redis = fingerprint_of(&(struct view){v, connection_of(v, s->key), s->key});
+    struct fingerprint kvd = fingerprint_of(&(struct view){v, NULL, s->key});
+    struct fingerprint original = v->m->is_outbound ? kvd : redis;
+    s->has_changed = s->has_changed || (s->difference != NULL && difference_of(&original, &s->original) != NULL);
+    s->original = original;
+    s->difference = difference_of(&redis, &kvd);
+    s->is_settled = s->difference == NULL;
+}
+
+/* Waits a moment for a running migrator. */
+static int catch_up(struct verifier *v, uint32_t database)
+{
+    const struct checkpoint *c = &v->m->destinations[0].checkpoint;
+    if (v->m->is_outbound) return outbound_catch_up(outbound_database_of(v->m->outbound, database));
+    return c->phase == PHASE_FOLLOW && c->owner != 0 ? migration_catch_up(v->m, false) : EXIT_OK;
+}
+
+static void doubts_settle(struct verifier *v)
+{
+    struct suspect *doubts = (void *)v->doubts.data;
+    size_t count = v->code == EXIT_OK ? v->doubts.size / sizeof *doubts : 0, open = count;
+    for (uint32_t try = 1; try < TRIES && open > 0 && v->code == EXIT_OK; try++) {
+        v->code = catch_up(v, v->database);
         open = 0;
-        for (struct suspect *s = page; s < page + count; s++) {
-            if (s->is_settled) continue;
-            v->expired_by_ms = source_now_ms(&v->m->source) + EXPIRY_MARGIN_MS;
-            struct fingerprint source = fingerprint_of(&(struct view){v, connection_of(v, s->key), s->key});
-            struct fingerprint copy = fingerprint_of(&(struct view){v, NULL, s->key});
-            s->has_changed = s->has_changed || (try > 0 && difference_of(&source, &s->source) != NULL);
-            s->source = source;
-            s->difference = difference_of(&source, &copy);
-            s->is_settled = s->difference == NULL;
-            open += !s->is_settled;
+        for (size_t i = 0; i < count; i++) {
+            suspect_compare(v, &doubts[i]);
+            open += !doubts[i].is_settled;
         }
     }
     for (size_t i = 0; i < count && v->code == EXIT_OK; i++)
-        if (!page[i].is_settled) difference_report(v, &page[i]);
+        if (!doubts[i].is_settled) difference_report(v, &doubts[i]);
+    kv_buf_clear(&v->doubts);
+    kv_arena_reset(&v->doubt_keys);
+}
+
+static void page_compare(struct verifier *v)
+{
+    struct suspect *page = (void *)v->page.data;
+    size_t count = v->code == EXIT_OK ? v->page.size / sizeof *page : 0;
+    if (count > 0) strings_compare(v, page, count);
+    for (size_t i = 0; i < count; i++) {
+        suspect_compare(v, &page[i]);
+        if (!page[i].is_settled) suspect_add(v, &v->doubts, &v->doubt_keys, page[i]);
+    }
+    if (v->doubts.size >= DOUBTS_MAX * sizeof *page) doubts_settle(v);
     kv_buf_clear(&v->page);
     kv_arena_reset(&v->keys);
     if (v->code == EXIT_OK && migration_must_stop) v->code = MIGRATION_INTERRUPTED;
@@ -126,7 +162,7 @@ static void missing_find(struct verifier *v, const struct kv_slice *keys, uint32
 {
     if (all_exist(v, keys, count)) return;
     for (uint32_t i = 0; i < count; i++) {
-        if (all_exist(v, &keys[i], 1)) continue;
+        if (kv_slice_eq(keys[i], kv_str(CHECKPOINT_KEY)) || all_exist(v, &keys[i], 1)) continue;
         v->compared++;
         page_add(v, (struct suspect){.key = keys[i]});
     }
@@ -177,9 +213,16 @@ static void database_compare(struct verifier *v, uint32_t number)
     v->d = NULL;
     for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
         if (m->destinations[i].kv != NULL && m->destinations[i].number == number) v->d = &m->destinations[i];
-    if (v->d != NULL && v->code == EXIT_OK && !v->is_cut_over) v->code = destination_scan(m, v->d, row_visit, v);
+    struct outbound_database *db = v->is_of_changes ? outbound_database_of(m->outbound, number) : NULL;
+    bool is_whole = !v->is_of_changes;
+    if (db != NULL && db->watch != NULL && v->code == EXIT_OK)
+        v->code = outbound_changes_visit(db, row_visit, v, &is_whole);
+    if (v->d != NULL && v->code == EXIT_OK && is_whole && !v->is_cut_over)
+        v->code = destination_scan(m, v->d, row_visit, v);
     page_compare(v);
-    for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++) shard_scan(v, &v->connections[i]);
+    for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK && is_whole; i++)
+        shard_scan(v, &v->connections[i]);
+    doubts_settle(v);
 }
 
 /* Those that may have a keyspace, and then the higher ones in which the source has keys. */
@@ -201,9 +244,16 @@ static void databases_compare(struct verifier *v)
     free(info);
 }
 
-static int library_count(void *context, const char *, struct kv_slice)
+/* Other applications may have libraries in a Redis that gets only one keyspace. */
+static bool library_is_foreign(const struct verifier *v, const char *difference)
 {
-    ((struct verifier *)context)->different_libraries++;
+    return v->m->is_outbound && migration_selection(v->m) != SELECTION_ALL && strcmp(difference, "missing") == 0;
+}
+
+static int library_count(void *context, const char *difference, struct kv_slice)
+{
+    struct verifier *v = context;
+    v->different_libraries += !library_is_foreign(v, difference);
     return EXIT_OK;
 }
 
@@ -211,7 +261,8 @@ static int library_report(void *context, const char *difference, struct kv_slice
 {
     struct verifier *v = context;
     struct kv_buf line = {};
-    if (v->different_libraries++ >= SHOWN_MAX) return EXIT_OK;
+    if (library_is_foreign(v, difference) || v->different_libraries++ >= SHOWN_MAX) return EXIT_OK;
+    difference = difference_shown(v, difference);
     if (v->is_cut_over) {
         output_name(&line, name);
         kvctl_say(v->m->k, "the function library %.*s differs from the source (%s)", (int)line.size,
@@ -234,17 +285,17 @@ static int library_report(void *context, const char *difference, struct kv_slice
 /* A library that differs may just have been loaded, so only a second comparison reports it. */
 static int libraries_compare(struct verifier *v)
 {
-    const struct checkpoint *checkpoint = &v->m->destinations[0].checkpoint;
     int code = functions_compare(v->m, &v->connections[0], library_count, v);
     if (code != EXIT_OK || v->different_libraries == 0) return code;
     v->different_libraries = 0;
-    if (checkpoint->phase == PHASE_FOLLOW && checkpoint->owner != 0) code = migration_catch_up(v->m, false);
+    code = catch_up(v, v->m->databases.only);
     return code == EXIT_OK ? functions_compare(v->m, &v->connections[0], library_report, v) : code;
 }
 
 static int summary_print(const struct verifier *v)
 {
     struct kv_buf line = {0};
+    v->m->is_verified = v->different == 0;
     if (v->m->k->format == FORMAT_JSON) {
         struct kv_json json = output_record(&line);
         kv_json_u64(&json, "keys", v->compared);
@@ -266,7 +317,12 @@ static int summary_print(const struct verifier *v)
 
 static int cut_over_judge(const struct verifier *v)
 {
-    if (v->different + v->different_libraries == 0 || v->m->skips || v->m->is_forced) return EXIT_OK;
+    if (v->different + v->changing + v->different_libraries == 0 || v->m->skips || v->m->is_forced) return EXIT_OK;
+    if (v->is_of_changes) {
+        kvctl_say(v->m->k, "Redis differs from kvd, and the migrator has stopped; next: kvctl migrate --restart copies "
+                           "again, and finish --skip-unsupported accepts the differences");
+        return EXIT_CONDITION;
+    }
     if (v->different_libraries > 0)
         kvctl_say(v->m->k, "next: load or delete these libraries in kvd; finish --skip-unsupported accepts them");
     if (v->different == 0) return EXIT_CONDITION;
@@ -276,8 +332,9 @@ static int cut_over_judge(const struct verifier *v)
     return EXIT_CONDITION;
 }
 
-static int compare(struct migration *m, bool is_cut_over)
+static int compare(struct migration *m, bool is_last)
 {
+    bool is_cut_over = is_last && !m->is_outbound;
     struct verifier *v = calloc(1, sizeof *v);
     if (v == NULL) {
         kvctl_say(m->k, "out of memory");
@@ -285,6 +342,7 @@ static int compare(struct migration *m, bool is_cut_over)
     }
     v->m = m;
     v->is_cut_over = is_cut_over;
+    v->is_of_changes = is_last && m->is_outbound;
     for (uint32_t i = 0; i < m->source.shard_count && v->code == EXIT_OK; i++)
         if (!connection_open(&v->connections[i], &m->source.shards[i], &m->source.credentials))
             verifier_fail(v, &v->connections[i]);
@@ -295,13 +353,15 @@ static int compare(struct migration *m, bool is_cut_over)
         v->code == EXIT_OK && connection_call(connection_of(v, key), "HPEXPIRETIME", probe, 4, &reply);
     if (v->code == EXIT_OK && (!is_cut_over || m->source.has_pending_pages)) databases_compare(v);
     if (v->code == EXIT_OK) v->code = libraries_compare(v);
-    int code = v->code != EXIT_OK ? v->code : is_cut_over ? cut_over_judge(v) : summary_print(v);
+    int code = v->code != EXIT_OK ? v->code : is_last ? cut_over_judge(v) : summary_print(v);
     for (uint32_t i = 0; i < m->source.shard_count; i++) connection_close(&v->connections[i]);
     kv_buf_free(&v->reply);
     kv_buf_free(&v->page);
     kv_buf_free(&v->names);
     kv_buf_free(&v->args);
+    kv_buf_free(&v->doubts);
     kv_arena_free(&v->keys);
+    kv_arena_free(&v->doubt_keys);
     free(v);
     return code;
 }

@@ -19,7 +19,7 @@ enum { CATALOG_TIMEOUT_MS = 30000 }; /* for partition 0: longer than a failover 
 
 struct database_limits {
     bool exists;
-    bool is_ap, is_protected, evicts;
+    bool is_ap, is_protected, evicts, has_feed;
     bool is_multivalue; /* AP: a put adds a sibling or a member */
     uint32_t value_bytes_max;
 };
