@@ -73,6 +73,13 @@ static inline int kv_version_cmp(struct kv_version a, struct kv_version b)
 /* Which earlier requests of its connection a request must not overtake (server/request/order.h). */
 enum kv_order { KV_ORDER_NONE, KV_ORDER_CONNECTION, KV_ORDER_PARTITION };
 
+/* How a request may share a batch or a log with its neighbours on the connection. */
+enum kv_batching {
+    KV_BATCH_ANY,
+    KV_BATCH_AS_READ, /* It is an EXEC without writes. */
+    KV_BATCH_NEVER    /* It needs a log entry of its own. */
+};
+
 struct kv_request {
     /* One line of memory: what each is asked on its way. */
     uint64_t id; /* chosen by the sender, returned in the reply */
@@ -90,10 +97,7 @@ struct kv_request {
     bool pinned : 1;        /* partition and range_epoch are set: refuse with WRONG_SHARD rather than re-route */
     bool is_poll : 1;       /* a pop, sent for the first time, and alone on its connection until it ends */
     bool expects_empty : 1; /* not on the wire: such a pop, and the one before it found nothing */
-    bool is_pipelined : 1;  /* not on the wire: it runs in a batch, even in one partition */
-    bool is_logged : 1;     /* not on the wire: a read that keeps its place among writes, as if it were one */
-    bool is_read_only : 1;  /* Not on the wire: it is an EXEC without writes. */
-    bool is_unbatched : 1;  /* Not on the wire: it is never batched or logged for the sake of its pipeline. */
+    unsigned batching : 2;  /* Not on the wire: enum kv_batching. */
     uint8_t read_quorum, write_quorum; /* AP keyspaces (quorum.h) */
     uint8_t order; /* enum kv_order */
     uint32_t partition, range_epoch;

@@ -61,7 +61,7 @@ static void reply_to(struct multi *m, struct request *r)
     request_resume(r, m);
     if (m->has_failed) {
         if (m->has_written) m->failure.applied = KV_APPLIED_MAYBE;
-        request_finish(r, &m->failure);
+        request_conclude(r, &m->failure);
         return;
     }
     enum ap_reply form = ap_handler_of(r->body.op)->reply;
@@ -75,7 +75,7 @@ static void reply_to(struct multi *m, struct request *r)
     if (m->is_unsure) reply.stale_ms = KV_STALE_UNSURE;
     reply.quorum = m->receipt;
     if (out.failed || m->values.failed) request_fail(r, KV_TOO_BIG, REQUEST_REPLY_TOO_BIG);
-    else request_finish(r, &reply);
+    else request_conclude(r, &reply);
     kv_buf_free(&out);
 }
 
@@ -106,8 +106,7 @@ static bool repeats_key(const struct multi *m, const struct kv_slice *key)
 
 static void send_wave(struct multi *m, struct request *parent)
 {
-    uint64_t now_ns = worker_event_now_ns(parent->w);
-    request_update_deadline(parent, DEADLINE_PROGRESSED, now_ns);
+    request_update_deadline(parent, DEADLINE_PROGRESSED);
     for (m->count = 0; m->count < WAVE_KEYS && m->next < parent->body.arg_count && !m->has_failed; m->next += m->step) {
         const struct kv_slice *key = &parent->body.args[m->next];
         if (parent->is_write && repeats_key(m, key)) return;

@@ -62,7 +62,7 @@ static void finish(struct ap_operation *op, const struct ap_shard *s, const stru
     ap_targets_receipt(&op->targets, k, &reply->quorum);
     if (reply->err == KV_OK && ap_targets_are_unsure(&op->targets)) reply->stale_ms = KV_STALE_UNSURE;
     detach(op);
-    request_finish(r, reply);
+    request_conclude(r, reply);
     operation_free(op);
 }
 

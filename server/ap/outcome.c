@@ -17,10 +17,10 @@ struct ap_command ap_command_of(struct ap *ap, const struct request *r, const st
 
 void ap_refuse(struct request *r, enum kv_err err, const struct kv_buf *error)
 {
-    request_finish(r, &(struct kv_reply){.err = kv_op_is_redis(r->body.op) ? KV_OK : err,
-                                         .phase = KV_PHASE_PARSE,
-                                         .node = r->w->node_id,
-                                         .value = kv_buf_slice(error)});
+    request_conclude(r, &(struct kv_reply){.err = kv_op_is_redis(r->body.op) ? KV_OK : err,
+                                           .phase = KV_PHASE_PARSE,
+                                           .node = r->w->node_id,
+                                           .value = kv_buf_slice(error)});
 }
 
 static enum kv_err row_decode(const struct ap_command *c, struct kv_slice bytes, struct ap_row *out)

@@ -51,7 +51,7 @@ static bool scan_key(struct request *r, const struct kv_keyspace *k, enum work w
         kv_slice_cmp(kv_key_slice(key), kv_key_slice(&end)) < 0)
         return true;
     const char *empty = work == WORK_COUNT ? "*2\r\n$0\r\n\r\n:0\r\n" : "*1\r\n$0\r\n\r\n";
-    request_finish(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_str(empty)});
+    request_conclude(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_str(empty)});
     return false;
 }
 
@@ -163,7 +163,6 @@ void quorum_route(struct request *r, const struct kv_key_rule *rule)
         request_park(r, KV_MS(CLOCK_WAIT_MS)); /* its stamp would be one node's word */
         return;
     }
-    r->is_unrepeatable = r->is_write;
     if (!is_ap) {
         refuse_in_cp(r);
     } else if (ap_is_refused_by_role(r)) {

@@ -119,7 +119,7 @@ void quorum_repair_start(struct request *r)
     resp_put_bulk(&value, kv_buf_slice(&json));
     struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_buf_slice(&value)};
     if (json.failed || value.failed) request_fail(r, json.has_bug ? KV_INTERNAL : KV_NO_MEMORY, NULL);
-    else request_finish(r, &reply);
+    else request_conclude(r, &reply);
     kv_buf_free(&json);
     kv_buf_free(&value);
 }

@@ -55,7 +55,7 @@ static void created(struct request *child, const struct kv_reply *reply)
         struct kv_reply failure = *reply;
         request_resume(r, c);
         if (reply->err == KV_OK || (reply->err == KV_CONDITION && r->tries == 0)) poll_later(r);
-        else request_finish(r, &failure);
+        else request_conclude(r, &failure);
     }
     worker_job_end(&c->job);
     creation_free(c);
@@ -92,7 +92,7 @@ static void finish(struct request *r, uint32_t keyspace)
 {
     char text[16];
     (void)snprintf(text, sizeof text, ":%u\r\n", keyspace);
-    request_finish(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .value = kv_str(text), .node = r->w->node_id});
+    request_conclude(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .value = kv_str(text), .node = r->w->node_id});
 }
 
 static void create_or_poll(struct request *r, const char *name)
@@ -119,7 +119,7 @@ static void refuse_right(struct request *r, const char *name)
     char why[96];
     (void)snprintf(why, sizeof why, "the user lacks the right %s on keyspace '%s'",
                    is_use(r, DATABASE_USE_WRITE) ? "write" : "read", name);
-    request_fail(r, KV_DENIED, why);
+    request_refuse(r, KV_DENIED, why);
 }
 
 /* `number` is 0 for a name. */

@@ -164,7 +164,7 @@ void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a)
         return;
     }
     r->phase = KV_PHASE_FORWARD;
-    request_update_deadline(r, DEADLINE_AT, env_now_ns(w->env) + KV_MS(JOBS_ASK_MS));
+    request_update_deadline(r, DEADLINE_STARTED);
     if (request_own(r) && peer_forward(w->peers, a->node, r) != KV_OK) request_fail(r, KV_UNAVAILABLE, "that node is not connected");
 }
 

@@ -87,7 +87,7 @@ void fan_finish(struct fan *f)
         }
         struct kv_reply reply = {.applied = KV_APPLIED_YES, .value = kv_buf_slice(&out), .node = f->w->node_id, .level = f->level, .stale_ms = f->stale_ms};
         if (out.failed) request_fail(r, KV_TOO_BIG, "the reply does not fit into memory");
-        else request_finish(r, &reply);
+        else request_conclude(r, &reply);
         kv_buf_free(&out);
     }
     fan_free(f);
@@ -123,10 +123,8 @@ static void part_done(struct request *r, const struct kv_reply *reply)
         if (f->err != KV_OK) again = false;
     }
     if (again) {
-        uint64_t now_ns = env_now_ns(f->w->env);
-        if (deadline_after(f->parent, DEADLINE_PROGRESSED, now_ns) > f->parent->deadline_ns)
-            request_update_deadline(f->parent, DEADLINE_PROGRESSED, now_ns);
-        if (f->parent->patient_ns != 0 && !f->parent->is_write) f->parent->patient_ns = now_ns;
+        request_update_deadline(f->parent, DEADLINE_PROGRESSED);
+        if (f->parent->patient_ns != 0 && !f->parent->is_write) f->parent->patient_ns = env_now_ns(f->w->env);
         part_send(p);
         return;
     }

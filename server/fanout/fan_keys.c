@@ -7,12 +7,11 @@
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
 #include "server/cluster/map.h"
-#include "server/request/path.h"
 
 /* MGET EXISTS TOUCH DEL UNLINK: one part for the keys of each partition.
  *
  * A write may be sent again after a split or merge, and must then find the dedup records of its first sending. So:
- * (1) No part has over PATH_ATOMIC_KEYS_MAX keys. It is never divided again, but becomes a transaction (path.h).
+ * (1) No part has over PLAN_ATOMIC_KEYS_MAX keys. It is never divided again, but becomes a transaction (planner.h).
  * (2) If the client may retry the write, its parts depend on its arguments alone. */
 
 static bool is_one_slot(const struct request *r, const struct kv_key_rule *rule)
@@ -27,7 +26,7 @@ static bool is_one_slot(const struct request *r, const struct kv_key_rule *rule)
 /* (1). No split divides a slot, and a forwarded write has been divided by its sender. */
 static bool is_too_large(const struct request *r, const struct kv_key_rule *rule)
 {
-    return r->is_write && r->body.arg_count > PATH_ATOMIC_KEYS_MAX && r->body.hops == 0 && !is_one_slot(r, rule);
+    return r->is_write && r->body.arg_count > PLAN_ATOMIC_KEYS_MAX && r->body.hops == 0 && !is_one_slot(r, rule);
 }
 
 /* The next two give each key its part, and count the keys of each part. They return how many parts; 0: no memory. */
@@ -42,7 +41,7 @@ static uint32_t divide_by_partition(const struct request *r, const struct kv_key
         struct partition *p = NULL;
         (void)request_partition_of(r->w, rule, r->body.args[i], &p); /* the caller has checked it */
         uint32_t *count = kv_map_get(&filling, p->id);
-        if (count == NULL || (r->is_write && *count == PATH_ATOMIC_KEYS_MAX)) {
+        if (count == NULL || (r->is_write && *count == PLAN_ATOMIC_KEYS_MAX)) {
             count = &counts[parts++];
             is_ok = kv_map_put(&filling, p->id, count);
         }
@@ -76,11 +75,11 @@ static uint32_t divide_in_order(const struct request *r, const struct kv_key_rul
         keys[i] = (struct sorted_key){rule->kind == KV_KEY_HASH ? kv_slot(r->body.args[i]) : 0, i, r->body.args[i]};
     qsort(keys, n, sizeof *keys, key_order);
     for (uint32_t i = 0; i < n; i++) {
-        part_of[keys[i].position] = i / PATH_ATOMIC_KEYS_MAX;
-        counts[i / PATH_ATOMIC_KEYS_MAX]++;
+        part_of[keys[i].position] = i / PLAN_ATOMIC_KEYS_MAX;
+        counts[i / PLAN_ATOMIC_KEYS_MAX]++;
     }
     free(keys);
-    return (n + PATH_ATOMIC_KEYS_MAX - 1) / PATH_ATOMIC_KEYS_MAX;
+    return (n + PLAN_ATOMIC_KEYS_MAX - 1) / PLAN_ATOMIC_KEYS_MAX;
 }
 
 bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_values)
@@ -98,7 +97,7 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_va
     }
     if (same && !is_too_large(r, rule)) return false;
     uint32_t *part_of = calloc(n, sizeof *part_of);
-    uint32_t *counts = calloc(w->map->partitions.count + n / PATH_ATOMIC_KEYS_MAX, sizeof *counts);
+    uint32_t *counts = calloc(w->map->partitions.count + n / PLAN_ATOMIC_KEYS_MAX, sizeof *counts);
     if (part_of == NULL || counts == NULL) goto no_memory;
     bool may_be_retried = r->is_write && r->body.sequence != 0;
     uint32_t parts = (may_be_retried ? divide_in_order : divide_by_partition)(r, rule, part_of, counts);

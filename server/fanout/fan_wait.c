@@ -25,7 +25,7 @@ static void wait_prepare(struct fan *f)
     (void)kv_parse_i64(f->parent->body.args[1], &ms); /* checked before */
     f->want = (uint64_t)ms;
     f->sum = UINT64_MAX;
-    request_update_deadline(f->parent, DEADLINE_AT, DEADLINE_NEVER);
+    request_update_deadline(f->parent, DEADLINE_WAIVED);
 }
 
 static bool is_live(const struct worker *w, const struct partition *p)

@@ -363,7 +363,7 @@ static void resp_refuse(struct request *r, const char *text)
     struct kv_buf b = {0};
     resp_put_error(&b, "%s", text);
     struct kv_reply reply = {.value = kv_buf_slice(&b), .phase = KV_PHASE_PARSE, .node = r->w->node_id};
-    request_finish(r, &reply);
+    request_conclude(r, &reply);
     kv_buf_free(&b);
 }
 

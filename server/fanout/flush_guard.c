@@ -42,7 +42,7 @@ static bool refuse_protected(struct request *r, const struct kv_keyspace *k)
 static void succeed(struct request *r)
 {
     struct kv_slice value = kv_str(r->is_trial ? ":0\r\n" : "+OK\r\n");
-    request_finish(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .value = value, .node = r->w->node_id});
+    request_conclude(r, &(struct kv_reply){.applied = KV_APPLIED_YES, .value = value, .node = r->w->node_id});
 }
 
 /* ---- the parts of a FLUSHALL ---- */
@@ -101,7 +101,7 @@ static void part_send(struct flush_all *f, enum kv_op op, uint32_t keyspace)
         return;
     }
     part->body.keyspace = keyspace;
-    part->is_guarded = true;
+    part->catalog = CATALOG_CHECKED;
     f->open++;
     request_start(part);
 }
@@ -143,7 +143,7 @@ static bool add_other(struct flush_all *f, struct request *r, const struct kv_ke
         return true;
     }
     if (!request_may_use_database(r, kv_database_number(other->name), true)) {
-        request_fail(r, KV_DENIED, "FLUSHALL needs the right write on every database; next: FLUSHDB");
+        request_refuse(r, KV_DENIED, "FLUSHALL needs the right write on every database; next: FLUSHDB");
         return false;
     }
     f->doomed.ids[f->doomed.count++] = other->id;
@@ -168,7 +168,7 @@ static bool flush_all(struct request *r)
     }
     *f = plan;
     f->deadline_ns = r->body.deadline_ms != 0 ? r->deadline_ns : 0;
-    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER); /* its parts always answer in time */
+    request_update_deadline(r, DEADLINE_WAIVED); /* its parts always answer in time */
     worker_job_begin(r->w, &f->job);
     request_suspend(r, f, abandon);
     advance(f);
@@ -186,11 +186,9 @@ static uint32_t keyspace_of(const struct kv_request *q)
 /* (1). False: the request waits, or has been refused. */
 static bool knows_protection(struct request *r)
 {
-    if (r->is_guarded || r->body.hops > 0) return true;
+    if (r->catalog == CATALOG_CHECKED || r->body.hops > 0) return true;
     if (keyspaces_is_ap(r->w, r->body.keyspace)) return true; /* no flush runs there */
-    if (!catalog_await(r)) return false;
-    r->is_guarded = true;
-    return true;
+    return catalog_await(r);
 }
 
 static bool guard(struct request *r, bool is_flushall)

@@ -129,7 +129,8 @@ uint64_t led_slots_since_ns(const struct request *r)
 {
     uint64_t now_ns = worker_event_now_ns(r->w);
     if (r->body.op != KV_OP_SCAN) return UINT64_MAX;
-    uint64_t connected_ns = earlier_by(r->connected_ns, ROUND_MS), oldest_ns = earlier_by(now_ns, LINGER_MS);
+    uint64_t connected_ns = earlier_by(request_client(r)->connected_ns, ROUND_MS),
+             oldest_ns = earlier_by(now_ns, LINGER_MS);
     return connected_ns > oldest_ns ? connected_ns : oldest_ns;
 }
 
@@ -177,14 +178,15 @@ static bool is_map_outdated(const struct led_slots *s)
 static bool may_lack_a_master(const struct request *r, const struct led_slots *s, uint64_t now_ns)
 {
     if (is_map_outdated(s) || (s->left_ns > earlier_by(now_ns, LINGER_MS) && !leads_any(r->w))) return true;
-    return s->new_master_ns > r->connected_ns && (s->mapped != 0 || s->left_ns > r->connected_ns);
+    return s->new_master_ns > request_client(r)->connected_ns &&
+           (s->mapped != 0 || s->left_ns > request_client(r)->connected_ns);
 }
 
 static bool intercept_walk(struct request *r, struct led_slots *s)
 {
     uint64_t now_ns = env_now_ns(r->w->env);
     look(r->w, s, now_ns);
-    bool awaits_map = r->is_write && is_map_outdated(s) && now_ns < r->trace.started_ns + KV_MS(SETTLE_MS);
+    bool awaits_map = r->is_write && is_map_outdated(s) && now_ns < request_client(r)->started_ns + KV_MS(SETTLE_MS);
     if ((now_ns < s->changed_ns + KV_MS(SETTLE_MS) || awaits_map) && !nodes_are_one(r->w)) {
         request_absent(r);
         return true;

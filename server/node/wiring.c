@@ -155,8 +155,8 @@ static const struct routers routers = {
     .quorum = quorum_route,
     .transaction = txn_route,
     .fan_out = fan_start,
+    .large = large_take,
     .pop = blocking_probe,
-    .too_big = large_take,
 };
 
 static void link_up(struct worker *w, uint32_t node)

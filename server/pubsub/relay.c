@@ -212,8 +212,7 @@ static void relay_to(struct survey *s, uint32_t node, const struct question *q, 
     r->body = (struct kv_request){.op = KV_OP_KVRELAY, .args = q->args, .arg_count = q->arg_count};
     r->body.keyspace = q->keyspace;
     r->partition = UINT32_MAX;
-    request_update_deadline(r, DEADLINE_AT, deadline_ns);
-    r->is_unrepeatable = true;
+    request_adopt_deadline(r, deadline_ns);
     r->done = relayed;
     r->owner = s;
     r->owner_id = node;
@@ -362,7 +361,7 @@ static void arrived_wait(struct request *r)
     struct survey *s = request_own(r) ? survey_begin(r) : NULL;
     if (s == NULL) return;
     /* Its sender relies on the delivery, also if it waits no longer. */
-    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER);
+    request_update_deadline(r, DEADLINE_WAIVED);
     kv_list_append(&pubsub_relays(r->w)->arrived, &s->in_waiting);
 }
 

@@ -7,15 +7,14 @@
  * nor Raft wait. A reply is delayed for at most a second, and at most half of the time left until its deadline. */
 struct backpressure {
     bool is_on;
-    struct delayed_reply *head, *tail;
+    struct request *head, *tail;
     uint64_t due_ns;  /* no reply is due before */
     uint64_t delayed; /* replies, since the start */
 };
 
-/* While is_on: true if it has copied the reply and will finish the request later. */
+/* Returns true if it has copied the reply and will finish the request later. */
 bool backpressure_delay(struct request *r, const struct kv_reply *reply);
 /* Once a turn: follows the store, and releases the replies that need not wait any longer. */
 void backpressure_step(struct worker *w);
 void backpressure_release_all(struct worker *w);
-void backpressure_free(struct backpressure *b); /* answers nobody */
 #endif

@@ -59,18 +59,19 @@ enum catalog_verdict catalog_check(struct worker *w, uint64_t since_ns)
 bool catalog_await(struct request *r)
 {
     struct worker *w = r->w;
-    if (!r->lacks_keyspace || !keyspaces_are_known(w)) r->asked_ns = env_now_ns(w->env);
-    r->lacks_keyspace = true;
+    if (r->catalog == CATALOG_UNCHECKED || !keyspaces_are_known(w)) r->asked_ns = env_now_ns(w->env);
+    if (r->catalog == CATALOG_UNCHECKED) r->catalog = CATALOG_AWAITED;
     if (env_now_ns(w->env) >= r->asked_ns + KV_MS(CATALOG_WAIT_MS) &&
         patience_lasts(w, map_get(w, KV_PARTITION_SYSTEM), r->patient_ns))
         r->asked_ns = env_now_ns(w->env);
     switch (catalog_check(w, r->asked_ns)) {
     case CATALOG_CURRENT: /* an error from here on is not about this wait */
+        r->catalog = CATALOG_CHECKED;
         r->phase = KV_PHASE_ROUTE;
         r->partition = 0;
         return true;
     case CATALOG_IN_DOUBT:
-        request_fail(r, KV_LOADING, kv_op_has(r->body.op, KV_CMD_FLUSH) ? FLUSH_DOUBT : CATALOG_DOUBT);
+        request_refuse(r, KV_LOADING, kv_op_has(r->body.op, KV_CMD_FLUSH) ? FLUSH_DOUBT : CATALOG_DOUBT);
         break;
     case CATALOG_PENDING:
         w->routing->catalog.is_awaited = true;

@@ -11,6 +11,9 @@ struct catalog_check {
     uint64_t passed_ns; /* the list holds every keyspace that existed then and was not dropped since */
 };
 
+/* How far a request has come with that comparison. It only advances. */
+enum catalog_progress : uint8_t { CATALOG_UNCHECKED, CATALOG_AWAITED, CATALOG_CHECKED };
+
 enum { CATALOG_POLL_MS = 20, CATALOG_WAIT_MS = 2000 };
 enum catalog_verdict {
     CATALOG_CURRENT, /* a keyspace that is not in the list does not exist */

@@ -2,15 +2,13 @@
 #define SERVER_REQUEST_DEADLINE_H
 #include "server/core/node.h"
 
-/* A request fails at the first request_tick() after its deadline. Code that affects a deadline reports an event with
- * request_update_deadline(), and deadline_after() alone computes the result. */
+/* A request fails at the first request_tick() after its deadline. Code that affects a deadline reports an event, and
+ * deadline_after() alone computes the result. */
 struct request;
 
 #define DEADLINE_NEVER UINT64_MAX
-enum { DEADLINE_CANCELLED = 0 }; /* The request's replica was removed. That is no timeout, and gets no retry. */
 
 enum deadline_event {
-    /* These events come with the current time. */
     DEADLINE_STARTED,     /* The request begins, and gets request_timeout_ns(). */
     DEADLINE_RETRIED,     /* It timed out without effect during a failover, and gets resp.deadline. */
     DEADLINE_PROGRESSED,  /* One of its steps has ended. It gets resp.deadline, unless its client chose a deadline. */
@@ -19,20 +17,23 @@ enum deadline_event {
     DEADLINE_FAILOVER,    /* It waits for a failover (patience.h), and keeps at least half of resp.deadline. */
     DEADLINE_QUEUED,      /* It has a predecessor on its connection, so its time has not begun to run. */
     DEADLINE_KEY_USED,    /* Its idempotency key may get a dedup record now. The request must not outlive that. */
-
-    /* These events come with a point in time, from code that schedules the request itself. */
-    DEADLINE_AT,
-    DEADLINE_AT_LATEST,
-
-    /* This event comes with a duration. */
-    DEADLINE_EXTENDED
+    DEADLINE_WAIVED,      /* Its holder always answers in time, so it needs no deadline. */
+    DEADLINE_CANCELLED,   /* Its replica was removed. It ends now, and a failover does not revive it. */
+    DEADLINE_GIVEN_UP,    /* Waiting has become useless. It ends now, and loses its patience. */
+    DEADLINE_SHARED       /* The same, because its predecessor has timed out. A refusal on its way may still arrive. */
 };
 
 /* Returns the deadline that the request has after the event. It reads only the request and the configuration. */
-uint64_t deadline_after(const struct request *r, enum deadline_event event, uint64_t ns);
+uint64_t deadline_after(const struct request *r, enum deadline_event event, uint64_t now_ns);
+void request_update_deadline(struct request *r, enum deadline_event event);
+/* Lets a request end after a timeout of its own, such as that of a question to one node. */
+void request_set_timeout(struct request *r, uint64_t timeout_ns);
+/* Gives a request the deadline of the work that it belongs to, such as the commit of a batch. */
+void request_adopt_deadline(struct request *r, uint64_t deadline_ns);
 
 /* Returns the timeout that the client chose, or else the default for the request's size. */
 uint64_t request_timeout_ns(const struct request *r);
+bool request_is_cancelled(const struct request *r);
 
 /* Returns kv_request.deadline_ms for a request that must end by `deadline_ns`. It rounds up, since 0 is the default. */
 static inline uint32_t deadline_left_ms(uint64_t deadline_ns, uint64_t now_ns)

@@ -14,7 +14,7 @@ struct op_handler {
     void (*start)(struct request *r);
     /* Runs each time the request is routed. True: it has taken the request, mostly to refuse it. */
     bool (*refuse)(struct request *r);
-    /* Chooses the partition instead of request_locate(), each time the request takes the partition path. */
+    /* Chooses the partition instead of request_locate(), for each attempt that is one read or one log entry. */
     enum route_choice (*route)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
     /* Runs at the leader. Bytes written to `argument` replace the second of two arguments in the log entry (R7);
      * in a flush they follow it. False: it has refused and finished the request. */
@@ -23,17 +23,16 @@ struct op_handler {
     bool keeps_own_order;     /* The handler keeps such requests in order, so they need not wait for each other. */
 };
 
-/* What higher folders do for whole classes of requests: worker.routers. No member is NULL. */
+/* The higher folders carry out the plans (planner.h) through this table, worker.routers. No member is NULL. */
 struct routers {
-    /* PATH_QUORUM (path.h). It finishes the request sooner or later. */
     void (*quorum)(struct request *r, const struct kv_key_rule *rule);
-    /* PATH_TRANSACTION. ROUTE_TO: the request is one log entry of that partition. */
+    /* Starts PLAN_BATCH. With ROUTE_TO, the decoded transaction has turned out to be one log entry. */
     enum route_choice (*transaction)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
-    /* Runs before the partition of a request's keys is looked up. True: it has taken the request (fanout/fan.h). */
+    /* Returns false if the request's keys cannot be divided: they share a slot, or a partition is not known. */
     bool (*fan_out)(struct request *r, const struct kv_key_rule *rule);
-    /* Runs each time a command with KV_CMD_POPS is routed. True: it has taken the request. */
+    /* `refusal` is the reply of an attempt that has proved too large, or zero. Returns false if it cannot start. */
+    bool (*large)(struct request *r, const struct kv_reply *refusal);
+    /* Runs before each attempt of a command with KV_CMD_POPS. Returns true if it has taken the request. */
     bool (*pop)(struct request *r);
-    /* Runs before a request ends with KV_TOO_BIG. True: it has taken the request. */
-    bool (*too_big)(struct request *r, const struct kv_reply *refusal);
 };
 #endif

@@ -2,8 +2,7 @@
 
 #define TO(state) (1u << REQUEST_##state)
 
-/* A reply need not end a request. request_finish() may queue or park it for a retry, hand it to the driver of large
- * commands, which suspends it, or delay the reply. */
+/* request_conclude() may queue or park a request for a retry, suspend it as a large command, or delay its reply. */
 #define ON_REPLY (TO(QUEUED) | TO(PARKED) | TO(SUSPENDED) | TO(PACED) | TO(ENDED))
 
 const uint16_t request_transitions[REQUEST_ENDED + 1] = {
@@ -18,6 +17,6 @@ const uint16_t request_transitions[REQUEST_ENDED + 1] = {
     [REQUEST_FORWARDED] = ON_REPLY,
     [REQUEST_SUSPENDED] = TO(ROUTING),
     [REQUEST_AWAITING] = TO(ROUTING) | TO(PARKED) | TO(ENDED),
-    [REQUEST_PACED] = ON_REPLY,
+    [REQUEST_PACED] = TO(ENDED),
     [REQUEST_ENDED] = 0,
 };

@@ -3,10 +3,10 @@
 #include <stdint.h>
 
 /* The life cycle of a request has two parts. The state says where the request waits, and the outcome says whether it
- * may have taken effect. Only the functions below "Life cycle" in request.h change them.
+ * may have taken effect. Only the functions below "States and outcomes" in request.h change them.
  *
  * (1) The state changes only as request_transitions[] allows. A request that is taken out of a queue keeps its state
- *     until it enters the next one, so request_finish() still sees where the request failed.
+ *     until it enters the next one, so request_conclude() still sees where the request failed.
  * (2) A request ends exactly once.
  * (3) The outcome only advances.
  * (4) An attempt is one proposal of a write, or one sending of it to another node. While an attempt is in flight, the

@@ -1,12 +1,10 @@
-#include "server/request/order.h"
+#include "server/request/order_impl.h"
 
 #include "client/base/hash.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/request/path.h"
-#include "server/request/request.h"
 
-/* A queue is a doubly linked list through the requests. Only its tail is known from outside. */
+/* A queue is a doubly linked list of positions. Only its tail is known from outside. */
 
 /* ---- choosing a queue ---- */
 
@@ -36,7 +34,7 @@ bool order_choose_queue(struct order_connection *c, struct worker *w, const stru
 /* ---- the list ---- */
 
 /* Only a queue that is new can fail for lack of memory. */
-static bool set_tail(struct order_connection *c, uint64_t queue_id, struct request *tail)
+static bool set_tail(struct order_connection *c, uint64_t queue_id, struct order_position *tail)
 {
     if (queue_id == 0) c->tail = tail;
     else if (tail == nullptr) (void)kv_map_remove(&c->tails, queue_id);
@@ -44,208 +42,245 @@ static bool set_tail(struct order_connection *c, uint64_t queue_id, struct reque
     return true;
 }
 
+struct order_position *order_enqueue(struct request *r, struct order_position *before)
+{
+    struct order_position *p = position_of_command(r->command);
+    assert(!r->command->is_queued && (before == nullptr || before->after == nullptr));
+    *p = (struct order_position){.before = before};
+    if (before != nullptr) before->after = p;
+    r->command->is_queued = true;
+    return p;
+}
+
 bool order_append(struct order_connection *c, struct request *r, uint64_t queue_id)
 {
-    assert(r->body.hops == 0 && r->order.connection == nullptr);
-    struct request *before = queue_id == 0 ? c->tail : kv_map_get(&c->tails, queue_id);
-    if (!set_tail(c, queue_id, r)) return false;
-    r->order = (struct order_position){.before = before, .connection = c, .queue_id = queue_id};
-    if (before != nullptr) before->order.after = r;
+    assert(r->body.hops == 0);
+    struct order_position *before = queue_id == 0 ? c->tail : kv_map_get(&c->tails, queue_id);
+    if (!set_tail(c, queue_id, position_of_command(client_command_begin(r)))) return false;
+    struct order_position *p = order_enqueue(r, before);
+    p->connection = c;
+    p->queue_id = queue_id;
     c->last_id = r->owner_id;
+    if (r->body.batching == KV_BATCH_NEVER) r->reason = PLAN_UNBATCHED;
     return true;
 }
 
-bool order_is_last(const struct request *r)
+/* ---- questions ---- */
+
+static const struct order_position *view_of(const struct request *r)
 {
-    return r->order.connection == nullptr || (r->body.hops == 0 && r->order.connection->last_id == r->owner_id);
+    static const struct order_position none;
+    const struct order_position *p = position_of(r);
+    return p != nullptr ? p : &none;
+}
+
+bool order_is_queued(const struct request *r)
+{
+    return position_of(r) != nullptr;
+}
+
+bool order_has_predecessor(const struct request *r)
+{
+    return view_of(r)->before != nullptr;
+}
+
+bool order_has_successor(const struct request *r)
+{
+    return view_of(r)->after != nullptr;
+}
+
+bool order_follows_failure(const struct request *r)
+{
+    return view_of(r)->follows_failure;
+}
+
+bool order_may_be_overtaken(const struct request *r)
+{
+    assert(r->body.hops == 0);
+    return view_of(r)->batch_turn != 0 && view_of(r)->connection->last_id != r->owner_id;
+}
+
+enum kv_err order_shared_error(const struct request *r)
+{
+    return (enum kv_err)view_of(r)->shared_err;
+}
+
+struct request *order_predecessor_in(const struct request *r, enum order_place place)
+{
+    const struct order_position *before = view_of(r)->before;
+    struct request *call = before != nullptr && before->may_overlap ? call_at(before) : nullptr;
+    return call != nullptr && call->state == REQUEST_SUSPENDED && call->held_in == place ? call : nullptr;
+}
+
+struct request *order_sent_predecessor(const struct request *r)
+{
+    const struct order_position *before = view_of(r)->before;
+    bool is_sent = before != nullptr && before->may_overlap && call_at(before) != first_call_at(before);
+    return is_sent ? first_call_at(before) : nullptr;
 }
 
 /* ---- waiting ---- */
 
-static void make_ready(struct request *r)
+static void make_ready(struct order_position *p)
 {
+    struct request *r = call_at(p);
     struct routing *routing = r->w->routing;
     assert(r->state == REQUEST_QUEUED);
-    if (r->order.is_ready) return;
-    r->order.is_ready = true;
+    if (p->is_ready) return;
+    p->is_ready = true;
     r->queue_next = nullptr;
     *routing->ready_end = r;
     routing->ready_end = &r->queue_next;
     worker_turn(r->w);
 }
 
-static void remove_from_ready(struct request *r)
+static void remove_from_ready(struct order_position *p)
 {
-    struct routing *routing = r->w->routing;
-    if (!r->order.is_ready) return;
-    struct request **link = &routing->ready;
+    if (!p->is_ready) return;
+    struct request *r = call_at(p), **link = &r->w->routing->ready;
     while (*link != r) link = &(*link)->queue_next;
     *link = r->queue_next;
-    if (*link == nullptr) routing->ready_end = link;
+    if (*link == nullptr) r->w->routing->ready_end = link;
     r->queue_next = nullptr;
-    r->order.is_ready = false;
+    p->is_ready = false;
 }
 
 void order_wait(struct request *r)
 {
-    assert(r->order.connection != nullptr);
-    if (r->body.hops > 0 && r->order.follows_failure) {
+    struct order_position *p = position_of(r);
+    assert(p != nullptr);
+    if (r->body.hops > 0 && p->follows_failure) {
         r->phase = KV_PHASE_ROUTE;
         request_fail(r, KV_NOT_LEADER, "an earlier request of its connection has not succeeded");
         return;
     }
     if (!request_own(r)) return;
     request_enter(r, REQUEST_QUEUED);
-    r->order.has_begun = r->order.follows_failure = false;
-    if (r->order.before == nullptr) make_ready(r);
-    else r->order.before->order.is_awaited = true;
+    p->has_begun = p->follows_failure = false;
+    if (p->before == nullptr) make_ready(p);
+    else p->before->is_awaited = true;
 }
 
-void order_wake_successor(struct request *r)
+static void wake_successor(struct order_position *p)
 {
-    r->order.is_awaited = false;
-    if (r->order.after != nullptr && r->order.after->state == REQUEST_QUEUED) make_ready(r->order.after);
+    p->is_awaited = false;
+    if (p->after != nullptr && call_at(p->after)->state == REQUEST_QUEUED) make_ready(p->after);
+}
+
+void order_note_progress(struct request *r)
+{
+    if (view_of(r)->is_awaited) wake_successor(position_of(r));
 }
 
 bool order_run(struct worker *w)
 {
     bool has_run = w->routing->ready != nullptr;
     for (struct request *r; (r = w->routing->ready) != nullptr;) {
-        remove_from_ready(r);
-        if (r->order.shared_err != KV_OK) continue; /* The next request_tick() fails it. */
-        if (r->patient_ns != 0 && r->tries == 0) r->patient_ns = worker_event_now_ns(w);
-        if (!r->order.awaits_start) {
+        struct order_position *p = position_of(r);
+        assert(p != nullptr && p->is_ready);
+        remove_from_ready(p);
+        if (p->shared_err != KV_OK) continue; /* The next request_tick() fails it. */
+        if (r->patient_ns != 0 && r->tries == 0) {
             /* Ticks move the deadline of a queued request, but none may have run since a pause of this process. */
-            if (r->patient_ns != 0 && r->tries == 0) request_update_deadline(r, DEADLINE_QUEUED, r->patient_ns);
-            request_reroute(r);
-            continue;
+            r->patient_ns = worker_event_now_ns(w);
+            deadline_report(r, DEADLINE_QUEUED, r->patient_ns);
         }
-        r->order.awaits_start = false;
         request_enter(r, REQUEST_ROUTING);
-        request_start(r);
+        if (w->handlers[r->body.op].start != nullptr) request_start(r);
+        else request_dispatch(r);
     }
     return has_run;
 }
 
-/* ---- delegation ---- */
-
-static void move_position(struct request *from, struct request *to)
-{
-    assert(from->body.hops == 0 && to->order.before == nullptr && to->order.after == nullptr);
-    remove_from_ready(from);
-    to->order = from->order;
-    to->order.follows_failure = false;
-    from->order = (struct order_position){.place = from->order.place, .may_overlap = from->order.may_overlap};
-    if (to->order.before != nullptr) to->order.before->order.after = to;
-    if (to->order.after != nullptr) to->order.after->order.before = to;
-    else (void)set_tail(to->order.connection, to->order.queue_id, to);
-}
-
-void order_delegate(struct request *r, struct request *subrequest)
-{
-    assert(r->state == REQUEST_SUSPENDED && r->order.delegator == nullptr);
-    if (r->order.connection == nullptr) return;
-    move_position(r, subrequest);
-    subrequest->order.delegator = r;
-    subrequest->order.place = ORDER_NOWHERE;
-}
-
-void order_undelegate(struct request *subrequest)
-{
-    struct request *r = subrequest->order.delegator;
-    if (r == nullptr) return;
-    struct order_position own = r->order;
-    move_position(subrequest, r);
-    r->order.delegator = nullptr;
-    r->order.place = own.place;
-    r->order.may_overlap = own.may_overlap;
-}
-
 /* ---- ending ---- */
 
-static const struct request *client_request(const struct request *r)
+static bool is_overdue(const struct order_position *p, uint64_t now_ns)
 {
-    return r->order.delegator != nullptr ? r->order.delegator : r;
-}
-
-static bool is_overdue(const struct request *r, uint64_t now_ns)
-{
-    return now_ns >= client_request(r)->trace.started_ns + r->w->config->resp_deadline / 2;
+    return now_ns >= command_at(p)->started_ns + call_at(p)->w->config->resp_deadline / 2;
 }
 
 /* A write that was proposed here may have given its arguments back, and then has no keys. */
-static struct kv_keys keys_of(const struct request *r)
+static struct kv_keys keys_at(const struct order_position *p)
 {
-    r = client_request(r);
+    const struct request *r = first_call_at(p);
     if (r->memory == nullptr) return (struct kv_keys){};
     return kv_op_key_args(kv_op_info(r->body.op), r->body.args, r->body.arg_count);
 }
 
-static bool needs_key(const struct request *r, struct kv_slice key)
+static bool needs_key(const struct order_position *p, struct kv_slice key)
 {
-    struct kv_keys keys = keys_of(r);
+    struct kv_keys keys = keys_at(p);
     for (uint32_t i = 0; i < keys.count; i++)
         if (kv_slice_eq(kv_keys_at(&keys, i), key)) return true;
     return false;
 }
 
 /* UINT32_MAX stands for a partition that this node does not know. */
-static bool needs_partition(const struct request *r, uint32_t id)
+static bool needs_partition(const struct order_position *p, uint32_t id)
 {
+    const struct request *r = call_at(p);
     if (r->state == REQUEST_PROPOSED || r->state == REQUEST_FORWARDED) return r->partition == id;
-    struct kv_keys keys = keys_of(r);
+    struct kv_keys keys = keys_at(p);
     for (uint32_t i = 0; i < keys.count; i++) {
-        const struct partition *p = order_partition_of(r, kv_keys_at(&keys, i));
-        if ((p != nullptr ? p->id : UINT32_MAX) == id) return true;
+        const struct partition *partition = order_partition_of(r, kv_keys_at(&keys, i));
+        if ((partition != nullptr ? partition->id : UINT32_MAX) == id) return true;
     }
     return false;
 }
 
 /* A request's deadline does not run while it has a predecessor. So that a long pipeline does not wait for one deadline
- * after the other, the successors that need the same failed partition or the same locked key share a timeout. */
-static void share_timeout(const struct request *r, const struct kv_reply *reply)
+ * after the other, the successors that need the same failed partition or the same locked key share a timeout. A whole
+ * partition is busy only if its log takes no more entries. */
+static void share_timeout(const struct order_position *p, const struct kv_reply *reply)
 {
-    enum { IN_FLIGHT_MS = 100 }; /* A forwarded successor gets so long for its refusal to arrive. */
+    const struct request *r = call_at(p);
     uint64_t now_ns = env_now_ns(r->w->env);
     enum kv_err err = reply->err;
     if (err != KV_UNAVAILABLE && err != KV_NO_LEADER && err != KV_BUSY && err != KV_TIMEOUT) return;
-    if (r->order.shared_err != KV_OK || !is_overdue(r, now_ns)) return;
-    bool blames_key = err == KV_BUSY && reply->detail.size > 0; /* A partition that is busy gives no detail. */
-    struct kv_keys keys = keys_of(r);
+    if (p->shared_err != KV_OK || !is_overdue(p, now_ns)) return;
+    bool blames_key = err == KV_BUSY && reply->phase != KV_PHASE_REPLICATE;
+    struct kv_keys keys = keys_at(p);
     if (blames_key && keys.count != 1) return;
-    for (struct request *next = r->order.after; next != nullptr && is_overdue(next, now_ns); next = next->order.after) {
-        if (next->order.shared_err != KV_OK || next->body.keyspace != r->body.keyspace) continue;
-        if (blames_key ? !needs_key(next, kv_keys_at(&keys, 0)) : !needs_partition(next, reply->partition)) continue;
-        next->order.shared_err = (uint8_t)err;
-        next->patient_ns = 0;
-        bool is_in_flight = next->state == REQUEST_FORWARDED || next->state == REQUEST_PROPOSED;
-        request_update_deadline(next, DEADLINE_AT, now_ns + (is_in_flight ? KV_MS(IN_FLIGHT_MS) : 0));
-        if (is_in_flight || next->state == REQUEST_COLLECTED || next->state == REQUEST_READING) continue;
+    for (struct order_position *at = p->after; at != nullptr && is_overdue(at, now_ns); at = at->after) {
+        struct request *next = call_at(at);
+        if (at->shared_err != KV_OK || next->body.keyspace != r->body.keyspace) continue;
+        if (blames_key ? !needs_key(at, kv_keys_at(&keys, 0)) : !needs_partition(at, reply->partition)) continue;
+        at->shared_err = (uint8_t)err;
+        deadline_report(next, DEADLINE_SHARED, now_ns);
+        enum request_state state = next->state;
+        if (state != REQUEST_QUEUED && state != REQUEST_PARKED && state != REQUEST_SUSPENDED) continue;
         next->phase = reply->phase;
-        if (next->state == REQUEST_QUEUED || next->order.place == ORDER_IN_BATCH) next->partition = reply->partition;
+        if (state == REQUEST_QUEUED || next->held_in == ORDER_IN_BATCH) next->partition = reply->partition;
     }
 }
 
-static void leave_connection(struct request *r, const struct kv_reply *reply)
+static void leave_connection(struct order_position *p, const struct kv_reply *reply)
 {
     enum { EMPTY_BYTES_MAX = 5 }; /* A null or an empty aggregate is shorter than any element. */
-    struct order_connection *c = r->order.connection;
-    if (kv_op_has(r->body.op, KV_CMD_POPS)) c->has_popped = reply->value.size > EMPTY_BYTES_MAX;
-    if (r->order.after == nullptr) (void)set_tail(c, r->order.queue_id, r->order.before);
-    else if (reply->err != KV_OK) share_timeout(r, reply);
+    if (kv_op_has(call_at(p)->body.op, KV_CMD_POPS)) p->connection->has_popped = reply->value.size > EMPTY_BYTES_MAX;
+    if (p->after == nullptr) (void)set_tail(p->connection, p->queue_id, p->before);
+    else if (reply->err != KV_OK) share_timeout(p, reply);
+}
+
+void order_forget_call(struct request *r)
+{
+    struct order_position *p = position_of(r);
+    if (p == nullptr) return;
+    remove_from_ready(p);
+    p->follows_failure = false;
 }
 
 void order_leave(struct request *r, const struct kv_reply *reply)
 {
-    if (r->order.delegator != nullptr) {
-        order_undelegate(r);
-        return;
-    }
-    if (r->body.hops > 0) order_link_leave(r, reply);
-    else leave_connection(r, reply);
-    remove_from_ready(r);
-    order_wake_successor(r);
-    if (r->order.before != nullptr) r->order.before->order.after = r->order.after;
-    if (r->order.after != nullptr) r->order.after->order.before = r->order.before;
-    r->order = (struct order_position){};
+    if (!request_is_first_call(r)) client_command_end_call(r);
+    struct order_position *p = position_of(r);
+    if (p == nullptr) return;
+    assert(!order_has_read_too_early(p, reply));
+    if (r->body.hops > 0) order_link_leave(p, reply);
+    else leave_connection(p, reply);
+    remove_from_ready(p);
+    wake_successor(p);
+    if (p->before != nullptr) p->before->after = p->after;
+    if (p->after != nullptr) p->after->before = p->before;
+    r->command->is_queued = false;
 }

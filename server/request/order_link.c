@@ -1,9 +1,41 @@
-#include "server/request/order.h"
-#include "server/request/request.h"
+#include "server/request/order_impl.h"
 
 /* A forwarded request names its predecessor on the same link, which has always arrived before it. If that one is still
  * open, the request is appended behind it. If it has ended, the link knows only the highest id that has failed. So a
  * request may be refused needlessly, which costs a resend. */
+
+/* Returns whether a successor may rely on the request. If its reply is lost, a repeat must not take effect again. */
+static bool has_succeeded(const struct order_position *p, const struct kv_reply *reply)
+{
+    return call_at(p)->is_write ? reply->applied == KV_APPLIED_YES && !p->is_unrecorded : reply->err == KV_OK;
+}
+
+/* ---- at the origin ---- */
+
+enum kv_order order_note_sending(struct request *r, uint64_t id)
+{
+    struct order_position *p = position_of(r);
+    r->body.predecessor_gap = 0;
+    if (p != nullptr) p->follows_failure = false;
+    if (p == nullptr || !p->may_overlap) return KV_ORDER_NONE;
+    if (p->before == nullptr) return KV_ORDER_CONNECTION;
+    assert(call_at(p->before)->state == REQUEST_FORWARDED); /* order_may_send() has allowed it. */
+    r->body.predecessor_gap = (uint32_t)(id - call_at(p->before)->context);
+    return KV_ORDER_CONNECTION;
+}
+
+/* If the request has not succeeded, its leader will refuse the successors too. */
+void order_note_reply(const struct request *r, const struct kv_reply *reply)
+{
+    const struct order_position *p = position_of(r);
+    if (p == nullptr || has_succeeded(p, reply)) return;
+    for (struct order_position *next = p->after; next != nullptr && !next->follows_failure; next = next->after) {
+        if (call_at(next)->state != REQUEST_FORWARDED) break;
+        next->follows_failure = true;
+    }
+}
+
+/* ---- at the leader ---- */
 
 static void note_failure(struct order_link *l, uint64_t id)
 {
@@ -13,23 +45,18 @@ static void note_failure(struct order_link *l, uint64_t id)
 bool order_link_append(struct order_link *l, struct request *r)
 {
     const struct kv_request *body = &r->body;
-    assert(body->hops > 0 && r->order.link == nullptr);
+    assert(body->hops > 0);
     uint64_t predecessor = body->predecessor_gap != 0 ? body->id - body->predecessor_gap : 0;
-    if (!kv_map_put(&l->open, body->id, r)) {
+    struct order_position *before = predecessor != 0 ? kv_map_get(&l->open, predecessor) : nullptr;
+    if (!kv_map_put(&l->open, body->id, position_of_command(client_command_begin(r)))) {
         note_failure(l, body->id);
         return false;
     }
-    r->order.link = l;
-    if (predecessor == 0) return true;
-    struct request *before = kv_map_get(&l->open, predecessor);
-    if (before == nullptr) {
-        r->order.follows_failure = predecessor <= l->failed_id;
-    } else if (before->order.follows_failure || before->order.after != nullptr) {
-        r->order.follows_failure = true;
-    } else {
-        r->order.before = before;
-        before->order.after = r;
-    }
+    bool follows_failure = before != nullptr ? before->follows_failure || before->after != nullptr
+                                             : predecessor != 0 && predecessor <= l->failed_id;
+    struct order_position *p = order_enqueue(r, follows_failure ? nullptr : before);
+    p->link = l;
+    p->follows_failure = follows_failure;
     return true;
 }
 
@@ -38,28 +65,19 @@ void order_link_reject(struct order_link *l, const struct kv_request *body)
     note_failure(l, body->id);
 }
 
-bool order_has_succeeded(const struct request *r, const struct kv_reply *reply)
+void order_note_unrecorded(struct request *r)
 {
-    return r->is_write ? reply->applied == KV_APPLIED_YES && !r->order.is_unrecorded : reply->err == KV_OK;
+    if (order_is_queued(r)) position_of(r)->is_unrecorded = true;
 }
 
-void order_link_leave(struct request *r, const struct kv_reply *reply)
+void order_link_leave(struct order_position *p, const struct kv_reply *reply)
 {
-    (void)kv_map_remove(&r->order.link->open, r->owner_id);
-    if (order_has_succeeded(r, reply) || MUTANT(write_overtakes_failure)) return;
-    note_failure(r->order.link, r->owner_id);
-    for (struct request *next = r->order.after; next != nullptr; next = next->order.after) {
-        if (next->order.follows_failure) break;
-        next->order.follows_failure = true;
-    }
-}
-
-void order_recall_successors(const struct request *r)
-{
-    for (struct request *next = r->order.after; next != nullptr; next = next->order.after) {
-        if (next->state != REQUEST_FORWARDED || next->order.follows_failure) break;
-        next->order.follows_failure = true;
-    }
+    uint64_t id = call_at(p)->owner_id;
+    (void)kv_map_remove(&p->link->open, id);
+    if (has_succeeded(p, reply) || MUTANT(write_overtakes_failure)) return;
+    note_failure(p->link, id);
+    for (struct order_position *next = p->after; next != nullptr && !next->follows_failure; next = next->after)
+        next->follows_failure = true;
 }
 
 void order_link_free(struct order_link *l)

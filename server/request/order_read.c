@@ -1,8 +1,7 @@
 #include <stdlib.h>
 
 #include "server/commands/logged_read.h"
-#include "server/request/order.h"
-#include "server/request/request_impl.h"
+#include "server/request/order_impl.h"
 
 /* A read behind a write goes through the log (commands/logged_read.h), so that writes may follow it in turn. */
 
@@ -25,14 +24,16 @@ bool order_log_read(struct request *r)
     r->body.args = r->memory = args;
     r->body.arg_count += LOGGED_READ_OWN;
     r->body.op = KV_OP_KVREAD;
-    r->is_write = r->body.is_logged = true;
-    r->order.only_reads = false;
+    r->is_write = true;
+    r->reason = PLAN_LOGGED_READ;
+    r->plan = PLAN_ENTRY;
+    position_of(r)->only_reads = false;
     return true;
 }
 
 static void unlog(struct request *r)
 {
-    if (!r->body.is_pipelined) {
+    if (r->reason == PLAN_LOGGED_READ) {
         r->body.op = (enum kv_op)le16_get(r->body.args[LOGGED_READ_OP].data);
         r->body.args += LOGGED_READ_OWN;
         r->body.arg_count -= LOGGED_READ_OWN;
@@ -40,15 +41,16 @@ static void unlog(struct request *r)
     }
     assert(!r->stamped);
     r->body.sequence = 0;
-    r->body.is_logged = r->body.is_pipelined = false;
-    r->body.is_unbatched = true;
+    r->reason = PLAN_UNBATCHED;
 }
 
 /* A full disk and a standby refuse an entry before it is proposed, and then no successor has taken effect either. */
 static bool may_repeat(const struct request *r, const struct kv_reply *reply)
 {
-    if (r->order.shared_err != KV_OK || r->patient_ns == 0 || r->w->stopping) return false;
-    if (order_is_last(r) || MUTANT(logged_read_overtaken)) return true;
+    const struct order_position *p = position_of(r);
+    assert(r->body.hops == 0);
+    if (p->shared_err != KV_OK || r->patient_ns == 0 || r->w->stopping) return false;
+    if (p->connection->last_id == r->owner_id || MUTANT(logged_read_overtaken)) return true;
     if (reply->applied != KV_APPLIED_NO || r->outcome != REQUEST_UNAPPLIED) return false;
     return disk_error_is_shortage(reply->err) || reply->err == KV_DENIED;
 }
@@ -61,7 +63,7 @@ static bool repeats_logged_read(struct request *r, struct kv_reply *reply)
     if (reply->err == KV_OK ? reply->value.size > 0 : reply->applied == KV_APPLIED_YES) return false;
     if (may_repeat(r, reply)) {
         unlog(r);
-        request_update_deadline(r, DEADLINE_RETRIED, env_now_ns(r->w->env));
+        request_update_deadline(r, DEADLINE_RETRIED);
         return true;
     }
     if (reply->err == KV_OK) *reply = (struct kv_reply){.err = KV_UNAVAILABLE, .detail = kv_str(lost)};
@@ -71,15 +73,17 @@ static bool repeats_logged_read(struct request *r, struct kv_reply *reply)
 
 /* Returns whether a read has its result before its predecessor. The predecessor could then see newer data than this
  * read did, so the result must be dropped. A reply that only rejects the arguments has read nothing, and is kept. */
-static bool has_read_too_early(const struct request *r, const struct kv_reply *reply)
+bool order_has_read_too_early(const struct order_position *p, const struct kv_reply *reply)
 {
-    if (!r->order.only_reads || reply->err != KV_OK || reply->phase == KV_PHASE_PARSE) return false;
-    return (r->order.before != nullptr || r->order.follows_failure) && !MUTANT(read_overtakes_read);
+    if (!p->only_reads || reply->err != KV_OK || reply->phase == KV_PHASE_PARSE) return false;
+    return (p->before != nullptr || p->follows_failure) && !MUTANT(read_overtakes_read);
 }
 
 bool order_repeats_read(struct request *r, struct kv_reply *reply)
 {
-    bool repeats = r->body.is_logged ? repeats_logged_read(r, reply) : has_read_too_early(r, reply);
+    const struct order_position *p = position_of(r);
+    if (p == nullptr) return false;
+    bool repeats = plan_is_logged_read(r->reason) ? repeats_logged_read(r, reply) : order_has_read_too_early(p, reply);
     if (repeats) order_wait(r);
     return repeats;
 }

@@ -1,13 +1,6 @@
 #include "server/request/pace.h"
 
-#include <stdlib.h>
-
-#include "server/request/request.h"
-
-struct held { /* r->holder, which owns it */
-    struct kv_reply reply;
-    uint8_t bytes[];
-};
+#include "server/request/request_impl.h"
 
 static uint64_t service_ns(const struct worker *w)
 {
@@ -43,22 +36,12 @@ void pace_excuse(struct request *r)
     r->is_admitted = false;
 }
 
-static void give(struct request *r)
-{
-    struct held *h = r->holder;
-    r->holder = NULL;
-    pace_excuse(r);
-    request_finish(r, &h->reply);
-    free(h);
-}
-
 static void give_head(struct pace *p)
 {
     struct request *r = p->head;
     p->head = r->queue_next;
     if (p->head == NULL) p->tail = NULL;
-    r->queue_next = NULL;
-    give(r);
+    request_release_reply(r);
 }
 
 static void timer_set(struct worker *w, uint64_t now_ns)
@@ -91,19 +74,7 @@ bool pace_hold(struct request *r, const struct kv_reply *reply)
 {
     struct worker *w = r->w;
     struct pace *p = &w->routing->pace;
-    struct held *h = w->stopping ? NULL : malloc(sizeof *h + reply->value.size + reply->detail.size);
-    if (h == NULL) {
-        pace_excuse(r);
-        return false;
-    }
-    h->reply = *reply;
-    h->reply.value.data = h->bytes;
-    h->reply.detail.data = h->bytes + reply->value.size;
-    if (reply->value.size > 0) memcpy(h->bytes, reply->value.data, reply->value.size);
-    if (reply->detail.size > 0) memcpy(h->bytes + reply->value.size, reply->detail.data, reply->detail.size);
-    r->holder = h;
-    request_enter(r, REQUEST_PACED);
-    r->queue_next = NULL;
+    if (w->stopping || !request_hold_reply(r, reply)) return false;
     if (p->tail != NULL) {
         p->tail->queue_next = r;
     } else {
@@ -120,8 +91,7 @@ void pace_close(struct worker *w)
 {
     struct pace *p = &w->routing->pace;
     if (p->timer.heap_index != 0) w->env->ops->timer_stop(w->env, &p->timer);
-    for (; p->head != NULL; p->head = p->head->queue_next) free(p->head->holder);
-    p->tail = NULL;
+    p->head = p->tail = NULL;
 }
 
 void pace_drain(struct worker *w)

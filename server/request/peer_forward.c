@@ -6,10 +6,10 @@
 #include "server/core/archive_clock.h"
 #include "server/request/request.h"
 
-/* Requests that another node is asked for, and what comes back for them. */
+/* This file sends requests to other nodes, and takes their replies. */
 
-/* Forwarded requests carry an idempotency key if they write, so all may be sent again, except KVFLUSH and writes
- * in AP keyspaces: they leave no dedup record. */
+/* A forwarded write carries an idempotency key, so it may be sent again. KVFLUSH and the writes of AP keyspaces leave
+ * no dedup record, so they fail instead. So does a question to that very node. */
 void peer_forwards_park(struct worker *w, uint32_t node)
 {
     struct peer_forwards *forwards = peer_forwards(w->peers, node);
@@ -25,7 +25,9 @@ void peer_forwards_park(struct worker *w, uint32_t node)
         session_settle(r, false);
         if (request_is_anywhere(r)) kv_choice_forgotten(&forwards->choice);
         if (kv_op_has(r->body.op, KV_CMD_NO_RESEND)) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
-        else if (r->is_unrepeatable) request_fail(r, KV_UNAVAILABLE, "the link to the coordinating node broke");
+        else if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A) request_fail(r, KV_UNAVAILABLE, nullptr);
+        else if (r->plan == PLAN_QUORUM && r->is_write)
+            request_fail(r, KV_UNAVAILABLE, "the link to the coordinating node broke");
         else request_park(r, KV_MS(20));
     }
     kv_map_free(&old);
@@ -38,7 +40,7 @@ bool peer_refuses(const struct kv_reply *reply)
     return elsewhere && reply->applied == KV_APPLIED_NO;
 }
 
-/* It leads no more, and a quiet group would not notice. */
+/* The node no longer leads the partition, which a quiescent replica would not notice by itself. */
 static void leader_doubted(const struct worker *w, uint32_t node, uint32_t partition)
 {
     struct replica *replica = map_replica(w, partition);
@@ -56,7 +58,7 @@ static void wait_for_lock(struct request *r)
 /* The request may have been refused only because of its predecessor, so it needs no pause, and its time begins anew. */
 static void requeue(struct request *r)
 {
-    if (r->patient_ns != 0) request_update_deadline(r, DEADLINE_QUEUED, env_now_ns(r->w->env));
+    if (r->patient_ns != 0) request_update_deadline(r, DEADLINE_QUEUED);
     order_wait(r);
 }
 
@@ -64,25 +66,25 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
 {
     bool refuses = peer_refuses(reply);
     session_settle(r, reply->applied != KV_APPLIED_MAYBE);
-    r->wants_leader = r->wants_leader || (refuses && request_is_anywhere(r));
-    if (r->order.after != NULL && !order_has_succeeded(r, reply)) order_recall_successors(r);
+    if (refuses && request_is_anywhere(r)) r->reason = PLAN_REPLICA_DECLINED;
+    order_note_reply(r, reply);
     if (refuses) leader_doubted(w, node, r->partition);
     if (refuses && r->is_write) request_attempt_refused(r);
-    bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* who named the partition asks again by itself */
+    bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* A sender that named the partition retries. */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {
         /* A refused request that follows another is resent from its connection's queue. The request of an abandoned
          * transaction is no longer in that queue, so it is retried alone. */
         if (reply_says_to_wait(reply)) wait_for_lock(r);
-        else if (r->body.predecessor_gap != 0 && r->order.connection != NULL) requeue(r);
+        else if (r->body.predecessor_gap != 0 && order_is_queued(r)) requeue(r);
         else request_park(r, KV_MS(5));
         worker_turn(w);
         return;
     }
     bool is_in_doubt = r->outcome == REQUEST_IN_DOUBT;
     if (r->is_write && reply->applied == KV_APPLIED_NO && is_in_doubt && reply->err != KV_OK && r->tries > 1)
-        reply->applied = KV_APPLIED_MAYBE; /* an earlier sending may have taken effect */
-    request_finish(r, reply);
+        reply->applied = KV_APPLIED_MAYBE; /* An earlier sending may have taken effect. */
+    request_conclude(r, reply);
 }
 
 static void take_reply(struct worker *w, uint32_t node, struct kv_slice body, struct kv_arena *arena)
@@ -97,7 +99,7 @@ static void take_reply(struct worker *w, uint32_t node, struct kv_slice body, st
     }
     if (!MUTANT(archive_clock_stays_home)) archive_clock_raise(&w->archive_clock, clock);
     struct request *r = kv_map_remove(&forwards->open, reply.id);
-    if (r == NULL) return; /* its deadline passed */
+    if (r == NULL) return; /* Its deadline has passed. */
     if (request_is_anywhere(r)) {
         uint64_t now_ns = env_now_ns(w->env), took_ns = now_ns - r->asked_ns;
         if (peer_refuses(&reply) && took_ns < KV_CHOICE_REFUSAL_NS) took_ns = KV_CHOICE_REFUSAL_NS;
@@ -127,16 +129,14 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     struct peer_forwards *forwards = peer_forwards(p, node);
     uint64_t now = env_now_ns(r->w->env), round_trip_ns = peer_round_trip_ns(p, node);
     uint64_t id = ++forwards->last_id;
-    bool follows = r->order.may_overlap && r->order.before != NULL;
-    r->body.predecessor_gap = follows ? (uint32_t)(id - r->order.before->context) : 0;
-    r->order.follows_failure = false;
+    enum kv_order order = order_note_sending(r, id);
     struct kv_request body = r->body;
     body.id = id;
-    body.order = r->order.may_overlap ? KV_ORDER_CONNECTION : KV_ORDER_NONE;
+    body.order = (uint8_t)order;
     body.hops = r->body.hops + 1;
     body.is_poll = body.is_poll && (!request_may_have_applied(r) || MUTANT(poll_resent_unlogged));
     uint64_t left_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
-    if (left_ns > 2 * round_trip_ns) left_ns -= round_trip_ns; /* so that its last answer comes in time */
+    if (left_ns > 2 * round_trip_ns) left_ns -= round_trip_ns; /* Its last reply then arrives in time. */
     body.deadline_ms = (uint32_t)(left_ns / KV_MS(1) + 1);
     kv_buf_clear(&forwards->frame);
     kv_request_encode(&body, &forwards->frame);
@@ -144,10 +144,10 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     struct kv_slice frame = kv_buf_slice(&forwards->frame);
     if (forwards->frame.failed || frame.size > CHANNEL_FRAME_BYTES_MAX || !kv_map_put(&forwards->open, body.id, r))
         return KV_UNAVAILABLE;
-    assert(frame.size > 0); /* it has its kind */
+    assert(frame.size > 0); /* The first byte is the kind of the frame. */
     flows_send(flows, flow_of(r), frame.data[0], kv_slice(frame.data + 1, frame.size - 1), now);
     if (r->is_write) {
-        if (!request_may_have_applied(r)) request_update_deadline(r, DEADLINE_KEY_USED, now);
+        if (!request_may_have_applied(r)) request_update_deadline(r, DEADLINE_KEY_USED);
         request_attempt_began(r);
     }
     if (request_is_anywhere(r)) {

@@ -6,16 +6,17 @@
 #include "server/cluster/map.h"
 #include "server/commands/txn/txn_step.h"
 
-/* Writes wait for the end of their turn, beside others of their partition, and are routed in a row: with many partitions each
- * write would else meet another one's group and core, and fetch both from memory.
+/* Writes wait until the end of the event-loop iteration, and are then routed partition by partition. With many
+ * partitions, each write would otherwise fetch another Raft group from memory.
  *
- * (1) The collected writes go on in the order in which they came, before anything is applied, and before the map
- *     changes by which their partition was found.
- * (2) Only the partition's first line of memory is looked at before.
- * (3) The arguments are copied for the turn: the bytes they lie in are overwritten by what the next client says.
- * (4) Nothing branches on whether a write is the first of its partition: with many partitions that cannot be predicted. */
-enum { ARGS_BYTES_MAX = 4096, /* larger ones get memory of their own, which they keep */
-       ARGS_LINES = 3 };      /* cache lines of them that are prefetched */
+ * (1) The writes of a partition keep their order. They go on before anything is applied, and before the map changes.
+ * (2) Until then, only the partition's first cache line is used.
+ * (3) The arguments are copied, because the next client's input overwrites them.
+ * (4) Nothing branches on whether a write is the first of its partition, because that cannot be predicted. */
+enum {
+    ARGS_BYTES_MAX = 4096, /* Larger arguments get memory of their own, which they keep. */
+    ARGS_LINES = 3         /* So many cache lines of the arguments are prefetched. */
+};
 
 static bool keep_arguments(struct request *r)
 {
@@ -27,7 +28,7 @@ static bool keep_arguments(struct request *r)
     return true;
 }
 
-/* In line for the end of the turn. False: no memory. */
+/* Lists the partition for the end of the iteration. Returns false if memory is short. */
 static bool collects(struct worker *w, struct partition *p)
 {
     struct partition_line *l = &w->routing->collecting;
@@ -39,7 +40,7 @@ static bool collects(struct worker *w, struct partition *p)
         l->room = room;
     }
     if (l->count == 0) worker_turn(w);
-    l->at[l->count] = p; /* (4): it counts only if the partition is new here */
+    l->at[l->count] = p; /* By (4), this is always written, but counts only if the partition is new. */
     l->count += !p->collects;
     p->collects = true;
     return true;
@@ -47,7 +48,8 @@ static bool collects(struct worker *w, struct partition *p)
 
 bool request_collect(struct request *r, struct partition *p)
 {
-    if (!r->is_write || p->replica == NULL || r->order.delegator != NULL) return false;
+    bool is_later_call = r->command != nullptr && !request_is_first_call(r);
+    if (!r->is_write || p->replica == NULL || is_later_call) return false;
     if (kv_op_is_of_merges(r->body.op) || txn_is_step(r->body.op) || !collects(r->w, p)) return false;
     if (!keep_arguments(r)) return true;
     request_enter(r, REQUEST_COLLECTED);
@@ -74,10 +76,11 @@ static void prefetch_write(const struct request *r)
     request_prefetch(r);
 }
 
-/* Of a write that was prefetched a step ago: what it points to. */
+/* Prefetches what a write points to. The write itself was prefetched a step ago. */
 static void prefetch_behind(const struct request *r)
 {
-    for (uintptr_t line = 0; line < ARGS_LINES; line++) kv_prefetch((const void *)((uintptr_t)r->body.args + line * REQUEST_LINE_BYTES));
+    for (uintptr_t line = 0; line < ARGS_LINES; line++)
+        kv_prefetch((const void *)((uintptr_t)r->body.args + line * REQUEST_LINE_BYTES));
     prefetch_write(request_next_or_last(r));
 }
 

@@ -6,9 +6,8 @@
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
-#include "server/request/path.h"
 
-/* Finds the partition of a key, and of a request on the partition path (path.h). */
+/* This file finds the partition of a key, and of a request that is one read or one log entry. */
 
 struct partition *request_partition(const struct worker *w, struct kv_slice encoded)
 {
@@ -23,7 +22,7 @@ enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rul
     if (rule == &kv_key_rule_default) {
         if (key.size > KV_USER_KEY_BYTES_MAX) return KV_TOO_BIG;
         *out = map_slot(w, kv_slot(key));
-        kv_prefetch(*out); /* met at random */
+        kv_prefetch(*out); /* It is rarely in the cache. */
     } else {
         struct kv_key encoded;
         enum kv_err err = kv_key_encode(rule, key, &encoded);
@@ -33,8 +32,7 @@ enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rul
     return *out == NULL ? KV_NO_LEADER : KV_OK;
 }
 
-/* The same for a read, which is served at once: the way to its row is fetched from memory while partition, group and
- * core are. */
+/* A read is served at once, so this also prefetches the lookup of its row. */
 static enum kv_err partition_of_read(const struct worker *w, const struct kv_key_rule *rule, struct kv_slice key,
                                      struct partition **out)
 {
@@ -47,8 +45,8 @@ static enum kv_err partition_of_read(const struct worker *w, const struct kv_key
     return KV_OK;
 }
 
-/* The partition of every key if they agree. KV_CROSS_SHARD; KV_TOO_BIG, KV_NOT_FOUND: a key; KV_NO_LEADER: no such
- * partition is known. *at: the key that could not be. */
+/* Finds the partition that holds all keys of the request. Returns KV_CROSS_SHARD if there are several, or an error of
+ * request_partition_of() with its key in `*at`. */
 static enum kv_err one_partition(struct request *r, const struct kv_key_rule *rule, const struct kv_op_info *info,
                                  struct partition **out, struct kv_slice *at)
 {
@@ -64,7 +62,7 @@ static enum kv_err one_partition(struct request *r, const struct kv_key_rule *ru
         differs = differs || (p != NULL && of != p);
         p = of;
     }
-    if (differs) return KV_CROSS_SHARD; /* only now: a fan-out waits until the partitions of all keys are known */
+    if (differs) return KV_CROSS_SHARD; /* An unknown partition comes first, since the request can wait for it. */
     *out = p;
     return KV_OK;
 }
@@ -95,7 +93,7 @@ void request_refuse_key(struct request *r, const struct kv_key_rule *rule, enum 
     request_fail(r, err, text);
 }
 
-/* The partition that the request names has ended, here or by what its keys' owner said. */
+/* Returns whether the partition that the request names has ended, or no longer holds its key. */
 static bool is_elsewhere(struct request *r, const struct partition *p, const struct kv_key_rule *rule,
                          const struct kv_op_info *info)
 {
@@ -112,11 +110,10 @@ static enum route_choice refuse(struct request *r, enum kv_err err, const char *
     return ROUTE_TAKEN;
 }
 
-/* Several keys may lie anywhere: by the partition of the first alone, the others would be said not to be there. And no
- * single partition can run a command on the whole keyspace. */
+/* Several keys may lie anywhere. The partition of the first would wrongly say that the others do not exist. */
 static bool follows_pin(const struct request *r, const struct kv_op_info *info)
 {
-    if (!r->body.pinned || request_is_of_system(r) || kv_op_route(r->body.op) == KV_CMD_ROUTE_FAN_OUT) return false;
+    if (!r->body.pinned || request_is_of_system(r)) return false;
     return kv_op_key_args(info, r->body.args, r->body.arg_count).count <= 1;
 }
 
@@ -138,12 +135,12 @@ static enum route_choice by_pin(struct request *r, const struct kv_key_rule *rul
     assert(r->body.pinned);
     struct partition *p = map_get(r->w, r->body.partition);
     if (p != NULL && p->range_epoch == 0) p = NULL;
-    /* Keys are encoded by the partition's own rule: those of another keyspace have no business there. */
+    /* A partition encodes keys by its own rule, so it must not get those of another keyspace. */
     bool is_foreign = p != NULL && p->keyspace != r->body.keyspace && kv_op_route(r->body.op) != KV_CMD_ROUTE_AWAIT;
-    bool is_hearsay = p != NULL && p->replica == NULL && p->range_epoch < r->body.range_epoch; /* sender knows more */
+    bool is_map_behind = p != NULL && p->replica == NULL && p->range_epoch < r->body.range_epoch;
     bool is_stale =
         p != NULL && (p->range_epoch != r->body.range_epoch || is_foreign || is_key_outside(r, p, rule, info));
-    if (!is_hearsay && (is_stale || is_elsewhere(r, p, rule, info))) return refuse(r, KV_WRONG_SHARD, NULL);
+    if (!is_map_behind && (is_stale || is_elsewhere(r, p, rule, info))) return refuse(r, KV_WRONG_SHARD, NULL);
     *out = p;
     return ROUTE_TO;
 }
@@ -171,7 +168,6 @@ static enum route_choice by_keys(struct request *r, const struct kv_key_rule *ru
         *out = p != NULL && map_descriptor(p) != NULL ? p : NULL;
         return ROUTE_TO;
     }
-    if (r->w->routers->fan_out(r, rule)) return ROUTE_TAKEN;
     struct kv_slice key = {0};
     enum kv_err err = one_partition(r, rule, info, out, &key);
     if (err == KV_OK || err == KV_NO_LEADER) return ROUTE_TO;

@@ -2,14 +2,13 @@
 
 #include <stdlib.h>
 
-/* Open requests stand in a ring in the order they came, each at a place of its own, since what is old must be found: for deadlines,
- * and for who waits in line. They end in about that order, but of many partitions not quite: a list through the requests would have
- * each of them reach into its neighbours, which are long out of the processor's cache. What ends leaves its place empty. */
+/* A ring buffer lists the open requests in the order of their arrival. A request that ends leaves its place empty. A
+ * linked list would make it touch its neighbours, which have long left the processor's cache. */
 enum { ROOM_MIN = 256 };
 
 static uint32_t mask_of(const struct open_requests *o)
 {
-    return o->room - 1; /* of an empty ring all bits, for no place at all */
+    return o->room - 1;
 }
 
 static bool grow(struct open_requests *o)
@@ -24,7 +23,7 @@ static bool grow(struct open_requests *o)
     return true;
 }
 
-static void close_ranks(struct open_requests *o)
+static void compact(struct open_requests *o)
 {
     uint64_t to = o->head;
     for (uint64_t p = o->head; p != o->tail; p++) {
@@ -40,8 +39,8 @@ bool request_open_add(struct worker *w, struct request *r)
 {
     struct open_requests *o = &w->routing->open;
     if (o->tail - o->head == o->room) {
-        /* Only if half of the places are empty: so one that is added costs at most the moving of another. Nobody moves during a walk. */
-        if (o->room > 0 && o->count <= o->room / 2 && !o->is_walked) close_ranks(o);
+        /* Compacting a ring that is half empty costs one move for each request that can then be added. */
+        if (o->room > 0 && o->count <= o->room / 2 && !o->is_walked) compact(o);
         else if (!grow(o)) return false;
     }
     r->place = o->tail++;

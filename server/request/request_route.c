@@ -5,9 +5,8 @@
 #include "server/cluster/nodes.h"
 #include "server/request/pace.h"
 
-/* The last step of routing. A request goes to its partition's leader: here, or over a link, or it waits for
- * one to appear. It may go round several times inside its deadline, but never again once
- * its effect is uncertain and nothing makes a repeat harmless. */
+/* This is the last step of routing. A request goes to its partition's leader, here or on another node, or it waits
+ * until there is one. */
 
 void request_forward(struct request *r, uint32_t node)
 {
@@ -19,7 +18,7 @@ void request_forward(struct request *r, uint32_t node)
     }
     w->reads_sent += request_is_anywhere(r);
     if (!request_own(r)) return;
-    if (r->is_write && r->body.sequence == 0) session_stamp(r); /* so that a repeat is harmless */
+    if (r->is_write && r->body.sequence == 0) session_stamp(r); /* A repeat is then harmless. */
     r->phase = KV_PHASE_FORWARD;
     if (peer_forward(w->peers, node, r) == KV_OK) return;
     session_settle(r, true);
@@ -28,7 +27,7 @@ void request_forward(struct request *r, uint32_t node)
 
 /* A read at level any needs one replica and no leader. Without a majority nobody announces the partition, and the
  * nodes that its descriptor names may be empty, so the read is offered to a connected node drawn at random, again
- * after each refusal. False: it is no such read, or no node is connected. */
+ * after each refusal. Returns false if it is no such read, or no node is connected. */
 static bool offer_to_any_node(struct request *r)
 {
     struct worker *w = r->w;
@@ -46,16 +45,22 @@ static bool offer_to_any_node(struct request *r)
 void request_route(struct request *r, struct partition *p)
 {
     struct worker *w = r->w;
+    if (p == nullptr) {
+        r->partition = UINT32_MAX;
+        if (!offer_to_any_node(r)) request_absent(r);
+        return;
+    }
     struct replica *replica = p->replica;
-    bool is_anywhere = request_is_anywhere(r) && !r->wants_leader;
+    bool is_anywhere = request_is_anywhere(r) && r->reason != PLAN_REPLICA_DECLINED;
     r->partition = p->id;
     r->tries++;
     if (w->poisoned) {
         request_fail(r, KV_POISONED, REACH_DISK_FAILED);
         return;
     }
-    /* Frozen rows stand as they were until they are absorbed: old, and so good enough for `any` alone. */
-    if (replica != NULL && replica->ops->must_wait(replica, r->body.op) && !(is_anywhere && r->body.level == KV_LEVEL_ANY)) {
+    /* The rows of a replica that is frozen for a merge may be old, so they serve only reads at the level `any`. */
+    bool takes_old_rows = is_anywhere && r->body.level == KV_LEVEL_ANY;
+    if (replica != NULL && replica->ops->must_wait(replica, r->body.op) && !takes_old_rows) {
         request_park(r, KV_MS(20));
         return;
     }
@@ -71,29 +76,29 @@ void request_route(struct request *r, struct partition *p)
         return;
     }
     if (replica != NULL && replica->ops->refuse_leaderless(replica, r)) return;
-    uint32_t way = map_way(w, p);
+    uint32_t next_hop = map_way(w, p);
     if (replica == NULL && nodes_are_one(w)) {
         request_absent(r);
         return;
     }
-    if (is_anywhere && map_nearest(w, p) != 0) way = map_nearest(w, p);
+    if (is_anywhere && map_nearest(w, p) != 0) next_hop = map_nearest(w, p);
     else if (r->body.level == KV_LEVEL_ANY && offer_to_any_node(r)) return;
-    if (r->body.hops >= NODE_FORWARD_HOPS_MAX || way == 0 || way == w->node_id) {
-        request_park(r, replica != NULL ? 0 : KV_MS(50)); /* nobody says when one we have no replica of gets a leader */
+    if (r->body.hops >= NODE_FORWARD_HOPS_MAX || next_hop == 0 || next_hop == w->node_id) {
+        request_park(r, replica != NULL ? 0 : KV_MS(50)); /* Only a local replica wakes it for a new leader. */
         return;
     }
-    request_forward(r, way);
+    request_forward(r, next_hop);
 }
 
 void request_to_leader(struct request *r)
 {
     struct partition *p = map_get(r->w, r->partition);
-    r->wants_leader = true;
-    if (p == NULL || r->body.hops > 0) request_park(r, 0); /* who forwarded it asks the leader next */
+    if (request_is_anywhere(r)) r->reason = PLAN_REPLICA_DECLINED;
+    if (p == NULL || r->body.hops > 0) request_park(r, 0); /* Its origin asks the leader next. */
     else request_route(r, p);
 }
 
-/* Its partition is not known: the first ones are still being made, or it was damaged and its successor is on the way. */
+/* The first partitions may still be being made, or the successor of a damaged one. */
 void request_absent(struct request *r)
 {
     struct worker *w = r->w;
@@ -103,10 +108,4 @@ void request_absent(struct request *r)
     }
     r->partition = UINT32_MAX;
     request_park(r, KV_MS(50));
-}
-
-void request_route_unknown(struct request *r)
-{
-    r->partition = UINT32_MAX;
-    if (!offer_to_any_node(r)) request_absent(r);
 }

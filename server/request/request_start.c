@@ -9,7 +9,7 @@
 #include "server/commands/types/long_value.h"
 #include "server/core/feature.h"
 
-/* What is checked once for each request, before it is routed. From here on its operation exists, the cluster's
+/* These checks run once for each request, before it is routed. From here on its operation exists, the cluster's
  * feature level has it, and its arity fits. */
 
 static void finish_resp_error(struct request *r, enum kv_err err, struct kv_buf *text)
@@ -33,7 +33,7 @@ static bool may_be_requested(const struct request *r)
     return !kv_op_has(r->body.op, KV_CMD_RESHAPES) || is_trusted(r);
 }
 
-/* False: the request has been answered. */
+/* Returns false if it has ended the request. */
 static bool resolve_copy(struct request *r)
 {
     if (!request_own(r)) return false;
@@ -48,27 +48,22 @@ static bool resolve_copy(struct request *r)
 bool request_needs_feature(struct request *r, uint32_t level)
 {
     if (level <= feature_level(r->w)) return false;
-    if (r->body.hops > 0) request_park(r, 0); /* the sender heard of the upgrade first, and asks again */
+    if (r->body.hops > 0) request_park(r, 0); /* Its origin has heard of the upgrade first, and asks again. */
     else if (feature_is_known(r->w)) request_fail(r, KV_VERSION, FEATURE_REFUSAL);
-    else request_fail(r, KV_LOADING, "this node has not heard from its cluster yet");
+    else request_refuse(r, KV_LOADING, "this node has not heard from its cluster yet");
     return true;
 }
 
-bool request_has_long_value(const struct request *r)
-{
-    size_t size = long_value_size(r->body.op, r->body.args, r->body.arg_count);
-    return size != 0 && size <= config_string_accepted(r->w->config);
-}
-
-/* False: the request has been answered. */
+/* Returns false if it has ended the request. */
 static bool check_arguments(struct request *r)
 {
-    assert(r->body.hops == 0); /* the first node checks them, and only it may rewrite them */
+    assert(r->body.hops == 0); /* The origin checks them, and only it may rewrite them. */
     if (kv_op_has(r->body.op, KV_CMD_NAMES_DB) && !resolve_copy(r)) return false;
     if (kv_op_is_maintenance(r->body.op)) return true;
-    if (request_has_long_value(r)) { /* this refusal makes it a large command, except in an AP keyspace */
-        request_fail(r, KV_TOO_BIG, "a value over 8 MiB needs a CP keyspace");
-        return false;
+    size_t long_bytes = long_value_size(r->body.op, r->body.args, r->body.arg_count);
+    if (long_bytes != 0 && long_bytes <= config_string_accepted(r->w->config)) {
+        r->reason = PLAN_LONG_VALUE;
+        return true;
     }
     struct kv_buf *text = &r->w->routing->check_reply;
     kv_buf_clear(text);
@@ -85,14 +80,15 @@ void request_start(struct request *r)
     struct worker *w = r->w;
     enum kv_op op = r->body.op;
     const struct kv_op_info *info = kv_op_info(op);
+    assert(r->state == REQUEST_ROUTING && r->done != nullptr);
     r->phase = KV_PHASE_ROUTE;
     if (info == NULL || !may_be_requested(r)) {
         request_fail(r, KV_BAD_ARGUMENT, "no such operation");
         return;
     }
-    request_update_deadline(r, DEADLINE_STARTED, worker_event_now_ns(w));
+    request_update_deadline(r, DEADLINE_STARTED);
     r->is_write = info->kind == KV_OP_KIND_W;
-    if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT; /* not said */
+    if (r->body.keyspace == KV_KEYSPACE_SYSTEM && !is_trusted(r)) r->body.keyspace = KV_KEYSPACE_DEFAULT;
     if (r->body.arg_count < (uint32_t)info->arity_min ||
         (info->arity_max >= 0 && r->body.arg_count > (uint32_t)info->arity_max)) {
         request_fail(r, KV_BAD_ARGUMENT, "wrong number of arguments");
@@ -104,16 +100,14 @@ void request_start(struct request *r)
     }
     if (request_needs_feature(r, kv_op_feature(op))) return;
     if (w->handlers[op].start != NULL) {
-        r->order.awaits_start = r->order.connection != NULL && !order_may_start(r);
-        if (r->order.awaits_start) order_wait(r);
-        else w->handlers[op].start(r);
+        if (order_admit_start(r)) w->handlers[op].start(r);
         return;
     }
     if (info->kind == KV_OP_KIND_A) {
         request_fail(r, KV_BAD_ARGUMENT, "no such operation");
         return;
     }
-    /* A Redis client knows of no other node: it is served as long as its connection is there. */
+    /* A Redis client knows of no other node, so it is served as long as its connection lasts. */
     if (w->stopping && r->is_write && (r->body.roams || r->internal) && !txn_is_step(op)) {
         request_fail(r, KV_UNAVAILABLE, "this node is shutting down; ask another");
         return;

@@ -9,7 +9,7 @@ bool routing_init(struct worker *w)
     if (w->routing == NULL) return false;
     w->routing->w = w;
     w->routing->ready_end = &w->routing->ready;
-    kv_slab_init(&w->routing->requests, sizeof(struct request));
+    kv_slab_init(&w->routing->requests, REQUEST_COMMAND_OFFSET + sizeof(struct client_command));
     pace_init(w);
     for (size_t i = 0; i < sizeof w->routing->client_id; i += 8) {
         uint64_t r = worker_random(w);
@@ -24,12 +24,13 @@ void routing_discard(struct worker *w)
 {
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL;) {
+        if (r->state == REQUEST_PACED) free(r->holder);
         free(r->memory);
         kv_slab_give(&w->routing->requests, r);
     }
     w->routing->ready = NULL;
     w->routing->ready_end = &w->routing->ready;
-    backpressure_free(&w->routing->backpressure);
+    w->routing->backpressure.head = NULL;
     free(w->routing->open.at);
     w->routing->open = (struct open_requests){0};
 }

@@ -24,7 +24,7 @@ struct request *subrequest_make(const struct request *parent, struct subrequest 
     struct request *r = subrequest_make_step(parent->w, origin, s);
     if (r == nullptr) return nullptr;
     r->internal = false;
-    r->is_guarded = parent->is_guarded;
+    if (parent->catalog == CATALOG_CHECKED) r->catalog = CATALOG_CHECKED;
     if (s.shares_key) {
         r->body.sequence = from->sequence;
         memcpy(r->body.client, from->client, sizeof from->client);

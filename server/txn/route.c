@@ -7,22 +7,16 @@
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
 
-/* The transaction path (request/path.h). A write without scripts in one partition is a log entry like any other
- * command, unless it is pipelined. All else goes to the scheduler.
- *
- * Every replica executes such an entry, and must stop if it lacks the memory. So a transaction with a large read goes
- * to the scheduler too, where a lack of memory fails only the transaction. */
+/* PLAN_BATCH (request/planner.h) begins here. The transaction is decoded, and the planner is asked again. */
 
-static bool is_one_entry(const struct request *r, struct txn_plan *plan, struct partition **out)
+/* Returns true if the transaction is one log entry of the partition `*out`, like any other write. */
+static bool is_one_entry(struct request *r, struct txn_plan *plan, struct partition **out)
 {
-    const struct worker *w = r->w;
-    if (plan->finds_keys || r->body.is_pipelined) return false;
-    *out = request_partition(w, plan->keys[0].key);
-    for (uint32_t i = 1; i < plan->key_count; i++)
-        if (request_partition(w, plan->keys[i].key) != *out) return false;
-    if (plan->is_read_only) return false;
-    plan->runs_at_leader = plan->has_unloggable_read;
-    return !plan->runs_at_leader;
+    bool spans = plan->finds_keys;
+    *out = spans ? nullptr : request_partition(r->w, plan->keys[0].key);
+    for (uint32_t i = 1; i < plan->key_count && !spans; i++) spans = request_partition(r->w, plan->keys[i].key) != *out;
+    plan->runs_at_leader = !spans && !plan->is_read_only && plan->has_unloggable_read;
+    return request_plan(r, (struct plan_facts){.spans_partitions = spans, .transaction = plan}) != PLAN_BATCH;
 }
 
 static enum kv_err make_plan(const struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)

@@ -173,7 +173,7 @@ static bool page_answer(const struct scan *s)
     page_put(&reply, &page);
     struct kv_reply answer = {.value = kv_buf_slice(&reply), .node = s->w->node_id, .phase = KV_PHASE_READ};
     if (is_intact && (changes.failed || reply.failed)) request_fail(s->request, KV_BUSY, "out of memory");
-    else if (is_intact) request_finish(s->request, &answer);
+    else if (is_intact) request_conclude(s->request, &answer);
     kv_buf_free(&changes);
     kv_buf_free(&reply);
     return is_intact;

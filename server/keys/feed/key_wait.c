@@ -61,7 +61,7 @@ enum route_choice feed_route_key_wait(struct request *r, const struct kv_key_rul
     struct kv_reply reply = {.value = kv_buf_slice(&type), .version = {v.version_epoch, v.version_index}};
     reply.node = r->w->node_id;
     if (!wakeups_has_time(r)) reply.retry_after_ms = WAIT_MS;
-    request_finish(r, &reply);
+    request_conclude(r, &reply);
     kv_buf_free(&type);
     return ROUTE_TAKEN;
 }

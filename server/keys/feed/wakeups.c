@@ -97,8 +97,8 @@ bool wakeups_may_wait(const struct request *r)
 
 void wakeups_forbid(struct request *r)
 {
-    uint64_t deadline_ns = worker_event_now_ns(r->w) + KV_MS(ANSWER_MS - 1); /* forwarding rounds up */
-    request_update_deadline(r, DEADLINE_AT_LATEST, deadline_ns);
+    uint64_t timeout_ns = KV_MS(ANSWER_MS - 1); /* forwarding rounds up */
+    if (r->deadline_ns > worker_event_now_ns(r->w) + timeout_ns) request_set_timeout(r, timeout_ns);
 }
 
 void wakeups_wait(struct group *g, struct request *r, uint64_t topic, uint32_t turn, uint32_t wait_ms)

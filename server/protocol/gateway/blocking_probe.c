@@ -173,12 +173,12 @@ static void abandon(struct request *r, void *holder)
 
 static void finish_empty(struct probe *p)
 {
-    request_finish(probe_end(p), &(struct kv_reply){.value = kv_str("*-1\r\n")});
+    request_conclude(probe_end(p), &(struct kv_reply){.value = kv_str("*-1\r\n")});
 }
 
 static struct gate *gate_of(const struct request *r)
 {
-    assert(r->needs_client);
+    assert(request_client(r)->needs_client);
     return &((struct conn *)r->owner)->gate;
 }
 
@@ -190,7 +190,7 @@ static void claim_done(struct request_observer *o, struct request *r, struct kv_
 
 static void go_on(struct request *r)
 {
-    request_update_deadline(r, DEADLINE_PROGRESSED, worker_event_now_ns(r->w));
+    request_update_deadline(r, DEADLINE_PROGRESSED);
     request_reroute(r);
 }
 
@@ -276,7 +276,7 @@ static bool probe_start(struct request *r)
         request_fail(r, KV_BUSY, "out of memory");
         return true;
     }
-    *p = (struct probe){.pop = r, .gate = r->needs_client ? gate_of(r) : NULL, .command = command};
+    *p = (struct probe){.pop = r, .gate = request_client(r)->needs_client ? gate_of(r) : NULL, .command = command};
     request_suspend(r, p, abandon);
     if (!ask_up_to(p, reads_destination ? 2 : 1)) {
         request_fail(probe_end(p), KV_BUSY, "out of memory");
@@ -318,9 +318,10 @@ static void route_as_batch(struct request *r, uint32_t count)
 
 bool blocking_probe(struct request *r)
 {
-    bool was_probed = r->is_probed;
-    r->is_probed = true;
-    if (!r->needs_client) {
+    if (!request_is_first_call(r)) return false; /* Only the pops of clients are probed. */
+    bool was_probed = r->command->is_probed;
+    r->command->is_probed = true;
+    if (!r->command->needs_client) {
         if (was_probed || !r->body.expects_empty || !pop_spans_partitions(r)) return false;
         return kv_op_group(r->body.op) == KV_CMD_GROUP_STREAM ? probe_start(r) : empty_poll_start(r);
     }

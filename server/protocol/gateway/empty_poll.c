@@ -4,7 +4,6 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/protocol/resp/gate_resp.h"
-#include "server/request/path.h"
 #include "server/request/subrequest.h"
 
 struct empty_poll {
@@ -20,7 +19,7 @@ static struct kv_keys keys_of(const struct request *r)
 bool pop_spans_partitions(const struct request *r)
 {
     struct kv_keys keys = keys_of(r);
-    if (keys.count < 2 || keys.count > PATH_ATOMIC_KEYS_MAX || keyspaces_is_ap(r->w, r->body.keyspace)) return false;
+    if (keys.count < 2 || keys.count > PLAN_ATOMIC_KEYS_MAX || keyspaces_is_ap(r->w, r->body.keyspace)) return false;
     const struct kv_key_rule *rule = &kv_key_rule_default;
     if (r->body.keyspace != KV_KEYSPACE_DEFAULT) {
         const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);
@@ -57,7 +56,7 @@ static void read_done(struct request *read, const struct kv_reply *reply)
     free(p);
     if (r == NULL) return;
     struct kv_reply null = {.value = kv_str(kv_op_has(r->body.op, KV_CMD_MOVES) ? "_\r\n" : "*-1\r\n")};
-    if (reply->err == KV_OK && kv_slice_eq(reply->value, kv_str(":0\r\n"))) request_finish(r, &null);
+    if (reply->err == KV_OK && kv_slice_eq(reply->value, kv_str(":0\r\n"))) request_conclude(r, &null);
     else if (resp_is_outage(reply->err)) request_fail(r, reply->err, NULL);
     else request_reroute(r);
 }

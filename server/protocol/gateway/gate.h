@@ -28,7 +28,7 @@ struct gate_ops {
     const char *name; /* "native", "resp" */
     const char *refusal; /* sent to a connection beyond limit.connections; may be NULL */
     bool ordered;
-    bool outlasts_elections; /* its requests do (request.h) */
+    bool outlasts_elections; /* Its requests are patient (request/patience.h). */
     /* Other nodes connect here too. So every node listens, and accepts beyond limit.connections until host_admit(). */
     bool serves_nodes;
     bool serves_probes; /* it accepts beyond limit.connections too, and asks host_admit() for all other requests */

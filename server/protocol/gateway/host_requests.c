@@ -68,12 +68,13 @@ static void refuse_surplus_read(struct conn *c, uint64_t id)
 static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
-    if (r->needs_client) c->is_listening = false;
+    if (r->command->needs_client) c->is_listening = false;
     if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
     /* This link is about to end. The other node then repeats what has no answer, but it would pass a "maybe" on. */
     if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
-    if (r->read_undeclared && c->gate.ops->read_undeclared != NULL) c->gate.ops->read_undeclared(&c->gate, reply->id);
+    if (r->command->read_undeclared && c->gate.ops->read_undeclared != NULL)
+        c->gate.ops->read_undeclared(&c->gate, reply->id);
     if (is_surplus_read(c, r, reply)) refuse_surplus_read(c, reply->id);
     else host_reply(c, reply);
 }
@@ -83,9 +84,7 @@ void host_expire_closing(struct host *h)
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
         if (r->done != request_done || !((const struct conn *)r->owner)->gate.closing) continue;
-        request_update_deadline(r, DEADLINE_AT, env_now_ns(h->w->env));
-        r->outlasts_elections = false;
-        r->patient_ns = 0;
+        request_update_deadline(r, DEADLINE_GIVEN_UP);
     }
 }
 
@@ -102,13 +101,13 @@ void host_expire_departed(struct host *h, uint64_t now_ns)
 {
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
-        const struct request *asked = r->order.delegator != NULL ? r->order.delegator : r;
-        if (asked->done != request_done || !r->is_write || r->is_large || !conn_has_departed(asked->owner)) continue;
-        bool is_left_waiting = r->order.before != NULL && ((const struct conn *)asked->owner)->has_given_up;
+        if (r->command == nullptr || !r->is_write || r->plan == PLAN_LARGE) continue;
+        const struct request *asked = client_command_first_call(r->command);
+        if (asked->done != request_done || !conn_has_departed(asked->owner)) continue;
+        bool is_left_waiting = order_has_predecessor(r) && ((const struct conn *)asked->owner)->has_given_up;
         if (!is_left_waiting && (now_ns < r->patient_ns + request_timeout_ns(r) || !request_is_patient_still(r)))
             continue;
-        request_update_deadline(r, DEADLINE_AT, now_ns);
-        r->patient_ns = 0;
+        request_update_deadline(r, DEADLINE_GIVEN_UP);
     }
 }
 
@@ -150,7 +149,7 @@ static bool is_beyond_window(const struct conn *c, size_t cost)
 static void note_connected(struct conn *c, struct request *r)
 {
     bool is_flush = kv_op_has(r->body.op, KV_CMD_FLUSH);
-    r->connected_ns = is_flush && c->flushed_ns != 0 ? c->flushed_ns : c->gate.opened_ns;
+    r->command->connected_ns = is_flush && c->flushed_ns != 0 ? c->flushed_ns : c->gate.opened_ns;
     if (is_flush) c->flushed_ns = env_now_ns(r->w->env);
 }
 
@@ -180,10 +179,10 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost, ui
     r->done = request_done;
     r->owner = c;
     r->owner_id = body->id;
-    r->needs_client = g->is_parked && !MUTANT(closed_client_pops);
-    r->is_probed = g->is_resending;
-    r->outlasts_elections = g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0;
-    if (r->outlasts_elections) r->patient_ns = worker_event_now_ns(w);
+    struct client_command *command = client_command_begin(r);
+    command->needs_client = g->is_parked && !MUTANT(closed_client_pops);
+    command->is_probed = g->is_resending;
+    if (g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0) r->patient_ns = worker_event_now_ns(w);
     if (body->led_only) note_connected(c, r);
     c->submitted_ns = worker_event_now_ns(w);
     g->pending++;

@@ -11,17 +11,18 @@ const uint64_t traffic_bounds_ns[TRAFFIC_BOUNDS] = {
     US(25),    US(100),    US(250),    US(500),    KV_MS(1),    US(2500),    KV_MS(5),    KV_MS(10),   KV_MS(25),
     KV_MS(50), KV_MS(100), KV_MS(250), KV_MS(500), KV_MS(1000), KV_MS(2500), KV_MS(5000), KV_MS(10000)};
 
-static_assert(sizeof((struct request *)NULL)->trace.key == SLOWLOG_KEY_BYTES, "the slow log keeps all of it");
+static_assert(sizeof((struct client_command *)NULL)->trace.key == SLOWLOG_KEY_BYTES, "the slow log keeps all of it");
 
 void traffic_begin(struct request *r)
 {
-    r->trace.started_ns = worker_event_now_ns(r->w);
-    r->trace.op = (uint16_t)r->body.op;
-    r->trace.arg_count = r->body.arg_count;
+    r->command->started_ns = worker_event_now_ns(r->w);
+    r->command->trace.op = (uint16_t)r->body.op;
+    r->command->trace.arg_count = r->body.arg_count;
     if (r->body.arg_count == 0) return;
     struct kv_slice key = r->body.args[0];
-    r->trace.key_size = (uint32_t)key.size;
-    if (key.size > 0) memcpy(r->trace.key, key.data, key.size < SLOWLOG_KEY_BYTES ? key.size : SLOWLOG_KEY_BYTES);
+    r->command->trace.key_size = (uint32_t)key.size;
+    if (key.size == 0) return;
+    memcpy(r->command->trace.key, key.data, key.size < SLOWLOG_KEY_BYTES ? key.size : SLOWLOG_KEY_BYTES);
 }
 
 static enum traffic_kind kind_of(enum kv_op op, const struct kv_op_info *info)
@@ -49,7 +50,7 @@ static bool has_data(struct kv_slice reply)
 
 static void count_lookups(struct traffic *t, const struct request *r, struct kv_slice value)
 {
-    enum kv_op op = (enum kv_op)r->trace.op;
+    enum kv_op op = (enum kv_op)r->command->trace.op;
     uint64_t hits = t->hits, misses = t->misses;
     struct resp_value v;
     if (kv_op_has(op, KV_CMD_LOOKUP)) {
@@ -61,7 +62,7 @@ static void count_lookups(struct traffic *t, const struct request *r, struct kv_
         }
     } else if (op == KV_OP_EXISTS && resp_next(&value, SIZE_MAX, &v) == KV_OK && v.type == RESP_INTEGER) {
         t->hits += (uint64_t)v.number;
-        t->misses += r->trace.arg_count - (uint64_t)v.number;
+        t->misses += r->command->trace.arg_count - (uint64_t)v.number;
     }
     if (r->w->replicas->has_budgets) quota_count_lookups(r->w, r->body.keyspace, t->hits - hits, t->misses - misses);
 }
@@ -73,13 +74,13 @@ static enum traffic_outcome outcome_of(const struct kv_reply *reply)
     return reply->err == KV_CONDITION || reply->err == KV_ROLLED_BACK ? TRAFFIC_ABORTED : TRAFFIC_FAILED;
 }
 
-/* A script that a budget refuses ends without an error code, so the text of the reply is checked too. */
+/* A script that a budget refuses has no enum kv_err, but only Redis's error code in its value. */
 static bool is_failure(const struct kv_reply *reply)
 {
     static const enum kv_err failures[] = {KV_BUSY,     KV_UNAVAILABLE, KV_TIMEOUT,    KV_CORRUPT, KV_IO,
                                            KV_NO_SPACE, KV_POISONED,    KV_NO_LEADER,  KV_LOADING, KV_NO_MEMORY,
                                            KV_NO_FILES, KV_MAP_FULL,    KV_OVER_BUDGET};
-    static const char refusal[] = "-OOM " OVER_BUDGET_TEXT;
+    static const char refusal[] = "-OOM ";
     for (size_t i = 0; reply->err != KV_OK && i < sizeof failures / sizeof failures[0]; i++)
         if (reply->err == failures[i]) return true;
     return reply->value.size >= sizeof refusal - 1 && reply->value.data[0] == RESP_ERROR &&
@@ -92,19 +93,19 @@ static void slowlog_add(struct traffic *t, const struct gate *g, const struct re
     *e = (struct slowlog_entry){.id = t->slow_count++,
                                 .wall_ms = env_wall_ms(r->w->env),
                                 .took_ns = took_ns,
-                                .op = (enum kv_op)r->trace.op,
-                                .arg_count = r->trace.arg_count,
-                                .key_size = r->trace.key_size,
+                                .op = (enum kv_op)r->command->trace.op,
+                                .arg_count = r->command->trace.arg_count,
+                                .key_size = r->command->trace.key_size,
                                 .peer = g->peer};
-    memcpy(e->key, r->trace.key, sizeof e->key);
+    memcpy(e->key, r->command->trace.key, sizeof e->key);
 }
 
 void traffic_end(struct traffic *t, const struct gate *g, const struct request *r, const struct kv_reply *reply)
 {
-    enum kv_op op = (enum kv_op)r->trace.op;
+    enum kv_op op = (enum kv_op)r->command->trace.op;
     const struct kv_op_info *info = kv_op_info(op);
     if (info == NULL) return;
-    uint64_t took_ns = env_now_ns(r->w->env) - r->trace.started_ns;
+    uint64_t took_ns = env_now_ns(r->w->env) - r->command->started_ns;
     enum traffic_kind kind = kind_of(op, info);
     struct traffic_histogram *h = &t->latency[protocol_of(g)][kind];
     uint32_t bucket = 0;

@@ -51,7 +51,7 @@ void http_ask_node(struct http_exchange *x, uint32_t node, const struct kv_reque
     }
     r->body = *question;
     r->body.keyspace = KV_KEYSPACE_DEFAULT;
-    request_update_deadline(r, DEADLINE_AT, worker_event_now_ns(w) + KV_MS(RELAY_MS));
+    request_set_timeout(r, KV_MS(RELAY_MS));
     r->partition = UINT32_MAX;
     r->done = relay_done;
     r->owner = x->connection->gate;

@@ -301,8 +301,7 @@ static void ask_node(struct worker *w, struct survey *s, uint32_t node, const st
     r->body =
         (struct kv_request){.op = KV_OP_KVRELAY, .args = args, .arg_count = count, .keyspace = KV_KEYSPACE_DEFAULT};
     r->partition = UINT32_MAX;
-    request_update_deadline(r, DEADLINE_AT, env_now_ns(w->env) + peers_allow_distance(w, KV_MS(ANSWER_MS)));
-    r->is_unrepeatable = true;
+    request_set_timeout(r, peers_allow_distance(w, KV_MS(ANSWER_MS)));
     r->done = node_answered;
     r->owner = s;
     r->owner_id = node;

@@ -151,8 +151,9 @@ start(struct gate *g, const struct kv_op_info *info, struct kv_request *request,
     else if (is_sized && replies_fill_output(g, c)) return KV_BUSY;
     /* Tracking must see a write's reply before a later read is submitted, and needs the write's own log entry. */
     if (c->listener != NULL && c->head != c->tail && is_reader != c->was_reader) return KV_BUSY;
-    request->is_unbatched = c->listener != NULL && !is_reader;
-    request->is_read_only = is_exec && is_reader;
+    request->batching = KV_BATCH_ANY;
+    if (c->listener != NULL && !is_reader) request->batching = KV_BATCH_NEVER;
+    if (is_exec && is_reader) request->batching = KV_BATCH_AS_READ;
     request->order = c->is_face ? KV_ORDER_PARTITION : KV_ORDER_CONNECTION;
     if (c->keyspace != KV_KEYSPACE_DEFAULT && resp_ap_keyspace(g) != NULL) {
         request->read_quorum = c->read_quorum;

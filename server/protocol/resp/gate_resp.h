@@ -124,6 +124,7 @@ struct resp_conn { /* gate->state */
         bool is_open;
         uint8_t use;
         enum kv_err err;
+        enum kv_phase phase;
         size_t covered_bytes; /* of the input from here on, for which its outcome holds */
         char *detail;         /* of `err`; owned, may be NULL */
     } lookup;

@@ -176,6 +176,7 @@ void resp_database_reply(struct resp_conn *c, const struct kv_reply *reply)
     assert(c->lookup.is_open && c->lookup.detail == NULL);
     c->lookup.is_open = false;
     c->lookup.err = reply->err;
+    c->lookup.phase = reply->phase;
     if (reply->err != KV_OK && reply->detail.size > 0)
         c->lookup.detail = strndup((const char *)reply->detail.data, reply->detail.size);
 }
@@ -204,7 +205,7 @@ static bool look_up(struct gate *g, struct kv_slice word, enum use use)
 static void put_failure(struct gate *g, bool is_write)
 {
     struct resp_conn *c = resp_conn(g);
-    struct kv_reply failure = {.err = c->lookup.err, .applied = KV_APPLIED_NO};
+    struct kv_reply failure = {.err = c->lookup.err, .applied = KV_APPLIED_NO, .phase = c->lookup.phase};
     if (c->lookup.detail != NULL) failure.detail = kv_str(c->lookup.detail);
     resp_error_of(g, &failure, is_write, &c->scratch);
 }

@@ -1,11 +1,16 @@
 #include "server/protocol/resp/gate_resp.h"
 
 #include "server/commands/evict.h"
-#include "server/core/archive_hold.h"
 #include "server/protocol/resp/send_away.h"
 
 /* kvd's errors as Redis errors. The first word is what client libraries look at; every
  * word but UNCERTAIN means that nothing was applied, and a write says so in its text. */
+
+/* Returns whether the keyspace is that of a standby, or is being restored. See request_refuse() for the other cases. */
+static bool is_held(const struct kv_reply *r)
+{
+    return (r->err == KV_DENIED || r->err == KV_LOADING) && r->phase != KV_PHASE_NONE;
+}
 
 static const char *word_of(const struct kv_reply *r)
 {
@@ -23,7 +28,7 @@ static const char *word_of(const struct kv_reply *r)
     case KV_BUSY: return "BUSY";
     case KV_THROTTLED: return "THROTTLED";
     case KV_CROSS_SHARD: return "CROSSSLOT";
-    case KV_DENIED: return kv_slice_eq(r->detail, kv_str(HOLD_READ_ONLY_WHY)) ? "READONLY" : "NOPERM";
+    case KV_DENIED: return is_held(r) ? "READONLY" : "NOPERM";
     case KV_WRONG_TYPE: return "WRONGTYPE";
     case KV_QUARANTINED: return "QUARANTINED";
     case KV_VOIDED:
@@ -70,7 +75,7 @@ bool resp_is_outage(enum kv_err err)
 static const char *word_for_libraries(struct gate *g, const struct kv_reply *r, const char *word)
 {
     if (r->err == KV_NO_SPACE || r->err == KV_MAP_FULL) return "MISCONF READONLY";
-    if (!resp_is_outage(r->err) || kv_slice_eq(r->detail, kv_str(HOLD_LOADING_WHY))) return word;
+    if (!resp_is_outage(r->err) || is_held(r)) return word;
     return resp_away_if_unserved(g) ? "LOADING" : "NOQUORUM";
 }
 

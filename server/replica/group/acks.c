@@ -28,7 +28,7 @@ static void answer(const struct group *g, struct request *r, uint32_t count)
                              .partition = g->id,
                              .range_epoch = g->descriptor.range_epoch,
                              .node = g->w->node_id};
-    request_finish(r, &reply);
+    request_conclude(r, &reply);
     kv_buf_free(&value);
 }
 

@@ -223,7 +223,7 @@ static void answer(struct applying *a, const struct apply_ahead *ahead, struct r
     reply->range_epoch = g->descriptor.range_epoch;
     reply->node = g->w->node_id;
     if (waiting->body.wants_receipt) witnesses_of_write(g, a->index, &reply->quorum);
-    request_finish(waiting, reply);
+    request_conclude(waiting, reply);
 }
 
 bool apply_entry(struct group *g, uint64_t index, const struct log_entry *e, const struct apply_ahead *ahead,

@@ -59,7 +59,7 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
     bool any = r->body.level == KV_LEVEL_ANY;
     struct exec *x = execute_prepare(g, c.op, any && wall_ms > g->clock_ms ? wall_ms : g->clock_ms, NULL);
     /* As in scan.c: otherwise a steady stream of expiring fields would keep the read from ever being answered. */
-    bool has_waited = !r->body.led_only && r->scan_wall_ms != 0 && r->scan_wall_ms < wall_ms;
+    bool has_waited = r->scan_wall_ms != 0 && r->scan_wall_ms < wall_ms;
     x->wall_ms = has_waited ? r->scan_wall_ms : wall_ms;
     if (x->feature < feature_level(g->w)) x->feature = feature_level(g->w); /* the partition learns it from a write */
     const struct group_op *own = &g->w->group_ops[c.op];
@@ -74,7 +74,7 @@ bool apply_read(struct group *g, struct request *r, struct kv_reply *reply)
         return true;
     }
     if (x->needs_clock && !any) {
-        if (!r->body.led_only) r->scan_wall_ms = x->wall_ms;
+        r->scan_wall_ms = x->wall_ms;
         return false;
     }
     take_reply(x, reply);

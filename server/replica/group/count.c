@@ -42,7 +42,7 @@ static void reply_page(const struct count *n)
                              .phase = KV_PHASE_READ};
     read_account(n->request, n->stale_ms, &reply);
     if (out.failed) request_fail(n->request, KV_BUSY, "out of memory");
-    else request_finish(n->request, &reply);
+    else request_conclude(n->request, &reply);
     kv_buf_free(&out);
 }
 

@@ -317,12 +317,12 @@ void group_release_log(struct group *g, uint64_t index)
 
 /* A checkpoint has made room. Committed writes wait for neither a leader nor a quorum, so resp.deadline begins anew for
  * them as long as checkpoints succeed. A deadline that the client chose stays. */
-static void apply_resume(struct group *g, uint64_t now_ns)
+static void apply_resume(struct group *g)
 {
     g->awaits_memory = false;
     if (store_is_full(g->w->store)) return;
     for (struct request *r = g->waiting_head; r != NULL && r->index <= g->apply_to; r = r->queue_next)
-        request_update_deadline(r, DEADLINE_APPLY_BEGAN, now_ns);
+        request_update_deadline(r, DEADLINE_APPLY_BEGAN);
 }
 
 /* The rows that a command reads before it turns out to be large can take longer to fetch than resp.deadline. */
@@ -340,7 +340,7 @@ void group_tick(struct group *g, uint64_t now_ns)
     work_tick(g);
     catch_up_look(g, now_ns);
     if (g->installing || g->dead) return;
-    if (g->awaits_memory && !apply_must_wait(g)) apply_resume(g, now_ns);
+    if (g->awaits_memory && !apply_must_wait(g)) apply_resume(g);
     if (g->fetching) prolong_behind_cold_rows(g);
     bool may_apply = g->applied < g->apply_to && !g->fetching && !g->awaits_memory && !g->is_quarantined;
     if (g->stalled != NULL || may_apply) group_touch(g); /* they waited for room in the log, or in memory */

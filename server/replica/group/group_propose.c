@@ -226,7 +226,7 @@ bool group_propose_write(struct group *g, struct request *r)
     }
     uint64_t term = raft_term_now(g->raft);
     if (!order_may_propose(r, g->id, term, g->descriptor.range_epoch)) {
-        enum kv_err own_err = r->order.follows_failure ? own_refusal(g, r, &c) : KV_OK;
+        enum kv_err own_err = order_follows_failure(r) ? own_refusal(g, r, &c) : KV_OK;
         if (own_err == KV_OK) order_wait(r);
         else request_fail(r, own_err, NULL);
         return false;
@@ -259,6 +259,8 @@ bool group_propose_write(struct group *g, struct request *r)
         return false;
     }
     if (err == KV_NO_SPACE && store_is_full(g->w->store)) err = store_shortage(g->w->store);
+    /* The phase tells a client's later commands that the whole partition is busy, and not only one key. */
+    if (err == KV_BUSY && kv_op_route(c.op) != KV_CMD_ROUTE_STEP) r->phase = KV_PHASE_REPLICATE;
     if (err != KV_OK) {
         request_fail(r, err, NULL);
         return false;

@@ -153,7 +153,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
     reply.partition = g->id;
     reply.range_epoch = g->descriptor.range_epoch;
     reply.node = g->w->node_id;
-    request_finish(r, &reply);
+    request_conclude(r, &reply);
     return true;
 }
 

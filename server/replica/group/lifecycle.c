@@ -62,7 +62,7 @@ void worker_remove_group(struct worker *w, struct group *g)
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL;) {
         bool queued = r->state == REQUEST_PROPOSED || r->state == REQUEST_READING || r->state == REQUEST_AWAITING;
-        if (queued && r->partition == g->id) request_update_deadline(r, DEADLINE_AT, DEADLINE_CANCELLED);
+        if (queued && r->partition == g->id) request_update_deadline(r, DEADLINE_CANCELLED);
     }
     w->routing->deadlines_ns = 0;
     for (struct request *r = g->waiting_head; r != NULL; r = r->queue_next) request_enter(r, REQUEST_ROUTING);

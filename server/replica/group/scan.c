@@ -157,7 +157,7 @@ static void reply_page(const struct scan *s, const struct kv_buf *rows, size_t l
                              .phase = KV_PHASE_READ};
     read_account(s->request, s->stale_ms, &reply);
     if (out.failed || rows->failed) request_fail(s->request, KV_BUSY, "out of memory");
-    else request_finish(s->request, &reply);
+    else request_conclude(s->request, &reply);
     kv_buf_free(&out);
 }
 
@@ -167,7 +167,7 @@ static void answer(struct scan *s, enum kv_err err)
     struct kv_buf rows = {0};
     size_t live = 0;
     request_resume(r, s);
-    request_update_deadline(r, DEADLINE_AT, s->deadline_ns);
+    request_adopt_deadline(r, s->deadline_ns);
     struct kv_arena memory = {0};
     if (err == KV_OK) err = take_rows(s, &rows, &live, &memory);
     kv_arena_free(&memory);
@@ -272,7 +272,7 @@ void scan_start(struct group *g, struct request *r, uint32_t stale_ms)
                                 .keys_only = bytes_max == 0,
                                 .deletions_max = server_limits.scan_deletions};
     s->deadline_ns = r->deadline_ns;
-    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER); /* the page is bounded; it always answers */
+    request_update_deadline(r, DEADLINE_WAIVED); /* the page is bounded; it always answers */
     s->job.discard = discard;
     worker_job_begin(w, &s->job);
     request_suspend(r, s, abandon);

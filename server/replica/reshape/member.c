@@ -559,7 +559,7 @@ static void serve(struct group *g, struct request *r, enum change change)
     } else {
         resp_put_status(&value, "OK");
     }
-    request_finish(r, &(struct kv_reply){.value = kv_buf_slice(&value), .node = g->w->node_id, .partition = g->id});
+    request_conclude(r, &(struct kv_reply){.value = kv_buf_slice(&value), .node = g->w->node_id, .partition = g->id});
     kv_buf_free(&value);
 }
 
@@ -588,7 +588,7 @@ void member_fence(struct group *g, struct request *r)
     if (!kv_parse_u64(r->body.args[1], &epochs) || epochs != descriptor_epochs(&d))
         request_fail(r, KV_CONFLICT, "it has changed since");
     else if (is_busy(g, &s) || !propose(g, &d, "fence")) request_fail(r, KV_BUSY, "its replicas are being changed");
-    else request_finish(r, &(struct kv_reply){.value = kv_str("+OK\r\n"), .node = g->w->node_id, .partition = g->id});
+    else request_conclude(r, &(struct kv_reply){.value = kv_str("+OK\r\n"), .node = g->w->node_id, .partition = g->id});
 }
 
 /* A request for which the last leader handed over is repeated within this time. */

@@ -121,13 +121,14 @@ static void note_database_rights(struct request *r, const struct access_caller *
         char name[16] = "default";
         if (number != 0) (void)snprintf(name, sizeof name, "db%u", number);
         enum access_right right = caller_right_named(r->w, caller, name);
-        r->denied.read |= (uint16_t)((right < RIGHT_READ) << number);
-        r->denied.write |= (uint16_t)((right < RIGHT_WRITE) << number);
+        r->command->denied.read |= (uint16_t)((right < RIGHT_READ) << number);
+        r->command->denied.write |= (uint16_t)((right < RIGHT_WRITE) << number);
     }
 }
 
 static void admit(struct request *r, struct audit_actor actor, bool counts)
 {
+    (void)client_command_begin(r);
     struct need need = need_of(&r->body);
     struct kv_reply refusal;
     struct admission a = {.w = r->w, .actor = actor, .op = r->body.op, .refusal = &refusal};
@@ -148,8 +149,8 @@ static void admit(struct request *r, struct audit_actor actor, bool counts)
     }
     if (r->body.op == KV_OP_FLUSHALL || r->body.op == KV_OP_KVDATABASE) note_database_rights(r, actor.caller);
     if (kv_op_route(r->body.op) == KV_CMD_ROUTE_TXN) { /* the caller's last lookup was of its keyspace */
-        r->rights.keyspace = (uint8_t)actor.caller->right;
-        r->rights.cluster = (uint8_t)caller_right_named(r->w, actor.caller, ACCESS_ALL);
+        r->command->rights.keyspace = (uint8_t)actor.caller->right;
+        r->command->rights.cluster = (uint8_t)caller_right_named(r->w, actor.caller, ACCESS_ALL);
     }
     if (!access_view_begin(r, actor.caller)) return;
     if (need.audit != AUDIT_NEVER && !audit_request(r, actor, need.audit)) return;
@@ -194,7 +195,7 @@ static void hold(struct request *r, struct access_caller *caller, const struct e
     uint64_t wait_ns = r->body.deadline_ms != 0 ? KV_MS(r->body.deadline_ms) : r->w->config->resp_deadline;
     *h = (struct held){.r = r, .caller = caller, .peer = peer};
     h->deadline_ns = env_now_ns(r->w->env) + wait_ns;
-    request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER);
+    request_update_deadline(r, DEADLINE_WAIVED);
     request_suspend(r, h, abandon);
     *(a->held == NULL ? &a->held : a->held_end) = h;
     a->held_end = &h->next;

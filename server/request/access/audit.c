@@ -63,7 +63,7 @@ static void describe(struct audit *a, const struct request *r)
     const struct kv_keyspace *k = keyspaces_find(r->w, q->keyspace == 0 ? KV_KEYSPACE_DEFAULT : q->keyspace);
     struct kv_slice name = kv_str(kv_op_info(q->op)->name);
     if (a->when == AUDIT_FLUSH) {
-        append_word(a->action, kv_str(kv_op_info(r->flush)->name));
+        append_word(a->action, kv_str(kv_op_info(r->command->flush)->name));
         if (k != NULL) append_word(a->action, k->name);
         append_word(a->action, kv_str("in"));
         append_word(a->action, name);
@@ -79,7 +79,7 @@ static void ended(struct request_observer *o, struct request *r, struct kv_reply
     struct audit *a = container_of(o, struct audit, observer);
     /* A client that is sent to the leader asks again there. */
     bool is_redirect = reply->err == KV_NOT_LEADER || reply->err == KV_WRONG_SHARD;
-    bool has_flush = a->when == AUDIT_FLUSH && r->flush != KV_OP_NONE;
+    bool has_flush = a->when == AUDIT_FLUSH && r->command->flush != KV_OP_NONE;
     if (has_flush) describe(a, r);
     if ((a->when != AUDIT_FLUSH || has_flush) && (!is_redirect || reply->applied != KV_APPLIED_NO))
         write_line(r->w, a, reply->applied == KV_APPLIED_MAYBE ? "UNCERTAIN" : kv_err_name(reply->err));

@@ -97,7 +97,7 @@ struct need need_of(const struct kv_request *q)
     if (q->op == KV_OP_JOBLIST && q->arg_count > 0) return need_on(q, RIGHT_READ, ACCESS_CLUSTER);
     if (changes_shared_code(q))
         return (struct need){NEED_KEYSPACE, RIGHT_WRITE, .keyspace = ACCESS_CLUSTER, .audit = AUDIT_ALWAYS};
-    if (q->op == KV_OP_KVDATABASE && q->arg_count == 2) return (struct need){.scope = NEED_NOTHING}; /* r->denied */
+    if (q->op == KV_OP_KVDATABASE && q->arg_count == 2) return (struct need){.scope = NEED_NOTHING}; /* See `denied`. */
     if (kv_op_is_of_keyspaces(q->op) && concerns_cluster(q)) return need_on(q, RIGHT_ADMIN, ACCESS_CLUSTER);
     enum kv_cmd_right right = kv_op_right(q->op);
     assert(right != KV_CMD_RIGHT_NONE); /* only gateway commands have it */

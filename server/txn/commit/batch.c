@@ -16,8 +16,8 @@ void txn_batch_add(struct txn_batch *b, struct txn_member *m)
     kv_buf_free(&m->found);
     script_session_free(&m->scripts);
     script_session_init(&m->scripts, m->w->txn->scripts, m->request->body.keyspace);
-    m->scripts.right = m->request->rights.keyspace;
-    m->scripts.cluster_right = m->request->rights.cluster;
+    m->scripts.right = request_client(m->request)->rights.keyspace;
+    m->scripts.cluster_right = request_client(m->request)->rights.cluster;
     m->scripts.is_guest = m->guest.is_guest;
     if (m->guest.is_guest) m->scripts.audience = &m->guest.header.audience;
 }
@@ -31,7 +31,7 @@ struct txn_member *txn_batch_first_open(const struct txn_batch *b)
 
 static void restore_deadline(struct txn_member *m)
 {
-    if (m->request != NULL) request_update_deadline(m->request, DEADLINE_AT, m->expiry_ns);
+    if (m->request != NULL) request_adopt_deadline(m->request, m->expiry_ns);
     if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = 0;
 }
 
@@ -71,7 +71,7 @@ uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns)
         uint64_t own_ns = m->deadline_ns != 0 ? m->deadline_ns : due_ns;
         if (own_ns > last_ns) last_ns = own_ns;
         if (m->request != NULL && own_ns + KV_MS(TXN_GRACE_MS) < m->expiry_ns)
-            request_update_deadline(m->request, DEADLINE_AT, own_ns + KV_MS(TXN_GRACE_MS));
+            request_adopt_deadline(m->request, own_ns + KV_MS(TXN_GRACE_MS));
         if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = m->patient_ns;
         if (m->patient_ns != 0 && (b->patient_ns == 0 || m->patient_ns < b->patient_ns)) b->patient_ns = m->patient_ns;
     }

@@ -88,7 +88,7 @@ static void reply_value(struct large *b, struct kv_reply reply)
     reply.phase = KV_PHASE_APPLY;
     reply.node = b->driver.w->node_id;
     reply.partition = txn_partition_id(b->driver.w, b->plan.first_key);
-    request_finish(detach(b), &reply);
+    request_conclude(detach(b), &reply);
 }
 
 static void reply_failure(struct large *b, enum kv_err err, const char *why)
@@ -101,7 +101,7 @@ static void reply_failure(struct large *b, enum kv_err err, const char *why)
     if (err == KV_TOO_BIG && !request_may_have_applied(r)) reply.value = kv_buf_slice(&b->refusal);
     reply.applied = request_applied(r);
     reply.node = d->w->node_id;
-    request_finish(r, &reply);
+    request_conclude(r, &reply);
 }
 
 static void evict(struct budget_account *a, size_t bytes)
@@ -119,7 +119,7 @@ static void begin(struct large *b, enum txn_phase phase, uint32_t first, uint32_
     uint64_t step_ns = d->w->config->resp_deadline > KV_MS(STEP_MS) ? d->w->config->resp_deadline : KV_MS(STEP_MS);
     d->deadline_ns = worker_event_now_ns(d->w) + step_ns;
     if (d->deadline_ns > b->deadline_ns) d->deadline_ns = b->deadline_ns;
-    request_update_deadline(b->request, DEADLINE_AT, d->deadline_ns + KV_MS(TXN_GRACE_MS));
+    request_adopt_deadline(b->request, d->deadline_ns + KV_MS(TXN_GRACE_MS));
     txn_driver_begin(d, phase, first, end);
 }
 
@@ -415,13 +415,8 @@ bool large_take(struct request *r, const struct kv_reply *refusal)
     static const struct txn_driver_ops ops = {.answered = answered, .phase_ended = phase_ended, .destroy = destroy};
     struct worker *w = r->w;
     const struct kv_key_rule *rule = txn_rule(w, r->body.keyspace);
-    if (!(kv_op_has(r->body.op, KV_CMD_LARGE) || request_has_long_value(r)) || r->body.hops > 0 || r->is_large ||
-        r->deadline_ns == DEADLINE_CANCELLED || rule == NULL || keyspaces_is_ap(w, r->body.keyspace) || w->stopping)
-        return false;
-    if (r->body.is_pipelined) return false; /* Its batch may have committed its successors. */
-    r->is_large = true;
-    if (refusal->applied == KV_APPLIED_MAYBE) request_doubt(r);
-    else request_attempt_refused(r);
+    assert(r->plan == PLAN_LARGE);
+    if (rule == NULL) return false;
     if (!request_own(r)) return true;
     struct large *b = calloc(1, sizeof *b);
     if (b == NULL) return false;

@@ -34,17 +34,17 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     m->plan.listings = &m->listings;
     m->habit = txn_habit_name(plan);
     m->seed = worker_random(r->w);
-    m->plan.is_logged_read = m->guest.is_guest ? m->guest.header.is_logged : r->body.is_logged;
+    m->plan.is_logged_read = m->guest.is_guest ? m->guest.header.is_logged : plan_is_logged_read(r->reason);
     m->plan.is_read_only &= !m->plan.is_logged_read;
     m->is_reader = m->plan.is_read_only;
     m->share_max = server_limits.txn_batch_requests;
     for (uint32_t i = 0; i < r->body.arg_count; i++) m->request_bytes += sizeof *r->body.args + r->body.args[i].size;
 
     bool is_patient = m->guest.is_guest ? m->guest.header.is_patient : r->body.deadline_ms == 0;
-    if (is_patient && !m->guest.is_guest) request_update_deadline(r, DEADLINE_AT, DEADLINE_NEVER);
-    request_update_deadline(r, DEADLINE_KEY_USED, worker_event_now_ns(r->w));
+    if (is_patient && !m->guest.is_guest) request_update_deadline(r, DEADLINE_WAIVED);
+    request_update_deadline(r, DEADLINE_KEY_USED);
     if (!is_patient) m->deadline_ns = r->deadline_ns;
-    if (!m->guest.is_guest) request_update_deadline(r, DEADLINE_EXTENDED, KV_MS(TXN_GRACE_MS));
+    if (!m->guest.is_guest) request_adopt_deadline(r, r->deadline_ns + KV_MS(TXN_GRACE_MS));
     m->expiry_ns = r->deadline_ns;
     m->patient_ns = m->guest.is_guest && is_patient && !r->body.roams ? worker_event_now_ns(r->w) : r->patient_ns;
     txn_member_begin_wait(m);
@@ -160,7 +160,7 @@ bool txn_member_may_run(struct txn_member *m)
 static bool needs_no_record(const struct txn_member *m)
 {
     const struct overlay_change *change = m->result.effects.first;
-    if (!m->guest.header.is_sole || m->request->order.after != NULL || m->plan.idempotency_key.size > 0) return false;
+    if (!m->guest.header.is_sole || order_has_successor(m->request) || m->plan.idempotency_key.size > 0) return false;
     while (change != NULL && change->op.row.class == STORE_DEDUP) change = change->next;
     return change == NULL && m->result.effects.first != NULL;
 }
@@ -222,7 +222,7 @@ static void answer_origin(struct txn_member *m, struct kv_reply reply, struct tx
     reply.value = kv_buf_slice(&bytes);
     if (reply.applied != KV_APPLIED_NO) request_doubt(r);
     if (bytes.failed) request_fail(r, KV_BUSY, "out of memory");
-    else request_finish(r, &reply);
+    else request_conclude(r, &reply);
     kv_buf_free(&bytes);
 }
 
@@ -240,15 +240,18 @@ void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
     reply.expire_ms = result->expire_ms;
     if (result->detail.size > 0) reply.detail = result->detail;
     if (!m->guest.is_guest) {
-        if (!m->result.has_flushed) m->request->flush = KV_OP_NONE; /* only an execution that lacked rows reached it */
-        m->request->read_undeclared = m->plan.finds_keys && !m->result.kept_to_declared;
-        request_finish(txn_member_detach(m), &reply);
+        struct client_command *command = m->request->command;
+        if (command != NULL) {
+            if (!m->result.has_flushed) command->flush = KV_OP_NONE; /* only an execution that lacked rows reached it */
+            command->read_undeclared = m->plan.finds_keys && !m->result.kept_to_declared;
+        }
+        request_conclude(txn_member_detach(m), &reply);
         return;
     }
     struct txn_run_answer answer = {TXN_DONE, reply.err, .value = reply.value};
     if (reply.err == KV_OK) answer.messages = script_session_messages(&m->scripts);
     answer.kept_to_declared = m->result.kept_to_declared;
-    m->request->order.is_unrecorded = m->is_unrecorded;
+    if (m->is_unrecorded) order_note_unrecorded(m->request);
     answer_origin(m, reply, answer);
 }
 
@@ -259,7 +262,13 @@ void txn_member_fail(struct txn_member *m, struct kv_reply failure)
     failure.node = m->w->node_id;
     if (m->guest.is_guest)
         answer_origin(m, failure, (struct txn_run_answer){.err = failure.err, .value = failure.value});
-    else request_finish(txn_member_detach(m), &failure);
+    else request_conclude(txn_member_detach(m), &failure);
+}
+
+void txn_member_evict(struct txn_member *m)
+{
+    request_update_deadline(m->request, DEADLINE_GIVEN_UP);
+    txn_member_fail(m, TXN_BUSY(REQUEST_EVICTED_WHY));
 }
 
 static struct kv_reply refusal(const struct request *r, enum kv_err err, const char *why, struct kv_buf *text)
@@ -284,7 +293,7 @@ void txn_refuse(struct request *r, enum kv_err err, const char *why)
 {
     struct kv_buf text = {0};
     struct kv_reply reply = refusal(r, err, why, &text);
-    request_finish(r, &reply);
+    request_conclude(r, &reply);
     kv_buf_free(&text);
 }
 

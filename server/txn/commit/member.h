@@ -98,7 +98,8 @@ static inline bool txn_member_may_run_alone(const struct txn_member *m)
     if (kv_op_route(m->op) != KV_CMD_ROUTE_KEYS) return false;
     if (m->guest.is_guest) return m->guest.header.is_pipelined;
     const struct request *r = m->request;
-    return r->body.is_pipelined && (!kv_op_writes(m->op) || (r->body.sequence == 0 && !request_may_have_applied(r)));
+    return plan_is_pipelined(r->reason) &&
+           (!kv_op_writes(m->op) || (r->body.sequence == 0 && !request_may_have_applied(r)));
 }
 /* Its execution has broken a limit of transactions, which it would not have had outside its pipeline. */
 static inline bool txn_member_is_oversized(const struct txn_member *m)
@@ -113,14 +114,13 @@ void txn_member_learn(struct txn_member *m, struct kv_slice items); /* adds keys
 
 static inline bool txn_member_is_first(const struct txn_member *m)
 {
-    return m->request == NULL || m->request->order.before == NULL || MUTANT(txn_pipeline_unordered);
+    return m->request == NULL || !order_has_predecessor(m->request) || MUTANT(txn_pipeline_unordered);
 }
 /* Returns its predecessor, if it has one and this node's scheduler holds it. */
 static inline struct txn_member *txn_member_before(const struct txn_member *m)
 {
-    const struct request *before = txn_member_is_first(m) ? NULL : m->request->order.before;
-    bool is_member = before != NULL && before->state == REQUEST_SUSPENDED && before->order.place == ORDER_IN_BATCH;
-    return is_member ? before->holder : NULL;
+    const struct request *before = txn_member_is_first(m) ? NULL : order_predecessor_in(m->request, ORDER_IN_BATCH);
+    return before != NULL ? before->holder : NULL;
 }
 /* A member executes after its predecessor has ended, or behind it in the same batch. */
 static inline bool txn_member_is_in_order(const struct txn_member *m, const struct txn_batch *b)
@@ -149,7 +149,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
                            struct exec *context, enum txn_lane lane);
 static inline bool txn_member_may_stay(const struct txn_member *m)
 {
-    return m->request != NULL && m->guest.verdict == TXN_DONE && !m->request->order.follows_failure;
+    return m->request != NULL && m->guest.verdict == TXN_DONE && !order_follows_failure(m->request);
 }
 
 /* ---- answering ---- */
@@ -159,6 +159,7 @@ struct request *txn_member_detach(struct txn_member *m); /* the caller finishes 
  * even if it has been answered. */
 void txn_member_succeed(struct txn_member *m, struct kv_reply reply);
 void txn_member_fail(struct txn_member *m, struct kv_reply failure); /* says request_applied() */
+void txn_member_evict(struct txn_member *m); /* Fails it for limit.client_memory, without a retry. */
 void txn_member_refuse(struct txn_member *m, enum kv_err err, const char *why);
 void txn_member_return(struct txn_member *m); /* a guest, with its verdict */
 /* Finishes a request with an error that both kinds of clients can show. */

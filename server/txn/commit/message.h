@@ -18,7 +18,7 @@ struct txn_run_header {
     struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
     bool is_across;           /* it needs two phases, so its home is the node that leads the key */
     bool is_patient; /* its client has chosen no deadline */
-    bool is_pipelined, is_logged; /* kv_request */
+    bool is_pipelined, is_logged; /* See enum plan_reason. */
 };
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */
 bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out);

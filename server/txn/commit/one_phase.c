@@ -239,7 +239,7 @@ static void commit(struct execution *e)
     r->internal = true;
     r->owner = o;
     r->done = entry_ended;
-    request_update_deadline(r, DEADLINE_AT, txn_batch_begin_commit(&o->batch, txn_attempt_ns(w)));
+    request_adopt_deadline(r, txn_batch_begin_commit(&o->batch, txn_attempt_ns(w)));
     r->patient_ns = o->batch.patient_ns;
     kv_list_each(at, &o->batch.members) r->body.wants_receipt |= txn_member_at(at)->request->body.wants_receipt;
     o->reply_bytes = e->reply_bytes;
@@ -285,7 +285,8 @@ static bool settle(struct execution *e, struct txn_member *m)
     e->reply_bytes = reply_bytes;
     e->adds_data |= adds_data(m);
     /* The client of such a command speaks RESP, which has no versions. */
-    bool is_pipelined = m->request->body.is_pipelined || m->guest.header.is_pipelined || kv_op_has(m->op, KV_CMD_BLIND);
+    bool is_pipelined =
+        plan_is_pipelined(m->request->reason) || m->guest.header.is_pipelined || kv_op_has(m->op, KV_CMD_BLIND);
     e->shows_versions |= txn_series_shows_versions(&m->plan) && !is_pipelined && !MUTANT(batch_shares_version);
     e->is_closed |= e->effects.failed;
     m->is_settled = e->has_settled = true;

@@ -1,6 +1,5 @@
 #include "client/base/hash.h"
 #include "server/cluster/map.h"
-#include "server/fanout/fan.h"
 #include "server/txn/commit/two_phase.h"
 
 /* A batch that fails before its commit has had no effect. Its members go back to the scheduler with what it has shown:
@@ -15,16 +14,13 @@ enum { STALL_MS = 3000 }; /* so long new members wait apart for a partition that
 void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
 {
     const struct txn_driver *d = &c->driver;
-    const struct kv_key_rule *rule = txn_rule(d->w, d->keyspace);
     const char *why = c->space.plan.error;
     if (c->is_evicted) {
-        txn_member_fail(m, TXN_BUSY(REQUEST_EVICTED_WHY));
+        txn_member_evict(m);
     } else if (err == KV_TOO_BIG && txn_member_may_run_alone(m)) {
         m->runs_alone = true;
-    } else if (err == KV_TOO_BIG && txn_member_may_read_in_parts(m) && rule != NULL) {
-        struct request *r = txn_member_detach(m);
-        if (m->deadline_ns == 0) request_update_deadline(r, DEADLINE_STARTED, worker_event_now_ns(d->w));
-        if (!fan_start(r, rule)) request_park(r, 1); /* key by key; or its partitions have merged */
+    } else if (err == KV_TOO_BIG && txn_member_may_read_in_parts(m)) {
+        request_retry(txn_member_detach(m), PLAN_OUTGROWN);
     } else if (err == KV_TOO_BIG || why[0] != 0) {
         txn_member_refuse(m, err, why[0] != 0 ? why : TXN_CACHE_TOO_BIG);
     } else if (err == KV_NO_MEMORY) {

@@ -51,7 +51,7 @@ void partition_lock_grant(struct group *g, struct request *r)
                              .range_epoch = g->descriptor.range_epoch,
                              .node = g->w->node_id};
     if (value.failed) request_fail(r, KV_BUSY, "out of memory");
-    else request_finish(r, &reply);
+    else request_conclude(r, &reply);
     kv_buf_free(&value);
 }
 

@@ -290,9 +290,8 @@ static void claim(struct lock_waiter *w)
 /* Returns whether a write must stay behind an earlier command of its connection, as (1) demands. */
 static bool follows_waiter(const struct lock_waiter *w)
 {
-    const struct request *before = w->request->order.before;
-    return before != NULL && before->state == REQUEST_SUSPENDED && before->order.place == ORDER_IN_LOG &&
-           before->partition == w->g->id;
+    const struct request *before = order_predecessor_in(w->request, ORDER_IN_LOG);
+    return before != NULL && before->partition == w->g->id;
 }
 
 /* (9). It takes the lock as soon as it can, and then waits for the entries that are under way. */
@@ -332,7 +331,7 @@ static bool awaits_locks(struct lock_waiter *w)
 
 static bool must_wait(struct lock_waiter *w)
 {
-    if (w->request->order.follows_failure) return false; /* It will be refused anyway. */
+    if (order_follows_failure(w->request)) return false; /* It will be refused anyway. */
     if (awaits_locks(w)) return true;
     bool lacks_room = group_lacks_room(w->g, w->request); /* (10) */
     w->g->locks->awaits_room |= lacks_room;
@@ -458,13 +457,13 @@ static void fail_waiter(struct lock_waiter *w, enum kv_err err)
     }
     uint8_t value[AWAITED_BYTES] = {[8] = w->awaited.is_long};
     le64_put(value, w->awaited.hash);
-    request_finish(r, &(struct kv_reply){.err = err,
-                                         .value = kv_slice(value, sizeof value),
-                                         .phase = r->phase,
-                                         .node = r->w->node_id,
-                                         .leader = r->w->node_id,
-                                         .partition = w->g->id,
-                                         .detail = kv_str(why)});
+    request_conclude(r, &(struct kv_reply){.err = err,
+                                           .value = kv_slice(value, sizeof value),
+                                           .phase = r->phase,
+                                           .node = r->w->node_id,
+                                           .leader = r->w->node_id,
+                                           .partition = w->g->id,
+                                           .detail = kv_str(why)});
 }
 
 static void abandon(struct request *r, void *holder)
@@ -502,7 +501,7 @@ static void enqueue(struct lock_waiter *w)
         return;
     }
     request_suspend(r, w, abandon);
-    if (w->access == ACCESS_WRITE) r->order.place = ORDER_IN_LOG;
+    if (w->access == ACCESS_WRITE) r->held_in = ORDER_IN_LOG;
     struct lock_waiter **link = place_of(w);
     w->next = *link;
     *link = w;
@@ -706,7 +705,7 @@ static bool outlasts_failure(struct lock_waiter *w, uint64_t now_ns)
 static bool returns_to_origin(struct lock_waiter *w)
 {
     const struct request *r = w->request;
-    if (r->body.hops == 0 || (r->order.before == NULL && !r->order.follows_failure)) return false;
+    if (r->body.hops == 0 || (!order_has_predecessor(r) && !order_follows_failure(r))) return false;
     w->g->locks->has_changed = true;
     request_park(detach(w), 0);
     return true;

@@ -410,10 +410,10 @@ static bool is_late_guest(const struct pass *p, const struct transaction *t)
 static bool dismiss(const struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
-    if (m->request != NULL && t->is_evicted) txn_member_fail(m, TXN_BUSY(REQUEST_EVICTED_WHY));
+    if (m->request != NULL && t->is_evicted) txn_member_evict(m);
     if (m->request != NULL && m->guest.is_guest) {
         if (is_late_guest(p, t) && m->guest.verdict == TXN_DONE) m->guest.verdict = TXN_GIVEN_UP;
-        if (m->request->order.follows_failure) order_wait(txn_member_detach(m));
+        if (order_follows_failure(m->request)) order_wait(txn_member_detach(m));
         else if (m->guest.verdict != TXN_DONE) txn_member_return(m);
     }
     bool follows_out = !m->guest.is_guest && !txn_member_is_first(m) && !transaction_follows_here(t);
@@ -444,7 +444,8 @@ static bool place(struct pass *p, struct transaction *t)
         if (x == NULL && b == NULL) {
             const struct group *g = worker_group(p->s->w, t->group);
             if (g != NULL && group_hides_rows(g) && !group_may_soon_show_rows(g))
-                txn_member_fail(m, (struct kv_reply){.err = KV_LOADING, .detail = kv_str(HOLD_LOADING_WHY)});
+                txn_member_fail(m, (struct kv_reply){
+                                       .err = KV_LOADING, .phase = KV_PHASE_READ, .detail = kv_str(HOLD_LOADING_WHY)});
             leave(t);
             return false;
         }

@@ -73,7 +73,7 @@ bool errands_list_keys(struct transaction *t)
         txn_note_news(m->w);
         return false;
     }
-    if (wanted->flush != KV_OP_NONE) m->request->flush = wanted->flush;
+    if (wanted->flush != KV_OP_NONE && m->request->command != NULL) m->request->command->flush = wanted->flush;
     bool has_time = m->deadline_ns != 0 || txn_member_has_time(m);
     bool is_trial = wanted->flush != KV_OP_NONE;
     struct subrequest listing = {.op = is_trial ? wanted->flush : wanted->question.op,
@@ -96,36 +96,15 @@ bool errands_list_keys(struct transaction *t)
 
 /* ---- a plain command beyond the limits of transactions ---- */
 
-static void ran_alone(struct request *r, const struct kv_reply *reply)
-{
-    struct transaction *t = r->owner;
-    struct kv_reply own = *reply;
-    if (t->member.request != NULL) t->member.request->body.is_logged = false; /* It is not repeated once more. */
-    if (t->member.request != NULL) request_finish(txn_member_detach(&t->member), &own);
-    errand_ended(t);
-}
-
 /* Its successors wait meanwhile. */
 bool errands_run_alone(struct transaction *t)
 {
     struct txn_member *m = &t->member;
+    m->runs_alone = m->runs_alone && txn_member_may_run_alone(m); /* It may have been sent away and resent since. */
     if (!m->runs_alone) return true;
-    if (m->guest.is_guest) {
-        m->guest.verdict = TXN_GIVEN_UP;
-        txn_note_news(m->w);
-        return false;
-    }
-    const struct kv_request *body = &m->request->body;
-    struct subrequest alone = {
-        .op = body->op, .args = body->args, .arg_count = body->arg_count, .done = ran_alone, .owner = t};
-    struct request *r = subrequest_make(m->request, alone);
-    if (r == NULL) {
-        txn_member_fail(m, TXN_BUSY("the node is over limit.queue"));
-        return false;
-    }
-    if (kv_op_writes(body->op)) request_doubt(m->request); /* if it is abandoned meanwhile */
-    t->errands.is_open = true;
-    if (request_own(r)) request_start(r);
+    if (m->guest.is_guest) m->guest.verdict = TXN_GIVEN_UP;
+    else request_retry(txn_member_detach(m), PLAN_OVER_BATCH);
+    txn_note_news(m->w);
     return false;
 }
 

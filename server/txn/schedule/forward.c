@@ -6,7 +6,7 @@
 #include "server/txn/script/lend.h"
 
 /* The origin keeps a transaction's request, and sends TXRUN (commit/message.h) to its home, like any forwarded write.
- * (1) The sending takes the position of the request in its connection's queue (request/order.h).
+ * (1) The sending is a further call of the request's command (request/client_command.h), in its order.
  * (2) If a sending may have been applied, all later attempts use its sequence number.
  * (3) A sending gets the rest of the transaction's wait, and time for one attempt. Without a leader to send it to, it
  *     gets only the latter. */
@@ -25,7 +25,7 @@ static void finish(struct txn_member *m, struct kv_reply reply)
     if (reply.applied != KV_APPLIED_YES && request_may_have_applied(r)) reply.applied = KV_APPLIED_MAYBE;
     if (reply.applied == KV_APPLIED_MAYBE && m->plan.is_read_only) reply.applied = KV_APPLIED_NO;
     if (reply.applied == KV_APPLIED_MAYBE) reply.value = kv_slice(NULL, 0); /* it may say "applied: no" */
-    request_finish(r, &reply);
+    request_conclude(r, &reply);
 }
 
 static void take_answer(struct transaction *t, struct kv_reply reply)
@@ -45,7 +45,8 @@ static void take_answer(struct transaction *t, struct kv_reply reply)
         script_publish(m->w->txn->scripts, m->request, answer.messages);
         reply.err = answer.err;
         reply.value = answer.value;
-        m->request->read_undeclared = m->plan.finds_keys && !answer.kept_to_declared;
+        if (m->request->command != NULL)
+            m->request->command->read_undeclared = m->plan.finds_keys && !answer.kept_to_declared;
         finish(m, reply);
         break;
     case TXN_NO_SOURCE:
@@ -81,9 +82,8 @@ static void answered(struct request *sent, const struct kv_reply *reply)
 void forward_abandon(struct transaction *t)
 {
     struct request *sent = t->sending.request;
-    order_undelegate(sent);
-    sent->patient_ns = 0;
-    request_update_deadline(sent, DEADLINE_AT, env_now_ns(sent->w->env));
+    client_command_end_call(sent);
+    request_update_deadline(sent, DEADLINE_GIVEN_UP);
 }
 
 void forward_note_routing(struct request *r)
@@ -109,7 +109,7 @@ void forward_tick(struct txn_scheduler *s, uint64_t now_ns)
         if (sent->state != REQUEST_PARKED || t->member.deadline_ns != 0) continue;
         t->sending.leaderless_ns += passed_ns;
         if (t->sending.leaderless_ns >= txn_attempt_ns(s->w) && !request_is_patient_still(sent))
-            request_update_deadline(sent, DEADLINE_AT, now_ns); /* (3) */
+            request_update_deadline(sent, DEADLINE_GIVEN_UP); /* (3) */
     }
 }
 
@@ -139,11 +139,11 @@ static bool make_header(struct transaction *t, struct kv_buf *out)
     const struct kv_request *body = &m->request->body;
     size_t audience_max = t->sending.publishes || *publisher_of(m) == m->habit ? AUDIENCE_BYTES_MAX : 0;
     struct txn_run_header header = {.op = m->op,
-                                    .is_sole = body->sequence == 0 && m->request->order.after == NULL,
+                                    .is_sole = body->sequence == 0 && !order_has_successor(m->request),
                                     .is_across = t->sending.home.is_across,
                                     .is_patient = m->deadline_ns == 0,
-                                    .is_pipelined = body->is_pipelined,
-                                    .is_logged = body->is_logged};
+                                    .is_pipelined = plan_is_pipelined(m->request->reason),
+                                    .is_logged = plan_is_logged_read(m->request->reason)};
     kv_buf_append(out, (uint8_t[TXN_RUN_HEADER_BYTES]){0}, TXN_RUN_HEADER_BYTES);
     header.has_audience = pubsub_audience(m->w, body->keyspace, audience_max, out);
     if (out->failed) return false;
@@ -162,7 +162,7 @@ static uint64_t deadline_of(const struct txn_member *m)
 static void start_sending(struct transaction *t, struct request *sent)
 {
     sent->body.wants_receipt = t->member.request->body.wants_receipt;
-    request_update_deadline(sent, DEADLINE_AT, deadline_of(&t->member));
+    request_adopt_deadline(sent, deadline_of(&t->member));
     sent->is_write = sent->internal = true;
     sent->phase = KV_PHASE_ROUTE;
     t->stage = STAGE_AWAY;
@@ -170,11 +170,11 @@ static void start_sending(struct transaction *t, struct request *sent)
     t->sending.was_resent = false;
     t->sending.leaderless_ns = 0;
     kv_list_append(&sent->w->txn->scheduler->away, &t->in_stage);
-    order_delegate(t->member.request, sent);
+    client_command_begin_call(t->member.request, sent);
     if (request_own(sent)) request_reroute(sent);
     /* It outlives the home's wait, whose error says more than its own timeout. */
     if (t->stage == STAGE_AWAY && sent->state == REQUEST_FORWARDED)
-        request_update_deadline(sent, DEADLINE_EXTENDED, KV_MS(TXN_GRACE_MS / 2));
+        request_adopt_deadline(sent, sent->deadline_ns + KV_MS(TXN_GRACE_MS / 2));
 }
 
 bool forward_send(struct transaction *t, struct txn_home home)

@@ -9,15 +9,15 @@
 void home_take(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
     struct worker *w = r->w;
-    if (r->order.before != NULL && !r->body.is_pipelined) { /* Its predecessor is in no batch. */
+    if (order_has_predecessor(r) && !plan_is_pipelined(r->reason)) { /* Its predecessor is in no batch. */
         txn_plan_free(plan);
         order_wait(r);
         return;
     }
-    bool may_be_in_one_partition = plan->finds_keys || plan->runs_at_leader || r->body.is_pipelined;
+    bool may_be_in_one_partition = plan->finds_keys || plan->runs_at_leader || plan_is_pipelined(r->reason);
     bool may_be_sent = may_be_in_one_partition || worker_event_now_ns(w) < w->txn->contended_until_ns;
     bool is_homebound = !may_be_sent && r->memory == NULL;
-    if ((may_be_sent || r->order.connection != NULL) && !request_own(r)) {
+    if ((may_be_sent || order_is_queued(r)) && !request_own(r)) {
         txn_plan_free(plan);
         return;
     }
@@ -52,7 +52,8 @@ static bool may_go_across(const struct transaction *t)
     const struct txn_member *m = &t->member;
     const struct request *r = m->request;
     if (t->is_homebound || m->is_reader || m->hash_count == 0 || m->share_max == 1 || r->internal) return false;
-    return r->body.is_pipelined || kv_op_is_script(m->op) || kv_op_has(m->op, KV_CMD_BLIND) || !kv_op_is_redis(m->op);
+    return plan_is_pipelined(r->reason) || kv_op_is_script(m->op) || kv_op_has(m->op, KV_CMD_BLIND) ||
+           !kv_op_is_redis(m->op);
 }
 
 /* The batches of several nodes would take turns at its lock. At one node they are a single batch. */
@@ -84,21 +85,22 @@ void home_look_ahead(struct transaction *t)
 static void choose_home(struct transaction *t)
 {
     struct txn_member *m = &t->member;
-    const struct request *before = m->request->order.before;
+    bool is_first = !order_has_predecessor(m->request);
     bool follows_here = transaction_follows_here(t);
     home_look_ahead(t);
     const struct partition *p = m->needs_two_phases ? NULL : only_partition(m);
     struct group *g = p == NULL ? NULL : one_phase_group(m->w, p->id);
     struct txn_home home = {0};
     m->needs_two_phases = p == NULL;
-    if (before != NULL && !follows_here) {
+    if (!is_first && !follows_here) {
         txn_member_begin_wait(m);
-        if (before->order.delegator == NULL) return;
-        home = transaction_of(before->order.delegator->holder)->sending.home;
+        const struct request *before = order_sent_predecessor(m->request);
+        if (before == NULL) return;
+        home = transaction_of(before->holder)->sending.home;
         if (home.is_across ? !may_go_across(t) : p == NULL || p->id != home.partition) return;
-    } else if (before == NULL && p == NULL) {
+    } else if (is_first && p == NULL) {
         home = contended_home(t);
-    } else if (before == NULL && g == NULL) {
+    } else if (is_first && g == NULL) {
         home.partition = p->id;
     }
     if (home.partition == 0) {
@@ -108,7 +110,7 @@ static void choose_home(struct transaction *t)
     if (!home.is_across) home.key = m->plan.first_key;
     if (forward_send(t, home)) return;
     t->is_homebound = m->needs_two_phases = true;
-    if (before == NULL) batcher_add(t, NULL);
+    if (is_first) batcher_add(t, NULL);
 }
 
 void home_run(struct txn_scheduler *s)

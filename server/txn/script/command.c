@@ -81,7 +81,7 @@ void script_call_relay(struct script_call *c, const struct kv_slice *args, uint3
         if (r == NULL) continue;
         r->body = (struct kv_request){.op = KV_OP_SCRIPTRELAY, .args = args, .arg_count = count};
         r->partition = UINT32_MAX;
-        request_update_deadline(r, DEADLINE_AT, env_now_ns(w->env) + peers_allow_distance(w, KV_MS(RELAY_MS)));
+        request_set_timeout(r, peers_allow_distance(w, KV_MS(RELAY_MS)));
         r->done = relayed;
         r->owner = c;
         c->open++;
@@ -239,7 +239,7 @@ static void start(struct scripts *s, struct request *r, script_subcommand *subco
     *c = (struct script_call){.job.discard = discard, .errand.scripts = s, .request = r, .open = 1};
     worker_job_begin(r->w, &c->job);
     request_suspend(r, c, abandon);
-    request_update_deadline(r, DEADLINE_EXTENDED, 2 * peers_allow_distance(r->w, KV_MS(RELAY_MS)));
+    request_set_timeout(r, request_timeout_ns(r) + 2 * peers_allow_distance(r->w, KV_MS(RELAY_MS)));
     subcommand(c, r->body.args, r->body.arg_count);
     script_call_release(c);
 }

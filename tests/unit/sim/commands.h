@@ -173,12 +173,12 @@ static inline void keep_answer(struct request *r, const struct kv_reply *reply)
 /* Does for a request what a gateway does, and starts it. */
 static inline void start_on_connection(struct request *r, uint32_t number)
 {
+    struct client_command *command = client_command_begin(r);
     if (number != 0) {
         struct order_connection *c = &connection_queues[r->w->node_id][number];
         if (r->owner_id == 0) r->owner_id = c->last_id + 1;
-        r->trace.started_ns = env_now_ns(r->w->env);
-        r->outlasts_elections = r->body.deadline_ms == 0;
-        if (r->outlasts_elections) r->patient_ns = r->trace.started_ns;
+        command->started_ns = env_now_ns(r->w->env);
+        if (r->body.deadline_ms == 0) r->patient_ns = command->started_ns;
         ck_assert(order_append(c, r, 0));
     }
     request_start(r);

@@ -256,7 +256,7 @@ START_TEST(reads_go_on_and_writes_wait)
         send_words(node, command, &added[node - 1]);
         uint64_t place = 0;
         for (struct request *r; (r = request_open_next(cluster_worker(cluster, node), &place)) != NULL;)
-            r->trace.started_ns = env_now_ns(r->w->env); /* as a gateway does */
+            client_command_begin(r)->started_ns = env_now_ns(r->w->env); /* as a gateway does */
         ck_assert_str_eq(ask(node, "ZCARD a"), ":6\r\n");
         ck_assert_str_eq(ask(node, "EXISTS a k"), ":1\r\n");
         ck_assert_str_eq(ask(node, "DBSIZE"), ":1\r\n");
@@ -291,7 +291,7 @@ START_TEST(writes_wait_as_long_before_it_is_known_to_be_large)
     for (uint32_t node = 1; node <= 3; node++) {
         uint64_t place = 0;
         for (struct request *r; (r = request_open_next(cluster_worker(cluster, node), &place)) != NULL;)
-            if (!r->internal) r->trace.started_ns = env_now_ns(r->w->env); /* as a gateway does */
+            if (!r->internal) client_command_begin(r)->started_ns = env_now_ns(r->w->env); /* as a gateway does */
     }
     for (int i = 0; i < 2; i++) {
         ck_assert_str_eq(wait_for(&written[i]), ":1\r\n");

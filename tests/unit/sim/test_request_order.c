@@ -373,7 +373,7 @@ START_TEST(a_resent_write_that_is_told_to_wait_is_not_overtaken)
     struct request *r = count_a(sender, 500, &first);
     uint64_t deadline_ns = r->deadline_ns;
     r->body.deadline_ms = 0;
-    r->trace.started_ns = env_now_ns(r->w->env);
+    client_command_begin(r)->started_ns = env_now_ns(r->w->env);
     count_a(sender, 10000, &second);
     run_ms(20);
     sim_cut_connections(sim, cluster_host(cluster, sender), NULL);
@@ -382,6 +382,32 @@ START_TEST(a_resent_write_that_is_told_to_wait_is_not_overtaken)
     RUN_UNTIL(*&first != 0 && second != 0) /* clang warns of a loop over plain variables */
     ck_assert_uint_lt(first, second);
     finish_locked();
+}
+END_TEST
+
+static void allow_long_values(void *, struct config *c)
+{
+    c->value_max = 512 << 20;
+}
+
+/* The flush holds back the first SET. */
+START_TEST(a_long_value_waits_for_its_predecessors)
+{
+    enum { LONG_BYTES = 9 << 20 };
+    struct answer answers[3] = {};
+    start((struct cluster_options){.nodes = 3, .tune = allow_long_values});
+    ask(1, "SET m old");
+    struct kv_slice args[] = {kv_str("m"), kv_slice(calloc(1, LONG_BYTES), LONG_BYTES)};
+    connection_number = 1;
+    send_line(1, "FLUSHDB", &answers[0]);
+    send_line(1, "SET m short", &answers[1]);
+    send_args(1, KV_OP_SET, args, 2, &answers[2]);
+    free((void *)args[1].data);
+    connection_number = 0;
+    for (int i = 0; i < 3; i++) ck_assert_str_eq(wait_for(&answers[i]), "+OK\r\n");
+    ck_assert_uint_eq(strtoull(ask(1, "STRLEN m") + 1, NULL, 10), LONG_BYTES);
+    for (int i = 0; i < 3; i++) kv_buf_free(&answers[i].text);
+    finish();
 }
 END_TEST
 
@@ -551,7 +577,7 @@ static void count_unbatched(struct request *r, const struct kv_reply *reply)
 {
     ck_assert_int_eq(reply->err, KV_OK);
     ck_assert_uint_eq(strtoull((const char *)reply->value.data + 1, NULL, 10), 1 + (r->owner_id - 1) / KEYS);
-    unbatched_count += !r->body.is_pipelined;
+    unbatched_count += !plan_is_pipelined(r->reason);
     open_count--;
 }
 
@@ -665,4 +691,5 @@ SHARED_START_MAIN("request order", partitioned_options, through_splits_and_merge
                   a_lost_partition_fails_only_its_own_commands_and_all_at_once,
                   a_lost_partition_holds_up_no_earlier_command, a_timeout_is_not_blamed_on_the_first_key,
                   capped_lists_share_a_commit, a_scattered_pipeline_shares_a_commit,
-                  a_connection_keeps_its_scattered_writes_in_batches, a_forwarded_run_ends_with_its_first_failure)
+                  a_connection_keeps_its_scattered_writes_in_batches, a_forwarded_run_ends_with_its_first_failure,
+                  a_long_value_waits_for_its_predecessors)

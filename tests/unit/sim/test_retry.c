@@ -89,7 +89,7 @@ START_TEST(a_half_done_del_is_completed_after_a_merge)
 }
 END_TEST
 
-enum { MANY = 2500 }; /* keys: over twice PATH_ATOMIC_KEYS_MAX */
+enum { MANY = 2500 }; /* keys: over twice PLAN_ATOMIC_KEYS_MAX */
 
 /* Sets so many keys, which begin with "a" and "z" in turn, and returns their names. */
 static const struct kv_slice *set_many(void)

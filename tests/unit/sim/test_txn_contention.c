@@ -109,7 +109,8 @@ static void send_next(uint32_t i)
     uint64_t place = 0;
     for (struct request *r;
          clients[i].kind == LARGE && (r = request_open_next(cluster_worker(cluster, 1 + i % 3), &place)) != NULL;)
-        if (r->owner == &clients[i].answer) r->trace.started_ns = env_now_ns(r->w->env); /* as a gateway does */
+        if (r->owner == &clients[i].answer)
+            client_command_begin(r)->started_ns = env_now_ns(r->w->env); /* as a gateway does */
 }
 
 static void begin(uint64_t delay_ns)

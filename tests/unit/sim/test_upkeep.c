@@ -310,7 +310,7 @@ START_TEST(a_command_that_may_be_large_outlasts_its_cold_rows)
     send_args(leader, KV_OP_LREM, (struct kv_slice[]){kv_str("{a}list"), kv_str("0"), kv_str("y")}, 3, &answer);
     uint64_t place = 0;
     for (struct request *r; (r = request_open_next(w, &place)) != NULL;)
-        if (r->owner == &answer) r->trace.started_ns = env_now_ns(w->env); /* as a gateway does */
+        if (r->owner == &answer) client_command_begin(r)->started_ns = env_now_ns(w->env); /* as a gateway does */
     sim_run_until(sim, sim_now_ns(sim) + 2 * w->config->resp_deadline);
     ck_assert(!answer.done);
     disk_sim_hang(cluster_disk(cluster, leader), false, false);

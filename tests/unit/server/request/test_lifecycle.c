@@ -11,15 +11,26 @@ static struct request fresh(uint32_t deadline_ms)
 {
     config.resp_deadline = KV_SECONDS(4);
     worker.config = &config;
-    struct request r = {.w = &worker, .body.deadline_ms = deadline_ms, .trace.started_ns = KV_SECONDS(1)};
-    request_update_deadline(&r, DEADLINE_STARTED, KV_SECONDS(1));
+    struct request r = {.w = &worker, .body.deadline_ms = deadline_ms};
+    r.deadline_ns = deadline_after(&r, DEADLINE_STARTED, KV_SECONDS(1));
+    return r;
+}
+
+/* Only the first call of a client's command has a start time. */
+static struct request *fresh_command(uint32_t deadline_ms)
+{
+    struct request *r = aligned_alloc(REQUEST_LINE_BYTES, 2 * sizeof *r);
+    static_assert(REQUEST_COMMAND_OFFSET + sizeof(struct client_command) <= 2 * sizeof *r);
+    ck_assert_ptr_nonnull(r);
+    *r = fresh(deadline_ms);
+    client_command_begin(r)->started_ns = KV_SECONDS(1);
     return r;
 }
 
 static const enum request_state forbidden[][2] = {
-    {REQUEST_ENDED, REQUEST_ENDED},      {REQUEST_SUSPENDED, REQUEST_PARKED},   {REQUEST_SUSPENDED, REQUEST_ENDED},
-    {REQUEST_PARKED, REQUEST_PROPOSED},  {REQUEST_PROPOSED, REQUEST_FORWARDED}, {REQUEST_FORWARDED, REQUEST_FORWARDED},
-    {REQUEST_COLLECTED, REQUEST_READING}};
+    {REQUEST_ENDED, REQUEST_ENDED},       {REQUEST_SUSPENDED, REQUEST_PARKED},   {REQUEST_SUSPENDED, REQUEST_ENDED},
+    {REQUEST_PARKED, REQUEST_PROPOSED},   {REQUEST_PROPOSED, REQUEST_FORWARDED}, {REQUEST_FORWARDED, REQUEST_FORWARDED},
+    {REQUEST_COLLECTED, REQUEST_READING}, {REQUEST_PACED, REQUEST_PARKED}};
 
 START_TEST(a_forbidden_transition_aborts)
 {
@@ -56,22 +67,25 @@ END_TEST
 START_TEST(waiting_extends_only_a_default_deadline)
 {
     static const enum deadline_event waits[] = {DEADLINE_PROGRESSED, DEADLINE_APPLY_BEGAN, DEADLINE_LOCK_HELD};
-    struct request chosen = fresh(2000), plain = fresh(0);
-    ck_assert_uint_eq(chosen.deadline_ns, KV_SECONDS(3));
-    ck_assert_uint_eq(plain.deadline_ns, KV_SECONDS(5));
+    struct request *chosen = fresh_command(2000), *plain = fresh_command(0);
+    ck_assert_uint_eq(chosen->deadline_ns, KV_SECONDS(3));
+    ck_assert_uint_eq(plain->deadline_ns, KV_SECONDS(5));
     for (size_t i = 0; i < sizeof waits / sizeof waits[0]; i++) {
-        ck_assert_uint_eq(deadline_after(&chosen, waits[i], KV_SECONDS(2)), chosen.deadline_ns);
-        ck_assert_uint_ge(deadline_after(&plain, waits[i], KV_SECONDS(2)), KV_SECONDS(6));
+        ck_assert_uint_eq(deadline_after(chosen, waits[i], KV_SECONDS(2)), chosen->deadline_ns);
+        ck_assert_uint_ge(deadline_after(plain, waits[i], KV_SECONDS(2)), KV_SECONDS(6));
     }
+    free(chosen);
+    free(plain);
 }
 END_TEST
 
 START_TEST(a_write_does_not_outlive_its_dedup_record)
 {
-    struct request r = fresh(0);
-    ck_assert_uint_eq(deadline_after(&r, DEADLINE_LOCK_HELD, KV_MS(KV_REPEAT_MS_MAX)), r.deadline_ns);
-    request_update_deadline(&r, DEADLINE_AT, DEADLINE_NEVER);
-    ck_assert_uint_eq(deadline_after(&r, DEADLINE_KEY_USED, KV_SECONDS(2)), KV_SECONDS(2) + KV_MS(KV_REPEAT_MS_MAX));
+    struct request *r = fresh_command(0);
+    ck_assert_uint_eq(deadline_after(r, DEADLINE_LOCK_HELD, KV_MS(KV_REPEAT_MS_MAX)), r->deadline_ns);
+    r->deadline_ns = deadline_after(r, DEADLINE_WAIVED, KV_SECONDS(2));
+    ck_assert_uint_eq(deadline_after(r, DEADLINE_KEY_USED, KV_SECONDS(2)), KV_SECONDS(2) + KV_MS(KV_REPEAT_MS_MAX));
+    free(r);
 }
 END_TEST
 
@@ -80,8 +94,9 @@ START_TEST(a_failover_neither_shortens_a_deadline_nor_revives_a_cancelled_reques
     struct request r = fresh(0);
     ck_assert_uint_eq(deadline_after(&r, DEADLINE_FAILOVER, KV_SECONDS(2)), KV_SECONDS(5));
     ck_assert_uint_eq(deadline_after(&r, DEADLINE_FAILOVER, KV_SECONDS(4)), KV_SECONDS(6));
-    request_update_deadline(&r, DEADLINE_AT, DEADLINE_CANCELLED);
-    ck_assert_uint_eq(deadline_after(&r, DEADLINE_FAILOVER, KV_SECONDS(4)), DEADLINE_CANCELLED);
+    r.deadline_ns = deadline_after(&r, DEADLINE_CANCELLED, KV_SECONDS(3));
+    r.deadline_ns = deadline_after(&r, DEADLINE_FAILOVER, KV_SECONDS(4));
+    ck_assert(request_is_cancelled(&r));
 }
 END_TEST
 
