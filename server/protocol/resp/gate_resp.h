@@ -5,6 +5,7 @@
 #include "client/base/op.h"
 #include "client/wire/resp.h"
 #include "server/commands/help.h"
+#include "server/core/gateway_commands.h"
 #include "server/protocol/gateway/gate.h"
 
 /* What the files of the Redis front door share:
@@ -231,88 +232,6 @@ enum resp_ran {
 };
 typedef enum resp_ran resp_run(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out);
 
-/*   X(NAME, function, arity_min, arity_max, first, last, step, group, right, since, summary, flag..)
- *
- * client/base/ops/op_row.h explains the columns; resp_run_FUNCTION() runs the command. Some subcommands need less than
- * the right given here (gate_resp_rights.c). What a command submits as an operation also needs that operation's right
- * and feature level. The keys of pub/sub commands are shard channels. */
-/* clang-format off */
-#define RESP_LOCAL_COMMANDS(X) \
-    X("PING", ping, 0, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Ping the server", MULTI, LUA, SUBSCRIBED, FAST) \
-    X("ECHO", echo, 1, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Echo the given string", \
-      MULTI, LUA, FAST, LOADING, STALE) \
-    X("HELLO", hello, 0, -1, 0, 0, 0, CONNECTION, NONE, "6.0.0", "Handshake with Redis", \
-      FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("AUTH", auth, 1, -1, 0, 0, 0, CONNECTION, NONE, "1.0.0", "Authenticate to the server", \
-      FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("ACL", acl, 1, -1, 0, 0, 0, SERVER, USER, "6.0.0", "Who a connection is", SUBCOMMANDS) \
-    X("SELECT", select, 1, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Change the selected database", \
-      MULTI, LUA, FAST, LOADING, STALE) \
-    X("KV.QUORUM", quorum, 0, 2, 0, 0, 0, CONNECTION, USER, "1.0.0", "Set or show R and W in an AP keyspace", FAST) \
-    X("QUIT", quit, 0, -1, 0, 0, 0, CONNECTION, NONE, "1.0.0", "Close the connection", \
-      UNQUEUED, SUBSCRIBED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("RESET", reset, 0, 0, 0, 0, 0, CONNECTION, NONE, "6.2.0", "Reset the connection", \
-      UNQUEUED, SUBSCRIBED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("MULTI", multi, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "1.2.0", "Begin a transaction", \
-      UNQUEUED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("EXEC", exec, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "1.2.0", "Run the queued commands atomically", \
-      UNQUEUED, NOSCRIPT, LOADING, STALE, NO_SLOWLOG) \
-    X("DISCARD", discard, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "2.0.0", "Drop the queued commands", \
-      UNQUEUED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("WATCH", watch, 1, -1, 1, -1, 1, TRANSACTIONS, USER, "2.2.0", "Make EXEC fail if a key changes", \
-      UNQUEUED, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("UNWATCH", unwatch, 0, 0, 0, 0, 0, TRANSACTIONS, USER, "2.2.0", "Forget all watched keys", \
-      MULTI, FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("SUBSCRIBE", subscribe, 1, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Listen to channels", \
-      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("PSUBSCRIBE", psubscribe, 1, -1, 0, 0, 0, PUBSUB, READ, "2.0.0", "Listen to channels by pattern", \
-      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("SSUBSCRIBE", ssubscribe, 1, -1, 1, -1, 1, PUBSUB, READ, "7.0.0", "Listen to shard channels", \
-      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("UNSUBSCRIBE", unsubscribe, 0, -1, 0, 0, 0, PUBSUB, USER, "2.0.0", "Stop listening to channels", \
-      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("PUNSUBSCRIBE", punsubscribe, 0, -1, 0, 0, 0, PUBSUB, USER, "2.0.0", "Stop listening to patterns", \
-      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("SUNSUBSCRIBE", sunsubscribe, 0, -1, 1, -1, 1, PUBSUB, USER, "7.0.0", "Stop listening to shard channels", \
-      MULTI, SUBSCRIBED, NOSCRIPT, LOADING, STALE) \
-    X("PUBLISH", publish, 2, 2, 0, 0, 0, PUBSUB, WRITE, "2.0.0", "Send a message to subscribers on all nodes", \
-      MULTI, LUA, FAST, LOADING, STALE) \
-    X("SPUBLISH", spublish, 2, 2, 1, 1, 1, PUBSUB, WRITE, "7.0.0", "Send a message to a shard channel", \
-      MULTI, LUA, FAST, LOADING, STALE) \
-    X("PUBSUB", pubsub, 1, -1, 0, 0, 0, PUBSUB, READ, "2.8.0", "Channels and subscribers of the cluster", \
-      MULTI, LUA, SUBCOMMANDS) \
-    X("CLIENT", client, 1, -1, 0, 0, 0, CONNECTION, ADMIN, "2.4.0", "Inspect and control connections", \
-      MULTI, SUBCOMMANDS) \
-    X("COMMAND", command, 0, -1, 0, 0, 0, SERVER, USER, "2.8.13", "Details of the commands", \
-      LOADING, STALE, CONNECTION) \
-    X("INFO", info, 0, -1, 0, 0, 0, SERVER, USER, "1.0.0", "Information and statistics of the node", \
-      MULTI, LUA, LOADING, STALE, DANGEROUS) \
-    X("CONFIG", config, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.0.0", "Get or set the node's configuration", \
-      MULTI, SUBCOMMANDS) \
-    X("BGSAVE", bgsave, 0, 1, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Begins a checkpoint of this node", \
-      NOSCRIPT, NO_ASYNC, DANGEROUS) \
-    X("LASTSAVE", lastsave, 0, 0, 0, 0, 0, SERVER, USER, "1.0.0", "When this node last ended a checkpoint", \
-      MULTI, FAST, LOADING, STALE, ADMIN, DANGEROUS) \
-    X("ROLE", role, 0, 0, 0, 0, 0, SERVER, USER, "2.8.12", "Master, or slave on the replica port", \
-      MULTI, FAST, NOSCRIPT, LOADING, STALE, ADMIN, DANGEROUS) \
-    X("SLOWLOG", slowlog, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.2.12", "The slowest recent requests to this node", \
-      SUBCOMMANDS) \
-    X("LATENCY", latency, 1, -1, 0, 0, 0, SERVER, ADMIN, "2.8.13", "The slow log, as latency events", SUBCOMMANDS) \
-    X("MONITOR", monitor, 0, 0, 0, 0, 0, SERVER, ADMIN, "1.0.0", "Show the commands that reach any node", \
-      NOSCRIPT, LOADING, STALE, DANGEROUS) \
-    X("MEMORY", memory, 1, -1, 0, 0, 0, SERVER, USER, "4.0.0", "Sizes of a key, or the node", SUBCOMMANDS) \
-    X("TIME", time, 0, 0, 0, 0, 0, SERVER, USER, "2.6.0", "The node's wall clock", MULTI, LUA, FAST, LOADING, STALE) \
-    X("WAIT", wait, 2, 2, 0, 0, 0, GENERIC, USER, "3.0.0", "Followers that hold the writes so far", \
-      NOSCRIPT, CONNECTION) \
-    X("WAITAOF", waitaof, 3, 3, 0, 0, 0, GENERIC, USER, "7.2.0", "Disks that hold the writes so far", \
-      NOSCRIPT, CONNECTION) \
-    X("CLUSTER", cluster, 1, -1, 0, 0, 0, CLUSTER, USER, "3.0.0", "Slots, nodes and which has which", SUBCOMMANDS) \
-    X("READONLY", readonly, 0, 0, 0, 0, 0, CLUSTER, USER, "3.0.0", \
-      "On the cluster face: reads of this connection may be answered by followers", FAST, LOADING, STALE, CONNECTION) \
-    X("READWRITE", readwrite, 0, 0, 0, 0, 0, CLUSTER, USER, "3.0.0", "Ends READONLY", \
-      FAST, LOADING, STALE, CONNECTION) \
-    X("ASKING", asking, 0, 0, 0, 0, 0, CLUSTER, USER, "3.0.0", "Accepted: ASK is never sent", FAST, CONNECTION)
-/* clang-format on */
 #define X(name, function, ...) resp_run resp_run_##function;
 RESP_LOCAL_COMMANDS(X)
 #undef X
