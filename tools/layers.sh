@@ -28,7 +28,7 @@ check_order() { # TOP ORDER: prints the includes within TOP that go upward
 # The headers of server/ that the tools may use. None of them needs a running node.
 shared='backup/(archive/(lags|protocol|report|role)|ap_catalog|ap_merge|restore_plan|state_classes)'
 shared="$shared|node/migrate/worker_record|protocol/admin/survey|replica/quarantine/(suspects|voids)"
-shared="$shared|core/(archive_hold|passwd|users|config|access_table|keys)|pubsub/notify_letters"
+shared="$shared|core/(acl/[a-z]+|archive_hold|passwd|users|config|access_table|keys)|pubsub/notify_letters"
 shared="$shared|commands/(rdb/[a-z_]+|entry|dedup|keyed_records|clock_step|entry_rules|transitions|flush|exec|exec_setup)"
 shared="$shared|commands/(strays|bulk/archive_load|types/pieces|collection/(backup_form|element_key|element_shape))"
 shared="$shared|commands/(txn/txn_(batch|outcome|plan|step|vote)|catalog/exec_(access|directory|nodes|scripts))|txn/script/library"

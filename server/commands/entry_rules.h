@@ -74,6 +74,7 @@ enum entry_rule {
     ENTRY_LAG_AFTER_TRIMS = 6,      /* The lag of a group that a trim has overtaken is the length of its stream. */
     ENTRY_ROLES = 6,                /* a standby's note has rows of its own, and an open saga can be forgotten */
     ENTRY_ENDED_FILES = 6,          /* the keys and users from a node's files end when it is removed or replaced */
+    ENTRY_ACCESS_RULES = 7,         /* Users have rules and wrapped passwords, and several change in one entry. */
     ENTRY_BRIEF_EVENTS = 7,         /* A feed's event lacks the value of a string that was written in pieces. */
     ENTRY_UNCHANGED_FIELDS = 7,     /* A BITFIELD that changes nothing writes nothing. */
     ENTRY_NAMED_OPTIONS = 7,        /* The refusal of an option that kvd lacks names that option. */

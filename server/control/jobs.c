@@ -159,7 +159,7 @@ void jobs_ask(struct jobs *jobs, struct run *run, const struct jobs_ask *a)
                                   .range_epoch = a->range_epoch,
                                   .deadline_ms = JOBS_ASK_MS};
     if (a->node == 0 || a->node == w->node_id) {
-        if (a->saga != NULL) access_saga_start(r, a->saga->before);
+        if (a->saga != NULL) access_saga_start(r, a->saga);
         else request_start(r);
         return;
     }

@@ -144,7 +144,7 @@ void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j,
         s->closes = true;
         (void)snprintf(s->failure, sizeof s->failure, "cancelled");
     } else if (s->outcome == SAGA_UNKNOWN && !s->closes && !run->asks) {
-        const char *why = access_saga_step(jobs->w, j->before, step->keyspace);
+        const char *why = access_saga_step(jobs->w, j->before, step);
         s->closes = why != NULL; /* an earlier sending may still be under way */
         if (why != NULL) (void)snprintf(s->failure, sizeof s->failure, "%s", why);
     }

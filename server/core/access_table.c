@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/hash.h"
 #include "client/base/key.h"
 #include "client/base/text.h"
 
@@ -75,7 +76,8 @@ const struct access_row *access_table_next(const struct access_table *t, const s
 
 const struct access_row *access_table_attribute(const struct access_table *t, const char *prefix, const char *user)
 {
-    char name[sizeof ACCESS_OLD_PASSWORD + KV_NAME_BYTES_MAX];
+    static_assert(ACCESS_ATTRIBUTE_BYTES >= sizeof ACCESS_OLD_PASSWORD + KV_NAME_BYTES_MAX, "the longest prefix fits");
+    char name[ACCESS_ATTRIBUTE_BYTES];
     if (strlen(prefix) + strlen(user) >= sizeof name) return nullptr;
     stpcpy(stpcpy(name, prefix), user);
     return access_table_find(t, ACCESS_ROW_SETTING, name, nullptr);
@@ -90,10 +92,44 @@ const char *access_row_user(const struct access_row *row)
     return has_user ? row->words[0] : NULL;
 }
 
+bool access_row_describes(const struct access_row *row, const char *user)
+{
+    const char *owner = access_row_user(row);
+    return owner != nullptr && row->kind != ACCESS_ROW_LIMIT && strcmp(owner, user) == 0;
+}
+
+/* The starting keyspace counts by its effect, because the same one may be recorded or implied. */
+uint64_t access_table_fingerprint(const struct access_table *t, const char *user)
+{
+    const struct access_row *start = access_table_attribute(t, ACCESS_START, user);
+    const struct access_row *own_zero = access_table_attribute(t, ACCESS_OWN_ZERO, user);
+    uint64_t hash = kv_hash64(kv_str(access_table_start(t, user)), access_table_has_own_zero(t, user));
+    for (const struct access_row *row = t->rows; row != nullptr && row < t->rows + t->count; row++) {
+        if (row == start || row == own_zero || !access_row_describes(row, user)) continue;
+        for (uint32_t i = 0; i < kinds[row->kind].words; i++) hash = kv_hash64(kv_str(row->words[i]), hash);
+    }
+    return hash;
+}
+
+const char *access_table_rules(const struct access_table *t, const char *user)
+{
+    const struct access_row *row = access_table_attribute(t, ACCESS_RULES, user);
+    return row == nullptr ? nullptr : row->words[1];
+}
+
+enum access_right access_table_right(const struct access_table *t, const char *user, const char *keyspace)
+{
+    const struct access_row *all = access_table_find(t, ACCESS_ROW_GRANT, user, ACCESS_ALL);
+    const struct access_row *one = access_table_find(t, ACCESS_ROW_GRANT, user, keyspace);
+    enum access_right everywhere = all == nullptr ? RIGHT_NONE : access_right_parse(all->words[2]);
+    enum access_right here = one == nullptr ? RIGHT_NONE : access_right_parse(one->words[2]);
+    return here > everywhere ? here : everywhere;
+}
+
 static bool is_anonymous(const struct access_table *t, const char *user)
 {
     const struct access_row *row = access_table_find(t, ACCESS_ROW_USER, user, NULL);
-    return row != NULL && strcmp(row->words[1], ACCESS_NO_PASSWORD) == 0;
+    return row != NULL && strcmp(row->words[1], ACCESS_NO_PASSWORD) == 0 && strcmp(user, "default") == 0;
 }
 
 static bool may_use_default(const struct access_table *t, const char *user)

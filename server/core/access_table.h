@@ -22,7 +22,7 @@
 #define ACCESS_ALL         "*"
 #define ACCESS_NO_LOGIN    "-"    /* the user has keys only */
 #define ACCESS_UNSET       "-"    /* as the value of a setting: removes it */
-#define ACCESS_NO_PASSWORD "open" /* of user `default`: anonymous clients act as this user */
+#define ACCESS_NO_PASSWORD "open" /* Any password is right. Anonymous clients act as `default` if it has this. */
 
 #define ACCESS_HAD_USERS "had-users" /* a setting from the first removal of a user on: a restore then adds none */
 
@@ -54,8 +54,17 @@ bool access_is_master_name(struct kv_slice name);
 #define ACCESS_START        "start/"        /* the keyspace in which its Redis connections start */
 #define ACCESS_OWN_ZERO     "own-zero/"     /* that keyspace is its database 0, even with a right on `default` */
 #define ACCESS_OLD_PASSWORD "old-password/" /* an Argon2id line that is still accepted */
+#define ACCESS_RULES        "rules/"        /* Its access rules, as acl_rules_store() writes them. */
+#define ACCESS_OFF          "off/"          /* The user is disabled. */
+
+#define NOTIFY_SETTING "notify-keyspace-events"
+
+/* These are verbs of ACCESSEDIT (commands/catalog/exec_access.h). */
+#define ACCESS_REPLACE_USERS "replace-users"
+#define ACCESS_ADD_EVENTS    "add-events"
 
 enum {
+    ACCESS_ATTRIBUTE_BYTES = 96, /* A prefix and a user's name fit. */
     ACCESS_WORDS_MAX = 5,
     ACCESS_TABLE_BYTES_MAX = 1 << 20,
     ACCESS_LIMITS_MAX = 1024,
@@ -103,6 +112,13 @@ const struct access_row *access_table_next(const struct access_table *t, const s
 const struct access_row *access_table_attribute(const struct access_table *t, const char *prefix, const char *user);
 /* The user whom a password, key, grant, limit or attribute belongs to; NULL for other rows. */
 const char *access_row_user(const struct access_row *row);
+/* Returns whether the row is a password, key, grant or attribute of that user. */
+bool access_row_describes(const struct access_row *row, const char *user);
+/* Returns a hash of what those rows mean. Stored log entries compare it, so it must never change. */
+uint64_t access_table_fingerprint(const struct access_table *t, const char *user);
+const char *access_table_rules(const struct access_table *t, const char *user); /* It is nullptr without rules. */
+/* Returns the higher of the user's rights on that keyspace and on all. */
+enum access_right access_table_right(const struct access_table *t, const char *user, const char *keyspace);
 /* The keyspace in which the user's Redis connections start: its attribute, or else access_table_start_implied().
  * Anonymous clients never log in, so they start in `default`. */
 const char *access_table_start(const struct access_table *t, const char *user);

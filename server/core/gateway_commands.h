@@ -17,7 +17,7 @@
       FAST, NOSCRIPT, LOADING, STALE, BUSY) \
     X("AUTH", auth, 1, -1, 0, 0, 0, CONNECTION, NONE, "1.0.0", "Authenticate to the server", \
       FAST, NOSCRIPT, LOADING, STALE, BUSY) \
-    X("ACL", acl, 1, -1, 0, 0, 0, SERVER, USER, "6.0.0", "Who a connection is", SUBCOMMANDS) \
+    X("ACL", acl, 1, -1, 0, 0, 0, SERVER, ADMIN, "6.0.0", "Users and their rules", SUBCOMMANDS) \
     X("SELECT", select, 1, 1, 0, 0, 0, CONNECTION, USER, "1.0.0", "Change the selected database", \
       MULTI, LUA, FAST, LOADING, STALE) \
     X("KV.QUORUM", quorum, 0, 2, 0, 0, 0, CONNECTION, USER, "1.0.0", "Set or show R and W in an AP keyspace", FAST) \
@@ -92,7 +92,7 @@
 #define LACKS_MODULES     "modules: foreign code in a node could make its replicas differ"
 #define LACKS_REPLICATION "Redis replication: partitions replicate by Raft; next: kvctl migrate, or kvctl node"
 #define LACKS_DEBUGGING   "debugging Redis's internals, which it does not have; next: kvctl doctor"
-#define LACKS_ACL         "Redis's ACL rules: it has its own users and rights; next: kvctl user"
+#define LACKS_ACL         "files of users: the cluster stores every change; next: kvctl user apply"
 #define LACKS_PAUSE       "pausing clients: failovers need no pause"
 #define LACKS_ARRAYS      "the type array; next: a list or a hash"
 #define LACKS_VECTORS     "vector sets"
@@ -126,7 +126,7 @@
     X("LOLWUT", "computer art: it has none; next: INFO server")
 
 #define RESP_UNSUPPORTED_SUBCOMMANDS(X) \
-    X("ACL", "CAT DELUSER DRYRUN GENPASS GETUSER LIST LOAD LOG SAVE SETUSER USERS", LACKS_ACL) \
+    X("ACL", "LOAD SAVE", LACKS_ACL) \
     X("CLIENT", "PAUSE UNPAUSE", LACKS_PAUSE) \
     X("CLIENT", "CAPA", "redirects on resp.port: every node serves every key") \
     X("CLIENT", "IMPORT-SOURCE", "an import mode; next: kvctl migrate") \

@@ -36,7 +36,8 @@ static bool line_parse(const char *line, struct parts *out)
     unsigned memory = 0, ops = 0, lanes = 0;
     int end = 0;
     if (strlen(line) >= PASSWD_LINE_BYTES) return false;
-    /* NOLINTNEXTLINE(cert-err34-c): nine digits cannot overflow, and end tells whether all matched */
+    /* Nine digits cannot overflow, and `end` tells whether all matched. */
+    /* NOLINTNEXTLINE(cert-err34-c,bugprone-unchecked-string-to-number-conversion) */
     int fields = sscanf(line, "$argon2id$v=19$m=%9u,t=%9u,p=%9u$%n", &memory, &ops, &lanes, &end);
     if (fields != 3 || end == 0 || lanes != 1) return false;
     if (memory > LINE_MEMORY_KIB_MAX || ops > LINE_OPS_MAX) return false;
@@ -74,7 +75,7 @@ static enum kv_err foreign_check(const char *line, const struct parts *parts, co
 }
 
 /* crypto_pwhash_str_verify() reports a failed allocation as a mismatch, so the hash is computed and compared here. */
-enum kv_err passwd_check(const char *line, struct kv_slice password)
+static enum kv_err plain_check(const char *line, struct kv_slice password)
 {
     struct parts parts;
     if (!line_parse(line, &parts) || password.size > crypto_pwhash_PASSWD_MAX) return KV_AUTH;
@@ -90,4 +91,33 @@ enum kv_err passwd_check(const char *line, struct kv_slice password)
     enum kv_err err = sodium_memcmp(hash, wanted, size) == 0 ? KV_OK : KV_AUTH;
     sodium_memzero(hash, sizeof hash);
     return err;
+}
+
+static bool is_wrapped(const char *line)
+{
+    return strncmp(line, PASSWD_WRAPPED, strlen(PASSWD_WRAPPED)) == 0;
+}
+
+enum kv_err passwd_check_digest(const char *line, const uint8_t digest[PASSWD_DIGEST_BYTES])
+{
+    return is_wrapped(line) ? plain_check(line + strlen(PASSWD_WRAPPED), kv_slice(digest, PASSWD_DIGEST_BYTES))
+                            : KV_AUTH;
+}
+
+enum kv_err passwd_check(const char *line, struct kv_slice password)
+{
+    if (!is_wrapped(line)) return plain_check(line, password);
+    uint8_t digest[PASSWD_DIGEST_BYTES];
+    crypto_hash_sha256(digest, password.data, password.size);
+    enum kv_err err = passwd_check_digest(line, digest);
+    sodium_memzero(digest, sizeof digest);
+    return err;
+}
+
+enum kv_err passwd_wrap(const uint8_t digest[PASSWD_DIGEST_BYTES], char line[PASSWD_LINE_BYTES])
+{
+    char inner[PASSWD_LINE_BYTES];
+    enum kv_err err = passwd_make(kv_slice(digest, PASSWD_DIGEST_BYTES), inner);
+    if (err != KV_OK) return err;
+    return snprintf(line, PASSWD_LINE_BYTES, PASSWD_WRAPPED "%s", inner) < PASSWD_LINE_BYTES ? KV_OK : KV_TOO_BIG;
 }

@@ -34,6 +34,7 @@ struct client_command {
     } trace;
     enum kv_op flush;      /* The flush that a transaction has reached, for the audit log, or KV_OP_NONE. */
     uint64_t connected_ns; /* With body.led_only: when its connection was opened, or last sent a flush. */
+    uint64_t ticket;       /* If the command may run a script, this names its user's rules (access_ticket()). */
 };
 
 /* Makes a new request the first call of a command, unless it is that already, and returns the command. */

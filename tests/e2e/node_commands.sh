@@ -57,7 +57,7 @@ expect "XREAD +" "events 5-1 f v" "$(cat "$T/read")"
 refused "kvctl keyspace alter NAME --max-bytes" CONFIG SET maxmemory-policy allkeys-lru
 refused "kvctl keyspace alter NAME --max-bytes" CONFIG SET maxmemory 1gb
 refused "does not support Redis replication" REPLICAOF NO ONE
-refused "does not support Redis's ACL" ACL SETUSER eve
+refused "does not support files of users" ACL SAVE
 [ "$(ask MEMORY STATS | cut -d ' ' -f 2)" -gt 1000000 ] || die "MEMORY STATS"
 ask EVAL 'for i = 1, 3e6 do end' 0 >/dev/null
 expect "LATENCY has the slow request" command "$(ask LATENCY LATEST | cut -d ' ' -f 1)"

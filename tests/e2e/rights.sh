@@ -189,7 +189,9 @@ send 'AUTH clerk clerk-secret' >/dev/null && send 'SELECT orders' >/dev/null
 printf 'BLPOP queue 0\r\n' >&3
 must user revoke clerk read orders
 expect "a push" 1 "$(redis 1 shop 'SELECT orders' 'RPUSH queue job')"
-until_ok 10 grep -q NOPERM "$T/out" || die "a blocked pop outlives its right: $(cat "$T/out")"
+is_closed() { ! redis 1 clerk 'CLIENT LIST' | grep -q cmd=blpop; }
+until_ok 10 is_closed || die "a blocked pop outlives its right: $(cat "$T/out")"
+expect "the pop takes nothing" 1 "$(redis 1 shop 'SELECT orders' 'LLEN queue')"
 
 # ---- mistakes ----
 refused "a user twice" 4 "user 'shop' exists" user add shop

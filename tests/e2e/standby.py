@@ -162,6 +162,7 @@ def a_standby_mirrors():
     near.function_load(LIBRARY % 1)
     script = near.script_load("return 7")
     kvctl("c", "node", "restart", 1, "--force", "--", "false", code=1)  # leaves a claim on the restart lock
+    near.execute_command("ACL", "SETUSER", "ruled", "on", ">ruled-password", "~large", "+get", "+ping", "+select")
     kvctl("c", "user", "remove", "intern")
     kvctl("c", "keyspace", "alter", "bank", "--protect")
     kvctl("c", "keyspace", "alter", "bank", "--max-bytes", "64MiB")
@@ -175,6 +176,8 @@ def a_standby_mirrors():
     table = ROOT / "far/node-1/data/access"
     until("the removal is saved", lambda: b"intern" not in table.read_bytes())
     assert b"restart:" not in table.read_bytes()
+    refused = connect("far", user="ruled").pipeline(transaction=False).get("mark").execute(raise_on_error=False)[0]
+    assert "permissions to access a key" in str(refused), refused
     until("the AP keys", lambda: connect("far", "carts").get("cart") == b"full")
     assert far.evalsha(script, 0) == 7 and far.get("large") == near.get("large") and keyspaces("far") == keyspaces("c")
     assert all(show("far", "bank")[name] == show("c", "bank")[name] for name in ("protected", "max_bytes"))

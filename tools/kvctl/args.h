@@ -76,6 +76,9 @@
     X("add-password", 0, "", "like --password, but the present one stays valid too")                                   \
     X("remove-old-password", 0, "", "end the older of two passwords, and close its connections")                       \
     X("start-in", 0, "KEYSPACE", "where the user's Redis connections start")                                           \
+    X("rules", 0, "RULES", "what the user may do, as in Redis's ACL SETUSER: '~app:* +@read'")                         \
+    X("no-rules", 0, "", "remove the user's rules, so that only its rights limit it")                                  \
+    X("prune", 0, "", "remove the users that the file does not list")                                                  \
     X("no-password", 0, "", "leave the user without a password")                                                       \
     X("anonymous", 0, "", "user default only: local clients without a password act as it")                             \
     X("new-key", 0, "FILE", "write a new secret key for the user to FILE")                                             \
@@ -103,7 +106,7 @@
     X("no-users", 0, "", "leave out users, rights and rate limits")                                                    \
     X("yes", 0, "NAME", "confirm with the keyspace's name, instead of being asked")
 
-enum { ARGS_WORDS_MAX = 16384, ARGS_OPTIONS_MAX = 96, ARGS_WHY_BYTES = 256 };
+enum { ARGS_WORDS_MAX = 16384, ARGS_OPTIONS_MAX = 128, ARGS_WHY_BYTES = 256 };
 struct args_option {
     const char *name;
     char letter;

@@ -29,6 +29,7 @@ struct edit {
     const char *const *words; /* after the verb */
     uint32_t count;
     struct kv_arena names; /* of attributes */
+    char letters[16];      /* This holds the new value of notify-keyspace-events. */
 };
 
 static bool is(const char *a, const char *b)
@@ -133,7 +134,8 @@ static bool own_zero_record(struct edit *e, const char *user)
 
 static bool put_start(struct edit *e, const char *user, const char *keyspace)
 {
-    if (is(find(e, ACCESS_ROW_USER, user, NULL)->words[1], ACCESS_NO_PASSWORD) && !is(keyspace, "default"))
+    if (is(find(e, ACCESS_ROW_USER, user, NULL)->words[1], ACCESS_NO_PASSWORD) && is(user, USER_DEFAULT) &&
+        !is(keyspace, "default"))
         return exec_deny(e->x, KV_CONDITION, "anonymous clients always start in keyspace 'default'");
     return check_name(e, "keyspace", keyspace) && attribute_put(e, ACCESS_START, user, keyspace) &&
            own_zero_record(e, user);
@@ -144,12 +146,14 @@ static bool put_start(struct edit *e, const char *user, const char *keyspace)
 static bool set_password(struct edit *e, const char *user, const char *password)
 {
     static const char argon2id[] = "$argon2id$";
-    bool is_line = strncmp(password, argon2id, strlen(argon2id)) == 0;
-    if (is(password, ACCESS_NO_PASSWORD) && !is(user, USER_DEFAULT))
+    bool has_rules = entry_has(e->x, ENTRY_ACCESS_RULES);
+    bool is_wrapped = has_rules && strncmp(password, PASSWD_WRAPPED, strlen(PASSWD_WRAPPED)) == 0;
+    bool is_line = strncmp(password + (is_wrapped ? strlen(PASSWD_WRAPPED) : 0), argon2id, strlen(argon2id)) == 0;
+    if (is(password, ACCESS_NO_PASSWORD) && !is(user, USER_DEFAULT) && !has_rules)
         return exec_deny(e->x, KV_BAD_ARGUMENT, "only user 'default' can stand for clients without a password");
     if (!is_line && !is(password, ACCESS_NO_PASSWORD) && !is(password, ACCESS_NO_LOGIN))
         return exec_deny(e->x, KV_BAD_ARGUMENT, "the password is not an Argon2id line; next: kvctl passwd");
-    bool closes = is_line || is(user, USER_DEFAULT);
+    bool closes = is_line || is(user, USER_DEFAULT) || is(password, ACCESS_NO_PASSWORD);
     return (!closes || put(e, (struct access_row){.kind = ACCESS_ROW_CLOSED})) &&
            put(e, (struct access_row){ACCESS_ROW_USER, {user, password}});
 }
@@ -286,13 +290,16 @@ static bool edit_revoke(struct edit *e)
                               user, e->words[1], keyspace);
 }
 
-static bool edit_remove(struct edit *e)
+static bool remove_user(struct edit *e, const char *user)
 {
-    const char *user = e->words[0];
-    if (!check_user(e, user)) return false;
     access_table_remove_user(&e->table, user);
     return !entry_has(e->x, ENTRY_REMOVED_USERS) ||
            put(e, (struct access_row){ACCESS_ROW_SETTING, {ACCESS_HAD_USERS, "yes"}});
+}
+
+static bool edit_remove(struct edit *e)
+{
+    return check_user(e, e->words[0]) && remove_user(e, e->words[0]);
 }
 
 /* ---- rate limits ---- */
@@ -339,6 +346,19 @@ static bool edit_setting(struct edit *e)
         return put(e, (struct access_row){ACCESS_ROW_SETTING, {e->words[0], e->words[1]}});
     if (old != NULL) access_table_remove(&e->table, old);
     return true;
+}
+
+static bool edit_add_events(struct edit *e)
+{
+    static const char known[] = "Ag$lshzxetdnKE";
+    const struct access_row *old = find(e, ACCESS_ROW_SETTING, NOTIFY_SETTING, nullptr);
+    if (e->words[0][strspn(e->words[0], known)] != '\0')
+        return exec_deny(e->x, KV_BAD_ARGUMENT, "the letters of notifications are %s", known);
+    size_t count = 0;
+    for (const char *letter = known; *letter != '\0'; letter++)
+        if (strchr(e->words[0], *letter) || (old != nullptr && strchr(old->words[1], *letter)))
+            e->letters[count++] = *letter;
+    return put(e, (struct access_row){ACCESS_ROW_SETTING, {NOTIFY_SETTING, e->letters}});
 }
 
 /* ---- what nodes publish ---- */
@@ -411,8 +431,65 @@ static bool word_copy(struct exec *x, struct kv_slice from, char to[WORD_BYTES_M
     return true;
 }
 
+/* Replaces one user by its rows in the patch, with the checks of the other verbs. */
+static bool replace_user(struct edit *e, const char *user, const struct access_table *patch)
+{
+    if (!check_name(e, "user", user) || !check_not_in_file(e, user)) return false;
+    const struct access_row *wanted = access_table_find(patch, ACCESS_ROW_USER, user, nullptr);
+    if (wanted == nullptr) return find(e, ACCESS_ROW_USER, user, nullptr) == nullptr || remove_user(e, user);
+    for (uint32_t i = e->table.count; i-- > 0;)
+        if (access_row_describes(&e->table.rows[i], user)) access_table_remove(&e->table, &e->table.rows[i]);
+    bool is_put = set_password(e, wanted->words[0], wanted->words[1]);
+    for (const struct access_row *row = wanted + 1; is_put && row < patch->rows + patch->count; row++) {
+        if (!access_row_describes(row, user)) continue;
+        if (row->kind == ACCESS_ROW_KEY) is_put = put_key(e, row->words[1], row->words[0]);
+        else if (row->kind == ACCESS_ROW_GRANT) is_put = put_grant(e, row->words[0], row->words[2], row->words[1]);
+        else is_put = put(e, *row);
+    }
+    return is_put;
+}
+
+static bool replace_users(struct edit *e, const struct kv_slice *names, uint32_t count,
+                          const struct access_table *patch, const struct exec_entry *entry)
+{
+    char user[WORD_BYTES_MAX + 1];
+    uint64_t fingerprints = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!word_copy(e->x, names[i], user)) return false;
+        fingerprints += access_table_fingerprint(&e->table, user);
+    }
+    if (patch->version != 0 && patch->version != fingerprints) {
+        e->table.version = 0;
+        return true;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        if (!word_copy(e->x, names[i], user) || !replace_user(e, user, patch)) return false;
+    if (count_rows(e, ACCESS_ROW_USER) > USERS_MAX)
+        return exec_deny(e->x, KV_CONDITION, "there would be more than %d users; next: kvctl user remove", USERS_MAX);
+    return starts_record(e) && store(e, entry, ACCESS_TABLE_BYTES_MAX);
+}
+
+static void run_replace_users(struct exec *x, const struct kv_slice *a, uint32_t n)
+{
+    struct access_table patch;
+    struct edit e = {.x = x};
+    struct exec_entry entry;
+    enum kv_err err = access_table_parse(a[n - 1], &patch);
+    if (err == KV_NO_MEMORY && !x->probing) x->failed = KV_NO_MEMORY;
+    else if (err != KV_OK || n - 2 > 2 * USERS_MAX)
+        exec_deny(x, KV_BAD_ARGUMENT, "the users are more than %d, take more than 1 MiB, or do not parse", USERS_MAX);
+    else if (load(&e, &entry) && replace_users(&e, a + 1, n - 2, &patch, &entry))
+        resp_put_integer(x->reply, (int64_t)e.table.version);
+    edit_free(&e);
+    access_table_free(&patch);
+}
+
 void exec_accessedit(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
+    if (kv_slice_eq(a[0], kv_str(ACCESS_REPLACE_USERS)) && entry_has(x, ENTRY_ACCESS_RULES)) {
+        run_replace_users(x, a, n);
+        return;
+    }
     static const struct verb {
         const char *name;
         uint32_t words;
@@ -430,6 +507,7 @@ void exec_accessedit(struct exec *x, const struct kv_slice *a, uint32_t n)
                  {"remove", 1, edit_remove, ENTRY_USERS},
                  {"limit", 5, edit_limit, ENTRY_USERS},
                  {"unlimit", 2, edit_unlimit, ENTRY_USERS},
+                 {ACCESS_ADD_EVENTS, 1, edit_add_events, ENTRY_ACCESS_RULES},
                  {"forget", 1, edit_forget, ENTRY_USERS},
                  {"setting", 2, edit_setting, ENTRY_CLUSTER_SETTINGS}};
     const struct verb *verb = NULL;

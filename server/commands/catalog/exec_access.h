@@ -17,6 +17,8 @@
  *   ACCESSEDIT limit USER KEYSPACE REQUESTS PERIOD_MS BURST
  *   ACCESSEDIT unlimit USER KEYSPACE
  *   ACCESSEDIT forget NODE                                 what that node has published
+ *   ACCESSEDIT replace-users USER.. PATCH                  core/acl/patch.h; it replies 0 if a user has changed since
+ *   ACCESSEDIT add-events LETTERS                          adds them to notify-keyspace-events
  *   ACCESSFILES NODE TABLE                                 replaces what that node has published; nodes only
  *   ACCESSLIST                                             replies with the table */
 #define EXEC_ROW_ACCESS "a/access"

@@ -128,6 +128,9 @@ static void attempt_log(const struct auth *a, const struct attempt *t, const str
                         uint64_t wait_ms)
 {
     const char *why = t->is_decoy ? "unknown user" : "wrong password";
+    if (err == KV_AUTH)
+        (void)access_log_denial(a->w, t->is_decoy ? "-" : t->login.name, &g->peer, "toplevel", ACL_DENIED_LOGIN,
+                                kv_str("AUTH"));
     if (err == KV_BUSY) why = "not checked: too many logins wait";
     if (err == KV_NO_MEMORY) why = "not checked: out of memory";
     JOURNAL(a->w->journal, client, WARN, "login-failed", "peer=%s:%u protocol=%s user=%s why=\"%s\" wait_ms=%llu",
@@ -365,6 +368,10 @@ void auth_start(struct gate *g, struct kv_slice user, struct kv_slice password, 
     struct auth *a = host_worker(g)->auth;
     if (user.size > KV_NAME_BYTES_MAX) user.size = KV_NAME_BYTES_MAX + 1; /* still nobody's name */
     struct attempt t = attempt_make(a, user, password);
+    if (t.login.takes_any_password) {
+        attempt_accept(&t, 0, g, done);
+        return;
+    }
     if (t.count == 0 || password.size > SECRET_PASSWORD_BYTES_MAX) { /* no guess: it cannot be right */
         attempt_log(a, &t, g, KV_AUTH, 0);
         attempt_refuse(&t, g, done, KV_AUTH);

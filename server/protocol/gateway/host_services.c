@@ -1,3 +1,6 @@
+#include <stdio.h>
+
+#include "client/base/text.h"
 #include "server/cluster/cluster_face.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
@@ -15,6 +18,9 @@ static bool config_next_visible(void *node, uint32_t *cursor, const char **name,
     if (strcmp(*name, "resp.password") == 0 || strcmp(*name, "cluster.token") == 0) value[0] = '\0';
     static_assert(JOURNAL_TEXT_BYTES <= 256, "levels fit a value");
     if (strcmp(*name, "log.level") == 0) journal_text(w->journal, value); /* it changes at run time */
+    uint64_t slow_ns = w->host->traffic.slow_ns;
+    if (strcmp(*name, "slowlog.threshold") == 0 && slow_ns != w->config->slowlog_threshold)
+        (void)snprintf(value, 256, slow_ns == UINT64_MAX ? "off" : "%.15gms", (double)slow_ns / 1e6);
     return true;
 }
 
@@ -22,14 +28,21 @@ static enum kv_err config_change(void *node, struct kv_slice name, struct kv_sli
 {
     struct worker *w = node;
     char text[CONFIG_TEXT_BYTES];
-    if (!kv_slice_eq(name, kv_str("log.level"))) {
+    bool is_threshold = kv_slice_eq(name, kv_str("slowlog.threshold"));
+    if (!is_threshold && !kv_slice_eq(name, kv_str("log.level"))) {
         *why = "it is read at start";
         return KV_BAD_ARGUMENT;
     }
-    *why = "expected levels such as info, or raft=debug,peer=warn";
+    *why = is_threshold ? "expected a duration such as 10ms, or off"
+                        : "expected levels such as info, or raft=debug,peer=warn";
     if (value.size >= sizeof text) return KV_TOO_BIG;
     memcpy(text, value.data, value.size);
     text[value.size] = '\0';
+    if (is_threshold) {
+        if (strcmp(text, "off") == 0) w->host->traffic.slow_ns = UINT64_MAX;
+        else if (!kv_parse_duration(text, &w->host->traffic.slow_ns)) return KV_BAD_ARGUMENT;
+        return KV_OK;
+    }
     return journal_set(w->journal, text, &(const char *){0}); /* its reason would point into `text` */
 }
 
@@ -121,6 +134,7 @@ static uint32_t database_of(void *node, uint32_t keyspace)
 void host_services_init(struct host *h)
 {
     struct worker *w = h->w;
+    h->traffic.slow_ns = w->config->slowlog_threshold;
     h->services = (struct gate_services){.env = w->env,
                                          .node = w,
                                          .submit = host_submit,

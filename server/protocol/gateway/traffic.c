@@ -122,7 +122,7 @@ void traffic_end(struct traffic *t, const struct gate *g, const struct request *
     else if (reply->value.size > 0 ? reply->value.data[0] == RESP_ERROR : reply->err != KV_OK) c->failed++;
     else if (reply->value.size > 0) count_lookups(t, r, reply->value);
     if (op == KV_OP_TXN) t->transactions[outcome_of(reply)]++;
-    if (kind != TRAFFIC_OTHER && took_ns >= r->w->config->slowlog_threshold) slowlog_add(t, g, r, took_ns);
+    if (kind != TRAFFIC_OTHER && took_ns >= t->slow_ns) slowlog_add(t, g, r, took_ns);
 }
 
 uint64_t traffic_slowlog_length(const struct traffic *t)

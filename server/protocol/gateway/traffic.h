@@ -47,6 +47,7 @@ struct traffic {
     uint64_t transactions[TRAFFIC_OUTCOMES];
     uint64_t hits, misses;
     uint64_t failures; /* reads and writes that the cluster could not serve, through no fault of the client */
+    uint64_t slow_ns;  /* This is slowlog.threshold, which CONFIG SET can change. UINT64_MAX turns the log off. */
     uint64_t slow_count, slow_cleared; /* entry i is slowlog[i % SLOWLOG_ENTRIES]; those below slow_cleared are gone */
     uint64_t latency_cleared;          /* likewise for LATENCY */
     struct slowlog_entry slowlog[SLOWLOG_ENTRIES];

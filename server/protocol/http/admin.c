@@ -44,6 +44,12 @@ void http_ask_node(struct http_exchange *x, uint32_t node, const struct kv_reque
         http_submit(x, question->op, question->args, question->arg_count, on_reply);
         return;
     }
+    struct gate *g = x->connection->gate;
+    struct kv_reply refusal;
+    if (!access_permits(w, &g->caller, &g->peer, question, &refusal)) {
+        (void)http_failed(x, &refusal);
+        return;
+    }
     struct request *r = request_make(w);
     if (r == NULL) {
         http_refuse(x, 503, KV_BUSY, "the node is over limit.queue");

@@ -115,15 +115,18 @@ static void partitions_json(struct worker *w, struct access_caller *caller, stru
 }
 
 /* So that a page asks for nothing that would be refused, and audited. */
-static void user_json(const struct worker *w, struct access_caller *caller, struct kv_json *j)
+static void user_json(struct worker *w, struct access_caller *caller, struct kv_json *j)
 {
     struct access_login login;
     bool has_login = caller->kind == CALLER_PASSWORD && access_account(w, kv_str(caller->name), &login);
     kv_json_object(j, "user");
     if (has_login) kv_json_str(j, "name", caller->name);
     kv_json_str(j, "start", has_login ? login.start : "default");
-    kv_json_bool(j, "may_monitor", access_may_monitor(w, caller));
-    kv_json_bool(j, "may_read_all", access_allows(w, caller, ACCESS_CLUSTER, RIGHT_READ));
+    bool has_info = access_permits(w, caller, nullptr, &(struct kv_request){.op = KV_OP_KVSTATUS}, nullptr);
+    bool has_keys = access_permits(w, caller, nullptr, &(struct kv_request){.op = KV_OP_KVHOT}, nullptr);
+    kv_json_bool(j, "may_monitor", has_info && access_may_monitor(w, caller));
+    kv_json_bool(j, "may_read_all", has_info && access_allows(w, caller, ACCESS_CLUSTER, RIGHT_READ));
+    kv_json_bool(j, "may_see_hot_keys", has_keys && access_allows(w, caller, ACCESS_CLUSTER, RIGHT_READ));
     kv_json_object_end(j);
 }
 

@@ -69,7 +69,7 @@ void http_submit(struct http_exchange *x, enum kv_op op, const struct kv_slice *
     g->caller.is_counted = x->is_counted;
     x->is_counted = true;
     enum kv_err err = g->services->submit(g, &request);
-    g->caller.is_counted = false;
+    g->caller.is_counted = g->caller.is_judged = false;
     if (err == KV_OK) return;
     struct kv_reply busy = {
         .id = x->id, .err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str("too many open requests")};
@@ -82,7 +82,12 @@ bool http_admit_read(struct http_exchange *x, uint32_t keyspace, const char *act
     struct kv_slice word = kv_str(action);
     struct access_demand demand = {keyspace, RIGHT_READ, .counts = true, .words = &word, .word_count = 1};
     struct kv_reply refusal;
-    if (g->services->authorize(g, &demand, 1, &refusal)) return true;
+    struct worker *w = x->connection->w;
+    struct kv_request q = {.op = keyspace == ACCESS_CLUSTER ? KV_OP_KVSTATUS : KV_OP_KVWATCH, .keyspace = keyspace};
+    bool is_permitted = keyspace == ACCESS_CLUSTER
+                            ? access_permits(w, &g->caller, &g->peer, &q, &refusal)
+                            : access_permits_prefix(w, &g->caller, &g->peer, &q, http_field(x, HTTP_PREFIX), &refusal);
+    if (is_permitted && g->services->authorize(g, &demand, 1, &refusal)) return true;
     (void)http_failed(x, &refusal);
     return false;
 }

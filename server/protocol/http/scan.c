@@ -136,6 +136,18 @@ static void page_arrived(struct http_exchange *x, const struct kv_reply *reply)
     scan_step(x);
 }
 
+/* A page may hold any keys, but only those with the prefix reach the client. */
+static bool rules_allow_page(struct http_exchange *x)
+{
+    struct gate *g = x->connection->gate;
+    struct kv_request scan = {.op = KV_OP_KVSCAN, .keyspace = x->options.keyspace};
+    struct kv_reply refusal;
+    if (!http_has(x, HTTP_PREFIX)) return true; /* access_start() then checks its range. */
+    g->caller.is_judged =
+        access_permits_prefix(x->connection->w, &g->caller, &g->peer, &scan, http_field(x, HTTP_PREFIX), &refusal);
+    return g->caller.is_judged || !http_failed(x, &refusal);
+}
+
 static void scan_step(struct http_exchange *x)
 {
     struct scan *s = x->state;
@@ -147,7 +159,7 @@ static void scan_step(struct http_exchange *x)
         struct kv_slice args[4] = {kv_key_slice(&from), kv_key_slice(&end),
                                    kv_slice(digits, kv_format_i64((int64_t)rows, digits)),
                                    kv_str(s->with_values ? "1048576" : "0")};
-        http_submit(x, KV_OP_KVSCAN, args, 4, page_arrived);
+        if (rules_allow_page(x)) http_submit(x, KV_OP_KVSCAN, args, 4, page_arrived);
         return;
     }
     kv_json_array_end(&s->writer);

@@ -116,8 +116,10 @@ static void pump(struct http_exchange *x)
     struct http_connection *c = x->connection;
     struct watch *s = x->state;
     struct kv_event event;
-    if (!access_allows(c->w, &c->gate->caller, x->options.keyspace, RIGHT_READ)) {
-        watch_fail(x, KV_DENIED, "the user may no longer read this keyspace");
+    struct kv_request feed = {.op = KV_OP_KVWATCH, .keyspace = x->options.keyspace};
+    if (!access_allows(c->w, &c->gate->caller, feed.keyspace, RIGHT_READ) ||
+        !access_permits_prefix(c->w, &c->gate->caller, nullptr, &feed, http_field(x, HTTP_PREFIX), nullptr)) {
+        watch_fail(x, KV_DENIED, "the user may no longer read these keys");
         return;
     }
     while (!http_output_is_full(c) && !websocket_input_waits(c)) {

@@ -307,6 +307,18 @@ static enum kv_err dispatch_sentinel(struct gate *g, const struct kv_slice *args
     return ran == RESP_RAN ? answer(g, out) : ran == RESP_LATER ? KV_OK : KV_BUSY;
 }
 
+/* Checks the user's rules. Otherwise the error is in the scratch buffer, and a transaction fails. */
+static bool rules_allow(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
+                        uint32_t n)
+{
+    struct resp_conn *c = resp_conn(g);
+    struct acl_call call = {local != nullptr ? resp_acl_command(local) : &acl_commands[op], args, .arg_count = n};
+    struct resp_selection selection = c->in_multi ? *resp_multi_selection(c) : resp_selection(c);
+    if (resp_rules_allow(g, call, selection, &c->scratch)) return true;
+    resp_multi_fail(c);
+    return false;
+}
+
 /* KV_BUSY: to be tried again; KV_MALFORMED: this is no client of ours. */
 static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_t n)
 {
@@ -345,6 +357,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
         return answer(g, &c->scratch);
     }
     c->command = name;
+    if (resp_rules(g) != nullptr && !rules_allow(g, op, local, args + 1, n - 1)) return refuse(g, local);
     g->commands++;
     if (g->services->sends_away && resp_away_refuses(g, op, local, &c->scratch)) return answer(g, &c->scratch);
     if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, local, args + 1, n - 1, &c->scratch))

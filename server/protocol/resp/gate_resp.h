@@ -16,7 +16,8 @@
  *   gate_resp_memory.c   what a connection holds, for limit.client_memory
  *   gate_resp_error.c    kv_reply errors as Redis errors
  *   gate_resp_local.c    commands about the connection: PING, HELLO, AUTH ..
- *   gate_resp_user.c     who a connection is, and the keyspace that binds it to; ACL
+ *   gate_resp_user.c     who a connection is, and the keyspace that binds it to
+ *   gate_resp_acl.c      ACL
  *   gate_resp_client.c   CLIENT; client_list.c has its LIST and KILL
  *   gate_resp_node.c     commands about the node: CONFIG, INFO, TIME, BGSAVE, ROLE, WAIT ..
  *   gate_resp_cluster.c  CLUSTER, READONLY ..; what the cluster face moves, and what it refuses
@@ -109,7 +110,7 @@ struct resp_conn { /* gate->state */
     size_t written_bytes;  /* The largest value that was written since the connection was last idle. */
     bool was_reader;       /* The latest request only reads. */
     size_t held_capacity;    /* of all buffers in `held` */
-    bool awaits_long;        /* a command with a long value is open, and nothing may overtake it */
+    bool awaits_long;        /* A long value or a change of users is open, and nothing may overtake it. */
     size_t read_reply_bytes; /* the expected size of a read's reply: a maximum that decays */
     struct kv_buf scratch; /* of a local reply */
     uint8_t protocol;

@@ -3,11 +3,13 @@
 #include <stdlib.h>
 
 #include "client/base/hash.h"
+#include "server/cluster/keyspaces.h"
 #include "server/commands/collection/stream_group.h"
 #include "server/commands/exec.h"
 #include "server/protocol/gateway/blocking.h"
 #include "server/protocol/gateway/blocking_probe.h"
 #include "server/protocol/gateway/host.h"
+#include "server/protocol/resp/gate_resp_rights.h"
 #include "server/protocol/resp/pop_batch.h"
 
 /* Every attempt is an ordinary request, with the client's rights and an idempotency key of its own. Only the
@@ -110,11 +112,27 @@ size_t resp_blocking_bytes(const struct resp_blocked *b)
     return sizeof *b + 2 * b->memory.used + (size_t)b->keys.count * KEY_OVERHEAD_BYTES;
 }
 
+bool resp_blocking_is_allowed(struct gate *g)
+{
+    const struct kv_request *q = &resp_conn(g)->blocked->request;
+    struct worker *w = resp_worker(g);
+    if (w == nullptr) return true;
+    /* If the keyspace is unknown here or a restore has replaced it, the next attempt says what has become of it. */
+    const struct kv_keyspace *k = keyspaces_find(w, q->keyspace);
+    bool is_known = k != nullptr && k->based_on == 0;
+    return (!is_known || access_allows(w, &g->caller, q->keyspace, kv_op_writes(q->op) ? RIGHT_WRITE : RIGHT_READ)) &&
+           access_permits(w, &g->caller, nullptr, q, nullptr);
+}
+
 /* ---- attempts ---- */
 
 static void submit(struct resp_blocked *b, const struct kv_request *request)
 {
     struct gate *g = b->gate;
+    if (b->is_counted && !resp_blocking_is_allowed(g)) { /* The first attempt was checked as a command. */
+        cancel(b);
+        return;
+    }
     b->is_submitting = true;
     g->caller.is_counted = b->is_counted;
     b->is_counted = true;

@@ -12,6 +12,7 @@ enum kv_err resp_blocking_start(struct gate *g, struct kv_request *request);
 bool resp_blocking_reply(struct gate *g, const struct kv_reply *reply);
 void resp_blocking_reset(struct gate *g); /* forgets the command */
 void resp_blocking_input_ended(struct gate *g); /* cancels the command, unless an attempt is under way */
+bool resp_blocking_is_allowed(struct gate *g);  /* Returns whether its user may still run the command. */
 size_t resp_blocking_bytes(const struct resp_blocked *b);
 /* CLIENT UNBLOCK id [TIMEOUT | ERROR] */
 enum resp_ran resp_blocking_unblock(struct gate *g, const struct kv_slice *args, uint32_t count, struct kv_buf *out);

@@ -1,11 +1,9 @@
 #include "client/base/text.h"
 #include "server/core/limits.h"
 #include "server/protocol/resp/gate_resp.h"
-#include "server/protocol/resp/key_flags.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
-#include <strings.h>
 
 /* COMMAND: what clients and redis-cli learn about the commands, from the two tables that
  * are in force: the operations of op.h and the commands answered by the gate. */
@@ -152,35 +150,21 @@ static void put_flags(const struct entry *e, struct kv_buf *out)
     put_words(words, sizeof words / sizeof words[0], out);
 }
 
-/* The ACL categories, in Redis's order. */
 static void put_categories(const struct entry *e, struct kv_buf *out)
 {
-    enum kv_cmd_group group = (enum kv_cmd_group)e->row.group;
-    bool is_data = e->info.kind != KV_OP_KIND_A && !has(e, KV_CMD_EVALS), sorts = has(e, KV_CMD_PATTERNS);
-    bool needs_admin = e->info.kind == KV_OP_KIND_A && e->row.right == KV_CMD_RIGHT_ADMIN;
-    bool is_typeless = group == KV_CMD_GROUP_GENERIC || group == KV_CMD_GROUP_SERVER;
-    const struct word words[] = {{"@keyspace", is_data && is_typeless && !sorts},
-                                 {"@read", is_data && e->info.kind == KV_OP_KIND_R},
-                                 {"@write", is_data && e->info.kind == KV_OP_KIND_W},
-                                 {"@set", group == KV_CMD_GROUP_SET || sorts},
-                                 {"@sortedset", group == KV_CMD_GROUP_ZSET || sorts},
-                                 {"@list", group == KV_CMD_GROUP_LIST || sorts},
-                                 {"@hash", group == KV_CMD_GROUP_HASH},
-                                 {"@string", group == KV_CMD_GROUP_STRING},
-                                 {"@bitmap", group == KV_CMD_GROUP_BITMAP},
-                                 {"@hyperloglog", group == KV_CMD_GROUP_HYPERLOGLOG},
-                                 {"@geo", group == KV_CMD_GROUP_GEO},
-                                 {"@stream", group == KV_CMD_GROUP_STREAM},
-                                 {"@pubsub", group == KV_CMD_GROUP_PUBSUB},
-                                 {"@admin", needs_admin || has(e, KV_CMD_ADMIN)},
-                                 {"@fast", has(e, KV_CMD_FAST)},
-                                 {"@slow", !has(e, KV_CMD_FAST)},
-                                 {"@blocking", has(e, KV_CMD_BLOCKS)},
-                                 {"@dangerous", has(e, KV_CMD_DANGEROUS)},
-                                 {"@connection", group == KV_CMD_GROUP_CONNECTION || has(e, KV_CMD_CONNECTION)},
-                                 {"@transaction", group == KV_CMD_GROUP_TRANSACTIONS},
-                                 {"@scripting", group == KV_CMD_GROUP_SCRIPTING}};
-    put_words(words, sizeof words / sizeof words[0], out);
+    uint32_t categories = acl_categories_of(e->info.kind, &e->row);
+    resp_put_set(out, (size_t)__builtin_popcount(categories));
+    for (enum acl_category category = 0; category < ACL_CATEGORY_COUNT; category++)
+        if ((categories >> category & 1) != 0) kv_buf_printf(out, "+@%s\r\n", acl_category_names[category]);
+}
+
+static void put_key_flags(const char *flags, struct kv_buf *out)
+{
+    size_t count = 1;
+    for (const char *at = flags; *at != '\0'; at++) count += *at == ' ';
+    resp_put_set(out, count);
+    for (struct kv_slice rest = kv_str(flags), word; acl_word_next(&rest, &word);)
+        kv_buf_printf(out, "+%.*s\r\n", (int)word.size, (const char *)word.data);
 }
 
 /* Name, arity (negative: at least), flags, keys, categories; no tips or key specifications. The subcommands follow. */
@@ -277,26 +261,20 @@ static void get_keys(const struct kv_slice *a, uint32_t n, bool with_flags, stru
     else if (!fits || (keys.count == 0 && !has(&e, KV_CMD_EVALS)))
         resp_put_error(out, "ERR Invalid number of arguments specified for command");
     else {
+        const struct acl_command *command = acl_subcommand(acl_command_find(a[0]), a + 1, n - 1);
         resp_put_array(out, keys.count);
         for (uint32_t i = 0; i < keys.count; i++) {
             if (with_flags) resp_put_array(out, 2);
             resp_put_bulk(out, kv_keys_at(&keys, i));
-            if (with_flags) resp_put_key_flags(e.info.name, e.info.kind == KV_OP_KIND_W, a + 1, n - 1, i, out);
+            if (with_flags) put_key_flags(acl_key_flags(command, a + 1, n - 1, i), out);
         }
     }
 }
 
 static bool is_in_category(const struct entry *e, struct kv_slice name)
 {
-    struct kv_buf categories = {0};
-    bool is_found = false;
-    if (!has(e, KV_CMD_SUBCOMMANDS)) put_categories(e, &categories);
-    struct kv_slice rest = kv_buf_slice(&categories);
-    for (struct resp_value v; resp_next(&rest, SIZE_MAX, &v) == KV_OK;)
-        is_found |= v.text.size == name.size + 1 &&
-                    strncasecmp((const char *)v.text.data + 1, (const char *)name.data, name.size) == 0;
-    kv_buf_free(&categories);
-    return is_found;
+    return !has(e, KV_CMD_SUBCOMMANDS) &&
+           (acl_categories_of(e->info.kind, &e->row) >> acl_category_find(name) & 1) != 0;
 }
 
 /* `filter` is NULL, or a kind and its value. No command is of a module. */

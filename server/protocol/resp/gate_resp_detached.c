@@ -22,6 +22,7 @@ static bool is_detachable(const struct kv_slice *words, uint32_t count)
     static const char *const with_help[] = {"CLIENT", "MEMORY", "PUBSUB", NULL};
     static const char *const of_other_clients[] = {"KILL", "LIST", "UNBLOCK", NULL};
     static const char *const reading_keys[] = {"COUNTKEYSINSLOT", "GETKEYSINSLOT", NULL};
+    if (resp_word(words[0], "ACL") && count > 1 && resp_list_has("SETUSER DELUSER", words[1])) return false;
     if (is_any(words[0], whole)) return true;
     if (count < 2) return false;
     if (is_any(words[0], with_help) && resp_word(words[1], "HELP")) return true;
@@ -40,6 +41,8 @@ static void stand_in_run(const struct gate *g, const struct resp_command *comman
     struct gate stand_in = *g;
     stand_in.state = &conn;
     (void)snprintf(conn.user, sizeof conn.user, "%s", g->caller.name);
+    struct acl_call call = {resp_acl_command(command), request->args + 1, .arg_count = request->arg_count - 1};
+    if (!resp_rules_allow(&stand_in, call, resp_selection(&conn), value)) return;
     enum resp_ran ran = command->run(&stand_in, request->args + 1, request->arg_count - 1, value);
     assert(ran != RESP_LATER); /* its reply would come to a connection that is gone */
     (void)KV_EXPECT(value, ran == RESP_RAN);

@@ -63,6 +63,7 @@ bool resp_tracking_holds(struct gate *g);
 size_t resp_tracking_bytes(const struct resp_tracking *t);
 void resp_tracking_end(struct resp_listener *l);
 
+bool resp_may_monitor(struct gate *g); /* MONITOR needs `admin`, and rules that cover all keys. */
 /* Shows a command that was taken, with its name, to MONITOR on every node. */
 void resp_trace(struct gate *g, uint32_t database, const struct kv_slice *words, uint32_t count);
 #endif

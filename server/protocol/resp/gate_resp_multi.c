@@ -40,6 +40,7 @@ struct resp_multi {
     struct resp_selection selected; /* after the SELECTs that are queued */
     struct resp_multi *next;        /* in resp_conn.publishers */
     uint64_t slot;                  /* likewise */
+    uint64_t access_serial;         /* This is its value at MULTI. */
     bool has_failed;
     bool is_admitted;   /* by admit_whole(), and EXEC then had to wait */
     bool needs_gateway; /* for more than to publish */
@@ -412,6 +413,7 @@ enum resp_ran resp_run_multi(struct gate *g, const struct kv_slice *a, uint32_t 
     if (multi_of(g, out) == NULL) return RESP_RAN;
     c->in_multi = true;
     c->multi->selected = resp_selection(c);
+    if (resp_worker(g) != nullptr) c->multi->access_serial = access_serial(resp_worker(g));
     return say(out, "+OK");
 }
 
@@ -463,6 +465,28 @@ static bool admit_whole(struct gate *g, const struct kv_txn_body *body, struct k
     return is_admitted;
 }
 
+/* Each command was checked when it was queued, but the user's rules may have changed since. */
+static bool rules_allow_queued(struct gate *g, const struct kv_txn_body *body, struct kv_buf *out)
+{
+    const struct resp_multi *m = resp_conn(g)->multi;
+    struct kv_reply refusal;
+    if (resp_rules(g) == nullptr || m->access_serial == access_serial(resp_worker(g))) return true;
+    for (uint32_t i = 0; i < body->command_count; i++) {
+        const struct kv_txn_command *c = &body->commands[i];
+        struct kv_request q = {.op = c->op, .args = c->args, .arg_count = c->arg_count, .keyspace = m->keyspace};
+        if (access_permits(resp_worker(g), &g->caller, &g->peer, &q, &refusal)) continue;
+        resp_error_of(g, &refusal, false, out);
+        return false;
+    }
+    acl_each(const struct local_command, l, m->locals)
+    {
+        struct acl_call call = {resp_acl_command(l->command), l->args, .arg_count = l->arg_count};
+        if (l->help_of != KV_OP_NONE) call.command = &acl_commands[l->help_of];
+        if (!resp_rules_allow(g, call, (struct resp_selection){.keyspace = l->keyspace}, out)) return false;
+    }
+    return true;
+}
+
 /* Returns whether later commands may be submitted before this EXEC is answered. Its reply must not depend on the
  * connection's state. An EXEC that only reads may run twice, so it must not publish either. */
 static bool may_pipeline(const struct resp_conn *c, const struct resp_multi *m, bool is_reader)
@@ -490,7 +514,8 @@ enum resp_ran resp_run_exec(struct gate *g, const struct kv_slice *a, uint32_t n
     if (m->has_failed || m->conditions.failed || m->commands.failed || m->locals.failed || bytes.failed) {
         resp_multi_reset(c);
         say(out, "-EXECABORT Transaction discarded because of previous errors.");
-    } else if (m->locals.size > 0 && !m->is_admitted && !admit_whole(g, &body, out)) {
+    } else if (!rules_allow_queued(g, &body, out) ||
+               (m->locals.size > 0 && !m->is_admitted && !admit_whole(g, &body, out))) {
         resp_multi_reset(c);
     } else if (m->keyspace == 0) {
         finish_exec(g, take_multi(c), kv_str("*0\r\n"), out);

@@ -59,7 +59,7 @@ static void put_maxmemory_policy(struct gate *g, char out[256])
 
 static void put_notify_events(struct gate *g, char out[256])
 {
-    snprintf(out, 256, "%s", resp_notify_setting(g));
+    if (notify_parse(kv_str(resp_notify_setting(g)), out) != nullptr) out[0] = '\0';
 }
 
 static void put_port(struct gate *g, char out[256])
@@ -77,6 +77,7 @@ static void put_slowlog_threshold(struct gate *g, char out[256])
     uint64_t ns;
     setting(g, "slowlog.threshold", out);
     if (kv_parse_duration(out, &ns)) snprintf(out, 256, "%" PRIu64, ns / 1000);
+    else snprintf(out, 256, "-1");
 }
 
 static void put_slowlog_length(struct gate *g, char out[256])
@@ -86,7 +87,7 @@ static void put_slowlog_length(struct gate *g, char out[256])
 }
 
 /* Redis settings that tools ask for, with what holds here. Setting one to what it is succeeds, as start scripts do.
- * Only NOTIFY_SETTING can change, by config_set_all(). */
+ * Only NOTIFY_SETTING and the threshold of the slow log can change. */
 static const struct {
     const char *name, *value;
     fact_writer *write; /* if `value` is NULL */
@@ -206,8 +207,16 @@ static bool config_set_one(struct gate *g, struct kv_slice word, struct kv_slice
     if (kv_slice_eq(wanted, kv_str(value))) return true;
     if (strncmp(name, "maxmemory", strlen("maxmemory")) == 0)
         why = "each keyspace has its own budget; next: kvctl keyspace alter NAME --max-bytes SIZE --eviction POLICY";
-    if (!is_fact && g->services->config_set(g->services->node, kv_str(name), wanted, &why) == KV_OK)
-        return true;
+    int64_t threshold_us;
+    if (strcmp(name, "slowlog-log-slower-than") == 0) {
+        why = "argument couldn't be parsed into an integer";
+        is_fact = !kv_parse_i64(wanted, &threshold_us);
+        if (!is_fact)
+            snprintf(value, sizeof value, "%" PRId64 ".%03" PRId64 "ms", threshold_us / 1000, threshold_us % 1000);
+        if (!is_fact) wanted = kv_str(threshold_us < 0 ? "off" : value);
+    }
+    struct kv_slice own_name = kv_str(strcmp(name, "slowlog-log-slower-than") == 0 ? "slowlog.threshold" : name);
+    if (!is_fact && g->services->config_set(g->services->node, own_name, wanted, &why) == KV_OK) return true;
     resp_put_error(out, "ERR CONFIG SET failed (possibly related to argument '%s') - %s", name,
                    why);
     return false;

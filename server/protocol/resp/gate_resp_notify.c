@@ -1,6 +1,7 @@
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
 #include "server/protocol/resp/gate_resp_listener.h"
+#include "server/protocol/resp/gate_resp_rights.h"
 
 /* notify-keyspace-events is a row of the cluster's access table, which every node keeps a copy of. */
 enum { SETTING_WAIT_MS = 2000 };
@@ -24,7 +25,10 @@ bool resp_notify_check(struct gate *g, struct kv_slice value, char letters[NOTIF
 enum resp_ran resp_notify_set(struct gate *g, const char *letters, struct kv_buf *out)
 {
     struct resp_conn *c = resp_conn(g);
-    if (resp_worker(g) == NULL) { /* it is off, and stays so */
+    /* Without `admin`, only the rule +config|set gets a user here, and it lets that user only add letters. */
+    bool only_adds =
+        resp_rules(g) != nullptr && !access_allows(resp_worker(g), &g->caller, ACCESS_CLUSTER, RIGHT_ADMIN);
+    if (resp_worker(g) == NULL || (only_adds && letters[0] == '\0')) { /* nothing changes */
         resp_put_status(out, "OK");
         return RESP_RAN;
     }
@@ -34,6 +38,7 @@ enum resp_ran resp_notify_set(struct gate *g, const char *letters, struct kv_buf
     struct kv_slice args[] = {kv_str("setting"), kv_str(NOTIFY_SETTING),
                               kv_str(letters[0] == '\0' ? ACCESS_UNSET : letters)};
     struct kv_request request = {.op = KV_OP_ACCESSEDIT, .args = args, .arg_count = 3, .keyspace = KV_KEYSPACE_DEFAULT};
+    if (only_adds) args[0] = kv_str(ACCESS_ADD_EVENTS), args[1] = args[2], request.arg_count = 2;
     l->setting.is_pending = true;
     if (resp_submit(g, kv_op_info(request.op), &request) == KV_OK) return RESP_LATER;
     l->setting.is_pending = false;

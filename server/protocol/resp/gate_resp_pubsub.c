@@ -17,7 +17,9 @@
 struct resp_subscriber {
     struct subscriber base;
     struct gate *gate;
-    bool is_dropped;
+    bool is_dropped, is_revoked;
+    uint64_t access_serial;  /* Its rights were last checked at this one. */
+    struct kv_buf keyspaces; /* access_renew_reads() keeps these. */
 };
 
 static const struct {
@@ -33,10 +35,42 @@ static bool must_wait(const struct resp_conn *c)
 
 /* ---- receiving ---- */
 
+static bool has_channels(const struct resp_subscriber *s, const struct acl_rules *rules, enum pubsub_kind kind)
+{
+    struct kv_buf names = {};
+    subscriber_names(&s->base, kind, &names);
+    bool has_all = !names.failed;
+    struct resp_value name;
+    for (struct kv_slice rest = kv_buf_slice(&names); has_all && resp_next(&rest, SIZE_MAX, &name) == KV_OK;)
+        has_all = acl_has_channel(rules, name.text, kind == PUBSUB_PATTERN);
+    kv_buf_free(&names);
+    return has_all;
+}
+
+bool resp_pubsub_is_allowed(struct resp_subscriber *s)
+{
+    if (s->access_serial == access_serial(s->base.w) || s->is_revoked) return !s->is_revoked;
+    const struct acl_rules *rules = resp_rules(s->gate);
+    s->access_serial = access_serial(s->base.w);
+    s->is_revoked = !access_renew_reads(s->base.w, &s->gate->caller, &s->keyspaces);
+    for (enum pubsub_kind kind = PUBSUB_CHANNEL; rules != nullptr && kind <= PUBSUB_SHARD_CHANNEL; kind++)
+        s->is_revoked |= !has_channels(s, rules, kind);
+    return !s->is_revoked;
+}
+
+void resp_pubsub_user_changed(struct resp_subscriber *s)
+{
+    kv_buf_clear(&s->keyspaces);
+    s->access_serial = 0;
+    s->gate->closing |= !resp_pubsub_is_allowed(s);
+}
+
+/* (3): a subscriber that misses a message for lack of a right stays revoked, and the next tick closes it. */
 static bool may_hear(struct subscriber *s, uint32_t keyspace)
 {
     struct resp_subscriber *self = container_of(s, struct resp_subscriber, base);
-    return !self->is_dropped && !self->gate->closing && access_allows(s->w, &self->gate->caller, keyspace, RIGHT_READ);
+    return !self->is_dropped && !self->gate->closing && resp_pubsub_is_allowed(self) &&
+           access_allows(s->w, &self->gate->caller, keyspace, RIGHT_READ);
 }
 
 static void put_push(const struct resp_conn *c, struct kv_buf *out, int count, const char *what)
@@ -110,12 +144,14 @@ uint32_t resp_pubsub_count(const struct resp_conn *c, enum pubsub_kind kind)
 
 size_t resp_pubsub_bytes(const struct resp_subscriber *s)
 {
-    return sizeof *s + s->base.size_bytes;
+    return sizeof *s + s->base.size_bytes + s->keyspaces.capacity;
 }
 
 void resp_pubsub_reset(struct resp_conn *c)
 {
-    if (c->subscriber != NULL) subscriber_free(&c->subscriber->base);
+    if (c->subscriber == NULL) return;
+    subscriber_free(&c->subscriber->base);
+    kv_buf_free(&c->subscriber->keyspaces);
     free(c->subscriber);
     c->subscriber = NULL;
 }
@@ -168,7 +204,7 @@ static bool become_subscriber(struct gate *g)
     c->subscriber->base.may_hear = may_hear;
     c->subscriber->base.deliver = deliver;
     c->subscriber->base.drop = drop;
-    return true;
+    return resp_pubsub_is_allowed(c->subscriber);
 }
 
 static enum kv_err subscribe_one(struct gate *g, enum pubsub_kind kind, struct kv_slice name)

@@ -14,4 +14,7 @@ void resp_pubsub_reset(struct resp_conn *c); /* ends all subscriptions */
 uint32_t resp_pubsub_count(const struct resp_conn *c, enum pubsub_kind kind);
 size_t resp_pubsub_bytes(const struct resp_subscriber *s);
 void resp_pubsub_send_own(struct gate *g); /* after the reply of EXEC */
+/* Returns whether the user may still hear all that it could hear before. Otherwise the connection must be closed. */
+bool resp_pubsub_is_allowed(struct resp_subscriber *s);
+void resp_pubsub_user_changed(struct resp_subscriber *s); /* Only the new user's rights count from now on. */
 #endif

@@ -1,6 +1,6 @@
 #ifndef SERVER_GATE_RESP_RIGHTS_H
 #define SERVER_GATE_RESP_RIGHTS_H
-#include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/resp/gate_resp_database.h"
 
 /* Rights and rate limits of the commands that the Redis gateway answers itself. */
 
@@ -14,6 +14,23 @@ bool resp_rights_admit(struct gate *g, const struct access_demand *demands, uint
  * wait and try again: the request that it submits does, or its EXEC. False: the error is appended to `out`. */
 bool resp_rights_allow(struct gate *g, const struct resp_command *command, const struct kv_slice *words, uint32_t count,
                        struct kv_buf *out);
+/* Returns whether the command is CONFIG SET of notify-keyspace-events alone, which a rule can allow without `admin`. */
+bool resp_rights_adds_events(const struct kv_slice *words, uint32_t count);
+
+/* Returns the rules of the connection's user, or nullptr. */
+static inline const struct acl_rules *resp_rules(struct gate *g)
+{
+    return resp_worker(g) == nullptr ? nullptr : access_rules(resp_worker(g), &g->caller);
+}
+static inline const struct acl_command *resp_acl_command(const struct resp_command *command)
+{
+    return &acl_commands[ACL_GATEWAY_FIRST + (command - resp_commands)];
+}
+uint32_t resp_rules_database(struct gate *g, const char *user, struct resp_selection selection);
+/* Checks any command against those rules. It finds the subcommand and the database of `call`. If `out` is given, a
+ * denial is logged, and its error is appended. */
+bool resp_rules_allow(struct gate *g, struct acl_call call, struct resp_selection selection, struct kv_buf *out);
+
 struct script_need;
 bool resp_rights_of_command(const struct kv_slice *words, uint32_t count, struct script_need *out); /* script_host */
 #endif

@@ -1,8 +1,10 @@
 #include <inttypes.h>
 
 #include "client/base/text.h"
+#include "client/wire/database.h"
 #include "server/protocol/gateway/host.h"
 #include "server/protocol/resp/gate_resp_listener.h"
+#include "server/protocol/resp/gate_resp_rights.h"
 
 /* MONITOR. A line is written where its command arrives, so a secret never leaves that node. */
 enum { WORD_BYTES_MAX = 1 << 10, LINE_BYTES_MAX = 16 << 10 };
@@ -49,10 +51,22 @@ static bool is_administrator(struct gate *g)
     return access_allows(resp_worker(g), &g->caller, ACCESS_CLUSTER, RIGHT_ADMIN);
 }
 
+static bool rules_allow_monitor(struct gate *g, struct kv_buf *out)
+{
+    if (resp_rules(g) == nullptr) return true;
+    struct acl_call call = {acl_command_find(kv_str("monitor")), .prefix_access = ACL_READS, .prefix = kv_str("")};
+    return resp_rules_allow(g, call, (struct resp_selection){.database = KV_DATABASE_NONE}, out);
+}
+
+bool resp_may_monitor(struct gate *g)
+{
+    return is_administrator(g) && rules_allow_monitor(g, nullptr);
+}
+
 static bool may_hear(struct subscriber *s, uint32_t keyspace)
 {
     (void)keyspace;
-    return is_administrator(container_of(s, struct resp_listener, monitor)->gate);
+    return resp_may_monitor(container_of(s, struct resp_listener, monitor)->gate);
 }
 
 static void deliver(struct subscriber *s, const struct pubsub_message *m, const struct kv_slice *pattern,
@@ -76,6 +90,7 @@ enum resp_ran resp_run_monitor(struct gate *g, const struct kv_slice *a, uint32_
         resp_put_error(out, "NOPERM user '%s' lacks the right admin on all keyspaces ('*')", c->user);
         return RESP_RAN;
     }
+    if (!rules_allow_monitor(g, out)) return RESP_RAN;
     struct resp_listener *l = resp_listener_of(g, out);
     if (l == NULL) return RESP_RAN;
     if (c->head != c->tail || !resp_listener_is_ready(l, CHANGES_COMMANDS)) return RESP_WAITS;

@@ -193,12 +193,20 @@ static bool may_read(const struct resp_tracking *t, uint32_t keyspace)
     return access_allows(t->base.w, &t->listener->gate->caller, keyspace, RIGHT_READ);
 }
 
+/* Without BCAST, a client hears only of keys that it has read. */
+static bool may_see(const struct resp_tracking *t, struct kv_slice key)
+{
+    const struct acl_rules *rules = t->options.is_broadcast ? resp_rules(t->listener->gate) : nullptr;
+    return rules == nullptr || acl_reads_key(rules, key);
+}
+
 static bool must_flush(const struct resp_tracking *t, const struct pubsub_change *change)
 {
     uint32_t keyspace = change->message.keyspace;
     if (!t->options.is_broadcast && t->base.counts[PUBSUB_KEY] == 0) return false;
     if (change->is_recheck)
-        return t->has_keyspaces || keyspaces_is_gone(t->base.w, t->keyspace) || !may_read(t, t->keyspace);
+        return t->has_keyspaces || keyspaces_is_gone(t->base.w, t->keyspace) || !may_read(t, t->keyspace) ||
+               resp_rules(t->listener->gate) != nullptr;
     if (keyspace == 0 || keyspace == t->keyspace) return true;
     return t->has_keyspaces || (t->options.is_broadcast && may_read(t, keyspace));
 }
@@ -217,7 +225,7 @@ static void deliver(struct subscriber *s, const struct pubsub_message *m, const 
     const struct pubsub_change *change = (const void *)m;
     if (change->is_flush) {
         if (must_flush(t, change)) queue_flush(t);
-    } else if (may_read(t, m->keyspace)) {
+    } else if (may_read(t, m->keyspace) && may_see(t, m->payload)) {
         queue_key(t, m->payload, (struct entry_id){change->index, change->partition});
     }
 }
@@ -457,9 +465,19 @@ static bool tracking_begin(struct resp_listener *l, struct kv_buf *out)
     return false;
 }
 
-/* BCAST needs no later read, so it is admitted as a subscription is. */
-static bool broadcast_admit(struct gate *g, struct kv_buf *out)
+static bool rules_cover(struct gate *g, struct kv_slice prefix, struct kv_buf *out)
 {
+    struct kv_slice word = kv_str("tracking");
+    struct acl_call call = {acl_command_find(kv_str("client")), &word, 1, .prefix_access = ACL_READS, .prefix = prefix};
+    return resp_rules_allow(g, call, resp_selection(resp_conn(g)), out);
+}
+
+/* BCAST needs no later read, so it is admitted as a subscription is. */
+static bool broadcast_admit(struct gate *g, const struct kv_slice *a, uint32_t n, uint32_t prefixes, struct kv_buf *out)
+{
+    for (uint32_t i = 1; i < n; i++)
+        if (resp_word(a[i], "PREFIX") && !rules_cover(g, a[++i], out)) return false;
+    if (prefixes == 0 && !resp_is_tracking(resp_conn(g)) && !rules_cover(g, kv_str(""), out)) return false;
     struct kv_slice name = kv_str("CLIENT TRACKING");
     struct access_demand demand = {resp_conn(g)->keyspace, RIGHT_READ, .counts = true, .words = &name, .word_count = 1};
     return resp_rights_admit(g, &demand, 1, out);
@@ -483,7 +501,7 @@ enum resp_ran resp_tracking_run(struct gate *g, const struct kv_slice *a, uint32
         struct resp_listener *l = resp_listener_has_cluster(g, out) ? resp_listener_of(g, out) : NULL;
         if (l == NULL) return RESP_RAN;
         if (!resp_listener_is_ready(l, CHANGES_KEYS)) return RESP_WAITS;
-        if (options.is_broadcast && !broadcast_admit(g, out)) return RESP_RAN;
+        if (options.is_broadcast && !broadcast_admit(g, a, n, prefixes, out)) return RESP_RAN;
         if ((!was_on && !tracking_begin(l, out)) ||
             (options.is_broadcast && !prefixes_add(&l->tracking->base, a, n, out))) {
             if (!was_on) resp_tracking_end(l);

@@ -3,8 +3,10 @@
 #include "server/core/users.h"
 #include "server/protocol/gateway/auth.h"
 #include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/resp/gate_resp_blocking.h"
 #include "server/protocol/resp/gate_resp_database.h"
 #include "server/protocol/resp/gate_resp_listener.h"
+#include "server/protocol/resp/gate_resp_pubsub.h"
 #include <stdio.h>
 
 /* Who a connection is, and which keyspace that binds it to. Invariants:
@@ -46,6 +48,8 @@ bool resp_user_enter(struct gate *g, const struct gate_user *who, struct kv_buf 
     else if (c->has_selected_zero && !is_same_user) resp_database_start(g, c->zero[0] != '\0' ? c->zero : "default");
     if (resp_is_tracking(c) && (strcmp(c->user, who->name) != 0 || c->bound != id)) resp_tracking_user_changed(g);
     g->caller = access_password_caller(who->name, who->mark);
+    g->caller.is_always_judged = true;
+    if (c->subscriber != nullptr) resp_pubsub_user_changed(c->subscriber);
     c->bound = id;
     memcpy(c->user, who->name, strlen(who->name) + 1);
     memcpy(c->bound_name, who->keyspace, strlen(who->keyspace) + 1);
@@ -69,6 +73,7 @@ void resp_user_leave(struct gate *g)
     c->user_mark = 0;
     c->is_authenticated = !g->services->auth_required(g->services->node);
     g->caller = c->is_authenticated ? access_anonymous() : (struct access_caller){.kind = CALLER_NOBODY};
+    g->caller.is_always_judged = true;
     struct gate_user certified;
     struct kv_buf refusal = {}; /* The client has sent no command that this could answer. */
     if (auth_certified_user(g, &certified)) (void)resp_user_enter(g, &certified, &refusal);
@@ -96,21 +101,9 @@ bool resp_user_may_select(const struct resp_conn *c, uint32_t keyspace, struct k
 bool gate_resp_is_welcome(struct gate *g)
 {
     const struct resp_conn *c = resp_conn(g);
-    return !c->is_authenticated || g->services->user_is_current(g->services->node, kv_str(c->user), c->user_mark);
-}
-
-static const char *const help[] = {
-    "WHOAMI",
-    "    Return the user of the current connection.",
-    NULL};
-
-/* Users are made with kvctl user add, not here. */
-enum resp_ran resp_run_acl(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
-{
-    bool is_whoami = resp_word(a[0], "WHOAMI"), is_help = resp_word(a[0], "HELP");
-    if (!is_whoami && !is_help) resp_bad_subcommand(out, "ACL", a[0]);
-    else if (n != 1) resp_bad_arity(out, "ACL", is_whoami ? "WHOAMI" : "HELP");
-    else if (is_help) resp_help(out, "ACL", help);
-    else resp_put_bulk(out, kv_str(resp_conn(g)->user));
-    return RESP_RAN;
+    if (c->is_authenticated && !g->services->user_is_current(g->services->node, kv_str(c->user), c->user_mark))
+        return false;
+    return (c->subscriber == nullptr || resp_pubsub_is_allowed(c->subscriber)) &&
+           (c->blocked == nullptr || resp_blocking_is_allowed(g)) &&
+           (c->listener == nullptr || c->listener->monitor.counts[PUBSUB_COMMANDS] == 0 || resp_may_monitor(g));
 }

@@ -141,7 +141,10 @@ static void run_failover(struct gate *g, struct kv_slice, struct kv_buf *out)
     struct worker *w = host_worker(g);
     const struct kv_slice words[] = {kv_str("SENTINEL"), kv_str("FAILOVER")};
     struct access_demand demand = {ACCESS_CLUSTER, RIGHT_ADMIN, .is_audited = true, .words = words, .word_count = 2};
+    struct kv_reply refusal;
     if (!resp_conn(g)->is_authenticated) resp_put_error(out, "NOAUTH Authentication required.");
+    else if (!access_permits(w, &g->caller, &g->peer, &(struct kv_request){.op = KV_OP_KVLEAD}, &refusal))
+        resp_error_of(g, &refusal, false, out);
     else if (!resp_rights_admit(g, &demand, 1, out)) return;
     else if (master_fail_over(w, &w->sentinel->master)) resp_put_status(out, "OK");
     else resp_put_error(out, "NOGOODSLAVE No suitable replica to promote");

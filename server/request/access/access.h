@@ -4,6 +4,7 @@
 #include "client/env/env.h"
 #include "client/wire/channel.h"
 #include "server/core/access_table.h"
+#include "server/core/acl/rules.h"
 #include "server/core/users.h"
 
 /* Who may do what, and how often. A client's command is admitted when it runs, on the node that it arrives at: a
@@ -15,9 +16,13 @@
  *   admit.c    the check                                    limits.c   rate limits
  *   audit.c    the audit log                                sagas.c    rights in the steps of a saga
  *   view.c     what a user sees of other keyspaces          owners.c   whose idempotency key a request has
- *   trust.c    how long a cut-off node trusts its copy      revocation.c  which nodes have heard that rights ended */
+ *   trust.c    how long a cut-off node trusts its copy      revocation.c  which nodes have heard that rights ended
+ *   rules.c    Redis's rules, for requests of any protocol  denials.c  ACL LOG
+ *   set_user.c ACL SETUSER and ACL DELUSER */
 struct access_state;
+struct kv_job;
 struct kv_reply;
+struct kv_saga_step;
 struct request;
 struct limit;
 struct worker;
@@ -40,6 +45,11 @@ struct access_caller {
     /* Set while submitting a further request of a command that the rate limits have counted. access_start() checks
      * only the rights of that request, and clears this. */
     bool is_counted;
+    /* Its gateway has checked the user's rules for the command that the next request serves, and access_start() clears
+     * this. The Redis gateway checks every command, so it sets `is_always_judged` instead. */
+    bool is_judged, is_always_judged;
+    uint64_t rules_serial; /* `rules` is valid while this is access_serial(). */
+    const struct acl_rules *rules;
     /* The last lookup. */
     uint32_t keyspace;
     uint64_t serial; /* 0: none yet */
@@ -73,6 +83,7 @@ struct access_login { /* valid until the next turn */
         uint64_t mark;                 /* changes with the password or the binding; never 0 */
     } passwords[ACCESS_PASSWORDS_MAX]; /* the newest first */
     uint32_t password_count;
+    bool takes_any_password;   /* Its only password then has no hash. */
     uint64_t certificate_mark; /* The mark of a login by client certificate. */
     bool is_of_file, is_of_own_file;
     bool has_own_zero; /* The user's database 0 is `start`, and not `default`. */
@@ -117,11 +128,11 @@ struct access_demand { /* of a command that a gateway runs itself */
  * the error to send, mostly KV_DENIED or KV_THROTTLED. Its text is valid until the next call. */
 bool access_admit(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
                   const struct access_demand *demands, uint32_t count, struct kv_reply *refusal);
-/* Whether the saga of that user (kv_job.before) may run a step in the keyspace now. Returns NULL, or why not, valid
+/* Whether the saga of that user (kv_job.before) may run that step now. Returns NULL, or why not, valid
  * until the next call. */
-const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t keyspace);
-/* request_start() for a transaction of such a saga, so that a flush in it is audited. */
-void access_saga_start(struct request *r, struct kv_slice user);
+const char *access_saga_step(struct worker *w, struct kv_slice user, const struct kv_saga_step *step);
+/* request_start() for a transaction of such a saga. A flush in it is audited, and its scripts follow the rules. */
+void access_saga_start(struct request *r, const struct kv_job *saga);
 /* request_start() for a client's request. It may instead finish the request with KV_DENIED, or with KV_THROTTLED and
  * retry_after_ms. `caller` and `peer` must outlive the request. */
 void access_start(struct request *r, struct access_caller *caller, const struct env_addr *peer);
@@ -134,7 +145,50 @@ struct access_quota {
 /* The tightest rate limit of the caller in that keyspace. False: none applies. */
 bool access_quota(const struct worker *w, struct access_caller *caller, uint32_t keyspace, struct access_quota *out);
 
+/* ---- Redis's rules ---- */
+
+/* Returns the rules of the caller's user, which are valid until the next turn, or nullptr if it has none. */
+const struct acl_rules *access_rules(const struct worker *w, struct access_caller *caller);
+/* A ticket names a user that has rules, for a script that runs later or on another node. It is 0 without rules. */
+uint64_t access_ticket(const struct worker *w, struct access_caller *caller);
+/* As access_rules(), and also finds the user's name. A user that is gone or disabled may do nothing. */
+const struct acl_rules *access_rules_of_ticket(const struct worker *w, uint64_t ticket, const char **user);
+/* Returns the number that the user's rules call that keyspace by, for acl_call.database. */
+uint32_t access_database(const struct worker *w, const char *user, uint32_t keyspace);
+/* Checks a request against the caller's rules, as the Redis commands that do the same. If it returns false, `refusal`
+ * is the error to send, as in access_admit(). Without `peer`, it only looks, and `refusal` may be nullptr. */
+bool access_permits(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
+                    const struct kv_request *q, struct kv_reply *refusal);
+/* The same for a scan or a feed (`op`) that shows only keys with that prefix. */
+bool access_permits_prefix(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
+                           const struct kv_request *q, struct kv_slice prefix, struct kv_reply *refusal);
+bool access_may_add_events(const struct worker *w, struct access_caller *caller); /* It has the rule +config|set. */
+
+/* These are verbs of ACCESSEDIT that the admitting node turns into ACCESS_REPLACE_USERS. Their arguments and replies
+ * are those of the subcommands of ACL. */
+#define ACCESS_SET_USER    "setuser"
+#define ACCESS_DELETE_USER "deluser"
+
+enum { ACCESS_DENIALS_MAX = 128, ACCESS_DENIAL_OBJECT_BYTES = 256 };
+struct access_denial { /* This is an entry of ACL LOG. */
+    uint64_t id, count, created_ms, updated_ms;
+    enum acl_reason reason;
+    const char *context; /* It is "toplevel", "multi" or "lua". */
+    uint32_t object_size;
+    uint8_t object[ACCESS_DENIAL_OBJECT_BYTES];
+    char user[KV_NAME_BYTES_MAX + 1], client[768];
+};
+/* Records a denial, or counts it if it repeats a recent one. The caller may then describe the client in more detail. */
+struct access_denial *access_log_denial(struct worker *w, const char *user, const struct env_addr *peer,
+                                        const char *context, enum acl_reason reason, struct kv_slice object);
+const struct access_denial *access_denials(const struct worker *w, uint32_t *count); /* The newest is first. */
+void access_clear_denials(struct worker *w);
+
 /* ---- rights that have ended ---- */
+
+/* Replaces `names` by the keyspaces that the caller may read. Returns false if it has lost one of those that `names`
+ * held before, or if memory ran out. */
+bool access_renew_reads(const struct worker *w, struct access_caller *caller, struct kv_buf *names);
 
 /* Whether this node has been cut off for access.trust_time. Users of the cluster may then use only AP keyspaces. */
 bool access_is_distrusted(const struct worker *w);

@@ -1,5 +1,7 @@
 #ifndef SERVER_ACCESS_ACCESS_IMPL_H
 #define SERVER_ACCESS_ACCESS_IMPL_H
+#include "client/base/list.h"
+#include "client/base/map.h"
 #include "client/wire/message.h"
 #include "server/core/node.h"
 #include "server/request/access/access.h"
@@ -53,6 +55,19 @@ struct access_state {
     uint64_t gossip_ns;
     uint64_t admissions; /* that matched a limit */
 
+    /* rules.c */
+    struct kv_map compiled; /* It maps tickets to the rules of this table that have been used. */
+
+    /* denials.c */
+    struct access_denial denials[ACCESS_DENIALS_MAX];
+    uint32_t denial_count;
+    uint64_t next_denial_id;
+
+    /* set_user.c */
+    struct kv_list changes;
+    uint32_t change_count;
+    bool is_hashing;
+
     /* view.c: the last reply that was reduced, which its request borrows as it ends */
     struct kv_buf shown;
 
@@ -80,6 +95,7 @@ struct need {
         NEED_KEYSPACE,
         NEED_NODE, /* the right on all keyspaces, or to be a user of resp.users */
         NEED_NAMED,
+        NEED_EVENTS, /* It needs the rule +config|set, or the right admin on all keyspaces. */
         NEED_SAGA
     } scope;
     enum access_right right;
@@ -89,6 +105,7 @@ struct need {
 };
 struct need need_of(const struct kv_request *request);
 bool need_is_read_only(const struct kv_request *request); /* a transaction without a write */
+bool need_changes_users(const struct kv_request *request); /* It is for set_user_start(). */
 
 struct audit_actor {
     struct access_caller *caller;
@@ -120,6 +137,15 @@ bool saga_admit(struct request *r, struct audit_actor actor);
 
 /* owners.c: request_start() for a TXN. */
 void owner_start(struct request *r, const struct access_caller *caller);
+
+/* rules.c */
+void rules_forget(struct access_state *a); /* Call it whenever the table is replaced. */
+bool rules_permit_transaction(struct admission *a, uint32_t keyspace, struct kv_slice encoded, bool may_run_scripts);
+
+/* set_user.c */
+void set_user_start(struct request *r);
+void set_user_tick(struct access_state *a, uint64_t now_ns);
+void set_user_free(struct access_state *a);
 
 /* trust.c */
 void trust_open(struct access_state *a); /* blocking */

@@ -59,6 +59,7 @@ static bool is_allowed(const struct worker *w, struct access_caller *caller, con
     case NEED_DATA:
     case NEED_KEYSPACE: return access_allows(w, caller, need->keyspace, need->right);
     case NEED_NODE: return access_allows_on_node(w, caller, need->right);
+    case NEED_EVENTS: return access_allows(w, caller, ACCESS_CLUSTER, RIGHT_ADMIN) || access_may_add_events(w, caller);
     case NEED_NAMED:
         if (need->name.data != NULL && kv_name_is_valid(need->name))
             (void)snprintf(name, sizeof name, "%.*s", (int)need->name.size, (const char *)need->name.data);
@@ -126,7 +127,7 @@ static void note_database_rights(struct request *r, const struct access_caller *
     }
 }
 
-static void admit(struct request *r, struct audit_actor actor, bool counts)
+static void admit(struct request *r, struct audit_actor actor, bool counts, bool is_judged)
 {
     (void)client_command_begin(r);
     struct need need = need_of(&r->body);
@@ -143,7 +144,8 @@ static void admit(struct request *r, struct audit_actor actor, bool counts)
     /* Only a caller who may not write pays for decoding a transaction. */
     if (r->body.op == KV_OP_TXN && !is_allowed(r->w, actor.caller, &need) && need_is_read_only(&r->body))
         need.right = RIGHT_READ;
-    if (!admission_require(&a, &need, NULL, counts) || !limits_charge(&a)) {
+    if (!admission_require(&a, &need, NULL, counts) ||
+        (!is_judged && !access_permits(r->w, actor.caller, actor.peer, &r->body, &refusal)) || !limits_charge(&a)) {
         request_finish(r, &refusal);
         return;
     }
@@ -151,10 +153,12 @@ static void admit(struct request *r, struct audit_actor actor, bool counts)
     if (kv_op_route(r->body.op) == KV_CMD_ROUTE_TXN) { /* the caller's last lookup was of its keyspace */
         r->command->rights.keyspace = (uint8_t)actor.caller->right;
         r->command->rights.cluster = (uint8_t)caller_right_named(r->w, actor.caller, ACCESS_ALL);
+        r->command->ticket = access_ticket(r->w, actor.caller);
     }
     if (!access_view_begin(r, actor.caller)) return;
     if (need.audit != AUDIT_NEVER && !audit_request(r, actor, need.audit)) return;
     if (r->body.op == KV_OP_TXN) owner_start(r, actor.caller);
+    else if (need_changes_users(&r->body)) set_user_start(r);
     else request_start(r);
 }
 
@@ -210,7 +214,8 @@ void admit_tick(struct access_state *a, uint64_t now_ns)
         free(a->held);
         a->held = h.next;
         if (h.r == NULL) continue;
-        if (is_known) admit(h.r, (struct audit_actor){h.caller, h.peer}, true);
+        /* Its gateway could not know the rules yet. */
+        if (is_known) admit(h.r, (struct audit_actor){h.caller, h.peer}, true, false);
         else refuse(h.r, KV_NO_LEADER, bootstrap_advice(a->w));
     }
 }
@@ -226,14 +231,14 @@ void admit_free(struct access_state *a)
 void access_start(struct request *r, struct access_caller *caller, const struct env_addr *peer)
 {
     struct worker *w = r->w;
-    bool counts = !caller->is_counted;
-    caller->is_counted = false;
+    bool counts = !caller->is_counted, is_judged = caller->is_judged || caller->is_always_judged;
+    caller->is_counted = caller->is_judged = false;
     if (caller->kind == CALLER_NODE) {
         request_start(r);
     } else if (caller->kind == CALLER_ANONYMOUS && !feature_is_known(w) && need_of(&r->body).scope != NEED_MONITOR) {
         hold(r, caller, peer);
     } else {
         if (w->access->held != NULL && feature_is_known(w)) admit_tick(w->access, 0); /* they came first */
-        admit(r, (struct audit_actor){caller, peer}, counts);
+        admit(r, (struct audit_actor){caller, peer}, counts, is_judged);
     }
 }

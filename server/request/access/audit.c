@@ -56,6 +56,18 @@ static void discard(struct worker_job *job)
     free(container_of(job, struct audit, job));
 }
 
+/* Any other word may be a password, even one that lacks its sign. */
+static bool is_public_rule(struct kv_slice word)
+{
+    static const char *const keywords[] = {"on",          "off",         "nopass",        "reset",
+                                           "resetpass",   "resetkeys",   "resetchannels", "allkeys",
+                                           "allchannels", "allcommands", "nocommands",    "clearselectors"};
+    for (size_t i = 0; i < sizeof keywords / sizeof keywords[0]; i++)
+        if (acl_word_is(word, keywords[i])) return true;
+    return word.size > 0 && memchr("+-~%&(", word.data[0], 6) != nullptr &&
+           memchr(word.data, '>', word.size) == nullptr;
+}
+
 /* The arguments of a transaction are users' data, and stay out of the log. */
 static void describe(struct audit *a, const struct request *r)
 {
@@ -71,7 +83,9 @@ static void describe(struct audit *a, const struct request *r)
     }
     append_word(a->action, name);
     if (k != NULL && need_of(q).scope == NEED_DATA) append_word(a->action, k->name);
-    for (uint32_t i = 0; i < q->arg_count && i < ACTION_BYTES / 2; i++) append_word(a->action, q->args[i]);
+    bool has_rules = need_changes_users(q) && kv_slice_eq(q->args[0], kv_str(ACCESS_SET_USER));
+    for (uint32_t i = 0; i < q->arg_count && i < ACTION_BYTES / 2; i++)
+        append_word(a->action, has_rules && i >= 2 && !is_public_rule(q->args[i]) ? kv_str("$") : q->args[i]);
 }
 
 static void ended(struct request_observer *o, struct request *r, struct kv_reply *reply)

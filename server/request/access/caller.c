@@ -29,6 +29,11 @@ static bool has_own_passwords(const struct worker *w)
     return w->config->resp_password[0] != '\0' || w->config->resp_users[0] != '\0';
 }
 
+static bool is_off(const struct worker *w, const char *user)
+{
+    return access_table_attribute(&w->access->table, ACCESS_OFF, user) != nullptr;
+}
+
 /* ---- keys ---- */
 
 /* False: unknown. *user is NULL for a key from a file. */
@@ -42,7 +47,7 @@ static bool key_owner(const struct worker *w, const uint8_t key[CHANNEL_KEY_BYTE
     const struct access_row *row = find(w, ACCESS_ROW_KEY, hex, NULL);
     if (row != NULL) {
         *user = row->words[1];
-        return true;
+        return !is_off(w, *user);
     }
     if (w->config->client_keys[0] != '\0') return false;
     char self[16];
@@ -91,7 +96,9 @@ static bool table_login(const struct worker *w, const struct access_row *user, s
     const struct access_row *old = access_table_attribute(t, ACCESS_OLD_PASSWORD, name);
     *out = (struct access_login){.name = name, .bound = "", .start = access_table_start(t, name)};
     out->has_own_zero = access_table_has_own_zero(t, name);
-    if (user->words[1][0] != '$') return true;
+    if (is_off(w, name)) return false;
+    out->takes_any_password = strcmp(user->words[1], ACCESS_NO_PASSWORD) == 0 && strcmp(name, USER_DEFAULT) != 0;
+    if (user->words[1][0] != '$' && !out->takes_any_password) return true;
     password_add(out, user->words[1]);
     if (old != NULL) password_add(out, old->words[1]);
     return true;
@@ -177,7 +184,7 @@ bool access_needs_password(const struct worker *w)
     const struct access_row *anonymous = find(w, ACCESS_ROW_USER, USER_DEFAULT, NULL);
     bool is_open =
         anonymous != NULL && strcmp(anonymous->words[1], ACCESS_NO_PASSWORD) == 0 && is_local_only(w->config);
-    return access_has_passwords(w) && !is_open;
+    return access_has_passwords(w) && (!is_open || is_off(w, USER_DEFAULT));
 }
 
 struct access_caller access_password_caller(const char *name, uint64_t mark)
@@ -211,7 +218,7 @@ static struct identity identity_of(const struct worker *w, const struct access_c
         if (kv_name_is_valid(kv_str(now.name))) return (struct identity){.kind = IDENTITY_USER};
         return (struct identity){IDENTITY_ROOT, .is_local = keys_allowed_has(w->o.clients, caller->key)};
     case CALLER_SAGA:
-        if (find(w, ACCESS_ROW_USER, caller->name, NULL) == NULL) break;
+        if (find(w, ACCESS_ROW_USER, caller->name, NULL) == NULL || is_off(w, caller->name)) break;
         return (struct identity){.kind = IDENTITY_USER};
     case CALLER_PASSWORD:
         if (!access_account(w, kv_str(caller->name), &login) || !access_login_accepts(&login, caller->mark)) break;
@@ -249,12 +256,6 @@ const char *caller_owner(const struct worker *w, const struct access_caller *cal
     return identity_of(w, caller).kind == IDENTITY_ROOT ? ACCESS_ALL : caller->name;
 }
 
-static enum access_right granted(const struct worker *w, const char *user, const char *keyspace)
-{
-    const struct access_row *grant = find(w, ACCESS_ROW_GRANT, user, keyspace);
-    return grant == NULL ? RIGHT_NONE : access_right_parse(grant->words[2]);
-}
-
 enum access_right caller_right_listed(const struct worker *w, const struct access_caller *caller, const char *keyspace)
 {
     struct identity who = identity_of(w, caller);
@@ -264,8 +265,7 @@ enum access_right caller_right_listed(const struct worker *w, const struct acces
     case IDENTITY_FILE_USER: return who.bound[0] == '\0' || strcmp(who.bound, keyspace) == 0 ? RIGHT_WRITE : RIGHT_NONE;
     case IDENTITY_USER: break;
     }
-    enum access_right everywhere = granted(w, caller->name, ACCESS_ALL), here = granted(w, caller->name, keyspace);
-    return here > everywhere ? here : everywhere;
+    return access_table_right(&w->access->table, caller->name, keyspace);
 }
 
 /* AP keyspaces exist to be used on a node that is cut off. */
@@ -294,6 +294,26 @@ bool access_allows(const struct worker *w, struct access_caller *caller, uint32_
 {
     caller_look_up(w, caller, keyspace);
     return caller->right >= right;
+}
+
+/* Each name ends with a NUL. Dropping a keyspace ends the grants on it, but nobody misses its messages. */
+bool access_renew_reads(const struct worker *w, struct access_caller *caller, struct kv_buf *names)
+{
+    for (size_t at = 0; at < names->size; at += strlen((const char *)names->data + at) + 1) {
+        const char *name = (const char *)names->data + at;
+        bool exists = strcmp(name, ACCESS_ALL) == 0 || keyspaces_named(w, kv_str(name)) != nullptr;
+        if (exists && caller_right_named(w, caller, name) < RIGHT_READ) return false;
+    }
+    struct identity who = identity_of(w, caller);
+    const struct access_row *grant = find(w, ACCESS_ROW_GRANT, caller->name, nullptr);
+    const char *only = who.kind == IDENTITY_FILE_USER && who.bound[0] != '\0' ? who.bound : ACCESS_ALL;
+    kv_buf_clear(names);
+    if (who.kind != IDENTITY_USER) kv_buf_append(names, only, strlen(only) + 1);
+    for (; who.kind == IDENTITY_USER && grant != nullptr;
+         grant = access_table_next(&w->access->table, grant, caller->name))
+        if (caller_right_named(w, caller, grant->words[1]) >= RIGHT_READ)
+            kv_buf_append(names, grant->words[1], strlen(grant->words[1]) + 1);
+    return !names->failed;
 }
 
 bool access_may_monitor(const struct worker *w, struct access_caller *caller)

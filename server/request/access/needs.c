@@ -93,6 +93,8 @@ struct need need_of(const struct kv_request *q)
 {
     if (q->op == KV_OP_JOBOPEN && q->arg_count == 2 && begins_with(q, kv_job_kind_text(KV_JOB_SAGA)))
         return (struct need){.scope = NEED_SAGA};
+    if (q->op == KV_OP_ACCESSEDIT && begins_with(q, ACCESS_ADD_EVENTS))
+        return (struct need){NEED_EVENTS, RIGHT_ADMIN, .keyspace = ACCESS_CLUSTER, .audit = AUDIT_ALWAYS};
     if (is_probe(q)) return need_on(q, RIGHT_READ, keyspace_of_key(q));
     if (q->op == KV_OP_JOBLIST && q->arg_count > 0) return need_on(q, RIGHT_READ, ACCESS_CLUSTER);
     if (changes_shared_code(q))
@@ -142,4 +144,10 @@ bool need_is_read_only(const struct kv_request *q)
         only_reads = kv_op_right(txn.commands[i].op) == KV_CMD_RIGHT_READ;
     kv_arena_free(&arena);
     return only_reads;
+}
+
+bool need_changes_users(const struct kv_request *q)
+{
+    return q->op == KV_OP_ACCESSEDIT && q->arg_count >= 2 &&
+           (kv_slice_eq(q->args[0], kv_str(ACCESS_SET_USER)) || kv_slice_eq(q->args[0], kv_str(ACCESS_DELETE_USER)));
 }

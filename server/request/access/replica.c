@@ -80,6 +80,7 @@ static enum kv_err take(struct access_state *a, struct kv_slice text, uint32_t s
     }
     revocation_note(a, &table);
     access_table_free(&a->table);
+    rules_forget(a);
     a->table = table;
     a->serial++;
     set_told(a, sender, table.version);
@@ -180,6 +181,7 @@ enum kv_err access_create(struct worker *w, char *why, size_t why_size)
     if (a == NULL) return KV_NO_SPACE;
     a->w = w;
     a->serial = 1;
+    kv_list_init(&a->changes);
     enum kv_err err = file_read(a);
     trust_open(a);
     if (err != KV_OK)
@@ -194,6 +196,8 @@ void access_destroy(struct access_state *a)
 {
     if (a == NULL) return;
     admit_free(a);
+    set_user_free(a);
+    rules_forget(a);
     free(a->limits);
     kv_buf_free(&a->saving);
     kv_buf_free(&a->shown);
@@ -209,6 +213,7 @@ void access_tick(struct worker *w, uint64_t now_ns)
     trust_tick(a, now_ns);
     revocation_tick(a);
     admit_tick(a, now_ns);
+    set_user_tick(a, now_ns);
     publish_tick(a, now_ns);
     limits_gossip(a, now_ns);
 }

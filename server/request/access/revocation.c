@@ -5,13 +5,22 @@
 /* When a new table ends a right, every other node must confirm it by the version in its heartbeats. Doctor names those
  * that have not. This is kept in memory, on each node that has seen the change. */
 
+/* Any change of a user's rules counts, since it is hard to tell whether the new ones allow more or less. */
+static bool is_restricted_anew(const struct access_table *old, const struct access_table *next, const char *user)
+{
+    const char *before = access_table_rules(old, user), *after = access_table_rules(next, user);
+    return (after != nullptr && (before == nullptr || strcmp(before, after) != 0)) ||
+           (access_table_attribute(next, ACCESS_OFF, user) && !access_table_attribute(old, ACCESS_OFF, user));
+}
+
 /* Whether `next` still allows all that this row of the old table allows. */
-static bool is_kept(const struct access_row *row, const struct access_table *next)
+static bool is_kept(const struct access_table *old_table, const struct access_row *row, const struct access_table *next)
 {
     const char *const *words = row->words;
     const struct access_row *now;
     switch (row->kind) {
     case ACCESS_ROW_USER:
+        if (is_restricted_anew(old_table, next, words[0])) return false;
         now = access_table_find(next, row->kind, words[0], nullptr);
         const struct access_row *old = access_table_attribute(next, ACCESS_OLD_PASSWORD, words[0]);
         return now != nullptr && (strcmp(words[1], ACCESS_NO_LOGIN) == 0 || strcmp(words[1], now->words[1]) == 0 ||
@@ -48,7 +57,7 @@ void revocation_note(struct access_state *a, const struct access_table *next)
 {
     const struct worker *w = a->w;
     uint32_t kept = 0;
-    while (kept < a->table.count && is_kept(&a->table.rows[kept], next)) kept++;
+    while (kept < a->table.count && is_kept(&a->table, &a->table.rows[kept], next)) kept++;
     if (kept == a->table.count || w->tick_ns == 0) return;
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != nullptr; i++) {

@@ -5,7 +5,8 @@
 #include "server/request/request.h"
 
 /* A saga is a job that holds users' keys and values. Starting one needs the right write on the keyspace of every step,
- * and so does each step when it is due. */
+ * and so does each step when it is due. The user's rules are checked at the same times. A compensation runs even after
+ * its user is gone, when the keys that a script reaches could not be checked. So with rules it must hold no script. */
 
 static const struct env_addr no_peer = {"-", 0};
 
@@ -28,7 +29,10 @@ static bool admit_steps(struct admission *a, const struct kv_saga *saga)
     for (uint32_t i = 0; i < saga->step_count; i++) {
         uint32_t keyspace = saga->steps[i].keyspace;
         struct need need = {keyspace == ACCESS_CLUSTER ? NEED_KEYSPACE : NEED_DATA, RIGHT_WRITE, .keyspace = keyspace};
-        if (!admission_require(a, &need, NULL, true)) return false;
+        if (!admission_require(a, &need, NULL, true) ||
+            !rules_permit_transaction(a, keyspace, saga->steps[i].action, true) ||
+            !rules_permit_transaction(a, keyspace, saga->steps[i].compensation, false))
+            return false;
     }
     return limits_charge(a);
 }
@@ -49,7 +53,7 @@ bool saga_admit(struct request *r, struct audit_actor actor)
     return is_saga;
 }
 
-const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t keyspace)
+const char *access_saga_step(struct worker *w, struct kv_slice user, const struct kv_saga_step *step)
 {
     struct access_caller caller = {.kind = CALLER_SAGA};
     struct kv_slice action = kv_str("saga step");
@@ -58,14 +62,19 @@ const char *access_saga_step(struct worker *w, struct kv_slice user, uint32_t ke
     assert(user.size < sizeof caller.name);
     memcpy(caller.name, user.data, user.size);
     struct admission a = {.w = w, .actor = {&caller, &no_peer}, .refusal = &refusal};
-    struct need need = {NEED_KEYSPACE, RIGHT_WRITE, .keyspace = keyspace};
-    return admission_require(&a, &need, &action, false) ? NULL : (const char *)refusal.detail.data;
+    struct need need = {NEED_KEYSPACE, RIGHT_WRITE, .keyspace = step->keyspace};
+    bool is_allowed = admission_require(&a, &need, &action, false) &&
+                      rules_permit_transaction(&a, step->keyspace, step->action, true);
+    return is_allowed ? NULL : (const char *)refusal.detail.data;
 }
 
-void access_saga_start(struct request *r, struct kv_slice user)
+void access_saga_start(struct request *r, const struct kv_job *saga)
 {
+    struct kv_slice user = saga->before;
     struct access_caller caller = {.kind = CALLER_SAGA, .name = "-"};
     assert(user.size < sizeof caller.name);
     if (user.size > 0) memcpy(caller.name, user.data, user.size);
+    bool compensates = saga->result != 0;
+    client_command_begin(r)->ticket = compensates ? 0 : access_ticket(r->w, &caller);
     if (audit_request(r, (struct audit_actor){&caller, &no_peer}, AUDIT_FLUSH)) request_start(r);
 }

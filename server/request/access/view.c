@@ -22,7 +22,8 @@ struct view {
     struct access_caller *caller;
     view_filter *filter;
     struct kv_arena arena;
-    struct kv_buf bytes;
+    struct kv_buf bytes; /* For a feed, this holds its prefix. */
+    uint32_t keyspace;
 };
 
 static bool sees(const struct view *v, uint32_t keyspace)
@@ -115,14 +116,31 @@ static enum kv_err map_filter(struct view *v, struct kv_slice value, struct kv_b
     return bytes_put(v, out);
 }
 
+/* ---- feeds ---- */
+
+static bool reads(const struct view *v, uint32_t keyspace, struct kv_slice prefix)
+{
+    struct kv_request feed = {.op = KV_OP_KVWATCH, .keyspace = keyspace};
+    return access_permits_prefix(v->w, v->caller, nullptr, &feed, prefix, nullptr);
+}
+
+/* The request may have waited for its events, and its user may have lost the right to them meanwhile. */
+static enum kv_err feed_filter(struct view *v, struct kv_slice value, struct kv_buf *out)
+{
+    if (!sees(v, v->keyspace) || !reads(v, v->keyspace, kv_buf_slice(&v->bytes))) return KV_DENIED;
+    kv_buf_append_slice(out, value);
+    return KV_OK;
+}
+
 /* ---- jobs ---- */
 
 static bool sees_saga(struct view *v, const struct kv_job *job)
 {
     struct kv_saga saga;
+    bool is_own = kv_slice_eq(job->before, kv_str(v->caller->name));
     if (kv_saga_decode(job->saga, &v->arena, &saga) != KV_OK || saga.step_count == 0) return false;
     for (uint32_t i = 0; i < saga.step_count; i++)
-        if (!sees(v, saga.steps[i].keyspace)) return false;
+        if (!sees(v, saga.steps[i].keyspace) || !(is_own || reads(v, saga.steps[i].keyspace, kv_str("")))) return false;
     return true;
 }
 
@@ -184,11 +202,9 @@ static enum kv_err status_filter(struct view *v, struct kv_slice value, struct k
 
 static view_filter *filter_of(enum kv_op op)
 {
-    static view_filter *const filters[KV_OP_CODE_MAX + 1] = {[KV_OP_KSLIST] = keyspaces_filter,
-                                                             [KV_OP_KVMAP] = map_filter,
-                                                             [KV_OP_JOBLIST] = jobs_filter,
-                                                             [KV_OP_JOBSHOW] = job_filter,
-                                                             [KV_OP_KVSTATUS] = status_filter};
+    static view_filter *const filters[KV_OP_CODE_MAX + 1] = {
+        [KV_OP_KSLIST] = keyspaces_filter, [KV_OP_KVMAP] = map_filter,   [KV_OP_KVWATCH] = feed_filter,
+        [KV_OP_JOBLIST] = jobs_filter,     [KV_OP_JOBSHOW] = job_filter, [KV_OP_KVSTATUS] = status_filter};
     return filters[op];
 }
 
@@ -214,7 +230,7 @@ static void ended(struct request_observer *o, struct request *r, struct kv_reply
         if (err == KV_OK && shown->failed) err = KV_NO_MEMORY;
         reply->value = kv_buf_slice(shown);
         if (err != KV_OK) *reply = (struct kv_reply){.id = reply->id, .err = err, .node = r->w->node_id};
-        if (err == KV_DENIED) reply->detail = kv_str("the user lacks the right read on the keyspaces of that job");
+        if (err == KV_DENIED) reply->detail = kv_str("the user may not read the keys of that job or feed");
     }
     worker_job_end(&v->job);
     view_free(v);
@@ -223,13 +239,18 @@ static void ended(struct request_observer *o, struct request *r, struct kv_reply
 bool access_view_begin(struct request *r, struct access_caller *caller)
 {
     view_filter *filter = filter_of(r->body.op);
-    if (filter == NULL || access_allows(r->w, caller, ACCESS_CLUSTER, RIGHT_READ)) return true;
+    if (filter == NULL) return true;
+    bool shows_keys = filter == feed_filter || filter == job_filter; /* Rules narrow even a right on all keyspaces. */
+    if (access_allows(r->w, caller, ACCESS_CLUSTER, RIGHT_READ) && !(shows_keys && caller_is_user(r->w, caller)))
+        return true;
     struct view *v = malloc(sizeof *v);
     if (v == NULL) {
         request_fail(r, KV_BUSY, "out of memory");
         return false;
     }
     *v = (struct view){.job.discard = discard, .w = r->w, .caller = caller, .filter = filter};
+    v->keyspace = need_of(&r->body).keyspace;
+    if (filter == feed_filter && r->body.arg_count > 1) kv_buf_append_slice(&v->bytes, r->body.args[1]);
     worker_job_begin(r->w, &v->job);
     request_observe(r, &v->observer, ended);
     return true;

@@ -19,6 +19,8 @@ void txn_batch_add(struct txn_batch *b, struct txn_member *m)
     m->scripts.right = request_client(m->request)->rights.keyspace;
     m->scripts.cluster_right = request_client(m->request)->rights.cluster;
     m->scripts.is_guest = m->guest.is_guest;
+    m->scripts.ticket = m->guest.is_guest ? m->guest.header.ticket : request_client(m->request)->ticket;
+    m->scripts.access_version = m->guest.is_guest ? m->guest.header.access_version : 0;
     if (m->guest.is_guest) m->scripts.audience = &m->guest.header.audience;
 }
 

@@ -13,7 +13,8 @@ void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEAD
     out[2] = (h->is_sole ? FLAG_SOLE : 0) | (h->has_audience ? FLAG_AUDIENCE : 0) | (h->is_across ? FLAG_ACROSS : 0) |
              (h->is_patient ? FLAG_PATIENT : 0) | (h->is_pipelined ? FLAG_PIPELINED : 0) |
              (h->is_logged ? FLAG_LOGGED : 0);
-    memset(out + 3, 0, TXN_RUN_HEADER_BYTES - 3);
+    le64_put(out + 3, h->ticket);
+    le64_put(out + 11, h->access_version);
 }
 
 bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
@@ -27,7 +28,9 @@ bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out)
                                    .is_across = (flags & FLAG_ACROSS) != 0,
                                    .is_patient = (flags & FLAG_PATIENT) != 0,
                                    .is_pipelined = (flags & FLAG_PIPELINED) != 0,
-                                   .is_logged = (flags & FLAG_LOGGED) != 0};
+                                   .is_logged = (flags & FLAG_LOGGED) != 0,
+                                   .ticket = le64_get(bytes.data + 3),
+                                   .access_version = le64_get(bytes.data + 11)};
     return kv_op_route(out->op) == KV_CMD_ROUTE_TXN || txn_allows(out->op);
 }
 

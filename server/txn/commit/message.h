@@ -6,7 +6,7 @@
  * logged. Numbers are little-endian.
  *
  *   arguments   an encoded key that routes it; a header; sources (script/lend.h); the transaction's own arguments
- *   header      2 B operation, 1 B flags, 16 B of zeros, the audience
+ *   header      2 B operation, 1 B flags, 8 B ticket, 8 B version of the access table, the audience
  *   reply       1 B verdict and flags, 1 B err, 4 B size of the messages, the messages, the transaction's value */
 enum { TXN_RUN_KEY, TXN_RUN_HEADER, TXN_RUN_SOURCES, TXN_RUN_OWN };
 enum { TXN_RUN_HEADER_BYTES = 2 + 1 + 8 + 8 };
@@ -19,6 +19,7 @@ struct txn_run_header {
     bool is_across;           /* it needs two phases, so its home is the node that leads the key */
     bool is_patient; /* its client has chosen no deadline */
     bool is_pipelined, is_logged; /* See enum plan_reason. */
+    uint64_t ticket, access_version; /* Its scripts follow that user's rules, as of this table or a later one. */
 };
 void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */
 bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out);

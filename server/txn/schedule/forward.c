@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "server/pubsub/pubsub.h"
+#include "server/request/access/access.h"
 #include "server/request/subrequest.h"
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/script/lend.h"
@@ -144,6 +145,8 @@ static bool make_header(struct transaction *t, struct kv_buf *out)
                                     .is_patient = m->deadline_ns == 0,
                                     .is_pipelined = plan_is_pipelined(m->request->reason),
                                     .is_logged = plan_is_logged_read(m->request->reason)};
+    header.ticket = request_client(m->request)->ticket;
+    header.access_version = header.ticket != 0 ? access_version(m->w) : 0;
     kv_buf_append(out, (uint8_t[TXN_RUN_HEADER_BYTES]){0}, TXN_RUN_HEADER_BYTES);
     header.has_audience = pubsub_audience(m->w, body->keyspace, audience_max, out);
     if (out->failed) return false;

@@ -8,6 +8,7 @@
 #include "server/commands/help.h"
 #include "server/commands/types/exec_usage.h"
 #include "server/core/feature.h"
+#include "server/request/access/access.h"
 #include "server/txn/script/script_impl.h"
 
 /* The library `redis`. Commands run under a shield and touch no Lua value, so nothing can jump out of them. */
@@ -19,9 +20,39 @@ static struct script_run *run_of(lua_State *L)
 
 /* ---- commands ---- */
 
+/* Checks a command against the rules of the script's user. If `reply` is given, a denial is logged and appended to it.
+ * A guest leaves every denial to its origin, so that it shows in the ACL LOG of the client's node. */
+static bool rules_allow(struct script_run *r, const struct kv_slice *words, uint32_t count, struct kv_buf *reply)
+{
+    struct script_session *s = r->session;
+    struct worker *w = r->scripts->w;
+    const char *user;
+    if (s->ticket == 0) return true;
+    const struct acl_command *command = acl_command_find(words[0]);
+    const struct acl_rules *rules = access_rules_of_ticket(w, s->ticket, &user);
+    s->needs_origin |= access_version(w) < s->access_version;
+    if (command == nullptr || rules == nullptr) return true;
+    struct acl_call call = {acl_subcommand(command, words + 1, count - 1), words + 1, .arg_count = count - 1};
+    if (rules->names_databases) call.database = access_database(w, user, s->keyspace);
+    struct acl_verdict v = acl_check(rules, &call);
+    if (v.reason == ACL_ALLOWED || reply == nullptr) return v.reason == ACL_ALLOWED;
+    s->needs_origin |= s->is_guest;
+    bool is_moot = s->miss_count != nullptr && *s->miss_count > 0, is_sort = v.reason >= ACL_DENIED_SORT_BY;
+    if (!s->is_guest && !is_moot && !is_sort)
+        (void)access_log_denial(w, user, nullptr, "lua", v.reason, acl_object(&call, v));
+    struct kv_buf why = {};
+    kv_buf_append_text(&why, is_sort ? "ERR " : "ERR ACL failure in script: ");
+    acl_explain(user, &call, v, false, &why);
+    convert_put_line(reply, RESP_ERROR, kv_buf_slice(&why));
+    reply->failed |= why.failed;
+    kv_buf_free(&why);
+    return false;
+}
+
 static bool run_command(struct script_run *r, struct kv_slice *words, uint32_t count, struct kv_buf *reply)
 {
     struct kv_txn_command c = {kv_op_find(words[0]), words + 1, count - 1};
+    if (!rules_allow(r, words, count, reply)) return true;
     if (exec_word(words[0], "MEMORY") && usage_is_meant(c.args, c.arg_count))
         return !usage_check(c.args, c.arg_count, reply) ||
                txn_execution_call(r->execution, &(struct kv_txn_command){KV_OP_KVUSAGE, c.args + 1, 1}, reply);
@@ -133,7 +164,14 @@ static int acl_check_cmd(lua_State *L)
         convert_push_field(L, "err", kv_str("ERR Invalid command passed to redis.acl_check_cmd()"));
         return lua_error(L);
     }
-    lua_pushboolean(L, script_client_has(r, need.is_on_cluster, need.right));
+    if (!spell_arguments(L)) return luaL_error(L, "Lua redis lib command arguments must be strings or integers");
+    uint32_t count = (uint32_t)lua_gettop(L);
+    struct kv_slice *all = lua_newuserdata(L, count * sizeof *all);
+    for (uint32_t i = 0; i < count; i++) all[i] = convert_text(L, (int)i + 1);
+    watchdog_shield(&sandbox_of(L)->watchdog);
+    bool is_allowed = script_client_has(r, need.is_on_cluster, need.right) && rules_allow(r, all, count, nullptr);
+    watchdog_unshield(&sandbox_of(L)->watchdog);
+    lua_pushboolean(L, is_allowed);
     return 1;
 }
 

@@ -32,6 +32,9 @@ struct script_session {
      * execution must be discarded. */
     enum access_right right, cluster_right;
     bool is_guest, needs_origin;
+    /* The rules of its client's user apply to every command, unless `ticket` is 0 (access_ticket()). A guest needs its
+     * origin if this node's access table is older than `access_version`. */
+    uint64_t ticket, access_version;
     /* A script has crashed the interpreter. Refuse its request at once with SCRIPT_CRASHED, whatever the execution
      * returned or missed: it must not run again, here or elsewhere. */
     bool has_crashed;

@@ -2,13 +2,15 @@
  * (1) one version has one content, on all nodes and at all times;
  * (2) a user is there with its key and its grant, or not at all;
  * (3) it starts in the keyspace of its first grant, whatever it is granted later;
- * (4) in the end every node has the row of partition 0. */
+ * (4) a change of two users' rules is there for both or for neither, unless one of them was added later;
+ * (5) in the end every node has the row of partition 0. */
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "client/base/hash.h"
 #include "server/cluster/map.h"
+#include "server/core/acl/patch.h"
 #include "server/request/access/access_impl.h"
 #include "tests/sim/cluster_impl.h"
 #include "tests/sim/workloads/workload_plugin.h"
@@ -57,6 +59,29 @@ static void check_copy(struct users_run *run, uint32_t node, const struct access
         if (present && strcmp(access_table_start(t, user), FIRST) != 0)
             workload_fail(run->x, "on node %u a grant has moved the start of user %s", node, user);
     }
+    const char *first = access_table_rules(t, "u0"), *second = access_table_rules(t, "u1");
+    if (first != nullptr && second != nullptr && strcmp(first, second) != 0)
+        workload_fail(run->x, "node %u has a half of a change of rules", node);
+}
+
+/* The node's copy may be out of date, and the patch must then change nothing. */
+static void replace_rules(struct workload_context *x, uint32_t node)
+{
+    static const char *const users[] = {"u0", "u1"};
+    struct acl_patch p = {};
+    struct kv_buf why = {};
+    char pattern[32];
+    uint32_t count;
+    snprintf(pattern, sizeof pattern, "~%u*", (uint32_t)workload_below(x, 1000));
+    for (size_t i = 0; i < 2; i++) {
+        (void)acl_patch_begin_user(&p, &member(x, node)->access->table, users[i]);
+        if (access_table_find(&p.table, ACCESS_ROW_USER, users[i], nullptr) == nullptr) continue;
+        if (!acl_patch_set_user(&p, users[i], (struct kv_slice[]){kv_str("resetkeys"), kv_str(pattern)}, 2, &why))
+            abort();
+    }
+    const struct kv_slice *args = acl_patch_finish(&p, &count);
+    node_ask(node_of(x->cluster, node), KV_OP_ACCESSEDIT, KV_KEYSPACE_DEFAULT, args, count);
+    acl_patch_free(&p);
 }
 
 static void edit(struct workload_context *x, uint32_t node)
@@ -85,7 +110,7 @@ static void step(struct env_timer *timer)
     for (uint32_t node = 1; node <= cluster_size(x->cluster); node++)
         if (member(x, node) != NULL) check_copy(run, node, &member(x, node)->access->table);
     uint32_t asked = 1 + (uint32_t)workload_below(x, cluster_size(x->cluster));
-    if (member(x, asked) != NULL) edit(x, asked);
+    if (member(x, asked) != NULL) (workload_below(x, 4) == 0 ? replace_rules : edit)(x, asked);
     env->ops->timer_start(env, timer, KV_MS(STEP_MS));
 }
 

@@ -1,8 +1,11 @@
 #include "tools/kvctl/access/access.h"
 
 #include <assert.h>
+#include <sodium.h>
 #include <unistd.h>
 
+#include "server/commands/entry_rules.h"
+#include "server/core/keys.h"
 #include "tools/kvctl/nodes.h"
 
 enum { WORDS_MAX = 256, CONFIRM_MS = 2000, POLL_US = 20000 };
@@ -89,47 +92,89 @@ static int edit_print(struct kvctl *k, const struct node *nodes, uint32_t count,
     return nodes_record_print(k, &json);
 }
 
-int access_change(struct kvctl *k, const char *const *words, uint32_t count, bool *is_unconfirmed)
+static int change(struct kvctl *k, const struct kv_slice *args, uint32_t count, bool revokes)
 {
-    bool revokes = is_unconfirmed != nullptr;
-    struct kv_slice args[WORDS_MAX];
     struct kv_result r;
     uint32_t node_count;
-    int64_t version = 0;
+    bool is_pending = false;
     int code;
-    assert(count <= WORDS_MAX);
-    for (uint32_t i = 0; i < count; i++) args[i] = kv_str(words[i]);
     struct node *nodes = nodes_read(k, &node_count, &code);
     if (nodes == NULL) return code;
     if (kv_command(k->kv, KV_OP_ACCESSEDIT, args, count, &r) != KV_OK) {
         code = kvctl_fail(k, &r);
+    } else if (r.number == 0) {
+        kvctl_say(k, "nothing is changed, because another command has just changed one of these users; next: again");
+        code = EXIT_CONDITION;
     } else {
-        version = r.number;
+        int64_t version = r.number;
         uint64_t wait_ms = revokes && k->timeout_ms > CONFIRM_MS ? k->timeout_ms : CONFIRM_MS;
-        bool is_pending = await_version(k, nodes, node_count, version, wait_ms) > 0 && revokes;
+        is_pending = await_version(k, nodes, node_count, version, wait_ms) > 0 && revokes;
         if (k->format == FORMAT_JSON) code = edit_print(k, nodes, node_count, version);
         else if (!k->quiet && !is_pending) puts("OK");
-        if (is_pending) *is_unconfirmed = true;
     }
     nodes_free(nodes, node_count);
-    return code;
-}
-
-int access_unconfirmed_report(struct kvctl *k)
-{
+    if (!is_pending) return code;
     kvctl_say(k, "the change is made, but a node that is cut off still honours the old rights: in AP keyspaces "
                  "until it reconnects, and otherwise for access.trust_time; next: reconnect or stop it");
     return EXIT_NO_QUORUM;
 }
 
+static int change_by_words(struct kvctl *k, const char *const *words, uint32_t count, bool revokes)
+{
+    struct kv_slice args[WORDS_MAX];
+    assert(count <= WORDS_MAX);
+    for (uint32_t i = 0; i < count; i++) args[i] = kv_str(words[i]);
+    return change(k, args, count, revokes);
+}
+
 int access_edit(struct kvctl *k, const char *const *words, uint32_t count)
 {
-    return access_change(k, words, count, nullptr);
+    return change_by_words(k, words, count, false);
 }
 
 int access_revoke(struct kvctl *k, const char *const *words, uint32_t count)
 {
-    bool is_unconfirmed = false;
-    int code = access_change(k, words, count, &is_unconfirmed);
-    return is_unconfirmed ? access_unconfirmed_report(k) : code;
+    return change_by_words(k, words, count, true);
+}
+
+int access_replace(struct kvctl *k, struct acl_patch *p, bool ends_rights)
+{
+    uint32_t count;
+    const struct kv_slice *args = acl_patch_finish(p, &count);
+    if (args == nullptr) return kvctl_fail(k, &(struct kv_result){.err = KV_NO_MEMORY, .text = "out of memory"});
+    return change(k, args, count, ends_rights);
+}
+
+int access_has_rules(struct kvctl *k, bool *has_rules)
+{
+    const struct kv_map_info *map;
+    struct kv_result r;
+    if (kv_map_read(k->kv, false, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    *has_rules = map->feature_level >= ENTRY_ACCESS_RULES;
+    return EXIT_OK;
+}
+
+int access_refuse_rules(struct kvctl *k)
+{
+    return kvctl_fail(
+        k,
+        &(struct kv_result){
+            .err = KV_VERSION,
+            .text =
+                "rules and digests need feature level 7; next: upgrade every node, then run kvctl upgrade finalize"});
+}
+
+int access_self(struct kvctl *k, const struct access_table *t, const char **name)
+{
+    struct channel_identity identity;
+    char why[512], hex[2 * CHANNEL_KEY_BYTES + 1];
+    if (keys_load(k->target.key_file, &identity, why, sizeof why) != KV_OK) {
+        kvctl_say(k, "%s", why);
+        return EXIT_AUTH;
+    }
+    keys_hex(identity.public_key, hex);
+    sodium_memzero(&identity, sizeof identity);
+    const struct access_row *key = access_table_find(t, ACCESS_ROW_KEY, hex, nullptr);
+    *name = key == nullptr ? "" : key->words[1];
+    return EXIT_OK;
 }

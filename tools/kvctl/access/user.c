@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
+#include "server/core/acl/rules.h"
 #include "server/core/keys.h"
 #include "server/core/users.h"
 #include "tools/kvctl/access/access.h"
@@ -49,18 +50,70 @@ static int key_wanted(struct kvctl *k, const struct args *a, char hex[KEY_TEXT_B
     return path != NULL ? key_create(k, path, hex) : EXIT_OK;
 }
 
+/* Puts the user of an `add` edit (server/commands/catalog/exec_access.h) into the patch. */
+static int new_user_put(struct kvctl *k, struct acl_patch *p, const char *const *edit, uint32_t count)
+{
+    const char *user = edit[1];
+    if (p->table.count > 0) {
+        kvctl_say(k, "user '%s' exists; next: kvctl user alter or kvctl user grant", user);
+        return EXIT_CONDITION;
+    }
+    acl_patch_put(p, (struct access_row){ACCESS_ROW_USER, {user, edit[2]}});
+    for (const char *const *more = edit + 3; more < edit + count; more += 3) {
+        if (strcmp(more[0], "-") != 0) acl_patch_put(p, (struct access_row){ACCESS_ROW_KEY, {more[0], user}});
+        if (strcmp(more[1], "-") == 0) continue;
+        bool is_start = strcmp(more[1], "start") == 0;
+        if (!kv_name_is_valid(kv_str(more[2])) && (is_start || strcmp(more[2], ACCESS_ALL) != 0))
+            return kvctl_usage(k, "no keyspace can have the name '%.80s'", more[2]);
+        if (is_start) user_start_put(p, user, more[2]);
+        else acl_patch_put(p, (struct access_row){ACCESS_ROW_GRANT, {user, more[2], more[1]}});
+    }
+    return EXIT_OK;
+}
+
+/* Replaces the rules of a user. With an `add` edit, it creates that user in the same change. */
+static int rules_set(struct kvctl *k, const char *user, const char *rules, const char *const *add, uint32_t count)
+{
+    struct access_table t = {};
+    struct acl_patch p = {};
+    struct kv_buf why = {};
+    if (!kv_name_is_valid(kv_str(user))) return kvctl_usage(k, "no user can have the name '%.80s'", user);
+    int code = access_read(k, &t);
+    bool has_rules = false;
+    if (code == EXIT_OK) code = access_has_rules(k, &has_rules);
+    if (code == EXIT_OK && !has_rules) code = access_refuse_rules(k);
+    (void)acl_patch_begin_user(&p, &t, user);
+    if (code == EXIT_OK && add != nullptr) code = new_user_put(k, &p, add, count);
+    if (code == EXIT_OK && p.table.count == 0) {
+        kvctl_say(k, "there is no user '%s'; next: kvctl user list", user);
+        code = EXIT_NOT_FOUND;
+    }
+    const char *blank = "clearselectors resetkeys resetchannels alldbs nocommands";
+    if (code == EXIT_OK && !user_rules_apply(&p, user, blank, kv_str(rules), kv_str(""), &why))
+        code = kvctl_usage(k, "--rules: %.*s", (int)why.size, (const char *)why.data);
+    if (code == EXIT_OK) code = access_replace(k, &p, add == nullptr);
+    kv_buf_free(&why);
+    acl_patch_free(&p);
+    access_table_free(&t);
+    return code;
+}
+
 /* A new key file is kept unless the cluster certainly has not taken its key. */
 static int edit_with_key(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
-    int code = access_edit(k, words, count);
+    const char *rules = args_get(a, "rules");
+    int code = rules != nullptr ? rules_set(k, words[1], rules, words, count) : access_edit(k, words, count);
     if (code != EXIT_OK && code != EXIT_TIMEOUT && args_get(a, "new-key") != NULL) (void)unlink(args_get(a, "new-key"));
     return code;
 }
 
-static int password_wanted(struct kvctl *k, const struct args *a, bool asks, char line[PASSWD_LINE_BYTES])
+static int password_wanted(struct kvctl *k, const struct args *a, const char *user, bool asks,
+                           char line[PASSWD_LINE_BYTES])
 {
     bool is_open = args_get(a, "anonymous") != NULL;
     if (is_open && args_get(a, "password") != NULL) return kvctl_usage(k, "takes --password or --anonymous, not both");
+    if (is_open && strcmp(user, USER_DEFAULT) != 0)
+        return kvctl_usage(k, "only user 'default' can stand for clients without a password");
     (void)snprintf(line, PASSWD_LINE_BYTES, "%s", is_open ? ACCESS_NO_PASSWORD : ACCESS_NO_LOGIN);
     return !is_open && (asks || args_get(a, "password") != NULL) ? passwd_ask(k, line) : EXIT_OK;
 }
@@ -104,7 +157,7 @@ int user_add_run(struct kvctl *k, const struct args *a, const char *const *words
     bool has_no_password = args_get(a, "no-password") != NULL;
     if (has_no_password && (args_get(a, "password") != NULL || args_get(a, "anonymous") != NULL))
         return kvctl_usage(k, "takes only one of --password, --no-password and --anonymous");
-    int code = password_wanted(k, a, !has_key && !has_no_password, line);
+    int code = password_wanted(k, a, words[0], !has_key && !has_no_password, line);
     if (code == EXIT_OK) code = key_wanted(k, a, key);
     if (code == EXIT_OK) code = edit_with_key(k, a, edit, used);
     if (code == EXIT_OK && count == 1 && !k->quiet && k->format == FORMAT_TABLE)
@@ -123,13 +176,16 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
     (void)count;
     static const char *const changes[] = {"password",    "add-password", "remove-old-password",
                                           "no-password", "anonymous",    "public-key",
-                                          "new-key",     "remove-key",   "start-in"};
+                                          "new-key",     "remove-key",   "start-in",
+                                          "rules",       "no-rules"};
     char value[PASSWD_LINE_BYTES];
     uint32_t given = 0;
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) given += args_get(a, changes[i]) != NULL;
     if (given != 1) return kvctl_usage(k, "takes exactly one change; next: kvctl user alter --help");
     const char *edit[3] = {"password", words[0], value};
     int code = EXIT_OK;
+    if (args_get(a, "rules") != nullptr) return rules_set(k, words[0], args_get(a, "rules"), nullptr, 0);
+    if (args_get(a, "no-rules") != nullptr) return rules_set(k, words[0], ACL_RULES_UNRESTRICTED, nullptr, 0);
     if (args_get(a, "remove-old-password") != NULL)
         return access_revoke(k, (const char *[]){"remove-old-password", words[0]}, 2);
     if (args_get(a, "start-in") != NULL) {
@@ -145,7 +201,7 @@ int user_alter_run(struct kvctl *k, const struct args *a, const char *const *wor
         edit[0] = "add-key";
         code = key_wanted(k, a, value);
     } else {
-        code = password_wanted(k, a, false, value);
+        code = password_wanted(k, a, words[0], false, value);
     }
     if (code != EXIT_OK) return code;
     bool revokes = strcmp(edit[0], "password") == 0 || strcmp(edit[0], "remove-key") == 0;
@@ -176,11 +232,32 @@ static json_t *entry_make(const char *name, const char *login, const char *node)
                      node == NULL ? json_null() : json_integer(strtol(node, NULL, 10)));
 }
 
+static json_t *rules_json(const char *stored)
+{
+    if (stored == nullptr) return json_null();
+    struct acl_rules rules = {};
+    struct kv_buf text = {}, shown = {};
+    if (acl_rules_load(&rules, stored)) acl_rules_describe(&rules, &text);
+    else kv_buf_append_text(&text, "(unknown to this kvctl)");
+    kv_escape(&shown, kv_buf_slice(&text), KV_ESCAPE_CONTROLS, "");
+    json_t *json = json_stringn((const char *)shown.data, shown.size);
+    acl_rules_free(&rules);
+    kv_buf_free(&text);
+    kv_buf_free(&shown);
+    return json;
+}
+
 static json_t *user_entry(const struct access_table *t, const struct access_row *user)
 {
     const char *name = user->words[0], *password = user->words[1];
-    bool is_anonymous = strcmp(password, ACCESS_NO_PASSWORD) == 0;
-    json_t *entry = entry_make(name, password[0] == '$' ? "yes" : is_anonymous ? "anonymous" : "no", NULL);
+    const char *open = strcmp(name, USER_DEFAULT) == 0 ? "anonymous" : "any";
+    json_t *entry = entry_make(name,
+                               password[0] == '$'                          ? "yes"
+                               : strcmp(password, ACCESS_NO_PASSWORD) == 0 ? open
+                                                                           : "no",
+                               NULL);
+    json_object_set_new(entry, "enabled", json_boolean(access_table_attribute(t, ACCESS_OFF, name) == nullptr));
+    json_object_set_new(entry, "rules", rules_json(access_table_rules(t, name)));
     json_object_set_new(entry, "old_password",
                         json_boolean(access_table_attribute(t, ACCESS_OLD_PASSWORD, name) != NULL));
     json_object_set_new(entry, "starts_in", json_string(access_table_start(t, name)));
@@ -210,7 +287,7 @@ static void cell_of(struct output_table *table, struct kv_buf *text)
     kv_buf_free(text);
 }
 
-static void table_row(struct output_table *table, json_t *entry)
+static void table_row(struct output_table *table, json_t *entry, bool shows_rules)
 {
     struct kv_buf rights = {0}, keys = {0};
     const char *name = nodes_text(entry, "name"), *keyspace;
@@ -230,12 +307,17 @@ static void table_row(struct output_table *table, json_t *entry)
     cell_of(table, &rights);
     cell_of(table, &keys);
     output_table_cell(table, "%s", start[0] == '\0' ? "-" : start);
+    const char *rules = nodes_text(entry, "rules"),
+               *off = json_is_false(json_object_get(entry, "enabled")) ? "off " : "";
+    if (rules[0] == '\0' && off[0] == '\0') rules = "-";
+    if (shows_rules)
+        output_table_cell(table, "%s%.400s%s", off, rules, strlen(rules) > 400 ? "... (-o json has all)" : "");
 }
 
 int user_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)a, (void)words, (void)count;
-    static const char *const heads[] = {"USER", "FROM", "PASSWORD", "RIGHTS", "KEYS", "STARTS IN"};
+    static const char *const heads[] = {"USER", "FROM", "PASSWORD", "RIGHTS", "KEYS", "STARTS IN", "RULES"};
     struct access_table t;
     int code = access_read(k, &t);
     if (code != EXIT_OK) return code;
@@ -246,6 +328,8 @@ int user_list_run(struct kvctl *k, const struct args *a, const char *const *word
         if (row->kind == ACCESS_ROW_FILE_KEY || row->kind == ACCESS_ROW_FILE_USER)
             json_array_append_new(list, file_entry(row));
     }
+    bool shows_rules = access_table_next_name(&t, ACCESS_RULES, &(uint32_t){0}) != nullptr ||
+                       access_table_next_name(&t, ACCESS_OFF, &(uint32_t){0}) != nullptr;
     access_table_free(&t);
     struct kv_buf out = {0};
     if (k->format == FORMAT_JSON) {
@@ -255,9 +339,9 @@ int user_list_run(struct kvctl *k, const struct args *a, const char *const *word
         return nodes_record_print(k, &json);
     }
     struct output_table table;
-    output_table_init(&table, 6, "");
-    for (size_t i = 0; i < 6; i++) output_table_cell(&table, "%s", heads[i]);
-    for (size_t i = 0; i < json_array_size(list); i++) table_row(&table, json_array_get(list, i));
+    output_table_init(&table, 6U + shows_rules, "");
+    for (size_t i = 0; i < 6U + shows_rules; i++) output_table_cell(&table, "%s", heads[i]);
+    for (size_t i = 0; i < json_array_size(list); i++) table_row(&table, json_array_get(list, i), shows_rules);
     output_table_print(&table, &out);
     json_decref(list);
     return nodes_buf_print(k, &out);

@@ -1,147 +1,142 @@
-#include <errno.h>
-#include <sodium.h>
-
-#include "client/env/secret.h"
+/* Gives users exactly the passwords, rights, rules and starting keyspace that are wanted, in one change. Their keys and
+ * rate limits stay. A password that a user has already keeps its hash, so a repeat closes no connection. */
+#include "server/core/acl/rules.h"
+#include "server/core/users.h"
 #include "tools/kvctl/access/access.h"
-#include "tools/kvctl/nodes.h"
 
-/* kvctl user apply: gives the users of a file their passwords and exactly their rights. Other users are left alone.
- * Only differences are sent, so a repeat closes no connection. */
-constexpr size_t RIGHTS_MAX = 63;
-constexpr size_t EDITS_MAX = 256; /* of one user's rights */
-
-struct wanted {
-    const char *name, *password_file;
-    json_t *rights; /* keyspace: right */
-};
-
-static int wanted_parse(struct kvctl *k, const char *name, json_t *entry, struct wanted *out)
+bool user_rules_apply(struct acl_patch *p, const char *user, const char *first, struct kv_slice rules,
+                      struct kv_slice password, struct kv_buf *why)
 {
-    json_error_t error;
-    const char *keyspace;
-    json_t *right;
-    *out = (struct wanted){.name = name};
-    if (json_unpack_ex(entry, &error, JSON_STRICT, "{s:s, s:o}", "password_file", &out->password_file, "rights",
-                       &out->rights) != 0)
-        return kvctl_usage(k, "user %.80s: %s", name, error.text);
-    if (!json_is_object(out->rights) || json_object_size(out->rights) > RIGHTS_MAX)
-        return kvctl_usage(k, "user %.80s: rights must be an object of up to %zu keyspaces", name, RIGHTS_MAX);
-    json_object_foreach(out->rights, keyspace, right)
-    {
-        if (!json_is_string(right) || access_right_parse(json_string_value(right)) == RIGHT_NONE)
-            return kvctl_usage(k, "user %.80s: the right on %.80s must be read, write or admin", name, keyspace);
-    }
-    return EXIT_OK;
+    struct kv_buf words = {};
+    struct kv_slice texts[] = {kv_str(first), rules}, word;
+    for (size_t i = 0; i < 2; i++)
+        while (acl_word_next(&texts[i], &word)) kv_buf_append(&words, &word, sizeof word);
+    if (password.size > 0) kv_buf_append(&words, &password, sizeof password);
+    p->has_failed |= words.failed;
+    bool is_set = acl_patch_set_user(p, user, (const void *)words.data, (uint32_t)(words.size / sizeof word), why);
+    kv_buf_free(&words);
+    return is_set;
 }
 
-/* Hashes the wanted password. `line` stays empty if `present` is a hash of that password already. */
-static int password_hash(struct kvctl *k, const struct wanted *w, const char *present, char line[PASSWD_LINE_BYTES])
+void user_start_put(struct acl_patch *p, const char *user, const char *keyspace)
 {
-    struct secret password;
-    char why[KV_TEXT_BYTES];
-    int code = EXIT_OK;
-    line[0] = '\0';
-    if (secret_load(w->password_file, &secret_password, &password, why, sizeof why) != KV_OK) {
-        code = kvctl_usage(k, "%s", why);
-    } else if ((!passwd_line_valid(present) || passwd_check(present, password.text) != KV_OK) &&
-               passwd_make(password.text, line) != KV_OK) {
-        kvctl_say(k, "out of memory: hashing a password takes 64 MiB");
-        code = EXIT_INTERNAL;
-    }
-    secret_free(&password);
-    return code;
+    acl_patch_attribute(p, ACCESS_START, user, keyspace);
+    acl_patch_attribute(p, ACCESS_OWN_ZERO, user,
+                        keyspace != nullptr && strcmp(keyspace, "default") != 0 ? "yes" : nullptr);
 }
 
-static int user_create(struct kvctl *k, const struct wanted *w, const char *line)
+static bool refuse(struct kv_buf *why, const char *text, const char *word)
 {
-    const char *edit[3 * (RIGHTS_MAX + 2)] = {"add", w->name, line, "-", "-", "-"}, *keyspace;
-    uint32_t used = 6;
-    json_t *right;
-    json_object_foreach(w->rights, keyspace, right)
-    {
-        edit[used++] = "-";
-        edit[used++] = json_string_value(right);
-        edit[used++] = keyspace;
-    }
-    return access_edit(k, edit, used);
-}
-
-/* Finds the next edit that brings the user's rights closer to the wanted ones. The words are borrowed. */
-static bool edit_find(const struct access_table *t, const struct wanted *w, const char *edit[4])
-{
-    const struct access_row *row = access_table_find(t, ACCESS_ROW_GRANT, w->name, nullptr);
-    const char *keyspace;
-    json_t *value;
-    edit[1] = w->name;
-    for (; row != nullptr; row = access_table_next(t, row, w->name)) {
-        const char *kept = json_string_value(json_object_get(w->rights, row->words[1]));
-        if (kept != nullptr && access_right_parse(kept) >= access_right_parse(row->words[2])) continue;
-        edit[0] = "revoke";
-        edit[2] = kept == nullptr ? "read" : strcmp(kept, "read") == 0 ? "write" : "admin";
-        edit[3] = row->words[1];
-        return true;
-    }
-    json_object_foreach(w->rights, keyspace, value)
-    {
-        row = access_table_find(t, ACCESS_ROW_GRANT, w->name, keyspace);
-        edit[0] = "grant";
-        edit[2] = json_string_value(value);
-        edit[3] = keyspace;
-        if (row == nullptr || access_right_parse(row->words[2]) < access_right_parse(edit[2])) return true;
-    }
+    kv_buf_printf(why, "%s '%.80s'", text, word);
     return false;
 }
 
-/* Reads the table again after each edit, because a revocation on '*' also lowers the user's other rights. */
-static int rights_apply(struct kvctl *k, const struct wanted *w, bool *is_unconfirmed)
+static bool rights_put(struct acl_patch *p, const struct wanted_user *u, struct kv_buf *why)
 {
-    for (size_t i = 0; i < EDITS_MAX; i++) {
-        struct access_table t;
-        const char *edit[4];
-        int code = access_read(k, &t);
-        if (code != EXIT_OK) return code;
-        bool differs = edit_find(&t, w, edit);
-        if (differs) code = access_change(k, edit, 4, strcmp(edit[0], "revoke") == 0 ? is_unconfirmed : nullptr);
-        access_table_free(&t);
-        if (!differs || code != EXIT_OK) return code;
+    const char *keyspace;
+    json_t *right;
+    (void)access_table_remove_where(&p->table, ACCESS_ROW_GRANT, 0, u->name);
+    if (u->rights == nullptr) acl_patch_grant_databases(p, u->name);
+    json_object_foreach(u->rights, keyspace, right)
+    {
+        if (strcmp(keyspace, ACCESS_ALL) != 0 && !kv_name_is_valid(kv_str(keyspace)))
+            return refuse(why, "no keyspace can have the name", keyspace);
+        if (!json_is_string(right) || access_right_parse(json_string_value(right)) == RIGHT_NONE)
+            return refuse(why, "the right must be read, write or admin on", keyspace);
+        acl_patch_put(p, (struct access_row){ACCESS_ROW_GRANT, {u->name, keyspace, json_string_value(right)}});
     }
-    kvctl_say(k, "the rights of user %s still differ after %zu changes; next: again", w->name, EDITS_MAX);
-    return EXIT_CONDITION;
+    if (u->starts_in != nullptr &&
+        (!kv_name_is_valid(kv_str(u->starts_in)) || access_table_right(&p->table, u->name, u->starts_in) == RIGHT_NONE))
+        return refuse(why, "it has no right on its starting keyspace", u->starts_in);
+    user_start_put(p, u->name, u->starts_in); /* Without one, its rights imply it. */
+    return true;
 }
 
-static int user_apply(struct kvctl *k, const struct wanted *w, bool *is_unconfirmed)
+static bool user_put(struct acl_patch *p, const struct access_table *t, const struct wanted_user *u, struct kv_buf *why)
 {
-    struct access_table t;
-    char line[PASSWD_LINE_BYTES];
+    if (!kv_name_is_valid(kv_str(u->name)))
+        return refuse(why, "a name is a letter, then letters, digits, - _ . up to 64 bytes, unlike", u->name);
+    if (!acl_patch_begin_user(p, t, u->name)) return refuse(why, "there are two users named", u->name);
+    return rights_put(p, u, why) &&
+           user_rules_apply(p, u->name, u->is_on ? "reset on" : "reset", u->rules, u->password, why);
+}
+
+bool wanted_user_check(const struct wanted_user *u, struct kv_buf *why)
+{
+    struct acl_patch p = {.skips_hashing = true};
+    bool is_good = user_put(&p, &(struct access_table){}, u, why);
+    acl_patch_free(&p);
+    return is_good;
+}
+
+static int users_put(struct kvctl *k, struct acl_patch *p, const struct access_table *t,
+                     const struct wanted_user *users, uint32_t count)
+{
+    struct kv_buf why = {};
+    int code = EXIT_OK;
+    for (uint32_t i = 0; i < count && code == EXIT_OK; i++)
+        if (!user_put(p, t, &users[i], &why))
+            code = kvctl_usage(k, "user %.80s: %.*s", users[i].name, (int)why.size, (const char *)why.data);
+    kv_buf_free(&why);
+    return code;
+}
+
+static bool is_unchanged(const struct acl_patch *p, const struct access_table *t, const char *user)
+{
+    return access_table_fingerprint(&p->table, user) == access_table_fingerprint(t, user);
+}
+
+int users_compare(struct kvctl *k, const struct wanted_user *users, uint32_t count, bool *is_same)
+{
+    struct access_table t = {};
+    struct acl_patch p = {};
     int code = access_read(k, &t);
-    if (code != EXIT_OK) return code;
-    const struct access_row *user = access_table_find(&t, ACCESS_ROW_USER, w->name, nullptr);
-    code = password_hash(k, w, user == nullptr ? "" : user->words[1], line);
-    if (code == EXIT_OK && user == nullptr) {
-        code = user_create(k, w, line);
-    } else if (code == EXIT_OK) {
-        if (line[0] != '\0') code = access_change(k, (const char *[]){"password", w->name, line}, 3, is_unconfirmed);
-        if (code == EXIT_OK) code = rights_apply(k, w, is_unconfirmed);
-    }
+    if (code == EXIT_OK) code = users_put(k, &p, &t, users, count);
+    for (uint32_t i = 0; i < count && code == EXIT_OK; i++) is_same[i] = is_unchanged(&p, &t, users[i].name);
+    acl_patch_free(&p);
     access_table_free(&t);
     return code;
 }
 
-int user_apply_run(struct kvctl *k, const struct args *, const char *const *words, uint32_t)
+int users_apply(struct kvctl *k, const struct wanted_user *users, uint32_t count, bool prunes)
 {
-    json_error_t error;
-    json_t *users = json_load_file(words[0], JSON_REJECT_DUPLICATES, &error), *entry;
-    const char *name;
-    bool is_unconfirmed = false;
-    if (users == nullptr) return kvctl_usage(k, "%s: %s", words[0], error.text);
-    int code = json_is_object(users) ? EXIT_OK : kvctl_usage(k, "%s: not an object of users", words[0]);
-    for (int pass = 0; pass < 2; pass++) /* The first pass only checks, so a malformed file changes nothing. */
-        json_object_foreach(users, name, entry)
-        {
-            struct wanted w;
-            if (code == EXIT_OK) code = wanted_parse(k, name, entry, &w);
-            if (code == EXIT_OK && pass == 1) code = user_apply(k, &w, &is_unconfirmed);
+    struct access_table t = {};
+    struct acl_patch p = {};
+    const char *self = "";
+    bool has_rules = false, differs = false, ends_rights = false;
+    int code = access_read(k, &t);
+    if (code == EXIT_OK) code = access_has_rules(k, &has_rules);
+    p.avoids_wrapping = !has_rules;
+    if (code == EXIT_OK && prunes) code = access_self(k, &t, &self);
+    if (code == EXIT_OK) code = users_put(k, &p, &t, users, count);
+    for (uint32_t i = 0; i < count; i++) differs |= !is_unchanged(&p, &t, users[i].name);
+    const struct access_row *first =
+        code == EXIT_OK ? access_table_find(&t, ACCESS_ROW_USER, nullptr, nullptr) : nullptr;
+    for (const struct access_row *row = first; row != nullptr; row = access_table_next(&t, row, nullptr)) {
+        const char *name = row->words[0];
+        bool is_listed = access_table_find(&p.table, ACCESS_ROW_USER, name, nullptr) != nullptr;
+        if (prunes && !is_listed && strcmp(name, self) != 0 && acl_patch_begin_user(&p, &t, name)) {
+            access_table_remove_user(&p.table, name);
+            is_listed = true;
         }
-    json_decref(users);
-    return code == EXIT_OK && is_unconfirmed ? access_unconfirmed_report(k) : code;
+        ends_rights |= is_listed && !is_unchanged(&p, &t, name);
+    }
+    if (code == EXIT_OK && (differs || ends_rights))
+        code = has_rules ? access_replace(k, &p, ends_rights) : users_replace_at_level_6(k, &p);
+    for (const struct access_row *row = first; code == EXIT_OK && row != nullptr;
+         row = access_table_next(&t, row, nullptr)) {
+        const char *name = row->words[0], *start = access_table_start(&p.table, name);
+        if (access_table_find(&p.table, ACCESS_ROW_USER, name, nullptr) == nullptr) {
+            if (prunes)
+                kvctl_say(
+                    k, strcmp(name, self) == 0 ? "user '%s' stays, since it runs this command" : "user '%s' is removed",
+                    name);
+        } else if (strcmp(start, access_table_start(&t, name)) != 0) {
+            kvctl_say(k, "new connections of user '%s' start in keyspace '%s', no longer in '%s'", name, start,
+                      access_table_start(&t, name));
+        }
+    }
+    acl_patch_free(&p);
+    access_table_free(&t);
+    return code;
 }

@@ -1,4 +1,3 @@
-#include "server/core/keys.h"
 #include "server/core/users.h"
 #include "tools/kvctl/access/access.h"
 #include "tools/recovery/backup/backup.h"
@@ -155,10 +154,50 @@ static void zero_restore(struct walk *w, const char *user)
     EDIT(w, "setting", setting, is_saved ? "yes" : ACCESS_UNSET);
 }
 
+static bool key_is_free(const struct walk *w, const struct access_row *key)
+{
+    if (find(w, ACCESS_ROW_KEY, key->words[0]) == NULL && find(w, ACCESS_ROW_FILE_KEY, key->words[0]) == NULL)
+        return true;
+    skip(w, "a key of user", key->words[1], "another user or a node's client.keys has it");
+    return false;
+}
+
+/* The user must never exist without its rules, so it is added in one change. */
+static void ruled_user_add(struct walk *w, const char *user)
+{
+    struct acl_patch patch = {};
+    struct kv_result result;
+    uint32_t count;
+    (void)acl_patch_begin_user(&patch, &w->saved, user);
+    patch.table.version = 0; /* It replaces whatever the cluster has. */
+    for (const struct access_row *row = w->saved.rows; row < w->saved.rows + w->saved.count; row++) {
+        if (!access_row_describes(row, user)) continue;
+        if (row->kind != ACCESS_ROW_KEY || key_is_free(w, row)) put(w, row);
+        else access_table_remove(&patch.table, counterpart(&patch.table, row));
+    }
+    if (strcmp(access_table_find(&w->saved, ACCESS_ROW_USER, user, nullptr)->words[1], ACCESS_NO_LOGIN) != 0 ||
+        strcmp(user, USER_DEFAULT) == 0)
+        put(w, &(struct access_row){.kind = ACCESS_ROW_CLOSED});
+    const struct kv_slice *args = acl_patch_finish(&patch, &count);
+    if (args == nullptr && w->code == EXIT_OK)
+        w->code = kvctl_fail(w->r->k, &(struct kv_result){.err = KV_NO_MEMORY, .text = "out of memory"});
+    edit_flush(w, false);
+    w->pending_count = 0;
+    if (w->sends && w->code == EXIT_OK && kv_command(w->r->k->kv, KV_OP_ACCESSEDIT, args, count, &result) != KV_OK)
+        w->code = kvctl_fail(w->r->k, &result);
+    acl_patch_free(&patch);
+    EDIT(w, "setting", ACCESS_HAD_USERS, "yes"); /* The nodes' confirmation of the last edit covers this user too. */
+}
+
 static void user_add(struct walk *w, const char *user)
 {
     const struct access_row *old = access_table_attribute(&w->saved, ACCESS_OLD_PASSWORD, user);
     w->changes++;
+    if (access_table_rules(&w->saved, user) != nullptr ||
+        access_table_attribute(&w->saved, ACCESS_OFF, user) != nullptr) {
+        ruled_user_add(w, user);
+        return;
+    }
     for (const struct access_row *row = w->saved.rows; row < w->saved.rows + w->saved.count; row++) {
         if (!is_of(row, user)) continue;
         if (row->kind == ACCESS_ROW_USER) {
@@ -166,11 +205,8 @@ static void user_add(struct walk *w, const char *user)
             if (old != NULL) EDIT(w, "add-password", user, row->words[1]);
         } else if (row->kind == ACCESS_ROW_GRANT) {
             EDIT(w, "grant", user, row->words[2], row->words[1]);
-        } else if (row->kind == ACCESS_ROW_KEY && (find(w, ACCESS_ROW_KEY, row->words[0]) != NULL ||
-                                                   find(w, ACCESS_ROW_FILE_KEY, row->words[0]) != NULL)) {
-            skip(w, "a key of user", user, "another user or a node's client.keys has it");
-            continue;
         } else if (row->kind == ACCESS_ROW_KEY) {
+            if (!key_is_free(w, row)) continue;
             EDIT(w, "add-key", user, row->words[0]);
         }
         put(w, row);
@@ -231,21 +267,6 @@ static void limit_restore(struct walk *w, const struct access_row *row)
 
 /* ---- the walk ---- */
 
-static int self_find(struct walk *w)
-{
-    struct channel_identity identity;
-    char why[512], hex[2 * CHANNEL_KEY_BYTES + 1];
-    if (keys_load(w->r->k->target.key_file, &identity, why, sizeof why) != KV_OK) {
-        kvctl_say(w->r->k, "%s", why);
-        return EXIT_AUTH;
-    }
-    keys_hex(identity.public_key, hex);
-    sodium_memzero(&identity, sizeof identity);
-    const struct access_row *key = find(w, ACCESS_ROW_KEY, hex);
-    w->self = key == NULL ? "" : key->words[1];
-    return EXIT_OK;
-}
-
 static int size_check(const struct walk *w)
 {
     struct kv_buf text = {0};
@@ -296,7 +317,7 @@ static int walk(struct restore *r, bool sends)
     struct walk w = {.r = r, .sends = sends};
     if (!backup_dir_access(&r->dir, &w.saved)) return backup_fail(r->k, &r->dir);
     if (w.saved.count > 0) w.code = access_read(r->k, &w.table);
-    if (w.saved.count > 0 && w.code == EXIT_OK) w.code = self_find(&w);
+    if (w.saved.count > 0 && w.code == EXIT_OK) w.code = access_self(r->k, &w.table, &w.self);
     if (!sends && !had_users(&w)) r->adds_users = true;
     for (uint32_t i = 0; w.code == EXIT_OK && i < w.saved.count; i++)
         if (w.saved.rows[i].kind == ACCESS_ROW_USER) user_restore(&w, w.saved.rows[i].words[0]);

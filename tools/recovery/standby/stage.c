@@ -9,6 +9,7 @@
 #include "server/commands/catalog/exec_directory.h"
 #include "server/commands/catalog/exec_scripts.h"
 #include "server/commands/catalog/restore_record.h"
+#include "server/commands/entry_rules.h"
 #include "server/commands/txn/txn_step.h"
 #include "server/core/access_table.h"
 #include "tools/recovery/archive/fetch.h"
@@ -164,6 +165,21 @@ static bool is_kept_up(const struct standby *s, struct kv_slice name)
     return !s->omits_users || !kv_slice_eq(name, kv_str(EXEC_ROW_ACCESS));
 }
 
+/* A standby that is not finalized may have nodes that would admit a user and ignore its rules. */
+static enum kv_err rules_check(struct standby *s, struct kv_slice users)
+{
+    struct archive_link *l = s->replay.link;
+    bool has_rules = users.size > 0 && (memmem(users.data, users.size, " " ACCESS_RULES, sizeof ACCESS_RULES) ||
+                                        memmem(users.data, users.size, " " ACCESS_OFF, sizeof ACCESS_OFF));
+    enum kv_err err = has_rules ? archive_map_refresh(l) : KV_OK;
+    if (!has_rules || err != KV_OK) return err;
+    const struct kv_map_info *map = kv_client_map(l->client);
+    uint32_t level = map == nullptr ? 0 : map->feature_level;
+    if (level >= ENTRY_ACCESS_RULES) return KV_OK;
+    return archive_fail(l, level == 0 ? KV_UNAVAILABLE : KV_VERSION,
+                        "users have rules, which need feature level 7; next: upgrade and finalize the standby");
+}
+
 /* Appends the changes that make the copy equal to the replay's catalog. */
 static enum kv_err copy_compare(struct standby *s, struct kv_slice aborts, struct kv_buf *out)
 {
@@ -176,7 +192,10 @@ static enum kv_err copy_compare(struct standby *s, struct kv_slice aborts, struc
         if (value_read(row->key, row->value, &v) != KV_OK)
             return archive_fail(r->link, KV_CORRUPT, "a row of the catalog does not parse");
         struct kv_slice name = kv_key_user(KV_KEY_RANGE, row->key);
-        if (is_kept_up(s, name) && !copy_has(s, name, v.payload)) copy_change_put(out, name, v.payload);
+        if (!is_kept_up(s, name) || copy_has(s, name, v.payload)) continue;
+        enum kv_err err = kv_slice_eq(name, kv_str(EXEC_ROW_ACCESS)) ? rules_check(s, v.payload) : KV_OK;
+        if (err != KV_OK) return err;
+        copy_change_put(out, name, v.payload);
     }
     for (uint32_t cursor = 0; (row = archive_rows_next(&s->stage.copy, &cursor, row)) != nullptr;)
         if (is_copied(row->key) && is_kept_up(s, row->key) && !replay_catalog_get(r, row->key, &payload))

@@ -6,7 +6,7 @@
  *     restore?: number}} Keyspace  A hidden keyspace has the id of the restore that created it.
  * @typedef {{id: number, keyspace: number, leader: number, nodes: number[], health: string,
  *     obstacle?: string}} Partition
- * @typedef {{name?: string, start: string, may_monitor: boolean, may_read_all: boolean}} User
+ * @typedef {{name?: string, start: string, may_monitor: boolean, may_read_all: boolean, may_see_hot_keys: boolean}} User
  * @typedef {{kind: string, groups: number[][], delay_ms: number, ttl_ms: number}} Fault
  * @typedef {{node: number, name: string, faults_enabled: boolean, nodes: NodeInfo[], keyspaces: Keyspace[],
  *     partitions: Partition[], membership: string, read_only: boolean, user: User,

@@ -92,7 +92,7 @@ export async function showOverview(snapshot) {
   if (!may_read_all) return;
   drawFindings(snapshot);
   drawEvents(snapshot);
-  fill(showHotKeys, snapshot);
+  if (snapshot.cluster.user.may_see_hot_keys) fill(showHotKeys, snapshot);
   fill(showJobs, snapshot);
   fill(showLoad, snapshot);
 }

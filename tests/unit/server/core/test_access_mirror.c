@@ -44,6 +44,15 @@ START_TEST(files_and_the_role_are_not_mirrored_and_a_closed_table_stays_so)
 }
 END_TEST
 
-UNIT_MAIN("access_mirror", own_users_stay_beside_the_mirrored_ones,
+START_TEST(rules_come_and_go_with_the_source)
+{
+    static const char plain[] = TABLE("user app $sha256$1\n");
+    static const char ruled[] = TABLE("user app $sha256$1\nsetting off/app yes\nsetting rules/app K2dldA==\n");
+    expect(plain, plain, ruled, ruled);
+    expect(ruled, ruled, plain, plain);
+}
+END_TEST
+
+UNIT_MAIN("access_mirror", rules_come_and_go_with_the_source, own_users_stay_beside_the_mirrored_ones,
           under_one_name_the_source_wins_and_own_keys_stay_until_it_is_removed,
           files_and_the_role_are_not_mirrored_and_a_closed_table_stays_so)

@@ -95,6 +95,7 @@ static inline enum outcome redis_reply(struct test_socket *s)
     struct kv_slice in = kv_buf_slice(&s->in);
     assert(in.data != NULL);
     if (in.data[0] != '-') return socket_has(s, "\n-") ? FAILED : SERVED;
+    if (socket_has(s, "ACL failure in script") || socket_has(s, "insufficient ACL permissions")) return DENIED;
     if (socket_has(s, "-NOPERM") || socket_has(s, "not allowed from read-only scripts")) return DENIED;
     return socket_has(s, "-THROTTLED") ? THROTTLED : FAILED;
 }
