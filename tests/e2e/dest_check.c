@@ -70,6 +70,8 @@ static void objects_check(void)
     CHECK(dest_get(&dest, "digits", &none) == KV_NOT_FOUND && none.size == 0);
     CHECK(dest_delete(&dest, "digits") == KV_OK);
     CHECK(dest_create(&dest, "digits", kv_slice(NULL, 0)) == KV_OK && holds("digits", ""));
+    /* This is like a request that is resent. Encryption gives each call other bytes. */
+    CHECK(dest_create(&dest, "digits", kv_slice(NULL, 0)) == (options.key_file == NULL ? KV_OK : KV_CONFLICT));
     CHECK(dest_create(&dest, "digits", kv_str("other")) == KV_CONFLICT && holds("digits", ""));
     CHECK(dest_put(&dest, "digits", kv_str("0123456789")) == KV_OK && holds("digits", "0123456789"));
     CHECK(dest_put(&dest, "digits", kv_str("\xff\xff\xff\xffkvd\x01")) == KV_BAD_ARGUMENT);

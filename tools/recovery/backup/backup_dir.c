@@ -136,13 +136,18 @@ static bool object_found(void *context, const struct dest_object *object)
     return false;
 }
 
+static bool require_empty(struct backup_dir *d)
+{
+    bool is_empty = true;
+    enum kv_err err = dest_list(d->dest, &(struct dest_listing){d->prefix, .each = object_found, .context = &is_empty});
+    if (err != KV_OK) return dest_failed(d, err);
+    return is_empty || fail(d, KV_BAD_ARGUMENT, d->prefix, "not empty; next: name a new directory for each backup");
+}
+
 bool backup_dir_create(struct backup_dir *d, struct dest *dest, const char *prefix)
 {
     *d = (struct backup_dir){.dest = dest, .prefix = prefix};
-    bool is_empty = true;
-    enum kv_err err = dest_list(dest, &(struct dest_listing){prefix, .each = object_found, .context = &is_empty});
-    if (err != KV_OK) return dest_failed(d, err);
-    if (!is_empty) return fail(d, KV_BAD_ARGUMENT, prefix, "not empty; next: name a new directory for each backup");
+    if (!require_empty(d)) return false;
     char created[32];
     struct tm utc;
     (void)strftime(created, sizeof created, "%FT%TZ", gmtime_r(&(time_t){time(NULL)}, &utc));
@@ -187,15 +192,17 @@ void backup_dir_set_access(struct backup_dir *d, struct access_table *t)
     kv_buf_free(&text);
 }
 
-/* Exclusively if the store can, so that of two backups into one place only one goes on. */
+/* Exclusively if the store can, so that of two backups into one place only one goes on. Creating a file that exists
+ * with the same bytes succeeds, so after a conflict the earlier files may be the other backup's too. */
 static bool object_create(struct backup_dir *d, const char *name, const struct kv_buf *bytes)
 {
     if (bytes->failed) return out_of_memory(d);
+    if (d->objects == 0 && !require_empty(d)) return false; /* The backup may have waited for another one. */
     enum kv_err err = d->is_unconditional ? KV_VERSION : dest_create(d->dest, name, kv_buf_slice(bytes));
     d->is_unconditional = err == KV_VERSION;
     if (d->is_unconditional) err = dest_put(d->dest, name, kv_buf_slice(bytes));
     bool may_be_anothers = err != KV_OK && (d->objects == 0 || err == KV_CONFLICT);
-    d->objects += !may_be_anothers;
+    d->objects = may_be_anothers ? 0 : d->objects + 1;
     return err == KV_OK || dest_failed(d, err);
 }
 

@@ -10,7 +10,7 @@ struct dest_range {
 struct dest_backend {
     enum kv_err (*open)(struct dest *d, const struct dest_options *o); /* sets d->state */
     void (*close)(struct dest *d);
-    /* With `is_exclusive`, KV_CONFLICT: it exists; KV_CONDITION: it exists, perhaps from an attempt of this call. */
+    /* With `is_exclusive`, KV_CONFLICT: it exists, perhaps from an attempt of this call whose reply was lost. */
     enum kv_err (*write)(struct dest *d, const char *name, struct kv_slice bytes, bool is_exclusive);
     /* Appends to `out`, which is empty. `range` may be NULL; then KV_TOO_BIG if it is over DEST_STORED_BYTES_MAX. */
     enum kv_err (*read)(struct dest *d, const char *name, const struct dest_range *range, struct kv_buf *out);

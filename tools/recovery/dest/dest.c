@@ -175,10 +175,11 @@ enum kv_err dest_put(struct dest *d, const char *name, struct kv_slice bytes)
     return err == KV_OK ? d->backend->write(d, name, bytes, false) : err;
 }
 
+/* libcurl and NFS resend a request by themselves, so only the content tells who has created an object. */
 static enum kv_err stored_create(struct dest *d, const char *name, struct kv_slice stored)
 {
     enum kv_err err = d->backend->write(d, name, stored, true);
-    if (err == KV_CONDITION) {
+    if (err == KV_CONFLICT) {
         struct kv_buf found = {0};
         err = d->backend->read(d, name, NULL, &found);
         if (err == KV_NOT_FOUND || (err == KV_OK && !kv_slice_eq(kv_buf_slice(&found), stored))) err = KV_CONFLICT;
@@ -196,7 +197,7 @@ enum kv_err dest_create(struct dest *d, const char *name, struct kv_slice bytes)
 static enum kv_err stored_create_again(struct dest *d, const char *name, struct kv_slice stored)
 {
     enum kv_err err = d->backend->write(d, name, stored, true);
-    if (err == KV_CONFLICT || err == KV_CONDITION) return KV_OK;
+    if (err == KV_CONFLICT) return KV_OK;
     if (err != KV_OK) return err;
     return dest_fail(d, KV_VERSION, name, "the store ignores If-None-Match, so it cannot keep two writers apart");
 }

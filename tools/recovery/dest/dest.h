@@ -67,8 +67,8 @@ enum kv_err dest_fail(struct dest *d, enum kv_err err, const char *name, const c
 /* Writes or replaces an object. KV_TOO_BIG: over DEST_OBJECT_BYTES_MAX. KV_BAD_ARGUMENT: it begins as encrypted objects
  * do, with four bytes 0xff and "kvd". */
 enum kv_err dest_put(struct dest *d, const char *name, struct kv_slice bytes);
-/* The same, but KV_CONFLICT if the object exists. Of concurrent callers with different bytes, one succeeds.
- * KV_VERSION: the store refuses conditional writes. */
+/* The same, but KV_CONFLICT if the object exists with other bytes. Of concurrent callers with different bytes, one
+ * succeeds. KV_VERSION: the store refuses conditional writes. */
 enum kv_err dest_create(struct dest *d, const char *name, struct kv_slice bytes);
 /* The same, and proves that the store refuses a second creation. KV_VERSION: it does not, so it cannot fence writers.
  * `bytes` must be unique to the caller. */

@@ -43,7 +43,6 @@ struct request {
     char checksum[sodium_base64_ENCODED_LEN(EVP_MAX_MD_SIZE, sodium_base64_VARIANT_ORIGINAL)];
 
     /* of the last attempt */
-    uint32_t attempts; /* that were sent */
     CURLcode result;
     long status;
     bool is_too_big;
@@ -204,7 +203,7 @@ static enum kv_err status_explain(struct dest *d, const struct request *r)
 {
     long status = r->status;
     if (status >= 200 && status < 300) return KV_OK;
-    if (status == 412 && r->is_exclusive) return r->attempts > 1 ? KV_CONDITION : KV_CONFLICT;
+    if (status == 412 && r->is_exclusive) return KV_CONFLICT;
     if (status == 416 && r->range != NULL) {
         kv_buf_clear(r->out);
         return KV_OK;
@@ -232,7 +231,6 @@ static enum kv_err attempt_send(struct dest *d, struct request *r, const char *u
     } else if (!options_set(d, r, url, headers)) {
         err = dest_fail(d, KV_IO, r->name, "S3 needs libcurl 7.75 or later");
     } else {
-        r->attempts++;
         r->result = libcurl.easy_perform(s->curl);
         (void)libcurl.easy_getinfo(s->curl, CURLINFO_RESPONSE_CODE, &r->status);
         s->has_answered |= r->status != 0;
