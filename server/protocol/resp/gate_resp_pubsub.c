@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
+#include "server/backup/archive/archive.h"
 #include "server/protocol/gateway/host.h"
 #include "server/protocol/resp/gate_resp_listener.h"
 #include "server/protocol/resp/gate_resp_rights.h"
@@ -12,7 +13,8 @@
  * (1) A subscription changes only when all earlier replies are out, so no message overtakes its confirmation.
  * (2) PUBLISH starts only when all earlier commands but other PUBLISHes are answered, so a subscriber that it wakes
  *     finds their writes.
- * (3) A subscriber gets every message that reaches this node, or is disconnected. */
+ * (3) A subscriber gets every message that reaches this node, or is disconnected.
+ * (4) A standby has no subscribers, because the messages of its primary do not reach it. */
 
 struct resp_subscriber {
     struct subscriber base;
@@ -221,6 +223,11 @@ static enum resp_ran subscribe(struct gate *g, enum pubsub_kind kind, const stru
 {
     struct resp_conn *c = resp_conn(g);
     if (must_wait(c)) return RESP_WAITS;
+    if (archive_is_standby(resp_worker(g))) { /* A library looks for the primary only when its connection ends. */
+        resp_put_error(out, "READONLY this is a standby, which gets no messages; subscribe at the primary");
+        g->closing |= !c->in_exec;
+        return RESP_RAN;
+    }
     enum resp_ran ran = resp_notify_prepare(g, kind, names, count, out);
     if (ran != RESP_RAN || out->size > 0) return ran;
     struct kv_slice name = kv_str(kinds[kind].subscribe);

@@ -1,5 +1,6 @@
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "server/backup/archive/archive.h"
 #include "server/core/users.h"
 #include "server/protocol/gateway/auth.h"
 #include "server/protocol/resp/gate_resp.h"
@@ -101,6 +102,7 @@ bool resp_user_may_select(const struct resp_conn *c, uint32_t keyspace, struct k
 bool gate_resp_is_welcome(struct gate *g)
 {
     const struct resp_conn *c = resp_conn(g);
+    if (c->subscriber != nullptr && archive_is_standby(resp_worker(g))) return false;
     if (c->is_authenticated && !g->services->user_is_current(g->services->node, kv_str(c->user), c->user_mark))
         return false;
     return (c->subscriber == nullptr || resp_pubsub_is_allowed(c->subscriber)) &&
