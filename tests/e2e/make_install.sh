@@ -19,7 +19,7 @@ expect "everybody can read the files" '' "$(find "$prefix/bin" "$prefix/lib" "$p
     die "the example configuration"
 bash -c '. "$0" && complete -p kvctl' "$prefix/share/bash-completion/completions/kvctl" || die "completions"
 if command -v systemd-analyze >/dev/null; then
-    expect "systemd's complaints" '' "$(systemd-analyze verify "$prefix/lib/systemd/system/kvd.service" 2>&1 | grep kvd)"
+    expect "systemd's complaints" '' "$(systemd-analyze verify "$prefix"/lib/systemd/system/kvd*.service 2>&1 | grep kvd)"
 else
     echo "skipped: the check of the unit, no systemd-analyze here"
 fi
