@@ -114,15 +114,28 @@ static enum kv_err summary_print(struct listing *l, struct session *s, uint64_t 
     return err == KV_NOT_FOUND || err == KV_CORRUPT ? KV_OK : err;
 }
 
+/* Chunks that expire during a survey look like damage, so it is repeated while the oldest base keeps changing. */
+static enum kv_err newest_survey(struct archive_link *l, struct archive_chunk *newest, uint64_t *damaged)
+{
+    enum { TRIES_MAX = 10 };
+    struct archive_state *s = &newest->state;
+    for (uint64_t tries = 1, first = 0;; tries++, first = s->bases[0].first) {
+        archive_chunk_forget(newest);
+        enum kv_err err = archive_chunk_read_newest(l, newest);
+        if (err == KV_OK) err = archive_survey(l, s, damaged);
+        if (err != KV_OK || s->base_count == 0 || s->bases[0].first == first || tries == TRIES_MAX) return err;
+        if (*damaged == 0 && archive_base_newest(s) != nullptr) return KV_OK;
+    }
+}
+
 static int list(struct session *s, const struct args *a)
 {
     (void)a;
     struct archive_chunk *newest = calloc(1, sizeof *newest);
     if (newest == NULL) return EXIT_INTERNAL;
     struct listing l = {.state = &newest->state, .is_json = s->k->format == FORMAT_JSON};
-    enum kv_err err = archive_chunk_read_newest(&s->link, newest);
     uint64_t damaged = 0;
-    if (err == KV_OK) err = archive_survey(&s->link, &newest->state, &damaged);
+    enum kv_err err = newest_survey(&s->link, newest, &damaged);
     if (l.is_json) l.json = output_record(&l.text);
     if (l.is_json) kv_json_array(&l.json, "ranges");
     if (err == KV_OK) ranges_print(&l);
