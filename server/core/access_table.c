@@ -215,7 +215,8 @@ void access_table_remove_transient(struct access_table *t)
     for (uint32_t i = t->count; i-- > 0;) {
         if (t->rows[i].kind != ACCESS_ROW_SETTING) continue;
         const char *name = t->rows[i].words[0];
-        if (strcmp(name, ACCESS_ROLE) == 0 || strncmp(name, ACCESS_RESTART, strlen(ACCESS_RESTART)) == 0)
+        if (strcmp(name, ACCESS_ROLE) == 0 || strncmp(name, ACCESS_RESTART, strlen(ACCESS_RESTART)) == 0 ||
+            strncmp(name, ACCESS_STANDBY_KEY, strlen(ACCESS_STANDBY_KEY)) == 0)
             access_table_remove(t, &t->rows[i]);
     }
 }

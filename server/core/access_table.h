@@ -26,7 +26,7 @@
 
 #define ACCESS_HAD_USERS "had-users" /* a setting from the first removal of a user on: a restore then adds none */
 
-/* The setting that tells every node the cluster's role (backup/archive/client/role.h). A primary has none. */
+/* The setting that tells every node the cluster's role (backup/archive/role.h). A primary has none. */
 #define ACCESS_ROLE      "role"
 #define ACCESS_STANDBY   "standby"   /* The cluster is read-only, and its keys come from an archive. */
 #define ACCESS_READ_ONLY "read-only" /* The cluster is read-only, and still has its own keys. */
@@ -35,6 +35,12 @@ static inline bool access_role_is_read_only(const char *role)
 {
     return strcmp(role, ACCESS_STANDBY) == 0 || strcmp(role, ACCESS_READ_ONLY) == 0;
 }
+
+/* The setting PREFIX + PUBLIC KEY lets another site ask for the cluster's role, or also fence the cluster
+ * (tools/recovery/standby/pairing.h). */
+#define ACCESS_STANDBY_KEY "standby-key:"
+#define ACCESS_MAY_ASK     "ask"
+#define ACCESS_MAY_FENCE   "fence"
 
 /* The claims on the lock of `kvctl node restart` are the settings PREFIX + ID (tools/kvctl/cluster/restart_lock.h). */
 #define ACCESS_RESTART "restart:"
@@ -132,8 +138,8 @@ const char *access_table_next_name(const struct access_table *t, const char *pre
 /* Adds the row, or replaces the one with its key. The words are borrowed until the table is freed. False: no memory. */
 bool access_table_put(struct access_table *t, struct access_row row);
 void access_table_remove(struct access_table *t, const struct access_row *row);
-/* Removes the settings that describe the present state of one cluster: its role and the claims on its restart lock.
- * They are neither saved, restored nor mirrored. */
+/* Removes the settings that describe the present state of one cluster: its role, the keys of its standbys, and the
+ * claims on its restart lock. They are neither saved, restored nor mirrored. */
 void access_table_remove_transient(struct access_table *t);
 /* Removes the rows of that kind whose word number `at` is `word`, and returns how many there were. */
 uint32_t access_table_remove_where(struct access_table *t, enum access_kind kind, uint32_t at, const char *word);

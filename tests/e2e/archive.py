@@ -342,7 +342,12 @@ def a_promotion_ends_it(follower):
     kvctl("incr", "paid", "--idempotency-key", "order-1")
     assert numbered_incr() == numbered_incr() == 1
     moment = archived()
-    promotion = json.loads(kvctl("backup", "promote", without_old_chunks(), "--force", "-o", "json", site="far"))
+    recent = without_old_chunks()
+    kvctl("backup", "unfollow")  # This revokes the standby's key, so the promotion does not fence the first site.
+    assert running[-1].wait(60) == 4 and findings().get("archive_age_ms") is None
+    kvctl("backup", "promote", recent, site="far", code=4, says="have no record of this archive")
+    promotion = json.loads(kvctl("backup", "promote", recent, "--force", "-o", "json", site="far"))
+    assert not promotion["old_primary_stopped"]
     assert promotion["promoted"] >= moment and promotion["timeline"] == 2
     for name, setting in ("regions", "idempotency_retention_ms"), ("default", "flushall"):
         here, there = (json.loads(kvctl("keyspace", "show", name, "-o", "json", site=site)) for site in ("c", "far"))
@@ -355,8 +360,6 @@ def a_promotion_ends_it(follower):
     fill(connect(site="far"), "i")
     assert findings("far").get("standby_age_ms") is None
     kvctl("backup", "follow", DEST, site="far", code=2, says="another cluster")
-    kvctl("backup", "unfollow")
-    assert running[-1].wait(60) == 4 and findings().get("archive_age_ms") is None
 
 
 def damage_is_found():

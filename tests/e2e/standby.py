@@ -193,7 +193,7 @@ def a_standby_says_so():
         assert far.info("replication")["role"] == "slave" and far.execute_command("ROLE")[0] == b"slave"
     kvctl("far", "keyspace", "drop", "carts", "--yes", "carts", code=5, says="standby")
     kvctl("far", "backup", "follow", ROOT / "other", code=4, says="is a standby; next: name the primary")
-    kvctl("far", "backup", "promote", DEST, code=4, says="still grows")
+    kvctl("far", "backup", "promote", DEST, code=4, says="the primary still runs")
     kvctl("c", "backup", "switchover", DEST, code=4, says="no standby")
     assert sentinel_master() == "c"
 
@@ -568,6 +568,76 @@ def a_site_is_lost_before_its_restored_ap_keys_are_saved():
     assert connect("far", "carts").get("cart") == b"full" and connect("far", "fresh").get("old") is None
 
 
+def a_follower_spares_a_protected_keyspace():
+    kvctl("far", "keyspace", "create", "ledger", "--protect", "--partition", "hash:1")
+    kvctl("far", "backup", "restore", DEST, "--follow", "--force", code=4, says="ledger is protected")
+    kvctl("far", "backup", "demote", DEST, "--force")
+    serve("far", "backup", "restore", DEST, "--follow")
+    follows("far", "c")
+
+
+def findings(site):
+    return {each["check"]: each for each in json.loads(run(site, "doctor", "-o", "json").stdout)["findings"]}
+
+
+def a_deleted_ap_backup_is_replaced():
+    until("an AP backup", lambda: list(DEST.glob("ap/*/manifest.json")))
+    stop("c")
+    next(DEST.glob("ap/*/*.rows")).unlink()
+    serve("c", "backup", "follow", DEST)
+    until("doctor", lambda: "found deleted" in str(findings("c").get("archive_damaged")))
+
+
+def a_switchover_keeps_a_spare_and_closes_subscribers():
+    subscriber = connect("c").connection
+    subscriber.send_command("SUBSCRIBE", "news")
+    assert subscriber.read_response()[0] == b"subscribe"
+    with open(ROOT / "service-spare.log", "w") as log:
+        services["spare"] = subprocess.Popen(command("c", ["backup", "follow", DEST]), stderr=log)
+    until("a spare", lambda: connect("c").incr("tick") and "takes over if it stops" in logs())
+    kvctl("far", "backup", "switchover", DEST, says="switched over")
+    assert refuses(subscriber.read_response, redis.ConnectionError)
+    assert refuses(lambda: connect("c").execute_command("SUBSCRIBE", "news"))
+    until("a spare follower", lambda: (ROOT / "service-c.log").read_text().count("has taken the standby over") +
+          (ROOT / "service-spare.log").read_text().count("has taken the standby over"))
+    follows("c", "far")
+    assert services["c"].poll() is None and services["spare"].poll() is None
+    stop("spare")
+    serve("c", "backup", "follow", DEST)
+    follows("c", "far")
+
+
+def a_deleted_archive_is_critical():
+    stop("far")
+    DEST.rename(ROOT / "unmounted")
+    kvctl("far", "backup", "follow", DEST, code=3, says="deleted or is not mounted")
+    assert findings("far")["archive_lost"]["severity"] == "critical" and not DEST.exists()
+    (ROOT / "unmounted").rename(DEST)
+    serve("far", "backup", "follow", DEST)
+    until("the archive is back", lambda: "archive_lost" not in findings("far"))
+    follows("c", "far")
+    stop("c")
+    for chunk in DEST.glob("log/*"):
+        chunk.unlink()
+    until("doctor", lambda: connect("far").incr("tick") and "were deleted" in str(findings("far").get("archive_lost")))
+
+
+def a_promotion_fences_without_the_archiver():
+    stop("far")
+    kvctl("c", "backup", "promote", DEST, code=4, says="kvctl backup switchover")
+    kvctl("c", "backup", "promote", DEST, "--force", says="the old primary is fenced")
+    assert all(refuses(lambda: connect("far", name).set("k", 1)) for name in ("default", "bank", "carts"))
+    assert connect("c").set("k", 1)
+
+
+def pairing():
+    step(a_follower_spares_a_protected_keyspace)
+    step(a_deleted_ap_backup_is_replaced)
+    step(a_switchover_keeps_a_spare_and_closes_subscribers)
+    step(a_deleted_archive_is_critical)
+    step(a_promotion_fences_without_the_archiver)
+
+
 def ap_keys():
     kvctl("c", "keyspace", "alter", "carts", "--unprotect")
     kvctl("c", "keyspace", "create", "fresh", "--mode", "ap", "--partition", "hash:1")
@@ -632,7 +702,7 @@ try:
     kvctl("far", "user", "add", "monitor", "read", "*", given="monitor-password")
     serve("c", "backup", "follow", DEST)
     until("a base", lambda: "restorable" in run("c", "backup", "list", DEST).stdout)
-    {"roles": roles, "mishaps": mishaps, "ap_keys": ap_keys, "swap": swap}[sys.argv[3]]()
+    {"roles": roles, "mishaps": mishaps, "ap_keys": ap_keys, "swap": swap, "pairing": pairing}[sys.argv[3]]()
 finally:
     for each_site in list(services):
         stop(each_site)

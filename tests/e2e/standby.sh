@@ -5,8 +5,8 @@
 trap 'BUILD=$B tools/cluster kill all --dir "$T/far" >/dev/null 2>&1; (exit $ended_with); cleanup' EXIT
 ended_with=1
 near=$P
-cluster up --nodes 3 --base-port "$near" >/dev/null || die "up"
+cluster up --nodes "${nodes:-3}" --base-port "$near" >/dev/null || die "up"
 rm -f "$port_lock" && reserve_ports # ten more
-BUILD=$B tools/cluster up --dir "$T/far" --nodes 3 --base-port "$P" >/dev/null || die "up, the second site"
+BUILD=$B tools/cluster up --dir "$T/far" --nodes "${nodes:-3}" --base-port "$P" >/dev/null || die "up, the second site"
 /usr/bin/python3 -B tests/e2e/standby.py "$B" "$T" "${story:-roles}" || die "standby.py"
 ended_with=0

@@ -151,6 +151,7 @@
     X(standby_leaves_commits_open, "a standby shows a committed transaction before all its keys are resolved")         \
     X(standby_forgets_promotion, "a restarted follower replays into the cluster that was promoted")                    \
     X(standby_fences_nobody, "a superseded primary goes on taking writes")                                             \
+    X(standby_asks_nobody, "a promotion does not ask whether the primary runs")                                        \
     X(standby_offers_early, "a primary offers a chunk before it has archived its last writes")                         \
     X(standby_resumes_without_chunk, "a primary takes writes again while its offer can still be accepted")             \
     X(archive_lag_ignored, "a restore takes the later changes of a keyspace of which one partition is behind")         \

@@ -303,6 +303,19 @@ groups:
         annotations:
           summary: "A chunk of the archive is missing or damaged. Run kvctl doctor."
           runbook: docs/guide/archive.md#gaps-and-damage
+      - alert: KvdArchiveLost
+        expr: kvd_findings{check="archive_lost"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive, or its backup of the AP keyspaces, was deleted or is not mounted. Run kvctl doctor."
+          runbook: docs/guide/archive.md#a-lost-archive
+      - alert: KvdNoPrimary
+        expr: kvd_findings{check="no_primary"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A switchover or a promotion is not finished, so neither site may take writes. Run kvctl doctor."
+          runbook: docs/guide/standby.md#switching-over
       - alert: KvdStandbyBehind
         expr: kvd_findings{check="standby_behind"} > 0
         for: 1m

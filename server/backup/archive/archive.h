@@ -35,7 +35,7 @@ void archive_row_put(const struct applying *a, struct kv_slice key, struct kv_sl
 /* Makes the changes that come with a standby's new note. Returns NULL, or why it has made none. */
 const char *archive_role_apply(struct applying *a, struct kv_slice note, struct kv_slice changes);
 struct role;
-bool archive_role_find(const struct worker *w, struct role *out); /* as archive_note_find(); client/role.h */
+bool archive_role_find(const struct worker *w, struct role *out); /* as archive_note_find() */
 /* Returns whether the note of the role makes the cluster read-only while the access table has no role. A role that was
  * written below ENTRY_ROLES is only in the note, until archive_tick() publishes it. */
 bool archive_role_is_unpublished(const struct worker *w);
@@ -48,7 +48,7 @@ bool archive_note_find(const struct worker *w, const char *name, struct archive_
 /* Finds the undecoded bytes of a note, as archive_note_find() does. They are borrowed from the store. */
 bool archive_note_get(const struct worker *w, const char *name, struct kv_slice *bytes);
 struct archive_report;
-bool archive_report_find(const struct worker *w, struct archive_report *out); /* likewise; client/report.h */
+bool archive_report_find(const struct worker *w, struct archive_report *out); /* likewise */
 /* Whether the cluster follows an archive, and no promotion is decided. The node must have partition 0. */
 bool archive_is_replayed(const struct worker *w);
 /* op_handler.before_propose of the catalog's commands by which a client writes: refuses them on a standby. */
@@ -60,6 +60,11 @@ bool archive_before_job(struct group *g, struct request *r, struct kv_buf *argum
 bool archive_before_ksdrop(struct group *g, struct request *r, struct kv_buf *argument); /* unless it is forced */
 /* Refuses changes of users and settings while a primary hands over, since they would not reach its successor. */
 bool archive_before_setting(struct group *g, struct request *r, struct kv_buf *argument);
+
+/* Whether the key is one by which another site may ask for the cluster's role (ACCESS_STANDBY_KEY). */
+bool archive_is_standby_key(const struct worker *w, const uint8_t *key);
+/* Whether such a key may make this ARCHIVENOTE. It may read the role, and may replace it only to fence the cluster. */
+bool archive_standby_may_note(const struct worker *w, const uint8_t *key, const struct kv_request *r);
 
 void archive_tick(struct worker *w, uint64_t now_ns);
 #endif

@@ -4,6 +4,7 @@
 #include "server/backup/archive/role.h"
 #include "server/commands/catalog/restore_record.h"
 #include "server/commands/exec_command.h"
+#include "server/core/keys.h"
 #include "server/request/access/access.h"
 #include "server/request/request.h"
 
@@ -122,6 +123,26 @@ bool archive_is_replayed(const struct worker *w)
 {
     struct role role;
     return archive_role_find(w, &role) && role_is_of_replay(&role) && role_is_read_only(&role);
+}
+
+static const char *standby_key_right(const struct worker *w, const uint8_t *key)
+{
+    char name[sizeof ACCESS_STANDBY_KEY + 2 * CHANNEL_KEY_BYTES] = ACCESS_STANDBY_KEY;
+    keys_hex(key, name + strlen(ACCESS_STANDBY_KEY));
+    return access_setting(w, name);
+}
+
+bool archive_is_standby_key(const struct worker *w, const uint8_t *key)
+{
+    return standby_key_right(w, key)[0] != '\0';
+}
+
+bool archive_standby_may_note(const struct worker *w, const uint8_t *key, const struct kv_request *r)
+{
+    if (r->arg_count == 0 || !is_note_named(r->args[0], ARCHIVE_NOTE_STANDBY)) return false;
+    if (r->arg_count == 1) return true;
+    return r->arg_count == 3 && strcmp(standby_key_right(w, key), ACCESS_MAY_FENCE) == 0 &&
+           role_change_fences(r->args[1], r->args[2]);
 }
 
 static bool is_for_follower(struct kv_slice name, struct kv_slice keyspace)

@@ -80,6 +80,8 @@ bool archive_hold_decode(struct kv_slice bytes, struct archive_hold *out);
 #define ARCHIVE_ROLE_ROWS   ARCHIVE_NOTE_STANDBY "/"
 #define ARCHIVE_ROLE_COPY   ARCHIVE_ROLE_ROWS "c/" /* The name of a row of the source's catalog follows. */
 #define ARCHIVE_ROLE_STAGED ARCHIVE_ROLE_ROWS "s/" /* The number of a piece of the staged moment follows. */
+#define ARCHIVE_ROLE_PAIRING ARCHIVE_ROLE_ROWS "pairing" /* tools/recovery/standby/pairing.h describes it. */
+#define ARCHIVE_ROLE_DRILL   ARCHIVE_ROLE_ROWS "drill"   /* It holds the access table from before a drill. */
 /* One of these stands before the note of a cluster that is no standby any more, so that it does not decode. */
 enum { ARCHIVE_MARK_PRIMARY = 0, ARCHIVE_MARK_DRILL = 1 };
 enum { ARCHIVE_ID_BYTES = 16, ARCHIVE_NOTE_BYTES_MAX = 8 << 10 };

@@ -16,6 +16,16 @@ const char *timeline_verdict_text(enum timeline_verdict verdict)
     return "";
 }
 
+const char *archive_loss_text(enum archive_loss loss)
+{
+    switch (loss) {
+    case ARCHIVE_LOSS_NONE: break;
+    case ARCHIVE_LOSS_PLACE: return "the archive's destination is empty, because it was deleted or is not mounted";
+    case ARCHIVE_LOSS_HISTORY: return "the archive's files were deleted while its archiver ran";
+    }
+    return "";
+}
+
 void archive_report_encode(const struct archive_report *r, struct kv_buf *out)
 {
     const struct archive_health *h = &r->health;
@@ -40,6 +50,9 @@ void archive_report_encode(const struct archive_report *r, struct kv_buf *out)
     kv_feed_put_number(out, h->is_newest_damaged);
     kv_feed_put_number(out, h->cp_keyspace_max);
     kv_feed_put_number(out, h->ap_keyspace_max);
+    kv_feed_put_number(out, h->loss);
+    kv_feed_put_number(out, h->ap_lost_ms);
+    kv_feed_put_number(out, r->place);
 }
 
 /* Ignores what follows the known fields, so that a later release can add some. */
@@ -67,6 +80,11 @@ static bool rest_decode(struct kv_slice rest, struct archive_report *r)
     h->is_newest_damaged = kv_feed_get_number(&in, 1) != 0;
     h->cp_keyspace_max = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
     h->ap_keyspace_max = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
+    if (in.rest.size > 0) { /* The archiver of 0.5.0 ends before these. */
+        h->loss = (enum archive_loss)kv_feed_get_number(&in, ARCHIVE_LOSS_HISTORY);
+        h->ap_lost_ms = kv_feed_get_number(&in, INT64_MAX);
+        r->place = kv_feed_get_number(&in, UINT64_MAX);
+    }
     return !in.failed && r->timeline != 0;
 }
 

@@ -31,6 +31,13 @@ struct archive_addresses {
     uint32_t count;
 };
 
+enum archive_loss : uint8_t {
+    ARCHIVE_LOSS_NONE,
+    ARCHIVE_LOSS_PLACE,   /* An archiver has found the archive's place empty, and has stopped. */
+    ARCHIVE_LOSS_HISTORY, /* The archive was emptied under its archiver, which goes on with a new base. */
+};
+const char *archive_loss_text(enum archive_loss loss);
+
 struct archive_health {
     struct archive_lags lags; /* An omitted keyspace stands here too, with the moment 0. */
     /* The newest gap. A start of 0 means that there is none, and an end of 0 that it has not ended. */
@@ -41,6 +48,8 @@ struct archive_health {
     /* The archive lacks the CP keyspaces with higher ids than the first, and the AP keyspaces with higher ids than the
      * second. They were created later. 0 means that the archiver does not know yet. */
     uint32_t cp_keyspace_max, ap_keyspace_max;
+    enum archive_loss loss;
+    uint64_t ap_lost_ms; /* when the newest backup of the AP keyspaces was found to be gone; 0: never */
 };
 
 struct archive_report {
@@ -52,6 +61,7 @@ struct archive_report {
     uint32_t claim_count;
     struct archive_addresses addresses;
     struct archive_health health;
+    uint64_t place; /* a hash of the destination as the archiver names it; 0: not known */
 };
 void archive_report_encode(const struct archive_report *r, struct kv_buf *out);
 /* False: the bytes are no report, and `out` is all zero. `note.rest` is left empty. */

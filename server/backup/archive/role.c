@@ -13,7 +13,9 @@ enum {
     IS_REPLACING = 16,
     WAS_CLAIMED = 32,
     WAS_PROMOTED = 64,
-    WANTS_ARCHIVER = 128
+    WANTS_ARCHIVER = 128,
+    OMITS_USERS = 256,
+    IS_TAKING_OVER = 512
 };
 enum { IS_STAGED = 1, IS_HIDDEN = 2, IS_BEHIND = 4, IS_STALE = 8 };
 
@@ -33,7 +35,8 @@ void role_encode(const struct role *r, struct kv_buf *out)
     kv_feed_put_number(out, (r->is_drill ? IS_DRILL : 0U) | (r->is_claimed ? IS_CLAIMED : 0U) |
                                 (r->is_paired ? IS_PAIRED : 0U) | (r->is_whole ? IS_WHOLE : 0U) |
                                 (r->is_replacing ? IS_REPLACING : 0U) | (r->was_claimed ? WAS_CLAIMED : 0U) |
-                                (r->was_promoted ? WAS_PROMOTED : 0U) | (r->wants_archiver ? WANTS_ARCHIVER : 0U));
+                                (r->was_promoted ? WAS_PROMOTED : 0U) | (r->wants_archiver ? WANTS_ARCHIVER : 0U) |
+                                (r->omits_users ? OMITS_USERS : 0U) | (r->is_taking_over ? IS_TAKING_OVER : 0U));
     kv_feed_put_number(out, r->piece_count);
     kv_feed_put_number(out, r->applied_count);
     kv_feed_put_number(out, r->ap_ms);
@@ -56,6 +59,8 @@ static void additions_decode(struct kv_feed_input *in, struct role *r)
     r->was_claimed = (flags & WAS_CLAIMED) != 0;
     r->was_promoted = (flags & WAS_PROMOTED) != 0;
     r->wants_archiver = (flags & WANTS_ARCHIVER) != 0;
+    r->omits_users = (flags & OMITS_USERS) != 0;
+    r->is_taking_over = (flags & IS_TAKING_OVER) != 0;
     r->is_paired = (flags & IS_PAIRED) != 0;
     r->is_whole = (flags & IS_WHOLE) != 0;
     r->is_replacing = (flags & IS_REPLACING) != 0;
@@ -105,5 +110,29 @@ void role_leave_replay(struct role *r, enum role_state state)
     r->position = r->ap_ms = 0;
     r->anchor = (struct role_anchor){};
     r->generation = r->keyspace_next = r->piece_count = r->applied_count = r->pair_count = 0;
-    r->is_claimed = r->was_claimed = r->is_whole = r->is_replacing = false;
+    r->is_claimed = r->was_claimed = r->is_whole = r->is_replacing = r->is_taking_over = false;
+}
+
+void role_supersede(struct role *r, const uint8_t id[ARCHIVE_ID_BYTES], enum role_state state)
+{
+    r->is_paired &= memcmp(r->id, id, sizeof r->id) == 0;
+    memcpy(r->id, id, sizeof r->id);
+    r->is_drill = false;
+    r->moment_ms = 0;
+    role_leave_replay(r, state);
+}
+
+bool role_change_fences(struct kv_slice before, struct kv_slice after)
+{
+    struct role role, asked;
+    struct kv_buf expected = {};
+    if (!role_decode(before, &role) || !role_decode(after, &asked)) return false;
+    if (role_is_read_only(&role) && role.state != ROLE_YIELDING) return false;
+    role_supersede(&role, asked.id, ROLE_FENCED);
+    role.heard_ms = asked.heard_ms;
+    role.token = asked.token;
+    role_encode(&role, &expected);
+    bool fences = !expected.failed && kv_slice_eq(kv_buf_slice(&expected), after);
+    kv_buf_free(&expected);
+    return fences;
 }

@@ -18,7 +18,7 @@ enum role_state : uint8_t {
     ROLE_FENCED,   /* Another cluster was promoted. This one is read-only, and may have writes that the other lacks. */
     ROLE_DEMOTED,  /* The cluster is read-only, and its keys are given up. */
 };
-enum { ROLE_CLAIM_MS = 60000 };
+enum { ROLE_CLAIM_MS = 60000, ROLE_SILENCE_MS = 15000 /* after which a spare or a follower steps in */ };
 
 struct role_pair {
     uint32_t source, id; /* These are a CP keyspace's ids in the archive and in this cluster. */
@@ -39,6 +39,8 @@ struct role {
     bool is_paired;               /* After a switchover, the archiver and the follower do each other's job as needed. */
     bool was_promoted;            /* The cluster has been promoted at some time. */
     bool wants_archiver;          /* The cluster took over, and the operator has not declined an archive. */
+    bool omits_users;             /* As a standby, the cluster keeps its own users and settings. */
+    bool is_taking_over;          /* A promotion may have stopped the primary, and has not finished. */
 
     /* These say how far a standby is. */
     uint64_t moment_ms; /* 0: it is being loaded */
@@ -74,4 +76,8 @@ void role_encode(const struct role *r, struct kv_buf *out);
 bool role_decode(struct kv_slice bytes, struct role *out);
 /* Enters a state in which the cluster's keys are its own, and forgets how far a replay had come. */
 void role_leave_replay(struct role *r, enum role_state state);
+/* Makes a primary ROLE_FENCED or ROLE_DEMOTED, because another cluster continues the archive `id`. */
+void role_supersede(struct role *r, const uint8_t id[ARCHIVE_ID_BYTES], enum role_state state);
+/* Whether replacing the note `before` by `after` does nothing but fence a primary. */
+bool role_change_fences(struct kv_slice before, struct kv_slice after);
 #endif

@@ -64,11 +64,44 @@ static bool fits(const struct access_table *t, size_t size_bytes)
            counts[ACCESS_ROW_LIMIT] <= ACCESS_LIMITS_MAX;
 }
 
+/* Undoes what has happened to the table since it was `saved`. `own` then borrows words from that. False: no memory. */
+static bool table_revert(struct access_table *own, struct kv_slice own_text, struct access_table *saved)
+{
+    struct access_table present = {};
+    bool has_memory = access_table_parse(own_text, &present) == KV_OK;
+    access_table_remove_transient(&present);
+    access_table_remove_transient(saved);
+    has_memory = has_memory && access_mirror(own, &present, saved);
+    const struct access_row *closed = access_table_find(own, ACCESS_ROW_CLOSED, nullptr, nullptr);
+    if (closed != nullptr && access_table_find(saved, ACCESS_ROW_CLOSED, nullptr, nullptr) == nullptr)
+        access_table_remove(own, closed);
+    access_table_free(&present);
+    return has_memory;
+}
+
+/* Saves the table when a drill begins, and reverts it when the cluster becomes read-only again. A drill that turns into
+ * a real promotion keeps its users. False: no memory. */
+static bool drill_update(struct applying *a, struct kv_slice note, struct access_table *own, struct kv_slice own_text,
+                         struct access_table *saved)
+{
+    struct role role;
+    struct kv_key key;
+    if (!entry_has(a->x, ENTRY_DRILLS) || !role_decode(note, &role)) return true;
+    archive_note_key(ARCHIVE_ROLE_DRILL, &key);
+    bool was_drill = archive_row_get(a->x, kv_key_slice(&key)).size > 0;
+    if (role.is_drill == was_drill) return true;
+    if (was_drill && role_is_read_only(&role) &&
+        (!table_load(a->x, ARCHIVE_ROLE_DRILL, saved) || !table_revert(own, own_text, saved)))
+        return false;
+    archive_row_put(a, kv_key_slice(&key), role.is_drill ? own_text : kv_str(""));
+    return true;
+}
+
 /* `source_text` is the source's table, or NULL if that has not changed. Returns why it is refused, or NULL. */
 static const char *access_update(struct applying *a, struct kv_slice note, const struct kv_slice *source_text)
 {
     struct exec *x = a->x;
-    struct access_table own = {}, before = {}, source = {};
+    struct access_table own = {}, before = {}, source = {}, saved = {};
     struct kv_buf old = {}, text = {};
     struct kv_key key;
     const char *why = nullptr;
@@ -80,6 +113,7 @@ static const char *access_update(struct applying *a, struct kv_slice note, const
         if (why != nullptr || !table_load(x, ARCHIVE_ROLE_COPY EXEC_ROW_ACCESS, &before)) goto free;
         text.failed = err != KV_OK || !access_mirror(&own, &before, &source);
     }
+    if (source_text == nullptr && !old.failed) text.failed |= !drill_update(a, note, &own, kv_buf_slice(&old), &saved);
     text.failed |= !role_set(&own, note);
     if (!text.failed) access_table_encode(&own, &text);
     if (old.failed || text.failed || kv_slice_eq(kv_buf_slice(&old), kv_buf_slice(&text))) goto free;
@@ -94,9 +128,10 @@ static const char *access_update(struct applying *a, struct kv_slice note, const
     if (!text.failed) archive_row_put(a, kv_key_slice(&key), kv_buf_slice(&text));
     a->changes_catalog = true;
 free:
-    if (old.failed || text.failed) x->failed = KV_NO_MEMORY;
+    if (x->failed == KV_OK && (old.failed || text.failed)) x->failed = KV_NO_MEMORY;
     kv_buf_free(&old);
     kv_buf_free(&text);
+    access_table_free(&saved);
     access_table_free(&source);
     access_table_free(&before);
     access_table_free(&own);

@@ -8,6 +8,7 @@
 #include "client/wire/join_token.h"
 #include "client/wire/message_clock.h"
 #include "server/ap/quorum.h"
+#include "server/backup/archive/archive.h"
 #include "server/cluster/accident.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/admission.h"
@@ -29,6 +30,7 @@
 /* The native front door: frames over a Noise channel, for clients and for other nodes. Who
  * is at the other end is settled by its key during the handshake (R25): a node of ours, a
  * client of ours, or nobody. Replies leave as they come. */
+enum { STANDBY_FRAME_BYTES_MAX = 4 * ARCHIVE_NOTE_BYTES_MAX };
 enum { JOIN_FRAME_BYTES_MAX = 1024,
        JOIN_NODE_BYTES_MAX = 512,
        JOIN_ANSWER_MS = 3000 };
@@ -51,6 +53,7 @@ struct native {
     struct splice *splice; /* of a tunnel, until its other side closes */
     uint8_t client_level;  /* the feature level that a client has stated in its hello; 0: none */
     bool is_early;         /* a client that came before this node knew the cluster's keys */
+    bool is_standby;       /* The client is another site, which may only ask for the role, or fence this cluster. */
     bool draining;
     uint64_t unanswered_ns; /* when a client's first bytes came since it was last sent a frame; 0: none did */
     char mismatch[HELLO_MISMATCH_BYTES];
@@ -124,6 +127,10 @@ static enum kv_err judge(void *context, const uint8_t key[CHANNEL_KEY_BYTES], st
         g->caller.kind = CALLER_NODE;
         channel_limit(n->channel, JOIN_FRAME_BYTES_MAX);
         return KV_OK;
+    } else if (archive_is_standby_key(w, key) && !access_key_caller(w, key, &g->caller)) {
+        n->is_standby = true;
+        g->caller = (struct access_caller){.kind = CALLER_NODE}; /* refuse_standby() decides what it may ask. */
+        channel_limit(n->channel, STANDBY_FRAME_BYTES_MAX);
     } else if (!access_key_caller(w, key, &g->caller)) {
         char hex[2 * CHANNEL_KEY_BYTES + 1];
         keys_hex(key, hex);
@@ -317,6 +324,30 @@ static bool refuse_outdated(struct gate *g, const struct kv_request *r)
     return true;
 }
 
+/* Another site may read the map, the role, and whether a partition is closed. */
+static bool refuse_standby(struct gate *g, const struct kv_request *r)
+{
+    const struct worker *w = host_worker(g);
+    const uint8_t *key = channel_peer_key(((const struct native *)g->state)->channel);
+    struct archive_position position;
+    bool is_allowed = r->op == KV_OP_KVMAP || (r->op == KV_OP_ARCHIVENOTE && archive_standby_may_note(w, key, r)) ||
+                      (r->op == KV_OP_ARCHIVEREAD && r->arg_count == 2 &&
+                       archive_position_decode(r->args[1], &position) && position.generation == 0);
+    if (is_allowed && archive_is_standby_key(w, key)) {
+        if (r->op == KV_OP_ARCHIVENOTE && r->arg_count > 1)
+            JOURNAL(w->journal, client, WARN, "fenced", "peer=%s:%u action=\"a standby takes over\"", g->peer.host,
+                    g->peer.port);
+        return false;
+    }
+    struct kv_reply reply = {.id = r->id,
+                             .err = KV_DENIED,
+                             .applied = KV_APPLIED_NO,
+                             .node = w->node_id,
+                             .detail = kv_str("the key of a standby does not permit this")};
+    native_reply(g, &reply);
+    return true;
+}
+
 static void redis_command_answer(struct gate *g, const struct kv_request *r)
 {
     struct kv_buf value = {0};
@@ -401,6 +432,7 @@ static enum kv_err frame_take(struct gate *g, struct kv_slice frame)
             return KV_OK;
         }
         if (err != KV_OK) return err;
+        if (n->is_standby && refuse_standby(g, &r)) return KV_OK;
         if (n->node == 0 && is_for_nodes_only(&r)) {
             struct kv_reply reply = {.id = r.id, .err = KV_DENIED, .detail = kv_str("only a node asks that, for itself")};
             native_reply(g, &reply);

@@ -5,6 +5,7 @@
 #include "client/base/mutant.h"
 #include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/standby/handover.h"
+#include "tools/recovery/standby/pairing.h"
 
 enum {
     CHUNK_BYTES = 8 << 20,
@@ -170,7 +171,9 @@ static enum kv_err report_write(struct archiver *a)
                                     .ap_saved_ms = a->options.ap_saved_ms,
                                     .ap_due_ms = a->options.ap_due_ms,
                                     .cp_keyspace_max = a->keyspace_max,
-                                    .ap_keyspace_max = a->options.ap_keyspace_max};
+                                    .ap_keyspace_max = a->options.ap_keyspace_max,
+                                    .loss = a->audit.is_emptied ? ARCHIVE_LOSS_HISTORY : ARCHIVE_LOSS_NONE,
+                                    .ap_lost_ms = a->options.ap_lost_ms};
     gap_find(a, &health);
     for (const struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++)
         if (archive_keyspace_is_omitted(k) && health.lags.count <= KV_KEYSPACES_MAX)
@@ -504,7 +507,8 @@ static enum kv_err head_read(struct archiver *a)
     enum kv_err err = archive_newest_find(l, &newest);
     if (err == KV_OK && archive_head_read(l, &head) == KV_OK && head > newest &&
         (err = archive_newest_find(l, &newest)) == KV_OK && head > newest)
-        return archive_fail(l, KV_CORRUPT, "the newest chunks are missing; next: archive to a new place");
+        return archive_fail(l, KV_CORRUPT,
+                            "the newest chunks are missing; next: kvctl backup unfollow, and archive to a new place");
     if (err != KV_OK) return err;
     a->chunk.reading.unpacked = archive_group_of(l, newest).last;
     err = archive_chunk_read(l, newest, &a->chunk);
@@ -514,14 +518,14 @@ static enum kv_err head_read(struct archiver *a)
 }
 
 /* A new archive's first chunk comes before its report. So a report that was there before the place was found empty is
- * that of another place, and of two processes that begin together, one becomes the spare. */
+ * that of another archive, and of two processes that begin together, one becomes the spare. */
 static enum kv_err archive_begin(struct archiver *a)
 {
     struct archive_state *s = &a->chunk.state;
     *s = (struct archive_state){.oldest = 1, .timeline = 1};
     memcpy(s->id, a->new_id, sizeof s->id);
     (void)kv_client_cluster(a->link->client, s->cluster);
-    enum kv_err err = timeline_rival_check(&a->timeline, s->id);
+    enum kv_err err = timeline_require_unarchived(&a->timeline);
     if (err == KV_OK) err = chunk_write(a);
     return err == KV_OK ? archive_head_write(a->link, s->sequence) : err;
 }
@@ -535,6 +539,21 @@ static enum kv_err archive_resume(struct archiver *a)
     a->chunk.state.omits_keyspaces = archive_cursors_omit(&a->cursors);
     if (parses) return KV_OK;
     return archive_fail(a->link, KV_CORRUPT, "the newest chunk does not parse");
+}
+
+/* Only the report remembers a backup of the AP keyspaces that was deleted while no archiver ran. */
+static void ap_times_recall(struct archiver *a)
+{
+    struct archive_report r;
+    if (a->options.ap_saved_ms != 0 || !archive_report_decode(kv_buf_slice(&a->timeline.note), &r)) return;
+    a->options.ap_saved_ms = r.health.ap_saved_ms;
+    a->options.ap_lost_ms = r.health.ap_lost_ms;
+}
+
+enum kv_err archiver_publish(struct archiver *a)
+{
+    enum kv_err err = pairing_publish(a->link, a->chunk.state.id, a->chunk.state.timeline, &a->pairing_digest);
+    return err == KV_CLOSED ? err : KV_OK;
 }
 
 enum kv_err archiver_open(struct archiver *a)
@@ -551,8 +570,10 @@ enum kv_err archiver_open(struct archiver *a)
     if (err == KV_OK) err = retention_choose(a, &read);
     if (err == KV_OK) err = is_new ? archive_begin(a) : archive_resume(a);
     if (err == KV_OK) err = timeline_prove(&a->timeline);
+    if (err == KV_OK) ap_times_recall(a);
     if (err == KV_OK) err = handover_withdraw(a);
     if (err == KV_OK) err = tolerate(a, retention_store(a, read));
+    if (err == KV_OK) err = archiver_publish(a); /* A standby that finds a base then finds the addresses too. */
     return err == KV_OK && a->lacks_room ? tolerate(a, room_make(a)) : err;
 }
 
@@ -650,6 +671,7 @@ enum kv_err archiver_retire(struct archive_link *l)
     struct kv_key key;
     uint32_t generation = 0;
     enum kv_err err = timeline_retire(l);
+    if (err == KV_OK) err = pairing_revoke(l);
     if (err == KV_OK) err = fetch_generation(l, &generation);
     if (err != KV_OK || generation == 0) return err;
     err = archive_map_refresh(l);

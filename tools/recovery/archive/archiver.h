@@ -27,7 +27,7 @@
 struct archiver_options {            /* they outlast archiver_close() */
     struct retention wanted;         /* to be stored; a member that is 0 stays as it is. Cleared once it is stored */
     uint32_t lag_after_ms;           /* 0: ARCHIVE_LAG_AFTER_MS */
-    uint64_t ap_saved_ms, ap_due_ms; /* for the report */
+    uint64_t ap_saved_ms, ap_due_ms, ap_lost_ms; /* for the report */
     uint32_t ap_keyspace_max;        /* The report says that no AP keyspace with a higher id has been saved. */
 };
 
@@ -66,6 +66,7 @@ struct archiver {
     uint64_t probe_ms;             /* when omitted keyspaces are next tried */
     bool has_stored;               /* a chunk, since it was opened. That shows that the archive is its own. */
     uint64_t handover_ms;          /* when handover_offer() next looks for a request */
+    uint64_t pairing_digest;       /* see pairing_publish() */
     bool has_failed;    /* a chunk was not stored, so the cursors are ahead of the archive */
     bool lacks_room;    /* the store has refused a write. This outlasts archiver_close() */
     struct {
@@ -78,7 +79,7 @@ struct archiver {
 
 /* KV_WRONG_CLUSTER: the archive has another cluster's id. KV_CONDITION: the cluster has another history, or is being
  * archived elsewhere. KV_CONFLICT: another process is writing the archive. KV_BAD_ARGUMENT: `wanted` does not fit the
- * stored retention. */
+ * stored retention. KV_NOT_FOUND: the place is empty, although the cluster has been archived to it. */
 enum kv_err archiver_open(struct archiver *a);
 enum kv_err archiver_round(struct archiver *a); /* has the same errors */
 void archiver_close(struct archiver *a);
@@ -91,12 +92,13 @@ enum kv_err archiver_adopt(struct archiver *a, bool *has_forked);
 /* Likewise for a promotion, which stops a running archiver. With `offered`, it is a switchover, and fails with
  * KV_CONFLICT unless that chunk is the newest. The cluster stays free to be archived to another place. */
 enum kv_err archiver_succeed(struct archiver *a, uint64_t offered);
-/* Tells the cluster to record no more, and stops its archivers. */
+/* Tells the cluster to record no more, stops its archivers, and revokes the keys of its standbys. */
 enum kv_err archiver_retire(struct archive_link *l);
 
 /* ---- between the archiver's files ---- */
 
 enum kv_err archiver_store(struct archiver *a); /* writes a chunk, even if nothing has changed */
+enum kv_err archiver_publish(struct archiver *a); /* Calls pairing_publish(). The next call repeats one that fails. */
 enum kv_err archiver_write_if_full(struct archiver *a);
 uint64_t archiver_lag_after_ms(const struct archiver *a);
 /* Raises the state's moments after the streams were fetched. False: a base would now wait for some keyspace. */

@@ -181,12 +181,21 @@ static bool is_mended(struct archive_link *l, uint64_t sequence, struct archive_
     return archive_chunk_read(l, sequence, c) == KV_OK;
 }
 
+static bool is_missing(struct archive_link *l, uint64_t sequence, struct archive_chunk *c)
+{
+    archive_chunk_forget(c);
+    c->reading.until = sequence;
+    return archive_chunk_read(l, sequence, c) == KV_NOT_FOUND;
+}
+
 static enum kv_err marks_review(struct archive_audit *a, struct archive_link *l, const struct archive_state *s)
 {
     struct marks m = {.audit = a, .first = s->bases[0].first};
     enum kv_err err = l->store->list(l->context, ARCHIVE_DAMAGE, NULL, mark_note, &m);
     if (err != KV_OK) return err;
     a->damaged = m.newest;
+    a->is_emptied = m.newest > m.first && is_missing(l, m.first, &a->chunk) &&
+                    is_missing(l, (m.first + m.newest) / 2, &a->chunk) && is_missing(l, m.newest, &a->chunk);
     for (uint32_t i = 0; err == KV_OK && i < m.expired_count; i++) err = mark_remove(l, m.expired[i]);
     if (err != KV_OK || m.newest == 0 || !is_mended(l, m.newest, &a->chunk)) return err;
     a->damaged = m.second_newest;

@@ -9,6 +9,7 @@
 
 struct archive_audit {
     uint64_t damaged; /* out: the newest marked chunk; 0: none */
+    bool is_emptied;  /* out: The chunks from the oldest base up to that one are gone, as far as a sample shows. */
     /* private */
     uint64_t next_listed, next_read;
     uint64_t mended_from, mended_to; /* The marks in this range are of mended chunks, but could not be deleted. */

@@ -380,6 +380,17 @@ static void hold_put(struct archiver *a, uint32_t keyspace, struct kv_range rang
     kv_buf_free(&bytes);
 }
 
+/* Removes the secret of the cluster's pairing from a page of the catalog. The rest lies in `scratch`. */
+static struct kv_slice secret_remove(struct kv_slice changes, struct kv_buf *scratch)
+{
+    struct kv_key key;
+    archive_note_key(ARCHIVE_ROLE_PAIRING, &key);
+    for (struct store_op op; txn_change_next(&changes, &op);)
+        if (!kv_slice_eq(op.row.key, kv_key_slice(&key))) txn_change_put(scratch, &op);
+    kv_buf_append_slice(scratch, changes);
+    return kv_buf_slice(scratch);
+}
+
 enum kv_err fetch_page(struct archiver *a)
 {
     static const enum store_class classes[] = {STORE_DATA, STORE_ELEMENTS, STORE_LOCKS, STORE_DEDUP};
@@ -400,10 +411,14 @@ enum kv_err fetch_page(struct archiver *a)
         err = archive_fail(a->link, KV_MALFORMED, "a node's reply does not parse");
     if (err == KV_OK) {
         if (page.epoch != 0) hold_put(a, k->id, (struct kv_range){c.args[0], page.from});
+        struct kv_buf scratch = {};
+        if (k->id == KV_KEYSPACE_SYSTEM) page.bytes = secret_remove(page.bytes, &scratch);
         if (a->scan.is_restart && p.epoch == STORE_LOCKS && MUTANT(archive_restart_lacks_locks)) page.bytes.size = 0;
         if (page.bytes.size > 0)
             archive_frame_put_record(&a->frames, ARCHIVE_FRAME_PAGE, k->id,
                                      &(struct archive_record){.changes = page.bytes});
+        a->frames.failed |= scratch.failed;
+        kv_buf_free(&scratch);
         archive_clock_raise(&a->scan.latest_ms, archive_time_ms(page.clock));
         bool is_done = kv_slice_cmp(page.from, kv_key_slice(&end)) >= 0;
         element_key_set(&a->scan.from, is_done ? kv_slice(NULL, 0) : page.from);

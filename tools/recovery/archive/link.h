@@ -44,6 +44,7 @@ struct archive_link {
     bool lacks_right;        /* The store's last error was a missing right, or a read-only mount. */
     bool is_bound;           /* Reading a chunk of any archive but `bound_id` fails with KV_WRONG_CLUSTER. */
     uint8_t bound_id[ARCHIVE_ID_BYTES];
+    uint64_t place; /* a hash of the name of the store, for the report */
     char why[ARCHIVE_WHY_BYTES];
 };
 enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *format, ...)

@@ -130,7 +130,8 @@ static enum kv_err chunk_run(struct replay *r, struct replay_pass *p, take_fn *t
 {
     uint64_t sequence = p->next++;
     r->chunk.reading.until = p == &r->load ? r->last : r->horizon >= sequence ? r->horizon : 0;
-    enum kv_err err = archive_chunk_read(r->link, sequence, &r->chunk);
+    enum kv_err err = r->before_chunk != nullptr ? r->before_chunk(r) : KV_OK;
+    if (err == KV_OK) err = archive_chunk_read(r->link, sequence, &r->chunk);
     if (err != KV_OK) return err == KV_NOT_FOUND ? KV_CORRUPT : err;
     if (r->chunk.state.generation != r->base.generation)
         return archive_fail(r->link, KV_CORRUPT, "the archive has a gap that its newest chunk does not name");

@@ -30,6 +30,7 @@ struct replay {
     uint64_t horizon;    /* a plan reads on up to this chunk for the changes of lagging keyspaces */
     /* Optional: a plan shows it each change of a key up to the moment. */
     void (*survey)(struct replay *r, uint32_t keyspace, const struct store_op *op);
+    enum kv_err (*before_chunk)(struct replay *r); /* Optional. A plan and a load call it for each chunk. */
     /* out */
     struct archive_base base;
     uint64_t moment_ms;

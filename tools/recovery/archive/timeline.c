@@ -13,6 +13,8 @@ enum {
     OLD_NOTE_LAG_MS = 10000 /* the archiver of 0.4.0 writes its note after the chunk, and may be killed between them */
 };
 
+#define ELSEWHERE_WHY "the cluster is being archived to another place; next: kvctl backup unfollow"
+
 void timeline_set_head(struct timeline *t, const struct archive_chunk *stored)
 {
     memcpy(t->id, stored->state.id, sizeof t->id);
@@ -132,8 +134,7 @@ enum kv_err timeline_rival_check(struct timeline *t, const uint8_t id[ARCHIVE_ID
         memcmp(r.note.id, id, sizeof r.note.id) == 0 || r.note.heard_ms + TIMELINE_SILENCE_MS <= now_ms ||
         r.note.heard_ms >= now_ms + TIMELINE_CLOCK_AHEAD_MS)
         return KV_OK;
-    return archive_fail(t->link, KV_CONDITION,
-                        "the cluster is being archived to another place; next: kvctl backup unfollow");
+    return archive_fail(t->link, KV_CONDITION, ELSEWHERE_WHY);
 }
 
 /* ---- writing the report ---- */
@@ -153,6 +154,27 @@ static enum kv_err report_swap(struct timeline *t, const struct archive_report *
     return err;
 }
 
+bool timeline_is_archived(const struct timeline *t)
+{
+    struct archive_report r;
+    return archive_report_decode(kv_buf_slice(&t->note), &r) && !r.is_retired && (r.claim_count > 0 || r.timeline == 0);
+}
+
+enum kv_err timeline_require_unarchived(struct timeline *t)
+{
+    struct archive_report r;
+    if (!timeline_is_archived(t) || !archive_report_decode(kv_buf_slice(&t->note), &r)) return KV_OK;
+    bool is_silent = r.note.heard_ms + TIMELINE_SILENCE_MS <= kv_client_wall_ms(t->link->client);
+    if (r.place != t->link->place && (r.place != 0 || !is_silent))
+        return archive_fail(t->link, KV_CONDITION, ELSEWHERE_WHY);
+    r.health.loss = ARCHIVE_LOSS_PLACE;
+    if (r.timeline != 0) (void)report_swap(t, &r);
+    return archive_fail(t->link, KV_NOT_FOUND,
+                        "nothing is archived: %s; next: bring the archive back, or give it up with kvctl backup "
+                        "unfollow, after which a new one may begin",
+                        archive_loss_text(r.health.loss));
+}
+
 /* An archiver that has fallen behind another one of the same cluster also misses its claim, by (2). */
 static enum kv_err refuse(struct timeline *t, enum timeline_verdict verdict)
 {
@@ -168,8 +190,8 @@ static enum kv_err refuse(struct timeline *t, enum timeline_verdict verdict)
         (void)report_swap(t, &r);
     }
     return archive_fail(t->link, KV_CONDITION,
-                        "nothing is archived: %s; next: archive to a new place, or let this cluster begin a new "
-                        "timeline with kvctl backup adopt",
+                        "nothing is archived: %s; next: kvctl backup unfollow, and archive to a new place, or let "
+                        "this cluster begin a new timeline with kvctl backup adopt",
                         timeline_verdict_text(verdict));
 }
 
@@ -214,6 +236,7 @@ static enum kv_err update_try(struct timeline *t, const struct update *u)
     r.timeline = t->number;
     r.refusal = TIMELINE_OWN;
     r.addresses = t->addresses;
+    r.place = t->link->place;
     claims_update(&r, &t->head, u->next);
     if (u->health != NULL) {
         r.health = *u->health;

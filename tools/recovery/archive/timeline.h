@@ -43,6 +43,11 @@ void timeline_close(struct timeline *t);
 /* These two judge the report as it was last seen. KV_CONDITION: the cluster is being archived to another place. */
 enum kv_err timeline_rival_check(struct timeline *t, const uint8_t id[ARCHIVE_ID_BYTES]);
 enum timeline_verdict timeline_judge(const struct timeline *t);
+/* Whether the cluster has written an archive, and kvctl backup unfollow has not ended that. */
+bool timeline_is_archived(const struct timeline *t);
+/* Refuses a new archive for such a cluster. KV_CONDITION: its archive is in another place. KV_NOT_FOUND: its archive
+ * was in this place, and the report now says that it is gone. */
+enum kv_err timeline_require_unarchived(struct timeline *t);
 /* Returns the last timeline that the cluster has written, or 0 if it has written none or is taken for a copy. */
 uint32_t timeline_of_cluster(const struct timeline *t);
 

@@ -9,7 +9,7 @@
 /* AP keyspaces have no order of changes to archive. They get an ordinary backup every hour, or with each base if that
  * is more often, and when one is created or restored. A thread makes it, so that the streams go on meanwhile. */
 #define AP_PREFIX "ap/"
-enum { RETRY_MS = 60000 };
+enum { RETRY_MS = 60000, CHECK_MS = 10000 };
 
 /* *file is what follows the prefix. */
 static bool name_parse(const char *name, struct ap_backup *out, const char **file)
@@ -97,7 +97,7 @@ enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldes
 
 struct ap_saver {
     struct ap_backup last, next;
-    uint64_t retry_ms;
+    uint64_t retry_ms, check_ms;
     pthread_t thread;
     bool is_running;
     bool misses_swap; /* The last backup may be older than a restore. Undoing an undo leaves the same ids. */
@@ -151,6 +151,41 @@ static uint64_t due_ms(const struct ap_saver *v, const struct archiver *archiver
     return v->last.time_ms + (every_ms < AP_BACKUP_EVERY_MS ? every_ms : AP_BACKUP_EVERY_MS);
 }
 
+static void object_count(void *count, const char *)
+{
+    ++*(size_t *)count;
+}
+
+/* A failure of the store proves nothing, so it counts as whole. */
+static bool lacks_files(struct session *s, const struct ap_backup *b)
+{
+    struct backup_dir d = {};
+    size_t count = 0;
+    if (b->prefix[0] == '\0' || s->link.store->list(s, b->prefix, nullptr, object_count, &count) != KV_OK) return false;
+    bool lacks = count == 0 || (backup_dir_open(&d, s->dest, b->prefix) ? count <= backup_dir_count(&d, "files")
+                                                                        : d.err == KV_BAD_ARGUMENT);
+    backup_dir_close(&d);
+    return lacks;
+}
+
+/* Finds the newest backup of the timeline. If the one that was reported is gone, that is a loss, and another is due. */
+static enum kv_err last_find(struct ap_saver *v, struct session *s, struct archiver_options *o, uint32_t timeline,
+                             uint64_t round_ms)
+{
+    struct ap_backup last;
+    enum kv_err err = ap_backup_at(s, timeline, UINT64_MAX, &last);
+    if (err != KV_OK) return err;
+    bool was_reported = v->last.timeline == 0 || v->last.timeline == timeline;
+    if ((was_reported && last.time_ms < o->ap_saved_ms) || lacks_files(s, &last)) {
+        kvctl_say(s->k, "the newest backup of the AP keyspaces was deleted from the archive, so a new one is saved");
+        o->ap_lost_ms = round_ms;
+        last = (struct ap_backup){};
+    }
+    v->last = last;
+    v->last.timeline = timeline;
+    return KV_OK;
+}
+
 int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args *a, struct archiver *archiver,
                   uint64_t round_ms)
 {
@@ -162,12 +197,11 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
     archiver->has_ap_swap = false;
     if (v->is_running && atomic_load(&v->has_ended)) saver_join(v);
     if (!v->is_running && v->code == EXIT_INTERRUPTED) return v->code;
-    if (v->last.timeline != timeline) {
-        struct ap_backup last;
-        if (ap_backup_at(s, timeline, UINT64_MAX, &last) != KV_OK) return EXIT_OK;
-        v->last = last;
-        v->last.timeline = timeline;
-    }
+    bool checks = !v->is_running && kvctl_now_ms() >= v->check_ms;
+    if (checks) v->check_ms = kvctl_now_ms() + CHECK_MS;
+    if ((v->last.timeline != timeline || (checks && lacks_files(s, &v->last))) &&
+        last_find(v, s, o, timeline, round_ms) != KV_OK)
+        return EXIT_OK;
     o->ap_saved_ms = v->last.time_ms;
     if (v->last.keyspace == archiver->ap_keyspace) o->ap_keyspace_max = archiver->keyspace_max;
     o->ap_due_ms = due_ms(v, archiver, round_ms);

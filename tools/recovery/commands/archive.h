@@ -112,6 +112,5 @@ int site_serve(struct session *s, const struct args *a, bool archives);
 int archiver_serve(struct session *s, const struct args *a);
 int standby_serve(struct session *s, const struct args *a);
 bool session_must_swap(struct session *s, const uint8_t id[ARCHIVE_ID_BYTES], bool archives);
-bool session_sees_promotion(struct session *s);            /* One has taken the standby over, or has tried to. */
 int session_await_role(struct session *s, bool needs_all); /* Waits until the nodes that answer know the role. */
 #endif

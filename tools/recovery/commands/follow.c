@@ -1,6 +1,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "client/base/hash.h"
 #include "client/base/text.h"
 #include "tools/kvctl/output.h"
 #include "tools/recovery/archive/archiver.h"
@@ -245,6 +246,7 @@ int archiver_serve(struct session *s, const struct args *a)
     f->session = s;
     f->args = a;
     f->archiver.link = &s->link;
+    s->link.place = kv_hash64(kv_str(s->dest->location), 0);
     int code = options_read(s->k, a, &f->archiver.options.wanted);
     if (code == EXIT_OK) code = place_check(s);
     if (code == EXIT_OK) code = session_connect(s);

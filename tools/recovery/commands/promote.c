@@ -4,14 +4,32 @@
 
 /* The commands that change a cluster's role: backup promote, switchover and demote. */
 
+/* Returns why the old primary may still take writes, or NULL. */
+static const char *unfenced_text(enum primary_state state)
+{
+    switch (state) {
+    case PRIMARY_UNKNOWN: return "its addresses are not known";
+    case PRIMARY_UNREACHABLE: return "it cannot be reached";
+    case PRIMARY_REFUSES_KEY: return "its nodes answer, but do not accept this cluster's key";
+    case PRIMARY_NO_MAJORITY: return "its nodes answer, but its catalog has no majority";
+    case PRIMARY_RUNS:
+    case PRIMARY_YIELDS: return "it has not confirmed that it is read-only";
+    case PRIMARY_UNASKED:
+    case PRIMARY_STOPPED: break;
+    }
+    return nullptr;
+}
+
 static void caveats_tell(struct kvctl *k, const struct promotion *p)
 {
     if (p->unread[0] != '\0' && !p->had_own_keys && !p->was_primary)
         kvctl_say(k, "the archive's last changes may be missing: %s", p->unread);
-    if (p->unmarked[0] != '\0')
-        kvctl_say(k,
-                  "the archive is not marked, so the old primary cannot learn of this; keep clients away from it: %s",
-                  p->unmarked);
+    const char *unfenced = p->kind != PROMOTION_SWITCHOVER ? unfenced_text(p->primary) : nullptr;
+    if (p->has_fenced) kvctl_say(k, "the old primary is fenced, and takes no more writes");
+    if (unfenced != nullptr)
+        kvctl_say(k, "the old primary is not fenced, because %s; keep clients away from it%s", unfenced,
+                  p->timeline != 0 ? " until its archiver has run" : "");
+    if (p->unmarked[0] != '\0') kvctl_say(k, "the archive is not marked: %s", p->unmarked);
     if (p->held_count > 0)
         kvctl_say(k, "keyspaces that do not answer take no writes yet: %u; next: kvctl doctor, and then promote again",
                   p->held_count);
@@ -27,10 +45,12 @@ static int result_print(struct kvctl *k, const struct promotion *p)
         kv_json_bytes(&json, "promoted", kv_str(moment.text));
         kv_json_bool(&json, "new", !p->was_primary);
         kv_json_u64(&json, "held_keyspaces", p->held_count);
+        if (p->primary != PRIMARY_UNASKED) kv_json_bool(&json, "old_primary_stopped", p->primary == PRIMARY_STOPPED);
         if (p->timeline != 0) kv_json_u64(&json, "timeline", p->timeline);
         return nodes_record_print(k, &json);
     }
     if (p->was_primary && p->timeline != 0) puts("the cluster is promoted already, and the archive now says so");
+    else if (p->was_primary && p->has_fenced) puts("the cluster is promoted already");
     else if (p->was_primary) puts("nothing is changed: the cluster is promoted already");
     else if (p->had_own_keys) puts("promoted with its own keys: the cluster takes writes");
     else if (p->kind == PROMOTION_DRILL) printf("promoted at %s for a drill: the cluster takes writes\n", moment.text);
@@ -63,6 +83,17 @@ static int promotion_finish(struct standby_job *j, struct promotion *p)
     if (j->code != EXIT_OK) return j->code;
     if (err == KV_CORRUPT || err == KV_CONFLICT || err == KV_NOT_FOUND) return EXIT_CONDITION;
     return err == KV_WRONG_CLUSTER ? EXIT_USAGE : kvctl_exit(err, KV_APPLIED_NO);
+}
+
+int standby_finish_promotion(struct standby_job *j, bool is_switchover)
+{
+    kvctl_say(j->session->k, "a promotion or a switchover was interrupted, so this process finishes it");
+    j->needs_ap = is_switchover;
+    int code = promotion_finish(j, &(struct promotion){.kind = PROMOTION_SWITCHOVER});
+    standby_close(&j->standby);
+    j->needs_ap = false;
+    (void)fflush(stdout);
+    return code;
 }
 
 static int promote(struct standby_job *j)

@@ -42,12 +42,6 @@ bool session_must_swap(struct session *s, const uint8_t id[ARCHIVE_ID_BYTES], bo
     return !role->is_drill && (!role_is_read_only(role) || role->state == ROLE_YIELDING);
 }
 
-bool session_sees_promotion(struct session *s)
-{
-    struct role_row row = {};
-    return role_peek(s, &row) && (row.role.state != ROLE_FOLLOWING || row.role.is_claimed || row.role.was_claimed);
-}
-
 /* The role is a setting of the access table, so a node that has stored that version of the table knows it. */
 int session_await_role(struct session *s, bool needs_all)
 {

@@ -53,7 +53,8 @@ int standby_job_run(struct session *s, const struct args *a, int (*work)(struct 
     j->args = a;
     j->standby.ops = &ops;
     j->standby.wanted_timeline = (uint32_t)timeline;
-    j->standby.omits_users = args_get(a, "no-users") != NULL;
+    if (args_get(a, "users") != nullptr) j->standby.users = USERS_MIRRORED;
+    if (args_get(a, "no-users") != nullptr) j->standby.users = USERS_OMITTED;
     j->standby.replay.link = j->standby.replay.loader.link = &s->link;
     j->standby.replay.loader.patience_ms = PATIENCE_MS;
     int code = session_connect(s);
@@ -108,6 +109,9 @@ static void waiting_tell(struct standby_job *j)
                        j->standby.left_for);
     else if (role->state != ROLE_FOLLOWING || role->moment_ms == 0)
         (void)snprintf(text, sizeof text, "waiting for a base of the archive");
+    else if (j->standby.pairing.is_read_only)
+        (void)snprintf(text, sizeof text,
+                       "this follower may not write standbys/ in the archive, so a promotion cannot fence the primary");
     for (uint32_t i = 0; i < role->pair_count; i++)
         if (role->pairs[i].is_behind)
             (void)snprintf(text, sizeof text, "a keyspace of the standby does not answer; next: kvctl doctor");
@@ -151,8 +155,8 @@ static enum kv_err steps_run(struct standby_job *j)
     return err;
 }
 
-/* A first start fails at once, for whoever typed it. Later, an absent store or cluster is waited for. A follower that a
- * promotion has displaced opens the standby again, to learn how that has ended. */
+/* A first start fails at once, for whoever typed it. Later, an absent store or cluster is waited for. A follower that
+ * another one has displaced waits as a spare. After a promotion it opens the standby again, to learn the outcome. */
 static int follow(struct standby_job *j)
 {
     struct session *s = j->session;
@@ -164,8 +168,19 @@ static int follow(struct standby_job *j)
         has_run |= is_open || err == KV_BUSY;
         if (is_open) err = steps_run(j);
         is_standby |= is_open && j->standby.row.role.moment_ms != 0 && j->standby.row.role.state == ROLE_FOLLOWING;
+        bool is_displaced = err == KV_CONDITION && j->code == EXIT_OK && s->link.client != nullptr && is_open &&
+                            standby_is_displaced(&j->standby);
+        bool is_paired = j->standby.row.role.is_paired;
         standby_close(&j->standby);
-        if (is_open && err == KV_CONDITION && j->code == EXIT_OK && session_sees_promotion(s)) continue;
+        if (j->standby.is_half_promoted) {
+            has_run = true;
+            if (standby_finish_promotion(j, is_paired) != EXIT_OK) (void)sleep(RETRY_MS / 1000);
+            int code = session_connect(s);
+            if (code != EXIT_OK) return code;
+            continue;
+        }
+        if (is_displaced) session_warn(s, "another process has taken the standby over; this one goes on if that stops");
+        if (is_displaced && (err = standby_await_turn(&s->link)) == KV_OK) continue;
         if (is_open && err == KV_WRONG_CLUSTER) continue; /* Opening refuses the other archive, with advice. */
         if (!is_open && !archive_is_transient(err) && session_must_swap(s, j->standby.id, false)) return SITE_SWAPS;
         if (!has_run || !archive_is_transient(err)) return j->code != EXIT_OK ? j->code : session_fail(s, err);

@@ -19,6 +19,9 @@ int standby_job_run(struct session *s, const struct args *a, int (*work)(struct 
 /* Turns the exit code of an explained failure into an error, and connects the session to `default` again. */
 enum kv_err standby_job_result(struct standby_job *j, int code);
 
+/* promote.c. Finishes the promotion of a standby that is_half_promoted. The standby must be closed, and stays so. */
+int standby_finish_promotion(struct standby_job *j, bool is_switchover);
+
 /* standby_keyspaces.c */
 enum kv_err standby_require_empty(struct standby *s);
 enum kv_err standby_keyspace_create(struct standby *s, const struct kv_keyspace *source);

@@ -369,10 +369,10 @@ static enum kv_err ap_backup_load(struct standby_job *j, const struct ap_backup 
     struct ap_loading l = {.job = j, .restore.k = s->k, .staging = {.link = &s->link, .is_of_standby = true}};
     struct backup_dir *dir = &l.restore.dir;
     enum kv_err err = KV_OK;
-    *code = backup_dir_open(dir, s->dest, backup->prefix) ? backup_check(s->k, dir, nullptr) : backup_fail(s->k, dir);
-    if (*code == EXIT_OK) *code = ap_require_nodes(s->k);
+    *code = backup_dir_open(dir, s->dest, backup->prefix) ? ap_require_nodes(s->k) : backup_fail(s->k, dir);
     if (*code == EXIT_OK) *code = ap_staging_begin(&l, sources);
     if (*code == EXIT_OK) err = ap_time_write(j, j->standby.row.role.ap_ms);
+    if (*code == EXIT_OK && err == KV_OK) *code = backup_check(s->k, dir, nullptr);
     if (*code == EXIT_OK && err == KV_OK) *code = ap_keyspaces_load(&l, sources);
     restore_watch_end(l.restore.watch);
     if (err == KV_OK) err = standby_job_result(j, EXIT_OK);

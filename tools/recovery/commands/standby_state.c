@@ -162,7 +162,7 @@ static int unmirrored_restore(struct standby_job *j)
             backup_catalog_add(&r.dir, 0, kv_str(EXEC_ROW_ACCESS), users) && access_table_parse(users, &table) == KV_OK;
     if (is_read) backup_dir_set_access(&r.dir, &table);
     int code = is_read ? restore_state(&r, RESTORE_SCRIPTS_AND_SETTINGS) : backup_fail(r.k, &r.dir);
-    if (code == EXIT_OK && !j->standby.omits_users) code = restore_users(&r);
+    if (code == EXIT_OK && !j->standby.row.role.omits_users) code = restore_users(&r);
     access_table_free(&table);
     backup_dir_close(&r.dir);
     kv_arena_free(&r.arena);

@@ -8,7 +8,7 @@
 #include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/archive/loader.h"
 
-enum { POLL_MS = 50, REOPEN_MS = 10000 };
+enum { POLL_MS = 50, ROLE_CHANGE_MS = 10000 };
 enum { ANSWER_PENDING, ANSWER_REFUSED }; /* A higher answer is the offered chunk. */
 
 /* ---- objects ---- */
@@ -96,19 +96,27 @@ static enum kv_err partitions_close(struct archive_link *l, bool skips_absent)
     return err;
 }
 
-enum kv_err handover_await_reopening(struct archive_link *l)
+static bool takes_holds(const struct kv_map_info *map, const struct kv_partition_info *p)
 {
-    uint64_t until_ms = archive_now_ms(l) + REOPEN_MS;
+    for (const struct kv_keyspace *k = map->keyspaces; k < map->keyspaces + map->keyspace_count; k++)
+        if (k->id == p->keyspace && k->mode == KV_MODE_AP) return false;
+    return p->keyspace != KV_KEYSPACE_SYSTEM;
+}
+
+enum kv_err handover_await_partitions(struct archive_link *l, bool are_open)
+{
+    uint64_t until_ms = archive_now_ms(l) + ROLE_CHANGE_MS;
     enum kv_err err = archive_map_refresh(l);
     for (uint32_t i = 0; err == KV_OK && i < kv_client_map(l->client)->partition_count;) {
         struct kv_key key;
         enum hold_state state = HOLD_RELEASED;
-        archive_key_set(&key, kv_client_map(l->client)->partitions[i].from);
-        err = fetch_hold(l, kv_key_slice(&key), &state);
+        const struct kv_map_info *map = kv_client_map(l->client);
+        archive_key_set(&key, map->partitions[i].from);
+        err = takes_holds(map, &map->partitions[i]) ? fetch_hold(l, kv_key_slice(&key), &state) : KV_UNAVAILABLE;
         if (archive_now_ms(l) >= until_ms) break;
+        if (archive_is_transient(err) || (are_open ? state != HOLD_CLOSED : hold_is_on(state))) i++;
+        else if (err == KV_OK) err = archive_pause(l, POLL_MS);
         if (archive_is_transient(err)) err = KV_OK;
-        if (state != HOLD_CLOSED) i++;
-        else err = archive_pause(l, POLL_MS);
     }
     return archive_is_transient(err) ? KV_OK : err;
 }
@@ -134,11 +142,8 @@ static enum kv_err fence(struct archiver *a, struct role_row *row, uint64_t caus
 {
     struct role *role = &row->role;
     bool has_handed_over = role->state == ROLE_YIELDING && cause == TIMELINE_BY_SWITCHOVER;
-    role->is_paired = has_handed_over || (role->is_paired && memcmp(role->id, a->chunk.state.id, sizeof role->id) == 0);
-    memcpy(role->id, a->chunk.state.id, sizeof role->id);
-    role->is_drill = false;
-    role->moment_ms = 0;
-    role_leave_replay(role, has_handed_over ? ROLE_DEMOTED : ROLE_FENCED);
+    role_supersede(role, a->chunk.state.id, has_handed_over ? ROLE_DEMOTED : ROLE_FENCED);
+    role->is_paired |= has_handed_over;
     if (has_handed_over) role->ap_ms = role->heard_ms; /* The successor began with these AP keys, so they stay. */
     enum kv_err err = role_write(a->link, row, kv_str(""));
     return err == KV_OK && !has_handed_over ? partitions_close(a->link, true) : err;
@@ -153,7 +158,9 @@ enum kv_err handover_check_role(struct archiver *a, bool has_archive)
     bool is_primary = !role_is_read_only(role) || role->state == ROLE_YIELDING;
     if (err == KV_OK && is_primary && has_archive) err = successor_find(a, &cause);
     if (err == KV_OK && cause != 0 && !MUTANT(standby_fences_nobody)) err = fence(a, &row, cause);
-    if (err == KV_OK && role->state == ROLE_FENCED)
+    if (err == KV_OK && !has_archive && role->is_paired && role_is_read_only(role))
+        err = archive_fail(a->link, KV_NOT_FOUND, "there is no archive"); /* It may only not be mounted yet. */
+    else if (err == KV_OK && role->state == ROLE_FENCED)
         err = archive_fail(a->link, KV_CONDITION,
                            "nothing is archived: another cluster was promoted, so this one is read-only; next: kvctl "
                            "backup demote, to make it the standby");
@@ -274,7 +281,8 @@ enum kv_err handover_offer(struct archiver *a, const struct handover_ops *ops)
     uint64_t request[2], answer[2];
     if (archive_now_ms(l) < a->handover_ms) return KV_OK;
     a->handover_ms = archive_now_ms(l) + HANDOVER_POLL_MS;
-    enum kv_err err = numbers_read(l, name_of("switchover", a->chunk.state.timeline, ".request"), request, 2);
+    enum kv_err err = archiver_publish(a);
+    if (err == KV_OK) err = numbers_read(l, name_of("switchover", a->chunk.state.timeline, ".request"), request, 2);
     if (err != KV_OK || request[1] <= kv_client_wall_ms(l->client)) return err == KV_CLOSED ? err : KV_OK;
     err = numbers_read(l, name_of("switchover", a->chunk.state.timeline, ".answer"), answer, 2);
     if (err != KV_OK) return err;

@@ -2,7 +2,7 @@
 #define SERVER_ARCHIVE_CLIENT_HANDOVER_H
 #include "tools/recovery/standby/role_row.h"
 
-/* How a primary ends. The two sites talk only through small objects of the archive:
+/* How a primary ends. The two sites agree on that through small objects of the archive:
  *
  *   timelines/N            why timeline N began. It is written before that timeline's first chunk
  *   switchover/N.request   a standby's wish to succeed the primary of timeline N, and until when it holds
@@ -43,6 +43,6 @@ enum kv_err handover_offer(struct archiver *a, const struct handover_ops *ops);
 enum kv_err handover_check_role(struct archiver *a, bool has_archive);
 enum kv_err handover_withdraw(struct archiver *a);
 
-/* Waits a few seconds for the nodes to reopen the partitions of a cluster that has become a primary again. */
-enum kv_err handover_await_reopening(struct archive_link *l);
+/* Waits a few seconds for the nodes to open or close their partitions, after a change of the cluster's role. */
+enum kv_err handover_await_partitions(struct archive_link *l, bool are_open);
 #endif

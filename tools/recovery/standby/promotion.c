@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/mutant.h"
 #include "tools/recovery/archive/archiver.h"
 #include "tools/recovery/standby/handover.h"
 #include "tools/recovery/standby/mirror.h"
@@ -24,14 +25,61 @@ static enum kv_err explain(struct archive_link *l, enum kv_err err, const char *
     return err == KV_CLOSED ? err : archive_fail(l, err, "%s: %s%s", before, why, after);
 }
 
-/* ---- the archive ---- */
+/* ---- the old primary ---- */
 
-static bool is_own_timeline(const struct standby *s)
+static const char *plain_refusal(enum primary_state state)
 {
-    uint8_t cluster[sizeof s->replay.chunk.state.cluster] = {};
-    return kv_client_cluster(s->replay.link->client, cluster) &&
-           memcmp(cluster, s->replay.chunk.state.cluster, sizeof cluster) == 0;
+    switch (state) {
+    case PRIMARY_RUNS:
+    case PRIMARY_YIELDS:
+        return "the primary still runs; next: see that its archiver runs, and then kvctl backup switchover, which "
+               "loses no write. Add --drill to try the standby out, or --force to stop the primary's writes";
+    case PRIMARY_NO_MAJORITY:
+        return "the primary's nodes answer, and may take writes although its catalog has no majority; next: stop them, "
+               "or add --force";
+    case PRIMARY_REFUSES_KEY:
+        return "the primary's nodes answer, but have no record of this archive; next: stop them, or add --force";
+    case PRIMARY_UNASKED:
+    case PRIMARY_UNKNOWN:
+    case PRIMARY_UNREACHABLE:
+    case PRIMARY_STOPPED: break;
+    }
+    return nullptr;
 }
+
+/* Asks the primary before anything is changed. Only a forced promotion that can fence it goes on while it runs. Once
+ * the archive is marked, the promotion goes on in any case. */
+static enum kv_err primary_check(struct standby *s, struct promotion *p)
+{
+    struct archive_link *l = s->replay.link;
+    bool is_marked = p->unread[0] == '\0' && standby_owns_timeline(s);
+    uint32_t timeline = p->unread[0] == '\0' && !is_marked ? s->replay.chunk.state.timeline : 0;
+    enum kv_err err = pairing_open(l, &p->pairing);
+    if (err == KV_OK && timeline != 0) err = pairing_refresh(l, &p->pairing, timeline);
+    if (err == KV_OK && !MUTANT(standby_asks_nobody)) err = pairing_ask(l, &p->pairing, &p->primary);
+    if (err != KV_OK || is_marked) return err;
+    if (p->kind != PROMOTION_FORCED && plain_refusal(p->primary) != nullptr)
+        return archive_fail(l, KV_CONDITION, "nothing is promoted: %s", plain_refusal(p->primary));
+    if (p->primary != PRIMARY_RUNS) return KV_OK;
+    if (timeline != 0) err = pairing_enroll(l, &p->pairing, timeline, true);
+    if (err != KV_OK || pairing_is_accepted(&p->pairing)) return err;
+    return archive_fail(l, KV_CONDITION,
+                        "nothing is promoted: the primary still runs, and has not accepted the key by which this "
+                        "cluster would stop its writes; next: stop its nodes, or start its archiver and let this "
+                        "command write to the archive");
+}
+
+/* A primary that yields cannot resume once the archive is marked, and its archiver then finds out why. */
+static enum kv_err primary_fence(struct standby *s, struct promotion *p)
+{
+    if (p->primary == PRIMARY_YIELDS && p->timeline != 0) p->primary = PRIMARY_STOPPED;
+    if (p->primary != PRIMARY_RUNS && p->primary != PRIMARY_YIELDS) return KV_OK;
+    enum kv_err err = pairing_fence(s->replay.link, &p->pairing, &p->primary);
+    p->has_fenced = p->primary == PRIMARY_STOPPED;
+    return err;
+}
+
+/* ---- the archive ---- */
 
 /* `offered` is the chunk that the new timeline must follow, or 0. */
 static enum kv_err timeline_begin(struct standby *s, struct promotion *p, uint64_t offered)
@@ -46,19 +94,21 @@ static enum kv_err timeline_begin(struct standby *s, struct promotion *p, uint64
     return err;
 }
 
-/* A plain promotion takes an archive that has stopped growing as a sign that the primary is lost. A full archive stops
- * growing too, so a failure to write stops such a promotion, unless the standby may only read the archive. */
+/* Marks the archive, and fences the primary. If the primary does not answer, a plain promotion takes an archive that
+ * has stopped growing as a sign that it is lost. A full archive stops growing too, so a failure to write stops such a
+ * promotion, unless the standby may only read the archive. */
 static enum kv_err mark(struct standby *s, struct promotion *p)
 {
     struct archive_link *l = s->replay.link;
     if (p->kind == PROMOTION_DRILL) return KV_OK;
     enum kv_err err = timeline_begin(s, p, 0);
-    if (err == KV_OK || err == KV_CLOSED) return err;
-    if (p->kind == PROMOTION_PLAIN && s->row.role.state == ROLE_FOLLOWING && !l->lacks_right)
+    if (err == KV_CLOSED) return err;
+    if (err != KV_OK && p->kind == PROMOTION_PLAIN && s->row.role.state == ROLE_FOLLOWING && !l->lacks_right &&
+        p->primary != PRIMARY_STOPPED)
         return explain(l, KV_CONDITION, "nothing is promoted: the archive cannot be written, so the primary may run",
                        "; next: repair the archive, or add --force if the primary is lost");
-    (void)snprintf(p->unmarked, sizeof p->unmarked, "%s", l->why);
-    return KV_OK;
+    if (err != KV_OK) (void)snprintf(p->unmarked, sizeof p->unmarked, "%s", l->why);
+    return primary_fence(s, p);
 }
 
 /* Handles a promoted cluster whose archive is still another cluster's. Either its promotion could not be marked, or it
@@ -76,6 +126,7 @@ static enum kv_err mark_late(struct standby *s, struct promotion *p)
     enum kv_err err = timeline_read(&own);
     if (err == KV_OK) err = timeline_rival_check(&own, s->id);
     timeline_close(&own);
+    if (err == KV_OK) err = primary_check(s, p);
     return err == KV_OK ? mark(s, p) : err;
 }
 
@@ -188,6 +239,7 @@ static enum kv_err switch_over(struct standby *s, struct promotion *p)
     if (err == KV_OK) err = standby_catch_up(s);
     if (err == KV_OK) err = offer_check(s, offered);
     s->row.role.is_paired |= err == KV_OK;
+    s->row.role.is_taking_over |= err == KV_OK;
     if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
     if (err == KV_OK) err = timeline_begin(s, p, offered);
     return err == KV_OK ? KV_OK : explain(l, err, "no switchover", "");
@@ -272,14 +324,17 @@ static enum kv_err standby_promote(struct standby *s, struct promotion *p)
 {
     struct archive_link *l = s->replay.link;
     struct role *role = &s->row.role;
-    bool is_marked = p->unread[0] == '\0' && is_own_timeline(s); /* by an earlier run */
+    bool is_marked = p->unread[0] == '\0' && standby_owns_timeline(s); /* by an earlier run */
     bool is_open = role->state == ROLE_FOLLOWING && !is_marked;
     if (is_open && p->unread[0] != '\0' && !takes_any(p))
         return archive_fail(l, KV_CONDITION,
                             "nothing is changed: %.500s; next: kvctl backup promote --force, for the moment that the "
                             "standby holds",
                             p->unread);
-    enum kv_err err = is_open && p->kind == PROMOTION_PLAIN ? growth_check(s) : KV_OK;
+    bool asks =
+        p->kind != PROMOTION_DRILL && role->state != ROLE_RELEASING && !(is_open && p->kind == PROMOTION_SWITCHOVER);
+    enum kv_err err = asks ? primary_check(s, p) : KV_OK;
+    if (err == KV_OK && is_open && p->kind == PROMOTION_PLAIN && p->primary != PRIMARY_STOPPED) err = growth_check(s);
     if (err == KV_OK) err = standby_claim(s);
     if (err != KV_OK) return err;
     if (role->state == ROLE_RELEASING) {
@@ -295,6 +350,8 @@ static enum kv_err standby_promote(struct standby *s, struct promotion *p)
     } else {
         if (role->state == ROLE_FOLLOWING || !role->is_whole) err = catch_up(s, p);
         if (err == KV_OK) err = moment_require(s, p);
+        role->is_taking_over |= err == KV_OK && p->kind != PROMOTION_DRILL;
+        if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
         if (err == KV_OK) err = mark(s, p);
         if (err == KV_OK && role->state == ROLE_FOLLOWING && p->kind != PROMOTION_DRILL) err = catch_up(s, p);
         if (err == KV_OK) err = moment_require(s, p);
@@ -313,26 +370,33 @@ static enum kv_err primary_resume(struct standby *s, struct promotion *p)
         return archive_fail(l, KV_CONDITION,
                             "nothing is changed: the cluster is handing over; next: start its archiver, which ends "
                             "that, and then try again");
+    if (p->kind != PROMOTION_FORCED && (role->is_drill || role->state == ROLE_DEMOTED))
+        return archive_fail(l, KV_CONDITION,
+                            "nothing is changed: the cluster %s, and lacks the other site's later writes; next: %slet "
+                            "its follower load the archive, and then run this again",
+                            role->is_drill ? "is in a drill" : "is demoted",
+                            role->is_drill ? "end the drill with kvctl backup demote, " : "");
     if (p->kind != PROMOTION_FORCED)
         return archive_fail(l, KV_CONDITION,
-                            "nothing is changed: the cluster %s, and lacks the other site's later writes; next: name "
-                            "the standby's nodes%s",
-                            role->is_drill ? "is in a drill" : "is a former primary",
+                            "nothing is changed: the cluster is a former primary, and lacks the other site's later "
+                            "writes; next: name the standby's nodes%s",
                             p->kind == PROMOTION_PLAIN ? ", or give those writes up with --force" : "");
     p->had_own_keys = true;
-    enum kv_err err = mark(s, p);
+    enum kv_err err = primary_check(s, p);
+    if (err == KV_OK) err = mark(s, p);
     role->is_drill = false;
     role->was_promoted = role->wants_archiver = true;
     role_leave_replay(role, ROLE_PRIMARY);
     if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
+    if (err == KV_OK) err = pairing_revoke(l);
     if (err == KV_OK) err = s->ops->spread_role(s);
-    return err == KV_OK ? handover_await_reopening(l) : err;
+    return err == KV_OK ? handover_await_partitions(l, true) : err;
 }
 
 static bool is_becoming_standby(const struct standby *s)
 {
     const struct role *role = &s->row.role;
-    if (role->state == ROLE_YIELDING) return !is_own_timeline(s);
+    if (role->state == ROLE_YIELDING) return !standby_owns_timeline(s);
     return role->state == ROLE_DEMOTED || (role->state == ROLE_FOLLOWING && role->moment_ms == 0);
 }
 
@@ -353,7 +417,7 @@ static enum kv_err base_await(struct standby *s, const struct promotion *p)
 }
 
 /* A follower may then take the standby back at once. */
-static void claim_release(struct standby *s)
+static void claim_release(struct standby *s, bool has_left_primary)
 {
     struct archive_link *l = s->replay.link;
     char why[ARCHIVE_WHY_BYTES];
@@ -362,12 +426,23 @@ static void claim_release(struct standby *s)
     if (role_decode(kv_buf_slice(&s->row.bytes), &s->row.role)) {
         s->row.role.is_claimed = false;
         s->row.role.was_claimed = true;
+        s->row.role.is_taking_over &= !has_left_primary || s->row.role.state != ROLE_FOLLOWING;
         (void)role_write(l, &s->row, kv_str(""));
     }
     memcpy(l->why, why, sizeof why);
 }
 
-enum kv_err promotion_run(struct standby *s, struct promotion *p)
+/* The old primary may have been out of reach when the cluster was promoted. */
+static enum kv_err fence_late(struct standby *s, struct promotion *p)
+{
+    if (p->kind != PROMOTION_FORCED) return KV_OK;
+    enum kv_err err = pairing_open(s->replay.link, &p->pairing);
+    if (err == KV_OK) err = pairing_ask(s->replay.link, &p->pairing, &p->primary);
+    if (p->primary == PRIMARY_REFUSES_KEY) p->primary = PRIMARY_UNASKED; /* It has become a standby since. */
+    return err == KV_OK && p->primary == PRIMARY_RUNS ? primary_fence(s, p) : err;
+}
+
+static enum kv_err promote(struct standby *s, struct promotion *p)
 {
     struct replay *r = &s->replay;
     const struct role *role = &s->row.role;
@@ -387,9 +462,19 @@ enum kv_err promotion_run(struct standby *s, struct promotion *p)
         (void)snprintf(p->unread, sizeof p->unread, "the cluster is the standby of another archive");
     p->was_primary = role->state == ROLE_PRIMARY && (!role->is_drill || p->kind == PROMOTION_DRILL);
     p->moment_ms = role->state == ROLE_PRIMARY ? role->moment_ms : 0;
-    if (p->was_primary) return has_archive && !is_own_timeline(s) ? mark_late(s, p) : KV_OK;
+    if (p->was_primary) return has_archive && !standby_owns_timeline(s) ? mark_late(s, p) : fence_late(s, p);
     if (!role_is_of_replay(role)) return primary_resume(s, p);
     err = standby_promote(s, p);
-    if (err != KV_OK && err != KV_CLOSED && r->loader.token != 0) claim_release(s);
+    bool is_refused = (err == KV_CONDITION || err == KV_CONFLICT) && p->timeline == 0 && !p->has_fenced;
+    if (err != KV_OK && err != KV_CLOSED && r->loader.token != 0) claim_release(s, is_refused);
+    return err;
+}
+
+/* The archiver would publish the addresses too, but the operator may start none. */
+enum kv_err promotion_run(struct standby *s, struct promotion *p)
+{
+    enum kv_err err = promote(s, p);
+    if (err == KV_OK && p->timeline != 0) (void)pairing_publish(s->replay.link, s->id, p->timeline, &(uint64_t){});
+    pairing_close(&p->pairing);
     return err;
 }

@@ -2,12 +2,12 @@
 #define SERVER_ARCHIVE_CLIENT_PROMOTION_H
 #include "tools/recovery/standby/standby.h"
 
-/* Makes a standby the primary. It catches up with the archive, begins a timeline there so that the old primary learns
- * of it (handover.h), decides the promotion with one entry of partition 0, and then releases the keyspaces. It may be
- * killed at any point, and run again. */
+/* Makes a standby the primary. It asks the old primary whether it runs (pairing.h), catches up with the archive, begins
+ * a timeline there (handover.h), fences the old primary, decides the promotion with one entry of partition 0, and then
+ * releases the keyspaces. It may be killed at any point, and run again. */
 enum promotion_kind {
-    PROMOTION_PLAIN,      /* It is refused if the archive still grows, is full, or cannot be read to its end. */
-    PROMOTION_FORCED,     /* It takes what it can get. It also lets a fenced or demoted primary take writes again. */
+    PROMOTION_PLAIN,      /* It is refused if the primary answers, or the archive grows, is full or is unreadable. */
+    PROMOTION_FORCED,     /* It fences the primary, and takes what it can get. It also revives a fenced primary. */
     PROMOTION_DRILL,      /* It takes what it can get, and leaves the archive alone. */
     PROMOTION_SWITCHOVER, /* It asks the primary to hand over. */
 };
@@ -30,6 +30,10 @@ struct promotion {
     uint32_t held_count;              /* These many keyspaces do not answer, and wait for another promotion. */
     char unread[ARCHIVE_WHY_BYTES];   /* why the archive was not replayed to its end; "": it was */
     char unmarked[ARCHIVE_WHY_BYTES]; /* why it is not marked; "": it is, or this is a drill */
+    enum primary_state primary;       /* as it was last found */
+    bool has_fenced;
+    /* private */
+    struct pairing pairing;
 };
 
 /* `s` must be closed, and stays open for the caller to look at. KV_CONDITION: it is refused. */

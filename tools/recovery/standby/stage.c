@@ -162,7 +162,7 @@ static bool is_copied(struct kv_slice name)
 
 static bool is_kept_up(const struct standby *s, struct kv_slice name)
 {
-    return !s->omits_users || !kv_slice_eq(name, kv_str(EXEC_ROW_ACCESS));
+    return !s->row.role.omits_users || !kv_slice_eq(name, kv_str(EXEC_ROW_ACCESS));
 }
 
 /* A standby that is not finalized may have nodes that would admit a user and ignore its rules. */
@@ -206,7 +206,8 @@ static enum kv_err copy_compare(struct standby *s, struct kv_slice aborts, struc
 
 static void users_put(struct standby *s, struct kv_buf *changes)
 {
-    if (s->needs_users) copy_change_put(changes, kv_str(EXEC_ROW_ACCESS), copy_get(s, kv_str(EXEC_ROW_ACCESS)));
+    if (s->needs_users && !s->row.role.omits_users)
+        copy_change_put(changes, kv_str(EXEC_ROW_ACCESS), copy_get(s, kv_str(EXEC_ROW_ACCESS)));
     s->needs_users = false;
 }
 
@@ -234,7 +235,8 @@ enum kv_err stage_adopt_copy(struct standby *s)
     return changes_write(s, &bytes);
 }
 
-/* A cluster that has been archived has passed all its users on. So one that its new source lacks was removed there. */
+/* A cluster that has been archived has passed all its users on. So one that its new source lacks was removed there,
+ * unless the source has never taken them. The two then go on keeping their users apart. */
 static enum kv_err users_give_up(struct standby *s, struct kv_buf *changes)
 {
     struct archive_link *l = s->replay.link;
@@ -245,6 +247,12 @@ static enum kv_err users_give_up(struct standby *s, struct kv_buf *changes)
     bool was_archived =
         err == KV_OK && archive_report_decode(kv_buf_slice(&bytes), report) && report->note.moment_ms != 0;
     kv_buf_clear(&bytes);
+    struct kv_slice note;
+    struct role source;
+    if (was_archived && s->users == USERS_AS_BEFORE &&
+        replay_catalog_get(&s->replay, kv_str(ARCHIVE_NOTE_STANDBY), &note))
+        s->row.role.omits_users = role_decode(note, &source) && source.omits_users;
+    was_archived &= !s->row.role.omits_users;
     if (was_archived) err = fetch_catalog_row(l, kv_str(EXEC_ROW_ACCESS), &bytes);
     if (was_archived && err == KV_OK) {
         copy_change_put(changes, kv_str(EXEC_ROW_ACCESS), kv_buf_slice(&bytes));
@@ -267,7 +275,7 @@ enum kv_err stage_reset(struct standby *s, bool is_new)
     if (is_new) {
         copy_change_put(&changes, kv_str(EXEC_ROW_FUNCTIONS), kv_str(""));
         changes.failed |= !rows_set(&s->stage.copy, kv_str(EXEC_ROW_FUNCTIONS), kv_str(""));
-        if (!s->omits_users) err = users_give_up(s, &changes);
+        if (!role->omits_users) err = users_give_up(s, &changes);
     }
     if (err == KV_OK) return changes_write(s, &changes);
     kv_buf_free(&changes);

@@ -5,10 +5,11 @@
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "tools/recovery/archive/archiver.h"
+#include "tools/recovery/restore/client.h"
 #include "tools/recovery/standby/mirror.h"
 #include "tools/recovery/standby/stage.h"
 
-enum { TRIES_MAX = 10, RENEW_MS = 1500 };
+enum { TRIES_MAX = 10, RENEW_MS = 1500, PAIRING_MS = 10000, TURN_POLL_MS = 1000 };
 enum { RECHECK_MS = 10000 /* an archive that stands still for so long may have lost a chunk */ };
 
 /* ---- the archive's history ---- */
@@ -105,6 +106,88 @@ static enum kv_err begin(struct standby *s, uint64_t *moment_ms)
     return err == KV_OK && takes_step ? replay_look_ahead(r, moment_ms, &has_ended) : err;
 }
 
+/* ---- the role ---- */
+
+/* Only a write of the role tells a process that another one has taken over, and shows the others that it runs. */
+static enum kv_err role_renew(struct replay *r)
+{
+    struct standby *s = container_of(r, struct standby, replay);
+    uint64_t now_ms = kv_client_wall_ms(r->link->client), heard_ms = s->row.role.heard_ms;
+    if (s->row.role.state != ROLE_FOLLOWING || (now_ms >= heard_ms && now_ms < heard_ms + RENEW_MS)) return KV_OK;
+    return role_write(r->link, &s->row, kv_str(""));
+}
+
+/* A process that loads AP keyspaces does not write the role meanwhile, but it renews the lease of its restore. */
+static enum kv_err owner_check(struct archive_link *l, const struct role *role, uint32_t silence_ms, bool *runs)
+{
+    struct kv_arena arena = {};
+    struct restore_list list = {};
+    uint64_t now_ms = kv_client_wall_ms(l->client);
+    *runs = now_ms < role->heard_ms + silence_ms && role->heard_ms < now_ms + ROLE_CLAIM_MS;
+    enum kv_err err = *runs ? KV_OK : restores_read(l, &arena, &list);
+    for (uint32_t i = 0; err == KV_OK && i < list.count; i++) *runs |= list.records[i].phase != RESTORE_ENDED;
+    kv_arena_free(&arena);
+    return err;
+}
+
+static bool is_own_timeline(struct archive_link *l, const struct archive_state *state)
+{
+    uint8_t cluster[sizeof state->cluster] = {0};
+    return kv_client_cluster(l->client, cluster) && memcmp(cluster, state->cluster, sizeof cluster) == 0;
+}
+
+bool standby_owns_timeline(const struct standby *s)
+{
+    return is_own_timeline(s->replay.link, &s->replay.chunk.state);
+}
+
+/* A promotion that has begun its timeline has ended the old primary, so it must be finished. */
+static bool is_half_promoted(const struct standby *s)
+{
+    const struct role *role = &s->row.role;
+    const struct archive_state *head = &s->replay.chunk.state;
+    if (role->state == ROLE_RELEASING) return role->is_claimed || role->was_claimed;
+    return role_is_of_replay(role) && role->is_whole && memcmp(role->id, head->id, sizeof role->id) == 0 &&
+           standby_owns_timeline(s) && head->generation == head->fork_generation &&
+           head->sequence > role->anchor.sequence;
+}
+
+/* Refuses a cluster that looks like a production cluster, even if its keys are to be replaced. */
+static enum kv_err newcomer_admit(struct archive_link *l)
+{
+    struct timeline own = {.link = l};
+    struct kv_arena arena = {};
+    struct kv_keyspace *list = nullptr;
+    uint32_t count = 0;
+    const char *advice = "next: name the standby's nodes, or give this cluster's keys up with kvctl backup demote";
+    enum kv_err err = timeline_read(&own);
+    if (err == KV_OK && timeline_is_archived(&own))
+        err = archive_fail(l, KV_CONDITION, "nothing is replayed: the cluster is archived; %s", advice);
+    if (err == KV_OK) err = archive_keyspaces_read(l, &arena, &list, &count);
+    for (uint32_t i = 0; err == KV_OK && i < count; i++)
+        if (list[i].is_protected)
+            err = archive_fail(l, KV_CONDITION, "nothing is replayed: keyspace %.*s is protected; %s",
+                               (int)list[i].name.size, (const char *)list[i].name.data, advice);
+    kv_arena_free(&arena);
+    timeline_close(&own);
+    return err;
+}
+
+/* Has the primary accept the standby's key. Before a base, the follower waits for that, so that a standby which can be
+ * promoted can also fence. */
+static enum kv_err pairing_renew(struct standby *s, bool waits)
+{
+    struct archive_link *l = s->replay.link;
+    const struct role *role = &s->row.role;
+    if ((role->state != ROLE_FOLLOWING && role->state != ROLE_DEMOTED) || role->is_claimed) return KV_OK;
+    if (archive_now_ms(l) < s->pairing_ms && !waits) return KV_OK;
+    uint32_t timeline = s->left_for != 0 ? s->left_for : s->replay.chunk.state.timeline;
+    enum kv_err err = pairing_store(l, &s->pairing, &s->row);
+    if (err == KV_OK) err = pairing_enroll(l, &s->pairing, timeline, waits);
+    s->pairing_ms = archive_now_ms(l) + PAIRING_MS;
+    return err == KV_OK ? pairing_store(l, &s->pairing, &s->row) : err;
+}
+
 /* ---- moments ---- */
 
 /* The cluster becomes read-only, and is not promotable until the base is loaded. It keeps a keyspace that the base
@@ -114,7 +197,9 @@ static enum kv_err reload_begin(struct standby *s)
     struct archive_link *l = s->replay.link;
     struct role *role = &s->row.role;
     bool is_new = role->state != ROLE_FOLLOWING;
-    enum kv_err err = is_new && role->state != ROLE_DEMOTED && !s->replaces ? s->ops->require_empty(s) : KV_OK;
+    bool has_own_keys = is_new && role->state != ROLE_DEMOTED;
+    enum kv_err err = has_own_keys ? newcomer_admit(l) : pairing_renew(s, true);
+    if (err == KV_OK && has_own_keys && !s->replaces) err = s->ops->require_empty(s);
     if (err != KV_OK) return err;
     for (struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++) {
         bool has_rows = p->is_stale || (role->is_whole && !p->is_hidden && !p->is_staged);
@@ -129,7 +214,8 @@ static enum kv_err reload_begin(struct standby *s)
     s->replay.loader.has_met_successor = false;
     err = stage_reset(s, is_new);
     if (err == KV_OK && role->is_replacing) err = archiver_retire(l);
-    return err == KV_OK && role->is_replacing ? timeline_forget(l) : err;
+    if (err == KV_OK && role->is_replacing) err = timeline_forget(l);
+    return err == KV_OK && has_own_keys ? pairing_renew(s, true) : err;
 }
 
 /* Queues the changes up to the planned moment. A transaction that has committed by then gets all its effects. */
@@ -199,15 +285,6 @@ static enum kv_err recheck(struct standby *s, bool has_ended)
     return err;
 }
 
-/* Only a write of the role tells a process that another one has taken over. */
-static enum kv_err role_renew(struct standby *s)
-{
-    struct archive_link *l = s->replay.link;
-    uint64_t now_ms = kv_client_wall_ms(l->client), heard_ms = s->row.role.heard_ms;
-    if (s->row.role.state != ROLE_FOLLOWING || (now_ms >= heard_ms && now_ms < heard_ms + RENEW_MS)) return KV_OK;
-    return role_write(l, &s->row, kv_str(""));
-}
-
 enum kv_err standby_step(struct standby *s)
 {
     if (s->replay.loader.has_met_successor && s->row.role.state == ROLE_FOLLOWING) { /* Only a base can fill it. */
@@ -217,7 +294,10 @@ enum kv_err standby_step(struct standby *s)
     uint64_t moment_ms = 0;
     bool has_ended = false, is_first = !s->has_begun;
     s->has_reloaded = false;
-    enum kv_err err = role_renew(s);
+    if (!s->row.role.is_claimed && is_half_promoted(s))
+        return archive_fail(s->replay.link, KV_BUSY, "a promotion was interrupted");
+    enum kv_err err = role_renew(&s->replay);
+    if (err == KV_OK) err = pairing_renew(s, false);
     if (err == KV_OK) err = stage_retry(s);
     if (err == KV_OK) err = is_first ? begin(s, &moment_ms) : replay_look_ahead(&s->replay, &moment_ms, &has_ended);
     if (err != KV_OK || moment_ms == 0) return err;
@@ -259,12 +339,6 @@ enum kv_err standby_recall(struct standby *s)
 
 /* ---- taking the cluster over ---- */
 
-static bool is_own_timeline(struct archive_link *l, const struct archive_state *state)
-{
-    uint8_t cluster[sizeof state->cluster] = {0};
-    return kv_client_cluster(l->client, cluster) && memcmp(cluster, state->cluster, sizeof cluster) == 0;
-}
-
 void standby_bind(struct standby *s, const uint8_t id[ARCHIVE_ID_BYTES])
 {
     memcpy(s->id, id, sizeof s->id);
@@ -277,8 +351,14 @@ static enum kv_err follower_admit(struct standby *s, enum standby_intent intent)
     struct archive_link *l = s->replay.link;
     const struct role *role = &s->row.role;
     bool is_standby = role->state == ROLE_FOLLOWING || role->state == ROLE_DEMOTED;
-    if (role->is_claimed && kv_client_wall_ms(l->client) < role->heard_ms + ROLE_CLAIM_MS)
+    bool is_decided = is_half_promoted(s), is_busy = false;
+    enum kv_err err =
+        role->is_claimed ? owner_check(l, role, is_decided ? ROLE_SILENCE_MS : ROLE_CLAIM_MS, &is_busy) : KV_OK;
+    if (err != KV_OK) return err;
+    if (is_busy)
         return archive_fail(l, KV_BUSY, "waiting for a promotion or a switchover that has taken the standby over");
+    s->is_half_promoted = is_decided;
+    if (is_decided) return archive_fail(l, KV_CONDITION, "a promotion was interrupted");
     if (is_fixed(role)) return archive_fail(l, KV_CONDITION, "a promotion has begun; next: kvctl backup promote");
     if (is_standby && memcmp(role->id, s->id, sizeof s->id) != 0)
         return archive_fail(l, KV_WRONG_CLUSTER,
@@ -291,7 +371,7 @@ static enum kv_err follower_admit(struct standby *s, enum standby_intent intent)
                             "or give the cluster's keys up with kvctl backup demote");
     if (is_own_timeline(l, &s->replay.chunk.state) || role->state == ROLE_YIELDING)
         return archive_fail(l, KV_WRONG_CLUSTER, "this is the archived cluster itself; next: name the standby's nodes");
-    return intent == STANDBY_BEGINS ? KV_OK : archive_fail(l, KV_CONDITION, "the cluster is no standby");
+    return intent == STANDBY_BEGINS ? newcomer_admit(l) : archive_fail(l, KV_CONDITION, "the cluster is no standby");
 }
 
 static enum kv_err promoter_admit(struct standby *s)
@@ -312,17 +392,23 @@ static enum kv_err take_over(struct standby *s, bool claims, enum standby_intent
         if (err != KV_OK) return err;
         s->row.role.is_claimed = claims;
         s->row.role.was_claimed = false;
+        s->row.role.is_taking_over &= claims;
+        if (s->users != USERS_AS_BEFORE) s->row.role.omits_users = s->users == USERS_OMITTED;
         if (role_is_of_replay(&s->row.role)) err = role_write(l, &s->row, kv_str(""));
     }
     if (err == KV_OK) err = loader_open(&s->replay.loader);
     if (err == KV_OK && role_is_of_replay(&s->row.role)) err = role_write(l, &s->row, kv_str(""));
     if (err == KV_OK) err = stage_open(s);
+    if (err == KV_OK && !claims) err = pairing_open(l, &s->pairing);
+    s->pairing_ms = 0;
+    s->replay.before_chunk = role_renew;
     return err == KV_OK && role_is_of_replay(&s->row.role) ? stage_apply(s) : err;
 }
 
 enum kv_err standby_open(struct standby *s, enum standby_intent intent)
 {
     struct replay *r = &s->replay;
+    s->is_half_promoted = false;
     enum kv_err err = archive_chunk_read_newest(r->link, &r->chunk);
     if (err == KV_OK) err = archive_map_refresh(r->link);
     if (err != KV_OK) return err;
@@ -344,10 +430,36 @@ enum kv_err standby_claim(struct standby *s)
 void standby_close(struct standby *s)
 {
     stage_close(s);
+    pairing_close(&s->pairing);
     replay_close(&s->replay);
     role_close(&s->row);
     s->has_begun = s->is_stuck = false;
     if (s->replay.link != NULL) s->replay.link->is_bound = false;
+}
+
+bool standby_is_displaced(struct standby *s)
+{
+    struct archive_link link = *s->replay.link; /* The copy keeps the cause of the failure intact. */
+    struct role_row row = {};
+    bool is_displaced =
+        role_read(&link, &row) == KV_OK && !kv_slice_eq(kv_buf_slice(&row.bytes), kv_buf_slice(&s->row.bytes));
+    role_close(&row);
+    return is_displaced;
+}
+
+enum kv_err standby_await_turn(struct archive_link *l)
+{
+    struct role_row row = {};
+    const struct role *role = &row.role;
+    enum kv_err err = KV_OK;
+    for (bool runs = true; err == KV_OK && runs;) {
+        err = role_read(l, &row);
+        if (err != KV_OK || role->state != ROLE_FOLLOWING || role->is_claimed || role->was_claimed) break;
+        err = owner_check(l, role, ROLE_SILENCE_MS, &runs);
+        if (err == KV_OK && runs) err = archive_pause(l, TURN_POLL_MS);
+    }
+    role_close(&row);
+    return err;
 }
 
 /* The follower loses the role by this write. `was_claimed` makes it open the standby again. */

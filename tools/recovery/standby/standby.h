@@ -1,7 +1,7 @@
 #ifndef SERVER_ARCHIVE_CLIENT_STANDBY_H
 #define SERVER_ARCHIVE_CLIENT_STANDBY_H
 #include "tools/recovery/archive/replay.h"
-#include "tools/recovery/standby/role_row.h"
+#include "tools/recovery/standby/pairing.h"
 
 /* A replay that goes on. The cluster's role (role.h) says how far it is, so a later process resumes there. The process
  * that wrote the role last owns the standby; an earlier one gets KV_CONDITION.
@@ -11,7 +11,8 @@
  * A standby stays on its timeline, since another one may lack its keys. After an error, close it and open it again.
  *
  *   standby.c   chooses bases and moments        stage.h       shows a moment whole, and copies the source's catalog
- *   mirror.h    keeps the keyspaces alike        promotion.h   ends a standby, with rewind.h */
+ *   mirror.h    keeps the keyspaces alike        promotion.h   ends a standby, with rewind.h
+ *   pairing.h   asks and fences the primary */
 struct standby;
 
 /* The caller carries these out. Each may replace the link's client. */
@@ -38,13 +39,17 @@ struct standby {
     const struct standby_ops *ops;
     uint32_t wanted_timeline; /* The standby changes to this timeline, provided that it is the archive's present one. */
     bool replaces;            /* A cluster that has keys gives them up. */
-    bool omits_users;         /* The cluster's users and settings stay as they are. */
+    /* The role stores this choice, and with USERS_AS_BEFORE keeps the last one. */
+    enum standby_users : uint8_t { USERS_AS_BEFORE, USERS_MIRRORED, USERS_OMITTED } users;
     /* out */
     struct role_row row;
     bool has_begun;    /* The replay has the catalog of the role's moment. */
     bool has_reloaded; /* this step began again from a base */
     uint32_t left_for; /* the archive's present timeline, if the standby's has ended; else 0 */
+    bool is_half_promoted; /* Opening has failed because a promotion was decided, and then interrupted. */
+    struct pairing pairing;
     /* private */
+    uint64_t pairing_ms; /* when the pairing is next refreshed */
     uint8_t id[ARCHIVE_ID_BYTES];
     uint64_t advanced_ms; /* when the archive was last seen to grow */
     bool is_stuck;        /* The chunk after the position is missing, although later ones exist. */
@@ -73,6 +78,12 @@ enum kv_err standby_read_head(struct standby *s);
 /* Makes the link refuse the chunks of every other archive, until standby_close(). Opening and claiming do so too. */
 void standby_bind(struct standby *s, const uint8_t id[ARCHIVE_ID_BYTES]);
 void standby_close(struct standby *s);
+/* Whether the newest chunk that was read lies in a timeline of this cluster. */
+bool standby_owns_timeline(const struct standby *s);
+/* Call it after KV_CONDITION from a step, before closing. It tells whether another process has taken the role. */
+bool standby_is_displaced(struct standby *s);
+/* Returns once no other follower runs, so that a displaced follower serves as a spare. */
+enum kv_err standby_await_turn(struct archive_link *l);
 
 /* Makes the follower load a base again, if the cluster is a standby. */
 enum kv_err standby_request_base(struct archive_link *l, bool *is_standby);

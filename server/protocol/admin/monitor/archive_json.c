@@ -63,6 +63,7 @@ static void report_json(const struct worker *w, const struct archive_report *r, 
     age_json(w, j, "report_age_ms", r->note.heard_ms);
     if (r->timeline != 0) kv_json_u64(j, "timeline", r->timeline);
     if (r->refusal != TIMELINE_OWN) kv_json_str(j, "refusal", timeline_verdict_text(r->refusal));
+    else if (r->health.loss == ARCHIVE_LOSS_PLACE) kv_json_str(j, "refusal", archive_loss_text(r->health.loss));
     if (r->health.damaged != 0) kv_json_u64(j, "damaged_chunk", r->health.damaged);
     kv_json_bool(j, "newest_damaged", r->health.is_newest_damaged);
     if (gap.exists) {

@@ -20,6 +20,8 @@
     X(CERTIFICATE_EXPIRED, "certificate_expired", "critical")  \
     X(CLIENT_CA_EXPIRED, "client_ca_expired", "critical")      \
     X(CONNECTIONS_FULL, "connections_full", "critical")        \
+    X(ARCHIVE_LOST, "archive_lost", "critical")                \
+    X(NO_PRIMARY, "no_primary", "critical")                    \
     X(OVERLOADED, "overloaded", "warning")                     \
     X(BUDGET_SPENT, "budget_spent", "warning")                 \
     X(TRANSACTIONS_CROSS, "transactions_cross", "warning")     \

@@ -91,6 +91,31 @@ static void check_gap(const struct examination *e, const struct archive_report *
     }
 }
 
+static void check_loss(const struct examination *e, enum archive_loss loss)
+{
+    struct finding f = finding_of(FINDING_ARCHIVE_LOST, nullptr, 0);
+    finding_append(f.text, "%s, so %s can be restored", archive_loss_text(loss),
+                   loss == ARCHIVE_LOSS_PLACE ? "nothing is archived, and no moment" : "no earlier moment");
+    finding_offer_risky(&f,
+                        "If they are lost for good, give the archive up, and start the archiver with an empty place",
+                        "kvctl backup unfollow");
+    finding_report(e, &f, "Bring the archive's files back, and see that its archiver runs. This shows what is there",
+                   "kvctl backup list DEST");
+}
+
+/* The archiver saves the AP keyspaces again at once, but their earlier keys stay lost. */
+static void check_ap_loss(const struct examination *e, const struct archive_health *h)
+{
+    bool is_replaced = h->ap_saved_ms >= h->ap_lost_ms;
+    if (h->ap_lost_ms == 0 || h->ap_due_ms == 0 || (is_replaced && age_ms(e, h->ap_lost_ms) >= GAP_SHOWN_MS)) return;
+    struct finding f = finding_of(is_replaced ? FINDING_ARCHIVE_DAMAGED : FINDING_ARCHIVE_LOST, nullptr, 0);
+    (void)snprintf(f.subject, sizeof f.subject, "AP keyspaces");
+    finding_append(f.text, "the newest backup of the AP keyspaces was found deleted from the archive %s ago, and %s",
+                   finding_duration(age_ms(e, h->ap_lost_ms)).text,
+                   is_replaced ? "a new one was saved" : "no new one is saved yet");
+    finding_report(e, &f, "Find out what deletes files there. This shows what is left", "kvctl backup verify DEST");
+}
+
 static void check_report(const struct examination *e, const struct archive_report *r)
 {
     struct finding f = finding_of(FINDING_ARCHIVE_REFUSED, NULL, 0);
@@ -103,6 +128,9 @@ static void check_report(const struct examination *e, const struct archive_repor
                        "kvctl backup list DEST");
         return;
     }
+    if (r->health.loss != ARCHIVE_LOSS_NONE) check_loss(e, r->health.loss);
+    if (r->health.loss == ARCHIVE_LOSS_PLACE) return;
+    check_ap_loss(e, &r->health);
     f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
     if (is_behind(e, &r->note, "the archive", &f)) {
         finding_report(e, &f, "Read the archiver's messages, end it with kvctl backup unfollow, or start it",
@@ -112,7 +140,7 @@ static void check_report(const struct examination *e, const struct archive_repor
         check_ap(e, &r->health);
     }
     check_gap(e, r);
-    if (r->health.damaged == 0) return;
+    if (r->health.damaged == 0 || r->health.loss != ARCHIVE_LOSS_NONE) return;
     f = finding_of(FINDING_ARCHIVE_DAMAGED, NULL, 0);
     finding_append(f.text, "chunk %" PRIu64 " of the archive is missing or damaged, so some moments cannot be restored",
                    r->health.damaged);
@@ -123,6 +151,15 @@ static void check_role(const struct examination *e, const struct role *role)
 {
     struct archive_note note = {.heard_ms = role->heard_ms, .moment_ms = role->moment_ms};
     struct finding f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
+    bool is_abandoned = !role->is_claimed || age_ms(e, role->heard_ms) >= FINDING_GRACE_MS;
+    if (role->is_taking_over && is_abandoned &&
+        (role->state != ROLE_RELEASING || role->is_claimed || role->was_claimed)) {
+        f = finding_of(FINDING_NO_PRIMARY, nullptr, 0);
+        finding_append(f.text, "a promotion or a switchover is not finished, so neither site may be taking writes");
+        finding_report(e, &f, "A running follower finishes it within a minute. Otherwise finish it yourself",
+                       "kvctl backup promote DEST");
+        return;
+    }
     switch (role->state) {
     case ROLE_PRIMARY:
         if (!role->is_drill) return;
@@ -144,6 +181,7 @@ static void check_role(const struct examination *e, const struct role *role)
         finding_report(e, &f, "Run it again once they answer", "kvctl backup promote DEST");
         return;
     case ROLE_YIELDING:
+        f = finding_of(FINDING_NO_PRIMARY, nullptr, 0);
         finding_append(f.text, "the cluster has stopped its writes for a switchover");
         finding_report(e, &f, "Its archiver ends that, so check that this is running", "kvctl backup follow DEST");
         return;

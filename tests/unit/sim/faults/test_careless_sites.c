@@ -4,8 +4,12 @@
  *
  * (1) No read sees half of a transaction, at either site.
  * (2) The primary has every acknowledged write, except those that a forced promotion or a drill has given up.
- * (3) A superseded primary stops taking writes, and keeps those that it has until it is demoted.
- * (4) A drill changes nothing for the primary. */
+ * (3) A superseded primary stops taking writes, and keeps those that it has until it is demoted. If the promotion can
+ *     reach it, it has stopped by the time that the promotion ends.
+ * (4) A drill changes nothing for the primary, and its end brings back the standby's users and settings.
+ * (5) The standby has the primary's users and settings, or with --no-users only ever its own.
+ * (6) An interrupted switchover ends with one primary by itself.
+ * (7) An empty destination gets no new archive, and is a critical finding. */
 #include <stdio.h>
 #include <ucontext.h>
 
@@ -13,6 +17,8 @@
 #include "client/base/text.h"
 #include "server/backup/archive/archive.h"
 #include "server/backup/restore/swap_impl.h"
+#include "server/protocol/admin/monitor/findings.h"
+#include "server/request/access/access.h"
 #include "tests/sim/workloads/archive_objects.h"
 #include "tests/unit/sim/commands.h"
 #include "tools/recovery/archive/archiver.h"
@@ -50,8 +56,10 @@ struct errand {
 
 struct site {
     struct cluster *cluster;
+    struct sim_host *host; /* of its clients and processes */
     struct kv_client *client;
     struct process archiver, follower;
+    uint64_t users; /* It has a bit for each numbered user that the site must have. */
     struct errand writer, reader;
     uint64_t written_ns; /* when it last acknowledged a write */
     uint32_t read_count;
@@ -59,12 +67,14 @@ struct site {
 
 static struct {
     uint64_t random;
-    struct sim_host *host;
     struct site sites[2], *primary;
     struct process command, *current;
     ucontext_t scheduler;
     struct archive_objects objects;
     bool is_archive_lost, is_archive_full, is_quiet;
+    bool omits_users;   /* The second site's follower has --no-users. */
+    bool loses_replies; /* The store then keeps some objects, and reports a failure. */
+    uint32_t user_count;
     bool has_large_writes; /* A moment then takes several pieces, and several rounds. */
     struct site *written_at[WRITES_MAX]; /* NULL: it was not acknowledged, or is given up */
     uint32_t write_count;
@@ -102,16 +112,22 @@ static enum kv_err store_reach_for_write(struct process *p)
     return err == KV_OK && world.is_archive_full ? archive_fail(&p->link, KV_IO, "the store is full") : err;
 }
 
+static enum kv_err object_write(struct process *p, const char *name, struct kv_slice bytes, bool replaces)
+{
+    enum kv_err err = store_reach_for_write(p);
+    if (err == KV_OK) err = archive_objects_write(&world.objects, name, bytes, replaces);
+    bool is_lost = err == KV_OK && world.loses_replies && p == &world.command && strncmp(name, ARCHIVE_LOG, 4) == 0;
+    return is_lost ? archive_fail(&p->link, KV_UNAVAILABLE, "the store's reply is lost") : err;
+}
+
 static enum kv_err object_create(void *context, const char *name, struct kv_slice bytes)
 {
-    enum kv_err err = store_reach_for_write(context);
-    return err == KV_OK ? archive_objects_write(&world.objects, name, bytes, false) : err;
+    return object_write(context, name, bytes, false);
 }
 
 static enum kv_err object_put(void *context, const char *name, struct kv_slice bytes)
 {
-    enum kv_err err = store_reach_for_write(context);
-    return err == KV_OK ? archive_objects_write(&world.objects, name, bytes, true) : err;
+    return object_write(context, name, bytes, true);
 }
 
 static enum kv_err object_get(void *context, const char *name, struct kv_buf *out)
@@ -206,8 +222,14 @@ static void archiver_main(struct process *p)
 
 static void follower_main(struct process *p)
 {
-    p->standby.replaces = p->site == &world.sites[1];
+    p->standby.replaces |= p->site == &world.sites[1];
+    if (p->site == &world.sites[1] && world.omits_users) p->standby.users = USERS_OMITTED;
     p->err = standby_open(&p->standby, STANDBY_BEGINS);
+    if (p->standby.is_half_promoted) {
+        standby_close(&p->standby);
+        p->err = promotion_run(&p->standby, &(struct promotion){.kind = PROMOTION_SWITCHOVER});
+        return;
+    }
     while (p->err == KV_OK && (p->err = standby_step(&p->standby)) == KV_OK) p->err = archive_pause(&p->link, 250);
 }
 
@@ -320,7 +342,7 @@ static bool follows(const struct site *s)
 {
     struct role role = role_of(s);
     return role.state == ROLE_FOLLOWING && role.is_whole && !role.is_claimed &&
-           role.moment_ms + 3000 > env_wall_ms(sim_host_env(world.host));
+           role.moment_ms + 3000 > env_wall_ms(sim_host_env(s->host));
 }
 
 /* ---- checks ---- */
@@ -362,12 +384,82 @@ static void writes_give_up(const struct site *origin, uint32_t first)
         if (world.written_at[i] == origin) world.written_at[i] = nullptr;
 }
 
+static void access_edit(struct site *s, const char *verb, const char *first, const char *second)
+{
+    struct errand e = {.is_open = true, .args = {kv_str(verb), kv_str(first), kv_str(second != nullptr ? second : "")}};
+    e.call = (struct kv_call){
+        .op = KV_OP_ACCESSEDIT, .args = e.args, .arg_count = second != nullptr ? 3 : 2, .done = exists_done};
+    kv_client_call(s->client, &e.call);
+    WORLD_UNTIL(!e.is_open)
+    ck_assert_msg(e.call.result.err == KV_OK, "%s %s: %s", verb, first, e.call.result.text);
+}
+
+static const char *user_name(uint32_t number, char out[TEXT_BYTES])
+{
+    (void)snprintf(out, TEXT_BYTES, "user%u", number);
+    return out;
+}
+
+/* Each user comes with a setting of its name. This adds one, and removes the oldest if the site has two already. */
+static void users_change(struct site *s)
+{
+    char name[TEXT_BYTES];
+    if (__builtin_popcountll(s->users) >= 2) {
+        access_edit(s, "remove", user_name((uint32_t)__builtin_ctzll(s->users), name), nullptr);
+        access_edit(s, "setting", name, ACCESS_UNSET);
+        s->users &= s->users - 1;
+    }
+    ck_assert_uint_lt(world.user_count, 64);
+    access_edit(s, "add", user_name(world.user_count, name), ACCESS_NO_LOGIN);
+    access_edit(s, "setting", name, "yes");
+    s->users |= UINT64_C(1) << world.user_count++;
+}
+
+/* (5). Only a drill gives a user a password, which would close the cluster to anonymous clients. */
+static bool has_its_users(const struct site *s)
+{
+    const struct access_table *t = access_table_of(cluster_worker(s->cluster, 1));
+    char name[TEXT_BYTES];
+    for (uint32_t i = 0; i < world.user_count; i++) {
+        bool is_wanted = (s->users >> i & 1) != 0;
+        if ((access_table_find(t, ACCESS_ROW_USER, user_name(i, name), nullptr) != nullptr) != is_wanted ||
+            (access_table_find(t, ACCESS_ROW_SETTING, name, nullptr) != nullptr) != is_wanted)
+            return false;
+    }
+    return access_table_find(t, ACCESS_ROW_CLOSED, nullptr, nullptr) == nullptr;
+}
+
+struct search {
+    enum finding_check check;
+    bool is_found;
+};
+
+static void finding_note(void *context, const struct finding *f)
+{
+    struct search *search = context;
+    search->is_found |= f->check == search->check;
+}
+
+static bool has_finding(const struct site *s, enum finding_check check)
+{
+    const struct worker *w = cluster_worker(s->cluster, 1);
+    struct search search = {.check = check};
+    findings_of_archive(&(struct examination){
+        .w = w, .status = &(struct node_status){.config = w->config}, .found = finding_note, .context = &search});
+    return search.is_found;
+}
+
 /* (2). Waits until one site takes writes and the other follows it. */
 static void primary_check(void)
 {
     uint64_t since_ns = sim_now_ns(sim);
     WORLD_UNTIL(world.primary->written_ns > since_ns && follows(other(world.primary)))
     writes_check(world.primary, nullptr, world.write_count);
+    users_change(world.primary);
+    if (!world.omits_users) other(world.primary)->users = world.primary->users;
+    WORLD_UNTIL(has_its_users(world.sites) && has_its_users(world.sites + 1))
+    for (struct site *s = world.sites; s < world.sites + 2; s++)
+        ck_assert(!has_finding(s, FINDING_NO_PRIMARY) && !has_finding(s, FINDING_ARCHIVE_LOST));
 }
 
 /* ---- the operator's steps ---- */
@@ -416,19 +508,66 @@ static void switch_over(bool has_kills)
     ck_assert_int_eq(promote(next, PROMOTION_SWITCHOVER, 0), KV_OK);
 }
 
-static void promote_by_force(void)
+/* (6). The command is killed or loses a reply, and the operator does nothing more. */
+static void switchover_abandon(bool loses_reply)
+{
+    struct site *old = world.primary, *next = other(old);
+    struct process *p = &world.command;
+    world.loses_replies = loses_reply;
+    process_start(p, next, promotion_main);
+    p->promotion = (struct promotion){.kind = PROMOTION_SWITCHOVER};
+    WORLD_UNTIL(role_of(next).is_taking_over)
+    if (!loses_reply) kill_soon(p, 60);
+    WORLD_UNTIL(!p->is_running)
+    world.loses_replies = false;
+    world_run(FINDING_GRACE_MS + 500);
+    uint64_t since_ns = sim_now_ns(sim);
+    ck_assert(role_of(old).state == ROLE_PRIMARY || role_of(next).state == ROLE_PRIMARY ||
+              has_finding(old, FINDING_NO_PRIMARY) || has_finding(next, FINDING_NO_PRIMARY));
+    WORLD_UNTIL(old->written_ns > since_ns || next->written_ns > since_ns)
+    if (next->written_ns > since_ns) world.primary = next;
+}
+
+static void archiver_stop(struct site *s)
+{
+    s->archiver.is_killed = true;
+    WORLD_UNTIL(!s->archiver.is_running)
+    s->archiver.start_ns = UINT64_MAX;
+}
+
+/* Lets the processes of a site reach the other site's node, or not. */
+static void sites_connect(const struct site *s, bool is_connected)
+{
+    (is_connected ? sim_link_open : sim_link_block)(sim, s->host, cluster_host(other(s)->cluster, 1));
+}
+
+enum hindrance { SITES_APART, ARCHIVER_DEAD, ARCHIVE_FULL, ARCHIVE_LOST, HINDRANCE_COUNT };
+
+static void promote_by_force(enum hindrance hindrance)
 {
     struct site *old = world.primary, *next = other(old);
     uint32_t archived = world.write_count;
     world_run(2500);
+    sites_connect(next, hindrance != SITES_APART);
+    if (hindrance == ARCHIVER_DEAD) archiver_stop(old);
+    world.is_archive_full = hindrance == ARCHIVE_FULL;
+    world.is_archive_lost = hindrance == ARCHIVE_LOST;
+    ck_assert_int_eq(promote(next, PROMOTION_PLAIN, 0), KV_CONDITION);
     promote_twice(next, PROMOTION_FORCED);
     world.primary = next;
-    WORLD_UNTIL(role_of(old).state == ROLE_FENCED)
-    world_run(2000);
+    if (hindrance == SITES_APART) {
+        ck_assert_int_eq(world.command.promotion.primary, PRIMARY_UNREACHABLE);
+        WORLD_UNTIL(role_of(old).state == ROLE_FENCED)
+        world_run(2000);
+    }
+    sites_connect(next, true);
     uint64_t fenced_ns = old->written_ns;
     world_run(3000);
     ck_assert_msg(old->written_ns == fenced_ns, "a superseded primary takes writes");
     writes_check(old, old, world.write_count);
+    world.is_archive_full = world.is_archive_lost = false;
+    old->archiver.start_ns = 0;
+    ck_assert_int_eq(promote(next, PROMOTION_FORCED, 0), KV_OK); /* It marks the archive if it could not before. */
     ck_assert_int_eq(promote(old, PROMOTION_PLAIN, 0), KV_CONDITION);
     writes_give_up(old, archived);
     ck_assert_int_eq(demote(old), KV_OK);
@@ -441,10 +580,34 @@ static void drill(void)
     promote_twice(s, PROMOTION_DRILL);
     world_run(3000);
     writes_check(s, s, world.write_count);
+    uint64_t users = s->users;
+    char name[TEXT_BYTES];
+    users_change(s);
+    access_edit(s, "password", user_name(world.user_count - 1, name), "$argon2id$");
+    s->users = users;
+    ck_assert_int_eq(promote(s, PROMOTION_PLAIN, 0), KV_CONDITION);
+    ck_assert_ptr_null(strstr(world.command.link.why, "--force"));
     ck_assert(role_of(world.primary).state == ROLE_PRIMARY && world.primary->archiver.is_running);
     ck_assert_int_eq(demote(s), KV_OK);
     WORLD_UNTIL(follows(s))
     writes_give_up(s, first > 0 ? first - 1 : 0);
+}
+
+/* (7). The supervisor restarts the archiver while its destination is not mounted. */
+static void archive_unmount(void)
+{
+    struct site *s = world.primary;
+    archiver_stop(s);
+    struct archive_objects mounted = world.objects;
+    world.objects = (struct archive_objects){};
+    world_run(TIMELINE_SILENCE_MS / 20);
+    s->archiver.start_ns = 0;
+    WORLD_UNTIL(has_finding(s, FINDING_ARCHIVE_LOST))
+    archiver_stop(s);
+    ck_assert_uint_eq(world.objects.count, 0);
+    world.objects = mounted;
+    s->archiver.start_ns = 0;
+    WORLD_UNTIL(!has_finding(s, FINDING_ARCHIVE_LOST))
 }
 
 static void mistakes_make(void)
@@ -476,7 +639,8 @@ static void site_tune(void *context, struct config *c)
 
 static void site_start(struct site *s, uint32_t number, uint64_t seed)
 {
-    struct kv_client_options o = {.env = sim_host_env(world.host), .seed_count = 1};
+    s->host = sim_host_add(sim, number == 0 ? "10.9.0.1" : "10.9.0.2");
+    struct kv_client_options o = {.env = sim_host_env(s->host), .seed_count = 1};
     s->cluster = cluster_create(&(struct cluster_options){.sim = sim,
                                                           .site = number,
                                                           .nodes = 1,
@@ -500,11 +664,12 @@ static void world_begin(uint64_t seed)
     ck_assert_int_ge(sodium_init(), 0);
     sim = sim_create(&(struct sim_options){
         .seed = seed + 1, .wall_start_ms = 1767225600000, .net = {.delay_min_ns = 100000, .delay_max_ns = KV_MS(3)}});
-    world.host = sim_host_add(sim, "10.9.0.1");
     for (uint32_t i = 0; i < 2; i++) site_start(&world.sites[i], i, seed);
     world.primary = world.sites;
     world.sites[1].writer.due_ns = UINT64_MAX;
+    world.omits_users = seed % 3 == 2;
     run_ms(2000);
+    if (world.omits_users) users_change(&world.sites[1]);
     primary_check();
     world.sites[1].writer.due_ns = 0;
 }
@@ -539,16 +704,19 @@ static void world_end(void)
     sim_destroy(sim);
 }
 
-enum step { SWITCH, SWITCH_WITH_KILLS, FORCE, DRILL, MISTAKES, KILLS, STEP_COUNT };
+enum step { SWITCH, SWITCH_WITH_KILLS, FORCE, DRILL, MISTAKES, KILLS, ABANDON, LOST_REPLY, UNMOUNT, STEP_COUNT };
 
 static void step(enum step which)
 {
     switch (which) {
     case SWITCH: switch_over(false); break;
     case SWITCH_WITH_KILLS: switch_over(true); break;
-    case FORCE: promote_by_force(); break;
+    case FORCE: promote_by_force((enum hindrance)draw(HINDRANCE_COUNT)); break;
     case DRILL: drill(); break;
     case MISTAKES: mistakes_make(); break;
+    case ABANDON: switchover_abandon(false); break;
+    case LOST_REPLY: switchover_abandon(true); break;
+    case UNMOUNT: archive_unmount(); break;
     case KILLS:
     case STEP_COUNT: processes_kill(); break;
     }
@@ -561,6 +729,79 @@ START_TEST(no_mistake_costs_an_acknowledged_write)
     world_begin((uint64_t)_i);
     step((enum step)(_i % STEP_COUNT));
     for (int i = 0; i < unit_sized(1, 5); i++) step((enum step)draw(STEP_COUNT));
+    world_end();
+}
+END_TEST
+
+START_TEST(a_promotion_leaves_no_second_primary)
+{
+    world_begin((uint64_t)_i);
+    promote_by_force((enum hindrance)_i);
+    primary_check();
+    world_end();
+}
+END_TEST
+
+START_TEST(no_users_holds_through_a_drill_and_a_switchover)
+{
+    world_begin(2);
+    ck_assert(world.omits_users);
+    step(DRILL);
+    step(SWITCH);
+    world_end();
+}
+END_TEST
+
+/* The follower of another archive has --force. */
+START_TEST(a_follower_refuses_an_archived_cluster)
+{
+    world_begin(1);
+    struct site *s = world.primary;
+    processes_end();
+    struct archive_objects own = world.objects;
+    world.objects = (struct archive_objects){};
+    ck_assert_int_eq(promote(other(s), PROMOTION_DRILL, 0), KV_OK);
+    world.primary = other(s);
+    process_start(&other(s)->archiver, other(s), archiver_main);
+    world_run(4000);
+    process_start(&s->follower, s, follower_main);
+    s->follower.standby.replaces = true;
+    WORLD_UNTIL(!s->follower.is_running)
+    ck_assert_ptr_nonnull(strstr(s->follower.link.why, "the cluster is archived"));
+    writes_check(s, nullptr, world.write_count);
+    archive_objects_free(&own);
+    world_end();
+}
+END_TEST
+
+/* A reader of the archive has the key that may ask, and an attempt to fence with that key must fail. */
+static void reader_main(struct process *p)
+{
+    struct pairing pairing = {};
+    enum primary_state state;
+    p->link.is_bound = true;
+    ck_assert(pairing_open(&p->link, &pairing) == KV_OK && pairing_is_accepted(&pairing));
+    uint8_t *secret = pairing.bytes.data;
+    for (uint32_t i = 0; i < world.objects.count; i++) {
+        struct kv_slice object = kv_buf_slice(&world.objects.at[i].bytes);
+        ck_assert_ptr_null(memmem(object.data, object.size, secret, CHANNEL_KEY_BYTES));
+    }
+    struct kv_feed_input in = {.rest = kv_slice(secret + CHANNEL_KEY_BYTES, pairing.bytes.size - CHANNEL_KEY_BYTES)};
+    (void)kv_feed_get_bytes(&in, SIZE_MAX);
+    memcpy(secret, kv_feed_get_bytes(&in, SIZE_MAX).data, CHANNEL_KEY_BYTES);
+    ck_assert(pairing_fence(&p->link, &pairing, &state) == KV_OK && state == PRIMARY_RUNS);
+    pairing_close(&pairing);
+}
+
+/* After two switchovers, the standby has been archived itself. */
+START_TEST(a_reader_of_the_archive_cannot_fence)
+{
+    world_begin(1);
+    step(SWITCH);
+    step(SWITCH);
+    process_start(&world.command, other(world.primary), reader_main);
+    WORLD_UNTIL(!world.command.is_running)
+    primary_check();
     world_end();
 }
 END_TEST
@@ -623,12 +864,13 @@ START_TEST(a_withdrawn_offer_cannot_be_accepted)
 }
 END_TEST
 
-/* A full archive stops growing although the primary runs. */
+/* A full archive stops growing although the primary runs, out of reach. */
 START_TEST(a_full_archive_gives_no_second_primary)
 {
     world_begin(1);
     struct site *next = other(world.primary);
     world.is_archive_full = true;
+    sites_connect(next, false);
     ck_assert_int_eq(promote(next, PROMOTION_PLAIN, 0), KV_CONDITION);
     world.is_archive_full = false;
     primary_check();
@@ -637,13 +879,14 @@ START_TEST(a_full_archive_gives_no_second_primary)
 }
 END_TEST
 
-/* The first promotion does not find the archive, as when the operator mistypes its place. */
+/* The first promotion does not find the archive, as when the operator mistypes its place, nor the primary. */
 START_TEST(a_repeated_promotion_fences_the_old_primary)
 {
     world_begin(1);
     struct site *old = world.primary, *next = other(old);
     const struct promotion *result = &world.command.promotion;
     world.is_archive_lost = true;
+    sites_connect(next, false);
     ck_assert_int_eq(promote(next, PROMOTION_FORCED, 0), KV_OK);
     world.is_archive_lost = false;
     ck_assert_int_eq(promote(next, PROMOTION_PLAIN, 0), KV_OK);
@@ -801,6 +1044,10 @@ int main(void)
     tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(STEP_COUNT, 2 * STEP_COUNT));
     tcase_add_loop_test(c, a_promotion_needs_no_archive, 0, unit_sized(3, 9));
     tcase_add_loop_test(c, a_large_moment_shows_whole, 0, unit_sized(1, 3));
+    tcase_add_loop_test(c, a_promotion_leaves_no_second_primary, 0, HINDRANCE_COUNT);
+    tcase_add_test(c, no_users_holds_through_a_drill_and_a_switchover);
+    tcase_add_test(c, a_follower_refuses_an_archived_cluster);
+    tcase_add_test(c, a_reader_of_the_archive_cannot_fence);
     tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
     tcase_add_test(c, a_full_archive_gives_no_second_primary);
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
