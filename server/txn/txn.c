@@ -13,10 +13,7 @@ bool txn_init(struct worker *w, const struct script_host *host)
     struct txn_state *s = w->txn = calloc(1, sizeof *w->txn);
     if (s == NULL) return false;
     s->ready_end = &s->ready;
-    s->account.is_pinned = true;
     kv_list_init(&s->lingering);
-    kv_list_init(&s->logging);
-    kv_list_init(&s->logged);
     txn_pacing_init(&s->pacing);
     s->scripts = scripts_create(w, host);
     s->scheduler = scheduler_create(w);
@@ -27,7 +24,6 @@ void txn_free(struct worker *w)
 {
     if (w->txn == NULL) return;
     txn_drivers_free(w);
-    one_phase_free_all(w);
     scheduler_destroy(w->txn->scheduler);
     scripts_destroy(w->txn->scripts);
     placeholders_free(w->txn->placeholders);

@@ -1,6 +1,5 @@
 #ifndef SERVER_TXN_BATCH_H
 #define SERVER_TXN_BATCH_H
-#include "client/base/map.h"
 #include "server/commands/exec.h"
 
 /* The log entry TXBATCH: the effects of transactions that a partition's leader has executed (txn/commit/batch.h), and
@@ -25,28 +24,8 @@ struct txn_batch_header {
 void txn_batch_header_put(const struct txn_batch_header *h, uint8_t out[TXN_BATCH_HEADER_BYTES]);
 bool txn_batch_header_parse(struct kv_slice bytes, struct txn_batch_header *out);
 
-/* A state that passes reads on to one partition's rows, and lists them. A read that the partition cannot answer is a
- * fault of the execution, and so is every later one until `obstacle` and the counts are reset. */
-enum txn_obstacle { TXN_NO_OBSTACLE, TXN_FOREIGN_KEY, TXN_LOCKED_KEY, TXN_TOO_MANY_KEYS };
-struct txn_reader {
-    struct exec_state state;
-    /* Set by the caller. */
-    struct exec_state *base;
-    struct kv_range range;
-    uint64_t logged_clock_ms, clock_ms; /* the group clock; that of the execution */
-    uint64_t dedup_retention_ms;
-    bool (*is_locked)(struct txn_reader *r, struct kv_slice key);
-
-    enum txn_obstacle obstacle;
-    struct kv_key obstacle_key; /* that is foreign or locked */
-    uint32_t miss_count; /* for txn_listings */
-    uint32_t key_count;  /* listed */
-    bool needs_clock;    /* a key has expired only by the execution's clock, so the log must get that clock (R14) */
-    struct kv_buf reads;
-    struct kv_map seen; /* hash of each key of `reads` -> 1 + where it stands there */
-};
-void txn_reader_init(struct txn_reader *r); /* after the caller's fields are set, and the others zeroed */
-void txn_reader_free(struct txn_reader *r);
-/* Lists a key unless it is listed. Errors as from the state, but KV_NOT_FOUND. */
-enum kv_err txn_reader_note(struct txn_reader *r, struct kv_slice key);
+/* Validates what an execution without locks has read, for TXBATCH and for votes. `row` names a key or a dedup record,
+ * and its value is the header that was read, or empty if the row was missing. Returns whether that still holds, and
+ * replaces the value by the current row, which is empty if it is missing. */
+bool txn_read_holds(struct exec *x, struct store_row *row);
 #endif

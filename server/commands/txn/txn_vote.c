@@ -1,8 +1,8 @@
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "server/commands/collection/element_key.h"
-#include "server/commands/dedup.h"
 #include "server/commands/exec_command.h"
+#include "server/commands/txn/txn_batch.h"
 #include "server/commands/txn/txn_participant.h"
 
 /* What a partition does with votes. The numbers refer to the invariants in txn_vote.h. */
@@ -127,29 +127,28 @@ static bool has_record(struct exec *x, struct kv_slice key, struct kv_slice subs
 {
     for (size_t at = 0; at + STORE_SUB_BYTES <= subs.size && !MUTANT(txn_vote_ignores_record); at += STORE_SUB_BYTES) {
         struct store_row row = {.class = STORE_DEDUP, .key = key, .sub = kv_slice(subs.data + at, STORE_SUB_BYTES)};
-        if (exec_get_row(x, &row) && dedup_is_retained(row.value, x->dedup_retention_ms, x->clock_ms)) return true;
+        if (!txn_read_holds(x, &row)) return true;
     }
     return false;
 }
 
-/* Returns whether a key is unlocked, and still as the execution read it. Comparing row headers is enough: a header has
- * the version, the deadline and a checksum of the head, and every change of an element rewrites the head. */
+/* Returns whether a key is unlocked, and still as the execution read it. */
 static bool still_holds(struct participant *p, const struct txn_item *item, uint64_t clock_ms)
 {
     struct exec *x = p->x;
-    struct store_row row = {.class = STORE_DATA, .key = item->key};
     struct txn_proposal proposal;
     struct txn_lock lock;
     struct value v;
     if (item->grant.index != 0 || participant_get_lock(p, item->key, &lock)) return false;
     if (!txn_proposal_parse(item->data, &proposal) || has_record(x, item->key, proposal.subs)) return false;
     if (x->rule->kind != KV_KEY_HASH && element_range_cuts(x->rule->kind, x->range, item->key)) return false;
-    if (!exec_get_row(x, &row)) return proposal.header.size == 0 || MUTANT(txn_vote_ignores_deletion);
+    struct store_row row = {.class = STORE_DATA, .key = item->key, .value = proposal.header};
+    bool is_same = txn_read_holds(x, &row);
+    if (row.value.size == 0) return is_same || MUTANT(txn_vote_ignores_deletion);
     if (value_read(row.key, row.value, &v) != KV_OK) {
         x->failed = KV_CORRUPT;
         return false;
     }
-    bool is_same = kv_slice_eq(kv_slice(row.value.data, VALUE_HEADER_BYTES), proposal.header);
     return (is_same || MUTANT(txn_vote_unvalidated)) && has_clear_deadlines(x, &v, clock_ms);
 }
 

@@ -1,15 +1,12 @@
-#include "server/txn/commit/batch.h"
+#include "server/txn/commit/coordinator.h"
 
-void txn_batch_init(struct txn_batch *b, struct worker *w)
-{
-    *b = (struct txn_batch){.w = w};
-    kv_list_init(&b->members);
-}
+/* The numbers refer to the invariants in batch.h. */
 
 void txn_batch_add(struct txn_batch *b, struct txn_member *m)
 {
+    struct coordinator *c = coordinator_of(b);
     assert(m->batch == NULL && m->request != NULL && !b->is_committing);
-    assert(txn_member_is_in_order(m, b));
+    assert(txn_member_is_in_order(m, b) || c->machine.mode == COMMIT_LARGE);
     kv_list_append(&b->members, &m->in_batch);
     b->member_count++;
     m->batch = b;
@@ -22,13 +19,15 @@ void txn_batch_add(struct txn_batch *b, struct txn_member *m)
     m->scripts.ticket = m->guest.is_guest ? m->guest.header.ticket : request_client(m->request)->ticket;
     m->scripts.access_version = m->guest.is_guest ? m->guest.header.access_version : 0;
     if (m->guest.is_guest) m->scripts.audience = &m->guest.header.audience;
+    m->is_late = b->is_started && c->driver.sent_end == c->driver.slot_count;
+    if (b->is_started) (void)coordinator_charge(c);
 }
 
-struct txn_member *txn_batch_first_open(const struct txn_batch *b)
+bool txn_batch_is_open(const struct txn_batch *b)
 {
     for (struct kv_list *at = b->members.next; at != &b->members; at = at->next)
-        if (txn_member_at(at)->request != NULL) return txn_member_at(at);
-    return NULL;
+        if (txn_member_at(at)->request != NULL) return true;
+    return false;
 }
 
 static void restore_deadline(struct txn_member *m)
@@ -56,11 +55,6 @@ void txn_batch_remove(struct txn_member *m)
     txn_note_news(m->w);
 }
 
-void txn_batch_dissolve(struct txn_batch *b)
-{
-    kv_list_each(at, &b->members) txn_batch_remove(txn_member_at(at));
-}
-
 uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns)
 {
     uint64_t due_ns = worker_event_now_ns(b->w) + step_ns, last_ns = 0;
@@ -78,11 +72,4 @@ uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns)
         if (m->patient_ns != 0 && (b->patient_ns == 0 || m->patient_ns < b->patient_ns)) b->patient_ns = m->patient_ns;
     }
     return last_ns;
-}
-
-void txn_batch_count_ending(struct txn_batch *b, enum txn_ending ending)
-{
-    assert(b->is_started && !b->has_ended);
-    b->has_ended = true;
-    b->w->txn->endings[ending]++;
 }

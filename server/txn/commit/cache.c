@@ -13,8 +13,6 @@
 enum {
     MISSED_KEYS_BYTES_MAX = 12 << 20, /* these two keep a step within a log entry */
     MISSED_WANTS_BYTES_MAX = 4 << 20,
-    GUESSED_KEYS_BYTES_MAX = 128 << 10, /* Beyond this limit or the next, a key counts as a miss. */
-    GUESSED_VALUE_BYTES_MAX = 4 << 20,
     ROW_OVERHEAD_BYTES = sizeof(struct overlay_change) + 16 /* with that of malloc() */
 };
 
@@ -61,12 +59,18 @@ const struct txn_key *txn_cache_owner(struct txn_cache *c, const struct store_op
     return element_owner(c, change->kind == STORE_DELETE_RANGE ? change->range.from : change->row.key);
 }
 
+struct kv_slice txn_cache_head(const struct txn_cache *c, struct kv_slice key)
+{
+    const struct overlay_change *head =
+        overlay_change_of(&c->rows, &(struct store_row){.class = STORE_DATA, .key = key});
+    return head != NULL && head->op.kind == STORE_PUT ? head->op.row.value : kv_slice(NULL, 0);
+}
+
 static bool peek(struct txn_cache *c, const struct txn_key *key, struct value *out)
 {
-    struct kv_slice row;
-    if (c->rows.state.get(&c->rows.state, key->key, &row) != KV_OK) return false;
-    value_peek(row, out);
-    return true;
+    struct kv_slice row = txn_cache_head(c, key->key);
+    if (row.size > 0) value_peek(row, out);
+    return row.size > 0;
 }
 
 bool txn_cache_has_expiry(struct txn_cache *c, uint64_t after_ms, uint64_t until_ms)
@@ -77,56 +81,19 @@ bool txn_cache_has_expiry(struct txn_cache *c, uint64_t after_ms, uint64_t until
     return false;
 }
 
-/* ---- guesses ---- */
+/* ---- elements from local replicas ---- */
 
-static enum kv_err add_row(struct txn_cache *c, const struct store_op *change);
-
-struct txn_basis txn_cache_basis(struct txn_cache *c, struct kv_slice key)
-{
-    const struct overlay_change *head =
-        overlay_change_of(&c->rows, &(struct store_row){.class = STORE_DATA, .key = key});
-    return txn_basis_of(head != NULL && head->op.kind == STORE_PUT ? head->op.row.value : kv_slice(NULL, 0));
-}
-
-void txn_cache_use_view(struct txn_cache *c, struct txn_view *view, bool guesses)
+void txn_cache_use_view(struct txn_cache *c, struct txn_view *view)
 {
     c->view = view;
-    c->guesses = guesses;
     c->rows.cuts_pages = view != NULL;
-    for (uint32_t i = 0; view != NULL && !guesses && i < c->plan->key_count; i++) {
+    for (uint32_t i = 0; view != NULL && i < c->plan->key_count; i++) {
         struct kv_slice key = c->plan->keys[i].key, row;
-        struct txn_basis own = txn_cache_basis(c, key);
+        struct txn_basis own = txn_basis_of(txn_cache_head(c, key));
         if (!own.has_rows || !txn_view_load(view, key, &row) || row.size == 0) continue;
         if (memcmp(row.data, own.header, sizeof own.header) == 0 || MUTANT(txn_view_of_other_head))
             (void)txn_view_allow(view, key); /* Otherwise its elements are fetched. */
     }
-}
-
-bool txn_cache_guess(struct txn_cache *c, struct kv_slice key)
-{
-    struct store_op head = {.row = {.class = STORE_DATA, .key = key}};
-    if (!txn_view_load(c->view, key, &head.row.value)) return false;
-    size_t bytes = c->value_bytes + head.row.value.size;
-    if (bytes > GUESSED_VALUE_BYTES_MAX || bytes > server_limits.txn_read_bytes) return false;
-    head.kind = head.row.value.size > 0 ? STORE_PUT : STORE_DELETE;
-    return (!txn_basis_of(head.row.value).has_rows || txn_view_allow(c->view, key)) && add_row(c, &head) == KV_OK;
-}
-
-enum kv_err txn_cache_drop_guess(struct txn_cache *c, struct kv_slice key)
-{
-    return add_row(c, &(struct store_op){.kind = STORE_DELETE, .row = {.class = STORE_DATA, .key = key}});
-}
-
-/* Takes an undeclared key from the view. After a miss the result of the execution is dropped, so no further key is
- * guessed. This also keeps the view from loading a key twice. */
-static bool guess_found_key(struct txn_cache *c, struct kv_slice key)
-{
-    if (!c->guesses || c->miss_count > 0 || c->missed_keys.size > GUESSED_KEYS_BYTES_MAX || !txn_cache_guess(c, key))
-        return false;
-    txn_item_put(&c->missed_keys, &(struct txn_item){.key = key});
-    if (c->found != NULL) txn_item_put(c->found, &(struct txn_item){.key = key});
-    c->miss_count += c->missed_keys.failed;
-    return true;
 }
 
 static struct exec_state *view_of_element(const struct txn_cache *c, struct kv_slice element)
@@ -178,7 +145,6 @@ static enum kv_err get_row(struct exec_state *s, struct store_row *row)
     struct txn_cache *c = container_of(s, struct txn_cache, below);
     if (row->class == STORE_ELEMENTS) return get_element(c, row);
     if (row->class != STORE_DATA || txn_plan_find(c->plan, row->key) != NULL) return KV_NOT_FOUND;
-    if (guess_found_key(c, row->key)) return c->rows.state.get_row(&c->rows.state, row);
     bool is_new;
     uint64_t hash = kv_hash64(row->key, 0);
     enum kv_err err = count_miss(c, hash, &is_new);
@@ -325,6 +291,12 @@ static enum kv_err add_row(struct txn_cache *c, const struct store_op *change)
     *read_bytes += bytes;
     c->single_bytes += bytes + ROW_OVERHEAD_BYTES;
     return KV_OK;
+}
+
+enum kv_err txn_cache_put(struct txn_cache *c, struct kv_slice key, struct kv_slice row)
+{
+    return add_row(c, &(struct store_op){.kind = row.size > 0 ? STORE_PUT : STORE_DELETE,
+                                         .row = {.class = STORE_DATA, .key = key, .value = row}});
 }
 
 /* Takes the rows of a range off `changes`, where they follow it in either order. The answer for a single row may come

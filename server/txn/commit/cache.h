@@ -24,7 +24,6 @@ struct txn_cache {
     struct kv_buf *found;       /* gets each key that is missed once, even if another has missed it; may be NULL */
     struct txn_view *view;      /* txn_cache_use_view() sets it. */
     /* private */
-    bool guesses;
     struct extents extents; /* ranges of elements; single ones are in `rows` */
     struct read_ahead ahead;
     struct kv_map missed;            /* hashes of the misses */
@@ -44,15 +43,11 @@ void txn_cache_clear(struct txn_cache *c); /* and frees its memory */
 void txn_cache_forget_misses(struct txn_cache *c);
 /* Takes the rows of a step's answer. KV_TOO_BIG: over a limit; KV_NO_MEMORY. */
 enum kv_err txn_cache_add(struct txn_cache *c, struct kv_slice changes);
-/* Lets executions read the elements of a key from a view, if that has the same head as the cache. With `guesses`, a key
- * that the plan lacks is taken from the view too; it is added to missed_keys, but counts as no miss. NULL ends that. */
-void txn_cache_use_view(struct txn_cache *c, struct txn_view *view, bool guesses);
-/* Copies the row of a key from the view into the cache. Returns false if the view lacks it, or if it is too large. */
-bool txn_cache_guess(struct txn_cache *c, struct kv_slice key);
-/* Marks a guessed key as missing, until txn_cache_add() brings its current row. */
-enum kv_err txn_cache_drop_guess(struct txn_cache *c, struct kv_slice key);
-/* Returns what executions have read of a key, which must be in the plan. */
-struct txn_basis txn_cache_basis(struct txn_cache *c, struct kv_slice key);
+/* Lets executions read the elements of a key from a view, if that has the same head as the cache. NULL ends that. */
+void txn_cache_use_view(struct txn_cache *c, struct txn_view *view);
+/* These two set and return the row of a key of the plan. An empty row stands for a missing key. */
+enum kv_err txn_cache_put(struct txn_cache *c, struct kv_slice key, struct kv_slice row);
+struct kv_slice txn_cache_head(const struct txn_cache *c, struct kv_slice key);
 size_t txn_cache_bytes(const struct txn_cache *c); /* its memory */
 /* Before a fetch: adds read-ahead to missed_wants. False: out of memory. */
 bool txn_cache_plan_fetch(struct txn_cache *c);

@@ -4,6 +4,7 @@
 
 #include "server/cluster/map.h"
 #include "server/replica/group/group.h"
+#include "server/request/subrequest.h"
 
 /* A reply only records its result and marks the driver ready. txn_drivers_run() does the rest, because replies arrive
  * in the middle of applying an entry. */
@@ -17,28 +18,35 @@ enum {
 
 /* What each phase sends (txn_step.h). */
 static const struct {
+    const char *name;
     enum kv_op op;
     bool sends_data; /* item.data */
     uint32_t flags;  /* These are added to those of the driver's header. */
 } steps[TXN_PHASES] = {
-    [TXN_READ] = {KV_OP_TXREAD, false, 0},
-    [TXN_VALIDATE] = {KV_OP_TXREAD, false, TXN_STEP_NO_ROWS},
-    [TXN_VOTE] = {KV_OP_TXLOCK, true, TXN_STEP_VOTE},
-    [TXN_LOCK] = {KV_OP_TXLOCK, true, 0},
-    [TXN_COMMIT] = {KV_OP_TXCOMMIT, true, 0},
-    [TXN_RESOLVE] = {KV_OP_TXRESOLVE, true, 0},
-    [TXN_FORGET] = {KV_OP_TXFORGET, false, 0},
-    [TXN_ABORT] = {KV_OP_TXABORT, false, 0},
-    [TXN_FENCE] = {KV_OP_TXABORT, false, TXN_STEP_FENCES},
-    [TXN_WITHDRAW] = {KV_OP_TXABORT, false, TXN_STEP_FENCES | TXN_STEP_WITHDRAWS},
-    [TXN_STATUS] = {KV_OP_TXSTATUS, false, 0},
-    [TXN_FETCH] = {KV_OP_TXFETCH, true, 0},
-    [TXN_STAGE] = {KV_OP_TXSTAGE, true, 0},
-    [TXN_PREPARE] = {KV_OP_TXPREPARE, true, 0},
-    [TXN_PARTITION_LOCK] = {KV_OP_TXPARTLOCK, false, 0},
-    [TXN_PARTITION_CHECK] = {KV_OP_TXPARTCHECK, false, 0},
-    [TXN_PARTITION_UNLOCK] = {KV_OP_TXPARTLOCK, false, 0},
+    [TXN_READ] = {"read", KV_OP_TXREAD, false, 0},
+    [TXN_VALIDATE] = {"validate", KV_OP_TXREAD, false, TXN_STEP_NO_ROWS},
+    [TXN_VOTE] = {"vote", KV_OP_TXLOCK, true, TXN_STEP_VOTE},
+    [TXN_LOCK] = {"lock", KV_OP_TXLOCK, true, 0},
+    [TXN_COMMIT] = {"commit", KV_OP_TXCOMMIT, true, 0},
+    [TXN_RESOLVE] = {"resolve", KV_OP_TXRESOLVE, true, 0},
+    [TXN_FORGET] = {"forget", KV_OP_TXFORGET, false, 0},
+    [TXN_ABORT] = {"abort", KV_OP_TXABORT, false, 0},
+    [TXN_FENCE] = {"fence", KV_OP_TXABORT, false, TXN_STEP_FENCES},
+    [TXN_WITHDRAW] = {"withdraw", KV_OP_TXABORT, false, TXN_STEP_FENCES | TXN_STEP_WITHDRAWS},
+    [TXN_STATUS] = {"status", KV_OP_TXSTATUS, false, 0},
+    [TXN_FETCH] = {"fetch", KV_OP_TXFETCH, true, 0},
+    [TXN_STAGE] = {"stage", KV_OP_TXSTAGE, true, 0},
+    [TXN_PREPARE] = {"prepare", KV_OP_TXPREPARE, true, 0},
+    [TXN_PARTITION_LOCK] = {"list", KV_OP_TXPARTLOCK, false, 0},
+    [TXN_PARTITION_CHECK] = {"check", KV_OP_TXPARTCHECK, false, 0},
+    [TXN_PARTITION_UNLOCK] = {"unlock", KV_OP_TXPARTLOCK, false, 0},
+    [TXN_ENTRY] = {"entry", KV_OP_TXCONFIRM, false, 0},
 };
+
+const char *txn_phase_name(enum txn_phase phase)
+{
+    return steps[phase].name;
+}
 
 void txn_drivers_free(struct worker *w)
 {
@@ -103,7 +111,7 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
     d->is_in_doubt = false;
     d->is_instant = true;
     d->awaited = (struct txn_awaited){0};
-    d->failure = (struct kv_reply){.err = KV_TIMEOUT};
+    d->reply = (struct kv_reply){.err = KV_TIMEOUT};
     mark_due(d, first, end, true);
     make_ready(d);
 }
@@ -158,7 +166,7 @@ void txn_driver_end(struct txn_driver *d)
 {
     assert(d->open == 0 && !d->is_ready);
     kv_list_remove(&d->lingering);
-    *d->link = d->next;
+    if (d->link != NULL) *d->link = d->next;
     if (d->next != NULL) d->next->link = d->link;
     d->ops->destroy(d);
 }
@@ -242,16 +250,21 @@ static bool has_time_at(struct txn_driver *d, uint64_t at_ns)
     return true;
 }
 
+static void keep_reply(struct txn_driver *d, const struct kv_reply *reply)
+{
+    size_t size = reply->detail.size < sizeof d->detail ? reply->detail.size : sizeof d->detail;
+    if (size > 0) memcpy(d->detail, reply->detail.data, size);
+    d->reply = *reply;
+    d->reply.value = kv_slice(NULL, 0);
+    d->reply.detail = kv_slice(d->detail, size);
+}
+
 static void step_failed(struct txn_driver *d, const struct kv_reply *reply)
 {
     if (reply->applied == KV_APPLIED_MAYBE) d->is_in_doubt = true;
     if (d->err != KV_OK) return;
-    size_t size = reply->detail.size < sizeof d->detail ? reply->detail.size : sizeof d->detail;
-    if (size > 0) memcpy(d->detail, reply->detail.data, size);
+    keep_reply(d, reply);
     d->awaited = txn_awaited_of(reply);
-    d->failure = *reply;
-    d->failure.value = kv_slice(NULL, 0);
-    d->failure.detail = kv_slice(d->detail, size);
     d->retry_ns = env_now_ns(d->w->env) + KV_MS(RETRY_MS);
     bool may_retry = txn_error_is_transient(reply->err) && !(reply->err == KV_NO_LEADER && d->roams);
     /* A retry just before the deadline could only replace this error by a vaguer one. */
@@ -297,7 +310,31 @@ static void step_done(struct request *r, const struct kv_reply *reply)
     mark_due(d, first + answer.count, end < d->end ? end : d->end, true);
 }
 
+static void entry_done(struct request *r, const struct kv_reply *reply)
+{
+    struct txn_driver *d = r->owner;
+    assert(d->phase == TXN_ENTRY && d->open == 1);
+    d->open = 0;
+    d->err = reply->err;
+    d->is_in_doubt = reply->applied == KV_APPLIED_MAYBE;
+    keep_reply(d, reply);
+    make_ready(d);
+}
+
 /* ---- sending ---- */
+
+struct request *txn_driver_begin_entry(struct txn_driver *d)
+{
+    struct subrequest entry = {.op = steps[TXN_ENTRY].op, .done = entry_done, .owner = d};
+    struct request *r =
+        subrequest_make_step(d->w, (struct subrequest_origin){d->keyspace, false, d->patient_ns}, entry);
+    txn_driver_begin(d, TXN_ENTRY, 0, 0);
+    d->open = r != NULL;
+    if (r != NULL) return r;
+    d->reply = TXN_BUSY("the node is over limit.queue");
+    d->err = KV_BUSY;
+    return NULL;
+}
 
 uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key)
 {
@@ -307,10 +344,12 @@ uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key)
 
 /* The request borrows `args` and the worker's message buffer until it is started. NULL: over a limit. */
 static struct request *step_make(struct txn_driver *d, enum txn_phase phase, const struct txn_step *header,
-                                 uint32_t first, uint32_t end, struct kv_slice args[2])
+                                 uint32_t first, uint32_t end, struct kv_slice args[2], struct subrequest step)
 {
-    enum kv_op op = steps[phase].op;
-    assert(txn_is_step(op));
+    step.op = steps[phase].op;
+    step.args = args;
+    step.arg_count = 2;
+    assert(txn_is_step(step.op));
     assert(first < end);
     struct kv_buf *message = &d->w->txn->message;
     kv_buf_clear(message);
@@ -320,13 +359,10 @@ static struct request *step_make(struct txn_driver *d, enum txn_phase phase, con
         if (!steps[phase].sends_data) item.data.size = 0;
         txn_item_put(message, &item);
     }
-    struct request *r = message->failed ? NULL : request_make(d->w);
-    if (r == NULL) return NULL;
     args[0] = d->slots[first].item.key;
     args[1] = kv_buf_slice(message);
-    r->body = (struct kv_request){.op = op, .args = args, .arg_count = 2, .keyspace = d->keyspace, .roams = d->roams};
-    r->internal = true;
-    return r;
+    return message->failed ? NULL
+                           : subrequest_make_step(d->w, (struct subrequest_origin){d->keyspace, d->roams, 0}, step);
 }
 
 /* The end of the due keys from d->first on that share a partition, as far as this worker knows. A step that returns
@@ -373,20 +409,18 @@ static void send_next(struct txn_driver *d, uint64_t now_ns)
     header.flags |= steps[d->phase].flags;
     struct kv_slice args[2];
     enum txn_phase phase = phase_of_step(d, first);
-    struct request *r = step_make(d, phase, &header, first, phase == TXN_COMMIT ? d->slot_count : end, args);
+    struct subrequest step = {.deadline_ns = d->deadline_ns, .done = step_done, .owner = d};
+    if (step.deadline_ns > now_ns + KV_MS(STEP_MS_MAX)) step.deadline_ns = now_ns + KV_MS(STEP_MS_MAX);
+    step.owner_id = (uint64_t)first << 32 | end;
+    struct request *r = step_make(d, phase, &header, first, phase == TXN_COMMIT ? d->slot_count : end, args, step);
     if (r == NULL) {
-        step_failed(d, &(struct kv_reply){.err = KV_BUSY, .detail = kv_str("the node is over limit.queue")});
+        step_failed(d, &TXN_BUSY("the node is over limit.queue"));
         return;
     }
-    uint64_t left_ms = (d->deadline_ns - now_ns) / KV_MS(1) + 1;
-    r->body.deadline_ms = left_ms < STEP_MS_MAX ? (uint32_t)left_ms : STEP_MS_MAX;
     if (d->phase == TXN_READ && (d->must_guess || (d->may_guess && is_worth_guessing(d->w, args[0])))) {
         r->body.level = KV_LEVEL_ANY;
         d->has_guessed = true;
     }
-    r->done = step_done;
-    r->owner = d;
-    r->owner_id = (uint64_t)first << 32 | end;
     mark_due(d, first, end, false);
     if (end > d->sent_end) d->sent_end = end;
     d->open++;
@@ -409,7 +443,7 @@ static void advance(struct txn_driver *d)
     bool is_serial = d->phase == TXN_PREPARE || d->phase == TXN_PARTITION_LOCK ||
                      (d->phase == TXN_LOCK && (waits || d->header.id.grant.index == 0));
     while (d->err == KV_OK && d->retry_ns == 0 && has_due(d) && (!is_serial || d->open == 0)) {
-        if (!has_time_at(d, now_ns)) d->err = d->failure.err;
+        if (!has_time_at(d, now_ns)) d->err = d->reply.err;
         else send_next(d, now_ns);
     }
     d->is_instant &= d->open == 0 && !has_due(d) && !d->has_guessed;
@@ -428,9 +462,8 @@ void txn_drivers_run(struct worker *w)
 }
 
 /* A lost renewal costs at most a restart of the transaction, which its commit finds out. */
-static void renewed(struct request *r, const struct kv_reply *reply)
+static void renewed(struct request *, const struct kv_reply *)
 {
-    (void)r, (void)reply;
 }
 
 /* In a partition whose lock is lost, the listing may wait for a transaction that in turn waits for one of its other
@@ -450,13 +483,12 @@ static void renew(struct txn_driver *d, enum txn_phase phase, uint32_t slot)
     struct kv_slice args[2];
     uint32_t flags = d->has_lost_partition ? TXN_STEP_ENDS : TXN_STEP_RENEW;
     struct txn_step header = {.id = d->header.id, .flags = flags, .ttl_ms = d->header.ttl_ms};
-    struct request *r = step_make(d, phase, &header, slot, slot + 1, args);
-    if (r == NULL) return;
-    r->body.deadline_ms = 2 * RENEW_MS;
     bool holds_partition = phase == TXN_PARTITION_LOCK && !txn_is_passed_over(d->slots[slot].item.grant);
-    r->done = holds_partition ? partition_renewed : renewed;
-    r->owner_id = d->header.id.nonce[0];
-    request_start(r);
+    struct subrequest step = {.deadline_ns = worker_event_now_ns(d->w) + KV_MS(2 * RENEW_MS),
+                              .done = holds_partition ? partition_renewed : renewed,
+                              .owner_id = d->header.id.nonce[0]};
+    struct request *r = step_make(d, phase, &header, slot, slot + 1, args, step);
+    if (r != NULL) request_start(r);
 }
 
 void txn_drivers_tick(struct worker *w, uint64_t now_ns)

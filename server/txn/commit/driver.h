@@ -6,8 +6,8 @@
 #include "server/txn/locks/locks.h"
 
 /* A driver takes a transaction through its phases. In each phase it sends one kind of step for a run of keys: it
- * groups them by partition, regroups them after splits and merges, and retries until a deadline. Two-phase batches,
- * large commands and recovery embed a driver, and decide which phase comes next. */
+ * groups them by partition, regroups them after splits and merges, and retries until a deadline. Coordinators,
+ * listings and recovery embed a driver, and decide which phase comes next. */
 enum txn_phase {
     TXN_READ,     /* all keys, without locks */
     TXN_VALIDATE, /* the same again */
@@ -26,8 +26,18 @@ enum txn_phase {
     TXN_PARTITION_LOCK, /* These three have a key of each partition (listing.h). One after the other. */
     TXN_PARTITION_CHECK,
     TXN_PARTITION_UNLOCK,
+    TXN_ENTRY, /* This phase has the one entry of a one-phase batch, or its read. */
     TXN_PHASES
 };
+const char *txn_phase_name(enum txn_phase phase);
+
+/* TXN_WITHDRAW is included, because after that phase a batch handles the error of its prepares. */
+static inline bool txn_phase_locks(enum txn_phase phase)
+{
+    return phase == TXN_LOCK || phase == TXN_VOTE || phase == TXN_WITHDRAW;
+}
+
+constexpr size_t TXN_ENTRY_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10);
 
 /* A step asks for at most this many values. They fit its answer, since a string in pieces comes as its head. */
 constexpr uint32_t TXN_STEP_VALUES_MAX = KV_TXN_BYTES_MAX / (17 << 10);
@@ -78,7 +88,7 @@ struct txn_driver {
     uint32_t sent_end;       /* no key from here on has been sent */
     bool is_instant;         /* all steps were confirmed and answered at once, so nothing was applied in between */
     bool is_in_doubt;        /* a failed step may have been applied */
-    struct kv_reply failure; /* the last one; only `detail` of its slices is set */
+    struct kv_reply reply;   /* This is the last failure, or any reply to TXN_ENTRY. It has no value. */
     struct txn_awaited awaited; /* by that step */
 
     /* Private. */
@@ -95,6 +105,9 @@ struct txn_driver {
 
 /* Begins a phase for the slots [first, end). The first call registers the driver. No callback runs inside it. */
 void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
+/* Begins TXN_ENTRY, and returns a TXCONFIRM that the caller completes and starts. It is never repeated. Returns NULL if
+ * the phase has failed already. */
+struct request *txn_driver_begin_entry(struct txn_driver *d);
 void txn_driver_skip(struct txn_driver *d, uint32_t slot); /* Leaves a slot out of a phase that has just begun. */
 /* phase_ended() is called again, with the same result, once that time has come. */
 void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);

@@ -16,7 +16,8 @@ enum txn_ending {
 #define X(symbol, label) TXN_ENDING_##symbol,
     TXN_ENDINGS(X)
 #undef X
-    TXN_ENDING_COUNT
+    TXN_ENDING_COUNT,
+    TXN_ENDING_NONE = TXN_ENDING_COUNT
 };
 /* clang-format on */
 #endif

@@ -3,444 +3,325 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "client/wire/resp.h"
-#include "server/cluster/net/peer_clock.h"
 #include "server/commands/bulk/chunks.h"
 #include "server/commands/bulk/staging.h"
-#include "server/commands/exec_setup.h"
 #include "server/commands/full_disk.h"
-#include "server/core/feature.h"
-#include "server/pubsub/changes.h"
 #include "server/replica/group/state.h"
-#include "server/txn/commit/driver.h"
-#include "server/txn/commit/member.h"
+#include "server/txn/commit/coordinator.h"
 
-/* The coordinator of one large command. Like that of a transaction it keeps nothing durable, and recovery.c
- * finishes its work if it dies.
+/* A large command is a batch of one member, which executes a chunk at a time and stages the rows of each chunk. This
+ * file supplies its steps up to the commit (commands/bulk/staging.h).
  *
- *                      .-----------------------.
- *                      v                       |
- *   LOCK -> STAGE -> run a chunk -> STAGE -> FETCH
- *                      |
- *                      '-> STAGE -> COMMIT -> reply -> RESOLVE -> FORGET        before COMMIT, any failure -> ABORT
- *
- * The first STAGE has no rows: it makes the locks long ones, which reads pass, and ends a reservation. The last has
- * none either: it makes reads wait again (commands/bulk/staging.h).
- * A reservation stops the writes of its whole partition, and an ordinary lock the reads of its key. So it
- * makes the locks that it has long ones before it waits with a reservation, or for another large command.
- * It does not start again after an abort, since writes that were pipelined behind it may have gone on by then. */
-enum {
-    TTL_MS = 3000,
-    STEP_MS = 10000,     /* for a request without a deadline of its own; a STAGE may wait for a checkpoint */
-    FETCHES_IN_A_ROW = 4 /* a local FETCH is answered at once, so after so many the event loop gets a turn */
-};
+ * A reservation stops the writes of its whole partition, and an ordinary lock the reads of its key. So the command
+ * makes its locks long ones, which reads pass, as soon as it has them all or has to wait for another. It does not start
+ * again after an abort, since writes that were pipelined behind it may have gone on by then. */
+constexpr uint32_t TTL_MS = 3000;
+constexpr uint64_t STEP_MS = 10000; /* A TXSTAGE may wait for a checkpoint. */
+constexpr uint32_t RUNS_IN_A_ROW =
+    4; /* Local fetches are answered at once, so after that the event loop gets a turn. */
 
 struct large {
-    struct txn_driver driver;
-    struct request *request; /* NULL: it has ended. The plan's command must not be used then */
-    struct txn_plan plan;
+    struct txn_member member; /* The command's plan is that of the workspace. */
     struct chunks chunks;
-    struct kv_buf refusal; /* the reply of the ordinary path */
-    struct exec_events events;
-    uint8_t sequence_sub[STORE_SUB_BYTES];
-    bool has_sequence, is_evicted, has_all_locks;
-    uint32_t value_bytes_max;
-    uint32_t locked_count;   /* keys whose rows it has */
-    uint32_t resolved_count; /* keys that the commit itself has resolved */
-    uint32_t fetch_count, chunk_count;
-    uint64_t latest_ms, clock_ms; /* of the partitions' clocks; the same when they were locked, at which it runs */
-    uint64_t started_ns;
-    uint64_t deadline_ns; /* of the whole command */
-    struct budget_account account;
+    struct kv_buf refusal; /* The ordinary path has given this reply. */
+    uint32_t run_count, chunk_count;
+    uint64_t started_ns, deadline_ns; /* The deadline is that of the whole command. */
 };
 
-static struct large *large_of(struct txn_driver *d)
+size_t large_bytes(const struct large *l)
 {
-    return container_of(d, struct large, driver);
+    return chunks_bytes(&l->chunks);
 }
 
-static const uint8_t *sequence_of(const struct large *b)
+void large_free(struct large *l)
 {
-    return b->has_sequence ? b->sequence_sub : NULL;
+    if (l == nullptr) return;
+    chunks_free(&l->chunks);
+    kv_buf_free(&l->refusal);
+    txn_member_free(&l->member);
+    free(l);
 }
 
-/* ---- the client's request ---- */
-
-static struct request *detach(struct large *b)
+static enum commit_event fail(struct coordinator *c, enum kv_err err, const char *why)
 {
-    struct request *r = b->request;
-    b->request = NULL;
-    request_resume(r, b);
-    return r;
+    c->driver.reply = (struct kv_reply){.err = err, .phase = KV_PHASE_APPLY, .detail = kv_str(why)};
+    return coordinator_fail(c, err);
 }
 
-static void abandon(struct request *r, void *holder)
+static void begin_step_time(struct coordinator *c)
 {
-    struct large *b = holder;
-    if (b->driver.phase == TXN_COMMIT) request_doubt(r);
-    (void)detach(b);
+    struct txn_member *m = &c->large->member;
+    uint64_t step_ns = m->w->config->resp_deadline > KV_MS(STEP_MS) ? m->w->config->resp_deadline : KV_MS(STEP_MS);
+    uint64_t due_ns = worker_event_now_ns(m->w) + step_ns;
+    m->deadline_ns = c->driver.deadline_ns = due_ns < c->large->deadline_ns ? due_ns : c->large->deadline_ns;
+    m->expiry_ns = m->deadline_ns + KV_MS(TXN_GRACE_MS);
+    request_adopt_deadline(m->request, m->expiry_ns);
 }
 
-static void reply_value(struct large *b, struct kv_reply reply)
+/* ---- locking ---- */
+
+static enum commit_event lock_rest(struct coordinator *c)
 {
-    if (b->request == NULL) return;
-    reply.applied = KV_APPLIED_YES;
-    reply.phase = KV_PHASE_APPLY;
-    reply.node = b->driver.w->node_id;
-    reply.partition = txn_partition_id(b->driver.w, b->plan.first_key);
-    request_conclude(detach(b), &reply);
+    txn_workspace_drop_data(&c->space);
+    gather_ask_records(c);
+    enum kv_err err = txn_workspace_attach_asked(&c->space);
+    if (err != KV_OK) return coordinator_fail(c, err);
+    txn_driver_begin(&c->driver, TXN_LOCK, c->done_count, c->driver.slot_count);
+    return ON_NONE;
 }
 
-static void reply_failure(struct large *b, enum kv_err err, const char *why)
+/* A TXSTAGE without rows makes the first `count` locks long ones, and ends a reservation. */
+static enum commit_event mark_locks(struct coordinator *c, uint32_t count, uint32_t flags)
 {
-    const struct txn_driver *d = &b->driver;
-    if (b->request == NULL) return;
-    struct request *r = detach(b);
-    struct kv_reply reply = {.err = err, .phase = r->phase, .detail = why == NULL ? kv_slice(NULL, 0) : kv_str(why)};
-    if (why == NULL && d->failure.err == err) reply = d->failure;
-    if (err == KV_TOO_BIG && !request_may_have_applied(r)) reply.value = kv_buf_slice(&b->refusal);
-    reply.applied = request_applied(r);
-    reply.node = d->w->node_id;
-    request_conclude(r, &reply);
+    txn_workspace_drop_data(&c->space);
+    c->driver.header.flags = (c->driver.header.flags & ~(uint32_t)TXN_STEP_YIELDS) | flags;
+    txn_driver_begin(&c->driver, TXN_STAGE, 0, count);
+    return ON_NONE;
 }
 
-static void evict(struct budget_account *a, size_t bytes)
+/* The command may hold only its reservation. */
+static enum commit_event yield(struct coordinator *c)
 {
-    struct large *b = container_of(a, struct large, account);
-    b->is_evicted = true;
-    txn_note_eviction(b->driver.w, bytes);
+    assert(c->driver.header.id.grant.index != 0);
+    c->driver.slots[0].item.grant = c->driver.header.id.grant;
+    return mark_locks(c, c->done_count > 0 ? c->done_count : 1, 0);
 }
 
-/* ---- phases ---- */
-
-static void begin(struct large *b, enum txn_phase phase, uint32_t first, uint32_t end)
+/* Runs once all keys are locked. Leaders do not check a keyspace's budget for the steps of a transaction, and a SET of
+ * a long value reaches them only as such steps. */
+static enum commit_event admit(struct coordinator *c)
 {
-    struct txn_driver *d = &b->driver;
-    uint64_t step_ns = d->w->config->resp_deadline > KV_MS(STEP_MS) ? d->w->config->resp_deadline : KV_MS(STEP_MS);
-    d->deadline_ns = worker_event_now_ns(d->w) + step_ns;
-    if (d->deadline_ns > b->deadline_ns) d->deadline_ns = b->deadline_ns;
-    request_adopt_deadline(b->request, d->deadline_ns + KV_MS(TXN_GRACE_MS));
-    txn_driver_begin(d, phase, first, end);
-}
-
-static void release(struct large *b)
-{
-    for (uint32_t i = 0; i < b->driver.slot_count; i++) b->driver.slots[i].item.data = kv_slice(NULL, 0);
-    chunks_free(&b->chunks);
-    budget_charge(&b->driver.w->budget, &b->account, 0);
-}
-
-static void give_up(struct large *b, enum kv_err err, const char *why)
-{
-    reply_failure(b, err, why);
-    release(b);
-    txn_driver_begin_cleanup(&b->driver, TXN_ABORT, 0, b->driver.slot_count);
-}
-
-/* Sends the keys' data with a step, from the first key that has any to the last. False: none has. */
-static bool send_data(struct large *b, enum txn_phase phase)
-{
-    uint32_t first = UINT32_MAX, end = 0;
-    for (uint32_t i = 0; i < b->plan.key_count; i++) {
-        struct kv_slice data = b->driver.slots[i].item.data = kv_buf_slice(&b->chunks.keys[i].data);
-        if (data.size > 0 && first > i) first = i;
-        if (data.size > 0) end = i + 1;
-    }
-    if (phase == TXN_COMMIT) begin(b, phase, 0, 1); /* also without effects: it proves that the locks were still held */
-    else if (end > 0) begin(b, phase, first, end);
-    return end > 0;
-}
-
-/* False: the keyspace was dropped, and the command has given up. */
-static bool context_init(struct large *b, struct exec *context)
-{
-    struct worker *w = b->driver.w;
-    const struct kv_key_rule *rule = txn_rule(w, b->driver.keyspace);
-    if (rule == NULL) {
-        give_up(b, KV_NO_KEYSPACE, "it was dropped");
-        return false;
-    }
-    exec_init(context, &(struct exec_setup){.scope = EXEC_SCOPE_ALL_KEYS,
-                                            .rule = rule,
-                                            .feature = feature_level(w),
-                                            .value_bytes_max = b->value_bytes_max,
-                                            .clock_ms = b->clock_ms,
-                                            .latest_ms = peer_clock_latest_ms(w),
-                                            .dedup_retention_ms = b->clock_ms, /* it was sent only what is retained */
-                                            .state = EXEC_ABSENT,
-                                            .place = EXEC_ABSENT,
-                                            .range = EXEC_ABSENT,
-                                            .locked = &b->plan,
-                                            .events = changes_are_wanted(w, CHANGES_EVENTS) ? &b->events : EXEC_ABSENT,
-                                            .unranked = &w->replicas->ranking.wanted,
-                                            .uses = w->replicas->has_budgets ? w->replicas->uses : EXEC_ABSENT});
-    return true;
-}
-
-/* A STAGE of the first keys, without rows. */
-static void mark_locks(struct large *b, uint32_t count, uint32_t flags)
-{
-    struct txn_driver *d = &b->driver;
-    for (uint32_t i = 0; i < count; i++) d->slots[i].item.data = kv_slice(NULL, 0);
-    d->header.flags = (d->header.flags & ~(uint32_t)TXN_STEP_YIELDS) | flags;
-    begin(b, TXN_STAGE, 0, count);
-}
-
-static void lock_rest(struct large *b)
-{
-    struct txn_driver *d = &b->driver;
-    for (uint32_t i = b->locked_count; i < d->slot_count; i++)
-        if (b->has_sequence && kv_slice_eq(d->slots[i].item.key, b->plan.first_key))
-            d->slots[i].item.data = kv_slice(b->sequence_sub, sizeof b->sequence_sub);
-    begin(b, TXN_LOCK, b->locked_count, d->slot_count);
-}
-
-/* The command takes effect when its locks end, so what it has read must still be alive then. */
-static bool has_expired_key(struct large *b)
-{
-    struct exec_state *state = &b->chunks.rows.state;
-    for (uint32_t i = 0; i < b->plan.key_count; i++) {
-        const struct chunk_key *role = &b->chunks.keys[i];
-        struct kv_slice row;
-        struct value v;
-        if ((role->is_target && !role->is_source) || state->get(state, b->plan.keys[i].key, &row) != KV_OK) continue;
-        value_peek(row, &v);
-        if (v.expire_ms > b->plan.keys[i].clock_ms && v.expire_ms <= b->latest_ms) return true;
-    }
-    return false;
-}
-
-static void commit(struct large *b)
-{
-    struct budget *budget = &b->driver.w->budget;
-    if (has_expired_key(b)) {
-        give_up(b, KV_BUSY, "one of its keys expired while it ran");
-    } else if (b->is_evicted || !budget_may_pin(budget, &b->account)) {
-        give_up(b, KV_BUSY, REQUEST_EVICTED_WHY);
-    } else {
-        budget_set_pinned(budget, &b->account, true);
-        (void)send_data(b, TXN_COMMIT);
-    }
-}
-
-/* Runs chunks until one needs a step. */
-static void run(struct large *b)
-{
-    struct txn_driver *d = &b->driver;
+    struct txn_member *m = &c->large->member;
+    const struct kv_txn_command *command = &c->space.plan.body.commands[0];
     struct exec context = {0};
-    if (!context_init(b, &context)) return;
-    b->chunks.record_ms = b->latest_ms;
-    enum chunks_outcome outcome = chunks_run(&b->chunks, &context, sequence_of(b));
-    budget_charge(&d->w->budget, &b->account, chunks_bytes(&b->chunks) + b->plan.memory.size);
-    if (b->is_evicted) {
-        give_up(b, KV_BUSY, REQUEST_EVICTED_WHY);
-        return;
+    uint8_t sub[STORE_SUB_BYTES];
+    assert(c->done_count == c->driver.slot_count);
+    c->clock_ms = c->latest_ms;
+    if (!execute_context(c, &context)) return fail(c, KV_NO_KEYSPACE, "it was dropped");
+    if (txn_member_record(m, sub) != nullptr && !MUTANT(bulk_retry_runs_again) &&
+        chunks_find_record(&c->large->chunks, &context, sub, &m->result.reply)) {
+        m->is_settled = true; /* An earlier attempt has committed, so this one only has to unlock. */
+        (void)do_reply(c);
+        return coordinator_fail(c, KV_CLOSED);
     }
-    switch (outcome) {
-    case CHUNKS_DONE: mark_locks(b, d->slot_count, TXN_STEP_ENDS); break;
-    case CHUNKS_UNDIVIDED: give_up(b, KV_TOO_BIG, "this form of the command cannot run in chunks"); break;
-    case CHUNKS_CORRUPT: give_up(b, KV_CORRUPT, "an element fails its checksum"); break;
-    case CHUNKS_NO_MEMORY: give_up(b, KV_BUSY, "out of memory"); break;
-    case CHUNKS_PAUSED:
-        if (send_data(b, TXN_STAGE)) {
-            b->chunk_count++;
-            b->fetch_count = 0;
-        } else {
-            begin(b, TXN_STAGE, 0, 0); /* ends at once */
-        }
-        break;
+    if (m->w->replicas->has_budgets && command_needs_budget(command->op, command->args, command->arg_count) &&
+        m->w->hooks->budgets.is_spent(m->w, c->driver.keyspace))
+        return coordinator_fail(c, KV_OVER_BUDGET);
+    return mark_locks(c, c->driver.slot_count, 0);
+}
+
+enum kv_err large_take_rows(struct coordinator *c, uint32_t slot, struct kv_slice changes)
+{
+    if (c->driver.phase == TXN_FETCH) {
+        chunks_take(&c->large->chunks, slot, changes);
+        return KV_OK;
     }
-}
-
-/* Returns whether the keyspace's budget is spent and the command would add data. Leaders do not check the budget for
- * the steps of a transaction, and a SET of a long value reaches them only as such steps. */
-static bool is_over_budget(const struct large *b)
-{
-    struct worker *w = b->driver.w;
-    const struct kv_txn_command *c = &b->plan.body.commands[0];
-    return w->replicas->has_budgets && command_needs_budget(c->op, c->args, c->arg_count) &&
-           w->hooks->budgets.is_spent(w, b->driver.keyspace);
-}
-
-static void locked(struct large *b)
-{
-    b->has_all_locks = true;
-    b->clock_ms = b->latest_ms;
-    struct exec context = {0};
-    if (!context_init(b, &context)) return;
-    struct kv_reply earlier = {0};
-    if (b->has_sequence && !MUTANT(bulk_retry_runs_again) &&
-        chunks_find_record(&b->chunks, &context, b->sequence_sub, &earlier)) {
-        reply_value(b, earlier);
-        give_up(b, KV_OK, NULL);
-    } else if (is_over_budget(b)) {
-        give_up(b, KV_OVER_BUDGET, NULL);
-    } else {
-        mark_locks(b, b->driver.slot_count, 0);
-    }
-}
-
-static void commit_ended(struct large *b, enum kv_err err)
-{
-    struct txn_driver *d = &b->driver;
-    if (err == KV_OK) {
-        JOURNAL(d->w->journal, client, INFO, "large-command", "command=%s chunks=%u ms=%" PRIu64,
-                kv_op_info(b->plan.body.commands[0].op)->name, b->chunk_count,
-                (worker_event_now_ns(d->w) - b->started_ns) / KV_MS(1));
-        reply_value(b, (struct kv_reply){.value = kv_buf_slice(&b->chunks.reply)});
-        kv_buf_free(&b->chunks.reply);
-        budget_charge(&d->w->budget, &b->account, chunks_bytes(&b->chunks));
-        if (b->resolved_count == d->slot_count) txn_driver_end(d); /* one partition, which keeps no record */
-        else txn_driver_begin_cleanup(d, TXN_RESOLVE, b->resolved_count, d->slot_count);
-    } else if (err == KV_NOT_FOUND) {
-        give_up(b, KV_BUSY, "it lost its locks");
-    } else { /* recovery decides from the primary's log */
-        if (b->request != NULL && d->is_in_doubt) request_doubt(b->request);
-        reply_failure(b, err, NULL);
-        txn_driver_end(d);
-    }
-}
-
-/* After LOCK, STAGE and FETCH. */
-static void go_on(struct large *b, enum kv_err err)
-{
-    struct txn_driver *d = &b->driver;
-    uint64_t now_ns = worker_event_now_ns(d->w);
-    bool has_time = now_ns + KV_MS(TXN_GRACE_MS) < b->deadline_ns;
-    if (b->request == NULL || request_is_orphan(b->request)) {
-        give_up(b, KV_CLOSED, "the connection is closing");
-    } else if (err == KV_BUSY && d->phase == TXN_LOCK && d->failure.phase == KV_PHASE_PROPOSE && has_time) {
-        if (b->locked_count == 0 && d->slots[0].item.grant.index == 0) d->renews = false; /* a reservation is to end */
-        lock_rest(b);
-    } else if (err == KV_CONFLICT && d->phase == TXN_LOCK) { /* it has yielded, perhaps with only its reservation */
-        d->slots[0].item.grant = d->header.id.grant;
-        mark_locks(b, b->locked_count > 0 ? b->locked_count : 1, 0);
-    } else if (err == KV_NOT_FOUND) {
-        give_up(b, KV_BUSY, "it lost its locks");
-    } else if (err != KV_OK) {
-        give_up(b, err == KV_NO_MEMORY ? KV_BUSY : err, err == KV_NO_MEMORY ? "out of memory" : NULL);
-    } else if (d->phase == TXN_LOCK) {
-        locked(b);
-    } else if (!b->has_all_locks) {
-        lock_rest(b);
-    } else if ((d->header.flags & TXN_STEP_ENDS) != 0) {
-        commit(b);
-    } else if (b->fetch_count == FETCHES_IN_A_ROW) {
-        b->fetch_count = 0;
-        txn_driver_defer(d, now_ns + 1);
-    } else if (d->phase == TXN_STAGE && chunks_want(&b->chunks) && send_data(b, TXN_FETCH)) {
-        b->fetch_count++;
-    } else {
-        b->fetch_count += d->phase == TXN_STAGE; /* A run that neither stages nor fetches must yield too. */
-        run(b);
-    }
-}
-
-static void phase_ended(struct txn_driver *d, enum kv_err err)
-{
-    if (d->phase == TXN_LOCK || d->phase == TXN_STAGE || d->phase == TXN_FETCH) go_on(large_of(d), err);
-    else if (d->phase == TXN_COMMIT) commit_ended(large_of(d), err);
-    else if (d->phase == TXN_RESOLVE && err == KV_OK) txn_driver_begin_cleanup(d, TXN_FORGET, 0, 1);
-    else txn_driver_end(d);
-}
-
-static enum kv_err take_lock(struct large *b, uint32_t i, struct txn_item item, uint64_t clock_ms)
-{
-    struct txn_driver *d = &b->driver;
-    struct txn_key *key = &b->plan.keys[i];
-    key->grant = d->slots[i].item.grant = item.grant;
-    key->clock_ms = clock_ms;
-    key->is_cut = item.is_cut;
-    if (i == 0 && d->header.id.grant.index == 0) d->header.id.grant = item.grant;
-    if (i == 0 && kv_version_cmp(d->header.id.grant, item.grant) != 0) return KV_NOT_FOUND; /* no longer reserved */
-    d->renews = true;
-    for (struct store_op op; txn_change_next(&item.data, &op);)
-        if (op.row.class != STORE_ELEMENTS && overlay_apply(&b->chunks.rows, &op) == NULL) return KV_NO_MEMORY;
+    c->driver.header.flags |= TXN_STEP_YIELDS;
+    for (struct store_op op; txn_change_next(&changes, &op);)
+        if (op.row.class != STORE_ELEMENTS && overlay_apply(&c->large->chunks.rows, &op) == nullptr)
+            return KV_NO_MEMORY;
     return KV_OK;
 }
 
-static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition)
+/* ---- chunks ---- */
+
+/* Gives the slots the data of their keys. Returns one more than the last slot that has any, and sets the first. */
+static uint32_t attach_data(struct coordinator *c, uint32_t *first)
 {
-    (void)partition;
-    struct large *b = large_of(d);
-    enum kv_err err = KV_OK;
-    if (d->phase == TXN_COMMIT) b->resolved_count = answer.count;
-    if (d->phase == TXN_LOCK) b->locked_count = first + answer.count;
-    if (d->phase == TXN_LOCK) d->header.flags |= TXN_STEP_YIELDS;
-    if (d->phase != TXN_FETCH && answer.clock_ms > b->latest_ms) b->latest_ms = answer.clock_ms;
-    if (d->phase != TXN_LOCK && d->phase != TXN_FETCH) return KV_OK;
-    b->value_bytes_max = answer.value_bytes_max;
-    for (uint32_t i = first; i < first + answer.count && err == KV_OK; i++) {
-        struct txn_item item;
-        if (!txn_item_next(&answer.items, &item)) err = KV_MALFORMED;
-        else if (d->phase == TXN_LOCK) err = take_lock(b, i, item, answer.clock_ms);
-        else chunks_take(&b->chunks, i, item.data);
+    uint32_t end = 0;
+    assert(c->driver.slot_count == c->space.plan.key_count);
+    for (uint32_t i = 0; i < c->driver.slot_count; i++) {
+        struct kv_slice data = c->driver.slots[i].item.data = kv_buf_slice(&c->large->chunks.keys[i].data);
+        if (data.size > 0 && end == 0) *first = i;
+        if (data.size > 0) end = i + 1;
     }
-    return err;
+    return end;
 }
 
-/* ---- beginning and end ---- */
-
-static void destroy(struct txn_driver *d)
+static enum commit_event send_data(struct coordinator *c, enum txn_phase phase)
 {
-    struct large *b = large_of(d);
-    release(b);
-    txn_plan_free(&b->plan);
-    kv_buf_free(&b->refusal);
-    events_release(&b->events);
-    free(d->slots);
-    free(b);
+    uint32_t first = 0, end = attach_data(c, &first);
+    if (end == 0) return ON_OK;
+    if (phase == TXN_STAGE) c->large->chunk_count++;
+    if (phase == TXN_STAGE) c->large->run_count = 0;
+    txn_driver_begin(&c->driver, phase, first, end);
+    return ON_NONE;
 }
 
-/* False: out of memory, or the command is no transaction of the keys that it names. */
-static bool prepare(struct large *b, const struct request *r, const struct kv_key_rule *rule)
+static enum commit_event stage(struct coordinator *c)
 {
-    struct txn_driver *d = &b->driver;
+    return send_data(c, TXN_STAGE);
+}
+
+static enum commit_event fetch(struct coordinator *c)
+{
+    return chunks_want(&c->large->chunks) ? send_data(c, TXN_FETCH) : ON_OK;
+}
+
+static enum commit_event run_chunk(struct coordinator *c)
+{
+    struct large *l = c->large;
+    struct exec context = {0};
+    uint8_t sub[STORE_SUB_BYTES];
+    assert(l->member.request != nullptr); /* The plan borrows the request's arguments. */
+    if (++l->run_count % (RUNS_IN_A_ROW + 1) == 0) {
+        txn_driver_defer(&c->driver, worker_event_now_ns(c->driver.w) + 1);
+        return ON_NONE;
+    }
+    if (!execute_context(c, &context)) return fail(c, KV_NO_KEYSPACE, "it was dropped");
+    l->chunks.record_ms = c->latest_ms;
+    enum chunks_outcome outcome = chunks_run(&l->chunks, &context, txn_member_record(&l->member, sub));
+    if (!coordinator_charge(c)) return coordinator_fail(c, KV_BUSY);
+    switch (outcome) {
+    case CHUNKS_PAUSED: return ON_UNFIT;
+    case CHUNKS_DONE: return ON_OK;
+    case CHUNKS_UNDIVIDED: return fail(c, KV_TOO_BIG, "this form of the command cannot run in chunks");
+    case CHUNKS_CORRUPT: return fail(c, KV_CORRUPT, "an element fails its checksum");
+    case CHUNKS_NO_MEMORY: break;
+    }
+    return coordinator_fail(c, KV_NO_MEMORY);
+}
+
+/* ---- the end ---- */
+
+/* From this step on, reads wait for the locks again. */
+static enum commit_event seal(struct coordinator *c)
+{
+    return mark_locks(c, c->driver.slot_count, TXN_STEP_ENDS);
+}
+
+/* The command takes effect when its locks end, so what it has read must still be alive then. */
+static enum commit_event attach(struct coordinator *c)
+{
+    struct large *l = c->large;
+    struct exec_state *state = &l->chunks.rows.state;
+    assert((c->driver.header.flags & TXN_STEP_ENDS) != 0);
+    for (uint32_t i = 0; i < c->space.plan.key_count; i++) {
+        const struct txn_key *k = &c->space.plan.keys[i];
+        bool is_read = l->chunks.keys[i].is_source || !l->chunks.keys[i].is_target;
+        struct kv_slice row;
+        struct value v = {0};
+        if (is_read && state->get(state, k->key, &row) == KV_OK) value_peek(row, &v);
+        if (v.expire_ms > k->clock_ms && v.expire_ms <= c->latest_ms)
+            return fail(c, KV_BUSY, "one of its keys expired while it ran");
+    }
+    if (!coordinator_pin_for_commit(c)) return coordinator_fail(c, KV_BUSY);
+    (void)attach_data(c, &(uint32_t){0});
+    l->member.result.reply = (struct kv_reply){.value = kv_buf_slice(&l->chunks.reply)};
+    l->member.is_settled = true;
+    return ON_NONE;
+}
+
+static enum commit_event reply(struct coordinator *c)
+{
+    struct large *l = c->large;
+    JOURNAL(c->driver.w->journal, client, INFO, "large-command", "command=%s chunks=%u ms=%" PRIu64,
+            kv_op_info(l->member.op)->name, l->chunk_count,
+            (worker_event_now_ns(c->driver.w) - l->started_ns) / KV_MS(1));
+    (void)do_reply(c);
+    kv_buf_free(&l->chunks.reply);
+    (void)coordinator_charge(c);
+    return ON_NONE;
+}
+
+static enum commit_event refuse(struct coordinator *c)
+{
+    struct txn_member *m = &c->large->member;
+    struct kv_reply failure = c->driver.reply.err == c->err ? c->driver.reply : (struct kv_reply){.err = c->err};
+    if (c->err == KV_NOT_FOUND) failure = TXN_BUSY("it lost its locks");
+    if (c->err == KV_NO_MEMORY) failure = TXN_BUSY("out of memory");
+    coordinator_pin(c, true);
+    txn_batch_end_commit(&c->batch);
+    if (m->request != nullptr && c->err == KV_TOO_BIG && !request_may_have_applied(m->request))
+        failure.value = kv_buf_slice(&c->large->refusal);
+    if (m->request != nullptr && c->is_evicted) txn_member_evict(m);
+    else if (m->request != nullptr) txn_member_fail(m, failure);
+    coordinator_release(c);
+    return ON_NONE;
+}
+
+static enum commit_event unlock(struct coordinator *c)
+{
+    chunks_free(&c->large->chunks);
+    return do_abort(c);
+}
+
+commit_action_fn *const large_actions[COMMIT_ACTION_COUNT] = {
+    [DO_LOCK] = lock_rest,    [DO_LOCK_AGAIN] = lock_rest, [DO_YIELD] = yield,    [DO_ADMIT] = admit,
+    [DO_EXECUTE] = run_chunk, [DO_STAGE] = stage,          [DO_FETCH] = fetch,    [DO_SEAL] = seal,
+    [DO_ATTACH] = attach,     [DO_REPLY] = reply,          [DO_REGROUP] = refuse, [DO_ABORT] = unlock};
+
+enum commit_event large_step_ended(struct coordinator *c, enum kv_err err)
+{
+    struct txn_driver *d = &c->driver;
+    const struct request *r = c->large->member.request;
+    if (r == nullptr || request_is_orphan(r)) return fail(c, KV_CLOSED, "the connection is closing");
+    if (c->is_evicted) return coordinator_fail(c, KV_BUSY);
+    begin_step_time(c);
+    if (err == KV_OK) return c->machine.state == COMMIT_EXECUTING ? ON_RESUMED : ON_OK;
+    if (c->machine.state != COMMIT_LOCKING) return ON_FAILED;
+    bool has_time = worker_event_now_ns(d->w) + KV_MS(TXN_GRACE_MS) < c->large->deadline_ns;
+    if (err == KV_CONFLICT && d->header.id.grant.index != 0) return ON_CONFLICT;
+    if (err != KV_BUSY || d->reply.phase != KV_PHASE_PROPOSE || !has_time) return ON_FAILED;
+    if (d->slots[0].item.grant.index == 0) d->renews = false; /* A reservation must not last for a long wait. */
+    return ON_QUEUED;
+}
+
+/* ---- the beginning ---- */
+
+static void abandon(struct request *r, void *holder)
+{
+    struct txn_member *m = holder;
+    if (m->batch->is_committing) request_doubt(r);
+    (void)txn_member_detach(m);
+}
+
+/* Returns false if memory is short, or if the command is no transaction of the keys that it names. */
+static bool plan_command(struct coordinator *c, struct request *r, const struct kv_key_rule *rule)
+{
+    struct txn_plan *plan = &c->space.plan;
     const struct kv_txn_command command = {r->body.op, r->body.args, r->body.arg_count};
-    if (txn_plan_make(&b->plan, rule, &command) != KV_OK || b->plan.finds_keys) return false;
-    d->slots = calloc(b->plan.key_count, sizeof *d->slots);
-    if (d->slots == NULL || !chunks_init(&b->chunks, &b->plan, rule->kind)) return false;
-    b->chunks.reply_bytes_max = d->w->config->output_max - d->w->config->output_max / 16;
-    b->has_sequence = r->body.sequence != 0;
-    struct command sequence = {.sequence = r->body.sequence};
-    memcpy(sequence.client, r->body.client, sizeof sequence.client);
-    command_sub(&sequence, b->sequence_sub);
-    for (const struct txn_key *k = b->plan.keys; k < b->plan.keys + b->plan.key_count; k++)
-        d->slots[d->slot_count++].item = (struct txn_item){.key = k->key, .needs_value = k->needs_value};
+    struct large *l = c->large = calloc(1, sizeof *c->large);
+    txn_workspace_init(&c->space, &c->driver, rule->kind);
+    if (l == nullptr || txn_plan_make(plan, rule, &command) != KV_OK || plan->finds_keys) return false;
+    if (txn_workspace_make_slots(&c->space, 0, false) != KV_OK || !chunks_init(&l->chunks, plan, rule->kind))
+        return false;
+    l->chunks.reply_bytes_max = r->w->config->output_max - r->w->config->output_max / 16;
+    l->member = (struct txn_member){.w = r->w, .request = r, .op = r->body.op, .plan.first_key = plan->first_key};
+    l->started_ns = worker_event_now_ns(r->w);
+    l->deadline_ns = l->started_ns + KV_MS(KV_REPEAT_MS_MAX); /* A repeated commit must still be remembered. */
+    if (r->body.deadline_ms != 0 && r->deadline_ns < l->deadline_ns) l->deadline_ns = r->deadline_ns;
     return true;
 }
 
 bool large_take(struct request *r, const struct kv_reply *refusal)
 {
-    static const struct txn_driver_ops ops = {.answered = answered, .phase_ended = phase_ended, .destroy = destroy};
     struct worker *w = r->w;
     const struct kv_key_rule *rule = txn_rule(w, r->body.keyspace);
     assert(r->plan == PLAN_LARGE);
-    if (rule == NULL) return false;
+    if (rule == nullptr) return false;
     if (!request_own(r)) return true;
-    struct large *b = calloc(1, sizeof *b);
-    if (b == NULL) return false;
-    struct txn_driver *d = &b->driver;
-    *d = (struct txn_driver){.ops = &ops, .w = w, .keyspace = r->body.keyspace, .roams = r->body.roams};
-    if (!prepare(b, r, rule)) {
-        destroy(d);
+    struct txn_batch *b = txn_batch_make(w);
+    if (b == nullptr) return false;
+    struct coordinator *c = coordinator_of(b);
+    struct txn_driver *d = &c->driver;
+    if (!plan_command(c, r, rule)) {
+        txn_batch_discard(b);
         return false;
     }
-    d->header =
-        (struct txn_step){.flags = b->plan.adds_data ? TXN_STEP_ADDS_DATA : 0, .node = w->node_id, .ttl_ms = TTL_MS};
-    d->header.id.nonce[0] = worker_random(w);
-    d->header.id.nonce[1] = worker_random(w);
-    d->renews = refusal->version.index != 0; /* its reservation: followers may be busy with the refused entry */
+    d->keyspace = r->body.keyspace;
+    d->roams = r->body.roams;
+    gather_name_attempt(c);
+    d->header.ttl_ms = TTL_MS;
+    d->renews = refusal->version.index != 0; /* It has a reservation. Followers may be busy with the refused entry. */
     if (d->renews) d->header.id = staging_reservation_id(d->slots[0].item.key, refusal->version);
-    kv_buf_append_slice(&b->refusal, refusal->value);
-    b->request = r;
-    b->account.evict = evict;
-    b->started_ns = worker_event_now_ns(w);
-    /* A repeated commit must still be remembered. */
-    b->deadline_ns = b->started_ns + KV_MS(KV_REPEAT_MS_MAX);
-    if (r->body.deadline_ms != 0 && r->deadline_ns < b->deadline_ns) b->deadline_ns = r->deadline_ns;
-    request_suspend(r, b, abandon);
-    if (d->renews) d->header.flags |= TXN_STEP_YIELDS;
-    lock_rest(b);
+    d->header.flags = (c->space.plan.adds_data ? TXN_STEP_ADDS_DATA : 0) | (d->renews ? TXN_STEP_YIELDS : 0);
+    kv_buf_append_slice(&c->large->refusal, refusal->value);
+    c->machine.mode = COMMIT_LARGE;
+    txn_batch_add(b, &c->large->member);
+    b->is_started = c->has_asked_locks = true;
+    request_suspend(r, &c->large->member, abandon);
+    begin_step_time(c);
+    coordinator_run(c, ON_OK);
     return true;
 }

@@ -47,22 +47,16 @@ static enum kv_err make_slots(struct txn_listing_attempt *a)
 {
     struct txn_driver *d = &a->driver;
     struct kv_key at;
-    uint32_t count = 0;
     kv_key_start(a->member->kind, d->keyspace, &at);
     kv_key_end(a->member->kind, d->keyspace, &a->end);
     do {
         const struct partition *p = request_partition(d->w, kv_key_slice(&at));
         const struct descriptor *known = p == NULL ? NULL : map_descriptor(p);
         txn_item_put(&a->keys, &(struct txn_item){.key = kv_key_slice(&at)});
-        count++;
         if (known == NULL || kv_slice_cmp(kv_key_slice(&known->to), kv_key_slice(&at)) <= 0) break;
         at = known->to;
     } while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&a->end)) < 0);
-    d->slots = a->keys.failed ? NULL : calloc(count, sizeof *d->slots);
-    if (d->slots == NULL) return KV_NO_MEMORY;
-    for (struct kv_slice rest = kv_buf_slice(&a->keys); d->slot_count < count; d->slot_count++)
-        (void)txn_item_next(&rest, &d->slots[d->slot_count].item);
-    return KV_OK;
+    return !a->keys.failed && txn_driver_take_items(d, kv_buf_slice(&a->keys)) ? KV_OK : KV_NO_MEMORY;
 }
 
 static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t)
@@ -169,7 +163,7 @@ static void phase_ended(struct txn_driver *d, enum kv_err err)
         return;
     }
     if (err != KV_OK)
-        fail(a, a->stage == STAGE_LOCK && txn_error_is_transient(err) ? KV_CONFLICT : err, d->failure.detail);
+        fail(a, a->stage == STAGE_LOCK && txn_error_is_transient(err) ? KV_CONFLICT : err, d->reply.detail);
     if (a->err == KV_OK && a->member->request == NULL) a->err = KV_TIMEOUT;
     if (a->err == KV_OK && go_on(a)) return;
     a->stage = STAGE_IDLE;

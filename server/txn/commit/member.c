@@ -4,6 +4,7 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
+#include "server/commands/events.h"
 #include "server/replica/group/group.h"
 #include "server/txn/script/lend.h"
 
@@ -165,8 +166,17 @@ static bool needs_no_record(const struct txn_member *m)
     return change == NULL && m->result.effects.first != NULL;
 }
 
-enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, struct txn_series *series,
-                           struct exec *context, enum txn_lane lane)
+bool txn_member_shows_versions(const struct txn_member *m)
+{
+    const struct kv_txn_body *body = &m->plan.body;
+    if ((body->flags & KV_TXN_VERSIONS) != 0) return true;
+    if ((body->flags & KV_TXN_BARE) != 0) return !kv_op_is_script(body->commands[0].op);
+    for (uint32_t i = 0; i < body->command_count; i++)
+        if (!kv_op_is_redis(body->commands[i].op)) return true;
+    return false;
+}
+
+enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, struct exec *context, enum txn_lane lane)
 {
     struct worker *w = m->w;
     uint8_t sub[STORE_SUB_BYTES];
@@ -184,7 +194,8 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
         over_budget.is_over_budget = true;
         plan = &over_budget;
     }
-    enum kv_err err = txn_series_run(series, plan, context, record, &m->result);
+    events_clear(context->events);
+    enum kv_err err = txn_execute(plan, context, record, &m->result);
     uint64_t now_ns = env_now_ns(w->env);
     txn_pacing_spent(&w->txn->pacing, lane, m->habit, began_ns, now_ns);
     if (now_ns - began_ns > KV_MS(1)) worker_clock_forget(w);

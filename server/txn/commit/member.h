@@ -1,7 +1,6 @@
 #ifndef SERVER_TXN_MEMBER_H
 #define SERVER_TXN_MEMBER_H
 #include "server/commands/txn/txn_listing.h"
-#include "server/commands/txn/txn_series.h"
 #include "server/request/request.h"
 #include "server/txn/commit/message.h"
 #include "server/txn/commit/state.h"
@@ -143,10 +142,14 @@ uint64_t txn_attempt_ns(const struct worker *w); /* for a step and a script, if 
 /* Returns how many bytes of effects the keyspace's budget lets the members of one batch add together. */
 size_t txn_budgeted_bytes(const struct worker *w, uint32_t keyspace);
 bool txn_member_may_run(struct txn_member *m); /* now, in its batch. False: it has to leave */
-/* Runs `plan`, which is its own but perhaps for the keys, into m->result. Errors as from txn_series_run().
+/* Runs `plan`, which is its own but perhaps for the keys, into m->result. Errors as from txn_execute().
  * Ask txn_member_may_stay() before looking at either. */
-enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, struct txn_series *series,
-                           struct exec *context, enum txn_lane lane);
+enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, struct exec *context, enum txn_lane lane);
+bool txn_member_shows_versions(const struct txn_member *m); /* Tests whether its reply may contain a version. */
+static inline bool txn_member_added_data(const struct txn_member *m)
+{
+    return m->has_effects && (m->plan.adds_data || m->result.script_added_data);
+}
 static inline bool txn_member_may_stay(const struct txn_member *m)
 {
     return m->request != NULL && m->guest.verdict == TXN_DONE && !order_follows_failure(m->request);
@@ -167,5 +170,4 @@ void txn_refuse(struct request *r, enum kv_err err, const char *why);
 
 void txn_note_eviction(struct worker *w, size_t bytes); /* counts and logs a refusal by limit.client_memory */
 #define TXN_LACKING_TEXT "transaction still lacks keys or elements after 10 s; next: declare its keys"
-#define TXN_BUSY(why)    ((struct kv_reply){.err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str(why)})
 #endif

@@ -12,31 +12,6 @@ void txn_receipt_add(struct txn_receipt *r, uint32_t partition)
     r->partition_count++;
 }
 
-static const char *phase_text(enum txn_phase phase)
-{
-    switch (phase) {
-    case TXN_READ: return "read";
-    case TXN_VALIDATE: return "validate";
-    case TXN_LOCK: return "lock";
-    case TXN_COMMIT: return "commit";
-    case TXN_RESOLVE: return "resolve";
-    case TXN_FORGET: return "forget";
-    case TXN_ABORT: return "abort";
-    case TXN_STATUS: return "status";
-    case TXN_FETCH: return "fetch";
-    case TXN_STAGE: return "stage";
-    case TXN_FENCE: return "fence";
-    case TXN_WITHDRAW: return "withdraw";
-    case TXN_VOTE: return "vote";
-    case TXN_PREPARE: return "prepare";
-    case TXN_PARTITION_LOCK: return "list";
-    case TXN_PARTITION_CHECK: return "check";
-    case TXN_PARTITION_UNLOCK: return "unlock";
-    case TXN_PHASES: break;
-    }
-    return NULL;
-}
-
 void txn_receipt_json(const struct txn_receipt *r, const struct txn_id *id, struct kv_buf *out)
 {
     struct kv_json j = kv_json_writer(out);
@@ -52,7 +27,7 @@ void txn_receipt_json(const struct txn_receipt *r, const struct txn_id *id, stru
     kv_json_array_end(&j);
     kv_json_object(&j, "phases_us");
     for (enum txn_phase phase = 0; phase < TXN_PHASES; phase++)
-        if (r->phase_ns[phase] != 0) kv_json_u64(&j, phase_text(phase), r->phase_ns[phase] / 1000);
+        if (r->phase_ns[phase] != 0) kv_json_u64(&j, txn_phase_name(phase), r->phase_ns[phase] / 1000);
     kv_json_object_end(&j);
     kv_json_object_end(&j);
     if (out->failed) kv_buf_clear(out);

@@ -12,6 +12,7 @@ struct txn_state { /* worker.txn */
     struct scripts *scripts;
     struct txn_pacing pacing;
     uint64_t endings[TXN_ENDING_COUNT]; /* This node's batches have ended so often in each way. */
+    uint64_t vote_recoveries;           /* Recovery has decided this many transactions by counting their votes. */
 
     /* driver.c */
     struct txn_driver *all;
@@ -26,11 +27,6 @@ struct txn_state { /* worker.txn */
     struct kv_map recovering;
     uint64_t recover_ns;
 
-    /* one_phase.c */
-    struct kv_list logging, logged; /* batches whose entry is under way; has ended */
-    size_t reply_bytes;             /* of their members */
-    struct budget_account account;  /* has those pinned */
-
     /* What batches leave for the scheduler, which they never call. */
     bool has_news;            /* a member has left its batch, or one that waits may be able to go on */
     uint32_t mixing_count[2]; /* members of the batches under way that could have been mixed; [1]: readers */
@@ -44,6 +40,8 @@ struct txn_state { /* worker.txn */
     struct txn_scheduler *scheduler;
     struct placeholders *placeholders; /* NULL before the first */
 };
+
+#define TXN_BUSY(why) ((struct kv_reply){.err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str(why)})
 
 /* NULL: the keyspace is not known here. */
 static inline const struct kv_key_rule *txn_rule(const struct worker *w, uint32_t keyspace)

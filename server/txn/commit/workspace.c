@@ -9,7 +9,6 @@
 #include "server/core/feature.h"
 
 enum {
-    COMMIT_BYTES_MAX = LOG_ENTRY_BYTES_MAX - (64 << 10),
     ITEM_OVERHEAD_BYTES = 24,
     PRIMARY_STEM_BYTES_MAX = KV_SHORT_KEY_BYTES_MAX - TXN_PRIMARY_SUFFIX_BYTES,
     STEP_COPIES = 3 /* in its request, the log's queue and the commit record */
@@ -74,6 +73,7 @@ void txn_workspace_free(struct txn_workspace *s)
     free(s->data);
     free(s->driver->slots);
     txn_cache_clear(&s->cache);
+    txn_read_set_free(&s->reads);
     txn_plan_free(&s->plan);
 }
 
@@ -81,7 +81,7 @@ size_t txn_workspace_bytes(const struct txn_workspace *s)
 {
     size_t key_bytes = sizeof(struct txn_key) + sizeof(struct txn_slot) + sizeof(struct slot_data);
     return s->plan.memory.size + s->plan.key_count * key_bytes + txn_cache_bytes(&s->cache) + s->data_bytes +
-           STEP_COPIES * s->step_bytes;
+           STEP_COPIES * s->step_bytes + s->reads.memory.size;
 }
 
 void txn_workspace_drop_data(struct txn_workspace *s)
@@ -166,12 +166,13 @@ static enum kv_err data_attach(struct txn_workspace *s, bool may_divide)
         if (item->data.size > item_bytes_max) item_bytes_max = item->data.size;
     }
     s->data_bytes = s->step_bytes = key_bytes + data_bytes;
-    s->needs_prepare = may_divide && (data_bytes > server_limits.txn_commit_bytes || s->data_bytes > COMMIT_BYTES_MAX);
+    s->needs_prepare =
+        may_divide && (data_bytes > server_limits.txn_commit_bytes || s->data_bytes > TXN_ENTRY_BYTES_MAX);
     if (s->needs_prepare) s->step_bytes = key_bytes > item_bytes_max ? key_bytes : item_bytes_max;
-    if (item_bytes_max > COMMIT_BYTES_MAX)
+    if (item_bytes_max > TXN_ENTRY_BYTES_MAX)
         (void)snprintf(s->plan.error, sizeof s->plan.error, "transaction writes more than %s to one key",
                        limit_text(server_limits_default.txn_write_bytes).text);
-    return s->step_bytes > COMMIT_BYTES_MAX ? KV_TOO_BIG : KV_OK;
+    return s->step_bytes > TXN_ENTRY_BYTES_MAX ? KV_TOO_BIG : KV_OK;
 }
 
 static void name_own_key(const struct txn_workspace *s, struct kv_slice stem, struct kv_key *out)
@@ -244,8 +245,10 @@ enum kv_err txn_workspace_attach_asked(struct txn_workspace *s)
 
 void txn_workspace_note_bases(struct txn_workspace *s)
 {
-    for (const struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++)
-        s->data[k->slot].basis = txn_cache_basis(&s->cache, k->key);
+    for (const struct txn_key *k = s->plan.keys; k < s->plan.keys + s->plan.key_count; k++) {
+        const struct txn_read *read = txn_read_set_find(&s->reads, k->key);
+        s->data[k->slot].basis = read != NULL ? read->basis : txn_basis_of(txn_cache_head(&s->cache, k->key));
+    }
 }
 
 /* Lets the survivors of a lost primary find out that one of them has not voted. The limit keeps the lists of a wide
@@ -341,7 +344,7 @@ enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay
 
 enum kv_err txn_workspace_attach_events(struct txn_workspace *s, const struct kv_key_rule *rule, struct kv_slice events)
 {
-    if (events.size == 0 || rule == NULL || s->step_bytes + events.size + s->driver->slot_count > COMMIT_BYTES_MAX)
+    if (events.size == 0 || rule == NULL || s->step_bytes + events.size + s->driver->slot_count > TXN_ENTRY_BYTES_MAX)
         return KV_OK;
     struct kv_key key;
     for (struct event e; events_next(&events, &e);) {

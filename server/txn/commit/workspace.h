@@ -8,6 +8,7 @@
 struct txn_workspace {
     struct txn_plan plan;
     struct txn_cache cache;
+    struct txn_read_set reads; /* An execution over a view has read these keys. */
     bool needs_prepare; /* the attached effects are too many for a commit */
     size_t data_bytes;  /* The keys and data of all slots together have this size. */
     /* private */
@@ -47,7 +48,7 @@ void txn_workspace_ask_records(struct txn_workspace *s, const struct txn_plan *p
 enum kv_err txn_workspace_attach_asked(struct txn_workspace *s);
 /* Replaces _attach_asked() for prepares: writes the ballots, and the proposals without effects. Attach those next. */
 void txn_workspace_propose(struct txn_workspace *s, struct txn_ballot ballot);
-/* Copies from the cache what the execution has read of each key, for txn_workspace_keep_recent(). */
+/* Copies what the execution has read of each key, for txn_workspace_keep_recent(). */
 void txn_workspace_note_bases(struct txn_workspace *s);
 /* Hands the attached effects, which have been committed, to recent.h. */
 void txn_workspace_keep_recent(struct txn_workspace *s, uint64_t clock_ms);

@@ -141,7 +141,8 @@ static bool place_in_one_phase(struct pass *p, struct transaction *t, struct sta
     x->has_waiter = true;
     if (!x->is_open || t->errands.warming != NULL || t->commit_index > x->g->applied) return true;
     if (!txn_member_is_in_order(m, x->batch)) return true; /* (1) */
-    if (x->batch == NULL) x->batch = one_phase_make(x->g);
+    if (x->batch == NULL) x->batch = txn_batch_make(m->w);
+    if (x->batch != NULL) x->batch->group = x->id;
     if (x->batch == NULL) txn_member_fail(m, TXN_BUSY("out of memory"));
     else txn_batch_add(x->batch, m);
     x->is_open = x->batch != NULL && x->batch->member_count < server_limits.batch_members;
@@ -153,7 +154,7 @@ static void run_station(struct pass *p, struct station *x)
 {
     struct group *g = x->g;
     g->locks->turns->is_wanted = x->is_awaited;
-    if (x->batch != NULL) one_phase_start(x->batch, g);
+    if (x->batch != NULL) txn_batch_start(x->batch, g);
     if (group_is_running(g) && (x->batch != NULL || !x->has_waiter || p->is_resting[TXN_LANE_CHEAP])) turns_release(g);
     if (x->batch != NULL) txn_note_news(g->w); /* whether another batch is wanted */
     x->g = NULL;
@@ -246,7 +247,7 @@ static bool may_join(const struct txn_batch *b, const struct txn_member *m)
     if (b->is_reader != m->is_reader || b->keyspace != m->request->body.keyspace || !has_room(b, m)) return false;
     if (b->is_sealed && !MUTANT(txn_batch_shares_version)) return false;
     if (b->is_mixed && (m->plan.finds_keys || is_contended(m))) return false;
-    return !b->is_started || two_phase_takes_late(b, m);
+    return !b->is_started || txn_batch_takes_late(b, m);
 }
 
 static void join(struct pass *p, struct txn_batch *b, struct transaction *t)
@@ -259,17 +260,16 @@ static void join(struct pass *p, struct txn_batch *b, struct transaction *t)
     b->is_contended |= is_contended(m);
     b->finds_keys |= m->plan.finds_keys;
     /* The version in the reply to a Redis command is dropped instead. */
-    b->is_sealed |= !m->is_reader && !kv_op_is_redis(m->op) && txn_series_shows_versions(&m->plan);
+    b->is_sealed |= !m->is_reader && !kv_op_is_redis(m->op) && txn_member_shows_versions(m);
     budget_charge(&m->w->budget, &t->account, 0);
-    if (b->is_started) two_phase_add_late(b, m);
-    else txn_batch_add(b, m);
+    txn_batch_add(b, m);
 }
 
 /* NULL: out of memory, and the transaction has been answered. */
 static struct txn_batch *begin_batch(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
-    struct txn_batch *b = two_phase_make(m->w);
+    struct txn_batch *b = txn_batch_make(m->w);
     if (b == NULL) {
         txn_member_fail(m, TXN_BUSY("out of memory"));
         return NULL;
@@ -324,7 +324,7 @@ static bool merge(struct pass *p, struct txn_batch *b, struct txn_batch *other)
     for (uint32_t i = 0; i < p->mixing_count; i++)
         if (p->mixing[i] == other) p->mixing[i] = b;
     kv_list_remove(&other->in_pass);
-    two_phase_discard(other);
+    txn_batch_discard(other);
     return true;
 }
 
@@ -475,7 +475,7 @@ void batcher_run(struct txn_scheduler *s)
     kv_map_free(&p.claims);
     kv_list_each(at, &s->stations) close_station(s, container_of(at, struct station, link));
     for (struct kv_list *at; (at = kv_list_pop(&p.batches)) != NULL;)
-        two_phase_start(container_of(at, struct txn_batch, in_pass));
+        txn_batch_start(container_of(at, struct txn_batch, in_pass), NULL);
     kv_list_each(at, &p.stations) run_station(&p, container_of(at, struct station, link));
 }
 

@@ -28,8 +28,6 @@ bool scheduler_has_work(const struct txn_scheduler *s)
 
 void scheduler_run(struct txn_scheduler *s)
 {
-    one_phase_run(s->w);
-    if (!s->w->txn->has_news) return;
     home_run(s);
     s->w->txn->has_news = false;
     batcher_run(s);

@@ -705,7 +705,7 @@ START_TEST(a_cache_takes_no_elements_from_a_view_with_another_head)
     element_prefix(KV_KEY_RANGE, key.key, &prefix);
     for (int has_changed = 0; has_changed < 2; has_changed++) {
         txn_view_init(&view, w, KV_KEY_RANGE, 1);
-        txn_cache_use_view(&cache, &view, false);
+        txn_cache_use_view(&cache, &view);
         ck_assert(txn_view_has_element(&view, element_key_slice(&prefix)) == !has_changed);
         txn_view_free(&view);
         (void)ask(1, "HSET a f 1");

@@ -1,6 +1,7 @@
 #include "client/base/hash.h"
 #include "server/cluster/map.h"
-#include "server/txn/commit/two_phase.h"
+#include "server/txn/commit/coordinator.h"
+#include "server/txn/locks/turns.h"
 
 /* A batch that fails before its commit has had no effect. Its members go back to the scheduler with what it has shown:
  *
@@ -9,7 +10,9 @@
  *   any other error                  they go on in batches of half the size, until the one at fault is alone
  *
  * So a member fails only for its own keys, or alone. */
-enum { STALL_MS = 3000 }; /* so long new members wait apart for a partition that did not answer */
+constexpr uint64_t STALL_MS = 3000; /* For this long, new members wait apart for a partition that did not answer. */
+constexpr uint64_t RETRY_MS = 5;
+constexpr uint32_t CONFLICTS_TO_HOLD_ALL = 2; /* After that, the leader holds back every write for the next batch. */
 
 void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
 {
@@ -26,7 +29,7 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
     } else if (err == KV_NO_MEMORY) {
         txn_member_fail(m, TXN_BUSY("out of memory"));
     } else {
-        txn_member_fail(m, d->failure.err == err ? d->failure : (struct kv_reply){.err = err});
+        txn_member_fail(m, d->reply.err == err ? d->reply : (struct kv_reply){.err = err});
     }
 }
 
@@ -50,31 +53,35 @@ static void count_conflict(struct txn_member *m, uint32_t count)
     if (m->conflict_count >= TXN_CONFLICTS_MAX) m->is_reader = false;
 }
 
-void regroup_after_conflict(struct coordinator *c)
+static void regroup_after_conflict(struct coordinator *c)
 {
     struct txn_awaited awaited = c->driver.awaited;
     kv_list_each(at, &c->batch.members)
     {
         struct txn_member *m = txn_member_at(at);
         txn_member_learn(m, kv_buf_slice(&m->found));
-        count_conflict(m, c->is_locking ? TXN_CONFLICTS_MAX : 1);
+        count_conflict(m, c->machine.mode != COMMIT_READ_ONLY ? TXN_CONFLICTS_MAX : 1);
         if (!awaited.is_long || (is_shared(c) && !txn_member_uses(m, awaited.hash))) continue;
         m->wait = (struct txn_wait){TXN_WAIT_LONG_LOCK, awaited.hash};
         m->yield_count++;
     }
 }
 
-void regroup_passed_over(struct coordinator *c)
+enum kv_err regroup_passed_over(struct coordinator *c)
 {
-    assert(!c->batch.finds_keys);
+    if (!c->has_passed_over) return KV_OK;
+    c->has_passed_over = false;
+    if (c->batch.finds_keys) return KV_CONFLICT; /* A script could reach a key that is not locked. */
+    bool is_mild = c->batch.is_mixed || c->machine.mode == COMMIT_READ_ONLY;
     kv_list_each(at, &c->batch.members)
     {
         struct txn_member *m = txn_member_at(at);
         const struct txn_key *k = MUTANT(txn_batch_ignores_conflict) ? NULL : missing_key(c, m);
         if (k != NULL && c->driver.phase == TXN_READ) m->wait = (struct txn_wait){TXN_WAIT_LOCK, kv_hash64(k->key, 0)};
-        else if (k != NULL) count_conflict(m, c->batch.is_mixed || !c->is_locking ? 1 : TXN_CONFLICTS_MAX);
+        else if (k != NULL) count_conflict(m, is_mild ? 1 : TXN_CONFLICTS_MAX);
         if (k != NULL || !txn_member_is_in_order(m, m->batch)) txn_batch_remove(m);
     }
+    return KV_OK;
 }
 
 /* If the leader has not named the key, all that need its partition count as waiting. */
@@ -114,7 +121,7 @@ bool regroup_after_lock_wait(struct coordinator *c)
     }
     c->batch.wait = common;
     txn_note_news(c->driver.w); /* it now holds back only those that need that key */
-    return is_common && txn_batch_first_open(&c->batch) != NULL;
+    return is_common && txn_batch_is_open(&c->batch);
 }
 
 static void wait_for_partition(struct coordinator *c, struct txn_member *m, uint32_t partition, enum kv_err err)
@@ -129,22 +136,22 @@ static void wait_for_partition(struct coordinator *c, struct txn_member *m, uint
     }
     m->wait = (struct txn_wait){TXN_WAIT_PARTITION, txn_partition_hash(partition)};
     if (is_cut_off || (m->deadline_ns != 0 ? !txn_member_has_time(m) : has_waited)) {
-        c->driver.failure.partition = partition;
+        c->driver.reply.partition = partition;
         regroup_fail(c, m, err);
     }
 }
 
 static bool may_go_on_without_adding(const struct coordinator *c, const struct txn_member *m, enum kv_err err)
 {
-    return disk_error_is_shortage(err) && is_taking_locks(&c->driver) && m->plan.script_may_add_data &&
+    return disk_error_is_shortage(err) && txn_phase_locks(c->driver.phase) && m->plan.script_may_add_data &&
            !m->plan.adds_data && !m->has_met_full_disk;
 }
 
-void regroup_after_error(struct coordinator *c, enum kv_err err)
+static void regroup_after_error(struct coordinator *c, enum kv_err err)
 {
     const struct txn_driver *d = &c->driver;
     bool is_transient = txn_error_is_transient(err) && !c->is_evicted;
-    bool is_stall = is_transient && (d->phase == TXN_READ || is_taking_locks(d));
+    bool is_stall = is_transient && (d->phase == TXN_READ || txn_phase_locks(d->phase));
     bool has_culprit = false;
     kv_list_each(at, &c->batch.members)
     {
@@ -164,4 +171,46 @@ void regroup_after_error(struct coordinator *c, enum kv_err err)
         else if (may_go_on_without_adding(c, m, err)) m->has_met_full_disk = true;
         else if (!is_transient || !patience_lasts(m->w, NULL, m->patient_ns)) regroup_fail(c, m, err);
     }
+}
+
+static bool is_to_blame(const struct txn_member *m, enum kv_err err)
+{
+    return disk_error_is_shortage(err) ? txn_member_added_data(m) : m->has_effects;
+}
+
+/* If the entry was refused, the members that did not cause that run again. If none did, all share the failure. */
+static void regroup_after_one_phase(struct coordinator *c, enum kv_err err, bool was_sent)
+{
+    struct lock_turns *turns = prepare_turns(c);
+    bool has_culprit = false;
+    assert(!c->driver.is_in_doubt);
+    kv_list_each(at, &c->batch.members) has_culprit |= is_to_blame(txn_member_at(at), err);
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        if (m->request == NULL || err == KV_THROTTLED) continue;
+        if (err == KV_CONFLICT) {
+            m->needs_two_phases |= ++m->conflict_count > TXN_CONFLICTS_MAX;
+            if (turns != NULL) turns_note_failure(turns, m->conflict_count >= CONFLICTS_TO_HOLD_ALL);
+        } else if (err == KV_NOT_LEADER || err == KV_WRONG_SHARD) {
+            m->retry_ns = worker_event_now_ns(m->w) + KV_MS(RETRY_MS);
+        } else if (!was_sent) {
+            m->needs_two_phases = true;
+        } else if (!has_culprit || is_to_blame(m, err)) {
+            txn_member_fail(m, c->driver.reply);
+        }
+    }
+}
+
+enum commit_event do_regroup(struct coordinator *c)
+{
+    bool was_sent = c->batch.is_committing;
+    assert(c->err != KV_OK);
+    coordinator_pin(c, true); /* A reply may charge the budget. */
+    if (was_sent) txn_batch_end_commit(&c->batch);
+    if (c->machine.mode == COMMIT_ONE_PHASE) regroup_after_one_phase(c, c->err, was_sent);
+    else if (c->err == KV_CONFLICT || c->err == KV_NOT_FOUND) regroup_after_conflict(c);
+    else regroup_after_error(c, c->err);
+    coordinator_release(c);
+    return ON_NONE;
 }
