@@ -29,8 +29,8 @@ until_ok 20 lists default 2 || die "INFO lists $(listed default) replicas of thr
 expect "INFO of one copy" 0 "$(listed lone)"
 expect "nothing written to one copy" 0 "$(counted 'SELECT lone' 'WAIT 0 0')"
 expect "a write to one copy" 0 "$(counted 'SELECT lone' 'SET a 1' 'WAIT 1 100')"
-expect "a flush of three copies" 2 "$(counted FLUSHDB 'WAIT 2 5000')"
-expect "writes to both" 0 "$(counted 'SELECT lone' 'BLPOP l 0.01' 'SELECT default' FLUSHDB 'WAIT 1 100')"
+expect "a transaction on three copies" 2 "$(counted 'MSET a 1 b 2 c 3' 'WAIT 2 5000')"
+expect "writes to both" 0 "$(counted 'SELECT lone' 'BLPOP l 0.01' 'SELECT default' 'MSET a 1 b 2 c 3' 'WAIT 1 100')"
 kvctl keyspace drop lone --yes lone >/dev/null || die "keyspace drop"
 cluster kill 3 >/dev/null || die "kill"
 serves() { [ "$(keys 0 1 | say 1 | grep -c OK)" = 30 ]; }

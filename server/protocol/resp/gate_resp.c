@@ -84,7 +84,7 @@ static void mark(struct resp_marks *m, const struct kv_reply *reply)
 
 static void mark_keyspace(struct resp_marks *m, const struct kv_request *write)
 {
-    bool reaches_others = write->op == KV_OP_FLUSHALL || kv_op_has(write->op, KV_CMD_NAMES_DB);
+    bool reaches_others = kv_op_has(write->op, KV_CMD_FLUSH | KV_CMD_NAMES_DB);
     m->spans_keyspaces |= reaches_others || (m->keyspace != 0 && m->keyspace != write->keyspace);
     m->keyspace = write->keyspace;
 }
