@@ -10,17 +10,13 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <sys/mount.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 /* kvjepsen: one run, inside a namespace that jepsen/run has made for it; as its first process, so
  * that whatever is left of the run ends with it. */
-enum { WORKERS = 12,
-       READY_S = 30,
-       IDLE_S = 10,
-       FINAL_S = 30,
-       ERRANDS_S = 30,
-       STOP_S = 20 };
+enum { WORKERS = 12, BURSTING_WORKERS = 570, READY_S = 30, IDLE_S = 10, FINAL_S = 30, ERRANDS_S = 30, STOP_S = 20 };
 
 void run_fail(struct run *r, const char *format, ...)
 {
@@ -169,19 +165,37 @@ static bool cluster_up(struct run *r)
     return false;
 }
 
-static bool has_crossed(const struct run *r)
+/* Returns a counter of a node's status, or 0 if the node does not answer. */
+static uint64_t counter_of(const struct run *r, uint32_t node, const char *name)
 {
     static char out[64 << 10];
-    for (uint32_t i = 1; i <= r->nodes.count; i++) {
-        char id[16];
-        (void)snprintf(id, sizeof id, "%u", i);
-        if (!run_kvctl(r, (const char *const[]){"node", "show", id, NULL}, out, sizeof out)) continue;
-        json_t *status = json_loads(out, 0, NULL);
-        bool has = json_integer_value(json_object_get(status, "transactions_crossed")) > 0;
-        json_decref(status);
-        if (has) return true;
-    }
+    char id[16];
+    (void)snprintf(id, sizeof id, "%u", node);
+    if (!run_kvctl(r, (const char *const[]){"node", "show", id, "--timeout", "1s", NULL}, out, sizeof out)) return 0;
+    json_t *status = json_loads(out, 0, NULL);
+    uint64_t count = (uint64_t)json_integer_value(json_object_get(status, name));
+    json_decref(status);
+    return count;
+}
+
+static bool has_crossed(const struct run *r)
+{
+    for (uint32_t i = 1; i <= r->nodes.count; i++)
+        if (counter_of(r, i, "transactions_crossed") > 0) return true;
     return false;
+}
+
+void run_count_recoveries(struct run *r)
+{
+    for (uint32_t i = 0; i < r->nodes.count; i++) {
+        pid_t pid = r->nodes.node[i].pid;
+        uint64_t count = pid == 0 ? 0 : counter_of(r, i + 1, "transactions_recovered_by_votes");
+        uint64_t known = r->counted[i].pid == pid ? r->counted[i].count : 0;
+        if (count <= known) continue;
+        r->vote_recoveries += count - known;
+        r->counted[i].pid = pid;
+        r->counted[i].count = count;
+    }
 }
 
 /* Before the faults, since a node counts from its start. */
@@ -281,13 +295,17 @@ static int run_all(struct run *r)
     env_uv_signal(r->uv, SIGCHLD, on_child, r);
     env_uv_signal(r->uv, SIGINT, on_interrupt, r);
     env_uv_signal(r->uv, SIGTERM, on_interrupt, r);
-    r->worker_count = WORKERS;
-    r->workers = calloc(WORKERS, sizeof *r->workers);
+    struct rlimit files; /* Bursting workers of libkv need more connections than the usual soft limit allows. */
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+        (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){files.rlim_max, files.rlim_max});
+    r->worker_count = r->options.workload->bursts ? BURSTING_WORKERS : WORKERS;
+    r->workers = calloc(r->worker_count, sizeof *r->workers);
     if (r->workers == NULL) return 1;
     if (nemesis_open(&r->nemesis, r) && cluster_up(r)) {
         work_under_faults(r);
         if (!r->interrupted) final_reads(r);
         r->end_ns = run_now_ns(r);
+        if (!r->interrupted) run_count_recoveries(r);
         nemesis_close(&r->nemesis);
         ballast_close(&r->ballast);
         workers_close(r);

@@ -78,6 +78,7 @@ static void write_config(FILE *out, const struct nodes *n, const struct node *no
     }
     fprintf(out, "native: {host: 127.0.0.%u, port: %d}\nresp: {host: 127.0.0.%u, port: %d}\n", node->id,
             NODES_NATIVE_PORT, node->id, NODES_RESP_PORT);
+    if (r->options.workload->bursts) (void)fputs("fault.enabled: true\n", out);
     fprintf(out, "client.keys: %s/clients.keys\n", r->options.dir);
     fprintf(out, "storage: {segment: 256KiB, segment_max: 1MiB, memtable: 1MiB, map: 1GiB}\nraft.log_keep: "
                  "1MiB\nlimit.value: 64KiB\n");

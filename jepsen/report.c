@@ -176,7 +176,7 @@ static void write_pictures(const struct report *p)
 int report_write(const char *dir)
 {
     char path[NODES_PATH_BYTES + 32];
-    int64_t ok = 0;
+    int64_t ok = 0, recoveries = 0;
     uint32_t passed = 0;
     size_t faults = 0;
     struct report *p = calloc(1, sizeof *p);
@@ -190,14 +190,16 @@ int report_write(const char *dir)
     }
     for (uint32_t i = 0; i < p->count; i++) {
         ok += number_of(p->runs[i], "ok");
+        recoveries += number_of(p->runs[i], "vote_recoveries");
         passed += has_passed(p->runs[i]);
         faults += json_array_size(json_object_get(p->runs[i], "faults"));
     }
     fprintf(p->out,
             "# Fault tests on real processes\n\n%u of %u runs passed; %lld operations succeeded under %zu faults. Each "
             "history was judged by the\n"
-            "checkers of tools/check, each fault proved its effect, and every key was read again after healing.\n\n",
-            passed, p->count, (long long)ok, faults);
+            "checkers of tools/check, each fault proved its effect, and every key was read again after healing.\n"
+            "Recovery decided at least %lld transactions by counting their votes.\n\n",
+            passed, p->count, (long long)ok, faults, (long long)recoveries);
     write_failures(p);
     write_matrix(p);
     write_pictures(p);

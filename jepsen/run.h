@@ -62,6 +62,11 @@ struct run {
     uint64_t heal_ns, end_ns;                        /* since start: faults over, final reads done */
     char failures[RUN_FAILURES_MAX][RUN_TEXT_BYTES]; /* all but the history's */
     uint32_t failure_count;
+    uint64_t vote_recoveries; /* Recovery has decided at least this many transactions by counting their votes. */
+    struct {
+        pid_t pid;
+        uint64_t count;
+    } counted[NODES_MAX]; /* These are the counters that were last read from each node's process. */
 };
 
 /* Notes why the run has failed and goes on: what follows may tell more. */
@@ -78,6 +83,8 @@ bool run_never(struct run *r); /* for run_until(): only time passes */
 bool run_program(const char *const argv[], const char *input, char *out, size_t size);
 /* Runs kvctl with these words, NULL-ended, against one of the nodes; as run_program(). */
 bool run_kvctl(const struct run *r, const char *const words[], char *out, size_t size);
+/* Adds to r->vote_recoveries what the running nodes have counted since the last call. A killed node loses its count. */
+void run_count_recoveries(struct run *r);
 
 /* verdict.c: judges DIR/history.jsonl, writes DIR/result.json, history.edn, timeline.svg and one
  * line to stdout. Returns the exit code: 0 passed, 4 violation, 7 undecided, 1 anything else. */

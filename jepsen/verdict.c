@@ -136,9 +136,10 @@ static bool result_write(const struct run *r, const struct summary *s, const cha
                   (int)s->gap_lane, "p50_ns", (json_int_t)s->p50_ns, "p99_ns", (json_int_t)s->p99_ns, "heal_ns",
                   (json_int_t)r->heal_ns, "end_ns", (json_int_t)r->end_ns);
     bool good = j != NULL && numbers != NULL && json_object_update(j, numbers) == 0 &&
+                json_object_set_new(j, "vote_recoveries", json_integer((json_int_t)r->vote_recoveries)) == 0 &&
                 json_object_set_new(j, "faults", faults_json(r)) == 0 &&
-                json_object_set_new(j, "errors", errors_json(r)) == 0 && json_object_set_new(j, "reads", reads_json(r)) == 0 &&
-                json_dump_file(j, path, JSON_INDENT(1)) == 0;
+                json_object_set_new(j, "errors", errors_json(r)) == 0 &&
+                json_object_set_new(j, "reads", reads_json(r)) == 0 && json_dump_file(j, path, JSON_INDENT(1)) == 0;
     json_decref(numbers);
     json_decref(j);
     return good;
@@ -151,6 +152,9 @@ static void print_line(const struct run *r, const struct summary *s, const char 
            o->nemesis->name, doors_text(o->doors), (unsigned long long)s->ok, (unsigned long long)s->fail,
            (unsigned long long)s->info, (double)s->ok_under_faults * 1e9 / (double)(r->heal_ns + 1),
            (unsigned long long)(s->gap_ns / 1000000), verdict, passed ? "passed" : "FAILED");
+    if (o->workload->bursts)
+        (void)printf("  recovery has decided %llu transactions by their votes\n",
+                     (unsigned long long)r->vote_recoveries);
     for (uint32_t i = 0; i < r->failure_count; i++) printf("  %s\n", r->failures[i]);
 }
 

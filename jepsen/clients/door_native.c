@@ -15,6 +15,7 @@ struct native {
     struct kv_slice args[4];
     char texts[3][48];
     struct step_command commands[STEPS_MAX];
+    struct step_script script;
     struct kv_buf txn;
     bool is_closed;
 };
@@ -104,6 +105,13 @@ static void fill_cas(struct native *n, const struct op *op)
 static void fill_steps(struct native *n, const struct worker *w)
 {
     struct kv_txn_command commands[STEPS_MAX];
+    if (w->op.is_script) {
+        steps_script(&w->op, &n->script);
+        n->call.op = KV_OP_EVAL;
+        n->call.args = n->script.args;
+        n->call.arg_count = n->script.arg_count;
+        return;
+    }
     for (uint32_t i = 0; i < w->op.step_count; i++) {
         const struct step_command *c = &n->commands[i];
         step_command(&w->op.steps[i], &w->chooser, &n->commands[i]);

@@ -44,7 +44,8 @@ static void on_close(struct env_conn *c, enum kv_err err)
     struct worker *w = s->worker;
     (void)err;
     s->state = RESP_RESTING;
-    s->node = (s->node + 1) % w->run->nodes.count;
+    /* A burst must reach every node, also one that has failed before. */
+    if (!w->run->options.workload->bursts) s->node = (s->node + 1) % w->run->nodes.count;
     kv_buf_clear(&s->in);
     w->run->env->ops->timer_stop(w->run->env, &s->timer);
     if (!s->is_ending) timer_set(s, REDIAL_NS);
@@ -137,7 +138,7 @@ static bool take_replies(struct resp *s)
     struct kv_slice in = kv_buf_slice(&s->in), last;
     struct resp_value v;
     enum kv_err err;
-    uint32_t replies = 0, steps = s->is_selecting ? 0 : s->worker->op.step_count;
+    uint32_t replies = 0, steps = s->is_selecting || s->worker->op.is_script ? 0 : s->worker->op.step_count;
     uint32_t wanted = steps > 1 ? steps + 2 : 1; /* All but the last acknowledge MULTI or a queued command. */
     do {
         last = in;
@@ -228,6 +229,14 @@ static void put_command(struct kv_buf *out, uint32_t count, const char *const wo
 
 static void put_steps(struct resp *s, const struct op *op)
 {
+    if (op->is_script) {
+        struct step_script script;
+        steps_script(op, &script);
+        resp_put_array(&s->out, 1 + script.arg_count);
+        resp_put_bulk(&s->out, kv_str("EVAL"));
+        for (uint32_t i = 0; i < script.arg_count; i++) resp_put_bulk(&s->out, script.args[i]);
+        return;
+    }
     if (op->step_count > 1) put_command(&s->out, 1, (const char *[]){"MULTI"});
     for (uint32_t i = 0; i < op->step_count; i++) {
         struct step_command c;

@@ -40,6 +40,23 @@ void step_command(const struct step *s, const struct chooser *ch, struct step_co
     }
 }
 
+void steps_script(const struct op *op, struct step_script *out)
+{
+    static const char source[] = "local replies = {} for i, key in ipairs(KEYS) do "
+                                 "if ARGV[i] == '' then replies[i] = redis.call('get', key) "
+                                 "else replies[i] = redis.call('append', key, ARGV[i]) end end return replies";
+    *out = (struct step_script){.arg_count = 2 + 2 * op->step_count, .key_count = {(char)('0' + op->step_count)}};
+    out->args[0] = kv_str(source);
+    out->args[1] = kv_str(out->key_count);
+    for (uint32_t i = 0; i < op->step_count; i++) {
+        const struct step *s = &op->steps[i];
+        if (s->kind == STEP_APPEND)
+            (void)snprintf(out->elements[i], sizeof out->elements[i], "%lld,", (long long)s->number);
+        out->args[2 + i] = kv_str(s->key);
+        out->args[2 + op->step_count + i] = kv_str(out->elements[i]);
+    }
+}
+
 static json_t *step_json(const struct step *s, json_t *value)
 {
     return json_pack("[sso]", kinds[s->kind].verb, s->key, value);

@@ -14,6 +14,14 @@ struct step_command {
 /* `out` points into itself, the step and the chooser. */
 void step_command(const struct step *s, const struct chooser *ch, struct step_command *out);
 
+struct step_script {
+    struct kv_slice args[2 + 2 * STEPS_MAX]; /* These are the arguments of EVAL. */
+    uint32_t arg_count;
+    char key_count[4], elements[STEPS_MAX][24];
+};
+/* Makes a script that replies as a transaction of the steps would. `out` points into itself and the operation. */
+void steps_script(const struct op *op, struct step_script *out);
+
 json_t *steps_invoked(const struct op *op); /* the value of the invoke */
 /* The value of the ok, from the reply: an array for several steps, else the command's own. NULL: it makes no sense.
  * Clears `*is_applied` if the reply says that there was nothing to remove. */

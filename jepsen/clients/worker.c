@@ -10,6 +10,8 @@
  * (2) After an info the worker goes on under a process number that nobody has had. */
 enum {
     THINK_NS_MAX = 12000000,
+    BURSTING_THINK_MS_MAX = 30000,
+    ADDRESSES = 190, /* Workers share these. The harness itself dials from 127.0.1.200 on. */
     NOT_READY_NS = 10000000,
     EXPIRY_EARLY_MS = 2 /* stamps are whole ms */,
     EXPIRY_LATE_MS = 50,
@@ -281,7 +283,9 @@ void worker_answer(struct worker *w, const struct answer *given)
         return;
     }
     if (w->op.ends_script && a->outcome != HISTORY_OK) w->chooser.script_next = w->chooser.script_count;
-    rest(w, kv_random_next(&w->chooser.random) % THINK_NS_MAX);
+    rest(w,
+         kv_random_next(&w->chooser.random) % (r->plan.workload->bursts ? KV_MS(BURSTING_THINK_MS_MAX) : THINK_NS_MAX));
+    nemesis_note_answer(&r->nemesis);
 }
 
 /* ---- all of them ---- */
@@ -298,7 +302,7 @@ bool workers_open(struct run *r)
                              .timer.fire = worker_fire};
         w->chooser.random = r->options.seed * 1000003 + i;
         w->chooser.native = native;
-        snprintf(w->from.host, sizeof w->from.host, "127.0.1.%u", i + 1);
+        snprintf(w->from.host, sizeof w->from.host, "127.0.1.%u", i % ADDRESSES + 1);
         if (!w->door->open(w)) return false;
     }
     return true;
@@ -307,7 +311,13 @@ bool workers_open(struct run *r)
 void workers_begin(struct run *r)
 {
     r->workers_run = true;
-    for (uint32_t i = 0; i < r->worker_count; i++) rest(&r->workers[i], 0);
+    workers_burst(r);
+}
+
+void workers_burst(struct run *r)
+{
+    for (uint32_t i = 0; i < r->worker_count; i++)
+        if (!r->workers[i].is_asking) rest(&r->workers[i], 0);
 }
 
 void workers_stop(struct run *r)

@@ -53,6 +53,7 @@ struct worker {
 
 bool workers_open(struct run *r);
 void workers_begin(struct run *r);
+void workers_burst(struct run *r); /* Makes all resting workers send now. */
 void workers_stop(struct run *r); /* no new operation; those open end by their deadline */
 bool workers_idle(struct run *r);
 void workers_read_final(struct run *r);

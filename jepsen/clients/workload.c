@@ -161,6 +161,8 @@ static const struct workload workloads[] = {
     {"ids", "blocks of unique ids by increments", SHAPE_NUMBER, 250, .choose = choose_ids},
     {"txn", "transactions that append to and read lists in several partitions", SHAPE_LIST, 100, .choose = choose_txn,
      .crosses = true},
+    {"orphans", "bursts of scripts across partitions, whose coordinators fail after their votes", SHAPE_LIST, 100,
+     .choose = choose_orphan, .crosses = true, .bursts = true},
     {"pipeline", "pipelined appends, reads and transactions keep their connection's order", SHAPE_LIST, 100,
      .choose = choose_pipeline, .needs_partitions = true, .is_pipelined = true},
     {"bank", "transfers between accounts in different partitions, and reads of all", SHAPE_NUMBER, UINT32_MAX,

@@ -50,6 +50,7 @@ struct op {
     bool ends_script;              /* SEQUENTIAL: the next operation of the script only if this one is ok */
     struct step steps[STEPS_MAX];  /* TXN; `key` is that of the first */
     uint32_t step_count;
+    bool is_script; /* TXN: one EVAL runs the steps, which are reads and appends. */
 };
 
 struct known { /* what a worker last saw of a lane's key */
@@ -98,6 +99,7 @@ struct workload {
     bool crosses;                 /* its transactions span partitions */
     bool needs_partitions;        /* it compares keys of different partitions, without transactions */
     bool is_pipelined;            /* Redis clients send each script at once. Lanes share slots in pairs. */
+    bool bursts;                  /* Many clients mostly rest, and all send at once just before each fault. */
     bool is_native;               /* Redis clients have no such commands */
 };
 

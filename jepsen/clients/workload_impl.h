@@ -8,6 +8,6 @@ uint32_t lane_choose(struct plan *p, struct chooser *ch); /* with a fresh key if
 void key_make(const struct plan *p, uint32_t lane, uint32_t generation, const char *part, char key[KEY_BYTES]);
 
 typedef void workload_choice(struct plan *p, struct chooser *ch);
-workload_choice choose_txn, choose_pipeline, choose_bank, choose_queue, choose_ap_set, choose_ap_counter,
+workload_choice choose_txn, choose_orphan, choose_pipeline, choose_bank, choose_queue, choose_ap_set, choose_ap_counter,
     choose_ap_cart, choose_ap_register;
 #endif

@@ -38,6 +38,24 @@ void choose_txn(struct plan *p, struct chooser *ch)
     }
 }
 
+/* Each script takes the next of many rows of keys, so that the scripts of a burst are batches of their own, which all
+ * vote. A few take any row, and may meet the locks of another. Later scripts read what recovery has done. */
+void choose_orphan(struct plan *p, struct chooser *ch)
+{
+    constexpr uint32_t ROWS = 640;
+    struct op *op = steps_begin(ch);
+    uint32_t row = 1 + (below(ch, 16) == 0 ? (uint32_t)below(ch, ROWS) : p->lanes[0].chosen++ % ROWS);
+    uint32_t first = (uint32_t)below(ch, LANES), appends = 2 + (uint32_t)below(ch, 2);
+    op->is_script = true;
+    for (uint32_t i = 0; i < TXN_STEPS_MAX; i++) {
+        struct lane *lane = &p->lanes[(first + i) % LANES];
+        lane->generation = row;
+        step_add(p, op, i < appends ? STEP_APPEND : STEP_GET, (first + i) % LANES,
+                 i < appends ? ++lane->next_value : 0);
+        lane->generation = ROWS;
+    }
+}
+
 /* Half of the pipelines have only plain commands, because a transaction makes its neighbours wait. */
 void choose_pipeline(struct plan *p, struct chooser *ch)
 {

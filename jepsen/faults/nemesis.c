@@ -256,10 +256,30 @@ static void nemesis_fire(struct env_timer *t)
     }
     n->first_on = n->fault_count;
     if (n->fault_count + n->kind->at_once > FAULTS_MAX) return;
-    if (run_now_ns(n->run) + KV_MS(FAULT_MS_MIN) > n->until_ns) return; /* too late to show an effect */
+    if (!n->is_bursting && run_now_ns(n->run) + KV_MS(FAULT_MS_MIN) > n->until_ns)
+        return; /* too late to show an effect */
+    n->is_bursting = n->run->options.workload->bursts && !n->is_bursting;
+    if (n->is_bursting) {
+        constexpr uint32_t ANSWERS_MAX = 16;
+        char out[256];
+        run_count_recoveries(n->run);
+        /* Slow links keep each batch between its votes and its commit record for longer. A node may be down. */
+        (void)run_kvctl(n->run, (const char *const[]){"fault", "delay", "25ms", "--ttl", "1s", "--timeout", "1s", NULL},
+                        out, sizeof out);
+        n->answers_awaited = 1 + (uint32_t)nemesis_below(n, ANSWERS_MAX);
+        n->run->env->ops->timer_start(n->run->env, t, KV_MS(QUIET_MS_MIN));
+        workers_burst(n->run);
+        return;
+    }
     uint32_t count = n->kind->at_once < 2 ? n->kind->at_once : 2 + (uint32_t)nemesis_below(n, n->kind->at_once - 1);
     for (uint32_t i = 0; i < count; i++) fault_begin(n);
     n->run->env->ops->timer_start(n->run->env, t, KV_MS(FAULT_MS_MIN + nemesis_below(n, FAULT_MS_SPAN)));
+}
+
+void nemesis_note_answer(struct nemesis *n)
+{
+    if (n->is_bursting && n->answers_awaited > 0 && --n->answers_awaited == 0)
+        n->run->env->ops->timer_start(n->run->env, &n->timer, 0);
 }
 
 bool nemesis_open(struct nemesis *n, struct run *r)

@@ -52,6 +52,8 @@ struct nemesis {
     struct env_timer timer;
     uint64_t until_ns; /* since the run's start: when everything is healed */
     bool is_over;
+    bool is_bursting;         /* The workers have been woken, and the next faults begin amid their answers. */
+    uint32_t answers_awaited; /* The faults begin after this many more. */
     struct fault faults[FAULTS_MAX];
     uint32_t fault_count, first_on; /* those of the present episode: from first_on */
     struct delay_line *delay;       /* while one is open */
@@ -71,6 +73,7 @@ bool nemesis_moves_clocks(const struct nemesis_kind *k);
 bool nemesis_open(struct nemesis *n, struct run *r);
 void nemesis_begin(struct nemesis *n); /* faults from now on */
 void nemesis_end(struct nemesis *n);   /* undoes what is on; idempotent */
+void nemesis_note_answer(struct nemesis *n);
 void nemesis_close(struct nemesis *n);
 
 /* For the kinds (fault_*.c). */

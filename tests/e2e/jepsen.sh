@@ -51,6 +51,11 @@ for workload in txn pipeline bank queue ap-set ap-counter ap-cart ap-strict; do
     grep -q -- '-2147483648\|\[-1\]' "$T/$workload.log" || die "another read is blamed: $(cat "$T/$workload.log")"
 done
 
+# Nodes die amid the votes of many batches.
+jepsen --workload orphans --nemesis kill --doors resp --seconds 14 >"$T/orphans.log" ||
+    die "a sound run of orphans fails: $(cat "$T/orphans.log")"
+expect "recovery has counted votes" true "$(jq '.vote_recoveries > 0' "$T/run/result.json")"
+
 # What administrators do, beside deaths and cuts; each of it is done in the end.
 jepsen --nemesis churn --nodes 5 --seconds 8 >"$T/churn.log" || die "a sound run under churn fails: $(cat "$T/churn.log")"
 expect "nothing that was asked for is left" 0 "$(jq "[.faults[].proof | select(. == \"not done yet\")] | length" "$T/run/result.json")"

@@ -50,6 +50,7 @@
     X(uint64_t, clients_evicted, kv_json_u64, w->budget.connections_closed) \
     X(uint64_t, transactions_evicted, kv_json_u64, w->budget.transactions_refused) \
     X(uint64_t, transactions_crossed, kv_json_u64, w->replicas->loads.crossed) \
+    X(uint64_t, transactions_recovered_by_votes, kv_json_u64, w->txn->vote_recoveries) \
     X(const uint64_t *, batch_endings, HIDDEN, w->txn->endings) \
     X(uint32_t, peers, kv_json_u64, peer_connected_count(w->peers)) \
     X(uint64_t, messages_lost, HIDDEN, pubsub_lost_count(w)) \

@@ -127,6 +127,8 @@ static void write_resources(struct page *p, const struct node_status *s, uint64_
            "Transactions refused by limit.client_memory.");
     single(p, "kvd_transactions_crossed_total", (double)s->transactions_crossed,
            "Transactions across partitions that this node has coordinated.");
+    single(p, "kvd_transactions_recovered_by_votes_total", (double)s->transactions_recovered_by_votes,
+           "Batches that recovery on this node has decided by counting their votes.");
     single(p, "kvd_open_requests", s->open_requests, "Requests that wait for a reply.");
     single(p, "kvd_open_requests_limit", (double)c->queue_max, "The setting limit.queue.");
     single(p, "kvd_writes_delayed_total", (double)s->writes_delayed, "Writes slowed by backpressure.");

@@ -90,6 +90,7 @@ static bool go_on_with_primary(struct recovery *r, enum kv_err err)
     struct txn_driver *d = &r->driver;
     if (d->phase == TXN_FENCE) {
         enum txn_outcome outcome = txn_driver_outcome(d);
+        d->w->txn->vote_recoveries += outcome == TXN_OUTCOME_ABORTED || outcome == TXN_OUTCOME_COMMITTED;
         if (outcome == TXN_OUTCOME_ABORTED) return begin(d, TXN_ABORT, 0, 1);
         if (outcome != TXN_OUTCOME_COMMITTED) return false;
         d->header.flags = TXN_STEP_BY_VOTES;
