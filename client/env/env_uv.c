@@ -337,6 +337,7 @@ static void on_wake_fd(uv_poll_t *poll, int status, int events)
     if (read(e->wake_fd, &count, sizeof count) < 0) return;
     e->ran = true;
     works_finish(e);
+    env_uv_names_deliver(e);
     if (e->env.on_wake != NULL) e->env.on_wake(&e->env);
     env_uv_threads_deliver(e);
 }
@@ -581,6 +582,7 @@ void env_uv_destroy(struct env_uv *e)
         env_uv_run_once(e);
         while (e->timer_count > 0) env_uv_timer_stop(&e->env, e->timers[1]);
     }
+    env_uv_names_free(e);
     env_uv_threads_stop(e);
     while (e->watches != NULL) {
         struct uv_watch *x = e->watches;
@@ -596,7 +598,6 @@ void env_uv_destroy(struct env_uv *e)
     close(e->wake_fd);
     int failed = uv_loop_close(&e->loop);
     assert(failed == 0);
-    env_uv_names_free(e);
     kv_buf_free(&e->plain);
     free(e->timers);
     free(e);

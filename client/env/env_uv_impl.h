@@ -66,7 +66,7 @@ struct env_uv {
     uint64_t clock_deadline_ns; /* what `clock` is set to; 0 = not running */
     uint64_t randoms[ENV_UV_RANDOMS];
     uint32_t random_count; /* unused ones left */
-    uint32_t works;        /* threads and name lookups that have not reported back */
+    uint32_t works;        /* threads that have not reported back */
     bool once;             /* env_uv_run_once() is running ... */
     bool ran;              /* something has run, since then or since the loop last had nothing to do */
     _Atomic uint64_t linger_ns; /* With 0 the loop sleeps at once. The home loop sets this for an I/O thread. */
@@ -131,5 +131,6 @@ void env_uv_threads_stop(struct env_uv *e);    /* waits for them; the owners of 
 int env_uv_resolve(struct env_uv *e, const char *host, int family, struct sockaddr_storage *out);
 void env_uv_resolved(struct env_uv *e, const char *host);
 void env_uv_dial_missed(struct env_uv *e, const char *host);
-void env_uv_names_free(struct env_uv *e);
+void env_uv_names_deliver(struct env_uv *e); /* Takes the answers that have come. */
+void env_uv_names_free(struct env_uv *e);    /* Abandons the lookups that are under way. */
 #endif

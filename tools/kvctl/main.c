@@ -7,6 +7,11 @@
 #include "client/env/streams.h"
 #include "tools/kvctl/kvctl.h"
 
+static void exit_by_signal(int number)
+{
+    _exit(128 + number);
+}
+
 /* kvctl: the command line of a kvd cluster. One command, or a prompt if there is none. */
 int main(int argc, char **argv)
 {
@@ -18,6 +23,10 @@ int main(int argc, char **argv)
     (void)setlocale(LC_CTYPE, "");
     (void)signal(SIGPIPE, SIG_IGN); /* a closed stdout is an error with a line, not a death */
     (void)signal(SIGXFSZ, SIG_IGN); /* and so is ulimit -f */
+    if (getpid() == 1) {            /* Process 1 of a container ignores a signal that has no handler. */
+        (void)signal(SIGTERM, exit_by_signal);
+        (void)signal(SIGINT, exit_by_signal);
+    }
     if (argc == 2 && strcmp(argv[1], "--version") == 0) argv[1] = "version"; /* else an option of cas */
     if (!command_parse(&a, argc - 1, (const char *const *)(argv + 1), why))
         return kvctl_usage(&k, "%s; next: kvctl --help", why);

@@ -1,11 +1,12 @@
 #include "tools/kvctl/wrong_port.h"
 
-#include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <unistd.h>
+
+#include "client/env/lookup.h"
 
 enum { ADDRESSES_MAX = 3, WAIT_US = 300 * 1000, ADDRESS_BYTES = 300 };
 
@@ -31,7 +32,7 @@ static const char *protocol_at(const struct addrinfo *at)
 static const char *protocol_of(char *address)
 {
     char *colon = strrchr(address, ':');
-    struct addrinfo *found;
+    const struct addrinfo *found;
     const char *protocol = NULL;
     if (colon == NULL || colon == address) return NULL;
     *colon = 0;
@@ -39,10 +40,11 @@ static const char *protocol_of(char *address)
         colon[-1] = 0;
         address++;
     }
-    if (getaddrinfo(address, colon + 1, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) != 0) return NULL;
+    struct lookup *lookup = lookup_start(address, colon + 1, nullptr, nullptr);
+    (void)lookup_wait(lookup, WAIT_US / 1000, &found);
     for (const struct addrinfo *at = found; at != NULL && protocol == NULL; at = at->ai_next)
         protocol = protocol_at(at);
-    freeaddrinfo(found);
+    lookup_end(lookup);
     return protocol;
 }
 

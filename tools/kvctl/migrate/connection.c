@@ -13,6 +13,7 @@
 
 #include "client/base/host.h"
 #include "client/base/text.h"
+#include "client/env/lookup.h"
 
 enum {
     DEFAULT_PORT = 6379,
@@ -286,10 +287,14 @@ bool connection_call(struct connection *c, const char *name, const struct kv_sli
 static bool socket_connect(struct connection *c, const struct endpoint *at)
 {
     char port[8];
-    struct addrinfo *found = NULL;
+    const struct addrinfo *found;
     (void)snprintf(port, sizeof port, "%u", at->port);
-    int error = getaddrinfo(at->host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found);
-    if (error != 0) return connection_fail(c, EXIT_NO_QUORUM, "%s", gai_strerror(error));
+    struct lookup *lookup = lookup_start(at->host, port, nullptr, nullptr);
+    int error = lookup_wait(lookup, CONNECT_TIMEOUT_MS, &found);
+    if (error != 0) {
+        lookup_end(lookup);
+        return connection_fail(c, EXIT_NO_QUORUM, "%s", gai_strerror(error == EAI_INPROGRESS ? EAI_AGAIN : error));
+    }
     for (const struct addrinfo *a = found; a != NULL && !c->is_open; a = a->ai_next) {
         socklen_t size = sizeof error;
         c->fd = socket(a->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -301,7 +306,7 @@ static bool socket_connect(struct connection *c, const struct endpoint *at)
         else if (c->fd >= 0) close(c->fd);
         (void)getnameinfo(a->ai_addr, a->ai_addrlen, c->address, sizeof c->address, NULL, 0, NI_NUMERICHOST);
     }
-    freeaddrinfo(found);
+    lookup_end(lookup);
     return c->is_open || connection_fail(c, EXIT_NO_QUORUM, "%s", strerror(error));
 }
 

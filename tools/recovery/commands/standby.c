@@ -74,6 +74,7 @@ static void stop_now(int)
 {
     (void)signal(stop_signal, SIG_DFL);
     (void)raise(stop_signal);
+    _exit(128 + stop_signal); /* Process 1 survives the signal. */
 }
 
 static void stop_soon(int number)
