@@ -345,6 +345,8 @@ def a_promotion_ends_it(follower):
     recent = without_old_chunks()
     kvctl("backup", "unfollow")  # This revokes the standby's key, so the promotion does not fence the first site.
     assert running[-1].wait(60) == 4 and findings().get("archive_age_ms") is None
+    kvctl("backup", "follow", DEST, code=4, says="unfollow has ended")  # A supervisor restarts the archiver.
+    assert findings().get("archive_age_ms") is None
     kvctl("backup", "promote", recent, site="far", code=4, says="have no record of this archive")
     promotion = json.loads(kvctl("backup", "promote", recent, "--force", "-o", "json", site="far"))
     assert not promotion["old_primary_stopped"]

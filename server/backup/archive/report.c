@@ -12,6 +12,7 @@ const char *timeline_verdict_text(enum timeline_verdict verdict)
     case TIMELINE_DIVERGED: return "the cluster has no record of the archive's newest changes, as in an older copy";
     case TIMELINE_COPIED: return "all nodes have new addresses, so the cluster is taken for a copy";
     case TIMELINE_SUPERSEDED: return "another cluster has adopted the archive";
+    case TIMELINE_ENDED: return "kvctl backup unfollow has ended this archive";
     }
     return "";
 }
@@ -61,7 +62,7 @@ static bool rest_decode(struct kv_slice rest, struct archive_report *r)
     struct kv_feed_input in = {.rest = rest};
     struct archive_health *h = &r->health;
     r->timeline = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
-    r->refusal = (enum timeline_verdict)kv_feed_get_number(&in, TIMELINE_SUPERSEDED);
+    r->refusal = (enum timeline_verdict)kv_feed_get_number(&in, TIMELINE_ENDED);
     r->claim_count = (uint32_t)kv_feed_get_number(&in, ARCHIVE_CLAIMS_MAX);
     for (struct archive_claim *c = r->claims; c < r->claims + r->claim_count; c++) {
         c->sequence = kv_feed_get_number(&in, INT64_MAX);

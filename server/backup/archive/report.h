@@ -15,6 +15,7 @@ enum timeline_verdict : uint8_t {
     TIMELINE_DIVERGED,   /* the cluster has a record of the archive, but not of its newest chunk */
     TIMELINE_COPIED,     /* all its nodes have other addresses */
     TIMELINE_SUPERSEDED, /* a later timeline has begun */
+    TIMELINE_ENDED,      /* kvctl backup unfollow has ended the timeline; only in a retired report */
 };
 const char *timeline_verdict_text(enum timeline_verdict verdict);
 

@@ -650,7 +650,7 @@ enum kv_err archiver_succeed(struct archiver *a, uint64_t offered)
     if (err != KV_CLOSED && a->timeline.note.size > 0) {
         char why[ARCHIVE_WHY_BYTES];
         memcpy(why, a->link->why, sizeof why);
-        (void)timeline_retire(a->link);
+        (void)timeline_retire(a->link, false);
         memcpy(a->link->why, why, sizeof why);
     }
     return err;
@@ -670,7 +670,7 @@ enum kv_err archiver_retire(struct archive_link *l)
 {
     struct kv_key key;
     uint32_t generation = 0;
-    enum kv_err err = timeline_retire(l);
+    enum kv_err err = timeline_retire(l, true);
     if (err == KV_OK) err = pairing_revoke(l);
     if (err == KV_OK) err = fetch_generation(l, &generation);
     if (err != KV_OK || generation == 0) return err;

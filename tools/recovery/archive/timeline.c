@@ -107,6 +107,7 @@ enum timeline_verdict timeline_judge(const struct timeline *t)
 {
     struct archive_report r;
     bool has_report = report_get(t, &r);
+    if (r.refusal == TIMELINE_ENDED) return TIMELINE_ENDED;
     if (have_all_moved(&r.addresses, &t->addresses) && !MUTANT(archive_copy_continues)) return TIMELINE_COPIED;
     if (t->head.sequence == 1) return TIMELINE_OWN; /* the first chunk holds no change of any history */
     if (has_claim(&r, &t->head) || MUTANT(archive_trusts_cluster_id)) return TIMELINE_OWN;
@@ -183,6 +184,9 @@ static enum kv_err refuse(struct timeline *t, enum timeline_verdict verdict)
     enum kv_err err = verdict == TIMELINE_DIVERGED ? archive_newest_find(t->link, &newest) : KV_OK;
     if (err != KV_OK) return err;
     if (newest != t->head.sequence) return archive_fail(t->link, KV_CONFLICT, ARCHIVE_RIVAL_WHY);
+    if (verdict == TIMELINE_ENDED) /* The operator wanted this, so it is no finding. */
+        return archive_fail(t->link, KV_CONDITION, "%s; next: choose a new place, or kvctl backup adopt",
+                            timeline_verdict_text(verdict));
     if (report_get(t, &r) || t->note.size == 0) { /* the report of another archive is still that one's proof */
         r.is_retired = false;
         r.refusal = verdict;
@@ -289,7 +293,7 @@ enum kv_err timeline_fork(struct timeline *t, const struct archive_chunk *sealed
 
 /* Marks the archiver's note as retired, so that a later archiver can still read its claims. A note without claims
  * proves nothing to that archiver, and is deleted. */
-enum kv_err timeline_retire(struct archive_link *l)
+enum kv_err timeline_retire(struct archive_link *l, bool ends)
 {
     struct timeline t = {.link = l};
     struct archive_report r;
@@ -297,6 +301,7 @@ enum kv_err timeline_retire(struct archive_link *l)
     for (uint32_t tries = 0; tries < SWAPS_MAX && err == (tries == 0 ? KV_OK : KV_BUSY); tries++) {
         bool has_claims = archive_report_decode(kv_buf_slice(&t.note), &r) && r.claim_count > 0;
         r.is_retired = true;
+        if (ends) r.refusal = TIMELINE_ENDED;
         err = report_swap(&t, has_claims ? &r : NULL);
     }
     timeline_close(&t);

@@ -59,8 +59,9 @@ enum kv_err timeline_report(struct timeline *t, uint64_t moment_ms, const struct
 
 /* Claims the first chunk of a new timeline, without any proof. The cluster forgets its other claims. */
 enum kv_err timeline_fork(struct timeline *t, const struct archive_chunk *sealed);
-/* Stops running archivers, and hides the report from the nodes. A later archiver can still use its claims. */
-enum kv_err timeline_retire(struct archive_link *l);
+/* Stops running archivers, and hides the report from the nodes. A later archiver can still use its claims.
+ * With `ends` it is refused instead, until the cluster begins a new timeline. */
+enum kv_err timeline_retire(struct archive_link *l, bool ends);
 /* Deletes the report of a cluster whose keys are being replaced, since it has no history of its own any more. */
 enum kv_err timeline_forget(struct archive_link *l);
 #endif

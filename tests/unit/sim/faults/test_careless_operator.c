@@ -4,7 +4,7 @@
  *
  * (1) A timeline's newest moment never loses a write, and holds only writes of the site that began the timeline.
  * (2) A site that has another history is refused, changes no object, and has a finding.
- * (3) The site that has the archive's history is never refused.
+ * (3) The site that has the archive's history is never refused, unless the operator has unfollowed it.
  * (4) No moment goes before the retention that was last given, nor while a reader holds a lease on it. */
 #include <stdio.h>
 
@@ -31,6 +31,7 @@ struct history {
     uint64_t writes;   /* a bit for each */
     uint32_t timeline; /* that it may continue; 0: none */
     uint64_t head;     /* the archive's newest chunk when this history was last the archived one */
+    bool is_unfollowed;
 };
 
 struct site {
@@ -297,7 +298,8 @@ static enum kv_err archiver_run(struct site *s, struct process *p)
     } else {
         ck_assert_msg(world.changes == changes, "the archiver of another history has changed the archive");
         may_end |= err == KV_IO; /* a full store does not tell an outdated archiver that its next chunk exists */
-        ck_assert_msg(may_end || (err == KV_CONDITION && shows_refusal(s)), "%s", p->link.why);
+        ck_assert_msg(may_end || (err == KV_CONDITION && (shows_refusal(s) || s->history.is_unfollowed)), "%s",
+                      p->link.why);
     }
     return err;
 }
@@ -341,7 +343,8 @@ static void copy_start(void)
     ck_assert(cluster_clone_start(cluster, world.snapshot, true));
     run_ms(2000);
     site_connect(&world.copy);
-    world.copy.history = (struct history){.writes = world.snapshot_history.writes};
+    world.copy.history = world.snapshot_history;
+    world.copy.history.timeline = 0;
     key_write(&world.copy);
 }
 
@@ -370,6 +373,7 @@ static void archive_adopt(struct site *s)
     world.owner = s;
     world.archived = 0;
     s->history.timeline = ++world.timeline;
+    s->history.is_unfollowed = false;
     s->history.head = state_read()->sequence;
 }
 
@@ -377,6 +381,8 @@ static void unfollow(struct site *s)
 {
     ck_assert_int_eq(archiver_retire(&s->processes[0].link), KV_OK);
     ck_assert(!shows_refusal(s));
+    s->history.timeline = 0;
+    s->history.is_unfollowed = true;
     for (struct process *p = s->processes; p < s->processes + PROCESSES; p++) process_init(p, s->client);
 }
 
