@@ -103,6 +103,8 @@ refused_by_all() {
 until_ok 20 refused_by_all || die "two full disks of three: no refusal: $(cat "$T/err")"
 [ "$(kvctl get row001234)" = "value of row 1234" ] || die "no read with two full disks"
 kvctl del row000000 >/dev/null || die "no delete with two full disks"
+is_ready() { curl -sf "http://127.0.0.$1:$((P + 3))/readyz?exclude=catchup" >/dev/null; }
+until_ok 20 is_ready 3 || die "a load balancer would not let clients delete through a full node"
 echo "ok: two full disks of three: writes are refused, reads and deletes work"
 for i in 2 3; do make_room "$T/c/node-$i/data"; done
 until_ok 20 not_full 2 || die "node 2 does not recover"

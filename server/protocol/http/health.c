@@ -36,11 +36,11 @@ static const char *check_cluster(const struct worker *w, char reason[REASON_BYTE
     return reach_state(w) == REACH_CUT_OFF ? "this node reaches no majority" : NULL;
 }
 
+/* A full disk passes. Equal disks fill together, and clients must still reach a node to read and to delete. */
 static const char *check_disk(const struct worker *w, char reason[REASON_BYTES])
 {
     (void)reason;
-    if (w->replicas->stall.state != STALL_NONE) return "the disk does not answer";
-    return store_is_full(w->store) ? "the disk is full" : NULL;
+    return w->replicas->stall.state != STALL_NONE ? "the disk does not answer" : NULL;
 }
 
 static const char *check_partitions(const struct worker *w, char reason[REASON_BYTES])
