@@ -121,8 +121,8 @@ const char *bootstrap_advice(const struct worker *w)
 {
     if (w->outdated_level != 0) return UPGRADE_OUTDATED_TEXT;
     if (w->awaits_bootstrap && w->lineage->needs_all)
-        return "the cluster is not founded until its first three pods run, all of them empty and with the same "
-               "cluster.partitions; next: kubectl get pods";
+        return "the cluster is not founded until all its pods run, empty and with the same cluster.partitions; "
+               "next: kubectl get pods";
     if (peer_connected_count(w->peers) == 0)
         return w->awaits_bootstrap ? "no contact with any other node, so the cluster is not bootstrapped yet; next: "
                                      "start the other nodes of cluster.nodes with --bootstrap"

@@ -40,6 +40,7 @@ struct pod {
     struct path admin_path;
     struct channel_identity admin;
     char permit[CONFIG_TEXT_BYTES];
+    uint32_t count; /* of the set's pods */
     char why[1024]; /* why the pod fails or waits */
 };
 
@@ -89,14 +90,24 @@ static void host_of(const struct pod *p, uint32_t ordinal, char out[CONFIG_TEXT_
 
 /* ---- asking the cluster ---- */
 
-/* Asks the founders' pods, which exist at every size of the set. On success the caller closes `out->kv`. */
-static bool contact_find(const struct pod *p, struct contact *out)
+static bool resolves(const char *host)
 {
-    for (uint32_t ordinal = 0; ordinal < POD_FOUNDERS; ordinal++) {
+    struct addrinfo *list;
+    if (getaddrinfo(host, nullptr, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &list) != 0) return false;
+    freeaddrinfo(list);
+    return true;
+}
+
+/* Asks the first `count` pods. Beyond the size of the set it goes on while names resolve, since pods may remain of a
+ * larger one. On success the caller closes `out->kv`. */
+static bool contact_find(const struct pod *p, uint32_t count, struct contact *out)
+{
+    for (uint32_t ordinal = 0; ordinal < count; ordinal++) {
         char host[CONFIG_TEXT_BYTES], why[KV_TEXT_BYTES];
         struct kv_result r;
         if (ordinal == p->name.ordinal) continue;
         host_of(p, ordinal, host);
+        if (ordinal >= p->count && !resolves(host)) break;
         (void)snprintf(out->address, sizeof out->address, "%s:%u", host, (uint16_t)p->config->native_port);
         struct kv_options o = {.addresses = out->address, .key_file = p->admin_path.text, .timeout_ms = ASK_MS};
         if (kv_open(&o, &out->kv, why) != KV_OK) continue;
@@ -146,16 +157,9 @@ static bool join_through(struct pod *p, const struct contact *contact)
 
 /* ---- founding ---- */
 
-static bool is_permitted(const struct pod *p)
-{
-    struct addrinfo *list;
-    if (getaddrinfo(p->permit, nullptr, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &list) != 0) return false;
-    freeaddrinfo(list);
-    return true;
-}
-
-/* Subkey 0 is the cluster's id, and subkey N the secret key of node N. */
-static void derive(const struct pod *p, uint32_t subkey, uint8_t *out, size_t size)
+/* Subkey N is the secret key of node N. The cluster's id has a subkey for each number of founders, so that pods which
+ * differ in that number refuse each other. */
+static void derive(const struct pod *p, uint64_t subkey, uint8_t *out, size_t size)
 {
     static_assert(sizeof p->admin.secret_key == crypto_kdf_KEYBYTES);
     (void)crypto_kdf_derive_from_key(out, size, subkey, "kvd-pods", p->admin.secret_key);
@@ -166,13 +170,13 @@ static bool found(struct pod *p)
     struct config *c = p->config;
     uint8_t cluster[16], secret[CHANNEL_KEY_BYTES];
     bool is_good = true;
-    assert(p->name.ordinal < POD_FOUNDERS);
-    derive(p, 0, cluster, sizeof cluster);
+    assert(p->name.ordinal < p->count);
+    derive(p, (uint64_t)(p->count - POD_COUNT_MIN) << 32, cluster, sizeof cluster);
     (void)sodium_bin2hex(c->cluster_id, sizeof c->cluster_id, cluster, sizeof cluster);
     c->node_id = p->name.ordinal + 1;
-    c->node_count = POD_FOUNDERS;
+    c->node_count = p->count;
     c->bootstrap = true;
-    for (uint32_t id = 1; id <= POD_FOUNDERS && is_good; id++) {
+    for (uint32_t id = 1; id <= p->count && is_good; id++) {
         struct config_node *n = &c->nodes[id - 1];
         struct channel_identity identity;
         char host[CONFIG_TEXT_BYTES];
@@ -226,7 +230,7 @@ static bool is_removed(const struct pod *p, const struct membership *stored)
     struct contact contact;
     for (const struct nodes_entry *n = stored->list; n < stored->list + stored->count; n++)
         if (n->id == stored->node && n->state == KV_NODE_REMOVED) return true;
-    if (!contact_find(p, &contact)) return false;
+    if (!contact_find(p, POD_COUNT_MIN, &contact)) return false;
     bool is_dropped = has_dropped(contact.map, stored);
     kv_close(contact.kv);
     return is_dropped;
@@ -276,6 +280,11 @@ static bool settings_read(struct pod *p, const char *directory)
     if (keys_load(p->admin_path.text, &p->admin, p->why, sizeof p->why) != KV_OK) return false;
     line_read(path_in(directory, "permit"), p->permit);
     if (p->permit[0] == '\0') return refuse(p, "%s/permit must hold a host name", directory);
+    uint64_t count = POD_COUNT_MIN;
+    line_read(path_in(directory, "pods"), label);
+    if (label[0] != '\0' && (!kv_parse_u64(kv_str(label), &count) || count < POD_COUNT_MIN || count > KV_NODES_MAX))
+        return refuse(p, "%s/pods must hold a number from %u to %d", directory, POD_COUNT_MIN, KV_NODES_MAX);
+    p->count = (uint32_t)count;
     line_read(path_in(directory, "zone"), label);
     if (label[0] == '\0' || c->node_zone[0] != '\0') return true;
     /* Some clouds number their zones, but the name of a zone begins with a letter. */
@@ -289,11 +298,11 @@ static bool place_empty(struct pod *p)
 {
     for (uint32_t round = 0;; round++) {
         struct contact contact;
-        if (contact_find(p, &contact)) {
+        if (contact_find(p, KV_NODES_MAX, &contact)) {
             bool has_token = join_through(p, &contact);
             kv_close(contact.kv);
             if (has_token) return true;
-        } else if (p->name.ordinal < POD_FOUNDERS && is_permitted(p)) {
+        } else if (p->name.ordinal < p->count && resolves(p->permit)) {
             return found(p);
         } else {
             (void)refuse(p, "this pod is empty, reaches no cluster, and may not found one; if all volumes are lost, "
@@ -310,7 +319,7 @@ static bool place(struct pod *p)
     if (data_has(p, "membership")) return true;
     /* A joiner stores the membership first. So a store without it is that of a founder that was interrupted. */
     if (!data_has(p, "identity")) return place_empty(p);
-    if (p->name.ordinal < POD_FOUNDERS) return found(p);
+    if (p->name.ordinal < p->count) return found(p);
     return refuse(p, "%s has data but no file membership; next: give the pod an empty volume", p->config->node_data);
 }
 

@@ -8,16 +8,18 @@
  * A pod is known by its advertised name, SET-ORDINAL.DOMAIN. DIR holds these files:
  *   admin.key   an administrator's secret key, the same in all pods
  *   permit      a host name that resolves only while a new cluster may be founded
+ *   pods        optional: the number of pods in the set, by default POD_COUNT_MIN
  *   zone        optional: the node's zone, unless node.zone is set
  *
  * (1) A pod with data starts from it, whether or not other pods answer. If its node was removed from the cluster, the
  *     directory is renamed, and the pod counts as empty. Nothing is deleted.
  * (2) An empty pod that reaches a formed cluster makes itself a join token. The token replaces the node that has the
  *     pod's name, if there is one.
- * (3) Otherwise the first POD_FOUNDERS pods found a cluster by cluster/bootstrap.h, but only while the permit resolves.
- *     All of them must be empty. They derive the cluster's id and each other's keys from admin.key.
+ * (3) Otherwise the pods found a cluster by cluster/bootstrap.h, but only while the permit resolves. Every pod of the
+ *     set is a founder, and must agree. So one pod that has data, or that does not answer, prevents the founding.
+ *     The pods derive the cluster's id and each other's keys from admin.key.
  * (4) Any other empty pod waits, since an empty volume cannot tell a new cluster from a lost one. */
-constexpr uint32_t POD_FOUNDERS = 3;
+constexpr uint32_t POD_COUNT_MIN = 3;
 
 /* Completes the configuration, and blocks for as long as (4) holds. On failure `why` has one line. */
 [[nodiscard]] bool pod_enroll(struct config *c, const char *directory, struct journal *journal, char *why,

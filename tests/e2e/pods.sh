@@ -3,7 +3,7 @@
 # test: soak
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
-for ordinal in 0 1 2 3; do echo "10.9.0.$((ordinal + 1)) kvd-$ordinal.nodes"; done >"$T/hosts"
+for ordinal in 0 1 2 3 4; do echo "10.9.0.$((ordinal + 1)) kvd-$ordinal.nodes"; done >"$T/hosts"
 echo '10.9.0.9 permit.nodes' >>"$T/hosts"
 printf 'passwd: files\ngroup: files\nhosts: files\n' >"$T/nsswitch.conf"
 mount --bind "$T/hosts" /etc/hosts && mount --bind "$T/nsswitch.conf" /etc/nsswitch.conf || die "mount"
@@ -43,3 +43,18 @@ at 0 put second 1 --timeout 5s 2>/dev/null && die "two empty pods found a second
 start 2
 until_ok 20 logs 0 bootstrap-ignored && until_ok 20 logs 1 bootstrap-ignored || die "pod 2 does not stop the founding"
 echo "ok: empty pods found no cluster beside one with data"
+
+# Five pods found the cluster together. Three of them then lose their volumes, while the other two are down or run.
+stop 0 1 2
+rm -r "$T"/volume-?
+echo 5 >"$T/pod/pods"
+start 0 1 2 3 4
+at 4 ready --timeout 1m && at 0 put kept 2 >/dev/null || die "five pods found no cluster"
+stop 0 1 2 3 4
+rm -r "$T/volume-0" "$T/volume-1" "$T/volume-2"
+start 0 1 2
+for pod in 0 1 2; do until_ok 30 logs $pod link-up || die "the empty pods do not meet"; done
+at 0 put second 1 --timeout 5s 2>/dev/null && die "three empty pods of five found a second cluster"
+start 3 4
+for pod in 0 1 2; do until_ok 30 logs $pod bootstrap-ignored || die "the pods with data do not stop the founding"; done
+echo "ok: no cluster is founded until every pod has answered"
