@@ -494,7 +494,9 @@ static struct kv_map_info *map_merge(const struct router *r, const struct kv_map
     for (uint32_t i = 0; i < m->node_count; i++) {
         struct kv_node_info *n = &m->nodes[i];
         *n = nodes->nodes[i];
-        if (!copy_slice(arena, &n->host) || !copy_slice(arena, &n->key) || !copy_slice(arena, &n->zone)) return NULL;
+        if (!copy_slice(arena, &n->host) || !copy_slice(arena, &n->key) || !copy_slice(arena, &n->zone) ||
+            !copy_slice(arena, &n->machine))
+            return NULL;
     }
     for (uint32_t i = 0; i < from->partition_count; i++) {
         const struct kv_partition_info *p = &from->partitions[i], *old = known(r->map, p->id);

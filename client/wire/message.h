@@ -160,6 +160,7 @@ struct kv_node_info {
     uint32_t roles;       /* 0: not told, all of them */
     uint32_t capacity;    /* replicas are spread in proportion; up to KV_NODE_CAPACITY_MAX; 0: not told, counts as KV_NODE_CAPACITY_DEFAULT */
     enum kv_node_state state;
+    struct kv_slice machine; /* up to KV_NAME_BYTES_MAX; empty: not told */
 };
 struct kv_partition_info {
     uint32_t id, keyspace, range_epoch, conf_epoch, leader;

@@ -33,6 +33,8 @@ static Kv__Wire__Node *map_node_message(const struct kv_node_info *n, struct kv_
     m->resp_cluster = n->resp_cluster;
     m->has_zone = n->zone.size > 0;
     m->zone = kv_proto_bytes(n->zone);
+    m->has_machine = n->machine.size > 0;
+    m->machine = kv_proto_bytes(n->machine);
     m->has_roles = n->roles != 0;
     m->roles = n->roles;
     m->has_state = n->state != KV_NODE_UP;
@@ -115,6 +117,7 @@ static enum kv_err map_node_read(const Kv__Wire__Node *m, struct kv_node_info *o
     if (m->has_key && m->key.len != PUBLIC_KEY_BYTES) return KV_MALFORMED;
     if (m->zone.len > KV_NAME_BYTES_MAX || m->state > KV_NODE_REMOVED || m->capacity > KV_NODE_CAPACITY_MAX)
         return KV_MALFORMED;
+    if (m->machine.len > KV_NAME_BYTES_MAX) return KV_MALFORMED;
     *out = (struct kv_node_info){
         .id = m->id,
         .host = kv_proto_slice(m->host),
@@ -126,6 +129,7 @@ static enum kv_err map_node_read(const Kv__Wire__Node *m, struct kv_node_info *o
         .roles = m->roles,
         .state = (enum kv_node_state)m->state,
         .capacity = m->capacity,
+        .machine = kv_proto_slice(m->machine),
     };
     if (kv_slice_eq(out->host, kv_str(KV_HOST_TOO_LONG)) && is_long_name(kv_proto_slice(m->long_host)))
         out->host = kv_proto_slice(m->long_host);

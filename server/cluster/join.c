@@ -14,6 +14,7 @@
 #include "server/cluster/nodes.h"
 #include "server/core/address.h"
 #include "server/core/feature.h"
+#include "server/core/machine.h"
 
 enum { TRY_MS = 3000, /* from dialling to the answer */
        ANSWER_MS = 2500,
@@ -217,6 +218,9 @@ static void ask(struct dialled *d)
                                 .capacity = config_capacity(c),
                                 .key = kv_slice(j->o.identity->public_key, CHANNEL_KEY_BYTES),
                                 .zone = kv_str(c->node_zone)};
+    char machine[KV_NAME_BYTES_MAX + 1];
+    machine_name_shorten(c->node_machine, machine);
+    self.machine = kv_str(machine);
     kv_node_encode(&self, &node);
     struct kv_slice args[2] = {kv_slice(j->token.secret, sizeof j->token.secret), kv_buf_slice(&node)};
     kv_request_encode(&(struct kv_request){.id = 1, .op = KV_OP_KSJOIN, .args = args, .arg_count = 2, .deadline_ms = ANSWER_MS}, &frame);

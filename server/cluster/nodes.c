@@ -79,11 +79,13 @@ enum { FILE_FORMAT = 1,
 
 static bool entry_of(const struct kv_node_info *n, struct nodes_entry *out)
 {
-    if (n->zone.size >= sizeof out->zone || n->key.size != sizeof out->key) return false;
+    if (n->zone.size >= sizeof out->zone || n->machine.size >= sizeof out->machine || n->key.size != sizeof out->key)
+        return false;
     *out = (struct nodes_entry){
         .id = n->id, .native = n->port, .resp = n->resp, .resp_cluster = n->resp_cluster, .roles = n->roles, .capacity = n->capacity, .state = n->state};
     if (!kv_host_set(out->host, n->host)) return false;
     if (n->zone.size > 0) memcpy(out->zone, n->zone.data, n->zone.size);
+    if (n->machine.size > 0) memcpy(out->machine, n->machine.data, n->machine.size);
     memcpy(out->key, n->key.data, sizeof out->key);
     return true;
 }

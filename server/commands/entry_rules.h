@@ -82,6 +82,7 @@ enum entry_rule {
     ENTRY_COPIED_STRINGS = 7,       /* A string in one row counts less than its size as a transaction's work. */
     ENTRY_UNSEARCHED_ANCHORS = 7,   /* A split is refused if too many keys at its boundary might be collections. */
     ENTRY_DRILLS = 7,               /* The end of a drill brings back the access table of its start. */
+    ENTRY_MACHINES = 7,             /* A node's row names its machine. */
 };
 /* clang-format on */
 

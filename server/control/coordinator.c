@@ -16,6 +16,7 @@
 #include "server/control/placement.h"
 #include "server/control/shape.h"
 #include "server/control/state.h"
+#include "server/core/machine.h"
 #include "server/replica/group/group.h"
 #include "server/request/request.h"
 
@@ -23,12 +24,20 @@ enum { SLACK = 2,
        STEPS_MAX = 16,
        CALM_RATE = 100 }; /* requests a second for each node: moves may follow each other at once, hardly anybody waits for them */
 
-/* A number for its zone: that of the first node that says the same; one that says nothing is a zone of its own. */
+/* Numbers a node's machine by the first node on it. */
+static uint32_t machine_number(const struct worker *w, const struct nodes_entry *node)
+{
+    uint32_t first = 0;
+    while (!machine_is_shared(nodes_at(w, first), node)) first++;
+    return first;
+}
+
+/* Numbers a node's zone by the first node in it. A machine without a zone is a zone of its own. */
 static uint32_t zone_of(const struct worker *w, const struct nodes_entry *node, uint32_t at)
 {
     for (uint32_t i = 0; i < at && node->zone[0] != '\0'; i++)
         if (strcmp(nodes_at(w, i)->zone, node->zone) == 0) return i;
-    return at;
+    return node->zone[0] != '\0' ? at : machine_number(w, node);
 }
 
 static uint8_t lacks_of(const struct nodes_entry *node)
@@ -47,6 +56,7 @@ static void node_see(const struct worker *w, const struct nodes_entry *node, uin
     uint64_t gone_ns = node->id == w->node_id || node->state == KV_NODE_REMOVED ? 0 : peer_gone_ns(w->peers, node->id, now_ns);
     *out = (struct placement_node){.id = node->id,
                                    .zone = zone_of(w, node, at),
+                                   .machine = machine_number(w, node),
                                    .capacity = node->capacity,
                                    .is_away = gone_ns > 0 || node->state == KV_NODE_REMOVED,
                                    .may_take = node->state == KV_NODE_UP && owners_takes_copy(w, node->id),

@@ -159,31 +159,36 @@ static bool is_in_zones(const struct placement_partition *part, uint32_t zone)
     return !part->is_zoned || (zone < 64 && (part->zones >> zone & 1) != 0);
 }
 
-/* Replicas in that zone, of those that will be there when `leaves` has gone. */
-static uint32_t in_zone(const struct plan *p, const struct placement_partition *part, uint32_t zone, uint32_t leaves)
+/* Measures how many replicas would fail together with the node at position `n`, if the one on node `leaves` were gone.
+ * Those in its zone weigh more than any number on its machine. */
+static uint32_t crowding(const struct plan *p, const struct placement_partition *part, uint32_t n, uint32_t leaves)
 {
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < part->count; i++) count += part->nodes[i] != leaves && zone_of(p, part->nodes[i]) == zone;
-    return count;
+    uint32_t sum = 0;
+    for (uint32_t i = 0; i < part->count && n != NONE; i++) {
+        uint32_t other = part->nodes[i] == leaves ? NONE : position(p, part->nodes[i]);
+        if (other == NONE || p->nodes[other].zone != p->nodes[n].zone) continue;
+        sum += PLACEMENT_REPLICAS_MAX + (p->nodes[other].machine == p->nodes[n].machine ? 2u : 1u);
+    }
+    return sum;
 }
 
-/* The node with the least in the zone with the fewest of them, among the first that come to mind. `from`: only one that gains over
- * it, or NONE. */
+/* Chooses the node with the least load among those with the least crowding, within TRIES candidates. Unless `from` is
+ * NONE, the node must gain over it. */
 static uint32_t taker(struct plan *p, const struct placement_partition *part, uint32_t leaves, uint32_t from)
 {
-    uint32_t best = NONE, best_zone = NONE, tries = 0;
+    uint32_t best = NONE, best_crowd = NONE, tries = 0;
     uint64_t end = from == NONE ? NONE : gains_end(p, from);
     for (uint32_t l = least_load(p); l < end && l <= p->load_max && tries < TRIES; l++)
         for (uint32_t n = p->heads[l]; n != NONE && tries < TRIES; n = p->places[n].next) {
             if (holds(part, p->nodes[n].id) || !is_in_zones(part, p->nodes[n].zone)) continue;
             tries++;
             if (from != NONE && !gains(p, from, n)) continue;
-            uint32_t zone = in_zone(p, part, p->nodes[n].zone, leaves);
+            uint32_t crowd = crowding(p, part, n, leaves);
             bool is_last = l == p->load_max;
-            if (zone > best_zone || (zone == best_zone && !(is_last && has_less(p, n, best)))) continue;
+            if (crowd > best_crowd || (crowd == best_crowd && !(is_last && has_less(p, n, best)))) continue;
             best = n;
-            best_zone = zone;
-            if (zone == 0 && !is_last) return best;
+            best_crowd = crowd;
+            if (crowd == 0 && !is_last) return best;
         }
     return best;
 }
@@ -252,9 +257,9 @@ static bool goes_rather(const struct plan *p, const struct placement_partition *
     if (leaves != is_to_leave(p, x, x->nodes[b])) return leaves;
     if (is_gone != is_away(p, x->nodes[b])) return is_gone;
     if (b == 0) return true;
-    uint32_t a_zone = in_zone(p, x, zone_of(p, x->nodes[a]), 0), b_zone = in_zone(p, x, zone_of(p, x->nodes[b]), 0);
-    if (a_zone != b_zone) return a_zone > b_zone;
     uint32_t n = position(p, x->nodes[a]), m = position(p, x->nodes[b]);
+    uint32_t a_crowd = crowding(p, x, n, 0), b_crowd = crowding(p, x, m, 0);
+    if (a_crowd != b_crowd) return a_crowd > b_crowd;
     return n != NONE && m != NONE && has_less(p, m, n);
 }
 
@@ -300,16 +305,17 @@ static void leave_and_complete(struct plan *p)
     }
 }
 
+/* Each move lowers the partition's sum of crowding, which balancing never raises. So the moves come to an end. */
 static void spread(struct plan *p)
 {
     for (uint32_t i = 0; i < p->part_count && !is_full(p); i++) {
         struct placement_partition *x = &p->parts[i];
         if (x->is_busy || p->touched[i] || x->role != p->role) continue;
-        uint32_t at = 0;
-        while (at < x->count && in_zone(p, x, zone_of(p, x->nodes[at]), 0) < 2) at++;
-        if (at == x->count) continue;
-        uint32_t to = taker(p, x, x->nodes[at], NONE);
-        if (to != NONE && in_zone(p, x, p->nodes[to].zone, x->nodes[at]) == 0) take(p, PLACEMENT_SPREAD, i, at, to);
+        for (uint32_t at = 0; at < x->count && !p->touched[i]; at++) {
+            uint32_t node = x->nodes[at], crowd = crowding(p, x, position(p, node), node);
+            uint32_t to = crowd == 0 ? NONE : taker(p, x, node, NONE);
+            if (to != NONE && crowding(p, x, to, node) < crowd) take(p, PLACEMENT_SPREAD, i, at, to);
+        }
     }
 }
 
@@ -396,9 +402,7 @@ static void balance(struct plan *p, uint32_t slack)
                 uint32_t n = position(p, x->nodes[at]);
                 if (n == NONE || !p->places[n].listed || (over < 2 && p->places[n].held + over <= fair_share(p, &fair, n))) continue;
                 uint32_t to = taker(p, x, x->nodes[at], n);
-                bool worse = to == NONE || in_zone(p, x, p->nodes[to].zone, x->nodes[at]) >
-                                               in_zone(p, x, p->nodes[n].zone, x->nodes[at]);
-                if (worse) continue;
+                if (to == NONE || crowding(p, x, to, x->nodes[at]) > crowding(p, x, n, x->nodes[at])) continue;
                 take(p, PLACEMENT_BALANCE, i, at, to);
                 break;
             }

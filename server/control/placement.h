@@ -12,15 +12,16 @@
  *              (first one that is away)
  *   complete   a partition with too few replicas gets another
  *   shrink     one with too many loses one: whom `leave` found no place for; else one that is away; else of the fullest
- *              zone, on the node with the most, not whom it
+ *              zone and machine, on the node with the most, not whom it
  *              prefers as leader. Only while a majority of those that it wants is left on nodes that are there
- *   spread     two replicas in one zone, and a zone without one: one of them goes there
+ *   spread     a replica goes where fewer of the others share its zone, or as many its zone and fewer its machine
  *   balance    from the nodes with the most replicas for their capacity to those with the fewest, until none has over one more than its share
  *   gather     a partition that has a `wanted_leader` prefers it
  *   lead       likewise for whom the descriptors prefer as leaders: by what the partitions serve, as soon as one of them serves
  *              anything, until no node has over PLACEMENT_LOAD_SLACK_PERCENT more than its share; without any load by their number
  *
  * A replica never goes where its partition has one already, nor into a zone that has one while another has none.
+ * The same holds for the machines of a zone.
  * Balancing begins only when a node would have more than another one that could take some even with `slack` replicas less, and then
  * goes all the way, or as far as `steps_max` lets it, so that it does not begin again with each change. Time: n log n in replicas and nodes. */
 enum { PLACEMENT_REPLICAS_MAX = 16,
@@ -33,6 +34,7 @@ enum placement_role { PLACEMENT_STORAGE,
 struct placement_node {
     uint32_t id;       /* not 0 */
     uint32_t zone;     /* failure domain, a number below the count of nodes; all different where none are named */
+    uint32_t machine;  /* failure domain within the zone */
     uint32_t capacity; /* replicas are spread in proportion; 0: KV_NODE_CAPACITY_DEFAULT */
     bool may_take;     /* it is there, and neither cordoned nor drained */
     bool is_away;      /* no quorum counts on it now */

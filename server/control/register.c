@@ -3,12 +3,15 @@
 #include "client/wire/resp.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/catalog/exec_nodes.h"
+#include "server/commands/entry_rules.h"
 #include "server/control/state.h"
 #include "server/core/address.h"
+#include "server/core/feature.h"
+#include "server/core/machine.h"
 #include "server/replica/group/group.h"
 #include "server/request/request.h"
 
-/* Registers nodes in partition 0: the first members, and this node's own roles, zone, capacity and address. */
+/* Registers nodes in partition 0: the first members, and this node's own roles, zone, machine, capacity and address. */
 
 enum { SEED_RETRY_MS = 1000,
        ROLES_RETRY_S = 10 };
@@ -85,6 +88,7 @@ static bool is_otherwise(const struct worker *w, const struct nodes_entry *self,
     now->roles = all_of(has_others ? nodes_roles(w) : self->roles);
     if (has_others) nodes_ports_set(now, (uint16_t)c->resp_port, (uint16_t)c->resp_cluster_port);
     if (c->places[CONFIG_ROW_node_zone] != CONFIG_PLACE_DEFAULT) memcpy(now->zone, c->node_zone, KV_NAME_BYTES_MAX);
+    if (feature_level(w) >= ENTRY_MACHINES) machine_name_shorten(c->node_machine, now->machine);
     if (config_capacity(c) != 0) now->capacity = config_capacity(c);
     struct env_addr address;
     bool has_moved = address_has_moved(w, &address);
@@ -97,7 +101,7 @@ static bool is_otherwise(const struct worker *w, const struct nodes_entry *self,
     if (address_reaches_redis(c)) take_redis_ports(c, now);
     bool has_other_ports = now->resp != self->resp || now->resp_cluster != self->resp_cluster;
     return has_others || has_moved || has_other_ports || strcmp(now->zone, self->zone) != 0 ||
-           now->capacity != self->capacity;
+           strcmp(now->machine, self->machine) != 0 || now->capacity != self->capacity;
 }
 
 /* The rows are what counts for its replicas; it goes on asking until they say what it was started with. Only one of the nodes that

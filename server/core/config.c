@@ -17,6 +17,7 @@
 #include "client/wire/message.h"
 #include "server/core/config_paths.h"
 #include "server/core/journal.h"
+#include "server/core/machine.h"
 #include "server/core/passwd.h"
 #include "storage/format/value.h"
 
@@ -130,7 +131,7 @@ static enum kv_err refuse_at(const struct config *c, enum config_row_index key, 
 }
 
 /* The largest unit that holds the value without rest, as kv_parse_size() reads it. */
-static void format_size(uint64_t bytes, char text[CONFIG_TEXT_BYTES])
+static void format_size(uint64_t bytes, char text[CONFIG_VALUE_BYTES])
 {
     static const char *const units[] = {"", "KiB", "MiB", "GiB", "TiB"};
     size_t unit = 0;
@@ -138,10 +139,10 @@ static void format_size(uint64_t bytes, char text[CONFIG_TEXT_BYTES])
         bytes /= 1024;
         unit++;
     }
-    (void)snprintf(text, CONFIG_TEXT_BYTES, "%" PRIu64 "%s", bytes, units[unit]);
+    (void)snprintf(text, CONFIG_VALUE_BYTES, "%" PRIu64 "%s", bytes, units[unit]);
 }
 
-static void format_duration(uint64_t ns, char text[CONFIG_TEXT_BYTES])
+static void format_duration(uint64_t ns, char text[CONFIG_VALUE_BYTES])
 {
     static const struct {
         uint64_t ns;
@@ -149,17 +150,17 @@ static void format_duration(uint64_t ns, char text[CONFIG_TEXT_BYTES])
     } units[] = {{3600000000000, "h"}, {60000000000, "m"}, {1000000000, "s"}, {1000000, "ms"}, {1000, "us"}, {1, "ns"}};
     size_t unit = ns == 0 ? 3 : 0;
     while (ns % units[unit].ns != 0) unit++; /* ends at 1 ns */
-    (void)snprintf(text, CONFIG_TEXT_BYTES, "%" PRIu64 "%s", ns / units[unit].ns, units[unit].name);
+    (void)snprintf(text, CONFIG_VALUE_BYTES, "%" PRIu64 "%s", ns / units[unit].ns, units[unit].name);
 }
 
-static void format_row(const struct config_row *row, uint64_t value, char text[CONFIG_TEXT_BYTES])
+static void format_row(const struct config_row *row, uint64_t value, char text[CONFIG_VALUE_BYTES])
 {
     switch (row->type) {
     case TYPE_TEXT:
-    case TYPE_NUMBER: (void)snprintf(text, CONFIG_TEXT_BYTES, "%" PRIu64, value); return;
+    case TYPE_NUMBER: (void)snprintf(text, CONFIG_VALUE_BYTES, "%" PRIu64, value); return;
     case TYPE_SIZE: format_size(value, text); return;
     case TYPE_DURATION: format_duration(value, text); return;
-    case TYPE_BOOL: (void)snprintf(text, CONFIG_TEXT_BYTES, "%s", value != 0 ? "true" : "false");
+    case TYPE_BOOL: (void)snprintf(text, CONFIG_VALUE_BYTES, "%s", value != 0 ? "true" : "false");
     }
 }
 
@@ -206,6 +207,8 @@ static const char *text_fault(const char *key, const char *text)
             return "is not HOST:PORT, such as db1:7401 or [fd00::1]:7401";
     } else if (strcmp(key, "node.zone") == 0) {
         if (text[0] != '\0' && !kv_name_is_valid(kv_str(text))) return "is not a letter and then letters, digits, - _ .";
+    } else if (strcmp(key, "node.machine") == 0) {
+        if (!machine_name_is_valid(kv_str(text))) return "has other characters than letters, digits, - _ . :";
     } else if (strcmp(key, "node.roles") == 0) {
         if (!kv_node_roles_parse(kv_str(text), &(uint32_t){0}, &(struct kv_slice){0})) return ROLES_FAULT;
     } else if (strcmp(key, "resp.password") == 0) {
@@ -273,7 +276,7 @@ static enum kv_err set_number(struct config *c, const struct config_row *row, co
     }
     if (!parsed) return refuse(why, why_size, "%s: \"%.64s\" is not %s", row->key, text, kind);
     if (value < row->min || value > row->max) {
-        char low[CONFIG_TEXT_BYTES], high[CONFIG_TEXT_BYTES];
+        char low[CONFIG_VALUE_BYTES], high[CONFIG_VALUE_BYTES];
         format_row(row, row->min, low);
         format_row(row, row->max, high);
         char bytes[40] = "";
@@ -310,7 +313,7 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
         return refuse(why, why_size, "%s: a list, possible in the configuration file only", key);
     if (row == NULL)
         return refuse(why, why_size, "%.64s: unknown key, see kvd --help-config", key);
-    char line[CONFIG_TEXT_BYTES];
+    char line[CONFIG_VALUE_BYTES];
     size_t size = strcspn(text, "\r\n");
     if (size < sizeof line && text[size + strspn(text + size, "\r\n")] == '\0') { /* as from a file of one line */
         memcpy(line, text, size);
@@ -445,11 +448,10 @@ enum kv_err config_environment(struct config *c, char *const *variables, char *w
     return KV_OK;
 }
 
-static void row_text(const struct config *c, const struct config_row *row,
-                     char text[CONFIG_TEXT_BYTES])
+static void row_text(const struct config *c, const struct config_row *row, char text[CONFIG_VALUE_BYTES])
 {
     switch (row->type) {
-    case TYPE_TEXT: (void)snprintf(text, CONFIG_TEXT_BYTES, "%s", text_value(c, row)); return;
+    case TYPE_TEXT: (void)snprintf(text, CONFIG_VALUE_BYTES, "%s", text_value(c, row)); return;
     case TYPE_NUMBER:
     case TYPE_SIZE:
     case TYPE_DURATION: format_row(row, number_value(c, row), text); return;
@@ -457,7 +459,7 @@ static void row_text(const struct config *c, const struct config_row *row,
     }
 }
 
-enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG_TEXT_BYTES])
+enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG_VALUE_BYTES])
 {
     const struct config_row *row = row_find(key);
     if (row == NULL) return KV_NOT_FOUND;
@@ -465,8 +467,7 @@ enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG
     return KV_OK;
 }
 
-bool config_next(const struct config *c, uint32_t *cursor, const char **key,
-                 char text[CONFIG_TEXT_BYTES])
+bool config_next(const struct config *c, uint32_t *cursor, const char **key, char text[CONFIG_VALUE_BYTES])
 {
     if (*cursor >= ROW_COUNT) return false;
     *key = rows[*cursor].key;
@@ -660,7 +661,7 @@ void config_help(struct kv_buf *out)
         "--log-level. The command line overrides the environment, which overrides the file.\n\n");
     for (size_t i = 0; i < ROW_COUNT; i++) {
         const struct config_row *row = &rows[i];
-        char low[CONFIG_TEXT_BYTES], high[CONFIG_TEXT_BYTES];
+        char low[CONFIG_VALUE_BYTES], high[CONFIG_VALUE_BYTES];
         format_row(row, row->min, low);
         format_row(row, row->max, high);
         static const char *const types[] = {[TYPE_TEXT] = "text", [TYPE_NUMBER] = "number", [TYPE_SIZE] = "size",

@@ -58,6 +58,9 @@
       "id of this node; never reuse an id; a joining node gets its id from the cluster")                               \
     X(node_zone, "node.zone", TEXT, "", 0, 64,                                                                         \
       "failure domain of this node, such as a rack or data centre; if not set, the node keeps its zone; also --zone")  \
+    X(node_machine, "node.machine", TEXT, "", 0, 253,                                                                  \
+      "name of the machine that this node runs on; a partition's replicas are spread over machines; if empty, nodes "  \
+      "share a machine if they advertise the same host, unless that is a loopback address")                            \
     X(node_capacity, "node.capacity", NUMBER, "100", 1, 10000,                                                         \
       "relative share of replicas: a node with 200 gets twice as many as one with 100; if not set, the node keeps "    \
       "its capacity")                                                                                                  \
@@ -127,7 +130,7 @@
     X(http_host, "http.host", TEXT, "", 0, 63, "address that the HTTP port listens on; if empty, resp.host")           \
     X(http_port, "http.port", NUMBER, "7403", 0, 65535,                                                                \
       "port for HTTP clients; if not set, resp.port + 3 if that port is free; 0 turns it off")                         \
-    X(http_names, "http.names", TEXT, "", 0, 255,                                                                      \
+    X(http_names, "http.names", TEXT, "", 0, 511,                                                                      \
       "comma-separated host names that HTTP clients may use for this node, besides IP addresses and node names")       \
     X(http_origins, "http.origins", TEXT, "", 0, 255,                                                                  \
       "comma-separated origins of other web pages that may call the HTTP API")                                         \
@@ -217,8 +220,11 @@
     X(service_rate, "limit.service_rate", NUMBER, "0", 0, 1000000000,                                                  \
       "for tests: largest number of user operations per second that this node's replicas serve; 0 means no limit")
 
-enum { CONFIG_NODES_MAX = 64,
-       CONFIG_TEXT_BYTES = 256 };
+enum {
+    CONFIG_NODES_MAX = 64,
+    CONFIG_TEXT_BYTES = 256, /* of a text field, unless its key takes a longer text */
+    CONFIG_VALUE_BYTES = 512
+}; /* of any key's value as text */
 /* Where a key's value came from: a line of the file, or one of these. */
 enum { CONFIG_PLACE_DEFAULT = 0,
        CONFIG_PLACE_OPTION = INT32_MAX - 1,
@@ -235,12 +241,12 @@ struct config_node { /* cluster.nodes: a list of mappings in the file only */
     uint8_t key[32]; /* public key, 64 hex digits in the file */
 };
 struct config {
-#define CONFIG_FIELD_TEXT(field)                 char field[CONFIG_TEXT_BYTES];
-#define CONFIG_FIELD_NUMBER(field)               uint64_t field;
-#define CONFIG_FIELD_SIZE(field)                 uint64_t field;
-#define CONFIG_FIELD_DURATION(field)             uint64_t field;
-#define CONFIG_FIELD_BOOL(field)                 bool field;
-#define X(field, key, type, def, min, max, help) CONFIG_FIELD_##type(field)
+#define CONFIG_FIELD_TEXT(field, max)            char field[(max) < CONFIG_TEXT_BYTES ? CONFIG_TEXT_BYTES : (max) + 1];
+#define CONFIG_FIELD_NUMBER(field, max)          uint64_t field;
+#define CONFIG_FIELD_SIZE(field, max)            uint64_t field;
+#define CONFIG_FIELD_DURATION(field, max)        uint64_t field;
+#define CONFIG_FIELD_BOOL(field, max)            bool field;
+#define X(field, key, type, def, min, max, help) CONFIG_FIELD_##type(field, max)
     CONFIG_KEYS(X)
 #undef X
     struct config_node nodes[CONFIG_NODES_MAX]; /* empty: a single node */
@@ -261,7 +267,7 @@ enum kv_err config_set(struct config *c, const char *key, const char *text, char
 /* Whether `name` is a key or a section that counts as left out if it has no value. */
 bool config_may_be_blank(const char *name);
 void config_describe_sizes(const struct config *c, struct kv_buf *out); /* a line for each size that was given */
-enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG_TEXT_BYTES]);
+enum kv_err config_get(const struct config *c, const char *key, char text[CONFIG_VALUE_BYTES]);
 /* Rules between keys: lease <= election, RESP beyond loopback without a password, nodes unique ..
  * `why` begins with the place of the key at fault: "FILE:LINE: ", "KVD_RAFT_LEASE: ", "--raft-lease: ".
  * It has one line for each broken rule. */
@@ -275,7 +281,7 @@ uint32_t config_string_accepted(const struct config *c);
 /* The cluster face of a node whose Redis port is `resp`, unless it is said: two above, 0 without one. */
 uint16_t config_cluster_port(uint64_t resp);
 void config_help(struct kv_buf *out); /* --help-config: every key, type, default, bounds, meaning */
-bool config_next(const struct config *c, uint32_t *cursor, const char **key, char text[CONFIG_TEXT_BYTES]);
+bool config_next(const struct config *c, uint32_t *cursor, const char **key, char text[CONFIG_VALUE_BYTES]);
 const struct config_node *config_node(const struct config *c, uint32_t id); /* NULL: unknown */
 uint32_t config_capacity(const struct config *c);                           /* what node.capacity says; 0: it is not given */
 uint32_t config_roles(const struct config *c);                              /* what node.roles says, as bits; 0: it is not given */

@@ -94,7 +94,7 @@ static bool is_null(const yaml_node_t *node)
 
 /* A list of words, or one text of them, as words between commas. What does not fit leaves a text that is too long for
  * any key. False: it is something else. */
-static bool join_words(struct reader *r, const yaml_node_t *value, char out[CONFIG_TEXT_BYTES + 1])
+static bool join_words(struct reader *r, const yaml_node_t *value, char out[CONFIG_VALUE_BYTES + 1])
 {
     bool is_list = value->type == YAML_SEQUENCE_NODE;
     size_t size = 0, count = is_list ? (size_t)(value->data.sequence.items.top - value->data.sequence.items.start) : 1;
@@ -102,8 +102,8 @@ static bool join_words(struct reader *r, const yaml_node_t *value, char out[CONF
         const char *word =
             scalar(is_list ? yaml_document_get_node(&r->document, value->data.sequence.items.start[i]) : value);
         if (word == NULL) return false;
-        if (i > 0 && size < CONFIG_TEXT_BYTES) out[size++] = ',';
-        for (; *word != '\0' && size < CONFIG_TEXT_BYTES; word++)
+        if (i > 0 && size < CONFIG_VALUE_BYTES) out[size++] = ',';
+        for (; *word != '\0' && size < CONFIG_VALUE_BYTES; word++)
             if (*word != ' ' || size == 0 || out[size - 1] != ',') out[size++] = *word;
     }
     out[size] = '\0';
@@ -118,7 +118,7 @@ static bool takes_list(const char *key)
 
 static enum kv_err roles_field(struct reader *r, struct config_node *out, const yaml_node_t *value)
 {
-    char text[CONFIG_TEXT_BYTES + 1] = "";
+    char text[CONFIG_VALUE_BYTES + 1] = "";
     struct kv_slice bad;
     if (join_words(r, value, text) && kv_node_roles_parse(kv_str(text), &out->roles, &bad)) return KV_OK;
     return fault(r, value, "cluster.nodes: roles \"%.64s\" are not storage, coordinator or gateway, each at most once",
@@ -240,7 +240,7 @@ static enum kv_err read_pair(struct reader *r, const yaml_node_pair_t *p, const 
         err = read_nodes(r, value);
         if (err != KV_OK) r->config->node_count = 0; /* half a list would break rules that the whole one keeps */
     } else {
-        char words[CONFIG_TEXT_BYTES + 1];
+        char words[CONFIG_VALUE_BYTES + 1];
         const char *text = takes_list(key) && join_words(r, value, words) ? words : scalar(value);
         /* An unknown key is the better complaint, whatever its value. */
         if (config_set(r->config, key, text == NULL ? "" : text, reason, sizeof reason) != KV_OK)

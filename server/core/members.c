@@ -34,6 +34,7 @@ struct kv_node_info nodes_info(const struct nodes_entry *n)
                                  .resp_cluster = n->resp_cluster,
                                  .key = kv_slice(n->key, sizeof n->key),
                                  .zone = kv_str(n->zone),
+                                 .machine = kv_str(n->machine),
                                  .roles = n->roles,
                                  .capacity = n->capacity,
                                  .state = n->state};

@@ -9,6 +9,7 @@ struct nodes_entry {
     uint16_t native, resp, resp_cluster;
     uint8_t key[32];
     char zone[KV_NAME_BYTES_MAX + 1];
+    char machine[KV_NAME_BYTES_MAX + 1]; /* See machine.h. */
     uint32_t roles;    /* bits of enum kv_node_role; 0: all */
     uint32_t capacity; /* 0: KV_NODE_CAPACITY_DEFAULT */
     enum kv_node_state state;

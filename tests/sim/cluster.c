@@ -99,6 +99,7 @@ static void node_configure(struct cluster *c, struct node *n)
         k->node_capacity = UINT64_C(25) << n->id % 4;
         config_place(k, "node.capacity", CONFIG_PLACE_OPTION);
     }
+    if (c->o.shares_machines) snprintf(k->node_machine, sizeof k->node_machine, "m%u", (n->id + 1) / 2);
     snprintf(k->native_host, sizeof k->native_host, "10.%u.0.%u", c->o.site, n->id);
     snprintf(k->resp_host, sizeof k->resp_host, "10.%u.0.%u", c->o.site, n->id);
     k->native_port = CLUSTER_NATIVE_PORT;

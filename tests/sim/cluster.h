@@ -15,6 +15,7 @@ struct cluster_options {
     uint32_t nodes, replicas; /* replicas 0: one on each node */
     const uint32_t *roles_of; /* NULL, or by node, from 1: bits of enum kv_node_role; 0: all */
     bool has_capacities;      /* 50, 100 and 200 by their ids, and every fourth node is told none */
+    bool shares_machines;     /* Nodes 1 and 2 run on one machine, 3 and 4 on the next, and so on. */
     uint32_t late;            /* so many of them, the last, join when they are started, by a token (cluster_invite()) */
     uint32_t partitions;      /* that `default` starts with; 0: eight, as in a cluster that has grown */
     uint32_t site;            /* Its nodes have the addresses 10.SITE.0.NODE. Faults and clones know only site 0. */
@@ -110,6 +111,8 @@ bool cluster_whole(const struct cluster *c, bool lasting, char *why, size_t why_
 bool cluster_settled(struct cluster *c, char *why, size_t why_size);
 /* Nodes that are to be drained are empty, unless too few others may take what they have. Of a cluster that is settled. */
 bool cluster_drained(const struct cluster *c, char *why, size_t why_size);
+/* Checks that no voter of a settled cluster could move to a machine of its zone that has fewer of the other voters. */
+bool cluster_spread(const struct cluster *c, char *why, size_t why_size);
 /* Of a cluster that is settled at this instant: all replicas of a group hold the same rows, of data, locks and
  * dedup records, and every row has an owner. Runs the world a little. */
 bool cluster_same_rows(struct cluster *c, char *why, size_t why_size);

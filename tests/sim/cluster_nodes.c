@@ -2,6 +2,9 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/entry_rules.h"
+#include "server/control/coordinator.h"
+#include "server/core/feature.h"
 #include "server/replica/group/group.h"
 #include "server/request/request.h"
 #include "tests/sim/cluster_impl.h"
@@ -293,6 +296,39 @@ bool cluster_drained(const struct cluster *c, char *why, size_t why_size)
         if (replicas == 0) continue;
         snprintf(why, why_size, "node %u is to be drained and still has %u replicas", n->id, replicas);
         return false;
+    }
+    return true;
+}
+
+/* Judges by the nodes' settings, so that a machine that never reaches the catalog counts too. */
+static uint32_t voters_beside(const struct cluster *c, const struct descriptor *d, uint32_t node, uint32_t without)
+{
+    const struct config *own = &node_of(c, node)->config;
+    uint32_t count = 0;
+    for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++) {
+        const struct config *other = &node_of(c, r->node)->config;
+        count += r->node != without && own->node_machine[0] != '\0' && strcmp(own->node_zone, other->node_zone) == 0 &&
+                 strcmp(own->node_machine, other->node_machine) == 0;
+    }
+    return count;
+}
+
+bool cluster_spread(const struct cluster *c, char *why, size_t why_size)
+{
+    const struct worker *w = cluster_worker(c, 1);
+    const struct partition *p;
+    const struct nodes_entry *n;
+    for (uint32_t i = 0; w != nullptr && feature_level(w) >= ENTRY_MACHINES && (p = map_at(w, i)) != nullptr; i++) {
+        const struct descriptor *d = map_newest_descriptor(p);
+        for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
+            for (uint32_t k = 0; (n = nodes_at(w, k)) != nullptr; k++) {
+                if (!coordinator_is_place(w, d, n) || strcmp(n->zone, node_of(c, r->node)->config.node_zone) != 0 ||
+                    voters_beside(c, d, n->id, r->node) >= voters_beside(c, d, r->node, r->node))
+                    continue;
+                snprintf(why, why_size, "partition %u shares the machine of node %u, although node %u could take it",
+                         d->id, r->node, n->id);
+                return false;
+            }
     }
     return true;
 }

@@ -35,7 +35,8 @@ static void finding_note(void *context, const struct finding *f)
     struct opinion *o = context;
     if (f->check == FINDING_DISK_FILLING || f->check == FINDING_CLOCK_WRONG || f->check == FINDING_PARTITION_CLOCK ||
         f->check == FINDING_OVERLOADED || f->check == FINDING_UPGRADE_UNFINISHED || f->check == FINDING_BUDGET_SPENT ||
-        f->check == FINDING_ARCHIVE_BEHIND || f->check == FINDING_ARCHIVE_GAP || !o->is_content)
+        f->check == FINDING_ARCHIVE_BEHIND || f->check == FINDING_ARCHIVE_GAP || f->check == FINDING_MACHINE_MAJORITY ||
+        !o->is_content)
         return;
     o->is_content = false;
     (void)snprintf(o->why, o->why_size, "%s", f->text);

@@ -244,6 +244,12 @@ static uint32_t first_partitions(const struct swarm *w)
     return drawn % 2 == w->o.seed % 2 ? 1 : grown[drawn / 2 % (sizeof grown / sizeof *grown)];
 }
 
+/* A careless operator may pause the moves for good. */
+static bool shares_machines(const struct swarm *w)
+{
+    return w->o.seed % 3 == 1 && !swarm_plan_has(&w->plan, SWARM_OPERATOR);
+}
+
 static bool world_make(struct swarm *w)
 {
     struct sim *s = w->sim;
@@ -255,6 +261,7 @@ static bool world_make(struct swarm *w)
                                                           .partitions = first_partitions(w),
                                                           .roles_of = p->roles,
                                                           .has_capacities = w->o.seed % 4 == 2,
+                                                          .shares_machines = shares_machines(w),
                                                           .seed = sim_random(s),
                                                           .tune = tune,
                                                           .context = &w->plan,
@@ -325,14 +332,15 @@ static bool at_rest(struct swarm *w, bool moves, char *why, size_t why_size)
     workload_counts(w->workload, &counts);
     snprintf(why, why_size, "%u operations are still open", counts.open);
     if (counts.open != 0 || !cluster_settled(w->cluster, why, why_size)) return false;
-    return !moves || cluster_drained(w->cluster, why, why_size);
+    return !moves || (cluster_drained(w->cluster, why, why_size) && cluster_spread(w->cluster, why, why_size));
 }
 
 /* Balancing takes about a second for each replica, so the wait starts over whenever a job ends. */
 static bool come_to_rest(struct swarm *w, bool moves)
 {
     char why[256] = "";
-    bool has_moves = swarm_plan_has(&w->plan, SWARM_DRAIN) || w->out->faults[SWARM_ROLE] > 0 || w->gives_up_votes;
+    bool has_moves = swarm_plan_has(&w->plan, SWARM_DRAIN) || w->out->faults[SWARM_ROLE] > 0 || w->gives_up_votes ||
+                     shares_machines(w);
     int seconds_max = moves && has_moves ? PLACE_SECONDS_MAX : CONVERGE_SECONDS_MAX;
     for (int step = 0; step < 10 * seconds_max && !w->out->failed; step++) {
         uint64_t jobs_ended = w->out->marks[SIM_MARK_JOB_END];

@@ -57,6 +57,7 @@ struct node *nodes_of_map(const struct kv_map_info *map, uint32_t *count)
         nodes[i].capacity = n->capacity == 0 ? KV_NODE_CAPACITY_DEFAULT : n->capacity;
         (void)kv_host_set(nodes[i].addr.host, n->host);
         if (n->zone.size > 0 && n->zone.size < sizeof nodes[i].zone) memcpy(nodes[i].zone, n->zone.data, n->zone.size);
+        if (n->machine.size > 0) memcpy(nodes[i].machine, n->machine.data, n->machine.size);
         for (uint32_t p = 0; p < map->partition_count; p++) {
             nodes[i].leaders += map->partitions[p].leader == n->id;
             for (uint32_t v = 0; v < map->partitions[p].node_count; v++) nodes[i].replicas += map->partitions[p].nodes[v] == n->id;
@@ -191,6 +192,7 @@ void nodes_json_members(struct kv_json *json, const struct node *n)
     kv_json_bool(json, "up", n->json != NULL);
     kv_json_str(json, "state", kv_node_state_text(n->state));
     kv_json_str(json, "zone", n->zone);
+    kv_json_str(json, "machine", n->machine);
     kv_json_u64(json, "capacity", n->capacity);
     kv_json_str(json, "roles", roles);
     kv_json_u64(json, "replicas", n->replicas);

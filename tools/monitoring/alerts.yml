@@ -37,6 +37,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} knows replicas in the wrong zones. Run kvctl doctor."
+      - alert: KvdMachineMajority
+        expr: kvd_findings{check="machine_majority"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows partitions whose majority depends on one machine. Run kvctl doctor."
       - alert: KvdZoneMissing
         expr: kvd_findings{check="zone_missing"} > 0
         for: 15m

@@ -13,6 +13,7 @@
 #include "server/commands/catalog/exec_jobs.h"
 #include "server/commands/exec_command.h"
 #include "server/core/access_table.h"
+#include "server/core/machine.h"
 
 /* Nodes and join tokens: KSSEED KSTOKEN KSREPLACE KSJOIN KSWELCOME KSNODE, as pure functions of partition 0's rows like
  * all commands (R7). What the command says is checked before anything is read, so that exec_check() refuses
@@ -152,6 +153,7 @@ static void seed(struct exec *x, const struct kv_slice *a, struct kv_arena *aren
     for (uint32_t i = 0; i < m.node_count; i++) {
         r->ids[r->count++] = m.nodes[i].id;
         r->next = m.nodes[i].id + 1;
+        m.nodes[i].machine = kv_str(""); /* Each node reports its own. */
         if (!put_node(x, &m.nodes[i])) return;
     }
     if (exec_keyspace_found(x)) put_ids(x, r);
@@ -283,7 +285,8 @@ static bool decode_said(const struct exec *x, struct kv_slice bytes, struct kv_a
 {
     if (kv_node_decode(bytes, arena, out) != KV_OK) return false;
     if (out->host.size > KV_HOST_BYTES_MAX && !entry_has(x, ENTRY_LONG_HOSTS)) out->host = kv_str(KV_HOST_TOO_LONG);
-    return true;
+    if (!entry_has(x, ENTRY_MACHINES)) out->machine = kv_str("");
+    return machine_name_is_valid(out->machine);
 }
 
 /* `id` of the argument is the one that the node is configured with, or UINT32_MAX. Only a replacement looks at it. */
@@ -382,8 +385,9 @@ static bool make_room(struct exec *x, struct roll *r)
 
 static bool same_place(const struct kv_node_info *a, const struct kv_node_info *b)
 {
-    return kv_slice_eq(a->host, b->host) && a->port == b->port && a->resp == b->resp && a->resp_cluster == b->resp_cluster &&
-           kv_slice_eq(a->zone, b->zone) && a->roles == b->roles && a->capacity == b->capacity;
+    return kv_slice_eq(a->host, b->host) && a->port == b->port && a->resp == b->resp &&
+           a->resp_cluster == b->resp_cluster && kv_slice_eq(a->zone, b->zone) && kv_slice_eq(a->machine, b->machine) &&
+           a->roles == b->roles && a->capacity == b->capacity;
 }
 
 /* The answer to a node that the cluster knew before. */
@@ -585,6 +589,7 @@ static bool set_self(struct exec *x, const struct roll *r, struct kv_node_info *
         node->port = said->port;
     }
     node->zone = said->zone;
+    node->machine = said->machine;
     if (said->capacity != 0) node->capacity = said->capacity;
     node->roles = said->roles;
     node->resp = said->resp;

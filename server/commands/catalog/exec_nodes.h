@@ -24,7 +24,7 @@
  * KSJOIN answers with an encoded Map. If the node has published client keys, the answer is an array of
  * that Map and the text of a clients.keys file: the file was lost with the directory. */
 #define EXEC_ROW_NODES "a/nodes"
-/* KSNODE id self Node: what a node says of itself when that has changed: zone, capacity, roles, address, ports. */
+/* KSNODE id self Node: what a node says of itself when that has changed: zone, machine, capacity, roles, addresses. */
 #define EXEC_NODE_SELF "self"
 enum {
     EXEC_ROW_NODE_BYTES_MAX = 16,

@@ -53,6 +53,7 @@ void status_map(struct worker *w, const struct request *asker, struct kv_buf *ou
                                                         .resp_cluster = n->resp_cluster,
                                                         .key = kv_slice(n->key, sizeof n->key),
                                                         .zone = kv_str(n->zone),
+                                                        .machine = kv_str(n->machine),
                                                         .roles = n->roles,
                                                         .capacity = n->capacity,
                                                         .state = n->state};

@@ -9,6 +9,8 @@
 #include "server/core/budget.h"
 #include "server/request/access/access.h"
 
+constexpr size_t GATE_SETTING_BYTES = 512; /* of a setting's value as text */
+
 /* A gateway translates one client protocol to kv_request and back. It holds no
  * socket: the connection host (server/protocol/gateway/host.h) feeds it bytes, drains `out` and
  * enforces the limits on connections and output. Replies arrive in any order,
@@ -111,7 +113,7 @@ struct gate_services {
     void (*info)(void *node, struct access_caller *caller, uint32_t keyspace, enum gate_port port, const char *section,
                  struct kv_buf *out);
     void (*info_reset)(void *node, struct traffic *t); /* CONFIG RESETSTAT; `t` is `traffic` below */
-    bool (*config_next)(void *node, uint32_t *cursor, const char **name, char value[256]);
+    bool (*config_next)(void *node, uint32_t *cursor, const char **name, char value[GATE_SETTING_BYTES]);
     enum kv_err (*config_set)(void *node, struct kv_slice name, struct kv_slice value, const char **why);
     void (*memory_stats)(void *node, struct kv_buf *out); /* the reply to MEMORY STATS */
     /* Every open connection of gates with this name; `each` returns false to stop. */

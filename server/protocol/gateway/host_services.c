@@ -11,16 +11,16 @@
 #include "server/protocol/gateway/host_impl.h"
 #include "server/request/state.h"
 
-static bool config_next_visible(void *node, uint32_t *cursor, const char **name, char value[256])
+static bool config_next_visible(void *node, uint32_t *cursor, const char **name, char value[GATE_SETTING_BYTES])
 {
     struct worker *w = node;
     if (!config_next(w->config, cursor, name, value)) return false;
     if (strcmp(*name, "resp.password") == 0 || strcmp(*name, "cluster.token") == 0) value[0] = '\0';
-    static_assert(JOURNAL_TEXT_BYTES <= 256, "levels fit a value");
+    static_assert(JOURNAL_TEXT_BYTES <= GATE_SETTING_BYTES && CONFIG_VALUE_BYTES <= GATE_SETTING_BYTES);
     if (strcmp(*name, "log.level") == 0) journal_text(w->journal, value); /* it changes at run time */
     uint64_t slow_ns = w->host->traffic.slow_ns;
     if (strcmp(*name, "slowlog.threshold") == 0 && slow_ns != w->config->slowlog_threshold)
-        (void)snprintf(value, 256, slow_ns == UINT64_MAX ? "off" : "%.15gms", (double)slow_ns / 1e6);
+        (void)snprintf(value, GATE_SETTING_BYTES, slow_ns == UINT64_MAX ? "off" : "%.15gms", (double)slow_ns / 1e6);
     return true;
 }
 

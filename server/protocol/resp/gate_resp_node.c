@@ -13,9 +13,9 @@
 
 /* Commands about the node: CONFIG, INFO, TIME, BGSAVE, LASTSAVE, ROLE, WAIT, WAITAOF. */
 
-typedef void fact_writer(struct gate *g, char out[256]);
+typedef void fact_writer(struct gate *g, char out[GATE_SETTING_BYTES]);
 
-static void setting(struct gate *g, const char *key, char out[256])
+static void setting(struct gate *g, const char *key, char out[GATE_SETTING_BYTES])
 {
     const char *name;
     for (uint32_t cursor = 0; g->services->config_next(g->services->node, &cursor, &name, out);)
@@ -23,17 +23,17 @@ static void setting(struct gate *g, const char *key, char out[256])
     out[0] = '\0';
 }
 
-static void put_bind(struct gate *g, char out[256])
+static void put_bind(struct gate *g, char out[GATE_SETTING_BYTES])
 {
     setting(g, "resp.host", out);
 }
 
-static void put_cluster_enabled(struct gate *g, char out[256])
+static void put_cluster_enabled(struct gate *g, char out[GATE_SETTING_BYTES])
 {
-    snprintf(out, 256, "%s", resp_conn(g)->is_face ? "yes" : "no");
+    snprintf(out, GATE_SETTING_BYTES, "%s", resp_conn(g)->is_face ? "yes" : "no");
 }
 
-static void put_maxclients(struct gate *g, char out[256])
+static void put_maxclients(struct gate *g, char out[GATE_SETTING_BYTES])
 {
     setting(g, "limit.connections", out);
 }
@@ -47,43 +47,43 @@ static const struct kv_keyspace *selected_settings(struct gate *g)
     return k != NULL ? k : &defaults;
 }
 
-static void put_maxmemory(struct gate *g, char out[256])
+static void put_maxmemory(struct gate *g, char out[GATE_SETTING_BYTES])
 {
-    snprintf(out, 256, "%" PRIu64, kv_keyspace_budget(selected_settings(g)));
+    snprintf(out, GATE_SETTING_BYTES, "%" PRIu64, kv_keyspace_budget(selected_settings(g)));
 }
 
-static void put_maxmemory_policy(struct gate *g, char out[256])
+static void put_maxmemory_policy(struct gate *g, char out[GATE_SETTING_BYTES])
 {
-    snprintf(out, 256, "%s", kv_eviction_redis_text(selected_settings(g)->eviction));
+    snprintf(out, GATE_SETTING_BYTES, "%s", kv_eviction_redis_text(selected_settings(g)->eviction));
 }
 
-static void put_notify_events(struct gate *g, char out[256])
+static void put_notify_events(struct gate *g, char out[GATE_SETTING_BYTES])
 {
     if (notify_parse(kv_str(resp_notify_setting(g)), out) != nullptr) out[0] = '\0';
 }
 
-static void put_port(struct gate *g, char out[256])
+static void put_port(struct gate *g, char out[GATE_SETTING_BYTES])
 {
     setting(g, resp_conn(g)->is_face ? "resp.cluster_port" : "resp.port", out);
 }
 
-static void put_bulk_max(struct gate *g, char out[256])
+static void put_bulk_max(struct gate *g, char out[GATE_SETTING_BYTES])
 {
-    snprintf(out, 256, "%u", g->services->value_bytes_max);
+    snprintf(out, GATE_SETTING_BYTES, "%u", g->services->value_bytes_max);
 }
 
-static void put_slowlog_threshold(struct gate *g, char out[256])
+static void put_slowlog_threshold(struct gate *g, char out[GATE_SETTING_BYTES])
 {
     uint64_t ns;
     setting(g, "slowlog.threshold", out);
-    if (kv_parse_duration(out, &ns)) snprintf(out, 256, "%" PRIu64, ns / 1000);
-    else snprintf(out, 256, "-1");
+    if (kv_parse_duration(out, &ns)) snprintf(out, GATE_SETTING_BYTES, "%" PRIu64, ns / 1000);
+    else snprintf(out, GATE_SETTING_BYTES, "-1");
 }
 
-static void put_slowlog_length(struct gate *g, char out[256])
+static void put_slowlog_length(struct gate *g, char out[GATE_SETTING_BYTES])
 {
     (void)g;
-    snprintf(out, 256, "%d", SLOWLOG_ENTRIES);
+    snprintf(out, GATE_SETTING_BYTES, "%d", SLOWLOG_ENTRIES);
 }
 
 /* Redis settings that tools ask for, with what holds here. Setting one to what it is succeeds, as start scripts do.
@@ -110,9 +110,9 @@ static const struct {
 };
 enum { FACTS = sizeof facts / sizeof facts[0] };
 
-static void fact_value(struct gate *g, size_t i, char out[256])
+static void fact_value(struct gate *g, size_t i, char out[GATE_SETTING_BYTES])
 {
-    if (facts[i].value != NULL) snprintf(out, 256, "%s", facts[i].value);
+    if (facts[i].value != NULL) snprintf(out, GATE_SETTING_BYTES, "%s", facts[i].value);
     else facts[i].write(g, out);
 }
 
@@ -141,7 +141,7 @@ static void config_get_all(struct gate *g, const struct kv_slice *patterns, uint
     struct kv_buf pairs;
     kv_buf_init(&pairs, 0);
     size_t count = 0;
-    char value[256];
+    char value[GATE_SETTING_BYTES];
     struct kv_slice shown;
     uint64_t steps = server_limits.glob_steps;
     for (size_t i = 0; i < FACTS; i++) {
@@ -170,7 +170,7 @@ static void config_get_all(struct gate *g, const struct kv_slice *patterns, uint
 }
 
 /* The name as the node spells it, and what it is set to; NULL: nobody knows it. */
-static const char *config_find(struct gate *g, struct kv_slice word, bool *is_fact, char value[256])
+static const char *config_find(struct gate *g, struct kv_slice word, bool *is_fact, char value[GATE_SETTING_BYTES])
 {
     for (size_t i = 0; i < FACTS; i++) {
         struct kv_slice name = kv_str(facts[i].name);
@@ -190,7 +190,7 @@ static const char *config_find(struct gate *g, struct kv_slice word, bool *is_fa
 static bool config_set_one(struct gate *g, struct kv_slice word, struct kv_slice wanted,
                            struct kv_buf *out)
 {
-    char value[256];
+    char value[GATE_SETTING_BYTES];
     bool is_fact;
     const char *why = "can't set immutable config";
     const char *name = config_find(g, word, &is_fact, value);

@@ -40,9 +40,10 @@ int node_list_run(struct kvctl *k, const struct args *a, const char *const *word
     } else {
         struct kv_buf out;
         struct output_table t;
-        output_table_init(&t, 10, "r.r...rrr.");
-        static const char *const heads[] = {"NODE", "NATIVE", "RESP", "STATE", "ROLES", "ZONE", "CAPACITY", "REPLICAS", "LEADS", "STORE"};
-        for (uint32_t i = 0; i < 10; i++) output_table_cell(&t, "%s", heads[i]);
+        output_table_init(&t, 11, "r.r....rrr.");
+        static const char *const heads[] = {"NODE",    "NATIVE",   "RESP",     "STATE", "ROLES", "ZONE",
+                                            "MACHINE", "CAPACITY", "REPLICAS", "LEADS", "STORE"};
+        for (uint32_t i = 0; i < 11; i++) output_table_cell(&t, "%s", heads[i]);
         for (uint32_t i = 0; i < node_count; i++) {
             output_table_cell(&t, "%u", nodes[i].id);
             output_table_address(&t, nodes[i].addr.host, nodes[i].addr.port);
@@ -53,6 +54,7 @@ int node_list_run(struct kvctl *k, const struct args *a, const char *const *word
             kv_node_roles_text(nodes[i].roles, roles);
             output_table_cell(&t, "%s", (nodes[i].roles == 0 || nodes[i].roles == KV_NODE_ROLES_ALL) ? "all" : roles);
             output_table_cell(&t, "%s", nodes[i].zone);
+            output_table_cell(&t, "%s", nodes[i].machine);
             output_table_cell(&t, "%u", nodes[i].capacity);
             output_table_cell(&t, "%u", nodes[i].replicas);
             output_table_cell(&t, "%u", nodes[i].leaders);

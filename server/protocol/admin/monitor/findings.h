@@ -35,6 +35,7 @@
     X(REPLICA_BEHIND, "replica_behind", "warning")             \
     X(MISPLACED, "misplaced", "warning")                       \
     X(ZONE_MISSING, "zone_missing", "warning")                 \
+    X(MACHINE_MAJORITY, "machine_majority", "warning")         \
     X(ROLLED_BACK, "rolled_back", "warning")                   \
     X(DISK_FILLING, "disk_filling", "warning")                 \
     X(CLOCK_WRONG, "clock_wrong", "warning")                   \

@@ -9,6 +9,7 @@
 #include "server/commands/catalog/restore_record.h"
 #include "server/control/coordinator.h"
 #include "server/control/regrow.h"
+#include "server/core/machine.h"
 #include "server/core/members.h"
 #include "server/protocol/admin/monitor/state.h"
 
@@ -368,6 +369,40 @@ static void report_short(const struct examination *e, const struct tally *t)
     else report_placement(e, &f, t);
 }
 
+/* Returns a node whose machine holds several of the voters, and leaves the others without a majority. */
+static const struct nodes_entry *crowded_node(const struct worker *w, const struct descriptor *d)
+{
+    const struct nodes_entry *voters[KV_REPLICAS_MAX];
+    uint32_t count = 0;
+    for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++)
+        if (descriptor_will_vote(r) && count < KV_REPLICAS_MAX && (voters[count] = nodes_find(w, r->node)) != nullptr)
+            count++;
+    for (uint32_t i = 0; i + 1 < count; i++) {
+        uint32_t together = 1;
+        for (uint32_t k = i + 1; k < count; k++) together += machine_is_shared(voters[i], voters[k]);
+        if (together > 1 && 2 * together >= count) return voters[i];
+    }
+    return nullptr;
+}
+
+static void check_machines(const struct examination *e)
+{
+    const struct nodes_entry *first = nullptr;
+    const struct partition *p;
+    uint32_t count = 0;
+    for (uint32_t i = 0; (p = map_at(e->w, i)) != nullptr; i++) {
+        const struct nodes_entry *n = crowded_node(e->w, map_newest_descriptor(p));
+        if (first == nullptr) first = n;
+        count += n != nullptr && machine_is_shared(n, first);
+    }
+    if (first == nullptr) return;
+    struct finding f = finding_of(FINDING_MACHINE_MAJORITY, nullptr, 0);
+    finding_append(f.text, "if the machine %s fails, %u partition%s will have no majority", machine_of(first), count,
+                   count == 1 ? "" : "s");
+    finding_report(e, &f, "Unless replicas are still moving, run one of its nodes on another machine, or add one there",
+                   "kvctl node list");
+}
+
 void findings_of_partitions(const struct examination *e)
 {
     struct tally tallies[PARTITION_LOST + 1] = {0};
@@ -395,6 +430,7 @@ void findings_of_partitions(const struct examination *e)
         finding_report(e, &f, "Start their nodes, restore the links between them, and see who can vote",
                        "kvctl status");
     }
+    check_machines(e);
     if (tallies[PARTITION_SHORT].keyspaces > 0) report_short(e, &tallies[PARTITION_SHORT]);
     if (tallies[PARTITION_MISPLACED].keyspaces > 0) {
         struct finding f =

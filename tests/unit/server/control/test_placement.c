@@ -312,6 +312,43 @@ START_TEST(zones_are_kept_apart)
 }
 END_TEST
 
+/* Returns the most replicas that one zone holds, and then the most that one machine holds, as one number. */
+static uint32_t worst_loss(const struct model *m, uint32_t chosen)
+{
+    uint32_t zones[3] = {}, machines[3][3] = {}, zone_max = 0, machine_max = 0;
+    for (uint32_t n = 0; n < m->node_count; n++) {
+        if ((chosen >> n & 1) == 0) continue;
+        uint32_t zone = ++zones[m->nodes[n].zone], machine = ++machines[m->nodes[n].zone][m->nodes[n].machine];
+        if (zone > zone_max) zone_max = zone;
+        if (machine > machine_max) machine_max = machine;
+    }
+    return zone_max * 100 + machine_max;
+}
+
+/* The loop draws zones and machines. The result is compared with the best of all possible choices of nodes. */
+START_TEST(no_failure_costs_more_replicas_than_it_must)
+{
+    struct model m;
+    uint64_t random = (uint64_t)_i;
+    uint32_t replicas = 2 + (uint32_t)_i % 4, zones = 1 + (uint32_t)_i / 4 % 3, best = UINT32_MAX;
+    model_make(&m, replicas + (uint32_t)(kv_random_next(&random) % 5), 1, 20, replicas);
+    for (uint32_t n = 0; n < m.node_count; n++) {
+        m.nodes[n].zone = (uint32_t)(kv_random_next(&random) % zones);
+        m.nodes[n].machine = (uint32_t)(kv_random_next(&random) % 3);
+    }
+    for (uint32_t chosen = 0; chosen < 1u << m.node_count; chosen++)
+        if ((uint32_t)__builtin_popcount(chosen) == replicas && worst_loss(&m, chosen) < best)
+            best = worst_loss(&m, chosen);
+    settle(&m, 3);
+    for (uint32_t i = 0; i < m.part_count; i++) {
+        uint32_t chosen = 0;
+        for (uint32_t k = 0; k < replicas; k++) chosen |= 1u << (m.parts[i].nodes[k] - 10);
+        ck_assert_uint_eq(worst_loss(&m, chosen), best);
+    }
+    model_free(&m);
+}
+END_TEST
+
 START_TEST(too_few_replicas_become_more)
 {
     struct model m;
@@ -599,6 +636,7 @@ int main(void)
     tcase_add_loop_test(tc, a_dead_node_is_left_before_a_drained_one, 1, 3);
     tcase_add_test(tc, roles_are_kept_apart);
     tcase_add_test(tc, zones_are_kept_apart);
+    tcase_add_loop_test(tc, no_failure_costs_more_replicas_than_it_must, 0, 120);
     tcase_add_test(tc, too_few_replicas_become_more);
     tcase_add_test(tc, too_many_replicas_become_fewer);
     tcase_add_test(tc, replicas_go_where_their_keyspace_may_be);

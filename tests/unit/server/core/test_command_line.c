@@ -21,7 +21,7 @@ static enum command_line_action parse(char **argv)
 
 static void expect_setting(const char *key, const char *want)
 {
-    char text[CONFIG_TEXT_BYTES];
+    char text[CONFIG_VALUE_BYTES];
     ck_assert_int_eq(config_get(&config, key, text), KV_OK);
     ck_assert_str_eq(text, want);
 }

@@ -347,7 +347,7 @@ START_TEST(every_key_reads_back_as_it_was_written)
 {
     uint32_t cursor = 0, count = 0;
     const char *key;
-    char text[CONFIG_TEXT_BYTES], again[CONFIG_TEXT_BYTES];
+    char text[CONFIG_VALUE_BYTES], again[CONFIG_VALUE_BYTES];
     struct kv_buf help;
     kv_buf_init(&help, 0);
     config_help(&help);

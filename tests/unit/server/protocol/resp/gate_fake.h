@@ -126,8 +126,7 @@ static inline void fake_info(void *node, struct access_caller *caller, uint32_t 
     kv_buf_printf(out, "# %s\r\n", section);
 }
 
-static inline bool fake_config_next(void *node, uint32_t *cursor, const char **name,
-                                    char value[256])
+static inline bool fake_config_next(void *node, uint32_t *cursor, const char **name, char value[GATE_SETTING_BYTES])
 {
     static const char *const names[] = {"log.level", "resp.port"};
     (void)node;
