@@ -43,5 +43,7 @@ expect "a write" OK "$(redis --user shop --pass secret set greeting hello)"
 down
 up
 expect "the volume keeps the data" hello "$(redis --user shop --pass secret get greeting)"
+inside test -s /etc/ssl/certs/ca-certificates.crt || die "the image has no certificate authorities"
+inside sh -c 'command -v curl && command -v jq' >/dev/null || die "the image lacks a program of the Helm chart"
 inside kvctl backup create /var/lib/kvd/backup >/dev/null || die "a backup in the container"
 down
