@@ -1,7 +1,7 @@
 """Stands in for the kubelets, the volume provisioner and the DNS of a Kubernetes cluster.
 
 Each pod gets a network namespace with a new address. Its container runs the pod's own command as process 1, with its
-user, environment, volumes and a read-only root. The programs come from the build directory instead of an image.
+user, environment, volumes and a read-only root. An image is a directory of programs.
 Probes and the preStop hook run as the pod describes them.
 """
 import base64
@@ -73,15 +73,19 @@ class Pod(threading.Thread):
         self.deleted = threading.Event()
         self.reported = None
         self.restarts = 0
+        self.is_held = False  # True: the container stays down once it has ended.
 
     def field(self, reference):
-        label = re.fullmatch(r"metadata\.labels\['(.*)'\]", reference["fieldPath"])
-        return self.pod["metadata"]["labels"].get(label[1], "") if label else {"metadata.name": self.pod_name}[
-            reference["fieldPath"]]
+        part, name, key = re.fullmatch(r"(\w+)\.(\w+)(?:\['(.*)'\])?", reference["fieldPath"]).groups()
+        return self.pod[part][name].get(key, "") if key else self.pod[part][name]
 
     def files_of(self, source):
         if "downwardAPI" in source:
             return {item["path"]: self.field(item["fieldRef"]).encode() for item in source["downwardAPI"]["items"]}
+        if "serviceAccountToken" in source:
+            path = f"{CORE}/serviceaccounts/{self.pod['spec']['serviceAccountName']}/token"
+            return {source["serviceAccountToken"]["path"]: self.api("POST", path, {"spec": {}})[1]["status"][
+                "token"].encode()}
         is_secret = "secret" in source
         spec = source["secret" if is_secret else "configMap"]
         name = spec.get("secretName") or spec["name"]
@@ -96,6 +100,8 @@ class Pod(threading.Thread):
             return directory
         directory = self.kubelet.home / "pods" / self.uid / volume["name"]
         (directory / "..data").mkdir(parents=True)
+        if "emptyDir" in volume:
+            return directory
         spec = volume.get("projected") or volume.get("secret") or volume["configMap"]
         for source in spec.get("sources", [volume]):
             for path, content in self.files_of(source).items():
@@ -121,11 +127,13 @@ class Pod(threading.Thread):
                 mount["mountPath"]])]
         assert self.container["securityContext"]["readOnlyRootFilesystem"]
         self.mounts += [f"mount -n -o remount,bind,ro {path}" for path in ("/", "/var/lib", "/run")] + ["cd /"]
-        self.environment = image_environment() | {"PATH": self.kubelet.programs, "KV_ABORT_ON_BUG": "1"}
+        self.environment = image_environment() | {
+            "PATH": f"{self.kubelet.images[self.container['image']]}:/usr/bin", "KV_ABORT_ON_BUG": "1",
+            "KUBERNETES_SERVICE_HOST": "10.77.0.1", "KUBERNETES_SERVICE_PORT": str(self.api.port)}
         for variable in self.container["env"]:
             self.environment[variable["name"]] = variable.get("value") or self.field(variable["valueFrom"]["fieldRef"])
 
-    def execute(self, command):
+    def execute(self, command, output=None):
         security = self.pod["spec"]["securityContext"]
         line = ["exec", "unshare", "--user", f"--map-user={security['runAsUser']}",
                 f"--map-group={security['runAsGroup']}", "--pid", "--fork", "--kill-child", "env", "-i",
@@ -133,7 +141,7 @@ class Pod(threading.Thread):
         with self.log.open("a") as log:
             script = "\n".join([*self.mounts, shlex.join(line)])
             return subprocess.Popen(self.network + ["unshare", "-m", "sh", "-c", script],
-                                    stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                                    stdin=subprocess.DEVNULL, stdout=output or log, stderr=log)
 
     def send(self, number):
         try:
@@ -163,8 +171,10 @@ class Pod(threading.Thread):
     def report(self, phase, is_ready):
         if self.reported != (phase, is_ready):
             self.reported = (phase, is_ready)
+            state = {"running": {}} if phase == "Running" else {"terminated": {"exitCode": self.process.returncode}}
             self.api("PATCH", f"{CORE}/pods/{self.pod_name}/status", {"metadata": {"uid": self.uid}, "status": {
                 "phase": phase, "podIP": self.address, "podIPs": [{"ip": self.address}],
+                "containerStatuses": [{"name": self.container["name"], "ready": is_ready, "state": state}],
                 "conditions": [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now()}]}})
 
     def supervise(self):
@@ -194,30 +204,39 @@ class Pod(threading.Thread):
             self.send(signal.SIGKILL)
             self.process.wait()
 
-    def run(self):
+    def run_container(self):
         self.prepare()
         command = [re.sub(r"\$\((\w+)\)", lambda match: self.environment[match[1]], word)
-                   for word in self.container["command"] + self.container["args"]]
+                   for word in self.container["command"] + self.container.get("args", [])]
         while True:
             self.process = self.execute(command)
             self.supervise()
             if self.process.poll() is None:
                 self.terminate()
-            if self.pod["spec"]["restartPolicy"] == "Never" or self.deleted.wait(2):
+            if self.pod["spec"]["restartPolicy"] == "Never":
+                break
+            self.report("Running", False)
+            while not self.deleted.wait(2) and self.is_held:
+                pass
+            if self.deleted.is_set():
                 break
             self.restarts += 1
         self.report("Succeeded" if self.process.returncode == 0 else "Failed", False)
         self.sandbox.kill()
         self.sandbox.wait()
+
+    def run(self):
+        if self.container["image"] in self.kubelet.images:  # Otherwise the pod stays pending, as after a failed pull.
+            self.run_container()
         self.deleted.wait()
         self.api("DELETE", f"{CORE}/pods/{self.pod_name}",
                  {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
 
 
 class Kubelet(threading.Thread):
-    def __init__(self, api, home, programs):
+    def __init__(self, api, home, images):
         super().__init__(daemon=True)
-        self.api, self.home, self.programs = api, home, programs
+        self.api, self.home, self.images = api, home, images
         self.pods = {}  # by uid, in the order of their starts
         self.killed = []  # the pods that outlasted their grace period
         self.ready_hosts = []  # the endpoints of the clients' Service
@@ -244,7 +263,8 @@ class Kubelet(threading.Thread):
                 reference = {key: claim["metadata"][key] for key in ("name", "namespace", "uid")}
                 self.api.create("/api/v1/persistentvolumes", {"metadata": {"name": reference["uid"]}, "spec": {
                     "capacity": claim["spec"]["resources"]["requests"], "accessModes": claim["spec"]["accessModes"],
-                    "claimRef": reference, "hostPath": {"path": str(self.home / "volumes" / reference["uid"])}}})
+                    "storageClassName": claim["spec"]["storageClassName"], "claimRef": reference,
+                    "hostPath": {"path": str(self.home / "volumes" / reference["uid"])}}})
 
     def publish_names(self):
         lines, ready_hosts = ["127.0.0.1 localhost"], []
@@ -268,7 +288,7 @@ class Kubelet(threading.Thread):
 
     def run(self):
         numbers = itertools.count()
-        for _ in range(7200):
+        for _ in range(14400):
             self.provision()
             for pod in self.api.get(f"{CORE}/pods")["items"]:
                 uid = pod["metadata"]["uid"]

@@ -1,11 +1,17 @@
-"""Takes a release of the chart through its life, while a client writes. kubernetes.sh starts the control plane.
+"""Installs and changes releases of the chart. kubernetes.sh starts the control plane.
 
-usage: kubernetes.py DIRECTORY PROGRAMS API_PORT
+usage: kubernetes.py DIRECTORY PROGRAMS API_PORT PART..
+
+guide    runs the commands of the guide as they are written
+life     takes a release through updates, mistakes and losses while a client writes
+release  upgrades from the chart and programs of the last release, and rolls back
 """
 import base64
 import json
 import os
 import random
+import re
+import shlex
 import signal
 import ssl
 import subprocess
@@ -17,6 +23,7 @@ import urllib.request
 from pathlib import Path
 
 import redis
+import yaml
 
 from kubelet import CORE, DOMAIN, Api, Kubelet
 
@@ -44,7 +51,7 @@ def until(what, condition, seconds=120):
 
 
 def attempt(*command):
-    return subprocess.run([str(word) for word in command], text=True, capture_output=True, timeout=400)
+    return subprocess.run([str(word) for word in command], text=True, capture_output=True, timeout=900)
 
 
 def run(*command):
@@ -56,15 +63,20 @@ def run(*command):
 
 def helm(action, *options, runner=run):
     (home / "values.json").write_text(json.dumps(values))
-    return runner("helm", action, "kvd", "tools/chart", "-f", home / "values.json", "--timeout", "4m", *options)
+    return runner("helm", action, "kvd", "tools/chart", "-f", home / "values.json", "--timeout", "8m", *options)
 
 
 def host(ordinal):
     return f"kvd-{ordinal}.kvd-nodes.{DOMAIN}"
 
 
-def secret(key):
-    return base64.b64decode(api.get(f"{CORE}/secrets/kvd")["data"][key]).decode()
+def secret(key, name="kvd"):
+    return base64.b64decode(api.get(f"{CORE}/secrets/{name}")["data"][key]).decode()
+
+
+def save_admin_key(name="kvd-admin"):
+    (home / "admin.key").touch(0o600)
+    (home / "admin.key").write_text(secret("admin.key", name))
 
 
 def kvctl(*words, runner=run, at=0):
@@ -98,8 +110,9 @@ def settle(count):
     kvctl("ready", "--timeout", "1m")
 
 
-def connect(name, user="app"):
-    return redis.Redis(name, 7400, username=user, password=secret(f"password-{user}"), socket_timeout=3, **client_tls)
+def connect(name, user="app", seconds=60):
+    password = secret(f"password-{user}")
+    return redis.Redis(name, 7400, username=user, password=password, socket_timeout=seconds, **client_tls)
 
 
 class Load(threading.Thread):
@@ -123,7 +136,7 @@ class Load(threading.Thread):
             try:
                 if not client:
                     name = random.choice([other for other in kubelet.ready_hosts if other != name])
-                    client = connect(name)
+                    client = connect(name, seconds=3)
                 client.set(f"key-{number}", f"key-{number}")
                 self.keys.append(f"key-{number}")
                 self.longest_pause, last = max(self.longest_pause, time.monotonic() - last), time.monotonic()
@@ -162,15 +175,13 @@ def evict(name):
 
 
 def install():
-    for wrong, said in (("replicas=2", "replicas"), ("replica=5", "replica"), ("users.app.default=all", "default"),
-                        ("archiver.destination=/archive", "claimName")):
-        result = helm("install", "--set", wrong, runner=attempt)
-        assert result.returncode != 0 and said in result.stderr, result
     helm("install", "--wait")
-    (home / "admin.key").touch(0o600)
-    (home / "admin.key").write_text(secret("admin.key"))
+    save_admin_key()
     settle(3)
+    assert "admin.key" not in api.get(f"{CORE}/secrets/kvd")["data"]
     assert {node["zone"] for node in members().values()} == {"east", "west", "zone-3"}, members()
+    machines = {host(ordinal): kubelet.latest(f"kvd-{ordinal}").pod["spec"]["nodeName"] for ordinal in range(3)}
+    until("the machines", lambda: {name: node["machine"] for name, node in members().items()} == machines)
     assert "NOAUTH" in attempt("redis-cli", "-h", host(0), "-p", 7400, "get", "a").stdout
     passed("helm install gives three nodes in three zones")
 
@@ -188,7 +199,8 @@ def update():
                      "type": "object", "x-kubernetes-preserve-unknown-fields": True}}}]}})
     old, password = [kubelet.latest(f"kvd-{ordinal}") for ordinal in range(3)], secret("password-app")
     values["config"]["tls.allow_plain"] = True
-    values.update(tls={"secretName": "certificate"}, metrics={"podMonitor": True}, users={"report": {"*": "read"}},
+    values.update(tls={"secretName": "certificate"}, metrics={"podMonitor": True}, networkPolicy={"enabled": True},
+                  users={"app": {"default": "write"}, "report": {"*": "read"}},
                   archiver={"destination": "/var/lib/kvd-archive/kvd", "claimName": "archive"})
     helm("upgrade")
     settle(3)
@@ -200,6 +212,48 @@ def update():
     assert b"kvd_raft" in urllib.request.urlopen(request, context=ssl.create_default_context(
         cafile=home / "tls.crt")).read()
     load.check("a rolling update")
+
+
+def nodes():
+    return [kubelet.latest(f"kvd-{ordinal}") for ordinal in range(3)]
+
+
+def fail_to_update(*options):
+    """Returns the pods that an upgrade has replaced by the time that it waits for one, or has failed."""
+    before, log = nodes(), home / "upgrade.log"
+    earlier = set(kubelet.pods)
+    with log.open("w") as output:
+        upgrade = helm("upgrade", *options, runner=lambda *words: subprocess.Popen(words, stderr=output))
+
+    def waits():
+        jobs = [pod for uid, pod in list(kubelet.pods.items()) if uid not in earlier and "-update-" in pod.pod_name]
+        return any(pod.log.exists() and "waiting for kvd-" in pod.log.read_text() for pod in jobs)
+    until("the update waits or fails", lambda: upgrade.poll() is not None or waits(), 300)
+    time.sleep(15)  # A second eviction would come within this time.
+    upgrade.send_signal(signal.SIGINT)
+    assert upgrade.wait() != 0, log.read_text()
+    return [pod.pod_name for pod in before if pod.deleted.is_set()]
+
+
+def mistakes():
+    assert fail_to_update("--set", "config.log.format=xml") == []
+    restarted = kubelet.latest("kvd-1")
+    restarted.send(signal.SIGKILL)
+    until("a pod restarts with its own settings", lambda: restarted.restarts and restarted.reported[1])
+    passed("a setting that kvd refuses costs no pod")
+    until("all pods are ready", lambda: len(kubelet.ready_hosts) == 3)
+    down = kubelet.latest("kvd-0")
+    down.is_held = True
+    down.send(signal.SIGKILL)
+    until("the pod is down", lambda: len(kubelet.ready_hosts) == 2)
+    # Another name passes the check of the settings, but no node of this cluster becomes ready with it.
+    assert fail_to_update("--set", "config.cluster.name=other") == ["kvd-0"]
+    passed("while a pod is down, an update that does not start costs no other")
+    before = nodes()
+    helm("upgrade")
+    settle(3)
+    assert [old is new for old, new in zip(before, nodes())] == [False, True, True]
+    load.check("the update is taken back")
 
 
 def disrupt():
@@ -282,20 +336,146 @@ def lose_everything():
     passed("a new installation is restored from the archive")
 
 
-threading.excepthook = fail_with_thread
-api.create("/api/v1/namespaces",
-           {"metadata": {"name": "shop", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
-kubelet = Kubelet(api, home, programs)
-kubelet.start()
-run("helm", "lint", "--strict", "--kube-version", api.get("/version")["gitVersion"], "tools/chart")
-try:
+def clear():
+    uninstall()
+    run("kubectl", "delete", "pvc,secret,job", "--all")
+
+
+def life():
+    global load
     install()
     load = Load()
     load.start()
     update()
+    mistakes()
     disrupt()
     scale()
     lose_everything()
+    client_tls.clear()
+
+
+def blocks(page, language):
+    """Returns the page's blocks of code by the heading above them."""
+    sections = re.split(r"^#+ (.*)\n", Path(page).read_text(), flags=re.M)
+    return {heading: found for heading, text in zip(sections[1::2], sections[2::2])
+            if (found := re.findall(rf"^ *```{language}\n(.*?)^ *```", text, flags=re.M | re.S))}
+
+
+def type_in(command):
+    """Runs a command of the manual in a shell. kubectl exec needs a real kubelet, so the stand-in runs that."""
+    if match := re.fullmatch(r"kubectl exec (\S+) -- (.*)", command):
+        process = kubelet.latest(match[1]).execute(shlex.split(match[2]), subprocess.PIPE)
+        output = process.communicate()[0].decode()
+        assert process.returncode == 0, (command, output)
+        return output
+    return run("bash", "-e", "-o", "pipefail", "-c", f"cd {shlex.quote(str(home))}; {command}")
+
+
+def guide():
+    page = "docs/guide/kubernetes.md"
+    commands = {heading: "".join(found).splitlines() for heading, found in blocks(page, "sh").items()}
+    installation, status, password = commands.pop("Install")
+    type_in(installation)
+    assert len(re.findall(r" up\b", type_in(status))) >= 3
+    assert redis.Redis(host(0), 7400, username="app", password=type_in(password)).set("greeting", "hello")
+    passed("the guide's installation")
+    clear()
+
+    (example,) = blocks(page, "yaml")["Configure"]
+    (home / "values.yaml").write_text(example)
+    type_in(f"{installation} --values values.yaml")
+    save_admin_key()
+    settle(3)
+    assert connect(host(0), "shop").set("greeting", "hello")
+    for command in commands.pop("Scale"):
+        type_in(command)
+        settle(int(re.search(r"replicas=(\d+)", command)[1]))
+    users = kvctl("user", "list").split()
+    assert "shop" in users and "app" not in users, users
+    passed("the guide's values and scaling")
+
+    before = nodes()
+    for command in commands.pop("Update"):
+        type_in(command)
+    assert all(pod.hook_code == 0 for pod in before)
+    settle(3)
+    passed("the guide's update")
+
+    before = nodes()
+    for command in commands.pop("Grow the volumes"):
+        type_in(command)
+    settle(3)
+    template = api.get("/apis/apps/v1/namespaces/shop/statefulsets/kvd")["spec"]["volumeClaimTemplates"][0]
+    for claim in (template, *(api.get(f"{CORE}/persistentvolumeclaims/data-kvd-{i}") for i in range(3))):
+        assert claim["spec"]["resources"]["requests"]["storage"] == "100Gi", claim
+    assert nodes() == before
+    passed("the guide's larger volumes")
+
+    for command in commands.pop("Lost volumes"):
+        type_in(command)
+    until("a new pod", lambda: nodes() != before)
+    settle(3)
+    assert connect(host(1), "reports").get("greeting") == b"hello"
+    passed("the guide's lost volume")
+    assert not commands, f"these commands were not run: {commands}"
+
+
+def release():
+    commit = re.search(r"^LAST_RELEASE *= (\w+)", Path("tests/targets.mk").read_text(), flags=re.M)[1]
+    run("sh", "-c", f"mkdir {home}/old && git archive {commit} tools/chart | tar -x -C {home}/old")
+    old_chart = home / "old/tools/chart"
+    version = yaml.safe_load((old_chart / "Chart.yaml").read_text())["appVersion"]
+    kubelet.images[f"kvd:{version}"] = run("sh", "tests/release.sh", commit).strip()
+    run("helm", "install", "kvd", old_chart, "--wait")
+    save_admin_key("kvd")
+    settle(3)
+    password = secret("password-app")
+    assert connect(host(0)).set("greeting", "hello")
+    (steps,) = blocks("docs/reference/helm-chart.md", "sh")[f"From the chart of {version}"]
+
+    assert "only allowed for updateStrategy" in attempt("helm", "upgrade", "kvd", "tools/chart").stderr
+
+    def upgrade():
+        for command in steps.splitlines():
+            type_in(command)
+        settle(3)
+        assert {pod.container["image"] for pod in nodes()} == {f"kvd:{new_version}"}
+        assert secret("admin.key", "kvd-admin") == (home / "admin.key").read_text()
+        assert secret("password-app") == password and connect(host(0)).get("greeting") == b"hello"
+    upgrade()
+    run("helm", "rollback", "kvd", "1", "--server-side=false", "--wait", "--timeout", "8m")
+    settle(3)
+    assert {pod.container["image"] for pod in nodes()} == {f"kvd:{version}"}
+    passed("an upgrade from the last release, and its rollback")
+    upgrade()
+    kvctl("upgrade", "finalize", "--timeout", "1m")
+    run("helm", "upgrade", "kvd", "tools/chart", "--reuse-values")
+    assert "admin.key" not in api.get(f"{CORE}/secrets/kvd")["data"]
+    until("the machines", lambda: all(node["machine"] for node in members().values()))
+    passed("the upgrade is finalized, and the administrator's key has moved")
+
+
+threading.excepthook = fail_with_thread
+api.create("/api/v1/namespaces",
+           {"metadata": {"name": "shop", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
+api.create(f"{CORE}/configmaps",
+           {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": (home / "tls.crt").read_text()}})
+api.create("/apis/storage.k8s.io/v1/storageclasses", {
+    "metadata": {"name": "disks", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+    "provisioner": "test/disks", "allowVolumeExpansion": True})
+(home / "tools").symlink_to(Path("tools").resolve())
+new_version = yaml.safe_load(Path("tools/chart/Chart.yaml").read_text())["appVersion"]
+kubelet = Kubelet(api, home, {f"{registry}kvd:{new_version}": programs for registry in ("", "REGISTRY/")})
+kubelet.start()
+try:
+    for part in sys.argv[4:]:
+        if part == "release":  # Its Jobs request no resources.
+            run("kubectl", "delete", "quota", "--all")
+        else:
+            api.create(f"{CORE}/resourcequotas", {"metadata": {"name": "shop"}, "spec": {
+                "hard": {"requests.cpu": "20", "requests.memory": "40Gi", "limits.memory": "40Gi"}}})
+        {"guide": guide, "life": life, "release": release}[part]()
+        clear()
 except BaseException:
     print(attempt("kubectl", "get", "pods,pvc,jobs").stdout[-4000:])
     raise

@@ -1,38 +1,34 @@
 {{- with .Values.archiver }}
 {{- if .destination }}
-{{- if not (or .claimName (hasPrefix "s3://" .destination)) }}
-{{- fail "archiver.destination is a directory, so it needs archiver.claimName" }}
-{{- end }}
-{{- $labels := include "kvd.labels" (list $ "archiver") }}
+{{- $command := ternary (list "follow" .destination) (list "restore" .destination "--follow") (empty .standby) }}
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: {{ include "kvd.name" $ }}-archiver
-  labels: {{ $labels }}
+{{ include "kvd.metadata" (dict "root" $ "component" "archiver" "suffix" "-archiver") }}
 spec:
   strategy: {type: Recreate}
-  selector: {matchLabels: {{ $labels }}}
+  selector: {matchLabels: {{ include "kvd.selector" (list $ "archiver") }}}
   template:
-    metadata: {labels: {{ $labels }}}
-    spec:
-      {{- include "kvd.pod" $ | nindent 6 }}
+    {{- include "kvd.pod" (dict "root" $ "component" "archiver" "annotations" .podAnnotations) | nindent 4 }}
       containers:
         - name: archiver
           {{- include "kvd.kvctl" $ | nindent 10 }}
-          args: {{ concat (list "backup" "follow" .destination) (toStrings .options) | toJson }}
+            {{- include "kvd.items" $.Values.extraEnv | nindent 12 }}
+          args: {{ concat (list "backup") $command (.options | default list | toStrings) | toJson }}
           {{- with .envSecret }}
           envFrom: [{secretRef: {name: {{ quote . }}}}]
           {{- end }}
-          resources: {{ toJson .resources }}
+          resources: {{ .resources | default dict | toJson }}
           volumeMounts:
-            - {name: secret, mountPath: /run/kvd/secret, readOnly: true}
+            - {name: admin, mountPath: /run/kvd/admin, readOnly: true}
             {{- if .claimName }}
             - {name: archive, mountPath: /var/lib/kvd-archive}
             {{- end }}
+            {{- include "kvd.items" $.Values.extraVolumeMounts | nindent 12 }}
       volumes:
-        - {{ include "kvd.secretVolume" $ }}
+        - {{ include "kvd.adminVolume" $ | indent 10 | trim }}
         {{- with .claimName }}
         - {name: archive, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
+        {{- include "kvd.items" $.Values.extraVolumes | nindent 8 }}
 {{- end }}
 {{- end }}

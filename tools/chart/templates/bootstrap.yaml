@@ -1,34 +1,30 @@
 {{- if and .Release.IsInstall .Values.bootstrap (not (include "kvd.laterClaims" .)) }}
-# Empty pods may found a cluster only while this Service's name resolves, which is while the Job below runs. The Job
-# ends once the cluster serves, and never runs again. So a cluster that loses all its volumes stays down.
+# The pods found a cluster only if all of them are empty, and only while this Service's name resolves. That is while the
+# Job below runs, which ends once the cluster serves. So a cluster that loses all its volumes stays down.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "kvd.name" . }}-bootstrap
-  labels: {{ include "kvd.labels" (list . "bootstrap") }}
+{{ include "kvd.metadata" (dict "root" . "component" "bootstrap" "suffix" "-bootstrap") }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{ include "kvd.labels" (list . "bootstrap") }}
+  selector: {{ include "kvd.selector" (list . "bootstrap") }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ include "kvd.name" . }}-bootstrap
-  labels: {{ include "kvd.labels" (list . "bootstrap") }}
+{{ include "kvd.metadata" (dict "root" . "component" "bootstrap" "suffix" "-bootstrap") }}
 spec:
   backoffLimit: 6
   template:
-    metadata: {labels: {{ include "kvd.labels" (list . "bootstrap") }}}
-    spec:
-      {{- include "kvd.pod" . | nindent 6 }}
+    {{- include "kvd.pod" (dict "root" . "component" "bootstrap"
+                                "annotations" (.Values.jobs).podAnnotations) | nindent 4 }}
       restartPolicy: Never
       containers:
         - name: bootstrap
           {{- include "kvd.kvctl" . | nindent 10 }}
           args: [ready, --timeout, 1h]
+          resources: {{ (.Values.jobs).resources | default dict | toJson }}
           volumeMounts:
-            - {name: secret, mountPath: /run/kvd/secret, readOnly: true}
+            - {name: admin, mountPath: /run/kvd/admin, readOnly: true}
       volumes:
-        - {{ include "kvd.secretVolume" . }}
+        - {{ include "kvd.adminVolume" . | indent 10 | trim }}
 {{- end }}

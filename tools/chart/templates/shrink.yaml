@@ -1,28 +1,27 @@
 {{- $live := (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kvd.name" .)).spec | default dict }}
 {{- $shrinks := gt (int $live.replicas) (int .Values.replicas) }}
+{{- $hook := dict "helm.sh/hook" (ternary "pre-rollback,pre-upgrade" "pre-rollback" $shrinks)
+                  "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- /* This hook runs before the chart creates or renames its service account. */}}
+{{- $account := ternary "" "default" (empty (.Values.serviceAccount).create) }}
 # Drains and removes the nodes that the release no longer has. If that fails, Helm leaves the StatefulSet as it is.
 # Any rollback runs it, since a stored revision cannot know the later size. That also stops a rollback to the first
 # revision, with its bootstrap Job, while the cluster is lost.
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ include "kvd.name" . }}-shrink
-  labels: {{ include "kvd.labels" (list . "shrink") }}
-  annotations:
-    helm.sh/hook: pre-rollback{{ if $shrinks }},pre-upgrade{{ end }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{ include "kvd.metadata" (dict "root" . "component" "shrink" "suffix" "-shrink" "annotations" $hook) }}
 spec:
   backoffLimit: 1
   template:
-    metadata: {labels: {{ include "kvd.labels" (list . "shrink") }}}
-    spec:
-      {{- include "kvd.pod" . | nindent 6 }}
+    {{- include "kvd.pod" (dict "root" . "component" "shrink" "annotations" (.Values.jobs).podAnnotations
+                                "account" $account) | nindent 4 }}
       restartPolicy: Never
       containers:
         - name: shrink
           {{- include "kvd.kvctl" . | nindent 10 }}
           args: [node, shrink, {{ quote .Values.replicas }}, --timeout, {{ quote .Values.drainTimeout }}]
+          resources: {{ (.Values.jobs).resources | default dict | toJson }}
           volumeMounts:
-            - {name: secret, mountPath: /run/kvd/secret, readOnly: true}
+            - {name: admin, mountPath: /run/kvd/admin, readOnly: true}
       volumes:
-        - {{ include "kvd.secretVolume" . }}
+        - {{ include "kvd.adminVolume" . | indent 10 | trim }}
