@@ -226,6 +226,26 @@ def test_mistakes_with_credentials_are_named():
     fails(3, "there is no archive", profile(keys), AWS_REGION="")
 
 
+def test_the_profile_applies_wherever_the_keys_come_from():
+    profile(f"region = {s3_mock.REGION}")
+    for source in {}, WEB_IDENTITY:
+        variables = source | {"AWS_PROFILE": "kvd", "AWS_REGION": ""}
+        kvctl("backup", "list", DEST, code=3, says="there is no archive", **variables)
+    kvctl("backup", "list", DEST, code=2, says="no such profile", AWS_PROFILE="absent")
+
+
+def test_a_full_quota_is_pruned_whatever_its_status():
+    for status, code in (403, "QuotaExceeded"), (400, "XMinioAdminBucketQuotaExceeded"):
+        with archiver("--keep", "1m", "--base-every", "1s"):
+            until("several bases", lambda: write_and_archive() and LOG.read_text().count("archiving to") >= 4)
+        first = min(name for name in store.objects if "/log/" in name)
+        refuse(lambda request, first=first: request.command == "PUT" and first in store.objects, status, code)
+        with archiver("--keep", "1s"):
+            write_and_archive()
+        assert first not in store.objects
+        store.fault = lambda request: False
+
+
 def test_an_idle_archive_is_small_and_restores_quickly():
     with archiver():
         value = write_and_archive()

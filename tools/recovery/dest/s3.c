@@ -174,18 +174,44 @@ static bool is_expiry(const char *code)
     return strcmp(code, "ExpiredToken") == 0 || strcmp(code, "TokenRefreshRequired") == 0;
 }
 
-/* KV_UNAVAILABLE: worth another attempt. */
+/* Stores send one code with different statuses: a full quota is a 400 from MinIO, and a 403 from Ceph. So the status
+ * decides only for a code that is not listed. A row also matches the end of a code, since stores add prefixes. */
+static const struct {
+    const char *code;
+    enum kv_err err;
+} refusals[] = {
+    {"QuotaExceeded", KV_IO},
+    {"CapExceeded", KV_IO},
+    {"StorageFull", KV_IO},
+    {"InsufficientCapacity", KV_IO},
+    {"InsufficientStorage", KV_IO},
+    {"ExpiredToken", KV_DENIED},
+    {"TokenRefreshRequired", KV_DENIED},
+    {"InvalidToken", KV_DENIED},
+    {"SlowDown", KV_UNAVAILABLE},
+    {"TooManyRequests", KV_UNAVAILABLE},
+    {"RequestLimitExceeded", KV_UNAVAILABLE},
+    {"RequestTimeout", KV_UNAVAILABLE},
+    {"RequestTimeTooSkewed", KV_UNAVAILABLE},
+    {"OperationAborted", KV_UNAVAILABLE},
+    {"ConditionalRequestConflict", KV_UNAVAILABLE},
+    {"BadDigest", KV_UNAVAILABLE},
+    {"XAmzContentSHA256Mismatch", KV_UNAVAILABLE},
+};
+
+/* KV_UNAVAILABLE: worth another attempt. KV_IO: it lasts, as when the store is full. */
 static enum kv_err refusal_classify(const struct request *r, const char *code)
 {
     long status = r->status;
-    bool is_unknown = status == 501 || strcmp(code, "NotImplemented") == 0, is_full = status == 507;
-    if (status == 401 || status == 403 || is_expiry(code) || strcmp(code, "InvalidToken") == 0) return KV_DENIED;
+    for (size_t i = 0; i < sizeof refusals / sizeof refusals[0] && status != 429; i++) {
+        size_t size = strlen(refusals[i].code);
+        if (strlen(code) >= size && strcmp(code + strlen(code) - size, refusals[i].code) == 0) return refusals[i].err;
+    }
+    bool is_unknown = status == 501 || strcmp(code, "NotImplemented") == 0;
+    if (status == 401 || status == 403) return KV_DENIED;
     if (is_method(r, "DELETE") && (is_unknown || status == 405)) return KV_DENIED;
     if (is_unknown) return r->is_exclusive ? KV_VERSION : KV_IO;
-    bool is_transient = (status >= 500 && !is_full) || status == 408 || status == 429 ||
-                        strcmp(code, "ConditionalRequestConflict") == 0 || strcmp(code, "RequestTimeout") == 0 ||
-                        strcmp(code, "BadDigest") == 0 || strcmp(code, "XAmzContentSHA256Mismatch") == 0;
-    return is_transient ? KV_UNAVAILABLE : KV_IO;
+    return (status >= 500 && status != 507) || status == 408 || status == 429 ? KV_UNAVAILABLE : KV_IO;
 }
 
 static const char *refusal_advice(const struct request *r, const char *code, enum kv_err err)
@@ -193,6 +219,7 @@ static const char *refusal_advice(const struct request *r, const char *code, enu
     if (r->status >= 300 && r->status < 400) return "; next: check AWS_REGION and AWS_ENDPOINT_URL";
     if (err == KV_VERSION) return "; it takes no If-None-Match, so it cannot keep two writers apart";
     if (is_expiry(code)) return "; the credentials have expired; next: give new ones, or a source that renews them";
+    if (strcmp(code, "RequestTimeTooSkewed") == 0) return "; next: set this machine's clock";
     if (strcmp(code, "AccessDenied") != 0) return "";
     if (is_method(r, "PUT")) return "; this needs the right s3:PutObject";
     if (is_method(r, "DELETE")) return "; this needs the right s3:DeleteObject";

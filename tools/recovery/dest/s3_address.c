@@ -126,8 +126,6 @@ static enum kv_err container_find(struct dest *d, struct s3_address *out)
 static enum kv_err profile_choose(struct dest *d, struct s3_address *out)
 {
     const struct aws_profile *p = &out->profile;
-    enum kv_err err = aws_profile_read(d, &out->arena, &out->profile);
-    if (err != KV_OK) return err;
     if (p->web_identity_token_file != NULL) out->source = AWS_SOURCE_WEB_IDENTITY;
     else if (p->role_arn != NULL || p->sso_account_id != NULL)
         return dest_fail(d, KV_BAD_ARGUMENT, "",
@@ -151,9 +149,10 @@ static enum kv_err source_choose(struct dest *d, struct s3_address *out)
         err = dest_fail(d, KV_BAD_ARGUMENT, "", "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither");
     out->source = AWS_SOURCE_VARIABLES;
     if (err != KV_OK || key != NULL) return err;
-    out->profile.web_identity_token_file = aws_variable("AWS_WEB_IDENTITY_TOKEN_FILE");
-    if (out->profile.web_identity_token_file == NULL) return profile_choose(d, out);
+    const char *token_file = aws_variable("AWS_WEB_IDENTITY_TOKEN_FILE");
+    if (token_file == NULL) return profile_choose(d, out);
     out->source = AWS_SOURCE_WEB_IDENTITY;
+    out->profile.web_identity_token_file = token_file;
     out->profile.role_arn = aws_variable("AWS_ROLE_ARN");
     out->profile.role_session_name = aws_variable("AWS_ROLE_SESSION_NAME");
     return KV_OK;
@@ -169,6 +168,7 @@ enum kv_err s3_address_read(struct dest *d, struct s3_address *out)
     *out = (struct s3_address){.ca_bundle = aws_variable("AWS_CA_BUNDLE")};
     out->region = variable(d, "AWS_REGION", "AWS_DEFAULT_REGION", &err);
     if (err == KV_OK) err = location_split(d, bucket, out);
+    if (err == KV_OK) err = aws_profile_read(d, &out->arena, &out->profile);
     if (err == KV_OK) err = source_choose(d, out);
     if (err != KV_OK) return err;
     if (endpoint == NULL && p->services != NULL)

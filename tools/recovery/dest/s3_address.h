@@ -21,7 +21,7 @@ struct s3_address {
     const char *ca_bundle; /* NULL: none */
     enum aws_source source;
     char source_url[S3_URL_BYTES]; /* of the token service, or of the container's credentials */
-    struct aws_profile profile;    /* It is read only if no variable names a source. A web identity is put here. */
+    struct aws_profile profile;    /* A web identity from the variables replaces the profile's own. */
     struct kv_arena arena;
 };
 
