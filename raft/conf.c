@@ -165,7 +165,7 @@ void conf_install(struct raft *r, const struct raft_conf *c)
     uint32_t old_count = r->peer_count;
     memcpy(old, r->peers, sizeof old);
     r->conf = *c;
-    r->peer_count = 0;
+    r->peer_count = r->told = 0;
     for (uint32_t i = 0; i < c->voter_count; i++)
         keep_or_add(r, old, old_count, c->voters[i]);
     for (uint32_t i = 0; i < c->old_count; i++)

@@ -82,7 +82,7 @@ static void lead(struct raft *r)
     r->inherited = r->log.last;
     r->pace = (struct pace){.released = r->log.last, .shared = r->log.last};
     r->busy_ns = r->now;
-    r->lease_forfeited = r->is_restarted = false;
+    r->lease_forfeited = r->is_restarted = r->is_distrusted = false;
     round_begin(r); /* an older round belongs to an older term */
     for (uint32_t i = 0; i < r->peer_count; i++) {
         struct peer *p = &r->peers[i];
@@ -97,7 +97,7 @@ static void ask_vote(struct raft *r, enum raft_msg_type type, raft_id to, bool t
     m->term = type == RAFT_VOTE ? r->term : r->term + 1;
     m->index = r->log.last;
     m->index_term = runs_last_term(&r->log);
-    m->transfer = transfer;
+    m->transfer = type == RAFT_VOTE ? transfer : r->is_distrusted;
 }
 
 static void ask_votes(struct raft *r, enum raft_msg_type type, bool transfer)
@@ -111,6 +111,7 @@ static void ask_votes(struct raft *r, enum raft_msg_type type, bool transfer)
 
 static void campaign(struct raft *r, bool transfer)
 {
+    if (!conf_is_sole(&r->conf, r->o.id) && !rollback_allows_vote(r, r->log.last, runs_last_term(&r->log))) return;
     new_term(r, r->role == RAFT_PRECANDIDATE && !transfer ? rollback_next_term(r) : r->term + 1);
     new_role(r, RAFT_CANDIDATE, 0);
     r->vote = r->o.id; /* counted by raft_durable() */
@@ -230,7 +231,8 @@ enum raft_verdict elect_asked(struct raft *r, const struct raft_msg *m)
     bool complete = m->index_term > last_term || (m->index_term == last_term && m->index >= last);
     if (MUTANT(vote_for_any_log)) complete = true;
     bool bound = is_bound(r) && !(m->transfer && !soft); /* a term may be learned while bound */
-    bool grant = free && complete && !bound && !rollback_shuns(r, m->from);
+    bool grant =
+        free && complete && !bound && !rollback_shuns(r, m->from) && rollback_allows_vote(r, m->index, m->index_term);
     if (grant && !soft) {
         if (r->vote != m->from) r->hard_dirty = true;
         r->vote = m->from;
@@ -245,6 +247,10 @@ enum raft_verdict elect_asked(struct raft *r, const struct raft_msg *m)
     reply->transfer = soft && r->is_restarted;
     reply->index = r->commit;
     reply->index_term = runs_term(&r->log, r->commit);
+    if (soft && m->transfer) {
+        reply->context = last + 1;
+        reply->commit = last_term;
+    }
     if (soft && r->role == RAFT_PRECANDIDATE) meet_rival(r, m, grant);
     return RAFT_OK;
 }

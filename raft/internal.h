@@ -182,6 +182,10 @@ struct raft {
     uint64_t shunned_until;
     bool is_restarted; /* it has neither led nor heard a leader since a start that was not its first */
     bool skips_terms;  /* a pre-candidate: it is restarted, or one that would vote for it is */
+    bool is_distrusted;
+    uint16_t told; /* These bits, by place in `peers`, mark who has told a distrusted replica its log's end. */
+    raft_index newest_index; /* This is the newest of those ends. */
+    raft_term newest_term;
 
     /* leadership */
     uint64_t transfer_until, transfer_again;
@@ -275,6 +279,8 @@ bool rollback_admits(struct raft *r, const struct raft_msg *m); /* from a leader
 bool rollback_shuns(const struct raft *r, raft_id candidate);
 /* A leader: the reply claims entries that are not ours. It counts for nothing, and a probe shows the sender why. */
 bool rollback_suspects(struct raft *r, struct peer *p, const struct raft_msg *m);
+void rollback_note_log(struct raft *r, const struct raft_msg *m);                      /* Call it with every message. */
+bool rollback_allows_vote(const struct raft *r, raft_index last, raft_term last_term); /* for such a log */
 raft_term rollback_next_term(struct raft *r); /* to campaign in */
 
 /* quiet.c */

@@ -460,6 +460,7 @@ enum raft_verdict raft_step(struct raft *r, const struct raft_msg *m, uint64_t n
 {
     raft_at(r, now_ns);
     if (!follow_is_sane(m) || m->to != r->o.id || m->from == r->o.id) return RAFT_STALE;
+    rollback_note_log(r, m);
     if (m->type == RAFT_PREVOTE || m->type == RAFT_VOTE) {
         enum raft_verdict verdict = m->term < r->term ? step_outdated(r, m) : elect_asked(r, m);
         quiet_step(r, m); /* afterwards: a quiet group does not change its leader for the first who asks */

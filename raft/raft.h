@@ -92,6 +92,8 @@ struct raft_msg {
 /* APPEND_REPLY rejecting: `commit` is the `index` refused. HEARTBEAT_REPLY: `index` is
  * matched and durable, `commit` matched in memory. (PRE)VOTE_REPLY, TIMEOUT_NOW: `index` is what the
  * sender knows to be committed. PREVOTE_REPLY: `transfer` says that the sender has heard no leader since its start.
+ * PREVOTE: `transfer` asks for the end of the receiver's log. The reply then has its index plus one in `context`, and
+ * its term in `commit`.
  * Carry all fields of all types.
  * A ready holds at most one APPEND per peer: raft_sent() between ready and advance is
  * heeded by the next one.
@@ -218,6 +220,13 @@ enum raft_log_fault {
 enum raft_log_fault raft_log_fault_take(struct raft *r);
 /* Has the next Ready store the commit index, so that a restarted replica can tell a contradiction up to there. */
 void raft_store_commit(struct raft *r);
+/* Says that the log may lack entries which this replica has acknowledged. It then votes, also for itself, only after
+ * every other voter has told how its log ends, and only for a log that is as new as all of those. This lasts until it
+ * leads, or until raft_trust(). */
+void raft_distrust(struct raft *r);
+void raft_trust(struct raft *r); /* It has caught up with a leader. Does nothing while those entries are not durable. */
+bool raft_is_distrusted(const struct raft *r);
+bool raft_awaits(const struct raft *r, raft_id peer); /* It is distrusted, and that voter has not told its log's end. */
 
 /* Quiet groups (quiet.c). Of a leader: nothing of the owner's needs this group awake; once nothing of the core's does
  * either, for quiet_ns, its followers are asked to be quiet, and when all are it sends nothing any more. The owner sees

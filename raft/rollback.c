@@ -5,7 +5,10 @@
  * (2) It helped to elect a leader that lacks committed entries. Replicas that hold those have diverged from it.
  *     They ignore it for its term and refuse it their vote for a while, so the history of a majority prevails.
  * (3) It may vote twice in a term, and two leaders of one term would write different entries that look alike. So an
- *     election whose voters include one that has heard no leader since its start skips a random number of terms. */
+ *     election whose voters include one that has heard no leader since its start skips a random number of terms.
+ *
+ * A replica that is known to be a copy prevents (2): see raft_distrust(). Whatever was committed with its help is in
+ * the log of another voter, so a log that is as new as all of theirs holds it. */
 #include "raft/internal.h"
 
 enum { SHUN_ELECTIONS = 10 }; /* timeouts for which a leader of another history gets no vote */
@@ -87,4 +90,55 @@ raft_term rollback_next_term(struct raft *r)
     raft_term skip = r->o.restart_skip;
     if (skip == 0 || !r->skips_terms || r->term + 2 * skip >= RAFT_LIMIT - 1) return r->term + 1;
     return r->term + skip / 16 + 1 + raft_random(r) % skip;
+}
+
+/* ---- replicas that are known to be copies ---- */
+
+void raft_distrust(struct raft *r)
+{
+    r->is_distrusted = r->role != RAFT_LEADER;
+}
+
+/* A leader's commit index covers all earlier terms only once an entry of its own term has committed. */
+void raft_trust(struct raft *r)
+{
+    if (r->durable >= r->commit && runs_term(&r->log, r->commit) == r->term) r->is_distrusted = false;
+}
+
+bool raft_is_distrusted(const struct raft *r)
+{
+    return r->is_distrusted;
+}
+
+bool raft_awaits(const struct raft *r, raft_id peer)
+{
+    if (!r->is_distrusted || peer == r->o.id || !conf_is_voter(&r->conf, peer)) return false;
+    return (r->told >> (conf_peer_const(r, peer) - r->peers) & 1) == 0;
+}
+
+static bool is_newest(const struct raft *r, raft_index last, raft_term last_term)
+{
+    return last_term > r->newest_term || (last_term == r->newest_term && last >= r->newest_index);
+}
+
+/* A peer that does not answer the question still tells its log's end when it asks for votes itself. */
+void rollback_note_log(struct raft *r, const struct raft_msg *m)
+{
+    bool is_answer = m->type == RAFT_PREVOTE_REPLY && m->context != 0;
+    if (!r->is_distrusted || !(is_answer || m->type == RAFT_PREVOTE || m->type == RAFT_VOTE)) return;
+    raft_index last = is_answer ? m->context - 1 : m->index;
+    raft_term last_term = is_answer ? m->commit : m->index_term;
+    const struct peer *p = conf_peer(r, m->from);
+    if (p != NULL) r->told |= (uint16_t)(1U << (p - r->peers));
+    if (!is_newest(r, last, last_term)) return;
+    r->newest_index = last;
+    r->newest_term = last_term;
+}
+
+bool rollback_allows_vote(const struct raft *r, raft_index last, raft_term last_term)
+{
+    if (!r->is_distrusted || MUTANT(copy_votes_freely)) return true;
+    for (uint32_t i = 0; i < r->peer_count; i++)
+        if (raft_awaits(r, r->peers[i].id)) return false;
+    return is_newest(r, last, last_term);
 }

@@ -21,6 +21,7 @@
 #include "server/cluster/join.h"
 #include "server/cluster/net/distance.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/original.h"
 #include "server/core/address.h"
 #include "server/core/command_line.h"
 #include "server/core/config_paths.h"
@@ -41,6 +42,7 @@
 #include "server/protocol/gateway/tls_mark.h"
 #include "server/protocol/http/http.h"
 #include "server/protocol/sentinel/sentinel.h"
+#include "server/replica/group/copied.h"
 #include "storage/checkpoint/checkpoint_lmdb.h"
 #include "storage/disk/disk_uv.h"
 
@@ -66,6 +68,8 @@ struct process {
     struct env_timer watch_timer;
     struct refusals refusals;
     uint64_t tls_retry_ns; /* When files that were refused are tried again; 0: the last ones were taken. */
+    struct disk_request record; /* It writes ORIGINAL_FILE, next at `record_ns`. */
+    uint64_t record_ns;
     struct journal journal;
     _Atomic uint64_t log_drops_told;
     struct worker *worker;
@@ -285,11 +289,33 @@ static void on_hangup(void *context, int signum)
     worker_recheck_clients(p->worker);
 }
 
+static void record_run(struct disk_request *q)
+{
+    original_record(container_of(q, struct process, record)->config.node_data);
+}
+
+static void record_done(struct disk_request *q, enum kv_err)
+{
+    struct process *p = container_of(q, struct process, record);
+    p->record_ns = env_now_ns(env_uv_env(p->uv)) + KV_SECONDS(60);
+}
+
+/* A copy stays one, also through restarts, until its replicas have caught up. */
+static void record_renew(struct process *p)
+{
+    struct disk *d = disk_uv_disk(p->disk);
+    if (copied_is_pending(p->worker) || env_now_ns(env_uv_env(p->uv)) < p->record_ns) return;
+    p->record_ns = UINT64_MAX;
+    p->record = (struct disk_request){.run = record_run, .done = record_done};
+    d->ops->work(d, &p->record);
+}
+
 static void files_poll(struct env_timer *timer)
 {
     struct process *p = container_of(timer, struct process, watch_timer);
     struct env *env = env_uv_env(p->uv);
     if (p->stopping) return;
+    record_renew(p);
     bool has_new_clients = file_watch_poll(&p->clients_watch), has_new_users = file_watch_poll(&p->users_watch);
     if (has_new_clients) clients_read(p);
     if (has_new_users) users_read(p);
@@ -531,6 +557,8 @@ static int run(struct process *p)
     if (err == KV_OK && p->made_key) first_start_mark_own_key(c);
     if (err != KV_OK) abandon_start(why[0] != '\0' ? why : "out of memory");
     if (p->pod != nullptr) bootstrap_require_all(p->worker);
+    if (original_is_copied(c->node_data)) copied_begin(p->worker);
+    record_renew(p);
     env_uv_signal(p->uv, SIGTERM, on_signal, p);
     env_uv_signal(p->uv, SIGINT, on_signal, p);
     env_uv_signal(p->uv, SIGHUP, on_hangup, p);
@@ -562,7 +590,9 @@ static int run(struct process *p)
     code = p->failed ? 1 : 0;
     struct http_server *http = p->worker->http;
     env_uv_abandon(p->uv);
+    bool is_original = !p->failed && !copied_is_pending(p->worker);
     worker_destroy(p->worker);
+    if (is_original) original_record(c->node_data);
     http_destroy(http);
     keepalive_thread_stop(&p->keepalive);
     crash_watch(-1);

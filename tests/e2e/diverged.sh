@@ -19,6 +19,7 @@ expect "a hash" 1 "$(cli hset hash field lost)"
 expect "the last write" OK "$(cli set both lost)"
 sleep 1 # Node 3 stores its commit indexes.
 cluster kill 1 3 >/dev/null && rm -r "$T/c/node-1/data" && mv "$T/older" "$T/c/node-1/data" || die "the restore"
+rm -f "$T/c/node-1/data/original" # The node would not recognize a snapshot of its disk either.
 cluster start 1 2 >/dev/null && kvctl put later new >/dev/null || die "the other history"
 cluster start 3 >/dev/null || die "node 3 does not serve again"
 

@@ -19,6 +19,7 @@ fork_history() {
     seq 200 | sed 's/.*/order:&\t&/' | kvctl import - -q --timeout 20s >/dev/null || die "import"
     sleep 3 # Node 3 stores the mark of node 1.
     cluster kill 1 3 >/dev/null && rm -r "$T/c/node-1/data" && mv "$T/older" "$T/c/node-1/data" || die "the restore"
+    rm -f "$T/c/node-1/data/original" # The node would not recognize a snapshot of its disk either.
     cluster start 1 2 >/dev/null || die "the other history"
 }
 expect_kept() { # WHAT EVENT

@@ -5,6 +5,7 @@
 #include "server/cluster/net/keepalive.h"
 #include "server/cluster/nodes.h"
 #include "server/protocol/sentinel/sentinel.h"
+#include "server/replica/group/copied.h"
 #include "server/replica/group/group.h"
 #include "server/request/request.h"
 #include "storage/checkpoint/checkpoint_mem.h"
@@ -219,6 +220,7 @@ enum kv_err node_start(struct node *n)
                                .context = n,
                                .keeps_history = true};
     enum kv_err err = worker_create(&o, &n->worker, n->why, sizeof n->why);
+    if (err == KV_OK && n->is_copied) copied_begin(n->worker);
     if (err == KV_OK) err = worker_start(n->worker, n->why, sizeof n->why);
     return err == KV_OK ? sentinel_listen(n->worker, n->why, sizeof n->why) : err;
 }
@@ -254,6 +256,7 @@ void node_crash(struct node *n, enum sim_death how)
     disk_sim_crash(n->disk, how);
     join_destroy(n->join, true);
     n->join = NULL;
+    if (n->worker != NULL) n->is_copied = copied_is_pending(n->worker);
     worker_destroy(n->worker); /* closes its view, so before the views die */
     n->worker = NULL;
     checkpoint_mem_crash(n->checkpoint);
@@ -269,7 +272,7 @@ void cluster_wipe(struct cluster *c, uint32_t node)
     node_media_end(n);
     bool made = node_media_make(c, n, sim_random(c->o.sim));
     assert(made);
-    n->config.bootstrap = false;
+    n->config.bootstrap = n->is_copied = false;
     n->ap_held.count = 0;
     sim_note(c->o.sim, n->host, "wiped");
 }

@@ -97,6 +97,12 @@ void cluster_copy_restore(struct cluster *c, const struct cluster_copy *copy)
     sim_note(c->o.sim, cluster_host(c, copy->node), "restored from an older copy");
 }
 
+void cluster_copy_restore_files(struct cluster *c, const struct cluster_copy *copy)
+{
+    cluster_copy_restore(c, copy);
+    node_of(c, copy->node)->is_copied = true;
+}
+
 void cluster_copy_free(struct cluster_copy *copy)
 {
     if (copy == NULL) return;

@@ -6,6 +6,8 @@
 struct cluster_copy;
 struct cluster_copy *cluster_copy_take(struct cluster *c, uint32_t node); /* between events; the node may be running */
 void cluster_copy_restore(struct cluster *c, const struct cluster_copy *copy); /* the node must be down */
+/* Does the same as by copying files, which the node notices. The other is like a snapshot of a disk. */
+void cluster_copy_restore_files(struct cluster *c, const struct cluster_copy *copy);
 void cluster_copy_free(struct cluster_copy *copy);                             /* NULL: nothing */
 
 /* A clone is a second machine at 10.0.1.NODE, started from such a copy with the same key and configuration. If it

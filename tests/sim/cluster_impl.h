@@ -29,6 +29,7 @@ struct node { /* what outlives a process */
     bool is_removed;   /* and it is, as a list of nodes says */
     bool is_told;      /* and it knows */
     bool is_new_machine; /* it has taken another's place, or is about to (cluster_replace()) */
+    bool is_copied;      /* The node would find at its start that its files are copies. */
     bool was_restored; /* from an older copy (cluster_copy.h) */
     enum kv_err join_err;
     bool stop_wanted;

@@ -176,6 +176,7 @@
     X(txn_reply_before_commit, "a transaction is acknowledged before its decision is durable")                         \
     X(txn_retry_runs_again, "a coordinator does not look for the record of a retried transaction")                     \
     X(txn_try_reads_locked, "a batch of reads takes the value of a locked key")                                        \
+    X(copy_votes_freely, "a replica in a copied directory votes before it has heard from its peers")                   \
     X(successor_denies_votes, "the successor of a lost partition says that its votes were never cast")                 \
     X(txn_archived_vote_withdrawn, "a home withdraws a vote that a standby may have counted")                          \
     X(txn_backup_ignores_votes, "a backup is cut while a transaction has votes")                                       \

@@ -50,6 +50,7 @@ unit_test() { # MUTANT: for one whose window seeds seldom reach, the unit test t
     txn_drops_prepared) echo sim/test_txn_faults ;;
     txn_vote_* | txn_view_* | txn_archived_vote_withdrawn | txn_cut_ignores_votes | txn_primary_unfenced | \
         txn_recovery_ignores_votes | txn_stale_effects_count | txn_withdrawn_vote_counts) echo sim/test_txn_votes ;;
+    copy_votes_freely) echo sim/test_restored ;;
     successor_denies_votes) echo sim/faults/test_give_up ;;
     txn_backup_ignores_votes) echo sim/test_backup ;;
     batch_forgets_sequence) echo sim/batch/test_batch_faults ;;

@@ -10,10 +10,13 @@
  *
  * An entry that only a bare majority holds is lost if one of them forgets it, whatever the others do. So the copy is
  * put back only if, at the restart, every other replica has synced all that the node forgets. Until it has that again
- * the node counts as struck (atlas.c). tests/unit/sim/test_restored.c covers the case in which entries are lost. */
+ * the node counts as struck (atlas.c). tests/unit/sim/test_restored.c covers the case in which entries are lost.
+ *
+ * With an odd seed the copy is one of files, which the node notices. It is put back whatever the others hold. */
 struct restore {
     struct cluster_copy *copy;
     uint32_t node;
+    bool is_of_files;
     enum { RESTORE_NONE, RESTORE_COPIED, RESTORE_KILLED, RESTORE_BEHIND } step;
     struct raft_position {
         uint64_t last, term; /* last 0: the node had no replica */
@@ -80,6 +83,7 @@ uint32_t swarm_restore_strike(struct swarm *w)
     bool is_copy_outdated = memcmp(r->had, r->copied, sizeof r->had) != 0;
     if (!is_copy_outdated || !swarm_may_lose(w, r->node)) return 0;
     r->step = RESTORE_KILLED;
+    r->is_of_files = w->o.seed % 2 == 1;
     return r->node;
 }
 
@@ -87,8 +91,9 @@ void swarm_restore_at_start(struct swarm *w, uint32_t node)
 {
     struct restore *r = w->restore;
     if (r == NULL || r->node != node || r->step != RESTORE_KILLED) return;
-    r->step = have_synced(r, w->cluster, false) ? RESTORE_BEHIND : RESTORE_COPIED;
-    if (r->step == RESTORE_BEHIND) cluster_copy_restore(w->cluster, r->copy);
+    r->step = r->is_of_files || have_synced(r, w->cluster, false) ? RESTORE_BEHIND : RESTORE_COPIED;
+    if (r->step == RESTORE_BEHIND)
+        (r->is_of_files ? cluster_copy_restore_files : cluster_copy_restore)(w->cluster, r->copy);
 }
 
 bool swarm_restore_is_over(struct swarm *w)

@@ -241,6 +241,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired. Run kvctl doctor."
+      - alert: KvdCopyWaits
+        expr: kvd_findings{check="copy_waits"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} runs on a copied directory, and waits for its peers. Run kvctl doctor."
+          runbook: docs/guide/recovery.md#restoring-an-older-copy-of-a-node
       - alert: KvdBootstrapOption
         expr: kvd_findings{check="bootstrap_option"} > 0
         for: 1h

@@ -14,6 +14,13 @@ static void enter(struct group *g, enum catch_up_state state)
     g->w->replicas->behind += catch_up_is_behind(c);
 }
 
+/* A replica in a copied directory (copied.h) stays behind until it may vote freely. */
+static void arrive(struct group *g)
+{
+    raft_trust(g->raft);
+    enter(g, raft_is_distrusted(g->raft) ? CATCH_UP_CHASING : CATCH_UP_CURRENT);
+}
+
 /* A learner is behind by its nature, and nothing depends on it. */
 static bool votes(const struct group *g)
 {
@@ -46,13 +53,15 @@ void catch_up_learn(struct group *g, uint64_t leader_commit)
     c->heard = leader_commit;
     if (c->state != CATCH_UP_ASKING || g->rowless) return;
     c->target = leader_commit;
-    enter(g, g->applied >= c->target ? CATCH_UP_CURRENT : CATCH_UP_CHASING);
+    if (g->applied >= c->target) arrive(g);
+    else enter(g, CATCH_UP_CHASING);
 }
 
 void catch_up_stepped(struct group *g, const struct raft_msg *m)
 {
     if ((m->type != RAFT_APPEND && m->type != RAFT_HEARTBEAT) || m->from != raft_leader_now(g->raft)) return;
-    if (g->catch_up.state == CATCH_UP_UNSURE) enter(g, votes(g) ? CATCH_UP_ASKING : CATCH_UP_CURRENT);
+    if (g->catch_up.state == CATCH_UP_UNSURE)
+        enter(g, votes(g) || raft_is_distrusted(g->raft) ? CATCH_UP_ASKING : CATCH_UP_CURRENT);
     if (m->type == RAFT_APPEND) catch_up_learn(g, m->commit);
 }
 
@@ -71,14 +80,15 @@ static void follow(struct group *g, uint64_t now_ns)
     struct catch_up *c = &g->catch_up;
     bool is_long = now_ns - c->round_ns >= KV_MS(ROUND_MS);
     if (raft_is_quiet(g->raft) && g->applied >= g->apply_to) {
-        enter(g, CATCH_UP_CURRENT);
+        arrive(g);
     } else if (group_leads(g)) {
         if (catch_up_is_behind(c)) enter(g, CATCH_UP_CURRENT);
     } else if (c->state == CATCH_UP_ASKING && is_long) {
         ask_leader(g, now_ns);
     } else if (c->state == CATCH_UP_CHASING && g->applied >= c->target) {
         c->target = c->heard;
-        enter(g, is_long && g->applied < c->target ? CATCH_UP_CHASING : CATCH_UP_CURRENT);
+        if (is_long && g->applied < c->target) enter(g, CATCH_UP_CHASING);
+        else arrive(g);
     }
 }
 

@@ -129,7 +129,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
     g->commit_synced = sg->log.commit;
     g->apply_to = g->applied;
     g->leaderless_ns = env_now_ns(w->env);
-    catch_up_open(g, fresh);
+    catch_up_open(g, fresh && !w->replicas->is_copy);
     const struct config *c = w->config;
     struct raft_options o = {.id = g->replica,
                              .election_ns = c->raft_election,
@@ -178,6 +178,7 @@ enum kv_err group_open(struct worker *w, const struct store_group *sg, bool fres
         group_close(g);
         return KV_CORRUPT;
     }
+    if (w->replicas->is_copy) raft_distrust(g->raft);
     *out = g;
     return KV_OK;
 }

@@ -3,6 +3,7 @@
 #include "client/base/prefetch.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_codec.h"
+#include "server/replica/group/copied.h"
 #include "server/replica/group/rollback.h"
 #include "server/replica/group/stall.h"
 
@@ -130,6 +131,7 @@ void rest_tick(struct worker *w, uint64_t now_ns)
     if (stores_commits) {
         w->replicas->commit_store_ns = now_ns + KV_MS(COMMIT_STORE_MS);
         rollback_review(w);
+        copied_review(w);
     }
     for (uint32_t i = l->count; i-- > 0;) { /* downwards: in place of who leaves comes one that was looked at */
         if (i >= l->count) continue;

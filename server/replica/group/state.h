@@ -41,6 +41,8 @@ struct group_state {
     uint32_t diverged_saved;
     uint64_t commit_store_ns; /* When rollback_store_commit() is called next. */
     uint32_t rolled_back; /* replicas found to have lost committed entries (rollback.h) */
+    bool is_copy;         /* Some replica of a copied directory has not caught up (copied.h). */
+    uint64_t copy_report_ns; /* What they wait for is logged next at this time. */
     uint32_t behind;      /* voters here that know that they are behind (catch_up.h) */
     uint64_t leaders_look_ns, leaders_excused_ns; /* admin/health.c: the next look; until when one may be missing */
 };

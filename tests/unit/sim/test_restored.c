@@ -1,5 +1,6 @@
 #include "server/core/feature.h"
 #include "server/protocol/admin/health.h"
+#include "server/replica/group/copied.h"
 #include "server/replica/group/diverged.h"
 #include "server/replica/group/group.h"
 #include "server/replica/reshape/leave.h"
@@ -603,6 +604,79 @@ START_TEST(a_cluster_starts_from_copies_of_different_ages)
 }
 END_TEST
 
+static void restart_from_files(uint32_t node, struct cluster_copy *copy)
+{
+    if (cluster_up(cluster, node)) cluster_crash(cluster, node, SIM_KILL);
+    cluster_copy_restore_files(cluster, copy);
+    cluster_copy_free(copy);
+    ck_assert(cluster_start(cluster, node));
+}
+
+static bool is_pending(uint32_t node)
+{
+    return copied_is_pending(cluster_worker(cluster, node));
+}
+
+/* Only node 1 has the new writes once node 3 has forgotten them. Node 2 is either behind the copy or ahead of it. */
+START_TEST(copied_files_do_not_outvote_acknowledged_writes)
+{
+    for (int is_copy_ahead = 0; is_copy_ahead < 2; is_copy_ahead++) {
+        start((struct cluster_options){.nodes = 3});
+        write_all(1, "old", 1);
+        if (is_copy_ahead) cluster_crash(cluster, 2, SIM_KILL);
+        wait_seconds(2);
+        if (is_copy_ahead) write_all(1, "mid", 1);
+        struct cluster_copy *copy = cluster_copy_take(cluster, 3);
+        write_all(1, "mid", 1);
+        if (!is_copy_ahead) cluster_crash(cluster, 2, SIM_KILL);
+        wait_seconds(2);
+        write_all(1, "new", 1);
+        cluster_crash(cluster, 1, SIM_KILL);
+        restart_from_files(3, copy);
+        ck_assert(cluster_start(cluster, 2));
+        for (int starts = 0; starts < 2; starts++) {
+            uint64_t applied;
+            wait_seconds(5);
+            ck_assert_uint_eq(cluster_leaders(cluster, &applied), 0);
+            ck_assert_str_eq(copied_wait(cluster_worker(cluster, 3)).peers, "node 1");
+            ck_assert_ptr_nonnull(strstr(ask(3, "KVDOCTOR"), "copy_waits"));
+            cluster_crash(cluster, 3, SIM_KILL);
+            ck_assert(cluster_start(cluster, 3));
+        }
+        ck_assert(cluster_start(cluster, 1));
+        RUN_UNTIL(!is_pending(3))
+        expect_same_rows();
+        cluster_crash(cluster, 1, SIM_KILL);
+        wait_seconds(2);
+        expect_all(3, KV_LEVEL_LINEARIZABLE, "$3\r\nnew\r\n");
+        finish();
+    }
+}
+END_TEST
+
+/* The newest copy wins, although the other two are a majority and start first. */
+START_TEST(copied_files_of_all_nodes_start_by_themselves)
+{
+    for (uint32_t nodes = 1; nodes <= 5; nodes += 2) {
+        struct cluster_copy *copies[6];
+        start((struct cluster_options){.nodes = nodes});
+        for (uint32_t node = 1; node <= nodes; node++) {
+            write_all(1, node < nodes ? "old" : "new", 1);
+            settle();
+            copies[node] = cluster_copy_take(cluster, node);
+        }
+        for (uint32_t node = 1; node <= nodes; node++) cluster_crash(cluster, node, SIM_KILL);
+        for (uint32_t node = 1; node <= nodes; node++) {
+            wait_seconds(2);
+            restart_from_files(node, copies[node]);
+        }
+        for (uint32_t node = 1; node <= nodes; node++) RUN_UNTIL(!is_pending(node))
+        expect_all(1, KV_LEVEL_LINEARIZABLE, "$3\r\nnew\r\n");
+        finish();
+    }
+}
+END_TEST
+
 /* Nothing shows then that they have what it would forget. */
 START_TEST(the_fault_restores_no_node_while_the_others_are_down)
 {
@@ -627,6 +701,7 @@ UNIT_MAIN(
     a_node_restored_to_before_a_merge_and_a_split_catches_up,
     a_restored_right_side_does_not_wait_for_a_neighbour_past_the_merge,
     a_snapshot_is_not_installed_over_a_child_born_meanwhile, a_cluster_starts_from_copies_of_different_ages,
+    copied_files_do_not_outvote_acknowledged_writes, copied_files_of_all_nodes_start_by_themselves,
     the_fault_restores_no_node_while_the_others_are_down, a_damaged_right_side_gives_way_to_several_successors,
     a_learner_that_missed_a_merge_leaves, a_leaderless_successor_does_not_keep_a_right_side,
     a_left_side_does_not_wait_for_a_restored_learner, a_left_side_does_not_wait_for_a_restored_learner_without_rows,

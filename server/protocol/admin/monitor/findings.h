@@ -13,6 +13,7 @@
     X(NO_CLUSTER, "no_cluster", "critical")                    \
     X(MAJORITY_LOST, "majority_lost", "critical")              \
     X(LEADERLESS, "leaderless", "critical")                    \
+    X(COPY_WAITS, "copy_waits", "critical")                    \
     X(QUARANTINED, "quarantined", "critical")                  \
     X(DIVERGED, "diverged", "critical")                        \
     X(DISK_FULL, "disk_full", "critical")                      \

@@ -8,11 +8,13 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/original.h"
 #include "server/cluster/owners.h"
 #include "server/control/jobs.h"
 #include "server/control/removal.h"
 #include "server/core/feature.h"
 #include "server/protocol/admin/monitor/state.h"
+#include "server/replica/group/copied.h"
 
 /* The checks of nodes and of their replicas. */
 
@@ -194,10 +196,23 @@ static void check_quarantine(const struct examination *e, const struct group_sta
     finding_report(e, &f, "Remove the cause, then apply the entry again", "kvctl partition retry %u", g->id);
 }
 
+static void check_copy(const struct examination *e)
+{
+    struct copied_wait wait = copied_wait(e->w);
+    if (wait.partitions == 0 || e->status->uptime_ms < FINDING_GRACE_MS) return;
+    struct finding f = finding_of(FINDING_COPY_WAITS, "node", e->status->node);
+    finding_append(f.text, "the directory of node %u is a copy and may lack writes, so %u of its replicas wait for %s",
+                   e->status->node, wait.partitions, wait.peers);
+    finding_offer_risky(&f, "Only if those are lost, accept that writes may be missing, and then restart the node",
+                        "rm %s/" ORIGINAL_FILE, e->status->config->node_data);
+    finding_report(e, &f, "Start them", "systemctl start kvd");
+}
+
 void findings_of_replication(const struct examination *e)
 {
     const struct node_status *s = e->status;
     check_membership(e);
+    check_copy(e);
     check_zone(e);
     findings_of_partitions(e);
     check_own_replicas(e);
