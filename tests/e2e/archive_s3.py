@@ -284,11 +284,44 @@ def test_ap_backups_are_thinned_out():
     for hours in range(1, 7 * 24):
         shutil.copytree(first, first.with_name(f"{int(first.name[:14]) + hours * hour_ms:014}{first.name[14:]}"))
     with archiver(dest=place):
-        until("they are thinned out", lambda: len(list(place.glob("ap/*"))) <= 17)
+        def copies():  # The archiver also saves a new one, since these lie in the future.
+            return [path for path in place.glob("ap/*") if int(path.name[:14]) > time.time() * 1000]
+        until("they are thinned out", lambda: len(copies()) <= 17)
     kept = hours_saved()
     gaps = [later - earlier for earlier, later in zip(kept, kept[1:])]
     assert max(gaps) == 24 and gaps[-3:] == [1, 1, 1] and kept[-1] - kept[0] == 7 * 24 - 1, kept
     kvctl("backup", "verify", place, says="intact")
+
+
+def test_a_backup_dated_in_the_future_delays_no_other():
+    place = ROOT / "ahead"
+
+    def times():
+        return sorted(int(path.parent.name[:14]) for path in place.glob("ap/*/manifest.json"))
+    kvctl("keyspace", "create", "baskets", "--mode", "ap", "--partition", "hash:1")
+    with archiver(dest=place):
+        until("the AP keyspaces are saved", times)
+    (first,) = place.glob("ap/*")
+    soon, tomorrow = (times()[0] + minutes * 60000 for minutes in (30, 24 * 60))
+    for ahead in soon, tomorrow:
+        shutil.copytree(first, first.with_name(f"{ahead:014}{first.name[14:]}"))
+    kvctl("put", "basket", "full", "--keyspace", "baskets")
+    with archiver(dest=place):
+        until("a new backup replaces the one whose time is near", lambda: soon not in times())
+        _, new, last = times()
+        assert last == tomorrow and "a clock was wrong" in LOG.read_text()
+
+        def newest():
+            listed = json.loads(kvctl("backup", "list", place, "-o", "json"))
+            return [datetime.fromisoformat(text).timestamp() * 1000
+                    for text in (listed["ap_saved"], listed["ranges"][-1]["to"])]
+        assert round(newest()[0]) == new
+        kvctl("put", "after", "1")
+        until("a moment follows the backup", lambda: newest()[1] > new)
+    kvctl("backup", "restore", place, "--keyspace", "baskets", "--as", "saved")
+    assert kvctl("get", "basket", "--keyspace", "saved", "-o", "raw").strip() == "full"
+    for name in "baskets", "saved":
+        kvctl("keyspace", "drop", name, "--yes", name)
 
 
 TOKEN_FILE.write_text("first\n")

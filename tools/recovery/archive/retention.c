@@ -6,6 +6,7 @@
 
 #include "client/base/mutant.h"
 #include "tools/recovery/archive/pack.h"
+#include "tools/recovery/archive/timeline.h"
 
 enum { DELETIONS_MAX = 16, LEASE_ID_DIGITS = 16 };
 
@@ -34,17 +35,24 @@ enum kv_err retention_write(struct archive_link *l, struct retention r, bool rep
     return archive_numbers_write(l, ARCHIVE_RETENTION, (uint64_t[]){r.keep_ms, r.base_every_ms}, 2, replaces);
 }
 
-/* Returns the last moment that only the oldest base covers. UINT64_MAX: no later base is ready. */
-static uint64_t oldest_needed_ms(const struct archive_state *s)
+/* Returns the last moment that only the oldest base covers. UINT64_MAX: no later base is ready.
+ * A clock that was ahead may have put that moment after `now_ms`. It was then in truth no later than the start of the
+ * next base whose time has come. */
+static uint64_t oldest_needed_ms(const struct archive_state *s, uint64_t now_ms)
 {
-    if (s->base_count < 2 || !archive_base_is_ready(&s->bases[1])) return UINT64_MAX;
-    return s->bases[0].to_ms < s->bases[1].from_ms ? s->bases[0].to_ms : s->bases[1].from_ms;
+    const struct archive_base *b = s->bases;
+    if (s->base_count < 2 || !archive_base_is_ready(&b[1])) return UINT64_MAX;
+    bool is_continued = b[1].generation == b[0].generation && b[1].from_ms < b[0].to_ms;
+    uint64_t needed_ms = is_continued ? b[1].from_ms : b[0].to_ms;
+    for (uint32_t i = 1; i < s->base_count && needed_ms > now_ms + TIMELINE_CLOCK_AHEAD_MS; i++)
+        if (archive_base_is_ready(&b[i]) && b[i].from_ms <= now_ms) needed_ms = b[i].from_ms;
+    return needed_ms;
 }
 
 struct retention retention_infer(const struct archive_state *s)
 {
     const struct archive_base *newest = archive_base_newest(s);
-    uint64_t needed_ms = oldest_needed_ms(s);
+    uint64_t needed_ms = oldest_needed_ms(s, newest != NULL ? newest->to_ms : 0);
     uint64_t kept_ms = newest != NULL && needed_ms < newest->to_ms ? newest->to_ms - needed_ms : 0;
     if (kept_ms <= RETENTION_KEEP_MS_DEFAULT) return (struct retention){.keep_ms = RETENTION_KEEP_MS_DEFAULT};
     return (struct retention){.keep_ms = (kept_ms / RETENTION_DAY_MS + 1) * RETENTION_DAY_MS};
@@ -56,7 +64,7 @@ void retention_expire(struct archive_state *s, struct retention r, uint64_t now_
     const struct archive_base *newest = archive_base_newest(s);
     if (newest != NULL && s->omits_keyspaces && s->bases[0].generation != s->generation) return;
     if (newest != NULL && newest->to_ms < now_ms) now_ms = newest->to_ms;
-    while (now_ms > r.keep_ms && oldest_needed_ms(s) < now_ms - r.keep_ms)
+    while (now_ms > r.keep_ms && oldest_needed_ms(s, now_ms) < now_ms - r.keep_ms)
         memmove(s->bases, s->bases + 1, --s->base_count * sizeof *s->bases);
 }
 

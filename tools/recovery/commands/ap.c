@@ -61,10 +61,15 @@ enum kv_err ap_backup_at(struct session *s, uint32_t timeline, uint64_t time_ms,
     return ap_backups_list(s, choose, &(struct choice){timeline, time_ms, out});
 }
 
+enum kv_err ap_backup_newest(struct session *s, uint32_t timeline, uint64_t now_ms, struct ap_backup *out)
+{
+    return ap_backup_at(s, timeline, now_ms + TIMELINE_CLOCK_AHEAD_MS, out);
+}
+
 struct pruning {
     struct session *session;
     uint32_t timeline;
-    uint64_t before_ms;
+    uint64_t after_ms, before_ms; /* With `after_ms` 0, earlier timelines go too. */
     const char *only_file; /* NULL: all */
     enum kv_err err;
 };
@@ -76,21 +81,26 @@ static void prune(void *argument, const char *name)
     const char *file;
     if (p->err != KV_OK || !name_parse(name, &b, &file)) return;
     if (p->only_file != NULL && strcmp(file, p->only_file) != 0) return;
-    if (b.timeline < p->timeline || (b.timeline == p->timeline && b.time_ms < p->before_ms))
+    if (b.timeline == p->timeline ? b.time_ms > p->after_ms && b.time_ms < p->before_ms
+                                  : b.timeline < p->timeline && p->after_ms == 0)
         p->err = archive_remove(&p->session->link, name);
 }
 
 /* The manifests go first, so that an interruption leaves no backup that lacks files. */
-enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest)
+enum kv_err ap_backups_prune(struct session *s, uint32_t timeline, uint64_t after_ms, uint64_t before_ms)
 {
-    struct ap_backup kept;
-    enum kv_err err = ap_backup_at(s, oldest->timeline, oldest->from_ms, &kept);
-    struct pruning p = {.session = s, .timeline = oldest->timeline, .before_ms = kept.time_ms};
-    p.only_file = "manifest.json";
-    if (err == KV_OK) err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
+    struct pruning p = {s, timeline, after_ms, before_ms, .only_file = "manifest.json"};
+    enum kv_err err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
     p.only_file = NULL;
     if (err == KV_OK) err = s->link.store->list(s, AP_PREFIX, NULL, prune, &p);
     return err == KV_OK ? p.err : err;
+}
+
+/* A backup that is dated in the future is older than `saved`, and would pass for newer once its time comes. So it is
+ * deleted if that may happen before the next backup. */
+static void overtaken_prune(struct session *s, const struct ap_backup *saved, uint64_t every_ms)
+{
+    (void)ap_backups_prune(s, saved->timeline, saved->time_ms, saved->time_ms + every_ms + 3 * TIMELINE_CLOCK_AHEAD_MS);
 }
 
 /* ---- saving ---- */
@@ -100,6 +110,7 @@ struct ap_saver {
     uint64_t retry_ms, check_ms;
     pthread_t thread;
     bool is_running;
+    bool has_future;  /* The archive has backups that a wrong clock has dated in the future. */
     bool misses_swap; /* The last backup may be older than a restore. Undoing an undo leaves the same ids. */
     /* the thread's own, until `has_ended` */
     atomic_bool has_ended;
@@ -141,14 +152,35 @@ static void prefix_set(struct ap_backup *b)
     (void)snprintf(b->prefix, sizeof b->prefix, AP_PREFIX "%014" PRIu64 ".%u%s/", b->time_ms, b->keyspace, timeline);
 }
 
+static uint64_t period_ms(const struct archiver *archiver)
+{
+    uint64_t every_ms = retention_base_every_ms(archiver->retention);
+    return every_ms < AP_BACKUP_EVERY_MS ? every_ms : AP_BACKUP_EVERY_MS;
+}
+
+/* A last backup in the future says nothing about its age, so another one is due. */
+static enum kv_err future_skip(struct ap_saver *v, struct session *s, uint64_t round_ms)
+{
+    struct ap_backup last;
+    if (v->last.time_ms <= round_ms + TIMELINE_CLOCK_AHEAD_MS) return KV_OK;
+    enum kv_err err = ap_backup_newest(s, v->last.timeline, round_ms, &last);
+    if (err != KV_OK) return err;
+    kvctl_say(s->k, "a backup of the AP keyspaces is dated %s, so a clock was wrong; a new one is saved",
+              moment_text(v->last.time_ms).text);
+    last.timeline = v->last.timeline;
+    v->last = last;
+    v->has_future = v->misses_swap = true;
+    return KV_OK;
+}
+
 /* Returns when the next backup is due. 0: there is no AP keyspace. */
 static uint64_t due_ms(const struct ap_saver *v, const struct archiver *archiver, uint64_t round_ms)
 {
-    uint64_t every_ms = retention_base_every_ms(archiver->retention), before_ms = archiver->options.ap_due_ms;
+    uint64_t before_ms = archiver->options.ap_due_ms;
     if (archiver->ap_keyspace == 0) return 0;
     if (archiver->ap_keyspace != v->last.keyspace || v->misses_swap)
         return before_ms != 0 && before_ms < round_ms ? before_ms : round_ms;
-    return v->last.time_ms + (every_ms < AP_BACKUP_EVERY_MS ? every_ms : AP_BACKUP_EVERY_MS);
+    return v->last.time_ms + period_ms(archiver);
 }
 
 static void object_count(void *count, const char *)
@@ -195,13 +227,16 @@ int ap_saver_tick(struct ap_saver **saver, struct session *s, const struct args 
     struct ap_saver *v = *saver;
     v->misses_swap |= archiver->has_ap_swap;
     archiver->has_ap_swap = false;
-    if (v->is_running && atomic_load(&v->has_ended)) saver_join(v);
+    bool has_ended = v->is_running && atomic_load(&v->has_ended);
+    if (has_ended) saver_join(v);
+    if (has_ended && v->code == EXIT_OK && v->has_future) overtaken_prune(s, &v->last, period_ms(archiver));
     if (!v->is_running && v->code == EXIT_INTERRUPTED) return v->code;
     bool checks = !v->is_running && kvctl_now_ms() >= v->check_ms;
     if (checks) v->check_ms = kvctl_now_ms() + CHECK_MS;
     if ((v->last.timeline != timeline || (checks && lacks_files(s, &v->last))) &&
         last_find(v, s, o, timeline, round_ms) != KV_OK)
         return EXIT_OK;
+    if (future_skip(v, s, round_ms) != KV_OK) return EXIT_OK;
     o->ap_saved_ms = v->last.time_ms;
     if (v->last.keyspace == archiver->ap_keyspace) o->ap_keyspace_max = archiver->keyspace_max;
     o->ap_due_ms = due_ms(v, archiver, round_ms);
@@ -242,7 +277,7 @@ int ap_require_nodes(struct kvctl *k)
     return code;
 }
 
-/* Its name must sort behind that of every earlier backup, whatever the clock has done. */
+/* A standby must take it for the newest backup, whatever the clock has done. */
 int ap_save_now(struct ap_saver *saver, struct session *s, const struct archiver *archiver)
 {
     struct ap_backup b;
@@ -250,7 +285,7 @@ int ap_save_now(struct ap_saver *saver, struct session *s, const struct archiver
     bool is_incomplete = false;
     uint32_t timeline = archiver->chunk.state.timeline;
     ap_saver_await(saver);
-    enum kv_err err = ap_backup_at(s, timeline, UINT64_MAX, &b);
+    enum kv_err err = ap_backup_newest(s, timeline, kv_client_wall_ms(s->link.client), &b);
     if (err != KV_OK) return session_fail(s, err);
     b = (struct ap_backup){.time_ms = b.time_ms + 1, .keyspace = archiver->ap_keyspace, .timeline = timeline};
     archive_clock_raise(&b.time_ms, kv_client_wall_ms(s->link.client));
@@ -260,6 +295,7 @@ int ap_save_now(struct ap_saver *saver, struct session *s, const struct archiver
     int code =
         backup_save(&k, &(struct backup_order){.dest = s->dest, .prefix = b.prefix, .only_ap = true}, &is_incomplete);
     kvctl_close(&k);
+    if (code == EXIT_OK) overtaken_prune(s, &b, period_ms(archiver));
     return code == EXIT_OK && is_incomplete ? EXIT_NO_QUORUM : code;
 }
 

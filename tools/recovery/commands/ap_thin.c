@@ -1,6 +1,7 @@
 #include <stdio.h>
 
 #include "tools/recovery/archive/retention.h"
+#include "tools/recovery/archive/timeline.h"
 #include "tools/recovery/commands/archive.h"
 
 /* Each AP backup is a full copy, so keeping all of them would take 24 times the room of the daily bases. The newest
@@ -53,14 +54,24 @@ static enum kv_err backup_delete(struct archive_link *l, const struct ap_backup 
     return err != KV_OK ? err : d.err;
 }
 
-enum kv_err ap_backups_thin(struct session *s, uint64_t base_every_ms)
+static enum kv_err series_thin(struct session *s, const struct ap_backup *all, size_t count, uint64_t base_every_ms)
+{
+    enum kv_err err = KV_OK;
+    for (size_t i = 1; err == KV_OK && !s->link.refuses_deletions && i + RECENT_COUNT < count; i++)
+        if (is_spare(&all[i], all[count - 1].time_ms, base_every_ms)) err = backup_delete(&s->link, &all[i]);
+    return err;
+}
+
+/* Backups that are dated in the future are a series of their own, so that they make no other one look old. */
+enum kv_err ap_backups_thin(struct session *s, uint64_t base_every_ms, uint64_t now_ms)
 {
     struct kv_buf list = {0};
     enum kv_err err = ap_backups_list(s, backup_add, &list);
     const struct ap_backup *all = (const void *)list.data;
-    size_t count = list.failed ? 0 : list.size / sizeof *all;
-    for (size_t i = 1; err == KV_OK && !s->link.refuses_deletions && i + RECENT_COUNT < count; i++)
-        if (is_spare(&all[i], all[count - 1].time_ms, base_every_ms)) err = backup_delete(&s->link, &all[i]);
+    size_t count = list.failed ? 0 : list.size / sizeof *all, past = 0;
+    while (past < count && all[past].time_ms <= now_ms + TIMELINE_CLOCK_AHEAD_MS) past++;
+    if (err == KV_OK) err = series_thin(s, all, past, base_every_ms);
+    if (err == KV_OK && past < count) err = series_thin(s, all + past, count - past, base_every_ms);
     kv_buf_free(&list);
     return err;
 }

@@ -79,6 +79,8 @@ struct ap_backup {
 enum kv_err ap_backups_list(struct session *s, void (*each)(void *context, const struct ap_backup *b), void *context);
 /* Finds the timeline's newest one up to that time. */
 enum kv_err ap_backup_at(struct session *s, uint32_t timeline, uint64_t time_ms, struct ap_backup *out);
+/* Finds the timeline's newest one that is not dated in the future. */
+enum kv_err ap_backup_newest(struct session *s, uint32_t timeline, uint64_t now_ms, struct ap_backup *out);
 struct ap_saver;
 struct archiver;
 /* Begins a backup on another thread if one is due and none is running, and gives the archiver the times to report.
@@ -90,9 +92,10 @@ int ap_save_now(struct ap_saver *saver, struct session *s, const struct archiver
 void ap_saver_await(struct ap_saver *saver); /* NULL: nothing */
 int ap_require_nodes(struct kvctl *k);       /* AP rows are saved from all their owners, and loaded into all. */
 void ap_saver_free(struct ap_saver *saver); /* waits for it */
-enum kv_err ap_backups_prune(struct session *s, const struct archive_base *oldest);
+/* Deletes the timeline's backups between those times. With `after_ms` 0 it also deletes those of earlier timelines. */
+enum kv_err ap_backups_prune(struct session *s, uint32_t timeline, uint64_t after_ms, uint64_t before_ms);
 /* Deletes most of those that are no longer recent. KV_BUSY: a restore holds a lease. */
-enum kv_err ap_backups_thin(struct session *s, uint64_t base_every_ms);
+enum kv_err ap_backups_thin(struct session *s, uint64_t base_every_ms, uint64_t now_ms);
 
 struct size_sample { /* begins as zero */
     struct kv_map rows;

@@ -21,6 +21,7 @@ struct follower {
     struct archiver archiver;
     struct ap_saver *saver;
     uint64_t oldest_ms, announced_ms; /* the start of the oldest base, and of the newest, as last seen */
+    uint64_t pruned_first;            /* The oldest base began with this chunk when objects were last pruned. */
     bool has_yielded;                 /* A switchover has begun, so the archiver is opened again at once. */
     uint64_t damaged;                 /* the chunk that was last told of */
     uint64_t thinned_ms, thin_retry_ms; /* the newest AP backup when they were last thinned out, and the next attempt */
@@ -111,18 +112,32 @@ static void objects_prune(struct follower *f)
 {
     const struct archive_state *state = &f->archiver.chunk.state;
     struct session *s = f->session;
-    if (archive_base_newest(state) == NULL || retention_has_deletions(state) || state->bases[0].from_ms == f->oldest_ms)
+    if (archive_base_newest(state) == NULL || retention_has_deletions(state) ||
+        state->bases[0].first == f->pruned_first)
         return;
-    f->oldest_ms = state->bases[0].from_ms;
+    bool has_expired = f->pruned_first != 0;
+    f->pruned_first = state->bases[0].first;
+    f->oldest_ms = UINT64_MAX;
+    uint64_t latest_ms = kv_client_wall_ms(s->link.client);
+    for (const struct archive_base *b = state->bases; b < state->bases + state->base_count; b++) {
+        if (b->from_ms < f->oldest_ms)
+            f->oldest_ms = b->from_ms; /* After a wrong clock their times are out of order. */
+        archive_clock_raise(&latest_ms, b->to_ms);
+    }
     (void)s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_prune, f);
-    (void)ap_backups_prune(s, state->bases);
+    struct ap_backup kept;
+    if (ap_backup_at(s, state->bases[0].timeline, f->oldest_ms, &kept) == KV_OK)
+        (void)ap_backups_prune(s, state->bases[0].timeline, 0, kept.time_ms);
+    /* Backups that are dated in the future expire with the last base that has such a time. */
+    if (has_expired) (void)ap_backups_prune(s, state->timeline, latest_ms + 3 * TIMELINE_CLOCK_AHEAD_MS, UINT64_MAX);
 }
 
 static void ap_thin(struct follower *f)
 {
     const struct archiver *a = &f->archiver;
     if (a->options.ap_saved_ms == f->thinned_ms || kvctl_now_ms() < f->thin_retry_ms) return;
-    if (ap_backups_thin(f->session, retention_base_every_ms(a->retention)) == KV_OK)
+    uint64_t now_ms = kv_client_wall_ms(f->session->link.client);
+    if (ap_backups_thin(f->session, retention_base_every_ms(a->retention), now_ms) == KV_OK)
         f->thinned_ms = a->options.ap_saved_ms;
     else f->thin_retry_ms = kvctl_now_ms() + THIN_RETRY_MS;
 }

@@ -95,7 +95,10 @@ static enum kv_err summary_print(struct listing *l, struct session *s, uint64_t 
     struct ap_backup ap;
     struct retention retention = {0};
     char chunk[ARCHIVE_NAME_BYTES];
-    enum kv_err err = ap_backup_at(s, l->state->timeline, UINT64_MAX, &ap);
+    const struct archive_base *newest = archive_base_newest(l->state);
+    uint64_t now_ms = moment_now_ms();
+    if (newest != NULL) archive_clock_raise(&now_ms, newest->to_ms);
+    enum kv_err err = ap_backup_newest(s, l->state->timeline, now_ms, &ap);
     if (err == KV_OK) err = retention_read(&s->link, &retention);
     archive_chunk_name(damaged, chunk);
     if (l->is_json) {

@@ -7,6 +7,7 @@
 #include "tools/kvctl/keyspace/settings.h"
 #include "tools/kvctl/keyspace/value_limit.h"
 #include "tools/kvctl/keyspace/zones.h"
+#include "tools/recovery/archive/timeline.h"
 #include "tools/recovery/commands/standby_job.h"
 
 /* Creates, alters and drops a standby's keyspaces, and fills its AP keyspaces. */
@@ -349,7 +350,12 @@ static int ap_backup_find(struct standby_job *j, struct ap_backup *out)
     uint32_t timeline = r->base.timeline;
     enum kv_err err = j->standby.has_begun ? KV_OK : archive_chunk_read_newest(r->link, &r->chunk);
     if (!j->standby.has_begun) timeline = archive_timeline_of(&r->chunk.state, j->standby.row.role.generation);
-    if (err == KV_OK) err = ap_backup_at(j->session, timeline, UINT64_MAX, out);
+    struct role *role = &j->standby.row.role;
+    uint64_t now_ms = kv_client_wall_ms(r->link->client);
+    archive_clock_raise(&now_ms, role->moment_ms); /* The standby's own clock may be behind. */
+    if (err == KV_OK) err = ap_backup_newest(j->session, timeline, now_ms, out);
+    if (err == KV_OK && out->time_ms != 0 && role->ap_ms > now_ms + 2 * TIMELINE_CLOCK_AHEAD_MS)
+        role->ap_ms = 1; /* The loaded backup is dated in the future, so any other replaces it. */
     if (err == KV_OK && out->time_ms > j->standby.row.role.ap_ms) /* Only a chunk tells whose history it is. */
         err = standby_read_head(&j->standby);
     return err == KV_OK ? EXIT_OK : session_fail(j->session, err);

@@ -8,11 +8,11 @@
 /* The part of KVDOCTOR's answer that describes the cluster's role and its archive. A node cannot read the archive, so
  * it passes on what the archiver or the follower has last noted in the catalog. */
 
-/* The time 0 stands for no moment, and is written as null. */
+/* The time 0 stands for no moment, and one in the future has no known age. Both are written as null. */
 static void age_json(const struct worker *w, struct kv_json *j, const char *name, uint64_t time_ms)
 {
     uint64_t now_ms = monitor_time_ms(w);
-    if (time_ms == 0) kv_json_null(j, name);
+    if (time_ms == 0 || monitor_is_future(w, time_ms)) kv_json_null(j, name);
     else kv_json_u64(j, name, now_ms > time_ms ? now_ms - time_ms : 0);
 }
 

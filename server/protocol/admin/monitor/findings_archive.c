@@ -23,10 +23,22 @@ static bool is_old(const struct examination *e, uint64_t time_ms)
     return allowed_ms != 0 && age_ms(e, time_ms) > allowed_ms;
 }
 
+static void append_future(const struct examination *e, struct finding *f, const char *what, uint64_t time_ms)
+{
+    finding_append(f->text,
+                   "the newest moment of %s lies %s in the future, so a clock was wrong and its age is unknown", what,
+                   finding_duration(time_ms - monitor_time_ms(e->w)).text);
+}
+
 /* A first base, or a standby's first load, is no finding while its process reports. */
 static bool is_behind(const struct examination *e, const struct archive_note *note, const char *what, struct finding *f)
 {
-    if (!is_old(e, note->moment_ms != 0 ? note->moment_ms : note->heard_ms)) return false;
+    uint64_t time_ms = note->moment_ms != 0 ? note->moment_ms : note->heard_ms;
+    if (monitor_is_future(e->w, time_ms)) {
+        append_future(e, f, what, time_ms);
+        return true;
+    }
+    if (!is_old(e, time_ms)) return false;
     if (note->moment_ms == 0) finding_append(f->text, "%s holds no moment yet", what);
     else
         finding_append(f->text, "the newest moment of %s is %s old", what,
@@ -54,11 +66,14 @@ static void check_lags(const struct examination *e, const struct archive_lags *l
 
 static void check_ap(const struct examination *e, const struct archive_health *h)
 {
-    if (h->ap_due_ms == 0 || !is_old(e, h->ap_due_ms + AP_LATE_MS)) return;
+    bool is_future = monitor_is_future(e->w, h->ap_saved_ms);
+    if (h->ap_due_ms == 0 || !(is_future || is_old(e, h->ap_due_ms + AP_LATE_MS))) return;
     struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, NULL, 0);
     (void)snprintf(f.subject, sizeof f.subject, "AP keyspaces");
-    finding_append(f.text, "saving the AP keyspaces into the archive is %s overdue",
-                   finding_duration(age_ms(e, h->ap_due_ms)).text);
+    if (is_future) append_future(e, &f, "the archive's AP keyspaces", h->ap_saved_ms);
+    else
+        finding_append(f.text, "saving the AP keyspaces into the archive is %s overdue",
+                       finding_duration(age_ms(e, h->ap_due_ms)).text);
     finding_report(e, &f, "Read the archiver's messages", "journalctl -u kvd-archive");
 }
 
@@ -78,13 +93,16 @@ static void check_gap(const struct examination *e, const struct archive_report *
     struct finding f = finding_of(FINDING_ARCHIVE_GAP, NULL, 0);
     if (!gap.exists) return;
     if (gap.to_ms == 0) {
-        finding_append(f.text, "the archive has a gap: no moment of the last %s can be restored",
-                       finding_duration(age_ms(e, gap.from_ms)).text);
+        if (gap.from_ms > monitor_time_ms(e->w))
+            finding_append(f.text, "the archive has a gap since the clocks were set back");
+        else
+            finding_append(f.text, "the archive has a gap: no moment of the last %s can be restored",
+                           finding_duration(age_ms(e, gap.from_ms)).text);
         finding_report(e, &f, "The gap ends with the next base. Check that this is running",
                        "kvctl backup follow DEST");
     } else if (age_ms(e, gap.to_ms) < GAP_SHOWN_MS) {
         finding_append(f.text, "the archive has a gap of %s, which ended %s ago",
-                       finding_duration(gap.to_ms > gap.from_ms ? gap.to_ms - gap.from_ms : 0).text,
+                       gap.to_ms >= gap.from_ms ? finding_duration(gap.to_ms - gap.from_ms).text : "unknown length",
                        finding_duration(age_ms(e, gap.to_ms)).text);
         finding_report(e, &f, "If the archiver was away, raise archive.backlog. This shows the restorable moments",
                        "kvctl backup list DEST");

@@ -8,7 +8,7 @@
 #include "server/request/request.h"
 
 #define FILE_NAME "last-backup"
-enum { TIME_BYTES = 8, FILE_BYTES = 16, FUTURE_MS_MAX = 60000 };
+enum { TIME_BYTES = 8, FILE_BYTES = 16 };
 
 void last_backup_open(struct last_backup *b, struct worker *w)
 {
@@ -26,7 +26,7 @@ void last_backup_open(struct last_backup *b, struct worker *w)
 
 static uint64_t unless_future(const struct last_backup *b, uint64_t time_ms)
 {
-    return time_ms != 0 && time_ms <= monitor_time_ms(b->w) + FUTURE_MS_MAX ? time_ms : 0;
+    return monitor_is_future(b->w, time_ms) ? 0 : time_ms;
 }
 
 uint64_t last_backup_ms(const struct last_backup *b)

@@ -34,4 +34,11 @@ bool monitor_has_refused(const struct worker *w); /* requests, at limit.queue or
 bool monitor_has_evicted(const struct worker *w); /* clients or transactions, at limit.client_memory */
 /* Returns how many transactions a second span partitions, if they have long been a large share of the work; else 0. */
 uint64_t monitor_crossing_rate(const struct worker *w);
+
+/* Tests whether a stored time is further ahead than clocks differ. A wrong clock has then written it. */
+static inline bool monitor_is_future(const struct worker *w, uint64_t time_ms)
+{
+    constexpr uint64_t AHEAD_MS_MAX = 60000;
+    return time_ms > monitor_time_ms(w) + AHEAD_MS_MAX;
+}
 #endif

@@ -524,6 +524,34 @@ START_TEST(an_unknown_retention_keeps_every_base)
 }
 END_TEST
 
+/* Returns how many bases are left after so many minutes. Two were written while the clock was off by `error_ms`. */
+static uint32_t bases_left(int64_t error_ms, uint64_t minutes)
+{
+    constexpr uint64_t MINUTE_MS = 60000;
+    constexpr uint64_t START_MS = 1000ULL * RETENTION_DAY_MS;
+    static const uint32_t generations[] = {1, 3, 3, 5};
+    static struct archive_state s;
+    s = (struct archive_state){.generation = 5, .base_count = 4};
+    uint64_t now_ms = START_MS + minutes * MINUTE_MS;
+    for (uint64_t i = 0; i < 4; i++) {
+        uint64_t start_ms = START_MS + (generations[i] == 3 ? (uint64_t)error_ms : 0);
+        s.bases[i] = (struct archive_base){.generation = generations[i],
+                                           .from_ms = start_ms + 10 * i * MINUTE_MS,
+                                           .to_ms = i == 3 ? now_ms : start_ms + (i == 0 ? 9 : 29) * MINUTE_MS};
+    }
+    retention_expire(&s, (struct retention){.keep_ms = 60 * MINUTE_MS}, now_ms);
+    return s.base_count;
+}
+
+START_TEST(a_wrong_clock_neither_stops_expiry_nor_hastens_it)
+{
+    ck_assert_uint_eq(bases_left(RETENTION_DAY_MS, 68), 4);
+    ck_assert_uint_eq(bases_left(RETENTION_DAY_MS, 89), 3);
+    ck_assert_uint_eq(bases_left(RETENTION_DAY_MS, 91), 1);
+    ck_assert_uint_eq(bases_left(-RETENTION_DAY_MS, 68), 4);
+}
+END_TEST
+
 START_TEST(the_last_copy_of_an_omitted_keyspace_does_not_expire)
 {
     static struct archive_state s = {.generation = 3, .base_count = 2, .omits_keyspaces = true};
@@ -547,6 +575,7 @@ int main(void)
     tcase_add_loop_test(c, another_history_is_refused_until_it_adopts, 0, MISTAKE_COUNT);
     tcase_add_test(c, a_full_store_is_pruned_unless_a_lease_keeps_it);
     tcase_add_test(c, an_unknown_retention_keeps_every_base);
+    tcase_add_test(c, a_wrong_clock_neither_stops_expiry_nor_hastens_it);
     tcase_add_test(c, the_last_copy_of_an_omitted_keyspace_does_not_expire);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
