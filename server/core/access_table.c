@@ -8,6 +8,7 @@
 #include "client/base/hash.h"
 #include "client/base/key.h"
 #include "client/base/text.h"
+#include "server/core/access_bulk.h"
 
 static const struct {
     const char *word;
@@ -98,14 +99,30 @@ bool access_row_describes(const struct access_row *row, const char *user)
     return owner != nullptr && row->kind != ACCESS_ROW_LIMIT && strcmp(owner, user) == 0;
 }
 
+const struct access_row *access_table_next_of_user(const struct access_table *t, const struct access_row *row,
+                                                   const char *user)
+{
+    for (uint32_t at = row == nullptr ? 0 : (uint32_t)(row - t->rows) + 1; at < t->count;) {
+        enum access_kind kind = t->rows[at].kind;
+        if (access_row_describes(&t->rows[at], user)) return &t->rows[at];
+        if (kind == ACCESS_ROW_KEY || kind == ACCESS_ROW_SETTING) { /* These are not sorted by their user. */
+            at++;
+            continue;
+        }
+        bool is_ahead = (kind == ACCESS_ROW_USER || kind == ACCESS_ROW_GRANT) && strcmp(t->rows[at].words[0], user) < 0;
+        at = lower_bound(t, is_ahead ? &(struct access_row){kind, {user}} : &(struct access_row){.kind = kind + 1});
+    }
+    return nullptr;
+}
+
 /* The starting keyspace counts by its effect, because the same one may be recorded or implied. */
 uint64_t access_table_fingerprint(const struct access_table *t, const char *user)
 {
     const struct access_row *start = access_table_attribute(t, ACCESS_START, user);
     const struct access_row *own_zero = access_table_attribute(t, ACCESS_OWN_ZERO, user);
     uint64_t hash = kv_hash64(kv_str(access_table_start(t, user)), access_table_has_own_zero(t, user));
-    for (const struct access_row *row = t->rows; row != nullptr && row < t->rows + t->count; row++) {
-        if (row == start || row == own_zero || !access_row_describes(row, user)) continue;
+    for (const struct access_row *row = nullptr; (row = access_table_next_of_user(t, row, user)) != nullptr;) {
+        if (row == start || row == own_zero) continue;
         for (uint32_t i = 0; i < kinds[row->kind].words; i++) hash = kv_hash64(kv_str(row->words[i]), hash);
     }
     return hash;
@@ -189,6 +206,23 @@ bool access_table_put(struct access_table *t, struct access_row row)
         t->count++;
     }
     t->rows[at] = row;
+    return true;
+}
+
+bool access_table_merge(struct access_table *t, const struct access_table *more)
+{
+    uint32_t capacity = t->count + more->count + 1, count = 0;
+    struct access_row *rows = malloc(capacity * sizeof *rows);
+    if (rows == nullptr) return false;
+    for (uint32_t i = 0, k = 0; i < t->count || k < more->count;) {
+        int order = i == t->count ? 1 : k == more->count ? -1 : compare(&t->rows[i], &more->rows[k]);
+        rows[count++] = order < 0 ? t->rows[i] : more->rows[k++];
+        i += order <= 0;
+    }
+    free(t->rows);
+    t->rows = rows;
+    t->count = count;
+    t->capacity = capacity;
     return true;
 }
 

@@ -67,6 +67,9 @@ kvctl user add boss admin '*' --new-key "$T/boss.key" >/dev/null || die "an admi
 apply_text 'user idle off' --prune --key "$T/boss.key" >/dev/null 2>&1 || die "pruning"
 expect "pruning spares the file's users, and the one that runs it" '["boss","idle"]' "$(users | jq -c 'map(.name)')"
 
+apply_text "$(seq -f 'user u%g on +get' 1000)" >/dev/null || die "a thousand users"
+expect "all of them are there" 1002 "$(users | jq length)"
+
 at_level_6() { "$B/kvctl" --addr "127.0.0.2:$N" --key "$T/old/client.key" "$@"; }
 KVD_CLUSTER_FEATURE_LEVEL=6 "$B/kvd" --node-data "$T/old" --resp-host 127.0.0.2 --resp-port "$P" \
     --native-host 127.0.0.2 --native-port "$N" 2>"$T/old.log" &

@@ -6,7 +6,7 @@
 #include "client/wire/channel.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "server/commands/exec_command.h"
-#include "server/core/access_table.h"
+#include "server/core/access_bulk.h"
 #include "server/core/users.h"
 
 /* Every change parses the table, edits it and writes it whole.
@@ -290,16 +290,13 @@ static bool edit_revoke(struct edit *e)
                               user, e->words[1], keyspace);
 }
 
-static bool remove_user(struct edit *e, const char *user)
+static bool edit_remove(struct edit *e)
 {
+    const char *user = e->words[0];
+    if (!check_user(e, user)) return false;
     access_table_remove_user(&e->table, user);
     return !entry_has(e->x, ENTRY_REMOVED_USERS) ||
            put(e, (struct access_row){ACCESS_ROW_SETTING, {ACCESS_HAD_USERS, "yes"}});
-}
-
-static bool edit_remove(struct edit *e)
-{
-    return check_user(e, e->words[0]) && remove_user(e, e->words[0]);
 }
 
 /* ---- rate limits ---- */
@@ -431,56 +428,89 @@ static bool word_copy(struct exec *x, struct kv_slice from, char to[WORD_BYTES_M
     return true;
 }
 
-/* Replaces one user by its rows in the patch, with the checks of the other verbs. */
-static bool replace_user(struct edit *e, const char *user, const struct access_table *patch)
+static bool has_user(const struct access_table *t, const char *user)
 {
-    if (!check_name(e, "user", user) || !check_not_in_file(e, user)) return false;
-    const struct access_row *wanted = access_table_find(patch, ACCESS_ROW_USER, user, nullptr);
-    if (wanted == nullptr) return find(e, ACCESS_ROW_USER, user, nullptr) == nullptr || remove_user(e, user);
-    for (uint32_t i = e->table.count; i-- > 0;)
-        if (access_row_describes(&e->table.rows[i], user)) access_table_remove(&e->table, &e->table.rows[i]);
-    bool is_put = set_password(e, wanted->words[0], wanted->words[1]);
-    for (const struct access_row *row = wanted + 1; is_put && row < patch->rows + patch->count; row++) {
-        if (!access_row_describes(row, user)) continue;
-        if (row->kind == ACCESS_ROW_KEY) is_put = put_key(e, row->words[1], row->words[0]);
-        else if (row->kind == ACCESS_ROW_GRANT) is_put = put_grant(e, row->words[0], row->words[2], row->words[1]);
-        else is_put = put(e, *row);
-    }
-    return is_put;
+    return user != nullptr && access_table_find(t, ACCESS_ROW_USER, user, nullptr) != nullptr;
 }
 
-static bool replace_users(struct edit *e, const struct kv_slice *names, uint32_t count,
+/* Removes all rows of the named users, but keeps the limits of those that the patch has. */
+static bool remove_named(struct edit *e, const struct access_table *named, const struct access_table *patch)
+{
+    uint32_t kept = 0;
+    bool removes_user = false;
+    for (uint32_t i = 0; i < e->table.count; i++) {
+        const struct access_row *row = &e->table.rows[i];
+        const char *user = access_row_user(row);
+        bool is_named = has_user(named, user), stays = is_named && has_user(patch, user);
+        removes_user |= is_named && !stays && row->kind == ACCESS_ROW_USER;
+        if (!is_named || (stays && row->kind == ACCESS_ROW_LIMIT)) e->table.rows[kept++] = *row;
+    }
+    e->table.count = kept;
+    return !removes_user || put(e, (struct access_row){ACCESS_ROW_SETTING, {ACCESS_HAD_USERS, "yes"}});
+}
+
+/* Adds the rows of the patch, with the checks of the other verbs. */
+static bool put_patch(struct edit *e, const struct access_table *named, const struct access_table *patch)
+{
+    for (uint32_t i = 0; i < patch->count; i++) {
+        const struct access_row *row = &patch->rows[i];
+        const char *user = access_row_user(row);
+        if (!has_user(named, user) || !has_user(patch, user) || row->kind == ACCESS_ROW_LIMIT)
+            return exec_deny(e->x, KV_BAD_ARGUMENT, "a row does not describe one of the named users");
+        if (row->kind == ACCESS_ROW_KEY && !put_key(e, user, row->words[0])) return false;
+    }
+    if (!access_table_merge(&e->table, patch)) {
+        e->x->failed = KV_NO_MEMORY;
+        return false;
+    }
+    for (uint32_t i = 0; i < patch->count; i++) {
+        const char *const *words = patch->rows[i].words;
+        if (patch->rows[i].kind == ACCESS_ROW_USER && !set_password(e, words[0], words[1])) return false;
+        if (patch->rows[i].kind == ACCESS_ROW_GRANT && !(check_right(e, words[2]) && check_keyspace(e, words[1])))
+            return false;
+    }
+    return count_rows(e, ACCESS_ROW_USER) <= USERS_MAX ||
+           exec_deny(e->x, KV_CONDITION, "there would be more than %d users; next: kvctl user remove", USERS_MAX);
+}
+
+/* `named` gets a row for each name. */
+static bool replace_users(struct edit *e, const struct kv_slice *names, uint32_t count, struct access_table *named,
                           const struct access_table *patch, const struct exec_entry *entry)
 {
-    char user[WORD_BYTES_MAX + 1];
     uint64_t fingerprints = 0;
     for (uint32_t i = 0; i < count; i++) {
-        if (!word_copy(e->x, names[i], user)) return false;
+        char *user = kv_arena_alloc(&e->names, WORD_BYTES_MAX + 1);
+        if (user != nullptr &&
+            !(word_copy(e->x, names[i], user) && check_name(e, "user", user) && check_not_in_file(e, user)))
+            return false;
+        if (user == nullptr ||
+            !access_table_put(named, (struct access_row){ACCESS_ROW_USER, {user, ACCESS_NO_LOGIN}})) {
+            e->x->failed = KV_NO_MEMORY;
+            return false;
+        }
         fingerprints += access_table_fingerprint(&e->table, user);
     }
     if (patch->version != 0 && patch->version != fingerprints) {
         e->table.version = 0;
         return true;
     }
-    for (uint32_t i = 0; i < count; i++)
-        if (!word_copy(e->x, names[i], user) || !replace_user(e, user, patch)) return false;
-    if (count_rows(e, ACCESS_ROW_USER) > USERS_MAX)
-        return exec_deny(e->x, KV_CONDITION, "there would be more than %d users; next: kvctl user remove", USERS_MAX);
-    return starts_record(e) && store(e, entry, ACCESS_TABLE_BYTES_MAX);
+    return remove_named(e, named, patch) && put_patch(e, named, patch) && starts_record(e) &&
+           store(e, entry, ACCESS_TABLE_BYTES_MAX);
 }
 
 static void run_replace_users(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    struct access_table patch;
+    struct access_table patch, named = {};
     struct edit e = {.x = x};
     struct exec_entry entry;
     enum kv_err err = access_table_parse(a[n - 1], &patch);
     if (err == KV_NO_MEMORY && !x->probing) x->failed = KV_NO_MEMORY;
     else if (err != KV_OK || n - 2 > 2 * USERS_MAX)
         exec_deny(x, KV_BAD_ARGUMENT, "the users are more than %d, take more than 1 MiB, or do not parse", USERS_MAX);
-    else if (load(&e, &entry) && replace_users(&e, a + 1, n - 2, &patch, &entry))
+    else if (load(&e, &entry) && replace_users(&e, a + 1, n - 2, &named, &patch, &entry))
         resp_put_integer(x->reply, (int64_t)e.table.version);
     edit_free(&e);
+    access_table_free(&named);
     access_table_free(&patch);
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "client/base/text.h"
+#include "server/core/access_bulk.h"
 #include "server/core/acl/rules.h"
 #include "server/core/users.h"
 
@@ -38,8 +39,8 @@ bool acl_patch_begin_user(struct acl_patch *p, const struct access_table *t, con
              p->args) if ((void *)other != p->args.data && kv_slice_eq(*other, name)) return false;
     kv_buf_append(&p->args, &name, sizeof name);
     p->table.version += access_table_fingerprint(t, user);
-    for (uint32_t i = 0; i < t->count; i++)
-        if (access_row_describes(&t->rows[i], user)) acl_patch_put(p, t->rows[i]);
+    for (const struct access_row *row = nullptr; (row = access_table_next_of_user(t, row, user)) != nullptr;)
+        acl_patch_put(p, *row);
     return true;
 }
 

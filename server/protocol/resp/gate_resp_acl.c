@@ -103,10 +103,12 @@ static void run_getuser(struct gate *g, const struct kv_slice *a, uint32_t, stru
 static const char *next_name(const struct access_table *t, const char *last)
 {
     const char *next = strcmp(USER_DEFAULT, last) > 0 ? USER_DEFAULT : nullptr;
-    for (uint32_t i = 0; i < t->count; i++) {
-        if (t->rows[i].kind != ACCESS_ROW_USER && t->rows[i].kind != ACCESS_ROW_FILE_USER) continue;
-        const char *name = t->rows[i].words[0];
-        if (strcmp(name, last) > 0 && (next == nullptr || strcmp(name, next) < 0)) next = name;
+    static const enum access_kind kinds[] = {ACCESS_ROW_USER, ACCESS_ROW_FILE_USER};
+    for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
+        const struct access_row *row = access_table_find(t, kinds[i], last, nullptr);
+        if (row == nullptr) row = access_table_find(t, kinds[i], nullptr, nullptr);
+        while (row != nullptr && strcmp(row->words[0], last) <= 0) row = access_table_next(t, row, nullptr);
+        if (row != nullptr && (next == nullptr || strcmp(row->words[0], next) < 0)) next = row->words[0];
     }
     return next;
 }
