@@ -4,7 +4,7 @@
 #include "client/base/text.h"
 #include "server/core/acl/rules.h"
 
-static bool matches(const struct acl_pattern *p, struct kv_slice text)
+[[gnu::always_inline]] static inline bool matches(const struct acl_pattern *p, struct kv_slice text)
 {
     size_t size = p->literal_size;
     if (text.size < size) return false;
@@ -90,7 +90,8 @@ static struct acl_verdict check_selector(const struct acl_selector *s, const str
     }
     if (!has_command(s, call)) return (struct acl_verdict){.reason = ACL_DENIED_COMMAND};
     if (!s->has_all_keys && c->info.key_first != 0) {
-        struct kv_keys keys = kv_op_key_args(&c->info, call->args, call->arg_count);
+        struct kv_keys keys = {.count = call->arg_count > 0}; /* Most commands have one key, which comes first. */
+        if (c->info.key_last != 1) keys = kv_op_key_args(&c->info, call->args, call->arg_count);
         for (uint32_t i = 0; i < keys.count; i++) {
             uint32_t at = i == 0 ? keys.first : keys.second + (i - 1) * keys.step;
             uint8_t access = c->access[i > 0];
